@@ -85,7 +85,9 @@ var onDisks = []scenario{
 			if err != nil {
 				return err
 			}
-			return t.failing(ctx, n, "pwrite64:error=EIO", []string{dataOf(n, "log-kv", "log")}, "write the node's log", "input/output error")
+			files := []string{dataOf(n, "log-kv", "log"), "anon_inode:[io_uring]"}
+			return t.failing(ctx, n, "io_uring_enter,pwrite64:error=EIO", files,
+				"write the node's log", "input/output error")
 		},
 	},
 	{

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
-	"unsafe"
 
 	"github.com/skshohagmiah/clusterkit/internal/quick"
 )
@@ -96,23 +95,15 @@ func (f *file) Note(b []byte, at int64) {
 // file is one of a folder.
 type file struct {
 	*os.File
-	direct *os.File // see openDirect; nil: not tried yet, or the system cannot
+	direct storer // see openDirect; nil: not tried yet, or the system cannot
 	tried  bool
-	from   []byte // what direct writes: at an address that disks read from
 	notes  func() *quick.Memory
 }
 
-// aligned is what disks want the memory aligned to that they read from.
-const aligned = 4096
-
-// align returns the same bytes at such an address.
-func (f *file) align(b []byte) []byte {
-	if len(b) > len(f.from) {
-		all := make([]byte, 2*len(b)+aligned)
-		skip := -int(uintptr(unsafe.Pointer(&all[0]))) & (aligned - 1) //#nosec G103 G115 -- where memory begins
-		f.from = all[skip : len(all)-aligned+skip]
-	}
-	return f.from[:copy(f.from, b)]
+// storer is a quicker way to File.Store, which a system may have.
+type storer interface {
+	Store(b []byte, at int64) error
+	io.Closer
 }
 
 func (f *file) Store(b []byte, at int64) error {
@@ -121,7 +112,7 @@ func (f *file) Store(b []byte, at int64) error {
 		f.direct, _ = openDirect(f.File) // without it the other way does
 	}
 	if f.direct != nil {
-		_, err := f.direct.WriteAt(f.align(b), at)
+		err := f.direct.Store(b, at)
 		if !errors.Is(err, syscall.EINVAL) {
 			return err
 		}

@@ -17,4 +17,4 @@ func syncFolder(f *os.File) error {
 }
 
 // openDirect is for Linux.
-func openDirect(*os.File) (*os.File, error) { return nil, errors.ErrUnsupported }
+func openDirect(*os.File) (storer, error) { return nil, errors.ErrUnsupported }
