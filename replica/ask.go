@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
+	"github.com/skshohagmiah/clusterkit/replica/internal/once"
 )
 
 // pause is how long a request waits that nobody can answer just now, unless somebody else
@@ -57,11 +57,9 @@ type way interface {
 // asker asks for what tables need.
 type asker struct {
 	way way
-	// self tells the calls of this asker from those of others, calls from each other.
-	self, calls atomic.Uint64
 
 	hearing sync.Mutex
-	heard   map[int]uint64 // the clocks of partitions, as of the last answer
+	heard   map[int]*known // by partition
 }
 
 // clock returns that of a key's partition, as far as it was heard.
@@ -72,16 +70,14 @@ func (a *asker) clock(key string) uint64 {
 	if !ok {
 		return 0
 	}
-	return a.heard[p]
+	return a.of(p).clock
 }
 
 func (a *asker) hear(partition int, clock uint64) {
 	a.hearing.Lock()
 	defer a.hearing.Unlock()
-	if a.heard == nil {
-		a.heard = make(map[int]uint64)
-	}
-	a.heard[partition] = max(a.heard[partition], clock)
+	k := a.of(partition)
+	k.clock = max(k.clock, clock)
 }
 
 // changes reports whether a request may change something.
@@ -206,19 +202,20 @@ func (a *asker) change(ctx context.Context, key string, c *change) ([]byte, erro
 	if c.state == "" {
 		kind = askFree
 	}
-	state, err := a.ask(ctx, key, c.appendTo(fields.Append([]byte{kind}, c.key)))
-	if errors.Is(err, ErrTooLate) && !c.named {
-		err = ErrUnknown // thousands of others came before it was repeated
-	}
-	return state, err
+	return a.do(ctx, key, c.call, func(call once.Call) []byte {
+		sent := *c
+		sent.call = call
+		return sent.appendTo(begin(kind, c.key, len(c.key)+len(c.state)))
+	})
 }
 
 // put has a change carried out that has no name of the caller's, and no condition.
 func (a *asker) put(ctx context.Context, key string, c *change) error {
-	for {
-		c.call = a.unnamed(key)
-		if _, err := a.change(ctx, key, c); !errors.Is(err, errTooOld) {
-			return err
-		}
-	}
+	_, err := a.change(ctx, key, c)
+	return err
+}
+
+// begin begins a request, with room for a call and so many bytes more.
+func begin(kind byte, key string, more int) []byte {
+	return fields.Append(append(make([]byte, 0, len(key)+64+more), kind), key)
 }

@@ -7,8 +7,7 @@ import (
 )
 
 const (
-	// remembered is how many answers to calls without an ID a partition keeps, for
-	// those whose first answer was lost.
+	// remembered is of how many lanes a partition keeps the last answer: see lanes.go.
 	remembered = 1 << 14
 	// remember is how long answers to calls with an ID are kept.
 	remember = 10 * time.Minute
@@ -32,7 +31,15 @@ func (c *calls) find(call once.Call, named bool, now uint64) (first []byte, foun
 	if t := min(now, call.Made); named && t > uint64(remember.Milliseconds()) {
 		c.named.Forget(t - uint64(remember.Milliseconds()))
 	}
-	return c.of(named).Find(call)
+	return c.look(call, named)
+}
+
+// look is find that forgets nothing.
+func (c *calls) look(call once.Call, named bool) (first []byte, found bool, err error) {
+	if named {
+		return c.named.Find(call)
+	}
+	return c.others.FindTurn(call)
 }
 
 // keep remembers the answer to a call that find did not know, and owns it from now on.

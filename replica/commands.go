@@ -211,7 +211,8 @@ func (s *commands) notes(b *batch, yield func(string, []byte) bool) {
 		}
 	}
 	for _, name := range s.gone { // some may be of this very batch
-		if !yield(name, nil) {
+		back := s.calls.of(name[:1] == noteNamed).Has(name[1:])
+		if !back && !yield(name, nil) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
+	"github.com/skshohagmiah/clusterkit/replica/internal/once"
 )
 
 // Log has the Machines of all replicas of a partition apply the same commands in the same
@@ -62,19 +63,10 @@ func (l *Log) Do(ctx context.Context, key string, body []byte, o ...Option) ([]b
 	if err != nil {
 		return nil, err
 	}
-	c := command{call: name, named: name.ID != "", body: body}
-	for {
-		if !c.named {
-			c.call = l.unnamed(key)
-		}
-		answer, err := l.ask(ctx, key, c.appendTo(fields.Append([]byte{askCommand}, key)))
-		switch {
-		case !errors.Is(err, errTooOld):
-			return answer, err
-		case c.named:
-			return nil, ErrTooLate
-		}
-	}
+	return l.do(ctx, key, name, func(call once.Call) []byte {
+		c := command{call: call, named: name.ID != "", body: body}
+		return c.appendTo(begin(askCommand, key, len(body)))
+	})
 }
 
 // Read has the machine of the key's partition answer a query, with every command in it that
@@ -135,7 +127,7 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 		if kind[0] != askCommand {
 			found, err = s.query(r.B)
 		} else if apart { // but a repeat, of what was carried out when the keys were together
-			_, known, wrong := s.calls.of(c.named).Find(c.call)
+			_, known, wrong := s.calls.look(c.call, c.named)
 			apart = !known && wrong == nil
 		}
 	}); err != nil {

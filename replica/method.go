@@ -102,22 +102,10 @@ func (t *Table[S]) callMethod(ctx context.Context, key, name string, args any, o
 	if err != nil {
 		return nil, err
 	}
-	m := called{call: call, named: call.ID != "", name: name, args: sent}
-	for {
-		if !m.named {
-			m.call = t.asker.unnamed(key)
-		}
-		answer, err := t.asker.ask(ctx, key, m.appendTo(fields.Append([]byte{askMethod}, rowOf(t.name, key))))
-		switch {
-		case errors.Is(err, errTooOld) && !m.named:
-			continue
-		case errors.Is(err, errTooOld):
-			err = ErrTooLate
-		case errors.Is(err, ErrTooLate) && !m.named:
-			err = ErrUnknown // as with a change
-		}
-		return answer, err
-	}
+	return t.asker.do(ctx, key, call, func(as once.Call) []byte {
+		m := called{call: as, named: call.ID != "", name: name, args: sent}
+		return m.appendTo(begin(askMethod, rowOf(t.name, key), len(sent)))
+	})
 }
 
 // errOlder: the caller's program is newer than this one.

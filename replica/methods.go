@@ -117,7 +117,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		found = r.at(name, now.clock)
 		now.seq, now.last = found.seq, max(r.last, epoch<<epochBits)
 		for _, m := range all {
-			switch first, repeated, err := r.calls.of(m.named).Find(m.call); {
+			switch first, repeated, err := r.calls.look(m.call, m.named); {
 			case err != nil:
 				known = append(known, outcome{m, forgotten(err, now.clock)})
 			case repeated:

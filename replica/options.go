@@ -1,9 +1,7 @@
 package replica
 
 import (
-	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -54,12 +52,4 @@ func nameOf(table, key string, all []Option) (once.Call, error) {
 	}
 	id := string(fields.Append(nil, rowOf(table, key))) + o.id
 	return once.Call{ID: id, Made: o.made, Sum: xxhash.Sum64(asked)}, nil
-}
-
-// unnamed returns the name of a change that has none. Names that follow each other are neighbours:
-// where they are stored in their order that costs less.
-func (a *asker) unnamed(key string) once.Call {
-	a.self.CompareAndSwap(0, rand.Uint64()) //#nosec G404 -- a name, not a secret
-	id := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, a.self.Load()), a.calls.Add(1))
-	return once.Call{ID: string(id), Made: a.clock(key)}
 }

@@ -185,15 +185,9 @@ func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error
 			return none, err
 		}
 		c.was, c.call, c.named = l.was.seq, call, named
-		if !named { // a call that is lost is repeated with the same ID; one after a conflict is another
-			c.call = t.asker.unnamed(key)
-		}
 		state, err := t.asker.change(ctx, key, &c)
-		switch {
-		case errors.Is(err, errConflict), errors.Is(err, errTooOld) && !named:
+		if errors.Is(err, errConflict) {
 			continue
-		case errors.Is(err, errTooOld):
-			err = ErrTooLate
 		}
 		if err != nil {
 			return none, err

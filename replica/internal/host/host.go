@@ -48,6 +48,9 @@ const (
 	MaxChange = 1<<20 + 4<<10
 	// maxUnderWay is how many of a partition may wait for replicas.
 	maxUnderWay = 1 << 14
+	// rules ends the name of the protocol, and changes when the same log would make another
+	// state: such nodes must not follow each other.
+	rules = "/2"
 )
 
 // State is what one partition's changes make of it. Its methods are called one at a
@@ -159,7 +162,9 @@ func New(c Config) *Host {
 	h := &Host{c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1), large: newGate(), parts: make(map[int]*partition)}
 	h.beside = join(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
-	h.mesh = mesh.New(mesh.Config{Kit: c.Kit, Name: c.Name, Gather: h.gather, Hear: h.hear, Serve: h.serve, Lost: h.lost})
+	h.mesh = mesh.New(mesh.Config{
+		Kit: c.Kit, Name: c.Name + rules, Gather: h.gather, Hear: h.hear, Serve: h.serve, Lost: h.lost,
+	})
 	return h
 }
 

@@ -28,7 +28,7 @@ type Call struct {
 	// Made is when the caller first made it, in a unit that the package does not care
 	// about; the Horizon has the same.
 	Made uint64
-	// Sum is a hash of what the call asks for.
+	// Sum is a hash of what the call asks for; for FindTurn, its turn.
 	Sum uint64
 }
 
@@ -46,6 +46,7 @@ type Answers struct {
 type answer struct {
 	Call
 	answer []byte
+	at     int // in the heap
 }
 
 // compare sorts by age. Calls of the same age go by their IDs, so that replicas agree.
@@ -67,13 +68,34 @@ func (a *Answers) Find(c Call) (first []byte, found bool, err error) {
 	return nil, false, nil
 }
 
-// Keep remembers the answer to a call that Find did not know. It owns the bytes from
-// now on.
+// FindTurn is Find where calls share an ID, one after the other: each has a higher Sum than the
+// one before, and is not Made earlier. Who makes the next one waits no more for those before,
+// which are ErrTooLate from then on.
+func (a *Answers) FindTurn(c Call) (first []byte, found bool, err error) {
+	switch known := a.byID[c.ID]; {
+	case known == nil || known.Sum == c.Sum:
+		return a.Find(c)
+	case c.Sum < known.Sum || c.Made < known.Made:
+		return nil, false, ErrTooLate
+	}
+	return nil, false, nil
+}
+
+// Has reports whether an answer is kept under an ID.
+func (a *Answers) Has(id string) bool { return a.byID[id] != nil }
+
+// Keep remembers the answer to a call that was found to be new, in the place of that to the turn
+// before. It owns the bytes from now on.
 func (a *Answers) Keep(c Call, first []byte) {
+	if k := a.byID[c.ID]; k != nil {
+		k.Call, k.answer = c, first
+		heap.Fix(&a.oldest, k.at)
+		return
+	}
 	if a.byID == nil {
 		a.byID = make(map[string]*answer)
 	}
-	k := &answer{c, first}
+	k := &answer{c, first, len(a.oldest)}
 	a.byID[c.ID] = k
 	heap.Push(&a.oldest, k)
 }
@@ -165,7 +187,10 @@ type byAge []*answer
 
 func (h byAge) Len() int           { return len(h) }
 func (h byAge) Less(i, j int) bool { return h[i].compare(h[j]) < 0 }
-func (h byAge) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h byAge) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].at, h[j].at = i, j
+}
 
 // Push is for package heap.
 func (h *byAge) Push(x any) { *h = append(*h, x.(*answer)) }

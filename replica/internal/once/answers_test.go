@@ -81,6 +81,43 @@ func TestOnce(t *testing.T) {
 	})
 }
 
+// TestTurns: however late and often the calls of some lanes arrive, none takes effect twice, the
+// newest of a lane is refused for its age alone, and a lane costs one answer.
+func TestTurns(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		var a Answers
+		var sent []Call
+		turns, done := map[string]uint64{}, map[Call]bool{}
+		for now := range uint64(80) {
+			if now == 0 || rapid.Bool().Draw(t, "another call") {
+				lane := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "lane")
+				turns[lane]++
+				sent = append(sent, Call{ID: lane, Made: now / 8, Sum: turns[lane]})
+			}
+			c := sent[len(sent)-1-rapid.IntRange(0, len(sent)-1).Draw(t, "age")]
+			switch first, found, err := a.FindTurn(c); {
+			case err != nil:
+				if c.Sum == turns[c.ID] && c.Made >= a.Horizon() {
+					t.Fatalf("%v is waited for, and refused: %v", c, err)
+				}
+			case found != done[c] || found && string(first) != fmt.Sprint(c):
+				t.Fatalf("%v, carried out: %v, is answered %q", c, done[c], first)
+			case !found:
+				a.Keep(c, fmt.Append(nil, c))
+				done[c] = true
+			}
+			if a.Len() > len(turns) {
+				t.Fatalf("%d answers for %d lanes", a.Len(), len(turns))
+			}
+			a.Limit(3)
+			if _, _, err := Read(a.AppendTo(nil)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 func TestReusedID(t *testing.T) {
 	t.Parallel()
 	var a Answers
