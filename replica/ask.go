@@ -161,9 +161,7 @@ func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, er
 				asked = b.node
 			}
 		}
-		soon, cancel := context.WithTimeout(ctx, pause)
-		a.way.wait(soon, version+1)
-		cancel()
+		a.rest(ctx, version)
 		select {
 		case <-ctx.Done():
 			return nil, gaveUp(ctx.Err())
@@ -172,6 +170,17 @@ func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, er
 		default:
 		}
 	}
+}
+
+// rest waits for the version after this one, or for a pause. No try begins in the last moment of
+// ctx: it would be cut off, and make an unknown outcome of what was certainly not done.
+func (a *asker) rest(ctx context.Context, version uint64) {
+	if end, ok := ctx.Deadline(); !ok || time.Until(end) > 2*pause {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, pause)
+		defer cancel()
+	}
+	a.way.wait(ctx, version+1)
 }
 
 // unserved are the errors of a partition that takes no calls until something is done about it.
