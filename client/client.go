@@ -43,8 +43,7 @@ type Client struct {
 	nodes   map[string]*circuit
 	budget  budget
 	closers []io.Closer
-	watched string             // the node that is asked for the next map
-	abandon context.CancelFunc // ends that question
+	watches [2]watch
 }
 
 type options struct {
@@ -334,8 +333,10 @@ func (c *Client) publish(m *Map) {
 		return
 	}
 	c.current.Store(m)
-	if c.abandon != nil && !m.active(c.watched) {
-		c.abandon() // its cluster has given the node up, of which it may never hear
+	for _, w := range c.watches {
+		if w.abandon != nil && !m.active(w.addr) {
+			w.abandon() // its cluster has given the node up, of which it may never hear
+		}
 	}
 	for id := range c.nodes {
 		if m.Node(id) == nil {

@@ -8,6 +8,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptrace"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +24,8 @@ const (
 	maxMap = 64 << 20
 	// fetchWithin bounds one fetch of a small map; a large one has more.
 	fetchWithin = 5 * time.Second
+	// hedgeAfter is how long a node may say nothing before the next one is asked as well.
+	hedgeAfter = 500 * time.Millisecond
 	// fetchPause is the least time between two maps, so that a cluster in turmoil is
 	// not asked for every version of its own.
 	fetchPause = 5 * time.Millisecond
@@ -47,7 +51,7 @@ func (c *Client) follow(seeds []string) {
 	watched := c.o.noStreams
 	wait := tryMin
 	for c.ctx.Err() == nil {
-		addr, err := c.fetchAny(seeds)
+		addr, err := c.fetchAny(seeds, "")
 		c.troubled(err)
 		if err != nil {
 			c.o.logger.Debug("no node answers with a map", "error", err)
@@ -58,7 +62,11 @@ func (c *Client) follow(seeds []string) {
 		wait = tryMin
 		if !watched {
 			watched = true
-			watching.Go(func() { c.watch(addr, seeds) })
+			c.mu.Lock()
+			c.watches[0].addr = addr
+			c.mu.Unlock()
+			watching.Go(func() { c.watch(0, addr, seeds) })
+			watching.Go(func() { c.watch(1, "", nil) })
 		}
 		wakeup.Sleep(c.ctx, fetchPause)
 		poll := time.NewTimer(c.o.poll + rand.N(c.o.poll/5+1)) //#nosec G404 -- jitter is no secret
@@ -71,38 +79,45 @@ func (c *Client) follow(seeds []string) {
 	}
 }
 
+// watch is a question for the next map. A client has two, with different nodes: one that hangs
+// would not tell that it has been replaced.
+type watch struct {
+	addr    string
+	abandon context.CancelFunc
+}
+
 // watch asks a node for the next map, which answers when there is one, and so on until the
 // client is closed. Where nobody keeps the question, asking must not become a poll of its own.
-func (c *Client) watch(addr string, seeds []string) {
+func (c *Client) watch(i int, addr string, seeds []string) {
 	pause := watchMin
 	for c.ctx.Err() == nil {
 		known, began := c.Map(), c.now()
 		ctx, cancel := context.WithCancel(c.ctx)
 		c.mu.Lock()
-		c.watched, c.abandon = addr, cancel
-		c.mu.Unlock()
-		err := c.fetch(ctx, addr, watchFor)
-		cancel()
-		if err == nil && c.Map() != known {
-			pause = watchMin
-			wakeup.Sleep(c.ctx, fetchPause)
-			continue
+		other := c.watches[1-i].addr
+		if addr == other {
+			addr = ""
 		}
-		if c.now()-began >= steady { // its node has died, perhaps, and others tell what follows
+		c.watches[i] = watch{addr, cancel}
+		c.mu.Unlock()
+		told := addr != "" && c.fetch(ctx, addr, watchFor) == nil && c.Map() != known
+		if told || c.now()-began >= steady { // or its node has died, and others tell what follows
 			pause = watchMin
-		} else {
-			wakeup.Sleep(c.ctx, pause/2+rand.N(pause)) //#nosec G404 -- jitter is no secret
+			wakeup.Sleep(ctx, fetchPause)
+		} else { // without a node, until the next map at most: it may have one
+			wakeup.Sleep(ctx, pause/2+rand.N(pause)) //#nosec G404 -- jitter is no secret
 			pause = min(2*pause, watchMax)
 		}
-		if other, err := c.fetchAny(seeds); err == nil {
-			addr = other
+		cancel()
+		if !told {
+			addr, _ = c.fetchAny(seeds, other) // follow tells why nobody answers
 		}
 	}
 }
 
 // fetchAny fetches the map from the first node that answers, which it returns: the known ones
-// in random order, then the seeds.
-func (c *Client) fetchAny(seeds []string) (string, error) {
+// in random order, then the seeds, but for one.
+func (c *Client) fetchAny(seeds []string, but string) (string, error) {
 	var addrs []string
 	if m := c.Map(); m != nil {
 		for _, n := range m.Nodes {
@@ -112,16 +127,38 @@ func (c *Client) fetchAny(seeds []string) (string, error) {
 		}
 		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	}
-	var errs []error
-	for _, addr := range append(addrs, seeds...) {
-		if c.ctx.Err() != nil {
-			return "", ErrClosed
-		}
-		err := c.fetch(c.ctx, addr, 0)
-		if err == nil {
-			return addr, nil
-		}
-		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+	return c.fetchFirst(slices.DeleteFunc(append(addrs, seeds...), func(a string) bool { return a == but }))
+}
+
+// fetchFirst asks nodes in turn until one has given the map. One that hangs holds up the next for
+// hedgeAfter, and is still listened to.
+func (c *Client) fetchFirst(addrs []string) (string, error) {
+	ctx, found := context.WithCancel(c.ctx)
+	defer found()
+	var asking sync.WaitGroup
+	errs, asked := make([]error, len(addrs)), 0
+	for ; asked < len(addrs) && ctx.Err() == nil; asked++ {
+		i := asked
+		turn, next := context.WithCancel(ctx)
+		silent := time.AfterFunc(hedgeAfter, next)
+		trace := &httptrace.ClientTrace{GotFirstResponseByte: func() { silent.Stop() }}
+		asking.Go(func() {
+			defer next()
+			defer silent.Stop()
+			if err := c.fetch(httptrace.WithClientTrace(ctx, trace), addrs[i], 0); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", addrs[i], err)
+				return
+			}
+			found()
+		})
+		<-turn.Done()
+	}
+	asking.Wait()
+	if c.ctx.Err() != nil {
+		return "", ErrClosed
+	}
+	if i := slices.Index(errs[:asked], nil); i >= 0 {
+		return addrs[i], nil
 	}
 	return "", errors.Join(errs...)
 }
@@ -183,6 +220,9 @@ func (c *Client) fetch(ctx context.Context, addr string, wait time.Duration) err
 	if len(body) > maxMap {
 		return fmt.Errorf("the map is larger than %d bytes", maxMap)
 	}
+	if m := c.Map(); m != nil && m.etag != etag && m.etag == resp.Header.Get("ETag") {
+		return nil // another node was quicker
+	}
 	m, err := parseMap(body, c.o.service)
 	if err != nil {
 		return err
@@ -193,7 +233,7 @@ func (c *Client) fetch(ctx context.Context, addr string, wait time.Duration) err
 		return fmt.Errorf("the node belongs to another cluster (%s, ours is %s)", m.ClusterID, old.ClusterID)
 	}
 	c.publish(m)
-	if old := c.current.Load(); old.Version > m.Version {
+	if old := c.current.Load(); old.Version > m.Version && wait == 0 {
 		return fmt.Errorf("the node is behind: version %d, known is %d", m.Version, old.Version)
 	}
 	return nil

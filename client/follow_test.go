@@ -103,7 +103,7 @@ func TestAnExpelledNodeIsNotWaitedFor(t *testing.T) {
 		c.mu.Unlock()
 		cl.Refresh()
 		time.Sleep(time.Second)
-		if c.watches.Load() != 2 || c.last.Load() == old {
+		if c.watches.Load() != 3 || c.last.Load() == old {
 			t.Errorf("%d questions, the last one to %v; %s is down", c.watches.Load(), c.last.Load(), old)
 		}
 		c.lead("b")
@@ -130,9 +130,9 @@ func TestNewsAreFetchedAtOnce(t *testing.T) {
 		}
 		fetches := c.fetches.Load()
 		cl.Refresh()
-		time.Sleep(time.Millisecond)
+		time.Sleep(2 * time.Millisecond) // a dial and a request: three trips of 0.4 ms at most
 		if c.fetches.Load() != fetches+1 {
-			t.Fatal("nothing was fetched too early")
+			t.Fatalf("%d fetches came too early, want 1", c.fetches.Load()-fetches)
 		}
 		if took := change("b"); took > 3*time.Millisecond {
 			t.Errorf("the change was known after %v", took)

@@ -121,8 +121,8 @@ func (o *outside) follow() {
 		ctx, cancel := context.WithTimeout(o.ctx, lookEvery)
 		_, err := o.client.WaitVersion(ctx, version+1)
 		cancel()
-		if err != nil {
-			wakeup.Sleep(o.ctx, refreshEvery) // no node tells just now, or nothing has changed
+		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			wakeup.Sleep(o.ctx, refreshEvery) // no node tells just now
 		}
 		m := o.client.Map()
 		version = m.Version
@@ -130,6 +130,9 @@ func (o *outside) follow() {
 		clear(o.shut)
 		for to, s := range o.streams {
 			s.End(func(partition int) bool {
+				if err != nil { // calls wait and no news come: who would tell may hang as well
+					o.client.Refresh()
+				}
 				p := m.Partitions[partition].Primary
 				return p != nil && p.ID == to.node
 			})

@@ -294,3 +294,38 @@ func TestFreshModule(t *testing.T) {
 		t.Errorf("the program says %q, and the table has %+v, %v", said, s, err)
 	}
 }
+
+// TestOutsideHearsPastSilence: nodes that fall silent do not tell a client that they were replaced.
+// Whichever they are, it finds out: at once for one, within a few seconds for two.
+func TestOutsideHearsPastSilence(t *testing.T) {
+	virtual(t, 5, Options{}, func(l *lab.Lab[*Table[int]]) {
+		for _, silent := range [][]int{{1}, {1, 2}} {
+			time.Sleep(10 * time.Second) // all vote, and lead their share
+			var writers sync.WaitGroup
+			for range 12 {
+				writers.Go(func() {
+					c := outsider(l)
+					defer c.Close()
+					table, err := Dial[int](c, "table", Options{})
+					within := map[int]time.Duration{1: 900 * time.Millisecond, 2: 4 * time.Second}[len(silent)]
+					for i := 0; i < 60 && err == nil; i++ {
+						ctx, cancel := context.WithTimeout(l.T.Context(), within)
+						err = table.Set(ctx, strconv.Itoa(i%20), 1)
+						cancel()
+						time.Sleep(30 * time.Millisecond)
+					}
+					if err != nil {
+						l.T.Errorf("with nodes %v silent: %v", silent, err)
+					}
+				})
+			}
+			time.Sleep(time.Second)
+			for _, i := range silent {
+				l.Net.Isolate(lab.IP(i))
+			}
+			writers.Wait()
+			l.Net.Heal()
+			l.Healthy()
+		}
+	})
+}
