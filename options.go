@@ -88,6 +88,12 @@ type Options struct {
 	// interval times the failures that they wait for. At most 4.5 s: Stop takes no
 	// longer for it than it may without. Default 0.
 	Withdraw time.Duration
+	// MinLease is how long a lease lasts while all nodes answer at once: 50 ms to 1.5 s. A node
+	// that hangs or is cut off is replaced after about that and a quarter more, and so is one that
+	// merely stalls for as long. Leases are renewed twice in their time, which is most of what an
+	// idle node does; where answers are slow they grow by themselves. That of the node which leads
+	// Raft counts: give all the same. Default 400 ms.
+	MinLease time.Duration
 	// Profile tunes failure detection by gossip. Default ProfileLAN.
 	Profile Profile
 	// CrashLinksOff switches crash links off, for networks in which a proxy between

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
@@ -48,12 +49,16 @@ func openServerSide(ctx context.Context, dir string) (store, error) {
 const tableName = "peers"
 
 // openTable starts nodes of this program with a replica.Table.
-func openTable(ctx context.Context, dir string) (store, error) {
+func openTable(node string) func(ctx context.Context, dir string) (store, error) {
+	return func(ctx context.Context, dir string) (store, error) { return formTable(ctx, dir, node) }
+}
+
+func formTable(ctx context.Context, dir, node string) (store, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	k, err := formClusterKit(ctx, dir, self, map[string]string{nodeVariable: "table"})
+	k, err := formClusterKit(ctx, dir, self, map[string]string{nodeVariable: node})
 	if err != nil {
 		return nil, err
 	}
@@ -68,11 +73,11 @@ func openTable(ctx context.Context, dir string) (store, error) {
 }
 
 // serveTable is such a node.
-func serveTable(ctx context.Context) error {
+func serveTable(ctx context.Context, minLease time.Duration) error {
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: os.Getenv("NODE_ID"), DataDir: os.Getenv("DATA_DIR"), JoinAddr: os.Getenv("JOIN_ADDR"),
 		HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"), GossipAddr: os.Getenv("GOSSIP_ADDR"),
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		MinLease: minLease, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		return err

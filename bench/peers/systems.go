@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/figures"
 )
@@ -11,7 +12,8 @@ const nodeVariable = "PEERS_NODE"
 
 // nodes are what this program can be a node of: systems that are libraries.
 var nodes = map[string]func(context.Context) error{
-	"table":           serveTable,
+	"table":           func(ctx context.Context) error { return serveTable(ctx, 0) },
+	"table-fast":      func(ctx context.Context) error { return serveTable(ctx, 60*time.Millisecond) },
 	"dragonboat":      serveDragonboat(200),
 	"recipe":          serveRecipe,
 	"dragonboat-fast": serveDragonboat(20),
@@ -26,7 +28,8 @@ const (
 // systems are compared, in this order. Three copies of everything are kept by all.
 var systems = []system{
 	{figures.Ours, "server-side", "3 disks", linearizable, openServerSide},
-	{figures.Ours, "replica.Table", "3 disks", linearizable, openTable},
+	{figures.Ours, "replica.Table", "3 disks", linearizable, openTable("table")},
+	{figures.Ours, "replica.Table, fast", "3 disks", linearizable, openTable("table-fast")},
 	{"etcd", "defaults", "2 of 3 disks", linearizable, openEtcd()},
 	{"etcd", "fast", "2 of 3 disks", linearizable, openEtcd("--heartbeat-interval=10", "--election-timeout=100")},
 	{"dragonboat", "as its examples", "2 of 3 disks", linearizable, openFronted("dragonboat", 3)},

@@ -75,6 +75,9 @@ func New(o Options) (*Config, error) {
 	if o.Withdraw < 0 || o.Withdraw > maxWithdraw {
 		bad("Withdraw %v: use at most %v", o.Withdraw, maxWithdraw)
 	}
+	if o.MinLease != 0 && (o.MinLease < lease.Least || o.MinLease > lease.Longest) {
+		bad("MinLease %v: use %v to %v", o.MinLease, lease.Least, lease.Longest)
+	}
 	s.Profile = cmp.Or(o.Profile, ProfileLAN)
 	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, s.Profile) {
 		bad("Profile %q: use local, lan or wan", o.Profile)

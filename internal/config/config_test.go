@@ -61,6 +61,7 @@ func TestWrongOptionsNameTheField(t *testing.T) {
 		{func(o *Options) { o.Config = &topology.Config{PartitionCount: -1} }, "Options.Config.PartitionCount"},
 		{func(o *Options) { o.Config = &topology.Config{ReplicationFactor: 99} }, "Options.Config.ReplicationFactor"},
 		{func(o *Options) { o.Withdraw = time.Minute }, "Options.Withdraw"},
+		{func(o *Options) { o.MinLease = time.Millisecond }, "Options.MinLease"},
 		{func(o *Options) { o.MaxVoters = 4 }, "Options.MaxVoters"},
 		{func(o *Options) { o.AuthToken = "secret" }, "Options.AuthToken has 6 characters"},
 		{func(o *Options) { o.AuthToken = strings.Repeat("x", 513) }, "Options.AuthToken has 513 characters"},

@@ -33,6 +33,7 @@ type Options struct {
 	HealAfter       time.Duration
 	MaxVoters       int
 	Withdraw        time.Duration
+	MinLease        time.Duration
 	Profile         Profile
 	CrashLinksOff   bool
 	TLS             *TLS

@@ -5,6 +5,7 @@
 // A lease lasts 0.4 s where answers come at once, so that a node that hangs is soon
 // replaced, and up to 1.5 s where nodes are far, packets get lost or processors are busy
 // (duration.go). The leader decides on the duration D, and tells it with every round.
+// Config.Shortest allows less than 0.4 s: for such a D, read D/4 wherever this says 100 ms.
 //
 // The Raft leader grants. Every half of D it begins a round: it asks every active node,
 // and each answers with its current Raft term and with a request for a lease. A node that

@@ -44,9 +44,9 @@ type Electorate struct {
 }
 
 // Overdue returns how long after its beginning a lease of duration d is over
-// for everybody: d on a clock that is 1 % slow, and 100 ms for what is between
-// reading a clock and acting on it.
-func Overdue(d time.Duration) time.Duration { return d + d/100 + 100*time.Millisecond }
+// for everybody: d on a clock that is 1 % slow, and a quarter of d, 100 ms at most, for
+// what is between reading a clock and acting on it.
+func Overdue(d time.Duration) time.Duration { return d + d/100 + min(d/4, 100*time.Millisecond) }
 
 // Granter decides for one leadership: a value without I/O or a clock. now is
 // the leader's monotonic time throughout.

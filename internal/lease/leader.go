@@ -204,7 +204,7 @@ func (l *Leases) adapt(slow time.Duration) {
 	if slow == 0 {
 		return
 	}
-	d := l.lead.lasts.after(slow, l.c.Clock.Now())
+	d := l.lead.lasts.after(slow, l.c.Shortest, l.c.Clock.Now())
 	l.lead.granter.SetDuration(d)
 	if d > l.lead.cycle.d {
 		l.lead.cycle.hurry() // it counts once a quorum was told

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -47,7 +48,7 @@ type Topology interface {
 	Registration() uint64
 }
 
-// Config is what Leases are made of. All fields but Speaks are required.
+// Config is what Leases are made of. All fields but Speaks and Shortest are required.
 type Config struct {
 	Self    Incarnation
 	Streams Streams
@@ -57,6 +58,8 @@ type Config struct {
 	Consensus Consensus
 	Topology  Topology
 	Clock     Clock
+	// Shortest replaces the constant of that name while this node leads: Least to Longest.
+	Shortest time.Duration
 	// Fit reports whether this node can do what a primary must; while it
 	// cannot, it asks for no lease, and the one that it holds runs out. It must
 	// not block.
@@ -105,7 +108,11 @@ type Leases struct {
 // New returns a node's leases; Run runs them.
 func New(c Config) *Leases {
 	now := c.Clock.Now()
-	l := &Leases{c: c, holder: NewHolder(), record: newRecord(now), told: Shortest, asked: now, since: now, meter: newMeter(c.Clock)}
+	c.Shortest = cmp.Or(c.Shortest, Shortest)
+	l := &Leases{
+		c: c, holder: NewHolder(), record: newRecord(now), told: c.Shortest, asked: now, since: now,
+		meter: newMeter(c.Clock),
+	}
 	l.lead.links = make(map[Incarnation]*link)
 	l.lead.news = make(chan struct{}, 1)
 	return l

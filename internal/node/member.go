@@ -86,7 +86,7 @@ func (n *Node) launch(w joinTarget) (err error) {
 	r.leases = lease.New(lease.Config{
 		Self:    r.record.Run(),
 		Streams: port.Streams(peer.Lease), Speaks: r.hears, Consensus: r.store, Topology: r, Clock: s.Clock, Fit: r.store.Fit,
-		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Logger: s.Logger,
+		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
 	})
 	wake, _ = r.news.Subscribe()
 	r.loop = rebalance.NewLoop(rebalance.LoopConfig{
