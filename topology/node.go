@@ -141,9 +141,11 @@ func (n *Node) KeepsLeading() bool {
 // Service returns the address of the named service on the node, or "".
 func (n *Node) Service(name string) string { return n.Services[name] }
 
-// SameRecord reports whether a registration of m would change nothing in n.
+// SameRecord reports whether a registration of m would change nothing in n. It does not
+// change a weight that an operator has set.
 func (n *Node) SameRecord(m *Node) bool {
 	return n.ID == m.ID && n.UUID == m.UUID && n.Incarnation == m.Incarnation &&
 		n.Name == m.Name && n.IP == m.IP && n.RaftAddr == m.RaftAddr && n.GossipAddr == m.GossipAddr &&
-		n.Zone == m.Zone && n.Weight == m.Weight && n.Volatile == m.Volatile && maps.Equal(n.Services, m.Services)
+		n.Zone == m.Zone && (n.WeightSet || n.Weight == m.Weight) &&
+		n.Volatile == m.Volatile && maps.Equal(n.Services, m.Services)
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -33,4 +34,25 @@ func TestWhatReadinessWaitsFor(t *testing.T) {
 	if why := unsettled(top, "new", true); why != "" {
 		t.Errorf("two live copies are there, and the new node waits: %s", why)
 	}
+}
+
+// TestAWeightOfAnOperatorLeavesANodeReady: its record differs from its options then, and is its own all the same.
+func TestAWeightOfAnOperatorLeavesANodeReady(t *testing.T) {
+	virtual(t, func(t *testing.T, l *lab) {
+		n := l.cluster(t, 3)[1]
+		if err := n.Operate(t.Context(), topology.SetWeight{Node: n.ID(), Weight: 2}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second) // roles move
+		before := n.Consensus().LastLogIndex
+		time.Sleep(10 * time.Second)
+		if grown := n.Consensus().LastLogIndex - before; grown != 0 {
+			t.Errorf("the log of a cluster at rest has grown by %d entries", grown)
+		}
+		for _, check := range n.Ready() {
+			if !check.OK {
+				t.Errorf("not ready: %+v", check)
+			}
+		}
+	})
 }
