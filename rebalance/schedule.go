@@ -73,7 +73,7 @@ func (s *schedule) compare(p *topology.Partition, target []int32) want {
 		// A replica in error stays, for people to see and as the memory of what
 		// not to try again, until it is reset or its node goes or restarts.
 		k, ok := s.board.number[r.Node]
-		if ok && slices.Contains(target, k) || r.State == topology.ReplicaError && s.t.Active(r.Node) && s.t.Node(r.Node).Staying() {
+		if ok && slices.Contains(target, k) || r.State == topology.ReplicaError && s.t.Node(r.Node).Staying() {
 			continue
 		}
 		w.drop = append(w.drop, r.Node)
@@ -165,7 +165,7 @@ func (s *schedule) roles() {
 func (s *schedule) drain() bool {
 	waiting := false
 	for _, w := range s.wants {
-		k := slices.IndexFunc(w.drop, func(id string) bool { return leaving(s.t.Node(id)) })
+		k := slices.IndexFunc(w.drop, func(id string) bool { return s.t.Node(id).Draining() })
 		switch {
 		case k < 0:
 		case len(w.add) == 0: // with nowhere to go it is let go, or stays: that blocks nobody else
@@ -231,9 +231,4 @@ func (s *schedule) shrink(w want, drop []string, reason topology.MoveReason) {
 		m.To, m.Role = to.ID, true
 	}
 	s.cmds = append(s.cmds, m)
-}
-
-// leaving reports whether an operator wants the node empty.
-func leaving(n *topology.Node) bool {
-	return n.Intent == topology.IntentDrain || n.Intent == topology.IntentLeave
 }

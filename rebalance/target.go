@@ -17,15 +17,22 @@ type board struct {
 	problem placement.Problem
 }
 
-// newBoard returns the board of the nodes that may hold replicas: active ones,
-// and those that are down but expected back, which keep what they have.
+// mayKeepReplicas reports whether a node is active and stays, or is down and expected back.
+func mayKeepReplicas(in *Input, n *topology.Node) bool {
+	if n.State == topology.NodeActive {
+		return n.Staying()
+	}
+	after := healAfter(in, n)
+	return after < 0 || !n.Draining() && in.age(Fact{Kind: FactDown, Incarnation: n.Run()}) < after
+}
+
+// newBoard returns the board of the nodes that may keep replicas.
 func newBoard(in *Input) *board {
 	t := in.Topology
 	b := &board{number: make(map[string]int32)}
 	slow := slowNodes(in)
 	for _, n := range t.Nodes {
-		if after := healAfter(in, n); n.State == topology.NodeActive && !n.Staying() || n.State != topology.NodeActive && after >= 0 &&
-			(leaving(n) || in.age(Fact{Kind: FactDown, Incarnation: n.Run()}) >= after) {
+		if !mayKeepReplicas(in, n) {
 			continue
 		}
 		away := n.State != topology.NodeActive
@@ -57,7 +64,7 @@ func (b *board) replicas(t *topology.Topology, p *topology.Partition, urgent boo
 		if urgent && !t.Active(r.Node) {
 			continue
 		}
-		if r.State == topology.ReplicaLeaving || r.State == topology.ReplicaError || p.Move != nil && !p.Move.Role && r.Node == p.Move.From {
+		if !r.TakesWrites() || p.Move != nil && !p.Move.Role && r.Node == p.Move.From {
 			continue
 		}
 		if k, ok := b.number[r.Node]; ok {
@@ -158,7 +165,7 @@ func newMoves(in *Input, out *Output) []topology.Command {
 		wait = 0
 	}
 	out.deadline(wait)
-	if len(cmds) > 0 || wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, leaving)) {
+	if len(cmds) > 0 || wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {

@@ -33,7 +33,7 @@ func (c SetIntent) apply(d *draft) Outcome {
 // successors reports whether other nodes may take over what the node has. Whoever is
 // told to leave may be one: when all are, nobody goes, since the cluster is stopped.
 func (t *Topology) successors(n *Node, intent NodeIntent) bool {
-	return intent != IntentDrain && intent != IntentLeave || slices.ContainsFunc(t.Nodes, func(other *Node) bool {
+	return !intent.drains() || slices.ContainsFunc(t.Nodes, func(other *Node) bool {
 		return other.ID != n.ID && (other.Staying() || intent == IntentLeave && other.State == NodeActive)
 	})
 }

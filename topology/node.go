@@ -60,9 +60,8 @@ const (
 	IntentLeave NodeIntent = "leave"
 )
 
-func (i NodeIntent) valid() bool {
-	return i == IntentNone || i == IntentCordon || i == IntentDrain || i == IntentLeave
-}
+func (i NodeIntent) drains() bool { return i == IntentDrain || i == IntentLeave }
+func (i NodeIntent) valid() bool  { return i == IntentNone || i == IntentCordon || i.drains() }
 
 // Node is one process that embeds ClusterKit. Values inside a Topology are
 // immutable: copy before changing one, Services included.
@@ -125,13 +124,14 @@ func (n *Node) Run() Incarnation { return Incarnation{UUID: n.UUID, Number: n.In
 // no operator has cordoned or drained it.
 func (n *Node) Eligible() bool { return n.State == NodeActive && n.Intent == IntentNone }
 
+// Draining reports whether an operator wants the node empty: it is drained, or leaves.
+func (n *Node) Draining() bool { return n.Intent.drains() }
+
 // Staying reports whether the node is active and not on its way out.
-func (n *Node) Staying() bool {
-	return n.State == NodeActive && n.Intent != IntentDrain && n.Intent != IntentLeave
-}
+func (n *Node) Staying() bool { return n.State == NodeActive && !n.Draining() }
 
 // MayLead reports whether the node should be given primary roles.
-func (n *Node) MayLead() bool { return n.Eligible() && n.Restart == 0 && !n.Flapping && !n.Unreached }
+func (n *Node) MayLead() bool { return n.Eligible() && n.KeepsLeading() }
 
 // KeepsLeading reports whether the node should keep the primary roles that it has.
 func (n *Node) KeepsLeading() bool {

@@ -56,7 +56,7 @@ func (t *Topology) Loads() map[string]Load {
 	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
 			l, ok := out[r.Node]
-			if !ok || r.State == ReplicaLeaving || r.State == ReplicaError {
+			if !ok || !r.TakesWrites() {
 				continue
 			}
 			l.Replicas++

@@ -144,12 +144,18 @@ func (t *Topology) Sources(p *Partition, target string) []*Node {
 	return out
 }
 
+// Receives reports whether the partition's writes must reach the node.
+func (t *Topology) Receives(p *Partition, node string) bool {
+	r := p.Replica(node)
+	return r != nil && r.TakesWrites() && t.Active(node)
+}
+
 // Receivers returns the active nodes that the partition's writes must reach beside its primary:
 // replicas that are in-sync, and those that copy.
 func (t *Topology) Receivers(p *Partition) []Node {
 	var out []Node
 	for _, r := range p.Replicas {
-		if r.Node != p.Primary && r.TakesWrites() && t.Active(r.Node) {
+		if r.Node != p.Primary && t.Receives(p, r.Node) {
 			out = append(out, *t.Node(r.Node))
 		}
 	}

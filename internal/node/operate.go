@@ -73,7 +73,7 @@ func (n *Node) awaitEmpty(ctx context.Context, nodeID string, progress func(Drai
 		if node == nil {
 			return true, nil
 		}
-		if node.Intent != topology.IntentDrain && node.Intent != topology.IntentLeave {
+		if !node.Draining() {
 			return false, fmt.Errorf("%w: the drain of %s was called off", topology.ErrConflict, nodeID)
 		}
 		var now DrainProgress

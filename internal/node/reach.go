@@ -126,6 +126,5 @@ func (r *reach) next(t *topology.Topology, id string) (missedWrite, bool) {
 // due reports whether the node takes the write still: in the epoch of its owner, as a replica.
 func (w missedWrite) due(t *topology.Topology, id string) bool {
 	p := t.Partitions[w.partition.Index]
-	r := p.Replica(id)
-	return p.Epoch == w.partition.Epoch && r != nil && r.TakesWrites() && t.Active(id)
+	return p.Epoch == w.partition.Epoch && t.Receives(p, id)
 }

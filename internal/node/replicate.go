@@ -104,7 +104,7 @@ func (o Owned) needs(n topology.Node) bool {
 	t := o.node.Topology()
 	p := t.Partitions[o.partition.Index]
 	r := p.Replica(n.ID)
-	return r != nil && r.TakesWrites() && t.Active(n.ID) && (r.State == topology.ReplicaInSync ||
+	return t.Receives(p, n.ID) && (r.State == topology.ReplicaInSync ||
 		r.Session == o.partition.Replica(n.ID).Session && !o.node.reach.waits(p, r))
 }
 
