@@ -109,7 +109,6 @@ type Gossip struct {
 	start     time.Time
 	rejoin    chan struct{} // cap 1
 	succeeded chan struct{} // cap 1: a run waits for the end of another one
-	looked    time.Time     // when the last attempt ended; of Run's goroutine
 
 	life   chan struct{} // cap 1, held by Leave and Close: nothing is asked of memberlist after its shutdown
 	closed bool
@@ -238,6 +237,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		wg.Go(func() { g.links.run(ctx) })
 	}
 	wg.Go(func() { g.succession(ctx) })
+	var looked time.Time // when the last attempt ended
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -245,13 +245,13 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-g.rejoin:
-			if !g.pause(ctx) {
+			if !looked.IsZero() && !wakeup.Sleep(ctx, lookAgain-time.Since(looked)) {
 				return nil
 			}
 		case <-timer.C:
 		}
 		g.reunite(ctx)
-		g.looked = time.Now()
+		looked = time.Now()
 		// Jitter keeps nodes that started together from asking together.
 		timer.Reset(rejoinEvery*3/4 + rand.N(rejoinEvery/2)) //#nosec G404 -- jitter is no secret
 	}
@@ -261,11 +261,6 @@ func (g *Gossip) Run(ctx context.Context) error {
 // been heard elsewhere, so that a cut is healed. It may be called as often as one
 // likes, and does not block.
 func (g *Gossip) Look() { wakeup.Signal(g.rejoin) }
-
-// pause keeps attempts apart, and reports whether ctx still runs.
-func (g *Gossip) pause(ctx context.Context) bool {
-	return g.looked.IsZero() || wakeup.Sleep(ctx, lookAgain-time.Since(g.looked))
-}
 
 // reunite joins every known address at which nobody is known to be alive, some at
 // once: one that is cut off must not hold up those behind it. Who answers tells of all

@@ -3,12 +3,12 @@ package hooks
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -118,12 +118,5 @@ func problem(err error) string {
 	return cmp.Or(text, "the hook failed")
 }
 
-// pauseBefore returns the pause before the next attempt: exponential with
-// jitter, so that hooks that failed together do not come back together.
-func pauseBefore(attempt int) time.Duration {
-	d := backoffMin << min(attempt-1, 20)
-	if d > backoffMax || d <= 0 {
-		d = backoffMax
-	}
-	return d/2 + rand.N(d/2+1) //#nosec G404 -- jitter is no secret
-}
+// pauseBefore returns the pause before the next attempt.
+func pauseBefore(attempt int) time.Duration { return wakeup.Backoff(attempt, backoffMin, backoffMax) }

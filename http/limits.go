@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/local"
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 	"github.com/skshohagmiah/clusterkit/internal/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 
 // Strangers are those who have shown no permission. Their connections share one room
@@ -166,18 +167,11 @@ func await(r *http.Request, t *toll, cost, most time.Duration, probe bool) *fail
 	if wait > most && !probe {
 		return &failure{codeBusy, "too many requests without permission are waiting: try again later, or show the token"}
 	}
-	if wait == 0 {
-		return nil
-	}
-	timer := time.NewTimer(min(wait, most))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-r.Context().Done():
+	if wait > 0 && !wakeup.Sleep(r.Context(), min(wait, most)) {
 		t.pay(time.Now(), -cost, forever) // others need not wait for who has gone
 		return &failure{codeBusy, "the client has gone"}
 	}
+	return nil
 }
 
 // forever is for costs that have arisen already.

@@ -6,6 +6,8 @@ import (
 	"runtime/pprof"
 	"runtime/trace"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 
 // Profiles are served by package runtime/pprof alone: importing net/http/pprof
@@ -61,12 +63,7 @@ func during(w http.ResponseWriter, r *http.Request, seconds int, start func() er
 		return err
 	}
 	defer stop()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-r.Context().Done():
-	}
+	wakeup.Sleep(r.Context(), d)
 	return nil
 }
 

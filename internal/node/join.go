@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	mathrand "math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -325,11 +324,7 @@ func (b *base) entrance(ctx context.Context, addr string) (e ckhttp.Entrance, er
 	return e, nil
 }
 
-// backoff doubles from joinBackoffMin to joinBackoffMax with full jitter.
-type backoff struct{ limit time.Duration }
-
-// pause sleeps and reports whether ctx still runs.
-func (b *backoff) pause(ctx context.Context) bool {
-	b.limit = min(max(2*b.limit, joinBackoffMin), joinBackoffMax)
-	return wakeup.Sleep(ctx, b.limit/2+mathrand.N(b.limit/2+1)) //#nosec G404 -- jitter is no secret
+// backOff pauses after so many failures in a row, and reports whether ctx still runs.
+func backOff(ctx context.Context, failures int) bool {
+	return wakeup.Sleep(ctx, wakeup.Backoff(failures, joinBackoffMin, joinBackoffMax))
 }

@@ -202,14 +202,13 @@ func (n *Node) startMember(r *member) {
 // disk does: a node that does not lead yet is no reason to end.
 func (m *member) found(ctx context.Context, clusterID string) error {
 	hash := cmp.Or(m.settings.Hash, "xxhash64")
-	var b backoff
-	for {
+	for failures := 1; ; failures++ {
 		err := m.store.Bootstrap(ctx, topology.Found{ClusterID: clusterID, Config: m.settings.Cluster, Hash: hash})
 		if err == nil || errors.Is(err, raftstore.ErrHasState) || ctx.Err() != nil {
 			return nil
 		}
 		m.Logger.Warn("the cluster is not founded yet, and will be tried again", "error", err)
-		if !b.pause(ctx) {
+		if !backOff(ctx, failures) {
 			return nil
 		}
 	}

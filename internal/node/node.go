@@ -173,8 +173,7 @@ func (n *Node) start() error {
 // keepEntering tries for ever to find the cluster, with backoff and jitter. It never
 // founds one of its own.
 func (n *Node) keepEntering(ctx context.Context) error {
-	var b backoff
-	for b.pause(ctx) {
+	for failures := 1; backOff(ctx, failures); failures++ {
 		w, err := n.enter(ctx)
 		switch {
 		case err == nil:
@@ -247,9 +246,8 @@ func (n *Node) serveHTTP() error {
 		return certs.Context(inner(ctx, conn), conn)
 	}
 	n.task("http", func(ctx context.Context) error {
-		var b backoff
-		for l == nil {
-			if !b.pause(ctx) {
+		for failures := 1; l == nil; failures++ {
+			if !backOff(ctx, failures) {
 				return nil
 			}
 			if l, err = n.settings.Network.Listen(addr); err != nil && !mayAppear(addr, err) {

@@ -6,6 +6,7 @@ package wakeup
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -63,4 +64,12 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// Backoff returns the pause after so many failures in a row, counted from 1. Its limit doubles from
+// first to most. The pause is random, from half the limit up, so that callers that failed together
+// do not try again together.
+func Backoff(failures int, first, most time.Duration) time.Duration {
+	limit := min(first<<min(max(failures-1, 0), 20), most)
+	return limit/2 + rand.N(limit/2+1) //#nosec G404 -- jitter is no secret
 }
