@@ -26,7 +26,7 @@ import (
 type Profile uint8
 
 const (
-	// LAN is the default: a silent node is given up in about a second.
+	// LAN is the default: a silent node is given up within seven seconds.
 	LAN Profile = iota
 	// Local is for nodes on one machine.
 	Local
@@ -100,21 +100,18 @@ const (
 // Gossip is one node's view of who is there. Its methods may be called
 // concurrently.
 type Gossip struct {
+	*roster
 	c         Config
 	list      *memberlist.Memberlist
 	transport *transport
 	delegate  *delegate
 	links     *links
-	self      topology.Member
-	start     time.Time
 	rejoin    chan struct{} // cap 1
-	succeeded chan struct{} // cap 1: a run waits for the end of another one
 
 	life   chan struct{} // cap 1, held by Leave and Close: nothing is asked of memberlist after its shutdown
 	closed bool
 
-	mu    sync.Mutex
-	table *table
+	// Guarded by the roster's lock.
 	peers []Peer
 	seeds []string
 	// unheard is why an address could not be joined last.
@@ -143,15 +140,16 @@ func newGossip(c Config, t *transport) (*Gossip, error) {
 	}
 	self := c.Self
 	self.GossipAddr = net.JoinHostPort(host, port)
-	g := &Gossip{
-		c: c, transport: t, self: self, start: time.Now(), table: newTable(self), seeds: c.Seeds,
-		rejoin: make(chan struct{}, 1), succeeded: make(chan struct{}, 1), life: make(chan struct{}, 1),
+	g := &Gossip{c: c, transport: t, seeds: c.Seeds, rejoin: make(chan struct{}, 1), life: make(chan struct{}, 1)}
+	g.roster = &roster{
+		self: self, start: time.Now(), changed: c.Changed, table: newTable(self),
+		crashed: make(chan struct{}, 1), succeeded: make(chan struct{}, 1),
 	}
 	b, err := encodeMeta(meta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr})
 	if err != nil {
 		return nil, err
 	}
-	g.delegate = &delegate{g: g, meta: b}
+	g.delegate = &delegate{roster: g.roster, believe: c.Believe, meta: b}
 	mc, err := g.config()
 	if err != nil {
 		return nil, err
@@ -160,7 +158,7 @@ func newGossip(c Config, t *transport) (*Gossip, error) {
 		return nil, fmt.Errorf("gossip: start memberlist: %w", err)
 	}
 	if c.Links != nil {
-		g.links = newLinks(g)
+		g.links = &links{c: &g.c, roster: g.roster, changed: make(chan struct{}, 1), open: make(map[net.Conn]struct{})}
 	}
 	return g, nil
 }
@@ -333,13 +331,6 @@ func (g *Gossip) Close() {
 	_ = g.list.Shutdown() // logs its own errors, and returns none
 }
 
-// Report takes another witness's word.
-func (g *Gossip) Report(r topology.Crash) {
-	if g.update(func(t *table) bool { return t.crash(r, time.Since(g.start)) }) && g.links != nil {
-		wakeup.Signal(g.links.crashed)
-	}
-}
-
 // SetPeers tells gossip the committed nodes, the Raft leader and the voters:
 // whom to look for, and whom to keep links to. It does not block.
 func (g *Gossip) SetPeers(peers []Peer, leader string, voters []string) {
@@ -364,19 +355,6 @@ func (g *Gossip) SetPeers(peers []Peer, leader string, voters []string) {
 	}
 }
 
-// committedAddr returns the committed cluster port of a node, or "". What a
-// node says of its own address in a handshake is not evidence of anything.
-func (g *Gossip) committedAddr(uuid string) string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, p := range g.peers {
-		if p.UUID == uuid {
-			return p.RaftAddr
-		}
-	}
-	return ""
-}
-
 // AddSeeds adds gossip addresses to try, and has them tried at once.
 func (g *Gossip) AddSeeds(addrs []string) {
 	g.mu.Lock()
@@ -389,22 +367,12 @@ func (g *Gossip) AddSeeds(addrs []string) {
 	wakeup.Signal(g.rejoin)
 }
 
-// update changes the table, tells if anything changed, and reports whether it did.
-func (g *Gossip) update(f func(*table) bool) bool {
-	g.mu.Lock()
-	changed := f(g.table)
-	g.mu.Unlock()
-	if changed && g.c.Changed != nil {
-		g.c.Changed()
-	}
-	return changed
-}
-
 // delegate is memberlist's view of this package. Its methods run on
 // memberlist's goroutines, some under its locks: they copy and return.
 type delegate struct {
-	g    *Gossip
-	meta []byte
+	roster  *roster
+	believe func(gossip netip.Addr, raftAddr string) error // Config.Believe
+	meta    []byte
 
 	closed atomic.Bool // memberlist still calls after Shutdown
 }
@@ -422,10 +390,10 @@ func (d *delegate) heard(n *memberlist.Node, state topology.MemberState) {
 		return
 	}
 	m.State = state
-	d.g.update(func(t *table) bool {
+	d.roster.update(func(t *table) bool {
 		changed := t.heard(m)
 		if r := t.rows[m.UUID]; r != nil && r.contested() {
-			wakeup.Signal(d.g.succeeded)
+			wakeup.Signal(d.roster.succeeded)
 		}
 		return changed
 	})
@@ -438,14 +406,14 @@ func decode(n *memberlist.Node) (topology.Member, error) {
 // NotifyAlive refuses nodes whose name or metadata is not ours.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	m, err := decode(n)
-	if err != nil || d.g.c.Believe == nil || m.UUID == d.g.self.UUID {
+	if err != nil || d.believe == nil || m.UUID == d.roster.self.UUID {
 		return err
 	}
 	ip, ok := netip.AddrFromSlice(n.Addr)
 	if !ok {
 		return fmt.Errorf("gossip: %.40q has no IP address", m.NodeID)
 	}
-	if err := d.g.c.Believe(ip, m.RaftAddr); err != nil {
+	if err := d.believe(ip, m.RaftAddr); err != nil {
 		return fmt.Errorf("gossip: node %.40q is not believed: %w", m.NodeID, err)
 	}
 	return nil

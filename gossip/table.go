@@ -101,8 +101,7 @@ func (r *row) another(m topology.Member) bool {
 
 // succeed gives the row to the next run if the one that has it is over.
 func (r *row) succeed() bool {
-	over := r.member.State == topology.MemberDead || r.member.State == topology.MemberLeft
-	if !over || r.next.Incarnation == 0 {
+	if r.present() || r.next.Incarnation == 0 {
 		return false
 	}
 	r.next.Gone = r.member.Gone
@@ -234,8 +233,7 @@ func (t *table) crash(w topology.Crash, now time.Duration) bool {
 // forget drops the rows of nodes that are dead or left and no longer wanted.
 func (t *table) forget(wanted func(uuid string) bool) {
 	for uuid, r := range t.rows {
-		gone := r.member.State == topology.MemberDead || r.member.State == topology.MemberLeft
-		if gone && uuid != t.self && !wanted(uuid) {
+		if !r.present() && uuid != t.self && !wanted(uuid) {
 			delete(t.rows, uuid)
 		}
 	}
@@ -248,30 +246,4 @@ func (t *table) members() []topology.Member {
 	}
 	slices.SortFunc(out, func(a, b topology.Member) int { return strings.Compare(a.UUID, b.UUID) })
 	return out
-}
-
-// Found tells gossip of a run that was found at its cluster port, and reports whether
-// gossip had something else of this node.
-func (g *Gossip) Found(m topology.Member) bool {
-	return g.update(func(t *table) bool { return t.found(m) })
-}
-
-// Members returns the newest known incarnation of every node, this one
-// included, in the order of their UUIDs. The caller owns the slice.
-func (g *Gossip) Members() []topology.Member {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.table.members()
-}
-
-// Member returns the row of one node, and whether there is one. It does not
-// allocate.
-func (g *Gossip) Member(uuid string) (topology.Member, bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	r, ok := g.table.rows[uuid]
-	if !ok {
-		return topology.Member{}, false
-	}
-	return r.member, true
 }

@@ -42,7 +42,7 @@ func closedPort(t *testing.T, l *lab) {
 	o.Network = swallows{o.Network, closed}
 	first := start(t, o)
 	r := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr}).member.Load()
-	err := r.registerOnce(t.Context(), &seeker{r: r})
+	err := r.registerOnce(t.Context(), new(logAhead))
 	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+closed) {
 		t.Errorf("got %v", err)
 	}

@@ -18,76 +18,75 @@ import (
 // next one is twice as long.
 const seekAfter = 300 * time.Millisecond
 
-// seeker gives gossip new addresses to try while it knows nobody.
-type seeker struct {
-	r     *member
-	ahead map[string]*topology.Node // see raftstore.Ahead
-	index uint64                    // of the log when it was read
-	told  bool                      // see leaving
+// logAhead is what the log says of nodes beyond the applied topology: see raftstore.Ahead.
+type logAhead struct {
+	records map[string]*topology.Node // by UUID
+	index   uint64                    // of the log when it was read
+	leaving bool                      // see toldToLeave
 }
 
-// seek looks for members until one is known, or ctx ends.
-func (s *seeker) seek(ctx context.Context) {
-	for pause := seekAfter; wakeup.Sleep(ctx, pause) && s.r.anyMember() == ""; pause *= 2 {
-		s.ask(ctx)
+// discover looks for members until one is known, or ctx ends.
+func (m *member) discover(ctx context.Context, ahead *logAhead) {
+	for pause := seekAfter; wakeup.Sleep(ctx, pause) && m.anyMember() == ""; pause *= 2 {
+		m.askForSeeds(ctx, ahead)
 	}
 }
 
-// ask asks everybody who may be a member where it gossips: the Raft servers, at
+// askForSeeds asks everybody who may be a member where it gossips: the Raft servers, at
 // every address that this node's log has for them, and whom the options name.
 // The addresses of nodes that are gone may swallow what is sent to them, so that
 // all are asked at once, and each answer counts at once.
-func (s *seeker) ask(ctx context.Context) {
-	s.read()
+func (m *member) askForSeeds(ctx context.Context, ahead *logAhead) {
+	ahead.refresh(m.store)
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	defer asked.Wait()
-	for addr := range s.servers() {
+	for addr := range m.serverAddrs(ahead) {
 		asked.Go(func() {
-			if id, err := s.r.client.Identity(ctx, addr); err == nil && id.GossipAddr != "" {
-				s.r.gossip.AddSeeds([]string{id.GossipAddr})
+			if id, err := m.client.Identity(ctx, addr); err == nil && id.GossipAddr != "" {
+				m.gossip.AddSeeds([]string{id.GossipAddr})
 			}
 		})
 	}
-	for _, addr := range s.r.settings.Entrances() {
+	for _, addr := range m.settings.Entrances() {
 		asked.Go(func() {
 			// Asked of one that has no map either. Gossip itself refuses other clusters.
-			if e, err := s.r.entrance(ctx, addr); err == nil {
-				s.r.gossip.AddSeeds(e.GossipAddrs)
+			if e, err := m.entrance(ctx, addr); err == nil {
+				m.gossip.AddSeeds(e.GossipAddrs)
 			}
 		})
 	}
 }
 
-// read reads what the log says beyond the topology, if it has changed.
-func (s *seeker) read() {
-	if last := s.r.store.LastIndex(); last != s.index {
-		s.ahead, s.index = s.r.store.Ahead(), last
+// refresh reads the log again if it has changed.
+func (a *logAhead) refresh(store *raftstore.Store) {
+	if last := store.LastIndex(); last != a.index {
+		a.records, a.index = store.Ahead(), last
 	}
 }
 
-// leaving reports whether this node was told to leave, as far as it knows: after a start
+// toldToLeave reports whether this node was told to leave, as far as it knows: after a start
 // by its log alone. It remembers that when the others have removed its record.
-func (s *seeker) leaving() bool {
-	s.read()
-	if n, ok := s.ahead[s.r.record.UUID]; ok {
-		s.told = n.Intent == topology.IntentLeave && !s.r.identity.LeftSince(n.Incarnation)
-	} else if n := s.r.Topology().NodeByUUID(s.r.record.UUID); n != nil {
-		s.told = n.Intent == topology.IntentLeave
+func (m *member) toldToLeave(ahead *logAhead) bool {
+	ahead.refresh(m.store)
+	if n, ok := ahead.records[m.record.UUID]; ok {
+		ahead.leaving = n.Intent == topology.IntentLeave && !m.identity.LeftSince(n.Incarnation)
+	} else if n := m.Topology().NodeByUUID(m.record.UUID); n != nil {
+		ahead.leaving = n.Intent == topology.IntentLeave
 	}
-	return s.told
+	return ahead.leaving
 }
 
-// servers returns the addresses at which other Raft servers may be.
-func (s *seeker) servers() map[string]bool {
+// serverAddrs returns the addresses at which other Raft servers may be.
+func (m *member) serverAddrs(ahead *logAhead) map[string]bool {
 	addrs := make(map[string]bool)
-	for _, server := range s.r.store.Servers() {
-		if server.UUID == s.r.record.UUID {
+	for _, server := range m.store.Servers() {
+		if server.UUID == m.record.UUID {
 			continue
 		}
-		addrs[s.r.addressOf(server)] = true
-		if n, ok := s.ahead[server.UUID]; ok {
+		addrs[m.addressOf(server)] = true
+		if n, ok := ahead.records[server.UUID]; ok {
 			addrs[n.RaftAddr] = true
 		}
 	}

@@ -73,23 +73,24 @@ func (r *reach) serve(t *topology.Topology, p *topology.Partition) error {
 	return nil
 }
 
-// miss has a write offered to a node until it takes one.
-func (r *reach) miss(n *Node, id string, w missedWrite) {
+// miss notes a write that a node has not taken, and reports whether it is the first.
+func (r *reach) miss(id string, w missedWrite) (first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.missed == nil {
 		r.missed = make(map[string]map[int]missedWrite)
 	}
-	if r.missed[id] == nil {
+	if first = r.missed[id] == nil; first {
 		r.missed[id] = make(map[int]missedWrite)
-		go r.offer(n, id)
 	}
 	r.missed[id][w.partition.Index] = w
+	return first
 }
 
 // offer sends a node what it has missed until it takes any of it, which shows that it
 // can be reached, or until nothing is left that it would take.
-func (r *reach) offer(n *Node, id string) {
+func (n *Node) offer(id string) {
+	r := &n.reach
 	for {
 		t := n.Topology()
 		w, ok := r.next(t, id)

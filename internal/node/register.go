@@ -38,7 +38,7 @@ func (m *member) register(ctx context.Context) error {
 	changed, cancel := m.published.Subscribe()
 	defer cancel()
 	last, going, compared, began := "", false, false, time.Now()
-	members := seeker{r: m}
+	var ahead logAhead
 	since := began // when the node was registered last
 	ask, forgotten := time.NewTicker(forgottenAfter), false
 	defer ask.Stop()
@@ -61,7 +61,7 @@ func (m *member) register(ctx context.Context) error {
 		}
 		if !m.registered(t) || forgotten {
 			asked := time.Now()
-			err := m.registerOnce(ctx, &members)
+			err := m.registerOnce(ctx, &ahead)
 			forgotten = false
 			switch {
 			case ctx.Err() != nil:
@@ -133,15 +133,15 @@ const forgottenAfter = 5 * time.Second
 const registerTry = 2 * time.Second
 
 // registerOnce registers this node, and looks for members as long as it knows none.
-func (m *member) registerOnce(ctx context.Context, s *seeker) error {
+func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
 	if m.hookContext.Err() != nil {
 		<-ctx.Done() // this run says farewell, and its record must not come back after that
 		return ctx.Err()
 	}
 	ctx, cancel := context.WithTimeout(ctx, registerTry)
-	leaving := s.leaving()
+	leaving := m.toldToLeave(ahead)
 	var seeking sync.WaitGroup
-	seeking.Go(func() { s.seek(ctx) })
+	seeking.Go(func() { m.discover(ctx, ahead) })
 	defer func() {
 		cancel()
 		seeking.Wait()

@@ -56,7 +56,9 @@ func (o Owned) replicateTo(ctx context.Context, n topology.Node, send sender) er
 	case ctx.Err() != nil:
 		return fmt.Errorf("clusterkit: %s has not taken the write: %w: %w", n.ID, context.Cause(ctx), err)
 	}
-	o.node.reach.miss(o.node, n.ID, missedWrite{o.partition, send}) // before it asks for its copy
+	if o.node.reach.miss(n.ID, missedWrite{o.partition, send}) { // before it asks for its copy
+		go o.node.offer(n.ID)
+	}
 	return o.dismiss(ctx, n, err)
 }
 
