@@ -108,8 +108,7 @@ type Gossip struct {
 	links     *links
 	rejoin    chan struct{} // cap 1
 
-	life   chan struct{} // cap 1, held by Leave and Close: nothing is asked of memberlist after its shutdown
-	closed bool
+	life chan struct{} // cap 1, held by Leave and Close: nothing is asked of memberlist after its shutdown
 
 	// Guarded by the roster's lock.
 	peers []Peer
@@ -312,12 +311,7 @@ func (g *Gossip) Leave() {
 	if g.links != nil {
 		g.links.goodbye()
 	}
-	g.life <- struct{}{}
-	defer func() { <-g.life }()
-	if g.closed {
-		return
-	}
-	if err := g.list.Leave(leaveTimeout); err != nil {
+	if err := g.leaveUnlessClosed(); err != nil {
 		g.c.Logger.Debug("nobody confirmed the farewell", "error", err)
 	}
 }
@@ -327,7 +321,6 @@ func (g *Gossip) Close() {
 	g.delegate.closed.Store(true)
 	g.life <- struct{}{}
 	defer func() { <-g.life }()
-	g.closed = true
 	_ = g.list.Shutdown() // logs its own errors, and returns none
 }
 

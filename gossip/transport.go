@@ -222,20 +222,3 @@ func (g *Gossip) Unheard() error {
 	defer g.mu.Unlock()
 	return g.unheard
 }
-
-// locate makes host:port the addresses at which the host is: memberlist itself
-// would wait for DNS.
-func (g *Gossip) locate(ctx context.Context, addr string) ([]string, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || net.ParseIP(host) != nil || g.c.Resolve == nil {
-		return []string{addr}, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, locateWithin)
-	defer cancel()
-	ips, err := g.c.Resolve(ctx, host)
-	at := make([]string, len(ips))
-	for i, ip := range ips {
-		at[i] = net.JoinHostPort(ip.String(), port)
-	}
-	return at, err
-}

@@ -26,22 +26,10 @@ func (s *Store) Campaign(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.do(ctx, func() error { return s.ask(&raft.TimeoutNowRequest{RPCHeader: s.header()}) }); err != nil {
+	if err := s.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: s.header()}); err != nil {
 		return fmt.Errorf("raftstore: campaign: %w", err)
 	}
 	return nil
-}
-
-// ask has this node's raft carry a request out as if another node had sent it.
-func (s *Store) ask(req raft.WithRPCHeader) error {
-	if err := s.g.failure(); err != nil {
-		return err
-	}
-	a, ok := s.trans.ask(raft.RPC{Command: req})
-	if !ok {
-		return raft.ErrRaftShutdown
-	}
-	return a.Error
 }
 
 // nobody is the address of no node, which is given no vote.
@@ -53,7 +41,7 @@ func (s *Store) enter(ctx context.Context, term uint64) error {
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(nobody)},
 		Term:      term, LeadershipTransfer: true, // whoever led before
 	}
-	if err := s.do(ctx, func() error { return s.ask(req) }); err != nil {
+	if err := s.inject(ctx, req); err != nil {
 		return fmt.Errorf("raftstore: enter term %d: %w", term, err)
 	}
 	return nil

@@ -109,12 +109,3 @@ func vetEntry(e *raft.Log, index, term uint64) error {
 	}
 	return fmt.Errorf("type %d is not written by any version of ClusterKit", e.Type)
 }
-
-// vetConfiguration finds out whether raft can read a configuration: it panics otherwise.
-func vetConfiguration(b []byte) error {
-	err := contained(func() error { raft.DecodeConfiguration(b); return nil })
-	if err != nil {
-		return fmt.Errorf("the Raft configuration cannot be read: %w", err)
-	}
-	return nil
-}

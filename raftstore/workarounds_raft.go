@@ -1,20 +1,16 @@
 package raftstore
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/hashicorp/raft"
 )
 
 // What this package does because hashicorp/raft does not, each with its upstream reference
-// and what would make it superfluous. All of it is still needed with v1.8.0.
-//
-// Beside this file campaign.go stands in for a call that has a voter campaign, which raft
-// does not have: a node sends itself what a leader sends that hands over. What bbolt makes
-// of a damaged file is in pages.go.
+// and what would make it superfluous. No release makes any of it so yet, as of v1.8.0.
 
 // settle waits for a future of raft, and not beyond raft's end. The field that says
 // so is set here, before anyone waits: raft does it for some futures only.
@@ -44,22 +40,6 @@ func (g *guard) stop(err error) error {
 	g.fail(err)
 	runtime.Goexit()
 	return err
-}
-
-// contained returns the error of a call into a library, also where a damaged file
-// makes it panic or touch memory that is not there: the process that embeds this
-// node goes on.
-//
-// Upstream: https://github.com/etcd-io/bbolt/issues/447, closed without a change as of v1.5.0.
-// It may go, with pages.go, when bbolt returns errors.
-func contained(call func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("it is damaged: %v", p)
-		}
-	}()
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	return call()
 }
 
 // tellFollowers has them apply what is committed. They learn of it with the next
@@ -130,4 +110,32 @@ func shorten(args *raft.AppendEntriesRequest) (size int) {
 		size += len(e.Data)
 	}
 	return size
+}
+
+// inject has this node's raft carry a request out as if another node had sent it: a
+// TimeoutNow makes it campaign, and a request for a vote makes it enter a later term.
+//
+// Upstream: api.go has no call for either. It may go when a voter can be told to campaign.
+func (s *Store) inject(ctx context.Context, req raft.WithRPCHeader) error {
+	return s.do(ctx, func() error {
+		if err := s.g.failure(); err != nil {
+			return err
+		}
+		a, ok := s.trans.ask(raft.RPC{Command: req})
+		if !ok {
+			return raft.ErrRaftShutdown
+		}
+		return a.Error
+	})
+}
+
+// vetConfiguration finds out whether raft can read a configuration: it panics otherwise.
+//
+// Upstream: DecodeConfiguration in configuration.go. It may go when that returns an error.
+func vetConfiguration(b []byte) error {
+	err := contained(func() error { raft.DecodeConfiguration(b); return nil })
+	if err != nil {
+		return fmt.Errorf("the Raft configuration cannot be read: %w", err)
+	}
+	return nil
 }

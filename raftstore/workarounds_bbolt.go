@@ -4,14 +4,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"runtime/debug"
 )
 
 // Bbolt believes what a file says, on goroutines of its own as well: a damaged page may have it
 // read what is not there, walk in a circle for ever, or write over what it takes for free. So
 // its pages are read here first, where Go's own bounds checks find all that lies elsewhere than
-// it may: verifyPages panics then, and is for contained alone.
+// it may: verifyPages panics then, and is for contained alone. A recover around bbolt does not do: it
+// ends no endless walk, and reaches no other goroutine. Nor does it notice that bbolt silently goes
+// back by one transaction, which may be a vote, when the newest meta page is damaged.
 //
-// Upstream: https://github.com/etcd-io/bbolt/issues/446, open as of v1.5.0. This file may go when
+// Upstream: https://github.com/etcd-io/bbolt/issues/446, open as of v1.5.0. It may go when
 // bbolt opens no damaged file, or returns an error for it.
 
 // A page of bbolt begins with its number, flags, a count, and how many pages it goes on for. Then
@@ -150,4 +153,20 @@ func (p *pages) elements(b []byte, root bool) (err error) {
 		}
 	}
 	return err
+}
+
+// contained returns the error of a call into a library, also where a damaged file
+// makes it panic or touch memory that is not there: the process that embeds this
+// node goes on.
+//
+// Upstream: https://github.com/etcd-io/bbolt/issues/447, closed without a change as of v1.5.0.
+// It may go when bbolt returns errors.
+func contained(call func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("it is damaged: %v", p)
+		}
+	}()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	return call()
 }
