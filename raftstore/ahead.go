@@ -18,8 +18,8 @@ func (s *Store) Ahead() map[string]*topology.Node {
 	records := make(map[string]*topology.Node)
 	index, t := s.raft.AppliedIndex()+1, s.Topology()
 	for last := s.raft.LastIndex(); index <= last; index++ {
-		l, err := readEntry(s.disk, index)
-		if err != nil {
+		var l raft.Log
+		if err := s.disk.entry(index, &l); err != nil {
 			break // what is damaged raft finds as well, and what it has removed is not needed
 		}
 		if l.Type != raft.LogCommand {

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -48,17 +47,11 @@ func backUp(dir string, now time.Time) (string, error) {
 }
 
 func copyTo(from, to string) error {
-	in, err := os.Open(from) //#nosec G304 -- the file lies in DataDir, which the operator names
+	b, err := os.ReadFile(from) //#nosec G304 -- the file lies in DataDir, which the operator names
 	if err != nil {
 		return err
 	}
-	defer func() { _ = in.Close() }()                                     // only read
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) //#nosec G304 -- the operator says where backups go
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
+	return writeDurably(to, b)
 }
 
 // syncAll has a directory and all that is in it on the disk when it returns.

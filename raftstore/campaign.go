@@ -120,12 +120,9 @@ func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
 func (s *Store) preVote() (*raft.RequestPreVoteRequest, error) {
 	// Raft tells these in text only, but both of one moment.
 	stats := s.raft.Stats()
-	last, err := strconv.ParseUint(stats["last_log_index"], 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("raftstore: the end of the log: %w", err)
-	}
-	term, err := strconv.ParseUint(stats["last_log_term"], 10, 64)
-	if err != nil {
+	last, noIndex := strconv.ParseUint(stats["last_log_index"], 10, 64)
+	term, noTerm := strconv.ParseUint(stats["last_log_term"], 10, 64)
+	if err := errors.Join(noIndex, noTerm); err != nil {
 		return nil, fmt.Errorf("raftstore: the end of the log: %w", err)
 	}
 	return &raft.RequestPreVoteRequest{

@@ -106,7 +106,12 @@ func (d *disk) GetLog(index uint64, log *raft.Log) error {
 		*log = *l
 		return nil
 	}
-	return d.do(fmt.Sprintf("read entry %d", index), func() error {
+	return d.do(fmt.Sprintf("read entry %d", index), func() error { return d.entry(index, log) })
+}
+
+// entry reads one entry and verifies it. Unlike those of GetLog, its errors stop nothing.
+func (d *disk) entry(index uint64, log *raft.Log) error {
+	return contained(func() error {
 		if err := d.below.GetLog(index, log); err != nil {
 			return err
 		}

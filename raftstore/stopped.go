@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,14 +56,11 @@ type Stopped struct {
 // something is damaged, and names the file. It blocks while the log is read:
 // seconds for a large one. logger receives what Raft has to say, nil discards it.
 func OpenStopped(dir, nodeID string, logger *slog.Logger) (*Stopped, error) {
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
 	id, err := holdIdentity(dir, nodeID)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stopped{id: id, log: logger}
+	s := &Stopped{id: id, log: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 	if err := s.read(); err != nil {
 		return nil, errors.Join(err, id.Close())
 	}
@@ -172,7 +170,11 @@ func (h *Held) replay(logs *disk) error {
 		return err
 	}
 	for index := h.SnapshotIndex + 1; index <= last; index++ {
-		l, err := readEntry(logs, index)
+		var l raft.Log
+		err := logs.entry(index, &l)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			err = errors.New("the entry is missing")
+		}
 		if err != nil {
 			return fmt.Errorf("raftstore: read entry %d of %s, whose last is %d: %w: %s", index, logs.path, last, err, recoverElsewhere)
 		}
@@ -189,22 +191,6 @@ func (h *Held) replay(logs *disk) error {
 		h.LastIndex, h.LastTerm = l.Index, l.Term
 	}
 	return nil
-}
-
-// readEntry reads one entry and verifies it. It goes around disk.GetLog, whose
-// errors advise to wipe the DataDir.
-func readEntry(logs *disk, index uint64) (*raft.Log, error) {
-	l := new(raft.Log)
-	err := contained(func() error {
-		if err := logs.below.GetLog(index, l); err != nil {
-			return err
-		}
-		return unseal(index, l)
-	})
-	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return nil, errors.New("the entry is missing")
-	}
-	return l, err
 }
 
 func noState(dir string) error {

@@ -100,10 +100,7 @@ func (d *disk) adopt(readOnly bool) error {
 
 func (d *disk) readTail() (uint64, error) {
 	var l raft.Log
-	if err := d.below.GetLog(tailIndex, &l); err != nil {
-		return 0, err
-	}
-	if err := unseal(tailIndex, &l); err != nil {
+	if err := d.entry(tailIndex, &l); err != nil {
 		return 0, fmt.Errorf("the row that says where the log ends: %w", err)
 	}
 	if len(l.Data) != 8 {
@@ -159,12 +156,9 @@ func (d *disk) whole(index uint64) error {
 		term := uint64(0)
 		for i := begin; i <= d.tail.Load(); i++ {
 			var l raft.Log
-			err := d.below.GetLog(i, &l)
+			err := d.entry(i, &l)
 			if errors.Is(err, raft.ErrLogNotFound) && i <= index {
 				continue
-			}
-			if err == nil {
-				err = unseal(i, &l)
 			}
 			if err != nil {
 				return fmt.Errorf("entry %d of a log that ends with %d: %w", i, d.tail.Load(), err)

@@ -23,11 +23,7 @@ func (c *Config) vet(from *inbound, rpc raft.RPC) (answer any, err error) {
 // sender refuses what a server says in another's name. Raft keeps a connection for
 // one server, so that it is asked once who that is.
 func (c *Config) sender(from *inbound, rpc raft.RPC) error {
-	by, ok := rpc.Command.(raft.WithRPCHeader)
-	if !ok {
-		return fmt.Errorf("raftstore: %T does not say who sends it", rpc.Command)
-	}
-	id := string(by.GetRPCHeader().ID)
+	id := string(rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ID) // all that readCall returns has one
 	switch {
 	case id != "" && id == from.sender:
 		return nil
