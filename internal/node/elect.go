@@ -76,12 +76,29 @@ const (
 	electCampaign          // campaign, whoever leads
 )
 
+// electState is what an elector makes of the leadership. It follows from each look, so that any
+// state may follow any other.
+type electState uint8
+
+const (
+	// stateFollowing: the leader is heard, or is this node.
+	stateFollowing electState = iota
+	// stateLeaderLost: the leader has crashed or is silent. The voters campaign in turn.
+	stateLeaderLost
+	// stateLeaderless: no leader is known. The voters ask for pre-votes in turn, after a pause in
+	// which an election that is under way may be won.
+	stateLeaderless
+	// stateIneligible: no leader is known, and this node has no vote or sees no majority.
+	stateIneligible
+)
+
 // elector decides when a node campaigns. It has no clock of its own.
 type elector struct {
-	self   string
-	gone   string    // the leader that this node campaigns against
-	since  time.Time // and since when
-	vacant time.Time // when to ask for votes, while nobody leads and a majority of voters is in sight
+	self  string
+	state electState
+	lost  string    // stateLeaderLost: that leader
+	round time.Time // stateLeaderLost: when the first voter's turn is
+	due   time.Time // stateLeaderless: when to ask for pre-votes
 }
 
 // next says what to do now, and when to ask again without news; 0 means only with
@@ -91,52 +108,50 @@ type elector struct {
 func (e *elector) next(now time.Time, leader string, quiet bool, voters []string,
 	members []topology.Member) (what electAct, again time.Duration) {
 	if leader == "" {
-		e.gone = ""
-		return e.succeed(now, campaignTurn(voters, members, e.self))
+		return e.leaderless(now, campaignTurn(voters, members, e.self))
 	}
-	e.vacant = time.Time{}
 	crashed := slices.ContainsFunc(members, func(m topology.Member) bool {
 		return m.UUID == leader && m.State == topology.MemberDead && m.Evidence == topology.EvidenceCrash
 	})
 	if leader == e.self || !crashed && !quiet {
-		e.gone = ""
+		e.state = stateFollowing
 		return electWait, 0
 	}
-	if leader != e.gone {
-		e.gone, e.since = leader, now
+	if e.state != stateLeaderLost || e.lost != leader {
+		e.state, e.lost, e.round = stateLeaderLost, leader, now
 	}
-	// One that hangs is gone from everything but gossip's memory.
+	// Gossip still counts a leader that hangs as alive.
 	members = slices.DeleteFunc(slices.Clone(members), func(m topology.Member) bool { return m.UUID == leader })
 	turn := campaignTurn(voters, members, e.self)
 	if turn < 0 {
 		return electWait, 0
 	}
-	if wait := time.Duration(turn)*electStagger - now.Sub(e.since); wait > 0 {
+	if wait := time.Duration(turn)*electStagger - now.Sub(e.round); wait > 0 {
 		return electWait, wait
 	}
 	if !crashed {
 		return electPreVote, preVoteAgain
 	}
 	// Everybody has had a turn after one round; then the next begins.
-	e.since = now.Add(electStagger * time.Duration(len(voters)))
+	e.round = now.Add(electStagger * time.Duration(len(voters)))
 	return electCampaign, electStagger * time.Duration(turn+len(voters))
 }
 
-// succeed asks for votes while nobody leads: since the start, or since an election that
+// leaderless asks for votes while nobody leads: since the start, or since an election that
 // may still be won, or that this node has lost its own leadership by.
-func (e *elector) succeed(now time.Time, turn int) (what electAct, again time.Duration) {
+func (e *elector) leaderless(now time.Time, turn int) (what electAct, again time.Duration) {
 	if turn < 0 {
-		e.vacant = time.Time{}
+		e.state = stateIneligible
 		return electWait, 0
 	}
-	if e.vacant.IsZero() {
-		e.vacant = now.Add(vacancy + time.Duration(turn)*electStagger)
+	if e.state != stateLeaderless {
+		e.state, e.due = stateLeaderless, now.Add(vacancy+time.Duration(turn)*electStagger)
 	}
-	if wait := e.vacant.Sub(now); wait > 0 {
+	if wait := e.due.Sub(now); wait > 0 {
 		return electWait, wait
 	}
-	e.vacant = now.Add(vacantAgain + time.Duration(turn)*electStagger)
-	return electPreVote, e.vacant.Sub(now)
+	e.due = now.Add(vacantAgain + time.Duration(turn)*electStagger)
+	return electPreVote, e.due.Sub(now)
 }
 
 // campaignTurn returns the place of self among the live voters in order of
@@ -149,7 +164,7 @@ func campaignTurn(voters []string, members []topology.Member, self string) int {
 		alive[m.UUID] = alive[m.UUID] || m.State == topology.MemberAlive
 	}
 	turn, live, votes := 0, 0, false
-	for _, v := range slices.Sorted(slices.Values(voters)) {
+	for _, v := range voters {
 		if v == self {
 			votes = true
 			live++
