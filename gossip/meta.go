@@ -61,10 +61,7 @@ func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
 	if err := n.Validate(); err != nil {
 		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
-	return topology.Member{
-		NodeID: m.NodeID, UUID: uuid, Incarnation: incarnation, State: topology.MemberAlive,
-		GossipAddr: gossipAddr, RaftAddr: m.Raft, HTTPAddr: m.HTTP,
-	}, nil
+	return n.Member(), nil
 }
 
 // memberName is the name under which memberlist knows an incarnation: a

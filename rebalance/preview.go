@@ -106,7 +106,7 @@ func (d *dryRun) round() []topology.PlannedMove {
 	in := d.input()
 	for _, n := range d.t.Nodes {
 		if n.State == topology.NodeActive {
-			in.Members = append(in.Members, topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive})
+			in.Members = append(in.Members, n.Member())
 			continue
 		}
 		d.memory[Fact{Kind: FactDown, Incarnation: n.Run()}] = 0

@@ -120,6 +120,14 @@ type Node struct {
 // Run names the process that the node is.
 func (n *Node) Run() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
 
+// Member returns the node as gossip has it while it is alive.
+func (n *Node) Member() Member {
+	return Member{
+		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: MemberAlive,
+		GossipAddr: n.GossipAddr, RaftAddr: n.RaftAddr, HTTPAddr: n.IP,
+	}
+}
+
 // Eligible reports whether the node may be given replicas: it is active, and
 // no operator has cordoned or drained it.
 func (n *Node) Eligible() bool { return n.State == NodeActive && n.Intent == IntentNone }

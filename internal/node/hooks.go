@@ -17,6 +17,9 @@ func (n *Node) OnTransition(f hooks.TransitionFunc) {
 	n.hooks.OnTransition(f)
 }
 
+// Events tells what happens to nodes and to the cluster: see hooks.On.
+func (n *Node) Events() *hooks.Lifecycle { return n.lifecycle }
+
 // OnPosition registers a function that says how far this node's copy of a partition reaches.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.position.Store(&f)

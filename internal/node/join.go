@@ -186,24 +186,17 @@ func (b *base) join(ctx context.Context, addrs ...string) (joinTarget, error) {
 	if err != nil {
 		return joinTarget{}, fmt.Errorf("JoinAddr %s: %w", strings.Join(addrs, ","), err)
 	}
-	if err := b.agrees(e); err != nil {
+	differences := b.settings.Differences(configOf(e), e.Hash)
+	if _, err := ring.ParseHash(e.Hash); err != nil {
+		differences = append(differences, fmt.Errorf("this node's version is too old: %w", err))
+	}
+	if err := errors.Join(differences...); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, addr)
 	}
 	if err := b.settings.Apart(addr, e.GossipAddrs); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return joinTarget{clusterID: e.ClusterID, seeds: e.GossipAddrs}, nil
-}
-
-// agrees checks that what the options ask for is what the cluster has.
-func (b *base) agrees(e ckhttp.Entrance) error {
-	if err := errors.Join(b.settings.Differences(configOf(e), e.Hash)...); err != nil {
-		return err
-	}
-	if _, err := ring.ParseHash(e.Hash); err != nil {
-		return fmt.Errorf("this node's version is too old: %w", err)
-	}
-	return nil
 }
 
 // ask asks members for the way into their cluster. Of all addresses that their names

@@ -69,22 +69,17 @@ func (o *leaveOrder) settled(n *topology.Node, empty bool, withdraw time.Duratio
 }
 
 // left does the last steps for a node that is to go and holds nothing: its vote,
-// the record, farewell. It reports whether the node has left, and logs what keeps
-// it, unless that was said last.
-func (m *member) left(ctx context.Context, settled bool, said *string) bool {
-	if !settled {
+// the record, farewell. It reports whether the node has left, and logs what keeps it.
+func (m *member) left(ctx context.Context) bool {
+	if err := m.removeRecord(ctx); err != nil {
+		if ctx.Err() == nil {
+			m.Logger.Info("this node is empty, and leaves as soon as it can", "error", err)
+		}
 		return false
 	}
-	gone, err := m.leaveOnce(ctx)
-	if gone {
-		m.stopHooks()
-		m.gossip.Leave()
-	}
-	if err != nil && err.Error() != *said && ctx.Err() == nil {
-		m.Logger.Info("this node is empty, and leaves as soon as it can", "error", err)
-		*said = err.Error()
-	}
-	return gone
+	m.stopHooks()
+	m.gossip.Leave()
+	return true
 }
 
 // leaving reports whether this node is to go and holds nothing.
@@ -94,21 +89,21 @@ func (m *member) leaving(t *topology.Topology) bool {
 		n.State == topology.NodeActive && !t.Holds(n.ID)
 }
 
-// leaveOnce has the record removed and reports whether it is. A node asks for
+// removeRecord has this node's record removed. A node asks for
 // that itself, and goes by the leader's answer: nobody replicates the log to it
 // once it is removed. Before that it must have given its vote up (see
 // raftstore.PlanVoters): the others could otherwise be left without a quorum.
-func (m *member) leaveOnce(ctx context.Context) (bool, error) {
+func (m *member) removeRecord(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTry)
 	defer cancel()
 	if m.store.IsVoter() {
-		return false, errStillVotes
+		return errStillVotes
 	}
 	res, err := m.propose(ctx, topology.RemoveNode{Node: m.record.ID, UUID: m.record.UUID})
 	if err = cmp.Or(err, res.Err()); errors.Is(err, topology.ErrNotFound) {
-		return true, nil
+		return nil
 	}
-	return err == nil, err
+	return err
 }
 
 // hasLeft ends the node, and has its DataDir remember why.

@@ -112,10 +112,7 @@ func (m *member) open(w joinTarget) error {
 		ClusterID: w.clusterID, Profile: gossipProfiles[s.Profile], Seeds: w.seeds, Keys: s.GossipKeys,
 		Network: s.towardsNodes(), Believe: s.Gossiped, Changed: m.news.Wake, Logger: s.Logger,
 		Resolve: machine{names: s.names}.LookupHost,
-		Self: topology.Member{
-			NodeID: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation,
-			GossipAddr: m.record.GossipAddr, RaftAddr: m.record.RaftAddr, HTTPAddr: m.record.IP,
-		},
+		Self:    m.record.Member(),
 	}
 	if !s.CrashLinksOff {
 		gc.Links, gc.OnReport, gc.Speaks = m.port.Streams(peer.Link), m.tellVoters, m.hears
@@ -311,17 +308,7 @@ func (m *member) reconcileVoters(ctx context.Context) error {
 	for {
 		if _, leading := m.store.Leading(); leading {
 			again.Reset(voterEvery)
-			alive := make(map[string]bool)
-			for _, known := range m.gossip.Members() {
-				alive[known.UUID] = known.State == topology.MemberAlive
-			}
-			for _, n := range m.store.Topology().Nodes {
-				if m.leases.Of(n).Renewing {
-					alive[n.UUID] = true // whatever gossip says
-				}
-			}
-			if err := m.store.ReconcileVoters(ctx,
-				func(uuid string) bool { return alive[uuid] }); err != nil && ctx.Err() == nil {
+			if err := m.store.ReconcileVoters(ctx, m.alive()); err != nil && ctx.Err() == nil {
 				m.Logger.Debug("voters not reconciled", "error", err)
 			}
 			m.stepAside(ctx)
@@ -333,6 +320,16 @@ func (m *member) reconcileVoters(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// alive returns which nodes are: those that gossip sees, and those that renew their leases.
+func (m *member) alive() func(uuid string) bool {
+	alive := make(map[string]bool)
+	for _, n := range m.store.Topology().Nodes {
+		row, _ := m.gossip.Member(n.UUID)
+		alive[n.UUID] = m.leases.Of(n).Renewing || row.State == topology.MemberAlive
+	}
+	return func(uuid string) bool { return alive[uuid] }
 }
 
 // unsureFor is how long a leader goes on that no quorum confirms. Raft itself ends

@@ -70,12 +70,7 @@ func (m machine) here(addr string) (string, error) {
 		}
 		return "", &net.DNSError{UnwrapErr: err, Err: why, Name: host, IsTemporary: true}
 	}
-	at := ips[0]
-	for _, ip := range ips {
-		if ip.Is4() && !at.Is4() {
-			at = ip
-		}
-	}
+	at := ips[max(0, slices.IndexFunc(ips, netip.Addr.Is4))]
 	return net.JoinHostPort(at.String(), port), nil
 }
 

@@ -187,12 +187,11 @@ func (n *Node) keepEntering(ctx context.Context) error {
 	return nil
 }
 
-// outsideFor takes note of why the cluster was not found: for Ready, and for the log if it is new.
+// outsideFor takes note of why the cluster was not found: for Ready, and for the log.
 func (n *Node) outsideFor(err error) {
 	why := err.Error()
-	if last := n.outside.Swap(&why); last == nil || *last != why {
-		n.Logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
-	}
+	n.outside.Store(&why)
+	n.Logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
 }
 
 // awaitMembership waits until the node is registered and leased, but not long: a cluster
@@ -282,9 +281,7 @@ func (n *Node) advertisedHTTP(opened string) string {
 // task runs f, which must return soon after its context ends and leave
 // nothing behind. An error ends the node.
 func (n *Node) task(name string, f func(context.Context) error) {
-	n.tasks.Add(1)
-	go func() {
-		defer n.tasks.Done()
+	n.tasks.Go(func() {
 		if err := f(n.ctx); err != nil && n.ctx.Err() == nil {
 			if errors.Is(err, ErrLeft) {
 				n.Logger.Info("the node has left its cluster, as it was told to")
@@ -293,7 +290,7 @@ func (n *Node) task(name string, f func(context.Context) error) {
 			}
 			n.end(err)
 		}
-	}()
+	})
 }
 
 // end ends the node. Its lease goes first: when the cluster port closes the

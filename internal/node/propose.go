@@ -227,11 +227,7 @@ func (m *member) admit(ctx context.Context, by peer.Caller, cmd topology.Command
 	if back := m.callBack(ctx, join.Node); back != nil {
 		return cmp.Or(err, back)
 	}
-	n := join.Node
-	if err != nil && m.gossip.Found(topology.Member{
-		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, GossipAddr: n.GossipAddr, RaftAddr: n.RaftAddr,
-		HTTPAddr: n.IP,
-	}) {
+	if err != nil && m.gossip.Found(join.Node.Member()) {
 		err = m.permit(cmd)
 	}
 	return err

@@ -37,7 +37,7 @@ func (m *member) entered(t *topology.Topology) bool {
 func (m *member) register(ctx context.Context) error {
 	changed, cancel := m.published.Subscribe()
 	defer cancel()
-	last, going, compared, began := "", false, false, time.Now()
+	going, compared, began := false, false, time.Now()
 	var ahead logAhead
 	since := began // when the node was registered last
 	ask, forgotten := time.NewTicker(forgottenAfter), false
@@ -51,7 +51,7 @@ func (m *member) register(ctx context.Context) error {
 			return m.hasLeft() // somebody else has removed the record
 		}
 		if going = empty; going {
-			if m.left(ctx, settled, &last) {
+			if settled && m.left(ctx) {
 				return m.hasLeft()
 			}
 			if !wakeup.Sleep(ctx, registerAgain) {
@@ -73,14 +73,9 @@ func (m *member) register(ctx context.Context) error {
 				// Whoever renews a lease for as long beside this process lives. An answer that
 				// took long may be of a time when an earlier run had just ended.
 				return fmt.Errorf("%w: %w", ErrRefused, err)
-			case err != nil:
+			case err != nil && time.Since(since) > joinWithin:
 				// A join takes a moment: until others have heard of the node by gossip.
-				if err.Error() != last && time.Since(since) > joinWithin {
-					m.Logger.Warn("cannot register yet", "error", err)
-					last = err.Error()
-				}
-			default:
-				last = ""
+				m.Logger.Warn("cannot register yet", "error", err)
 			}
 			if !wakeup.Sleep(ctx, registerAgain) {
 				return nil

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -182,4 +183,21 @@ func unsettled(t *topology.Topology, node string, fresh bool) string {
 		}
 	}
 	return ""
+}
+
+// Health returns the health of the cluster as this node has applied it.
+func (n *Node) Health() hooks.Health {
+	h := hooks.HealthOf(n.Topology())
+	if !n.inTouch() {
+		h.Status, h.CutOff = hooks.Critical, true
+		h.Partitions = map[topology.PartitionState]int{topology.StateUnknown: len(n.Topology().Partitions)}
+	}
+	return h
+}
+
+// inTouch reports whether this node holds a lease: a quorum has confirmed a
+// moment ago what it knows.
+func (n *Node) inTouch() bool {
+	r := n.member.Load()
+	return r != nil && r.leases.Remaining() > 0
 }

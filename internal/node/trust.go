@@ -97,12 +97,8 @@ func (m *member) nodeID(uuid string) (id string, known bool) {
 	if n := m.store.Topology().NodeByUUID(uuid); n != nil {
 		return n.ID, true
 	}
-	for _, known := range m.gossip.Members() {
-		if known.UUID == uuid {
-			return known.NodeID, true
-		}
-	}
-	return "", false
+	row, known := m.gossip.Member(uuid)
+	return row.NodeID, known
 }
 
 // callBack says why a node that wants to be a member cannot be reached at the
