@@ -2,35 +2,44 @@ package http
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // code is a stable name of an error, which has a status.
 type code string
 
-var statusOf = make(map[code]int)
+var (
+	statusOf = make(map[code]int)
+	codeOf   = make(map[topology.OutcomeKind]code)
+)
 
-func define(c code, status int) code {
+// define gives a code its status, and makes it that of operations with one of the outcomes.
+func define(c code, status int, outcomes ...topology.OutcomeKind) code {
 	statusOf[c] = status
+	for _, kind := range outcomes {
+		codeOf[kind] = c
+	}
 	return c
 }
 
 var (
 	codeNotReady       = define("not_ready", http.StatusServiceUnavailable)
-	codeNoLeader       = define("no_leader", http.StatusServiceUnavailable)
+	codeNoLeader       = define("no_leader", http.StatusServiceUnavailable, topology.OutcomeUnavailable)
 	codeBusy           = define("too_many_streams", http.StatusServiceUnavailable)
 	codeMissing        = define("missing_parameter", http.StatusBadRequest)
-	codeInvalid        = define("invalid_parameter", http.StatusBadRequest)
+	codeInvalid        = define("invalid_parameter", http.StatusBadRequest, topology.OutcomeInvalid)
 	codeBadRequest     = define("bad_request", http.StatusBadRequest)
 	codeUnauthorized   = define("unauthorized", http.StatusUnauthorized)
 	codeForbidden      = define("forbidden", http.StatusForbidden)
-	codeNotFound       = define("not_found", http.StatusNotFound)
+	codeNotFound       = define("not_found", http.StatusNotFound, topology.OutcomeNotFound)
 	codeMethod         = define("method_not_allowed", http.StatusMethodNotAllowed)
-	codeConflict       = define("conflict", http.StatusConflict)
+	codeConflict       = define("conflict", http.StatusConflict, topology.OutcomeConflict, topology.OutcomeNotPrimary)
 	codeBody           = define("body_too_large", http.StatusRequestEntityTooLarge)
 	codeURI            = define("uri_too_long", http.StatusRequestURITooLong)
 	codeMediaType      = define("unsupported_media_type", http.StatusUnsupportedMediaType)
@@ -38,7 +47,7 @@ var (
 	codeHeaders        = define("headers_too_large", http.StatusRequestHeaderFieldsTooLarge)
 	codeInternal       = define("internal", http.StatusInternalServerError)
 	codeNotImplemented = define("not_implemented", http.StatusNotImplemented)
-	codeUnknown        = define("unknown", http.StatusGatewayTimeout)
+	_                  = define("unknown", http.StatusGatewayTimeout, topology.OutcomeUnknown)
 )
 
 // failure is an error on its way to the client. Its message names what was
@@ -49,6 +58,17 @@ type failure struct {
 }
 
 func (f *failure) Error() string { return f.message }
+
+// operationFailure is an Operator's error on its way to the client.
+func operationFailure(err error) *failure {
+	if f, ok := errors.AsType[*failure](err); ok {
+		return f
+	}
+	if kind, known := topology.KindOf(err); known {
+		return &failure{codeOf[kind], err.Error()}
+	}
+	return &failure{codeInternal, err.Error()}
+}
 
 // fail answers with an error.
 func fail(w http.ResponseWriter, f *failure) {

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"net/http"
@@ -60,6 +61,28 @@ type Node interface {
 	Take(net.Conn)
 	Operator
 	Archive
+}
+
+// Operator carries out what the mutating endpoints ask for, from any node. A
+// method returns when the change is committed and applied on this node. Its
+// methods are called concurrently. Errors are those of package topology; any other
+// is an internal error.
+type Operator interface {
+	// Operate has commands committed; without any it makes the leader plan now.
+	Operate(ctx context.Context, cmds ...topology.Command) error
+	// SplitPartitions makes two of each partition.
+	SplitPartitions(ctx context.Context, count int) error
+	// MovePartition begins a move; from "" means the primary.
+	MovePartition(ctx context.Context, partition, from, to string) error
+	// ResetReplica lets a replica in error copy again.
+	ResetReplica(ctx context.Context, partition, node string) error
+	// PromoteReplica has a node serve offline partitions with what it has; without
+	// partitions all of which it has a copy.
+	PromoteReplica(ctx context.Context, node string, partitions ...string) error
+	// Preview is a dry run.
+	Preview(ctx context.Context, s topology.Scenario) (topology.Preview, error)
+	// SafeToStop says whether a node can be stopped.
+	SafeToStop(node string) topology.Safety
 }
 
 // Check is one condition of readiness. Detail says what is missing.

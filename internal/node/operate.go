@@ -111,23 +111,28 @@ func led(t *topology.Topology, node string) int {
 
 // MovePartition moves a replica of a partition from one node to another.
 func (n *Node) MovePartition(ctx context.Context, partitionID, from, to string) error {
-	if _, err := n.partitionByID(partitionID); err != nil {
-		return err
+	t := n.Topology()
+	if !t.Founded() {
+		return ErrNotReady
 	}
-	move, err := rebalance.Manual(n.Topology(), partitionID, from, to)
+	move, err := rebalance.Manual(t, partitionID, from, to)
 	if err != nil {
-		return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
+		return err
 	}
 	return n.Operate(ctx, move)
 }
 
 // ResetReplica lets a replica in error (see Replica.Problem) copy again.
 func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
-	p, err := n.partitionByID(partitionID)
-	if err != nil {
-		return err
+	t := n.Topology()
+	if !t.Founded() {
+		return ErrNotReady
 	}
-	return n.Operate(ctx, topology.ResetReplica{Partition: p.Index, Node: nodeID})
+	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partitionID })
+	if i < 0 {
+		return fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
+	}
+	return n.Operate(ctx, topology.ResetReplica{Partition: i, Node: nodeID})
 }
 
 // PromoteReplica has a node serve offline partitions with the copies that it has, whatever
@@ -168,18 +173,4 @@ func (n *Node) Preview(_ context.Context, change topology.Scenario) (topology.Pr
 		return topology.Preview{}, fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 	}
 	return p, nil
-}
-
-// partitionByID returns a partition; ErrNotFound when there is none of that ID.
-func (n *Node) partitionByID(id string) (*topology.Partition, error) {
-	t := n.Topology()
-	if !t.Founded() {
-		return nil, ErrNotReady
-	}
-	for _, p := range t.Partitions {
-		if p.ID == id {
-			return p, nil
-		}
-	}
-	return nil, fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, id)
 }
