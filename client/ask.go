@@ -7,7 +7,7 @@ import (
 )
 
 // errOpen: the node has failed too often lately, and was not asked.
-var errOpen = errors.New("it failed several times in a row and is left alone for a moment")
+var errOpen = errors.New("circuit breaker open: the node failed several times in a row")
 
 // begin keeps Close waiting until tasks.Done; false after Close.
 func (c *Client) begin() bool {

@@ -323,7 +323,7 @@ func TestGivesUp(t *testing.T) {
 		tries++
 		return client.NotDone(errors.New("too busy"))
 	})
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "left alone") {
+	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open") {
 		t.Errorf("after %d tries: %v", tries, err)
 	}
 	if tries == 0 || tries > 16 {

@@ -312,7 +312,7 @@ func (g *Gossip) Leave() {
 		g.links.goodbye()
 	}
 	if err := g.leaveUnlessClosed(); err != nil {
-		g.c.Logger.Debug("nobody confirmed the farewell", "error", err)
+		g.c.Logger.Debug("no member confirmed the leave message", "error", err)
 	}
 }
 

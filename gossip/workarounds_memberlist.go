@@ -25,7 +25,7 @@ const (
 	maxPacket = 4 << 10
 )
 
-var errTooMuch = errors.New("gossip: a stream brings more than it may")
+var errTooMuch = errors.New("gossip: the stream exceeds the size limit")
 
 func newRoom(logger *slog.Logger) *strangers.Room {
 	return strangers.New("GossipAddr", maxStreams, logger)

@@ -33,4 +33,4 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 	return nil
 }
 
-var notStreamed = &failure{codeNotImplemented, "what the application keeps is to be had at a node's own HTTPAddr alone"}
+var notStreamed = &failure{codeNotImplemented, "application streams need a direct HTTP/1.1 connection to the node's own HTTPAddr"}

@@ -154,7 +154,7 @@ func parseIdentity(b []byte) (f identityForm, err error) {
 	case f.UUID == "" || f.NodeID == "" || f.Incarnation == 0:
 		err = errors.New("uuid, node_id or incarnation is missing")
 	case f.Incarnation >= math.MaxUint32: // see Run
-		err = errors.New("incarnation cannot be counted on")
+		err = errors.New("the incarnation counter is out of range")
 	case f.Checksum != f.sum():
 		err = errors.New("it does not match its checksum")
 	default:

@@ -46,7 +46,7 @@ func (c *inbound) Read(b []byte) (int, error) {
 	}
 	c.ends = c.ends.Add(timelimit.Within(0, n))
 	if c.left -= n; c.left < 0 {
-		return 0, errors.New("raftstore: a request of more bytes than any node sends")
+		return 0, errors.New("raftstore: the request exceeds the size limit")
 	}
 	return n, err
 }
@@ -62,7 +62,7 @@ func (t *transport) accept() {
 			defer func() { _ = conn.Close() }()
 			defer context.AfterFunc(t.ctx, func() { _ = conn.Close() })()
 			if err := t.serve(&inbound{Conn: conn}); err != nil && !errors.Is(err, io.EOF) {
-				t.log.Error("a stream of another node ends", "remote", conn.RemoteAddr().String(), "error", err)
+				t.log.Error("an incoming Raft connection failed", "remote", conn.RemoteAddr().String(), "error", err)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
 		"the term":           {remove(keyTerm), []string{logFile, "CurrentTerm", "wipe"}},
 		"a bit of the term":  {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "wipe"}},
 		"a bit of the vote":  {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "wipe"}},
-		"the vote, misnamed": {func(t *testing.T, dir string) { misname(t, dir, keyVotedFor) }, []string{logFile, "nobody wrote", "wipe"}},
+		"the vote, misnamed": {func(t *testing.T, dir string) { misname(t, dir, keyVotedFor) }, []string{logFile, "unknown key", "wipe"}},
 		"the last transaction": {func(t *testing.T, dir string) {
 			at := newestMeta(t, filepath.Join(dir, logFile))
 			flipByte(t, filepath.Join(dir, logFile), at+16+48)

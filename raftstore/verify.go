@@ -95,7 +95,7 @@ func verify(path string) (err error) {
 func walk(name []byte, b *bbolt.Bucket) error {
 	return b.ForEach(func(k, v []byte) error {
 		if v == nil || !known(string(name), k) {
-			return fmt.Errorf("%.64q holds %.64q, which nobody wrote", name, k)
+			return fmt.Errorf("bucket %.64q holds the unknown key %.64q", name, k)
 		}
 		return nil
 	})

@@ -50,7 +50,7 @@ func TestTheLogIsVerified(t *testing.T) {
 	if err := errors.Join(err, b.Close()); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, verify(path), "which nobody wrote")
+	wantError(t, verify(path), "unknown key")
 }
 
 func TestALibraryThatPanicsEndsNoProcess(t *testing.T) {

@@ -42,6 +42,6 @@ func (w *weight) saved(n int) { w.snapshot.Store(int64(n)) }
 func (r *run) lightened(err error) {
 	r.saving = nil
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !errors.Is(err, raft.ErrRaftShutdown) {
-		r.s.log.Warn("a log of many bytes was not compacted: it is tried again when it has as many more", "error", err)
+		r.s.log.Warn("Raft log compaction failed, and is retried when the log has grown", "error", err)
 	}
 }

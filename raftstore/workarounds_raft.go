@@ -86,7 +86,7 @@ func (s *Store) setPace(leading bool) {
 	}
 	rc.ElectionTimeout = rc.HeartbeatTimeout // raft wants no less
 	if err := s.raft.ReloadConfig(rc); err != nil {
-		s.log.Warn("heartbeats keep raft's own pace", "error", err)
+		s.log.Warn("cannot change the Raft heartbeat interval", "error", err)
 	}
 }
 

@@ -188,7 +188,7 @@ func (l *Loop) remarks(t *topology.Topology, out Output) {
 			"POST /rebalance/resume heals at once", "note", p.Note, "at_most", p.TTL)
 	}
 	for _, n := range out.Unheard {
-		warn(time.Hour, n.Run(), "gossip gave a node up that renews its lease: is UDP blocked?", "node", n.ID, "gossip_addr", n.GossipAddr)
+		warn(time.Hour, n.Run(), "gossip reports a node dead that still renews its lease: is UDP blocked?", "node", n.ID, "gossip_addr", n.GossipAddr)
 	}
 	for _, u := range t.Unreached() {
 		warn(time.Hour, u.Node, "others cannot deliver to a node, and it hands its partitions over if that lasts: open its ports to all nodes", "node", u.Node, "by", u.By)

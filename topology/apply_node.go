@@ -95,7 +95,7 @@ func (c TellPositions) apply(d *draft) Outcome {
 	if n := d.next.Node(c.Node); n == nil || n.State != NodeActive || n.Incarnation != c.Incarnation {
 		return conflict("another incarnation of the node, or it is down")
 	}
-	out := conflict("no partition waits for the node's word")
+	out := conflict("no partition waits for the node's positions")
 	for _, i := range slices.Sorted(maps.Keys(c.Positions)) {
 		p, ok := d.find(i)
 		if !ok || !p.Asks(c.Node) {

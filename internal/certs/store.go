@@ -91,7 +91,7 @@ func (s *Store) look() {
 	if err != nil {
 		if err.Error() != s.bad {
 			s.bad = err.Error()
-			s.c.Logger.Error("the certificates have changed and cannot be used: the node goes on with those before", "error", err)
+			s.c.Logger.Error("the certificates have changed and cannot be used: keeping the previous ones", "error", err)
 		}
 		return
 	}

@@ -60,7 +60,7 @@ func (c *secured) watch(by *Store) {
 		if now != roots || !time.Now().Before(until) {
 			var err error
 			if until, err = vouched(c.ConnectionState().PeerCertificates, now); err != nil {
-				by.c.Logger.Warn("a connection ends: its certificate does not count any more", "remote", c.raw.RemoteAddr().String(), "error", err)
+				by.c.Logger.Warn("closing a connection: its certificate has expired or is no longer trusted", "remote", c.raw.RemoteAddr().String(), "error", err)
 				layers.Reset(c.raw) // whoever has it finds it so
 				return
 			}

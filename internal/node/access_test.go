@@ -91,7 +91,7 @@ func TestStartSaysWhoMayOperate(t *testing.T) {
 	}{
 		{func(o *config.Options) { o.HTTPAddr = "127.0.0.1:8080" }, ""},
 		{func(o *config.Options) { o.HTTPAddr = "localhost:8080" }, ""},
-		{func(o *config.Options) { o.HTTPAddr = ":8080" }, "level=INFO msg=\"operations over HTTP are taken from those alone who can read DataDir"},
+		{func(o *config.Options) { o.HTTPAddr = ":8080" }, "level=INFO msg=\"operations over HTTP need read access to DataDir"},
 		{func(o *config.Options) { o.HTTPAddr, o.Insecure = "10.0.0.5:8080", true }, "level=WARN msg=\"anybody who reaches HTTPAddr can operate the cluster"},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = "127.0.0.1:8080", testToken }, ""},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = ":8080", testToken }, "level=WARN msg=\"AuthToken crosses the network in clear"},

@@ -328,7 +328,7 @@ func inventNodes(t *testing.T, l *lab) {
 		{"a name that is in use", by(t, p.issue(certs.Node)), twice, "NodeID node-1 is in use"},
 		{"a name of another certificate", by(t, p.issue(certs.Node, "node-2")), invented("node-4"), "the certificate is for NodeID"},
 		{"an address of somebody else", by(t, p.issue(certs.Node)), elsewhere, "AllowedCIDRs"},
-		{"no right to be here", by(t, p.issue(certs.Client)), invented("node-4"), "tls"},
+		{"TLS handshake failed", by(t, p.issue(certs.Client)), invented("node-4"), "tls"},
 	} {
 		if err := propose(tc.shows, tc.n); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)

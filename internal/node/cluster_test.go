@@ -289,7 +289,7 @@ func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
 		{"another name", config.Options{NodeID: "node-2", JoinAddr: join, Config: &topology.Config{ClusterName: "x"}}, "Config.ClusterName"},
 		{"another partition count", config.Options{NodeID: "node-2", JoinAddr: join, Config: &topology.Config{PartitionCount: 64}}, "Config.PartitionCount is 64, the cluster's is 16"},
 		{"another hash", config.Options{NodeID: "node-2", JoinAddr: join, Hash: "md5"}, "Hash"},
-		{"no way into a cluster", config.Options{NodeID: "node-2"}, "JoinAddr is empty: set JoinAddr"},
+		{"neither join nor found", config.Options{NodeID: "node-2"}, "JoinAddr is empty: set JoinAddr"},
 		{"a NodeID in use", config.Options{NodeID: "node-1", JoinAddr: join}, "NodeID node-1 is in use"},
 		{"a DataDir of another cluster", config.Options{NodeID: "node-7", JoinAddr: join, DataDir: foreign}, "belongs to cluster"},
 		{"a DataDir of another node", config.Options{NodeID: "node-8", JoinAddr: join, DataDir: foreign}, "belongs to node"},

@@ -57,13 +57,13 @@ type joinTarget struct {
 var errNoCluster = errors.New("it belongs to no cluster yet (is it this node itself, or one that still joins?)")
 
 // errNobody says nothing of whether there is a cluster.
-var errNobody = errors.New("something answers in its place that it is not available")
+var errNobody = errors.New("the node is unavailable (a proxy or load balancer answered for it)")
 
 // errNoMap is a member's answer that it belongs to a cluster, and has no map of it yet.
 var errNoMap = errors.New("it belongs to a cluster that has no leader yet")
 
 // errNoSeeds: nothing says which cluster this node belongs to, and nothing will.
-var errNoSeeds = errors.New("clusterkit: this node has no way into a cluster")
+var errNoSeeds = errors.New("clusterkit: this node can neither join nor found a cluster")
 
 // enter finds this node's way into its cluster, asking once. An error that
 // wraps ErrRefused or errNoSeeds is final; after any other it helps to ask again.

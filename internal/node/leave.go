@@ -110,7 +110,7 @@ func (m *member) removeRecord(ctx context.Context) error {
 func (m *member) hasLeft() error {
 	why := fmt.Sprintf("%s has left the cluster %s for good, as it was told to", m.record.ID, m.identity.ClusterID())
 	if err := m.identity.StayOut(why); err != nil {
-		m.Logger.Warn("this node joins again when it is started again", "error", err)
+		m.Logger.Warn("cannot mark DataDir as left: the node will rejoin if it is restarted", "error", err)
 	}
 	return ErrLeft
 }

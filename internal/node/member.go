@@ -277,8 +277,7 @@ func (m *member) sayLosses(prev *view, t *topology.Topology) {
 	}
 	for _, p := range topology.Losses(prev.topology, t) {
 		if p.Primary == m.record.ID {
-			m.Logger.Error("data is lost: the complete copies of a partition are gone, and it begins with what this "+
-				"node has", "partition", p.ID, "epoch", p.Epoch)
+			m.Logger.Error("data is lost: all in-sync replicas of a partition are gone, and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
 }
@@ -342,8 +341,7 @@ func (m *member) stepAside(ctx context.Context) {
 	if since < unsureFor {
 		return
 	}
-	m.Logger.Warn("no quorum of the voters confirms this leader, which hands over: do packets of every size get "+
-		"from it to the others?", "since", since.Round(time.Millisecond).String())
+	m.Logger.Warn("no quorum confirms this leader, transferring leadership: check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
 	ctx, cancel := context.WithTimeout(ctx, relieveWithin)
 	defer cancel()
 	if err := m.store.TransferLeadership(ctx); err != nil {

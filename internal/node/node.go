@@ -235,7 +235,7 @@ func (n *Node) serveHTTP() error {
 		return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w (is another process using it? choose another "+
 			"HTTPAddr)", addr, err)
 	default:
-		n.Logger.Warn("HTTPAddr is a name without an address here, and is waited for", "http_addr", addr, "error", err)
+		n.Logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying", "http_addr", addr, "error", err)
 	}
 	n.settings.warnOfAccess()
 	n.settings.HTTPAddr = n.advertisedHTTP(opened)
@@ -286,7 +286,7 @@ func (n *Node) task(name string, f func(context.Context) error) {
 			if errors.Is(err, ErrLeft) {
 				n.Logger.Info("the node has left its cluster, as it was told to")
 			} else {
-				n.Logger.Error("the node ends", "task", name, "error", err)
+				n.Logger.Error("fatal error, the node shuts down", "task", name, "error", err)
 			}
 			n.end(err)
 		}

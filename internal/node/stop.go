@@ -104,7 +104,7 @@ func (m *member) announce(ctx context.Context) bool {
 	_, err := m.propose(ctx, topology.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: stopWithin,
 		Anyway: true})
 	if err != nil {
-		m.Logger.Warn("nobody takes over from this node before it stops: the cluster does not answer", "error", err)
+		m.Logger.Warn("stopping without a hand-over: the cluster does not answer", "error", err)
 	}
 	return err == nil
 }
@@ -177,6 +177,6 @@ func (m *member) leaveCluster(ctx context.Context) {
 		Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation, Reason: topology.DownStopped,
 	})
 	if err != nil {
-		m.Logger.Warn("the cluster did not take the farewell: it will notice", "error", err)
+		m.Logger.Warn("cannot report the shutdown to the leader: the cluster will treat it as a failure", "error", err)
 	}
 }

@@ -151,7 +151,7 @@ func TestStrangersCannotTakeThePort(t *testing.T) {
 	for _, conn := range silent[:16] {
 		ends(t, conn)
 	}
-	if n := strings.Count(log.String(), "fill their places"); n != 1 {
+	if n := strings.Count(log.String(), "too many unauthenticated connections"); n != 1 {
 		t.Errorf("%d lines say it:\n%s", n, log.String())
 	}
 	var streams []net.Conn

@@ -154,7 +154,7 @@ func (p *Port) sort(s *stream) {
 	kind, err := p.greet(s)
 	caller := p.Far(s).name()
 	if err == nil && !p.open.take(caller) {
-		err = errors.New("this caller has too many")
+		err = errors.New("too many open streams from this caller")
 	} else if err == nil {
 		s.release = func() { p.open.give(caller) }
 		strangers.Of(s).Known()

@@ -108,7 +108,7 @@ func (s *stream) secure(ctx context.Context, by Security) error {
 	raw := s.Conn
 	conn := tls.Server(raw, by.Server())
 	if err := conn.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("it has no right to be here: %w", err)
+		return fmt.Errorf("TLS handshake failed: %w", err)
 	}
 	s.Conn = by.Watch(conn, raw)
 	return nil

@@ -176,7 +176,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			l.room.spare()
 		}
 		if unsaid, say := l.room.say(); say {
-			l.room.logger.Warn("a port cannot accept connections, and goes on trying", "at", l.room.name, "error", err, "before_unsaid", unsaid)
+			l.room.logger.Warn("cannot accept connections, retrying", "at", l.room.name, "error", err, "suppressed", unsaid)
 		}
 		wakeup.Sleep(l.ctx, pause)
 	}

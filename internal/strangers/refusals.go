@@ -58,6 +58,6 @@ func (c *Conn) Refuse(reason string) {
 // lately: who floods a port must not flood the log.
 func (c *Conn) Warn(what, reason string) {
 	if unsaid, ok := c.room.say(); ok {
-		c.room.logger.Warn(what, "remote", c.RemoteAddr().String(), "reason", reason, "before_unsaid", unsaid)
+		c.room.logger.Warn(what, "remote", c.RemoteAddr().String(), "reason", reason, "suppressed", unsaid)
 	}
 }

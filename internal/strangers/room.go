@@ -108,7 +108,7 @@ func (r *Room) relieve() {
 			return
 		}
 		c := r.longestSilent()
-		attrs := []any{"at", r.name, "open", len(r.in), "most_of_them_from", c.from.String(), "of_it", c.host.conns}
+		attrs := []any{"at", r.name, "open", len(r.in), "top_source", c.from.String(), "top_source_open", c.host.conns}
 		r.leave(c)
 		r.mu.Unlock()
 		_ = c.Conn.Close() // whoever serves it finds it so
@@ -119,8 +119,8 @@ func (r *Room) relieve() {
 		}
 		c.Refuse(reason)
 		if unsaid, ok := r.say(); ok {
-			r.logger.Warn("connections that have not said who they are fill their places: those are closed that are silent for longest",
-				append(attrs, "before_unsaid", unsaid)...)
+			r.logger.Warn("too many unauthenticated connections: closing those that have been idle longest",
+				append(attrs, "suppressed", unsaid)...)
 		}
 	}
 }
