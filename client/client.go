@@ -281,7 +281,7 @@ func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Map, error) 
 		if m := c.current.Load(); m != nil && m.Version >= version {
 			return m, nil
 		}
-		var final *hopeless
+		var final *permanentError
 		if errors.As(trouble, &final) {
 			return nil, fmt.Errorf("%w: %w", ErrNoMap, trouble)
 		}

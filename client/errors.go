@@ -90,8 +90,8 @@ func notSent(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial" || errors.As(err, &certificate) || errors.As(err, &record)
 }
 
-// hopeless is an answer of a node that asking again will not change.
-type hopeless struct{ err error }
+// permanentError is an answer of a node that asking again will not change.
+type permanentError struct{ err error }
 
-func (e *hopeless) Error() string { return e.err.Error() }
-func (e *hopeless) Unwrap() error { return e.err }
+func (e *permanentError) Error() string { return e.err.Error() }
+func (e *permanentError) Unwrap() error { return e.err }

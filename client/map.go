@@ -68,7 +68,7 @@ var errNoMap = errors.New("client: the node has no map yet")
 
 // incompatible says why a map is refused.
 func incompatible(format string, args ...any) error {
-	return &hopeless{fmt.Errorf("%w: %w", ErrIncompatible, fmt.Errorf(format, args...))}
+	return &permanentError{fmt.Errorf("%w: %w", ErrIncompatible, fmt.Errorf(format, args...))}
 }
 
 // newMap reads the public form of a topology. It refuses what it cannot route

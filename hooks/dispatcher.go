@@ -172,7 +172,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	defer d.wait(&wg)
 	adopted := false
 	for {
-		adopted = d.look(adopted)
+		adopted = d.reconcile(adopted)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -216,10 +216,10 @@ func soon(ended <-chan struct{}) bool {
 	}
 }
 
-// look schedules the partitions whose assignment may have changed. Until this
+// reconcile schedules the partitions whose assignment may have changed. Until this
 // incarnation is registered, assignments are those of an earlier life; the first
 // look after that goes over all partitions.
-func (d *Dispatcher) look(adopted bool) bool {
+func (d *Dispatcher) reconcile(adopted bool) bool {
 	t := d.c.Source.Topology()
 	if !registered(t, topology.Node{ID: d.c.NodeID, UUID: d.c.UUID, Incarnation: d.c.Incarnation}) {
 		return adopted

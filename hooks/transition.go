@@ -137,7 +137,7 @@ func copyNode(n *topology.Node) *topology.Node {
 
 // due decides whether an assignment is to be handed out: it differs from the one
 // that was delivered; or one was begun since, which this one must end; or a
-// hook has not been told of it. Holding nothing is no news to a new hook.
+// hook has not been told of it. A new hook is not called for RoleNone.
 func due(delivered, begun, assignment topology.Assignment, pending int) bool {
 	return assignment != delivered || begun != (topology.Assignment{}) || pending > 0 && assignment.Role != topology.RoleNone
 }

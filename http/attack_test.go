@@ -136,8 +136,8 @@ func TestWhoFillsThePlacesKeepsNobodyOut(t *testing.T) {
 func TestProbesAndOperatorsWaitForNobody(t *testing.T) {
 	t.Parallel()
 	h := guarded(&recording{}, Access{Authorize: BearerTokens(token), Reads: true})
-	for _, toll := range []*toll{&h.tolls.requests, &h.tolls.maps, &h.tolls.probes} {
-		toll.pay(time.Now(), time.Hour, forever)
+	for _, toll := range []*rateLimiter{&h.limiters.requests, &h.limiters.maps, &h.limiters.probes} {
+		toll.reserve(time.Now(), time.Hour, forever)
 	}
 	addr := listen(t, h, nil)
 	const auth = "Authorization: Bearer " + token + "\r\n"
@@ -158,8 +158,8 @@ func TestStreamsOfStrangersKeepNobodyOut(t *testing.T) {
 	h := guarded(&recording{}, Access{Authorize: BearerTokens(token)})
 	addr := listen(t, h, nil)
 	patient := func() { // he would come at the pace that the tolls allow
-		for _, toll := range []*toll{&h.tolls.requests, &h.tolls.maps} {
-			toll.pay(time.Now(), -time.Hour, forever)
+		for _, toll := range []*rateLimiter{&h.limiters.requests, &h.limiters.maps} {
+			toll.reserve(time.Now(), -time.Hour, forever)
 		}
 	}
 	const events, poll = "GET /events HTTP/1.1\r\nHost: localhost\r\n", "GET /cluster?version=4&wait=1ms HTTP/1.1\r\nHost: localhost\r\n"
@@ -179,18 +179,18 @@ func TestStreamsOfStrangersKeepNobodyOut(t *testing.T) {
 
 func TestTollsLeaveAShare(t *testing.T) {
 	t.Parallel()
-	var all toll
+	var all rateLimiter
 	now, taken := time.Unix(1, 0), time.Duration(0)
 	for range 60_000 { // a minute in which somebody asks each millisecond
 		now = now.Add(time.Millisecond)
-		for all.pay(now, time.Millisecond, 0) == 0 {
+		for all.reserve(now, time.Millisecond, 0) == 0 {
 			taken += time.Millisecond
 		}
 	}
 	if most := time.Minute/share + burst + time.Millisecond; taken > most || taken < most*9/10 {
 		t.Errorf("strangers had %v of a minute, want %v", taken, most)
 	}
-	if wait := all.pay(now, time.Millisecond, time.Second); wait <= 0 || wait > time.Second {
+	if wait := all.reserve(now, time.Millisecond, time.Second); wait <= 0 || wait > time.Second {
 		t.Errorf("the next one waits for %v", wait)
 	}
 }

@@ -58,7 +58,7 @@ func (h *Handler) encode(e *edition, name string, fresh func() encoding) encodin
 	if len(e.encoded) < maxEncoded {
 		e.encoded[name] = made
 	}
-	h.tolls.maps.pay(time.Now(), time.Duration(len(made.bytes)>>10)*costOfEncoding, forever)
+	h.limiters.maps.reserve(time.Now(), time.Duration(len(made.bytes)>>10)*costOfEncoding, forever)
 	return made
 }
 

@@ -32,15 +32,15 @@ const (
 
 // Handler serves the API. It may be used concurrently.
 type Handler struct {
-	c       Config
-	mux     *http.ServeMux
-	paths   []string
-	build   buildJSON
-	metrics *metrics
-	newest  atomic.Pointer[edition]
-	feed    feed
-	polls   places // of requests that wait for a change
-	tolls   tolls  // of strangers
+	c        Config
+	mux      *http.ServeMux
+	paths    []string
+	build    buildJSON
+	metrics  *metrics
+	newest   atomic.Pointer[edition]
+	feed     feed
+	polls    places       // of requests that wait for a change
+	limiters rateLimiters // of strangers
 	// encoding is held while a map is encoded.
 	encoding sync.Mutex
 	// pages keeps out what pages of other sites make a browser ask.
@@ -227,7 +227,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	p := cmp.Or(r.URL.Path, "/")
 	// Load balancers ask with a slash at the end as well.
 	if whole := strings.TrimSuffix(p, "/"); len(whole) < len(p) {
-		if _, probe := patience(whole); probe {
+		if _, probe := waitLimit(whole); probe {
 			p = whole
 		}
 	}

@@ -31,7 +31,7 @@ const (
 	costOfPartition = 20 * time.Nanosecond
 	costOfElement   = 150 * time.Nanosecond
 	costOfEncoding  = 10 * time.Microsecond
-	// share is the part of a core, one in so many, that each toll leaves to strangers in
+	// share is the part of a core, one in so many, that each limiter leaves to strangers in
 	// the long run; burst is what they may have at once.
 	share = 50
 	burst = 100 * time.Millisecond
@@ -69,15 +69,15 @@ func owner(r *http.Request) bool {
 	return c.Proven()
 }
 
-// toll spreads what strangers cost over time.
-type toll struct {
+// rateLimiter spreads what strangers cost over time.
+type rateLimiter struct {
 	mu   sync.Mutex
 	paid time.Time // until when the share is taken
 }
 
-// pay takes a cost down, and returns how long whoever asks for it has to wait; what
+// reserve takes a cost down, and returns how long whoever asks for it has to wait; what
 // would have to wait for longer than most is not taken down.
-func (t *toll) pay(now time.Time, cost, most time.Duration) time.Duration {
+func (t *rateLimiter) reserve(now time.Time, cost, most time.Duration) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if earliest := now.Add(-burst * share); t.paid.Before(earliest) {
@@ -90,8 +90,8 @@ func (t *toll) pay(now time.Time, cost, most time.Duration) time.Duration {
 	return wait
 }
 
-// tolls are what requests, whole maps and probes pay, so that none waits for another kind.
-type tolls struct{ requests, maps, probes toll }
+// rateLimiters are what requests, whole maps and probes pay, so that none waits for another kind.
+type rateLimiters struct{ requests, maps, probes rateLimiter }
 
 // places are for requests that last: streams, and those that wait for a change.
 type places struct {
@@ -124,8 +124,8 @@ func (p *places) take(r *http.Request) (release func(), ok bool) {
 	}, true
 }
 
-// patience returns how long a route waits at most, and whether it is answered then.
-func patience(path string) (most time.Duration, probe bool) {
+// waitLimit returns how long a route waits at most, and whether it is answered then.
+func waitLimit(path string) (most time.Duration, probe bool) {
 	switch path {
 	case "/health", "/ready", "/entrance":
 		return probeWait, true
@@ -137,15 +137,15 @@ func patience(path string) (most time.Duration, probe bool) {
 
 // queue has a request wait for its turn, if it is a stranger's.
 func (h *Handler) queue(r *http.Request, path string) *failure {
-	most, probe := patience(path)
+	most, probe := waitLimit(path)
 	if probe {
-		return await(r, &h.tolls.probes, costOfRequest, most, probe)
+		return await(r, &h.limiters.probes, costOfRequest, most, probe)
 	}
 	cost := costOfRequest
 	if scans[path] {
 		cost += costOfPartition * time.Duration(len(h.c.Source.Topology().Partitions))
 	}
-	return await(r, &h.tolls.requests, cost, most, probe)
+	return await(r, &h.limiters.requests, cost, most, probe)
 }
 
 // scans are the routes that look at every partition for each answer.
@@ -156,19 +156,19 @@ var scans = map[string]bool{
 
 // queueForMap does so for so many nodes and partitions that are sent.
 func (h *Handler) queueForMap(r *http.Request, elements int) *failure {
-	return await(r, &h.tolls.maps, time.Duration(elements)*costOfElement, maxWait, false)
+	return await(r, &h.limiters.maps, time.Duration(elements)*costOfElement, maxWait, false)
 }
 
-func await(r *http.Request, t *toll, cost, most time.Duration, probe bool) *failure {
+func await(r *http.Request, t *rateLimiter, cost, most time.Duration, probe bool) *failure {
 	if strangers.From(r).IsKnown() {
 		return nil
 	}
-	wait := t.pay(time.Now(), cost, most)
+	wait := t.reserve(time.Now(), cost, most)
 	if wait > most && !probe {
 		return &failure{codeBusy, "too many requests without permission are waiting: try again later, or show the token"}
 	}
 	if wait > 0 && !wakeup.Sleep(r.Context(), min(wait, most)) {
-		t.pay(time.Now(), -cost, forever) // others need not wait for who has gone
+		t.reserve(time.Now(), -cost, forever) // others need not wait for who has gone
 		return &failure{codeBusy, "the client has gone"}
 	}
 	return nil

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// maxHappenings bounds a timeline.
-	maxHappenings = 200
-	// oneHappening is how long the same may go on and be one line.
-	oneHappening = 10 * time.Second
+	// maxTimeline bounds a timeline.
+	maxTimeline = 200
+	// mergeWindow is how long the same may go on and be one line.
+	mergeWindow = 10 * time.Second
 	// maxPaths bounds the nodes that a line names.
 	maxPaths = 4
 )
 
-// happening is one line of the timeline: something of one node, or the same of some
+// timelineEntry is one line of the timeline: something of one node, or the same of some
 // partitions, for the same reason.
-type happening struct {
+type timelineEntry struct {
 	At      time.Time `json:"at"` // when this node learned of it
 	Version uint64    `json:"version"`
 	What    string    `json:"what"` // with its subject: "node-3 is down"
@@ -44,23 +44,23 @@ type happening struct {
 func (h *Handler) timeline(w http.ResponseWriter, r *http.Request) *failure {
 	return h.whole(w, r, "timeline", func(*topology.Topology) any {
 		out := struct {
-			Node    string      `json:"node"`
-			Since   *time.Time  `json:"since,omitempty"`
-			Changes []happening `json:"changes"`
+			Node    string          `json:"node"`
+			Since   *time.Time      `json:"since,omitempty"`
+			Changes []timelineEntry `json:"changes"`
 		}{Node: h.c.Node.ID()}
-		out.Changes, out.Since = happenings(h.c.Source.Past().Steps())
+		out.Changes, out.Since = timelineEntries(h.c.Source.Past().Steps())
 		return out
 	})
 }
 
-// happenings tells what has happened between the steps, of which the newest comes first, and
+// timelineEntries tells what has happened between the steps, of which the newest comes first, and
 // since when they are known. Pure.
-func happenings(steps iter.Seq[history.Step]) (out []happening, since *time.Time) {
-	out = []happening{}
+func timelineEntries(steps iter.Seq[history.Step]) (out []timelineEntry, since *time.Time) {
+	out = []timelineEntry{}
 	var last history.Step
 	for step := range steps {
 		before, after := step.Topology, last.Topology
-		if after != nil && before.Founded() && len(out) <= maxHappenings {
+		if after != nil && before.Founded() && len(out) <= maxTimeline {
 			for _, next := range slices.Backward(append(ofNodes(before, after), ofPartitions(before, after)...)) {
 				next.At, next.Version = last.Learned, after.Version
 				out = merge(out, next)
@@ -68,7 +68,7 @@ func happenings(steps iter.Seq[history.Step]) (out []happening, since *time.Time
 		}
 		last, since = step, &step.Learned
 	}
-	out = out[:min(len(out), maxHappenings)]
+	out = out[:min(len(out), maxTimeline)]
 	for i := range out {
 		h := &out[i]
 		if h.Partitions > 1 {
@@ -80,8 +80,8 @@ func happenings(steps iter.Seq[history.Step]) (out []happening, since *time.Time
 }
 
 // merge adds what happened just before the rest, to a line that says the same if there is one.
-func merge(all []happening, next happening) []happening {
-	for i := len(all) - 1; i >= 0 && all[i].At.Sub(next.At) < oneHappening; i-- {
+func merge(all []timelineEntry, next timelineEntry) []timelineEntry {
+	for i := len(all) - 1; i >= 0 && all[i].At.Sub(next.At) < mergeWindow; i-- {
 		if h := &all[i]; next.Partitions > 0 && h.verb == next.verb && h.Why == next.Why {
 			h.Partitions += next.Partitions
 			for path, n := range next.paths {
@@ -115,10 +115,10 @@ func pathsOf(paths map[string]int) string {
 }
 
 // ofNodes tells what became of nodes, and what operators want. Pure.
-func ofNodes(before, after *topology.Topology) []happening {
-	var out []happening
+func ofNodes(before, after *topology.Topology) []timelineEntry {
+	var out []timelineEntry
 	tell := func(subject, verb, why, severity string) {
-		out = append(out, happening{subject: subject, verb: verb, Why: why, Severity: severity})
+		out = append(out, timelineEntry{subject: subject, verb: verb, Why: why, Severity: severity})
 	}
 	if p := after.Pause; p != nil && before.Pause == nil {
 		tell("moves", "are paused", strings.TrimSuffix(string(p.Reason)+": "+p.Note, ": "), "")
@@ -201,15 +201,15 @@ func purpose(t *topology.Topology, m *topology.Move) string {
 }
 
 // ofPartitions tells what became of partitions. Pure.
-func ofPartitions(before, after *topology.Topology) []happening {
-	var out []happening
+func ofPartitions(before, after *topology.Topology) []timelineEntry {
+	var out []timelineEntry
 	for _, c := range topology.Diff(before, after) {
 		if c.Before == nil {
 			continue
 		}
 		tell := func(verb, why, from, to, severity string) {
 			path := strings.Trim(from+" → "+to, "→ ")
-			out = append(out, happening{
+			out = append(out, timelineEntry{
 				subject: c.After.ID, verb: verb, Why: why, Severity: severity, Partitions: 1, paths: map[string]int{path: 1},
 			})
 		}

@@ -14,7 +14,7 @@ func said(t *testing.T, f *fake) []string {
 	t.Helper()
 	var out struct {
 		Node    string
-		Changes []happening
+		Changes []timelineEntry
 	}
 	if w := get(handler(f), "/timeline"); w.Code != http.StatusOK || json.Unmarshal(w.Body.Bytes(), &out) != nil || out.Node != "node-1" {
 		t.Fatalf("%d %s", w.Code, w.Body)
@@ -67,10 +67,10 @@ func TestTimelineSaysWhy(t *testing.T) {
 func TestTimelineIsBounded(t *testing.T) {
 	t.Parallel()
 	f := newFake()
-	for i := range maxHappenings + 10 {
+	for i := range maxTimeline + 10 {
 		f.commit(node(3 + i))
 	}
-	if lines := said(t, f); len(lines) != maxHappenings || lines[maxHappenings-1] != "node-212 joined |  | " {
+	if lines := said(t, f); len(lines) != maxTimeline || lines[maxTimeline-1] != "node-212 joined |  | " {
 		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
 	}
 }

@@ -41,16 +41,16 @@ func (d *disk) writeBehind(logs []*raft.Log, write func() error) {
 	})
 }
 
-// settle waits until this node has all its entries up to that one on its disk, or the
+// awaitDurable waits until this node has all its entries up to that one on its disk, or the
 // storage has failed.
-func (d *disk) settle(index uint64) {
+func (d *disk) awaitDurable(index uint64) {
 	if b := d.behind.Load(); b != nil && index >= b.logs[0].Index {
 		<-b.done
 	}
 }
 
-// settled returns the last entry up to that one before which none is being written.
-func (d *disk) settled(index uint64) uint64 {
+// durable returns the last entry up to that one before which none is being written.
+func (d *disk) durable(index uint64) uint64 {
 	if b := d.behind.Load(); b != nil {
 		return min(index, b.logs[0].Index-1)
 	}

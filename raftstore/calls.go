@@ -22,9 +22,9 @@ const (
 	preambleVersion = 1
 	// rpcTimeout bounds a call that carries next to nothing (raft's own default is 10 s).
 	rpcTimeout = 2 * time.Second
-	// restLimit is how long a stream is kept on which nothing is asked. A leader's
+	// idleTimeout is how long a stream is kept on which nothing is asked. A leader's
 	// have a heartbeat each second.
-	restLimit = 30 * time.Second
+	idleTimeout = 30 * time.Second
 	// streamBuffer is what a stream reads and writes at once.
 	streamBuffer = 16 << 10
 )
@@ -69,11 +69,11 @@ func newCoders(w io.Writer, r io.Reader) (*codec.Encoder, *codec.Decoder) {
 	return codec.NewEncoder(w, form), codec.NewDecoder(r, new(codec.MsgpackHandle))
 }
 
-// joinTarget names a server and its address. In the Raft configuration it is the one at
+// serverAddress names a server and its address. In the Raft configuration it is the one at
 // which the server was added, for ever: raft takes a server's address for constant and
 // for its own alone, while nodes move, and others take their places. Who needs
 // the newest address asks Config.Resolve.
-func joinTarget(id raft.ServerID, addr string) raft.ServerAddress {
+func serverAddress(id raft.ServerID, addr string) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "@" + addr)
 }
 
@@ -165,9 +165,9 @@ func (t *transport) dial(id raft.ServerID, target raft.ServerAddress) (*stream, 
 func (t *transport) kept(target raft.ServerAddress) *stream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i, s := range slices.Backward(t.resting) {
+	for i, s := range slices.Backward(t.idle) {
 		if s.target == target {
-			t.resting = slices.Delete(t.resting, i, i+1)
+			t.idle = slices.Delete(t.idle, i, i+1)
 			s.rest.Stop()
 			return s
 		}
@@ -179,12 +179,12 @@ func (t *transport) kept(target raft.ServerAddress) *stream {
 func (t *transport) keep(s *stream) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.resting = append(t.resting, s)
-	s.rest = time.AfterFunc(restLimit, func() {
+	t.idle = append(t.idle, s)
+	s.rest = time.AfterFunc(idleTimeout, func() {
 		t.mu.Lock()
-		i := slices.Index(t.resting, s)
+		i := slices.Index(t.idle, s)
 		if i >= 0 {
-			t.resting = slices.Delete(t.resting, i, i+1)
+			t.idle = slices.Delete(t.idle, i, i+1)
 		}
 		t.mu.Unlock()
 		if i >= 0 {

@@ -22,7 +22,7 @@ func (s *Store) Campaign(ctx context.Context) error {
 	}
 	if s.raft.State() == raft.Candidate {
 		// An election that was begun and not won is ended, so that another can begin at once.
-		if err := s.enter(ctx, s.raft.CurrentTerm()+1); err != nil {
+		if err := s.enterTerm(ctx, s.raft.CurrentTerm()+1); err != nil {
 			return err
 		}
 	}
@@ -35,8 +35,8 @@ func (s *Store) Campaign(ctx context.Context) error {
 // nobody is the address of no node, which is given no vote.
 const nobody = "nobody"
 
-// enter has this node follow in a later term: it asks itself for a vote in it, for nobody.
-func (s *Store) enter(ctx context.Context, term uint64) error {
+// enterTerm has this node follow in a later term: it asks itself for a vote in it, for nobody.
+func (s *Store) enterTerm(ctx context.Context, term uint64) error {
 	req := &raft.RequestVoteRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(nobody)},
 		Term:      term, LeadershipTransfer: true, // whoever led before
@@ -89,7 +89,7 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 		select {
 		case a := <-answers:
 			if a.Term > req.Term {
-				return false, s.enter(ctx, a.Term)
+				return false, s.enterTerm(ctx, a.Term)
 			}
 			if a.Granted {
 				yes++
@@ -107,7 +107,7 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 // one's term just now, and says so when it has answered a question. It reports whether it campaigned.
 func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
 	err := s.do(ctx, func() error {
-		_ = s.settle(s.raft.VerifyLeader()) // whether it leads does not matter
+		_ = s.awaitFuture(s.raft.VerifyLeader()) // whether it leads does not matter
 		return nil
 	})
 	if err != nil || s.raft.CurrentTerm() != term {

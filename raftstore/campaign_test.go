@@ -124,9 +124,9 @@ func TestPreVote(t *testing.T) {
 	})
 }
 
-// TestCanvassLeavesAnotherElectionAlone: a voter that has entered a later term may have voted
+// TestPreVoteLeavesAnotherElectionAlone: a voter that has entered a later term may have voted
 // there. Who asks it for another vote follows first, and deposes nobody.
-func TestCanvassLeavesAnotherElectionAlone(t *testing.T) {
+func TestPreVoteLeavesAnotherElectionAlone(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		time.Sleep(5 * time.Second)
@@ -139,7 +139,7 @@ func TestCanvassLeavesAnotherElectionAlone(t *testing.T) {
 		}
 		asks, votes := up[0].store, up[1].store
 		later := asks.Term() + 1
-		if err := votes.enter(t.Context(), later); err != nil {
+		if err := votes.enterTerm(t.Context(), later); err != nil {
 			t.Fatal(err)
 		}
 		if won, err := asks.PreVote(t.Context()); won || err != nil {

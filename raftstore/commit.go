@@ -61,7 +61,7 @@ func (s *Store) Commit(ctx context.Context, e topology.Entry) (topology.Result, 
 	err = s.do(ctx, func() error {
 		defer s.release()
 		f := s.raft.Apply(b, enqueueWait)
-		if err := s.settle(f); err != nil {
+		if err := s.awaitFuture(f); err != nil {
 			return err
 		}
 		response = f.Response()
@@ -120,7 +120,7 @@ func (s *Store) Bootstrap(ctx context.Context, found topology.Found) error {
 	case bound != "" && bound != found.ClusterID || s.Topology().Founded():
 		return ErrHasState
 	case !s.HasState():
-		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: joinTarget(s.id, s.c.Address)}}
+		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.c.Address)}}
 		err := s.do(ctx, func() error { return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error() })
 		if err != nil {
 			return fmt.Errorf("raftstore: bootstrap: %w", err)

@@ -86,12 +86,12 @@ func (d *disk) broken(what string, err error) error {
 }
 
 func (d *disk) FirstIndex() (uint64, error) {
-	d.settle(everything)
+	d.awaitDurable(everything)
 	return read(d, "read first index", d.first)
 }
 
 func (d *disk) LastIndex() (uint64, error) {
-	d.settle(everything)
+	d.awaitDurable(everything)
 	return read(d, "read last index", func() (uint64, error) {
 		if first, err := d.first(); first == 0 {
 			return 0, err
@@ -124,7 +124,7 @@ func (d *disk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{lo
 // StoreLogs implements raft.LogStore: it returns while the entries are being written. They
 // stay as they are: the leader sends the very same values to its followers.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	d.settle(everything)
+	d.awaitDurable(everything)
 	last := logs[len(logs)-1].Index
 	sealed := make([]*raft.Log, len(logs), len(logs)+1)
 	for i, l := range logs {
@@ -151,11 +151,11 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 }
 
 func (d *disk) DeleteRange(first, last uint64) error {
-	d.settle(everything)
+	d.awaitDurable(everything)
 	return d.do(fmt.Sprintf("delete entries %d to %d", first, last), func() error {
 		last = min(last, tailIndex-1)
 		if last >= d.tail.Load() {
-			if err := d.retreat(first); err != nil {
+			if err := d.truncateTail(first); err != nil {
 				return err
 			}
 		}

@@ -39,7 +39,7 @@ func newFSM(disk *disk) *fsm {
 // Apply implements raft.FSM. It returns a topology.Result, or an error after this node
 // has failed.
 func (f *fsm) Apply(l *raft.Log) any {
-	f.disk.settle(l.Index)
+	f.disk.awaitDurable(l.Index)
 	if err := f.g.failure(); err != nil {
 		return err
 	}

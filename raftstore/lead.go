@@ -76,10 +76,10 @@ func (s *Store) Run(ctx context.Context) error {
 			published = s.unlessBound(published)
 		case <-s.fsm.weight.heavy:
 			if r.saving == nil {
-				r.saving = s.await(func() error { return s.settle(s.raft.Snapshot()) })
+				r.saving = s.await(func() error { return s.awaitFuture(s.raft.Snapshot()) })
 			}
 		case err := <-r.saving:
-			r.lightened(err)
+			r.compacted(err)
 		case <-s.g.began:
 			if !r.watching {
 				r.watching = true
@@ -107,7 +107,7 @@ func (r *run) changed(leading bool) {
 	}
 	r.term = s.raft.CurrentTerm()
 	s.trans.peers.begin(r.term)
-	r.lead = s.await(func() error { return s.settle(s.raft.Barrier(0)) })
+	r.lead = s.await(func() error { return s.awaitFuture(s.raft.Barrier(0)) })
 }
 
 // led ends the Barrier of a new leader: everything committed before is applied.
@@ -221,7 +221,7 @@ func (s *Store) transfer(ctx context.Context, refused map[raft.ServerID]bool) er
 		if !ok {
 			return errors.New("raftstore: transfer leadership: no other voter answers")
 		}
-		err = s.do(ctx, func() error { return s.settle(s.raft.LeadershipTransferToServer(to.ID, to.Address)) })
+		err = s.do(ctx, func() error { return s.awaitFuture(s.raft.LeadershipTransferToServer(to.ID, to.Address)) })
 		if err == nil {
 			// Raft says nil for any loss of leadership, which is all that counts here.
 			return nil

@@ -114,7 +114,7 @@ func (s *Store) configIndex() uint64 {
 // one at index.
 func (s *Store) changeVoters(ctx context.Context, c VoterChange, index uint64) error {
 	id := raft.ServerID(c.UUID)
-	addr := joinTarget(id, c.Address)
+	addr := serverAddress(id, c.Address)
 	ctx, cancel := context.WithTimeout(ctx, changeWait)
 	defer cancel()
 	return s.do(ctx, func() error {
@@ -131,6 +131,6 @@ func (s *Store) changeVoters(ctx context.Context, c VoterChange, index uint64) e
 		default:
 			panic("raftstore: unknown voter action")
 		}
-		return s.settle(f)
+		return s.awaitFuture(f)
 	})
 }

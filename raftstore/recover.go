@@ -138,7 +138,7 @@ func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err err
 	}
 	var conf raft.Configuration
 	for _, v := range voters {
-		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: joinTarget(raft.ServerID(v.UUID), v.Address)})
+		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: serverAddress(raft.ServerID(v.UUID), v.Address)})
 	}
 	_, spell := raft.NewInmemTransport("") // it spells addresses, for versions of raft that are long gone
 	sink, err := snaps.Create(raft.SnapshotVersionMax, index, s.held.LastTerm, conf, 1, spell)

@@ -130,7 +130,7 @@ func (t *transport) take(from *inbound, rpc raft.RPC) (raft.RPCResponse, bool) {
 	if refusal, err := t.c.vet(from, rpc); err != nil {
 		return raft.RPCResponse{Response: refusal, Error: err}, true
 	}
-	if welcome := t.c.welcome(rpc); welcome != nil {
+	if welcome := t.c.grantPreVote(rpc); welcome != nil {
 		return raft.RPCResponse{Response: welcome}, true
 	}
 	return t.ask(rpc)
@@ -155,7 +155,7 @@ func (t *transport) ask(rpc raft.RPC) (a raft.RPCResponse, ok bool) {
 		return a, false
 	}
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		t.disk.settle(req.PrevLogEntry + uint64(len(req.Entries)))
+		t.disk.awaitDurable(req.PrevLogEntry + uint64(len(req.Entries)))
 	}
 	return a, t.g.failure() == nil
 }

@@ -181,10 +181,10 @@ func (f snapshotsFound) problems() []string {
 	return out
 }
 
-// settle verifies that snapshots and log together hold everything that this
+// verifyAndPrune verifies that snapshots and log together hold everything that this
 // node has ever held, and then removes snapshots that are damaged or were never
 // finished: raft would try to send the former to others.
-func (s *snapshotStore) settle(d *disk, log *slog.Logger) error {
+func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
 	f, err := s.find()
 	if err != nil {
 		return err
@@ -219,5 +219,5 @@ func holds(newest uint64, d *disk) error {
 	if last := max(newest, d.tail.Load()); last < floor {
 		return fmt.Errorf("there were entries up to %d, and %d is the last now", floor, last)
 	}
-	return d.whole(newest)
+	return d.verifyLog(newest)
 }

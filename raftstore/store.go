@@ -183,7 +183,7 @@ func (s *Store) start() (err error) {
 	if err != nil {
 		return fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", filepath.Join(dir, snapshotDir), err)
 	}
-	if err := s.snaps.settle(s.disk, s.log); err != nil {
+	if err := s.snaps.verifyAndPrune(s.disk, s.log); err != nil {
 		return err
 	}
 	s.trans = newTransport(&s.c, s.disk, s.nudge, log)

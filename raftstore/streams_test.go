@@ -27,9 +27,9 @@ func TestACallAfterARest(t *testing.T) {
 		open := func() int {
 			from.trans.mu.Lock()
 			defer from.trans.mu.Unlock()
-			return len(from.trans.resting)
+			return len(from.trans.idle)
 		}
-		time.Sleep(2 * restLimit)
+		time.Sleep(2 * idleTimeout)
 		calm := open()
 		for range 3 {
 			req, err := from.preVote()
@@ -40,7 +40,7 @@ func TestACallAfterARest(t *testing.T) {
 			if err := from.trans.RequestPreVote(to.id, raft.ServerAddress(to.c.Address), req, &resp); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(restLimit - time.Millisecond)
+			time.Sleep(idleTimeout - time.Millisecond)
 			if n := open(); n != calm+1 {
 				t.Errorf("%d streams are kept, and %d when nothing is asked", n, calm)
 			}

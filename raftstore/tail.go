@@ -117,9 +117,9 @@ func (d *disk) finishTruncation(last uint64) error {
 	return d.below.DeleteRange(last+1, tailIndex-1)
 }
 
-// retreat notes, before entries from first on are deleted, that the log ends
+// truncateTail notes, before entries from first on are deleted, that the log ends
 // with the one before.
-func (d *disk) retreat(first uint64) error {
+func (d *disk) truncateTail(first uint64) error {
 	begin, err := d.first()
 	if err != nil {
 		return err
@@ -141,10 +141,10 @@ func (d *disk) retreat(first uint64) error {
 	return nil
 }
 
-// whole verifies that every entry after index is there, undamaged, up to the
+// verifyLog verifies that every entry after index is there, undamaged, up to the
 // end of the log (those before may be missing, but not be damaged), and so are
 // the term and the vote.
-func (d *disk) whole(index uint64) error {
+func (d *disk) verifyLog(index uint64) error {
 	return contained(func() error {
 		begin, err := d.first()
 		if err != nil || begin == 0 && index == 0 {

@@ -30,9 +30,9 @@ type transport struct {
 	ctx   context.Context                // ends with Close
 	halt  context.CancelFunc
 
-	mu      sync.Mutex
-	resting []*stream      // the newest last
-	served  sync.WaitGroup // who answers others
+	mu     sync.Mutex
+	idle   []*stream      // the newest last
+	served sync.WaitGroup // who answers others
 }
 
 var (
@@ -130,18 +130,18 @@ func (p *progress) get(id raft.ServerID) (v peerProgress, silent time.Duration) 
 // address names a server and its newest address.
 func (t *transport) address(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {
 	if string(id) == t.c.Identity.UUID() {
-		return joinTarget(id, t.c.Address)
+		return serverAddress(id, t.c.Address)
 	}
 	if t.c.Resolve != nil {
 		if addr, ok := t.c.Resolve(string(id)); ok && addr != "" {
-			return joinTarget(id, addr)
+			return serverAddress(id, addr)
 		}
 	}
-	return joinTarget(id, addressOf(id, fallback))
+	return serverAddress(id, addressOf(id, fallback))
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.LeaderCommitIndex = t.disk.settled(args.LeaderCommitIndex)
+	args.LeaderCommitIndex = t.disk.durable(args.LeaderCommitIndex)
 	err := t.call(id, addr, callAppend, args, resp, shorten(args))
 	if err == nil && resp.Success {
 		match := args.PrevLogEntry

@@ -54,10 +54,10 @@ func (c *Config) candidate(rpc raft.RPC) error {
 	return nil
 }
 
-// welcome is the answer to a voter that asks whether it would be elected (see PreVote), where this
+// grantPreVote is the answer to a voter that asks whether it would be elected (see PreVote), where this
 // node does not hear the leader of its term either: raft itself still believes in that one. It is nil otherwise.
 // Whether the voter has all that is committed shows when it is voted on.
-func (c *Config) welcome(rpc raft.RPC) any {
+func (c *Config) grantPreVote(rpc raft.RPC) any {
 	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok || c.Silent == nil || !c.Silent(req.Term) {
 		return nil

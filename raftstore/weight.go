@@ -39,7 +39,7 @@ func (w *weight) reset() { w.bytes.Store(0) }
 
 func (w *weight) saved(n int) { w.snapshot.Store(int64(n)) }
 
-func (r *run) lightened(err error) {
+func (r *run) compacted(err error) {
 	r.saving = nil
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !errors.Is(err, raft.ErrRaftShutdown) {
 		r.s.log.Warn("Raft log compaction failed, and is retried when the log has grown", "error", err)

@@ -12,12 +12,12 @@ import (
 // What this package does because hashicorp/raft does not, each with its upstream reference
 // and what would make it superfluous. No release makes any of it so yet, as of v1.8.0.
 
-// settle waits for a future of raft, and not beyond raft's end. The field that says
+// awaitFuture waits for a future of raft, and not beyond raft's end. The field that says
 // so is set here, before anyone waits: raft does it for some futures only.
 //
 // Upstream: https://github.com/hashicorp/raft/issues/498, open. It may go when every future
 // ends with raft.
-func (s *Store) settle(f raft.Future) error {
+func (s *Store) awaitFuture(f raft.Future) error {
 	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct {
 		if stop := v.Elem().FieldByName("ShutdownCh"); stop.IsValid() && stop.CanSet() && stop.Type() == reflect.TypeOf(s.stopped) {
 			stop.Set(reflect.ValueOf(s.stopped))
@@ -52,7 +52,7 @@ func (g *guard) stop(err error) error {
 // entries, and not with heartbeats, by intention. It may go when raft sends it at once.
 func (s *Store) tellFollowers() {
 	term, leading := s.Leading()
-	commit := s.disk.settled(s.raft.CommitIndex())
+	commit := s.disk.durable(s.raft.CommitIndex())
 	// What was committed while this node led is of its term since the Barrier. A
 	// later leader's entries are not: hence the second look.
 	if now, still := s.Leading(); !leading || !still || now != term {

@@ -138,8 +138,8 @@ func pauses(in *Input, out *Output) []topology.Command {
 // removals removes the records of nodes that are down and hold nothing: at
 // once when they were to leave, otherwise after a day. A node that an operator
 // has cordoned or drained is remembered: it must not come back as one like any
-// other. One that leaves and is still active removes its own record, with its
-// last breath: it would register again.
+// other. One that leaves and is still active removes its own record just
+// before it stops: it would register again if the leader did.
 func removals(in *Input, out *Output) []topology.Command {
 	var cmds []topology.Command
 	for _, n := range in.Topology.Nodes {

@@ -123,7 +123,7 @@ func (l *Loop) round(ctx context.Context, wg *sync.WaitGroup, memory *Memory, no
 		}
 		in.Leases, in.Applied, in.AtOnce = l.leaseTable(t), l.applied.Load(), hurry
 		out := Plan(in)
-		l.remarks(t, out)
+		l.logProblems(t, out)
 		if out.Unsettled {
 			l.settle(ctx, wg, t)
 		}
@@ -151,7 +151,7 @@ func (l *Loop) commit(ctx context.Context, cmds []topology.Command) bool {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	for _, c := range cmds {
-		l.tell(c)
+		l.logCommand(c)
 	}
 	if _, err := l.c.Store.Commit(ctx, topology.Entry{At: time.Now().UnixMilli(), Commands: cmds}); err != nil {
 		if !errors.Is(err, context.Canceled) {
@@ -162,8 +162,8 @@ func (l *Loop) commit(ctx context.Context, cmds []topology.Command) bool {
 	return true
 }
 
-// tell logs the commands that somebody may have to act on.
-func (l *Loop) tell(c topology.Command) {
+// logCommand logs the commands that somebody may have to act on.
+func (l *Loop) logCommand(c topology.Command) {
 	switch c := c.(type) {
 	case topology.FailNodes:
 		for _, f := range c.Nodes {
@@ -174,8 +174,8 @@ func (l *Loop) tell(c topology.Command) {
 	}
 }
 
-// remarks logs what is wrong: when it begins, and once in a while until it is over.
-func (l *Loop) remarks(t *topology.Topology, out Output) {
+// logProblems logs what is wrong: when it begins, and once in a while until it is over.
+func (l *Loop) logProblems(t *topology.Topology, out Output) {
 	holds := make(map[any]bool)
 	warn := func(every time.Duration, about any, text string, args ...any) {
 		if holds[about] = true; time.Since(l.said[about]) >= every {

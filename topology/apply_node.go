@@ -172,7 +172,7 @@ func (d *draft) fail(over []FailNode) {
 		}
 		for k := range w.Replicas {
 			// Those that were in-sync keep their standing until somebody serves
-			// without them: see outpace.
+			// without them: see demoteDown.
 			if r := &w.Replicas[k]; dead[r.Node] && r.State != ReplicaInSync {
 				r.Session = d.index
 			}
@@ -182,7 +182,7 @@ func (d *draft) fail(over []FailNode) {
 		case w.Primary == "":
 			d.promote(w, d.next.Config.AllowUncleanPromotion && !d.returning(w))
 		default:
-			d.outpace(w)
+			d.demoteDown(w)
 		}
 		d.resolveMove(w)
 	}

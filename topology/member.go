@@ -62,7 +62,7 @@ type Member struct {
 }
 
 // Crash is a witness's word that the kernel under an incarnation of a node has ended one of
-// their links. Two links make a death: those of one witness, or of two.
+// their links. Two links make a death: a node's own, or those of two witnesses.
 type Crash struct {
 	UUID        string `json:"uuid"`
 	Incarnation uint64 `json:"incarnation"`

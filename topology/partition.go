@@ -222,7 +222,7 @@ const (
 	// StateHealthy has a primary and the full number of in-sync replicas.
 	StateHealthy PartitionState = "healthy"
 	// StateUnknown is what all partitions are for a node that reaches no quorum:
-	// it knows what was. State never returns it.
+	// it knows what was. State returns it only in an Unconfirmed topology.
 	StateUnknown PartitionState = "unknown"
 )
 

@@ -60,7 +60,7 @@ func (d *draft) promote(p *Partition, unclean bool) {
 			d.makeOnlyInSync(p, best.ID)
 		}
 		d.lead(p, best.ID)
-		d.outpace(p)
+		d.demoteDown(p)
 		// What learners have copied came from a primary that died, and lacks writes that only
 		// the in-sync replicas are sure to hold; or from nobody, while the partition was offline.
 		// An acknowledgement on its way must not make them in-sync.
@@ -94,11 +94,11 @@ func (d *draft) reopen(p *Partition, now, unclean bool) {
 	d.copyAnew(p, func(r Replica) bool { return r.State == ReplicaInSync && r.Node != p.Primary })
 }
 
-// outpace ends the standing of in-sync replicas on nodes that are down, now
+// demoteDown ends the standing of in-sync replicas on nodes that are down, now
 // that the partition has a primary: it acknowledges writes without them. While
 // there is none, each of them holds every acknowledged write and may serve as
 // soon as it is back.
-func (d *draft) outpace(p *Partition) {
+func (d *draft) demoteDown(p *Partition) {
 	d.copyAnew(p, func(r Replica) bool { return r.State == ReplicaInSync && !d.next.Active(r.Node) })
 }
 

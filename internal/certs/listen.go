@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// farewellWithin bounds how long TLS takes to say that a connection ends: its
+	// closeNotifyTimeout bounds how long TLS takes to say that a connection ends: its
 	// own five seconds would be waited for at every connection to who hangs.
-	farewellWithin = 100 * time.Millisecond
+	closeNotifyTimeout = 100 * time.Millisecond
 )
 
 // Listener secures a listener of HTTP: who dials it must show a certificate of a
@@ -120,7 +120,7 @@ type secured struct {
 // Close says that the connection ends, if there is room for that, and ends it.
 func (s *secured) Close() error {
 	s.closed.Store(true)
-	t := time.AfterFunc(farewellWithin, func() { _ = s.raw.Close() })
+	t := time.AfterFunc(closeNotifyTimeout, func() { _ = s.raw.Close() })
 	defer t.Stop()
 	return s.Conn.Close()
 }

@@ -83,8 +83,8 @@ func TestAnUnknownAnswerIsNoNo(t *testing.T) {
 		}))
 		kit := create(t, config.Options{NodeID: "node-1", InitialMembers: []string{"node-1=127.0.0.1:1", "node-2=" + s.Listener.Addr().String()}, RaftAddr: "127.0.0.1:0"})
 		w, err := kit.enterInitial(t.Context())
-		if c.fresh != (err == nil && w.found) {
-			t.Errorf("%s: founds %v: %v", c.name, w.found, err)
+		if c.fresh != (err == nil && w.bootstrap) {
+			t.Errorf("%s: founds %v: %v", c.name, w.bootstrap, err)
 		}
 		s.Close()
 	}

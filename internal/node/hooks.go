@@ -7,13 +7,13 @@ import (
 
 // OnPartitionChange adds a hook of the plain form.
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
-	n.halves.keeps()
+	n.splitter.keeps()
 	n.hooks.OnPartitionChange(f)
 }
 
 // OnTransition adds a hook.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
-	n.halves.keeps()
+	n.splitter.keeps()
 	n.hooks.OnTransition(f)
 }
 

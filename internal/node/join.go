@@ -44,43 +44,43 @@ const (
 // joinTarget is how a node enters its cluster.
 type joinTarget struct {
 	clusterID string
-	// found is true when this node founds the cluster.
-	found bool
+	// bootstrap is true when this node founds the cluster.
+	bootstrap bool
 	// seeds are gossip addresses of members, to begin with.
 	seeds []string
-	// astray says that JoinAddr is a member of another cluster than DataDir. It
+	// wrongCluster says that JoinAddr is a member of another cluster than DataDir. It
 	// refuses a node whose own cluster has nobody else; others go back to theirs.
-	astray error
+	wrongCluster error
 }
 
 // errNoCluster is a member's answer that it belongs to no cluster yet.
 var errNoCluster = errors.New("it belongs to no cluster yet (is it this node itself, or one that still joins?)")
 
-// errNobody says nothing of whether there is a cluster.
-var errNobody = errors.New("the node is unavailable (a proxy or load balancer answered for it)")
+// errNotAvailable is a proxy's answer: the node behind it may or may not have a cluster.
+var errNotAvailable = errors.New("the node is unavailable (a proxy or load balancer answered for it)")
 
 // errNoMap is a member's answer that it belongs to a cluster, and has no map of it yet.
 var errNoMap = errors.New("it belongs to a cluster that has no leader yet")
 
-// errNoSeeds: nothing says which cluster this node belongs to, and nothing will.
+// errNoSeeds is final: neither DataDir nor the options name a cluster, or none can be founded.
 var errNoSeeds = errors.New("clusterkit: this node can neither join nor found a cluster")
 
 // enter finds this node's way into its cluster, asking once. An error that
 // wraps ErrRefused or errNoSeeds is final; after any other it helps to ask again.
 func (b *base) enter(ctx context.Context) (joinTarget, error) {
 	s := &b.settings
-	if err := s.appeared(); err != nil {
+	if err := s.checkOwnNames(); err != nil {
 		return joinTarget{}, err
 	}
 	if id := b.identity.ClusterID(); id != "" {
 		// A founder that crashed between choosing the ID and its first log
 		// entry founds again, under the same ID.
-		w := joinTarget{clusterID: id, found: s.Bootstrap || b.isFounder()}
+		w := joinTarget{clusterID: id, bootstrap: s.Bootstrap || b.isFounder()}
 		if s.JoinAddr != "" {
 			switch e, _, err := b.ask(ctx, s.Joins); {
 			case err != nil: // the log knows the members, and so will gossip
 			case e.ClusterID != id:
-				w.astray = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: correct one "+
+				w.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: correct one "+
 					"of them, or wipe the whole DataDir to join as a new node",
 					ErrRefused, s.DataDir, id, s.JoinAddr, e.ClusterID)
 			default:
@@ -107,7 +107,7 @@ func (b *base) enter(ctx context.Context) (joinTarget, error) {
 // own every partition once more.
 func (b *base) enterFirst(ctx context.Context) (joinTarget, error) {
 	s := &b.settings
-	w := joinTarget{clusterID: rand.Text(), found: true}
+	w := joinTarget{clusterID: rand.Text(), bootstrap: true}
 	if _, number, _ := net.SplitHostPort(s.RaftAddr); number == "0" {
 		return w, nil // nobody can know the port before it is opened
 	}
@@ -223,7 +223,7 @@ func (b *base) ask(ctx context.Context, members []string) (e ckhttp.Entrance, fr
 	// address of one that has answered.
 	weight := func(err error) int {
 		switch {
-		case errors.Is(err, errNoMap), errors.Is(err, errNobody):
+		case errors.Is(err, errNoMap), errors.Is(err, errNotAvailable):
 			return 2
 		case errors.Is(err, errNoCluster):
 			return 1
@@ -300,7 +300,7 @@ func (b *base) entrance(ctx context.Context, addr string) (e ckhttp.Entrance, er
 	case err != nil:
 		return e, err
 	case resp.StatusCode == http.StatusServiceUnavailable:
-		return e, errNobody
+		return e, errNotAvailable
 	case resp.StatusCode != http.StatusOK:
 		return e, fmt.Errorf("GET /entrance answered %d: is this the HTTPAddr of a member?", resp.StatusCode)
 	}
@@ -308,7 +308,7 @@ func (b *base) entrance(ctx context.Context, addr string) (e ckhttp.Entrance, er
 		return e, fmt.Errorf("GET /entrance: %w: is this the HTTPAddr of a member?", err)
 	}
 	if e.NodeID == "" {
-		return e, errNobody
+		return e, errNotAvailable
 	}
 	e.GossipAddrs = slices.DeleteFunc(e.GossipAddrs, func(a string) bool {
 		_, _, err := net.SplitHostPort(a)

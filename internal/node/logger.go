@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// closableHandler stands before the handler of Options.Logger until the node has ended:
+// closableHandler passes records on to Options.Logger until the node has ended:
 // memberlist and raft leave goroutines behind that speak a moment longer, and a
 // logger may end with the node (that of a test does). It leaves out what is repeated.
 type closableHandler struct {

@@ -39,7 +39,7 @@ type member struct {
 	hookContext context.Context
 	stopHooks   context.CancelFunc
 	acks        *acks
-	turn        atomic.Uint64 // see anyMember
+	roundRobin  atomic.Uint64 // see anyMember
 	news        wakeup.Set    // the topology, who leads, who lives or who has a lease may have changed
 	deciding    chan struct{} // cap 1, held while a restart is decided on
 }
@@ -56,7 +56,7 @@ const tellTimeout = time.Second
 func (n *Node) launch(w joinTarget) (err error) {
 	s := &n.settings
 	n.identity.Seek(w.clusterID)
-	if w.found {
+	if w.bootstrap {
 		if err := n.identity.SetClusterID(w.clusterID); err != nil {
 			return fmt.Errorf("clusterkit: %w", err)
 		}
@@ -85,7 +85,7 @@ func (n *Node) launch(w joinTarget) (err error) {
 	wake, _ := r.news.Subscribe()
 	r.leases = lease.New(lease.Config{
 		Self:    r.record.Run(),
-		Streams: port.Streams(peer.Lease), Speaks: r.hears, Consensus: r.store, Topology: r, Clock: s.Clock, Fit: r.store.Fit,
+		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock, Fit: r.store.Fit,
 		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
 	})
 	wake, _ = r.news.Subscribe()
@@ -97,7 +97,7 @@ func (n *Node) launch(w joinTarget) (err error) {
 	n.member.Store(r)
 	n.lifecycle.SetSelf(r.record)
 	n.startMember(r)
-	if w.found {
+	if w.bootstrap {
 		n.task("found", func(ctx context.Context) error { return r.found(ctx, w.clusterID) })
 		n.task("second cluster", r.yieldToOlder)
 	}
@@ -115,7 +115,7 @@ func (m *member) open(w joinTarget) error {
 		Self:    m.record.Member(),
 	}
 	if !s.CrashLinksOff {
-		gc.Links, gc.OnReport, gc.Speaks = m.port.Streams(peer.Link), m.tellVoters, m.hears
+		gc.Links, gc.OnReport, gc.Speaks = m.port.Streams(peer.Link), m.tellVoters, m.authenticate
 	}
 	if m.gossip, err = gossip.New(gc); err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
@@ -124,19 +124,19 @@ func (m *member) open(w joinTarget) error {
 	m.store, err = raftstore.Open(raftstore.Config{
 		Identity: m.identity,
 		Streams:  m.port.Streams(peer.Raft),
-		Address:  m.record.RaftAddr, Resolve: m.resolve, Elsewhere: m.elsewhere, Speaks: m.hears,
+		Address:  m.record.RaftAddr, Resolve: m.resolve, Elsewhere: m.elsewhere, Speaks: m.authenticate,
 		Silent: func(term uint64) bool { return m.leases.Silent(term) }, // who asks comes by the port, which does not run yet
 		Logger: s.Logger,
 	})
 	switch {
 	case err != nil:
 		err = fmt.Errorf("clusterkit: %w", err)
-	case w.astray != nil:
+	case w.wrongCluster != nil:
 		if len(m.store.Servers()) > 1 {
 			m.Logger.Warn("JoinAddr is a member of another cluster, and the node goes back to its own",
-				"error", w.astray)
+				"error", w.wrongCluster)
 		} else {
-			err = errors.Join(w.astray, m.store.Close())
+			err = errors.Join(w.wrongCluster, m.store.Close())
 		}
 	}
 	if err != nil {
@@ -241,7 +241,7 @@ func (m *member) publish(ctx context.Context) error {
 		if t := m.store.Topology(); t.Founded() {
 			prev := m.view.Load()
 			if prev == nil || prev.topology != t {
-				if err := m.follow(ctx, t); err != nil {
+				if err := m.splitData(ctx, t); err != nil {
 					return err
 				}
 				v, err := newView(t, prev, m.record.ID, m.record.Incarnation)
@@ -255,7 +255,7 @@ func (m *member) publish(ctx context.Context) error {
 				}
 				m.history.Keep(t, remembered) // first: whoever sees the view may ask for the way to it
 				m.view.Store(v)
-				m.sayLosses(prev, t)
+				m.logLosses(prev, t)
 				m.published.Wake()
 			}
 			m.setPeers(t)
@@ -269,9 +269,9 @@ func (m *member) publish(ctx context.Context) error {
 	}
 }
 
-// sayLosses logs which partitions this node serves with a copy that may lack
+// logLosses logs which partitions this node serves with a copy that may lack
 // acknowledged writes.
-func (m *member) sayLosses(prev *view, t *topology.Topology) {
+func (m *member) logLosses(prev *view, t *topology.Topology) {
 	if prev == nil {
 		return
 	}
@@ -310,7 +310,7 @@ func (m *member) reconcileVoters(ctx context.Context) error {
 			if err := m.store.ReconcileVoters(ctx, m.alive()); err != nil && ctx.Err() == nil {
 				m.Logger.Debug("voters not reconciled", "error", err)
 			}
-			m.stepAside(ctx)
+			m.stepDownIfUnconfirmed(ctx)
 		}
 		select {
 		case <-news:
@@ -335,14 +335,14 @@ func (m *member) alive() func(uuid string) bool {
 // one that is not heard; this is for one whose heartbeats alone get through.
 const unsureFor = 2 * lease.Longest
 
-// stepAside hands the leadership over when nobody can have a lease of this node.
-func (m *member) stepAside(ctx context.Context) {
+// stepDownIfUnconfirmed hands the leadership over when nobody can have a lease of this node.
+func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
 	since := m.leases.Unsure()
 	if since < unsureFor {
 		return
 	}
 	m.Logger.Warn("no quorum confirms this leader, transferring leadership: check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
-	ctx, cancel := context.WithTimeout(ctx, relieveWithin)
+	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
 	if err := m.store.TransferLeadership(ctx); err != nil {
 		m.Logger.Warn("leadership was not handed over", "error", err)
@@ -373,7 +373,7 @@ func alone(t *topology.Topology, self string) bool {
 	})
 }
 
-// hears is speaks for a stream of the cluster port.
-func (m *member) hears(conn net.Conn, uuids ...string) error {
+// authenticate returns an error unless the other end of a stream may speak for one of the nodes.
+func (m *member) authenticate(conn net.Conn, uuids ...string) error {
 	return m.speaks(m.port.Far(conn), uuids...)
 }

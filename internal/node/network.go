@@ -83,8 +83,8 @@ func mayAppear(addr string, err error) bool {
 	return host != "" && net.ParseIP(host) == nil && (unknown || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// appeared says which name of this node's own is not at this machine yet, or nil.
-func (s *settings) appeared() error {
+// checkOwnNames says which name of this node's own is not at this machine yet, or nil.
+func (s *settings) checkOwnNames() error {
 	for _, a := range []struct{ field, addr string }{{"RaftAddr", s.RaftAddr}, {"GossipAddr", s.GossipAddr}} {
 		host, _, _ := net.SplitHostPort(a.addr)
 		if net.ParseIP(host) != nil {

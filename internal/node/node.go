@@ -38,7 +38,7 @@ type base struct {
 	writes    inflight.Writes // of this node as owner
 	hooks     *hooks.Dispatcher
 	position  atomic.Pointer[func(partition int) (epoch, sequence uint64)] // of OnPosition; nil: nobody tells
-	halves    halves
+	splitter  splitter
 	identity  *raftstore.Identity
 	certs     *certs.Store // nil without TLS
 
@@ -64,9 +64,9 @@ type Node struct {
 	stopped bool
 	stores  []store
 
-	stranded atomic.Bool            // see watchStranded
-	outside  atomic.Pointer[string] // why the cluster was not found when the node looked last
-	settled  atomic.Bool            // see unsettled
+	stranded  atomic.Bool            // see watchStranded
+	joinError atomic.Pointer[string] // why the cluster was not found when the node looked last
+	settled   atomic.Bool            // see unsettled
 
 	tasks sync.WaitGroup
 	done  chan struct{} // closed when every task has ended
@@ -160,7 +160,7 @@ func (n *Node) start() error {
 	case errors.Is(err, ErrRefused) || errors.Is(err, errNoSeeds):
 		return err
 	case err != nil:
-		n.outsideFor(err)
+		n.joinFailed(err)
 		n.task("enter", n.keepEntering)
 	default:
 		if err := n.launch(w); err != nil {
@@ -181,16 +181,16 @@ func (n *Node) keepEntering(ctx context.Context) error {
 		case errors.Is(err, ErrRefused):
 			return err
 		case ctx.Err() == nil:
-			n.outsideFor(err)
+			n.joinFailed(err)
 		}
 	}
 	return nil
 }
 
-// outsideFor takes note of why the cluster was not found: for Ready, and for the log.
-func (n *Node) outsideFor(err error) {
+// joinFailed takes note of why the cluster was not found: for Ready, and for the log.
+func (n *Node) joinFailed(err error) {
 	why := err.Error()
-	n.outside.Store(&why)
+	n.joinError.Store(&why)
 	n.Logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
 }
 

@@ -100,16 +100,16 @@ func (m *member) proposeOnce(ctx context.Context, e topology.Entry, hint string,
 	}
 	out, err := m.client.Propose(ctx, hint, e)
 	_, leader := m.store.Leader()
-	if by := othersWord(err, hint, leader); by != nil {
+	if by := checkAnswerer(err, hint, leader); by != nil {
 		return topology.Result{}, by
 	}
 	return out, err
 }
 
-// othersWord says why an answer to a proposal counts for nothing, or returns nil: who was
+// checkAnswerer says why an answer to a proposal counts for nothing, or returns nil: who was
 // asked in the leader's place passes on who leads, and decides nothing. Who does not know
 // the leader, as a node that joins, has to believe whom it asks.
-func othersWord(answer error, from, leader string) error {
+func checkAnswerer(answer error, from, leader string) error {
 	final := answer == nil || errors.Is(answer, topology.ErrInvalid) || errors.Is(answer, topology.ErrConflict)
 	if !final || leader == "" || from == leader {
 		return nil
@@ -129,7 +129,7 @@ func (m *member) anyMember() string {
 	if len(addrs) == 0 {
 		return ""
 	}
-	return addrs[m.turn.Add(1)%uint64(len(addrs))]
+	return addrs[m.roundRobin.Add(1)%uint64(len(addrs))]
 }
 
 var (
@@ -162,7 +162,7 @@ func (m *member) Propose(ctx context.Context, e topology.Entry) (topology.Result
 			return topology.Result{}, err
 		}
 		if a, ok := cmd.(topology.ExpectRestart); ok && a.TTL > 0 {
-			decided, err := m.spare(ctx, a)
+			decided, err := m.approveRestart(ctx, a)
 			if err != nil {
 				return topology.Result{}, err
 			}
@@ -171,7 +171,7 @@ func (m *member) Propose(ctx context.Context, e topology.Entry) (topology.Result
 			e.Commands[i] = a
 		}
 		if s, ok := cmd.(topology.Split); ok && s.Count > len(m.store.Topology().Partitions) {
-			if s.Able, err = m.able(ctx); err != nil {
+			if s.Able, err = m.canSplit(ctx); err != nil {
 				return topology.Result{}, err
 			}
 			e.Commands[i] = s
@@ -216,7 +216,7 @@ func (m *member) receipt(id string) (topology.Result, bool) {
 // admit is permit for another node. One that registers must be found at its cluster
 // port, which counts for more than what gossip says of a node that it has heard of.
 func (m *member) admit(ctx context.Context, by peer.Caller, cmd topology.Command) error {
-	if err := m.vouch(ctx, by, cmd); err != nil {
+	if err := m.authorize(ctx, by, cmd); err != nil {
 		return err
 	}
 	err := m.permit(cmd)

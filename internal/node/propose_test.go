@@ -25,7 +25,7 @@ func TestTheLeaderAloneDecides(t *testing.T) {
 		{"who leads", &topology.NotLeaderError{Leader: leader}, other, leader, true},
 		{"a joining node knows no leader", nil, other, "", true},
 	} {
-		err := othersWord(c.answer, c.from, c.leader)
+		err := checkAnswerer(c.answer, c.from, c.leader)
 		if (err == nil) != c.counts || err != nil && !errors.Is(err, topology.ErrUnknown) {
 			t.Errorf("%s: %v", c.what, err)
 		}

@@ -59,7 +59,7 @@ func (o Owned) replicateTo(ctx context.Context, n topology.Node, send sender) er
 	if o.node.reach.miss(n.ID, missedWrite{o.partition, send}) { // before it asks for its copy
 		go o.node.offer(n.ID)
 	}
-	return o.dismiss(ctx, n, err)
+	return o.markOutOfSync(ctx, n, err)
 }
 
 // deliver calls send until it succeeds or the write is not due any more, or returns
@@ -110,8 +110,8 @@ func (o Owned) needs(n topology.Node) bool {
 		r.Session == o.partition.Replica(n.ID).Session && !o.node.reach.waits(p, r))
 }
 
-// dismiss takes a replica out of the in-sync set that has not taken the write.
-func (o Owned) dismiss(ctx context.Context, n topology.Node, why error) error {
+// markOutOfSync takes a replica out of the in-sync set that has not taken the write.
+func (o Owned) markOutOfSync(ctx context.Context, n topology.Node, why error) error {
 	err := o.node.Operate(ctx, topology.MarkReplica{
 		Partition: o.partition.Index, Epoch: o.partition.Epoch, Node: n.ID, Session: o.partition.Replica(n.ID).Session,
 	})

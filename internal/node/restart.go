@@ -23,11 +23,11 @@ func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
 	}, func() string { return fmt.Sprintf("this node still leads %d partitions", left) })
 }
 
-// spare decides, on the leader, whether the cluster can do without the node for a
+// approveRestart decides, on the leader, whether the cluster can do without the node for a
 // while; ErrConflict says why not. Otherwise decided must be called when the
 // announcement is committed, or has failed: one is decided on at a time, each by what
 // the one before has changed.
-func (m *member) spare(ctx context.Context, a topology.ExpectRestart) (decided func(), err error) {
+func (m *member) approveRestart(ctx context.Context, a topology.ExpectRestart) (decided func(), err error) {
 	select {
 	case m.deciding <- struct{}{}:
 		decided = func() { <-m.deciding }

@@ -20,16 +20,16 @@ import (
 const (
 	// splitAtOnce is how many partitions an application splits at a time.
 	splitAtOnce = 64
-	// ableWithin bounds the question whether a node can split its data.
-	ableWithin = time.Second
+	// canSplitTimeout bounds the question whether a node can split its data.
+	canSplitTimeout = time.Second
 	// slowSplit is how long a split may take without a word in the log: writes wait for it.
 	slowSplit = 250 * time.Millisecond
 )
 
-// halves have the application split its data when partitions become two. Until it has, this
+// splitter has the application split its data when partitions become two. Until it has, this
 // node does not publish the topology which says so: nobody here writes to the halves, and
 // what others send for them waits, as for any version that is not applied yet.
-type halves struct {
+type splitter struct {
 	mu    sync.Mutex
 	split []func(context.Context, hooks.Split) error
 	// keepers counts the hooks by which data comes and goes: each needs one that splits it.
@@ -41,13 +41,13 @@ type halves struct {
 
 // OnSplit adds a hook that splits data.
 func (n *Node) OnSplit(f func(context.Context, hooks.Split) error) {
-	n.halves.mu.Lock()
-	defer n.halves.mu.Unlock()
-	n.halves.split = append(n.halves.split, f)
+	n.splitter.mu.Lock()
+	defer n.splitter.mu.Unlock()
+	n.splitter.split = append(n.splitter.split, f)
 }
 
 // keeps takes note of a hook by which data comes and goes.
-func (h *halves) keeps() {
+func (h *splitter) keeps() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.keepers++
@@ -57,7 +57,7 @@ func (h *halves) keeps() {
 // remembered on disk with the present number of partitions: whatever becomes of this process,
 // the next one knows what is to be split.
 func (m *member) splits() bool {
-	h := &m.halves
+	h := &m.splitter
 	if h.busy.Load() {
 		return true // it does
 	}
@@ -75,10 +75,10 @@ func (m *member) splits() bool {
 	return true
 }
 
-// follow has the application's data lie by as many partitions as there are. An error ends the
+// splitData has the application's data lie by as many partitions as there are. An error ends the
 // node, and others take over.
-func (m *member) follow(ctx context.Context, t *topology.Topology) error {
-	h := &m.halves
+func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
+	h := &m.splitter
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.count == 0 {
@@ -109,7 +109,7 @@ func (m *member) follow(ctx context.Context, t *topology.Topology) error {
 }
 
 // run calls the hooks for all partitions. The caller holds the lock.
-func (h *halves) run(ctx context.Context, hash string) error {
+func (h *splitter) run(ctx context.Context, hash string) error {
 	if len(h.split) < h.keepers {
 		return errors.New("this program needs an OnSplit for each OnTransition and OnPartitionChange: the one before it had them")
 	}
@@ -138,7 +138,7 @@ func (h *halves) run(ctx context.Context, hash string) error {
 }
 
 // one calls the hooks for a partition.
-func (h *halves) one(ctx context.Context, s hooks.Split) (err error) {
+func (h *splitter) one(ctx context.Context, s hooks.Split) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%s: the function of OnSplit panicked: %v", topology.Name(s.From), p)
@@ -152,9 +152,9 @@ func (h *halves) one(ctx context.Context, s hooks.Split) (err error) {
 	return nil
 }
 
-// able finds out which nodes can split their data. ErrConflict names those that cannot.
-func (m *member) able(ctx context.Context) (map[string]uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, ableWithin)
+// canSplit finds out which nodes can split their data. ErrConflict names those that cannot.
+func (m *member) canSplit(ctx context.Context) (map[string]uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, canSplitTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
 	var mu sync.Mutex

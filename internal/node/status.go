@@ -122,7 +122,7 @@ func (n *Node) Ready() []ckhttp.Check {
 	member := ckhttp.Check{Name: "member", OK: r != nil && r.registered(t)}
 	if !member.OK {
 		member.Detail = "the node is not a member yet"
-		if why := n.outside.Load(); r == nil && why != nil {
+		if why := n.joinError.Load(); r == nil && why != nil {
 			member.Detail += ": " + *why
 		}
 	}

@@ -19,9 +19,9 @@ const (
 	stopWithin = 9500 * time.Millisecond
 	// announceWithin: the cluster hears that this node is about to go.
 	announceWithin = 1500 * time.Millisecond
-	// relieveWithin: others take over its roles, the leadership and its vote,
+	// handOverWithin: others take over its roles, the leadership and its vote,
 	// while it still serves.
-	relieveWithin = 3 * time.Second
+	handOverWithin = 3 * time.Second
 	// leaveWithin: the cluster hears that it is gone. Gossip is told after that,
 	// for half a second.
 	leaveWithin = 1500 * time.Millisecond
@@ -74,7 +74,7 @@ func (m *member) shutdown(ctx context.Context) {
 	defer withdrawn.Stop()
 	others := !alone(m.Topology(), m.record.ID)
 	if others && m.announce(ctx) {
-		m.relieve(ctx)
+		m.handOver(ctx)
 	}
 	select {
 	case <-withdrawn.C: // load balancers had the time to notice
@@ -109,15 +109,15 @@ func (m *member) announce(ctx context.Context) bool {
 	return err == nil
 }
 
-// relieveEvery is how often a node that stops looks whether it is still needed.
-const relieveEvery = 10 * time.Millisecond
+// handOverEvery is how often a node that stops looks whether it is still needed.
+const handOverEvery = 10 * time.Millisecond
 
-// relieve waits until others have taken over what they can, and says what ends
+// handOver waits until others have taken over what they can, and says what ends
 // with this node.
-func (m *member) relieve(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, relieveWithin)
+func (m *member) handOver(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
-	for m.needed() && wakeup.Sleep(ctx, relieveEvery) {
+	for m.needed() && wakeup.Sleep(ctx, handOverEvery) {
 	}
 	if last, _ := lastCopies(m.Topology(), m.record.ID); last != 0 {
 		m.Logger.Warn("this node has the only copy of some partitions: they are offline until it is back",

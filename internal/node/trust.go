@@ -31,9 +31,9 @@ func (s *settings) towardsNodes() config.Network {
 	return s.Network
 }
 
-// vouch says why a caller may not ask for a command on behalf of the node that
+// authorize says why a caller may not ask for a command on behalf of the node that
 // it names, or nil.
-func (m *member) vouch(ctx context.Context, by peer.Caller, cmd topology.Command) error {
+func (m *member) authorize(ctx context.Context, by peer.Caller, cmd topology.Command) error {
 	if node, own := speaker(m.store.Topology(), cmd); own {
 		if err := by.SpeaksFor(node); err != nil {
 			return err
@@ -43,7 +43,7 @@ func (m *member) vouch(ctx context.Context, by peer.Caller, cmd topology.Command
 		for _, a := range []struct{ field, addr string }{
 			{"RaftAddr", cmd.Node.RaftAddr}, {"GossipAddr", cmd.Node.GossipAddr},
 		} {
-			if err := m.believes(ctx, by, a.addr); err != nil {
+			if err := m.verifyAddress(ctx, by, a.addr); err != nil {
 				return fmt.Errorf("%s %s: %w", a.field, a.addr, err)
 			}
 		}
@@ -121,9 +121,9 @@ func (m *member) callBack(ctx context.Context, n topology.Node) error {
 	return nil
 }
 
-// believes resolves an address that a caller tells, and checks it. An error
+// verifyAddress resolves an address that a caller tells, and checks it. An error
 // that is no refusal means that the name could not be resolved.
-func (m *member) believes(ctx context.Context, by peer.Caller, addr string) error {
+func (m *member) verifyAddress(ctx context.Context, by peer.Caller, addr string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return topology.OutcomeInvalid.Errorf("%w", err)

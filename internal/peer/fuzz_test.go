@@ -67,7 +67,7 @@ func FuzzPreamble(f *testing.F) {
 			_, _ = far.Write(b) // a stream that is refused is closed
 			_ = far.Close()
 		}()
-		p.sort(&stream{Conn: room.Enter(near), release: func() {}})
+		p.dispatch(&stream{Conn: room.Enter(near), release: func() {}})
 		wanted := len(b) >= 1+tagBytes && p.streams[Kind(b[0])] != nil && bytes.Equal(b[1:1+tagBytes], p.tag[:])
 		got := false
 		for kind, s := range p.streams {

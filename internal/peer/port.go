@@ -144,13 +144,13 @@ func (p *Port) Run(ctx context.Context) error {
 			}
 			return fmt.Errorf("peer: accept: %w", err)
 		}
-		wg.Go(func() { p.sort(&stream{Conn: conn, release: func() {}}) })
+		wg.Go(func() { p.dispatch(&stream{Conn: conn, release: func() {}}) })
 	}
 }
 
-// sort secures a stream, reads its preamble and hands it to those who accept
+// dispatch secures a stream, reads its preamble and hands it to those who accept
 // its kind. All of that has one bound in time.
-func (p *Port) sort(s *stream) {
+func (p *Port) dispatch(s *stream) {
 	kind, err := p.greet(s)
 	caller := p.Far(s).name()
 	if err == nil && !p.open.take(caller) {

@@ -175,8 +175,8 @@ func (l *listener) Accept() (net.Conn, error) {
 		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 			l.room.spare()
 		}
-		if unsaid, say := l.room.say(); say {
-			l.room.logger.Warn("cannot accept connections, retrying", "at", l.room.name, "error", err, "suppressed", unsaid)
+		if suppressed, say := l.room.say(); say {
+			l.room.logger.Warn("cannot accept connections, retrying", "at", l.room.name, "error", err, "suppressed", suppressed)
 		}
 		wakeup.Sleep(l.ctx, pause)
 	}

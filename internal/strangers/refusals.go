@@ -57,7 +57,7 @@ func (c *Conn) Refuse(reason string) {
 // Warn has the log say something of the connection, unless it has said enough of the port
 // lately: who floods a port must not flood the log.
 func (c *Conn) Warn(what, reason string) {
-	if unsaid, ok := c.room.say(); ok {
-		c.room.logger.Warn(what, "remote", c.RemoteAddr().String(), "reason", reason, "suppressed", unsaid)
+	if suppressed, ok := c.room.say(); ok {
+		c.room.logger.Warn(what, "remote", c.RemoteAddr().String(), "reason", reason, "suppressed", suppressed)
 	}
 }

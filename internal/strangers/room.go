@@ -40,9 +40,9 @@ type Room struct {
 	carrying []*Conn
 	waiting  []*Conn // the newest last
 
-	saying sync.Mutex // over these two
-	said   time.Time
-	unsaid int
+	saying     sync.Mutex // over these two
+	said       time.Time
+	suppressed int
 }
 
 // host is what one host has in the room.
@@ -118,9 +118,9 @@ func (r *Room) relieve() {
 			attrs = append(attrs, "reason", "too many open files: raise the limit of this process (ulimit -n)", "limit", files)
 		}
 		c.Refuse(reason)
-		if unsaid, ok := r.say(); ok {
+		if suppressed, ok := r.say(); ok {
 			r.logger.Warn("too many unauthenticated connections: closing those that have been idle longest",
-				append(attrs, "suppressed", unsaid)...)
+				append(attrs, "suppressed", suppressed)...)
 		}
 	}
 }
@@ -139,17 +139,17 @@ func (r *Room) longestSilent() *Conn {
 
 // say reports whether the log may have a line, and how many it did not have since
 // the last one.
-func (r *Room) say() (unsaid int, ok bool) {
+func (r *Room) say() (suppressed int, ok bool) {
 	r.saying.Lock()
 	defer r.saying.Unlock()
 	now := time.Now()
 	if !r.said.IsZero() && now.Sub(r.said) < sayEvery {
-		r.unsaid++
+		r.suppressed++
 		return 0, false
 	}
-	unsaid = r.unsaid
-	r.said, r.unsaid = now, 0
-	return unsaid, true
+	suppressed = r.suppressed
+	r.said, r.suppressed = now, 0
+	return suppressed, true
 }
 
 // hostOf is what one host has at its disposal: an address of IPv4, and 64 bits of

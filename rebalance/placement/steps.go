@@ -50,25 +50,25 @@ func (s *solver) shed() {
 // pull moves places to nodes below their range from those that can spare one,
 // the relatively fullest first.
 func (s *solver) pull() {
-	var poor, rich []int32
+	var underloaded, overloaded []int32
 	for n := range small(len(s.load)) {
 		switch {
 		case s.load[n] < s.quota[n].lo:
-			poor = append(poor, n)
+			underloaded = append(underloaded, n)
 		case s.load[n] > s.quota[n].lo:
-			rich = append(rich, n)
+			overloaded = append(overloaded, n)
 		}
 	}
-	if len(poor) == 0 {
+	if len(underloaded) == 0 {
 		return
 	}
-	slices.SortFunc(rich, func(a, b int32) int {
+	slices.SortFunc(overloaded, func(a, b int32) int {
 		x, y := float64(s.load[a])/s.quota[a].share, float64(s.load[b])/s.quota[b].share
 		return cmp.Or(cmp.Compare(y, x), cmp.Compare(s.tie(a), s.tie(b)))
 	})
 	open := s.openZones()
-	for _, to := range poor {
-		for _, from := range rich {
+	for _, to := range underloaded {
+		for _, from := range overloaded {
 			if s.load[to] >= s.quota[to].lo {
 				break
 			}
