@@ -39,7 +39,7 @@ help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 demo: node ## five real nodes, real data, kill -9, the failover timed and shown (KEEP=1 leaves them running)
-	@$(GO) build -o bin/demo ./internal/demo
+	@$(GO) build -o bin/demo ./lab/demo
 	@bin/demo -node $(NODE) $(if $(KEEP),-keep)
 
 node:
@@ -113,7 +113,7 @@ faults-long: bin/faults ## the same with all faults
 
 .PHONY: attack
 attack: node ## docs/security.md's table on real processes on hosts of their own: strangers, stolen keys, other accounts; needs root (ONLY=regexp)
-	@$(GO) test -count=1 -timeout 5m $(if $(ONLY),-run '$(ONLY)') -v ./internal/attack -args -node $(CURDIR)/$(NODE) | grep -Ev '^=== '; exit $${PIPESTATUS[0]}
+	@$(GO) test -count=1 -timeout 5m $(if $(ONLY),-run '$(ONLY)') -v ./lab/attack -args -node $(CURDIR)/$(NODE) | grep -Ev '^=== '; exit $${PIPESTATUS[0]}
 
 .PHONY: monitoring
 monitoring: node ## alert rules under promtool, and under a real Prometheus while nodes die; takes Debian's package where there is none

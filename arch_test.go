@@ -48,24 +48,25 @@ var rooms = map[string][]string{
 	"internal/closed":     {},
 	"internal/dial":       {},
 	"internal/timelimit":  {},
-	"internal/figures":    {},
 	"internal/fuzz":       {},
 	"internal/lease":      {"topology", "ring"},
 	"internal/peer":       {"topology", "ring"},
 	"internal/history":    {"topology"},
 	"internal/inflight":   {},
 	"internal/layers":     {},
-	"internal/linear":     {},
 	"internal/strangers":  {},
 	"internal/streams":    {},
 	"internal/simnet":     {},
-	"internal/netlab":     {},
 	"internal/plain":      {},
 	"internal/quick":      {},
-	"internal/procs":      {"topology"},
-	"internal/attack":     {},
-	"internal/demo":       {"topology", "internal/procs"},
 	"internal/sim":        {"", "topology", "ring", "internal/simnet"},
+
+	"lab/attack":  {},
+	"lab/demo":    {"topology", "lab/procs"},
+	"lab/figures": {},
+	"lab/linear":  {},
+	"lab/netlab":  {},
+	"lab/procs":   {"topology"},
 
 	"replica":                     {"", "client", "replica/internal/wire", "replica/internal/fields", "replica/internal/host", "replica/internal/once", "replica/internal/replog"},
 	"replica/replicatest":         {"replica"},
@@ -79,6 +80,12 @@ var rooms = map[string][]string{
 	"replica/internal/checkpoint": {"replica/internal/disk", "replica/internal/fields", "replica/internal/replog"},
 	"replica/internal/mesh":       {""},
 	"replica/internal/host":       {"", "topology", "replica/internal/checkpoint", "replica/internal/disk", "replica/internal/fields", "replica/internal/mesh", "replica/internal/nodelog", "replica/internal/replog"},
+}
+
+// forTests reports whether a package is a lab or a helper of tests: no node runs it.
+func forTests(name string) bool {
+	helpers := []string{"internal/bubble", "internal/certstest", "internal/fuzz", "internal/sim", "internal/simnet"}
+	return strings.HasPrefix(name, "lab/") || slices.Contains(helpers, name)
 }
 
 // public lists the packages whose API is promised.

@@ -49,9 +49,6 @@ var (
 	notWall = []string{"internal/lease", "gossip", "raftstore", "client", "http/events.go", "http/feed.go", "http/timeline.go", "rebalance/plan.go", "rebalance/loop.go", "rebalance/input.go", "internal/node/leases.go"}
 )
 
-// labs are the packages that no node runs.
-var labs = []string{"internal/attack", "internal/bubble", "internal/demo", "internal/figures", "internal/fuzz", "internal/netlab", "internal/procs", "internal/sim", "internal/simnet"}
-
 // strips are the methods by which a time.Time loses its monotonic reading, and
 // makes the functions of package time that make one without.
 var (
@@ -69,7 +66,7 @@ func TestWallClock(t *testing.T) {
 	}
 	found, read := make(map[string][]string), make(map[string][]string)
 	for _, p := range packages(t) {
-		if name := room(p.ImportPath); strings.HasPrefix(name, "cmd/") || slices.Contains(labs, name) {
+		if name := room(p.ImportPath); strings.HasPrefix(name, "cmd/") || forTests(name) {
 			continue // no node runs them
 		}
 		for _, file := range p.GoFiles {

@@ -1,6 +1,6 @@
 // Command faults hurts a cluster of real processes and checks what must hold
 // under each fault. Every node of server-side is a process on a host of its
-// own (a network namespace, internal/netlab), and a switch in this program
+// own (a network namespace, lab/netlab), and a switch in this program
 // joins them; so networks break as they do in the field, one direction between
 // two hosts at a time.
 //

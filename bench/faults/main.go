@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
 )
 
 // options are those of the command line.

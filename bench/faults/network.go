@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // movedTo is the third byte of addresses that nodes are given later.

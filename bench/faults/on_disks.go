@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
 	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 var onMembership = []scenario{

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // fencedWithin is when a node without a quorum must have ceased to own: its

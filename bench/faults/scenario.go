@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // scenario is a fault and what must hold under it.

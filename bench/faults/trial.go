@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
 	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 

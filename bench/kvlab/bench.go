@@ -14,7 +14,7 @@ import (
 	"time"
 
 	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // benchKeys is how many keys a measurement writes and reads.

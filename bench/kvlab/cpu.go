@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // tick is the unit of the CPU times in /proc: 100 a second on every Linux.

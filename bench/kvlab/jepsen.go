@@ -16,9 +16,9 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
-	"github.com/skshohagmiah/clusterkit/internal/linear"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
 	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/lab/linear"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 const (

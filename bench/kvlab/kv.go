@@ -8,7 +8,7 @@ import (
 	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
 	serverclient "github.com/skshohagmiah/clusterkit/examples/server-side/client"
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // kv is a client of a store, as the workloads need it. Its methods are called

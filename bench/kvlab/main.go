@@ -25,8 +25,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // options are those of all commands.

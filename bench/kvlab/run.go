@@ -9,8 +9,8 @@ import (
 	"time"
 
 	serverclient "github.com/skshohagmiah/clusterkit/examples/server-side/client"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
 	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // runWriters is how many operations are under way at once.

@@ -20,7 +20,7 @@ import (
 	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
 	"github.com/skshohagmiah/clusterkit/internal/certs"
 	"github.com/skshohagmiah/clusterkit/internal/certstest"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // TestSecured: nodes with certificates replicate, a client with one reads and

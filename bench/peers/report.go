@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/figures"
+	"github.com/skshohagmiah/clusterkit/lab/figures"
 )
 
 //go:embed peers.md.tmpl

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/figures"
+	"github.com/skshohagmiah/clusterkit/lab/figures"
 )
 
 // TestPage: what a trial measures is where the page looks for it.

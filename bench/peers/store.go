@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // A system is something to compare, in one of its settings.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/figures"
+	"github.com/skshohagmiah/clusterkit/lab/figures"
 )
 
 // nodeVariable names, in the environment, what this program is a node of.

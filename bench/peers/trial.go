@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 // A trial is what one run of a system came to. Each value is named by what it measures.

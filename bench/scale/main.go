@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/figures"
+	"github.com/skshohagmiah/clusterkit/lab/figures"
 )
 
 var (

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/skshohagmiah/clusterkit/internal/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/linear"
+	"github.com/skshohagmiah/clusterkit/lab/linear"
 )
 
 var seeds = flag.Int("seeds", 20, "histories of TestLinearizable")

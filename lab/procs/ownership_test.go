@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 

@@ -1,10 +1,9 @@
-// Package netlab makes IP networks of many hosts on one machine, and breaks
-// them: every host is a network namespace of its own, and all are joined by a
-// switch in this process that carries, for every ordered pair of hosts, what
-// its Link lets through. So a cut may be one-way, and loss, delay, reordering,
-// duplication, damage and rate are those of one direction between two hosts.
-// The kernel's own emulation (tc netem) is not in every kernel, and knows no
-// pairs.
+// Package netlab is internal to ClusterKit, and may change with any release. It makes IP
+// networks of many hosts on one machine, and breaks them: every host is a network namespace of
+// its own, and all are joined by a switch in this process that carries, for every ordered pair
+// of hosts, what its Link lets through. So a cut may be one-way, and loss, delay, reordering,
+// duplication, damage and rate are those of one direction between two hosts. The kernel's own
+// emulation (tc netem) is not in every kernel, and knows no pairs.
 //
 //	process ── tun0 ─┐                ┌─ tun0 ── process
 //	namespace of A   ├─ Lab: Link(A→B)│   namespace of B

@@ -1,6 +1,6 @@
-// Package linear records what clients of a key-value store see, and checks with
-// porcupine that all of it could have happened one operation after the other,
-// each at one moment between its call and its return.
+// Package linear is internal to ClusterKit, and may change with any release. It records what
+// clients of a key-value store see, and checks with porcupine that all of it could have
+// happened one operation after the other, each at one moment between its call and its return.
 package linear
 
 import (

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/certs"
-	"github.com/skshohagmiah/clusterkit/internal/netlab"
-	"github.com/skshohagmiah/clusterkit/internal/procs"
+	"github.com/skshohagmiah/clusterkit/lab/netlab"
+	"github.com/skshohagmiah/clusterkit/lab/procs"
 )
 
 var binary = flag.String("node", "", "the node program (examples/server-side), as `make attack` names it")

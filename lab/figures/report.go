@@ -1,5 +1,6 @@
-// Package figures keeps what a benchmark has measured: as JSON, as a page of
-// Markdown and as bars, and holds it against an earlier run.
+// Package figures is internal to ClusterKit, and may change with any release. It keeps what a
+// benchmark has measured: as JSON, as a page of Markdown and as bars, and holds it against an
+// earlier run.
 package figures
 
 import (
