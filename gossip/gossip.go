@@ -133,10 +133,7 @@ func New(c Config) (*Gossip, error) {
 
 func newGossip(c Config, t *transport) (*Gossip, error) {
 	_, port, _ := net.SplitHostPort(t.addr())
-	host, _, err := net.SplitHostPort(c.Self.GossipAddr)
-	if err != nil {
-		return nil, err
-	}
+	host, _, _ := net.SplitHostPort(c.Self.GossipAddr) // the transport listens there
 	self := c.Self
 	self.GossipAddr = net.JoinHostPort(host, port)
 	g := &Gossip{c: c, transport: t, seeds: c.Seeds, rejoin: make(chan struct{}, 1), life: make(chan struct{}, 1)}

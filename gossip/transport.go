@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -183,21 +182,16 @@ func (t *transport) Shutdown() error {
 // hostIP returns the host of addr as an IP: memberlist advertises addresses, not
 // names, and a name is where the transport has found it, at opened.
 func hostIP(addr, opened string) (string, int, error) {
-	host, text, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", 0, err
-	}
-	port, err := strconv.Atoi(text)
-	if err != nil {
-		return "", 0, err
-	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	host, _, _ := net.SplitHostPort(addr) // the transport listens there
+	ip := net.ParseIP(host)
+	if host == "" || ip.IsUnspecified() {
 		return "", 0, errors.New("name the address at which other nodes reach this one, for example 10.0.0.5")
-	} else if ip != nil {
-		return host, port, nil
 	}
-	host, _, err = net.SplitHostPort(opened)
-	return host, port, err
+	at, err := netip.ParseAddrPort(opened)
+	if ip == nil {
+		host = at.Addr().String()
+	}
+	return host, int(at.Port()), err
 }
 
 // join compares notes with whoever gossips at an address.

@@ -156,17 +156,9 @@ func (c *Config) members(t *topology.Topology) map[string]int {
 
 // states counts partitions by state; every state is there.
 func (c *Config) states(t *topology.Topology) map[topology.PartitionState]int {
-	out := states(t)
-	if c.inTouch() {
-		return out
+	if !c.inTouch() {
+		return map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
 	}
-	clear(out)
-	out[topology.StateUnknown] = len(t.Partitions)
-	return out
-}
-
-// states is the same by the topology alone. Pure.
-func states(t *topology.Topology) map[topology.PartitionState]int {
 	out := map[topology.PartitionState]int{
 		topology.StateHealthy: 0, topology.StateDegraded: 0, topology.StateMoving: 0, topology.StateOffline: 0, topology.StateUnplaced: 0,
 	}

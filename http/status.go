@@ -11,17 +11,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// leaderNode returns the record of the Raft leader, or nil. Pure.
-func leaderNode(t *topology.Topology, c topology.Consensus) *topology.Node {
-	if c.LeaderUUID == "" {
-		return nil
-	}
-	return t.NodeByUUID(c.LeaderUUID)
-}
-
 // leaderID returns the NodeID of the Raft leader, or "". Pure.
 func leaderID(t *topology.Topology, c topology.Consensus) string {
-	if n := leaderNode(t, c); n != nil {
+	if n := t.NodeByUUID(c.LeaderUUID); n != nil {
 		return n.ID
 	}
 	return ""
@@ -29,7 +21,7 @@ func leaderID(t *topology.Topology, c topology.Consensus) string {
 
 func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) *failure {
 	c := h.c.Node.Consensus()
-	n := leaderNode(h.c.Source.Topology(), c)
+	n := h.c.Source.Topology().NodeByUUID(c.LeaderUUID)
 	if n == nil || !h.c.inTouch() {
 		return &failure{codeNoLeader, "no leader is known: an election is under way, or no quorum can be reached"}
 	}
@@ -227,10 +219,7 @@ func readBuild() buildJSON {
 	if !ok {
 		return b
 	}
-	if info.Main.Path == module && info.Main.Version != "" {
-		b.Version = info.Main.Version
-	}
-	for _, d := range info.Deps {
+	for _, d := range append(info.Deps, &info.Main) {
 		if d.Path == module && d.Version != "" {
 			b.Version = d.Version
 		}

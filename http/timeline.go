@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -95,12 +96,7 @@ func merge(all []timelineEntry, next timelineEntry) []timelineEntry {
 
 // pathsOf says "node-1 → node-2 ×3", the most frequent first.
 func pathsOf(paths map[string]int) string {
-	var names []string
-	for path := range paths {
-		if path != "" {
-			names = append(names, path)
-		}
-	}
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return path == "" })
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(paths[b]-paths[a], cmp.Compare(a, b)) })
 	more := ""
 	if len(names) > maxPaths {

@@ -38,7 +38,6 @@ type Names struct {
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
-	closed bool
 	last   map[string][]netip.Addr // what the last good look-up said
 	asked  map[string]*question
 	asking sync.WaitGroup
@@ -63,9 +62,8 @@ func New(lookUp Lookup) *Names {
 // fails from then on.
 func (n *Names) Close() {
 	n.mu.Lock()
-	n.closed = true
+	n.cancel() // under the lock, so that no look-up begins after it
 	n.mu.Unlock()
-	n.cancel()
 	n.asking.Wait()
 }
 
@@ -124,7 +122,7 @@ func (n *Names) ask(host string) (*question, []netip.Addr) {
 		return q, known
 	}
 	q := &question{began: time.Now(), done: make(chan struct{})}
-	if n.closed {
+	if n.ctx.Err() != nil {
 		q.err = net.ErrClosed
 		close(q.done)
 		return q, known

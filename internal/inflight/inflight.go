@@ -2,6 +2,8 @@ package inflight
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 )
 
@@ -95,10 +97,7 @@ func (s *Writes) End(w *Write) bool {
 // way when it was called, or the error of ctx.
 func (s *Writes) Wait(ctx context.Context, partition int) error {
 	s.mu.Lock()
-	under := make([]*Write, 0, len(s.running[partition]))
-	for w := range s.running[partition] {
-		under = append(under, w)
-	}
+	under := slices.Collect(maps.Keys(s.running[partition]))
 	s.mu.Unlock()
 	for _, w := range under {
 		select {

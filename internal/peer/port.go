@@ -117,15 +117,14 @@ func Listen(c Config) (*Port, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for _, k := range []Kind{Raft, Calls, Link, Lease, App} {
-		p.streams[k] = &streams{port: p, conns: make(chan net.Conn, backlog), closed: make(chan struct{})}
+		p.streams[k] = &streams{addr: l.Addr(), ended: p.ctx.Done(), conns: make(chan net.Conn, backlog), closed: make(chan struct{})}
 	}
 	return p, nil
 }
 
-func clusterTag(clusterID string) (tag [tagBytes]byte) {
+func clusterTag(clusterID string) [tagBytes]byte {
 	sum := sha256.Sum256([]byte("clusterkit\x00" + clusterID))
-	copy(tag[:], sum[:])
-	return tag
+	return [tagBytes]byte(sum[:])
 }
 
 // Run accepts streams until ctx ends or Close is called, and returns after
@@ -326,7 +325,8 @@ func (p *Port) preamble(k Kind) []byte { return append([]byte{byte(k)}, p.tag[:]
 
 // streams is the listener for one kind.
 type streams struct {
-	port   *Port
+	addr   net.Addr
+	ended  <-chan struct{} // closed with the port
 	conns  chan net.Conn
 	once   sync.Once
 	closed chan struct{}
@@ -336,7 +336,7 @@ var _ net.Listener = (*streams)(nil)
 
 func (s *streams) Accept() (net.Conn, error) {
 	select {
-	case <-s.port.ctx.Done():
+	case <-s.ended:
 		return nil, net.ErrClosed
 	case <-s.closed:
 		return nil, net.ErrClosed
@@ -350,7 +350,7 @@ func (s *streams) Close() error {
 	return nil
 }
 
-func (s *streams) Addr() net.Addr { return s.port.Addr() }
+func (s *streams) Addr() net.Addr { return s.addr }
 
 func (s *streams) drain() {
 	for {
