@@ -127,9 +127,9 @@ func (a Access) permits(r *http.Request, p permission) *failure {
 		case open: // a token that is not needed, and wrong, shows nothing
 			return nil
 		case errors.Is(err, ErrForbidden):
-			return &failure{codeForbidden, err.Error()}
+			return codeForbidden.errorf("%v", err)
 		}
-		return &failure{codeUnauthorized, err.Error()}
+		return codeUnauthorized.errorf("%v", err)
 	case a.Anyone:
 		return nil
 	}
@@ -158,5 +158,4 @@ func (a Access) who(p permission) string {
 	return "owner"
 }
 
-var notOperator = &failure{codeForbidden, "this needs an operator: use clusterkit on the node's machine, with the account that the node has, or send Authorization: Bearer " +
-	"and what is in " + local.File + " of its DataDir; set AuthToken on every node for those elsewhere, or Insecure to let everybody in"}
+var notOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, with the account that the node has, or send Authorization: Bearer and what is in %s of its DataDir; set AuthToken on every node for those elsewhere, or Insecure to let everybody in", local.File)

@@ -87,7 +87,7 @@ func (h *Handler) whole(w http.ResponseWriter, r *http.Request, name string, des
 		return encoding{bytes: append(b, '\n'), err: err}
 	})
 	if made.err != nil {
-		return &failure{codeInternal, made.err.Error()}
+		return codeInternal.errorf("%v", made.err)
 	}
 	w.Header().Set("ETag", e.etag)
 	send(w, http.StatusOK, "application/json", made.bytes)
@@ -137,7 +137,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, what string, coun
 	name, fresh := all(e.topology)
 	made := h.encode(e, what+name, fresh)
 	if made.err != nil {
-		return &failure{codeInternal, made.err.Error()}
+		return codeInternal.errorf("%v", made.err)
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, http.StatusOK, "application/json", fmt.Appendf(nil, `{"count":%d,"%s":[`, count(e.topology), what),

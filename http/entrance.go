@@ -26,7 +26,7 @@ type Entrance struct {
 // to nobody.
 func (h *Handler) entrance(w http.ResponseWriter, r *http.Request) *failure {
 	if !h.c.Node.Knows(r) {
-		return &failure{codeForbidden, "this is for nodes: show a node's certificate, at HTTPAddr itself and through no proxy"}
+		return codeForbidden.errorf("this is for nodes: show a node's certificate, at HTTPAddr itself and through no proxy")
 	}
 	e := Entrance{NodeID: h.c.Node.ID(), ClusterID: h.c.Node.ClusterID(), GossipAddrs: []string{}}
 	if own := h.c.Node.GossipAddr(); own != "" {

@@ -3,6 +3,7 @@ package http
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -57,6 +58,11 @@ type failure struct {
 	message string
 }
 
+// errorf returns a failure with this code.
+func (c code) errorf(format string, args ...any) *failure {
+	return &failure{c, fmt.Sprintf(format, args...)}
+}
+
 func (f *failure) Error() string { return f.message }
 
 // operationFailure is an Operator's error on its way to the client.
@@ -65,9 +71,9 @@ func operationFailure(err error) *failure {
 		return f
 	}
 	if kind, known := topology.KindOf(err); known {
-		return &failure{codeOf[kind], err.Error()}
+		return codeOf[kind].errorf("%v", err)
 	}
-	return &failure{codeInternal, err.Error()}
+	return codeInternal.errorf("%v", err)
 }
 
 // fail answers with an error.

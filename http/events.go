@@ -80,12 +80,12 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
 	}
 	select {
 	case <-h.closed:
-		return &failure{codeNotReady, "this node is stopping: ask another"}
+		return codeNotReady.errorf("this node is stopping: ask another")
 	default:
 	}
 	release, ok := h.feed.streams.take(r)
 	if !ok {
-		return &failure{codeBusy, fmt.Sprintf("%d streams are open: poll GET /cluster with If-None-Match instead", maxStreams)}
+		return codeBusy.errorf("%d streams are open: poll GET /cluster with If-None-Match instead", maxStreams)
 	}
 	defer release()
 	header.Set("Content-Type", "text/event-stream")
@@ -93,7 +93,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
 	header.Set("X-Accel-Buffering", "no") // nginx would hold events back
 	s := &stream{h: h, w: w, out: http.NewResponseController(w)}
 	if err := s.open(); errors.Is(err, http.ErrNotSupported) {
-		return &failure{codeInternal, "the server that this handler is mounted in cannot stream: its ResponseWriter needs Flush or Unwrap"}
+		return codeInternal.errorf("the server that this handler is mounted in cannot stream: its ResponseWriter needs Flush or Unwrap")
 	} else if err == nil {
 		s.from = from
 		s.run(r)
@@ -113,7 +113,7 @@ func resumeFrom(r *http.Request) (uint64, *failure) {
 	}
 	v, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, &failure{codeInvalid, fmt.Sprintf("%s is %s, which is no version: use the id of an event", name, quoted(text))}
+		return 0, codeInvalid.errorf("%s is %s, which is no version: use the id of an event", name, quoted(text))
 	}
 	return v, nil
 }

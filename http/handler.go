@@ -164,9 +164,9 @@ func (h *Handler) foreign(r *http.Request, need permission) *failure {
 	}
 	switch err := h.pages.Check(r, r.TLS != nil); {
 	case errors.Is(err, browser.ErrHost):
-		return &failure{codeMisdirected, err.Error() + ": ask by an address or by localhost, or add the name to Options.HTTPNames"}
+		return codeMisdirected.errorf("%v: ask by an address or by localhost, or add the name to Options.HTTPNames", err)
 	case err != nil:
-		return &failure{codeForbidden, err.Error()}
+		return codeForbidden.errorf("%v", err)
 	}
 	return nil
 }
@@ -210,9 +210,9 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	}
 	switch {
 	case size > maxHeaderBytes:
-		return nil, &failure{codeHeaders, fmt.Sprintf("the headers have %d bytes: send at most %d", size, maxHeaderBytes)}
+		return nil, codeHeaders.errorf("the headers have %d bytes: send at most %d", size, maxHeaderBytes)
 	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI:
-		return nil, &failure{codeURI, fmt.Sprintf("the path and query have %d bytes: send at most %d", len(r.URL.Path)+len(r.URL.RawQuery), maxURI)}
+		return nil, codeURI.errorf("the path and query have %d bytes: send at most %d", len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
 	case r.ContentLength > maxRequestBody && r.Method != http.MethodPost:
 		return nil, bodyTooLarge
 	}
@@ -221,7 +221,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 			if tooLarge := new(http.MaxBytesError); errors.As(err, &tooLarge) {
 				return nil, bodyTooLarge
 			}
-			return nil, &failure{codeBadRequest, "the body cannot be read: send none, no endpoint takes one"}
+			return nil, codeBadRequest.errorf("the body cannot be read: send none, no endpoint takes one")
 		}
 	}
 	p := cmp.Or(r.URL.Path, "/")
@@ -245,9 +245,9 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	return inner, nil
 }
 
-var bodyTooLarge = &failure{codeBody, fmt.Sprintf("the body has more than %d bytes: send none, no endpoint takes one", maxRequestBody)}
+var bodyTooLarge = codeBody.errorf("the body has more than %d bytes: send none, no endpoint takes one", maxRequestBody)
 
-var noEndpoint = &failure{codeNotFound, "no such endpoint: GET / lists them"}
+var noEndpoint = codeNotFound.errorf("no such endpoint: GET / lists them")
 
 // recovered ends a request whose endpoint panicked.
 func (h *Handler) recovered(w *recorder, r *http.Request) {
@@ -322,7 +322,7 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) *failure {
 func (h *Handler) founded() (*topology.Topology, *failure) {
 	t := h.c.Source.Topology()
 	if !t.Founded() {
-		return nil, &failure{codeNotReady, "this node has not learned the topology yet: it is starting or joining"}
+		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")
 	}
 	return t, nil
 }

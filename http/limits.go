@@ -165,11 +165,11 @@ func await(r *http.Request, t *rateLimiter, cost, most time.Duration, probe bool
 	}
 	wait := t.reserve(time.Now(), cost, most)
 	if wait > most && !probe {
-		return &failure{codeBusy, "too many requests without permission are waiting: try again later, or show the token"}
+		return codeBusy.errorf("too many requests without permission are waiting: try again later, or show the token")
 	}
 	if wait > 0 && !wakeup.Sleep(r.Context(), min(wait, most)) {
 		t.reserve(time.Now(), -cost, forever) // others need not wait for who has gone
-		return &failure{codeBusy, "the client has gone"}
+		return codeBusy.errorf("the client has gone")
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (h *Handler) named(r *http.Request) (*topology.Topology, *topology.Node, *f
 	}
 	n := t.Node(r.PathValue("id"))
 	if n == nil {
-		return nil, nil, &failure{codeNotFound, "there is no node " + quoted(r.PathValue("id")) + ": GET /nodes lists them"}
+		return nil, nil, codeNotFound.errorf("there is no node %s: GET /nodes lists them", quoted(r.PathValue("id")))
 	}
 	return t, n, nil
 }
@@ -164,7 +164,7 @@ func (h *Handler) data(w http.ResponseWriter, r *http.Request) *failure {
 	name := r.URL.Query().Get("key")
 	d := t.Datum(name)
 	if d == nil {
-		return &failure{codeNotFound, "there is no custom data under " + quoted(name)}
+		return codeNotFound.errorf("there is no custom data under %s", quoted(name))
 	}
 	if !unmodified(w, r, strconv.Quote(strconv.FormatUint(d.Version, 10))) {
 		send(w, http.StatusOK, "application/octet-stream", d.Value)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
@@ -71,9 +70,9 @@ func (h *Handler) finish(w http.ResponseWriter, err error) *failure {
 func body(w http.ResponseWriter, r *http.Request, most int64) ([]byte, *failure) {
 	b, err := io.ReadAll(bounded(w, r, most))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return nil, &failure{codeBody, fmt.Sprintf("the body has more than %d bytes", most)}
+		return nil, codeBody.errorf("the body has more than %d bytes", most)
 	} else if err != nil {
-		return nil, &failure{codeBadRequest, "the body cannot be read: " + err.Error()}
+		return nil, codeBadRequest.errorf("the body cannot be read: %v", err)
 	}
 	return b, nil
 }
@@ -93,19 +92,19 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, into any, most int64) *f
 		return nil
 	}
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return &failure{codeMediaType, "send the body as Content-Type: application/json"}
+		return codeMediaType.errorf("send the body as Content-Type: application/json")
 	}
 	d := json.NewDecoder(bytes.NewReader(in))
 	d.DisallowUnknownFields()
 	var wrong *json.UnmarshalTypeError
 	switch err := d.Decode(into); {
 	case errors.As(err, &wrong) && wrong.Field != "":
-		return &failure{codeInvalid, fmt.Sprintf("the field %s must be a %s, not a %s", wrong.Field, wrong.Type, wrong.Value)}
+		return codeInvalid.errorf("the field %s must be a %s, not a %s", wrong.Field, wrong.Type, wrong.Value)
 	case err != nil:
-		return &failure{codeBadRequest, "the body is not the JSON object that the endpoint takes: " + err.Error()}
+		return codeBadRequest.errorf("the body is not the JSON object that the endpoint takes: %v", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return &failure{codeBadRequest, "something follows the JSON object"}
+		return codeBadRequest.errorf("something follows the JSON object")
 	}
 	return nil
 }
@@ -126,7 +125,7 @@ func (h *Handler) restartIntent(r *http.Request, in struct {
 	TTL *string `json:"ttl"`
 }) error {
 	if in.TTL == nil {
-		return &failure{codeMissing, `the field ttl is required: {"ttl":"2m"}; "0s" calls it off`}
+		return codeMissing.errorf(`the field ttl is required: {"ttl":"2m"}; "0s" calls it off`)
 	}
 	ttl, err := parseTTL(*in.TTL)
 	if err != nil {
@@ -139,7 +138,7 @@ func (h *Handler) setWeight(r *http.Request, in struct {
 	Weight *int `json:"weight"`
 }) error {
 	if in.Weight == nil {
-		return &failure{codeMissing, `the field weight is required: {"weight":3}; 0 gives it back to the node`}
+		return codeMissing.errorf(`the field weight is required: {"weight":3}; 0 gives it back to the node`)
 	}
 	return h.c.Node.Operate(r.Context(), topology.SetWeight{Node: r.PathValue("id"), Weight: *in.Weight})
 }
@@ -148,7 +147,7 @@ func (h *Handler) splitPartitions(r *http.Request, in struct {
 	Count *int `json:"count"`
 }) error {
 	if in.Count == nil {
-		return &failure{codeMissing, `the field count is required: twice the present number of partitions`}
+		return codeMissing.errorf(`the field count is required: twice the present number of partitions`)
 	}
 	return h.c.Node.SplitPartitions(r.Context(), *in.Count)
 }
@@ -156,7 +155,7 @@ func (h *Handler) splitPartitions(r *http.Request, in struct {
 func (h *Handler) configure(r *http.Request, in topology.SettingsDocument) error {
 	s := in.Settings()
 	if err := s.Validate(); err != nil {
-		return &failure{codeInvalid, err.Error()}
+		return codeInvalid.errorf("%v", err)
 	}
 	return h.c.Node.Operate(r.Context(), topology.Configure{Settings: s})
 }
@@ -166,7 +165,7 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 	To   string `json:"to"`
 }) error {
 	if in.To == "" {
-		return &failure{codeMissing, `the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`}
+		return codeMissing.errorf(`the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`)
 	}
 	return h.c.Node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
 }
@@ -175,7 +174,7 @@ func (h *Handler) resetReplica(r *http.Request, in struct {
 	Node string `json:"node"`
 }) error {
 	if in.Node == "" {
-		return &failure{codeMissing, `the field node is required: {"node":"node-2"}`}
+		return codeMissing.errorf(`the field node is required: {"node":"node-2"}`)
 	}
 	return h.c.Node.ResetReplica(r.Context(), r.PathValue("id"), in.Node)
 }
@@ -185,7 +184,7 @@ func (h *Handler) promoteReplica(r *http.Request, in struct {
 	Partitions []string `json:"partitions"`
 }) error {
 	if in.Node == "" {
-		return &failure{codeMissing, `the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`}
+		return codeMissing.errorf(`the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`)
 	}
 	return h.c.Node.PromoteReplica(r.Context(), in.Node, in.Partitions...)
 }
@@ -216,7 +215,7 @@ func (h *Handler) resume(r *http.Request, _ noBody) error {
 func parseTTL(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
-		return 0, &failure{codeInvalid, fmt.Sprintf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", text)}
+		return 0, codeInvalid.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", text)
 	}
 	return d, nil
 }

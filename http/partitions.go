@@ -1,7 +1,6 @@
 package http
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 
@@ -58,11 +57,11 @@ func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) *failure {
 func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) *failure {
 	q := r.URL.Query()
 	if !q.Has("key") {
-		return &failure{codeMissing, "the parameter key is missing: GET /partitions/key?key=user:123"}
+		return codeMissing.errorf("the parameter key is missing: GET /partitions/key?key=user:123")
 	}
 	key := q.Get("key")
 	if len(key) > maxKeyBytes {
-		return &failure{codeInvalid, fmt.Sprintf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)}
+		return codeInvalid.errorf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)
 	}
 	t, f := h.founded()
 	if f != nil {
@@ -70,7 +69,7 @@ func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) *failur
 	}
 	p, err := h.c.Source.GetPartition(key)
 	if err != nil {
-		return &failure{codeNotReady, err.Error()}
+		return codeNotReady.errorf("%v", err)
 	}
 	// Of the same partition, what t says: it names the nodes of t.
 	if p.Index < len(t.Partitions) {

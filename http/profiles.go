@@ -39,7 +39,7 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) *failure {
 	default:
 		p := pprof.Lookup(name)
 		if p == nil {
-			return &failure{codeNotFound, "there is no profile " + quoted(name) + ": use profile, trace, heap, allocs, goroutine, block, mutex or threadcreate"}
+			return codeNotFound.errorf("there is no profile %s: use profile, trace, heap, allocs, goroutine, block, mutex or threadcreate", quoted(name))
 		}
 		if name == "heap" {
 			runtime.GC() // what is held, not what was
@@ -50,7 +50,7 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) *failure {
 		_ = p.WriteTo(w, debug) // the client is gone: nobody to tell
 	}
 	if err != nil {
-		return &failure{codeConflict, "another profile is being taken: " + err.Error()}
+		return codeConflict.errorf("another profile is being taken: %v", err)
 	}
 	return nil
 }

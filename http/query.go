@@ -1,7 +1,6 @@
 package http
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"net/http"
@@ -20,17 +19,17 @@ func checkQuery(r *http.Request, takes []string) *failure {
 	}
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return &failure{codeInvalid, "the query cannot be read: escape it as application/x-www-form-urlencoded"}
+		return codeInvalid.errorf("the query cannot be read: escape it as application/x-www-form-urlencoded")
 	}
 	// In order, so that the same query gets the same answer.
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		switch {
 		case !slices.Contains(takes, name) && len(takes) == 0:
-			return &failure{codeInvalid, fmt.Sprintf("the parameter %s is unknown: this endpoint takes none", quoted(name))}
+			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes none", quoted(name))
 		case !slices.Contains(takes, name):
-			return &failure{codeInvalid, fmt.Sprintf("the parameter %s is unknown: this endpoint takes %s", quoted(name), strings.Join(takes, ", "))}
+			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes %s", quoted(name), strings.Join(takes, ", "))
 		case len(q[name]) > 1:
-			return &failure{codeInvalid, fmt.Sprintf("the parameter %s is given %d times: give it once", name, len(q[name]))}
+			return codeInvalid.errorf("the parameter %s is given %d times: give it once", name, len(q[name]))
 		}
 	}
 	return nil
@@ -49,7 +48,7 @@ func quoted(s string) string {
 func required(r *http.Request, name string) (string, *failure) {
 	v := r.URL.Query().Get(name)
 	if v == "" {
-		return "", &failure{codeMissing, fmt.Sprintf("the parameter %s is missing: add ?%s=…", name, name)}
+		return "", codeMissing.errorf("the parameter %s is missing: add ?%s=…", name, name)
 	}
 	return v, nil
 }
@@ -76,7 +75,7 @@ func number(r *http.Request, name string, otherwise, most int) (int, *failure) {
 	text := r.URL.Query().Get(name)
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil || int(n) > most {
-		return 0, &failure{codeInvalid, fmt.Sprintf("the parameter %s is %s: use a whole number from 0 to %d", name, quoted(text), most)}
+		return 0, codeInvalid.errorf("the parameter %s is %s: use a whole number from 0 to %d", name, quoted(text), most)
 	}
 	return int(n), nil
 }

@@ -23,7 +23,7 @@ func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) *failu
 	c := h.c.Node.Consensus()
 	n := h.c.Source.Topology().NodeByUUID(c.LeaderUUID)
 	if n == nil || !h.c.inTouch() {
-		return &failure{codeNoLeader, "no leader is known: an election is under way, or no quorum can be reached"}
+		return codeNoLeader.errorf("no leader is known: an election is under way, or no quorum can be reached")
 	}
 	return answer(w, map[string]any{"leader_id": n.ID, "leader_ip": n.IP, "leader_raft_addr": n.RaftAddr, "term": c.Term})
 }

@@ -12,7 +12,7 @@ import (
 // stream makes the connection of a request a stream of the application's own.
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 	if !strings.EqualFold(r.Header.Get("Upgrade"), streams.Upgrade) {
-		return &failure{codeBadRequest, "this is for streams: send Connection: Upgrade and Upgrade: " + streams.Upgrade}
+		return codeBadRequest.errorf("this is for streams: send Connection: Upgrade and Upgrade: %s", streams.Upgrade)
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -33,4 +33,4 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 	return nil
 }
 
-var notStreamed = &failure{codeNotImplemented, "application streams need a direct HTTP/1.1 connection to the node's own HTTPAddr"}
+var notStreamed = codeNotImplemented.errorf("application streams need a direct HTTP/1.1 connection to the node's own HTTPAddr")
