@@ -99,7 +99,9 @@ func (a Admin) RemoveNode(ctx context.Context, nodeID string, force bool) error 
 // Pause stops healing and balancing until Resume, or for ttl if that is not 0.
 // Failover goes on, and moves under way end. note is for people.
 func (a Admin) Pause(ctx context.Context, ttl time.Duration, note string) error {
-	return a.node.Operate(ctx, topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note}})
+	return a.node.Operate(ctx, topology.PauseMoves{
+		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note},
+	})
 }
 
 // Resume ends a pause, the leader's own after a mass failure included.

@@ -160,7 +160,8 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		opt(&o)
 	}
 	if len(seeds) == 0 {
-		return nil, errors.New("client: seeds is empty: name the HTTP address of at least one node, for example 10.0.0.1:8080")
+		return nil, errors.New("client: seeds is empty: name the HTTP address of at least one node, " +
+			"for example 10.0.0.1:8080")
 	}
 	for _, s := range seeds {
 		if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
@@ -193,8 +194,12 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		}
 	}
 	c := &Client{
-		o: o, names: names, http: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-		refresh: make(chan struct{}, 1), began: time.Now(), changed: make(chan struct{}), nodes: make(map[string]*circuit),
+		o: o, names: names, http: &http.Client{
+			Transport:     transport,
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+		refresh: make(chan struct{}, 1), began: time.Now(), changed: make(chan struct{}),
+		nodes:  make(map[string]*circuit),
 		budget: budget{tokens: budgetMax},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())

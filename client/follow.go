@@ -182,7 +182,9 @@ func (c *Client) get(ctx context.Context, addr, path, etag string) (*http.Respon
 	}
 	resp, err := bearer.Do(c.http, req, c.o.token, c.o.clear)
 	if errors.Is(err, bearer.ErrClear) {
-		return nil, &permanentError{fmt.Errorf("%w: use WithCertificates or WithTLS, or WithTokenInClear on a network that you trust", err)}
+		return nil, &permanentError{
+			fmt.Errorf("%w: use WithCertificates or WithTLS, or WithTokenInClear on a network that you trust", err),
+		}
 	}
 	return resp, err
 }
@@ -209,7 +211,9 @@ func (c *Client) fetch(ctx context.Context, addr string, wait time.Duration) err
 		return nil
 	case http.StatusOK:
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return &permanentError{fmt.Errorf("GET /cluster answers %d: give WithAuthToken the cluster's token", resp.StatusCode)}
+		return &permanentError{
+			fmt.Errorf("GET /cluster answers %d: give WithAuthToken the cluster's token", resp.StatusCode),
+		}
 	default:
 		return fmt.Errorf("GET /cluster answers %d", resp.StatusCode)
 	}

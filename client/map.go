@@ -79,14 +79,17 @@ func newMap(d *topology.Document, service string) (*Map, error) {
 	}
 	hash, err := ring.ParseHash(d.HashConfig.Algorithm)
 	if err != nil || d.HashConfig.Algorithm == "" {
-		return nil, incompatible("hash_config.algorithm is %q, and xxhash64, fnv1a and md5 are known", d.HashConfig.Algorithm)
+		return nil, incompatible("hash_config.algorithm is %q, and xxhash64, fnv1a and md5 are known",
+			d.HashConfig.Algorithm)
 	}
 	if d.HashConfig.Seed != 0 || d.HashConfig.Encoding != hash.Encoding() || d.HashConfig.Format != ring.Format {
-		return nil, incompatible("hash_config is %+v, and seed 0, encoding %q and format %q are known", d.HashConfig, hash.Encoding(), ring.Format)
+		return nil, incompatible("hash_config is %+v, and seed 0, encoding %q and format %q are known",
+			d.HashConfig, hash.Encoding(), ring.Format)
 	}
 	count := d.HashConfig.Modulo
 	if count < 1 || count > topology.MaxPartitions || len(d.Cluster.PartitionMap.Partitions) != count {
-		return nil, incompatible("it has %d partitions, and its modulo is %d", len(d.Cluster.PartitionMap.Partitions), count)
+		return nil, incompatible("it has %d partitions, and its modulo is %d",
+			len(d.Cluster.PartitionMap.Partitions), count)
 	}
 	m := &Map{ClusterID: d.Cluster.ID, Version: d.Cluster.Version, Partitions: make([]Partition, count)}
 	if m.locator, err = ring.NewLocator(hash, count); err != nil {

@@ -138,7 +138,10 @@ func (k *call) choose(m *Map, p *Partition) *Node {
 }
 
 func (k *call) target(p *Partition, n *Node) Target {
-	return Target{Node: n.ID, Addr: n.Addr, Partition: p.ID, Index: p.Index, Epoch: p.Epoch, Primary: n == p.Primary, Attempt: k.attempt}
+	return Target{
+		Node: n.ID, Addr: n.Addr, Partition: p.ID, Index: p.Index, Epoch: p.Epoch, Primary: n == p.Primary,
+		Attempt: k.attempt,
+	}
 }
 
 // again decides whether there is another attempt, waits for its time, and

@@ -54,7 +54,9 @@ func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.C
 // upgrade asks a node for a stream.
 func (c *Client) upgrade(ctx context.Context, addr string) (net.Conn, error) {
 	var conn net.Conn
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { conn = i.Conn }})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(i httptrace.GotConnInfo) { conn = i.Conn },
+	})
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url(addr, streams.Path), nil)
 	if err != nil {
 		return nil, err
@@ -63,7 +65,8 @@ func (c *Client) upgrade(ctx context.Context, addr string) (net.Conn, error) {
 	req.Header.Set("Upgrade", streams.Upgrade)
 	resp, err := bearer.Do(c.http, req, c.o.token, c.o.clear)
 	if errors.Is(err, bearer.ErrClear) {
-		return nil, fmt.Errorf("%w: %w: use WithCertificates or WithTLS, or WithTokenInClear on a network that you trust", ErrDenied, err)
+		return nil, fmt.Errorf("%w: %w: use WithCertificates or WithTLS, or WithTokenInClear on a network that "+
+			"you trust", ErrDenied, err)
 	} else if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,8 @@ func encodeMeta(m meta) ([]byte, error) {
 		return nil, fmt.Errorf("gossip: encode metadata: %w", err)
 	}
 	if len(b)+1 > maxMeta {
-		return nil, fmt.Errorf("gossip: metadata of %d bytes, at most %d fit: shorten NodeID, RaftAddr or HTTPAddr", len(b)+1, maxMeta)
+		return nil, fmt.Errorf("gossip: metadata of %d bytes, at most %d fit: shorten NodeID, RaftAddr or HTTPAddr",
+			len(b)+1, maxMeta)
 	}
 	return append([]byte{metaVersion}, b...), nil
 }
@@ -57,7 +58,9 @@ func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
 		}
 	}
 	// What could never be registered is no member either.
-	n := topology.Node{ID: m.NodeID, UUID: uuid, Incarnation: incarnation, IP: m.HTTP, RaftAddr: m.Raft, GossipAddr: gossipAddr}
+	n := topology.Node{
+		ID: m.NodeID, UUID: uuid, Incarnation: incarnation, IP: m.HTTP, RaftAddr: m.Raft, GossipAddr: gossipAddr,
+	}
 	if err := n.Validate(); err != nil {
 		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}

@@ -71,7 +71,8 @@ func newTransport(n Network, addr string, logger *slog.Logger) (*transport, erro
 			return t, nil
 		}
 		if try == tries {
-			return nil, fmt.Errorf("gossip: listen on GossipAddr %s: %w (is another process using it? choose another GossipAddr)", addr, err)
+			return nil, fmt.Errorf("gossip: listen on GossipAddr %s: "+
+				"%w (is another process using it? choose another GossipAddr)", addr, err)
 		}
 	}
 }

@@ -151,7 +151,8 @@ func (d *Dispatcher) done(b *delivery, j job, res result) bool {
 		return false
 	}
 	if j.call {
-		b.delivered, b.begun, b.resumed, b.attempt, b.since = j.assignment, topology.Assignment{}, false, 0, time.Time{}
+		b.delivered, b.begun, b.resumed, b.attempt, b.since = j.assignment, topology.Assignment{}, false,
+			0, time.Time{}
 		if newest != j.assignment {
 			b.since = time.Now()
 		}
@@ -196,7 +197,10 @@ func (d *Dispatcher) run(ctx context.Context, j job) (res result) {
 		for _, f := range j.listeners {
 			// On other nodes than the target this is news, not work: what
 			// fails here is the application's to see to.
-			if err := d.call(func() error { f(j.transition.PartitionID, copyNode(n.from), copyNode(n.to)); return nil }); err != nil {
+			if err := d.call(func() error {
+				f(j.transition.PartitionID, copyNode(n.from), copyNode(n.to))
+				return nil
+			}); err != nil {
 				d.c.Logger.Error("hook panicked", "partition", j.transition.PartitionID, "error", err)
 			}
 		}
@@ -212,10 +216,12 @@ func (d *Dispatcher) run(ctx context.Context, j job) (res result) {
 	try, cancel := context.WithTimeout(ctx, ackTry)
 	defer cancel()
 	res.ack = d.c.Acker.Ack(try, topology.Ack{
-		Partition: j.partition, Node: d.c.NodeID, Incarnation: d.c.Incarnation, Session: j.assignment.Session, Step: j.ack, Detail: j.detail,
+		Partition: j.partition, Node: d.c.NodeID, Incarnation: d.c.Incarnation, Session: j.assignment.Session,
+		Step: j.ack, Detail: j.detail,
 	})
 	if res.ack != nil && ctx.Err() == nil {
-		d.c.Logger.Debug("acknowledgement failed and will be sent again", "partition", j.transition.PartitionID, "error", res.ack)
+		d.c.Logger.Debug("acknowledgement failed and will be sent again",
+			"partition", j.transition.PartitionID, "error", res.ack)
 	}
 	return res
 }

@@ -254,7 +254,9 @@ func rebalances(before, after *topology.Rebalance) []Event {
 }
 
 func completed(r *topology.Rebalance) RebalanceComplete {
-	e := RebalanceComplete{Session: r.Session, Trigger: string(r.Trigger), Moves: r.Moves, Copies: r.Copies, Aborted: r.Aborted}
+	e := RebalanceComplete{
+		Session: r.Session, Trigger: string(r.Trigger), Moves: r.Moves, Copies: r.Copies, Aborted: r.Aborted,
+	}
 	if r.Began > 0 && r.Ended > r.Began {
 		e.Duration = time.Duration(r.Ended-r.Began) * time.Millisecond
 	}

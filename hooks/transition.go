@@ -90,7 +90,9 @@ func (s Split) Moves(key string) bool { return s.Locate(key) == s.Into }
 type ChangeFunc func(partitionID string, copyFrom, copyTo *topology.Node)
 
 // transition describes the step from one assignment to another.
-func transition(t *topology.Topology, self string, p *topology.Partition, before topology.Role, after topology.Assignment) Transition {
+func transition(
+	t *topology.Topology, self string, p *topology.Partition, before topology.Role, after topology.Assignment,
+) Transition {
 	tr := Transition{
 		PartitionID: p.ID, Partition: p.Index, Epoch: p.Epoch, Session: after.Session, Version: t.Version,
 		Before: before, After: after.Role,
@@ -139,13 +141,16 @@ func copyNode(n *topology.Node) *topology.Node {
 // that was delivered; or one was begun since, which this one must end; or a
 // hook has not been told of it. A new hook is not called for RoleNone.
 func due(delivered, begun, assignment topology.Assignment, pending int) bool {
-	return assignment != delivered || begun != (topology.Assignment{}) || pending > 0 && assignment.Role != topology.RoleNone
+	return assignment != delivered || begun != (topology.Assignment{}) ||
+		pending > 0 && assignment.Role != topology.RoleNone
 }
 
 // pending returns copies of the hooks that an assignment concerns, out of those that
 // have not been told of it: every role concerns TransitionFuncs, only copying
 // concerns ChangeFuncs.
-func pending(assignment topology.Assignment, transitions []TransitionFunc, changes []ChangeFunc) ([]TransitionFunc, []ChangeFunc) {
+func pending(
+	assignment topology.Assignment, transitions []TransitionFunc, changes []ChangeFunc,
+) ([]TransitionFunc, []ChangeFunc) {
 	if assignment.Role != topology.RoleLearner {
 		changes = nil
 	}
@@ -180,7 +185,8 @@ func copies(t *topology.Topology, p *topology.Partition, self string, pending bo
 	}
 	var out []copyOf
 	for _, r := range p.Replicas {
-		wanted := r.State == topology.ReplicaInSync || pending && r.State == topology.ReplicaLearner && t.Active(r.Node)
+		wanted := r.State == topology.ReplicaInSync ||
+			pending && r.State == topology.ReplicaLearner && t.Active(r.Node)
 		if wanted && r.Node != self && r.Node != p.Primary {
 			out = append(out, copyOf{r.Node, r.Session})
 		}

@@ -101,7 +101,8 @@ func needs(method, path string) permission {
 		return toOperate
 	case strings.HasPrefix(path, "/debug/"), path == "/archive":
 		return toOperate
-	case path == "/entrance" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" || strings.HasPrefix(path, "/ui/"):
+	case path == "/entrance" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
+		strings.HasPrefix(path, "/ui/"):
 		return public
 	}
 	return toRead
@@ -158,4 +159,6 @@ func (a Access) who(p permission) string {
 	return "owner"
 }
 
-var notOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, with the account that the node has, or send Authorization: Bearer and what is in %s of its DataDir; set AuthToken on every node for those elsewhere, or Insecure to let everybody in", local.File)
+var notOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, "+
+	"with the account that the node has, or send Authorization: Bearer and what is in %s of its DataDir; "+
+	"set AuthToken on every node for those elsewhere, or Insecure to let everybody in", local.File)

@@ -74,12 +74,14 @@ func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, *fai
 	}
 	version, err := strconv.ParseUint(q.Get("version"), 10, 64)
 	if err != nil {
-		return false, codeInvalid.errorf("the parameter version is %s: use the version of a map that you have, as in /cluster?version=42&wait=30s", quoted(q.Get("version")))
+		return false, codeInvalid.errorf("the parameter version is %s: use the version of a map that you have, "+
+			"as in /cluster?version=42&wait=30s", quoted(q.Get("version")))
 	}
 	wait := time.Duration(0)
 	if q.Has("wait") {
 		if wait, err = time.ParseDuration(q.Get("wait")); err != nil || wait < 0 || wait > maxPollWait {
-			return false, codeInvalid.errorf("the parameter wait is %s: use a duration up to 60s, such as 30s", quoted(q.Get("wait")))
+			return false, codeInvalid.errorf("the parameter wait is %s: use a duration up to 60s, such as 30s",
+				quoted(q.Get("wait")))
 		}
 	}
 	release, ok := h.polls.take(r)

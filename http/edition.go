@@ -67,7 +67,9 @@ func (h *Handler) encode(e *edition, name string, fresh func() encoding) encodin
 const maxEncoded = 16
 
 // whole answers with what an edition says under a name, which describe makes once per version.
-func (h *Handler) whole(w http.ResponseWriter, r *http.Request, name string, describe func(*topology.Topology) any) *failure {
+func (h *Handler) whole(
+	w http.ResponseWriter, r *http.Request, name string, describe func(*topology.Topology) any,
+) *failure {
 	t, f := h.founded()
 	if f != nil {
 		return f
@@ -118,7 +120,10 @@ func (e encoding) part(from, to int) []byte {
 
 // list answers with the part of a list that the request asks for. count is that of the
 // whole list.
-func (h *Handler) list(w http.ResponseWriter, r *http.Request, what string, count func(*topology.Topology) int, all func(*topology.Topology) (string, func() encoding)) *failure {
+func (h *Handler) list(
+	w http.ResponseWriter, r *http.Request, what string, count func(*topology.Topology) int,
+	all func(*topology.Topology) (string, func() encoding),
+) *failure {
 	t, f := h.founded()
 	if f != nil {
 		return f

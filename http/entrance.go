@@ -26,7 +26,8 @@ type Entrance struct {
 // to nobody.
 func (h *Handler) entrance(w http.ResponseWriter, r *http.Request) *failure {
 	if !h.c.Node.Knows(r) {
-		return codeForbidden.errorf("this is for nodes: show a node's certificate, at HTTPAddr itself and through no proxy")
+		return codeForbidden.errorf("this is for nodes: " +
+			"show a node's certificate, at HTTPAddr itself and through no proxy")
 	}
 	e := Entrance{NodeID: h.c.Node.ID(), ClusterID: h.c.Node.ClusterID(), GossipAddrs: []string{}}
 	if own := h.c.Node.GossipAddr(); own != "" {
@@ -34,7 +35,10 @@ func (h *Handler) entrance(w http.ResponseWriter, r *http.Request) *failure {
 	}
 	if t := h.c.Source.Topology(); t.Founded() {
 		e.ClusterID, e.Hash = t.ClusterID, t.Hash
-		e.Config = &topology.ConfigDocument{ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount, ReplicationFactor: t.Config.ReplicationFactor}
+		e.Config = &topology.ConfigDocument{
+			ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,
+			ReplicationFactor: t.Config.ReplicationFactor,
+		}
 		for _, n := range t.Nodes {
 			if n.State == topology.NodeActive && n.ID != e.NodeID {
 				e.GossipAddrs = append(e.GossipAddrs, n.GossipAddr)

@@ -84,7 +84,9 @@ func fail(w http.ResponseWriter, f *failure) {
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
 	}
-	write(w, statusOf[f.code], map[string]any{"error": map[string]string{"code": string(f.code), "message": f.message}})
+	write(w, statusOf[f.code], map[string]any{
+		"error": map[string]string{"code": string(f.code), "message": f.message},
+	})
 }
 
 // answer answers with a value.
@@ -98,7 +100,8 @@ func answer(w http.ResponseWriter, v any) *failure {
 func write(w http.ResponseWriter, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		status, body = http.StatusInternalServerError, []byte(`{"error":{"code":"internal","message":"the answer cannot be encoded: this is a bug"}}`)
+		status, body = http.StatusInternalServerError,
+			[]byte(`{"error":{"code":"internal","message":"the answer cannot be encoded: this is a bug"}}`)
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, status, "application/json", append(body, '\n'))

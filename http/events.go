@@ -93,7 +93,8 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
 	header.Set("X-Accel-Buffering", "no") // nginx would hold events back
 	s := &stream{h: h, w: w, out: http.NewResponseController(w)}
 	if err := s.open(); errors.Is(err, http.ErrNotSupported) {
-		return codeInternal.errorf("the server that this handler is mounted in cannot stream: its ResponseWriter needs Flush or Unwrap")
+		return codeInternal.errorf("the server that this handler is mounted in cannot stream: " +
+			"its ResponseWriter needs Flush or Unwrap")
 	} else if err == nil {
 		s.from = from
 		s.run(r)

@@ -91,7 +91,8 @@ func New(c Config) *Handler {
 		h.paths = append(h.paths, "POST "+r.path)
 	}
 	for path, methods := range allowed {
-		h.mux.Handle(path, h.metrics.counted(strings.TrimSuffix(path, "{$}"), methodNotAllowed(strings.Join(methods, ", "))))
+		refuse := methodNotAllowed(strings.Join(methods, ", "))
+		h.mux.Handle(path, h.metrics.counted(strings.TrimSuffix(path, "{$}"), refuse))
 	}
 	h.mux.HandleFunc("/", h.notFound)
 	return h
@@ -164,7 +165,8 @@ func (h *Handler) foreign(r *http.Request, need permission) *failure {
 	}
 	switch err := h.pages.Check(r, r.TLS != nil); {
 	case errors.Is(err, browser.ErrHost):
-		return codeMisdirected.errorf("%v: ask by an address or by localhost, or add the name to Options.HTTPNames", err)
+		return codeMisdirected.errorf("%v: ask by an address or by localhost, or add the name to Options.HTTPNames",
+			err)
 	case err != nil:
 		return codeForbidden.errorf("%v", err)
 	}
@@ -212,7 +214,8 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	case size > maxHeaderBytes:
 		return nil, codeHeaders.errorf("the headers have %d bytes: send at most %d", size, maxHeaderBytes)
 	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI:
-		return nil, codeURI.errorf("the path and query have %d bytes: send at most %d", len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
+		return nil, codeURI.errorf("the path and query have %d bytes: send at most %d",
+			len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
 	case r.ContentLength > maxRequestBody && r.Method != http.MethodPost:
 		return nil, bodyTooLarge
 	}
@@ -258,7 +261,8 @@ func (h *Handler) recovered(w *recorder, r *http.Request) {
 	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(p)
 	}
-	h.c.Logger.Error("http handler panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	h.c.Logger.Error("http handler panicked",
+		"path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // half an answer must not look like a whole one
 	}

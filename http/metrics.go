@@ -31,7 +31,8 @@ func newMetrics(h *Handler) *metrics {
 			Name: "clusterkit_http_requests_total", Help: "Requests to the HTTP API that have ended.",
 		}, []string{"route", "method", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "clusterkit_http_request_duration_seconds", Help: "Time to answer a request; streams, and requests that wait for a change, are not in it.",
+			Name:    "clusterkit_http_request_duration_seconds",
+			Help:    "Time to answer a request; streams, and requests that wait for a change, are not in it.",
 			Buckets: []float64{.0001, .0005, .001, .005, .01, .05, .1, .5, 1, 5},
 		}, []string{"route"}),
 	}
@@ -101,7 +102,8 @@ func (s scrape) counter(name, help string, v uint64) {
 // gauges sends a gauge for each value of a label.
 func gauges[K ~string, V int | float64](s scrape, name, help, label string, values map[K]V) {
 	for k, v := range values {
-		s.send(prometheus.GaugeValue, name, help, float64(v), []string{label}, []string{strings.ToValidUTF8(string(k), "?")})
+		s.send(prometheus.GaugeValue, name, help, float64(v), []string{label},
+			[]string{strings.ToValidUTF8(string(k), "?")})
 	}
 }
 
@@ -124,8 +126,9 @@ func (s scrape) process() {
 	s.gauge("uptime_seconds", "Seconds since this node was made.", s.h.uptime().Seconds())
 	s.gauge("goroutines", "Goroutines of the whole process.", float64(runtime.NumGoroutine()))
 	for of, n := range strangers.Refusals() {
-		s.send(prometheus.CounterValue, "connections_refused_total", "Connections that this process has refused or closed, by the address "+
-			"at which they came: refused (without a right to it), full (strangers fill their places), files (too many are open), unread.",
+		s.send(prometheus.CounterValue, "connections_refused_total", "Connections that this process has refused or "+
+			"closed, by the address at which they came: refused (without a right to it), "+
+			"full (strangers fill their places), files (too many are open), unread.",
 			float64(n), []string{"port", "reason"}, []string{of.Port, of.Reason})
 	}
 	s.gauge("watch_subscribers", "Open streams of /events.", float64(s.h.feed.streams.open.Load()))
@@ -136,8 +139,9 @@ func (s scrape) process() {
 	gauges(s, "ready", "1 if the named check of readiness holds.", "check", ready)
 	s.gauge("insecure", "1 if Options.Insecure leaves the cluster port or gossip unprotected.", oneIf(s.h.c.Insecure))
 	for may, p := range map[string]permission{"read": toRead, "operate": toOperate} {
-		s.send(prometheus.GaugeValue, "http_access", "1, with who may read and who may operate over HTTP: token, "+
-			"owner (who can read the node's DataDir) or anyone.", 1, []string{"may", "who"}, []string{may, s.h.c.Access.who(p)})
+		s.send(prometheus.GaugeValue, "http_access", "1, with who may read and who may operate over HTTP: "+
+			"token, owner (who can read the node's DataDir) or anyone.",
+			1, []string{"may", "who"}, []string{may, s.h.c.Access.who(p)})
 	}
 	left := make(map[string]float64)
 	for file, d := range s.h.c.Node.Certificates() {
@@ -187,7 +191,8 @@ func (s scrape) partitions(t *topology.Topology) {
 	for _, p := range t.Partitions {
 		losses += p.Losses
 	}
-	s.counter("data_losses_total", "How often partitions of the cluster began with a copy that may lack acknowledged writes.", losses)
+	s.counter("data_losses_total", "How often partitions of the cluster began with a copy that may lack "+
+		"acknowledged writes.", losses)
 	b := balanceOf(t)
 	mine := b.nodes[s.h.c.Node.ID()]
 	gauges(s, "node_partitions", "Partitions of this node by role.", "role",
@@ -213,10 +218,12 @@ func (s scrape) operations(t *topology.Topology) {
 			intents["flapping"]++
 		}
 	}
-	gauges(s, "node_intents", "Nodes by what an operator wants of them; flapping and restarting ones too.", "intent", intents)
+	gauges(s, "node_intents", "Nodes by what an operator wants of them; flapping and restarting ones too.",
+		"intent", intents)
 	r := s.h.c.describeRebalance(t)
 	s.gauge("replicas_in_error", "Replicas whose copy was given up.", float64(len(r.InError)))
-	s.gauge("placement_conflicts", "Rules of placement that cannot be kept with the nodes as they are; GET /rebalance names them.",
+	s.gauge("placement_conflicts", "Rules of placement that cannot be kept with the nodes as they are; "+
+		"GET /rebalance names them.",
 		float64(len(r.Conflicts)))
 	paused := map[topology.PauseReason]int{topology.PauseOperator: 0, topology.PauseMassFailure: 0}
 	if t.Pause != nil {
@@ -227,7 +234,8 @@ func (s scrape) operations(t *topology.Topology) {
 	for _, d := range t.Data {
 		bytes += len(d.Key) + len(d.Value)
 	}
-	gauges(s, "custom_data", "Keys and bytes of the replicated metadata.", "of", map[string]int{"keys": len(t.Data), "bytes": bytes})
+	gauges(s, "custom_data", "Keys and bytes of the replicated metadata.",
+		"of", map[string]int{"keys": len(t.Data), "bytes": bytes})
 	if b := r.Rebalance; b != nil {
 		gauges(s, "rebalance_moves", "Moves of the newest rebalance by kind.", "kind",
 			map[string]int{"started": b.Moves, "with_data": b.Copies, "aborted": b.Aborted})

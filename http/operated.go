@@ -121,7 +121,10 @@ type errorJSON struct {
 
 // describeRebalance collects the answer.
 func (c Config) describeRebalance(t *topology.Topology) rebalanceJSON {
-	out := rebalanceJSON{Version: t.Version, Moves: []plannedJSON{}, InError: []errorJSON{}, Conflicts: append([]string{}, c.Node.Conflicts()...)}
+	out := rebalanceJSON{
+		Version: t.Version, Moves: []plannedJSON{}, InError: []errorJSON{},
+		Conflicts: append([]string{}, c.Node.Conflicts()...),
+	}
 	if p := t.Pause; p != nil {
 		out.Pause = &pauseJSON{string(p.Reason), p.Note, p.TTL.Seconds()}
 	}
@@ -198,7 +201,9 @@ func (h *Handler) plan(w http.ResponseWriter, r *http.Request) *failure {
 	}
 	moves := make([]plannedJSON, len(p.Moves))
 	for i, m := range p.Moves {
-		moves[i] = plannedJSON{Partition: m.Partition, From: m.From, To: m.To, Role: m.Role, Stage: "planned", Reason: string(m.Reason)}
+		moves[i] = plannedJSON{
+			Partition: m.Partition, From: m.From, To: m.To, Role: m.Role, Stage: "planned", Reason: string(m.Reason),
+		}
 	}
 	if p.Violations == nil {
 		p.Violations = []string{}

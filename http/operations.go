@@ -165,7 +165,8 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 	To   string `json:"to"`
 }) error {
 	if in.To == "" {
-		return codeMissing.errorf(`the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`)
+		return codeMissing.errorf(
+			`the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`)
 	}
 	return h.c.Node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
 }
@@ -184,7 +185,8 @@ func (h *Handler) promoteReplica(r *http.Request, in struct {
 	Partitions []string `json:"partitions"`
 }) error {
 	if in.Node == "" {
-		return codeMissing.errorf(`the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`)
+		return codeMissing.errorf(
+			`the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`)
 	}
 	return h.c.Node.PromoteReplica(r.Context(), in.Node, in.Partitions...)
 }
@@ -204,7 +206,9 @@ func (h *Handler) pause(r *http.Request, in struct {
 			return err
 		}
 	}
-	return h.c.Node.Operate(r.Context(), topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: in.Reason}})
+	return h.c.Node.Operate(r.Context(), topology.PauseMoves{
+		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: in.Reason},
+	})
 }
 
 func (h *Handler) resume(r *http.Request, _ noBody) error {

@@ -46,11 +46,12 @@ func describe(t *topology.Topology, p *topology.Partition) partitionJSON {
 // partitions lists partitions in the order of their index. count is that of
 // the whole list, whatever part of it was asked for.
 func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) *failure {
-	return h.list(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) }, func(t *topology.Topology) (string, func() encoding) {
-		return "", func() encoding {
-			return listOf(t.Partitions, func(p *topology.Partition) any { return describe(t, p) })
-		}
-	})
+	return h.list(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) },
+		func(t *topology.Topology) (string, func() encoding) {
+			return "", func() encoding {
+				return listOf(t.Partitions, func(p *topology.Partition) any { return describe(t, p) })
+			}
+		})
 }
 
 // partitionOfKey tells who serves a key.
@@ -159,7 +160,8 @@ func (c *Config) states(t *topology.Topology) map[topology.PartitionState]int {
 		return map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
 	}
 	out := map[topology.PartitionState]int{
-		topology.StateHealthy: 0, topology.StateDegraded: 0, topology.StateMoving: 0, topology.StateOffline: 0, topology.StateUnplaced: 0,
+		topology.StateHealthy: 0, topology.StateDegraded: 0, topology.StateMoving: 0, topology.StateOffline: 0,
+		topology.StateUnplaced: 0,
 	}
 	for _, p := range t.Partitions {
 		out[p.State(t.Config.ReplicationFactor)]++

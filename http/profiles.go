@@ -39,7 +39,8 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) *failure {
 	default:
 		p := pprof.Lookup(name)
 		if p == nil {
-			return codeNotFound.errorf("there is no profile %s: use profile, trace, heap, allocs, goroutine, block, mutex or threadcreate", quoted(name))
+			return codeNotFound.errorf("there is no profile %s: use profile, trace, heap, allocs, goroutine, block, "+
+				"mutex or threadcreate", quoted(name))
 		}
 		if name == "heap" {
 			runtime.GC() // what is held, not what was

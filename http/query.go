@@ -27,7 +27,8 @@ func checkQuery(r *http.Request, takes []string) *failure {
 		case !slices.Contains(takes, name) && len(takes) == 0:
 			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes none", quoted(name))
 		case !slices.Contains(takes, name):
-			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes %s", quoted(name), strings.Join(takes, ", "))
+			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes %s",
+				quoted(name), strings.Join(takes, ", "))
 		case len(q[name]) > 1:
 			return codeInvalid.errorf("the parameter %s is given %d times: give it once", name, len(q[name]))
 		}
@@ -75,7 +76,8 @@ func number(r *http.Request, name string, otherwise, most int) (int, *failure) {
 	text := r.URL.Query().Get(name)
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil || int(n) > most {
-		return 0, codeInvalid.errorf("the parameter %s is %s: use a whole number from 0 to %d", name, quoted(text), most)
+		return 0, codeInvalid.errorf("the parameter %s is %s: use a whole number from 0 to %d",
+			name, quoted(text), most)
 	}
 	return int(n), nil
 }

@@ -25,7 +25,9 @@ func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) *failu
 	if n == nil || !h.c.inTouch() {
 		return codeNoLeader.errorf("no leader is known: an election is under way, or no quorum can be reached")
 	}
-	return answer(w, map[string]any{"leader_id": n.ID, "leader_ip": n.IP, "leader_raft_addr": n.RaftAddr, "term": c.Term})
+	return answer(w, map[string]any{
+		"leader_id": n.ID, "leader_ip": n.IP, "leader_raft_addr": n.RaftAddr, "term": c.Term,
+	})
 }
 
 func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) *failure {
@@ -41,7 +43,10 @@ func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) *failur
 		GossipAddr string `json:"gossip_addr,omitempty"`
 		// ClusterID is the cluster that its DataDir belongs to.
 		ClusterID string `json:"cluster_id,omitempty"`
-	}{c, h.c.Node.ID(), leaderID(t, c), nodeIDs(t, c.Voters), nodeIDs(t, c.NonVoters), h.c.Node.GossipAddr(), h.c.Node.ClusterID()})
+	}{
+		c, h.c.Node.ID(), leaderID(t, c), nodeIDs(t, c.Voters), nodeIDs(t, c.NonVoters), h.c.Node.GossipAddr(),
+		h.c.Node.ClusterID(),
+	})
 }
 
 // nodeIDs names servers of the Raft configuration by NodeID, and those that
@@ -92,7 +97,8 @@ func marks(n *topology.Node) (all []string) {
 		is   bool
 		text string
 	}{
-		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentDrain, "drained"}, {n.Intent == topology.IntentLeave, "leaves"},
+		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentDrain, "drained"},
+		{n.Intent == topology.IntentLeave, "leaves"},
 		{n.Restart > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreached, "unreached"},
 	} {
 		if m.is {
@@ -105,15 +111,16 @@ func marks(n *topology.Node) (all []string) {
 // nodes lists the nodes in the order of their IDs. count is that of the whole
 // list, whatever part of it was asked for.
 func (h *Handler) nodes(w http.ResponseWriter, r *http.Request) *failure {
-	return h.list(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) }, func(t *topology.Topology) (string, func() encoding) {
-		c := h.c.Node.Consensus()
-		return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encoding {
-			per := loads(t)
-			return listOf(t.Nodes, func(n *topology.Node) any {
-				return nodeJSON{record(n), per[n.ID], suffrage(c, n.UUID), n.UUID == c.LeaderUUID, marks(n)}
-			})
-		}
-	})
+	return h.list(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
+		func(t *topology.Topology) (string, func() encoding) {
+			c := h.c.Node.Consensus()
+			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encoding {
+				per := loads(t)
+				return listOf(t.Nodes, func(n *topology.Node) any {
+					return nodeJSON{record(n), per[n.ID], suffrage(c, n.UUID), n.UUID == c.LeaderUUID, marks(n)}
+				})
+			}
+		})
 }
 
 func suffrage(c topology.Consensus, uuid string) string {
@@ -143,9 +150,13 @@ func (h *Handler) healthDetailed(w http.ResponseWriter, _ *http.Request) *failur
 	ready, checks := h.checks()
 	detail := map[string]any{
 		"status": "ok", "ready": ready, "checks": checks,
-		"node_id": h.c.Node.ID(), "uptime_seconds": h.seconds(), "started": h.c.Started.UTC().Format(time.RFC3339), "build": h.build,
-		"cluster": map[string]any{"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c)},
-		"nodes":   members, "partitions": h.c.states(t), "consensus": c, "hooks": h.c.Node.Hooks(), "streams": h.feed.streams.open.Load(),
+		"node_id": h.c.Node.ID(), "uptime_seconds": h.seconds(), "started": h.c.Started.UTC().Format(time.RFC3339),
+		"build": h.build,
+		"cluster": map[string]any{
+			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c),
+		},
+		"nodes": members, "partitions": h.c.states(t), "consensus": c, "hooks": h.c.Node.Hooks(),
+		"streams":   h.feed.streams.open.Load(),
 		"rebalance": h.c.describeRebalance(t), "waiting": waiting(t), "unreached": unreached(t),
 		"lease": h.c.Node.Lease(),
 	}

@@ -25,7 +25,8 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 		early, _ := buffered.Peek(n) // it is there
 		conn = layers.Unread(conn, early)
 	}
-	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", streams.Upgrade); err != nil {
+	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n",
+		streams.Upgrade); err != nil {
 		_ = conn.Close()
 		return nil
 	}
@@ -33,4 +34,5 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 	return nil
 }
 
-var notStreamed = codeNotImplemented.errorf("application streams need a direct HTTP/1.1 connection to the node's own HTTPAddr")
+var notStreamed = codeNotImplemented.errorf("application streams need a direct HTTP/1.1 connection to the node's " +
+	"own HTTPAddr")

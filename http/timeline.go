@@ -206,7 +206,8 @@ func ofPartitions(before, after *topology.Topology) []timelineEntry {
 		tell := func(verb, why, from, to, severity string) {
 			path := strings.Trim(from+" → "+to, "→ ")
 			out = append(out, timelineEntry{
-				subject: c.After.ID, verb: verb, Why: why, Severity: severity, Partitions: 1, paths: map[string]int{path: 1},
+				subject: c.After.ID, verb: verb, Why: why, Severity: severity, Partitions: 1,
+				paths: map[string]int{path: 1},
 			})
 		}
 		was, is := c.Before, c.After
@@ -226,7 +227,8 @@ func ofPartitions(before, after *topology.Topology) []timelineEntry {
 				tell("gave up a move", "to try again", m.From, m.To, "")
 			}
 		}
-		if m := is.Move; m != nil && m.Stage == topology.StagePrepare && (was.Move == nil || was.Move.Session != m.Session) {
+		if m := is.Move; m != nil && m.Stage == topology.StagePrepare &&
+			(was.Move == nil || was.Move.Session != m.Session) {
 			tell("began to copy", purpose(after, m), m.From, m.To, "")
 		}
 	}
@@ -234,7 +236,9 @@ func ofPartitions(before, after *topology.Topology) []timelineEntry {
 }
 
 // ofPrimary tells why another node leads a partition, or none.
-func ofPrimary(before, after *topology.Topology, was, is *topology.Partition, tell func(verb, why, from, to, severity string)) {
+func ofPrimary(
+	before, after *topology.Topology, was, is *topology.Partition, tell func(verb, why, from, to, severity string),
+) {
 	old := after.Node(was.Primary)
 	switch {
 	case is.Primary == "":

@@ -41,7 +41,8 @@ func backUp(dir string, now time.Time) (string, error) {
 	}
 	if err != nil {
 		// Half a backup helps nobody, and takes room.
-		return "", errors.Join(fmt.Errorf("raftstore: back up %s: %w: nothing else was changed; DataDir must be writable and have room for a copy of %s", dir, err, logFile), os.RemoveAll(tmp))
+		return "", errors.Join(fmt.Errorf("raftstore: back up %s: %w: nothing else was changed; "+
+			"DataDir must be writable and have room for a copy of %s", dir, err, logFile), os.RemoveAll(tmp))
 	}
 	return name, nil
 }

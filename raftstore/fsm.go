@@ -47,7 +47,8 @@ func (f *fsm) Apply(l *raft.Log) any {
 	if err != nil {
 		// Skipping what the others apply would make this node's topology
 		// differ from theirs for ever.
-		err = fmt.Errorf("raftstore: entry %d of %s: %w: upgrade this node to the version of the others; if it is not older, %s", l.Index, f.disk.path, err, remedy)
+		err = fmt.Errorf("raftstore: entry %d of %s: %w: upgrade this node to the version of the others; "+
+			"if it is not older, %s", l.Index, f.disk.path, err, remedy)
 		f.g.fail(err)
 		return err
 	}
@@ -83,7 +84,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	t, err := topology.DecodeSnapshot(b)
 	if err != nil {
-		err = fmt.Errorf("raftstore: snapshot: %w: upgrade this node to the version of the others; if it is not older, %s", err, remedy)
+		err = fmt.Errorf("raftstore: snapshot: %w: upgrade this node to the version of the others; "+
+			"if it is not older, %s", err, remedy)
 		if f.g.running.Load() {
 			// Sent by the leader: it would send the same for ever. While Open
 			// runs raft tries the snapshot before this one.

@@ -68,7 +68,8 @@ func (r *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 // node that has nothing yet is sent everything, and one that stops hangs up.
 func ordinary(msg string, args []any) bool {
 	switch msg {
-	case "appendEntries rejected, sending older logs", "failed to get previous log", "no known peers, aborting election":
+	case "appendEntries rejected, sending older logs", "failed to get previous log",
+		"no known peers, aborting election":
 		return true
 	}
 	return slices.ContainsFunc(args, func(v any) bool {

@@ -77,7 +77,8 @@ func LoadIdentity(dir, nodeID string) (*Identity, error) {
 		return nil, errors.New("raftstore: NodeID is empty: give the node a name of its own")
 	}
 	if err := closed.Dir(dir); err != nil {
-		return nil, fmt.Errorf("raftstore: DataDir %q cannot be created: %w: choose a directory this process may write", dir, err)
+		return nil, fmt.Errorf("raftstore: DataDir %q cannot be created: %w: "+
+			"choose a directory this process may write", dir, err)
 	}
 	lock, err := lockDir(filepath.Join(dir, lockFile))
 	if err != nil {
@@ -96,7 +97,8 @@ func (i *Identity) load(nodeID string) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if found := i.leftovers(); found != "" {
-			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: it is not known whose votes these are: restore %s, or wipe the whole DataDir to join as a new node",
+			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: it is not known whose votes these are: "+
+				"restore %s, or wipe the whole DataDir to join as a new node",
 				i.dir, found, identityFile, identityFile)
 		}
 		i.form.Store(&identityForm{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
@@ -121,10 +123,12 @@ func (i *Identity) check(path string, b []byte, nodeID, remedy string) error {
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, remedy)
 	}
 	if f.Format != identityFormat {
-		return fmt.Errorf("raftstore: %s has format %d, this version knows %d: upgrade this node; if it is not older, %s", path, f.Format, identityFormat, remedy)
+		return fmt.Errorf("raftstore: %s has format %d, this version knows %d: upgrade this node; "+
+			"if it is not older, %s", path, f.Format, identityFormat, remedy)
 	}
 	if nodeID != "" && f.NodeID != nodeID {
-		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir", i.dir, f.NodeID, nodeID)
+		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
+			i.dir, f.NodeID, nodeID)
 	}
 	if f.HasLog {
 		db := filepath.Join(i.dir, logFile)
@@ -166,7 +170,8 @@ func parseIdentity(b []byte) (f identityForm, err error) {
 // lostLog is the refusal to start without the log that remembers the votes
 // this node has given: with an empty one it could vote twice.
 func lostLog(path string) error {
-	return fmt.Errorf("raftstore: %s is missing, empty or not the one this node wrote, although the node has had Raft state: restore it, or wipe the whole DataDir to rejoin as a new node", path)
+	return fmt.Errorf("raftstore: %s is missing, empty or not the one this node wrote, "+
+		"although the node has had Raft state: restore it, or wipe the whole DataDir to rejoin as a new node", path)
 }
 
 // leftovers names what Raft left in a directory without an identity.
@@ -205,7 +210,8 @@ func (i *Identity) change(f func(*identityForm)) error {
 // writeDurably replaces a file so that a crash leaves the old or the new one.
 func writeDurably(path string, b []byte) error {
 	tmp := path + ".tmp"
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) //#nosec G304 -- the file lies in DataDir, which the operator names
+	//#nosec G304 -- the file lies in DataDir, which the operator names
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -259,7 +265,8 @@ func (i *Identity) Seek(clusterID string) { i.sought.Store(clusterID) }
 // same ID again does nothing; another one is an error.
 func (i *Identity) SetClusterID(id string) error {
 	if bound := i.form.Load().ClusterID; bound != "" && bound != id {
-		return fmt.Errorf("raftstore: DataDir %s belongs to cluster %s, not %s: point the node at its own cluster, or wipe the whole DataDir to join the other as a new node",
+		return fmt.Errorf("raftstore: DataDir %s belongs to cluster %s, not %s: point the node at its own cluster, "+
+			"or wipe the whole DataDir to join the other as a new node",
 			i.dir, bound, id)
 	}
 	return i.change(func(f *identityForm) { f.ClusterID = id })

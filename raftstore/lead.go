@@ -149,7 +149,8 @@ func (r *run) checkDisk() bool {
 	d := s.g.hung()
 	switch {
 	case d > hangFatal:
-		s.g.fail(fmt.Errorf("raftstore: a write to %s has not returned for %v: the disk hangs: end the process and check the disk", s.disk.path, d.Round(time.Second)))
+		s.g.fail(fmt.Errorf("raftstore: a write to %s has not returned for %v: the disk hangs: "+
+			"end the process and check the disk", s.disk.path, d.Round(time.Second)))
 	case d > hangLimit:
 		s.log.Warn("the disk hangs, this node is silent so that another can lead", "file", s.disk.path, "since", d)
 		hung = true

@@ -17,7 +17,8 @@ func (i *Identity) StayOut(why string) error {
 		return err
 	}
 	path := filepath.Join(i.dir, leftFile)
-	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n", why, path)
+	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
+		why, path)
 	if err := writeDurably(path, []byte(text)); err != nil {
 		return fmt.Errorf("raftstore: remember that the node has left: %w", err)
 	}

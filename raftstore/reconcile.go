@@ -47,7 +47,8 @@ func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool
 		if err := s.changeVoters(ctx, change, index); err != nil {
 			return fmt.Errorf("raftstore: %s server %s: %w", change.Action, change.UUID, err)
 		}
-		s.log.Info("raft configuration changed", "action", string(change.Action), "uuid", change.UUID, "address", change.Address)
+		s.log.Info("raft configuration changed",
+			"action", string(change.Action), "uuid", change.UUID, "address", change.Address)
 		s.fsm.changed.Wake()
 	}
 	return nil

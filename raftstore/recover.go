@@ -40,32 +40,41 @@ type Recovery struct {
 func (h Held) Recovery(keep []Survivor) (Recovery, error) {
 	self := h.Topology.NodeByUUID(h.UUID)
 	if self == nil {
-		return Recovery{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: it was removed, or wiped and replaced: recover a node that was a member to the end", h.NodeID, h.UUID)
+		return Recovery{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: "+
+			"it was removed, or wiped and replaced: recover a node that was a member to the end", h.NodeID, h.UUID)
 	}
 	if len(keep) == 0 {
 		keep = []Survivor{{self.ID, self.RaftAddr}}
 	}
 	var r Recovery
-	for _, k := range slices.SortedFunc(slices.Values(keep), func(a, b Survivor) int { return cmp.Compare(a.NodeID, b.NodeID) }) {
+	for _, k := range slices.SortedFunc(slices.Values(keep), func(a, b Survivor) int {
+		return cmp.Compare(a.NodeID, b.NodeID)
+	}) {
 		n := h.Topology.Node(k.NodeID)
 		if n == nil {
-			return Recovery{}, fmt.Errorf("raftstore: keep %s: the cluster knows no such node: it knows %s", k.NodeID, nodeIDs(h.Topology.Nodes))
+			return Recovery{}, fmt.Errorf("raftstore: keep %s: the cluster knows no such node: it knows %s",
+				k.NodeID, nodeIDs(h.Topology.Nodes))
 		}
 		if host, port, err := net.SplitHostPort(k.Address); err != nil || host == "" || port == "" || port == "0" {
-			return Recovery{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; the last known was %s", k.NodeID, k.Address, n.RaftAddr)
+			return Recovery{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; "+
+				"the last known was %s", k.NodeID, k.Address, n.RaftAddr)
 		}
 		for i, v := range r.Voters {
 			if v.UUID == n.UUID || v.Address == k.Address {
-				return Recovery{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, each with an address of its own", r.Kept[i].ID, v.Address, k.NodeID, k.Address)
+				return Recovery{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, "+
+					"each with an address of its own", r.Kept[i].ID, v.Address, k.NodeID, k.Address)
 			}
 		}
 		r.Kept = append(r.Kept, n)
 		r.Voters = append(r.Voters, Server{UUID: n.UUID, Address: k.Address, Voter: true})
 	}
 	if !slices.Contains(r.Kept, self) {
-		return Recovery{}, fmt.Errorf("raftstore: keep does not list this node, %s: the list is the same on every survivor and names all of them", self.ID)
+		return Recovery{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+
+			"the list is the same on every survivor and names all of them", self.ID)
 	}
-	r.Gone = slices.DeleteFunc(slices.Clone(h.Topology.Nodes), func(n *topology.Node) bool { return slices.Contains(r.Kept, n) })
+	r.Gone = slices.DeleteFunc(slices.Clone(h.Topology.Nodes), func(n *topology.Node) bool {
+		return slices.Contains(r.Kept, n)
+	})
 	r.Offline = slices.DeleteFunc(slices.Clone(h.Topology.Partitions), func(p *topology.Partition) bool {
 		return p.Epoch == 0 || slices.ContainsFunc(r.Kept, func(n *topology.Node) bool {
 			rep := p.Replica(n.ID)
@@ -114,7 +123,8 @@ func (s *Stopped) Recover(r Recovery, now time.Time) (backup string, err error) 
 		err = readBack(before, s.held, index, r.Voters)
 	}
 	if err != nil {
-		return backup, fmt.Errorf("raftstore: recover %s: %w: what was before is in %s: to go back, copy its files over those of the DataDir", s.id.Dir(), err, backup)
+		return backup, fmt.Errorf("raftstore: recover %s: %w: what was before is in %s: "+
+			"to go back, copy its files over those of the DataDir", s.id.Dir(), err, backup)
 	}
 	return backup, nil
 }
@@ -138,7 +148,9 @@ func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err err
 	}
 	var conf raft.Configuration
 	for _, v := range voters {
-		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: serverAddress(raft.ServerID(v.UUID), v.Address)})
+		conf.Servers = append(conf.Servers, raft.Server{
+			Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: serverAddress(raft.ServerID(v.UUID), v.Address),
+		})
 	}
 	_, spell := raft.NewInmemTransport("") // it spells addresses, for versions of raft that are long gone
 	sink, err := snaps.Create(raft.SnapshotVersionMax, index, s.held.LastTerm, conf, 1, spell)
@@ -161,7 +173,8 @@ func readBack(before, after Held, index uint64, voters []Server) error {
 	case !slices.Equal(after.Servers, voters):
 		return fmt.Errorf("the voters read back are %v, not %v", after.Servers, voters)
 	case after.LastIndex != index || after.LastTerm != before.LastTerm:
-		return fmt.Errorf("the last entry read back is %d of term %d, not %d of term %d", after.LastIndex, after.LastTerm, index, before.LastTerm)
+		return fmt.Errorf("the last entry read back is %d of term %d, not %d of term %d",
+			after.LastIndex, after.LastTerm, index, before.LastTerm)
 	case after.Topology.Version != index:
 		return fmt.Errorf("the topology read back has version %d, not %d", after.Topology.Version, index)
 	}

@@ -92,7 +92,8 @@ func (t *transport) serve(in *inbound) error {
 		if a.Error != nil {
 			refusal = a.Error.Error()
 		}
-		err = errors.Join(in.SetWriteDeadline(time.Now().Add(readLimit)), enc.Encode(refusal), enc.Encode(a.Response), w.Flush())
+		err = errors.Join(in.SetWriteDeadline(time.Now().Add(readLimit)), enc.Encode(refusal),
+			enc.Encode(a.Response), w.Flush())
 		if err != nil || rpc.Reader != nil { // nobody knows how much of a snapshot was read
 			return err
 		}
@@ -163,5 +164,6 @@ func (t *transport) ask(rpc raft.RPC) (a raft.RPCResponse, ok bool) {
 // heartbeat reports whether a request is one, by the rule of raft's own transport.
 func heartbeat(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	return ok && req.Term != 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+	return ok && req.Term != 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 &&
+		req.LeaderCommitIndex == 0
 }

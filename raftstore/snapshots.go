@@ -65,12 +65,16 @@ func snapshotHead(m *raft.SnapshotMeta) []byte {
 	return binary.BigEndian.AppendUint32([]byte(snapshotMagic), crc32.Checksum(b, castagnoli))
 }
 
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(
+	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport,
+) (raft.SnapshotSink, error) {
 	sink, err := s.FileSnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
 		return nil, err
 	}
-	head := snapshotHead(&raft.SnapshotMeta{Index: index, Term: term, Configuration: conf, ConfigurationIndex: confIndex})
+	head := snapshotHead(&raft.SnapshotMeta{
+		Index: index, Term: term, Configuration: conf, ConfigurationIndex: confIndex,
+	})
 	if _, err := sink.Write(head); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
@@ -95,7 +99,8 @@ func (s *snapshotSink) Close() error {
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	stored, state, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		return nil, nil, fmt.Errorf("raftstore: read meta.json and state.bin of snapshot %s: %w", filepath.Join(s.dir, id), err)
+		return nil, nil, fmt.Errorf("raftstore: read meta.json and state.bin of snapshot %s: %w",
+			filepath.Join(s.dir, id), err)
 	}
 	m := *stored
 	head := make([]byte, headSize)
@@ -107,7 +112,8 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		err = errors.New("meta.json is not what was written with the state")
 	}
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("raftstore: snapshot %s: %w", filepath.Join(s.dir, id), err), state.Close())
+		return nil, nil, errors.Join(fmt.Errorf("raftstore: snapshot %s: %w", filepath.Join(s.dir, id), err),
+			state.Close())
 	}
 	m.Size -= headSize
 	return &m, state, nil
@@ -175,7 +181,8 @@ func (f snapshotsFound) problems() []string {
 		if b.damaged {
 			out = append(out, fmt.Sprintf("%s is damaged: %v", b.path, b.err))
 		} else {
-			out = append(out, fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it", b.path, b.err))
+			out = append(out, fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it",
+				b.path, b.err))
 		}
 	}
 	return out
@@ -196,7 +203,8 @@ func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
 	var failed error
 	for _, b := range f.bad {
 		if b.damaged {
-			log.Warn("a damaged snapshot is removed: the log or another one holds the same", "snapshot", b.path, "error", b.err)
+			log.Warn("a damaged snapshot is removed: the log or another one holds the same",
+				"snapshot", b.path, "error", b.err)
 			failed = errors.Join(failed, os.RemoveAll(b.path))
 		}
 	}

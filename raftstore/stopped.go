@@ -80,7 +80,8 @@ func holdIdentity(dir, nodeID string) (*Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	// Before the lock, which would leave a file in a directory of others.
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("raftstore: %s is no DataDir: it holds no %s: name the DataDir of a node that has been a member", dir, identityFile)
+		return nil, fmt.Errorf("raftstore: %s is no DataDir: it holds no %s: "+
+			"name the DataDir of a node that has been a member", dir, identityFile)
 	} else if err != nil {
 		return nil, fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err)
 	}
@@ -91,7 +92,8 @@ func holdIdentity(dir, nodeID string) (*Identity, error) {
 	i := &Identity{dir: dir, lock: lock}
 	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err), i.Close())
+		return nil, errors.Join(fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err),
+			i.Close())
 	}
 	if err := i.check(path, b, nodeID, recoverElsewhere); err != nil {
 		return nil, errors.Join(err, i.Close())
@@ -141,7 +143,8 @@ func (s *Stopped) read() (err error) {
 	case h.LastIndex == 0 || !h.Topology.Founded():
 		return noState(dir)
 	case known != "" && known != h.ClusterID:
-		return fmt.Errorf("raftstore: %s says cluster %s, but %s belongs to cluster %s: one of them was exchanged: restore the DataDir from one copy",
+		return fmt.Errorf("raftstore: %s says cluster %s, but %s belongs to cluster %s: one of them was exchanged: "+
+			"restore the DataDir from one copy",
 			filepath.Join(dir, identityFile), known, path, h.ClusterID)
 	}
 	s.held = h
@@ -156,7 +159,8 @@ func (h *Held) takeSnapshot(snaps *snapshotStore) error {
 	}
 	h.Damaged = f.problems()
 	if len(h.Damaged) > 0 && f.meta.Index == 0 {
-		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s", strings.Join(h.Damaged, "; "), recoverElsewhere)
+		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s",
+			strings.Join(h.Damaged, "; "), recoverElsewhere)
 	}
 	h.Topology, h.Servers = f.topology, fromRaft(f.meta.Configuration.Servers)
 	h.SnapshotIndex, h.LastIndex, h.LastTerm = f.meta.Index, f.meta.Index, f.meta.Term
@@ -176,13 +180,15 @@ func (h *Held) replay(logs *disk) error {
 			err = errors.New("the entry is missing")
 		}
 		if err != nil {
-			return fmt.Errorf("raftstore: read entry %d of %s, whose last is %d: %w: %s", index, logs.path, last, err, recoverElsewhere)
+			return fmt.Errorf("raftstore: read entry %d of %s, whose last is %d: %w: %s",
+				index, logs.path, last, err, recoverElsewhere)
 		}
 		switch l.Type {
 		case raft.LogCommand:
 			e, err := topology.DecodeEntry(l.Data)
 			if err != nil {
-				return fmt.Errorf("raftstore: entry %d of %s: %w: use the clusterkit of the version that the node ran", index, logs.path, err)
+				return fmt.Errorf("raftstore: entry %d of %s: %w: use the clusterkit of the version that the node ran",
+					index, logs.path, err)
 			}
 			h.Topology, _ = h.Topology.Apply(index, e)
 		case raft.LogConfiguration:
@@ -194,7 +200,8 @@ func (h *Held) replay(logs *disk) error {
 }
 
 func noState(dir string) error {
-	return fmt.Errorf("raftstore: DataDir %s holds no state of a cluster: there is nothing to recover: choose a node that was a member, or let this one join", dir)
+	return fmt.Errorf("raftstore: DataDir %s holds no state of a cluster: there is nothing to recover: "+
+		"choose a node that was a member, or let this one join", dir)
 }
 
 // openBoltReadOnly opens an existing log without writing a page of it.
@@ -218,7 +225,8 @@ func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	case err != nil:
 		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, recoverElsewhere)
 	case string(owner) != id.UUID():
-		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: restore the DataDir from one copy", path, id.NodeID()), db.Close())
+		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: "+
+			"restore the DataDir from one copy", path, id.NodeID()), db.Close())
 	}
 	return db, nil
 }

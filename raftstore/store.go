@@ -79,7 +79,8 @@ type tuning struct {
 func (c Config) raft(log hclog.Logger) *raft.Config {
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.Identity.UUID())
-	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = heartbeatTimeout, heartbeatTimeout, heartbeatTimeout/2
+	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = heartbeatTimeout, heartbeatTimeout,
+		heartbeatTimeout/2
 	// Followers learn of a commit at once (see tellFollowers); this is only for the
 	// case that they did not hear it. At raft's own 50 ms it costs an idle leader of
 	// four followers 3 % of a core.
@@ -314,7 +315,8 @@ func (s *Store) Close() error {
 		last.Wait()
 		err = errors.Join(err, e)
 	case <-timer.C:
-		err = errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: the disk hangs: end the process", s.disk.path, closeWait))
+		err = errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: the disk hangs: "+
+			"end the process", s.disk.path, closeWait))
 	}
 	close(s.closed)
 	return err

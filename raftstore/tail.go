@@ -166,7 +166,8 @@ func (d *disk) verifyLog(index uint64) error {
 			term = l.Term
 		}
 		if begin > index+1 {
-			return fmt.Errorf("the log begins with entry %d, and there is no sound snapshot that ends with %d or later", begin, begin-1)
+			return fmt.Errorf("the log begins with entry %d, and there is no sound snapshot that ends with %d "+
+				"or later", begin, begin-1)
 		}
 		current, err := d.number(keyTerm)
 		if err != nil {

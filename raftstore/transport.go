@@ -140,7 +140,9 @@ func (t *transport) address(id raft.ServerID, fallback raft.ServerAddress) raft.
 	return serverAddress(id, addressOf(id, fallback))
 }
 
-func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	args.LeaderCommitIndex = t.disk.durable(args.LeaderCommitIndex)
 	err := t.call(id, addr, callAppend, args, resp, shorten(args))
 	if err == nil && resp.Success {
@@ -156,20 +158,29 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, arg
 	return err
 }
 
-func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	return t.call(id, addr, callVote, args, resp, 0)
 }
 
-func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *transport) RequestPreVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	return t.call(id, addr, callPreVote, args, resp, 0)
 }
 
-func (t *transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *transport) TimeoutNow(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	return t.call(id, addr, callTimeoutNow, args, resp, 0)
 }
 
 // InstallSnapshot implements raft.Transport, by a stream of its own.
-func (t *transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, state io.Reader) error {
+func (t *transport) InstallSnapshot(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	state io.Reader,
+) error {
 	if err := t.g.silent(); err != nil {
 		return err
 	}

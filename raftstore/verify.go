@@ -21,7 +21,8 @@ func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	err = contained(func() error {
 		if st, err := os.Stat(path); err == nil && st.Size() > 0 {
 			err := contained(func() error { return verify(path) })
-			if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
+			if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) &&
+				!errors.Is(err, fs.ErrPermission) {
 				// The first start was interrupted while the file was made: it was
 				// never used.
 				err = os.Remove(path)
@@ -53,9 +54,11 @@ func boltOptions() *bbolt.Options {
 
 func openError(path string, err error) error {
 	if errors.Is(err, bbolterrors.ErrTimeout) {
-		return fmt.Errorf("raftstore: open %s: another process uses this DataDir: stop it, or choose another DataDir", path)
+		return fmt.Errorf("raftstore: open %s: another process uses this DataDir: stop it, or choose another DataDir",
+			path)
 	}
-	return fmt.Errorf("raftstore: open %s: %w: the file must be writable and undamaged; if it is damaged, %s", path, err, remedy)
+	return fmt.Errorf("raftstore: open %s: %w: the file must be writable and undamaged; if it is damaged, %s",
+		path, err, remedy)
 }
 
 // verify reads every page that can be reached, on this goroutine, before bbolt's own
@@ -107,7 +110,8 @@ func known(bucket string, key []byte) bool {
 	case "logs":
 		return len(key) == 8
 	case "conf":
-		return slices.ContainsFunc([][]byte{keyTerm, keyVoteTerm, keyVotedFor, keyUUID, keyForm, keySnapshot}, func(k []byte) bool { return bytes.Equal(k, key) })
+		return slices.ContainsFunc([][]byte{keyTerm, keyVoteTerm, keyVotedFor, keyUUID, keyForm, keySnapshot},
+			func(k []byte) bool { return bytes.Equal(k, key) })
 	}
 	return false
 }
@@ -129,7 +133,8 @@ func bind(db *raftboltdb.BoltStore, id *Identity, path string) error {
 	case owner != nil || id.hasLog():
 		return lostLog(path)
 	case last != 0:
-		return fmt.Errorf("raftstore: %s holds entries of an unknown node: wipe the whole DataDir to join as a new node", path)
+		return fmt.Errorf("raftstore: %s holds entries of an unknown node: "+
+			"wipe the whole DataDir to join as a new node", path)
 	}
 	if err := db.Set(keyUUID, []byte(id.UUID())); err != nil {
 		return fmt.Errorf("raftstore: write %s: %w: DataDir must have room", path, err)

@@ -49,7 +49,8 @@ func (c *Config) candidate(rpc raft.RPC) error {
 	}
 	from := rpc.Command.(raft.WithRPCHeader).GetRPCHeader()
 	if c.Elsewhere != nil && c.Elsewhere(string(from.ID), string(from.Addr)) {
-		return fmt.Errorf("raftstore: server %s asks for a vote from %s, and lives elsewhere: was its DataDir copied?", from.ID, from.Addr)
+		return fmt.Errorf("raftstore: server %s asks for a vote from %s, and lives elsewhere: was its DataDir copied?",
+			from.ID, from.Addr)
 	}
 	return nil
 }
@@ -62,7 +63,9 @@ func (c *Config) grantPreVote(rpc raft.RPC) any {
 	if !ok || c.Silent == nil || !c.Silent(req.Term) {
 		return nil
 	}
-	return &raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: req.Term, Granted: true}
+	return &raft.RequestPreVoteResponse{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: req.Term, Granted: true,
+	}
 }
 
 // vet says what is wrong with a request that no node sends, and with which answer
@@ -72,13 +75,15 @@ func vet(rpc raft.RPC) (answer any, err error) {
 	case *raft.AppendEntriesRequest:
 		for i, e := range req.Entries {
 			if err := vetEntry(e, req.PrevLogEntry+uint64(i)+1, req.Term); err != nil {
-				return &raft.AppendEntriesResponse{}, fmt.Errorf("raftstore: entry %d of %d: %w", i+1, len(req.Entries), err)
+				return &raft.AppendEntriesResponse{}, fmt.Errorf("raftstore: entry %d of %d: %w",
+					i+1, len(req.Entries), err)
 			}
 		}
 		return &raft.AppendEntriesResponse{}, nil
 	case *raft.InstallSnapshotRequest:
 		if req.SnapshotVersion != raft.SnapshotVersionMax || req.Size < 0 {
-			err = fmt.Errorf("raftstore: snapshot of version %d with %d bytes: this node knows version %d", req.SnapshotVersion, req.Size, raft.SnapshotVersionMax)
+			err = fmt.Errorf("raftstore: snapshot of version %d with %d bytes: this node knows version %d",
+				req.SnapshotVersion, req.Size, raft.SnapshotVersionMax)
 		} else if err = vetConfiguration(req.Configuration); err != nil {
 			err = fmt.Errorf("raftstore: snapshot: %w", err)
 		}
@@ -97,7 +102,8 @@ func vetEntry(e *raft.Log, index, term uint64) error {
 	case e == nil:
 		return errors.New("it is nil")
 	case e.Index != index || e.Term == 0 || e.Term > term:
-		return fmt.Errorf("it has index %d and term %d, and should have index %d and a term up to %d", e.Index, e.Term, index, term)
+		return fmt.Errorf("it has index %d and term %d, and should have index %d and a term up to %d",
+			e.Index, e.Term, index, term)
 	case e.Type == raft.LogConfiguration:
 		return vetConfiguration(e.Data)
 	case e.Type == raft.LogCommand, e.Type == raft.LogNoop, e.Type == raft.LogBarrier:

@@ -86,7 +86,8 @@ const fewVoters = 3
 // takes nothing from the quorum of the others.
 func PlanVoters(s VoterState) (VoterChange, bool) {
 	p := newVoterPlan(s)
-	change := cmp.Or(p.removeDeparted(), p.addServer(), p.promote(), p.demoteGone(), p.demoteGoing(), p.demoteExcess(), p.swapZones())
+	change := cmp.Or(p.removeDeparted(), p.addServer(), p.promote(), p.demoteGone(), p.demoteGoing(), p.demoteExcess(),
+		p.swapZones())
 	return change, change != VoterChange{}
 }
 
@@ -106,7 +107,9 @@ type voterPlan struct {
 }
 
 func newVoterPlan(s VoterState) *voterPlan {
-	p := &voterPlan{s: s, servers: slices.Clone(s.Servers), nodes: make(map[string]VoterNode), zones: make(map[string]int)}
+	p := &voterPlan{
+		s: s, servers: slices.Clone(s.Servers), nodes: make(map[string]VoterNode), zones: make(map[string]int),
+	}
 	slices.SortFunc(p.servers, func(a, b Server) int { return cmp.Compare(a.UUID, b.UUID) })
 	for _, n := range s.Nodes {
 		p.nodes[n.UUID] = n
@@ -253,7 +256,9 @@ func (p *voterPlan) demoteExcess() VoterChange {
 		}
 		return p.zones[n.Zone]
 	}
-	return p.demote(slices.SortedStableFunc(slices.Values(p.kept), func(a, b string) int { return cmp.Compare(crowd(b), crowd(a)) }))
+	return p.demote(slices.SortedStableFunc(slices.Values(p.kept), func(a, b string) int {
+		return cmp.Compare(crowd(b), crowd(a))
+	}))
 }
 
 // swapZones begins a swap with a promotion; demoteExcess ends it.

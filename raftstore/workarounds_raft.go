@@ -19,7 +19,8 @@ import (
 // ends with raft.
 func (s *Store) awaitFuture(f raft.Future) error {
 	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct {
-		if stop := v.Elem().FieldByName("ShutdownCh"); stop.IsValid() && stop.CanSet() && stop.Type() == reflect.TypeOf(s.stopped) {
+		if stop := v.Elem().FieldByName("ShutdownCh"); stop.IsValid() && stop.CanSet() &&
+			stop.Type() == reflect.TypeOf(s.stopped) {
 			stop.Set(reflect.ValueOf(s.stopped))
 		}
 	}

@@ -44,15 +44,20 @@ func Admit(t *topology.Topology, members []topology.Member, n topology.Node) err
 		gone := old.RaftAddr == n.RaftAddr
 		switch {
 		case gone && (old.State == topology.NodeActive || alive):
-			return fmt.Errorf("%w: NodeID %s was at %s before, with another DataDir, and is not known to be down yet", ErrNotSeen, n.ID, n.RaftAddr)
+			return fmt.Errorf("%w: NodeID %s was at %s before, with another DataDir, and is not known to be down yet",
+				ErrNotSeen, n.ID, n.RaftAddr)
 		case old.State == topology.NodeActive || alive:
-			return InUse{old, fmt.Sprintf("NodeID %s is in use by a node at %s (this one is at %s): choose another NodeID, or stop that node first",
+			return InUse{old, fmt.Sprintf("NodeID %s is in use by a node at %s (this one is at %s): "+
+				"choose another NodeID, or stop that node first",
 				n.ID, old.RaftAddr, n.RaftAddr)}
 		}
 	}
 	for _, other := range t.Nodes {
 		if other.UUID != n.UUID && other.State == topology.NodeActive && other.RaftAddr == n.RaftAddr {
-			return InUse{other, fmt.Sprintf("RaftAddr %s is in use by node %s: give every node an address of its own", n.RaftAddr, other.ID)}
+			return InUse{
+				other, fmt.Sprintf("RaftAddr %s is in use by node %s: give every node an address of its own",
+					n.RaftAddr, other.ID),
+			}
 		}
 	}
 	m, seen := known[n.UUID]
@@ -69,10 +74,13 @@ func alone(t *topology.Topology, n topology.Node) error {
 	case old == nil || old.Incarnation == n.Incarnation:
 		return nil
 	case old.State == topology.NodeActive:
-		return InUse{old, fmt.Sprintf("node %s runs at %s, with the identity of this one at %s: one of the two has a copy of the other's DataDir, or was given up while it ran: stop it, or wipe this DataDir and choose another NodeID to join as a new node",
+		return InUse{old, fmt.Sprintf("node %s runs at %s, with the identity of this one at %s: "+
+			"one of the two has a copy of the other's DataDir, or was given up while it ran: "+
+			"stop it, or wipe this DataDir and choose another NodeID to join as a new node",
 			old.ID, old.RaftAddr, n.RaftAddr)}
 	case old.Incarnation > n.Incarnation:
-		return fmt.Errorf("the DataDir of node %s is older than the one with which it ran at %s last: start it with that one, or wipe the whole DataDir to join as a new node",
+		return fmt.Errorf("the DataDir of node %s is older than the one with which it ran at %s last: "+
+			"start it with that one, or wipe the whole DataDir to join as a new node",
 			n.ID, old.RaftAddr)
 	}
 	return nil

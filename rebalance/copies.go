@@ -137,7 +137,8 @@ func copies(in *Input, out *Output) []topology.Command {
 			into[r.Node]++
 			if in.due(f, in.Settings.CopyTimeout, out) {
 				cmds = append(cmds, topology.Ack{
-					Partition: p.Index, Node: r.Node, Incarnation: f.Incarnation.Number, Session: r.Session, Step: topology.AckFailed,
+					Partition: p.Index, Node: r.Node, Incarnation: f.Incarnation.Number, Session: r.Session,
+					Step:   topology.AckFailed,
 					Detail: fmt.Sprintf("the copy has not ended within %v (CopyTimeout)", in.Settings.CopyTimeout),
 				})
 			}

@@ -34,7 +34,8 @@ func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 				continue
 			}
 			n := t.NodeByUUID(f.Incarnation.UUID)
-			if n == nil || announced[f.Incarnation] || n.State == topology.NodeDown && (n.Reason == topology.DownStopped || n.Restart > 0) {
+			if n == nil || announced[f.Incarnation] ||
+				n.State == topology.NodeDown && (n.Reason == topology.DownStopped || n.Restart > 0) {
 				continue
 			}
 			next[Fact{Kind: FactFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now

@@ -52,7 +52,8 @@ func handOvers(in *Input, out *Output) []topology.Command {
 		led[best.ID]++
 		led[p.Primary]--
 		cmds = append(cmds, topology.MoveStart{
-			Partition: p.Index, Version: p.Version, From: p.Primary, To: best.ID, Role: true, Reason: topology.ReasonDrain,
+			Partition: p.Index, Version: p.Version, From: p.Primary, To: best.ID, Role: true,
+			Reason: topology.ReasonDrain,
 		})
 	}
 	return cmds

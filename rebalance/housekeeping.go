@@ -68,7 +68,8 @@ func restarts(in *Input, out *Output) []topology.Command {
 // restartFact names an announcement. One that is made anew with another time is
 // another: it counts from the beginning.
 func restartFact(n *topology.Node) Fact {
-	return Fact{Kind: FactRestart, Incarnation: n.Run(), Session: uint64(n.Restart)} //#nosec G115 -- only compared with itself: no bit is lost
+	//#nosec G115 -- only compared with itself: no bit is lost
+	return Fact{Kind: FactRestart, Incarnation: n.Run(), Session: uint64(n.Restart)}
 }
 
 // losses counts the nodes that are active or lost, and those that were lost
@@ -77,7 +78,8 @@ func restartFact(n *topology.Node) Fact {
 func losses(in *Input) (known int, away []*topology.Node, lately int) {
 	t := in.Topology
 	lost := func(n *topology.Node) bool {
-		return n.State == topology.NodeDown && (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) && n.StateIndex > t.Resumed
+		return n.State == topology.NodeDown && (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) &&
+			n.StateIndex > t.Resumed
 	}
 	away = slices.DeleteFunc(slices.Clone(t.Nodes), func(n *topology.Node) bool { return !lost(n) })
 	newest := int64(0)
@@ -143,7 +145,8 @@ func pauses(in *Input, out *Output) []topology.Command {
 func removals(in *Input, out *Output) []topology.Command {
 	var cmds []topology.Command
 	for _, n := range in.Topology.Nodes {
-		if n.State != topology.NodeDown || n.Intent == topology.IntentCordon || n.Intent == topology.IntentDrain || in.Topology.Holds(n.ID) {
+		if n.State != topology.NodeDown || n.Intent == topology.IntentCordon || n.Intent == topology.IntentDrain ||
+			in.Topology.Holds(n.ID) {
 			continue
 		}
 		if n.Intent == topology.IntentLeave || in.due(Fact{Kind: FactDown, Incarnation: n.Run()}, forgetAfter, out) {

@@ -116,7 +116,9 @@ func (l *Loop) round(ctx context.Context, wg *sync.WaitGroup, memory *Memory, no
 		t, members := l.c.Store.Topology(), l.c.Members()
 		elapsed := now + time.Since(began)
 		*memory = Observe(*memory, t, elapsed)
-		in := Input{Topology: t, Members: members, Self: l.c.Self, Now: elapsed, Memory: *memory, Ideal: l.owners.ideal}
+		in := Input{
+			Topology: t, Members: members, Self: l.c.Self, Now: elapsed, Memory: *memory, Ideal: l.owners.ideal,
+		}
 		in.Settings = t.Settings.Or(l.c.Settings)
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
@@ -170,7 +172,8 @@ func (l *Loop) logCommand(c topology.Command) {
 			l.c.Logger.Warn("node is down", "node", f.Node, "incarnation", f.Incarnation, "reason", string(f.Reason))
 		}
 	case topology.Ack:
-		l.c.Logger.Warn("a copy is given up and goes elsewhere", "partition", topology.Name(c.Partition), "node", c.Node, "reason", c.Detail)
+		l.c.Logger.Warn("a copy is given up and goes elsewhere",
+			"partition", topology.Name(c.Partition), "node", c.Node, "reason", c.Detail)
 	}
 }
 
@@ -184,14 +187,17 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 		}
 	}
 	if p := t.Pause; p != nil && p.Reason == topology.PauseMassFailure {
-		warn(time.Minute, p.Session, "healing is paused: many nodes were lost at once and may be back soon; only partitions with one copy left are copied; "+
-			"POST /rebalance/resume heals at once", "note", p.Note, "at_most", p.TTL)
+		warn(time.Minute, p.Session, "healing is paused: many nodes were lost at once and may be back soon; "+
+			"only partitions with one copy left are copied; POST /rebalance/resume heals at once",
+			"note", p.Note, "at_most", p.TTL)
 	}
 	for _, n := range out.Unheard {
-		warn(time.Hour, n.Run(), "gossip reports a node dead that still renews its lease: is UDP blocked?", "node", n.ID, "gossip_addr", n.GossipAddr)
+		warn(time.Hour, n.Run(), "gossip reports a node dead that still renews its lease: is UDP blocked?",
+			"node", n.ID, "gossip_addr", n.GossipAddr)
 	}
 	for _, u := range t.Unreached() {
-		warn(time.Hour, u.Node, "others cannot deliver to a node, and it hands its partitions over if that lasts: open its ports to all nodes", "node", u.Node, "by", u.By)
+		warn(time.Hour, u.Node, "others cannot deliver to a node, and it hands its partitions over if that lasts: "+
+			"open its ports to all nodes", "node", u.Node, "by", u.By)
 	}
 	for _, c := range out.Conflicts {
 		// Too few nodes are not worth a line: a cluster that forms has them, and health says so.

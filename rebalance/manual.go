@@ -14,7 +14,8 @@ import (
 func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStart, error) {
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partition })
 	if i < 0 {
-		return topology.MoveStart{}, fmt.Errorf("%w: there is no partition %q: there are partition-0 to partition-%d", topology.ErrNotFound, partition, len(t.Partitions)-1)
+		return topology.MoveStart{}, fmt.Errorf("%w: there is no partition %q: there are partition-0 to partition-%d",
+			topology.ErrNotFound, partition, len(t.Partitions)-1)
 	}
 	p := t.Partitions[i]
 	if from == "" {
@@ -25,7 +26,8 @@ func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStar
 	case p.Primary == "":
 		return refuse("%s has no primary: it cannot be moved before it has one", p.ID)
 	case p.Move != nil:
-		return refuse("%s is being moved already (%s to %s, %s): wait until that is over", p.ID, p.Move.From, p.Move.To, p.Move.Stage)
+		return refuse("%s is being moved already (%s to %s, %s): wait until that is over",
+			p.ID, p.Move.From, p.Move.To, p.Move.Stage)
 	case source == nil:
 		return refuse("from: %q holds no replica of %s", from, p.ID)
 	case target == nil:
@@ -36,7 +38,8 @@ func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStar
 		return refuse("to: node %q is %s, with intent %q: it takes nothing new", to, target.State, target.Intent)
 	}
 	if from == p.Primary && !target.MayLead() {
-		return refuse("to: node %q is about to restart, or comes and goes: it leads nothing now, wait until that is over", to)
+		return refuse("to: node %q is about to restart, or comes and goes: "+
+			"it leads nothing now, wait until that is over", to)
 	}
 	m := topology.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: topology.ReasonManual}
 	r := p.Replica(to)
@@ -44,7 +47,8 @@ func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStar
 	case r == nil:
 		return m, nil
 	case r.State != topology.ReplicaInSync:
-		return refuse("to: the replica of %s on %q is %s: only an in-sync one can take the primary role", p.ID, to, r.State)
+		return refuse("to: the replica of %s on %q is %s: only an in-sync one can take the primary role",
+			p.ID, to, r.State)
 	case from != p.Primary:
 		return refuse("to: %q holds a replica of %s already", to, p.ID)
 	}

@@ -50,7 +50,9 @@ func failures(in *Input, out *Output) []topology.Command {
 		}
 		reason, dead := verdict(in, n, m, out)
 		if dead {
-			over = append(over, topology.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason})
+			over = append(over, topology.FailNode{
+				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason,
+			})
 		}
 		unsure = unsure || !dead && !in.Leases[n.Run()].Renewing
 	}

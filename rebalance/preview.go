@@ -40,7 +40,8 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 			return out, nil
 		}
 	}
-	return out, errors.New("rebalance: the planner does not come to rest: please report this with the output of GET /cluster")
+	return out, errors.New("rebalance: the planner does not come to rest: " +
+		"please report this with the output of GET /cluster")
 }
 
 // dryTime is the time of a dry run: whatever the planner waits for has come.
@@ -65,7 +66,8 @@ func (d *dryRun) apply(cmds ...topology.Command) []topology.Outcome {
 // begin makes the scenario come true.
 func (d *dryRun) begin(s topology.Scenario) error {
 	cmds := []topology.Command{
-		topology.ResumeMoves{}, topology.Configure{Settings: topology.Settings{ReplicationFactor: s.ReplicationFactor}},
+		topology.ResumeMoves{},
+		topology.Configure{Settings: topology.Settings{ReplicationFactor: s.ReplicationFactor}},
 	}
 	for _, n := range s.Add {
 		if d.t.Node(n.ID) != nil {
@@ -148,13 +150,18 @@ func (d *dryRun) acknowledgeHooks() {
 	var cmds []topology.Command
 	for i, p := range d.t.Partitions {
 		for _, r := range p.Replicas {
-			if n := d.t.Node(r.Node); r.State == topology.ReplicaLearner && n.State == topology.NodeActive && p.Primary != "" {
-				cmds = append(cmds, topology.Ack{Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session, Step: topology.AckCopied})
+			if n := d.t.Node(r.Node); r.State == topology.ReplicaLearner && n.State == topology.NodeActive &&
+				p.Primary != "" {
+				cmds = append(cmds, topology.Ack{
+					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
+					Step: topology.AckCopied,
+				})
 			}
 		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
 			cmds = append(cmds, topology.Ack{
-				Partition: i, Node: m.From, Incarnation: d.t.Node(m.From).Incarnation, Session: m.Session, Step: topology.AckRevoked,
+				Partition: i, Node: m.From, Incarnation: d.t.Node(m.From).Incarnation, Session: m.Session,
+				Step: topology.AckRevoked,
 			})
 		}
 	}

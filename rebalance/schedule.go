@@ -33,7 +33,9 @@ type want struct {
 }
 
 func newSchedule(in *Input, b *board, target [][]int32) *schedule {
-	s := &schedule{in: in, t: in.Topology, board: b, all: newBudget(), quick: newBudget(), staying: in.Topology.Staying()}
+	s := &schedule{
+		in: in, t: in.Topology, board: b, all: newBudget(), quick: newBudget(), staying: in.Topology.Staying(),
+	}
 	for i, p := range s.t.Partitions {
 		for _, r := range p.Replicas {
 			f, ok := copyFact(s.t, p, r)
@@ -114,7 +116,9 @@ func (s *schedule) dead(ids []string) string {
 func (s *schedule) start(b *budget, w want, from string, reason topology.MoveReason) {
 	for _, to := range w.add {
 		if s.fits(b, w.Partition, to) {
-			s.cmds = append(s.cmds, topology.MoveStart{Partition: w.Index, Version: w.Version, From: from, To: to, Reason: reason})
+			s.cmds = append(s.cmds, topology.MoveStart{
+				Partition: w.Index, Version: w.Version, From: from, To: to, Reason: reason,
+			})
 			s.all.count(w.Partition, to)
 			s.quick.count(w.Partition, to)
 			return
@@ -208,7 +212,10 @@ func (w want) leastMissed(drop []string) string {
 func (s *schedule) shrink(w want, drop []string, reason topology.MoveReason) {
 	if w.live < s.t.Config.ReplicationFactor {
 		// Those that are away may be back, and have what the others lose meanwhile.
-		drop = slices.DeleteFunc(slices.Clone(drop), func(id string) bool { _, expected := s.board.number[id]; return expected && !s.t.Active(id) })
+		drop = slices.DeleteFunc(slices.Clone(drop), func(id string) bool {
+			_, expected := s.board.number[id]
+			return expected && !s.t.Active(id)
+		})
 	}
 	if len(drop) == 0 {
 		return

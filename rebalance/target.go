@@ -40,7 +40,8 @@ func newBoard(in *Input) *board {
 		b.number[n.ID] = int32(len(b.nodes)) //#nosec G115 -- at most topology.MaxNodes
 		b.nodes = append(b.nodes, n)
 		b.problem.Nodes = append(b.problem.Nodes, placement.Node{
-			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: away || slow[n.ID] || !n.Eligible(), NoPrimary: away || !as.MayLead(),
+			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: away || slow[n.ID] || !n.Eligible(),
+			NoPrimary: away || !as.MayLead(),
 		})
 	}
 	b.problem.ReplicationFactor = t.Config.ReplicationFactor
@@ -165,7 +166,8 @@ func newMoves(in *Input, out *Output) []topology.Command {
 		wait = 0
 	}
 	out.deadline(wait)
-	if len(cmds) > 0 || wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
+	if len(cmds) > 0 ||
+		wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
@@ -203,7 +205,8 @@ func newMoves(in *Input, out *Output) []topology.Command {
 
 // ended closes the record of a rebalance that has nothing left to do.
 func ended(t *topology.Topology) []topology.Command {
-	if t.Rebalance == nil || t.Rebalance.Done || slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Move != nil }) {
+	if t.Rebalance == nil || t.Rebalance.Done ||
+		slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Move != nil }) {
 		return nil
 	}
 	return []topology.Command{topology.EndRebalance{Session: t.Rebalance.Session}}

@@ -36,7 +36,8 @@ func Ideal(partitions int, members []string) (owners []string, err error) {
 	// Whatever the library cannot do is an error, and not the end of the process.
 	defer func() {
 		if r := recover(); r != nil {
-			owners, err = nil, fmt.Errorf("ring: distribute %d partitions over %d members: %v", partitions, len(members), r)
+			owners, err = nil, fmt.Errorf("ring: distribute %d partitions over %d members: %v",
+				partitions, len(members), r)
 		}
 	}()
 	ms := make([]consistent.Member, len(sorted))

@@ -1,8 +1,8 @@
 package topology
 
 import (
+	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -21,7 +21,7 @@ func (t *Topology) Apply(index uint64, e Entry) (*Topology, []Outcome) {
 	outcomes := make([]Outcome, len(e.Commands))
 	if r, ok := t.Receipt(e.ID); ok && e.ID != "" {
 		for i := range outcomes {
-			outcomes[i] = Outcome{r.Failed, "the entry was already applied at index " + strconv.FormatUint(r.Index, 10)}
+			outcomes[i] = Outcome{r.Failed, fmt.Sprintf("the entry was already applied at index %d", r.Index)}
 		}
 		return t, outcomes
 	}
@@ -46,7 +46,8 @@ func (t *Topology) Apply(index uint64, e Entry) (*Topology, []Outcome) {
 	}
 	if e.ID != "" {
 		last := t.receipts[max(0, len(t.receipts)-maxReceipts+1):]
-		d.next.receipts = append(slices.Clone(last), Receipt{ID: e.ID, Index: index, Changed: d.changed, Failed: failed})
+		d.next.receipts = append(slices.Clone(last),
+			Receipt{ID: e.ID, Index: index, Changed: d.changed, Failed: failed})
 	}
 	// A copy: a pointer into the draft would keep the version before this one,
 	// and so on, for ever.
@@ -152,7 +153,8 @@ func (c Place) apply(d *draft) Outcome {
 		return unchanged("the partition is already placed")
 	}
 	if !d.next.Placeable(p) {
-		return refuse("every replica is lost, and nobody has accepted that (AllowUncleanPromotion, or RemoveNode with Force)")
+		return refuse("every replica is lost, and nobody has accepted that (AllowUncleanPromotion, " +
+			"or RemoveNode with Force)")
 	}
 	if len(c.Replicas) == 0 || len(c.Replicas) > MaxReplicationFactor {
 		return refuse("give 1 to 16 replicas")
@@ -182,7 +184,9 @@ func (c Place) apply(d *draft) Outcome {
 }
 
 func (p *Partition) addReplica(r Replica) {
-	i, _ := slices.BinarySearchFunc(p.Replicas, r.Node, func(r Replica, id string) int { return strings.Compare(r.Node, id) })
+	i, _ := slices.BinarySearchFunc(p.Replicas, r.Node, func(r Replica, id string) int {
+		return strings.Compare(r.Node, id)
+	})
 	p.Replicas = slices.Insert(p.Replicas, i, r)
 }
 

@@ -15,7 +15,8 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	}
 	n.Weight = max(n.Weight, 1)
 	n.State, n.Reason = NodeActive, ""
-	n.StateIndex, n.Since, n.Intent, n.WeightSet, n.Restart, n.Flapping, n.Unreached = d.index, d.at, IntentNone, false, 0, false, false
+	n.StateIndex, n.Since = d.index, d.at
+	n.Intent, n.WeightSet, n.Restart, n.Flapping, n.Unreached = IntentNone, false, 0, false, false
 	n.Services = maps.Clone(n.Services)
 	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
 		return refuse("uuid belongs to node " + other.ID)
@@ -102,7 +103,9 @@ func (c TellPositions) apply(d *draft) Outcome {
 			continue
 		}
 		w := d.partition(i)
-		w.Replica(c.Node).Position = Position{Told: true, Epoch: c.Positions[i].Epoch, Sequence: c.Positions[i].Sequence}
+		w.Replica(c.Node).Position = Position{
+			Told: true, Epoch: c.Positions[i].Epoch, Sequence: c.Positions[i].Sequence,
+		}
 		d.reopen(w, false, false)
 		d.resolveMove(w)
 		out = changed()

@@ -204,7 +204,9 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return refuse("node " + c.Node + " is down: start it, or name another")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return refuse("node " + c.Node + " holds no replica of the partition")
-	case c.Node == "" && !slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && d.next.Active(r.Node) }):
+	case c.Node == "" && !slices.ContainsFunc(p.Replicas, func(r Replica) bool {
+		return r.State == ReplicaInSync && d.next.Active(r.Node)
+	}):
 		return conflict("no in-sync replica is back")
 	}
 	w := d.partition(c.Partition)

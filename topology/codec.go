@@ -31,7 +31,8 @@ type wireCommand struct {
 // EncodeEntry returns the log form of the entry: a version byte, then JSON.
 func EncodeEntry(e Entry) ([]byte, error) {
 	if !printable(e.ID, maxEntryIDBytes) {
-		return nil, fmt.Errorf("topology: encode entry: ID %.80q: use at most %d printable bytes", e.ID, maxEntryIDBytes)
+		return nil, fmt.Errorf("topology: encode entry: ID %.80q: use at most %d printable bytes",
+			e.ID, maxEntryIDBytes)
 	}
 	w := wireEntry{ID: e.ID, At: e.At, Commands: make([]wireCommand, len(e.Commands))}
 	for i, c := range e.Commands {
@@ -64,13 +65,15 @@ func DecodeEntry(b []byte) (Entry, error) {
 		return Entry{}, err
 	}
 	if !printable(w.ID, maxEntryIDBytes) {
-		return Entry{}, fmt.Errorf("topology: decode entry: ID %.80q: at most %d printable bytes", w.ID, maxEntryIDBytes)
+		return Entry{}, fmt.Errorf("topology: decode entry: ID %.80q: at most %d printable bytes",
+			w.ID, maxEntryIDBytes)
 	}
 	e := Entry{ID: w.ID, At: w.At, Commands: make([]Command, len(w.Commands))}
 	for i, c := range w.Commands {
 		empty, ok := commands[c.Kind]
 		if !ok {
-			return Entry{}, fmt.Errorf("topology: decode entry: unknown command kind %.80q: this node's version is too old", c.Kind)
+			return Entry{}, fmt.Errorf("topology: decode entry: unknown command kind %.80q: "+
+				"this node's version is too old", c.Kind)
 		}
 		command := reflect.New(reflect.TypeOf(empty))
 		if err := decodeStrict(c.Body, command.Interface()); err != nil {

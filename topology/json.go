@@ -71,10 +71,13 @@ func (t *Topology) Document(encoding string) Document {
 			Nodes:        make([]NodeDocument, len(t.Nodes)),
 			PartitionMap: PartitionMapDocument{Partitions: make(map[string]PartitionDocument, len(t.Partitions))},
 			Config: ConfigDocument{
-				ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount, ReplicationFactor: t.Config.ReplicationFactor,
+				ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,
+				ReplicationFactor: t.Config.ReplicationFactor,
 			},
 		},
-		HashConfig: HashDocument{Algorithm: t.Hash, Encoding: encoding, Modulo: t.Config.PartitionCount, Format: "partition-%d"},
+		HashConfig: HashDocument{
+			Algorithm: t.Hash, Encoding: encoding, Modulo: t.Config.PartitionCount, Format: "partition-%d",
+		},
 	}
 	for i, n := range t.Nodes {
 		d.Cluster.Nodes[i] = n.Document()
@@ -91,13 +94,18 @@ func (n *Node) Document() NodeDocument {
 	if services == nil {
 		services = map[string]string{}
 	}
-	return NodeDocument{ID: n.ID, Name: n.Name, IP: n.IP, Status: n.State.String(), Services: services, Zone: n.Zone, Weight: n.Weight}
+	return NodeDocument{
+		ID: n.ID, Name: n.Name, IP: n.IP, Status: n.State.String(), Services: services, Zone: n.Zone, Weight: n.Weight,
+	}
 }
 
 // Document returns the public form of the partition in a cluster with the
 // given replication factor.
 func (p *Partition) Document(replicationFactor int) PartitionDocument {
-	d := PartitionDocument{ID: p.ID, PrimaryNode: p.Primary, ReplicaNodes: []string{}, Epoch: p.Epoch, State: string(p.State(replicationFactor))}
+	d := PartitionDocument{
+		ID: p.ID, PrimaryNode: p.Primary, ReplicaNodes: []string{}, Epoch: p.Epoch,
+		State: string(p.State(replicationFactor)),
+	}
 	for _, r := range p.Replicas {
 		switch {
 		case r.Node == p.Primary:

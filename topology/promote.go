@@ -84,7 +84,9 @@ func (d *draft) copyAnew(p *Partition, which func(Replica) bool) {
 // all are back and have told, unless now says not to.
 func (d *draft) reopen(p *Partition, now, unclean bool) {
 	back := d.next.Live(p)
-	told := count(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && r.Position.Told && d.next.Active(r.Node) })
+	told := count(p.Replicas, func(r Replica) bool {
+		return r.State == ReplicaInSync && r.Position.Told && d.next.Active(r.Node)
+	})
 	if all := p.InSync(); back > 0 && all > 1 && told < all && !now {
 		return
 	}

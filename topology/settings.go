@@ -37,7 +37,8 @@ type Settings struct {
 func (s Settings) Or(other Settings) Settings {
 	return Settings{
 		HealAfter: cmp.Or(s.HealAfter, other.HealAfter), CopyTimeout: cmp.Or(s.CopyTimeout, other.CopyTimeout),
-		NodeCopies: cmp.Or(s.NodeCopies, other.NodeCopies), ClusterCopies: cmp.Or(s.ClusterCopies, other.ClusterCopies),
+		NodeCopies:        cmp.Or(s.NodeCopies, other.NodeCopies),
+		ClusterCopies:     cmp.Or(s.ClusterCopies, other.ClusterCopies),
 		MaxVoters:         cmp.Or(s.MaxVoters, other.MaxVoters),
 		ReplicationFactor: cmp.Or(s.ReplicationFactor, other.ReplicationFactor),
 	}
@@ -45,7 +46,9 @@ func (s Settings) Or(other Settings) Settings {
 
 // WithDefaults returns the settings with every field set.
 func (s Settings) WithDefaults() Settings {
-	return s.Or(Settings{HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 10, MaxVoters: 5})
+	return s.Or(Settings{
+		HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 10, MaxVoters: 5,
+	})
 }
 
 // Validate checks the fields that are set; the error names each that is wrong,

@@ -40,7 +40,8 @@ func (c Split) apply(d *draft) Outcome {
 	case c.Count == have:
 		return unchanged("there are so many partitions already")
 	case c.Count != 2*have || c.Count > MaxPartitions:
-		return refuse(fmt.Sprintf("Count %d: each of %d partitions becomes two, and there are at most %d", c.Count, have, MaxPartitions))
+		return refuse(fmt.Sprintf("Count %d: each of %d partitions becomes two, and there are at most %d",
+			c.Count, have, MaxPartitions))
 	case d.next.Splitting != nil:
 		return conflict("the partitions are being split")
 	}
@@ -58,7 +59,9 @@ func (c Split) apply(d *draft) Outcome {
 		}
 	}
 	for i, p := range d.next.Partitions {
-		d.partition(i).Move = &Move{Session: d.index, From: p.Primary, To: p.Primary, Role: true, Stage: StageRevoke, Reason: ReasonSplit}
+		d.partition(i).Move = &Move{
+			Session: d.index, From: p.Primary, To: p.Primary, Role: true, Stage: StageRevoke, Reason: ReasonSplit,
+		}
 	}
 	d.next.Splitting = &Splitting{Session: d.index, Left: have}
 	return changed()
@@ -134,7 +137,8 @@ func (t *Topology) checkSplit(say violation) {
 		}
 	}
 	switch s := t.Splitting; {
-	case s == nil && under > 0, s != nil && (under != len(t.Partitions) || left != s.Left || left == 0 || s.Session > t.Version):
+	case s == nil && under > 0, s != nil &&
+		(under != len(t.Partitions) || left != s.Left || left == 0 || s.Session > t.Version):
 		say("%d of %d partitions are being split, %d of them written to: %+v", under, len(t.Partitions), left, s)
 	case t.SplitAt > t.Version:
 		say("split at version %d, which is above %d", t.SplitAt, t.Version)

@@ -34,9 +34,11 @@ const (
 func (n Node) Validate() error {
 	switch {
 	case !validID(n.ID):
-		return fmt.Errorf("node ID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -, but neither . nor .. alone", n.ID, maxIDBytes)
+		return fmt.Errorf("node ID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -, but neither . nor .. alone",
+			n.ID, maxIDBytes)
 	case !validID(n.UUID):
-		return fmt.Errorf("node UUID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -, but neither . nor .. alone", n.UUID, maxIDBytes)
+		return fmt.Errorf("node UUID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -, but neither . nor .. alone",
+			n.UUID, maxIDBytes)
 	case n.Incarnation == 0:
 		return fmt.Errorf("node Incarnation 0: start counting at 1")
 	case !printable(n.Name, maxNameBytes):
@@ -48,14 +50,18 @@ func (n Node) Validate() error {
 	case len(n.Services) > MaxServices:
 		return fmt.Errorf("node Services has %d entries: use at most %d", len(n.Services), MaxServices)
 	}
-	for _, a := range []struct{ field, addr string }{{"IP", n.IP}, {"RaftAddr", n.RaftAddr}, {"GossipAddr", n.GossipAddr}} {
+	for _, a := range []struct{ field, addr string }{
+		{"IP", n.IP}, {"RaftAddr", n.RaftAddr}, {"GossipAddr", n.GossipAddr},
+	} {
 		if !printable(a.addr, maxAddressBytes) {
-			return fmt.Errorf("node %s %.80q: use host:port of at most %d printable bytes", a.field, a.addr, maxAddressBytes)
+			return fmt.Errorf("node %s %.80q: use host:port of at most %d printable bytes",
+				a.field, a.addr, maxAddressBytes)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Services)) { // all nodes name the same one
 		if !validID(name) || !printable(n.Services[name], maxServiceBytes) {
-			return fmt.Errorf("node Services[%.80q]: use a name of 1 to %d of A-Z a-z 0-9 . _ - and an address of at most %d printable bytes", name, maxIDBytes, maxServiceBytes)
+			return fmt.Errorf("node Services[%.80q]: use a name of 1 to %d of A-Z a-z 0-9 . _ - and an address of "+
+				"at most %d printable bytes", name, maxIDBytes, maxServiceBytes)
 		}
 	}
 	return nil
@@ -98,5 +104,6 @@ func validID(s string) bool {
 // printable reports whether s is short enough, is valid UTF-8 (anything else
 // would not survive the log form) and holds no control characters.
 func printable(s string, limit int) bool {
-	return len(s) <= limit && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+	return len(s) <= limit && utf8.ValidString(s) &&
+		!strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }

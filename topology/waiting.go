@@ -54,7 +54,9 @@ func (t *Topology) Waiting() []Waiting {
 		if !offline {
 			continue
 		}
-		i := slices.IndexFunc(out, func(o Waiting) bool { return slices.Equal(o.For, w.For) && slices.Equal(o.Copies, w.Copies) })
+		i := slices.IndexFunc(out, func(o Waiting) bool {
+			return slices.Equal(o.For, w.For) && slices.Equal(o.Copies, w.Copies)
+		})
 		if i < 0 {
 			out = append(out, w)
 			continue

@@ -50,7 +50,8 @@ func (a *address) UnmarshalText(b []byte) error {
 		text, a.bare = "http://"+text, true
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" ||
+		u.Fragment != "" {
 		return fmt.Errorf("%q: write HOST:PORT of a node's HTTP API, for example 127.0.0.1:8080", b)
 	}
 	a.base = u
@@ -100,7 +101,10 @@ func (a api) client() (*http.Client, error) {
 		dial = (&net.Dialer{Timeout: dialWithin}).DialContext
 	}
 	return &http.Client{
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialWithin, ResponseHeaderTimeout: answerWithin, DisableKeepAlives: true},
+		Transport: &http.Transport{
+			DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialWithin,
+			ResponseHeaderTimeout: answerWithin, DisableKeepAlives: true,
+		},
 		// A redirect is not an answer of ClusterKit.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
@@ -123,7 +127,9 @@ func (a api) open(ctx context.Context, path string, query url.Values, header htt
 }
 
 // send sends a request and returns the answer if it is a good one.
-func (a api) send(ctx context.Context, method string, u *url.URL, body io.Reader, header http.Header) (*http.Response, error) {
+func (a api) send(
+	ctx context.Context, method string, u *url.URL, body io.Reader, header http.Header,
+) (*http.Response, error) {
 	client, err := a.client()
 	if err != nil {
 		return nil, err
@@ -145,7 +151,8 @@ func (a api) send(ctx context.Context, method string, u *url.URL, body io.Reader
 	resp, err := bearer.Do(client, req, token, a.TokenInClear)
 	if errors.Is(err, bearer.ErrClear) {
 		if resp = a.asOwner(client, req, http.StatusUnauthorized); resp == nil {
-			return nil, fmt.Errorf("%s: %w: ask it by HTTPS (--ca), from its own machine, or with --token-in-clear on a network that you trust", u.Host, err)
+			return nil, fmt.Errorf("%s: %w: ask it by HTTPS (--ca), from its own machine, "+
+				"or with --token-in-clear on a network that you trust", u.Host, err)
 		}
 		err = nil
 	}
@@ -223,7 +230,8 @@ func (a api) token() (string, error) {
 
 // stranger is the error for an answer that ClusterKit would not give.
 func (a api) stranger(u *url.URL, what string) error {
-	return fmt.Errorf("%s is no ClusterKit API: %s answers %s: name the HTTP address of a node, with its prefix if it has one", u.Host, u, what)
+	return fmt.Errorf("%s is no ClusterKit API: %s answers %s: name the HTTP address of a node, "+
+		"with its prefix if it has one", u.Host, u, what)
 }
 
 // get reads one JSON answer.
@@ -246,7 +254,8 @@ func (a api) post(ctx context.Context, path string, what, into any) error {
 		return err
 	}
 	//#nosec G125 -- the path is made of constants; names go into the body
-	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(path), bytes.NewReader(body), http.Header{"Content-Type": {"application/json"}})
+	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(path), bytes.NewReader(body),
+		http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return err
 	}

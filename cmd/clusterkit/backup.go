@@ -57,7 +57,8 @@ type listed struct {
 func (c *backup) Run(e *env) error {
 	var k kept
 	var cluster topology.Document
-	if err := errors.Join(c.get(e.ctx, "cluster", nil, &cluster), c.get(e.ctx, "settings", nil, &k.Settings)); err != nil {
+	if err := errors.Join(c.get(e.ctx, "cluster", nil, &cluster),
+		c.get(e.ctx, "settings", nil, &k.Settings)); err != nil {
 		return err
 	}
 	k.ClusterID = cluster.Cluster.ID
@@ -176,7 +177,8 @@ func (c *restore) set(ctx context.Context, key string, value []byte, into *done)
 	defer cancel()
 	u := c.Addr.base.JoinPath("data")
 	u.RawQuery = url.Values{"key": {key}}.Encode()
-	resp, err := c.send(ctx, http.MethodPost, u, bytes.NewReader(value), http.Header{"Content-Type": {"application/octet-stream"}})
+	resp, err := c.send(ctx, http.MethodPost, u, bytes.NewReader(value),
+		http.Header{"Content-Type": {"application/octet-stream"}})
 	if err != nil {
 		return err
 	}

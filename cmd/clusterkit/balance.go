@@ -177,7 +177,9 @@ func (c *plan) Run(e *env) error {
 		add[i] = map[string]string{"id": id}
 	}
 	var p plannedJSON
-	what := map[string]any{"add": add, "remove": c.Remove, "weights": c.Weight, "replication_factor": c.ReplicationFactor}
+	what := map[string]any{
+		"add": add, "remove": c.Remove, "weights": c.Weight, "replication_factor": c.ReplicationFactor,
+	}
 	if err := c.post(e.ctx, "rebalance/plan", what, &p); err != nil {
 		return err
 	}

@@ -68,7 +68,8 @@ func (d certDir) write(name string, p certs.Pair) (certFile, keyFile string, err
 
 // create writes a file that does not exist yet; when it fails nothing is left.
 func create(name string, b []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) //#nosec G304 -- whoever runs the command says where to write
+	//#nosec G304 -- whoever runs the command says where to write
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,8 @@ func (c *certCA) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	say(e.out, "%s  the authority, for every node and every client\n%s  makes nodes: keep it here, and to yourself\n", cert, key)
+	say(e.out, "%s  the authority, for every node and every client\n%s  makes nodes: keep it here, and to yourself\n",
+		cert, key)
 	return nil
 }
 
@@ -187,7 +189,8 @@ type certClient struct {
 // Run implements the command.
 func (c *certClient) Run(e *env) error {
 	if c.Name == "" || strings.ContainsAny(c.Name, `/\`) || strings.HasPrefix(c.Name, ".") {
-		return fmt.Errorf("%q: a client's name is also that of its files: use no slash, and no dot at its beginning", c.Name)
+		return fmt.Errorf("%q: a client's name is also that of its files: use no slash, and no dot at its beginning",
+			c.Name)
 	}
 	return c.sign(e, c.Name, certs.Request{Role: certs.Client})
 }

@@ -60,7 +60,8 @@ func printHeld(out io.Writer, h raftstore.Held) {
 	if h.SnapshotIndex > 0 {
 		row("snapshot", "up to index %d", h.SnapshotIndex)
 	}
-	row("topology", "version %d: %d partitions, replication factor %d", t.Version, len(t.Partitions), t.Config.ReplicationFactor)
+	row("topology", "version %d: %d partitions, replication factor %d",
+		t.Version, len(t.Partitions), t.Config.ReplicationFactor)
 	row("voters", "%s", servers(t, h.Servers, true))
 	if learners := servers(t, h.Servers, false); learners != "" {
 		row("without a vote", "%s", learners)
@@ -137,9 +138,11 @@ type nodeJSON struct {
 
 func heldForm(h raftstore.Held) heldJSON {
 	out := heldJSON{
-		DataDir: h.Dir, NodeID: h.NodeID, UUID: h.UUID, ClusterID: h.ClusterID, ClusterName: h.Topology.Config.ClusterName,
-		LastTerm: h.LastTerm, LastIndex: h.LastIndex, CurrentTerm: h.Term, SnapshotIndex: h.SnapshotIndex,
-		TopologyVersion: h.Topology.Version, Servers: []serverJSON{}, Nodes: []nodeJSON{}, Damaged: append([]string{}, h.Damaged...),
+		DataDir: h.Dir, NodeID: h.NodeID, UUID: h.UUID, ClusterID: h.ClusterID,
+		ClusterName: h.Topology.Config.ClusterName,
+		LastTerm:    h.LastTerm, LastIndex: h.LastIndex, CurrentTerm: h.Term, SnapshotIndex: h.SnapshotIndex,
+		TopologyVersion: h.Topology.Version, Servers: []serverJSON{}, Nodes: []nodeJSON{},
+		Damaged: append([]string{}, h.Damaged...),
 	}
 	for _, s := range h.Servers {
 		out.Servers = append(out.Servers, serverJSON{s.UUID, s.Address, s.Voter})

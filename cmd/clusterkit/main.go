@@ -101,7 +101,10 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (code int) {
 		say(errs, "clusterkit: %v\nclusterkit --help says more.\n", err)
 		return exitUsage
 	}
-	e := &env{ctx: ctx, in: os.Stdin, out: out, err: errs, now: time.Now, command: command.Selected().Name, model: parser.Model}
+	e := &env{
+		ctx: ctx, in: os.Stdin, out: out, err: errs, now: time.Now, command: command.Selected().Name,
+		model: parser.Model,
+	}
 	if err := command.Run(e); err != nil {
 		say(errs, "clusterkit: %v\n", err)
 		return exitFailed
@@ -114,7 +117,8 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (code int) {
 func newParser(out, errs io.Writer) (*kong.Kong, error) {
 	return kong.New(&commands{},
 		kong.Name("clusterkit"),
-		kong.Description("Looks after a ClusterKit cluster: shows and changes it, makes its certificates, and repairs the DataDir of a stopped node."),
+		kong.Description("Looks after a ClusterKit cluster: shows and changes it, makes its certificates, "+
+			"and repairs the DataDir of a stopped node."),
 		kong.Writers(out, errs),
 		kong.Exit(func(code int) { panic(exit(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),

@@ -30,7 +30,8 @@ func (c *post) Run(e *env) error {
 	}
 	u := c.Addr.base.JoinPath(at.Path)
 	u.RawQuery = at.RawQuery
-	resp, err := c.send(ctx, http.MethodPost, u, strings.NewReader(c.Body), http.Header{"Content-Type": {"application/json"}})
+	resp, err := c.send(ctx, http.MethodPost, u, strings.NewReader(c.Body),
+		http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return err
 	}

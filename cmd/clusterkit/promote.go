@@ -17,7 +17,8 @@ func (c *promote) Run(e *env) error {
 	var done struct {
 		Version uint64 `json:"version"`
 	}
-	if err := c.post(e.ctx, "partitions/promote", map[string]any{"node": c.Node, "partitions": c.Partitions}, &done); err != nil {
+	if err := c.post(e.ctx, "partitions/promote", map[string]any{"node": c.Node, "partitions": c.Partitions},
+		&done); err != nil {
 		return err
 	}
 	say(e.out, "Done, with version %d: clusterkit status shows what still waits.\n", done.Version)

@@ -94,10 +94,12 @@ func (c *recovering) Run(e *env) (err error) {
 func printPlan(out io.Writer, h raftstore.Held, r raftstore.Recovery) {
 	say(out, "The recovery makes these the only voters: %s\n", servers(h.Topology, r.Voters, true))
 	if kept, all := majority(h, r); kept > all/2 {
-		say(out, "\nWARNING: %d of the %d voters are in this list, which is a majority: no recovery is needed.\nStart them together instead.\n", kept, all)
+		say(out, "\nWARNING: %d of the %d voters are in this list, which is a majority: "+
+			"no recovery is needed.\nStart them together instead.\n", kept, all)
 	}
 	say(out, "\nWhat is lost:\n")
-	say(out, "- Every change that was committed after term %d, index %d: this node has not heard of it.\n", h.LastTerm, h.LastIndex)
+	say(out, "- Every change that was committed after term %d, index %d: this node has not heard of it.\n",
+		h.LastTerm, h.LastIndex)
 	say(out, "  A survivor with a higher term, or the same term and a higher index, should be recovered instead.\n")
 	say(out, "- The other way round, entries that a majority never confirmed count as committed.\n")
 	if len(r.Gone) > 0 {
@@ -133,8 +135,10 @@ func printOffline(out io.Writer, t *topology.Topology, offline []*topology.Parti
 		say(out, "- No partition: each is in-sync on a node that is kept.\n")
 		return
 	}
-	say(out, "- %d of %d partitions are in-sync on no node that is kept. They are offline until the\n", len(offline), len(t.Partitions))
-	say(out, "  node that clusterkit status then names returns with its data, or clusterkit promote takes another copy.\n")
+	say(out, "- %d of %d partitions are in-sync on no node that is kept. They are offline until the\n",
+		len(offline), len(t.Partitions))
+	say(out, "  node that clusterkit status then names returns with its data, "+
+		"or clusterkit promote takes another copy.\n")
 	var order []string
 	groups := make(map[string][]string)
 	for _, p := range offline {

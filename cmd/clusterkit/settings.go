@@ -26,7 +26,8 @@ type settings struct {
 // Run implements the command.
 func (c *settings) Run(e *env) error {
 	change := topology.Settings{
-		HealAfter: c.HealAfter, CopyTimeout: c.CopyTimeout, NodeCopies: c.NodeCopies, ClusterCopies: c.ClusterCopies, MaxVoters: c.MaxVoters,
+		HealAfter: c.HealAfter, CopyTimeout: c.CopyTimeout, NodeCopies: c.NodeCopies, ClusterCopies: c.ClusterCopies,
+		MaxVoters:         c.MaxVoters,
 		ReplicationFactor: c.ReplicationFactor,
 	}
 	if change != (topology.Settings{}) {
@@ -58,7 +59,8 @@ func (c *settings) Run(e *env) error {
 	}
 	in := now.Settings()
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
-	say(w, "heal-after\t%v\ncopy-timeout\t%v\nnode-copies\t%d\ncluster-copies\t%d %%\nmax-voters\t%d\nreplication-factor\t%d\n",
+	say(w, "heal-after\t%v\ncopy-timeout\t%v\nnode-copies\t%d\ncluster-copies\t%d "+
+		"%%\nmax-voters\t%d\nreplication-factor\t%d\n",
 		in.HealAfter, in.CopyTimeout, in.NodeCopies, in.ClusterCopies, in.MaxVoters, in.ReplicationFactor)
 	return w.Flush()
 }

@@ -119,7 +119,8 @@ func (c *status) fetch(ctx context.Context) (statusJSON, error) {
 		return statusJSON{}, c.stranger(c.Addr.base.JoinPath("cluster"), "with JSON of another shape")
 	}
 	var none *refused
-	if err := c.get(ctx, "consensus/leader", nil, &leader); err != nil && (!errors.As(err, &none) || none.Code != "no_leader") {
+	if err := c.get(ctx, "consensus/leader", nil, &leader); err != nil &&
+		(!errors.As(err, &none) || none.Code != "no_leader") {
 		return statusJSON{}, err
 	}
 	if stats.States[topology.StateUnknown] > 0 { // whom the node asked last is no news of them
@@ -132,7 +133,8 @@ func (c *status) fetch(ctx context.Context) (statusJSON, error) {
 	return statusJSON{
 		ID: d.ID, Name: d.Name, Version: d.Version, Leader: leader.ID, Nodes: nodes.Nodes,
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
-		Waiting: stats.Waiting, statusHeld: held, PartitionCount: d.Config.PartitionCount, ReplicationWant: d.Config.ReplicationFactor,
+		Waiting: stats.Waiting, statusHeld: held, PartitionCount: d.Config.PartitionCount,
+		ReplicationWant: d.Config.ReplicationFactor,
 	}, nil
 }
 
@@ -155,8 +157,12 @@ func printStatus(out io.Writer, s statusJSON) {
 	if leader == "" {
 		leader = "none known: an election is under way, or no quorum can be reached"
 	}
-	say(out, "cluster     %s (version %d)\nleader      %s\npartitions  %d:", s.Name, s.Version, leader, s.PartitionCount)
-	order := []topology.PartitionState{topology.StateHealthy, topology.StateDegraded, topology.StateMoving, topology.StateOffline, topology.StateUnplaced, "unknown"}
+	say(out, "cluster     %s (version %d)\nleader      %s\npartitions  %d:",
+		s.Name, s.Version, leader, s.PartitionCount)
+	order := []topology.PartitionState{
+		topology.StateHealthy, topology.StateDegraded, topology.StateMoving, topology.StateOffline,
+		topology.StateUnplaced, "unknown",
+	}
 	for _, state := range order {
 		if n := s.Partitions[state]; n > 0 {
 			say(out, " %d %s", n, state)

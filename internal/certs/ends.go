@@ -38,14 +38,17 @@ const (
 )
 
 // levels are how loud the log is.
-var levels = [...]slog.Level{mentioned: slog.LevelInfo, due: slog.LevelWarn, urgent: slog.LevelError, ended: slog.LevelError}
+var levels = [...]slog.Level{
+	mentioned: slog.LevelInfo, due: slog.LevelWarn, urgent: slog.LevelError, ended: slog.LevelError,
+}
 
 // near judges a certificate that lives for life and has left left, and says when to look
 // again: it may be nearer then. Pure.
 func near(life, left time.Duration) (how nearing, next time.Duration) {
 	next = askEvery
 	for n, bound := range [...]time.Duration{
-		far: math.MaxInt64, mentioned: mention, due: min(life/duePart, dueMost), urgent: min(life/urgentPart, urgentMost), ended: 0,
+		far: math.MaxInt64, mentioned: mention, due: min(life/duePart, dueMost),
+		urgent: min(life/urgentPart, urgentMost), ended: 0,
 	} {
 		if left <= bound {
 			how = nearing(n)
@@ -69,8 +72,14 @@ func (s *Store) ends() []end {
 	m := s.current()
 	leaf := m.cert.Leaf
 	return []end{
-		{s.c.Cert, leaf.NotAfter.Sub(leaf.NotBefore), leaf.NotAfter, "replace Cert and Key, the node need not restart", "the node's certificate"},
-		{s.c.CA, m.by.NotAfter.Sub(m.by.NotBefore), m.by.NotAfter, "add a new authority to the CA file of all nodes, then exchange their certificates", "the authority of the certificates"},
+		{
+			s.c.Cert, leaf.NotAfter.Sub(leaf.NotBefore), leaf.NotAfter,
+			"replace Cert and Key, the node need not restart", "the node's certificate",
+		},
+		{
+			s.c.CA, m.by.NotAfter.Sub(m.by.NotBefore), m.by.NotAfter, "add a new authority to the CA file of all " +
+				"nodes, then exchange their certificates", "the authority of the certificates",
+		},
 	}
 }
 
@@ -100,13 +109,15 @@ func (s *Store) Run(ctx context.Context) error {
 			left := e.at.Sub(now)
 			how, next := near(e.life, left)
 			pause = min(pause, next)
-			if last := said[e.file]; how > far && (how != last.how || !e.at.Equal(last.end) || now.Sub(last.said) >= sayEvery) {
+			if last := said[e.file]; how > far &&
+				(how != last.how || !e.at.Equal(last.end) || now.Sub(last.said) >= sayEvery) {
 				said[e.file] = remark{e.at, how, now}
 				what := " ends soon: "
 				if how == ended {
 					what = " has ended, and no new connection is taken: "
 				}
-				s.c.Logger.Log(ctx, levels[how], e.of+what+e.replace, "file", e.file, "not_after", e.at, "left", left.Round(time.Second))
+				s.c.Logger.Log(ctx, levels[how], e.of+what+e.replace, "file", e.file, "not_after", e.at,
+					"left", left.Round(time.Second))
 			}
 		}
 		if !wakeup.Sleep(ctx, pause) {

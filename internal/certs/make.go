@@ -54,7 +54,8 @@ func (ca Pair) Issue(r Request) (Pair, error) {
 		return Pair{}, errors.New("certs: the authority's certificate is not that of an authority")
 	}
 	if end := r.From.Add(r.For); end.After(parent.NotAfter) {
-		return Pair{}, fmt.Errorf("certs: the authority ends on %s, before the certificate would: ask for a shorter time, or make a new authority",
+		return Pair{}, fmt.Errorf("certs: the authority ends on %s, before the certificate would: "+
+			"ask for a shorter time, or make a new authority",
 			parent.NotAfter.UTC().Format(time.DateOnly))
 	}
 	t := template(r.CommonName, r.From, r.For)
@@ -69,7 +70,8 @@ func (ca Pair) Issue(r Request) (Pair, error) {
 	}
 	for _, host := range r.Hosts {
 		if host == r.Domain || strings.HasSuffix(host, "."+r.Domain) {
-			return Pair{}, fmt.Errorf("certs: host %s: names below %s are roles: name hosts as people know them", host, r.Domain)
+			return Pair{}, fmt.Errorf("certs: host %s: names below %s are roles: name hosts as people know them",
+				host, r.Domain)
 		}
 		if ip := net.ParseIP(host); ip != nil {
 			t.IPAddresses = append(t.IPAddresses, ip)

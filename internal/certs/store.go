@@ -91,7 +91,8 @@ func (s *Store) look() {
 	if err != nil {
 		if err.Error() != s.bad {
 			s.bad = err.Error()
-			s.c.Logger.Error("the certificates have changed and cannot be used: keeping the previous ones", "error", err)
+			s.c.Logger.Error("the certificates have changed and cannot be used: keeping the previous ones",
+				"error", err)
 		}
 		return
 	}
@@ -119,7 +120,8 @@ func (s *Store) read() (*material, error) {
 	}
 	for i, name := range []string{s.c.CA, s.c.Cert, s.c.Key} {
 		if m.stamp[i].size > maxFile {
-			return nil, fmt.Errorf("certs: %s has %d bytes, at most %d: is this a PEM file?", name, m.stamp[i].size, maxFile)
+			return nil, fmt.Errorf("certs: %s has %d bytes, at most %d: is this a PEM file?",
+				name, m.stamp[i].size, maxFile)
 		}
 	}
 	if m.roots, err = authorities(s.c.CA); err != nil {
@@ -165,10 +167,12 @@ func (s *Store) check(m *material) error {
 		}
 	}
 	if !hasRole(leaf, Node, s.c.Domain) {
-		return fmt.Errorf("it is no node's: it has the names %q and not %s: make one with `clusterkit cert node`", leaf.DNSNames, Node.Name(s.c.Domain))
+		return fmt.Errorf("it is no node's: it has the names %q and not %s: make one with `clusterkit cert node`",
+			leaf.DNSNames, Node.Name(s.c.Domain))
 	}
 	if ids := nodeIDs(leaf, s.c.Domain); len(ids) > 0 && !slices.Contains(ids, s.c.NodeID) {
-		return fmt.Errorf("it is for NodeID %s and not for %s: make one with `clusterkit cert node %s`", strings.Join(ids, ", "), s.c.NodeID, s.c.NodeID)
+		return fmt.Errorf("it is for NodeID %s and not for %s: make one with `clusterkit cert node %s`",
+			strings.Join(ids, ", "), s.c.NodeID, s.c.NodeID)
 	}
 	return nil
 }
@@ -209,7 +213,8 @@ func (s *Store) HTTPServer(mutual bool) *tls.Config {
 func (s *Store) server(auth tls.ClientAuthType, verify func(tls.ConnectionState) error) *tls.Config {
 	with := func(m *material) *tls.Config {
 		return &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.roots, ClientAuth: auth,
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.roots,
+			ClientAuth:       auth,
 			VerifyConnection: verify, SessionTicketsDisabled: true, NextProtos: []string{"http/1.1"},
 		}
 	}

@@ -21,7 +21,9 @@ func chains(shown []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUs
 	for _, c := range shown[1:] {
 		between.AddCert(c)
 	}
-	return shown[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage}})
+	return shown[0].Verify(x509.VerifyOptions{
+		Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage},
+	})
 }
 
 // vouched returns until when one of the authorities vouches for what was shown; or why none does.
@@ -60,7 +62,8 @@ func (c *secured) watch(by *Store) {
 		if now != roots || !time.Now().Before(until) {
 			var err error
 			if until, err = vouched(c.ConnectionState().PeerCertificates, now); err != nil {
-				by.c.Logger.Warn("closing a connection: its certificate has expired or is no longer trusted", "remote", c.raw.RemoteAddr().String(), "error", err)
+				by.c.Logger.Warn("closing a connection: its certificate has expired or is no longer trusted",
+					"remote", c.raw.RemoteAddr().String(), "error", err)
 				layers.Reset(c.raw) // whoever has it finds it so
 				return
 			}

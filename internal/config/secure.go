@@ -61,7 +61,8 @@ func (s *Config) setSecurity(bad func(string, ...any)) {
 	}
 	if len(s.GossipKeys) == 0 && Exposed(s.GossipAddr) {
 		bad("GossipKeys are required: GossipAddr %s is not a loopback address, and whoever reaches it could declare "+
-			"nodes dead: make a key with `clusterkit keys generate` and set GossipKeys, or Insecure: true on a network that you trust",
+			"nodes dead: make a key with `clusterkit keys generate` and set GossipKeys, or Insecure: "+
+			"true on a network that you trust",
 			s.GossipAddr)
 	}
 }

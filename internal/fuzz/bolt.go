@@ -21,12 +21,15 @@ func BeyondItsPage(file []byte) []byte {
 	for at := 2 * page; at+page < len(file); at += page {
 		p := file[at:]
 		n := int(binary.NativeEndian.Uint16(p[count:]))
-		if binary.NativeEndian.Uint64(p) != uint64(at/page) || binary.NativeEndian.Uint16(p[flags:]) != values || n == 0 { //#nosec G115 -- a page's number
+		//#nosec G115 -- a page's number
+		if binary.NativeEndian.Uint64(p) != uint64(at/page) ||
+			binary.NativeEndian.Uint16(p[flags:]) != values || n == 0 {
 			continue
 		}
 		ends := (1 + int(binary.NativeEndian.Uint32(p[overflow:]))) * page
 		own := header + (n-1)*element
-		begins := own + int(binary.NativeEndian.Uint32(p[own+position:])) + int(binary.NativeEndian.Uint32(p[own+key:]))
+		begins := own + int(binary.NativeEndian.Uint32(p[own+position:])) +
+			int(binary.NativeEndian.Uint32(p[own+key:]))
 		binary.NativeEndian.PutUint32(p[own+value:], uint32(ends-begins+1)) //#nosec G115 -- a page has some KiB
 	}
 	return file

@@ -66,7 +66,10 @@ func (h *History) Keep(t *topology.Topology, most int) {
 // until returns a step as it is remembered once another one follows.
 func until(last Step, next *topology.Topology) past {
 	bare := *last.Topology
-	p := past{Step: Step{&bare, last.Learned}, partitions: bare.Partitions, whole: len(bare.Partitions) != len(next.Partitions)}
+	p := past{
+		Step: Step{&bare, last.Learned}, partitions: bare.Partitions,
+		whole: len(bare.Partitions) != len(next.Partitions),
+	}
 	if bare.Partitions = nil; p.whole {
 		return p
 	}

@@ -69,7 +69,8 @@ func create(path string) error {
 // read returns the token in a file. Whoever can write to a file of this account's knows
 // nothing that it does not; ours has it be such a one.
 func read(path string, ours bool) (string, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|noWait, 0) //#nosec G304 -- a file of this name alone, and what is in it is told to nobody
+	//#nosec G304 -- a file of this name alone, and what is in it is told to nobody
+	f, err := os.OpenFile(path, os.O_RDONLY|noWait, 0)
 	if err != nil {
 		return "", err
 	}
@@ -81,7 +82,8 @@ func read(path string, ours bool) (string, error) {
 	case !info.Mode().IsRegular():
 		return "", fmt.Errorf("%s is no file", path)
 	case ours && (!owned(info) || info.Mode()&0o007 != 0):
-		return "", fmt.Errorf("%s is not this account's alone, so that anybody may have made it: run as the account that the node has", path)
+		return "", fmt.Errorf("%s is not this account's alone, so that anybody may have made it: "+
+			"run as the account that the node has", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxToken+1))
 	if err != nil {

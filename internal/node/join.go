@@ -80,8 +80,8 @@ func (b *base) enter(ctx context.Context) (joinTarget, error) {
 			switch e, _, err := b.ask(ctx, s.Joins); {
 			case err != nil: // the log knows the members, and so will gossip
 			case e.ClusterID != id:
-				w.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: correct one "+
-					"of them, or wipe the whole DataDir to join as a new node",
+				w.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
+					"correct one of them, or wipe the whole DataDir to join as a new node",
 					ErrRefused, s.DataDir, id, s.JoinAddr, e.ClusterID)
 			default:
 				w.seeds = e.GossipAddrs

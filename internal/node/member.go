@@ -85,12 +85,14 @@ func (n *Node) launch(w joinTarget) (err error) {
 	wake, _ := r.news.Subscribe()
 	r.leases = lease.New(lease.Config{
 		Self:    r.record.Run(),
-		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock, Fit: r.store.Fit,
+		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock,
+		Fit:  r.store.Fit,
 		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
 	})
 	wake, _ = r.news.Subscribe()
 	r.loop = rebalance.NewLoop(rebalance.LoopConfig{
-		Store: r.store, Members: r.gossip.Members, Lease: r.leases.Of, WaitVersion: r.client.WaitVersion, Self: r.record.UUID,
+		Store: r.store, Members: r.gossip.Members, Lease: r.leases.Of, WaitVersion: r.client.WaitVersion,
+		Self:     r.record.UUID,
 		Settings: s.Settings, Wake: wake, Logger: r.Logger,
 	})
 	r.hooks.SetSelf(r.record.UUID, r.record.Incarnation, r)
@@ -125,7 +127,8 @@ func (m *member) open(w joinTarget) error {
 		Identity: m.identity,
 		Streams:  m.port.Streams(peer.Raft),
 		Address:  m.record.RaftAddr, Resolve: m.resolve, Elsewhere: m.elsewhere, Speaks: m.authenticate,
-		Silent: func(term uint64) bool { return m.leases.Silent(term) }, // who asks comes by the port, which does not run yet
+		// m.leases is set before the port runs, and so before this is called.
+		Silent: func(term uint64) bool { return m.leases.Silent(term) },
 		Logger: s.Logger,
 	})
 	switch {
@@ -277,7 +280,8 @@ func (m *member) logLosses(prev *view, t *topology.Topology) {
 	}
 	for _, p := range topology.Losses(prev.topology, t) {
 		if p.Primary == m.record.ID {
-			m.Logger.Error("data is lost: all in-sync replicas of a partition are gone, and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
+			m.Logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
+				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
 }
@@ -341,7 +345,8 @@ func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
 	if since < unsureFor {
 		return
 	}
-	m.Logger.Warn("no quorum confirms this leader, transferring leadership: check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
+	m.Logger.Warn("no quorum confirms this leader, transferring leadership: "+
+		"check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
 	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
 	if err := m.store.TransferLeadership(ctx); err != nil {

@@ -235,7 +235,8 @@ func (n *Node) serveHTTP() error {
 		return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w (is another process using it? choose another "+
 			"HTTPAddr)", addr, err)
 	default:
-		n.Logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying", "http_addr", addr, "error", err)
+		n.Logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying",
+			"http_addr", addr, "error", err)
 	}
 	n.settings.warnOfAccess()
 	n.settings.HTTPAddr = n.advertisedHTTP(opened)

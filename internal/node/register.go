@@ -141,7 +141,9 @@ func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
 		cancel()
 		seeking.Wait()
 	}()
-	res, err := m.propose(ctx, topology.RegisterNode{Node: m.record, Tells: m.position.Load() != nil, Leaving: leaving})
+	res, err := m.propose(ctx, topology.RegisterNode{
+		Node: m.record, Tells: m.position.Load() != nil, Leaving: leaving,
+	})
 	if leaving && errors.Is(cmp.Or(err, res.Err()), topology.ErrNotFound) {
 		return ErrLeft // and the record is gone: it must not join anew
 	}

@@ -126,6 +126,7 @@ func (s *settings) warnOfAccess() {
 	case a.Anyone:
 		s.Logger.Warn("anybody who reaches HTTPAddr can operate the cluster: set AuthToken", "http", s.HTTPAddr)
 	default:
-		s.Logger.Info("operations over HTTP need read access to DataDir: set AuthToken to allow others", "http", s.HTTPAddr)
+		s.Logger.Info("operations over HTTP need read access to DataDir: set AuthToken to allow others",
+			"http", s.HTTPAddr)
 	}
 }

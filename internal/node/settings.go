@@ -38,7 +38,8 @@ func (s *settings) compare(t *topology.Topology) {
 	for _, err := range s.Differences(t.Config, t.Hash) {
 		s.Logger.Warn("an option has no effect", "reason", err)
 	}
-	if c := s.Config.Config; c != nil && c.PartitionCount != t.Config.PartitionCount && t.Config.SplitFrom(c.PartitionCount) {
+	if c := s.Config.Config; c != nil && c.PartitionCount != t.Config.PartitionCount &&
+		t.Config.SplitFrom(c.PartitionCount) {
 		s.Logger.Warn("an option has no effect: the cluster's partitions were split since it was founded",
 			"asked_for", c.PartitionCount, "cluster", t.Config.PartitionCount)
 	}

@@ -101,7 +101,8 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 			}
 		}
 		if took := time.Since(began); took > slowSplit {
-			m.Logger.Warn("the application was slow to split its data, and writes had to wait", "partitions", 2*h.count,
+			m.Logger.Warn("the application was slow to split its data, and writes had to wait",
+				"partitions", 2*h.count,
 				"took", took.Round(time.Millisecond).String())
 		}
 	}
@@ -111,7 +112,8 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 // run calls the hooks for all partitions. The caller holds the lock.
 func (h *splitter) run(ctx context.Context, hash string) error {
 	if len(h.split) < h.keepers {
-		return errors.New("this program needs an OnSplit for each OnTransition and OnPartitionChange: the one before it had them")
+		return errors.New("this program needs an OnSplit for each OnTransition and OnPartitionChange: " +
+			"the one before it had them")
 	}
 	if len(h.split) == 0 {
 		return nil
@@ -200,8 +202,8 @@ func (n *Node) SplitPartitions(ctx context.Context, count int) error {
 	}
 	return n.await(ctx, func(t *topology.Topology) (bool, error) {
 		if t.Splitting == nil && len(t.Partitions) < count {
-			return false, topology.OutcomeConflict.Errorf("the split was called off, and nothing has changed: a write " +
-				"took too long, or a node was lost; try again")
+			return false, topology.OutcomeConflict.Errorf("the split was called off, and nothing has changed: " +
+				"a write took too long, or a node was lost; try again")
 		}
 		return t.Splitting == nil, nil
 	}, func() string { return "writes that are under way hold the split up" })

@@ -178,7 +178,8 @@ func unsettled(t *topology.Topology, node string, fresh bool) string {
 		case p.Primary == "":
 		case own != nil && own.State == topology.ReplicaLearner:
 			return p.ID + " is still copying"
-		case fresh && t.Pause == nil && t.Settings.HealAfter >= 0 && t.Live(p) < min(2, t.Config.ReplicationFactor, active):
+		case fresh && t.Pause == nil && t.Settings.HealAfter >= 0 &&
+			t.Live(p) < min(2, t.Config.ReplicationFactor, active):
 			return p.ID + " has a single live copy"
 		}
 	}

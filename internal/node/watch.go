@@ -75,7 +75,8 @@ func (n *Node) Watch(ctx context.Context, from uint64) iter.Seq2[topology.Update
 			if errors.Is(err, ErrCompacted) {
 				yield(topology.Update{}, err)
 			}
-			if err != nil || !yield(topology.Update{Before: seen, After: now, Changes: topology.Diff(seen, now)}, nil) {
+			if err != nil ||
+				!yield(topology.Update{Before: seen, After: now, Changes: topology.Diff(seen, now)}, nil) {
 				return
 			}
 			seen = now

@@ -96,7 +96,9 @@ func (c *Client) call(ctx context.Context, method, addr, path string, body []byt
 	// Whether a byte of the request left this node decides between "nothing
 	// was done" and "unknown".
 	var sent atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent.Store(true) }})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { sent.Store(true) },
+	})
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, bytes.NewReader(body))
 	if err != nil {
 		return topology.OutcomeUnavailable.Errorf("cannot reach %s: %w", addr, err)

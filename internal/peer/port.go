@@ -101,7 +101,8 @@ type Port struct {
 func Listen(c Config) (*Port, error) {
 	l, err := c.Network.Listen(c.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("peer: listen on RaftAddr %s: %w (is another process using it? choose another RaftAddr)", c.Addr, err)
+		return nil, fmt.Errorf("peer: listen on RaftAddr %s: "+
+			"%w (is another process using it? choose another RaftAddr)", c.Addr, err)
 	}
 	c.Limits = c.Limits.withDefaults()
 	l = strangers.New("RaftAddr", c.Limits.Strangers, c.Logger).Listener(l)
@@ -117,7 +118,9 @@ func Listen(c Config) (*Port, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for _, k := range []Kind{Raft, Calls, Link, Lease, App} {
-		p.streams[k] = &streams{addr: l.Addr(), ended: p.ctx.Done(), conns: make(chan net.Conn, backlog), closed: make(chan struct{})}
+		p.streams[k] = &streams{
+			addr: l.Addr(), ended: p.ctx.Done(), conns: make(chan net.Conn, backlog), closed: make(chan struct{}),
+		}
 	}
 	return p, nil
 }
@@ -186,7 +189,8 @@ func (p *Port) dispatch(s *stream) {
 var (
 	errNoStream = errors.New("it is not a ClusterKit stream")
 	errForeign  = errors.New("it belongs to another cluster")
-	errUnproven = errors.New("it does not prove that it may read this node's DataDir: run the nodes of a machine with one account, or set TLS, or Insecure, on all of them")
+	errUnproven = errors.New("it does not prove that it may read this node's DataDir: " +
+		"run the nodes of a machine with one account, or set TLS, or Insecure, on all of them")
 )
 
 // greet is what both sides do before a stream is one: TLS, if the port is
@@ -240,8 +244,9 @@ func (p *Port) hear(ctx context.Context, s *stream, preamble []byte) error {
 // and health checks do that.
 func vanished(err error) bool {
 	var timeout net.Error
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) ||
-		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.As(err, &timeout) && timeout.Timeout()
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, net.ErrClosed) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, context.Canceled) || errors.As(err, &timeout) && timeout.Timeout()
 }
 
 // Close stops accepting and closes streams that nobody has accepted. Streams

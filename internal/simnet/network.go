@@ -48,8 +48,10 @@ type Network struct {
 // and packets take 0.2 to 0.4 ms.
 func New(seed uint64) *Network {
 	return &Network{
-		rng: rand.New(rand.NewPCG(seed, 0)), hosts: make(map[string]*Host), cut: make(map[[2]string]bool),
-		rates: make(map[string]int), to: make(map[string]int), busy: make(map[string]time.Time), room: make(map[string]int), //#nosec G404 -- a seed repeats the network
+		rng:   rand.New(rand.NewPCG(seed, 0)), //#nosec G404 -- a seed repeats the network
+		hosts: make(map[string]*Host), cut: make(map[[2]string]bool),
+		rates: make(map[string]int), to: make(map[string]int), busy: make(map[string]time.Time),
+		room:  make(map[string]int),
 		delay: 200 * time.Microsecond, jitter: 200 * time.Microsecond,
 	}
 }

@@ -71,7 +71,9 @@ func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	}
 	u, ok := to.(*net.UDPAddr)
 	if !ok {
-		return 0, &net.OpError{Op: "write", Net: "sim", Err: &net.AddrError{Err: "not a UDP address", Addr: to.String()}}
+		return 0, &net.OpError{
+			Op: "write", Net: "sim", Err: &net.AddrError{Err: "not a UDP address", Addr: to.String()},
+		}
 	}
 	n := p.host.network
 	ip := u.IP.String()

@@ -176,7 +176,8 @@ func (l *listener) Accept() (net.Conn, error) {
 			l.room.spare()
 		}
 		if suppressed, say := l.room.say(); say {
-			l.room.logger.Warn("cannot accept connections, retrying", "at", l.room.name, "error", err, "suppressed", suppressed)
+			l.room.logger.Warn("cannot accept connections, retrying",
+				"at", l.room.name, "error", err, "suppressed", suppressed)
 		}
 		wakeup.Sleep(l.ctx, pause)
 	}

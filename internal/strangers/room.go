@@ -115,7 +115,8 @@ func (r *Room) relieve() {
 		reason := Full
 		if conns < r.conns {
 			reason = Files
-			attrs = append(attrs, "reason", "too many open files: raise the limit of this process (ulimit -n)", "limit", files)
+			attrs = append(attrs, "reason", "too many open files: raise the limit of this process (ulimit -n)",
+				"limit", files)
 		}
 		c.Refuse(reason)
 		if suppressed, ok := r.say(); ok {
@@ -130,7 +131,8 @@ func (r *Room) relieve() {
 func (r *Room) longestSilent() *Conn {
 	first := r.in[0]
 	for _, c := range r.in[1:] {
-		if c.host.weight > first.host.weight || c.host.weight == first.host.weight && c.heard.Load() < first.heard.Load() {
+		if c.host.weight > first.host.weight ||
+			c.host.weight == first.host.weight && c.heard.Load() < first.heard.Load() {
 			first = c
 		}
 	}

@@ -114,7 +114,9 @@ func (s *Switch) Listen(protocol string) (net.Listener, bool) {
 
 // Run greets the streams that a listener accepts, until ctx ends, and closes
 // all listeners for protocols then. Speaks says why a connection does not speak for a node.
-func (s *Switch) Run(ctx context.Context, from net.Listener, self string, speaks func(conn net.Conn, nodeID string) error) error {
+func (s *Switch) Run(
+	ctx context.Context, from net.Listener, self string, speaks func(conn net.Conn, nodeID string) error,
+) error {
 	var greeted sync.WaitGroup
 	defer greeted.Wait()
 	defer s.Close()

@@ -38,7 +38,9 @@ func readTree(ctx context.Context, root string, limit int) ([]entry, error) {
 		if err != nil {
 			return err
 		}
-		out = append(out, entry{key: path, value: fmt.Sprintf("%d bytes, xxhash64 %016x", len(content), xxhash.Sum64(content))})
+		out = append(out, entry{
+			key: path, value: fmt.Sprintf("%d bytes, xxhash64 %016x", len(content), xxhash.Sum64(content)),
+		})
 		return nil
 	})
 	return out, err

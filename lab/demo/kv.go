@@ -34,7 +34,9 @@ type kv struct {
 }
 
 func newKV(nodes []*procs.Node) *kv {
-	return &kv{nodes: nodes, http: &http.Client{Timeout: oneTry, Transport: &http.Transport{MaxIdleConnsPerHost: workers}}}
+	return &kv{
+		nodes: nodes, http: &http.Client{Timeout: oneTry, Transport: &http.Transport{MaxIdleConnsPerHost: workers}},
+	}
 }
 
 // errAbsent is a key that no node has.

@@ -34,7 +34,9 @@ func run(ctx context.Context, o options, began time.Time) error {
 	if err != nil {
 		return err
 	}
-	c, err := procs.New(procs.Config{Binary: o.binary, Dir: dir, Nodes: o.nodes, Partitions: o.partitions, Replicas: 3})
+	c, err := procs.New(procs.Config{
+		Binary: o.binary, Dir: dir, Nodes: o.nodes, Partitions: o.partitions, Replicas: 3,
+	})
 	if err != nil {
 		return err
 	}
@@ -53,7 +55,9 @@ func run(ctx context.Context, o options, began time.Time) error {
 }
 
 func (d *demo) all(ctx context.Context) error {
-	for _, part := range []func(context.Context) error{d.form, d.load, d.awaitVoters, d.losePrimary, d.loseLeader, d.restore, d.verify} {
+	for _, part := range []func(context.Context) error{
+		d.form, d.load, d.awaitVoters, d.losePrimary, d.loseLeader, d.restore, d.verify,
+	} {
 		if err := part(ctx); err != nil {
 			return err
 		}
@@ -72,7 +76,8 @@ func (d *demo) form(ctx context.Context) error {
 	if err := d.cluster.Form(ctx); err != nil {
 		return err
 	}
-	line("formed, balanced and in-sync after %.1f s; dashboard: http://%s/ui", time.Since(start).Seconds(), d.cluster.Nodes[0].HTTP)
+	line("formed, balanced and in-sync after %.1f s; dashboard: http://%s/ui",
+		time.Since(start).Seconds(), d.cluster.Nodes[0].HTTP)
 	return d.table(ctx)
 }
 
@@ -99,7 +104,8 @@ func (d *demo) load(ctx context.Context) error {
 	if d.entries, err = readTree(ctx, root, d.limit); err != nil {
 		return err
 	}
-	step(d.began, "Loading %d files of %s: path → size and xxhash, through any node, fsynced on 3 nodes each", len(d.entries), root)
+	step(d.began, "Loading %d files of %s: path → size and xxhash, through any node, fsynced on 3 nodes each",
+		len(d.entries), root)
 	b := newBar("acknowledged", len(d.entries))
 	if err := each(ctx, d.entries, d.kv.set, b.set); err != nil {
 		return err
@@ -121,7 +127,8 @@ func (d *demo) awaitVoters(ctx context.Context) error {
 	if err := d.cluster.AwaitVoters(ctx, want); err != nil {
 		return err
 	}
-	line("%d nodes vote in Raft (waited %.1f s: a new node votes when it has been stable for 10 s)", want, time.Since(start).Seconds())
+	line("%d nodes vote in Raft (waited %.1f s: a new node votes when it has been stable for 10 s)",
+		want, time.Since(start).Seconds())
 	return nil
 }
 
@@ -191,7 +198,9 @@ func (d *demo) kill(ctx context.Context, victim *procs.Node, key string) error {
 	})
 	var first time.Time
 	err := w.Until(ctx, "all survivors to see new primaries", func(v procs.Views) bool {
-		if first.IsZero() && v.Any(func(m *topology.Document) bool { return procs.Status(m, victim.ID) == topology.NodeDown.String() }) {
+		if first.IsZero() && v.Any(func(m *topology.Document) bool {
+			return procs.Status(m, victim.ID) == topology.NodeDown.String()
+		}) {
 			first = time.Now()
 		}
 		return v.NoPrimary(victim.ID)
@@ -246,7 +255,8 @@ func (d *demo) restore(ctx context.Context) error {
 			moved++
 		}
 	}
-	line("back, caught up and balanced after %.1f s; replicas that moved to another node: %d", time.Since(start).Seconds(), moved)
+	line("back, caught up and balanced after %.1f s; replicas that moved to another node: %d",
+		time.Since(start).Seconds(), moved)
 	if moved > 0 {
 		return fmt.Errorf("%d partitions have replicas on other nodes than before", moved)
 	}
@@ -298,7 +308,8 @@ func (d *demo) verify(ctx context.Context) error {
 func (d *demo) leaveRunning(ctx context.Context, dir string) {
 	step(d.began, "The cluster stays until Ctrl-C. Logs and data: %s", dir)
 	for _, n := range d.cluster.Nodes {
-		line("%s  pid %-7d dashboard http://%s/ui   store http://%s/kv/get?key=fmt/print.go", n.ID, n.PID(), n.HTTP, n.KV)
+		line("%s  pid %-7d dashboard http://%s/ui   store http://%s/kv/get?key=fmt/print.go",
+			n.ID, n.PID(), n.HTTP, n.KV)
 	}
 	<-ctx.Done()
 }

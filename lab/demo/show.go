@@ -42,7 +42,8 @@ func (b *bar) set(done int) {
 	b.last = time.Now()
 	const width = 40
 	full := width * done / max(b.total, 1)
-	fmt.Printf("\r         %s [%s%s] %d/%d", b.what, strings.Repeat("█", full), strings.Repeat("·", width-full), done, b.total)
+	fmt.Printf("\r         %s [%s%s] %d/%d", b.what, strings.Repeat("█", full), strings.Repeat("·", width-full),
+		done, b.total)
 }
 
 // finish ends the bar and prints the rate.

@@ -54,14 +54,16 @@ func (r *Report) Check(w io.Writer, before *Report, beside string, less, more []
 			}
 			was, _ := median(old)
 			is, _ := median(now)
-			_, _ = fmt.Fprintf(w, "%-26s %-24s %8.2f %8.2f %8.2f %8.2f%s\n", e.label(), figure, was, is, noise, gap, verdict)
+			_, _ = fmt.Fprintf(w, "%-26s %-24s %8.2f %8.2f %8.2f %8.2f%s\n",
+				e.label(), figure, was, is, noise, gap, verdict)
 		}
 	}
 	switch {
 	case compared == 0:
 		return fmt.Errorf("the two runs have nothing to compare beside %s", beside)
 	case worse > 0:
-		return fmt.Errorf("%d of %d ratios are worse than on %s, by more than noise", worse, compared, before.Date.Format("2 January 2006"))
+		return fmt.Errorf("%d of %d ratios are worse than on %s, by more than noise",
+			worse, compared, before.Date.Format("2 January 2006"))
 	}
 	return nil
 }

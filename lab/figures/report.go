@@ -49,7 +49,9 @@ type Entry struct {
 
 // New returns the report of a run that begins now, on this machine.
 func New(command string, versions ...string) *Report {
-	return &Report{Command: command, Date: time.Now().UTC().Truncate(time.Second), Machine: machine(), Versions: versions}
+	return &Report{
+		Command: command, Date: time.Now().UTC().Truncate(time.Second), Machine: machine(), Versions: versions,
+	}
 }
 
 // machine says what this is.
@@ -169,9 +171,11 @@ func (r *Report) Save(root, name, page string) error {
 	var md, svg strings.Builder
 	err = errors.Join(r.Page(&md, page), r.Page(&svg, plot))
 	for path, text := range map[string]string{
-		"bench/results/" + name + ".json": string(text) + "\n", "docs/" + name + ".md": md.String(), "docs/" + name + ".svg": svg.String(),
+		"bench/results/" + name + ".json": string(text) + "\n", "docs/" + name + ".md": md.String(),
+		"docs/" + name + ".svg": svg.String(),
 	} {
-		err = errors.Join(err, os.WriteFile(filepath.Join(root, path), []byte(text), 0o644)) //#nosec G306 -- for everybody
+		//#nosec G306 -- for everybody
+		err = errors.Join(err, os.WriteFile(filepath.Join(root, path), []byte(text), 0o644))
 	}
 	return err
 }

@@ -177,7 +177,8 @@ func (h *History) String() string {
 		if o.Return != math.MaxInt64 {
 			end = time.Duration(o.Return).String()
 		}
-		fmt.Fprintf(&b, "%3d %12v %12s %s\n", o.ClientId, time.Duration(o.Call), end, model.DescribeOperation(o.Input, o.Output))
+		fmt.Fprintf(&b, "%3d %12v %12s %s\n",
+			o.ClientId, time.Duration(o.Call), end, model.DescribeOperation(o.Input, o.Output))
 	}
 	return b.String()
 }

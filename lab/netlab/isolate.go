@@ -50,7 +50,8 @@ func Isolate() (inside bool, code int, err error) {
 	// The death signal is sent when the thread that started the child ends.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...) //#nosec G204 G702 -- this very program with its own arguments
+	//#nosec G204 G702 -- this very program with its own arguments
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Env = append(os.Environ(), isolated+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr

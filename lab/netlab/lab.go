@@ -83,8 +83,10 @@ func (l *Lab) connect(h *Host, addr netip.Addr) error {
 	h.addr, l.byAddr[addr] = addr, h
 	for i, other := range l.hosts {
 		n := uint64(len(l.hosts))
-		l.wires[[2]*Host{h, other}] = &wire{rng: rand.New(rand.NewPCG(l.seed, n<<32|uint64(i)))} //#nosec G404 -- a seed repeats the faults
-		l.wires[[2]*Host{other, h}] = &wire{rng: rand.New(rand.NewPCG(l.seed, uint64(i)<<32|n))} //#nosec G404 -- a seed repeats the faults
+		//#nosec G404 -- a seed repeats the faults
+		l.wires[[2]*Host{h, other}] = &wire{rng: rand.New(rand.NewPCG(l.seed, n<<32|uint64(i)))}
+		//#nosec G404 -- a seed repeats the faults
+		l.wires[[2]*Host{other, h}] = &wire{rng: rand.New(rand.NewPCG(l.seed, uint64(i)<<32|n))}
 	}
 	l.hosts = append(l.hosts, h)
 	l.tasks.Go(func() { l.pump(h) })

@@ -84,7 +84,8 @@ func (w *wire) decide(size int, now time.Time) fate {
 		w.counts.Duplicated++
 	}
 	if corrupt < l.Corrupt && size > headers {
-		f.at, f.bit = headers+int(place%uint64(size-headers)), 1<<(place>>32%8) //#nosec G115 -- size is above headers, the rest is below size
+		//#nosec G115 -- size is above headers, the rest is below size
+		f.at, f.bit = headers+int(place%uint64(size-headers)), 1<<(place>>32%8)
 		w.counts.Corrupted++
 	}
 	if wait > 0 {

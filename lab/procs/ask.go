@@ -138,7 +138,8 @@ func (c *Cluster) AwaitVoters(ctx context.Context, n int) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("procs: waiting for %d voters, there are %v: %w", n, answer.Voters, errors.Join(ctx.Err(), err))
+			return fmt.Errorf("procs: waiting for %d voters, there are %v: %w",
+				n, answer.Voters, errors.Join(ctx.Err(), err))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -124,7 +124,8 @@ func (p *Process) Pause() error {
 func stopped(pid int) bool {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	for _, path := range threads {
-		if b, err := os.ReadFile(path); err == nil && !strings.Contains(string(b), "State:\tT") { //#nosec G304 -- below /proc
+		//#nosec G304 -- below /proc
+		if b, err := os.ReadFile(path); err == nil && !strings.Contains(string(b), "State:\tT") {
 			return false
 		}
 	}

@@ -15,7 +15,9 @@ func (s *solver) readBarred() {
 	if s.Barred == nil {
 		return
 	}
-	b := &bars{of: make([][]int32, len(s.Barred)), count: make([]int64, len(s.Nodes)), zoneCap: make([]int32, len(s.Barred))}
+	b := &bars{
+		of: make([][]int32, len(s.Barred)), count: make([]int64, len(s.Nodes)), zoneCap: make([]int32, len(s.Barred)),
+	}
 	s.barred = b
 	few := Conflict{Kind: TooFewNodes, Got: s.ReplicationFactor}
 	crowded := Conflict{Kind: ZonesTooSmall, Want: int(s.zoneCap), Got: int(s.zoneCap)}

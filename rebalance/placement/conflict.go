@@ -44,13 +44,16 @@ type Conflict struct {
 func (c Conflict) String() string {
 	switch c.Kind {
 	case TooFewNodes:
-		return fmt.Sprintf("%d replicas wanted, but the nodes allow only %d: add nodes or uncordon some", c.Want, c.Got)
+		return fmt.Sprintf("%d replicas wanted, but the nodes allow only %d: add nodes or uncordon some",
+			c.Want, c.Got)
 	case ZonesTooSmall:
-		return fmt.Sprintf("zones are too small for %d replicas of a partition each: up to %d share a zone", c.Want, c.Got)
+		return fmt.Sprintf("zones are too small for %d replicas of a partition each: up to %d share a zone",
+			c.Want, c.Got)
 	case ZoneOutweighed:
 		return fmt.Sprintf("zone %q should hold %d replicas by weight, its cap allows %d", c.Zone, c.Want, c.Got)
 	case NodeOutweighed:
-		return fmt.Sprintf("node %q should hold %d replicas by weight, one per partition makes %d", c.Node, c.Want, c.Got)
+		return fmt.Sprintf("node %q should hold %d replicas by weight, one per partition makes %d",
+			c.Node, c.Want, c.Got)
 	case ReplicasUneven:
 		return fmt.Sprintf("node %q should hold %d replicas, it holds %d", c.Node, c.Want, c.Got)
 	case PrimariesUneven:

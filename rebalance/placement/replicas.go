@@ -135,12 +135,14 @@ func (s *solver) compareWeights() {
 	for z, w := range zoneWeight {
 		limit := s.zoneLimit(int32(z)) //#nosec G115 -- there are no more zones than nodes
 		if asked := ceilDiv(total*w, weight); asked > limit {
-			s.conflicts = append(s.conflicts, Conflict{Kind: ZoneOutweighed, Zone: s.zones[z], Want: int(asked), Got: int(limit)})
+			s.conflicts = append(s.conflicts,
+				Conflict{Kind: ZoneOutweighed, Zone: s.zones[z], Want: int(asked), Got: int(limit)})
 		}
 	}
 	for n, w := range s.weight {
 		if asked := ceilDiv(total*w, weight); asked > partitions {
-			s.conflicts = append(s.conflicts, Conflict{Kind: NodeOutweighed, Node: s.node(int32(n)).Key, Want: int(asked), Got: int(partitions)})
+			s.conflicts = append(s.conflicts,
+				Conflict{Kind: NodeOutweighed, Node: s.node(int32(n)).Key, Want: int(asked), Got: int(partitions)})
 		}
 	}
 }

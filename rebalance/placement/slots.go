@@ -119,7 +119,8 @@ func (s *solver) rekey(n int32) {
 	if s.load[n] < q.hi && (s.may != nil || s.receive[n]) {
 		const levelBits = 31
 		level := uint64(float64(s.load[n]+1) / q.share * (1 << 16))
-		key = min(level, 1<<levelBits-1)<<32 | s.tie(n)&0xffff<<16 | uint64(n) //#nosec G115 -- a node has a number from 0
+		//#nosec G115 -- a node has a number from 0
+		key = min(level, 1<<levelBits-1)<<32 | s.tie(n)&0xffff<<16 | uint64(n)
 		if s.load[n] >= q.lo {
 			key |= 1 << 63
 		}

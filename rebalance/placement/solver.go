@@ -81,7 +81,8 @@ func (s *solver) plan() {
 	for n, q := range s.quota {
 		want := min(max(s.load[n], q.lo), q.hi)
 		if s.load[n] != want {
-			s.conflicts = append(s.conflicts, Conflict{Kind: s.uneven, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
+			s.conflicts = append(s.conflicts,
+				Conflict{Kind: s.uneven, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
 		}
 	}
 }
