@@ -1,6 +1,7 @@
 package clusterkit_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"go/ast"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"unicode/utf8"
 )
 
 const module = "github.com/skshohagmiah/clusterkit"
@@ -24,9 +26,14 @@ const module = "github.com/skshohagmiah/clusterkit"
 // import. An arrow that is not here is a mistake, or a decision to be made in
 // ARCHITECTURE.md first.
 var rooms = map[string][]string{
-	"":                    {"topology", "hooks", "http", "internal/config", "internal/node"}, // hooks and http for their types
-	"internal/config":     {"topology", "ring", "internal/certs", "internal/lease"},
-	"internal/node":       {"topology", "ring", "gossip", "raftstore", "rebalance", "hooks", "http", "internal/config", "internal/certs", "internal/history", "internal/inflight", "internal/lease", "internal/peer", "internal/quick", "internal/streams"},
+	// hooks and http for their types
+	"":                {"topology", "hooks", "http", "internal/config", "internal/node"},
+	"internal/config": {"topology", "ring", "internal/certs", "internal/lease"},
+	"internal/node": {
+		"topology", "ring", "gossip", "raftstore", "rebalance", "hooks", "http", "internal/config", "internal/certs",
+		"internal/history", "internal/inflight", "internal/lease", "internal/peer", "internal/quick",
+		"internal/streams",
+	},
 	"topology":            {},
 	"ring":                {},
 	"rebalance/placement": {"ring"},
@@ -35,31 +42,33 @@ var rooms = map[string][]string{
 	"raftstore":           {"topology", "ring"},
 	"hooks":               {"topology", "ring"},
 	"http":                {"topology", "ring", "internal/history", "internal/streams"},
-	"client":              {"topology", "ring", "internal/certs", "internal/bearer", "internal/quick", "internal/streams"},
-	"deploy/monitoring":   {},
-	"cmd/clusterkit":      {"topology", "raftstore", "internal/certs", "internal/bearer"},
-	"internal/wakeup":     {},
-	"internal/bearer":     {},
-	"internal/bubble":     {},
-	"internal/browser":    {},
-	"internal/local":      {},
-	"internal/certs":      {},
-	"internal/certstest":  {"", "internal/certs"},
-	"internal/closed":     {},
-	"internal/dial":       {},
-	"internal/timelimit":  {},
-	"internal/fuzz":       {},
-	"internal/lease":      {"topology", "ring"},
-	"internal/peer":       {"topology", "ring"},
-	"internal/history":    {"topology"},
-	"internal/inflight":   {},
-	"internal/layers":     {},
-	"internal/strangers":  {},
-	"internal/streams":    {},
-	"internal/simnet":     {},
-	"internal/plain":      {},
-	"internal/quick":      {},
-	"internal/sim":        {"", "topology", "ring", "internal/simnet"},
+	"client": {
+		"topology", "ring", "internal/certs", "internal/bearer", "internal/quick", "internal/streams",
+	},
+	"deploy/monitoring":  {},
+	"cmd/clusterkit":     {"topology", "raftstore", "internal/certs", "internal/bearer"},
+	"internal/wakeup":    {},
+	"internal/bearer":    {},
+	"internal/bubble":    {},
+	"internal/browser":   {},
+	"internal/local":     {},
+	"internal/certs":     {},
+	"internal/certstest": {"", "internal/certs"},
+	"internal/closed":    {},
+	"internal/dial":      {},
+	"internal/timelimit": {},
+	"internal/fuzz":      {},
+	"internal/lease":     {"topology", "ring"},
+	"internal/peer":      {"topology", "ring"},
+	"internal/history":   {"topology"},
+	"internal/inflight":  {},
+	"internal/layers":    {},
+	"internal/strangers": {},
+	"internal/streams":   {},
+	"internal/simnet":    {},
+	"internal/plain":     {},
+	"internal/quick":     {},
+	"internal/sim":       {"", "topology", "ring", "internal/simnet"},
 
 	"lab/attack":  {},
 	"lab/demo":    {"topology", "lab/procs"},
@@ -68,7 +77,10 @@ var rooms = map[string][]string{
 	"lab/netlab":  {},
 	"lab/procs":   {"topology"},
 
-	"replica":                     {"", "client", "replica/internal/wire", "replica/internal/fields", "replica/internal/host", "replica/internal/once", "replica/internal/replog"},
+	"replica": {
+		"", "client", "replica/internal/wire", "replica/internal/fields", "replica/internal/host",
+		"replica/internal/once", "replica/internal/replog",
+	},
 	"replica/replicatest":         {"replica"},
 	"replica/internal/lab":        {"", "internal/bubble", "internal/simnet"},
 	"replica/internal/wire":       {},
@@ -79,7 +91,10 @@ var rooms = map[string][]string{
 	"replica/internal/nodelog":    {"replica/internal/disk", "replica/internal/fields", "replica/internal/replog"},
 	"replica/internal/checkpoint": {"replica/internal/disk", "replica/internal/fields", "replica/internal/replog"},
 	"replica/internal/mesh":       {""},
-	"replica/internal/host":       {"", "topology", "replica/internal/checkpoint", "replica/internal/disk", "replica/internal/fields", "replica/internal/mesh", "replica/internal/nodelog", "replica/internal/replog"},
+	"replica/internal/host": {
+		"", "topology", "replica/internal/checkpoint", "replica/internal/disk", "replica/internal/fields",
+		"replica/internal/mesh", "replica/internal/nodelog", "replica/internal/replog",
+	},
 }
 
 // forTests reports whether a package is a lab or a helper of tests: no node runs it.
@@ -97,22 +112,32 @@ func TestWhatIsNotPromisedSaysSo(t *testing.T) {
 	for _, p := range packages(t) {
 		name := room(p.ImportPath)
 		open := !strings.Contains("/"+name+"/", "/internal/") && p.Name != "main" && len(p.GoFiles) > 0
-		if first, _, _ := strings.Cut(p.Doc, "."); open && !slices.Contains(public, name) && !strings.Contains(first, "is internal to ClusterKit") {
-			t.Errorf("%q can be imported by everybody: is it public, or does it say that it is internal to ClusterKit?", name)
+		if first, _, _ := strings.Cut(p.Doc, "."); open && !slices.Contains(public, name) &&
+			!strings.Contains(first, "is internal to ClusterKit") {
+			t.Errorf("%q can be imported by everybody: "+
+				"is it public, or does it say that it is internal to ClusterKit?", name)
 		}
 	}
 }
 
 // leaves import nothing of this module, and every room may import them, but
 // for the pure ones.
-var leaves = []string{"internal/closed", "internal/plain", "internal/wakeup", "internal/dial", "internal/timelimit", "internal/layers", "internal/strangers", "internal/browser", "internal/local"}
+var leaves = []string{
+	"internal/closed", "internal/plain", "internal/wakeup", "internal/dial", "internal/timelimit", "internal/layers",
+	"internal/strangers", "internal/browser", "internal/local",
+}
 
 // pure lists packages that decide and must not touch the world.
-var pure = []string{"topology", "ring", "rebalance/placement", "replica/internal/fields", "replica/internal/replog", "replica/internal/once"}
+var pure = []string{
+	"topology", "ring", "rebalance/placement", "replica/internal/fields", "replica/internal/replog",
+	"replica/internal/once",
+}
 
 // worldly are the imports that no pure package may have. Of package time it
 // may have durations, which are numbers, and nothing that reads a clock.
-var worldly = []string{"net", "net/http", "os", "log", "log/slog", "math/rand", "math/rand/v2", "crypto/rand", "context", "sync"}
+var worldly = []string{
+	"net", "net/http", "os", "log", "log/slog", "math/rand", "math/rand/v2", "crypto/rand", "context", "sync",
+}
 
 type goPackage struct {
 	ImportPath string
@@ -280,7 +305,8 @@ func sources(check func(path string) error) error {
 func TestBubblesRunAlone(t *testing.T) {
 	t.Parallel()
 	err := sources(func(path string) error {
-		if strings.HasPrefix(path, filepath.Join("internal", "sim", "replay")) || filepath.Dir(path) == filepath.Join("internal", "bubble") {
+		if strings.HasPrefix(path, filepath.Join("internal", "sim", "replay")) ||
+			filepath.Dir(path) == filepath.Join("internal", "bubble") {
 			return nil // stand-ins for libraries, which cannot import it, and itself
 		}
 		fset := token.NewFileSet()
@@ -395,7 +421,8 @@ func exportedWithoutDoc(fn *ast.FuncDecl) bool {
 		recv = star.X
 	}
 	id, ok := recv.(*ast.Ident)
-	return ok && id.IsExported() && !slices.Contains([]string{"Error", "Unwrap", "Is", "String", "ServeHTTP"}, fn.Name.Name)
+	return ok && id.IsExported() &&
+		!slices.Contains([]string{"Error", "Unwrap", "Is", "String", "ServeHTTP"}, fn.Name.Name)
 }
 
 // TestNothingIsServedBehindTheBack: what the program that embeds this library
@@ -421,7 +448,8 @@ func TestNothingIsServedBehindTheBack(t *testing.T) {
 					return true
 				}
 				if x, ok := sel.X.(*ast.Ident); ok && x.Name == "http" && slices.Contains(shared, sel.Sel.Name) {
-					t.Errorf("%s: http.%s uses the mux, or a server, without limits that every program shares", fset.Position(sel.Pos()), sel.Sel.Name)
+					t.Errorf("%s: http.%s uses the mux, or a server, without limits that every program shares",
+						fset.Position(sel.Pos()), sel.Sel.Name)
 				}
 				return true
 			})
@@ -436,7 +464,7 @@ func TestWalks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := regexp.MustCompile("`([a-z/]+/[a-z_]+\\.go)`\\s+`(\\w+)`").FindAllStringSubmatch(string(text), -1)
+	steps := regexp.MustCompile("`([a-z/]+/[a-z_]+\\.go)`,?\\s+\\(?`(\\w+)`").FindAllStringSubmatch(string(text), -1)
 	for _, step := range steps {
 		f, err := parser.ParseFile(token.NewFileSet(), step[1], nil, parser.SkipObjectResolution)
 		if err != nil {
@@ -452,5 +480,119 @@ func TestWalks(t *testing.T) {
 	}
 	if len(steps) < 20 {
 		t.Errorf("%d steps are found: the test is blind", len(steps))
+	}
+}
+
+// TestCodemap: ARCHITECTURE.md has a row for every package, and the files that it names exist.
+func TestCodemap(t *testing.T) {
+	t.Parallel()
+	b, err := os.ReadFile("ARCHITECTURE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(b)
+	for _, p := range packages(t) {
+		if name := room(p.ImportPath); name != "" && !strings.Contains(text, "`"+name+"/`") {
+			t.Errorf("the codemap has no row for %s", name)
+		}
+	}
+	for _, m := range regexp.MustCompile("`([a-z/]+/[a-z_]+\\.go)`").FindAllStringSubmatch(text, -1) {
+		if _, err := os.Stat(m[1]); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestRootIsTheAPI: the root package stays what go doc shows, and starts no goroutine by other means
+// than the go statement either.
+func TestRootIsTheAPI(t *testing.T) {
+	t.Parallel()
+	const maxFiles, maxLines = 13, 1600
+	all := packages(t)
+	root := all[slices.IndexFunc(all, func(p goPackage) bool { return p.ImportPath == module })]
+	lines := 0
+	for _, file := range root.GoFiles {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines += bytes.Count(b, []byte("\n"))
+		if bytes.Contains(b, []byte(".Go(")) || bytes.Contains(b, []byte(".AfterFunc(")) {
+			t.Errorf("%s starts a goroutine", file)
+		}
+	}
+	if len(root.GoFiles) > maxFiles || lines > maxLines {
+		t.Errorf("%d lines in %d files, at most %d in %d", lines, len(root.GoFiles), maxLines, maxFiles)
+	}
+}
+
+// TestWorkaroundsNameTheirEnd: each stands in the file of its library, which says at what version that
+// was looked at last, and says when it may go.
+func TestWorkaroundsNameTheirEnd(t *testing.T) {
+	t.Parallel()
+	err := sources(func(path string) error {
+		if strings.HasSuffix(path, "_test.go") {
+			return nil
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments|parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		references, version := false, false
+		for _, c := range f.Comments {
+			text := strings.Join(strings.Fields(c.Text()), " ")
+			version = version || strings.Contains(text, "as of v")
+			if strings.Contains(text, "Upstream:") {
+				references = true
+				if !strings.Contains(text, "may go when") {
+					t.Errorf("%s: %.40q does not say when it may go", path, text)
+				}
+			}
+		}
+		switch own := strings.HasPrefix(filepath.Base(path), "workarounds_"); {
+		case references && !own:
+			t.Errorf("%s has a workaround: move it to workarounds_<library>.go", path)
+		case own && !(references && version):
+			t.Errorf(`%s lacks "Upstream:" or "as of v"`, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// stillWide matches the files whose lines are not held to their width yet.
+var stillWide = regexp.MustCompile(`_test\.go$|^(replica|examples|bench|internal/(sim|lease|quick))/`)
+
+// TestLineWidth keeps lines below 120 columns, with four for a tab. Raw strings, struct tags among them,
+// cannot be broken.
+func TestLineWidth(t *testing.T) {
+	t.Parallel()
+	err := sources(func(path string) error {
+		b, err := os.ReadFile(path)
+		if err != nil || stillWide.MatchString(filepath.ToSlash(path)) {
+			return err
+		}
+		fset := token.NewFileSet()
+		f, err := parser.ParseFile(fset, path, b, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		lines := strings.Split(string(b), "\n")
+		for n := range ast.Preorder(f) {
+			if lit, ok := n.(*ast.BasicLit); ok && lit.Value[0] == '`' {
+				clear(lines[fset.Position(lit.Pos()).Line-1 : fset.Position(lit.End()).Line])
+			}
+		}
+		for i, line := range lines {
+			if width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t"); width >= 120 {
+				t.Errorf("%s:%d has %d columns", path, i+1, width)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
