@@ -563,10 +563,10 @@ func TestWorkaroundsNameTheirEnd(t *testing.T) {
 }
 
 // stillWide matches the files whose lines are not held to their width yet.
-var stillWide = regexp.MustCompile(`_test\.go$|^(replica|examples|bench|internal/(sim|lease|quick))/`)
+var stillWide = regexp.MustCompile(`^(replica|examples|bench/(peers|scale)|internal/(sim|lease|quick))/`)
 
 // TestLineWidth keeps lines below 120 columns, with four for a tab. Raw strings, struct tags among them,
-// cannot be broken.
+// and the output of examples cannot be broken.
 func TestLineWidth(t *testing.T) {
 	t.Parallel()
 	err := sources(func(path string) error {
@@ -586,7 +586,8 @@ func TestLineWidth(t *testing.T) {
 			}
 		}
 		for i, line := range lines {
-			if width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t"); width >= 120 {
+			width := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t")
+			if width >= 120 && !strings.Contains(line, "// Output:") {
 				t.Errorf("%s:%d has %d columns", path, i+1, width)
 			}
 		}

@@ -26,11 +26,13 @@ var (
 		"internal/streams/streams.go": "time.Unix", // the same
 		"http/status.go":              "UTC",       // says it to people
 		"replica/options.go":          "UnixMilli", // when a caller made a call first: a part of the call's name
-		"replica/rows.go":             "UnixMilli", // when answers are forgotten, if callers' calendars agree; what is as old is refused
-		"internal/lease/window.go":    "UnixNano",  // whether the machine slept: then another clock is asked
-		"raftstore/backup.go":         "UTC",       // names a directory
-		"raftstore/recover.go":        "UnixMilli", // since when nodes are down, for people
-		"internal/certs/make.go":      "UTC",       // when a certificate ends, in an error; crypto/tls checks that, by the wall clock
+		// when answers are forgotten, if callers' calendars agree; what is as old is refused
+		"replica/rows.go":          "UnixMilli",
+		"internal/lease/window.go": "UnixNano",  // whether the machine slept: then another clock is asked
+		"raftstore/backup.go":      "UTC",       // names a directory
+		"raftstore/recover.go":     "UnixMilli", // since when nodes are down, for people
+		// when a certificate ends, in an error; crypto/tls checks that, by the wall clock
+		"internal/certs/make.go": "UTC",
 	}
 	// wallFields are the committed wall times, and wallReaders who reads them.
 	wallFields  = []string{"At", "Since", "Began", "Ended"}
@@ -46,7 +48,10 @@ var (
 		"rebalance/housekeeping.go": "Since",             // a new leader's view of losses before its time
 	}
 	// notWall are the packages that have fields of these names which are no wall times.
-	notWall = []string{"internal/lease", "gossip", "raftstore", "client", "http/events.go", "http/feed.go", "http/timeline.go", "rebalance/plan.go", "rebalance/loop.go", "rebalance/input.go", "internal/node/leases.go"}
+	notWall = []string{
+		"internal/lease", "gossip", "raftstore", "client", "http/events.go", "http/feed.go", "http/timeline.go",
+		"rebalance/plan.go", "rebalance/loop.go", "rebalance/input.go", "internal/node/leases.go",
+	}
 )
 
 // strips are the methods by which a time.Time loses its monotonic reading, and
@@ -93,7 +98,8 @@ func TestWallClock(t *testing.T) {
 						return true
 					}
 				case *ast.SelectorExpr:
-					if of, ok := n.X.(*ast.Ident); (!ok || of.Name != "time") && slices.Contains(wallFields, n.Sel.Name) {
+					if of, ok := n.X.(*ast.Ident); (!ok || of.Name != "time") &&
+						slices.Contains(wallFields, n.Sel.Name) {
 						read[rel] = append(read[rel], n.Sel.Name)
 					}
 				}

@@ -86,7 +86,8 @@ func TestParsesTheServersMap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(m.Partitions) != 6 || len(m.Nodes) != 4 || m.Partitions[0].Primary.ID != "node-1" || m.Partitions[0].Primary.Addr != "127.0.0.1:7000" {
+	if len(m.Partitions) != 6 || len(m.Nodes) != 4 || m.Partitions[0].Primary.ID != "node-1" ||
+		m.Partitions[0].Primary.Addr != "127.0.0.1:7000" {
 		t.Errorf("got %+v", m)
 	}
 	for i := range m.Partitions {

@@ -54,7 +54,9 @@ func fake(partitions int, primaries ...string) *cluster {
 func model(partitions int, primaries ...string) *cluster {
 	c := &cluster{changed: make(chan struct{})}
 	c.doc.Cluster.ID, c.doc.Cluster.Version = "c1", 1
-	c.doc.HashConfig = topology.HashDocument{Algorithm: "xxhash64", Encoding: "uint64", Modulo: partitions, Format: "partition-%d"}
+	c.doc.HashConfig = topology.HashDocument{
+		Algorithm: "xxhash64", Encoding: "uint64", Modulo: partitions, Format: "partition-%d",
+	}
 	for _, id := range []string{"a", "b", "c"} {
 		c.doc.Cluster.Nodes = append(c.doc.Cluster.Nodes, topology.NodeDocument{
 			ID: id, Status: "active", Services: map[string]string{"kv": "kv-" + id},
@@ -86,7 +88,9 @@ func (c *cluster) lead(primaries ...string) {
 	parts := make(map[string]topology.PartitionDocument)
 	for i := range c.doc.HashConfig.Modulo {
 		id := topology.Name(i)
-		p := topology.PartitionDocument{ID: id, PrimaryNode: primaries[i%len(primaries)], Epoch: c.doc.Cluster.Version, State: "healthy"}
+		p := topology.PartitionDocument{
+			ID: id, PrimaryNode: primaries[i%len(primaries)], Epoch: c.doc.Cluster.Version, State: "healthy",
+		}
 		for _, n := range []string{"a", "b", "c"} {
 			if n != p.PrimaryNode {
 				p.ReplicaNodes = append(p.ReplicaNodes, n)
@@ -192,12 +196,14 @@ func TestRoutesByKey(t *testing.T) {
 	for i := range 50 {
 		key := fmt.Sprint("key-", i)
 		want := m.Locate(key)
-		err := cl.Do(t.Context(), client.Request{Key: key, Write: true}, func(_ context.Context, got client.Target) error {
-			if got.Node != want.Primary.ID || got.Addr != "kv-"+got.Node || got.Epoch != want.Epoch || got.Partition != want.ID || !got.Primary || got.Attempt != 1 {
-				t.Errorf("%s: %+v, want %+v", key, got, want)
-			}
-			return nil
-		})
+		err := cl.Do(t.Context(), client.Request{Key: key, Write: true},
+			func(_ context.Context, got client.Target) error {
+				if got.Node != want.Primary.ID || got.Addr != "kv-"+got.Node || got.Epoch != want.Epoch ||
+					got.Partition != want.ID || !got.Primary || got.Attempt != 1 {
+					t.Errorf("%s: %+v, want %+v", key, got, want)
+				}
+				return nil
+			})
 		if err != nil {
 			t.Error(err)
 		}
@@ -323,7 +329,8 @@ func TestGivesUp(t *testing.T) {
 		tries++
 		return client.NotDone(errors.New("too busy"))
 	})
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open") {
+	if !errors.Is(err, client.ErrUnavailable) ||
+		!strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open") {
 		t.Errorf("after %d tries: %v", tries, err)
 	}
 	if tries == 0 || tries > 16 {
@@ -339,11 +346,12 @@ func TestClose(t *testing.T) {
 	started := make(chan struct{})
 	result := make(chan error, 1)
 	go func() {
-		result <- cl.Do(context.Background(), client.Request{Key: "k", Write: true}, func(ctx context.Context, _ client.Target) error {
-			close(started)
-			<-ctx.Done()
-			return ctx.Err()
-		})
+		result <- cl.Do(context.Background(),
+			client.Request{Key: "k", Write: true}, func(ctx context.Context, _ client.Target) error {
+				close(started)
+				<-ctx.Done()
+				return ctx.Err()
+			})
 	}()
 	<-started
 	cl.Close()

@@ -45,10 +45,11 @@ func ExampleClient_Do() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true}, func(_ context.Context, t client.Target) error {
-		fmt.Println("write to", t.Node, "at", t.Addr, "under epoch", t.Epoch)
-		return nil
-	})
+	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true},
+		func(_ context.Context, t client.Target) error {
+			fmt.Println("write to", t.Node, "at", t.Addr, "under epoch", t.Epoch)
+			return nil
+		})
 	fmt.Println(err)
 	// Output:
 	// write to a at kv-a under epoch 2
@@ -69,11 +70,12 @@ func ExampleClient_Do_outcomes() {
 		client.NotDone(errors.New("too busy")),          // nothing happened: another attempt is safe
 		client.Final(errors.New("the key is too long")), // an answer: no other attempt is made
 	}
-	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true}, func(_ context.Context, t client.Target) error {
-		answer := answers[t.Attempt-1]
-		fmt.Printf("%s: %v\n", t.Node, answer)
-		return answer
-	})
+	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true},
+		func(_ context.Context, t client.Target) error {
+			answer := answers[t.Attempt-1]
+			fmt.Printf("%s: %v\n", t.Node, answer)
+			return answer
+		})
 	fmt.Println("Do:", err)
 	// Output:
 	// a: client: the node is not the primary: ask b
@@ -141,18 +143,19 @@ func ExampleClient_HTTP() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	err = c.Do(context.Background(), client.Request{Key: "user:123"}, func(ctx context.Context, t client.Target) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+t.Addr+"/cluster", nil)
-		if err != nil {
-			return client.Final(err)
-		}
-		resp, err := c.HTTP().Do(req)
-		if err != nil {
-			return err
-		}
-		fmt.Println(resp.StatusCode)
-		return resp.Body.Close()
-	})
+	err = c.Do(context.Background(), client.Request{Key: "user:123"},
+		func(ctx context.Context, t client.Target) error {
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+t.Addr+"/cluster", nil)
+			if err != nil {
+				return client.Final(err)
+			}
+			resp, err := c.HTTP().Do(req)
+			if err != nil {
+				return err
+			}
+			fmt.Println(resp.StatusCode)
+			return resp.Body.Close()
+		})
 	fmt.Println(err)
 	// Output:
 	// 200

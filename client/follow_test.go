@@ -61,7 +61,8 @@ func TestPollsTheTag(t *testing.T) {
 			t.Errorf("%d requests in an hour, want one every 30 to 36 seconds", n)
 		}
 		if c.bodies.Load() != 1 || c.tried.Load() != 0 {
-			t.Errorf("%d maps and %d requests that wait for a cluster that does not change", c.bodies.Load(), c.tried.Load())
+			t.Errorf("%d maps and %d requests that wait for a cluster that does not change",
+				c.bodies.Load(), c.tried.Load())
 		}
 		c.lead("b")
 		time.Sleep(37 * time.Second)
@@ -150,12 +151,13 @@ func TestHintRefreshes(t *testing.T) {
 		cl := start(t, append(opts, client.WithoutEvents()))
 		c.lead("b")
 		began := time.Now()
-		err := cl.Do(t.Context(), client.Request{Key: "k", Write: true}, func(_ context.Context, g client.Target) error {
-			if g.Node == "a" {
-				return client.NotPrimary("b")
-			}
-			return nil
-		})
+		err := cl.Do(t.Context(), client.Request{Key: "k", Write: true},
+			func(_ context.Context, g client.Target) error {
+				if g.Node == "a" {
+					return client.NotPrimary("b")
+				}
+				return nil
+			})
 		if err != nil || time.Since(began) != 0 {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
@@ -182,7 +184,8 @@ func TestToken(t *testing.T) {
 		}
 		defer other.Close()
 		began := time.Now()
-		if _, err := other.Ready(t.Context()); !errors.Is(err, client.ErrNoMap) || !strings.Contains(err.Error(), "WithAuthToken") || time.Since(began) > time.Second {
+		if _, err := other.Ready(t.Context()); !errors.Is(err, client.ErrNoMap) ||
+			!strings.Contains(err.Error(), "WithAuthToken") || time.Since(began) > time.Second {
 			t.Errorf("without the token, after %v: %v", time.Since(began), err)
 		}
 	})
@@ -216,7 +219,8 @@ func TestSaysWhyThereIsNoMap(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err = cl.Ready(ctx)
-		if !errors.Is(err, client.ErrNoMap) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "10.0.0.1:81: ") {
+		if !errors.Is(err, client.ErrNoMap) || !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "10.0.0.1:81: ") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -41,8 +41,11 @@ func TestASecuredCluster(t *testing.T) {
 	}
 	const token = "0123456789abcdef"
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", Bootstrap: true, DataDir: in("data"),
-		TLS:       &clusterkit.TLS{CA: in("ca.pem"), Cert: in("node.pem"), Key: in("node-key.pem"), HTTP: clusterkit.HTTPSMutual},
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", Bootstrap: true,
+		DataDir: in("data"),
+		TLS: &clusterkit.TLS{
+			CA: in("ca.pem"), Cert: in("node.pem"), Key: in("node-key.pem"), HTTP: clusterkit.HTTPSMutual,
+		},
 		AuthToken: token, AuthReads: true, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -76,7 +79,8 @@ func TestASecuredCluster(t *testing.T) {
 	}
 	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if err := ready(short, client.WithCertificates(in("ca.pem"), "", "", ""), client.WithAuthToken(token)); !errors.Is(err, client.ErrNoMap) {
+	if err := ready(short, client.WithCertificates(in("ca.pem"), "", "", ""),
+		client.WithAuthToken(token)); !errors.Is(err, client.ErrNoMap) {
 		t.Errorf("without a certificate: %v", err)
 	}
 	for want, opts := range map[string][]client.Option{

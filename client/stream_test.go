@@ -33,14 +33,26 @@ func TestWhoMayStream(t *testing.T) {
 		options []client.Option
 		want    error
 	}{
-		"the account":                 {},
-		"the account, by TLS":         {node: clusterkit.Options{TLS: tls}, options: []client.Option{anybody}},
-		"nobody":                      {closed: true, want: client.ErrDenied},
-		"anybody, insecure":           {node: clusterkit.Options{Insecure: true}, closed: true},
-		"the token":                   {node: clusterkit.Options{AuthToken: token}, closed: true, options: []client.Option{client.WithAuthToken(token)}},
-		"another token":               {node: clusterkit.Options{AuthToken: token}, closed: true, options: []client.Option{client.WithAuthToken("x" + token)}, want: client.ErrDenied},
-		"a client's certificate":      {node: clusterkit.Options{TLS: tls, AuthToken: token}, closed: true, options: []client.Option{client.WithCertificates(ca, cert, key, "")}},
-		"the authority, and no paper": {node: clusterkit.Options{TLS: tls}, closed: true, options: []client.Option{anybody}, want: client.ErrDenied},
+		"the account":         {},
+		"the account, by TLS": {node: clusterkit.Options{TLS: tls}, options: []client.Option{anybody}},
+		"nobody":              {closed: true, want: client.ErrDenied},
+		"anybody, insecure":   {node: clusterkit.Options{Insecure: true}, closed: true},
+		"the token": {
+			node: clusterkit.Options{AuthToken: token}, closed: true,
+			options: []client.Option{client.WithAuthToken(token)},
+		},
+		"another token": {
+			node: clusterkit.Options{AuthToken: token}, closed: true,
+			options: []client.Option{client.WithAuthToken("x" + token)}, want: client.ErrDenied,
+		},
+		"a client's certificate": {
+			node: clusterkit.Options{TLS: tls, AuthToken: token}, closed: true,
+			options: []client.Option{client.WithCertificates(ca, cert, key, "")},
+		},
+		"the authority, and no paper": {
+			node: clusterkit.Options{TLS: tls}, closed: true, options: []client.Option{anybody},
+			want: client.ErrDenied,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -49,7 +61,8 @@ func TestWhoMayStream(t *testing.T) {
 			o.DataDir, o.Logger = t.TempDir(), slog.New(slog.DiscardHandler)
 			addr := echoes(t, o)
 			if tc.closed { // as it is to other accounts
-				if err := os.Rename(filepath.Join(o.DataDir, "operator-token"), filepath.Join(o.DataDir, "moved")); err != nil {
+				if err := os.Rename(filepath.Join(o.DataDir, "operator-token"),
+					filepath.Join(o.DataDir, "moved")); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -76,7 +89,8 @@ func TestWhoMayStream(t *testing.T) {
 			if _, err := io.ReadFull(conn, got); string(got) != "hello" || err != nil {
 				t.Errorf("it answers %q, %v", got, err)
 			}
-			if _, err := c.DialStream(t.Context(), "node-1", "other"); err == nil || !strings.Contains(err.Error(), "does not listen") {
+			if _, err := c.DialStream(t.Context(), "node-1", "other"); err == nil ||
+				!strings.Contains(err.Error(), "does not listen") {
 				t.Errorf("a protocol that nobody listens for: %v", err)
 			}
 		})

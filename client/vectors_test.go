@@ -51,8 +51,10 @@ func TestRoutingVectors(t *testing.T) {
 			for _, r := range p.Replicas {
 				replicas = append(replicas, r.Addr)
 			}
-			if p.ID != want.Partition || p.Epoch != want.Epoch || primary != want.Primary || !slices.Equal(replicas, want.Replicas) {
-				t.Errorf("%s: %.20q: got %s, epoch %d, %q, %q; want %+v", c.Name, want.Key, p.ID, p.Epoch, primary, replicas, want)
+			if p.ID != want.Partition || p.Epoch != want.Epoch || primary != want.Primary ||
+				!slices.Equal(replicas, want.Replicas) {
+				t.Errorf("%s: %.20q: got %s, epoch %d, %q, %q; want %+v",
+					c.Name, want.Key, p.ID, p.Epoch, primary, replicas, want)
 			}
 		}
 	}

@@ -84,7 +84,8 @@ func TestWhoGivesUpADialIsNotDead(t *testing.T) {
 	var dialling sync.WaitGroup
 	defer dialling.Wait()
 	dialling.Go(func() {
-		if conn, _, err := g.links.dial(t.Context(), Peer{UUID: "x", Incarnation: 1, RaftAddr: port.Addr().String()}); err == nil {
+		if conn, _, err := g.links.dial(t.Context(),
+			Peer{UUID: "x", Incarnation: 1, RaftAddr: port.Addr().String()}); err == nil {
 			_ = conn.Close()
 			t.Error("a link without an answer")
 		}
@@ -287,7 +288,10 @@ func TestLinksEndWithTheirContext(t *testing.T) {
 	}
 	g, err := New(Config{
 		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{port}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0"},
+		Self: topology.Member{
+			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1",
+			GossipAddr: "127.0.0.1:0",
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,9 @@ func FuzzDecodeMember(f *testing.F) {
 	}
 	f.Add("u.1", []byte{})
 	f.Add("u.1", []byte{2, '{', '}'})
-	for _, body := range []string{`{}`, `null`, `{"n":"a\nb","r":"h:1","h":"h:1"}`, `{"n":"node-1","r":"10.0.0.1","h":"h:1"}`} {
+	for _, body := range []string{
+		`{}`, `null`, `{"n":"a\nb","r":"h:1","h":"h:1"}`, `{"n":"node-1","r":"10.0.0.1","h":"h:1"}`,
+	} {
 		f.Add("u.1", append([]byte{metaVersion}, body...))
 	}
 	f.Fuzz(func(t *testing.T, name string, b []byte) {
@@ -38,7 +40,8 @@ func FuzzDecodeMember(f *testing.F) {
 		if m.State != topology.MemberAlive || m.GossipAddr != "10.0.0.1:1" {
 			t.Errorf("accepted %q, %q as %+v", name, b, m)
 		}
-		if err := (topology.Node{ID: m.NodeID, UUID: m.UUID, Incarnation: m.Incarnation, IP: m.HTTPAddr, RaftAddr: m.RaftAddr, GossipAddr: m.GossipAddr}).Validate(); err != nil {
+		if err := (topology.Node{ID: m.NodeID, UUID: m.UUID, Incarnation: m.Incarnation, IP: m.HTTPAddr,
+			RaftAddr: m.RaftAddr, GossipAddr: m.GossipAddr}).Validate(); err != nil {
 			t.Errorf("accepted %q, %q, which nobody may register: %v", name, b, err)
 		}
 		again, err := encodeMeta(meta{NodeID: m.NodeID, Raft: m.RaftAddr, HTTP: m.HTTPAddr})

@@ -55,7 +55,8 @@ func (n *network) start(uuid string, incarnation uint64, seeds ...string) *proce
 	}
 	p := &process{port: port, done: make(chan struct{})}
 	p.Gossip, err = New(Config{
-		ClusterID: "c1", Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds, Logger: slog.New(slog.DiscardHandler),
+		ClusterID: "c1", Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds,
+		Logger: slog.New(slog.DiscardHandler),
 		Self: topology.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,
 			RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",
@@ -100,7 +101,9 @@ func (n *network) commit() {
 	newest := make(map[string]Peer)
 	for _, p := range n.ps {
 		s := p.Self()
-		newest[s.UUID] = Peer{UUID: s.UUID, Incarnation: s.Incarnation, RaftAddr: s.RaftAddr, GossipAddr: s.GossipAddr, Active: true}
+		newest[s.UUID] = Peer{
+			UUID: s.UUID, Incarnation: s.Incarnation, RaftAddr: s.RaftAddr, GossipAddr: s.GossipAddr, Active: true,
+		}
 	}
 	var peers []Peer
 	for _, p := range newest {
@@ -245,7 +248,10 @@ func TestAPortInUseNamesTheField(t *testing.T) {
 	defer func() { _ = taken.Close() }()
 	_, err = New(Config{
 		ClusterID: "c", Network: loopback{}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1", GossipAddr: taken.Addr().String()},
+		Self: topology.Member{
+			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
+			GossipAddr: taken.Addr().String(),
+		},
 	})
 	if err == nil || errors.Is(err, net.ErrClosed) {
 		t.Fatalf("got %v, want an error that names GossipAddr", err)

@@ -19,8 +19,12 @@ func TestAnotherClusterIsNotHeard(t *testing.T) {
 	join(t, subject, victim)
 	(&process{Gossip: victim}).await(t, "b", alive(1))
 	stranger, err := New(Config{
-		ClusterID: "c2", Profile: Local, Network: loopback{}, Keys: [][]byte{key(1)}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{NodeID: "node-x", UUID: "x", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0"},
+		ClusterID: "c2", Profile: Local, Network: loopback{}, Keys: [][]byte{key(1)},
+		Logger: slog.New(slog.DiscardHandler),
+		Self: topology.Member{
+			NodeID: "node-x", UUID: "x", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
+			GossipAddr: "127.0.0.1:0",
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

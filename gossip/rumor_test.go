@@ -31,7 +31,8 @@ func TestEverybodyHearsOfARestart(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			for _, n := range nodes {
 				if got := n.incarnation(fmt.Sprint(last + 1)); got != incarnation {
-					t.Errorf("after 3 s node %s has incarnation %d of the node, not %d", n.Self().UUID, got, incarnation)
+					t.Errorf("after 3 s node %s has incarnation %d of the node, not %d",
+						n.Self().UUID, got, incarnation)
 				}
 			}
 			time.Sleep(17 * time.Second) // so that two of the dead are told what is new, at most

@@ -50,15 +50,30 @@ func TestTable(t *testing.T) {
 		want string // row of b
 	}{
 		{"one link is not enough", func(t *table) { t.crash(report("b", "a"), 0) }, "1 alive none"},
-		{"two links of this node are", func(t *table) { t.crash(report("b", "a"), 0); t.crash(second, 0) }, "1 dead crash"},
+		{"two links of this node are", func(t *table) {
+			t.crash(report("b", "a"), 0)
+			t.crash(second, 0)
+		}, "1 dead crash"},
 		{"two links of another one are not", func(t *table) {
 			t.crash(topology.Crash{UUID: "b", Incarnation: 1, Witness: "c", Link: 1}, 0)
 			t.crash(topology.Crash{UUID: "b", Incarnation: 1, Witness: "c", Link: 2}, 0)
 		}, "1 alive none"},
-		{"so are links of two witnesses", func(t *table) { t.crash(report("b", "a"), 0); t.crash(report("b", "c"), 0) }, "1 dead crash"},
-		{"one link twice is one", func(t *table) { t.crash(report("b", "a"), 0); t.crash(report("b", "a"), 1) }, "1 alive none"},
-		{"a witness that nobody knows is none", func(t *table) { t.crash(report("b", "a"), 0); t.crash(report("b", "x"), 0) }, "1 alive none"},
-		{"a node is no witness against itself", func(t *table) { t.crash(report("b", "a"), 0); t.crash(report("b", "b"), 0) }, "1 alive none"},
+		{"so are links of two witnesses", func(t *table) {
+			t.crash(report("b", "a"), 0)
+			t.crash(report("b", "c"), 0)
+		}, "1 dead crash"},
+		{"one link twice is one", func(t *table) {
+			t.crash(report("b", "a"), 0)
+			t.crash(report("b", "a"), 1)
+		}, "1 alive none"},
+		{"a witness that nobody knows is none", func(t *table) {
+			t.crash(report("b", "a"), 0)
+			t.crash(report("b", "x"), 0)
+		}, "1 alive none"},
+		{"a node is no witness against itself", func(t *table) {
+			t.crash(report("b", "a"), 0)
+			t.crash(report("b", "b"), 0)
+		}, "1 alive none"},
 		{"who is found at its port has the row, whatever gossip tells", func(t *table) {
 			t.heard(member("b", 9, topology.MemberAlive))
 			t.heard(member("b", 1, topology.MemberDead))
@@ -70,7 +85,10 @@ func TestTable(t *testing.T) {
 			t.crash(second, 0)
 			t.found(member("b", 1, topology.MemberAlive))
 		}, "1 alive none"},
-		{"who has left is not found", func(t *table) { t.left("b", 1); t.found(member("b", 1, topology.MemberAlive)) }, "1 left none"},
+		{"who has left is not found", func(t *table) {
+			t.left("b", 1)
+			t.found(member("b", 1, topology.MemberAlive))
+		}, "1 left none"},
 		{"old words do not count", func(t *table) {
 			t.crash(report("b", "a"), 0)
 			t.crash(report("b", "c"), reportFor+time.Millisecond)
@@ -107,7 +125,10 @@ func TestTable(t *testing.T) {
 			t.answered("b", 2)
 		}, "1 dead crash"},
 		{"a farewell", func(t *table) { t.left("b", 1) }, "1 left none"},
-		{"silence after a farewell", func(t *table) { t.left("b", 1); t.heard(member("b", 1, topology.MemberDead)) }, "1 left none"},
+		{"silence after a farewell", func(t *table) {
+			t.left("b", 1)
+			t.heard(member("b", 1, topology.MemberDead))
+		}, "1 left none"},
 		{"a crash after a farewell", func(t *table) {
 			t.left("b", 1)
 			t.crash(report("b", "a"), 0)
@@ -132,7 +153,9 @@ func TestTable(t *testing.T) {
 			t.crash(report("b", "c"), 0)
 			t.answered("b", 1)
 		}, "2 alive none"},
-		{"another run beside one that is there", func(t *table) { t.heard(member("b", 2, topology.MemberAlive)) }, "1 alive none"},
+		{"another run beside one that is there", func(t *table) {
+			t.heard(member("b", 2, topology.MemberAlive))
+		}, "1 alive none"},
 		{"another run beside one that goes", func(t *table) {
 			t.heard(member("b", 2, topology.MemberAlive))
 			t.heard(member("b", 1, topology.MemberDead))
@@ -188,7 +211,8 @@ func TestTableProperties(t *testing.T) {
 			now += time.Duration(rapid.IntRange(0, 3000).Draw(t, "ms")) * time.Millisecond
 			switch rapid.IntRange(0, 3).Draw(t, "event") {
 			case 0:
-				state := rapid.SampledFrom([]topology.MemberState{topology.MemberAlive, topology.MemberDead}).Draw(t, "state")
+				state := rapid.SampledFrom([]topology.MemberState{topology.MemberAlive, topology.MemberDead}).Draw(t,
+					"state")
 				tb.heard(member(uuid, incarnation, state))
 			case 1:
 				witness := rapid.SampledFrom(uuids).Draw(t, "witness")
@@ -212,7 +236,8 @@ func TestTableProperties(t *testing.T) {
 					t.Fatalf("this node is %+v", m)
 				}
 				was := before[m.UUID]
-				if was.State == topology.MemberAlive && m.Incarnation != was.Incarnation && incarnation != was.Incarnation {
+				if was.State == topology.MemberAlive && m.Incarnation != was.Incarnation &&
+					incarnation != was.Incarnation {
 					t.Fatalf("%+v has lost its place to %+v", was, m)
 				}
 				before[m.UUID] = m

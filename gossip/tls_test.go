@@ -44,7 +44,9 @@ func newAuthority(t *testing.T) authority {
 
 func (a authority) port() *peer.Port {
 	a.t.Helper()
-	own, err := a.ca.Issue(certs.Request{Role: certs.Node, Domain: certs.DefaultDomain, From: time.Now(), For: time.Minute})
+	own, err := a.ca.Issue(certs.Request{
+		Role: certs.Node, Domain: certs.DefaultDomain, From: time.Now(), For: time.Minute,
+	})
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -62,7 +64,9 @@ func (a authority) port() *peer.Port {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	p, err := peer.Listen(peer.Config{Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: "c1", Security: s, Logger: slog.New(slog.DiscardHandler)})
+	p, err := peer.Listen(peer.Config{
+		Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: "c1", Security: s, Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -76,7 +80,8 @@ func (a authority) node(uuid string, incarnation uint64) (*Gossip, *peer.Port) {
 	a.t.Helper()
 	port := a.port()
 	g, err := New(Config{
-		ClusterID: "c1", Profile: WAN, Network: loopback{}, Links: portLinks{port}, Logger: slog.New(slog.DiscardHandler),
+		ClusterID: "c1", Profile: WAN, Network: loopback{}, Links: portLinks{port},
+		Logger: slog.New(slog.DiscardHandler),
 		Self: topology.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,
 			RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",

@@ -27,7 +27,10 @@ func TestACopyThatWasBegunIsEndedAfterARestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, "a", "b")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a"}})
-		w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Reason: topology.ReasonBalance})
+		w.commit(topology.MoveStart{
+			Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b",
+			Reason: topology.ReasonBalance,
+		})
 		d := hooks.New(w.config("b", 1))
 		d.OnTransition(func(ctx context.Context, _ hooks.Transition) error { <-ctx.Done(); return ctx.Err() })
 		stop := run(t, d)
@@ -116,7 +119,8 @@ func TestALateHookAloneIsTold(t *testing.T) {
 		})
 		pass(time.Second)
 		expect(t, "the early hook", early.story(), []string{"0 none→learner #1", "0 learner→replica #1"})
-		expect(t, "the late hook", late.story(), []string{"0 replica→replica #1 resumed", "0 replica→replica #2 resumed"})
+		expect(t, "the late hook", late.story(),
+			[]string{"0 replica→replica #1 resumed", "0 replica→replica #2 resumed"})
 		if s := d.Stats(); s.Calls != 4 || s.Failures != 1 || s.Retries != 1 || s.Waiting != 0 || s.Oldest != 0 {
 			t.Errorf("stats %+v", s)
 		}
@@ -178,9 +182,15 @@ func TestARevokedPrimaryAcknowledges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, "a", "b")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		w.commit(topology.Ack{Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session, Step: topology.AckCopied})
+		w.commit(topology.Ack{
+			Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session,
+			Step: topology.AckCopied,
+		})
 		role := func() {
-			w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Role: true, Reason: topology.ReasonBalance})
+			w.commit(topology.MoveStart{
+				Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Role: true,
+				Reason: topology.ReasonBalance,
+			})
 		}
 		var c calls
 		var stuck atomic.Bool
@@ -204,7 +214,8 @@ func TestARevokedPrimaryAcknowledges(t *testing.T) {
 		role()
 		pass(time.Second)
 		expect(t, "calls", c.story(), []string{
-			"0 none→primary #1", "0 primary→revoked #1", "0 revoked→primary #1", "0 primary→revoked #1", "0 revoked→replica #1",
+			"0 none→primary #1", "0 primary→revoked #1", "0 revoked→primary #1", "0 primary→revoked #1",
+			"0 revoked→replica #1",
 		})
 		if p := w.Topology().Partitions[0]; p.Primary != "b" {
 			t.Errorf("%s leads", p.Primary)
@@ -274,8 +285,12 @@ func TestARetryGetsFreshSources(t *testing.T) {
 		w := newWorld(t, 1, "a", "b", "c", "d")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "c"}})
 		p := w.Topology().Partitions[0]
-		w.commit(topology.Ack{Partition: 0, Node: "c", Incarnation: 1, Session: p.Replica("c").Session, Step: topology.AckCopied})
-		w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, To: "b", Reason: topology.ReasonHeal})
+		w.commit(topology.Ack{
+			Partition: 0, Node: "c", Incarnation: 1, Session: p.Replica("c").Session, Step: topology.AckCopied,
+		})
+		w.commit(topology.MoveStart{
+			Partition: 0, Version: w.Topology().Partitions[0].Version, To: "b", Reason: topology.ReasonHeal,
+		})
 		var sources []string
 		d := hooks.New(w.config("b", 1))
 		d.OnTransition(func(ctx context.Context, tr hooks.Transition) error {

@@ -30,7 +30,10 @@ type world struct {
 
 func newWorld(t *testing.T, partitions int, nodes ...string) *world {
 	w := &world{t: t, now: &topology.Topology{}}
-	w.commit(topology.Found{ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3}, Hash: "xxhash64"})
+	w.commit(topology.Found{
+		ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
+		Hash: "xxhash64",
+	})
 	for _, id := range nodes {
 		w.register(id, 1)
 	}
@@ -41,7 +44,12 @@ func newWorld(t *testing.T, partitions int, nodes ...string) *world {
 const second = 2 << 32
 
 func (w *world) register(id string, incarnation uint64) {
-	w.commit(topology.RegisterNode{Node: topology.Node{ID: id, UUID: "u-" + id, Incarnation: incarnation, IP: id + ":1", RaftAddr: id + ":2", GossipAddr: id + ":3"}})
+	w.commit(topology.RegisterNode{
+		Node: topology.Node{
+			ID: id, UUID: "u-" + id, Incarnation: incarnation, IP: id + ":1", RaftAddr: id + ":2",
+			GossipAddr: id + ":3",
+		},
+	})
 }
 
 // commit applies a command that must change something.
@@ -190,7 +198,9 @@ func TestALearnerIsInSyncWhenItsHookSucceeded(t *testing.T) {
 		})
 		defer run(t, d)()
 		time.Sleep(time.Minute)
-		expect(t, "calls", c.story(), []string{"0 none→learner #1", "0 none→learner #2", "0 none→learner #3", "0 learner→replica #1"})
+		expect(t, "calls", c.story(), []string{
+			"0 none→learner #1", "0 none→learner #2", "0 none→learner #3", "0 learner→replica #1",
+		})
 		if got := w.Topology().Partitions[0].Replica("b").State; got != topology.ReplicaInSync {
 			t.Errorf("b is %s", got)
 		}
@@ -226,7 +236,9 @@ func TestASupersededCallIsCancelledAndTheNewestDelivered(t *testing.T) {
 		w := newWorld(t, 1, "a", "b", "c")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a"}})
 		p := w.Topology().Partitions[0]
-		w.commit(topology.MoveStart{Partition: 0, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance})
+		w.commit(topology.MoveStart{
+			Partition: 0, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance,
+		})
 		var c calls
 		running := 0
 		d := hooks.New(w.config("b", 1))
@@ -263,7 +275,9 @@ func TestARestartDeliversWhatIsHeldAndWhatWasLost(t *testing.T) {
 		stop()
 		// While a is away its replica of partition 1 is given up.
 		w.commit(topology.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
-		w.commit(topology.MoveStart{Partition: 1, Version: w.Topology().Partitions[1].Version, From: "a", Reason: topology.ReasonHeal})
+		w.commit(topology.MoveStart{
+			Partition: 1, Version: w.Topology().Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
+		})
 
 		c := told(t, w, "a", second)
 		time.Sleep(time.Second)
@@ -280,7 +294,9 @@ func TestARestartDeliversWhatIsHeldAndWhatWasLost(t *testing.T) {
 // given a partition at any moment, and take writes of it. The first start tells of no end at all.
 func TestAStartTellsNoEndOfWhatNobodyHas(t *testing.T) {
 	t.Parallel()
-	for incarnation, want := range map[uint64]string{1<<32 + 7: "0 none→primary #1", second + 7: "0 →primary #1 resumed"} {
+	for incarnation, want := range map[uint64]string{
+		1<<32 + 7: "0 none→primary #1", second + 7: "0 →primary #1 resumed",
+	} {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, 1)
 			w.register("a", incarnation)
@@ -341,7 +357,9 @@ func TestEveryNodeIsToldOfCopies(t *testing.T) {
 			defer run(t, d)()
 		}
 		time.Sleep(time.Second)
-		w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, To: "c", Reason: topology.ReasonHeal})
+		w.commit(topology.MoveStart{
+			Partition: 0, Version: w.Topology().Partitions[0].Version, To: "c", Reason: topology.ReasonHeal,
+		})
 		time.Sleep(time.Minute)
 		mu.Lock()
 		defer mu.Unlock()
@@ -359,7 +377,10 @@ func TestANodeThatIsDownIsNotAskedToCopy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, "a", "b")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		w.commit(topology.Ack{Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session, Step: topology.AckCopied})
+		w.commit(topology.Ack{
+			Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session,
+			Step: topology.AckCopied,
+		})
 		d := hooks.New(w.config("a", 1))
 		var news []string
 		d.OnPartitionChange(func(id string, from, to *topology.Node) {

@@ -43,7 +43,10 @@ func TestPending(t *testing.T) {
 	t.Parallel()
 	transitions := []TransitionFunc{func(context.Context, Transition) error { return nil }}
 	changes := []ChangeFunc{func(string, *topology.Node, *topology.Node) {}}
-	for _, role := range []topology.Role{topology.RoleNone, topology.RoleLearner, topology.RoleReplica, topology.RolePrimary, topology.RoleRevoked, topology.RoleLeaving} {
+	for _, role := range []topology.Role{
+		topology.RoleNone, topology.RoleLearner, topology.RoleReplica, topology.RolePrimary, topology.RoleRevoked,
+		topology.RoleLeaving,
+	} {
 		a, b := pending(topology.Assignment{Role: role}, transitions, changes)
 		if copying := role == topology.RoleLearner; len(a) != 1 || (len(b) == 1) != copying {
 			t.Errorf("%s concerns %d and %d hooks", role, len(a), len(b))

@@ -22,7 +22,10 @@ type chronicle struct {
 
 func newChronicle(t *testing.T, partitions, replicas int, nodes ...string) *chronicle {
 	c := &chronicle{t: t, top: &topology.Topology{}, named: make(map[string]*topology.Topology)}
-	c.step("founded", topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas}})
+	c.step("founded", topology.Found{
+		ClusterID: "c", Hash: "xxhash64",
+		Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas},
+	})
 	for _, id := range nodes {
 		c.step("", member(id, "u-"+id, 1))
 	}
@@ -56,7 +59,9 @@ func (c *chronicle) step(name string, cmds ...topology.Command) {
 
 func (c *chronicle) ack(p int, node string, s topology.AckStep) topology.Ack {
 	n, r := c.top.Node(node), c.top.Partitions[p].Replica(node)
-	return topology.Ack{Partition: p, Node: node, Incarnation: n.Incarnation, Session: r.Session, Step: s, Detail: "disk full"}
+	return topology.Ack{
+		Partition: p, Node: node, Incarnation: n.Incarnation, Session: r.Session, Step: s, Detail: "disk full",
+	}
 }
 
 // TestEventsOfNodes: identities that change, and what lies wholly between two looks.
@@ -83,7 +88,10 @@ func TestEventsOfNodes(t *testing.T) {
 		{"two", "b down", []string{"leave b, silence, 0 of 0", "healthy to degraded"}},
 		{"b down", "b wiped", []string{"join b", "degraded to healthy"}},
 		{"two", "b wiped", []string{"leave b, removed, 0 of 0", "join b"}},
-		{"two", "b wiped, down", []string{"leave b, removed, 0 of 0", "join b", "leave b, stopped, 0 of 0", "healthy to degraded"}},
+		{
+			"two", "b wiped, down",
+			[]string{"leave b, removed, 0 of 0", "join b", "leave b, stopped, 0 of 0", "healthy to degraded"},
+		},
 		{"b down", "b wiped, down", []string{"join b", "leave b, stopped, 0 of 0"}},
 		{"founded", "b down", []string{"join a", "join b", "leave b, silence, 0 of 0"}},
 		{"b wiped, down", "b back", []string{"rejoin b after 1s, 0 partitions", "degraded to healthy"}},
@@ -111,20 +119,26 @@ func TestEventsOfNodes(t *testing.T) {
 func TestEventsNamePartitions(t *testing.T) {
 	t.Parallel()
 	c := newChronicle(t, 3, 2, "a", "b", "c")
-	c.step("", topology.Place{Partition: 0, Replicas: []string{"a", "b"}}, topology.Place{Partition: 1, Replicas: []string{"b", "a"}},
+	c.step("", topology.Place{Partition: 0, Replicas: []string{"a", "b"}},
+		topology.Place{Partition: 1, Replicas: []string{"b", "a"}},
 		topology.Place{Partition: 2, Replicas: []string{"b", "c"}})
 	c.step("placed", c.ack(0, "b", topology.AckCopied), c.ack(1, "a", topology.AckCopied))
 	c.step("a down", failed("a", "u-a", 1, topology.DownCrash))
-	c.step("healed", topology.MoveStart{Partition: 1, Version: c.top.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal})
+	c.step("healed", topology.MoveStart{
+		Partition: 1, Version: c.top.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
+	})
 	c.step("a back", member("a", "u-a", 2))
 	one := func(before, after string) hooks.Event { return hooks.Events(c.named[before], c.named[after])[0] }
-	if e := one("placed", "a down").(hooks.NodeLeave); !slices.Equal(e.Partitions, []string{"partition-0", "partition-1"}) || !slices.Equal(e.Primaries, []string{"partition-0"}) {
+	if e := one("placed", "a down").(hooks.NodeLeave); !slices.Equal(e.Partitions,
+		[]string{"partition-0", "partition-1"}) || !slices.Equal(e.Primaries, []string{"partition-0"}) {
 		t.Errorf("it left with %v and led %v", e.Partitions, e.Primaries)
 	}
-	if e := one("healed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore, []string{"partition-0"}) || e.Offline.Seconds() != 2 {
+	if e := one("healed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore, []string{"partition-0"}) ||
+		e.Offline.Seconds() != 2 {
 		t.Errorf("it came back with %v after %v", e.PartitionsBefore, e.Offline)
 	}
-	if e := one("placed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore, []string{"partition-0", "partition-1"}) || e.Offline != 0 || e.Node.Incarnation != 2 {
+	if e := one("placed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore,
+		[]string{"partition-0", "partition-1"}) || e.Offline != 0 || e.Node.Incarnation != 2 {
 		t.Errorf("unnoticed, it came back with %v after %v", e.PartitionsBefore, e.Offline)
 	}
 }
@@ -134,7 +148,11 @@ func TestEventsNamePartitions(t *testing.T) {
 func TestEventsOfRebalances(t *testing.T) {
 	t.Parallel()
 	r := func(session uint64, trigger topology.MoveReason, moves int, done bool) *topology.Topology {
-		t := &topology.Topology{ClusterID: "c", Rebalance: &topology.Rebalance{Session: session, Trigger: trigger, Moves: moves, Copies: moves, Aborted: 1, Began: 1000, Done: done}}
+		t := &topology.Topology{
+			ClusterID: "c", Rebalance: &topology.Rebalance{
+				Session: session, Trigger: trigger, Moves: moves, Copies: moves, Aborted: 1, Began: 1000, Done: done,
+			},
+		}
 		if done {
 			t.Rebalance.Ended = 1500
 		}
@@ -153,9 +171,16 @@ func TestEventsOfRebalances(t *testing.T) {
 		{none, r(5, heal, 2, true), []string{"start heal", "complete heal, 2 moves, 2 copies, 1 aborted, 500ms"}},
 		{r(5, heal, 2, true), r(5, heal, 2, true), nil},
 		{r(5, heal, 2, true), r(9, drain, 1, false), []string{"start drain"}},
-		{r(5, heal, 2, false), r(9, drain, 1, false), []string{"complete heal, 2 moves, 2 copies, 1 aborted, 0s", "start drain"}},
-		{r(5, heal, 2, false), r(9, drain, 3, true), []string{"complete heal, 2 moves, 2 copies, 1 aborted, 0s", "start drain", "complete drain, 3 moves, 3 copies, 1 aborted, 500ms"}},
-		{r(5, heal, 2, true), r(9, drain, 3, true), []string{"start drain", "complete drain, 3 moves, 3 copies, 1 aborted, 500ms"}},
+		{r(5, heal, 2, false), r(9, drain, 1, false), []string{"complete heal, 2 moves, 2 copies, 1 aborted, 0s",
+			"start drain"}},
+		{
+			r(5, heal, 2, false), r(9, drain, 3, true), []string{
+				"complete heal, 2 moves, 2 copies, 1 aborted, 0s", "start drain",
+				"complete drain, 3 moves, 3 copies, 1 aborted, 500ms",
+			},
+		},
+		{r(5, heal, 2, true), r(9, drain, 3, true), []string{"start drain",
+			"complete drain, 3 moves, 3 copies, 1 aborted, 500ms"}},
 	} {
 		if got := story(hooks.Events(tc.before, tc.after)); !reflect.DeepEqual(got, tc.want) {
 			t.Errorf("%d: %q, want %q", i, got, tc.want)
@@ -171,7 +196,9 @@ func TestHealthOf(t *testing.T) {
 	c.step("", c.ack(0, "b", topology.AckCopied))
 	c.step("whole", c.ack(1, "a", topology.AckCopied))
 	c.step("paused", topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
-	c.step("moving", topology.MoveStart{Partition: 0, Version: c.top.Partitions[0].Version, From: "b", To: "c", Reason: topology.ReasonManual})
+	c.step("moving", topology.MoveStart{
+		Partition: 0, Version: c.top.Partitions[0].Version, From: "b", To: "c", Reason: topology.ReasonManual,
+	})
 	c.step("in error", c.ack(0, "c", topology.AckFailed))
 	c.step("one down", failed("c", "u-c", 1, topology.DownCrash))
 	c.step("two down", failed("b", "u-b", 1, topology.DownCrash))
@@ -191,7 +218,8 @@ func TestHealthOf(t *testing.T) {
 		"half back": "critical map[offline:2], 2 down, 1 in error, paused true",
 	} {
 		h := hooks.HealthOf(c.named[name])
-		if got := fmt.Sprintf("%s %v, %d down, %d in error, paused %t", h.Status, h.Partitions, h.NodesDown, h.ReplicasInError, h.Paused); got != want {
+		if got := fmt.Sprintf("%s %v, %d down, %d in error, paused %t",
+			h.Status, h.Partitions, h.NodesDown, h.ReplicasInError, h.Paused); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
 		}
 	}
@@ -209,7 +237,8 @@ func TestHealthEventsCarryBoth(t *testing.T) {
 	}
 	events := hooks.Events(c.named["whole"], c.named["offline"])
 	e, ok := events[len(events)-1].(hooks.HealthChange)
-	if !ok || e.Before.Status != hooks.Healthy || e.After.Status != hooks.Critical || !e.After.Paused || e.After.NodesDown != 1 ||
+	if !ok || e.Before.Status != hooks.Healthy || e.After.Status != hooks.Critical || !e.After.Paused ||
+		e.After.NodesDown != 1 ||
 		!maps.Equal(e.After.Partitions, map[topology.PartitionState]int{topology.StateOffline: 1}) {
 		t.Errorf("%+v", events)
 	}
@@ -277,7 +306,8 @@ func TestEventsAddUp(t *testing.T) {
 				}
 			}
 			if !maps.Equal(active, want) || status != hooks.HealthOf(told).Status {
-				t.Fatalf("seed %d, version %d: events add up to %v, %s; want %v, %s", seed, told.Version, active, status, want, hooks.HealthOf(told).Status)
+				t.Fatalf("seed %d, version %d: events add up to %v, %s; want %v, %s",
+					seed, told.Version, active, status, want, hooks.HealthOf(told).Status)
 			}
 		}
 	}

@@ -21,7 +21,9 @@ type shelf struct {
 // newShelf returns a cluster of two nodes. b is to copy the only partition from a.
 func newShelf() *shelf {
 	t, _ := new(topology.Topology).Apply(1, topology.Entry{Commands: []topology.Command{
-		topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "demo", PartitionCount: 1, ReplicationFactor: 2}},
+		topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+			ClusterName: "demo", PartitionCount: 1, ReplicationFactor: 2,
+		}},
 		topology.RegisterNode{Node: topology.Node{ID: "a", UUID: "u-a", Incarnation: 1}},
 		topology.RegisterNode{Node: topology.Node{ID: "b", UUID: "u-b", Incarnation: 1}},
 		topology.Place{Partition: 0, Replicas: []string{"a", "b"}},

@@ -116,7 +116,10 @@ func TestOnlyCopiesAreGivenUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, "a", "b")
 		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		w.commit(topology.Ack{Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session, Step: topology.AckCopied})
+		w.commit(topology.Ack{
+			Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session,
+			Step: topology.AckCopied,
+		})
 		d := hooks.New(w.config("a", 1))
 		var mended atomic.Bool
 		var last atomic.Value
@@ -129,9 +132,13 @@ func TestOnlyCopiesAreGivenUp(t *testing.T) {
 		})
 		defer run(t, d)()
 		pass(time.Hour)
-		w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Role: true, Reason: topology.ReasonManual})
+		w.commit(topology.MoveStart{
+			Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Role: true,
+			Reason: topology.ReasonManual,
+		})
 		pass(time.Hour)
-		if s := d.Stats(); last.Load() != topology.RoleRevoked || s.GivenUp != 0 || s.Oldest != 7200 || s.Retries < 500 || s.Waiting != 1 {
+		if s := d.Stats(); last.Load() != topology.RoleRevoked || s.GivenUp != 0 || s.Oldest != 7200 ||
+			s.Retries < 500 || s.Waiting != 1 {
 			t.Errorf("asked for %v, stats %+v", last.Load(), s)
 		}
 		mended.Store(true)

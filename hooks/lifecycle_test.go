@@ -24,13 +24,16 @@ func story(events []hooks.Event) []string {
 		case hooks.NodeJoin:
 			out = append(out, "join "+e.Node.ID)
 		case hooks.NodeRejoin:
-			out = append(out, fmt.Sprintf("rejoin %s after %v, %d partitions", e.Node.ID, e.Offline, len(e.PartitionsBefore)))
+			out = append(out, fmt.Sprintf("rejoin %s after %v, %d partitions",
+				e.Node.ID, e.Offline, len(e.PartitionsBefore)))
 		case hooks.NodeLeave:
-			out = append(out, fmt.Sprintf("leave %s, %s, %d of %d", e.Node.ID, e.Reason, len(e.Primaries), len(e.Partitions)))
+			out = append(out, fmt.Sprintf("leave %s, %s, %d of %d",
+				e.Node.ID, e.Reason, len(e.Primaries), len(e.Partitions)))
 		case hooks.RebalanceStart:
 			out = append(out, "start "+e.Trigger)
 		case hooks.RebalanceComplete:
-			out = append(out, fmt.Sprintf("complete %s, %d moves, %d copies, %d aborted, %v", e.Trigger, e.Moves, e.Copies, e.Aborted, e.Duration))
+			out = append(out, fmt.Sprintf("complete %s, %d moves, %d copies, %d aborted, %v",
+				e.Trigger, e.Moves, e.Copies, e.Aborted, e.Duration))
 		case hooks.HealthChange:
 			out = append(out, fmt.Sprintf("%s to %s", e.Before.Status, e.After.Status))
 		}
@@ -51,16 +54,24 @@ func TestEvents(t *testing.T) {
 	}
 	copied := func(p int, id string) topology.Ack {
 		n := top.Node(id)
-		return topology.Ack{Partition: p, Node: id, Incarnation: n.Incarnation, Session: top.Partitions[p].Replica(id).Session, Step: topology.AckCopied}
+		return topology.Ack{
+			Partition: p, Node: id, Incarnation: n.Incarnation, Session: top.Partitions[p].Replica(id).Session,
+			Step: topology.AckCopied,
+		}
 	}
 	empty := top
-	founded := step(topology.Found{ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: 1, ReplicationFactor: 2}, Hash: "xxhash64"},
+	founded := step(topology.Found{
+		ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: 1, ReplicationFactor: 2},
+		Hash: "xxhash64",
+	},
 		node("a", 1), node("b", 1), topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
 	whole := step(copied(0, "b"))
 	joined := step(node("c", 1))
 	down := step(topology.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
 	back := step(node("a", second))
-	moving := step(topology.MoveStart{Partition: 0, Version: top.Partitions[0].Version, From: "a", To: "c", Reason: topology.ReasonBalance})
+	moving := step(topology.MoveStart{
+		Partition: 0, Version: top.Partitions[0].Version, From: "a", To: "c", Reason: topology.ReasonBalance,
+	})
 	step(copied(0, "c"))
 	step(topology.MoveSettle{Partition: 0, Session: moving.Partitions[0].Move.Session})
 	done := step(topology.EndRebalance{Session: top.Rebalance.Session})
@@ -77,10 +88,15 @@ func TestEvents(t *testing.T) {
 		{"a join", whole, joined, []string{"join c"}},
 		{"a crash", joined, down, []string{"leave a, crash, 1 of 1", "healthy to degraded"}},
 		{"a return", down, back, []string{"rejoin a after 1s, 1 partitions"}},
-		{"a restart that nobody noticed", joined, back, []string{"rejoin a after 0s, 1 partitions", "healthy to degraded"}},
+		{"a restart that nobody noticed", joined, back, []string{"rejoin a after 0s, 1 partitions",
+			"healthy to degraded"}},
 		{"a rebalance begins", back, moving, []string{"start balance"}},
-		{"it ends", moving, done, []string{"complete balance, 1 moves, 1 copies, 0 aborted, 3s", "degraded to healthy"}},
-		{"all of it at once", back, done, []string{"start balance", "complete balance, 1 moves, 1 copies, 0 aborted, 3s", "degraded to healthy"}},
+		{"it ends", moving, done, []string{"complete balance, 1 moves, 1 copies, 0 aborted, 3s",
+			"degraded to healthy"}},
+		{
+			"all of it at once", back, done,
+			[]string{"start balance", "complete balance, 1 moves, 1 copies, 0 aborted, 3s", "degraded to healthy"},
+		},
 		{"a removal", done, removed, []string{"leave a, removed, 0 of 0"}},
 		{"nothing", done, done, nil},
 	} {
@@ -212,7 +228,9 @@ func TestALifecycleHookThatMisbehaves(t *testing.T) {
 		running.Wait()
 		close(release)
 		log := out.String()
-		for _, want := range []string{"ended its goroutine", "a bug", "hooks.NodeJoin", "still runs", "hooks.NodeLeave"} {
+		for _, want := range []string{
+			"ended its goroutine", "a bug", "hooks.NodeJoin", "still runs", "hooks.NodeLeave",
+		} {
 			if !strings.Contains(log, want) {
 				t.Errorf("the log lacks %q: %s", want, log)
 			}

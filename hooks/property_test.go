@@ -91,12 +91,15 @@ type history struct {
 
 func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{
-		t: t, rng: rand.New(rand.NewPCG(seed, 11)), top: &topology.Topology{}, past: map[uint64]*topology.Topology{}, faulty: true,
-		inHook: map[int]bool{}, version: map[int]uint64{}, epoch: map[int]uint64{}, begun: map[int]bool{}, last: map[int]hooks.Transition{},
+		t: t, rng: rand.New(rand.NewPCG(seed, 11)), top: &topology.Topology{},
+		past: map[uint64]*topology.Topology{}, faulty: true,
+		inHook: map[int]bool{}, version: map[int]uint64{}, epoch: map[int]uint64{}, begun: map[int]bool{},
+		last: map[int]hooks.Transition{},
 		told: map[string]map[string]*string{},
 	}
 	h.commit(topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
-		ClusterName: "c", PartitionCount: 1 + h.rng.IntN(6), ReplicationFactor: 1 + h.rng.IntN(3), AllowUncleanPromotion: h.rng.IntN(4) == 0,
+		ClusterName: "c", PartitionCount: 1 + h.rng.IntN(6), ReplicationFactor: 1 + h.rng.IntN(3),
+		AllowUncleanPromotion: h.rng.IntN(4) == 0,
 	}})
 	for _, id := range []string{self, "b", "c", "d"} {
 		h.register(id, 1<<32)
@@ -166,7 +169,8 @@ func (h *history) register(id string, incarnation uint64) {
 func (h *history) start() {
 	d := hooks.New(hooks.Config{
 		NodeID: self, UUID: "u-" + self, Incarnation: h.Topology().Node(self).Incarnation, Source: h, Acker: h,
-		Parallel: 1 + h.draw(4), GiveUpAttempts: 1 + h.draw(3), GiveUpAfter: 300 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		Parallel: 1 + h.draw(4), GiveUpAttempts: 1 + h.draw(3), GiveUpAfter: 300 * time.Millisecond,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	d.OnTransition(h.hook)
 	d.OnPartitionChange(h.news)
@@ -177,20 +181,24 @@ func (h *history) start() {
 func (h *history) hook(ctx context.Context, tr hooks.Transition) error {
 	h.mu.Lock()
 	t, p := h.past[tr.Version], tr.Partition
-	h.log = append(h.log, fmt.Sprintf("  call %d %s→%s version %d session %d #%d", p, tr.Before, tr.After, tr.Version, tr.Session, tr.Attempt))
+	h.log = append(h.log, fmt.Sprintf("  call %d %s→%s version %d session %d #%d",
+		p, tr.Before, tr.After, tr.Version, tr.Session, tr.Attempt))
 	switch {
 	case t == nil:
 		h.t.Errorf("%s: asked by version %d, which was never committed", tr.PartitionID, tr.Version)
 	case t.Assignment(t.Node(self), t.Partitions[p]).Role != tr.After:
-		h.t.Errorf("%s: told %s, but version %d wants %s", tr.PartitionID, tr.After, tr.Version, t.Assignment(t.Node(self), t.Partitions[p]).Role)
+		h.t.Errorf("%s: told %s, but version %d wants %s",
+			tr.PartitionID, tr.After, tr.Version, t.Assignment(t.Node(self), t.Partitions[p]).Role)
 	}
 	if h.inHook[p] {
 		h.t.Errorf("%s: two calls at a time", tr.PartitionID)
 	}
 	if tr.Version < h.version[p] || tr.Epoch < h.epoch[p] {
-		h.t.Errorf("%s: version %d and epoch %d after %d and %d", tr.PartitionID, tr.Version, tr.Epoch, h.version[p], h.epoch[p])
+		h.t.Errorf("%s: version %d and epoch %d after %d and %d",
+			tr.PartitionID, tr.Version, tr.Epoch, h.version[p], h.epoch[p])
 	}
-	h.inHook[p], h.version[p], h.epoch[p], h.begun[p] = true, tr.Version, tr.Epoch, h.begun[p] || tr.After != topology.RoleNone
+	h.inHook[p], h.version[p], h.epoch[p], h.begun[p] = true, tr.Version, tr.Epoch, h.begun[p] ||
+		tr.After != topology.RoleNone
 	h.mu.Unlock()
 
 	fault := h.draw(6)
@@ -268,9 +276,14 @@ func (h *history) step() {
 		if len(p.Replicas) > 0 {
 			from = p.Replicas[h.draw(len(p.Replicas))].Node
 		}
-		h.commit(topology.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: node, Reason: topology.ReasonBalance})
+		h.commit(topology.MoveStart{
+			Partition: p.Index, Version: p.Version, From: from, To: node, Reason: topology.ReasonBalance,
+		})
 	case 4:
-		h.commit(topology.MoveStart{Partition: p.Index, Version: p.Version, From: p.Primary, To: node, Role: true, Reason: topology.ReasonBalance})
+		h.commit(topology.MoveStart{
+			Partition: p.Index, Version: p.Version, From: p.Primary, To: node, Role: true,
+			Reason: topology.ReasonBalance,
+		})
 	case 5, 6:
 		if p.Move != nil {
 			h.commit(topology.MoveSettle{Partition: p.Index, Session: p.Move.Session})
@@ -279,7 +292,10 @@ func (h *history) step() {
 	case 7:
 		for _, r := range p.Replicas {
 			if r.Node != self {
-				h.commit(topology.Ack{Partition: p.Index, Node: r.Node, Incarnation: t.Node(r.Node).Incarnation, Session: r.Session, Step: topology.AckCopied})
+				h.commit(topology.Ack{
+					Partition: p.Index, Node: r.Node, Incarnation: t.Node(r.Node).Incarnation, Session: r.Session,
+					Step: topology.AckCopied,
+				})
 			}
 		}
 	case 8:
@@ -323,7 +339,9 @@ func (h *history) restart() {
 	if t := h.Topology(); h.draw(2) == 0 {
 		p := t.Partitions[h.draw(len(t.Partitions))]
 		if p.Replica(self) != nil {
-			h.commit(topology.MoveStart{Partition: p.Index, Version: p.Version, From: self, Reason: topology.ReasonHeal})
+			h.commit(topology.MoveStart{
+				Partition: p.Index, Version: p.Version, From: self, Reason: topology.ReasonHeal,
+			})
 		}
 	}
 	h.register(self, n.Incarnation+1<<32)
@@ -345,8 +363,10 @@ func (h *history) settle() {
 		switch {
 		case !done && (assignment.Role != topology.RoleNone || h.begun[p.Index]):
 			h.t.Errorf("%s: is %s, and no call has succeeded", p.ID, assignment.Role)
-		case done && (last.After != assignment.Role || last.Session != assignment.Session || assignment.Epoch != 0 && last.Epoch != assignment.Epoch):
-			h.t.Errorf("%s: last delivered %s session %d epoch %d, the topology wants %+v", p.ID, last.After, last.Session, last.Epoch, assignment)
+		case done && (last.After != assignment.Role || last.Session != assignment.Session ||
+			assignment.Epoch != 0 && last.Epoch != assignment.Epoch):
+			h.t.Errorf("%s: last delivered %s session %d epoch %d, the topology wants %+v",
+				p.ID, last.After, last.Session, last.Epoch, assignment)
 		case assignment.Role == topology.RoleLearner && p.Primary != "" || assignment.Role == topology.RoleRevoked:
 			h.t.Errorf("%s: still %s: the acknowledgement was lost", p.ID, assignment.Role)
 		}

@@ -21,7 +21,9 @@ func churn(w *world, partitions, n int) []weak.Pointer[topology.Topology] {
 	var out []weak.Pointer[topology.Topology]
 	for i := range n / 2 {
 		p := w.Topology().Partitions[i%partitions]
-		w.commit(topology.MoveStart{Partition: p.Index, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance})
+		w.commit(topology.MoveStart{
+			Partition: p.Index, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance,
+		})
 		out = append(out, weak.Make(w.Topology()))
 		synctest.Wait() // so that every version is looked at
 		w.commit(topology.MoveAbort{Partition: p.Index, Session: w.Topology().Partitions[p.Index].Move.Session})
@@ -80,7 +82,9 @@ func TestMemoryIsBounded(t *testing.T) {
 			t.Errorf("stats %+v, %d calls", s, len(told.story()))
 		}
 		p := w.Topology().Partitions[partitions-1]
-		w.commit(topology.MoveStart{Partition: p.Index, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance})
+		w.commit(topology.MoveStart{
+			Partition: p.Index, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance,
+		})
 		close(release)
 		pass(time.Minute)
 		last := make(map[int]hooks.Transition)
@@ -89,7 +93,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		}
 		for i, p := range w.Topology().Partitions {
 			assignment := w.Topology().Assignment(w.Topology().Node("b"), p)
-			if tr, ok := last[i]; (ok || assignment.Role != topology.RoleNone) && (tr.After != assignment.Role || tr.Session != assignment.Session) {
+			if tr, ok := last[i]; (ok || assignment.Role != topology.RoleNone) &&
+				(tr.After != assignment.Role || tr.Session != assignment.Session) {
 				t.Errorf("%s: told %+v last, the topology wants %+v", p.ID, tr, assignment)
 			}
 		}

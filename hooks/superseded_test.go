@@ -15,7 +15,9 @@ import (
 // copyTo starts a copy of partition 0 from a to b.
 func (w *world) copyTo() {
 	w.t.Helper()
-	w.commit(topology.MoveStart{Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Reason: topology.ReasonBalance})
+	w.commit(topology.MoveStart{
+		Partition: 0, Version: w.Topology().Partitions[0].Version, From: "a", To: "b", Reason: topology.ReasonBalance,
+	})
 }
 
 func (w *world) abort() {
@@ -48,7 +50,9 @@ func TestSupersededCallsAreNoFailures(t *testing.T) {
 			w.abort()
 			pass(time.Second)
 		}
-		expect(t, "calls", told.story(), []string{"0 none→learner #1", "0 learner→none #1", "0 none→learner #1", "0 learner→none #1"})
+		expect(t, "calls", told.story(), []string{
+			"0 none→learner #1", "0 learner→none #1", "0 none→learner #1", "0 learner→none #1",
+		})
 		if log := out.String(); log != "" {
 			t.Errorf("calls that were superseded are warned of: %s", log)
 		}

@@ -51,14 +51,19 @@ func TestTransition(t *testing.T) {
 		}
 	}
 
-	step(topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "c", PartitionCount: 1, ReplicationFactor: 2}},
+	step(topology.Found{
+		ClusterID: "c", Hash: "xxhash64",
+		Config: topology.Config{ClusterName: "c", PartitionCount: 1, ReplicationFactor: 2},
+	},
 		node("a"), node("b"), node("c"), topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
 	seen("the first copy", "a", "primary of a, sources [], targets [b]")
 	seen("the first copy", "b", "learner of a, sources [a], targets []")
 	seen("the first copy", "c", "none of a, sources [a], targets []")
 	step(ack("b", topology.AckCopied, session("b")))
 	seen("at rest", "a", "primary of a, sources [b], targets [b]")
-	step(topology.MoveStart{Partition: 0, Version: top.Partitions[0].Version, From: "a", To: "c", Reason: topology.ReasonDrain})
+	step(topology.MoveStart{
+		Partition: 0, Version: top.Partitions[0].Version, From: "a", To: "c", Reason: topology.ReasonDrain,
+	})
 	seen("prepare", "a", "primary of a, sources [b], targets [b c], prepare of a drain")
 	seen("prepare", "c", "learner of a, sources [a b], targets [], prepare of a drain")
 	step(ack("c", topology.AckCopied, session("c")))

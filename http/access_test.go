@@ -27,7 +27,8 @@ func guarded(o Operator, a Access) *Handler {
 // TestOpenAPIKnowsEveryEndpoint).
 func endpoints(h *Handler) (gets, posts []string) {
 	for _, p := range h.paths {
-		p = strings.NewReplacer("/nodes/{id}", "/nodes/node-1", "/partitions/{id}", "/partitions/partition-0", "{profile}", "heap").Replace(p)
+		p = strings.NewReplacer("/nodes/{id}", "/nodes/node-1", "/partitions/{id}",
+			"/partitions/partition-0", "{profile}", "heap").Replace(p)
 		if path, ok := strings.CutPrefix(p, "POST "); ok {
 			posts = append(posts, path)
 		} else {
@@ -48,11 +49,14 @@ func TestGetChangesNothing(t *testing.T) {
 		t.Fatalf("only %d and %d endpoints", len(gets), len(posts))
 	}
 	for _, path := range append(gets, posts...) {
-		for _, method := range []string{"GET", "HEAD", "OPTIONS", "PUT", "DELETE", "PATCH", "TRACE", "post", "INVENTED"} {
+		for _, method := range []string{
+			"GET", "HEAD", "OPTIONS", "PUT", "DELETE", "PATCH", "TRACE", "post", "INVENTED",
+		} {
 			before := h.c.Source.Topology()
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel() // /events would go on
-			r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(`{"to":"node-2","node":"node-2","weight":3,"ttl":"1s"}`))
+			r := httptest.NewRequestWithContext(ctx, method, path,
+				strings.NewReader(`{"to":"node-2","node":"node-2","weight":3,"ttl":"1s"}`))
 			r.Header.Set("Content-Type", "application/json")
 			r.Header.Set("X-Http-Method-Override", "POST")
 			h.ServeHTTP(httptest.NewRecorder(), r)
@@ -71,11 +75,15 @@ func TestEveryOperationNeedsTheToken(t *testing.T) {
 	h := guarded(o, Access{Authorize: BearerTokens(token)})
 	_, posts := endpoints(h)
 	for _, path := range posts {
-		for _, header := range []string{"", "Bearer", "Bearer ", "Bearer wrong", "Bearer " + token[1:], "Bearer " + token + "x", "Basic " + token, token, "Bearer " + token + ", Bearer " + token} {
+		for _, header := range []string{
+			"", "Bearer", "Bearer ", "Bearer wrong", "Bearer " + token[1:], "Bearer " + token + "x", "Basic " + token,
+			token, "Bearer " + token + ", Bearer " + token,
+		} {
 			// Being on this machine is no token.
 			w := post(h, path+"?key=k", `{}`, "Authorization", header)
 			wantError(t, "POST "+path+" "+header, w, http.StatusUnauthorized, codeUnauthorized)
-			if w.Header().Get("WWW-Authenticate") != `Bearer realm="clusterkit"` || !strings.Contains(w.Body.String(), "token") {
+			if w.Header().Get("WWW-Authenticate") != `Bearer realm="clusterkit"` ||
+				!strings.Contains(w.Body.String(), "token") {
 				t.Errorf("POST %s: %v %s", path, w.Header(), w.Body)
 			}
 		}
@@ -84,7 +92,8 @@ func TestEveryOperationNeedsTheToken(t *testing.T) {
 		}
 	}
 	for _, scheme := range []string{"Bearer ", "bearer ", "Bearer  "} {
-		if w := post(h, "/rebalance", "", "Authorization", scheme+token); w.Code != http.StatusOK || o.asked != "rebalance" {
+		if w := post(h, "/rebalance", "", "Authorization", scheme+token); w.Code != http.StatusOK ||
+			o.asked != "rebalance" {
 			t.Errorf("%q: %d %s", scheme, w.Code, w.Body)
 		}
 		o.asked = ""
@@ -92,7 +101,8 @@ func TestEveryOperationNeedsTheToken(t *testing.T) {
 	if w := get(h, "/cluster"); w.Code != http.StatusOK {
 		t.Errorf("a read: %d", w.Code)
 	}
-	if w := post(h, "/rebalance", "", "Authorization", "Bearer "+token, "Sec-Fetch-Site", "cross-site"); w.Code != http.StatusForbidden || o.asked != "" {
+	if w := post(h, "/rebalance", "", "Authorization", "Bearer "+token,
+		"Sec-Fetch-Site", "cross-site"); w.Code != http.StatusForbidden || o.asked != "" {
 		t.Errorf("a page of another site with the token: %d", w.Code)
 	}
 }
@@ -100,7 +110,9 @@ func TestEveryOperationNeedsTheToken(t *testing.T) {
 func TestTwoTokensForTheTimeOfAChange(t *testing.T) {
 	t.Parallel()
 	ask := BearerTokens("", "old", "new")
-	for header, admitted := range map[string]bool{"Bearer old": true, "Bearer new": true, "Bearer ": false, "Bearer older": false} {
+	for header, admitted := range map[string]bool{
+		"Bearer old": true, "Bearer new": true, "Bearer ": false, "Bearer older": false,
+	} {
 		r := httptest.NewRequest("POST", "/", nil)
 		r.Header.Set("Authorization", header)
 		if err := ask(r); (err == nil) != admitted {
@@ -122,7 +134,9 @@ func TestReadsMayNeedTheToken(t *testing.T) {
 	t.Parallel()
 	h := guarded(&recording{}, Access{Authorize: BearerTokens(token), Reads: true})
 	h.Close() // streams end at once
-	open := map[string]bool{"/entrance": true, "/health": true, "/ready": true, "/openapi.yaml": true, "/ui": true, "/ui/app.js": true}
+	open := map[string]bool{
+		"/entrance": true, "/health": true, "/ready": true, "/openapi.yaml": true, "/ui": true, "/ui/app.js": true,
+	}
 	gets, _ := endpoints(h)
 	for _, path := range gets {
 		if path == "/nowhere" {
@@ -132,7 +146,8 @@ func TestReadsMayNeedTheToken(t *testing.T) {
 			if w := do(h, method, path, ""); (w.Code == http.StatusUnauthorized) == open[path] {
 				t.Errorf("%s %s without a token: %d", method, path, w.Code)
 			}
-			if w := do(h, method, path, "", "Authorization", "Bearer "+token); w.Code == http.StatusUnauthorized || w.Code == http.StatusForbidden {
+			if w := do(h, method, path, "", "Authorization", "Bearer "+token); w.Code == http.StatusUnauthorized ||
+				w.Code == http.StatusForbidden {
 				t.Errorf("%s %s with the token: %d", method, path, w.Code)
 			}
 		}
@@ -157,7 +172,8 @@ func TestOnlyAnOperatorOperates(t *testing.T) {
 		{own, "127.0.0.1:50000", "localhost:8080", []string{"Authorization", "Bearer " + token}, true},
 		{own, "10.0.0.7:50000", "10.0.0.5:8080", []string{"Authorization", "Bearer " + token}, true},
 		{Access{}, "127.0.0.1:50000", "localhost", []string{"Authorization", "Bearer "}, false},
-		{Access{Own: func() string { return "" }}, "127.0.0.1:50000", "localhost", []string{"Authorization", "Bearer "}, false},
+		{Access{Own: func() string { return "" }}, "127.0.0.1:50000", "localhost", []string{"Authorization",
+			"Bearer "}, false},
 		{Access{Anyone: true}, "10.0.0.7:50000", "10.0.0.5:8080", nil, true},
 	} {
 		o := &recording{}
@@ -185,7 +201,9 @@ func TestOnlyAnOperatorOperates(t *testing.T) {
 func TestAnotherNameIsRefused(t *testing.T) {
 	t.Parallel()
 	h := guarded(&recording{}, Access{Anyone: true})
-	for path, open := range map[string]bool{"/cluster": false, "/metrics": false, "/": false, "/health": true, "/ready": true} {
+	for path, open := range map[string]bool{
+		"/cluster": false, "/metrics": false, "/": false, "/health": true, "/ready": true,
+	} {
 		w := get(h, "http://rebound.example:8080"+path)
 		if open && w.Code != http.StatusOK {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
@@ -193,7 +211,8 @@ func TestAnotherNameIsRefused(t *testing.T) {
 			wantError(t, path, w, http.StatusMisdirectedRequest, codeMisdirected)
 		}
 	}
-	wantError(t, "an operation", do(h, "POST", "http://rebound.example/rebalance", ""), http.StatusMisdirectedRequest, codeMisdirected)
+	wantError(t, "an operation", do(h, "POST", "http://rebound.example/rebalance", ""), http.StatusMisdirectedRequest,
+		codeMisdirected)
 }
 
 func TestAnAuthorizerDecides(t *testing.T) {
@@ -206,7 +225,8 @@ func TestAnAuthorizerDecides(t *testing.T) {
 		status int
 	}{{nil, 200}, {errors.New("who are you?"), 401}, {fmt.Errorf("interns may not: %w", ErrForbidden), 403}} {
 		answer = tc.err
-		if w := post(h, "/rebalance", ""); w.Code != tc.status || tc.err != nil && !strings.Contains(w.Body.String(), tc.err.Error()) {
+		if w := post(h, "/rebalance", ""); w.Code != tc.status ||
+			tc.err != nil && !strings.Contains(w.Body.String(), tc.err.Error()) {
 			t.Errorf("%v: %d %s", tc.err, w.Code, w.Body)
 		}
 	}
@@ -227,11 +247,13 @@ func TestMetricsSayWhoMayWhat(t *testing.T) {
 		read, operate string
 	}{
 		{Access{}, "anyone", "owner"}, {Access{Anyone: true}, "anyone", "anyone"},
-		{Access{Authorize: admit, Anyone: true}, "anyone", "token"}, {Access{Authorize: admit, Reads: true}, "token", "token"},
+		{Access{Authorize: admit, Anyone: true}, "anyone", "token"},
+		{Access{Authorize: admit, Reads: true}, "token", "token"},
 	} {
 		text := get(guarded(nil, tc.a), "/metrics", "Authorization", "x").Body.String()
 		for may, who := range map[string]string{"read": tc.read, "operate": tc.operate} {
-			if want := fmt.Sprintf(`clusterkit_http_access{may=%q,who=%q} 1`, may, who); !strings.Contains(text, want) {
+			if want := fmt.Sprintf(`clusterkit_http_access{may=%q,who=%q} 1`, may,
+				who); !strings.Contains(text, want) {
 				t.Errorf("%+v: no %s", tc.a, want)
 			}
 		}
@@ -244,19 +266,24 @@ func TestProfilesAreServedOnRequestAlone(t *testing.T) {
 	t.Parallel()
 	f := newFake()
 	without := New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
-	for _, path := range []string{"/debug/pprof/", "/debug/pprof", "/debug/pprof/heap", "/debug/pprof/profile", "/debug/vars"} {
+	for _, path := range []string{
+		"/debug/pprof/", "/debug/pprof", "/debug/pprof/heap", "/debug/pprof/profile", "/debug/vars",
+	} {
 		if w := get(without, path); w.Code != http.StatusNotFound {
 			t.Errorf("GET %s: %d", path, w.Code)
 		}
 		w := httptest.NewRecorder()
-		if http.DefaultServeMux.ServeHTTP(w, httptest.NewRequest("GET", path, nil)); w.Code != http.StatusNotFound && path != "/debug/vars" {
+		if http.DefaultServeMux.ServeHTTP(w, httptest.NewRequest("GET", path, nil)); w.Code != http.StatusNotFound &&
+			path != "/debug/vars" {
 			t.Errorf("GET %s of the shared mux: %d", path, w.Code) // /debug/vars: prometheus imports expvar
 		}
 	}
 	h := guarded(nil, Access{Authorize: BearerTokens(token)})
 	auth := []string{"Authorization", "Bearer " + token}
 	wantError(t, "no token", get(h, "/debug/pprof/heap"), 401, codeUnauthorized)
-	for _, path := range []string{"heap", "goroutine?debug=1", "allocs", "mutex", "profile?seconds=0", "trace?seconds=0"} {
+	for _, path := range []string{
+		"heap", "goroutine?debug=1", "allocs", "mutex", "profile?seconds=0", "trace?seconds=0",
+	} {
 		if w := get(h, "/debug/pprof/"+path, auth...); w.Code != http.StatusOK || w.Body.Len() == 0 {
 			t.Errorf("%s: %d, %d bytes", path, w.Code, w.Body.Len())
 		}
@@ -271,12 +298,16 @@ func TestOnlyNodesAreToldTheWayIn(t *testing.T) {
 	t.Parallel()
 	f := newFake()
 	f.stranger = true
-	h := New(Config{Source: f, Node: f, Started: time.Now(), Access: Access{Authorize: BearerTokens(token), Reads: true}})
-	if w := do(h, "GET", "/entrance", "", "Authorization", "Bearer "+token); w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), "gossip_addrs") {
+	h := New(Config{
+		Source: f, Node: f, Started: time.Now(), Access: Access{Authorize: BearerTokens(token), Reads: true},
+	})
+	if w := do(h, "GET", "/entrance", "", "Authorization", "Bearer "+token); w.Code != http.StatusForbidden ||
+		strings.Contains(w.Body.String(), "gossip_addrs") {
 		t.Errorf("somebody with the token is answered with %d: %s", w.Code, w.Body)
 	}
 	f.stranger = false
-	if w := do(h, "GET", "/entrance", ""); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "gossip_addrs") {
+	if w := do(h, "GET", "/entrance", ""); w.Code != http.StatusOK ||
+		!strings.Contains(w.Body.String(), "gossip_addrs") {
 		t.Errorf("a node is answered with %d: %s", w.Code, w.Body)
 	}
 }

@@ -67,8 +67,11 @@ func TestSilentAndSlowClientsAreHungUpOn(t *testing.T) {
 	}{
 		"silent":              {"", 30 * time.Second},
 		"half of the headers": {"GET /health HTTP/1.1\r\nHost: localhost\r\nX-Slow: ", 30 * time.Second},
-		"half of the body":    {"POST /rebalance/pause HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 50\r\n\r\n{", 10 * time.Second},
-		"idle afterwards":     {"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n", 60 * time.Second},
+		"half of the body": {
+			"POST /rebalance/pause HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: " +
+				"50\r\n\r\n{", 10 * time.Second,
+		},
+		"idle afterwards": {"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n", 60 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -102,7 +105,8 @@ func TestLongPollsOutliveTheServersTimeouts(t *testing.T) {
 		p.conns <- theirs
 		began := time.Now()
 		go func() {
-			_, _ = fmt.Fprintf(ours, "GET /cluster?version=%d&wait=60s HTTP/1.1\r\nHost: localhost\r\n\r\n", f.Topology().Version)
+			_, _ = fmt.Fprintf(ours, "GET /cluster?version=%d&wait=60s HTTP/1.1\r\nHost: localhost\r\n\r\n",
+				f.Topology().Version)
 		}()
 		line, err := bufio.NewReader(ours).ReadString('\n')
 		if err != nil || !strings.Contains(line, "304") || time.Since(began) != time.Minute {
@@ -121,7 +125,8 @@ func TestWhoFillsThePlacesKeepsNobodyOut(t *testing.T) {
 		dial(t, addr)
 	}
 	for _, path := range []string{"/health", "/ready", "/metrics", "/cluster"} {
-		if line := answerTo(t, addr, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"); !strings.Contains(line, "200") {
+		if line := answerTo(t, addr, "GET "+path+
+			" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"); !strings.Contains(line, "200") {
 			t.Errorf("%s beside %d silent connections: %q", path, maxConns+1, line)
 		}
 	}
@@ -142,10 +147,12 @@ func TestProbesAndOperatorsWaitForNobody(t *testing.T) {
 	addr := listen(t, h, nil)
 	const auth = "Authorization: Bearer " + token + "\r\n"
 	for _, c := range []struct{ request, header, want string }{
-		{"GET /health", "", "200"}, {"HEAD /ready", "", "200"}, {"GET /metrics", auth, "200"}, {"GET /cluster", auth, "200"},
+		{"GET /health", "", "200"}, {"HEAD /ready", "", "200"}, {"GET /metrics", auth, "200"},
+		{"GET /cluster", auth, "200"},
 		{"GET /partitions", auth, "200"}, {"POST /rebalance", auth, "200"}, {"GET /ui", "", "503"},
 	} {
-		if line := answerTo(t, addr, c.request+" HTTP/1.1\r\nHost: localhost\r\n"+c.header+"\r\n"); !strings.Contains(line, c.want) {
+		if line := answerTo(t, addr, c.request+" HTTP/1.1\r\nHost: localhost\r\n"+c.header+
+			"\r\n"); !strings.Contains(line, c.want) {
 			t.Errorf("%s: %q, want %s", c.request, line, c.want)
 		}
 	}
@@ -162,10 +169,12 @@ func TestStreamsOfStrangersKeepNobodyOut(t *testing.T) {
 			toll.reserve(time.Now(), -time.Hour, forever)
 		}
 	}
-	const events, poll = "GET /events HTTP/1.1\r\nHost: localhost\r\n", "GET /cluster?version=4&wait=1ms HTTP/1.1\r\nHost: localhost\r\n"
+	const events, poll = "GET /events HTTP/1.1\r\nHost: localhost\r\n", "GET /cluster?version=4&wait=1ms " +
+		"HTTP/1.1\r\nHost: localhost\r\n"
 	for range max(maxStreams, maxPolls) + 1 {
 		_, _ = io.WriteString(dial(t, addr), events+"\r\n")
-		_, _ = io.WriteString(dial(t, addr), "GET /cluster?version=99&wait=60s HTTP/1.1\r\nHost: localhost\r\n\r\n") // it may be closed again
+		// it may be closed again
+		_, _ = io.WriteString(dial(t, addr), "GET /cluster?version=99&wait=60s HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		patient()
 	}
 	for _, header := range []string{"", "Authorization: Bearer " + token + "\r\n"} {
@@ -202,22 +211,33 @@ func TestHugeAndMalformedRequests(t *testing.T) {
 	addr := listen(t, guarded(o, Access{Own: func() string { return token }}), nil)
 	const host = " HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer " + token + "\r\n"
 	for name, tc := range map[string]struct{ send, want string }{
-		"64 MiB are announced":      {"POST /rebalance/pause" + host + "Content-Type: application/json\r\nContent-Length: 67108864\r\n\r\n" + strings.Repeat("x", 128<<10), "413"},
-		"a body without an end":     {"POST /rebalance/pause" + host + "Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" + strings.Repeat("4000\r\n"+strings.Repeat(" ", 0x4000)+"\r\n", 8), "413"},
-		"GET with a huge body":      {"GET /cluster" + host + "Content-Length: 67108864\r\n\r\n", "413"},
-		"a huge header":             {"GET /health" + host + "X: " + strings.Repeat("x", 64<<10) + "\r\n\r\n", "431"},
-		"many headers":              {"GET /health" + host + strings.Repeat("X: x\r\n", 10_000) + "\r\n", "431"},
-		"a huge path":               {"GET /" + strings.Repeat("x", 15<<10) + host + "\r\n", "414"},
-		"a list for a question":     {"POST /rebalance/plan" + host + "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n[]", "400"},
-		"no host":                   {"GET /health HTTP/1.1\r\n\r\n", "400"},
-		"a line break in a header":  {"GET /health" + host + "X: a\rb\r\n\r\n", "400"},
-		"no HTTP":                   {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n", "400"},
-		"a path above the root":     {"GET /../../etc/passwd" + host + "\r\n", "404"},
-		"a path with a zero":        {"GET /nodes/a%00b" + host + "\r\n", "404"},
-		"CONNECT":                   {"CONNECT 10.0.0.1:80" + host + "\r\n", "405"},
-		"an absolute address":       {"GET http://10.0.0.1/cluster" + host + "\r\n", "200"}, // is served, not fetched
-		"an upgrade to HTTP/2":      {"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "40"},
-		"a token in the query only": {"POST /rebalance?token=" + token + " HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 127.0.0.1\r\n\r\n", "403"},
+		"64 MiB are announced": {
+			"POST /rebalance/pause" + host + "Content-Type: application/json\r\nContent-Length: 67108864\r\n\r\n" +
+				strings.Repeat("x", 128<<10), "413",
+		},
+		"a body without an end": {
+			"POST /rebalance/pause" + host + "Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
+				strings.Repeat("4000\r\n"+strings.Repeat(" ", 0x4000)+"\r\n", 8), "413",
+		},
+		"GET with a huge body": {"GET /cluster" + host + "Content-Length: 67108864\r\n\r\n", "413"},
+		"a huge header":        {"GET /health" + host + "X: " + strings.Repeat("x", 64<<10) + "\r\n\r\n", "431"},
+		"many headers":         {"GET /health" + host + strings.Repeat("X: x\r\n", 10_000) + "\r\n", "431"},
+		"a huge path":          {"GET /" + strings.Repeat("x", 15<<10) + host + "\r\n", "414"},
+		"a list for a question": {
+			"POST /rebalance/plan" + host + "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n[]", "400",
+		},
+		"no host":                  {"GET /health HTTP/1.1\r\n\r\n", "400"},
+		"a line break in a header": {"GET /health" + host + "X: a\rb\r\n\r\n", "400"},
+		"no HTTP":                  {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n", "400"},
+		"a path above the root":    {"GET /../../etc/passwd" + host + "\r\n", "404"},
+		"a path with a zero":       {"GET /nodes/a%00b" + host + "\r\n", "404"},
+		"CONNECT":                  {"CONNECT 10.0.0.1:80" + host + "\r\n", "405"},
+		"an absolute address":      {"GET http://10.0.0.1/cluster" + host + "\r\n", "200"}, // is served, not fetched
+		"an upgrade to HTTP/2":     {"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "40"},
+		"a token in the query only": {
+			"POST /rebalance?token=" + token + " HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 127.0.0.1\r\n\r\n",
+			"403",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -240,7 +260,9 @@ func TestNoRequestForgesALogLine(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	f := newFake()
-	h := New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
+	h := New(Config{
+		Names: testNames, Source: f, Node: f, Started: time.Now(), Logger: slog.New(slog.NewTextHandler(&out, nil)),
+	})
 	_ = get(h, "/partitions/key?key=panic", "X-Forged", "a\nlevel=ERROR msg=forged") // panics, and is logged
 	for i := range 1000 {
 		_ = get(h, fmt.Sprintf("/nowhere/%d%%0alevel=ERROR", i))
@@ -256,7 +278,8 @@ func TestNoRequestForgesALogLine(t *testing.T) {
 		t.Error("the panic was not logged: this test shows nothing")
 	}
 	metrics := get(h, "/metrics").Body.String()
-	if n := strings.Count(metrics, "\nclusterkit_http_requests_total{"); n > 20 || strings.Contains(metrics, "invented") || strings.Contains(metrics, "METHOD1") {
+	if n := strings.Count(metrics, "\nclusterkit_http_requests_total{"); n > 20 ||
+		strings.Contains(metrics, "invented") || strings.Contains(metrics, "METHOD1") {
 		t.Errorf("3,000 inventions made %d counters", n)
 	}
 }

@@ -40,7 +40,8 @@ func newChromium(t *testing.T) *chromium {
 		}
 	}
 	b := &chromium{t: t, in: pipes[1], out: bufio.NewReaderSize(pipes[2], 1<<20)}
-	b.cmd = exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--ignore-certificate-errors",
+	b.cmd = exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
+		"--no-first-run", "--ignore-certificate-errors",
 		"--disable-background-networking", "--user-data-dir="+t.TempDir(), "--remote-debugging-pipe", "about:blank")
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // its processes sleep together
 	b.cmd.ExtraFiles = []*os.File{pipes[0], pipes[3]}
@@ -112,7 +113,9 @@ func (b *chromium) open(url string) tab {
 	b.call("", "Target.createTarget", map[string]any{"url": "about:blank"}, &target)
 	var attached struct{ SessionID string }
 	b.call("", "Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached)
-	b.call(attached.SessionID, "Emulation.setDeviceMetricsOverride", map[string]any{"width": 1440, "height": 1280, "deviceScaleFactor": 1, "mobile": false}, nil)
+	b.call(attached.SessionID, "Emulation.setDeviceMetricsOverride", map[string]any{
+		"width": 1440, "height": 1280, "deviceScaleFactor": 1, "mobile": false,
+	}, nil)
 	b.call(attached.SessionID, "Page.navigate", map[string]any{"url": url}, nil)
 	return tab{b, attached.SessionID}
 }
@@ -127,7 +130,9 @@ func (p tab) eval(expression string) string {
 		Result           struct{ Value any }
 		ExceptionDetails json.RawMessage
 	}
-	p.call(p.session, "Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &out)
+	p.call(p.session, "Runtime.evaluate", map[string]any{
+		"expression": expression, "returnByValue": true, "awaitPromise": true,
+	}, &out)
 	if out.ExceptionDetails != nil {
 		p.t.Fatalf("%s: %s", expression, out.ExceptionDetails)
 	}

@@ -55,7 +55,8 @@ func TestETagChangesWithEveryCommit(t *testing.T) {
 		header string
 		want   int
 	}{
-		{tag, 304}, {"W/" + tag, 304}, {`"x", ` + tag, 304}, {"*", 304}, {`"x"`, 200}, {"", 200}, {strings.Trim(tag, `"`), 200},
+		{tag, 304}, {"W/" + tag, 304}, {`"x", ` + tag, 304}, {"*", 304}, {`"x"`, 200}, {"", 200},
+		{strings.Trim(tag, `"`), 200},
 		{`"CLUSTER8-4"`, 200},
 	} {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {

@@ -75,7 +75,10 @@ func TestCompactedBeforeTheFirstTopology(t *testing.T) {
 		f := unfounded()
 		c := open(t, serve(t, handler(f)), "/events?from=7")
 		synctest.Wait()
-		f.commit(topology.Found{ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1}, Hash: "md5"})
+		f.commit(topology.Found{
+			ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1},
+			Hash: "md5",
+		})
 		if name, _, data := c.next(); name != "compacted" || string(data) != `{"from":7,"version":1}` {
 			t.Errorf("%s %s", name, data)
 		}

@@ -149,14 +149,16 @@ func TestEventsAreDifferences(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFake()
 		c := open(t, serve(t, handler(f)), "/events")
-		if e := c.topology(); !e.Snapshot || len(e.Nodes) != 2 || len(e.Partitions) != 2 || e.Version != 4 || e.Cluster.Name != "demo" {
+		if e := c.topology(); !e.Snapshot || len(e.Nodes) != 2 || len(e.Partitions) != 2 || e.Version != 4 ||
+			e.Cluster.Name != "demo" {
 			t.Errorf("the first event: %+v", e)
 		}
 		if l := c.leader(); l != "node-1" {
 			t.Errorf("the leader is %q", l)
 		}
 		f.commit(crash)
-		if e := c.topology(); e.Snapshot || e.Since != 4 || len(e.Nodes) != 1 || e.Nodes[0].Status != "down" || len(e.Partitions) != 2 || e.Version != 5 {
+		if e := c.topology(); e.Snapshot || e.Since != 4 || len(e.Nodes) != 1 || e.Nodes[0].Status != "down" ||
+			len(e.Partitions) != 2 || e.Version != 5 {
 			t.Errorf("a crash: %+v", e)
 		}
 		f.commit(nothing)
@@ -290,7 +292,10 @@ func TestAStreamWaitsForTheTopology(t *testing.T) {
 		f := unfounded()
 		c := open(t, serve(t, handler(f)), "/events?from=7")
 		synctest.Wait()
-		f.commit(topology.Found{ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1}, Hash: "md5"})
+		f.commit(topology.Found{
+			ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1},
+			Hash: "md5",
+		})
 		if e := c.topology(); !e.Snapshot || e.Version != 1 {
 			t.Errorf("%+v", e)
 		}
@@ -363,7 +368,8 @@ func TestAServerThatCannotStreamIsNamed(t *testing.T) {
 func TestAnotherClusterBeginsAnew(t *testing.T) {
 	t.Parallel()
 	var d feed
-	if e := d.encode(newFake().Topology(), &topology.Topology{ClusterID: "OTHER", Version: 9}); !strings.Contains(string(e), `"snapshot":true`) {
+	if e := d.encode(newFake().Topology(),
+		&topology.Topology{ClusterID: "OTHER", Version: 9}); !strings.Contains(string(e), `"snapshot":true`) {
 		t.Errorf("another cluster is sent as %s", e)
 	}
 }
@@ -411,7 +417,9 @@ func TestDifferencesAddUp(t *testing.T) {
 				f.commit(node(rapid.IntRange(1, 5).Draw(t, "node")))
 			case 1:
 				n := top.Nodes[rapid.IntRange(0, len(top.Nodes)-1).Draw(t, "node")]
-				f.commit(topology.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
+				f.commit(topology.FailNode{
+					Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash,
+				})
 			case 2:
 				n := *top.Nodes[rapid.IntRange(0, len(top.Nodes)-1).Draw(t, "node")]
 				n.Incarnation++
@@ -420,7 +428,10 @@ func TestDifferencesAddUp(t *testing.T) {
 				p := top.Partitions[rapid.IntRange(0, 1).Draw(t, "partition")]
 				for _, r := range p.Replicas {
 					if n := top.Node(r.Node); r.State == topology.ReplicaLearner && n != nil {
-						f.commit(topology.Ack{Partition: p.Index, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session, Step: topology.AckCopied})
+						f.commit(topology.Ack{
+							Partition: p.Index, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
+							Step: topology.AckCopied,
+						})
 					}
 				}
 			case 4: // a copy that shares nothing, as from a Raft snapshot
@@ -437,7 +448,8 @@ func TestDifferencesAddUp(t *testing.T) {
 		if !reflect.DeepEqual(nodes, wholeNodes) || !reflect.DeepEqual(parts, wholeParts) {
 			t.Fatalf("differences: %v %v\nsnapshot: %v %v", wholeNodes, wholeParts, nodes, parts)
 		}
-		if again := difference(deepCopy(f.Topology()), f.Topology()); len(again.Nodes)+len(again.Partitions)+len(again.RemovedNodes) > 0 {
+		if again := difference(deepCopy(f.Topology()),
+			f.Topology()); len(again.Nodes)+len(again.Partitions)+len(again.RemovedNodes) > 0 {
 			t.Fatalf("a difference to itself: %+v", again)
 		}
 	})
@@ -464,12 +476,19 @@ func deepCopy(t *topology.Topology) *topology.Topology {
 
 func BenchmarkSnapshotEvent(b *testing.B) {
 	f := unfounded()
-	f.commit(topology.Found{ClusterID: "C", Config: topology.Config{ClusterName: "big", PartitionCount: 4096, ReplicationFactor: 3}, Hash: "xxhash64"})
+	f.commit(topology.Found{
+		ClusterID: "C", Config: topology.Config{ClusterName: "big", PartitionCount: 4096, ReplicationFactor: 3},
+		Hash: "xxhash64",
+	})
 	for i := range 100 {
 		f.commit(node(i))
 	}
 	for i := range 4096 {
-		f.commit(topology.Place{Partition: i, Replicas: []string{fmt.Sprintf("node-%d", i%100), fmt.Sprintf("node-%d", (i+1)%100), fmt.Sprintf("node-%d", (i+2)%100)}})
+		f.commit(topology.Place{
+			Partition: i, Replicas: []string{
+				fmt.Sprintf("node-%d", i%100), fmt.Sprintf("node-%d", (i+1)%100), fmt.Sprintf("node-%d", (i+2)%100),
+			},
+		})
 	}
 	for b.Loop() {
 		frame("1", "topology", difference(nil, f.Topology()))

@@ -22,7 +22,9 @@ func FuzzHandler(f *testing.F) {
 	founded := newFake()
 	founded.Operator = o
 	handlers := []*Handler{
-		New(Config{Names: testNames, Source: founded, Node: founded, Started: time.Now(), Access: Access{Anyone: true}}),
+		New(Config{
+			Names: testNames, Source: founded, Node: founded, Started: time.Now(), Access: Access{Anyone: true},
+		}),
 		handler(newFake()), handler(unfounded()),
 	}
 	for _, h := range handlers {
@@ -33,8 +35,10 @@ func FuzzHandler(f *testing.F) {
 			f.Add(method, strings.Replace(r.path, "{id}", "node-1", 1), "", "Content-Type", "application/json", "")
 		}
 	}
-	for _, target := range []string{"/cluster?version=4&wait=1ms", "/cluster?version=4&wait=-1s", "/partitions/key?key=a", "/partitions/key?key=a&key=b", "/nodes?offset=-1", "/nodes?offset=1&limit=1",
-		"//", "/partitions/../x", "/%00", "/metrics?x=%zz", "*", "/events?from=4", "/ui/app.js", "/data?key=k", "/nodes/node-1/cordon"} {
+	for _, target := range []string{"/cluster?version=4&wait=1ms", "/cluster?version=4&wait=-1s",
+		"/partitions/key?key=a", "/partitions/key?key=a&key=b", "/nodes?offset=-1", "/nodes?offset=1&limit=1",
+		"//", "/partitions/../x", "/%00", "/metrics?x=%zz", "*", "/events?from=4", "/ui/app.js", "/data?key=k",
+		"/nodes/node-1/cordon"} {
 		path, query, _ := strings.Cut(target, "?")
 		f.Add("GET", path, query, "If-None-Match", `W/"CLUSTER7-4", "`, "")
 	}
@@ -48,7 +52,8 @@ func FuzzHandler(f *testing.F) {
 		"/nodes/node-1/remove":         {`{"force":true}`, `{"force":true}{}`},
 		"/partitions/partition-0/move": {`{"from":"node-1","to":"node-2"}`, `{"to":""}`},
 		"/rebalance/pause":             {`{"ttl":"10m","reason":"new switch"}`, `{"reason":"\u0000"}`},
-		"/rebalance/plan":              {`{"add":[{"id":"n","weight":2}],"remove":["node-1"],"weights":{"node-2":3}}`, `{"add":[{},{},{}]}`},
+		"/rebalance/plan": {`{"add":[{"id":"n","weight":2}],"remove":["node-1"],"weights":{"node-2":3}}`,
+			`{"add":[{},{},{}]}`},
 	} {
 		for _, b := range bodies {
 			f.Add("POST", path, "", "Content-Type", "application/json", b)
@@ -117,10 +122,12 @@ func FuzzMatches(f *testing.F) {
 	}
 	const tag = `"tag-1"`
 	f.Fuzz(func(t *testing.T, header string) {
-		if got := matches([]string{header}, tag); got && !strings.Contains(header, tag) && strings.TrimSpace(header) != "*" {
+		if got := matches([]string{header}, tag); got && !strings.Contains(header, tag) &&
+			strings.TrimSpace(header) != "*" {
 			t.Errorf("%q matches %s", header, tag)
 		}
-		if !matches([]string{"W/" + tag + ", " + header}, tag) || !slices.ContainsFunc([]string{header, tag}, func(h string) bool { return matches([]string{h}, tag) }) {
+		if !matches([]string{"W/" + tag + ", " + header}, tag) ||
+			!slices.ContainsFunc([]string{header, tag}, func(h string) bool { return matches([]string{h}, tag) }) {
 			t.Errorf("%s before %q does not match", tag, header)
 		}
 	})

@@ -105,7 +105,10 @@ func (f *fake) ClusterID() string         { return "" }
 func (f *fake) Consensus() topology.Consensus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return topology.Consensus{State: "leader", Term: 4, LeaderUUID: f.leader, LeaderAddr: "10.0.0.1:9001", Voters: []string{"u-node-1"}, NonVoters: []string{"u-node-2", "u-gone"}}
+	return topology.Consensus{
+		State: "leader", Term: 4, LeaderUUID: f.leader, LeaderAddr: "10.0.0.1:9001", Voters: []string{"u-node-1"},
+		NonVoters: []string{"u-node-2", "u-gone"},
+	}
 }
 
 func (f *fake) lead(uuid string) {
@@ -130,9 +133,11 @@ func (f *fake) commit(cmds ...topology.Command) {
 
 func node(i int) topology.RegisterNode {
 	return topology.RegisterNode{Node: topology.Node{
-		ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprintf("u-node-%d", i), Incarnation: 1, Name: fmt.Sprintf("Server-%d", i),
-		IP: fmt.Sprintf("10.0.0.%d:8080", i), RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i), GossipAddr: fmt.Sprintf("10.0.0.%d:10001", i),
-		Zone: "z1", Weight: 1, Services: map[string]string{"kv": fmt.Sprintf("10.0.0.%d:7000", i)},
+		ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprintf("u-node-%d", i), Incarnation: 1,
+		Name: fmt.Sprintf("Server-%d", i),
+		IP:   fmt.Sprintf("10.0.0.%d:8080", i), RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i),
+		GossipAddr: fmt.Sprintf("10.0.0.%d:10001", i),
+		Zone:       "z1", Weight: 1, Services: map[string]string{"kv": fmt.Sprintf("10.0.0.%d:7000", i)},
 	}}
 }
 
@@ -144,10 +149,17 @@ var (
 
 // newFake returns two nodes and two partitions, one of which still copies, at version 4.
 func newFake() *fake {
-	f := &fake{Operator: &recording{}, top: &topology.Topology{}, leader: "u-node-1", ready: []Check{{Name: "member", OK: true}, {Name: "leader", OK: true}, {Name: "replicas_in_sync", OK: true}}}
-	f.commit(topology.Found{ClusterID: "CLUSTER7", Config: topology.Config{ClusterName: "demo", PartitionCount: 2, ReplicationFactor: 2}, Hash: "xxhash64"})
+	f := &fake{
+		Operator: &recording{}, top: &topology.Topology{}, leader: "u-node-1",
+		ready: []Check{{Name: "member", OK: true}, {Name: "leader", OK: true}, {Name: "replicas_in_sync", OK: true}},
+	}
+	f.commit(topology.Found{
+		ClusterID: "CLUSTER7", Config: topology.Config{ClusterName: "demo", PartitionCount: 2, ReplicationFactor: 2},
+		Hash: "xxhash64",
+	})
 	f.commit(node(1), node(2))
-	f.commit(topology.Place{Partition: 0, Replicas: []string{"node-1", "node-2"}}, topology.Place{Partition: 1, Replicas: []string{"node-2", "node-1"}})
+	f.commit(topology.Place{Partition: 0, Replicas: []string{"node-1", "node-2"}},
+		topology.Place{Partition: 1, Replicas: []string{"node-2", "node-1"}})
 	f.commit(topology.Ack{Partition: 0, Node: "node-2", Incarnation: 1, Session: 3, Step: topology.AckCopied})
 	return f
 }
@@ -242,7 +254,8 @@ func TestHeadIsGetWithoutABody(t *testing.T) {
 	s := httptest.NewServer(handler(newFake()))
 	defer s.Close()
 	for _, path := range append(handler(newFake()).paths, "/", "/ui/app.js", "/ui/app.css", "/nothing") {
-		if path == "/events" || path == "/metrics" || strings.HasPrefix(path, "POST ") { // no length, and one that grows
+		if path == "/events" || path == "/metrics" || strings.HasPrefix(path, "POST ") {
+			// no length, and one that grows
 			continue
 		}
 		path = strings.Replace(path, "{id}", "node-1", 1)
@@ -306,7 +319,8 @@ func wantError(t *testing.T, what string, w *httptest.ResponseRecorder, status i
 		Error struct{ Code, Message string }
 	}
 	err := json.Unmarshal(w.Body.Bytes(), &e)
-	if err != nil || w.Code != status || e.Error.Code != string(c) || e.Error.Message == "" || w.Header().Get("Content-Type") != "application/json" {
+	if err != nil || w.Code != status || e.Error.Code != string(c) || e.Error.Message == "" ||
+		w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("%.80s: %d %.200s, %v; want %d %s", what, w.Code, w.Body, err, status, c)
 	}
 }
@@ -427,7 +441,8 @@ func TestWindows(t *testing.T) {
 	t.Parallel()
 	h := handler(newFake())
 	for query, want := range map[string]string{
-		"": "node-1 node-2", "?limit=1": "node-1", "?offset=1": "node-2", "?offset=1&limit=0": "", "?offset=7&limit=7": "",
+		"": "node-1 node-2", "?limit=1": "node-1", "?offset=1": "node-2", "?offset=1&limit=0": "",
+		"?offset=7&limit=7":          "",
 		"?limit=2147483647&offset=1": "node-2",
 	} {
 		var got struct {
@@ -450,13 +465,16 @@ func TestWindows(t *testing.T) {
 func TestPrefix(t *testing.T) {
 	t.Parallel()
 	stripped := http.StripPrefix("/deep/down", handler(newFake()))
-	for _, path := range []string{"/deep/down", "/deep/down/", "/deep/down/cluster", "/deep/down/ui", "/deep/down/ui/app.js"} {
+	for _, path := range []string{
+		"/deep/down", "/deep/down/", "/deep/down/cluster", "/deep/down/ui", "/deep/down/ui/app.js",
+	} {
 		if w := get(stripped, path); w.Code != http.StatusOK {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}
 	wantError(t, "unclean", get(stripped, "/deep/down//cluster"), 404, codeNotFound)
-	if w := get(stripped, "/deep/down/", "Accept", "text/html"); w.Code != http.StatusFound || w.Header().Get("Location") != "ui" {
+	if w := get(stripped, "/deep/down/", "Accept", "text/html"); w.Code != http.StatusFound ||
+		w.Header().Get("Location") != "ui" {
 		t.Errorf("a browser is sent to %q", w.Header().Get("Location"))
 	}
 }
@@ -466,7 +484,8 @@ func TestSecurityHeaders(t *testing.T) {
 	h := handler(newFake())
 	for _, path := range []string{"/cluster", "/nothing", "/ui", "/metrics"} {
 		header := get(h, path, "Origin", "http://elsewhere").Header()
-		if header.Get("X-Content-Type-Options") != "nosniff" || !strings.Contains(header.Get("Content-Security-Policy"), "default-src 'none'") {
+		if header.Get("X-Content-Type-Options") != "nosniff" ||
+			!strings.Contains(header.Get("Content-Security-Policy"), "default-src 'none'") {
 			t.Errorf("%s: %v", path, header)
 		}
 		if header.Get("Access-Control-Allow-Origin") != "" {

@@ -65,7 +65,8 @@ func TestMetricsBeforeThereIsACluster(t *testing.T) {
 	t.Parallel()
 	f := unfounded()
 	f.ready = []Check{{Name: "member"}, {Name: "member"}}
-	if w := get(handler(f), "/metrics"); w.Code != 200 || !strings.Contains(w.Body.String(), "clusterkit_topology_version 0") {
+	if w := get(handler(f), "/metrics"); w.Code != 200 ||
+		!strings.Contains(w.Body.String(), "clusterkit_topology_version 0") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
@@ -108,7 +109,8 @@ func TestStrangersHaveMetricsOfNow(t *testing.T) {
 	for range 3 {
 		before := gathered
 		p := h.metrics.shared.Answer(new(http.Request))
-		if p.Status != 200 || !strings.HasPrefix(p.Header().Get("Content-Type"), "text/plain") || !strings.Contains(string(p.Body), "\nclusterkit_lease_valid 0\n") {
+		if p.Status != 200 || !strings.HasPrefix(p.Header().Get("Content-Type"), "text/plain") ||
+			!strings.Contains(string(p.Body), "\nclusterkit_lease_valid 0\n") {
 			t.Errorf("%d %v: %.300s", p.Status, p.Header(), p.Body)
 		}
 		if gathered == before {
@@ -124,8 +126,14 @@ func TestWithoutAQuorum(t *testing.T) {
 	f.lease = func() Lease { return Lease{} }
 	h := handler(f)
 	for path, wants := range map[string][]string{
-		"/metrics":         {`clusterkit_members{state="active"} 0`, `clusterkit_members{state="unknown"} 2`, `clusterkit_partitions{state="unknown"} 2`},
-		"/health/detailed": {`"nodes":{"active":0,"down":0,"known":2,"unknown":2}`, `"partitions":{"unknown":2}`, `"status":"no_quorum"`},
+		"/metrics": {
+			`clusterkit_members{state="active"} 0`, `clusterkit_members{state="unknown"} 2`,
+			`clusterkit_partitions{state="unknown"} 2`,
+		},
+		"/health/detailed": {
+			`"nodes":{"active":0,"down":0,"known":2,"unknown":2}`, `"partitions":{"unknown":2}`,
+			`"status":"no_quorum"`,
+		},
 	} {
 		for _, want := range wants {
 			if body := get(h, path).Body.String(); !strings.Contains(body, want) {

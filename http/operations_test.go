@@ -61,7 +61,8 @@ func (o *recording) PromoteReplica(_ context.Context, node string, partitions ..
 	return o.note("promote %s %v", node, partitions)
 }
 func (o *recording) Preview(_ context.Context, s topology.Scenario) (topology.Preview, error) {
-	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}}, o.note("plan %v %v %v", s.Add, s.Remove, s.Weights)
+	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}},
+		o.note("plan %v %v %v", s.Add, s.Remove, s.Weights)
 }
 func (o *recording) SafeToStop(node string) topology.Safety {
 	return topology.Safety{Node: node, Reasons: []string{"no quorum"}}
@@ -113,10 +114,12 @@ func TestOperations(t *testing.T) {
 		{"/data/delete?key=k", "", "delete k"},
 	} {
 		o := &recording{}
-		if w := post(operated(o), tc.path, tc.body); w.Code != http.StatusOK || o.asked != tc.asked || !strings.Contains(w.Body.String(), `"version":`) {
+		if w := post(operated(o), tc.path, tc.body); w.Code != http.StatusOK || o.asked != tc.asked ||
+			!strings.Contains(w.Body.String(), `"version":`) {
 			t.Errorf("POST %s %s: %d %s, asked %q, want %q", tc.path, tc.body, w.Code, w.Body, o.asked, tc.asked)
 		}
-		if w := do(operated(o), "PUT", strings.Split(tc.path, "?")[0], ""); w.Code != http.StatusMethodNotAllowed || !strings.Contains(w.Header().Get("Allow"), "POST") {
+		if w := do(operated(o), "PUT", strings.Split(tc.path, "?")[0], ""); w.Code != http.StatusMethodNotAllowed ||
+			!strings.Contains(w.Header().Get("Allow"), "POST") {
 			t.Errorf("PUT %s: %d, Allow %s", tc.path, w.Code, w.Header().Get("Allow"))
 		}
 	}
@@ -152,15 +155,19 @@ func TestOperationsRefuse(t *testing.T) {
 		{"/rebalance?now=1", "", 400, "unknown"},
 	} {
 		o := &recording{}
-		if w := post(operated(o), tc.path, tc.body); w.Code != tc.status || !strings.Contains(w.Body.String(), tc.want) || o.asked != "" {
-			t.Errorf("POST %s %.40s: %d %s, asked %q; want %d %s", tc.path, tc.body, w.Code, w.Body, o.asked, tc.status, tc.want)
+		if w := post(operated(o), tc.path, tc.body); w.Code != tc.status ||
+			!strings.Contains(w.Body.String(), tc.want) || o.asked != "" {
+			t.Errorf("POST %s %.40s: %d %s, asked %q; want %d %s",
+				tc.path, tc.body, w.Code, w.Body, o.asked, tc.status, tc.want)
 		}
 	}
 	o := &recording{}
-	if w := post(operated(o), "/rebalance/pause", "{}", "Content-Type", "text/plain"); w.Code != http.StatusUnsupportedMediaType || o.asked != "" {
+	if w := post(operated(o), "/rebalance/pause", "{}",
+		"Content-Type", "text/plain"); w.Code != http.StatusUnsupportedMediaType || o.asked != "" {
 		t.Errorf("text/plain: %d", w.Code)
 	}
-	if w := post(operated(o), "/rebalance", "", "Sec-Fetch-Site", "cross-site"); w.Code != http.StatusForbidden || o.asked != "" {
+	if w := post(operated(o), "/rebalance", "", "Sec-Fetch-Site", "cross-site"); w.Code != http.StatusForbidden ||
+		o.asked != "" {
 		t.Errorf("a page of another site: %d", w.Code)
 	}
 }
@@ -168,7 +175,8 @@ func TestOperationsRefuse(t *testing.T) {
 func TestOperationOutcomes(t *testing.T) {
 	t.Parallel()
 	for err, status := range map[error]int{
-		topology.ErrNotFound: 404, topology.ErrInvalid: 400, topology.ErrConflict: 409, topology.ErrUnavailable: 503, topology.ErrUnknown: 504, errors.New("a bug"): 500,
+		topology.ErrNotFound: 404, topology.ErrInvalid: 400, topology.ErrConflict: 409, topology.ErrUnavailable: 503,
+		topology.ErrUnknown: 504, errors.New("a bug"): 500,
 	} {
 		w := post(operated(&recording{err: fmt.Errorf("%w: because", err)}), "/rebalance/resume", "")
 		if w.Code != status || !strings.Contains(w.Body.String(), "because") {
@@ -191,11 +199,14 @@ func TestReadsForOperators(t *testing.T) {
 			t.Errorf("GET %s: %d %s", path, w.Code, w.Body)
 		}
 	}
-	for _, path := range []string{"/nodes/nobody", "/nodes/nobody/drain", "/nodes/nobody/safe-to-stop", "/data?key=none"} {
+	for _, path := range []string{
+		"/nodes/nobody", "/nodes/nobody/drain", "/nodes/nobody/safe-to-stop", "/data?key=none",
+	} {
 		wantError(t, path, get(h, path), 404, codeNotFound)
 	}
 	w := post(h, "/rebalance/plan", `{"add":[{"id":"n","weight":2}],"remove":["node-1"],"weights":{"node-2":3}}`)
-	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"copies":3`) || !strings.Contains(w.Body.String(), `"stage":"planned"`) {
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"copies":3`) ||
+		!strings.Contains(w.Body.String(), `"stage":"planned"`) {
 		t.Errorf("plan: %d %s", w.Code, w.Body)
 	}
 }
@@ -208,7 +219,8 @@ func TestLongPoll(t *testing.T) {
 	if w := get(h, fmt.Sprintf("/cluster?version=%d&wait=30s", version-1)); w.Code != http.StatusOK {
 		t.Errorf("an old version: %d %s", w.Code, w.Body)
 	}
-	if w := get(h, fmt.Sprintf("/cluster?version=%d", version)); w.Code != http.StatusNotModified || w.Header().Get("ETag") == "" {
+	if w := get(h, fmt.Sprintf("/cluster?version=%d", version)); w.Code != http.StatusNotModified ||
+		w.Header().Get("ETag") == "" {
 		t.Errorf("the newest, without waiting: %d", w.Code)
 	}
 	h.Close()

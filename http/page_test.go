@@ -177,7 +177,11 @@ func TestPageBehindAProxy(t *testing.T) {
 func large() *fake {
 	const nodes, partitions = 100, 1024
 	f := &fake{Operator: &recording{}, top: &topology.Topology{}, leader: "u-node-1"}
-	f.commit(topology.Found{ClusterID: "CLUSTER7", Config: topology.Config{ClusterName: "shop", PartitionCount: partitions, ReplicationFactor: 3}, Hash: "xxhash64"})
+	f.commit(topology.Found{
+		ClusterID: "CLUSTER7", Config: topology.Config{
+			ClusterName: "shop", PartitionCount: partitions, ReplicationFactor: 3,
+		}, Hash: "xxhash64",
+	})
 	var join, place, copies, moves []topology.Command
 	for i := range nodes {
 		n := node(i + 1)
@@ -188,10 +192,14 @@ func large() *fake {
 	for p := range partitions {
 		place = append(place, topology.Place{Partition: p, Replicas: []string{name(p, 0), name(p, 1), name(p, 2)}})
 		for copy := 1; copy < 3; copy++ {
-			copies = append(copies, topology.Ack{Partition: p, Node: name(p, copy), Incarnation: 1, Session: 3, Step: topology.AckCopied})
+			copies = append(copies, topology.Ack{
+				Partition: p, Node: name(p, copy), Incarnation: 1, Session: 3, Step: topology.AckCopied,
+			})
 		}
 		if p%40 == 7 {
-			moves = append(moves, topology.MoveStart{Partition: p, Version: 4, From: name(p, 1), To: name(p, 50), Reason: topology.ReasonBalance})
+			moves = append(moves, topology.MoveStart{
+				Partition: p, Version: 4, From: name(p, 1), To: name(p, 50), Reason: topology.ReasonBalance,
+			})
 		}
 	}
 	f.commit(join...)
@@ -210,7 +218,8 @@ func TestPageOfAHundredNodes(t *testing.T) {
 	p := b.open(at)
 	p.await(live + ` && document.getElementById("log").innerText.includes("began to copy: to even out the load")`)
 	p.await(`document.querySelectorAll("#grid .p").length === 1024 && document.querySelectorAll("#nodes tr").length === 100`)
-	if cut := p.eval(`[...document.querySelectorAll("#grid .p, #nodes td, .tiles li *")].filter(e => e.clientWidth && e.scrollWidth > e.clientWidth + 1).map(e => e.className + " " + e.innerText).slice(0, 5).join()`); cut != "" {
+	if cut := p.eval(
+		`[...document.querySelectorAll("#grid .p, #nodes td, .tiles li *")].filter(e => e.clientWidth && e.scrollWidth > e.clientWidth + 1).map(e => e.className + " " + e.innerText).slice(0, 5).join()`); cut != "" {
 		t.Errorf("these do not fit: %s", cut)
 	}
 	if wide := p.eval(`document.documentElement.scrollWidth > innerWidth`); wide != "false" {

@@ -16,7 +16,8 @@ func said(t *testing.T, f *fake) []string {
 		Node    string
 		Changes []timelineEntry
 	}
-	if w := get(handler(f), "/timeline"); w.Code != http.StatusOK || json.Unmarshal(w.Body.Bytes(), &out) != nil || out.Node != "node-1" {
+	if w := get(handler(f), "/timeline"); w.Code != http.StatusOK || json.Unmarshal(w.Body.Bytes(), &out) != nil ||
+		out.Node != "node-1" {
 		t.Fatalf("%d %s", w.Code, w.Body)
 	}
 	var lines []string
@@ -33,7 +34,8 @@ func TestTimelineSaysWhy(t *testing.T) {
 	f := newFake()
 	f.commit(copied)
 	before := said(t, f)
-	if want := []string{"node-1 joined |  | ", "node-2 joined |  | ", "2 partitions came online |  | node-1, node-2"}; !slices.Equal(before, want) {
+	if want := []string{"node-1 joined |  | ", "node-2 joined |  | ",
+		"2 partitions came online |  | node-1, node-2"}; !slices.Equal(before, want) {
 		t.Errorf("%q, not %q", before, want)
 	}
 	for _, step := range []struct {
@@ -41,18 +43,42 @@ func TestTimelineSaysWhy(t *testing.T) {
 		want     []string
 	}{
 		{[]topology.Command{node(3)}, []string{"node-3 joined |  | "}},
-		{[]topology.Command{topology.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance}},
+		{[]topology.Command{
+			topology.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance},
+		},
 			[]string{"partition-0 began to copy | to even out the load | node-2 → node-3"}},
-		{[]topology.Command{topology.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: topology.AckCopied}}, nil},
-		{[]topology.Command{topology.MoveSettle{Partition: 0, Session: 7}}, []string{"partition-0 moved | to even out the load | node-2 → node-3"}},
-		{[]topology.Command{topology.SetIntent{Node: "node-2", Intent: topology.IntentDrain}}, []string{"node-2 is drained |  | "}},
-		{[]topology.Command{topology.MoveStart{Partition: 1, Version: 5, From: "node-2", To: "node-1", Role: true, Reason: topology.ReasonDrain}}, nil},
-		{[]topology.Command{topology.Ack{Partition: 1, Node: "node-2", Incarnation: 1, Session: 11, Step: topology.AckRevoked}},
+		{
+			[]topology.Command{
+				topology.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: topology.AckCopied},
+			}, nil,
+		},
+		{[]topology.Command{topology.MoveSettle{Partition: 0, Session: 7}},
+			[]string{"partition-0 moved | to even out the load | node-2 → node-3"}},
+		{[]topology.Command{topology.SetIntent{Node: "node-2", Intent: topology.IntentDrain}},
+			[]string{"node-2 is drained |  | "}},
+		{
+			[]topology.Command{
+				topology.MoveStart{
+					Partition: 1, Version: 5, From: "node-2", To: "node-1", Role: true, Reason: topology.ReasonDrain,
+				},
+			}, nil,
+		},
+		{[]topology.Command{
+			topology.Ack{Partition: 1, Node: "node-2", Incarnation: 1, Session: 11, Step: topology.AckRevoked},
+		},
 			[]string{"partition-1 got another primary | node-2 is drained | node-2 → node-1"}},
-		{[]topology.Command{topology.FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: topology.DownSilence}},
-			[]string{"node-1 is down | it fell silent | ", "2 partitions failed over | node-1 is down: it fell silent | node-1 → node-2, node-1 → node-3"}},
-		{[]topology.Command{topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "a new switch"}}}, []string{"moves are paused | operator: a new switch | "}},
-		{[]topology.Command{crash}, []string{"node-2 is down | its process ended | ", "partition-1 went offline | no complete copy is on a live node | node-2"}},
+		{[]topology.Command{
+			topology.FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: topology.DownSilence},
+		},
+			[]string{"node-1 is down | it fell silent | ",
+				"2 partitions failed over | node-1 is down: it fell silent | node-1 → node-2, node-1 → node-3"}},
+		{
+			[]topology.Command{
+				topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "a new switch"}},
+			}, []string{"moves are paused | operator: a new switch | "},
+		},
+		{[]topology.Command{crash}, []string{"node-2 is down | its process ended | ",
+			"partition-1 went offline | no complete copy is on a live node | node-2"}},
 	} {
 		f.commit(step.commands...)
 		now := said(t, f)

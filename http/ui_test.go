@@ -13,7 +13,8 @@ func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
 	t.Parallel()
 	h := handler(newFake())
 	w := get(h, "/ui")
-	if w.Code != http.StatusOK || w.Header().Get("Content-Security-Policy") != uiPolicy || strings.Contains(uiPolicy, "unsafe") {
+	if w.Code != http.StatusOK || w.Header().Get("Content-Security-Policy") != uiPolicy ||
+		strings.Contains(uiPolicy, "unsafe") {
 		t.Errorf("%d %s", w.Code, w.Header())
 	}
 	page := w.Body.String()
@@ -26,7 +27,8 @@ func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
 		if w.Code != http.StatusOK || w.Header().Get("ETag") == "" {
 			t.Errorf("%s: %d %s", name[1], w.Code, w.Header())
 		}
-		if again := get(h, "/"+name[1], "If-None-Match", w.Header().Get("ETag")); again.Code != http.StatusNotModified {
+		if again := get(h, "/"+name[1],
+			"If-None-Match", w.Header().Get("ETag")); again.Code != http.StatusNotModified {
 			t.Errorf("%s again: %d", name[1], again.Code)
 		}
 		page += w.Body.String()
@@ -34,7 +36,8 @@ func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
 	if strings.Contains(page, "http://") || strings.Contains(page, "https://") {
 		t.Error("the page refers to another site")
 	}
-	if strings.Contains(page, "style=") || strings.Contains(page, "innerHTML") || regexp.MustCompile(`\son[a-z]+="`).MatchString(page) {
+	if strings.Contains(page, "style=") || strings.Contains(page, "innerHTML") ||
+		regexp.MustCompile(`\son[a-z]+="`).MatchString(page) {
 		t.Error("the page does what its policy forbids, or what lets a node's name become markup")
 	}
 }

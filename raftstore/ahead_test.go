@@ -16,7 +16,8 @@ func TestAheadIsWhatNoLeaderHasToldYet(t *testing.T) {
 		}
 		c.until("agreement", c.agree)
 		order := topology.SetIntent{Node: "node-1", Intent: topology.IntentCordon}
-		if _, err := c.leader().store.Commit(t.Context(), topology.Entry{Commands: []topology.Command{order}}); err != nil {
+		if _, err := c.leader().store.Commit(t.Context(),
+			topology.Entry{Commands: []topology.Command{order}}); err != nil {
 			t.Fatal(err)
 		}
 		c.until("agreement", c.agree)

@@ -30,7 +30,8 @@ func TestFollowersWriteWhileTheirLeaderDoes(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		s := leader.store // raft tells a follower by and by what is committed
 		to, told := s.servers()[1], &raft.AppendEntriesRequest{
-			RPCHeader: s.header(), Term: s.Term(), PrevLogEntry: s.LastIndex(), PrevLogTerm: s.Term(), LeaderCommitIndex: s.LastIndex(),
+			RPCHeader: s.header(), Term: s.Term(), PrevLogEntry: s.LastIndex(), PrevLogTerm: s.Term(),
+			LeaderCommitIndex: s.LastIndex(),
 		}
 		if err := s.trans.AppendEntries(to.ID, to.Address, told, &raft.AppendEntriesResponse{}); err != nil {
 			t.Error(err)

@@ -25,7 +25,9 @@ type memNet struct {
 }
 
 func newMemNet() *memNet {
-	return &memNet{listeners: make(map[string]*memStreams), cut: make(map[string]bool), conns: make(map[string][]net.Conn)}
+	return &memNet{
+		listeners: make(map[string]*memStreams), cut: make(map[string]bool), conns: make(map[string][]net.Conn),
+	}
 }
 
 type memStreams struct {
@@ -131,7 +133,9 @@ func (m *member) start() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	s, err := Open(Config{Identity: id, Streams: m.net.listen(m.addr), Address: m.addr, Speaks: m.speaks, tune: m.tune})
+	s, err := Open(Config{
+		Identity: id, Streams: m.net.listen(m.addr), Address: m.addr, Speaks: m.speaks, tune: m.tune,
+	})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -211,7 +215,8 @@ func (c *cluster) close() {
 func (c *cluster) register(m *member) {
 	c.t.Helper()
 	c.until("a leader", func() bool { return c.leader() != nil })
-	if _, err := c.leader().store.Commit(c.t.Context(), topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: m.node()}}}); err != nil {
+	if _, err := c.leader().store.Commit(c.t.Context(),
+		topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: m.node()}}}); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -89,7 +89,8 @@ func TestOldLogBytesAreReadForEver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(db.StoreLogs([]*raft.Log{tailRow(end)}), db.Set(keyForm, sealValue(keyForm, []byte{7: form}))); err != nil {
+	if err := errors.Join(db.StoreLogs([]*raft.Log{tailRow(end)}),
+		db.Set(keyForm, sealValue(keyForm, []byte{7: form}))); err != nil {
 		t.Fatal(err)
 	}
 	g := newGuard(func(error) {})
@@ -190,7 +191,8 @@ func TestRaftLogSpeaksSlog(t *testing.T) {
 	l.Debug("unheard")
 	l.Error("unheard", "error", raft.ErrNothingNewToSnapshot)
 	got := out.String()
-	for _, want := range []string{`level=DEBUG msg=configuration servers="[1 2]"`, `level=WARN msg="failed to heartbeat to" peer=p`} {
+	for _, want := range []string{`level=DEBUG msg=configuration servers="[1 2]"`,
+		`level=WARN msg="failed to heartbeat to" peer=p`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("missing %q in:\n%s", want, got)
 		}

@@ -265,9 +265,10 @@ func TestDamagedStoresAreRefused(t *testing.T) {
 				i += n + 1
 			}
 		}), []string{logFile, "checksum", "wipe"}},
-		"emptied":          {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "wipe"}},
-		"truncated":        {edit(func(b []byte) []byte { return b[:len(b)/4] }), []string{logFile, "wipe"}},
-		"not a log at all": {edit(func(b []byte) []byte { return bytes.Repeat([]byte("x"), len(b)) }), []string{logFile, "wipe"}},
+		"emptied":   {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "wipe"}},
+		"truncated": {edit(func(b []byte) []byte { return b[:len(b)/4] }), []string{logFile, "wipe"}},
+		"not a log at all": {edit(func(b []byte) []byte { return bytes.Repeat([]byte("x"), len(b)) }),
+			[]string{logFile, "wipe"}},
 		"deleted": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, logFile)); err != nil {
 				t.Fatal(err)
@@ -388,7 +389,8 @@ func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
 		n := c.members[0].node()
 		n.Name = string(bytes.Repeat([]byte("x"), topology.MaxEntryBytes))
-		_, err := c.members[0].store.Commit(t.Context(), topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: n}}})
+		_, err := c.members[0].store.Commit(t.Context(),
+			topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: n}}})
 		wantError(t, err, "bytes", "split")
 		if errors.Is(err, topology.ErrUnknown) {
 			t.Error("an entry that was never sent is unknown")

@@ -97,7 +97,8 @@ func FuzzIdentity(f *testing.F) {
 			}
 			return
 		}
-		if err := (topology.Node{ID: id.NodeID(), UUID: id.UUID(), Incarnation: id.Incarnation()}).Validate(); err != nil || id.NodeID() != "node-1" {
+		if err := (topology.Node{ID: id.NodeID(), UUID: id.UUID(), Incarnation: id.Incarnation()}).Validate(); err !=
+			nil || id.NodeID() != "node-1" {
 			t.Errorf("%q was accepted, and can never be a member: %v", b, err)
 		}
 		if err := id.Close(); err != nil {
@@ -107,7 +108,8 @@ func FuzzIdentity(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q was accepted, and not a second time: %v", b, err)
 		}
-		if again.UUID() != id.UUID() || again.ClusterID() != id.ClusterID() || again.Incarnation() != id.Incarnation()+1 {
+		if again.UUID() != id.UUID() || again.ClusterID() != id.ClusterID() ||
+			again.Incarnation() != id.Incarnation()+1 {
 			t.Errorf("%q: %+v, then %+v", b, id.form.Load(), again.form.Load())
 		}
 		if err := again.Close(); err != nil {
@@ -138,7 +140,8 @@ func FuzzApply(f *testing.F) {
 		m := newFSM(&disk{g: g, path: "raft.db"})
 		_, isError := m.Apply(&raft.Log{Index: 1, Data: b}).(error)
 		if isError != (g.failure() != nil) || isError && m.topology.Load().Version != 0 {
-			t.Errorf("%q: an error %v, the node stopped by %v, at version %d", b, isError, g.failure(), m.topology.Load().Version)
+			t.Errorf("%q: an error %v, the node stopped by %v, at version %d",
+				b, isError, g.failure(), m.topology.Load().Version)
 		}
 		g = newGuard(func(error) {})
 		g.running.Store(true)
@@ -187,7 +190,9 @@ func FuzzDataDir(f *testing.F) {
 	if found, err := os.ReadDir(filepath.Join(dir, snapshotDir)); err == nil && len(found) == 1 {
 		snapshot = filepath.Join(dir, snapshotDir, found[0].Name())
 	}
-	files := []string{filepath.Join(snapshot, "state.bin"), filepath.Join(snapshot, "meta.json"), filepath.Join(dir, identityFile)}
+	files := []string{
+		filepath.Join(snapshot, "state.bin"), filepath.Join(snapshot, "meta.json"), filepath.Join(dir, identityFile),
+	}
 	whole := make([][]byte, len(files))
 	for i, path := range files {
 		b, err := os.ReadFile(path)
@@ -236,7 +241,8 @@ func FuzzDataDir(f *testing.F) {
 			}
 		}()
 		if got, err := topology.EncodeSnapshot(s.Held().Topology); i == 0 && (err != nil || !bytes.Equal(got, want)) {
-			t.Errorf("junk of %d bytes at %d of %s was read as\n%s\nwas\n%s\n%v", len(junk), at, files[i], got, want, err)
+			t.Errorf("junk of %d bytes at %d of %s was read as\n%s\nwas\n%s\n%v",
+				len(junk), at, files[i], got, want, err)
 		}
 	})
 }

@@ -112,7 +112,8 @@ func TestIdentityRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 		if again, err := loadOnce(t, dir, "node-1"); err != nil || again.Incarnation() != 2 {
-			t.Errorf("after the holder left: incarnation %d, %v; a refused start must not count", again.Incarnation(), err)
+			t.Errorf("after the holder left: incarnation %d, %v; a refused start must not count",
+				again.Incarnation(), err)
 		}
 	})
 	t.Run("not a directory", func(t *testing.T) {

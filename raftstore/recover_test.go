@@ -159,8 +159,10 @@ func TestRecoverAloneLeadsAndTakesOthersBack(t *testing.T) {
 				}
 				recoverDir(t, best.dir)
 				best.start()
-				if got := best.store.Topology(); got.Version != before.LastIndex+topology.Leap || nodeName(best) != last.Node("node-1").Name {
-					t.Errorf("restarted with version %d and %q, after %d and %q", got.Version, nodeName(best), before.LastIndex, last.Node("node-1").Name)
+				if got := best.store.Topology(); got.Version != before.LastIndex+topology.Leap ||
+					nodeName(best) != last.Node("node-1").Name {
+					t.Errorf("restarted with version %d and %q, after %d and %q",
+						got.Version, nodeName(best), before.LastIndex, last.Node("node-1").Name)
 				}
 				c.until("it leads", best.store.IsLeader)
 				if got := best.store.Voters(); !slices.Equal(got, []string{best.id.UUID()}) {
@@ -224,7 +226,9 @@ func fiveWithLaggard(t *testing.T) (c *cluster, best, laggard *member, last stri
 		alone <- err
 	}()
 	others := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m == laggard })
-	c.until("another leads", func() bool { return slices.ContainsFunc(others, func(m *member) bool { return m.store.IsLeader() }) })
+	c.until("another leads", func() bool {
+		return slices.ContainsFunc(others, func(m *member) bool { return m.store.IsLeader() })
+	})
 	if err := <-alone; err == nil {
 		t.Fatal("a leader that was cut off has committed")
 	}
@@ -283,7 +287,8 @@ func TestRecoverChangesLogAndSnapshotsOnly(t *testing.T) {
 		held, before := peek(t, best.dir), tree(t, best.dir)
 		backup := recoverDir(t, best.dir)
 		for _, name := range changed(before, tree(t, best.dir)) {
-			if name != logFile && !strings.HasPrefix(name, snapshotDir+"/") && !strings.HasPrefix(name, filepath.Base(backup)+"/") {
+			if name != logFile && !strings.HasPrefix(name, snapshotDir+"/") &&
+				!strings.HasPrefix(name, filepath.Base(backup)+"/") {
 				t.Errorf("changed: %s", name)
 			}
 		}
@@ -293,7 +298,8 @@ func TestRecoverChangesLogAndSnapshotsOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := os.CopyFS(filepath.Join(best.dir, snapshotDir), os.DirFS(filepath.Join(backup, snapshotDir))); err != nil {
+		if err := os.CopyFS(filepath.Join(best.dir, snapshotDir),
+			os.DirFS(filepath.Join(backup, snapshotDir))); err != nil {
 			t.Fatal(err)
 		}
 		copyFile(t, filepath.Join(backup, logFile), filepath.Join(best.dir, logFile))
@@ -306,7 +312,8 @@ func TestRecoverChangesLogAndSnapshotsOnly(t *testing.T) {
 		if diff := changed(before, copied); diff != nil {
 			t.Errorf("after the way back these differ: %v", diff)
 		}
-		if again := peek(t, best.dir); again.LastIndex != held.LastIndex || !slices.Equal(again.Servers, held.Servers) {
+		if again := peek(t, best.dir); again.LastIndex != held.LastIndex ||
+			!slices.Equal(again.Servers, held.Servers) {
 			t.Errorf("after the way back: %+v, want %+v", again, held)
 		}
 	})

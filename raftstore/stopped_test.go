@@ -126,7 +126,8 @@ func TestFailedBackupChangesNothing(t *testing.T) {
 		if left, _ := filepath.Glob(filepath.Join(dir, "recover-backup-*")); len(left) != 0 {
 			t.Errorf("left behind: %v", left)
 		}
-		if err := errors.Join(os.Remove(filepath.Join(dir, snapshotDir)), os.Rename(filepath.Join(dir, "away"), filepath.Join(dir, snapshotDir))); err != nil {
+		if err := errors.Join(os.Remove(filepath.Join(dir, snapshotDir)),
+			os.Rename(filepath.Join(dir, "away"), filepath.Join(dir, snapshotDir))); err != nil {
 			t.Fatal(err)
 		}
 		if diff := changed(before, tree(t, dir)); diff != nil {
@@ -202,7 +203,9 @@ func TestOpenStoppedRefusals(t *testing.T) {
 		"a corrupt entry": {prepare: func(t *testing.T) (string, []string) {
 			dir := founded(t)
 			index := hurtEntry(t, dir, func(v []byte) bool { return bytes.Contains(v, []byte("omega")) })
-			return dir, []string{filepath.Join(dir, logFile), fmt.Sprintf("entry %d", index), "checksum", "another survivor"}
+			return dir, []string{
+				filepath.Join(dir, logFile), fmt.Sprintf("entry %d", index), "checksum", "another survivor",
+			}
 		}},
 		"a truncated log": {prepare: func(t *testing.T) (string, []string) {
 			dir := founded(t)
@@ -309,7 +312,9 @@ func flipLast(t *testing.T, path string) {
 // TestDamagedSnapshotIsNamed falls back on what still leads to the same state.
 func TestDamagedSnapshotIsNamed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		_, best, _, last := afterLoss(t, tuning{trailingLogs: 1000, snapshotThreshold: 8, snapshotInterval: 100 * time.Millisecond})
+		_, best, _, last := afterLoss(t, tuning{
+			trailingLogs: 1000, snapshotThreshold: 8, snapshotInterval: 100 * time.Millisecond,
+		})
 		snaps, err := os.ReadDir(filepath.Join(best.dir, snapshotDir))
 		if err != nil || len(snaps) < 2 {
 			t.Fatalf("the test wants two snapshots: %v, %v", snaps, err)
@@ -370,10 +375,12 @@ func TestRecoveryPlan(t *testing.T) {
 		keep []Survivor
 		want string // voters, gone, offline; or a part of the error
 	}{
-		"alone":         {held, nil, "[a:9001] gone b, c offline [1 2 3]"},
-		"alone, moved":  {held, []Survivor{{"a", "new:1"}}, "[new:1] gone b, c offline [1 2 3]"},
-		"two":           {held, []Survivor{{"b", "b:1"}, {"a", "a:1"}}, "[a:1 b:1] gone c offline [2 3]"},
-		"all":           {held, []Survivor{{"b", "b:1"}, {"a", "a:1"}, {"c", "c:1"}}, "[a:1 b:1 c:1] gone  offline [3]"},
+		"alone":        {held, nil, "[a:9001] gone b, c offline [1 2 3]"},
+		"alone, moved": {held, []Survivor{{"a", "new:1"}}, "[new:1] gone b, c offline [1 2 3]"},
+		"two":          {held, []Survivor{{"b", "b:1"}, {"a", "a:1"}}, "[a:1 b:1] gone c offline [2 3]"},
+		"all": {
+			held, []Survivor{{"b", "b:1"}, {"a", "a:1"}, {"c", "c:1"}}, "[a:1 b:1 c:1] gone  offline [3]",
+		},
 		"without self":  {held, []Survivor{{"b", "b:1"}}, "does not list this node, a"},
 		"unknown":       {held, []Survivor{{"a", "a:1"}, {"x", "x:1"}}, "knows a, b, c"},
 		"twice":         {held, []Survivor{{"a", "a:1"}, {"a", "a:2"}}, "every node once"},
@@ -417,7 +424,8 @@ func TestFailedRecoveryNamesTheBackup(t *testing.T) {
 		_, err := s.Recover(Recovery{}, time.Now())
 		wantError(t, err, "no voters")
 		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, before.LastIndex+topology.Leap, time.Now().UnixMilli())
-		if err := errors.Join(os.MkdirAll(filepath.Join(dir, snapshotDir), 0o700), os.WriteFile(filepath.Join(dir, snapshotDir, name), nil, 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Join(dir, snapshotDir), 0o700),
+			os.WriteFile(filepath.Join(dir, snapshotDir, name), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		backup, err := s.Recover(Recovery{Voters: before.Servers}, time.Now())
@@ -425,7 +433,8 @@ func TestFailedRecoveryNamesTheBackup(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if after := peek(t, dir); after.LastIndex != before.LastIndex || !bytes.Equal(encoded(t, after.Topology), encoded(t, before.Topology)) {
+		if after := peek(t, dir); after.LastIndex != before.LastIndex ||
+			!bytes.Equal(encoded(t, after.Topology), encoded(t, before.Topology)) {
 			t.Errorf("it holds %+v, was %+v", after, before)
 		}
 	})
@@ -443,7 +452,9 @@ func TestWhatIsReadBackIsCompared(t *testing.T) {
 	index.LastIndex, term.LastTerm = 6, 1
 	version.Topology = &topology.Topology{Version: 5}
 	servers.Servers = []Server{{UUID: "a", Address: "a:1"}}
-	for want, h := range map[string]Held{"6 of term 2": index, "7 of term 1": term, "version 5": version, "voters": servers} {
+	for want, h := range map[string]Held{
+		"6 of term 2": index, "7 of term 1": term, "version 5": version, "voters": servers,
+	} {
 		wantError(t, readBack(before, h, 7, voters), want)
 	}
 }

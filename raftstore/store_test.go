@@ -27,7 +27,8 @@ func TestOneNodeFoundsAtOnce(t *testing.T) {
 		if d := time.Since(start); d > 100*time.Millisecond {
 			t.Errorf("founding waited %v for an election", d)
 		}
-		if !m.store.Topology().Founded() || m.id.ClusterID() != "c-1" && !waitFor(func() bool { return m.id.ClusterID() == "c-1" }) {
+		if !m.store.Topology().Founded() || m.id.ClusterID() != "c-1" &&
+			!waitFor(func() bool { return m.id.ClusterID() == "c-1" }) {
 			t.Error("not founded, or the identity is not bound")
 		}
 		if err := m.store.Bootstrap(t.Context(), testFound); !errors.Is(err, ErrHasState) {
@@ -42,7 +43,8 @@ func TestOneNodeFoundsAtOnce(t *testing.T) {
 			t.Errorf("the only voter waited %v for an election", d)
 		}
 		if !m.store.Topology().Founded() || m.id.Incarnation() != first+1 {
-			t.Errorf("restart: founded %v, incarnation %d after %d", m.store.Topology().Founded(), m.id.Incarnation(), first)
+			t.Errorf("restart: founded %v, incarnation %d after %d",
+				m.store.Topology().Founded(), m.id.Incarnation(), first)
 		}
 	})
 }
@@ -282,13 +284,17 @@ func TestSnapshotReachesNewAndRestartedNodes(t *testing.T) {
 		c.until("a snapshot", func() bool { return l.store.Consensus().SnapshotIndex > 20 })
 		last := *l.store.Topology().Node("node-1")
 		last.Name = "last"
-		if _, err := l.store.Commit(t.Context(), topology.Entry{ID: "entry-last", Commands: []topology.Command{topology.RegisterNode{Node: last}}}); err != nil {
+		if _, err := l.store.Commit(t.Context(), topology.Entry{
+			ID: "entry-last", Commands: []topology.Command{topology.RegisterNode{Node: last}},
+		}); err != nil {
 			t.Fatal(err)
 		}
 		down.start()
 		late := c.add("node-4", smallSnapshots)
 		c.register(late)
-		c.until("both caught up", func() bool { return nodeName(down) == "last" && nodeName(late) == "last" && c.agree() })
+		c.until("both caught up", func() bool {
+			return nodeName(down) == "last" && nodeName(late) == "last" && c.agree()
+		})
 		if _, ok := late.store.Topology().Receipt("entry-last"); !ok {
 			t.Error("the receipt did not survive")
 		}

@@ -41,7 +41,9 @@ func sweptDir(t *testing.T) string {
 	t.Helper()
 	out := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, tuning{trailingLogs: 12, snapshotThreshold: 16, snapshotInterval: 100 * time.Millisecond})
+		c := newCluster(t, 3, tuning{
+			trailingLogs: 12, snapshotThreshold: 16, snapshotInterval: 100 * time.Millisecond,
+		})
 		m := c.leader()
 		for i := range 60 {
 			if _, err := c.touch(m, fmt.Sprintf("name-%d", i)); err != nil {
@@ -85,7 +87,8 @@ func stateOf(dir string) (_ sweepState, err error) {
 		return st, err
 	}
 	h := o.Held()
-	st.lastTerm, st.topology, st.servers = h.LastTerm, fmt.Sprintf("%+v", h.Topology.Nodes[0])+fmt.Sprint(h.Topology.Version), fmt.Sprint(h.Servers)
+	st.lastTerm, st.topology, st.servers = h.LastTerm, fmt.Sprintf("%+v", h.Topology.Nodes[0])+
+		fmt.Sprint(h.Topology.Version), fmt.Sprint(h.Servers)
 	return st, o.Close()
 }
 
@@ -115,7 +118,9 @@ func flips(n int, each int, rnd *rand.Rand) []damage {
 	}
 	for _, at := range positions {
 		mask := byte(1) << rnd.IntN(8)
-		out = append(out, damage{fmt.Sprintf("byte %d ^ %#x", at, mask), func(b []byte) []byte { b[at] ^= mask; return b }})
+		out = append(out, damage{
+			fmt.Sprintf("byte %d ^ %#x", at, mask), func(b []byte) []byte { b[at] ^= mask; return b },
+		})
 	}
 	return out
 }
@@ -174,7 +179,8 @@ func TestSweep(t *testing.T) {
 				if silent++; silent <= 3 {
 					t.Errorf("%s, %s: silently another state:\n%s", file, d.what, differs(got, want))
 				}
-			case !strings.Contains(err.Error(), try) || !strings.Contains(err.Error(), "wipe") && !strings.Contains(err.Error(), "restore"):
+			case !strings.Contains(err.Error(), try) ||
+				!strings.Contains(err.Error(), "wipe") && !strings.Contains(err.Error(), "restore"):
 				t.Errorf("%s, %s: the error names no file or remedy: %v", file, d.what, err)
 			default:
 				refused++

@@ -66,16 +66,18 @@ func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
 				return errors.Join(logs.Delete(slices.Clone(before)), logs.Delete(slices.Clone(k)))
 			})
 		}, []string{logFile, "where the log ends", "wipe"}},
-		"an entry in the middle": {func(t *testing.T, dir string) { deleteEntry(t, dir, 3) }, []string{logFile, "entry 3", "wipe"}},
+		"an entry in the middle": {func(t *testing.T, dir string) { deleteEntry(t, dir, 3) },
+			[]string{logFile, "entry 3", "wipe"}},
 		"the first entries": {func(t *testing.T, dir string) {
 			editLog(t, dir, func(logs, _ *bbolt.Bucket) error {
 				return errors.Join(logs.Delete(indexKey(1)), logs.Delete(indexKey(2)))
 			})
 		}, []string{logFile, "begins with entry 3", "wipe"}},
-		"the term":           {remove(keyTerm), []string{logFile, "CurrentTerm", "wipe"}},
-		"a bit of the term":  {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "wipe"}},
-		"a bit of the vote":  {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "wipe"}},
-		"the vote, misnamed": {func(t *testing.T, dir string) { misname(t, dir, keyVotedFor) }, []string{logFile, "unknown key", "wipe"}},
+		"the term":          {remove(keyTerm), []string{logFile, "CurrentTerm", "wipe"}},
+		"a bit of the term": {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "wipe"}},
+		"a bit of the vote": {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "wipe"}},
+		"the vote, misnamed": {func(t *testing.T, dir string) { misname(t, dir, keyVotedFor) },
+			[]string{logFile, "unknown key", "wipe"}},
 		"the last transaction": {func(t *testing.T, dir string) {
 			at := newestMeta(t, filepath.Join(dir, logFile))
 			flipByte(t, filepath.Join(dir, logFile), at+16+48)
@@ -187,7 +189,9 @@ func TestSnapshotsAndLogGoTogether(t *testing.T) {
 	})
 	t.Run("the older one and the log hold the same", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			c, best, _, _ := afterLoss(t, tuning{trailingLogs: 1000, snapshotThreshold: 16, snapshotInterval: smallSnapshots.snapshotInterval})
+			c, best, _, _ := afterLoss(t, tuning{
+				trailingLogs: 1000, snapshotThreshold: 16, snapshotInterval: smallSnapshots.snapshotInterval,
+			})
 			last := best.dir
 			before := peek(t, last)
 			hurt := newest(t, last)
@@ -204,7 +208,8 @@ func TestSnapshotsAndLogGoTogether(t *testing.T) {
 					t.Errorf("%s is still there: %v", gone, err)
 				}
 			}
-			if after := peek(t, last); string(encoded(t, after.Topology)) != string(encoded(t, before.Topology)) || after.LastIndex != before.LastIndex {
+			if after := peek(t, last); string(encoded(t, after.Topology)) != string(encoded(t, before.Topology)) ||
+				after.LastIndex != before.LastIndex {
 				t.Error("the state is another")
 			}
 			_ = c

@@ -17,7 +17,9 @@ var sent = raft.RPCHeader{ID: []byte("u-1")}
 var written = []raft.LogType{raft.LogCommand, raft.LogNoop, raft.LogBarrier, raft.LogConfiguration}
 
 func appending(prev, term uint64, entries ...*raft.Log) raft.RPC {
-	return raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: sent, PrevLogEntry: prev, Term: term, Entries: entries}}
+	return raft.RPC{
+		Command: &raft.AppendEntriesRequest{RPCHeader: sent, PrevLogEntry: prev, Term: term, Entries: entries},
+	}
 }
 
 func TestOnlyWhatNodesSendReachesRaft(t *testing.T) {
@@ -33,17 +35,27 @@ func TestOnlyWhatNodesSendReachesRaft(t *testing.T) {
 		rpc    raft.RPC
 		passes bool
 	}{
-		"nothing new":             {appending(4, 9), true},
-		"an entry":                {appending(4, 9, &raft.Log{Index: 5, Term: 9}), true},
-		"a configuration":         {appending(4, 9, &raft.Log{Index: 5, Term: 9, Type: raft.LogConfiguration, Data: conf}), true},
+		"nothing new": {appending(4, 9), true},
+		"an entry":    {appending(4, 9, &raft.Log{Index: 5, Term: 9}), true},
+		"a configuration": {
+			appending(4, 9, &raft.Log{Index: 5, Term: 9, Type: raft.LogConfiguration, Data: conf}), true,
+		},
 		"an entry of a term next": {appending(4, 9, &raft.Log{Index: 5, Term: 10}), false},
 		"an entry that was there": {appending(4, 9, &raft.Log{Index: 4, Term: 9}), false},
-		"a snapshot":              {raft.RPC{Command: &raft.InstallSnapshotRequest{RPCHeader: sent, SnapshotVersion: raft.SnapshotVersionMax, Configuration: conf}}, true},
-		"a snapshot of the next version": {
-			raft.RPC{Command: &raft.InstallSnapshotRequest{RPCHeader: sent, SnapshotVersion: raft.SnapshotVersionMax + 1, Configuration: conf}}, false,
+		"a snapshot": {
+			raft.RPC{Command: &raft.InstallSnapshotRequest{
+				RPCHeader: sent, SnapshotVersion: raft.SnapshotVersionMax, Configuration: conf,
+			}}, true,
 		},
-		"a vote":            {raft.RPC{Command: &raft.RequestVoteRequest{RPCHeader: sent, Term: 9}}, true},
-		"another's vote":    {raft.RPC{Command: &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("u-2")}, Term: 9}}, false},
+		"a snapshot of the next version": {
+			raft.RPC{Command: &raft.InstallSnapshotRequest{
+				RPCHeader: sent, SnapshotVersion: raft.SnapshotVersionMax + 1, Configuration: conf,
+			}}, false,
+		},
+		"a vote": {raft.RPC{Command: &raft.RequestVoteRequest{RPCHeader: sent, Term: 9}}, true},
+		"another's vote": {
+			raft.RPC{Command: &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("u-2")}, Term: 9}}, false,
+		},
 		"a vote for nobody": {raft.RPC{Command: &raft.RequestVoteRequest{Term: 9}}, false},
 	} {
 		answer, err := v.vet(&inbound{}, c.rpc)
@@ -83,7 +95,9 @@ func TestACopyHasNoVote(t *testing.T) {
 		refused    bool
 	}{{"u-1", "a:1", false}, {"u-1", "b:1", true}, {"u-2", "b:1", false}} {
 		from := raft.RPCHeader{ID: []byte(tc.uuid), Addr: []byte(tc.addr)}
-		for _, c := range []any{&raft.RequestVoteRequest{RPCHeader: from}, &raft.RequestPreVoteRequest{RPCHeader: from}} {
+		for _, c := range []any{
+			&raft.RequestVoteRequest{RPCHeader: from}, &raft.RequestPreVoteRequest{RPCHeader: from},
+		} {
 			if err := v.candidate(raft.RPC{Command: c}); (err != nil) != tc.refused {
 				t.Errorf("%T of %s from %s: %v, refused should be %v", c, tc.uuid, tc.addr, err, tc.refused)
 			}
@@ -109,18 +123,31 @@ func TestAServerSpeaksForItself(t *testing.T) {
 			return nil
 		}
 		to.start()
-		vote := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(to.store.id), Addr: []byte(to.addr)}, Term: 1}
-		err := to.store.trans.RequestVote(raft.ServerID(victim), raft.ServerAddress(others[1].addr), vote, new(raft.RequestVoteResponse))
+		vote := &raft.RequestVoteRequest{
+			RPCHeader: raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(to.store.id), Addr: []byte(to.addr),
+			}, Term: 1,
+		}
+		err := to.store.trans.RequestVote(raft.ServerID(victim), raft.ServerAddress(others[1].addr), vote,
+			new(raft.RequestVoteResponse))
 		if err == nil || !strings.Contains(err.Error(), "is not at") {
 			t.Errorf("somebody who answers in another's name is heard: %v", err)
 		}
-		for _, tc := range []struct{ uuid, refusal string }{{string(from.id), ""}, {victim, "another"}, {string(from.id), ""}} {
-			h := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(tc.uuid), Addr: []byte(others[1].addr)}
+		for _, tc := range []struct{ uuid, refusal string }{
+			{string(from.id), ""}, {victim, "another"}, {string(from.id), ""},
+		} {
+			h := raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(tc.uuid), Addr: []byte(others[1].addr),
+			}
 			at := raft.ServerAddress(to.addr)
 			for name, err := range map[string]error{ // of a term that is over, so that raft does nothing
-				"a heartbeat": from.trans.AppendEntries(to.store.id, at, &raft.AppendEntriesRequest{RPCHeader: h, Term: 1}, new(raft.AppendEntriesResponse)),
-				"entries":     from.trans.AppendEntries(to.store.id, at, &raft.AppendEntriesRequest{RPCHeader: h, Term: 1, PrevLogEntry: 1}, new(raft.AppendEntriesResponse)),
-				"a vote":      from.trans.RequestVote(to.store.id, at, &raft.RequestVoteRequest{RPCHeader: h, Term: 1}, new(raft.RequestVoteResponse)),
+				"a heartbeat": from.trans.AppendEntries(to.store.id, at,
+					&raft.AppendEntriesRequest{RPCHeader: h, Term: 1}, new(raft.AppendEntriesResponse)),
+				"entries": from.trans.AppendEntries(to.store.id, at,
+					&raft.AppendEntriesRequest{RPCHeader: h, Term: 1, PrevLogEntry: 1},
+					new(raft.AppendEntriesResponse)),
+				"a vote": from.trans.RequestVote(to.store.id, at, &raft.RequestVoteRequest{RPCHeader: h, Term: 1},
+					new(raft.RequestVoteResponse)),
 			} {
 				if (err != nil) != (tc.refusal != "") || err != nil && !strings.Contains(err.Error(), tc.refusal) {
 					t.Errorf("%s in the name of %s: %v, want %q", name, tc.uuid, err, tc.refusal)

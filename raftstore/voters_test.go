@@ -38,8 +38,12 @@ func TestPlanVoters(t *testing.T) {
 		{"a lone founder rests", []Server{voter("a")}, []VoterNode{fit("a", "")}, "none"},
 		{"a new node is added without a vote", []Server{voter("a")}, []VoterNode{fit("a", ""), fit("b", "")}, "add b"},
 		{"a node that is down is not added", []Server{voter("a")}, []VoterNode{fit("a", ""), gone("b")}, "none"},
-		{"the second votes, even if it flaps", []Server{voter("a"), nonvoter("b")}, []VoterNode{fit("a", ""), flapping("b")}, "promote b"},
-		{"the third too", []Server{voter("a"), voter("b"), nonvoter("c")}, []VoterNode{fit("a", ""), fit("b", ""), flapping("c")}, "promote c"},
+		{"the second votes, even if it flaps", []Server{voter("a"), nonvoter("b")}, []VoterNode{fit("a", ""),
+			flapping("b")}, "promote b"},
+		{
+			"the third too", []Server{voter("a"), voter("b"), nonvoter("c")},
+			[]VoterNode{fit("a", ""), fit("b", ""), flapping("c")}, "promote c",
+		},
 		{"the fourth waits for a fifth", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
 			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", "")}, "none"},
 		{"with a fifth both vote", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
@@ -48,8 +52,10 @@ func TestPlanVoters(t *testing.T) {
 			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", ""), flapping("e")}, "none"},
 		{"and must have caught up", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
 			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", ""), behind("e")}, "none"},
-		{"a server that moved keeps its place", []Server{voter("a"), voter("b")}, []VoterNode{fit("a", ""), moved}, "none"},
-		{"who takes an address over is added beside the one that left it", []Server{voter("a"), voter("b"), nonvoter("c")},
+		{"a server that moved keeps its place", []Server{voter("a"), voter("b")}, []VoterNode{fit("a", ""),
+			moved}, "none"},
+		{"who takes an address over is added beside the one that left it",
+			[]Server{voter("a"), voter("b"), nonvoter("c")},
 			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), same}, "add d"},
 		{"a voter that is away for a moment stays", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
 			[]VoterNode{fit("a", ""), fit("b", ""), away, fit("d", "")}, "none"},
@@ -59,7 +65,8 @@ func TestPlanVoters(t *testing.T) {
 			[]VoterNode{fit("a", ""), fit("b", ""), gone("c"), fit("d", "")}, "demote c"},
 		{"without a replacement it stays", []Server{voter("a"), voter("b"), voter("c")},
 			[]VoterNode{fit("a", ""), fit("b", ""), gone("c")}, "none"},
-		{"two of five gone: the others are worth more alone", []Server{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")},
+		{"two of five gone: the others are worth more alone",
+			[]Server{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")},
 			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), gone("d"), gone("e")}, "demote d"},
 		{"a wiped node makes room for its successor at the same address", []Server{voter("a"), voter("b"), voter("c")},
 			[]VoterNode{fit("a", ""), fit("b", ""), same}, "remove c"},
@@ -82,8 +89,12 @@ func TestPlanVoters(t *testing.T) {
 		{"it gets none meanwhile", []Server{voter("a"), nonvoter("b")}, []VoterNode{fit("a", ""), going("b")}, "none"},
 		{"two of three leave: the first", []Server{voter("a"), voter("b"), voter("c")},
 			[]VoterNode{fit("a", ""), idle("b"), idle("c")}, "demote b"},
-		{"and the second", []Server{voter("a"), nonvoter("b"), voter("c")}, []VoterNode{fit("a", ""), idle("b"), idle("c")}, "demote c"},
-		{"who leaves stays a voter while it is needed: first who is gone gives a vote up", []Server{voter("a"), voter("b"), voter("c")},
+		{
+			"and the second", []Server{voter("a"), nonvoter("b"), voter("c")},
+			[]VoterNode{fit("a", ""), idle("b"), idle("c")}, "demote c",
+		},
+		{"who leaves stays a voter while it is needed: first who is gone gives a vote up",
+			[]Server{voter("a"), voter("b"), voter("c")},
 			[]VoterNode{fit("a", ""), idle("b"), gone("c")}, "demote c"},
 		{"a moment's absence is not enough for that", []Server{voter("a"), voter("b"), voter("c")},
 			[]VoterNode{fit("a", ""), idle("b"), away}, "none"},
@@ -226,7 +237,8 @@ func checkSettled(t *rapid.T, s VoterState) {
 			t.Fatalf("%s is about to go and has a vote that nobody needs: %+v", uuid, s)
 		}
 	}
-	if len(p.gone)+len(p.going) == 0 && (len(p.kept) > s.MaxVoters || len(p.kept) > 2 && len(p.kept)%2 == 0) && p.live == p.voters {
+	if len(p.gone)+len(p.going) == 0 && (len(p.kept) > s.MaxVoters || len(p.kept) > 2 && len(p.kept)%2 == 0) &&
+		p.live == p.voters {
 		t.Fatalf("settled with %d voters of at most %d, all live", len(p.kept), s.MaxVoters)
 	}
 }

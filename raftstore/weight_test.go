@@ -12,7 +12,8 @@ import (
 // put commits a value of custom data.
 func (c *cluster) put(m *member, key string, value []byte) {
 	c.t.Helper()
-	if _, err := m.store.Commit(c.t.Context(), topology.Entry{Commands: []topology.Command{topology.PutData{Key: key, Value: value}}}); err != nil {
+	if _, err := m.store.Commit(c.t.Context(),
+		topology.Entry{Commands: []topology.Command{topology.PutData{Key: key, Value: value}}}); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -51,7 +52,8 @@ func TestHeavyLogsAreCompacted(t *testing.T) {
 		}
 		down.start()
 		c.until("agreement", c.agree)
-		if d := down.store.Topology().Datum("key-7"); d == nil || !bytes.Equal(d.Value, l.store.Topology().Datum("key-7").Value) {
+		if d := down.store.Topology().Datum("key-7"); d == nil ||
+			!bytes.Equal(d.Value, l.store.Topology().Datum("key-7").Value) {
 			t.Errorf("the one that was away has %v", d)
 		}
 		before := l.store.fsm.weight.bytes.Load()

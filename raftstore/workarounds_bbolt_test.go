@@ -56,7 +56,9 @@ func TestWhatBboltWritesIsVerified(t *testing.T) {
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		path := filepath.Join(t.TempDir(), "bolt.db")
-		db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, FreelistType: bbolt.FreelistMapType, NoFreelistSync: seed%4 == 0})
+		db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+			NoSync: true, FreelistType: bbolt.FreelistMapType, NoFreelistSync: seed%4 == 0,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,14 +13,20 @@ import (
 func big(tb testing.TB, partitions, nodes int) Input {
 	tb.Helper()
 	var o owners
-	in := Input{Topology: &topology.Topology{}, Self: "u-n0000", Now: time.Hour, Ideal: o.ideal, Leases: map[Incarnation]Lease{}}
+	in := Input{
+		Topology: &topology.Topology{}, Self: "u-n0000", Now: time.Hour, Ideal: o.ideal,
+		Leases: map[Incarnation]Lease{},
+	}
 	cmds := []topology.Command{topology.Found{
-		ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
+		ClusterID: "c", Hash: "xxhash64",
+		Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
 	}}
 	for i := range nodes {
 		n := topology.Node{ID: fmt.Sprintf("n%04d", i), UUID: fmt.Sprintf("u-n%04d", i), Incarnation: 1, Weight: 1}
 		cmds = append(cmds, topology.RegisterNode{Node: n})
-		in.Members = append(in.Members, topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive})
+		in.Members = append(in.Members, topology.Member{
+			NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive,
+		})
 	}
 	in.Topology, _ = in.Topology.Apply(1, topology.Entry{Commands: cmds})
 	for range 4 {

@@ -42,12 +42,19 @@ func (w *world) acksBut(hanging string) bool {
 	var cmds []topology.Command
 	for i, p := range w.top.Partitions {
 		for _, r := range p.Replicas {
-			if n := w.top.Node(r.Node); r.Node != hanging && r.State == topology.ReplicaLearner && n.State == topology.NodeActive && p.Primary != "" {
-				cmds = append(cmds, topology.Ack{Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session, Step: topology.AckCopied})
+			if n := w.top.Node(r.Node); r.Node != hanging && r.State == topology.ReplicaLearner &&
+				n.State == topology.NodeActive && p.Primary != "" {
+				cmds = append(cmds, topology.Ack{
+					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
+					Step: topology.AckCopied,
+				})
 			}
 		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, topology.Ack{Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session, Step: topology.AckRevoked})
+			cmds = append(cmds, topology.Ack{
+				Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session,
+				Step: topology.AckRevoked,
+			})
 		}
 	}
 	if len(cmds) > 0 {
@@ -103,7 +110,10 @@ func TestAFailedCopyIsTriedAgain(t *testing.T) {
 		for _, r := range p.Replicas {
 			if r.State == topology.ReplicaLearner {
 				tries = append(tries, w.now)
-				w.apply(topology.Ack{Partition: 0, Node: r.Node, Incarnation: 1, Session: r.Session, Step: topology.AckFailed, Detail: "the disk is full"})
+				w.apply(topology.Ack{
+					Partition: 0, Node: r.Node, Incarnation: 1, Session: r.Session, Step: topology.AckFailed,
+					Detail: "the disk is full",
+				})
 			}
 		}
 	}
@@ -111,7 +121,8 @@ func TestAFailedCopyIsTriedAgain(t *testing.T) {
 		t.Fatalf("%d tries in 10 hours, at %v", len(tries), tries)
 	}
 	for i := 2; i < len(tries); i++ {
-		if before, pause := tries[i-1]-tries[i-2], tries[i]-tries[i-1]; pause < before-time.Minute || pause > retrySeldom+time.Minute {
+		if before, pause := tries[i-1]-tries[i-2], tries[i]-tries[i-1]; pause < before-time.Minute ||
+			pause > retrySeldom+time.Minute {
 			t.Errorf("try %d came %v after the one before, that %v after its own", i, pause, before)
 		}
 	}
@@ -129,7 +140,8 @@ func TestAMassFailureEnds(t *testing.T) {
 	}
 	w.work(90*time.Second, -1)
 	pause := w.top.Pause
-	if pause == nil || pause.Reason != topology.PauseMassFailure || pause.Note != "lost at once: node-03, node-04" || pause.TTL != massPause {
+	if pause == nil || pause.Reason != topology.PauseMassFailure || pause.Note != "lost at once: node-03, node-04" ||
+		pause.TTL != massPause {
 		t.Fatalf("the pause is %+v", pause)
 	}
 	for _, p := range w.top.Partitions {

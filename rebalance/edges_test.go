@@ -35,7 +35,9 @@ func TestOfflinePartitionsHoldNobodyUp(t *testing.T) {
 		}
 	}
 	primary := w.top.Node(p.Primary)
-	w.apply(topology.FailNode{Node: primary.ID, UUID: primary.UUID, Incarnation: primary.Incarnation, Reason: topology.DownStopped})
+	w.apply(topology.FailNode{
+		Node: primary.ID, UUID: primary.UUID, Incarnation: primary.Incarnation, Reason: topology.DownStopped,
+	})
 	delete(w.members, primary.UUID)
 	if q := w.top.Partitions[0]; q.Primary != "" {
 		t.Fatalf("%+v", q)

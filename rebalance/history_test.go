@@ -71,7 +71,9 @@ func (h *operated) event() {
 			h.join(i)
 		}
 	case 6, 7:
-		intent := []topology.NodeIntent{"", "", topology.IntentCordon, topology.IntentDrain, topology.IntentLeave}[h.rng.IntN(5)]
+		intent := []topology.NodeIntent{
+			"", "", topology.IntentCordon, topology.IntentDrain, topology.IntentLeave,
+		}[h.rng.IntN(5)]
 		h.apply(topology.SetIntent{Node: id(i), Intent: intent})
 	case 8:
 		h.apply(topology.ExpectRestart{Node: id(i), TTL: time.Duration(h.rng.IntN(3)) * time.Minute})
@@ -80,7 +82,9 @@ func (h *operated) event() {
 			h.apply(topology.ResumeMoves{})
 			return
 		}
-		h.apply(topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Duration(h.rng.IntN(2)) * time.Minute}})
+		h.apply(topology.PauseMoves{
+			Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Duration(h.rng.IntN(2)) * time.Minute},
+		})
 	case 10:
 		h.failing[i] = !h.failing[i]
 	case 11:
@@ -101,7 +105,9 @@ func (h *operated) meddle() {
 	}
 	switch h.rng.IntN(3) {
 	case 0:
-		h.apply(topology.MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, InSync: h.rng.IntN(2) == 0})
+		h.apply(topology.MarkReplica{
+			Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, InSync: h.rng.IntN(2) == 0,
+		})
 	case 1:
 		h.apply(topology.ResetReplica{Partition: p.Index, Node: r.Node})
 	default:
@@ -146,10 +152,12 @@ func (h *operated) rest() {
 func (h *operated) end() {
 	clear(h.failing)
 	for i := range h.nodes {
-		if n := h.top.Node(id(i)); n == nil || n.State != topology.NodeActive || h.members[n.UUID].State != topology.MemberAlive {
+		if n := h.top.Node(id(i)); n == nil || n.State != topology.NodeActive ||
+			h.members[n.UUID].State != topology.MemberAlive {
 			h.join(i)
 		}
-		h.apply(topology.SetIntent{Node: id(i)}, topology.ExpectRestart{Node: id(i)}, topology.SetWeight{Node: id(i), Weight: 1})
+		h.apply(topology.SetIntent{Node: id(i)}, topology.ExpectRestart{Node: id(i)},
+			topology.SetWeight{Node: id(i), Weight: 1})
 	}
 	for i, p := range h.top.Partitions {
 		for _, r := range p.Replicas {

@@ -25,7 +25,8 @@ func legal(p *placement.Problem) error {
 		return fmt.Errorf("placement: %d Nodes: the planner takes at most %d", len(p.Nodes), maxNodes)
 	}
 	if len(p.Replicas) > maxPartitions {
-		return fmt.Errorf("placement: Replicas lists %d partitions: the planner takes at most %d", len(p.Replicas), maxPartitions)
+		return fmt.Errorf("placement: Replicas lists %d partitions: the planner takes at most %d",
+			len(p.Replicas), maxPartitions)
 	}
 	keys := make(map[string]struct{}, len(p.Nodes))
 	var weights uint64
@@ -43,10 +44,12 @@ func legal(p *placement.Problem) error {
 	// Shares are exact fractions: no product of a load and a weight may overflow.
 	slots := uint64(len(p.Replicas)) * uint64(min(p.ReplicationFactor, len(p.Nodes)))
 	if high, low := bits.Mul64(weights, slots); high != 0 || low > math.MaxInt64/2 {
-		return fmt.Errorf("placement: Weights of %d in all are too large for %d replicas: divide them by a common factor", weights, slots)
+		return fmt.Errorf("placement: Weights of %d in all are too large for %d replicas: "+
+			"divide them by a common factor", weights, slots)
 	}
 	if len(keys) != len(p.Nodes) {
-		return fmt.Errorf("placement: %d Nodes have only %d different Keys: give each node a unique one", len(p.Nodes), len(keys))
+		return fmt.Errorf("placement: %d Nodes have only %d different Keys: give each node a unique one",
+			len(p.Nodes), len(keys))
 	}
 	if err := legalOwners(p, "Primary", p.Primary); err != nil {
 		return err
@@ -58,12 +61,14 @@ func legal(p *placement.Problem) error {
 		return err
 	}
 	if p.Barred != nil && len(p.Barred) != len(p.Replicas) {
-		return fmt.Errorf("placement: Barred has %d entries for %d partitions: give one each, or none", len(p.Barred), len(p.Replicas))
+		return fmt.Errorf("placement: Barred has %d entries for %d partitions: give one each, or none",
+			len(p.Barred), len(p.Replicas))
 	}
 	for i, barred := range p.Barred {
 		for _, n := range barred {
 			if n < 0 || int(n) >= len(p.Nodes) || slices.Contains(p.Replicas[i], n) {
-				return fmt.Errorf("placement: Barred[%d] names node %d: use the index of one of the %d Nodes that does not hold the partition", i, n, len(p.Nodes))
+				return fmt.Errorf("placement: Barred[%d] names node %d: "+
+					"use the index of one of the %d Nodes that does not hold the partition", i, n, len(p.Nodes))
 			}
 		}
 	}
@@ -73,11 +78,13 @@ func legal(p *placement.Problem) error {
 // legalOwners checks a list of one node, or -1, per partition.
 func legalOwners(p *placement.Problem, field string, owners []int32) error {
 	if owners != nil && len(owners) != len(p.Replicas) {
-		return fmt.Errorf("placement: %s has %d entries for %d partitions: give one each, or none", field, len(owners), len(p.Replicas))
+		return fmt.Errorf("placement: %s has %d entries for %d partitions: give one each, or none",
+			field, len(owners), len(p.Replicas))
 	}
 	for i, n := range owners {
 		if n < -1 || int(n) >= len(p.Nodes) {
-			return fmt.Errorf("placement: %s[%d] is %d: use -1 or the index of one of the %d Nodes", field, i, n, len(p.Nodes))
+			return fmt.Errorf("placement: %s[%d] is %d: use -1 or the index of one of the %d Nodes",
+				field, i, n, len(p.Nodes))
 		}
 	}
 	return nil
@@ -89,17 +96,20 @@ func legalReplicas(p *placement.Problem) error {
 		total += int64(len(replicas))
 	}
 	if total > math.MaxInt32 {
-		return fmt.Errorf("placement: Replicas lists %d replicas in all: the planner takes at most %d", total, math.MaxInt32)
+		return fmt.Errorf("placement: Replicas lists %d replicas in all: the planner takes at most %d",
+			total, math.MaxInt32)
 	}
 	// seen[n] is the last partition, counted from 1, that listed node n.
 	seen := make([]int32, len(p.Nodes))
 	for i, replicas := range p.Replicas {
 		for _, n := range replicas {
 			if n < 0 || int(n) >= len(p.Nodes) {
-				return fmt.Errorf("placement: Replicas[%d] names node %d: use the index of one of the %d Nodes", i, n, len(p.Nodes))
+				return fmt.Errorf("placement: Replicas[%d] names node %d: use the index of one of the %d Nodes",
+					i, n, len(p.Nodes))
 			}
 			if seen[n] == int32(i)+1 {
-				return fmt.Errorf("placement: Replicas[%d] names node %q twice: list each holder once", i, p.Nodes[n].Key)
+				return fmt.Errorf("placement: Replicas[%d] names node %q twice: list each holder once",
+					i, p.Nodes[n].Key)
 			}
 			seen[n] = int32(i) + 1
 		}

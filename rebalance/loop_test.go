@@ -37,7 +37,10 @@ type stage struct {
 
 func newStage(partitions, nodes int) *stage {
 	s := &stage{top: &topology.Topology{}, term: 1, leases: make(map[string]Lease), wake: make(chan struct{}, 1)}
-	s.apply(topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 2}})
+	s.apply(topology.Found{
+		ClusterID: "c", Hash: "xxhash64",
+		Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 2},
+	})
 	for i := range nodes {
 		s.join(i)
 	}
@@ -54,7 +57,8 @@ func (s *stage) apply(cmds ...topology.Command) {
 
 func (s *stage) join(i int) {
 	n := topology.Node{ID: id(i), UUID: "u-" + id(i), Incarnation: 1, Weight: 1}
-	s.members = append(slices.Clone(s.members), topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive})
+	s.members = append(slices.Clone(s.members),
+		topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive})
 	s.leases[n.UUID] = Lease{Renewing: true}
 	s.apply(topology.RegisterNode{Node: n})
 }
@@ -234,7 +238,9 @@ func TestLoopRemindsOfAPause(t *testing.T) {
 			pass(time.Minute)
 			s.with(func() {
 				for i := 3; i < 5; i++ {
-					s.apply(topology.FailNode{Node: id(i), UUID: "u-" + id(i), Incarnation: 1, Reason: topology.DownCrash})
+					s.apply(topology.FailNode{
+						Node: id(i), UUID: "u-" + id(i), Incarnation: 1, Reason: topology.DownCrash,
+					})
 				}
 			})
 			pass(150 * time.Second)
@@ -300,7 +306,9 @@ func TestLoopForgetsWithTheTerm(t *testing.T) {
 			pass(50 * time.Second)
 			s.with(func() { s.term++ })
 			holds := func() bool {
-				return slices.ContainsFunc(s.Topology().Partitions, func(p *topology.Partition) bool { return p.Replica(id(1)) != nil })
+				return slices.ContainsFunc(s.Topology().Partitions, func(p *topology.Partition) bool {
+					return p.Replica(id(1)) != nil
+				})
 			}
 			pass(50 * time.Second)
 			if !holds() {

@@ -191,7 +191,8 @@ func TestAnnouncedTimes(t *testing.T) {
 func TestOrdersAreNotForgotten(t *testing.T) {
 	t.Parallel()
 	for intent, kept := range map[topology.NodeIntent]bool{
-		topology.IntentNone: false, topology.IntentCordon: true, topology.IntentDrain: true, topology.IntentLeave: false,
+		topology.IntentNone: false, topology.IntentCordon: true, topology.IntentDrain: true,
+		topology.IntentLeave: false,
 	} {
 		w := formed(t, 8, 2, 5)
 		w.apply(topology.SetIntent{Node: id(1), Intent: intent})

@@ -109,7 +109,8 @@ func TestDrainWithTooFewNodesLeft(t *testing.T) {
 func TestNobodyLeavesWhenAllAreToldTo(t *testing.T) {
 	t.Parallel()
 	w := formed(t, 16, 3, 3)
-	w.apply(topology.SetIntent{Node: id(0), Intent: topology.IntentLeave}, topology.SetIntent{Node: id(1), Intent: topology.IntentLeave})
+	w.apply(topology.SetIntent{Node: id(0), Intent: topology.IntentLeave},
+		topology.SetIntent{Node: id(1), Intent: topology.IntentLeave})
 	for _, c := range w.plan().Commands {
 		if _, ok := c.(topology.SetIntent); ok {
 			t.Errorf("one stays, and the orders are called off: %+v", c)
@@ -434,7 +435,8 @@ func TestManual(t *testing.T) {
 		{p.ID, "", p.Primary, "where it is"},
 		{p.ID, other, p.Primary, "already"},
 	} {
-		if _, err := Manual(w.top, tc.partition, tc.from, tc.to); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := Manual(w.top, tc.partition, tc.from, tc.to); err == nil ||
+			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}
@@ -459,7 +461,8 @@ func TestPreview(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.After[id(1)].Replicas != 0 || p.After[id(0)].Replicas != 64 || !slices.ContainsFunc(p.Violations, func(s string) bool { return strings.Contains(s, "2") }) {
+	if p.After[id(1)].Replicas != 0 || p.After[id(0)].Replicas != 64 ||
+		!slices.ContainsFunc(p.Violations, func(s string) bool { return strings.Contains(s, "2") }) {
 		t.Errorf("two of four leave: %+v, %v", p.After, p.Violations)
 	}
 	p, err = Preview(w.top, topology.Scenario{Weights: map[string]int{id(0): 3}}, w.limits)
@@ -501,7 +504,8 @@ func TestWhomNobodyReachesLeadsNothing(t *testing.T) {
 		t.Errorf("two of four cannot deliver: %v, %+v", w.top.Unreached(), out.Commands)
 	}
 	missed(id(3))
-	if got, want := w.top.Unreached(), []topology.Unreached{{Node: id(1), By: []string{id(0), id(2), id(3)}}}; !reflect.DeepEqual(got, want) {
+	if got, want := w.top.Unreached(),
+		[]topology.Unreached{{Node: id(1), By: []string{id(0), id(2), id(3)}}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if out := w.plan(); len(out.Commands) > 0 || out.Wait <= 0 || out.Wait > unreachedFor {

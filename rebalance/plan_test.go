@@ -26,8 +26,15 @@ type world struct {
 }
 
 func newWorld(t testing.TB, partitions, replicas, nodes int) *world {
-	w := &world{t: t, top: &topology.Topology{}, members: make(map[string]topology.Member), leases: make(map[Incarnation]Lease)}
-	w.apply(topology.Found{ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas}, Hash: "xxhash64"})
+	w := &world{
+		t: t, top: &topology.Topology{}, members: make(map[string]topology.Member),
+		leases: make(map[Incarnation]Lease),
+	}
+	w.apply(topology.Found{
+		ClusterID: "c", Config: topology.Config{
+			ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas,
+		}, Hash: "xxhash64",
+	})
 	for i := range nodes {
 		w.join(i)
 	}
@@ -44,7 +51,9 @@ func (w *world) apply(cmds ...topology.Command) {
 		}
 	}
 	w.index++
-	next, _ := w.top.Apply(w.index, topology.Entry{At: 1_800_000_000_000 + (w.now + w.wall).Milliseconds(), Commands: cmds})
+	next, _ := w.top.Apply(w.index, topology.Entry{
+		At: 1_800_000_000_000 + (w.now + w.wall).Milliseconds(), Commands: cmds,
+	})
 	if err := next.Check(); err != nil {
 		w.t.Fatalf("after %+v: %v", cmds, err)
 	}
@@ -57,12 +66,15 @@ func (w *world) apply(cmds ...topology.Command) {
 // join registers the next incarnation of a node.
 func (w *world) join(i int) {
 	n := topology.Node{
-		ID: id(i), UUID: "u-" + id(i), Incarnation: 1, IP: id(i) + ":1", RaftAddr: id(i) + ":2", GossipAddr: id(i) + ":3", Weight: 1,
+		ID: id(i), UUID: "u-" + id(i), Incarnation: 1, IP: id(i) + ":1", RaftAddr: id(i) + ":2",
+		GossipAddr: id(i) + ":3", Weight: 1,
 	}
 	if old := w.top.Node(n.ID); old != nil {
 		n.Incarnation = old.Incarnation + 1
 	}
-	w.members[n.UUID] = topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive}
+	w.members[n.UUID] = topology.Member{
+		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive,
+	}
 	w.leases[n.Run()] = Lease{Renewing: true}
 	w.apply(topology.RegisterNode{Node: n})
 }
@@ -133,11 +145,17 @@ func (w *world) acks() bool {
 		for _, r := range p.Replicas {
 			n := w.top.Node(r.Node)
 			if r.State == topology.ReplicaLearner && n.State == topology.NodeActive && p.Primary != "" {
-				cmds = append(cmds, topology.Ack{Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session, Step: topology.AckCopied})
+				cmds = append(cmds, topology.Ack{
+					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
+					Step: topology.AckCopied,
+				})
 			}
 		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, topology.Ack{Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session, Step: topology.AckRevoked})
+			cmds = append(cmds, topology.Ack{
+				Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session,
+				Step: topology.AckRevoked,
+			})
 		}
 	}
 	if len(cmds) == 0 {
@@ -232,7 +250,8 @@ func (w *world) healthy(t testing.TB, when string) {
 			}
 		}
 		if p.Primary == "" || live < want || p.Move != nil {
-			t.Errorf("%s: %s has primary %q, %d live in-sync replicas of %d, move %+v", when, p.ID, p.Primary, live, want, p.Move)
+			t.Errorf("%s: %s has primary %q, %d live in-sync replicas of %d, move %+v",
+				when, p.ID, p.Primary, live, want, p.Move)
 		}
 	}
 	if primaries, replicas := w.spread(); primaries > 1 || replicas > 1 {
@@ -410,8 +429,12 @@ func TestVerdicts(t *testing.T) {
 			w.mark(1, topology.MemberDead, topology.EvidenceSilence)
 			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
 		}, "silence", false},
-		{"alive to gossip, lease over", func(w *world) { w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true} }, "silence", false},
-		{"alive to gossip, not renewing yet", func(w *world) { w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second} }, "", false},
+		{"alive to gossip, lease over", func(w *world) {
+			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
+		}, "silence", false},
+		{"alive to gossip, not renewing yet", func(w *world) {
+			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
+		}, "", false},
 		{"a higher incarnation, lease still running", func(w *world) {
 			w.restarted(1, 0)
 			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
@@ -424,8 +447,12 @@ func TestVerdicts(t *testing.T) {
 			w.restarted(1, 0)
 			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
 		}, "restarted", false},
-		{"a higher incarnation, and the kernel's word on this one", func(w *world) { w.restarted(1, 1) }, "restarted", false},
-		{"a higher incarnation, and the kernel's word on another one", func(w *world) { w.restarted(1, 2) }, "", false},
+		{"a higher incarnation, and the kernel's word on this one", func(w *world) {
+			w.restarted(1, 1)
+		}, "restarted", false},
+		{"a higher incarnation, and the kernel's word on another one", func(w *world) {
+			w.restarted(1, 2)
+		}, "", false},
 		{"the leader's own earlier incarnation", func(w *world) {
 			w.restarted(0, 0)
 			w.leases[Incarnation{UUID: "u-" + id(0), Number: 1}] = Lease{Ended: true}
@@ -475,7 +502,10 @@ func TestPowerCut(t *testing.T) {
 	}
 	delete(w.members, "u-"+id(2))
 	over := Lease{Ended: true}
-	w.leases = map[Incarnation]Lease{{UUID: "u-" + id(0), Number: 1}: over, {UUID: "u-" + id(1), Number: 1}: over, {UUID: "u-" + id(2), Number: 1}: {Left: time.Second}}
+	w.leases = map[Incarnation]Lease{
+		{UUID: "u-" + id(0), Number: 1}: over, {UUID: "u-" + id(1), Number: 1}: over,
+		{UUID: "u-" + id(2), Number: 1}: {Left: time.Second},
+	}
 	if out := w.plan(); len(out.Commands) != 0 || out.Wait != heardWithin {
 		t.Fatalf("while the third may live: %+v", out)
 	}
@@ -512,7 +542,9 @@ func TestVolatile(t *testing.T) {
 		n := *w.top.Node(id(i))
 		n.Incarnation++
 		n.Volatile = true
-		w.members[n.UUID] = topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive}
+		w.members[n.UUID] = topology.Member{
+			NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive,
+		}
 		w.leases[n.Run()] = Lease{Renewing: true}
 		w.apply(topology.RegisterNode{Node: n})
 	}

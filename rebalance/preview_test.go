@@ -67,7 +67,8 @@ func TestPreviewIsWhatHappens(t *testing.T) {
 			}
 		}
 		if want.Copies+want.RoleMoves != len(want.Moves) {
-			t.Errorf("seed %d: %d copies and %d roles are not %d moves", seed, want.Copies, want.RoleMoves, len(want.Moves))
+			t.Errorf("seed %d: %d copies and %d roles are not %d moves",
+				seed, want.Copies, want.RoleMoves, len(want.Moves))
 		}
 	}
 }
@@ -88,10 +89,12 @@ func TestPreviewOfTrouble(t *testing.T) {
 			t.Errorf("%+v: %v, violations %v, want %q", tc.scenario, err, p.Violations, tc.want)
 		}
 	}
-	if _, err := Preview(w.top, topology.Scenario{Remove: []string{id(0), id(1), id(2)}}, topology.Settings{}); err == nil || !strings.Contains(err.Error(), "no other node") {
+	if _, err := Preview(w.top, topology.Scenario{Remove: []string{id(0), id(1), id(2)}},
+		topology.Settings{}); err == nil || !strings.Contains(err.Error(), "no other node") {
 		t.Errorf("all nodes are removed: %v", err)
 	}
-	if p, err := Preview(w.top, topology.Scenario{}, topology.Settings{}); err != nil || len(p.Moves)+len(p.Violations) != 0 || !reflect.DeepEqual(p.Before, p.After) {
+	if p, err := Preview(w.top, topology.Scenario{}, topology.Settings{}); err != nil ||
+		len(p.Moves)+len(p.Violations) != 0 || !reflect.DeepEqual(p.Before, p.After) {
 		t.Errorf("nothing changes: %+v, %v", p, err)
 	}
 }
@@ -121,7 +124,8 @@ func TestManualMovesArrive(t *testing.T) {
 	if q := w.top.Partitions[5]; q.Primary != free || q.Epoch != p.Epoch+1 {
 		t.Errorf("%+v", q)
 	}
-	if _, err := Manual(w.top, p.ID, "", p.Primary); err == nil || !strings.Contains(err.Error(), "being moved already") {
+	if _, err := Manual(w.top, p.ID, "", p.Primary); err == nil ||
+		!strings.Contains(err.Error(), "being moved already") {
 		t.Errorf("while it settles: %v", err)
 	}
 	w.settle()
@@ -131,7 +135,8 @@ func TestManualMovesArrive(t *testing.T) {
 	for _, r := range p.Replicas {
 		if r.Node != p.Primary {
 			w.apply(topology.ExpectRestart{Node: r.Node, TTL: time.Minute})
-			if _, err := Manual(w.top, p.ID, "", r.Node); err == nil || !strings.Contains(err.Error(), "leads nothing") {
+			if _, err := Manual(w.top, p.ID, "", r.Node); err == nil ||
+				!strings.Contains(err.Error(), "leads nothing") {
 				t.Errorf("to a node that is about to restart: %v", err)
 			}
 		}

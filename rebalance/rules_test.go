@@ -211,11 +211,15 @@ func TestOnlyCordonedNodesStay(t *testing.T) {
 	w := formed(t, 8, 2, 2)
 	for _, p := range w.top.Partitions { // the roles must be where they can stay
 		if p.Primary != id(0) {
-			w.apply(topology.MoveStart{Partition: p.Index, Version: p.Version, From: p.Primary, To: id(0), Role: true, Reason: topology.ReasonManual})
+			w.apply(topology.MoveStart{
+				Partition: p.Index, Version: p.Version, From: p.Primary, To: id(0), Role: true,
+				Reason: topology.ReasonManual,
+			})
 		}
 	}
 	w.acks()
-	w.apply(topology.SetIntent{Node: id(0), Intent: topology.IntentCordon}, topology.SetIntent{Node: id(1), Intent: topology.IntentDrain})
+	w.apply(topology.SetIntent{Node: id(0), Intent: topology.IntentCordon},
+		topology.SetIntent{Node: id(1), Intent: topology.IntentDrain})
 	w.settle()
 	if l := w.load(1); l.Replicas != 0 || w.load(0).Primaries != 8 {
 		t.Errorf("the drained node holds %+v, the other %+v", l, w.load(0))
@@ -228,7 +232,8 @@ func TestOnlyCordonedNodesStay(t *testing.T) {
 func TestWhatGoesWaitsForNobody(t *testing.T) {
 	t.Parallel()
 	w := formed(t, 16, 2, 4)
-	w.apply(topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}, topology.ExpectRestart{Node: id(1), TTL: time.Minute})
+	w.apply(topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}},
+		topology.ExpectRestart{Node: id(1), TTL: time.Minute})
 	w.settle()
 	if l := w.load(1); l.Primaries != 0 {
 		t.Errorf("paused, and it still leads: %+v", l)

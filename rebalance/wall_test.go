@@ -62,7 +62,9 @@ func TestPlansWhateverTheWallClock(t *testing.T) {
 						w.apply(topology.ExpectRestart{Node: n.ID, UUID: n.UUID, TTL: time.Minute})
 					}
 				case 5:
-					w.apply(topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Minute}})
+					w.apply(topology.PauseMoves{
+						Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Minute},
+					})
 				}
 				w.later(time.Duration(what.IntN(90)) * time.Second)
 				w.settle()

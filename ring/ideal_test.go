@@ -23,7 +23,8 @@ func TestIdealIsBoundedAndIndependentOfOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		partitions := rapid.IntRange(1, 300).Draw(t, "partitions")
-		members := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z0-9-]{1,12}`), 1, 40, rapid.ID[string]).Draw(t, "members")
+		members := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z0-9-]{1,12}`), 1, 40, rapid.ID[string]).Draw(t,
+			"members")
 		owners, err := ring.Ideal(partitions, members)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +77,8 @@ func TestIdealRefuses(t *testing.T) {
 	} {
 		owners, err := ring.Ideal(c.partitions, c.members)
 		if err == nil || owners != nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("Ideal(%d, %d members): %v, want an error that names %s", c.partitions, len(c.members), err, c.want)
+			t.Errorf("Ideal(%d, %d members): %v, want an error that names %s",
+				c.partitions, len(c.members), err, c.want)
 		}
 	}
 }

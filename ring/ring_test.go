@@ -114,7 +114,10 @@ func TestReduceAgreesWithModulo(t *testing.T) {
 		}
 		u := uint64(m)
 		top := math.MaxUint64 / u * u // the largest multiple
-		for _, sum := range []uint64{0, 1, u - 1, u, u + 1, 2*u - 1, top - 1, top, top + u/2, math.MaxUint64 - 1, math.MaxUint64, 1 << 63, 1<<63 - 1} {
+		for _, sum := range []uint64{
+			0, 1, u - 1, u, u + 1, 2*u - 1, top - 1, top, top + u/2, math.MaxUint64 - 1, math.MaxUint64,
+			1 << 63, 1<<63 - 1,
+		} {
 			if got, want := l.Reduce(sum), int(sum%u); got != want {
 				t.Errorf("%d mod %d = %d, want %d", sum, m, got, want)
 			}

@@ -11,7 +11,11 @@ func large(tb testing.TB) *Topology {
 	tb.Helper()
 	const nodes = 1000
 	t := &Topology{}
-	cs := []Command{Found{ClusterID: "c", Hash: "xxhash64", Config: Config{ClusterName: "large", PartitionCount: MaxPartitions, ReplicationFactor: 3}}}
+	cs := []Command{
+		Found{ClusterID: "c", Hash: "xxhash64", Config: Config{
+			ClusterName: "large", PartitionCount: MaxPartitions, ReplicationFactor: 3,
+		}},
+	}
 	id := func(i int) string { return fmt.Sprintf("node-%d", i%nodes) }
 	for i := range nodes {
 		cs = append(cs, RegisterNode{Node: Node{ID: id(i), UUID: "u-" + id(i), Incarnation: 1}})
@@ -35,7 +39,9 @@ func BenchmarkApplyFailNode(b *testing.B) {
 	t := large(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		t.Apply(2, Entry{Commands: []Command{FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: DownCrash}}})
+		t.Apply(2, Entry{
+			Commands: []Command{FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: DownCrash}},
+		})
 	}
 }
 
@@ -67,7 +73,9 @@ func BenchmarkApplyAck(b *testing.B) {
 
 func BenchmarkDiff(b *testing.B) {
 	t := large(b)
-	u, _ := t.Apply(2, Entry{Commands: []Command{FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: DownCrash}}})
+	u, _ := t.Apply(2, Entry{
+		Commands: []Command{FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: DownCrash}},
+	})
 	b.ReportAllocs()
 	for b.Loop() {
 		Diff(t, u)

@@ -18,11 +18,15 @@ import (
 // everyCommand holds one command of each kind with every field set.
 func everyCommand() []Command {
 	return []Command{
-		Found{ClusterID: "c-1", Hash: "xxhash64", Config: Config{ClusterName: "clusterkit-cluster", PartitionCount: 2, ReplicationFactor: 2, AllowUncleanPromotion: true}},
+		Found{ClusterID: "c-1", Hash: "xxhash64", Config: Config{
+			ClusterName: "clusterkit-cluster", PartitionCount: 2, ReplicationFactor: 2, AllowUncleanPromotion: true,
+		}},
 		RegisterNode{Node: Node{
-			ID: "node-1", UUID: "u-1", Incarnation: 1, Name: "Server-1", IP: "127.0.0.1:8080", RaftAddr: "127.0.0.1:9001",
-			GossipAddr: "127.0.0.1:7946", Zone: "zone-a", Weight: 2, Services: map[string]string{"kv": "127.0.0.1:7000"},
-			State: NodeActive, Reason: DownCrash,
+			ID: "node-1", UUID: "u-1", Incarnation: 1, Name: "Server-1", IP: "127.0.0.1:8080",
+			RaftAddr:   "127.0.0.1:9001",
+			GossipAddr: "127.0.0.1:7946", Zone: "zone-a", Weight: 2,
+			Services: map[string]string{"kv": "127.0.0.1:7000"},
+			State:    NodeActive, Reason: DownCrash,
 		}},
 		Place{Partition: 0, Replicas: []string{"node-1", "node-2"}},
 		MoveStart{Partition: 0, Version: 3, From: "node-1", To: "node-2", Role: true, Reason: ReasonBalance},
@@ -30,7 +34,8 @@ func everyCommand() []Command {
 		MoveSettle{Partition: 0, Session: 4},
 		MoveAbort{Partition: 0, Session: 4},
 		FailNode{Node: "node-1", UUID: "u-1", Incarnation: 1, Reason: DownSilence},
-		FailNodes{Nodes: []FailNode{{Node: "node-1", UUID: "u-1", Incarnation: 1, Reason: DownRestarted}, {Node: "node-2", UUID: "u-2", Incarnation: 4, Reason: DownSilence}}},
+		FailNodes{Nodes: []FailNode{{Node: "node-1", UUID: "u-1", Incarnation: 1, Reason: DownRestarted},
+			{Node: "node-2", UUID: "u-2", Incarnation: 4, Reason: DownSilence}}},
 		SetIntent{Node: "node-1", UUID: "u-1", Intent: IntentDrain},
 		SetWeight{Node: "node-1", UUID: "u-1", Weight: 3},
 		ExpectRestart{Node: "node-1", UUID: "u-1", TTL: 5 * time.Minute},
@@ -40,7 +45,9 @@ func everyCommand() []Command {
 		ResumeMoves{Session: 9},
 		ResetReplica{Partition: 1, Node: "node-1"},
 		MarkReplica{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, InSync: true},
-		TellPositions{Node: "node-1", Incarnation: 2, Positions: map[int]Position{1: {Told: true, Epoch: 3, Sequence: 4}}},
+		TellPositions{Node: "node-1", Incarnation: 2, Positions: map[int]Position{
+			1: {Told: true, Epoch: 3, Sequence: 4},
+		}},
 		PromoteReplica{Partition: 1, Version: 7, Node: "node-1"},
 		EndRebalance{Session: 4},
 		Configure{Settings{HealAfter: 90 * time.Second, MaxVoters: 3}},
@@ -63,10 +70,17 @@ func operated(tb testing.TB) *Topology {
 	t, do := build(tb)
 	for _, cs := range [][]Command{
 		{
-			SetIntent{Node: "node-1", Intent: IntentDrain}, SetWeight{Node: "node-2", Weight: 7}, ExpectRestart{Node: "node-3", TTL: time.Minute},
-			SetFlapping{Node: "node-2", Flapping: true}, PauseMoves{Pause: Pause{Reason: PauseMassFailure}}, PutData{Key: "k", Value: []byte{0, 255}},
+			SetIntent{Node: "node-1", Intent: IntentDrain}, SetWeight{Node: "node-2", Weight: 7},
+			ExpectRestart{Node: "node-3", TTL: time.Minute},
+			SetFlapping{Node: "node-2", Flapping: true}, PauseMoves{Pause: Pause{Reason: PauseMassFailure}},
+			PutData{Key: "k", Value: []byte{0, 255}},
 		},
-		{Ack{Partition: 3, Node: "node-3", Incarnation: 3, Session: t.Partitions[3].Replica("node-3").Session, Step: AckFailed, Detail: "disk full"}},
+		{
+			Ack{
+				Partition: 3, Node: "node-3", Incarnation: 3, Session: t.Partitions[3].Replica("node-3").Session,
+				Step: AckFailed, Detail: "disk full",
+			},
+		},
 	} {
 		t = do(cs...)
 	}
@@ -94,23 +108,35 @@ func build(tb testing.TB) (*Topology, func(...Command) *Topology) {
 	}
 	node := func(i int) RegisterNode {
 		return RegisterNode{Node: Node{
-			ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprintf("u-%d", i), Incarnation: uint64(i), Name: fmt.Sprintf("Server-%d", i),
-			IP: fmt.Sprintf("127.0.0.1:%d", 8079+i), RaftAddr: fmt.Sprintf("127.0.0.1:%d", 9000+i), GossipAddr: fmt.Sprintf("127.0.0.1:%d", 7945+i),
-			Zone: "zone-a", Weight: i,
+			ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprintf("u-%d", i), Incarnation: uint64(i),
+			Name: fmt.Sprintf("Server-%d", i),
+			IP:   fmt.Sprintf("127.0.0.1:%d", 8079+i), RaftAddr: fmt.Sprintf("127.0.0.1:%d", 9000+i),
+			GossipAddr: fmt.Sprintf("127.0.0.1:%d", 7945+i),
+			Zone:       "zone-a", Weight: i,
 		}}
 	}
 	first := node(1)
 	first.Node.Services = map[string]string{"kv": "127.0.0.1:7000"}
-	do(Found{ClusterID: "c-1", Hash: "xxhash64", Config: Config{ClusterName: "clusterkit-cluster", PartitionCount: 6, ReplicationFactor: 2}}, first)
+	do(Found{
+		ClusterID: "c-1", Hash: "xxhash64",
+		Config: Config{ClusterName: "clusterkit-cluster", PartitionCount: 6, ReplicationFactor: 2},
+	}, first)
 	do(node(2), node(3), node(4))
-	for p, ids := range [][]string{{"node-1", "node-2"}, {"node-2", "node-3"}, {"node-3", "node-1"}, {"node-1", "node-3"}, {"node-4"}} {
+	for p, ids := range [][]string{
+		{"node-1", "node-2"}, {"node-2", "node-3"}, {"node-3", "node-1"}, {"node-1", "node-3"}, {"node-4"},
+	} {
 		do(Place{Partition: p, Replicas: ids})
 		if len(ids) > 1 && p != 3 {
-			do(Ack{Partition: p, Node: ids[1], Incarnation: t.Node(ids[1]).Incarnation, Session: index, Step: AckCopied})
+			do(Ack{
+				Partition: p, Node: ids[1], Incarnation: t.Node(ids[1]).Incarnation, Session: index, Step: AckCopied,
+			})
 		}
 	}
 	do(MoveStart{Partition: 0, Version: t.Partitions[0].Version, From: "node-2", To: "node-3", Reason: ReasonBalance})
-	do(MoveStart{Partition: 1, Version: t.Partitions[1].Version, From: "node-2", To: "node-3", Role: true, Reason: ReasonBalance})
+	do(MoveStart{
+		Partition: 1, Version: t.Partitions[1].Version, From: "node-2", To: "node-3", Role: true,
+		Reason: ReasonBalance,
+	})
 	do(MoveStart{Partition: 2, Version: t.Partitions[2].Version, From: "node-1", To: "node-2", Reason: ReasonHeal})
 	do(Ack{Partition: 2, Node: "node-2", Incarnation: 2, Session: index, Step: AckCopied})
 	do(FailNode{Node: "node-4", UUID: "u-4", Incarnation: 4, Reason: DownCrash})
@@ -138,7 +164,9 @@ func TestOldLogForms(t *testing.T) {
 		}
 	}
 	want := operated(t)
-	b := golden(t, filepath.Join("log", "v1", "snapshot-operated"), func() ([]byte, error) { return EncodeSnapshot(want) })
+	b := golden(t, filepath.Join("log", "v1", "snapshot-operated"), func() ([]byte, error) {
+		return EncodeSnapshot(want)
+	})
 	got, err := DecodeSnapshot(b)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("snapshot: got %+v, %v", got, err)
@@ -193,23 +221,33 @@ func TestDecodeRefuses(t *testing.T) {
 			t.Errorf("entry %q: got %+v, %v, want an error with %q", b, e, err, want)
 		}
 	}
-	head := "\x01" + `{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,`
+	head := "\x01" +
+		`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,`
 	node := `"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":1,"State":1}],`
 	snapshots := map[string]string{
-		"no bytes":                   "",
-		"never founded":              "\x01" + `{"nodes":[null]}`,
-		"node 0 is missing":          head + `"nodes":[null],"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a"}]}]}`,
+		"no bytes":      "",
+		"never founded": "\x01" + `{"nodes":[null]}`,
+		"node 0 is missing": head +
+			`"nodes":[null],"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a"}]}]}`,
 		"0 partitions, configured 1": head + `"partitions":null}`,
-		"PartitionCount 99999999999": "\x01" + `{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":99999999999,"ReplicationFactor":1}}`,
-		"partition 0 is missing":     head + `"partitions":[null]}`,
-		"missing or misnamed":        head + `"partitions":[{"ID":"partition-0","Index":-1}]}`,
-		"unknown node":               head + node + `"partitions":[{"ID":"partition-0","Epoch":1,"Replicas":[{"Node":"b","State":2}]}]}`,
-		"without an epoch":           head + node + `"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a","State":2}]}]}`,
-		"ReplicaState(9)":            head + node + `"partitions":[{"ID":"partition-0","Epoch":1,"Replicas":[{"Node":"a","State":9}]}]}`,
-		"a move has MoveStage(7)":    head + node + `"partitions":[{"ID":"partition-0","Epoch":1,"Move":{"Session":1,"Stage":7}}]}`,
-		"incarnation is not active":  head + node + `"partitions":[{"ID":"partition-0","Epoch":1,"Primary":"a","PrimaryIncarnation":2,"Replicas":[{"Node":"a","State":2}]}]}`,
-		"node Weight -1":             head + `"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":-1,"State":1}],"partitions":[{"ID":"partition-0"}]}`,
-		"300 receipts":               head + `"partitions":[{"ID":"partition-0"}],"receipts":[` + strings.Repeat("{},", 299) + `{}]}`,
+		"PartitionCount 99999999999": "\x01" +
+			`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":99999999999,"ReplicationFactor":1}}`,
+		"partition 0 is missing": head + `"partitions":[null]}`,
+		"missing or misnamed":    head + `"partitions":[{"ID":"partition-0","Index":-1}]}`,
+		"unknown node": head + node +
+			`"partitions":[{"ID":"partition-0","Epoch":1,"Replicas":[{"Node":"b","State":2}]}]}`,
+		"without an epoch": head + node +
+			`"partitions":[{"ID":"partition-0","Replicas":[{"Node":"a","State":2}]}]}`,
+		"ReplicaState(9)": head + node +
+			`"partitions":[{"ID":"partition-0","Epoch":1,"Replicas":[{"Node":"a","State":9}]}]}`,
+		"a move has MoveStage(7)": head + node +
+			`"partitions":[{"ID":"partition-0","Epoch":1,"Move":{"Session":1,"Stage":7}}]}`,
+		"incarnation is not active": head + node +
+			`"partitions":[{"ID":"partition-0","Epoch":1,"Primary":"a","PrimaryIncarnation":2,"Replicas":[{"Node":"a","State":2}]}]}`,
+		"node Weight -1": head +
+			`"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":-1,"State":1}],"partitions":[{"ID":"partition-0"}]}`,
+		"300 receipts": head + `"partitions":[{"ID":"partition-0"}],"receipts":[` + strings.Repeat("{},",
+			299) + `{}]}`,
 	}
 	for want, b := range snapshots {
 		if _, err := DecodeSnapshot([]byte(b)); err == nil || !strings.Contains(err.Error(), want) {
@@ -306,7 +344,8 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		}
 		// What was accepted can be lived with.
 		for _, n := range top.Nodes {
-			after, _ := top.Apply(top.Version+1, Entry{Commands: []Command{FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation}}})
+			after, _ := top.Apply(top.Version+1,
+				Entry{Commands: []Command{FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation}}})
 			if err := after.Check(); err != nil {
 				t.Fatal(err)
 			}

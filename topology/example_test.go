@@ -9,7 +9,9 @@ import (
 // small returns a founded cluster of two nodes with one partition led by a.
 func small() *topology.Topology {
 	t, _ := new(topology.Topology).Apply(1, topology.Entry{Commands: []topology.Command{
-		topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "demo", PartitionCount: 1, ReplicationFactor: 2}},
+		topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+			ClusterName: "demo", PartitionCount: 1, ReplicationFactor: 2,
+		}},
 		topology.RegisterNode{Node: topology.Node{ID: "a", UUID: "u-a", Incarnation: 1}},
 		topology.RegisterNode{Node: topology.Node{ID: "b", UUID: "u-b", Incarnation: 1}},
 		topology.Place{Partition: 0, Replicas: []string{"a", "b"}},
@@ -85,7 +87,9 @@ func ExampleNode_Validate() {
 }
 
 func ExampleEncodeEntry() {
-	b, err := topology.EncodeEntry(topology.Entry{ID: "e-1", Commands: []topology.Command{topology.MoveSettle{Partition: 3, Session: 42}}})
+	b, err := topology.EncodeEntry(topology.Entry{
+		ID: "e-1", Commands: []topology.Command{topology.MoveSettle{Partition: 3, Session: 42}},
+	})
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -79,10 +79,13 @@ func (h *history) play(steps int) error {
 		return err
 	}
 	first := []Command{Found{ClusterID: "c", Hash: "xxhash64", Config: Config{
-		ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4), AllowUncleanPromotion: h.pick(4) == 0,
+		ClusterName: "test", PartitionCount: 1 + h.pick(8), ReplicationFactor: 1 + h.pick(4),
+		AllowUncleanPromotion: h.pick(4) == 0,
 	}}}
 	for i := range 1 + h.pick(7) {
-		first = append(first, RegisterNode{Node: Node{ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3)}})
+		first = append(first, RegisterNode{
+			Node: Node{ID: nodeName(i), UUID: nodeName(i) + "-0", Incarnation: 1, Weight: 1 + h.pick(3)},
+		})
 	}
 	if err := h.step(Entry{ID: "first", Commands: first}); err != nil {
 		return err
@@ -185,7 +188,9 @@ func (h *history) cut(first FailNode) Command {
 	c := FailNodes{Nodes: []FailNode{first}}
 	for _, n := range h.top.Nodes {
 		if h.pick(2) == 0 {
-			c.Nodes = append(c.Nodes, FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: DownSilence})
+			c.Nodes = append(c.Nodes, FailNode{
+				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: DownSilence,
+			})
 		}
 	}
 	return c
@@ -197,7 +202,9 @@ func (h *history) operate(p *Partition, node string) Command {
 	on := h.pick(2) == 0
 	switch h.pick(17) {
 	case 0, 1, 2:
-		return SetIntent{Node: node, Intent: []NodeIntent{IntentNone, IntentCordon, IntentDrain, IntentLeave}[h.pick(4)]}
+		return SetIntent{
+			Node: node, Intent: []NodeIntent{IntentNone, IntentCordon, IntentDrain, IntentLeave}[h.pick(4)],
+		}
 	case 3:
 		return SetWeight{Node: node, Weight: h.pick(4)}
 	case 4:
@@ -389,7 +396,8 @@ func (h *history) oneByOne(before *Topology, e Entry, outcomes []Outcome) error 
 	if err := countsHold(before, h.index, e); err != nil {
 		return err
 	}
-	if !slices.EqualFunc(t.Partitions, h.top.Partitions, (*Partition).equal) || !reflect.DeepEqual(t.Nodes, h.top.Nodes) {
+	if !slices.EqualFunc(t.Partitions, h.top.Partitions, (*Partition).equal) ||
+		!reflect.DeepEqual(t.Nodes, h.top.Nodes) {
 		return fmt.Errorf("one by one the commands lead elsewhere")
 	}
 	return nil
@@ -448,7 +456,8 @@ func (h *history) promises(before, after *Topology, c Command) error {
 				return err
 			}
 		case MarkReplica:
-			if has, had := activeInSync(after, q), activeInSync(before, p); has < had-1 || has < had && (c.InSync || c.Partition != i) || has < min(had, 1) {
+			if has, had := activeInSync(after, q), activeInSync(before, p); has < had-1 ||
+				has < had && (c.InSync || c.Partition != i) || has < min(had, 1) {
 				return fmt.Errorf("%s: %+v takes the in-sync replicas from %d to %d", p.ID, c, had, has)
 			}
 		default:
@@ -475,7 +484,8 @@ func keepsTruth(before, after *Topology, p, q *Partition) error {
 		if r.State != ReplicaInSync {
 			continue
 		}
-		if was, is := before.Node(r.Node), after.Node(r.Node); was.UUID != is.UUID || is.Volatile && is.Incarnation > was.Incarnation {
+		if was, is := before.Node(r.Node), after.Node(r.Node); was.UUID != is.UUID ||
+			is.Volatile && is.Incarnation > was.Incarnation {
 			return nil
 		}
 		if s := q.Replica(r.Node); s != nil && s.State == ReplicaInSync {

@@ -141,7 +141,8 @@ func drawBooks(t *Topology) string {
 		fmt.Fprintf(&b, "resumed %d\n", t.Resumed)
 	}
 	if r := t.Rebalance; r != nil && r.Done {
-		fmt.Fprintf(&b, "rebalance %d: done after %d moves for %s, %d copies, %d given up\n", r.Session, r.Moves, r.Trigger, r.Copies, r.Aborted)
+		fmt.Fprintf(&b, "rebalance %d: done after %d moves for %s, %d copies, %d given up\n",
+			r.Session, r.Moves, r.Trigger, r.Copies, r.Aborted)
 	}
 	for _, d := range t.Data {
 		fmt.Fprintf(&b, "data %s: %s, %d\n", d.Key, d.Value, d.Version)

@@ -152,13 +152,18 @@ func (s *script) parse(line string) []Command {
 	case "register":
 		var out []Command
 		for _, id := range words[1:] {
-			n := Node{ID: id, UUID: "u-" + id, Incarnation: number("inc", 1), Weight: int(number("weight", 1)), RaftAddr: id + ":9001"}
+			n := Node{
+				ID: id, UUID: "u-" + id, Incarnation: number("inc", 1), Weight: int(number("weight", 1)),
+				RaftAddr: id + ":9001",
+			}
 			if u, ok := opts["uuid"]; ok {
 				n.UUID = u
 			}
 			n.Volatile = slices.Contains(words, "volatile")
 			if id != "tells" && id != "volatile" && id != "leaving" {
-				out = append(out, RegisterNode{Node: n, Tells: slices.Contains(words, "tells"), Leaving: slices.Contains(words, "leaving")})
+				out = append(out, RegisterNode{
+					Node: n, Tells: slices.Contains(words, "tells"), Leaving: slices.Contains(words, "leaving"),
+				})
 			}
 		}
 		return out
@@ -172,13 +177,20 @@ func (s *script) parse(line string) []Command {
 	}
 	if words[0] == "tell" {
 		at, _ := strconv.ParseUint(words[2], 10, 64)
-		return []Command{TellPositions{Node: words[1], Incarnation: s.node(words[1]).Incarnation, Positions: map[int]Position{0: {Sequence: at}}}}
+		return []Command{
+			TellPositions{
+				Node: words[1], Incarnation: s.node(words[1]).Incarnation,
+				Positions: map[int]Position{0: {Sequence: at}},
+			},
+		}
 	}
 	if words[0] == "cut" {
 		var c FailNodes
 		for _, id := range words[1:] {
 			n := s.node(id)
-			c.Nodes = append(c.Nodes, FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: DownSilence})
+			c.Nodes = append(c.Nodes, FailNode{
+				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: DownSilence,
+			})
 		}
 		return []Command{c}
 	}
@@ -197,7 +209,9 @@ func (s *script) parse(line string) []Command {
 }
 
 // parseMove parses the lines that place and move a partition.
-func (s *script) parseMove(p *Partition, words []string, opts map[string]string, number func(string, uint64) uint64) Command {
+func (s *script) parseMove(
+	p *Partition, words []string, opts map[string]string, number func(string, uint64) uint64,
+) Command {
 	s.t.Helper()
 	i, move := p.Index, uint64(0)
 	if p.Move != nil {
@@ -208,7 +222,10 @@ func (s *script) parseMove(p *Partition, words []string, opts map[string]string,
 		return Place{Partition: i, Replicas: words[2:]}
 	case "start", "role":
 		from, to, _ := strings.Cut(words[2], ">")
-		c := MoveStart{Partition: i, Version: number("version", p.Version), From: from, To: to, Role: words[0] == "role", Reason: ReasonBalance}
+		c := MoveStart{
+			Partition: i, Version: number("version", p.Version), From: from, To: to, Role: words[0] == "role",
+			Reason: ReasonBalance,
+		}
 		if r, ok := opts["reason"]; ok {
 			c.Reason = MoveReason(r)
 		}

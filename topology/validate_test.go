@@ -31,11 +31,18 @@ func TestNodeValidate(t *testing.T) {
 		"node RaftAddr":                         func(n *Node) { n.RaftAddr = "a\x00:1" },
 		"node GossipAddr":                       func(n *Node) { n.GossipAddr = strings.Repeat("x", 1<<20) },
 		"node Services has 33":                  func(n *Node) { n.Services = many },
-		"node Services[\"\"]":                   func(n *Node) { n.Services = map[string]string{"": "x:1", "ok": "y:1", "z z": ""} },
-		"node Services[\"kv\"]":                 func(n *Node) { n.Services = map[string]string{"kv": strings.Repeat("x", 257)} },
+		"node Services[\"\"]": func(n *Node) {
+			n.Services = map[string]string{"": "x:1", "ok": "y:1", "z z": ""}
+		},
+		"node Services[\"kv\"]": func(n *Node) {
+			n.Services = map[string]string{"kv": strings.Repeat("x", 257)}
+		},
 	}
 	for want, change := range tests {
-		n := Node{ID: "Node_1.a-b", UUID: "u", Incarnation: 1, Name: "Überserver 1", Weight: MaxWeight, Services: map[string]string{"kv": "http://a:1/x"}}
+		n := Node{
+			ID: "Node_1.a-b", UUID: "u", Incarnation: 1, Name: "Überserver 1", Weight: MaxWeight,
+			Services: map[string]string{"kv": "http://a:1/x"},
+		}
 		change(&n)
 		err := n.Validate()
 		switch {

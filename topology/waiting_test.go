@@ -21,14 +21,16 @@ func TestWaiting(t *testing.T) {
 	if len(w) != 2 {
 		t.Fatalf("%v", w)
 	}
-	for i, want := range []string{"partition-1 waits for a: start it with its data; or take what b has", "partition-2 waits for c: start it with its data; or take what a node has"} {
+	for i, want := range []string{"partition-1 waits for a: start it with its data; or take what b has",
+		"partition-2 waits for c: start it with its data; or take what a node has"} {
 		if got := w[i].String(); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want %s…", got, want)
 		}
 	}
 	// A disk that is lost is waited for no more, and there is a way out.
 	s.run("register c uuid=new")
-	if w, _ := s.top.Waits(s.top.Partitions[2]); len(w.For) != 0 || !strings.Contains(w.String(), "every complete copy is lost") {
+	if w, _ := s.top.Waits(s.top.Partitions[2]); len(w.For) != 0 ||
+		!strings.Contains(w.String(), "every complete copy is lost") {
 		t.Errorf("%v", w)
 	}
 	s.run("promote 2 c")

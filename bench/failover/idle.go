@@ -35,7 +35,8 @@ func (b *bench) starts(ctx context.Context) error {
 	if err := c.Nodes[0].Start(); err != nil {
 		return err
 	}
-	if err := c.Await(ctx, "the first node", func(v procs.Views) bool { return v.Agree() && v.NoPrimary("") }); err != nil {
+	if err := c.Await(ctx, "the first node",
+		func(v procs.Views) bool { return v.Agree() && v.NoPrimary("") }); err != nil {
 		return err
 	}
 	b.report("start of the first node → a serving cluster", []time.Duration{time.Since(zero)}, bar{p99: time.Second})

@@ -37,7 +37,8 @@ type size struct {
 func main() {
 	b := &bench{}
 	flag.StringVar(&b.binary, "node", "", "the node program (examples/server-side)")
-	flag.StringVar(&b.before, "before", "", "another build of the node program, with which the replacement of all nodes is compared")
+	flag.StringVar(&b.before, "before", "", "another build of the node program, with which the replacement of all "+
+		"nodes is compared")
 	flag.IntVar(&b.state, "state", 100, "MB that the nodes hold when they are replaced")
 	flag.StringVar(&b.root, "root", ".", "the module whose Go benchmarks are run")
 	flag.StringVar(&b.raw, "raw", "", "file for the output of the Go benchmarks")
@@ -110,7 +111,8 @@ func (b *bench) run(ctx context.Context, only string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	fmt.Printf("%s, %d cores, %s; processes: 5 nodes of examples/server-side on loopback,\n64 partitions, 3 replicas, default options;\nidle figures include the node's store, pebble\n\n",
+	fmt.Printf("%s, %d cores, %s; processes: 5 nodes of examples/server-side on loopback,\n64 partitions, "+
+		"3 replicas, default options;\nidle figures include the node's store, pebble\n\n",
 		time.Now().UTC().Format(time.DateTime), runtime.NumCPU(), runtime.Version())
 	fmt.Printf("%-52s %4s %10s %10s %10s\n", "what", "runs", "p50", "p99", "max")
 	for _, s := range sections {

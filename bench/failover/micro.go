@@ -26,7 +26,8 @@ type sample struct{ ns, allocs float64 }
 // program builds the benchmarks of a package.
 func (b *bench) program(ctx context.Context, pkg string) (string, error) {
 	path := filepath.Join(b.dir, strings.ReplaceAll(pkg, "/", "-")+".test")
-	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", path, pkg) //#nosec G204 -- the go command, with arguments of this program
+	//#nosec G204 -- the go command, with arguments of this program
+	build := exec.CommandContext(ctx, "go", "test", "-c", "-o", path, pkg)
 	build.Dir = b.root
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go test -c %s in %s: %w\n%s", pkg, b.root, err, out)
@@ -40,7 +41,9 @@ var benchmarkLine = regexp.MustCompile(`^Benchmark(\S+?)(?:-\d+)?\s+\d+\s+([\d.]
 // round runs the benchmarks that match, each for a short time, and adds what
 // they took to the samples by name.
 func (b *bench) round(ctx context.Context, path, match, within string, samples map[string][]sample) error {
-	cmd := exec.CommandContext(ctx, path, "-test.run", "^$", "-test.bench", match, "-test.benchtime", within, "-test.benchmem") //#nosec G204 -- it was built by this program
+	//#nosec G204 -- it was built by this program
+	cmd := exec.CommandContext(ctx, path, "-test.run", "^$", "-test.bench", match, "-test.benchtime", within,
+		"-test.benchmem")
 	cmd.Dir = b.dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -91,7 +94,8 @@ func figures(what string, samples []sample) (median, allocs float64) {
 		allocs = max(allocs, s.allocs)
 	}
 	slices.Sort(ns)
-	fmt.Printf("%-52s %4d %10s %10s %10s\n", what, len(ns), nanos(quantile(ns, 0.5)), nanos(quantile(ns, 0.99)), nanos(ns[len(ns)-1]))
+	fmt.Printf("%-52s %4d %10s %10s %10s\n", what, len(ns), nanos(quantile(ns, 0.5)), nanos(quantile(ns, 0.99)),
+		nanos(ns[len(ns)-1]))
 	return quantile(ns, 0.5), allocs
 }
 
@@ -124,12 +128,14 @@ func (b *bench) lookups(ctx context.Context) error {
 	}
 	samples := make(map[string][]sample)
 	for range b.rounds {
-		if err := b.round(ctx, path, `^BenchmarkLookup$/^(GetPartition|GetReplicas|hash_alone)$`, "50ms", samples); err != nil {
+		if err := b.round(ctx, path, `^BenchmarkLookup$/^(GetPartition|GetReplicas|hash_alone)$`, "50ms",
+			samples); err != nil {
 			return err
 		}
 	}
 	for range max(b.rounds/5, 3) { // each starts a node, which leads and holds a lease
-		if err := b.round(ctx, path, `^BenchmarkLookup$/^GetPartition\+IsPrimary$/^owned$`, "200ms", samples); err != nil {
+		if err := b.round(ctx, path, `^BenchmarkLookup$/^GetPartition\+IsPrimary$/^owned$`, "200ms",
+			samples); err != nil {
 			return err
 		}
 		if err := b.round(ctx, counter, `^BenchmarkCounter$`, "200ms", samples); err != nil {
@@ -158,7 +164,8 @@ func (b *bench) lookups(ctx context.Context) error {
 		}
 		slices.Sort(over)
 		beyond := quantile(over, 0.5)
-		b.hold(beyond <= 0, nanos(median), "GetPartition/%d ≤ %.1f × hash + %.0f ns = %s", partitions, hashFactor, hashPlus, nanos(median-beyond))
+		b.hold(beyond <= 0, nanos(median), "GetPartition/%d ≤ %.1f × hash + %.0f ns = %s",
+			partitions, hashFactor, hashPlus, nanos(median-beyond))
 	}
 	median, allocs := figures("GetPartition and IsPrimary, on the primary", samples[owned])
 	figures("  of that, the hash and the processor's counter", samples[counted])
@@ -173,7 +180,9 @@ func (b *bench) lookups(ctx context.Context) error {
 // and the worst of them against the bar.
 func (b *bench) plans(ctx context.Context) error {
 	samples := make(map[string][]sample)
-	for pkg, match := range map[string]string{"./rebalance": "^BenchmarkPlan$", "./rebalance/placement": "^BenchmarkPlace$/^(4096x100|65536x1000)$"} {
+	for pkg, match := range map[string]string{
+		"./rebalance": "^BenchmarkPlan$", "./rebalance/placement": "^BenchmarkPlace$/^(4096x100|65536x1000)$",
+	} {
 		path, err := b.program(ctx, pkg)
 		if err != nil {
 			return err

@@ -93,7 +93,9 @@ func keysOf(l *ring.Locator) []string {
 }
 
 // move moves one partition's primary and returns the longest wait.
-func (b *bench) move(ctx context.Context, c *procs.Cluster, p int, keys []string, data bool) (gap time.Duration, failed int, err error) {
+func (b *bench) move(
+	ctx context.Context, c *procs.Cluster, p int, keys []string, data bool,
+) (gap time.Duration, failed int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	m, err := c.Map(ctx)
@@ -166,7 +168,8 @@ func (w *writer) write(ctx context.Context, key string) string {
 	body := fmt.Appendf(nil, `{"key":%q,"value":"v"}`, key)
 	var taken struct{ Node string }
 	err := func() error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+w.node.KV+"/kv/set", bytes.NewReader(body))
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+w.node.KV+"/kv/set",
+			bytes.NewReader(body))
 		if err != nil {
 			return err
 		}

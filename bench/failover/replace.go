@@ -46,7 +46,8 @@ func (b *bench) replace(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the build before: %w", err)
 	}
-	b.hold(took <= before/2, fmt.Sprintf("%.2f", took.Seconds()/before.Seconds()), "replacement of all nodes: ≤ 0.5 of the time before")
+	b.hold(took <= before/2, fmt.Sprintf("%.2f", took.Seconds()/before.Seconds()),
+		"replacement of all nodes: ≤ 0.5 of the time before")
 	return nil
 }
 

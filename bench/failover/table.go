@@ -52,7 +52,8 @@ func (b *bench) values(what string, v []float64, limit float64, format string, a
 	slices.Sort(v)
 	number := func(x float64) string { return strconv.FormatFloat(x, 'f', 2, 64) }
 	worst := v[len(v)-1]
-	fmt.Printf("%-52s %4d %10s %10s %10s\n", what, len(v), number(quantile(v, 0.5)), number(quantile(v, 0.99)), number(worst))
+	fmt.Printf("%-52s %4d %10s %10s %10s\n", what, len(v), number(quantile(v, 0.5)), number(quantile(v, 0.99)),
+		number(worst))
 	b.hold(worst <= limit, number(worst), format, args...)
 }
 

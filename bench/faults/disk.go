@@ -48,7 +48,9 @@ func dataOf(n *procs.Node, parts ...string) string {
 // calls on those count.
 func (t *trial) inject(ctx context.Context, n *procs.Node, fault string, files ...string) (end func(), err error) {
 	calls, _, _ := strings.Cut(fault, ":")
-	args := []string{"-f", "-qq", "-o", "/dev/null", "-p", strconv.Itoa(n.PID()), "-e", "trace=" + calls, "-e", "inject=" + fault}
+	args := []string{
+		"-f", "-qq", "-o", "/dev/null", "-p", strconv.Itoa(n.PID()), "-e", "trace=" + calls, "-e", "inject=" + fault,
+	}
 	for _, f := range files {
 		args = append(args, "-P", f)
 	}
@@ -97,7 +99,8 @@ func (t *trial) inject(ctx context.Context, n *procs.Node, fault string, files .
 func traced(pid int) bool {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	for _, path := range threads {
-		b, readErr := os.ReadFile(path) //#nosec G304 -- the harness reads and writes below directories that its caller names
+		//#nosec G304 -- the harness reads and writes below directories that its caller names
+		b, readErr := os.ReadFile(path)
 		if readErr == nil && strings.Contains(string(b), "TracerPid:\t0\n") {
 			return false
 		}
@@ -123,7 +126,8 @@ func (t *trial) committing(ctx context.Context, through ...*procs.Node) (end fun
 
 // commit has a node commit something.
 func (t *trial) commit(ctx context.Context, n *procs.Node) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.URL("/data?key=disks"), strings.NewReader(rand.Text()))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, n.URL("/data?key=disks"),
+		strings.NewReader(rand.Text()))
 	if err != nil {
 		return err
 	}
@@ -163,7 +167,8 @@ func (t *trial) ends(ctx context.Context, n *procs.Node, since int64, words ...s
 	began := time.Now()
 	for n.Running() {
 		if time.Since(began) > endsWithin || !wakeup.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("%s still runs %v after its disk failed; it said: %s", n.ID, endsWithin, lastLines(said(n, since)))
+			return fmt.Errorf("%s still runs %v after its disk failed; it said: %s",
+				n.ID, endsWithin, lastLines(said(n, since)))
 		}
 	}
 	return spoke(n, said(n, since), words...)
@@ -201,7 +206,8 @@ func mountSmall(n *procs.Node, megabytes int64) error {
 		return err
 	}
 	for _, cmd := range [][]string{{"mkfs.ext4", "-q", "-F", image}, {"mount", "-o", "loop", image, dataOf(n)}} {
-		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil { //#nosec G204 -- the harness runs programs of its own
+		//#nosec G204 -- the harness runs programs of its own
+		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w: %s", strings.Join(cmd, " "), err, out)
 		}
 	}
@@ -249,7 +255,8 @@ func (t *trial) flip(path string, n int) error {
 	for range n {
 		b[t.rng.IntN(len(b))] ^= 1 << t.rng.IntN(8)
 	}
-	return os.WriteFile(path, b, 0o600) //#nosec G703 -- the harness reads and writes below directories that its caller names
+	//#nosec G703 -- the harness reads and writes below directories that its caller names
+	return os.WriteFile(path, b, 0o600)
 }
 
 // largest returns the largest of the files that match.

@@ -21,9 +21,10 @@ func TestClaims(t *testing.T) {
 		answers []answer
 		want    string
 	}{
-		"one after the other":                    {[]answer{{a, 0, 1, 1}, {b, 2, 3, 2}, {a, 4, 5, 3}}, ""},
-		"answers that overlap prove nothing":     {[]answer{{b, 0, 5, 2}, {a, 4, 6, 1}}, ""},
-		"the old owner after the new one":        {[]answer{{a, 0, 1, 1}, {b, 2, 3, 2}, {a, 4, 5, 1}}, "claims partition-0 at epoch 1"},
+		"one after the other":                {[]answer{{a, 0, 1, 1}, {b, 2, 3, 2}, {a, 4, 5, 3}}, ""},
+		"answers that overlap prove nothing": {[]answer{{b, 0, 5, 2}, {a, 4, 6, 1}}, ""},
+		"the old owner after the new one": {[]answer{{a, 0, 1, 1}, {b, 2, 3, 2}, {a, 4, 5, 1}},
+			"claims partition-0 at epoch 1"},
 		"one epoch of two nodes":                 {[]answer{{a, 0, 1, 1}, {b, 2, 3, 1}}, "was owned by"},
 		"one epoch of two processes of one node": {[]answer{{a, 0, 1, 1}, {again, 2, 3, 1}}, "was owned by"},
 	} {
@@ -52,7 +53,9 @@ func TestMaps(t *testing.T) {
 		}}
 	}
 	l := newLedger()
-	for _, d := range []*topology.Document{document(1, 1, "a"), document(1, 1, "a"), document(2, 2, "b"), document(3, 2, "")} {
+	for _, d := range []*topology.Document{
+		document(1, 1, "a"), document(1, 1, "a"), document(2, 2, "b"), document(3, 2, ""),
+	} {
 		if err := l.topology("n", d); err != nil {
 			t.Fatal(err)
 		}

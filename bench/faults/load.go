@@ -74,7 +74,10 @@ type ack struct {
 
 func startLoad(ctx context.Context, nodes *targets, prefix string, seed uint64, optimist bool) *load {
 	ctx, cancel := context.WithCancel(ctx)
-	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, MaxIdleConnsPerHost: 64, TLSClientConfig: nodes.tls}
+	transport := &http.Transport{
+		DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, MaxIdleConnsPerHost: 64,
+		TLSClientConfig: nodes.tls,
+	}
 	l := &load{
 		history: linear.NewHistory(), nodes: nodes, prefix: prefix, cancel: cancel, optimist: optimist,
 		client:  &http.Client{Timeout: opWithin, Transport: transport},
@@ -298,7 +301,8 @@ func (l *load) failed(from, to time.Time, through ...string) error {
 	defer l.mu.Unlock()
 	for _, f := range l.errs {
 		if !f.sent.Before(from) && !f.sent.After(to) && slices.Contains(through, f.through) {
-			return fmt.Errorf("through %s, %v after the beginning: %w", f.through, f.sent.Sub(from).Round(time.Millisecond), f.err)
+			return fmt.Errorf("through %s, %v after the beginning: %w",
+				f.through, f.sent.Sub(from).Round(time.Millisecond), f.err)
 		}
 	}
 	return nil

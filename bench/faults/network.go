@@ -109,7 +109,8 @@ func (t *trial) readdress(n *procs.Node) error {
 	if number >= (255-movedTo)*250 {
 		return fmt.Errorf("faults: %d addresses were given anew: there are no more", number)
 	}
-	addr := netip.AddrFrom4([4]byte{10, 99, byte(movedTo + number/250), byte(1 + number%250)}) //#nosec G115 -- see the bound above
+	//#nosec G115 -- see the bound above
+	addr := netip.AddrFrom4([4]byte{10, 99, byte(movedTo + number/250), byte(1 + number%250)})
 	if err := t.net.host(t.c, n).SetAddr(addr); err != nil {
 		return err
 	}

@@ -50,20 +50,23 @@ var onDisks = []scenario{
 	},
 	{
 		name: "disk-hung-node", tool: "strace", quick: true, epochs: 3 * partitions,
-		promise: "no fsync of a node returns, of its log or of its store: it is replaced within 12 s, and others answer on",
-		check:   "the maps of all others; writes through them",
-		run:     hungNode,
+		promise: "no fsync of a node returns, of its log or of its store: " +
+			"it is replaced within 12 s, and others answer on",
+		check: "the maps of all others; writes through them",
+		run:   hungNode,
 	},
 	{
 		name: "disk-eio-leader", tool: "strace", quick: true, epochs: 2 * partitions,
-		promise: "an fsync of the Raft leader's log fails: the process says which file and ends without a panic, and is replaced within 5 s",
-		check:   "its last words; the maps of all others",
+		promise: "an fsync of the Raft leader's log fails: the process says which file and ends without a panic, " +
+			"and is replaced within 5 s",
+		check: "its last words; the maps of all others",
 		run: func(ctx context.Context, t *trial) error {
 			n, err := t.leader(ctx)
 			if err != nil {
 				return err
 			}
-			return t.failing(ctx, n, "fdatasync:error=EIO", []string{dataOf(n, "raft.db")}, "raft.db", "input/output error", "wipe")
+			return t.failing(ctx, n, "fdatasync:error=EIO", []string{dataOf(n, "raft.db")},
+				"raft.db", "input/output error", "wipe")
 		},
 	},
 	{
@@ -74,7 +77,8 @@ var onDisks = []scenario{
 			if err != nil {
 				return err
 			}
-			return t.failing(ctx, n, "pwrite64:error=ENOSPC", []string{dataOf(n, "raft.db")}, "raft.db", "no space left", "wipe")
+			return t.failing(ctx, n, "pwrite64:error=ENOSPC", []string{dataOf(n, "raft.db")},
+				"raft.db", "no space left", "wipe")
 		},
 	},
 	{
@@ -98,15 +102,17 @@ var onDisks = []scenario{
 			}
 			return mountSmall(n, 256)
 		},
-		promise: "a node's file system, a small ext4 of its own, is full: it says so and ends without a panic, is replaced, and comes back when there is room",
-		check:   "its last words; the maps of all others",
-		run:     fullDisk,
+		promise: "a node's file system, a small ext4 of its own, is full: it says so and ends without a panic, " +
+			"is replaced, and comes back when there is room",
+		check: "its last words; the maps of all others",
+		run:   fullDisk,
 	},
 	{
 		name: "disk-damage", quick: true, fresh: true, epochs: anyEpochs,
-		promise: "a node's files are damaged while it is down: it names the file and the remedy and does not start, or is in its place again; with the remedy it is",
-		check:   "its last words; GET /ready",
-		run:     damagedFiles,
+		promise: "a node's files are damaged while it is down: it names the file and the remedy and does not start, " +
+			"or is in its place again; with the remedy it is",
+		check: "its last words; GET /ready",
+		run:   damagedFiles,
 	},
 	{
 		name: "disk-wiped", quick: true, epochs: 2 * partitions,
@@ -122,15 +128,17 @@ var onDisks = []scenario{
 	},
 	{
 		name: "disk-wiped-founder", quick: true, fresh: true, epochs: 2 * partitions,
-		promise: "the same of the node that founded the cluster, and would found again: it hears the others, says so and ends; told to join, it comes back as a new node",
-		check:   "its last words; the frame's",
-		run:     func(ctx context.Context, t *trial) error { return t.wiped(ctx, t.c.Nodes[0]) },
+		promise: "the same of the node that founded the cluster, and would found again: " +
+			"it hears the others, says so and ends; told to join, it comes back as a new node",
+		check: "its last words; the frame's",
+		run:   func(ctx context.Context, t *trial) error { return t.wiped(ctx, t.c.Nodes[0]) },
 	},
 	{
 		name: "disk-exchanged", epochs: 4 * partitions,
-		promise: "two nodes get each other's DataDir: both refuse it by name; with their own they are in their places again",
-		check:   "their last words",
-		run:     exchanged,
+		promise: "two nodes get each other's DataDir: both refuse it by name; " +
+			"with their own they are in their places again",
+		check: "their last words",
+		run:   exchanged,
 	},
 	{
 		name: "disk-shared", epochs: noEpochs,
@@ -270,14 +278,37 @@ type hurt struct {
 func wipe(n *procs.Node) error { return os.RemoveAll(dataOf(n)) }
 
 var hurts = []hurt{
-	{"the log cut short", func(_ *trial, n *procs.Node) error { return os.Truncate(dataOf(n, "raft.db"), 8192) }, "raft.db", true, wipe},
-	{"every page of the log", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "raft.db"), 4096) }, "raft.db", true, wipe},
-	{"a byte of the log", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "raft.db"), 1) }, "raft.db", false, wipe},
-	{"the log emptied", func(_ *trial, n *procs.Node) error { return os.Truncate(dataOf(n, "raft.db"), 0) }, "raft.db", true, wipe},
-	{"the log removed", func(_ *trial, n *procs.Node) error { return os.Remove(dataOf(n, "raft.db")) }, "raft.db", true, wipe},
-	{"a byte of the identity", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "identity.json"), 1) }, "identity.json", false, wipe},
-	{"the identity removed", func(_ *trial, n *procs.Node) error { return os.Remove(dataOf(n, "identity.json")) }, "identity.json", true, wipe},
-	{"the store's manifest", func(t *trial, n *procs.Node) error { return hurtStore(t, n, "MANIFEST-*") }, "kv", false, wipe},
+	{
+		"the log cut short", func(_ *trial, n *procs.Node) error { return os.Truncate(dataOf(n, "raft.db"), 8192) },
+		"raft.db", true, wipe,
+	},
+	{
+		"every page of the log", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "raft.db"), 4096) },
+		"raft.db", true, wipe,
+	},
+	{
+		"a byte of the log", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "raft.db"), 1) },
+		"raft.db", false, wipe,
+	},
+	{
+		"the log emptied", func(_ *trial, n *procs.Node) error { return os.Truncate(dataOf(n, "raft.db"), 0) },
+		"raft.db", true, wipe,
+	},
+	{
+		"the log removed", func(_ *trial, n *procs.Node) error { return os.Remove(dataOf(n, "raft.db")) },
+		"raft.db", true, wipe,
+	},
+	{
+		"a byte of the identity", func(t *trial, n *procs.Node) error { return t.flip(dataOf(n, "identity.json"), 1) },
+		"identity.json", false, wipe,
+	},
+	{
+		"the identity removed", func(_ *trial, n *procs.Node) error { return os.Remove(dataOf(n, "identity.json")) },
+		"identity.json", true, wipe,
+	},
+	{"the store's manifest", func(t *trial, n *procs.Node) error {
+		return hurtStore(t, n, "MANIFEST-*")
+	}, "kv", false, wipe},
 	{"the store's log", func(t *trial, n *procs.Node) error { return hurtStore(t, n, "*.log") }, "kv", false, wipe},
 }
 
@@ -414,7 +445,8 @@ func sharedDir(ctx context.Context, t *trial) error {
 	within, cancel := context.WithTimeout(ctx, endsWithin)
 	defer cancel()
 	cmd := exec.CommandContext(within, t.c.Binary) //#nosec G204 -- the harness runs programs of its own
-	cmd.Env = append(os.Environ(), "NODE_ID="+n.ID, "DATA_DIR="+dataOf(n), "HTTP_ADDR=127.0.0.1:8080", "RAFT_ADDR=127.0.0.1:9001",
+	cmd.Env = append(os.Environ(), "NODE_ID="+n.ID, "DATA_DIR="+dataOf(n),
+		"HTTP_ADDR=127.0.0.1:8080", "RAFT_ADDR=127.0.0.1:9001",
 		"GOSSIP_ADDR=127.0.0.1:10001", "KV_ADDR=127.0.0.1:8180", "JOIN_ADDR="+t.c.Nodes[0].HTTP)
 	out, err := cmd.CombinedOutput()
 	if err == nil || within.Err() != nil {

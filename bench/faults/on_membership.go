@@ -24,16 +24,18 @@ var onMembership = []scenario{
 	},
 	{
 		name: "address-all", quick: true, epochs: 4 * partitions,
-		promise: "all nodes are killed, and come back with their disks at other addresses, told where the first one is now: the cluster is whole",
+		promise: "all nodes are killed, and come back with their disks at other addresses, " +
+			"told where the first one is now: the cluster is whole",
 		check:   "the same",
 		traffic: -1,
 		run:     func(ctx context.Context, t *trial) error { return t.readdressed(ctx, t.c.Nodes...) },
 	},
 	{
 		name: "storm-20", fresh: true, epochs: anyEpochs,
-		promise: "20 nodes join at once, get their share, and leave at once: each ends by itself when it holds nothing",
-		check:   "the map is even; every process ends",
-		run:     storm(20),
+		promise: "20 nodes join at once, get their share, and leave at once: " +
+			"each ends by itself when it holds nothing",
+		check: "the map is even; every process ends",
+		run:   storm(20),
 	},
 	{
 		name: "storm-100", fresh: true, epochs: anyEpochs,
@@ -43,15 +45,17 @@ var onMembership = []scenario{
 	},
 	{
 		name: "flapping", fresh: true, epochs: 4 * partitions,
-		promise: "a node is cut off for 4 s of every 8 s, five times: it loses its roles and is given no more meanwhile",
-		check:   "epochs",
-		run:     flap,
+		promise: "a node is cut off for 4 s of every 8 s, five times: " +
+			"it loses its roles and is given no more meanwhile",
+		check: "epochs",
+		run:   flap,
 	},
 	{
 		name: "islands", fresh: true, epochs: 4 * partitions, traffic: -1,
-		promise: "five nodes become islands of two, two and one for 42 s, longer than gossip remembers the dead: nobody owns anything, and all find each other again",
-		check:   "claims, versions and writes of all",
-		run:     islands,
+		promise: "five nodes become islands of two, two and one for 42 s, longer than gossip remembers the dead: " +
+			"nobody owns anything, and all find each other again",
+		check: "claims, versions and writes of all",
+		run:   islands,
 	},
 	{
 		name: "mixed", fresh: true, epochs: anyEpochs,

@@ -11,14 +11,16 @@ import (
 // mutants are broken on purpose: each must be caught by the check it names.
 var mutants = []scenario{
 	{
-		name: "mutant-serve", quick: true, epochs: anyEpochs, mutant: "primaries", env: map[string]string{"ON_QUORUM_LOSS": "serve"},
+		name: "mutant-serve", quick: true, epochs: anyEpochs, mutant: "primaries",
+		env:     map[string]string{"ON_QUORUM_LOSS": "serve"},
 		promise: "nodes that serve without a lease (OnQuorumLoss: Serve) are cut off", check: "two own one partition",
 		run: cutLeader,
 	},
 	{
 		name: "mutant-optimist", quick: true, epochs: anyEpochs, mutant: "history", optimist: true, fresh: true,
-		promise: "clients take every failed write for an acknowledged one, and a node is cut off", check: "writes are lost",
-		run: promiseTooMuch,
+		promise: "clients take every failed write for an acknowledged one, and a node is cut off",
+		check:   "writes are lost",
+		run:     promiseTooMuch,
 	},
 	{
 		name: "mutant-unhealed", quick: true, epochs: anyEpochs, mutant: "agree", leave: true, fresh: true,

@@ -19,8 +19,9 @@ const fencedWithin = 1500*time.Millisecond + 3*claimEvery
 var onNetwork = []scenario{
 	{
 		name: "cut-leader", quick: true, epochs: 2 * partitions,
-		promise: "the Raft leader is cut off: it owns nothing after 1.5 s, commits nothing, and is replaced; it returns by itself",
-		check:   "what it claims, its version and the writes that it acknowledges, asked behind its back",
+		promise: "the Raft leader is cut off: it owns nothing after 1.5 s, commits nothing, and is replaced; " +
+			"it returns by itself",
+		check: "what it claims, its version and the writes that it acknowledges, asked behind its back",
 		run: func(ctx context.Context, t *trial) error {
 			n, err := t.leader(ctx)
 			if err != nil {
@@ -81,8 +82,9 @@ var onNetwork = []scenario{
 	},
 	{
 		name: "store-closed", epochs: noEpochs,
-		promise: "a firewall drops what other nodes send to a node's store: they need the cluster port alone, and nothing is failed over",
-		check:   "epochs; writes go on",
+		promise: "a firewall drops what other nodes send to a node's store: they need the cluster port alone, " +
+			"and nothing is failed over",
+		check: "epochs; writes go on",
 		run: func(ctx context.Context, t *trial) error {
 			n, err := t.follower(ctx)
 			if err != nil {
@@ -117,15 +119,19 @@ var onNetwork = []scenario{
 	},
 	{
 		name: "reordering", epochs: 1,
-		promise: "packets take 5 to 45 ms each on its own, so that most overtake others, and 5 % come twice: nobody is taken for dead",
-		check:   "epochs",
-		run:     weather(15*time.Second, netlab.Link{Delay: 5 * time.Millisecond, Jitter: 40 * time.Millisecond, Duplicate: 0.05}),
+		promise: "packets take 5 to 45 ms each on its own, so that most overtake others, and 5 % come twice: " +
+			"nobody is taken for dead",
+		check: "epochs",
+		run: weather(15*time.Second, netlab.Link{
+			Delay: 5 * time.Millisecond, Jitter: 40 * time.Millisecond, Duplicate: 0.05,
+		}),
 	},
 	{
 		name: "corruption", epochs: 1,
-		promise: "1 % of packets arrive damaged (UDP with no checksum left, so that programs see it): nobody is taken for dead",
-		check:   "epochs",
-		run:     weather(15*time.Second, netlab.Link{Corrupt: 0.01}),
+		promise: "1 % of packets arrive damaged (UDP with no checksum left, so that programs see it): " +
+			"nobody is taken for dead",
+		check: "epochs",
+		run:   weather(15*time.Second, netlab.Link{Corrupt: 0.01}),
 	},
 }
 
@@ -206,7 +212,8 @@ func weather(d time.Duration, l netlab.Link) func(context.Context, *trial) error
 			return err
 		}
 		after := t.net.lab.Counts()
-		hit := after.Lost - before.Lost + after.Duplicated - before.Duplicated + after.Corrupted - before.Corrupted + after.Late - before.Late
+		hit := after.Lost - before.Lost + after.Duplicated - before.Duplicated + after.Corrupted - before.Corrupted +
+			after.Late - before.Late
 		if hit == 0 {
 			return errors.New("no packet was touched")
 		}

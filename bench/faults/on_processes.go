@@ -34,9 +34,10 @@ var onProcesses = []scenario{
 	},
 	{
 		name: "kill-two", quick: true, epochs: 4 * partitions,
-		promise: "kill -9 of the leader and another node at once, which is more than a third: both are replaced; nothing is copied elsewhere until they are back",
-		check:   "the same; who holds which partition, before and after",
-		run:     killTwo,
+		promise: "kill -9 of the leader and another node at once, which is more than a third: both are replaced; " +
+			"nothing is copied elsewhere until they are back",
+		check: "the same; who holds which partition, before and after",
+		run:   killTwo,
 	},
 	{
 		name: "kill-three", epochs: 4 * partitions,
@@ -55,9 +56,10 @@ var onProcesses = []scenario{
 	},
 	{
 		name: "hang-3s", epochs: 2 * partitions,
-		promise: "SIGSTOP of a node for 3 s: it is replaced, and takes none of the writes that waited in its sockets as primary",
-		check:   "60 writes sent while it hangs; balance is paused, so that no role comes back rightly",
-		run:     withFollower(hang(3 * time.Second)),
+		promise: "SIGSTOP of a node for 3 s: it is replaced, and takes none of the writes that waited in its " +
+			"sockets as primary",
+		check: "60 writes sent while it hangs; balance is paused, so that no role comes back rightly",
+		run:   withFollower(hang(3 * time.Second)),
 	},
 	{
 		name: "hang-8s", quick: true, epochs: 2 * partitions,
@@ -66,8 +68,9 @@ var onProcesses = []scenario{
 	},
 	{
 		name: "stop", epochs: 3 * partitions,
-		promise: "a node is stopped (SIGTERM): it hands its roles over, no client that asks others sees an error, nothing is copied elsewhere",
-		check:   "writes through others; who holds which partition, before and after",
+		promise: "a node is stopped (SIGTERM): it hands its roles over, no client that asks others sees an error, " +
+			"nothing is copied elsewhere",
+		check: "writes through others; who holds which partition, before and after",
 		run: withFollower(func(t *trial, ctx context.Context, n *procs.Node) error {
 			return t.restarted(ctx, n)
 		}),
@@ -85,9 +88,10 @@ var onProcesses = []scenario{
 	},
 	{
 		name: "clocks", fresh: true, epochs: 8 * partitions,
-		promise: "nodes come back with boot and monotonic clocks that are days ahead, and then with the old ones: clocks of different nodes, and of different lives, are never compared",
-		check:   "kill -9 and start in a time namespace, one node after the other; the wall clock is not changed",
-		run:     clocks,
+		promise: "nodes come back with boot and monotonic clocks that are days ahead, and then with the old ones: " +
+			"clocks of different nodes, and of different lives, are never compared",
+		check: "kill -9 and start in a time namespace, one node after the other; the wall clock is not changed",
+		run:   clocks,
 	},
 }
 
@@ -250,7 +254,8 @@ func hang(d time.Duration) func(*trial, context.Context, *procs.Node) error {
 		var asked sync.WaitGroup
 		took := make([]string, queued)
 		for i := range took {
-			asked.Go(func() { took[i], _ = t.load.setBy(t.load.patient, at, t.load.fresh(), "queued") }) // who took it is what counts
+			// who took it is what counts
+			asked.Go(func() { took[i], _ = t.load.setBy(t.load.patient, at, t.load.fresh(), "queued") })
 		}
 		replaced, err := t.replaced(ctx, failoverWithin, rest, n)
 		if err == nil {

@@ -107,7 +107,8 @@ func (d *driver) ready(ctx context.Context, s scenario) (*bed, error) {
 		n = s.nodes
 	}
 	b.c, err = procs.New(procs.Config{
-		Binary: d.binary, Dir: dir, Nodes: n, Partitions: partitions, Replicas: replicas, Env: env, Place: b.net.place, TLS: b.nodes.tls,
+		Binary: d.binary, Dir: dir, Nodes: n, Partitions: partitions, Replicas: replicas, Env: env, Place: b.net.place,
+		TLS: b.nodes.tls,
 	})
 	if err != nil {
 		return nil, errors.Join(err, b.net.close())
@@ -173,7 +174,8 @@ func (d *driver) perform(ctx context.Context, number int, s scenario) (result, e
 	still := watchMachine()
 	r, err := d.try(ctx, number, s)
 	if stood := still(); err == nil && len(r.problems) > 0 && stood > stillness {
-		fmt.Printf("void    %-22s this machine stood still for %v: once more (evidence in %s)\n", s.name, stood.Round(time.Millisecond), r.kept)
+		fmt.Printf("void    %-22s this machine stood still for %v: once more (evidence in %s)\n",
+			s.name, stood.Round(time.Millisecond), r.kept)
 		still = watchMachine()
 		r, err = d.try(ctx, number, s)
 		r.anew = true
@@ -261,7 +263,8 @@ func (d *driver) examine(ctx context.Context, t *trial, b *bed) {
 	started := time.Now()
 	wakeup.Sleep(ctx, warm)
 	// On a machine that is busy with other things it takes longer.
-	for t.load.answered(started, time.Now()) < enough && time.Since(started) < warmWithin && wakeup.Sleep(ctx, warm/10) {
+	for t.load.answered(started, time.Now()) < enough && time.Since(started) < warmWithin &&
+		wakeup.Sleep(ctx, warm/10) {
 	}
 	before := b.ledger.spent()
 	t.began = time.Now()
@@ -273,7 +276,8 @@ func (d *driver) examine(ctx context.Context, t *trial, b *bed) {
 	}
 	t.healed = time.Now()
 	if least := max(t.traffic, enough); t.traffic >= 0 && t.load.answered(t.began, t.healed) < least {
-		t.fail("traffic", "only %d operations were answered during the fault, want %d", t.load.answered(t.began, t.healed), least)
+		t.fail("traffic", "only %d operations were answered during the fault, want %d",
+			t.load.answered(t.began, t.healed), least)
 	}
 	if !t.leave {
 		if err := t.heal(ctx); err != nil {
@@ -384,10 +388,13 @@ func (d *driver) keep(r *result, t *trial) error {
 		return err
 	}
 	r.kept = dir
-	text := fmt.Sprintf("scenario %s, seed %d\n%s\n%s\n", r.name, d.seed, strings.Join(r.figures, "\n"), strings.Join(r.problems, "\n"))
-	errs := []error{os.WriteFile(filepath.Join(dir, "problems.txt"), []byte(text), 0o644)} //#nosec G306 -- a report, for everybody to read
+	text := fmt.Sprintf("scenario %s, seed %d\n%s\n%s\n",
+		r.name, d.seed, strings.Join(r.figures, "\n"), strings.Join(r.problems, "\n"))
+	//#nosec G306 -- a report, for everybody to read
+	errs := []error{os.WriteFile(filepath.Join(dir, "problems.txt"), []byte(text), 0o644)}
 	if t != nil {
-		errs = append(errs, os.WriteFile(filepath.Join(dir, "history.txt"), []byte(t.load.history.String()), 0o644)) //#nosec G306 -- a report, for everybody to read
+		//#nosec G306 -- a report, for everybody to read
+		errs = append(errs, os.WriteFile(filepath.Join(dir, "history.txt"), []byte(t.load.history.String()), 0o644))
 		if slices.ContainsFunc(r.problems, func(p string) bool { return strings.HasPrefix(p, "history: ") }) {
 			errs = append(errs, t.load.history.Visualize(filepath.Join(dir, "history.html")))
 		}

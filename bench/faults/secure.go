@@ -25,7 +25,8 @@ func secured() []scenario {
 		for _, s := range slices.Concat(onProcesses, onNetwork) {
 			if s.name == name {
 				s.name, s.secure, s.quick = "tls-"+name, true, false
-				s.promise = name + " with TLS on the cluster port, the HTTP API and the store, gossip keys, and a token: the same"
+				s.promise = name + " with TLS on the cluster port, the HTTP API and the store, gossip keys, " +
+					"and a token: the same"
 				s.check = "the same"
 				out = append(out, s)
 			}
@@ -76,7 +77,8 @@ func (s *secrets) client() *tls.Config {
 // give makes a node's certificate, which is good for that node alone.
 func (s *secrets) give(n *procs.Node) error {
 	pair, err := s.ca.Issue(certs.Request{
-		Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{n.ID}, CommonName: n.ID, From: time.Now(), For: secretsLast,
+		Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{n.ID}, CommonName: n.ID, From: time.Now(),
+		For: secretsLast,
 	})
 	if err != nil {
 		return err

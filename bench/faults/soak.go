@@ -33,13 +33,18 @@ const (
 )
 
 var soakScenario = scenario{
-	name:    soakName,
-	promise: "random faults, one after the other, on the same five nodes; in the second half only those that end no process: nothing is left of them",
-	check:   "everything above after each fault; sockets, files and goroutines of all processes as at half time; memory of the last quarter within 10 % of the third's",
+	name: soakName,
+	promise: "random faults, one after the other, on the same five nodes; " +
+		"in the second half only those that end no process: nothing is left of them",
+	check: "everything above after each fault; sockets, files and goroutines of all processes as at half time; " +
+		"memory of the last quarter within 10 % of the third's",
 }
 
 // survivable begins the names of scenarios after which every process still runs.
-var survivable = []string{"hang-", "cut-", "split-", "one-way-", "loss-", "delay-", "reordering", "corruption", "disk-slow", "disk-hung-", "disk-shared"}
+var survivable = []string{
+	"hang-", "cut-", "split-", "one-way-", "loss-", "delay-", "reordering", "corruption", "disk-slow", "disk-hung-",
+	"disk-shared",
+}
 
 // soakable returns the scenarios that a cluster may go through again and again.
 func soakable(all []scenario) (any, mild []scenario) {
@@ -211,7 +216,8 @@ func (k *soaking) until(ctx context.Context, end time.Time, from []scenario, cou
 		if err != nil {
 			return nil, err
 		}
-		fmt.Printf("        %d goroutines, %d sockets, %d files, %d MB\n", c.goroutines, c.sockets, c.files, c.resident>>10)
+		fmt.Printf("        %d goroutines, %d sockets, %d files, %d MB\n",
+			c.goroutines, c.sockets, c.files, c.resident>>10)
 		if counts == nil {
 			continue
 		}
@@ -274,7 +280,8 @@ func (k *soaking) calm(ctx context.Context, had census, into *census) error {
 			return err
 		}
 		*into = c
-		if had.pids != "" && !above(c.sockets, had.sockets) && !above(c.goroutines, had.goroutines) || time.Since(began) > calmWithin {
+		if had.pids != "" && !above(c.sockets, had.sockets) && !above(c.goroutines, had.goroutines) ||
+			time.Since(began) > calmWithin {
 			return nil
 		}
 		if !wakeup.Sleep(ctx, time.Second) {
@@ -288,19 +295,25 @@ func above(now, before int) bool { return float64(now) > float64(before)*(1+flat
 // verdict compares the halves.
 func (k *soaking) verdict(took time.Duration) (figures, problems []string) {
 	if k.half.pids != k.end.pids {
-		problems = append(problems, "processes: not all of them lived through the second half: "+k.half.pids+"became "+k.end.pids)
+		problems = append(problems, "processes: not all of them lived through the second half: "+k.half.pids+
+			"became "+k.end.pids)
 	}
 	for _, c := range []struct {
 		what        string
 		half, ended int
-	}{{"goroutines", k.half.goroutines, k.end.goroutines}, {"sockets", k.half.sockets, k.end.sockets}, {"files", k.half.files, k.end.files}} {
+	}{
+		{"goroutines", k.half.goroutines, k.end.goroutines}, {"sockets", k.half.sockets, k.end.sockets},
+		{"files", k.half.files, k.end.files},
+	} {
 		figures = append(figures, fmt.Sprintf("%s %d, then %d", c.what, c.half, c.ended))
 		if above(c.ended, c.half) {
-			problems = append(problems, fmt.Sprintf("leak: %d %s at half time, %d at the end", c.half, c.what, c.ended))
+			problems = append(problems, fmt.Sprintf("leak: %d %s at half time, %d at the end",
+				c.half, c.what, c.ended))
 		}
 	}
 	if len(k.second) < 4 {
-		return figures, append(problems, fmt.Sprintf("traffic: only %d faults in the second half: soak longer", len(k.second)))
+		return figures, append(problems, fmt.Sprintf("traffic: only %d faults in the second half: soak longer",
+			len(k.second)))
 	}
 	third, last := median(k.second[:len(k.second)/2]), median(k.second[len(k.second)/2:])
 	figures = append(figures, fmt.Sprintf("memory of all five %d MB, then %d MB", third>>10, last>>10))
@@ -308,7 +321,8 @@ func (k *soaking) verdict(took time.Duration) (figures, problems []string) {
 		problems = append(problems, fmt.Sprintf("leak: memory grew from %d MB to %d MB", third>>10, last>>10))
 	}
 	if k.anew > 0 {
-		figures = append(figures, fmt.Sprintf("the machine stood still, so that these are of the last %d faults", len(k.second)))
+		figures = append(figures, fmt.Sprintf("the machine stood still, so that these are of the last %d faults",
+			len(k.second)))
 	}
 	return append([]string{fmt.Sprintf("%d faults in %s", k.rounds, took.Round(time.Second))}, figures...), problems
 }

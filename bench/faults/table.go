@@ -11,7 +11,8 @@ import (
 type row struct{ name, promise, check, figures, run string }
 
 const (
-	tableHead = "| fault | what must hold, besides what always must | how it is seen | measured | run |\n|---|---|---|---|---|\n"
+	tableHead = "| fault | what must hold, besides what always must | how it is seen | measured | run " +
+		"|\n|---|---|---|---|---|\n"
 	// tableStart and tableEnd enclose what is written by a run.
 	tableStart = "<!-- rows: written by the run; do not edit -->\n"
 	tableEnd   = "<!-- end of rows -->\n"
@@ -44,7 +45,8 @@ func merge(doc string, fresh map[string]row, names []string) (string, error) {
 	before, rest, ok := strings.Cut(doc, tableStart)
 	table, after, ok2 := strings.Cut(rest, tableEnd)
 	if !ok || !ok2 {
-		return "", fmt.Errorf("the lines %q and %q are not there", strings.TrimSpace(tableStart), strings.TrimSpace(tableEnd))
+		return "", fmt.Errorf("the lines %q and %q are not there",
+			strings.TrimSpace(tableStart), strings.TrimSpace(tableEnd))
 	}
 	rows := parseRows(table)
 	var b strings.Builder

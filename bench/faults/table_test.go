@@ -9,7 +9,8 @@ import (
 func TestMerge(t *testing.T) {
 	t.Parallel()
 	doc := "# Head\n" + tableStart + tableEnd + "tail\n"
-	first, err := merge(doc, map[string]row{"b": {"b", "p", "c", "1 ms", "r1"}, "a": {"a", "p", "c", "2 ms", "r1"}}, []string{"a", "b"})
+	first, err := merge(doc, map[string]row{"b": {"b", "p", "c", "1 ms", "r1"}, "a": {"a", "p", "c", "2 ms", "r1"}},
+		[]string{"a", "b"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -17,7 +18,8 @@ func TestMerge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "# Head\n" + tableStart + tableHead + "| a | p | c | 2 ms | r1 |\n| b | p | c | 3 ms | r2 |\n" + tableEnd + "tail\n"
+	want := "# Head\n" + tableStart + tableHead + "| a | p | c | 2 ms | r1 |\n| b | p | c | 3 ms | r2 |\n" +
+		tableEnd + "tail\n"
 	if second != want {
 		t.Errorf("got\n%s\nwant\n%s", second, want)
 	}

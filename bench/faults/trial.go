@@ -125,7 +125,9 @@ func ids(nodes []*procs.Node) []string {
 
 // replaced waits until no node of the group is a primary on the map of any of
 // the observers, and returns how long that is after the beginning of the fault.
-func (t *trial) replaced(ctx context.Context, within time.Duration, observers []*procs.Node, group ...*procs.Node) (time.Duration, error) {
+func (t *trial) replaced(
+	ctx context.Context, within time.Duration, observers []*procs.Node, group ...*procs.Node,
+) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	what := "the others to replace " + strings.Join(ids(group), " and ")
@@ -149,7 +151,8 @@ func (t *trial) replaced(ctx context.Context, within time.Duration, observers []
 func (t *trial) agree(ctx context.Context, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	err := t.c.Await(ctx, "all nodes to agree, every replica in-sync", func(v procs.Views) bool { return v.Agree() && v.Healthy() })
+	err := t.c.Await(ctx, "all nodes to agree, every replica in-sync",
+		func(v procs.Views) bool { return v.Agree() && v.Healthy() })
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, t.state())
 	}
@@ -188,7 +191,8 @@ func (t *trial) state() string {
 				down = append(down, o.ID+" "+o.Status)
 			}
 		}
-		out = append(out, fmt.Sprintf("%s: version %d, %s, partitions %v, not active %v", n.ID, m.Cluster.Version, owns, states, down))
+		out = append(out, fmt.Sprintf("%s: version %d, %s, partitions %v, not active %v",
+			n.ID, m.Cluster.Version, owns, states, down))
 	}
 	return strings.Join(out, "; ")
 }

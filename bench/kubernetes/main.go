@@ -169,7 +169,8 @@ func (l *lab) prepare(ctx context.Context) error {
 			return err
 		}
 		fmt.Fprintf(&volumes, "apiVersion: v1\nkind: PersistentVolume\nmetadata: {name: volume-%d}\n"+
-			"spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: %s, type: Directory}}\n---\n", i, path)
+			"spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: %s, type: "+
+			"Directory}}\n---\n", i, path)
 	}
 	overlay := "resources: [" + base + ", volumes.yaml]\n" +
 		"images: [{name: clusterkit-server-side, newName: test.local/server-side, newTag: \"1\"}]\n"

@@ -89,10 +89,12 @@ func (l *lab) try(ctx context.Context) error {
 		if err := l.ready(ctx, s.pods, before); err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
-		if n := w.written.Load(); wait(ctx, "a write", time.Minute, func() bool { return w.written.Load() > n+10 }) != nil {
+		if n := w.written.Load(); wait(ctx, "a write",
+			time.Minute, func() bool { return w.written.Load() > n+10 }) != nil {
 			return fmt.Errorf("%s: nothing can be written", s.what)
 		}
-		fmt.Printf("%-56s %7.1fs %13.2fs\n", s.what, time.Since(began).Seconds(), time.Duration(w.longest.Load()).Seconds())
+		fmt.Printf("%-56s %7.1fs %13.2fs\n", s.what, time.Since(began).Seconds(),
+			time.Duration(w.longest.Load()).Seconds())
 	}
 	stop()
 	<-ended

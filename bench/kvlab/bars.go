@@ -56,10 +56,15 @@ func (t *table) hold(o *options, kind string, concurrency int, r *measured) {
 		what := fmt.Sprintf("%s, %d nodes, %s at concurrency %d", b.store, b.nodes, b.kind, b.concurrency)
 		sound := r.failed == 0 && len(r.took) > 0
 		if b.perSecond > 0 {
-			t.rows = append(t.rows, held{fmt.Sprintf("%s: ≥ %.0f per s", what, b.perSecond), fmt.Sprintf("%.0f", r.perSecond), sound && r.perSecond >= b.perSecond})
+			t.rows = append(t.rows, held{
+				fmt.Sprintf("%s: ≥ %.0f per s", what, b.perSecond), fmt.Sprintf("%.0f", r.perSecond),
+				sound && r.perSecond >= b.perSecond,
+			})
 		}
 		if b.p50 > 0 {
-			t.rows = append(t.rows, held{fmt.Sprintf("%s: p50 ≤ %v", what, b.p50), r.at(0.5).String(), sound && r.at(0.5) <= b.p50})
+			t.rows = append(t.rows, held{
+				fmt.Sprintf("%s: p50 ≤ %v", what, b.p50), r.at(0.5).String(), sound && r.at(0.5) <= b.p50,
+			})
 		}
 	}
 }

@@ -29,7 +29,9 @@ func TestBarsAreHeld(t *testing.T) {
 		"nothing measured": {sync, "write", 1, fast(0, 0), 1, false},
 		"no such bar":      {sync, "read", 64, fast(9000, 0, time.Millisecond), 0, true},
 		"other nodes":      {&options{store: "sync", nodes: 3}, "write", 64, fast(1, 0, time.Millisecond), 0, true},
-		"another client":   {&options{store: "server-side", nodes: 6, binary: true}, "write", 64, fast(1, 0, time.Millisecond), 0, true},
+		"another client": {
+			&options{store: "server-side", nodes: 6, binary: true}, "write", 64, fast(1, 0, time.Millisecond), 0, true,
+		},
 	} {
 		var got table
 		got.hold(c.o, c.kind, c.concurrency, c.r)
@@ -59,7 +61,8 @@ func TestReadsAreChecked(t *testing.T) {
 		ok     bool
 	}{
 		"right": {shelf{value: value, found: true}, true}, "absent": {shelf{}, false},
-		"another": {shelf{value: value + "v", found: true}, false}, "failed": {shelf{value: value, found: true, err: errors.New("no")}, false},
+		"another": {shelf{value: value + "v", found: true}, false},
+		"failed":  {shelf{value: value, found: true, err: errors.New("no")}, false},
 	} {
 		if err := readBench(t.Context(), c.client, "k", value); (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)

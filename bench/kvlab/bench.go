@@ -40,8 +40,10 @@ func benchStore(ctx context.Context, o *options, t *table) error {
 	if err := fillBench(ctx, client, value); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %d nodes, %d partitions, %d replicas, 100-byte values, GOGC=%s, timer slack %v, everything on this machine; %s\n",
-		o.store, o.nodes, o.partitions, o.replicas, cmp.Or(os.Getenv("GOGC"), strconv.Itoa(percentGC)), time.Duration(slack), clientName(o))
+	fmt.Printf("%s: %d nodes, %d partitions, %d replicas, 100-byte values, GOGC=%s, timer slack %v, "+
+		"everything on this machine; %s\n",
+		o.store, o.nodes, o.partitions, o.replicas, cmp.Or(os.Getenv("GOGC"), strconv.Itoa(percentGC)),
+		time.Duration(slack), clientName(o))
 	fmt.Printf("%-7s %11s %9s %9s %9s %9s %7s\n", "", "concurrency", "per s", "p50", "p99", "CPU each", "failed")
 	kinds := []string{"write", "read"}
 	if o.store == "async" {
@@ -62,9 +64,13 @@ func benchStore(ctx context.Context, o *options, t *table) error {
 			case plain != nil:
 				r, err = measurePlain(ctx, plain, kind, n, o.length, value)
 			case kind == "write":
-				r = measure(ctx, n, o.length, func(ctx context.Context, key string) error { return client.Set(ctx, key, value) })
+				r = measure(ctx, n, o.length, func(ctx context.Context, key string) error {
+					return client.Set(ctx, key, value)
+				})
 			default:
-				r = measure(ctx, n, o.length, func(ctx context.Context, key string) error { return readBench(ctx, client, key, value) })
+				r = measure(ctx, n, o.length, func(ctx context.Context, key string) error {
+					return readBench(ctx, client, key, value)
+				})
 			}
 			if err != nil {
 				return err
@@ -101,7 +107,9 @@ const warmUp = time.Second
 
 // measure keeps n operations under way for a while, after a short warm-up that
 // does not count.
-func measure(ctx context.Context, n int, length time.Duration, op func(ctx context.Context, key string) error) *measured {
+func measure(
+	ctx context.Context, n int, length time.Duration, op func(ctx context.Context, key string) error,
+) *measured {
 	began := time.Now()
 	end := began.Add(warmUp + length)
 	each := make([]measured, n)
@@ -145,7 +153,9 @@ const flushEvery = 1000
 
 // benchBatched measures a client of async that queues writes from n callers.
 // A latency is that of a flush: all that was queued before is acknowledged.
-func benchBatched(ctx context.Context, c *procs.Cluster, n int, length time.Duration, value string) (*measured, error) {
+func benchBatched(
+	ctx context.Context, c *procs.Cluster, n int, length time.Duration, value string,
+) (*measured, error) {
 	seeds := make([]string, 0, len(c.Nodes))
 	for _, node := range c.Nodes {
 		seeds = append(seeds, node.HTTP)

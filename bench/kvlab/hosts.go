@@ -52,7 +52,8 @@ func (h *hosts) rack() *rack {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.clusters++
-	return &rack{of: h, number: byte(h.clusters), all: make(map[string]*netlab.Host)} //#nosec G115 -- a cluster lives for perCluster histories
+	//#nosec G115 -- a cluster lives for perCluster histories
+	return &rack{of: h, number: byte(h.clusters), all: make(map[string]*netlab.Host)}
 }
 
 func (r *rack) place(node int) (procs.Place, error) {

@@ -86,7 +86,8 @@ func jepsen(ctx context.Context, o *options) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	fmt.Printf("%d histories, %d operations, %d without an answer: %d not linearizable\n", o.histories, sum.ops, sum.failed, sum.bad)
+	fmt.Printf("%d histories, %d operations, %d without an answer: %d not linearizable\n",
+		o.histories, sum.ops, sum.failed, sum.bad)
 	switch {
 	case o.broken && sum.bad == 0:
 		return errors.New("the broken client was not caught")
@@ -144,9 +145,11 @@ func (s *tally) add(o *options, h *linear.History, i int, fault string) error {
 	case verdict == porcupine.Illegal:
 		picture(o, h, i)
 	case verdict == porcupine.Unknown:
-		return fmt.Errorf("history %d could not be checked in %v: use fewer clients or a shorter -length", i, checkWithin)
+		return fmt.Errorf("history %d could not be checked in %v: use fewer clients or a shorter -length",
+			i, checkWithin)
 	case n-f < enoughOps && !o.broken:
-		return fmt.Errorf("history %d: only %d operations were answered, want %d: it proves nothing", i, n-f, enoughOps)
+		return fmt.Errorf("history %d: only %d operations were answered, want %d: it proves nothing",
+			i, n-f, enoughOps)
 	}
 	return nil
 }
@@ -168,7 +171,8 @@ func picture(o *options, h *linear.History, i int) {
 		dir = os.TempDir()
 	}
 	name := filepath.Join(dir, fmt.Sprintf("history-%d", i))
-	err := errors.Join(h.Visualize(name+".html"), os.WriteFile(name+".txt", []byte(h.String()), 0o644)) //#nosec G306 -- a report, for everybody to read
+	//#nosec G306 -- a report, for everybody to read
+	err := errors.Join(h.Visualize(name+".html"), os.WriteFile(name+".txt", []byte(h.String()), 0o644))
 	if err != nil {
 		fmt.Println("the history could not be kept:", err)
 		return
@@ -197,7 +201,8 @@ func newLab(ctx context.Context, o *options) (*lab, error) {
 // guard has a node that has not started be cut off when that is due: by a gate before it, or
 // by its links.
 func (l *lab) guard(n *procs.Node) error {
-	n.Setenv("INSECURE", "true") // nodes without certificates prove who they are to the end of a connection, which is the gate
+	// nodes without certificates prove who they are to the end of a connection, which is the gate
+	n.Setenv("INSECURE", "true")
 	if l.rack != nil {
 		host, _, err := net.SplitHostPort(n.KV)
 		l.cuts[n.ID] = placed{l.rack, host}

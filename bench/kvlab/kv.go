@@ -66,7 +66,8 @@ func (s binaryKV) Get(ctx context.Context, key string) (string, bool, error) {
 
 // found tells a key that is not there from a read that failed.
 func found(v string, err error) (string, bool, error) {
-	if errors.Is(err, syncclient.ErrNotFound) || errors.Is(err, asyncclient.ErrNotFound) || errors.Is(err, serverclient.ErrNotFound) {
+	if errors.Is(err, syncclient.ErrNotFound) || errors.Is(err, asyncclient.ErrNotFound) ||
+		errors.Is(err, serverclient.ErrNotFound) {
 		return "", false, nil
 	}
 	return v, err == nil, err

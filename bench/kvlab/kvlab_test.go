@@ -85,7 +85,8 @@ func TestExcuse(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := r.excuse(map[string]uint64{"partition-1": 10}); err != nil || r.failovers != 1 || r.lost["partition-1"] != 7 {
+	if err := r.excuse(map[string]uint64{"partition-1": 10}); err != nil || r.failovers != 1 ||
+		r.lost["partition-1"] != 7 {
 		t.Errorf("%+v: %v", r, err)
 	}
 	if r.excuse(map[string]uint64{"partition-1": 11}) == nil || r.excuse(map[string]uint64{"partition-2": 1}) == nil {

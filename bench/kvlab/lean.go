@@ -59,7 +59,9 @@ const (
 // measurePlain keeps n writes or reads under way for a while, after a short
 // warm-up that does not count. An operation that is not answered by 200 and
 // what was asked for has failed.
-func measurePlain(ctx context.Context, h *httpKV, kind string, n int, length time.Duration, value string) (*measured, error) {
+func measurePlain(
+	ctx context.Context, h *httpKV, kind string, n int, length time.Duration, value string,
+) (*measured, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	l := &lean{kind: kind, value: value, hosts: h.addrs}
@@ -76,7 +78,8 @@ func measurePlain(ctx context.Context, h *httpKV, kind string, n int, length tim
 	}
 	defer l.close()
 	for i := range n {
-		w := &lane{index: i, rng: rand.New(rand.NewPCG(uint64(i), 7)), in: make([]byte, 0, leanRead)} //#nosec G115 G404 -- a seed repeats the run
+		//#nosec G115 G404 -- a seed repeats the run
+		w := &lane{index: i, rng: rand.New(rand.NewPCG(uint64(i), 7)), in: make([]byte, 0, leanRead)}
 		for range h.addrs {
 			w.fds = append(w.fds, -1)
 		}
@@ -86,7 +89,9 @@ func measurePlain(ctx context.Context, h *httpKV, kind string, n int, length tim
 		return nil, err
 	}
 	slices.Sort(l.took)
-	return &measured{took: l.took, failed: l.failed, operations: len(l.took), perSecond: float64(len(l.took)) / length.Seconds()}, nil
+	return &measured{
+		took: l.took, failed: l.failed, operations: len(l.took), perSecond: float64(len(l.took)) / length.Seconds(),
+	}, nil
 }
 
 // run carries operations until the time is over and the last is answered.
@@ -172,7 +177,9 @@ func (l *lean) dial(lane int, to *syscall.SockaddrInet4) (int, error) {
 		syscall.Connect(fd, to),
 		syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
 		syscall.SetNonblock(fd, true),
-		syscall.EpollCtl(l.poll, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: int32(fd), Pad: int32(lane)})) //#nosec G115 -- descriptors and lanes are small numbers
+		//#nosec G115 -- descriptors and lanes are small numbers
+		syscall.EpollCtl(l.poll, syscall.EPOLL_CTL_ADD, fd,
+			&syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: int32(fd), Pad: int32(lane)}))
 	if err != nil {
 		_ = syscall.Close(fd)
 		return -1, err

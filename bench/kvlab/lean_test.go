@@ -23,8 +23,10 @@ func TestLeanCountsWhatIsAnsweredRight(t *testing.T) {
 			w.WriteHeader(503)
 			fmt.Fprintf(w, `{"key":%q,"value":%q}`, key, value)
 		},
-		"a broken end":   func(http.ResponseWriter, string) { panic(http.ErrAbortHandler) },
-		"no JSON":        func(w http.ResponseWriter, key string) { fmt.Fprintf(w, `{"key":%q,"value":%q`, key, value) },
+		"a broken end": func(http.ResponseWriter, string) { panic(http.ErrAbortHandler) },
+		"no JSON": func(w http.ResponseWriter, key string) {
+			fmt.Fprintf(w, `{"key":%q,"value":%q`, key, value)
+		},
 		"other spelling": nil,
 	}
 	for name, wrong := range answers {
@@ -37,7 +39,8 @@ func TestLeanCountsWhatIsAnsweredRight(t *testing.T) {
 				var all, right, bad atomic.Int64
 				h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					key := r.URL.Query().Get("key")
-					if body, _ := io.ReadAll(r.Body); kind == "write" && !strings.Contains(string(body), `","value":"vvv"}`) {
+					if body, _ := io.ReadAll(r.Body); kind == "write" &&
+						!strings.Contains(string(body), `","value":"vvv"}`) {
 						t.Errorf("got the body %q", body)
 					}
 					if n := all.Add(1); wrong != nil && n%10 == 0 {
@@ -68,8 +71,10 @@ func TestLeanCountsWhatIsAnsweredRight(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if len(m.took) == 0 || int64(len(m.took)) > right.Load() || int64(m.failed) > bad.Load() || m.failed == 0 && wrong != nil {
-					t.Errorf("%d timed of %d answered, %d failed of %d", len(m.took), right.Load(), m.failed, bad.Load())
+				if len(m.took) == 0 || int64(len(m.took)) > right.Load() || int64(m.failed) > bad.Load() ||
+					m.failed == 0 && wrong != nil {
+					t.Errorf("%d timed of %d answered, %d failed of %d",
+						len(m.took), right.Load(), m.failed, bad.Load())
 				}
 			})
 		}

@@ -65,7 +65,8 @@ func loss(ctx context.Context, o *options) error {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("round %3d  %-8s so far %7d acknowledged, %4d missing in %d partitions; %d failovers reported, %d writes found by replaced primaries\n",
+		fmt.Printf("round %3d  %-8s so far %7d acknowledged, %4d missing in %d partitions; "+
+			"%d failovers reported, %d writes found by replaced primaries\n",
 			i, fault, len(a.keys), sum(missing), len(missing), r.failovers, sum(r.lost))
 		if err := r.excuse(missing); err != nil {
 			return fmt.Errorf("round %d, %s: %w", i, fault, err)

@@ -52,7 +52,9 @@ type options struct {
 // stores are the examples that keep keys and values.
 var stores = []string{"sync", "async", "server-side"}
 
-var commands = map[string]func(context.Context, *options) error{"run": run, "bench": runBench, "jepsen": jepsen, "loss": loss}
+var commands = map[string]func(context.Context, *options) error{
+	"run": run, "bench": runBench, "jepsen": jepsen, "loss": loss,
+}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -83,7 +85,8 @@ func start(ctx context.Context, args []string) error {
 	f.IntVar(&o.replicas, "replicas", 3, "replicas of each")
 	f.IntVar(&o.ops, "ops", 1000, "run: keys to write")
 	f.StringVar(&o.concurrency, "concurrency", "1,8,64", "bench: operations under way at once")
-	f.DurationVar(&o.length, "length", 5*time.Second, "bench: how long each measurement takes; jepsen, loss: how long a history is")
+	f.DurationVar(&o.length, "length", 5*time.Second,
+		"bench: how long each measurement takes; jepsen, loss: how long a history is")
 	f.IntVar(&o.histories, "histories", 3, "jepsen, loss: how many")
 	f.IntVar(&o.labs, "labs", 1, "jepsen: how many clusters share the histories, at the same time")
 	f.IntVar(&o.clients, "clients", 5, "jepsen, loss: how many at once")
@@ -139,7 +142,8 @@ func clusterWith(ctx context.Context, o *options, prepare func(*procs.Node) erro
 		all["GOGC"] = strconv.Itoa(percentGC)
 	}
 	c, err := procs.New(procs.Config{
-		Binary: filepath.Join(bin, o.store), Dir: dir, Nodes: o.nodes, Partitions: o.partitions, Replicas: o.replicas, Env: all, Place: o.place,
+		Binary: filepath.Join(bin, o.store), Dir: dir, Nodes: o.nodes, Partitions: o.partitions, Replicas: o.replicas,
+		Env: all, Place: o.place,
 	})
 	if err != nil {
 		return nil, nil, err

@@ -80,7 +80,8 @@ func (h *httpKV) post(ctx context.Context, path string, body map[string]string) 
 // unsent reports whether a request without an answer did not leave at all.
 func unsent(err error) bool {
 	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "dial" || errors.Is(err, fasthttp.ErrDialTimeout) || errors.Is(err, fasthttp.ErrNoFreeConns)
+	return errors.As(err, &op) && op.Op == "dial" || errors.Is(err, fasthttp.ErrDialTimeout) ||
+		errors.Is(err, fasthttp.ErrNoFreeConns)
 }
 
 func (h *httpKV) Get(ctx context.Context, key string) (string, bool, error) {

@@ -76,7 +76,8 @@ func (r *reports) take(line string) error {
 func (r *reports) excuse(missing map[string]uint64) error {
 	for partition, n := range missing {
 		if bound := r.bound[partition]; n > bound {
-			return fmt.Errorf("%d acknowledged writes of %s are missing, and the failovers that were reported allow %d", n, partition, bound)
+			return fmt.Errorf("%d acknowledged writes of %s are missing, and the failovers that were reported "+
+				"allow %d", n, partition, bound)
 		}
 	}
 	return nil

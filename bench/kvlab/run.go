@@ -92,7 +92,8 @@ func runLoss(c *procs.Cluster, missing int, say func(string, ...any)) error {
 	if err != nil {
 		return err
 	}
-	say("%d failovers were reported: by these at most %d writes may be missing, and %d are", r.failovers, sum(r.bound), missing)
+	say("%d failovers were reported: by these at most %d writes may be missing, and %d are",
+		r.failovers, sum(r.bound), missing)
 	if r.failovers == 0 {
 		return errors.New("a node was killed, and no failover was reported")
 	}

@@ -93,7 +93,8 @@ func certified(store, seed string, files certstest.Files) (kv, error) {
 func refusesStrangers(t *testing.T, n *procs.Node) {
 	t.Helper()
 	for path, want := range map[string]int{
-		"/kv/get?key=run-0": http.StatusOK, "/kv/internal/stream": http.StatusForbidden, "/kv/internal/register": http.StatusForbidden,
+		"/kv/get?key=run-0": http.StatusOK, "/kv/internal/stream": http.StatusForbidden,
+		"/kv/internal/register":                   http.StatusForbidden,
 		"/kv/internal/copy?partition=0&version=1": http.StatusForbidden,
 	} {
 		resp, err := http.Get("http://" + n.KV + path)
@@ -128,7 +129,9 @@ func await(t *testing.T, target string) {
 func TestHTTPSCoversTheStore(t *testing.T) {
 	o := built(t, "server-side")
 	files := certstest.New(t, "node-1")
-	c, err := procs.New(procs.Config{Binary: filepath.Join(o.bin, o.store), Dir: t.TempDir(), Nodes: 1, Partitions: 8, Replicas: 1})
+	c, err := procs.New(procs.Config{
+		Binary: filepath.Join(o.bin, o.store), Dir: t.TempDir(), Nodes: 1, Partitions: 8, Replicas: 1,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,14 +176,16 @@ func TestHTTPSCoversTheStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if status, body := get(t, "https://"+n.KV+"/kv/get?key=run-3", config); status != http.StatusOK || body != "{\"key\":\"run-3\",\"value\":\"value-3\"}\n" {
+	if status, body := get(t, "https://"+n.KV+"/kv/get?key=run-3", config); status != http.StatusOK ||
+		body != "{\"key\":\"run-3\",\"value\":\"value-3\"}\n" {
 		t.Errorf("with a certificate: %d %s", status, body)
 	}
 	config.Certificates = nil
 	if status, body := get(t, "https://"+n.KV+"/kv/get?key=run-3", config); status != 0 {
 		t.Errorf("without a certificate: %d %s", status, body)
 	}
-	if status, body := get(t, "http://"+n.KV+"/kv/get?key=run-3", nil); status != http.StatusBadRequest || !strings.Contains(body, "HTTPS") {
+	if status, body := get(t, "http://"+n.KV+"/kv/get?key=run-3", nil); status != http.StatusBadRequest ||
+		!strings.Contains(body, "HTTPS") {
 		t.Errorf("in the clear: %d %s", status, body)
 	}
 }
@@ -188,7 +193,9 @@ func TestHTTPSCoversTheStore(t *testing.T) {
 // get returns status 0 when there is no answer.
 func get(t *testing.T, target string, config *tls.Config) (status int, body string) {
 	t.Helper()
-	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	client := http.Client{
+		Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true},
+	}
 	resp, err := client.Get(target)
 	if err != nil {
 		return 0, err.Error()

@@ -36,7 +36,8 @@ var (
 	concurrency = flag.String("concurrency", "1,64,512", "calls under way")
 	volatile    = flag.Bool("volatile", false, "keep the table in memory")
 	child       = flag.String("node", "", "internal: be the node that this describes")
-	profile     = flag.Duration("profile", 0, "hold the last measurement for so long, and say where the first node's profiles are")
+	profile     = flag.Duration("profile", 0,
+		"hold the last measurement for so long, and say where the first node's profiles are")
 )
 
 func main() {
@@ -168,7 +169,10 @@ func describe(dir string) ([]node, error) {
 			defer func() { _ = l.Close() }()
 			ports[k] = l.Addr().String()
 		}
-		all[i] = node{ID: "node-" + strconv.Itoa(i+1), Dir: filepath.Join(dir, strconv.Itoa(i+1)), HTTP: ports[0], Raft: ports[1], Gossip: ports[2]}
+		all[i] = node{
+			ID: "node-" + strconv.Itoa(i+1), Dir: filepath.Join(dir, strconv.Itoa(i+1)), HTTP: ports[0],
+			Raft: ports[1], Gossip: ports[2],
+		}
 		if i > 0 {
 			all[i].Join = all[0].HTTP
 		}
@@ -181,24 +185,29 @@ func launch(n node) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("/proc/self/exe", append(os.Args[1:], "-node", string(text))...)                                               //#nosec G204 -- this program
-	cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GOGC=400", "GOMAXPROCS="+strconv.Itoa(max(1, runtime.NumCPU()/(*nodes+1)))) // as in kvlab
+	//#nosec G204 -- this program
+	cmd := exec.Command("/proc/self/exe", append(os.Args[1:], "-node", string(text))...)
+	// as in kvlab
+	cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(),
+		"GOGC=400", "GOMAXPROCS="+strconv.Itoa(max(1, runtime.NumCPU()/(*nodes+1))))
 	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
 	// Late timers, as in kvlab: see slack there.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	return cmd, errors.Join(unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(time.Millisecond), 0, 0, 0), cmd.Start(), unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0))
+	return cmd, errors.Join(unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(time.Millisecond), 0, 0, 0), cmd.Start(),
+		unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0))
 }
 
 // settled returns when the nodes share all partitions.
 func settled(ctx context.Context, ck *clusterkit.ClusterKit) error {
 	for since := time.Now(); time.Since(since) < time.Second; {
 		t := ck.Snapshot()
-		if t.Rebalance == nil || !t.Rebalance.Done || slices.ContainsFunc(t.Partitions, func(p *clusterkit.Partition) bool {
-			return p.Move != nil || p.InSync() < 3 || p.Replica(ck.GetMyNodeID()) != nil
-		}) {
+		if t.Rebalance == nil || !t.Rebalance.Done ||
+			slices.ContainsFunc(t.Partitions, func(p *clusterkit.Partition) bool {
+				return p.Move != nil || p.InSync() < 3 || p.Replica(ck.GetMyNodeID()) != nil
+			}) {
 			since = time.Now()
 		}
 		select {
@@ -240,8 +249,10 @@ func load(ctx context.Context, name string, n int, pids []int, call func(context
 	if err := errors.Join(errors.Join(failed...), ctx.Err()); err != nil || len(all) == 0 {
 		return fmt.Errorf("%s: %d calls, %w", name, len(all), err)
 	}
-	fmt.Printf("%-5s %4d at once: %7.0f per s, p50 %8v, p99 %8v, CPU each %6v\n", name, n, float64(len(all))/end.Sub(begin).Seconds(),
-		all[len(all)/2].Round(time.Microsecond), all[len(all)*99/100].Round(time.Microsecond), (used / time.Duration(len(all))).Round(time.Microsecond))
+	fmt.Printf("%-5s %4d at once: %7.0f per s, p50 %8v, p99 %8v, CPU each %6v\n",
+		name, n, float64(len(all))/end.Sub(begin).Seconds(),
+		all[len(all)/2].Round(time.Microsecond), all[len(all)*99/100].Round(time.Microsecond),
+		(used / time.Duration(len(all))).Round(time.Microsecond))
 	return nil
 }
 

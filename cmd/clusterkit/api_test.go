@@ -74,7 +74,8 @@ func TestStatus(t *testing.T) {
 	if code != exitDone || errs != "" {
 		t.Fatalf("exit %d, %s", code, errs)
 	}
-	wantParts(t, "status", out, "leader      node-1", "primaries   1 to 1 per node (fullest 1.00 of its share)", "replicas    1 to 2", "NODE", "node-2", "nonvoter", "10.0.0.2:8080")
+	wantParts(t, "status", out, "leader      node-1", "primaries   1 to 1 per node (fullest 1.00 of its share)",
+		"replicas    1 to 2", "NODE", "node-2", "nonvoter", "10.0.0.2:8080")
 	for line := range strings.Lines(out) {
 		if len([]rune(strings.TrimSpace(line))) > 80 {
 			t.Errorf("wider than 80: %q", line)
@@ -97,7 +98,8 @@ func TestStatusAsJSON(t *testing.T) {
 func TestStatusWithoutLeader(t *testing.T) {
 	t.Parallel()
 	addr := frozen(t, map[string]http.HandlerFunc{
-		"/consensus/leader": answering(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"no_leader","message":"no leader is known"}}`),
+		"/consensus/leader": answering(http.StatusServiceUnavailable,
+			"application/json", `{"error":{"code":"no_leader","message":"no leader is known"}}`),
 		"/partitions/stats": answering(http.StatusOK, "application/json", `{"states":{"unknown":2}}`),
 	})
 	code, out, errs := command(t.Context(), "status", "--addr", addr)
@@ -142,20 +144,25 @@ func TestTokensAreSent(t *testing.T) {
 	sent := make(chan string, 2)
 	addr := frozen(t, map[string]http.HandlerFunc{"/partitions/key": func(w http.ResponseWriter, r *http.Request) {
 		sent <- r.Header.Get("Authorization")
-		answering(http.StatusUnauthorized, "application/json", `{"error":{"code":"unauthorized","message":"this needs the cluster's token"}}`)(w, r)
+		answering(http.StatusUnauthorized,
+			"application/json", `{"error":{"code":"unauthorized","message":"this needs the cluster's token"}}`)(w, r)
 	}})
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("of-the-file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for flag, want := range map[string]string{"--token=of-the-flag": "Bearer of-the-flag", "--token-file=" + file: "Bearer of-the-file"} {
+	for flag, want := range map[string]string{
+		"--token=of-the-flag": "Bearer of-the-flag", "--token-file=" + file: "Bearer of-the-file",
+	} {
 		code, _, errs := command(t.Context(), "key", "--addr", addr, flag, "k")
 		if first, got := <-sent, <-sent; first != "" || got != want || code != exitFailed {
 			t.Errorf("%s: sent %q, then %q, exit %d", flag, first, got, code)
 		}
 		wantParts(t, "the error", errs, "answers: this needs the cluster's token")
 	}
-	for flag, want := range map[string]string{"--token=a\nb": "one line", "--token-file=" + file + "x": "no such file"} {
+	for flag, want := range map[string]string{
+		"--token=a\nb": "one line", "--token-file=" + file + "x": "no such file",
+	} {
 		code, _, errs := command(t.Context(), "key", "--addr", addr, flag, "k")
 		if code != exitFailed {
 			t.Errorf("%q: exit %d", flag, code)
@@ -183,10 +190,14 @@ func TestAnswersOfStrangers(t *testing.T) {
 		"a redirect": {serve(func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusFound)
 		}), []string{"no ClusterKit API", "302"}},
-		"other JSON":   {serve(answering(200, "application/json", `{"hello":"world"}`)), []string{"no ClusterKit API", "another shape"}},
-		"no JSON":      {serve(answering(200, "application/json", `hello`)), []string{"no ClusterKit API", "another shape"}},
-		"other errors": {serve(answering(500, "application/json", `{"error":"boom"}`)), []string{"no ClusterKit API", "500"}},
-		"not ready": {serve(answering(503, "application/json", `{"error":{"code":"not_ready","message":"it is joining"}}`)),
+		"other JSON": {serve(answering(200, "application/json", `{"hello":"world"}`)),
+			[]string{"no ClusterKit API", "another shape"}},
+		"no JSON": {serve(answering(200, "application/json", `hello`)),
+			[]string{"no ClusterKit API", "another shape"}},
+		"other errors": {serve(answering(500, "application/json", `{"error":"boom"}`)),
+			[]string{"no ClusterKit API", "500"}},
+		"not ready": {serve(answering(503,
+			"application/json", `{"error":{"code":"not_ready","message":"it is joining"}}`)),
 			[]string{"answers: it is joining"}},
 	}
 	for name, tt := range tests {
@@ -245,8 +256,9 @@ func TestAnswersArePlainText(t *testing.T) {
 	t.Parallel()
 	const name = `a\u001b[31m\u009b2J\nnode-9\u202e`
 	for path, body := range map[string]string{
-		"an error":        `{"error":{"code":"x","message":"` + name + `"}}`,
-		"/partitions/key": `{"key":"` + name + `","partition":{"id":"` + name + `","state":"` + name + `"},"primary":{"id":"` + name + `","status":"` + name + `"}}`,
+		"an error": `{"error":{"code":"x","message":"` + name + `"}}`,
+		"/partitions/key": `{"key":"` + name + `","partition":{"id":"` + name + `","state":"` + name +
+			`"},"primary":{"id":"` + name + `","status":"` + name + `"}}`,
 	} {
 		status := http.StatusOK
 		if path == "an error" {
@@ -254,8 +266,10 @@ func TestAnswersArePlainText(t *testing.T) {
 		}
 		addr := frozen(t, map[string]http.HandlerFunc{"/partitions/key": answering(status, "application/json", body)})
 		for _, json := range []string{"--json", "--no-json"} {
-			_, out, errs := command(t.Context(), "key", "--addr", addr, strings.Replace(json, "--no-json", "--domain=clusterkit", 1), "k")
-			if text := out + errs; strings.ContainsAny(text, "\x1b\u009b\u202e") || strings.Contains(text, "\nnode-9") || !strings.Contains(text, "[31m") {
+			_, out, errs := command(t.Context(), "key", "--addr",
+				addr, strings.Replace(json, "--no-json", "--domain=clusterkit", 1), "k")
+			if text := out + errs; strings.ContainsAny(text, "\x1b\u009b\u202e") ||
+				strings.Contains(text, "\nnode-9") || !strings.Contains(text, "[31m") {
 				t.Errorf("%s, %s: %q", path, json, text)
 			}
 		}

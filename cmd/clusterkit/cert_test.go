@@ -18,7 +18,8 @@ func TestCertMakesWhatANodeTakes(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	for _, args := range [][]string{
-		{"ca"}, {"node", "node-1", "--host", "10.0.0.1", "--host", "db-1"}, {"node", "--any", "--days", "30"}, {"client", "ops"},
+		{"ca"}, {"node", "node-1", "--host", "10.0.0.1", "--host", "db-1"}, {"node", "--any", "--days", "30"},
+		{"client", "ops"},
 	} {
 		code, out, errs := command(t.Context(), append(append([]string{"cert"}, args...), "--dir", dir)...)
 		if code != exitDone || errs != "" || !strings.Contains(out, dir) {
@@ -37,7 +38,8 @@ func TestCertMakesWhatANodeTakes(t *testing.T) {
 	}
 	for id, want := range map[string]string{"node-1": "", "node": "", "ops": "does not vouch for it as a server"} {
 		_, err := certs.Open(certs.Config{
-			CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, id+".pem"), Key: filepath.Join(dir, id+"-key.pem"),
+			CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, id+".pem"),
+			Key:    filepath.Join(dir, id+"-key.pem"),
 			Domain: certs.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 		})
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -86,13 +88,15 @@ func TestStatusOverTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, args := range [][]string{{"ca"}, {"node", "node-1"}, {"client", "ops"}} {
-		if code, _, errs := command(t.Context(), append(append([]string{"cert"}, args...), "--dir", dir)...); code != exitDone {
+		if code, _, errs := command(t.Context(),
+			append(append([]string{"cert"}, args...), "--dir", dir)...); code != exitDone {
 			t.Fatal(errs)
 		}
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	store, err := certs.Open(certs.Config{
-		CA: in("ca.pem"), Cert: in("node-1.pem"), Key: in("node-1-key.pem"), Domain: certs.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
+		CA: in("ca.pem"), Cert: in("node-1.pem"), Key: in("node-1-key.pem"), Domain: certs.DefaultDomain,
+		NodeID: "node-1", Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -106,13 +110,18 @@ func TestStatusOverTLS(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	addr := server.Listener.Addr().String()
-	code, out, errs := command(t.Context(), "status", "--addr", addr, "--ca", in("ca.pem"), "--cert", in("ops.pem"), "--key", in("ops-key.pem"))
+	code, out, errs := command(t.Context(), "status", "--addr", addr, "--ca", in("ca.pem"), "--cert",
+		in("ops.pem"), "--key", in("ops-key.pem"))
 	if code != exitDone {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 	wantParts(t, "status", out, "leader      node-1")
-	for _, args := range [][]string{{}, {"--ca", in("ca.pem")}, {"--ca", in("ops.pem"), "--cert", in("ops.pem"), "--key", in("ops-key.pem")}, {"--cert", in("ops.pem")}} {
-		if code, out, _ := command(t.Context(), append([]string{"status", "--addr", addr}, args...)...); code != exitFailed || out != "" {
+	for _, args := range [][]string{
+		{}, {"--ca", in("ca.pem")}, {"--ca", in("ops.pem"), "--cert", in("ops.pem"), "--key", in("ops-key.pem")},
+		{"--cert", in("ops.pem")},
+	} {
+		if code, out, _ := command(t.Context(),
+			append([]string{"status", "--addr", addr}, args...)...); code != exitFailed || out != "" {
 			t.Errorf("%v: exit %d, %s", args, code, out)
 		}
 	}

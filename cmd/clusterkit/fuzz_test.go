@@ -15,7 +15,10 @@ import (
 // FuzzAddress: an address is refused with a word on how to write one, or it is
 // one of http or https, and reads the same again.
 func FuzzAddress(f *testing.F) {
-	for _, s := range []string{"127.0.0.1:8080", ":8080", "http://h:1/prefix", "https://[::1]:9", "ftp://h", "h", "http://h?x=y", "", "http://", "//h:1", "a b:1", "%zz:1"} {
+	for _, s := range []string{
+		"127.0.0.1:8080", ":8080", "http://h:1/prefix", "https://[::1]:9", "ftp://h", "h", "http://h?x=y", "",
+		"http://", "//h:1", "a b:1", "%zz:1",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -26,7 +29,8 @@ func FuzzAddress(f *testing.F) {
 			}
 			return
 		}
-		if u, err := url.Parse(a.base.String()); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		if u, err := url.Parse(a.base.String()); err != nil || u.Host == "" ||
+			u.Scheme != "http" && u.Scheme != "https" {
 			t.Errorf("%q was accepted as %q, %v", text, a.base, err)
 		}
 		if err := again.UnmarshalText([]byte(a.base.String())); err != nil || again.base.String() != a.base.String() {
@@ -38,7 +42,10 @@ func FuzzAddress(f *testing.F) {
 // FuzzCommandLine parses any command line: it is refused or understood, and
 // nothing is done yet.
 func FuzzCommandLine(f *testing.F) {
-	for _, s := range []string{"status --addr 127.0.0.1:1", "key --addr :1 k", "watch", "inspect --data-dir /x --json", "recover --data-dir /x --node-id n", "--help", "status --addr=a --addr=b", "-x", "status\n--json"} {
+	for _, s := range []string{
+		"status --addr 127.0.0.1:1", "key --addr :1 k", "watch", "inspect --data-dir /x --json",
+		"recover --data-dir /x --node-id n", "--help", "status --addr=a --addr=b", "-x", "status\n--json",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
@@ -67,9 +74,18 @@ func FuzzCommandLine(f *testing.F) {
 
 // FuzzStream: whatever /events sends is shown, or ends the stream with an error.
 func FuzzStream(f *testing.F) {
-	f.Add([]byte("id: 4\nevent: topology\ndata: {\"version\":4,\"snapshot\":true,\"cluster\":{\"id\":\"c\",\"name\":\"demo\"},\"nodes\":[{\"id\":\"a\",\"status\":\"active\"}],\"partitions\":[{\"id\":\"partition-0\",\"state\":\"healthy\",\"replicas\":[{\"node\":\"a\",\"state\":\"learner\"}],\"move\":{\"from\":\"a\"}}]}\n\n" +
-		"id: 5\nevent: topology\ndata: {\"version\":5,\"cluster\":{\"id\":\"c\"},\"removed_nodes\":[\"a\",\"b\"],\"nodes\":null,\"partitions\":[{\"id\":\"partition-9\"}]}\n\n"))
-	f.Add([]byte("event: leader\ndata: {\"leader_id\":\"a\",\"term\":3}\n\nevent: compacted\ndata: {\"from\":3,\"version\":7}\n\n"))
+	f.Add([]byte("id: 4\nevent: topology\ndata: " +
+		"{\"version\":4,\"snapshot\":true,\"cluster\":{\"id\":\"c\",\"name\":\"demo\"}," +
+		"\"nodes\":[{\"id\":\"a\",\"status\":\"active\"}]," +
+		"\"partitions\":[{\"id\":\"partition-0\",\"state\":\"healthy\"," +
+		"\"replicas\":[{\"node\":\"a\",\"state\":\"learner\"}]," +
+		"\"move\":{\"from\":\"a\"}}]}\n\n" +
+		"id: 5\nevent: topology\ndata: " +
+		"{\"version\":5,\"cluster\":{\"id\":\"c\"},\"removed_nodes\":[\"a\",\"b\"]," +
+		"\"nodes\":null," +
+		"\"partitions\":[{\"id\":\"partition-9\"}]}\n\n"))
+	f.Add([]byte("event: leader\ndata: {\"leader_id\":\"a\",\"term\":3}\n\nevent: compacted\ndata: " +
+		"{\"from\":3,\"version\":7}\n\n"))
 	f.Add([]byte("event: topology\ndata: {}\n\n"))
 	f.Add([]byte("data: a\ndata: b\n\n: x\n\nevent:topology\ndata:7\n\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -86,8 +102,10 @@ func FuzzStream(f *testing.F) {
 
 // FuzzAnswers: whatever a node answers can be printed.
 func FuzzAnswers(f *testing.F) {
-	f.Add([]byte(`{"name":"demo","version":4,"nodes":[{"id":"a","ip":"h:1","status":"down","down_reason":"crash","leader":true}],"partition_states":{"healthy":3},"primaries":{"min":1,"max":2,"imbalance":1.5}}`))
-	f.Add([]byte(`{"key":"k","partition":{"id":"partition-0","state":"healthy"},"primary":{"id":"a","status":"down"},"replicas":[{"id":"b"},{}]}`))
+	f.Add([]byte(
+		`{"name":"demo","version":4,"nodes":[{"id":"a","ip":"h:1","status":"down","down_reason":"crash","leader":true}],"partition_states":{"healthy":3},"primaries":{"min":1,"max":2,"imbalance":1.5}}`))
+	f.Add([]byte(
+		`{"key":"k","partition":{"id":"partition-0","state":"healthy"},"primary":{"id":"a","status":"down"},"replicas":[{"id":"b"},{}]}`))
 	f.Add([]byte(`{"nodes":[{}],"partition_states":{"":-1}}`))
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, b []byte) {

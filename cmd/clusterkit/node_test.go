@@ -61,8 +61,9 @@ func runNode() error {
 		join = string(b)
 	}
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: os.Getenv("NODE_ID"), HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"), GossipAddr: os.Getenv("GOSSIP_ADDR"),
-		JoinAddr: join, Bootstrap: os.Getenv("BOOTSTRAP") == "true", DataDir: dir, Profile: clusterkit.ProfileLocal,
+		NodeID: os.Getenv("NODE_ID"), HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"),
+		GossipAddr: os.Getenv("GOSSIP_ADDR"),
+		JoinAddr:   join, Bootstrap: os.Getenv("BOOTSTRAP") == "true", DataDir: dir, Profile: clusterkit.ProfileLocal,
 		Services: map[string]string{"kv": addr},
 		Config:   &clusterkit.Config{PartitionCount: count, ReplicationFactor: factor},
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),

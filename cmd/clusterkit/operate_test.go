@@ -73,7 +73,8 @@ func TestOperations(t *testing.T) {
 	ask("resume")
 	ask("rebalance")
 	ask("plan --replication-factor=2", "Nothing was changed")
-	ask("settings --replication-factor=4 --wait --timeout=1m", "replication-factor  4", "4 replicas wanted, but the nodes allow only 3")
+	ask("settings --replication-factor=4 --wait --timeout=1m", "replication-factor  4",
+		"4 replicas wanted, but the nodes allow only 3")
 	ask("settings --replication-factor=2 --wait --timeout=1m -o json", `"replication_factor": 2`)
 	for _, p := range first.Snapshot().Partitions {
 		if len(p.Replicas) != 2 || p.InSync() != 2 {
@@ -93,7 +94,8 @@ func TestOperations(t *testing.T) {
 		t.Error("node-2 is still a member")
 	}
 	ask("drain node-3 --wait --timeout=1m")
-	ask("status", "active, drained", "16 per node (fullest 1.00 of its share)", "conflict    3 replicas wanted, but the nodes allow only 2")
+	ask("status", "active, drained", "16 per node (fullest 1.00 of its share)",
+		"conflict    3 replicas wanted, but the nodes allow only 2")
 	if p, r := first.Snapshot().Held("node-3"); p+r != 0 {
 		t.Errorf("node-3 has %d primaries and %d replicas", p, r)
 	}
@@ -104,7 +106,8 @@ func TestOperations(t *testing.T) {
 		}
 	}
 	ask("restart node-4 --wait --timeout=1m", "Done")
-	if code, _, errs := command(t.Context(), "restart", "--addr", addr); code != exitFailed || !strings.Contains(errs, "no other in-sync replica") {
+	if code, _, errs := command(t.Context(), "restart", "--addr", addr); code != exitFailed ||
+		!strings.Contains(errs, "no other in-sync replica") {
 		t.Errorf("a restart of node-1 beside that of node-4: exit %d, %s", code, errs)
 	}
 
@@ -169,7 +172,8 @@ func TestCompletion(t *testing.T) {
 	}
 	for line, want := range map[string]string{"dra": "drain", "drain --wa": "--wait", "cert c": "ca client"} {
 		words := strings.Fields(line)
-		script := fmt.Sprintf("%s\nCOMP_WORDS=(clusterkit %s); COMP_CWORD=%d; _clusterkit; echo ${COMPREPLY[@]}", script, line, len(words))
+		script := fmt.Sprintf("%s\nCOMP_WORDS=(clusterkit %s); COMP_CWORD=%d; _clusterkit; echo ${COMPREPLY[@]}",
+			script, line, len(words))
 		out, err := exec.CommandContext(t.Context(), "bash", "-c", script).CombinedOutput()
 		if got := strings.TrimSpace(string(out)); err != nil || got != want {
 			t.Errorf("%s: got %q, %v, want %q", line, got, err, want)
@@ -184,7 +188,8 @@ func TestCompletion(t *testing.T) {
 func TestKeys(t *testing.T) {
 	t.Parallel()
 	code, key, errs := command(t.Context(), "keys", "generate")
-	if raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(key)); code != exitDone || err != nil || len(raw) != 32 {
+	if raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(key)); code != exitDone || err != nil ||
+		len(raw) != 32 {
 		t.Errorf("exit %d, %v %s, %d bytes", code, err, errs, len(raw))
 	}
 }
@@ -197,7 +202,8 @@ func TestWhoMayOperate(t *testing.T) {
 	ck := member(t, clusterkit.Options{NodeID: "node-1", DataDir: dir, AuthToken: token})
 	cordon := func(want int, args ...string) string {
 		t.Helper()
-		code, out, errs := command(t.Context(), append([]string{"post", "nodes/node-1/cordon", "--addr", ck.Snapshot().Node("node-1").IP}, args...)...)
+		code, out, errs := command(t.Context(),
+			append([]string{"post", "nodes/node-1/cordon", "--addr", ck.Snapshot().Node("node-1").IP}, args...)...)
 		if code != want {
 			t.Fatalf("exit %d, %s%s", code, out, errs)
 		}

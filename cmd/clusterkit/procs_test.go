@@ -32,7 +32,10 @@ func form(t *testing.T, table string) (*procs.Cluster, context.Context) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := procs.New(procs.Config{Binary: binary, Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3, Env: map[string]string{asNode: "1", tableName: table}})
+	c, err := procs.New(procs.Config{
+		Binary: binary, Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3,
+		Env: map[string]string{asNode: "1", tableName: table},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +62,8 @@ func form(t *testing.T, table string) (*procs.Cluster, context.Context) {
 // settled waits until every replica is in-sync.
 func settled(t *testing.T, ctx context.Context, c *procs.Cluster) {
 	t.Helper()
-	if err := c.Await(ctx, "every replica to be in-sync", func(v procs.Views) bool { return v.Agree() && v.Healthy() }); err != nil {
+	if err := c.Await(ctx, "every replica to be in-sync",
+		func(v procs.Views) bool { return v.Agree() && v.Healthy() }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -115,11 +119,13 @@ func TestRecoverProcess(t *testing.T) {
 	}
 	settled(t, ctx, c) // a busy machine may have kept a node from answering in time
 	wantParts(t, "status", must(t, ctx, "status", "--addr", c.Nodes[1].HTTP), "16 healthy", "node-3", "voter")
-	wantParts(t, "key", must(t, ctx, "key", "--addr", c.Nodes[1].HTTP, key(1)), "primary", "node-", "replicas", "healthy")
+	wantParts(t, "key", must(t, ctx, "key", "--addr", c.Nodes[1].HTTP, key(1)), "primary", "node-",
+		"replicas", "healthy")
 
 	last := c.Nodes[2]
 	code, _, errs := command(ctx, "recover", "--data-dir", dataDir(last), "--yes")
-	if code != exitFailed || !strings.Contains(errs, "another process uses this DataDir") || !strings.Contains(errs, "Nothing was changed") {
+	if code != exitFailed || !strings.Contains(errs, "another process uses this DataDir") ||
+		!strings.Contains(errs, "Nothing was changed") {
 		t.Fatalf("on a running node: exit %d, %s", code, errs)
 	}
 	settled(t, ctx, c) // with a replica that is not in-sync there is more to lose
@@ -135,10 +141,12 @@ func TestRecoverProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	var held heldJSON
-	if err := json.Unmarshal([]byte(must(t, ctx, "inspect", "--json", "--data-dir", dataDir(last))), &held); err != nil {
+	if err := json.Unmarshal([]byte(must(t, ctx, "inspect", "--json", "--data-dir", dataDir(last))),
+		&held); err != nil {
 		t.Fatal(err)
 	}
-	if held.NodeID != last.ID || held.LastIndex == 0 || held.LastTerm == 0 || len(held.Servers) != 3 || len(held.Nodes) != 3 {
+	if held.NodeID != last.ID || held.LastIndex == 0 || held.LastTerm == 0 || len(held.Servers) != 3 ||
+		len(held.Nodes) != 3 {
 		t.Errorf("inspected: %+v", held)
 	}
 	wantParts(t, "inspect", must(t, ctx, "inspect", "--data-dir", dataDir(last)), "last entry", "node-1=127.0.0.1")
@@ -147,7 +155,8 @@ func TestRecoverProcess(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(dataDir(last), "recover-backup-*")); left != nil {
 		t.Errorf("the dry run made %v", left)
 	}
-	wantParts(t, "recover", must(t, ctx, "recover", "--data-dir", dataDir(last), "--yes"), "Done", "recover-backup-", "Start node-3")
+	wantParts(t, "recover", must(t, ctx, "recover", "--data-dir", dataDir(last), "--yes"), "Done", "recover-backup-",
+		"Start node-3")
 
 	start := time.Now()
 	if err := last.Start(); err != nil {
@@ -230,7 +239,8 @@ func TestRecoverProcessTakesOldSurvivorsBack(t *testing.T) {
 	}
 	first := c.Nodes[1]
 	// All voters are there: it says that this is not the case it is for.
-	out := must(t, ctx, "recover", "--data-dir", dataDir(first), "--keep", first.ID+"="+first.Raft, "--keep", "node-3="+c.Nodes[2].Raft)
+	out := must(t, ctx, "recover", "--data-dir", dataDir(first), "--keep", first.ID+"="+first.Raft, "--keep",
+		"node-3="+c.Nodes[2].Raft)
 	wantParts(t, "the dry run", out, "no recovery is needed", "node-2="+first.Raft+" node-3="+c.Nodes[2].Raft)
 	must(t, ctx, "recover", "--data-dir", dataDir(first), "--yes")
 	if err := first.Start(); err != nil {
@@ -243,7 +253,8 @@ func TestRecoverProcessTakesOldSurvivorsBack(t *testing.T) {
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Await(ctx, n.ID+" to be active", func(v procs.Views) bool { return len(v) == i+2 && v.Agree() }); err != nil {
+		if err := c.Await(ctx, n.ID+" to be active",
+			func(v procs.Views) bool { return len(v) == i+2 && v.Agree() }); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.AwaitVoters(ctx, i+2); err != nil {
@@ -303,7 +314,8 @@ func TestSplitProcesses(t *testing.T) {
 	for w, n := range written {
 		total += n
 		for i := range n {
-			if got, err := ask(ctx, http.MethodGet, fmt.Sprintf("%s/table/%d-%d", c.Nodes[1+i%2].KV, w, i), ""); strings.TrimSpace(got) != "1" {
+			if got, err := ask(ctx, http.MethodGet, fmt.Sprintf("%s/table/%d-%d", c.Nodes[1+i%2].KV, w, i),
+				""); strings.TrimSpace(got) != "1" {
 				t.Fatalf("value %d of writer %d: %q, %v", i, w, got, err)
 			}
 		}

@@ -27,7 +27,11 @@ func TestPrintOffline(t *testing.T) {
 	t.Parallel()
 	topo := &topology.Topology{Config: topology.Config{AllowUncleanPromotion: true}}
 	for i := range 12 {
-		p := &topology.Partition{ID: topology.Name(i), Index: i, Epoch: 1, Replicas: []topology.Replica{{Node: "a", State: topology.ReplicaInSync}, {Node: "z", State: topology.ReplicaLearner}}}
+		p := &topology.Partition{
+			ID: topology.Name(i), Index: i, Epoch: 1, Replicas: []topology.Replica{
+				{Node: "a", State: topology.ReplicaInSync}, {Node: "z", State: topology.ReplicaLearner},
+			},
+		}
 		if i == 11 {
 			p.Replicas = nil
 		}
@@ -35,5 +39,6 @@ func TestPrintOffline(t *testing.T) {
 	}
 	var out strings.Builder
 	printOffline(&out, topo, topo.Partitions)
-	wantParts(t, "the list", out.String(), "12 of 12 partitions", "in-sync only on a: partition-0", "partition-7 and 3 more\n", "in-sync nowhere: partition-11\n", "unclean promotion")
+	wantParts(t, "the list", out.String(), "12 of 12 partitions", "in-sync only on a: partition-0",
+		"partition-7 and 3 more\n", "in-sync nowhere: partition-11\n", "unclean promotion")
 }

@@ -29,9 +29,12 @@ func TestSettings(t *testing.T) {
 	}))
 	defer node.Close()
 	addr := strings.TrimPrefix(node.URL, "http://")
-	for _, tc := range [][2]string{{"", "heal-after          1m0s"}, {"--heal-after=10m --max-voters=3", "max-voters          3"}} {
+	for _, tc := range [][2]string{
+		{"", "heal-after          1m0s"}, {"--heal-after=10m --max-voters=3", "max-voters          3"},
+	} {
 		args, want := tc[0], tc[1]
-		code, out, errs := command(t.Context(), append([]string{"settings", "--addr", addr}, strings.Fields(args)...)...)
+		code, out, errs := command(t.Context(),
+			append([]string{"settings", "--addr", addr}, strings.Fields(args)...)...)
 		if code != exitDone || !strings.Contains(out, want) {
 			t.Errorf("settings %s: %d %s%s, want %q", args, code, out, errs, want)
 		}

@@ -44,7 +44,8 @@ func TestViewerTellsOneLinePerChange(t *testing.T) {
 	v := &viewer{out: &out, now: fixedNow}
 	for _, e := range []sse{
 		{"7", "topology", []byte(snapshot)}, {"", "leader", []byte(`{"leader_id":"a","term":2}`)},
-		{"8", "topology", []byte(failed)}, {"", "leader", []byte(`{"leader_id":"","term":2}`)}, {"", "leader", []byte(`{"leader_id":"b","term":3}`)},
+		{"8", "topology", []byte(failed)}, {"", "leader", []byte(`{"leader_id":"","term":2}`)},
+		{"", "leader", []byte(`{"leader_id":"b","term":3}`)},
 		{"8", "topology", []byte(failed)}, {"", "leader", []byte(`{"leader_id":"b","term":3}`)}, // told again
 		{"12", "topology", []byte(later)}, {"", "of another version", []byte(`{}`)},
 	} {
@@ -78,7 +79,8 @@ func TestReadEvents(t *testing.T) {
 	t.Parallel()
 	var got []string
 	heard := 0
-	err := readEvents(strings.NewReader("retry: 1000\n\n: hello\nid: 7\nevent: a\ndata: 1\ndata:2\n\nevent: no data\n\ndata: x\n\ndata: cut"),
+	err := readEvents(strings.NewReader("retry: 1000\n\n: hello\nid: 7\nevent: a\ndata: 1\ndata:2\n\nevent: "+
+		"no data\n\ndata: x\n\ndata: cut"),
 		func() { heard++ }, func(e sse) error {
 			got = append(got, fmt.Sprintf("%s|%s|%s", e.id, e.name, e.data))
 			return nil
@@ -90,7 +92,8 @@ func TestReadEvents(t *testing.T) {
 		t.Errorf("events %q", s)
 	}
 	stop := errors.New("stop")
-	if err := readEvents(strings.NewReader("data: 1\n\n"), func() {}, func(sse) error { return stop }); !errors.Is(err, stop) {
+	if err := readEvents(strings.NewReader("data: 1\n\n"), func() {},
+		func(sse) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("got %v, want the error of the callback", err)
 	}
 }
@@ -180,13 +183,20 @@ func TestNothingIsWaitedForEver(t *testing.T) {
 		most  time.Duration
 		want  string
 	}{
-		"an answer": {hung, func(a api, ctx context.Context) error { return a.get(ctx, "nodes", nil, new(any)) }, answerWithin, "cannot be reached"},
+		"an answer": {
+			hung, func(a api, ctx context.Context) error { return a.get(ctx, "nodes", nil, new(any)) }, answerWithin,
+			"cannot be reached",
+		},
 		"half an answer": {func(c net.Conn) {
 			_, _ = http.ReadRequest(bufio.NewReader(c))
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{")
 			hung(c)
-		}, func(a api, ctx context.Context) error { return a.get(ctx, "nodes", nil, new(any)) }, answerWithin, "read the answer"},
-		"a stream": {hung, func(a api, ctx context.Context) error { return a.stream(ctx, "", nil) }, answerWithin, "cannot be reached"},
+		}, func(a api, ctx context.Context) error { return a.get(ctx, "nodes", nil, new(any)) }, answerWithin,
+			"read the answer"},
+		"a stream": {
+			hung, func(a api, ctx context.Context) error { return a.stream(ctx, "", nil) }, answerWithin,
+			"cannot be reached",
+		},
 		"a stream that falls silent": {func(c net.Conn) {
 			_, _ = http.ReadRequest(bufio.NewReader(c))
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n")

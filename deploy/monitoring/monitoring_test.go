@@ -50,7 +50,9 @@ func TestARealPrometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	j := judgeOf(t, ctx, c)
-	j.await("everything to be served", func(served string, alerts []string) bool { return served == "1" && len(alerts) == 0 })
+	j.await("everything to be served", func(served string, alerts []string) bool {
+		return served == "1" && len(alerts) == 0
+	})
 
 	for i, want := range []string{"ClusterKitNodeDown", "ClusterKitPartitionsNotServed"} {
 		if err := c.Nodes[2-i].Kill(); err != nil {
@@ -63,7 +65,9 @@ func TestARealPrometheus(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	j.await("all to be well again", func(served string, alerts []string) bool { return served == "1" && len(alerts) == 0 })
+	j.await("all to be well again", func(served string, alerts []string) bool {
+		return served == "1" && len(alerts) == 0
+	})
 }
 
 // judgeOf starts Prometheus with the files beside this one, which ask every second
@@ -116,7 +120,8 @@ func (j *judge) await(what string, ok func(served string, alerts []string) bool)
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		served, alerts := j.ask("job:clusterkit_partitions_served:ratio", ""), strings.Fields(j.ask("ALERTS", "alertname"))
+		served, alerts := j.ask("job:clusterkit_partitions_served:ratio",
+			""), strings.Fields(j.ask("ALERTS", "alertname"))
 		if ok(served, alerts) {
 			return
 		}
@@ -130,7 +135,8 @@ func (j *judge) await(what string, ok func(served string, alerts []string) bool)
 
 // ask evaluates an expression, and returns the values of its series, or those of a label.
 func (j *judge) ask(expr, label string) string {
-	req, err := http.NewRequestWithContext(j.ctx, http.MethodGet, j.url+"/api/v1/query?query="+url.QueryEscape(expr), nil)
+	req, err := http.NewRequestWithContext(j.ctx, http.MethodGet,
+		j.url+"/api/v1/query?query="+url.QueryEscape(expr), nil)
 	if err != nil {
 		j.t.Fatal(err)
 	}

@@ -44,9 +44,10 @@ func TestDo(t *testing.T) {
 				w.WriteHeader(http.StatusUnauthorized)
 			}
 		}))
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", s.Listener.Addr().String())
-		}}}
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", s.Listener.Addr().String())
+			}}}
 		req, err := http.NewRequest(http.MethodPost, tc.url, strings.NewReader("what"))
 		if err != nil {
 			t.Fatal(err)

@@ -14,7 +14,8 @@ func TestWhoseNameItIs(t *testing.T) {
 	for host, known := range map[string]bool{
 		"127.0.0.1:8080": true, "10.9.8.7": true, "[::1]:8080": true, "[fe80::1%25eth0]:80": true, "": true,
 		"localhost:8080": true, "LOCALHOST.": true, "node-1.example.com:8080": true, "API.example.com.": true,
-		"node-2:8080": true, "rebound.example:8080": false, "localhost.example": false, "example.com": false, "127.0.0.1.example": false,
+		"node-2:8080": true, "rebound.example:8080": false, "localhost.example": false, "example.com": false,
+		"127.0.0.1.example":    false,
 		"1.node-1.example.com": false, "node-1.example.com.example": false, "api.example.com:x:y": false,
 	} {
 		if got := g.Knows(host); got != known {

@@ -140,7 +140,9 @@ func TestRolesDecideWhoMeets(t *testing.T) {
 		{"a wildcard", by(wildcard), node.Server(), false},
 		{"nobody", nobody, node.Server(), false},
 		{"an older protocol", older, node.Server(), false},
-		{"a node that calls a client", other.Client(), &tls.Config{Certificates: client.Certificates, ClientAuth: tls.RequestClientCert}, false},
+		{"a node that calls a client", other.Client(), &tls.Config{
+			Certificates: client.Certificates, ClientAuth: tls.RequestClientCert,
+		}, false},
 		{"a client of the API", client, node.HTTPServer(true), true},
 		{"a node as a client of the API", other.Client(), node.HTTPServer(true), true},
 		{"nobody of the API", nobody, node.HTTPServer(true), false},
@@ -193,9 +195,15 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 		{"an authority that is none", []byte("x"), good, "ca.pem holds no certificate"},
 		{"another key", ca.Cert, Pair{good.Cert, issue(t, ca, Request{Role: Node}).Key}, "key.pem"},
 		{"another authority", foreign.Cert, good, "does not vouch for it"},
-		{"an end in the past", ca.Cert, issue(t, ca, Request{Role: Node, From: time.Now().Add(-2 * time.Hour), For: time.Hour}), "expired"},
+		{
+			"an end in the past", ca.Cert,
+			issue(t, ca, Request{Role: Node, From: time.Now().Add(-2 * time.Hour), For: time.Hour}), "expired",
+		},
 		{"a client", ca.Cert, issue(t, ca, Request{Role: Client}), "does not vouch for it as a server"},
-		{"another node", ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: []string{"node-2", "node-3"}}), "it is for NodeID node-2, node-3 and not for node-1"},
+		{
+			"another node", ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: []string{"node-2", "node-3"}}),
+			"it is for NodeID node-2, node-3 and not for node-1",
+		},
 		{"another domain", ca.Cert, issue(t, ca, Request{Role: Node, Domain: "b"}), "not node.clusterkit"},
 	} {
 		if _, err := Open(put(t, t.TempDir(), tc.ca, tc.p)); err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -220,7 +228,8 @@ func TestFilesAreFollowed(t *testing.T) {
 	c.Logger = slog.New(slog.NewTextHandler(&said, nil))
 	s := open(t, c)
 	server := s.Server() // of a listener that stays
-	peer := open(t, put(t, t.TempDir(), append(bytes.Clone(old.Cert), next.Cert...), issue(t, next, Request{Role: Node})))
+	peer := open(t, put(t, t.TempDir(), append(bytes.Clone(old.Cert), next.Cert...),
+		issue(t, next, Request{Role: Node})))
 	check := func(what string, ok bool) {
 		t.Helper()
 		looked(s, lookEvery) // a second has passed
@@ -269,14 +278,18 @@ func TestIssueRefuses(t *testing.T) {
 	t.Parallel()
 	ca := authority(t)
 	for name, r := range map[string]Request{
-		"a host that is a role":     {Role: Client, Domain: DefaultDomain, Hosts: []string{"node.clusterkit"}, From: time.Now(), For: time.Hour},
+		"a host that is a role": {
+			Role: Client, Domain: DefaultDomain, Hosts: []string{"node.clusterkit"}, From: time.Now(), For: time.Hour,
+		},
 		"longer than the authority": {Role: Node, Domain: DefaultDomain, From: time.Now(), For: 48 * time.Hour},
 	} {
 		if _, err := ca.Issue(r); err == nil {
 			t.Errorf("%s was signed", name)
 		}
 	}
-	if _, err := issue(t, ca, Request{Role: Node}).Issue(Request{Role: Node, Domain: DefaultDomain, From: time.Now(), For: time.Minute}); err == nil {
+	if _, err := issue(t, ca, Request{Role: Node}).Issue(Request{
+		Role: Node, Domain: DefaultDomain, From: time.Now(), For: time.Minute,
+	}); err == nil {
 		t.Error("a node signed a certificate")
 	}
 }
@@ -285,7 +298,9 @@ func TestIssueRefuses(t *testing.T) {
 func TestEveryNodeIDFits(t *testing.T) {
 	t.Parallel()
 	ca := authority(t)
-	for _, id := range []string{"node-1", "a", "A_b.c-9", "-x-", "_", ".x", "x.", "a..b", "node", strings.Repeat("n", 64)} {
+	for _, id := range []string{
+		"node-1", "a", "A_b.c-9", "-x-", "_", ".x", "x.", "a..b", "node", strings.Repeat("n", 64),
+	} {
 		c := put(t, t.TempDir(), ca.Cert, issue(t, ca, Request{Role: Node, NodeIDs: []string{id}}))
 		c.NodeID = id
 		s := open(t, c)
@@ -301,8 +316,9 @@ func TestEveryNodeIDFits(t *testing.T) {
 func TestDomains(t *testing.T) {
 	t.Parallel()
 	for domain, ok := range map[string]bool{
-		"clusterkit": true, "orders.clusterkit": true, "a-1.b": true, "": false, "A": false, ".a": false, "a.": false, "a..b": false,
-		"-a": false, "a_b": false, strings.Repeat("a", 64): false, strings.Repeat("a.", 60) + "a": false,
+		"clusterkit": true, "orders.clusterkit": true, "a-1.b": true, "": false, "A": false, ".a": false, "a.": false,
+		"a..b": false,
+		"-a":   false, "a_b": false, strings.Repeat("a", 64): false, strings.Repeat("a.", 60) + "a": false,
 	} {
 		if err := ValidDomain(domain); (err == nil) != ok {
 			t.Errorf("%q: %v", domain, err)

@@ -21,10 +21,12 @@ func TestNear(t *testing.T) {
 		life, left time.Duration
 		want       nearing
 	}{
-		{3650 * day, 31 * day, far}, {3650 * day, 30 * day, due}, {3650 * day, 7 * day, urgent}, {3650 * day, 0, ended},
+		{3650 * day, 31 * day, far}, {3650 * day, 30 * day, due}, {3650 * day, 7 * day, urgent},
+		{3650 * day, 0, ended},
 		{365 * day, 31 * day, far}, {365 * day, 29 * day, due},
 		{90 * day, 23 * day, far}, {90 * day, 22 * day, due}, {90 * day, 7 * day, urgent},
-		{7 * day, 7 * day, mentioned}, {day, day, mentioned}, {day, 6 * time.Hour, due}, {day, 2 * time.Hour, urgent}, {day, -1, ended},
+		{7 * day, 7 * day, mentioned}, {day, day, mentioned}, {day, 6 * time.Hour, due}, {day, 2 * time.Hour, urgent},
+		{day, -1, ended},
 	} {
 		if got, _ := near(tc.life, tc.left); got != tc.want {
 			t.Errorf("%v of %v left: %d, want %d", tc.left, tc.life, got, tc.want)
@@ -58,7 +60,10 @@ func TestEndsAreSaidByTheClock(t *testing.T) {
 		}
 		renew(90 * day)
 		var log journal
-		s, err := Open(Config{CA: in("ca.pem"), Cert: in("node.pem"), Key: in("key.pem"), Domain: DefaultDomain, NodeID: "n", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		s, err := Open(Config{
+			CA: in("ca.pem"), Cert: in("node.pem"), Key: in("key.pem"), Domain: DefaultDomain, NodeID: "n",
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +76,8 @@ func TestEndsAreSaidByTheClock(t *testing.T) {
 		}{{60 * day, ""}, {10 * day, "WARN"}, {15 * day, "ERROR"}, {6 * day, "has ended"}} {
 			time.Sleep(tc.after)
 			synctest.Wait()
-			if got := log.take(); tc.want == "" && got != "" || !strings.Contains(got, tc.want) || tc.want != "" && !strings.Contains(got, in("node.pem")) {
+			if got := log.take(); tc.want == "" && got != "" || !strings.Contains(got, tc.want) ||
+				tc.want != "" && !strings.Contains(got, in("node.pem")) {
 				t.Errorf("after %v more: %q, want %q", tc.after, got, tc.want)
 			}
 		}

@@ -38,7 +38,8 @@ func TestConnectionsEndWithTheirAuthority(t *testing.T) {
 			heard <- err
 		}
 	}()
-	c, err := tls.Dial("tcp", raw.Addr().String(), &tls.Config{RootCAs: roots, ServerName: Node.Name(DefaultDomain), Certificates: []tls.Certificate{own}})
+	c, err := tls.Dial("tcp", raw.Addr().String(),
+		&tls.Config{RootCAs: roots, ServerName: Node.Name(DefaultDomain), Certificates: []tls.Certificate{own}})
 	if err != nil {
 		t.Fatal(err)
 	}

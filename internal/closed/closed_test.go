@@ -9,7 +9,8 @@ import (
 func TestDir(t *testing.T) {
 	t.Parallel()
 	open := filepath.Join(t.TempDir(), "open")
-	inside, file, fresh := filepath.Join(open, "inside"), filepath.Join(open, "file"), filepath.Join(open, "fresh", "one")
+	inside, file, fresh := filepath.Join(open, "inside"), filepath.Join(open, "file"), filepath.Join(open,
+		"fresh", "one")
 	if err := os.MkdirAll(inside, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -116,20 +116,48 @@ func TestSecureOrLoopback(t *testing.T) {
 		{"another loopback address", Options{RaftAddr: "127.0.0.9:9001"}, nil},
 		{"loopback of IPv6", Options{RaftAddr: "[::1]:9001"}, nil},
 		{"localhost", Options{RaftAddr: "localhost:9001"}, nil},
-		{"nothing", Options{RaftAddr: "10.0.0.5:9001"}, []string{"TLS is required: RaftAddr 10.0.0.5:9001", "clusterkit cert", "GossipKeys are required: GossipAddr 10.0.0.5:10001", "Insecure: true"}},
+		{
+			"nothing", Options{RaftAddr: "10.0.0.5:9001"}, []string{
+				"TLS is required: RaftAddr 10.0.0.5:9001", "clusterkit cert",
+				"GossipKeys are required: GossipAddr 10.0.0.5:10001", "Insecure: true",
+			},
+		},
 		{"a name", Options{RaftAddr: "db-1:9001"}, []string{"RaftAddr db-1:9001"}},
-		{"keys alone", Options{RaftAddr: "10.0.0.5:9001", GossipKeys: [][]byte{key}}, []string{"RaftAddr 10.0.0.5:9001"}},
-		{"gossip alone is exposed", Options{RaftAddr: "127.0.0.1:9001", GossipAddr: "10.0.0.5:10001"}, []string{"GossipKeys are required"}},
-		{"gossip alone is exposed, with keys", Options{RaftAddr: "127.0.0.1:9001", GossipAddr: "10.0.0.5:10001", GossipKeys: [][]byte{key}, AllowedCIDRs: []string{"127.0.0.0/8", "10.0.0.0/8"}}, nil},
-		{"gossip elsewhere", Options{RaftAddr: "10.0.0.6:9001", GossipAddr: "10.0.0.5:10001", Insecure: true}, []string{"GossipAddr 10.0.0.5:10001", "AllowedCIDRs"}},
-		{"outside the networks", Options{RaftAddr: "10.0.0.5:9001", Insecure: true, AllowedCIDRs: []string{"192.168.0.0/16"}}, []string{"outside AllowedCIDRs"}},
+		{
+			"keys alone", Options{RaftAddr: "10.0.0.5:9001", GossipKeys: [][]byte{key}},
+			[]string{"RaftAddr 10.0.0.5:9001"},
+		},
+		{
+			"gossip alone is exposed", Options{RaftAddr: "127.0.0.1:9001", GossipAddr: "10.0.0.5:10001"},
+			[]string{"GossipKeys are required"},
+		},
+		{
+			"gossip alone is exposed, with keys", Options{
+				RaftAddr: "127.0.0.1:9001", GossipAddr: "10.0.0.5:10001", GossipKeys: [][]byte{key},
+				AllowedCIDRs: []string{"127.0.0.0/8", "10.0.0.0/8"},
+			}, nil,
+		},
+		{
+			"gossip elsewhere", Options{RaftAddr: "10.0.0.6:9001", GossipAddr: "10.0.0.5:10001", Insecure: true},
+			[]string{"GossipAddr 10.0.0.5:10001", "AllowedCIDRs"},
+		},
+		{
+			"outside the networks", Options{RaftAddr: "10.0.0.5:9001", Insecure: true,
+				AllowedCIDRs: []string{"192.168.0.0/16"}}, []string{"outside AllowedCIDRs"},
+		},
 		{"a network that is none", Options{AllowedCIDRs: []string{"10.0.0.0"}}, []string{"AllowedCIDRs[0]"}},
 		{"link-local", Options{RaftAddr: "169.254.1.1:9001", Insecure: true}, []string{"link-local"}},
 		{"TLS alone", Options{RaftAddr: "10.0.0.5:9001", TLS: files}, []string{"GossipKeys are required"}},
 		{"both", Options{RaftAddr: "10.0.0.5:9001", TLS: files, GossipKeys: [][]byte{key}}, nil},
 		{"a file that is not named", Options{TLS: &TLS{CA: "ca", Cert: "cert"}}, []string{"TLS.Key is required"}},
-		{"a domain that is none", Options{TLS: &TLS{CA: "ca", Cert: "cert", Key: "key", Domain: "A b"}}, []string{"TLS.Domain"}},
-		{"an unknown mode", Options{TLS: &TLS{CA: "ca", Cert: "cert", Key: "key", HTTP: "some"}}, []string{"TLS.HTTP"}},
+		{
+			"a domain that is none", Options{TLS: &TLS{CA: "ca", Cert: "cert", Key: "key", Domain: "A b"}},
+			[]string{"TLS.Domain"},
+		},
+		{
+			"an unknown mode", Options{TLS: &TLS{CA: "ca", Cert: "cert", Key: "key", HTTP: "some"}},
+			[]string{"TLS.HTTP"},
+		},
 		{"insecure", Options{RaftAddr: "10.0.0.5:9001", Insecure: true}, nil},
 		{"a short key", Options{GossipKeys: [][]byte{key, key[:31]}}, []string{"GossipKeys[1] has 31 bytes"}},
 	} {

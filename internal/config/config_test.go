@@ -14,22 +14,28 @@ func TestDefaults(t *testing.T) {
 		in   Options
 		want Options
 	}{
-		{Options{NodeID: "node-1", HTTPAddr: ":8080"}, Options{NodeName: "Server-1", RaftAddr: "127.0.0.1:9001", GossipAddr: "127.0.0.1:10001", Bootstrap: true}},
-		{Options{NodeID: "node-2", HTTPAddr: ":8081", JoinAddr: "localhost:8080"}, Options{NodeName: "Server-2", RaftAddr: "127.0.0.1:9002", GossipAddr: "127.0.0.1:10002"}},
-		{Options{NodeID: "node-1", HTTPAddr: ":8080", JoinAddr: "localhost:8081"}, Options{NodeName: "Server-1", RaftAddr: "127.0.0.1:9001", GossipAddr: "127.0.0.1:10001"}},
-		{Options{NodeID: "alpha", HTTPAddr: "10.0.0.1:80", RaftAddr: "10.0.0.1:7000", Bootstrap: true, Insecure: true}, Options{NodeName: "alpha", RaftAddr: "10.0.0.1:7000", GossipAddr: "10.0.0.1:8000", Bootstrap: true}},
+		{Options{NodeID: "node-1", HTTPAddr: ":8080"},
+			Options{NodeName: "Server-1", RaftAddr: "127.0.0.1:9001", GossipAddr: "127.0.0.1:10001", Bootstrap: true}},
+		{Options{NodeID: "node-2", HTTPAddr: ":8081", JoinAddr: "localhost:8080"},
+			Options{NodeName: "Server-2", RaftAddr: "127.0.0.1:9002", GossipAddr: "127.0.0.1:10002"}},
+		{Options{NodeID: "node-1", HTTPAddr: ":8080", JoinAddr: "localhost:8081"},
+			Options{NodeName: "Server-1", RaftAddr: "127.0.0.1:9001", GossipAddr: "127.0.0.1:10001"}},
+		{Options{NodeID: "alpha", HTTPAddr: "10.0.0.1:80", RaftAddr: "10.0.0.1:7000", Bootstrap: true, Insecure: true},
+			Options{NodeName: "alpha", RaftAddr: "10.0.0.1:7000", GossipAddr: "10.0.0.1:8000", Bootstrap: true}},
 	} {
 		s, err := New(tc.in)
 		if err != nil {
 			t.Fatalf("%+v: %v", tc.in, err)
 		}
-		if s.NodeName != tc.want.NodeName || s.RaftAddr != tc.want.RaftAddr || s.GossipAddr != tc.want.GossipAddr || s.Bootstrap != tc.want.Bootstrap {
+		if s.NodeName != tc.want.NodeName || s.RaftAddr != tc.want.RaftAddr || s.GossipAddr != tc.want.GossipAddr ||
+			s.Bootstrap != tc.want.Bootstrap {
 			t.Errorf("%s: %q %q %q %v", tc.in.NodeID, s.NodeName, s.RaftAddr, s.GossipAddr, s.Bootstrap)
 		}
 		if s.DataDir != "./clusterkit-data" || s.Weight != 1 || s.Logger == nil || s.Clock == nil {
 			t.Errorf("%s: defaults %+v", tc.in.NodeID, s.Options)
 		}
-		if s.Cluster.ClusterName != "clusterkit-cluster" || s.Cluster.PartitionCount != 16 || s.Cluster.ReplicationFactor != 3 {
+		if s.Cluster.ClusterName != "clusterkit-cluster" || s.Cluster.PartitionCount != 16 ||
+			s.Cluster.ReplicationFactor != 3 {
 			t.Errorf("%s: %+v", tc.in.NodeID, s.Cluster)
 		}
 	}

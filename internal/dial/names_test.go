@@ -111,7 +111,8 @@ func TestNameOutlivesDNS(t *testing.T) {
 				}
 				l.dns.set(tc.takes, tc.err)
 				for range 3 {
-					if ip, took, err := l.dial(t, 20*time.Millisecond); ip != "10.0.0.2" || took > 10*time.Millisecond {
+					if ip, took, err := l.dial(t, 20*time.Millisecond); ip != "10.0.0.2" ||
+						took > 10*time.Millisecond {
 						t.Errorf("without DNS: %q after %v, %v", ip, took, err)
 					}
 				}
@@ -159,7 +160,8 @@ func TestSlowAnswerIsLearned(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		l.dns.set(-1, nil)
-		if addrs, fresh, err := l.names.Resolve(t.Context(), "db"); err != nil || fresh || len(addrs) != 1 || addrs[0].String() != "10.0.0.3" {
+		if addrs, fresh, err := l.names.Resolve(t.Context(), "db"); err != nil || fresh || len(addrs) != 1 ||
+			addrs[0].String() != "10.0.0.3" {
 			t.Errorf("later: %v, fresh %v, %v", addrs, fresh, err)
 		}
 	})
@@ -188,7 +190,8 @@ func TestFailedDialSaysWhatItWas(t *testing.T) {
 		l := newLab(t)
 		l.dns.set(-1, nil)
 		var timeout net.Error
-		if _, took, err := l.dial(t, time.Second); !errors.As(err, &timeout) || !timeout.Timeout() || took != time.Second {
+		if _, took, err := l.dial(t, time.Second); !errors.As(err, &timeout) || !timeout.Timeout() ||
+			took != time.Second {
 			t.Errorf("without DNS: %v after %v", err, took)
 		}
 		l.dns.set(0, nil, "10.0.0.9")

@@ -13,12 +13,15 @@ func TestHistory(t *testing.T) {
 	t.Parallel()
 	const most = 3
 	config := topology.Config{ClusterName: "c", PartitionCount: 4, ReplicationFactor: 1}
-	now, _ := new(topology.Topology).Apply(1, topology.Entry{Commands: []topology.Command{topology.Found{ClusterID: "c", Config: config}}})
+	now, _ := new(topology.Topology).Apply(1,
+		topology.Entry{Commands: []topology.Command{topology.Found{ClusterID: "c", Config: config}}})
 	var h history.History
 	for i := uint64(2); i < 10; i++ {
 		h.Keep(now, most)
 		h.Keep(now, most) // once more changes nothing
-		now, _ = now.Apply(i, topology.Entry{ID: fmt.Sprint(i), Commands: []topology.Command{topology.PutData{Key: "k", Value: []byte{byte(i)}}}})
+		now, _ = now.Apply(i, topology.Entry{
+			ID: fmt.Sprint(i), Commands: []topology.Command{topology.PutData{Key: "k", Value: []byte{byte(i)}}},
+		})
 	}
 	for version := uint64(1); version < 10; version++ {
 		past := h.Recall(version)

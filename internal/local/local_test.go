@@ -30,7 +30,9 @@ func node(t *testing.T, dir string) (addr string) {
 	}
 	s := &http.Server{
 		ReadHeaderTimeout: 5 * time.Second,
-		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, c)
+		},
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if local.Of(r.Context().Value(connKey{}).(net.Conn)).Proven() {
 				_, _ = io.WriteString(w, "proven")
@@ -48,13 +50,14 @@ type connKey struct{}
 // ask returns the answer to a caller that proves what it can.
 func ask(t *testing.T, addr string, prove bool) (string, error) {
 	t.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
-		if err == nil && prove {
-			err = local.Prove(ctx, conn)
-		}
-		return conn, err
-	}}}
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+			if err == nil && prove {
+				err = local.Prove(ctx, conn)
+			}
+			return conn, err
+		}}}
 	resp, err := client.Get("http://" + addr)
 	if err != nil {
 		return "", err
@@ -139,7 +142,8 @@ func passOn(t *testing.T, l net.Listener, to string) {
 func TestWhoAnswersIsProven(t *testing.T) {
 	t.Parallel()
 	for name, his := range map[string]func(file string) error{
-		"everybody reads it":            func(file string) error { return os.Chmod(file, 0o644) }, //#nosec G302 -- what is to be refused
+		//#nosec G302 -- what is to be refused
+		"everybody reads it":            func(file string) error { return os.Chmod(file, 0o644) },
 		"it belongs to another account": func(file string) error { return os.Chown(file, 65534, 65534) },
 	} {
 		dir := t.TempDir()

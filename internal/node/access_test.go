@@ -91,24 +91,32 @@ func TestStartSaysWhoMayOperate(t *testing.T) {
 	}{
 		{func(o *config.Options) { o.HTTPAddr = "127.0.0.1:8080" }, ""},
 		{func(o *config.Options) { o.HTTPAddr = "localhost:8080" }, ""},
-		{func(o *config.Options) { o.HTTPAddr = ":8080" }, "level=INFO msg=\"operations over HTTP need read access to DataDir"},
-		{func(o *config.Options) { o.HTTPAddr, o.Insecure = "10.0.0.5:8080", true }, "level=WARN msg=\"anybody who reaches HTTPAddr can operate the cluster"},
+		{func(o *config.Options) { o.HTTPAddr = ":8080" },
+			"level=INFO msg=\"operations over HTTP need read access to DataDir"},
+		{func(o *config.Options) { o.HTTPAddr, o.Insecure = "10.0.0.5:8080", true },
+			"level=WARN msg=\"anybody who reaches HTTPAddr can operate the cluster"},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = "127.0.0.1:8080", testToken }, ""},
-		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = ":8080", testToken }, "level=WARN msg=\"AuthToken crosses the network in clear"},
+		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = ":8080", testToken },
+			"level=WARN msg=\"AuthToken crosses the network in clear"},
 		{func(o *config.Options) {
-			o.HTTPAddr, o.AuthToken, o.TLS = ":8080", testToken, &config.TLS{CA: "ca", Cert: "cert", Key: "key", HTTP: config.HTTPS}
+			o.HTTPAddr, o.AuthToken, o.TLS = ":8080", testToken, &config.TLS{
+				CA: "ca", Cert: "cert", Key: "key", HTTP: config.HTTPS,
+			}
 		}, ""},
 		{func(o *config.Options) { o.HTTPAddr, o.Authorize = ":8080", ckhttp.BearerTokens(testToken) }, ""},
 	} {
 		var out bytes.Buffer
-		o := config.Options{NodeID: "node-1", HTTPAddr: "127.0.0.1:1", Logger: slog.New(slog.NewTextHandler(&out, nil))}
+		o := config.Options{
+			NodeID: "node-1", HTTPAddr: "127.0.0.1:1", Logger: slog.New(slog.NewTextHandler(&out, nil)),
+		}
 		tc.change(&o)
 		s, err := resolved(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.warnOfAccess()
-		if got := out.String(); tc.want == "" && got != "" || !strings.Contains(got, tc.want) || strings.Contains(got, testToken) {
+		if got := out.String(); tc.want == "" && got != "" || !strings.Contains(got, tc.want) ||
+			strings.Contains(got, testToken) {
 			t.Errorf("%s: %q, want %q", o.HTTPAddr, got, tc.want)
 		}
 	}

@@ -60,7 +60,8 @@ func TestAnAcknowledgementIsGivenUpAlone(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if err := s.send(ctx, []topology.Command{topology.Ack{}}); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 10*time.Millisecond {
+		if err := s.send(ctx, []topology.Command{topology.Ack{}}); !errors.Is(err, context.DeadlineExceeded) ||
+			time.Since(began) > 10*time.Millisecond {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		if err := s.send(t.Context(), []topology.Command{topology.Ack{}}); err != nil {

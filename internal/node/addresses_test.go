@@ -17,7 +17,10 @@ func TestNamesAreLookedAtWhenTheyAreDialled(t *testing.T) {
 	t.Parallel()
 	names := dial.New(dial.Machine)
 	defer names.Close()
-	s := settings{Config: &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}}, Network: machine{names: names}}
+	s := settings{
+		Config:  &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}},
+		Network: machine{names: names},
+	}
 	began := time.Now()
 	conn, err := s.towardsNodes().DialContext(t.Context(), "localhost:1")
 	if err == nil {
@@ -27,7 +30,8 @@ func TestNamesAreLookedAtWhenTheyAreDialled(t *testing.T) {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
 	s.Config = &config.Config{}
-	if _, err := s.towardsNodes().DialContext(t.Context(), "169.254.169.254:80"); err == nil || !strings.Contains(err.Error(), "AllowedCIDRs") {
+	if _, err := s.towardsNodes().DialContext(t.Context(), "169.254.169.254:80"); err == nil ||
+		!strings.Contains(err.Error(), "AllowedCIDRs") {
 		t.Errorf("the address of a cloud's metadata: %v", err)
 	}
 }

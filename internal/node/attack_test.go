@@ -57,7 +57,9 @@ type attacker struct {
 }
 
 func attackerOf(c *Node, shows *security) attacker {
-	return attacker{cluster: c.Topology().ClusterID, victim: c.member.Load().record, network: c.settings.Network, shows: shows}
+	return attacker{
+		cluster: c.Topology().ClusterID, victim: c.member.Load().record, network: c.settings.Network, shows: shows,
+	}
 }
 
 var errAttacker = errors.New("attackers do not listen")
@@ -89,7 +91,10 @@ func (a attacker) port() (*peer.Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	return peer.Listen(peer.Config{Network: a.network, Addr: net.JoinHostPort(host, "0"), ClusterID: a.cluster, Security: a.security(), Logger: slog.New(slog.DiscardHandler)})
+	return peer.Listen(peer.Config{
+		Network: a.network, Addr: net.JoinHostPort(host, "0"), ClusterID: a.cluster, Security: a.security(),
+		Logger: slog.New(slog.DiscardHandler),
+	})
 }
 
 func (a attacker) dial(ctx context.Context, kind peer.Kind) (net.Conn, error) {
@@ -115,7 +120,8 @@ func (a attacker) heard() bool {
 	})
 	defer func() { _ = n.Close() }()
 	return n.RequestVote(raft.ServerID(a.victim.UUID), raft.ServerAddress(a.victim.RaftAddr), &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("x"), Addr: []byte("y")}, Term: 1,
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("x"), Addr: []byte("y")},
+		Term:      1,
 	}, &raft.RequestVoteResponse{}) == nil
 }
 
@@ -126,8 +132,9 @@ func TestTheLogIsClosedToStrangers(t *testing.T) {
 	p, nodes := secured(t, 3, config.HTTPPlain)
 	foreign := newPKI(t)
 	for name, shows := range map[string]*security{
-		"without TLS": nil, "without a certificate": {}, "with one of another authority": by(t, foreign.issue(certs.Node, "node-1")),
-		"with a client's certificate": by(t, p.issue(certs.Client)),
+		"without TLS": nil, "without a certificate": {},
+		"with one of another authority": by(t, foreign.issue(certs.Node, "node-1")),
+		"with a client's certificate":   by(t, p.issue(certs.Client)),
 	} {
 		for _, c := range nodes {
 			if attackerOf(c, shows).heard() {
@@ -152,7 +159,8 @@ func TestWhoIsOnTheMachineOperatesNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	cordon := topology.SetIntent{Node: "node-1", Intent: topology.IntentCordon}
-	if out, err := a.client(t).Propose(ctx, a.victim.RaftAddr, topology.Entry{ID: rand.Text(), Commands: []topology.Command{cordon}}); err == nil {
+	if out, err := a.client(t).Propose(ctx, a.victim.RaftAddr,
+		topology.Entry{ID: rand.Text(), Commands: []topology.Command{cordon}}); err == nil {
 		t.Errorf("an operation: %+v", out)
 	}
 	if n := c.Topology().Node("node-1"); n.Intent != topology.IntentNone {
@@ -211,7 +219,8 @@ func speakForItself(t *testing.T, l *lab) {
 			t.Fatal(err)
 		}
 		defer func() { _ = conn.Close() }()
-		hello := fmt.Appendf(nil, `{"uuid":%q,"incarnation":%d,"want":%q,"probe":true}`, as.UUID, as.Incarnation, a.victim.UUID)
+		hello := fmt.Appendf(nil, `{"uuid":%q,"incarnation":%d,"want":%q,"probe":true}`, as.UUID, as.Incarnation,
+			a.victim.UUID)
 		if _, err := conn.Write(append([]byte{0, byte(len(hello))}, hello...)); err != nil {
 			t.Fatal(err)
 		}
@@ -232,18 +241,23 @@ func speakForItself(t *testing.T, l *lab) {
 	}
 	partition := -1
 	await(t, lead, "a partition that the victim leads", func(top *topology.Topology) bool {
-		partition = slices.IndexFunc(top.Partitions, func(p *topology.Partition) bool { return p.Primary == victim.ID })
+		partition = slices.IndexFunc(top.Partitions, func(p *topology.Partition) bool {
+			return p.Primary == victim.ID
+		})
 		return partition >= 0
 	})
 	top := lead.Topology()
 	for _, cmd := range []topology.Command{
-		topology.FailNode{Node: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation, Reason: topology.DownStopped},
+		topology.FailNode{
+			Node: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation, Reason: topology.DownStopped,
+		},
 		topology.ExpectRestart{Node: victim.ID, UUID: victim.UUID, TTL: time.Second, Anyway: true},
 		topology.MarkReplica{Partition: partition, Epoch: top.Partitions[partition].Epoch, Node: own.ID, InSync: true},
 		topology.Ack{Node: victim.ID, Incarnation: victim.Incarnation},
 		topology.TellPositions{Node: victim.ID, Incarnation: victim.Incarnation},
 	} {
-		if _, err := client.Propose(ctx, a.victim.RaftAddr, topology.Entry{ID: rand.Text(), Commands: []topology.Command{cmd}}); !errors.Is(err, topology.ErrInvalid) {
+		if _, err := client.Propose(ctx, a.victim.RaftAddr,
+			topology.Entry{ID: rand.Text(), Commands: []topology.Command{cmd}}); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("%T for another: %v", cmd, err)
 		}
 	}
@@ -256,7 +270,8 @@ func speakForItself(t *testing.T, l *lab) {
 	}) {
 		t.Fatal("gossip does not say that it is where the victim was")
 	}
-	if s, err := lead.DialStream(ctx, victim.ID, "x"); err == nil || !strings.Contains(err.Error(), "the certificate is for") {
+	if s, err := lead.DialStream(ctx, victim.ID, "x"); err == nil ||
+		!strings.Contains(err.Error(), "the certificate is for") {
 		t.Errorf("in another's place it is given %v, %v", s, err)
 	}
 }
@@ -280,7 +295,9 @@ func shutOutByGossip(t *testing.T, l *lab) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	given, err := r.store.Commit(ctx, topology.Entry{ID: rand.Text(), Commands: []topology.Command{
-		topology.FailNode{Node: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation, Reason: topology.DownSilence},
+		topology.FailNode{
+			Node: victim.ID, UUID: victim.UUID, Incarnation: victim.Incarnation, Reason: topology.DownSilence,
+		},
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -307,11 +324,15 @@ func inventNodes(t *testing.T, l *lab) {
 		client := a.client(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		_, err := client.Propose(ctx, a.victim.RaftAddr, topology.Entry{ID: rand.Text(), Commands: []topology.Command{topology.RegisterNode{Node: n}}})
+		_, err := client.Propose(ctx, a.victim.RaftAddr,
+			topology.Entry{ID: rand.Text(), Commands: []topology.Command{topology.RegisterNode{Node: n}}})
 		return err
 	}
 	invented := func(id string) topology.Node {
-		return topology.Node{ID: id, UUID: "invented-" + id, Incarnation: 1, Name: id, Weight: 1, IP: "127.0.0.1:1", RaftAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:2"}
+		return topology.Node{
+			ID: id, UUID: "invented-" + id, Incarnation: 1, Name: id, Weight: 1, IP: "127.0.0.1:1",
+			RaftAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:2",
+		}
 	}
 	elsewhere := invented("node-4")
 	elsewhere.RaftAddr = "192.0.2.1:80"
@@ -326,7 +347,10 @@ func inventNodes(t *testing.T, l *lab) {
 		{"a second one", by(t, p.issue(certs.Node)), invented("node-5"), "gossip does not see"},
 		{"a third one", by(t, p.issue(certs.Node)), invented("node-6"), "gossip does not see"},
 		{"a name that is in use", by(t, p.issue(certs.Node)), twice, "NodeID node-1 is in use"},
-		{"a name of another certificate", by(t, p.issue(certs.Node, "node-2")), invented("node-4"), "the certificate is for NodeID"},
+		{
+			"a name of another certificate", by(t, p.issue(certs.Node, "node-2")), invented("node-4"),
+			"the certificate is for NodeID",
+		},
 		{"an address of somebody else", by(t, p.issue(certs.Node)), elsewhere, "AllowedCIDRs"},
 		{"TLS handshake failed", by(t, p.issue(certs.Client)), invented("node-4"), "tls"},
 	} {

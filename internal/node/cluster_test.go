@@ -59,10 +59,13 @@ func form(t *testing.T, n int, place func(config.Options) config.Options) []*Nod
 	t.Helper()
 	nodes := []*Node{start(t, place(config.Options{NodeID: "node-1"}))}
 	for i := 2; i <= n; i++ {
-		nodes = append(nodes, start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].settings.HTTPAddr})))
+		nodes = append(nodes,
+			start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].settings.HTTPAddr})))
 	}
 	for _, c := range nodes {
-		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool { return len(top.Nodes) == n && healthy(top, min(n, 3)) && even(top) })
+		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool {
+			return len(top.Nodes) == n && healthy(top, min(n, 3)) && even(top)
+		})
 	}
 	return nodes
 }
@@ -72,7 +75,10 @@ func visitor(to *Node, security *tls.Config) *http.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return to.settings.Network.DialContext(ctx, addr)
 	}
-	return &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: security, DisableKeepAlives: true}, Timeout: patience}
+	return &http.Client{
+		Transport: &http.Transport{DialContext: dial, TLSClientConfig: security, DisableKeepAlives: true},
+		Timeout:   patience,
+	}
 }
 
 func healthy(top *topology.Topology, replicas int) bool {
@@ -146,7 +152,8 @@ func agreeAndFailOver(t *testing.T, l *lab) {
 			} else if !c.IsReplica(p) {
 				t.Errorf("%s holds no replica of %s", c.ID(), p.ID)
 			}
-			if all, rest := c.GetNodes(p), c.GetReplicas(p); len(all) != 3 || len(rest) != 2 || all[0].ID != c.GetPrimary(p).ID || all[1].ID != rest[0].ID {
+			if all, rest := c.GetNodes(p), c.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
+				all[0].ID != c.GetPrimary(p).ID || all[1].ID != rest[0].ID {
 				t.Errorf("%s: nodes %v, replicas %v", p.ID, all, rest)
 			}
 		}
@@ -190,7 +197,8 @@ func comeBack(t *testing.T, l *lab) {
 	for _, c := range []*Node{nodes[0], nodes[1], again} {
 		await(t, c, "the node to be back", func(top *topology.Topology) bool {
 			n := top.Node("node-3")
-			return n != nil && n.UUID == uuid && n.Incarnation == again.identity.Run() && n.State == topology.NodeActive && healthy(top, 3)
+			return n != nil && n.UUID == uuid && n.Incarnation == again.identity.Run() &&
+				n.State == topology.NodeActive && healthy(top, 3)
 		})
 	}
 }
@@ -221,7 +229,8 @@ func TestWhatIsRememberedIsNotClaimed(t *testing.T) {
 			t.Errorf("run %d of %d: %s is held by %v", next.run, run, p.ID, got)
 		}
 		shown := public{c}.Topology().Document("").Cluster
-		if n, is := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State; n != next.node || is != string(next.state) {
+		if n, is := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State; n != next.node ||
+			is != string(next.state) {
 			t.Errorf("run %d of %d: the node is shown as %s, the partition as %s", next.run, run, n, is)
 		}
 	}
@@ -257,7 +266,9 @@ func TestHooksMakeLearnersInSync(t *testing.T) {
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, second, "two replicas of everything", func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) })
+	await(t, second, "two replicas of everything", func(top *topology.Topology) bool {
+		return len(top.Nodes) == 2 && healthy(top, 2)
+	})
 	mu.Lock()
 	defer mu.Unlock()
 	if len(copied) != 16 || copied["partition-3"] != "node-1" {
@@ -286,17 +297,40 @@ func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
 		o    config.Options
 		want string
 	}{
-		{"another name", config.Options{NodeID: "node-2", JoinAddr: join, Config: &topology.Config{ClusterName: "x"}}, "Config.ClusterName"},
-		{"another partition count", config.Options{NodeID: "node-2", JoinAddr: join, Config: &topology.Config{PartitionCount: 64}}, "Config.PartitionCount is 64, the cluster's is 16"},
+		{
+			"another name", config.Options{
+				NodeID: "node-2", JoinAddr: join, Config: &topology.Config{ClusterName: "x"},
+			}, "Config.ClusterName",
+		},
+		{
+			"another partition count", config.Options{NodeID: "node-2", JoinAddr: join,
+				Config: &topology.Config{PartitionCount: 64}}, "Config.PartitionCount is 64, the cluster's is 16",
+		},
 		{"another hash", config.Options{NodeID: "node-2", JoinAddr: join, Hash: "md5"}, "Hash"},
 		{"neither join nor found", config.Options{NodeID: "node-2"}, "JoinAddr is empty: set JoinAddr"},
 		{"a NodeID in use", config.Options{NodeID: "node-1", JoinAddr: join}, "NodeID node-1 is in use"},
-		{"a DataDir of another cluster", config.Options{NodeID: "node-7", JoinAddr: join, DataDir: foreign}, "belongs to cluster"},
-		{"a DataDir of another node", config.Options{NodeID: "node-8", JoinAddr: join, DataDir: foreign}, "belongs to node"},
-		{"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: join, DataDir: first.settings.DataDir}, "DataDir"},
-		{"a DataDir that cannot be written", config.Options{NodeID: "node-2", JoinAddr: join, DataDir: readOnly}, "DataDir"},
+		{
+			"a DataDir of another cluster", config.Options{NodeID: "node-7", JoinAddr: join, DataDir: foreign},
+			"belongs to cluster",
+		},
+		{
+			"a DataDir of another node", config.Options{NodeID: "node-8", JoinAddr: join, DataDir: foreign},
+			"belongs to node",
+		},
+		{
+			"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: join, DataDir: first.settings.DataDir},
+			"DataDir",
+		},
+		{
+			"a DataDir that cannot be written", config.Options{NodeID: "node-2", JoinAddr: join, DataDir: readOnly},
+			"DataDir",
+		},
 		{"an HTTPAddr in use", config.Options{NodeID: "node-2", JoinAddr: join, HTTPAddr: join}, "HTTPAddr"},
-		{"a RaftAddr in use", config.Options{NodeID: "node-2", JoinAddr: join, RaftAddr: first.member.Load().record.RaftAddr}, "RaftAddr"},
+		{
+			"a RaftAddr in use", config.Options{
+				NodeID: "node-2", JoinAddr: join, RaftAddr: first.member.Load().record.RaftAddr,
+			}, "RaftAddr",
+		},
 	} {
 		c := create(t, tc.o)
 		err := c.Start()
@@ -321,7 +355,8 @@ func TestAnUnreachableSeedIsTriedForEver(t *testing.T) {
 		if _, err := c.GetPartition("k"); !errors.Is(err, ErrNotReady) {
 			t.Errorf("GetPartition: %v", err)
 		}
-		if member := c.Ready()[0]; member.OK || !strings.Contains(member.Detail, "not a member yet: JoinAddr 10.0.0.2:8080: ") {
+		if member := c.Ready()[0]; member.OK ||
+			!strings.Contains(member.Detail, "not a member yet: JoinAddr 10.0.0.2:8080: ") {
 			t.Errorf("/ready does not say what is missing: %+v", member)
 		}
 		time.Sleep(time.Hour)
@@ -371,7 +406,10 @@ func TestAStrangersClusterBindsNothing(t *testing.T) {
 		have := first.Topology().Config
 		_ = json.NewEncoder(w).Encode(ckhttp.Entrance{
 			NodeID: "node-1", ClusterID: "invented", GossipAddrs: []string{"127.0.0.1:1"}, Hash: first.Topology().Hash,
-			Config: &topology.ConfigDocument{ClusterName: have.ClusterName, PartitionCount: have.PartitionCount, ReplicationFactor: have.ReplicationFactor},
+			Config: &topology.ConfigDocument{
+				ClusterName: have.ClusterName, PartitionCount: have.PartitionCount,
+				ReplicationFactor: have.ReplicationFactor,
+			},
 		})
 	}))
 	defer stranger.Close()
@@ -401,7 +439,9 @@ func goBack(t *testing.T, l *lab) {
 	}
 	o.JoinAddr = anew.settings.HTTPAddr
 	again := start(t, o)
-	await(t, again, "its own cluster", func(top *topology.Topology) bool { return healthy(top, 3) && again.member.Load().registered(top) })
+	await(t, again, "its own cluster", func(top *topology.Topology) bool {
+		return healthy(top, 3) && again.member.Load().registered(top)
+	})
 	if len(anew.Topology().Nodes) != 1 {
 		t.Error("it has joined the new cluster")
 	}
@@ -446,7 +486,8 @@ func TestHTTPShowsWhatTheNodeKnows(t *testing.T) {
 		return resp.StatusCode
 	}
 	var d topology.Document
-	if code := get("/cluster", &d); code != 200 || d.Cluster.Nodes[0].Services["kv"] != "127.0.0.1:7000" || d.HashConfig.Algorithm != "xxhash64" || d.HashConfig.Modulo != 16 {
+	if code := get("/cluster", &d); code != 200 || d.Cluster.Nodes[0].Services["kv"] != "127.0.0.1:7000" ||
+		d.HashConfig.Algorithm != "xxhash64" || d.HashConfig.Modulo != 16 {
 		t.Errorf("/cluster: %d %+v", code, d)
 	}
 	var leader map[string]any

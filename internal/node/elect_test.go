@@ -39,32 +39,56 @@ func TestElector(t *testing.T) {
 	for name, looks := range map[string][]look{
 		"a sound leader": {{0, "a", members(nil), electWait, 0, false}},
 		"nobody yet": {
-			{0, "", members(nil), electWait, vacancy + electStagger, false}, {vacancy, "", members(nil), electWait, electStagger, false},
+			{0, "", members(nil), electWait, vacancy + electStagger, false},
+			{vacancy, "", members(nil), electWait, electStagger, false},
 			{vacancy + electStagger, "", members(nil), electPreVote, vacantAgain + electStagger, false},
 		},
 		"nobody yet, and a majority comes late": {
-			{0, "", deaf, electWait, 0, false}, {time.Hour, "", members(nil), electWait, vacancy + electStagger, false},
+			{0, "", deaf, electWait, 0, false},
+			{time.Hour, "", members(nil), electWait, vacancy + electStagger, false},
 			{time.Hour + vacancy + electStagger, "", members(nil), electPreVote, vacantAgain + electStagger, false},
 		},
-		"a leader makes itself known": {{0, "", members(nil), electWait, vacancy + electStagger, false}, {ms, "c", members(nil), electWait, 0, false}, {time.Hour, "c", members(nil), electWait, 0, false}},
-		"a crash":                     {{0, "a", only("a", crash), electCampaign, 5 * electStagger, false}},
-		"a lost election":             {{0, "a", only("a", crash), electCampaign, 5 * electStagger, false}, {50 * ms, "", only("a", crash), electWait, vacancy, false}, {time.Second, "", only("a", crash), electPreVote, vacantAgain, false}},
+		"a leader makes itself known": {
+			{0, "", members(nil), electWait, vacancy + electStagger, false},
+			{ms, "c", members(nil), electWait, 0, false}, {time.Hour, "c", members(nil), electWait, 0, false},
+		},
+		"a crash": {{0, "a", only("a", crash), electCampaign, 5 * electStagger, false}},
+		"a lost election": {
+			{0, "a", only("a", crash), electCampaign, 5 * electStagger, false},
+			{50 * ms, "", only("a", crash), electWait, vacancy, false},
+			{time.Second, "", only("a", crash), electPreVote, vacantAgain, false},
+		},
 		"its turn comes": {
-			{0, "e", only("e", crash), electWait, electStagger, false}, {electStagger, "e", only("e", crash), electCampaign, 6 * electStagger, false},
+			{0, "e", only("e", crash), electWait, electStagger, false},
+			{electStagger, "e", only("e", crash), electCampaign, 6 * electStagger, false},
 		},
 		"silence on gossip alone":             {{0, "a", only("a", silence), electWait, 0, false}},
 		"silence on gossip and of its leases": {{0, "a", only("a", silence), electPreVote, preVoteAgain, true}},
 		"a restart that nobody saw": {
 			{0, "a", members(nil), electWait, 0, false}, {ms, "e", members(nil), electWait, electStagger, true},
-			{ms + electStagger, "e", members(nil), electPreVote, preVoteAgain, true}, {2 * time.Second, "c", members(nil), electWait, 0, false},
+			{ms + electStagger, "e", members(nil), electPreVote, preVoteAgain, true},
+			{2 * time.Second, "c", members(nil), electWait, 0, false},
 		},
-		"a leader that hangs":                     {{0, "a", members(nil), electPreVote, preVoteAgain, true}, {preVoteAgain, "a", members(nil), electWait, 0, false}},
-		"a leader that hangs, and its turn":       {{0, "e", members(nil), electWait, electStagger, true}, {electStagger, "e", members(nil), electPreVote, preVoteAgain, true}},
+		"a leader that hangs": {{0, "a", members(nil), electPreVote, preVoteAgain, true},
+			{preVoteAgain, "a", members(nil), electWait, 0, false}},
+		"a leader that hangs, and its turn": {{0, "e", members(nil), electWait, electStagger, true},
+			{electStagger, "e", members(nil), electPreVote, preVoteAgain, true}},
 		"a node that hears nobody, and no leader": {{0, "a", deaf, electWait, 0, true}},
 		"a node that hears nobody":                {{0, "a", deaf, electWait, 0, false}},
-		"deposed, and another one wins":           {{0, "b", members(nil), electWait, 0, false}, {50 * ms, "", members(nil), electWait, vacancy + electStagger, false}, {100 * ms, "c", members(nil), electWait, 0, false}, {time.Second, "", members(nil), electWait, vacancy + electStagger, false}},
-		"deposed by nobody":                       {{0, "b", members(nil), electWait, 0, false}, {50 * ms, "", members(nil), electWait, vacancy + electStagger, false}, {350 * ms, "", members(nil), electPreVote, vacantAgain + electStagger, false}},
-		"deposed where no majority is":            {{0, "b", deaf, electWait, 0, false}, {50 * ms, "", deaf, electWait, 0, false}, {250 * ms, "", deaf, electWait, 0, false}},
+		"deposed, and another one wins": {
+			{0, "b", members(nil), electWait, 0, false},
+			{50 * ms, "", members(nil), electWait, vacancy + electStagger, false},
+			{100 * ms, "c", members(nil), electWait, 0, false},
+			{time.Second, "", members(nil), electWait, vacancy + electStagger, false},
+		},
+		"deposed by nobody": {
+			{0, "b", members(nil), electWait, 0, false}, {50 * ms, "", members(nil), electWait, vacancy +
+				electStagger, false}, {350 * ms, "", members(nil), electPreVote, vacantAgain + electStagger, false},
+		},
+		"deposed where no majority is": {
+			{0, "b", deaf, electWait, 0, false}, {50 * ms, "", deaf, electWait, 0, false},
+			{250 * ms, "", deaf, electWait, 0, false},
+		},
 	} {
 		e := elector{self: "b"}
 		start := time.Now()

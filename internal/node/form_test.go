@@ -25,10 +25,14 @@ func founderWithoutDisk(t *testing.T, l *lab) {
 	members := []string{"node-1=10.0.0.1:8080", "node-2=10.0.0.2:8080", "node-3=10.0.0.3:8080"}
 	options := make([]config.Options, len(members))
 	for i := range options {
-		options[i] = l.place(config.Options{NodeID: fmt.Sprintf("node-%d", i+1), InitialMembers: members, DataDir: t.TempDir()})
+		options[i] = l.place(config.Options{
+			NodeID: fmt.Sprintf("node-%d", i+1), InitialMembers: members, DataDir: t.TempDir(),
+		})
 	}
 	nodes := startAll(t, options)
-	await(t, nodes[0], "three nodes", func(top *topology.Topology) bool { return len(top.Nodes) == 3 && healthy(top, 3) })
+	await(t, nodes[0], "three nodes", func(top *topology.Topology) bool {
+		return len(top.Nodes) == 3 && healthy(top, 3)
+	})
 	id := nodes[0].Topology().ClusterID
 	// Whoever stops last may have taken writes alone: then its disk must not be the lost one.
 	_ = nodes[0].Stop()
@@ -40,7 +44,9 @@ func founderWithoutDisk(t *testing.T, l *lab) {
 	options[0].DataDir = t.TempDir()
 	nodes = startAll(t, options)
 	for _, c := range nodes {
-		await(t, c, "the old cluster", func(top *topology.Topology) bool { return top.ClusterID == id && healthy(top, 3) })
+		await(t, c, "the old cluster", func(top *topology.Topology) bool {
+			return top.ClusterID == id && healthy(top, 3)
+		})
 	}
 }
 
@@ -81,7 +87,10 @@ func TestAnUnknownAnswerIsNoNo(t *testing.T) {
 			}
 			_, _ = w.Write([]byte(c.identity))
 		}))
-		kit := create(t, config.Options{NodeID: "node-1", InitialMembers: []string{"node-1=127.0.0.1:1", "node-2=" + s.Listener.Addr().String()}, RaftAddr: "127.0.0.1:0"})
+		kit := create(t, config.Options{
+			NodeID: "node-1", InitialMembers: []string{"node-1=127.0.0.1:1", "node-2=" + s.Listener.Addr().String()},
+			RaftAddr: "127.0.0.1:0",
+		})
 		w, err := kit.enterInitial(t.Context())
 		if c.fresh != (err == nil && w.bootstrap) {
 			t.Errorf("%s: founds %v: %v", c.name, w.bootstrap, err)
@@ -105,7 +114,11 @@ func TestOneNameForAll(t *testing.T) { virtual(t, oneName) }
 func oneName(t *testing.T, l *lab) {
 	l.start(t, config.Options{NodeID: "node-1"})
 	o := l.place(config.Options{NodeID: "node-2", JoinAddr: "members.example:8080"})
-	o.Network = headless{o.Network, []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.9"), netip.MustParseAddr("10.0.0.1")}}
+	o.Network = headless{
+		o.Network, []netip.Addr{
+			netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.9"), netip.MustParseAddr("10.0.0.1"),
+		},
+	}
 	c := start(t, o)
 	await(t, c, "two nodes", func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) })
 	c = l.start(t, config.Options{NodeID: "node-3", JoinAddr: "10.0.0.9:8080,10.0.0.3:8080,10.0.0.2:8080"})
@@ -122,7 +135,9 @@ func youngerYields(t *testing.T, l *lab) {
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, nodes[1], "node-1 to be down", func(top *topology.Topology) bool { return top.Node("node-1").State == topology.NodeDown })
+	await(t, nodes[1], "node-1 to be down", func(top *topology.Topology) bool {
+		return top.Node("node-1").State == topology.NodeDown
+	})
 	l.network.Isolate("10.0.0.1")
 	o.DataDir = t.TempDir()
 	second := start(t, o)

@@ -22,20 +22,31 @@ import (
 // goes on. What it commits stays: one input meets what others have left.
 func FuzzHTTP(f *testing.F) {
 	for _, s := range []string{
-		"GET /cluster", "GET /cluster?version=1&wait=5ms", "GET /nodes?offset=1&limit=1", "GET /nodes/node-1", "GET /nodes/node-1/drain", "GET /nodes/node-1/safe-to-stop",
-		"GET /partitions", "GET /partitions/stats", "GET /partitions/key?key=k", "GET /rebalance", "GET /data", "GET /data?key=k", "GET /consensus/leader", "GET /consensus/stats",
-		"GET /health", "GET /health/detailed", "GET /ready", "GET /events?from=2", "GET /metrics", "GET /openapi.yaml", "GET /ui", "GET /",
-		"POST /nodes/node-1/cordon", "POST /nodes/node-1/uncordon", "POST /nodes/node-1/drain", "POST /nodes/node-1/undrain", "POST /nodes/node-1/leave", "POST /nodes/node-1/remove {\"force\":true}",
-		"POST /nodes/node-1/restart-intent {\"ttl\":\"2m\"}", "POST /nodes/node-1/weight {\"weight\":3}", "POST /partitions/partition-0/move {\"to\":\"node-1\"}", "POST /partitions/partition-99/move {\"to\":\"node-2\"}",
-		"POST /partitions/partition-0/reset {\"node\":\"node-1\"}", "POST /rebalance", "POST /rebalance/pause {\"ttl\":\"1s\",\"reason\":\"a test\"}", "POST /rebalance/resume",
-		"POST /rebalance/plan {\"add\":[{\"id\":\"n\",\"weight\":2}],\"remove\":[\"node-1\"]}", "POST /data?key=k value", "POST /data/delete?key=k", "POST /data/delete?key=%ff",
+		"GET /cluster", "GET /cluster?version=1&wait=5ms", "GET /nodes?offset=1&limit=1", "GET /nodes/node-1",
+		"GET /nodes/node-1/drain", "GET /nodes/node-1/safe-to-stop",
+		"GET /partitions", "GET /partitions/stats", "GET /partitions/key?key=k", "GET /rebalance", "GET /data",
+		"GET /data?key=k", "GET /consensus/leader", "GET /consensus/stats",
+		"GET /health", "GET /health/detailed", "GET /ready", "GET /events?from=2", "GET /metrics", "GET /openapi.yaml",
+		"GET /ui", "GET /",
+		"POST /nodes/node-1/cordon", "POST /nodes/node-1/uncordon", "POST /nodes/node-1/drain",
+		"POST /nodes/node-1/undrain", "POST /nodes/node-1/leave", "POST /nodes/node-1/remove {\"force\":true}",
+		"POST /nodes/node-1/restart-intent {\"ttl\":\"2m\"}", "POST /nodes/node-1/weight {\"weight\":3}",
+		"POST /partitions/partition-0/move {\"to\":\"node-1\"}",
+		"POST /partitions/partition-99/move {\"to\":\"node-2\"}",
+		"POST /partitions/partition-0/reset {\"node\":\"node-1\"}", "POST /rebalance",
+		"POST /rebalance/pause {\"ttl\":\"1s\",\"reason\":\"a test\"}", "POST /rebalance/resume",
+		"POST /rebalance/plan {\"add\":[{\"id\":\"n\",\"weight\":2}],\"remove\":[\"node-1\"]}",
+		"POST /data?key=k value", "POST /data/delete?key=k", "POST /data/delete?key=%ff",
 	} {
 		method, rest, _ := strings.Cut(s, " ")
 		target, body, _ := strings.Cut(rest, " ")
 		path, query, _ := strings.Cut(target, "?")
 		f.Add(method, path, query, body)
 	}
-	c, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: fuzz.Dir(f), Profile: config.ProfileLocal, Logger: slog.New(slog.DiscardHandler)})
+	c, err := newNode(config.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: fuzz.Dir(f), Profile: config.ProfileLocal,
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -72,7 +83,8 @@ func FuzzHTTP(f *testing.F) {
 		case w.Code < 200 || w.Code == http.StatusInternalServerError:
 			t.Errorf("%s %q?%q %q: %d %s", method, path, query, body, w.Code, w.Body)
 		case w.Code >= 400:
-			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || e.Ready == nil && (e.Error == nil || e.Error.Code == "" || e.Error.Message == "") {
+			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil ||
+				e.Ready == nil && (e.Error == nil || e.Error.Code == "" || e.Error.Message == "") {
 				t.Errorf("%s %q?%q %q: %d without an error: %s", method, path, query, body, w.Code, w.Body)
 			}
 		}
@@ -110,7 +122,8 @@ func FuzzJoin(f *testing.F) {
 	const member = `{"node_id":"node-1","cluster_id":"c-1","gossip_addrs":["10.0.0.1:9"],"config":{"cluster_name":"default","partition_count":16,"replication_factor":3},"hash":"xxhash64"}`
 	f.Add(ok + member)
 	for old, changed := range map[string]string{
-		"c-1": "../../c", `"c-1"`: `"` + strings.Repeat("c", 300) + `"`, "16": "-1", "xxhash64": "sha1", "default": strings.Repeat("name", 40),
+		"c-1": "../../c", `"c-1"`: `"` + strings.Repeat("c", 300) + `"`, "16": "-1", "xxhash64": "sha1",
+		"default":    strings.Repeat("name", 40),
 		"10.0.0.1:9": "nowhere", `["10.0.0.1:9"]`: "null", `"config"`: `"x"`, "node-1": "",
 	} {
 		f.Add(ok + strings.Replace(member, old, changed, 1))
@@ -122,7 +135,10 @@ func FuzzJoin(f *testing.F) {
 	f.Add("SSH-2.0-x\r\n")
 	f.Fuzz(func(t *testing.T, answer string) {
 		member := answering{answer: answer}
-		c, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: "unused", Network: member, AuthToken: "t0ken-t0ken-t0ken", Logger: slog.New(slog.DiscardHandler)})
+		c, err := newNode(config.Options{
+			NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: "unused", Network: member,
+			AuthToken: "t0ken-t0ken-t0ken", Logger: slog.New(slog.DiscardHandler),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,5 +155,6 @@ func FuzzJoin(f *testing.F) {
 
 // printableID reports whether a file can have this name.
 func printableID(s string) bool {
-	return s != "" && len(s) <= 64 && strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == ""
+	return s != "" && len(s) <= 64 &&
+		strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == ""
 }

@@ -67,7 +67,9 @@ func staysOut(t *testing.T, l *lab) {
 		t.Fatal(err)
 	}
 	start(t, o)
-	await(t, nodes[0], "three nodes", func(top *topology.Topology) bool { return len(top.Nodes) == 3 && healthy(top, 3) })
+	await(t, nodes[0], "three nodes", func(top *topology.Topology) bool {
+		return len(top.Nodes) == 3 && healthy(top, 3)
+	})
 }
 
 // TestWhoEndsWhileItLeavesStaysOut: the others take its record away meanwhile, and it
@@ -78,7 +80,8 @@ func endsWhileLeaving(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 3)
 	o := optionsOf(nodes[2])
 	o.JoinAddr = nodes[0].settings.HTTPAddr
-	if err := nodes[0].Operate(t.Context(), topology.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
+	if err := nodes[0].Operate(t.Context(),
+		topology.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
 		t.Fatal(err)
 	}
 	await(t, nodes[2], "node-3 to be empty", func(top *topology.Topology) bool { return !top.Holds("node-3") })
@@ -152,8 +155,12 @@ func removedWhileCutOff(t *testing.T, l *lab) {
 	}
 	time.Sleep(10 * time.Second)
 	l.network.Heal()
-	await(t, nodes[0], "node-4 to be back", func(top *topology.Topology) bool { return top.Active("node-4") && healthy(top, 3) })
-	await(t, nodes[3], "a map of today", func(top *topology.Topology) bool { return top.Version >= nodes[0].Topology().Version })
+	await(t, nodes[0], "node-4 to be back", func(top *topology.Topology) bool {
+		return top.Active("node-4") && healthy(top, 3)
+	})
+	await(t, nodes[3], "a map of today", func(top *topology.Topology) bool {
+		return top.Version >= nodes[0].Topology().Version
+	})
 	if err := nodes[3].Operate(ctx, topology.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Error(err)
 	}

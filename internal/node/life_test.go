@@ -141,7 +141,8 @@ func TestNothingIsLeftOfAStoppedNode(t *testing.T) {
 	}
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	t.Errorf("%d rounds later: %d files instead of %d, %d goroutines instead of %d\n%s", rounds, fdsNow, fds, goroutinesNow, goroutines, stacks)
+	t.Errorf("%d rounds later: %d files instead of %d, %d goroutines instead of %d\n%s",
+		rounds, fdsNow, fds, goroutinesNow, goroutines, stacks)
 }
 
 // open counts this process's open files.

@@ -68,7 +68,8 @@ func TestTheSameLineComesOnce(t *testing.T) {
 			dead.Warn("no answer", "from", fmt.Sprintf("10.0.0.1:%d", 40000+i), "after", time.Duration(i))
 			time.Sleep(time.Second)
 		}
-		if got := said.String(); lines() != 4 || !strings.Contains(got, "repeated=59") || !strings.Contains(got, "repeated=119") {
+		if got := said.String(); lines() != 4 || !strings.Contains(got, "repeated=59") ||
+			!strings.Contains(got, "repeated=119") {
 			t.Errorf("ten minutes of one line: %s", got)
 		}
 		said.Reset()

@@ -19,12 +19,24 @@ func looking(tb testing.TB, partitions int) *Node {
 	apply := func(index uint64, cmds ...topology.Command) {
 		top, _ = top.Apply(index, topology.Entry{Commands: cmds})
 	}
-	apply(1, topology.Found{ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3}, Hash: "xxhash64"})
+	apply(1, topology.Found{
+		ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
+		Hash: "xxhash64",
+	})
 	for i := 1; i <= 3; i++ {
-		apply(uint64(i+1), topology.RegisterNode{Node: topology.Node{ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprint(i), Incarnation: 1, IP: "a:1", RaftAddr: fmt.Sprintf("a:%d", i), GossipAddr: "a:3"}})
+		apply(uint64(i+1), topology.RegisterNode{
+			Node: topology.Node{
+				ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprint(i), Incarnation: 1, IP: "a:1",
+				RaftAddr: fmt.Sprintf("a:%d", i), GossipAddr: "a:3",
+			},
+		})
 	}
 	for i := range partitions {
-		apply(uint64(i+5), topology.Place{Partition: i, Replicas: []string{fmt.Sprintf("node-%d", i%3+1), fmt.Sprintf("node-%d", (i+1)%3+1), fmt.Sprintf("node-%d", (i+2)%3+1)}})
+		apply(uint64(i+5), topology.Place{
+			Partition: i, Replicas: []string{
+				fmt.Sprintf("node-%d", i%3+1), fmt.Sprintf("node-%d", (i+1)%3+1), fmt.Sprintf("node-%d", (i+2)%3+1),
+			},
+		})
 	}
 	c, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
 	if err != nil {
@@ -66,7 +78,8 @@ func TestLookupsOfNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range []*topology.Partition{nil, {Index: 3}, {Index: -1}} {
-		if c.GetPrimary(p) != nil || c.GetReplicas(p) != nil || c.GetNodes(p) != nil || c.IsPrimary(p) || c.IsReplica(p) {
+		if c.GetPrimary(p) != nil || c.GetReplicas(p) != nil || c.GetNodes(p) != nil || c.IsPrimary(p) ||
+			c.IsReplica(p) {
 			t.Errorf("%+v: found something in nothing", p)
 		}
 	}
@@ -80,7 +93,10 @@ func TestARevokedPrimaryIsNone(t *testing.T) {
 	top := prev.topology
 	p := top.Partitions[0]
 	top, _ = top.Apply(100, topology.Entry{Commands: []topology.Command{
-		topology.Ack{Partition: 0, Node: "node-2", Incarnation: 1, Session: p.Replica("node-2").Session, Step: topology.AckCopied},
+		topology.Ack{
+			Partition: 0, Node: "node-2", Incarnation: 1, Session: p.Replica("node-2").Session,
+			Step: topology.AckCopied,
+		},
 	}})
 	if !c.IsPrimary(p) {
 		t.Fatal("node-1 should lead partition-0")
@@ -108,7 +124,8 @@ func TestARevokedPrimaryIsNone(t *testing.T) {
 // is looked at in every call.
 func benchmarkOwned(b *testing.B) {
 	c, err := newNode(config.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: b.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: b.TempDir(),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		b.Fatal(err)

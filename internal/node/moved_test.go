@@ -109,9 +109,12 @@ func crashAtNewAddresses(t *testing.T, l *lab) {
 	}
 	l.network.Host(host(t, nodes[2])).Crash()
 	for _, c := range nodes[:2] {
-		await(t, c, "the death", func(top *topology.Topology) bool { return top.Node("node-3").State == topology.NodeDown })
+		await(t, c, "the death", func(top *topology.Topology) bool {
+			return top.Node("node-3").State == topology.NodeDown
+		})
 		if n := c.Topology().Node("node-3"); n.Reason != topology.DownCrash {
-			t.Errorf("%s has node-3 down for %s: the witnesses' reports went to addresses of the past", c.ID(), n.Reason)
+			t.Errorf("%s has node-3 down for %s: the witnesses' reports went to addresses of the past",
+				c.ID(), n.Reason)
 		}
 	}
 }

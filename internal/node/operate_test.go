@@ -22,7 +22,10 @@ import (
 // answer that there is none to drain to.
 func TestANodeThatHasNotEnteredSaysSo(t *testing.T) {
 	t.Parallel()
-	c, err := newNode(config.Options{NodeID: "node-2", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", JoinAddr: "127.0.0.1:1", DataDir: t.TempDir()})
+	c, err := newNode(config.Options{
+		NodeID: "node-2", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", JoinAddr: "127.0.0.1:1",
+		DataDir: t.TempDir(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +33,8 @@ func TestANodeThatHasNotEnteredSaysSo(t *testing.T) {
 		t.Errorf("Drain: got %v, want %v", err, ErrNotReady)
 	}
 	for _, intent := range []topology.NodeIntent{topology.IntentDrain, topology.IntentLeave} {
-		if err := c.Operate(t.Context(), topology.SetIntent{Node: "node-1", Intent: intent}); !errors.Is(err, topology.ErrUnavailable) {
+		if err := c.Operate(t.Context(), topology.SetIntent{Node: "node-1", Intent: intent}); !errors.Is(err,
+			topology.ErrUnavailable) {
 			t.Errorf("over HTTP: got %v, want %v", err, topology.ErrUnavailable)
 		}
 	}
@@ -61,18 +65,24 @@ func operations(t *testing.T, l *lab) {
 		return top.Loads()["node-3"].Replicas == 12 && healthy(top, 3) && even(top)
 	})
 
-	check(nodes[2].Operate(ctx, topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "the test moves things itself"}}))
+	check(nodes[2].Operate(ctx, topology.PauseMoves{
+		Pause: topology.Pause{Reason: topology.PauseOperator, Note: "the test moves things itself"},
+	}))
 	p := nodes[0].Topology().Partitions[0]
 	to := p.Replicas[slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })].Node
 	check(nodes[3].MovePartition(ctx, p.ID, "", to))
-	await(t, nodes[0], to+" to lead "+p.ID, func(top *topology.Topology) bool { return top.Partitions[0].Primary == to })
+	await(t, nodes[0], to+" to lead "+p.ID, func(top *topology.Topology) bool {
+		return top.Partitions[0].Primary == to
+	})
 	if err := nodes[3].MovePartition(ctx, "partition-99", "", to); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("a partition that does not exist: %v", err)
 	}
-	if err := nodes[3].Operate(ctx, topology.SetIntent{Node: "node-9", Intent: topology.IntentCordon}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "no such node") {
+	if err := nodes[3].Operate(ctx, topology.SetIntent{Node: "node-9", Intent: topology.IntentCordon}); !errors.Is(err,
+		topology.ErrInvalid) || !strings.Contains(err.Error(), "no such node") {
 		t.Errorf("a node that does not exist: %v", err)
 	}
-	if err := nodes[3].Operate(ctx, topology.RemoveNode{Node: "node-2", Force: true}); !errors.Is(err, topology.ErrInvalid) {
+	if err := nodes[3].Operate(ctx, topology.RemoveNode{Node: "node-2", Force: true}); !errors.Is(err,
+		topology.ErrInvalid) {
 		t.Errorf("an active node was removed: %v", err)
 	}
 	check(nodes[1].Operate(ctx, topology.ResumeMoves{}))
@@ -95,7 +105,9 @@ func operations(t *testing.T, l *lab) {
 	if err := nodes[3].Err(); !errors.Is(err, ErrLeft) {
 		t.Errorf("a node that left ends with %v", err)
 	}
-	await(t, nodes[0], "node-4 to be forgotten", func(top *topology.Topology) bool { return top.Node("node-4") == nil && healthy(top, 3) })
+	await(t, nodes[0], "node-4 to be forgotten", func(top *topology.Topology) bool {
+		return top.Node("node-4") == nil && healthy(top, 3)
+	})
 }
 
 // TestTheLeaderCanLeave: it hands over first.
@@ -109,7 +121,9 @@ func leaderLeaves(t *testing.T, l *lab) {
 		t.Fatal(err)
 	}
 	for _, c := range nodes[1:] {
-		await(t, c, "two nodes to be left", func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) })
+		await(t, c, "two nodes to be left", func(top *topology.Topology) bool {
+			return len(top.Nodes) == 2 && healthy(top, 2)
+		})
 	}
 	if err := nodes[1].Operate(ctx, topology.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Errorf("the two cannot commit any more: %v", err)
@@ -128,7 +142,8 @@ func ownershipEnds(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if err := nodes[0].Operate(ctx, topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: ""}}); err != nil {
+	if err := nodes[0].Operate(ctx,
+		topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: ""}}); err != nil {
 		t.Fatal(err)
 	}
 	p := nodes[0].Topology().Partitions[0]
@@ -208,10 +223,12 @@ func compareAndSet(ctx context.Context, t *testing.T, nodes []*Node) {
 			return top.Datum("count").Value[0] == byte(rounds*len(nodes))
 		})
 	}
-	if err := nodes[0].Operate(ctx, topology.PutData{Key: "count", If: new(uint64)}); !errors.Is(err, topology.ErrConflict) {
+	if err := nodes[0].Operate(ctx, topology.PutData{Key: "count", If: new(uint64)}); !errors.Is(err,
+		topology.ErrConflict) {
 		t.Errorf("a key that exists: %v", err)
 	}
-	if err := nodes[0].Operate(ctx, topology.PutData{Key: "absent", If: new(uint64(5))}); !errors.Is(err, topology.ErrConflict) {
+	if err := nodes[0].Operate(ctx, topology.PutData{Key: "absent", If: new(uint64(5))}); !errors.Is(err,
+		topology.ErrConflict) {
 		t.Errorf("a key that does not exist: %v", err)
 	}
 }
@@ -257,7 +274,8 @@ func customData(t *testing.T, l *lab) {
 	if err := nodes[0].Operate(ctx, topology.PutData{Key: ""}); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("no key: %v", err)
 	}
-	if err := nodes[0].Operate(ctx, topology.PutData{Key: "k", Value: make([]byte, topology.MaxDataValue+1)}); !errors.Is(err, topology.ErrInvalid) {
+	if err := nodes[0].Operate(ctx, topology.PutData{Key: "k", Value: make([]byte,
+		topology.MaxDataValue+1)}); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("too large: %v", err)
 	}
 	for range 2 {
@@ -286,7 +304,9 @@ func lifecycle(t *testing.T, l *lab) {
 		hooks.On(c.lifecycle, func(e hooks.NodeLeave) { note("leave " + e.Node.ID + " " + e.Reason) })
 		hooks.On(c.lifecycle, func(e hooks.NodeRejoin) { note("rejoin " + e.Node.ID) })
 		hooks.On(c.lifecycle, func(e hooks.NodeJoin) { note("join " + e.Node.ID) })
-		hooks.On(c.lifecycle, func(e hooks.HealthChange) { note(string(e.Before.Status) + " to " + string(e.After.Status)) })
+		hooks.On(c.lifecycle, func(e hooks.HealthChange) {
+			note(string(e.Before.Status) + " to " + string(e.After.Status))
+		})
 	}
 	o, addr := optionsOf(nodes[2]), nodes[0].settings.HTTPAddr
 	if err := nodes[2].Stop(); err != nil {
@@ -296,7 +316,9 @@ func lifecycle(t *testing.T, l *lab) {
 	o.JoinAddr = addr
 	start(t, o)
 	l.start(t, config.Options{NodeID: "node-4", JoinAddr: addr})
-	want := []string{"leave node-3 stopped", "rejoin node-3", "join node-4", "healthy to degraded", "degraded to healthy"}
+	want := []string{
+		"leave node-3 stopped", "rejoin node-3", "join node-4", "healthy to degraded", "degraded to healthy",
+	}
 	deadline := time.After(patience)
 	for _, c := range nodes[:2] {
 		for {

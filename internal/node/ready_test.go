@@ -14,7 +14,8 @@ func TestWhatReadinessWaitsFor(t *testing.T) {
 	top := &topology.Topology{
 		Config: topology.Config{PartitionCount: 1, ReplicationFactor: 2},
 		Nodes: []*topology.Node{
-			{ID: "back", State: topology.NodeActive}, {ID: "lost", State: topology.NodeDown}, {ID: "new", State: topology.NodeActive},
+			{ID: "back", State: topology.NodeActive}, {ID: "lost", State: topology.NodeDown},
+			{ID: "new", State: topology.NodeActive},
 		},
 		Partitions: []*topology.Partition{{ID: "partition-0", Primary: "back", Replicas: []topology.Replica{
 			{Node: "back", State: topology.ReplicaInSync}, {Node: "lost", State: topology.ReplicaInSync},
@@ -26,7 +27,8 @@ func TestWhatReadinessWaitsFor(t *testing.T) {
 	if unsettled(top, "new", true) == "" {
 		t.Error("a new node is ready while a partition has a single live copy")
 	}
-	top.Partitions[0].Replicas = append(top.Partitions[0].Replicas, topology.Replica{Node: "new", State: topology.ReplicaLearner})
+	top.Partitions[0].Replicas = append(top.Partitions[0].Replicas,
+		topology.Replica{Node: "new", State: topology.ReplicaLearner})
 	if unsettled(top, "new", false) == "" {
 		t.Error("a node is ready while it copies")
 	}

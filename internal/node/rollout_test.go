@@ -125,7 +125,8 @@ func roll(t *testing.T, nodes []*Node, what string, change func(*config.Options)
 		}
 		for _, c := range nodes {
 			await(t, c, o.NodeID+" to be back with "+what, func(top *topology.Topology) bool {
-				return top.Node(o.NodeID).State == topology.NodeActive && top.Node(o.NodeID).StateIndex != before[o.NodeID] && healthy(top, 3)
+				return top.Node(o.NodeID).State == topology.NodeActive &&
+					top.Node(o.NodeID).StateIndex != before[o.NodeID] && healthy(top, 3)
 			})
 		}
 		time.Sleep(12 * time.Second) // operators take their time, and nodes that miss others look for them

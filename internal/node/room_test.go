@@ -53,6 +53,8 @@ func choke(t *testing.T, l *lab, leads bool) {
 	}
 	l.network.Heal()
 	for _, c := range nodes {
-		await(t, c, "it to be back", func(top *topology.Topology) bool { return top.Node(id).State == topology.NodeActive })
+		await(t, c, "it to be back", func(top *topology.Topology) bool {
+			return top.Node(id).State == topology.NodeActive
+		})
 	}
 }

@@ -38,7 +38,9 @@ func newPKI(t *testing.T) *pki {
 // issue makes a certificate.
 func (p *pki) issue(role certs.Role, ids ...string) certs.Pair {
 	p.t.Helper()
-	pair, err := p.ca.Issue(certs.Request{Role: role, Domain: certs.DefaultDomain, NodeIDs: ids, From: time.Now(), For: time.Hour})
+	pair, err := p.ca.Issue(certs.Request{
+		Role: role, Domain: certs.DefaultDomain, NodeIDs: ids, From: time.Now(), For: time.Hour,
+	})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -52,7 +54,10 @@ func (p *pki) files(pair certs.Pair) *config.TLS {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	out := &config.TLS{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem")}
+	out := &config.TLS{
+		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "node.pem"),
+		Key: filepath.Join(dir, "node-key.pem"),
+	}
 	for name, b := range map[string][]byte{out.CA: p.ca.Cert, out.Cert: pair.Cert, out.Key: pair.Key} {
 		if err := os.WriteFile(name, b, 0o600); err != nil {
 			p.t.Fatal(err)
@@ -88,7 +93,9 @@ func (l *lab) secured(t *testing.T, n int, mode config.HTTPSecurity) (*pki, []*N
 	return formSecured(t, n, mode, l.place)
 }
 
-func formSecured(t *testing.T, n int, mode config.HTTPSecurity, place func(config.Options) config.Options) (*pki, []*Node) {
+func formSecured(
+	t *testing.T, n int, mode config.HTTPSecurity, place func(config.Options) config.Options,
+) (*pki, []*Node) {
 	t.Helper()
 	p := newPKI(t)
 	var nodes []*Node
@@ -102,7 +109,9 @@ func formSecured(t *testing.T, n int, mode config.HTTPSecurity, place func(confi
 		nodes = append(nodes, start(t, o))
 	}
 	for _, c := range nodes {
-		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool { return len(top.Nodes) == n && healthy(top, min(n, 3)) })
+		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool {
+			return len(top.Nodes) == n && healthy(top, min(n, 3))
+		})
 	}
 	return p, nodes
 }
@@ -171,10 +180,20 @@ func TestNoKeyNoEntry(t *testing.T) {
 			}
 			return f
 		}(), GossipKeys: key}, ""},
-		{"a client's certificate", config.Options{TLS: p.files(p.issue(certs.Client)), GossipKeys: key}, "does not vouch for it as a server"},
-		{"another node's certificate", config.Options{TLS: p.files(p.issue(certs.Node, "node-1")), GossipKeys: key}, "for NodeID node-1 and not for node-2"},
+		{
+			"a client's certificate", config.Options{TLS: p.files(p.issue(certs.Client)), GossipKeys: key},
+			"does not vouch for it as a server",
+		},
+		{
+			"another node's certificate", config.Options{TLS: p.files(p.issue(certs.Node, "node-1")), GossipKeys: key},
+			"for NodeID node-1 and not for node-2",
+		},
 		{"no gossip key", config.Options{TLS: p.files(p.issue(certs.Node, "node-2"))}, ""},
-		{"another gossip key", config.Options{TLS: p.files(p.issue(certs.Node, "node-2")), GossipKeys: [][]byte{[]byte("0123456789abcdef")}}, ""},
+		{
+			"another gossip key", config.Options{
+				TLS: p.files(p.issue(certs.Node, "node-2")), GossipKeys: [][]byte{[]byte("0123456789abcdef")},
+			}, "",
+		},
 	} {
 		tc.o.NodeID, tc.o.JoinAddr = "node-2", addr
 		if tc.o.TLS != nil {
@@ -209,7 +228,8 @@ func TestMetricsSayWhenCertificatesEnd(t *testing.T) {
 	w := httptest.NewRecorder()
 	nodes[0].Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://127.0.0.1/metrics", nil))
 	for _, file := range []string{nodes[0].settings.TLS.Cert, nodes[0].settings.TLS.CA} {
-		if want := `clusterkit_certificate_remaining_seconds{file="` + file + `"} `; !strings.Contains(w.Body.String(), want) {
+		if want := `clusterkit_certificate_remaining_seconds{file="` + file +
+			`"} `; !strings.Contains(w.Body.String(), want) {
 			t.Errorf("the metrics lack %s", want)
 		}
 	}

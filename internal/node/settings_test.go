@@ -19,7 +19,9 @@ func TestSettingsBelongToTheCluster(t *testing.T) { virtual(t, settingsOfTheClus
 func settingsOfTheCluster(t *testing.T, l *lab) {
 	first := l.start(t, config.Options{NodeID: "node-1", HealAfter: 5 * time.Minute})
 	second := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr, HealAfter: time.Minute})
-	await(t, second, "the first node's settings", func(top *topology.Topology) bool { return top.Settings.HealAfter == 5*time.Minute })
+	await(t, second, "the first node's settings", func(top *topology.Topology) bool {
+		return top.Settings.HealAfter == 5*time.Minute
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if err := second.Operate(ctx, topology.Configure{Settings: topology.Settings{NodeCopies: 4}}); err != nil {
@@ -27,7 +29,8 @@ func settingsOfTheCluster(t *testing.T, l *lab) {
 	}
 	want := topology.Settings{HealAfter: 5 * time.Minute, NodeCopies: 4}
 	await(t, first, "the change", func(top *topology.Topology) bool { return top.Settings == want })
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{MaxVoters: 4}}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "MaxVoters") {
+	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{MaxVoters: 4}}); !errors.Is(err,
+		topology.ErrInvalid) || !strings.Contains(err.Error(), "MaxVoters") {
 		t.Errorf("an even number of voters: %v", err)
 	}
 }
@@ -52,14 +55,17 @@ func replicationFactorChanges(t *testing.T, l *lab) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 17}}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "1 to 16") {
+	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 17}}); !errors.Is(
+		err, topology.ErrInvalid) || !strings.Contains(err.Error(), "1 to 16") {
 		t.Errorf("a factor of 17: %v", err)
 	}
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil { // more than there are nodes
+	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
+		// more than there are nodes
 		t.Fatal(err)
 	}
 	await(t, first, "two copies of each partition", copies(2))
-	if c := first.Conflicts(); len(c) != 1 || !strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
+	if c := first.Conflicts(); len(c) != 1 ||
+		!strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
 		t.Errorf("conflicts: %q", c)
 	}
 	l.start(t, config.Options{NodeID: "node-3", JoinAddr: first.settings.HTTPAddr, Config: old})
@@ -74,21 +80,33 @@ func replicationFactorChanges(t *testing.T, l *lab) {
 // than the cluster was founded with says which do not count.
 func TestOptionsWithoutEffectAreNamed(t *testing.T) {
 	t.Parallel()
-	top := &topology.Topology{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{ClusterName: "c", PartitionCount: 64, ReplicationFactor: 3}, Settings: topology.Settings{HealAfter: time.Minute}}
+	top := &topology.Topology{
+		ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+			ClusterName: "c", PartitionCount: 64, ReplicationFactor: 3,
+		}, Settings: topology.Settings{HealAfter: time.Minute},
+	}
 	for _, tc := range []struct {
 		options config.Options
 		say     []string
 	}{
 		{config.Options{}, nil},
-		{config.Options{Hash: "xxhash64", HealAfter: time.Minute, MaxVoters: 3, Config: &topology.Config{PartitionCount: 64}}, nil},
-		{config.Options{Hash: "md5", Config: &topology.Config{PartitionCount: 128}}, []string{"Config.PartitionCount is 128", "64", "clusterkit split doubles it", "Hash is md5"}},
-		{config.Options{Config: &topology.Config{PartitionCount: 16}}, []string{"were split", "asked_for=16 cluster=64"}},
+		{
+			config.Options{
+				Hash: "xxhash64", HealAfter: time.Minute, MaxVoters: 3, Config: &topology.Config{PartitionCount: 64},
+			}, nil,
+		},
+		{config.Options{Hash: "md5", Config: &topology.Config{PartitionCount: 128}},
+			[]string{"Config.PartitionCount is 128", "64", "clusterkit split doubles it", "Hash is md5"}},
+		{config.Options{Config: &topology.Config{PartitionCount: 16}},
+			[]string{"were split", "asked_for=16 cluster=64"}},
 		{config.Options{Config: &topology.Config{ReplicationFactor: 3}}, nil},
-		{config.Options{Config: &topology.Config{ReplicationFactor: 5}}, []string{"ReplicationFactor:5", "ReplicationFactor:3", "clusterkit settings"}},
+		{config.Options{Config: &topology.Config{ReplicationFactor: 5}},
+			[]string{"ReplicationFactor:5", "ReplicationFactor:3", "clusterkit settings"}},
 		{config.Options{HealAfter: 2 * time.Minute}, []string{"HealAfter:2m0s", "HealAfter:1m0s"}},
 	} {
 		var log strings.Builder
-		tc.options.NodeID, tc.options.HTTPAddr, tc.options.Logger = "node-1", ":1", slog.New(slog.NewTextHandler(&log, nil))
+		tc.options.NodeID, tc.options.HTTPAddr, tc.options.Logger = "node-1", ":1",
+			slog.New(slog.NewTextHandler(&log, nil))
 		s, err := resolved(tc.options)
 		if err != nil {
 			t.Fatal(err)

@@ -28,7 +28,8 @@ func splitAsks(t *testing.T, l *lab) {
 	await(t, first, "two copies", whole)
 	for range 2 {
 		err := first.SplitPartitions(t.Context(), 32)
-		if !errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "node-2 keeps data that its program cannot split") ||
+		if !errors.Is(err, topology.ErrConflict) ||
+			!strings.Contains(err.Error(), "node-2 keeps data that its program cannot split") ||
 			strings.Contains(err.Error(), "node-1") || len(first.Topology().Partitions) != 16 {
 			t.Fatalf("split: %v", err)
 		}
@@ -43,7 +44,8 @@ func splitAsks(t *testing.T, l *lab) {
 	if err := first.SplitPartitions(t.Context(), 32); err != nil {
 		t.Errorf("asked twice, while a node splits its data: %v", err)
 	}
-	if err := first.SplitPartitions(t.Context(), 48); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "32 partitions becomes two") {
+	if err := first.SplitPartitions(t.Context(), 48); !errors.Is(err, topology.ErrInvalid) ||
+		!strings.Contains(err.Error(), "32 partitions becomes two") {
 		t.Errorf("48 of 32: %v", err)
 	}
 }
@@ -116,7 +118,8 @@ func slowWriteOfASplit(t *testing.T, l *lab) {
 	release := hold(t, owner, "k")
 	began := time.Now()
 	err := other.SplitPartitions(t.Context(), 32)
-	if took := time.Since(began); !errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "called off") || took > 250*time.Millisecond {
+	if took := time.Since(began); !errors.Is(err, topology.ErrConflict) ||
+		!strings.Contains(err.Error(), "called off") || took > 250*time.Millisecond {
 		t.Errorf("after %v: %v", took, err)
 	}
 	for _, c := range nodes {

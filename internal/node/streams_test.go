@@ -56,7 +56,8 @@ func TestStreams(t *testing.T) {
 		if _, err := nodes[0].DialStream(t.Context(), "nobody", "api"); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("a node that is none: %v, want ErrInvalid", err)
 		}
-		if _, err := nodes[0].DialStream(t.Context(), nodes[2].ID(), "api"); err == nil || !strings.Contains(err.Error(), "does not listen") {
+		if _, err := nodes[0].DialStream(t.Context(), nodes[2].ID(), "api"); err == nil ||
+			!strings.Contains(err.Error(), "does not listen") {
 			t.Errorf("a node that does not listen: %v", err)
 		}
 		if err := nodes[1].Stop(); err != nil {

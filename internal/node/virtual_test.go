@@ -17,7 +17,8 @@ import (
 // nothing but other nodes.
 func virtual(t *testing.T, test func(*testing.T, *lab)) {
 	bubble.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // after the nodes have stopped: timers of libraries have a last word
+		// after the nodes have stopped: timers of libraries have a last word
+		t.Cleanup(func() { time.Sleep(time.Minute) })
 		test(t, &lab{network: simnet.New(1), clock: virtualClock{time.Now()}})
 	})
 }

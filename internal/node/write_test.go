@@ -95,7 +95,9 @@ func hangingWrite(t *testing.T, l *lab) {
 	if err := owner.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
-	await(t, other, "the new owner", func(top *topology.Topology) bool { return top.Partitions[p.Index].Epoch > p.Epoch })
+	await(t, other, "the new owner", func(top *topology.Topology) bool {
+		return top.Partitions[p.Index].Epoch > p.Epoch
+	})
 	if err := release(); !errors.Is(err, topology.ErrUnknown) {
 		t.Errorf("a write that had another owner beside it: %v", err)
 	}
@@ -152,7 +154,10 @@ func cutOff(t *testing.T, l *lab) {
 	if n := owner.GetPrimary(p); n != nil {
 		t.Errorf("without a lease, %s is to be asked", n.ID)
 	}
-	err := owner.Write(t.Context(), "k", func(context.Context, Owned) error { t.Error("written without a lease"); return nil })
+	err := owner.Write(t.Context(), "k", func(context.Context, Owned) error {
+		t.Error("written without a lease")
+		return nil
+	})
 	if not, ok := errors.AsType[*topology.NotPrimaryError](err); !ok || not.Primary != nil {
 		t.Errorf("without a lease, Write says %v", err)
 	}
@@ -170,7 +175,10 @@ func applies(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	var stamp topology.Stamp
-	if err := owner.Write(t.Context(), "k", func(_ context.Context, o Owned) error { stamp = o.Stamp; return nil }); err != nil {
+	if err := owner.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
+		stamp = o.Stamp
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 	stored := 0
@@ -181,14 +189,17 @@ func applies(t *testing.T, l *lab) {
 	if err := owner.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("the owner applies what it has sent: %v", err)
 	}
-	if err := other.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store); !errors.Is(err, topology.ErrInvalid) {
+	if err := other.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store); !errors.Is(err,
+		topology.ErrInvalid) {
 		t.Errorf("a partition that is none: %v", err)
 	}
 	if err := other.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range nodes {
-		await(t, c, "the new owner", func(top *topology.Topology) bool { return top.Partitions[p.Index].Epoch > stamp.Epoch })
+		await(t, c, "the new owner", func(top *topology.Topology) bool {
+			return top.Partitions[p.Index].Epoch > stamp.Epoch
+		})
 		if err := c.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
 			t.Errorf("%s takes a write of an owner that was replaced: %v", c.ID(), err)
 		}
@@ -196,7 +207,8 @@ func applies(t *testing.T, l *lab) {
 	if stored != 1 {
 		t.Errorf("stored %d times", stored)
 	}
-	if next := (topology.Stamp{Epoch: stamp.Epoch + 1}); !next.After(stamp) || stamp.After(next) || stamp.After(stamp) {
+	if next := (topology.Stamp{Epoch: stamp.Epoch + 1}); !next.After(stamp) || stamp.After(next) ||
+		stamp.After(stamp) {
 		t.Error("epochs come before sequence numbers")
 	}
 }
@@ -208,7 +220,8 @@ func TestACopyHasWhatItsReaderIsNotSent(t *testing.T) { virtual(t, serveCopy) }
 func serveCopy(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
-	if err := other.ServeCopy(t.Context(), p.Index, p.Version, func() error { t.Error("a replica's copy"); return nil }); !errors.Is(err, topology.ErrNotPrimary) {
+	if err := other.ServeCopy(t.Context(), p.Index, p.Version,
+		func() error { t.Error("a replica's copy"); return nil }); !errors.Is(err, topology.ErrNotPrimary) {
 		t.Errorf("a replica serves a copy: %v", err)
 	}
 	if err := owner.ServeCopy(t.Context(), -1, 0, func() error { return nil }); !errors.Is(err, topology.ErrInvalid) {

@@ -18,7 +18,9 @@ import (
 func TestWithoutCertificatesDataDirDecides(t *testing.T) {
 	t.Parallel()
 	open := func(asks bool) *peer.Port {
-		c := peer.Config{Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler)}
+		c := peer.Config{
+			Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler),
+		}
 		if asks {
 			door, err := local.Open(t.TempDir())
 			if err != nil {
@@ -70,7 +72,8 @@ func TestWithoutCertificatesDataDirDecides(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	if _, err := node.Dial(ctx, peer.Lease, stranger.Addr().String()); err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "proof") {
+	if _, err := node.Dial(ctx, peer.Lease, stranger.Addr().String()); err == nil ||
+		errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "proof") {
 		t.Errorf("somebody who has taken a node's port: %v", err)
 	}
 }

@@ -97,7 +97,9 @@ func FuzzCalls(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	entry, err := topology.EncodeEntry(topology.Entry{ID: "e", Commands: []topology.Command{topology.SetWeight{Node: "n", Weight: 2}}})
+	entry, err := topology.EncodeEntry(topology.Entry{
+		ID: "e", Commands: []topology.Command{topology.SetWeight{Node: "n", Weight: 2}},
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -133,13 +135,16 @@ func FuzzCalls(f *testing.F) {
 			}
 		case http.StatusConflict:
 			var e wireError
-			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || e.Kind != "" && e.Kind.Err() == nil || e.Message == "" {
+			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || e.Kind != "" && e.Kind.Err() == nil ||
+				e.Message == "" {
 				t.Errorf("%s %q %q: an error without words: %q", method, path, body, w.Body)
 			}
-			if path == pathPropose && len(h.entries) == 0 && !errors.Is(decodeError(w.Body.Bytes()), topology.ErrInvalid) {
+			if path == pathPropose && len(h.entries) == 0 &&
+				!errors.Is(decodeError(w.Body.Bytes()), topology.ErrInvalid) {
 				t.Errorf("a proposal that cannot be read, %q, is not refused for good: %q", body, w.Body)
 			}
-		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusBadRequest:
+		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusMovedPermanently,
+			http.StatusTemporaryRedirect, http.StatusBadRequest:
 		default:
 			t.Errorf("%s %q %q: %d %q", method, path, body, w.Code, w.Body)
 		}
@@ -158,7 +163,10 @@ func FuzzCalls(f *testing.F) {
 // FuzzAnswers: what the other node answers is an error of a known kind or none, and
 // stays one when it is passed on.
 func FuzzAnswers(f *testing.F) {
-	for _, err := range []error{&topology.NotLeaderError{Leader: "h:1"}, topology.ErrConflict, topology.ErrUnknown, topology.ErrInvalid, context.Canceled, errors.New("disk full")} {
+	for _, err := range []error{
+		&topology.NotLeaderError{Leader: "h:1"}, topology.ErrConflict, topology.ErrUnknown, topology.ErrInvalid,
+		context.Canceled, errors.New("disk full"),
+	} {
 		b, _ := json.Marshal(encodeError(err))
 		f.Add(b)
 	}
@@ -177,13 +185,17 @@ func FuzzAnswers(f *testing.F) {
 			t.Fatal(jerr)
 		}
 		again := decodeError(passed)
-		for _, sentinel := range []error{topology.ErrUnavailable, topology.ErrUnknown, topology.ErrInvalid, topology.ErrNotFound, topology.ErrConflict, topology.ErrNotPrimary} {
+		for _, sentinel := range []error{
+			topology.ErrUnavailable, topology.ErrUnknown, topology.ErrInvalid, topology.ErrNotFound,
+			topology.ErrConflict, topology.ErrNotPrimary,
+		} {
 			if errors.Is(err, sentinel) != errors.Is(again, sentinel) {
 				t.Errorf("%q: %v became %v", b, err, again)
 			}
 		}
 		var one, two *topology.NotLeaderError
-		if errors.As(err, &one) && (!errors.As(again, &two) || strings.ToValidUTF8(one.Leader, "\ufffd") != two.Leader) {
+		if errors.As(err, &one) &&
+			(!errors.As(again, &two) || strings.ToValidUTF8(one.Leader, "\ufffd") != two.Leader) {
 			t.Errorf("%q: the leader got lost: %v", b, again)
 		}
 	})

@@ -40,7 +40,9 @@ func nodeIn(t *testing.T, dir string) (*certs.Store, certs.Pair) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := ca.Issue(certs.Request{Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{"node-1"}, From: time.Now(), For: time.Minute})
+	own, err := ca.Issue(certs.Request{
+		Role: certs.Node, Domain: certs.DefaultDomain, NodeIDs: []string{"node-1"}, From: time.Now(), For: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +102,9 @@ func TestHalfAPreambleIsNotWaitedFor(t *testing.T) {
 	const within = 300 * time.Millisecond
 	for name, security := range map[string]Security{"in the clear": nil, "secured": node(t)} {
 		p := run(t, Config{Security: security, Limits: Limits{OpenWithin: within}})
-		for what, send := range map[string][]byte{"nothing": nil, "a byte": {'R'}, "half a TLS record": {22, 3, 1, 2, 0, 1}} {
+		for what, send := range map[string][]byte{
+			"nothing": nil, "a byte": {'R'}, "half a TLS record": {22, 3, 1, 2, 0, 1},
+		} {
 			conn, err := net.Dial("tcp", p.Addr().String())
 			if err != nil {
 				t.Fatal(err)
@@ -137,7 +141,10 @@ func TestHalfAPreambleIsNotWaitedFor(t *testing.T) {
 func TestStrangersCannotTakeThePort(t *testing.T) {
 	t.Parallel()
 	var log lines
-	p := run(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Limits: Limits{Strangers: 4, Streams: 3, OpenWithin: time.Minute}})
+	p := run(t, Config{
+		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Limits: Limits{Strangers: 4, Streams: 3, OpenWithin: time.Minute},
+	})
 	var silent []net.Conn
 	for i := range 20 {
 		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(66+i%5))}}
@@ -192,7 +199,8 @@ func TestStreamsOverTLS(t *testing.T) {
 	t.Parallel()
 	p := run(t, Config{Security: node(t)})
 	who := speak(t, p, p)
-	if !who.Secured || len(who.NodeIDs) != 1 || who.NodeIDs[0] != "node-1" || who.Source != netip.MustParseAddr("127.0.0.1") {
+	if !who.Secured || len(who.NodeIDs) != 1 || who.NodeIDs[0] != "node-1" ||
+		who.Source != netip.MustParseAddr("127.0.0.1") {
 		t.Errorf("the caller is %+v", who)
 	}
 	if _, ok := CallerOf(t.Context()); ok {
@@ -238,7 +246,8 @@ func speak(t *testing.T, from, to *Port) Caller {
 func TestAPortChangesOver(t *testing.T) {
 	t.Parallel()
 	security := node(t)
-	before, between, after := run(t, Config{}), run(t, Config{Security: security, Clear: true}), run(t, Config{Security: security})
+	before, between, after := run(t, Config{}), run(t, Config{Security: security, Clear: true}), run(t,
+		Config{Security: security})
 	for _, tc := range []struct {
 		what     string
 		from, to *Port

@@ -48,7 +48,9 @@ func (a *answers) Identity() peer.Identity { return peer.Identity{NodeID: "node-
 // listen opens a port for the cluster and serves calls on it until the test ends.
 func listen(t *testing.T, clusterID string, h peer.Handler) *peer.Port {
 	t.Helper()
-	p, err := peer.Listen(peer.Config{Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: clusterID, Logger: slog.New(slog.DiscardHandler)})
+	p, err := peer.Listen(peer.Config{
+		Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: clusterID, Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +97,9 @@ func (r *renamed) DialContext(ctx context.Context, _ string) (net.Conn, error) {
 func TestIdentityFollowsDNS(t *testing.T) {
 	t.Parallel()
 	dns := new(renamed)
-	own, err := peer.Listen(peer.Config{Network: dns, Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler)})
+	own, err := peer.Listen(peer.Config{
+		Network: dns, Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +121,9 @@ func TestCallsCarryAnswersAndErrors(t *testing.T) {
 	client := peer.NewClient(port)
 	t.Cleanup(client.Close)
 	addr := port.Addr().String()
-	entry := topology.Entry{ID: "e1", Commands: []topology.Command{topology.Ack{Partition: 3, Node: "node-2", Step: topology.AckCopied}}}
+	entry := topology.Entry{
+		ID: "e1", Commands: []topology.Command{topology.Ack{Partition: 3, Node: "node-2", Step: topology.AckCopied}},
+	}
 
 	h.propose = func(e topology.Entry) (topology.Result, error) {
 		if e.ID != "e1" || e.Commands[0] != entry.Commands[0] {
@@ -133,9 +139,15 @@ func TestCallsCarryAnswersAndErrors(t *testing.T) {
 		sentinel error
 		text     string
 	}{
-		{&topology.NotLeaderError{Leader: "10.0.0.1:9001"}, topology.ErrUnavailable, "this node does not lead: ask 10.0.0.1:9001"},
+		{
+			&topology.NotLeaderError{Leader: "10.0.0.1:9001"}, topology.ErrUnavailable,
+			"this node does not lead: ask 10.0.0.1:9001",
+		},
 		{topology.OutcomeUnknown.Errorf("timed out"), topology.ErrUnknown, "timed out"},
-		{topology.OutcomeConflict.Errorf("node id node-2 is in use"), topology.ErrConflict, "node id node-2 is in use"},
+		{
+			topology.OutcomeConflict.Errorf("node id node-2 is in use"), topology.ErrConflict,
+			"node id node-2 is in use",
+		},
 	} {
 		h.propose = func(topology.Entry) (topology.Result, error) { return topology.Result{}, tc.answer }
 		_, err := client.Propose(t.Context(), addr, entry)
@@ -156,10 +168,13 @@ func TestCallsCarryAnswersAndErrors(t *testing.T) {
 		return topology.Result{}, &topology.NotLeaderError{Leader: "10.0.0.9:9001"}
 	}
 	var elsewhere *topology.NotLeaderError
-	if _, err := client.Propose(t.Context(), addr, entry); !errors.As(err, &elsewhere) || elsewhere.Leader != "10.0.0.9:9001" {
+	if _, err := client.Propose(t.Context(), addr, entry); !errors.As(err, &elsewhere) ||
+		elsewhere.Leader != "10.0.0.9:9001" {
 		t.Errorf("Propose elsewhere = %v", err)
 	}
-	large := topology.Entry{ID: "e2", Commands: []topology.Command{topology.PutData{Key: "k", Value: make([]byte, topology.MaxDataValue)}}}
+	large := topology.Entry{
+		ID: "e2", Commands: []topology.Command{topology.PutData{Key: "k", Value: make([]byte, topology.MaxDataValue)}},
+	}
 	h.propose = func(e topology.Entry) (topology.Result, error) {
 		if p, ok := e.Commands[0].(topology.PutData); !ok || len(p.Value) != topology.MaxDataValue {
 			t.Errorf("proposed %T", e.Commands[0])
@@ -209,7 +224,9 @@ func TestStreamsOfAnotherClusterAreClosed(t *testing.T) {
 	ours := listen(t, "c1", nil)
 	theirs := listen(t, "c2", nil)
 	for name, dial := range map[string]func() (net.Conn, error){
-		"another cluster": func() (net.Conn, error) { return theirs.Dial(t.Context(), peer.Raft, ours.Addr().String()) },
+		"another cluster": func() (net.Conn, error) {
+			return theirs.Dial(t.Context(), peer.Raft, ours.Addr().String())
+		},
 		"junk": func() (net.Conn, error) {
 			c, err := net.Dial("tcp", ours.Addr().String())
 			if err == nil {
@@ -267,7 +284,9 @@ func TestAcceptEndsWithThePort(t *testing.T) {
 func TestListenNamesTheFieldWhenThePortIsTaken(t *testing.T) {
 	t.Parallel()
 	port := listen(t, "c1", nil)
-	_, err := peer.Listen(peer.Config{Network: loopback{}, Addr: port.Addr().String(), ClusterID: "c1", Logger: slog.New(slog.DiscardHandler)})
+	_, err := peer.Listen(peer.Config{
+		Network: loopback{}, Addr: port.Addr().String(), ClusterID: "c1", Logger: slog.New(slog.DiscardHandler),
+	})
 	if err == nil || !strings.Contains(err.Error(), "RaftAddr "+port.Addr().String()) {
 		t.Errorf("got %v, want an error that names RaftAddr", err)
 	}

@@ -181,7 +181,8 @@ func TestCutIsOneWay(t *testing.T) {
 		for _, way := range [][2]string{{one, two}, {two, one}} { // a dial needs both
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			var timeout net.Error
-			if _, err := n.Host(way[0]).DialContext(ctx, way[1]+":9"); !errors.As(err, &timeout) || !timeout.Timeout() {
+			if _, err := n.Host(way[0]).DialContext(ctx, way[1]+":9"); !errors.As(err, &timeout) ||
+				!timeout.Timeout() {
 				t.Errorf("a dial from %s: %v, want a timeout", way[0], err)
 			}
 			cancel()
@@ -397,7 +398,8 @@ func TestDeadlines(t *testing.T) {
 		_ = near.SetDeadline(start.Add(time.Minute))
 		_, err := near.Read(make([]byte, 1))
 		var timeout net.Error
-		if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &timeout) || !timeout.Timeout() || time.Since(start) != time.Minute {
+		if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &timeout) || !timeout.Timeout() ||
+			time.Since(start) != time.Minute {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 		if _, err := near.Write([]byte("x")); !errors.Is(err, os.ErrDeadlineExceeded) {

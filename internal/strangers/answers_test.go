@@ -87,7 +87,8 @@ func TestLargeAnswersHaveFewPlaces(t *testing.T) {
 func TestAPlaceIsWaitedForNotForEver(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r, _ := room(1000)
-		first, second, gone := r.Enter(&caller{from: "10.0.0.1:1"}), r.Enter(&caller{from: "10.0.0.2:1"}), r.Enter(&caller{from: "10.0.0.3:1"})
+		first, second, gone := r.Enter(&caller{from: "10.0.0.1:1"}), r.Enter(&caller{from: "10.0.0.2:1"}),
+			r.Enter(&caller{from: "10.0.0.3:1"})
 		done, ok := first.Carry(maxCarried)
 		if !ok {
 			t.Fatal("no place in an empty room")

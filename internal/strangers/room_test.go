@@ -56,11 +56,20 @@ func TestWhoGoes(t *testing.T) {
 		{"there is room", []string{a, a, a}, nil, ""},
 		{"the oldest", []string{a, b, c, b}, nil, "1"},
 		{"of the greediest host", []string{b, a, a, a}, nil, "1"},
-		{"not who speaks", []string{a, a, a, a}, func(in []*Conn) { _, _ = in[0].Read(make([]byte, 1)); _, _ = in[1].Write([]byte{1}) }, "2"},
+		{"not who speaks", []string{a, a, a, a}, func(in []*Conn) {
+			_, _ = in[0].Read(make([]byte, 1))
+			_, _ = in[1].Write([]byte{1})
+		}, "2"},
 		{"nobody who is known", []string{a, a, a, a}, func(in []*Conn) { in[0].Known(); in[0].Known() }, ""},
-		{"nobody for one that is closed", []string{a, a, a, a}, func(in []*Conn) { _ = in[2].Close(); _ = in[2].Close() }, "2"},
+		{"nobody for one that is closed", []string{a, a, a, a}, func(in []*Conn) {
+			_ = in[2].Close()
+			_ = in[2].Close()
+		}, "2"},
 		{"who brings much", []string{a, a, c}, func(in []*Conn) { in[2].Weigh(Weight * 5 / 2) }, "2"},
-		{"who brought much is like others", []string{a, a, a, c}, func(in []*Conn) { in[3].Weigh(-1); in[3].Weigh(1) }, "0"},
+		{"who brought much is like others", []string{a, a, a, c}, func(in []*Conn) {
+			in[3].Weigh(-1)
+			in[3].Weigh(1)
+		}, "0"},
 		{"one network of IPv6 is one host", []string{c, "[2001:db8::1]:1", "[2001:db8::ffff:1]:1", a}, nil, "1"},
 		{"sockets without an address are one host", []string{c, "@x", "@y", a}, nil, "1"},
 	} {
@@ -117,7 +126,8 @@ func TestARoomLeavesFiles(t *testing.T) {
 	if len(r.in) != files/part {
 		t.Errorf("%d are in, of %d files", len(r.in), files)
 	}
-	if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "too many open files") || !strings.Contains(log.String(), "10.0.0.1") {
+	if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "too many open files") ||
+		!strings.Contains(log.String(), "10.0.0.1") {
 		t.Errorf("%d lines of log:\n%s", n, log)
 	}
 }

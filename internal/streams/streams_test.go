@@ -64,7 +64,8 @@ func TestRefusals(t *testing.T) {
 			{"x", "a", "c", "another node"},
 			{"x", "c", "b", "another NodeID"},
 		} {
-			if _, err := p.dial(t.Context(), c.protocol, c.from, c.to); !errors.Is(err, ErrNotTaken) || !strings.Contains(err.Error(), c.want) {
+			if _, err := p.dial(t.Context(), c.protocol, c.from, c.to); !errors.Is(err, ErrNotTaken) ||
+				!strings.Contains(err.Error(), c.want) {
 				t.Errorf("%+v: %v", c, err)
 			}
 		}

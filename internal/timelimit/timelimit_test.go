@@ -49,7 +49,8 @@ func TestADownloadMayTakeWhatItsSizeTakes(t *testing.T) {
 					more, err = r.Read(buf)
 					n += more
 				}
-				if tc.ok && (!errors.Is(err, io.EOF) || n != 100*LeastRate) || !tc.ok && !errors.Is(err, context.DeadlineExceeded) {
+				if tc.ok && (!errors.Is(err, io.EOF) || n != 100*LeastRate) ||
+					!tc.ok && !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("%d bytes came, then %v", n, err)
 				}
 			})

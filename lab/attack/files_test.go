@@ -17,7 +17,10 @@ func TestOtherAccountsReadNoFile(t *testing.T) {
 	s := prepare(t, 1)
 	n := s.Nodes[0]
 	data := filepath.Join(n.Dir, "data")
-	for _, dir := range []string{filepath.Dir(filepath.Dir(n.Dir)), filepath.Dir(n.Dir), n.Dir, data, filepath.Join(data, "kv"), filepath.Join(data, "snapshots")} {
+	for _, dir := range []string{
+		filepath.Dir(filepath.Dir(n.Dir)), filepath.Dir(n.Dir), n.Dir, data, filepath.Join(data, "kv"),
+		filepath.Join(data, "snapshots"),
+	} {
 		must(t, os.MkdirAll(dir, 0o700))
 		must(t, os.Chmod(dir, 0o755)) //#nosec G302 -- as others do
 	}
@@ -28,7 +31,8 @@ func TestOtherAccountsReadNoFile(t *testing.T) {
 	s.serves()
 	for i := range 6 { // enough for a snapshot
 		path, value := fmt.Sprint("http://", n.HTTP, "/data?key=", i), strings.Repeat("secret", 150_000)
-		if code, answer := s.ask(s.hosts[0], http.MethodPost, path, value, "Authorization: Bearer "+token); code != http.StatusOK {
+		if code, answer := s.ask(s.hosts[0], http.MethodPost, path, value,
+			"Authorization: Bearer "+token); code != http.StatusOK {
 			t.Fatalf("custom data: %d %s", code, answer)
 		}
 	}

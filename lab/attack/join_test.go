@@ -19,7 +19,8 @@ import (
 // certificates it believes nothing he says; it joins when the member is there.
 func TestAJoinerTellsItsTokenToNobody(t *testing.T) {
 	for name, s := range map[string]*scene{
-		"with certificates": prepare(t, 2, "AUTH_READS=true"), "without": bare(t, 2, "INSECURE=true", "AUTH_READS=true", "AUTH_TOKEN="+token),
+		"with certificates": prepare(t, 2, "AUTH_READS=true"),
+		"without":           bare(t, 2, "INSECURE=true", "AUTH_READS=true", "AUTH_TOKEN="+token),
 	} {
 		his := s.impostor()
 		first, joiner := s.Nodes[0], s.Nodes[1]
@@ -36,7 +37,8 @@ func TestAJoinerTellsItsTokenToNobody(t *testing.T) {
 		if heard := his.told(); strings.Contains(heard, token) || strings.Contains(heard, "Authorization") {
 			t.Errorf("%s: he was told %q", name, heard)
 		}
-		if b, err := os.ReadFile(filepath.Join(joiner.Dir, "data", "identity.json")); err != nil || strings.Contains(string(b), "cluster_id") {
+		if b, err := os.ReadFile(filepath.Join(joiner.Dir, "data", "identity.json")); err != nil ||
+			strings.Contains(string(b), "cluster_id") {
 			t.Errorf("%s: the node's identity is %s, %v", name, b, err)
 		}
 		joiner.Setenv("JOIN_ADDR", first.HTTP)
@@ -70,18 +72,22 @@ func (s *scene) impostor() *impostor {
 	must(s.t, err)
 	his := authority(s.t)
 	ca, cert, key := his.issue(certs.Node, "node-1")
-	store, err := certs.Open(certs.Config{CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler)})
+	store, err := certs.Open(certs.Config{
+		CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1",
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	must(s.t, err)
 	i := &impostor{addr: l.Addr().String(), dialled: make(chan struct{}, 100)}
-	server := &http.Server{Handler: i, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug), ConnState: func(_ net.Conn, state http.ConnState) {
-		if state != http.StateClosed {
-			return
-		}
-		select {
-		case i.dialled <- struct{}{}:
-		default:
-		}
-	}}
+	server := &http.Server{Handler: i, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			if state != http.StateClosed {
+				return
+			}
+			select {
+			case i.dialled <- struct{}{}:
+			default:
+			}
+		}}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(store.Listener(l, true, false)) })
 	s.t.Cleanup(func() { _ = server.Close(); serving.Wait() })

@@ -81,7 +81,9 @@ func authority(t *testing.T) *pki {
 
 // issue makes a certificate and returns the files that its holder has.
 func (p *pki) issue(role certs.Role, name string) (ca, cert, key string) {
-	r := certs.Request{Role: role, Domain: certs.DefaultDomain, CommonName: name, From: time.Now(), For: 50 * time.Minute}
+	r := certs.Request{
+		Role: role, Domain: certs.DefaultDomain, CommonName: name, From: time.Now(), For: 50 * time.Minute,
+	}
 	if role == certs.Node {
 		r.NodeIDs = []string{name}
 	}
@@ -121,7 +123,9 @@ func secured(t *testing.T, nodes int, env ...string) *scene {
 // prepare is secured without starting anything.
 func prepare(t *testing.T, nodes int, env ...string) *scene {
 	t.Helper()
-	s := bare(t, nodes, append([]string{"AUTH_TOKEN=" + token, "GOSSIP_KEYS=" + base64.StdEncoding.EncodeToString([]byte("0123456789abcdef"))}, env...)...)
+	s := bare(t, nodes, append([]string{
+		"AUTH_TOKEN=" + token, "GOSSIP_KEYS=" + base64.StdEncoding.EncodeToString([]byte("0123456789abcdef")),
+	}, env...)...)
 	s.pki = authority(t)
 	for _, n := range s.Nodes {
 		ca, cert, key := s.issue(certs.Node, n.ID)
@@ -143,7 +147,8 @@ func bare(t *testing.T, nodes int, env ...string) *scene {
 	s := &scene{t: t, ctx: ctx}
 	net := place()
 	c := procs.Config{
-		Binary: *binary, Dir: t.TempDir(), Nodes: nodes, Partitions: 16, Replicas: min(nodes, 3), Env: make(map[string]string),
+		Binary: *binary, Dir: t.TempDir(), Nodes: nodes, Partitions: 16, Replicas: min(nodes, 3),
+		Env: make(map[string]string),
 		Place: func(number int) (procs.Place, error) {
 			addr := netip.AddrFrom4([4]byte{10, 99, net, byte(number)}) //#nosec G115 -- a handful
 			h, err := network.Add(addr)

@@ -15,14 +15,17 @@ func TestStrangersOperateNothing(t *testing.T) {
 	him := s.stranger()
 	n := s.Nodes[0]
 	for path, body := range map[string]string{
-		"/rebalance/pause": `{"reason":"x"}`, "/nodes/node-2/drain": "", "/nodes/node-2/remove": "", "/data?key=k": "v",
-		"/settings": "{}",
+		"/rebalance/pause": `{"reason":"x"}`, "/nodes/node-2/drain": "", "/nodes/node-2/remove": "",
+		"/data?key=k": "v",
+		"/settings":   "{}",
 	} {
-		if code, answer := s.ask(him, http.MethodPost, "http://"+n.HTTP+path, body, "X-Forwarded-For: 127.0.0.1"); code != http.StatusUnauthorized {
+		if code, answer := s.ask(him, http.MethodPost, "http://"+n.HTTP+path, body,
+			"X-Forwarded-For: 127.0.0.1"); code != http.StatusUnauthorized {
 			t.Errorf("POST %s is answered with %d: %s", path, code, answer)
 		}
 	}
-	if code, answer := s.ask(s.hosts[1], http.MethodPost, "http://"+n.HTTP+"/rebalance/pause", `{"reason":"test"}`, "Authorization: Bearer "+token); code != http.StatusOK {
+	if code, answer := s.ask(s.hosts[1], http.MethodPost, "http://"+n.HTTP+"/rebalance/pause",
+		`{"reason":"test"}`, "Authorization: Bearer "+token); code != http.StatusOK {
 		t.Errorf("the token is answered with %d, so that this test shows nothing: %s", code, answer)
 	}
 	for _, addr := range []string{n.Raft, n.KV} {

@@ -49,7 +49,8 @@ func TestUnreadAnswersWeighLittle(t *testing.T) {
 			}
 			conns = append(conns, conn)
 			_ = conn.(*net.TCPConn).SetReadBuffer(4 << 10)
-			_, _ = io.WriteString(conn, strings.Repeat("GET "+ask.path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 10)) // he may be shown the door by now
+			// he may be shown the door by now
+			_, _ = io.WriteString(conn, strings.Repeat("GET "+ask.path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 10))
 		}
 		most := 0
 		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {

@@ -72,8 +72,10 @@ func TestCheck(t *testing.T) {
 	run := func(machine float64, costs, speeds []float64) *Report {
 		r := &Report{}
 		for i := range costs {
-			r.Add(Entry{Name: "peer", Setting: "fast"}, map[string]float64{"cost": 100 * machine, "speed": 1000 / machine}, nil)
-			r.Add(Entry{Name: Ours, Setting: "table"}, map[string]float64{"cost": costs[i] * machine, "speed": speeds[i] / machine}, nil)
+			r.Add(Entry{Name: "peer", Setting: "fast"},
+				map[string]float64{"cost": 100 * machine, "speed": 1000 / machine}, nil)
+			r.Add(Entry{Name: Ours, Setting: "table"},
+				map[string]float64{"cost": costs[i] * machine, "speed": speeds[i] / machine}, nil)
 		}
 		return r
 	}

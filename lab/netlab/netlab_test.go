@@ -79,7 +79,8 @@ func TestRate(t *testing.T) {
 		}
 	}
 	if carried != 11 || last != time.Second {
-		t.Errorf("%d packets of 1000 bytes at 10,000 bytes per second, the last after %v; want 11 and 1s", carried, last)
+		t.Errorf("%d packets of 1000 bytes at 10,000 bytes per second, the last after %v; want 11 and 1s",
+			carried, last)
 	}
 }
 

@@ -54,7 +54,9 @@ func form(t *testing.T, nodes, partitions int, env map[string]string) (context.C
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // waits end as soon as what they wait for is there
 	t.Cleanup(cancel)
-	c, err := procs.New(procs.Config{Binary: path, Dir: t.TempDir(), Nodes: nodes, Partitions: partitions, Replicas: 3, Env: env})
+	c, err := procs.New(procs.Config{
+		Binary: path, Dir: t.TempDir(), Nodes: nodes, Partitions: partitions, Replicas: 3, Env: env,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +129,8 @@ func get(ctx context.Context, n *procs.Node, key string) (string, error) {
 	var pair struct {
 		Value string `json:"value"`
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.KV+"/kv/get?key="+url.QueryEscape(key), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		"http://"+n.KV+"/kv/get?key="+url.QueryEscape(key), nil)
 	if err != nil {
 		return "", err
 	}
@@ -244,7 +247,9 @@ func TestPausedPrimaryNeverAnswersAgain(t *testing.T) {
 			})
 		}
 		w := c.Watch(ctx)
-		err = w.Until(ctx, "the others to replace "+n.ID, func(v procs.Views) bool { return v.Without(n).NoPrimary(n.ID) })
+		err = w.Until(ctx, "the others to replace "+n.ID, func(v procs.Views) bool {
+			return v.Without(n).NoPrimary(n.ID)
+		})
 		w.Stop()
 		must(t, err)
 		must(t, n.Resume())
@@ -253,13 +258,16 @@ func TestPausedPrimaryNeverAnswersAgain(t *testing.T) {
 		for i, a := range answers {
 			switch {
 			case errs[i] == nil && a.Node == n.ID:
-				t.Errorf("round %d: %s, replaced while it was paused, took a write to %s as primary", round, n.ID, a.Partition)
+				t.Errorf("round %d: %s, replaced while it was paused, took a write to %s as primary",
+					round, n.ID, a.Partition)
 			case errs[i] == nil:
 				served++
 			}
 		}
-		t.Logf("round %d: %s; %d of %d waiting writes were served by their new primaries", round, n.ID, served, len(answers))
-		must(t, c.Await(ctx, "the cluster to be whole again", func(v procs.Views) bool { return v.Agree() && v.Healthy() }))
+		t.Logf("round %d: %s; %d of %d waiting writes were served by their new primaries",
+			round, n.ID, served, len(answers))
+		must(t, c.Await(ctx, "the cluster to be whole again",
+			func(v procs.Views) bool { return v.Agree() && v.Healthy() }))
 	}
 }
 
@@ -305,7 +313,8 @@ func move(t *testing.T, m *topology.Document) (id, from, to string) {
 	for _, id := range slices.Sorted(maps.Keys(m.Cluster.PartitionMap.Partitions)) {
 		p := m.Cluster.PartitionMap.Partitions[id]
 		for _, n := range m.Cluster.Nodes {
-			if n.ID != p.PrimaryNode && !slices.Contains(p.ReplicaNodes, n.ID) && n.Status == topology.NodeActive.String() {
+			if n.ID != p.PrimaryNode && !slices.Contains(p.ReplicaNodes, n.ID) &&
+				n.Status == topology.NodeActive.String() {
 				return id, p.PrimaryNode, n.ID
 			}
 		}
@@ -324,14 +333,17 @@ func TestRollingRestart(t *testing.T) {
 	l := startLoad(ctx, c, 8, 5*time.Second)
 	for _, n := range c.Nodes {
 		must(t, c.Post(ctx, "/nodes/"+n.ID+"/restart-intent", map[string]string{"ttl": "1m"}))
-		must(t, c.Await(ctx, n.ID+" to lead nothing", func(v procs.Views) bool { return v.Complete() && v.NoPrimary(n.ID) }))
+		must(t, c.Await(ctx, n.ID+" to lead nothing", func(v procs.Views) bool {
+			return v.Complete() && v.NoPrimary(n.ID)
+		}))
 		var asking sync.WaitGroup
 		asking.Go(func() { writeUntilGone(t, n) })
 		must(t, n.Stop())
 		asking.Wait()
 		must(t, n.Start())
 		must(t, c.AwaitReady(ctx, n))
-		must(t, c.Await(ctx, "every replica to be in-sync again", func(v procs.Views) bool { return v.Agree() && v.Healthy() }))
+		must(t, c.Await(ctx, "every replica to be in-sync again",
+			func(v procs.Views) bool { return v.Agree() && v.Healthy() }))
 	}
 	l.end(ctx, t)
 	if failed := l.failed.Load(); failed != 0 {
@@ -349,7 +361,8 @@ func TestRollingRestart(t *testing.T) {
 func writeUntilGone(t *testing.T, n *procs.Node) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
 	for written := 0; ; written++ {
-		resp, err := client.Post(n.KVURL("/kv/set"), "application/json", strings.NewReader(fmt.Sprintf(`{"key":"until-%d","value":"gone"}`, written%50)))
+		resp, err := client.Post(n.KVURL("/kv/set"),
+			"application/json", strings.NewReader(fmt.Sprintf(`{"key":"until-%d","value":"gone"}`, written%50)))
 		if err != nil {
 			return
 		}
@@ -374,9 +387,12 @@ func TestPlannedMovesUnderLoad(t *testing.T) {
 		id := topology.Name(round % 8)
 		p := m.Cluster.PartitionMap.Partitions[id]
 		began := time.Now()
-		must(t, c.Post(ctx, "/partitions/"+id+"/move", map[string]string{"to": p.ReplicaNodes[round%len(p.ReplicaNodes)]}))
+		must(t, c.Post(ctx, "/partitions/"+id+"/move",
+			map[string]string{"to": p.ReplicaNodes[round%len(p.ReplicaNodes)]}))
 		must(t, c.Await(ctx, id+" to have its new primary", func(v procs.Views) bool {
-			return v.Complete() && !v.Any(func(m *topology.Document) bool { return m.Cluster.PartitionMap.Partitions[id].Epoch == p.Epoch })
+			return v.Complete() && !v.Any(func(m *topology.Document) bool {
+				return m.Cluster.PartitionMap.Partitions[id].Epoch == p.Epoch
+			})
 		}))
 		took = append(took, time.Since(began))
 	}

@@ -11,7 +11,9 @@ func TestPauseReturnsWhenTheProcessHangs(t *testing.T) {
 	if _, err := os.Stat("/proc/self/task"); err != nil {
 		t.Skip("this system does not say what threads do")
 	}
-	n := &Process{Name: "sleeper", Args: []string{"sh", "-c", "while :; do :; done"}, Log: filepath.Join(t.TempDir(), "log")}
+	n := &Process{
+		Name: "sleeper", Args: []string{"sh", "-c", "while :; do :; done"}, Log: filepath.Join(t.TempDir(), "log"),
+	}
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -26,12 +26,13 @@ func BenchmarkPlace(b *testing.B) {
 				{"lose-third", settled.loseThird().Problem},
 				{"fewer-replicas", settled.factor(2).Problem},
 			} {
-				b.Run(fmt.Sprintf("%dx%d/zones=%d/%s", size.partitions, size.nodes, zones, c.name), func(b *testing.B) {
-					b.ReportAllocs()
-					for b.Loop() {
-						placement.Place(c.problem)
-					}
-				})
+				b.Run(fmt.Sprintf("%dx%d/zones=%d/%s", size.partitions, size.nodes, zones, c.name),
+					func(b *testing.B) {
+						b.ReportAllocs()
+						for b.Loop() {
+							placement.Place(c.problem)
+						}
+					})
 			}
 		}
 	}

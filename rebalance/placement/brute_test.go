@@ -191,7 +191,8 @@ func TestPrimaryMovesAreFewestByBruteForce(t *testing.T) {
 			load[n]++
 		}
 		if want := bruteMoves(p, load, load); got.PrimaryMoves != want {
-			t.Fatalf("%d changes of primary for these loads, the fewest are %d: %+v\n%v", got.PrimaryMoves, want, p, got.Primary)
+			t.Fatalf("%d changes of primary for these loads, the fewest are %d: %+v\n%v",
+				got.PrimaryMoves, want, p, got.Primary)
 		}
 		// If an even split exists at all, it is found.
 		n := len(p.Nodes)
@@ -200,7 +201,8 @@ func TestPrimaryMovesAreFewestByBruteForce(t *testing.T) {
 			lo[i], hi[i] = len(p.Primary)/n, (len(p.Primary)+n-1)/n
 		}
 		if want := bruteMoves(p, lo, hi); want != math.MaxInt && (got.PrimaryMoves > want || spread(load) > 1) {
-			t.Fatalf("%d changes of primary and loads %v; %d changes make it even: %+v", got.PrimaryMoves, load, want, p)
+			t.Fatalf("%d changes of primary and loads %v; %d changes make it even: %+v",
+				got.PrimaryMoves, load, want, p)
 		}
 	})
 }

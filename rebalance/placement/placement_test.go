@@ -85,7 +85,8 @@ func churn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
 		s = s.after(got)
 		again := place(t, s.Problem)
 		if again.Copies != 0 || again.PrimaryMoves != 0 {
-			t.Fatalf("step %d: planned again: %d copies, %d changes of primary", step, again.Copies, again.PrimaryMoves)
+			t.Fatalf("step %d: planned again: %d copies, %d changes of primary",
+				step, again.Copies, again.PrimaryMoves)
 		}
 	}
 	return copies, bound
@@ -184,7 +185,8 @@ func TestDeathSpreadsOverAllPeers(t *testing.T) {
 			}
 		}
 		if heirs != nodes-1 || spread(after) > 1 || got.PrimaryMoves != 0 {
-			t.Errorf("after the death of %d: %d of %d peers inherit, primaries %v, %d others changed", dead, heirs, nodes-1, after, got.PrimaryMoves)
+			t.Errorf("after the death of %d: %d of %d peers inherit, primaries %v, %d others changed",
+				dead, heirs, nodes-1, after, got.PrimaryMoves)
 		}
 		healed := place(t, left.Problem)
 		held, _ := loads(nodes, placement.Placement{Replicas: s.Replicas})
@@ -294,8 +296,10 @@ func TestPlanningTheResultAgainChangesNothing(t *testing.T) {
 		p := messy(t)
 		s := state{p}.settle(t)
 		again := place(t, s.Problem)
-		if again.Copies != 0 || again.PrimaryMoves != 0 || !slices.EqualFunc(again.Replicas, s.Replicas, slices.Equal) {
-			t.Fatalf("%d copies, %d changes of primary on the second run: %+v\n%v", again.Copies, again.PrimaryMoves, p, again.Conflicts)
+		if again.Copies != 0 || again.PrimaryMoves != 0 ||
+			!slices.EqualFunc(again.Replicas, s.Replicas, slices.Equal) {
+			t.Fatalf("%d copies, %d changes of primary on the second run: %+v\n%v",
+				again.Copies, again.PrimaryMoves, p, again.Conflicts)
 		}
 	})
 }

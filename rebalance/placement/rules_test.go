@@ -131,7 +131,8 @@ func TestCordonedNodeReceivesNothing(t *testing.T) {
 	checkMessy(t, left.Problem, got)
 	after, _ := loads(7, got)
 	if after[2] != before[2] || got.Copies != before[5] {
-		t.Errorf("the cordoned node held %d and holds %d; %d copies, want %d", before[2], after[2], got.Copies, before[5])
+		t.Errorf("the cordoned node held %d and holds %d; %d copies, want %d",
+			before[2], after[2], got.Copies, before[5])
 	}
 	if rest := slices.Delete(slices.Clone(after), 2, 3); spread(rest) > 1 {
 		t.Errorf("replicas %v", after)
@@ -237,7 +238,8 @@ func TestNothingToDo(t *testing.T) {
 		t.Errorf("nothing placed is %+v", got)
 	}
 	got := place(t, placement.Problem{ReplicationFactor: 3, Replicas: make([][]int32, 4)})
-	if want := (placement.Conflict{Kind: placement.TooFewNodes, Want: 3}); !slices.Equal(got.Conflicts, []placement.Conflict{want}) {
+	if want := (placement.Conflict{Kind: placement.TooFewNodes, Want: 3}); !slices.Equal(got.Conflicts,
+		[]placement.Conflict{want}) {
 		t.Errorf("without nodes: conflicts %v, want %v", got.Conflicts, want)
 	}
 	if !slices.Equal(got.Primary, []int32{-1, -1, -1, -1}) {
@@ -248,8 +250,10 @@ func TestNothingToDo(t *testing.T) {
 func TestConflictsExplainThemselves(t *testing.T) {
 	t.Parallel()
 	for kind, want := range map[placement.ConflictKind]string{
-		placement.TooFewNodes:         "too_few_nodes: 5 replicas wanted, but the nodes allow only 4: add nodes or uncordon some",
-		placement.ZonesTooSmall:       "zones_too_small: zones are too small for 5 replicas of a partition each: up to 4 share a zone",
+		placement.TooFewNodes: "too_few_nodes: 5 replicas wanted, but the nodes allow only 4: " +
+			"add nodes or uncordon some",
+		placement.ZonesTooSmall: "zones_too_small: zones are too small for 5 replicas of a partition each: " +
+			"up to 4 share a zone",
 		placement.ZoneOutweighed:      `zone_outweighed: zone "z" should hold 5 replicas by weight, its cap allows 4`,
 		placement.NodeOutweighed:      `node_outweighed: node "n" should hold 5 replicas by weight, one per partition makes 4`,
 		placement.ReplicasUneven:      `replicas_uneven: node "n" should hold 5 replicas, it holds 4`,
@@ -284,7 +288,8 @@ func FuzzPlace(f *testing.F) {
 		for i := range nodes {
 			b := next()
 			p.Nodes = append(p.Nodes, placement.Node{
-				Key: fmt.Sprint("n", i), Zone: fmt.Sprint(b % 3), Weight: 1 + b/4%8, Cordoned: b > 240, NoPrimary: b%50 == 49,
+				Key: fmt.Sprint("n", i), Zone: fmt.Sprint(b % 3), Weight: 1 + b/4%8, Cordoned: b > 240,
+				NoPrimary: b%50 == 49,
 			})
 		}
 		for i := range p.Replicas {
