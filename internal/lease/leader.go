@@ -15,23 +15,23 @@ import (
 // never is later than anything that is due.
 const never = time.Duration(math.MaxInt64)
 
-// leader is the granting side: idle while another node leads.
+// leader is the granting side. Its states are those of phase.
 type leader struct {
-	mu      sync.Mutex
-	granter *Granter // nil while this node does not lead
-	term    uint64
-	cycle   cycle
-	lasts   duration
-	round   uint64 // the newest; its numbers are never used again by this process
-	nodes   []Node
-	links   map[Incarnation]*link
-	told    map[Incarnation]bool // whose end was told
-	timer   *time.Timer          // has the rounds look again; nil before Run
-	looks   time.Duration        // when that is; 0 for nothing that is due
-	goesOn  time.Duration        // when the cycle goes on unless answers come
-	ends    time.Duration        // when the next lease may be over
-	sure    time.Duration        // when a quorum has confirmed a round last, or this leadership began
-	proven  time.Duration        // when a ping had a load last
+	mu          sync.Mutex
+	granter     *Granter // nil while this node does not lead
+	term        uint64
+	cycle       cycle
+	lasts       duration
+	round       uint64 // the newest; its numbers are never used again by this process
+	nodes       []Node
+	links       map[Incarnation]*link
+	told        map[Incarnation]bool // whose end was told
+	timer       *time.Timer          // has the rounds look again; nil before Run
+	timerAt     time.Duration        // when that is; 0 for nothing that is due
+	nextRound   time.Duration        // when the cycle goes on unless answers come
+	nextExpiry  time.Duration        // when the next lease may be over
+	confirmedAt time.Duration        // when a quorum has confirmed a round last, or this leadership began
+	paddedAt    time.Duration        // when a ping had a load last
 
 	news chan struct{} // cap 1: the rounds should look before their timer
 }
@@ -76,11 +76,11 @@ func (l *Leases) rounds(ctx context.Context, tasks *sync.WaitGroup) {
 // without waking the rounds: of a calm cycle they need to begin it only. The
 // caller holds the lock.
 func (l *Leases) look(now time.Duration) {
-	at := min(l.lead.goesOn, l.lead.ends)
-	if at == l.lead.looks || l.lead.timer == nil {
+	at := min(l.lead.nextRound, l.lead.nextExpiry)
+	if at == l.lead.timerAt || l.lead.timer == nil {
 		return
 	}
-	l.lead.looks = at
+	l.lead.timerAt = at
 	l.lead.timer.Reset(max(at-now, time.Millisecond))
 }
 
@@ -113,8 +113,8 @@ func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
 	told := l.told
 	l.mu.Unlock()
 	l.lead.mu.Lock()
-	l.lead.looks, l.lead.goesOn, l.lead.ends = 0, never, never // the timer may have run off
-	if l.lead.granter == nil || l.lead.term != term {
+	l.lead.timerAt, l.lead.nextRound, l.lead.nextExpiry = 0, never, never // the timer may have run off
+	if l.lead.phase(now) == following || l.lead.term != term {
 		l.lead.lasts = duration{d: told, since: now}
 		l.lead.granter, l.lead.term = NewGranter(term, told), term
 		// An answer to an earlier leadership's round must not pass for one to a
@@ -122,7 +122,7 @@ func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
 		l.lead.granter.round = l.lead.round
 		l.lead.cycle = cycle{d: told}
 		l.lead.told, l.lead.nodes = make(map[Incarnation]bool), nil
-		l.lead.sure = now
+		l.lead.confirmedAt = now
 	}
 	if l.lead.nodes == nil || !slices.Equal(nodes, l.lead.nodes) {
 		l.lead.nodes = nodes
@@ -184,7 +184,7 @@ func (l *Leases) advance() {
 		if due <= now {
 			out = append(out, l.ask()...)
 		} else {
-			l.lead.goesOn = due
+			l.lead.nextRound = due
 			l.look(now)
 		}
 		l.lead.mu.Unlock()
@@ -234,9 +234,9 @@ func (l *Leases) ask() []outgoing {
 	l.lead.granter.Ask(l.c.Self, request, now)
 	var d time.Duration
 	l.lead.round, d = l.lead.granter.Begin(now)
-	loaded := now-l.lead.proven >= Longest
+	loaded := now-l.lead.paddedAt >= Longest
 	if loaded {
-		l.lead.proven = now
+		l.lead.paddedAt = now
 	}
 	var last time.Duration // when anybody answered
 	for _, k := range l.lead.links {
@@ -278,7 +278,8 @@ func (l *Leases) patience() time.Duration {
 func (l *Leases) overdue() {
 	next, news := never, false
 	l.lead.mu.Lock()
-	if now := l.c.Clock.Now(); l.lead.granter != nil && !l.unsure(now) {
+	now := l.c.Clock.Now()
+	if is := l.lead.phase(now); is == opening || is == granting {
 		for _, n := range l.lead.nodes {
 			if n.Incarnation == l.c.Self {
 				continue
@@ -293,7 +294,7 @@ func (l *Leases) overdue() {
 				news = true
 			}
 		}
-		l.lead.ends = next
+		l.lead.nextExpiry = next
 		l.look(now)
 	}
 	l.lead.mu.Unlock()
@@ -342,7 +343,7 @@ func (l *Leases) join(k *link, conn net.Conn, took time.Duration) []outgoing {
 		_ = k.conn.Close()
 	}
 	k.conn, k.heard = conn, l.c.Clock.Now()
-	if l.lead.granter == nil || l.lead.cycle.last == 0 {
+	if l.lead.phase(k.heard) == following || l.lead.cycle.last == 0 {
 		return nil
 	}
 	l.lead.granter.Reached(k.node.Incarnation, took, k.heard)
@@ -403,14 +404,14 @@ func (l *Leases) State(n Node) (State, bool) {
 	now := l.c.Clock.Now()
 	l.lead.mu.Lock()
 	defer l.lead.mu.Unlock()
-	if l.lead.granter == nil {
+	if l.lead.phase(now) == following {
 		return State{}, false
 	}
 	l.wakeUp(now)
 	if n.Incarnation == l.c.Self {
 		return State{Renewing: l.Valid(n.Registration), Left: Overdue(l.lead.lasts.d)}, true
 	}
-	if l.unsure(now) {
+	if l.lead.phase(now) == doubting {
 		return State{Left: l.lead.lasts.d}, true
 	}
 	return l.lead.granter.State(n, now), true

@@ -13,19 +13,44 @@ func (l *Leases) confirmed(e Electorate) []Grant {
 	before := g.confirmed
 	grants := g.Confirm(e, now)
 	if g.confirmed > before {
-		if before > 0 && l.unsure(now) {
+		if before > 0 && l.lead.phase(now) == doubting {
 			g.extendAll(now + gracePeriod)
 		}
-		l.lead.sure = now
+		l.lead.confirmedAt = now
 	}
 	return grants
 }
 
-// unsure reports whether no quorum has confirmed a round for the time of a lease, of
-// those that have once: after a power cut nobody can before he has registered anew.
-// The caller holds the lock.
-func (l *Leases) unsure(now time.Duration) bool {
-	return l.lead.granter.confirmed > 0 && now-l.lead.sure > l.lead.granter.d
+// phase is the state of the granting side.
+//
+//	following ──elected──▶ opening ──a quorum confirms a round──▶ granting ◀──▶ doubting
+//	    ▲                                                                          │
+//	    └───────────────────── from each, when the leadership ends ────────────────┘
+type phase int
+
+const (
+	// following: another node leads, or none. Nothing is known of others' leases.
+	following phase = iota
+	// opening: no round is confirmed yet. Leases end all the same: after a power cut nobody can
+	// confirm one before he has registered anew.
+	opening
+	// granting: a quorum has confirmed a round within the time of a lease.
+	granting
+	// doubting: none has. This node may be the one that is cut off, and ends no lease.
+	doubting
+)
+
+// phase returns the state as of now. The caller holds the lock.
+func (l *leader) phase(now time.Duration) phase {
+	switch {
+	case l.granter == nil:
+		return following
+	case l.granter.confirmed == 0:
+		return opening
+	case now-l.confirmedAt > l.granter.d:
+		return doubting
+	}
+	return granting
 }
 
 // Unsure returns for how long no quorum has confirmed that this node leads, 0 while
@@ -34,10 +59,10 @@ func (l *Leases) Unsure() time.Duration {
 	now := l.c.Clock.Now()
 	l.lead.mu.Lock()
 	defer l.lead.mu.Unlock()
-	if l.lead.granter == nil {
+	if l.lead.phase(now) == following {
 		return 0
 	}
-	return now - l.lead.sure
+	return now - l.lead.confirmedAt
 }
 
 // choked reports, also to the log, whether a node that does not answer does so when

@@ -87,7 +87,7 @@ func (n *Node) launch(w joinTarget) (err error) {
 		Self:    r.record.Run(),
 		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock,
 		Fit:  r.store.Fit,
-		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
+		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Shortest: s.MinLease, Logger: s.Logger,
 	})
 	wake, _ = r.news.Subscribe()
 	r.loop = rebalance.NewLoop(rebalance.LoopConfig{
