@@ -48,7 +48,14 @@ func (m *member) elect(ctx context.Context) error {
 		}
 		term := m.store.Term() // before who leads in it
 		leader, _ := m.store.Leader()
-		what, again := e.next(time.Now(), leader, m.leases.Silent(term), m.store.Voters(), m.gossip.Members())
+		voters := m.store.Voters()
+		var members []topology.Member // of the voters alone: every node looks, at all news
+		for _, uuid := range append(slices.Clip(voters), leader) {
+			if known, ok := m.gossip.Member(uuid); ok {
+				members = append(members, known)
+			}
+		}
+		what, again := e.next(time.Now(), leader, m.leases.Silent(term), voters, members)
 		var err error
 		switch what {
 		case electCampaign:

@@ -51,6 +51,9 @@ const voterEvery = time.Second
 // tellTimeout bounds the telling of evidence: after it the news is old.
 const tellTimeout = time.Second
 
+// noticeWithin is how long voters have for the death of one of them: an election and a commit.
+const noticeWithin = 100 * time.Millisecond
+
 // launch opens the cluster port, the log and gossip, and starts everything.
 // On error what it opened is closed.
 func (n *Node) launch(w joinTarget) (err error) {
@@ -87,7 +90,7 @@ func (n *Node) launch(w joinTarget) (err error) {
 		Self:    r.record.Run(),
 		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock,
 		Fit:  r.store.Fit,
-		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Shortest: s.MinLease, Logger: s.Logger,
+		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
 	})
 	wake, _ = r.news.Subscribe()
 	r.loop = rebalance.NewLoop(rebalance.LoopConfig{
@@ -240,6 +243,7 @@ func (m *member) yieldToOlder(ctx context.Context) error {
 func (m *member) publish(ctx context.Context) error {
 	changed, cancel := m.store.Subscribe()
 	defer cancel()
+	var told peerList
 	for {
 		if t := m.store.Topology(); t.Founded() {
 			prev := m.view.Load()
@@ -261,7 +265,7 @@ func (m *member) publish(ctx context.Context) error {
 				m.logLosses(prev, t)
 				m.published.Wake()
 			}
-			m.setPeers(t)
+			m.setPeers(t, &told)
 		}
 		m.news.Wake()
 		select {
@@ -286,8 +290,21 @@ func (m *member) logLosses(prev *view, t *topology.Topology) {
 	}
 }
 
-// setPeers tells gossip whom the topology and Raft know.
-func (m *member) setPeers(t *topology.Topology) {
+// peerList is whom the topology and Raft know.
+type peerList struct {
+	nodes  []*topology.Node
+	leader string
+	voters []string
+}
+
+// setPeers tells gossip the list, unless it is the one that was told: most commits concern partitions.
+func (m *member) setPeers(t *topology.Topology, told *peerList) {
+	leader, _ := m.store.Leader()
+	voters := m.store.Voters()
+	if leader == told.leader && slices.Equal(voters, told.voters) && slices.Equal(t.Nodes, told.nodes) {
+		return
+	}
+	*told = peerList{t.Nodes, leader, voters}
 	peers := make([]gossip.Peer, len(t.Nodes))
 	for i, n := range t.Nodes {
 		peers[i] = gossip.Peer{
@@ -297,8 +314,7 @@ func (m *member) setPeers(t *topology.Topology) {
 		host, _, _ := net.SplitHostPort(n.RaftAddr)
 		m.settings.names.Learn(host)
 	}
-	leader, _ := m.store.Leader()
-	m.gossip.SetPeers(peers, leader, m.store.Voters())
+	m.gossip.SetPeers(peers, leader, voters)
 }
 
 // reconcileVoters keeps the Raft configuration in step with the topology
@@ -355,8 +371,16 @@ func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
 }
 
 // tellVoters passes this node's evidence on to the leader and the voters: one
-// of them leads next.
+// of them leads next. Voters have two links of their own to each other, so that
+// a voter's death is told only if they do not seem to have noticed: the calls of
+// all witnesses would take the processors from the failover.
 func (m *member) tellVoters(ctx context.Context, crash topology.Crash) {
+	if slices.Contains(m.store.Voters(), crash.UUID) {
+		wakeup.Sleep(ctx, noticeWithin)
+		if n := m.Topology().NodeByUUID(crash.UUID); n != nil && n.State != topology.NodeActive {
+			return
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
 	var told sync.WaitGroup
