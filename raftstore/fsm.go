@@ -65,7 +65,14 @@ func (f *fsm) publish(t *topology.Topology) {
 
 // StoreConfiguration implements raft.ConfigurationStore: raft tells the index
 // of a configuration nowhere else, and changes to it are compare-and-set.
-func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) { f.config.Store(index) }
+func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
+	f.config.Store(index)
+	size := 0
+	for _, s := range c.Servers { // each change lists all of them
+		size += len(s.ID) + len(s.Address)
+	}
+	f.weight.add(size)
+}
 
 // Snapshot implements raft.FSM. It only captures the pointer.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {

@@ -203,7 +203,7 @@ func (s *Store) start() (err error) {
 		return fmt.Errorf("raftstore: log cache: %w", err)
 	}
 	conf := s.c.raft(log)
-	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snaps, s.trans)
+	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snaps, persistent{s.trans, s.away, s.ending})
 	if err != nil {
 		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, remedy)
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -100,5 +102,15 @@ func TestWeight(t *testing.T) {
 		if heavy := len(w.heavy) == 1; heavy != tc.heavy {
 			t.Errorf("%+v: heavy %v", tc, heavy)
 		}
+	}
+}
+
+// TestConfigurationsWeigh: each lists all servers, and a node that joins would be sent every one.
+func TestConfigurationsWeigh(t *testing.T) {
+	t.Parallel()
+	f := &fsm{weight: weight{limit: 10, heavy: make(chan struct{}, 1)}}
+	f.StoreConfiguration(1, raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "10.0.0.1:9001"}}})
+	if len(f.weight.heavy) == 0 {
+		t.Error("no snapshot is due")
 	}
 }

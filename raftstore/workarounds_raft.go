@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 
 // What this package does because hashicorp/raft does not, each with its upstream reference
@@ -139,4 +143,44 @@ func vetConfiguration(b []byte) error {
 		return fmt.Errorf("the Raft configuration cannot be read: %w", err)
 	}
 	return nil
+}
+
+// persistent is the transport as raft has it: entries for a server that is away are sent again
+// until it is back. Told of the failures, raft would pause for up to ten seconds, and sleep on when
+// the server answers heartbeats again: so long a node that has returned would have no map.
+//
+// Upstream: https://github.com/hashicorp/raft/pull/494 has bounded the pause for heartbeats alone;
+// findings/raft-follower-returns.sh shows it. It may go when an answered heartbeat ends the pause.
+type persistent struct {
+	*transport
+	// away reports whether this node leads a term, and has not heard one of its servers for a while.
+	away   func(id raft.ServerID, term uint64) bool
+	ending <-chan struct{}
+}
+
+// resendWithin bounds the pause between two such tries.
+const resendWithin = 500 * time.Millisecond
+
+func (p persistent) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse) error {
+	for failures := 1; ; failures++ {
+		err := p.transport.AppendEntries(id, addr, args, resp)
+		if err == nil || heartbeat(raft.RPC{Command: args}) || !p.away(id, args.Term) {
+			return err
+		}
+		select {
+		case <-time.After(wakeup.Backoff(failures, resendWithin/32, resendWithin)):
+		case <-p.ending:
+			return err
+		}
+	}
+}
+
+// away is of persistent. Who has answered lately may be offered the leadership, which must fail at once.
+func (s *Store) away(id raft.ServerID, term uint64) bool {
+	if led, ok := s.Leading(); !ok || led != term {
+		return false
+	}
+	p, _ := s.trans.peers.get(id)
+	return !p.answers() && slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return server.ID == id })
 }

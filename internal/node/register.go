@@ -147,6 +147,12 @@ func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
 	if leaving && errors.Is(cmp.Or(err, res.Err()), topology.ErrNotFound) {
 		return ErrLeft // and the record is gone: it must not join anew
 	}
+	if err == nil && res.Err() == nil { // until the log brings it, another one would be an entry for nothing
+		_ = m.until(ctx, func() (bool, error) {
+			t := m.Topology()
+			return m.registered(t) || t.Version >= res.Index, nil
+		})
+	}
 	if unheard := m.gossip.Unheard(); err != nil && unheard != nil && m.anyMember() == "" {
 		return fmt.Errorf("%w: and gossip reaches no member from GossipAddr %s: open the members' GossipAddr to all "+
 			"nodes, by UDP and by TCP, and compare GossipKeys: %w",

@@ -30,8 +30,11 @@ type World struct {
 	start  time.Time
 	drift  func(node int) int // the rate of a node's clock; nil: true time
 	zone   func(node int) string
-	nodes  map[int]*Node
-	logger *slog.Logger
+	lease  time.Duration // the MinLease of all nodes
+	// unwatched says of which nodes the invariants are not checked; nil: of all they are.
+	unwatched func(node int) bool
+	nodes     map[int]*Node
+	logger    *slog.Logger
 
 	watch sync.WaitGroup
 	dying sync.WaitGroup // crashed nodes on their way to the grave
@@ -113,21 +116,8 @@ func indexOf(id string) int {
 
 func ip(i int) string { return fmt.Sprintf("10.0.%d.%d", i>>8, i&255) }
 
-// Start starts a node, for the first time or again.
-func (w *World) Start(i int) error {
-	w.mu.Lock()
-	n, ok := w.nodes[i]
-	if !ok {
-		n = &Node{Host: w.Net.Host(ip(i))}
-		w.nodes[i] = n
-	}
-	if w.disks[i] == nil || w.memory {
-		w.disks[i] = &disk{parts: make(map[int]*replica)}
-	}
-	w.mu.Unlock()
-	if n.Kit != nil {
-		return fmt.Errorf("sim: %s runs already", Name(i))
-	}
+// options returns those of a node.
+func (w *World) options(i int, host *simnet.Host) clusterkit.Options {
 	config := w.config
 	clock := Clock{start: w.start, Rate: 1000}
 	if w.drift != nil {
@@ -139,18 +129,38 @@ func (w *World) Start(i int) error {
 	}
 	o := clusterkit.Options{
 		NodeID: Name(i), HTTPAddr: ip(i) + ":8080", RaftAddr: ip(i) + ":9001", GossipAddr: ip(i) + ":10001",
-		DataDir: filepath.Join(w.dir, Name(i)), Config: &config, Zone: zone, Network: n.Host, Clock: clock, Logger: w.logger.With("node", Name(i)),
-		Volatile: w.memory,
+		DataDir: filepath.Join(w.dir, Name(i)), Config: &config, Zone: zone, Network: host, Clock: clock, Logger: w.logger.With("node", Name(i)),
+		Volatile: w.memory, MinLease: w.lease,
 		Insecure: true, // nobody but the nodes is on this network
 	}
 	if i > 1 {
 		o.JoinAddr = ip(1) + ":8080"
 	}
+	return o
+}
+
+// Start starts a node, for the first time or again. Different nodes may be started concurrently.
+func (w *World) Start(i int) error {
+	w.mu.Lock()
+	n, ok := w.nodes[i]
+	if !ok {
+		n = &Node{Host: w.Net.Host(ip(i))}
+		w.nodes[i] = n
+	}
+	if w.disks[i] == nil || w.memory {
+		w.disks[i] = &disk{parts: make(map[int]*replica)}
+	}
+	data, seed := w.disks[i], uint64(len(w.nodes))
+	w.mu.Unlock()
+	if n.Kit != nil {
+		return fmt.Errorf("sim: %s runs already", Name(i))
+	}
+	o := w.options(i, n.Host)
 	kit, err := clusterkit.NewClusterKit(o)
 	if err != nil {
 		return err
 	}
-	app := newStore(w, i, w.disks[i], uint64(len(w.nodes)))
+	app := newStore(w, i, data, seed)
 	app.failing = w.failing
 	kit.OnTransition(app.transition(kit))
 	kit.OnSplit(app.split)
@@ -173,7 +183,9 @@ func (w *World) Start(i int) error {
 		w.ended(n)
 		return err
 	}
-	w.watch.Go(func() { w.observe(ctx, kit) })
+	if w.unwatched == nil || !w.unwatched(i) {
+		w.watch.Go(func() { w.observe(ctx, kit) })
+	}
 	var l life
 	b, err := os.ReadFile(filepath.Join(o.DataDir, "identity.json"))
 	if err == nil {
