@@ -132,8 +132,12 @@ page: ## the dashboard in a real Chromium: ten tabs, a cut network, a sleeping l
 soak: bin/faults ## an hour of random faults on five processes: nothing lost, all agree, nothing leaks; needs root (SOAK=10m, SEED=n); writes docs/faults.md
 	@bin/faults -node $(NODE) -table docs/faults.md -soak $(SOAK) $(if $(SEED),-seed $(SEED))
 
-bench-kv: ## operations per second and latency of the example stores against their bars; writes bench/results/kv.txt
+bench-kv: ## operations per second and latency of the example stores against their bars; writes bench/results/kv.txt (BEFORE=commit: side by side with that one)
+ifdef BEFORE
+	@set -o pipefail; bench/before.sh $(BEFORE) | tee bench/results/before.txt
+else
 	@set -o pipefail; cd bench && $(GO) run ./kvlab bench -store all | tee results/kv.txt
+endif
 
 .PHONY: bench-tables
 bench-tables: ## operations per second and latency of a replica.Table on five nodes (VOLATILE=1: in memory)
@@ -198,7 +202,7 @@ bench-peers: node bin/peers/etcd bin/peers/nats-server bin/peers/redis ## Cluste
 bench-check: node bin/peers/etcd ## whether ClusterKit has become worse than in bench/results, beside etcd and from 10 to 30 nodes, by more than noise; in 6 minutes
 	@CGO_ENABLED=1 $(GO) build -C bench/peers -o $(CURDIR)/bin/peers/peers .
 	@$(GO) build -C bench -o $(CURDIR)/bin/scale ./scale
-	@bin/peers/peers -programs $(CURDIR)/bin -only 'replica.Table|etcd, fast' -check bench/results/peers.json
+	@bin/peers/peers -programs $(CURDIR)/bin -only 'replica.Table$$|etcd, fast' -check bench/results/peers.json
 	@bin/scale -nodes 10,30 -rounds 3 -kills 5 -check bench/results/scale.json
 
 bin/peers/etcd: bench/peers/servers/go.mod

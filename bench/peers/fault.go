@@ -39,18 +39,24 @@ const (
 	gone = time.Minute
 )
 
-// hurt has a fault befall the owner of a key, and returns the longest time for which no
-// write to its keys was acknowledged until it was back, and how many acknowledged ones
-// are missing afterwards.
-func hurt(ctx context.Context, s store, f fault) (outage time.Duration, lost int, err error) {
+// damage is what a fault has cost the clients of the owner's keys.
+type damage struct {
+	// The longest times in which no write was acknowledged: from the fault until others have served
+	// for a calm, and from then until the owner is back and in sync.
+	outage, back time.Duration
+	lost         int // acknowledged writes that are missing afterwards
+}
+
+// hurt has a fault befall the owner of a key.
+func hurt(ctx context.Context, s store, f fault) (d damage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, gone)
 	defer cancel()
 	if err := s.settled(ctx); err != nil {
-		return 0, 0, err
+		return d, err
 	}
 	owners, err := s.owners(ctx)
 	if err != nil {
-		return 0, 0, err
+		return d, err
 	}
 	victim := owners(f.name)
 	w := &writer{store: s}
@@ -62,17 +68,28 @@ func hurt(ctx context.Context, s store, f fault) (outage time.Duration, lost int
 		}, func(key string) bool { return owners(key) == victim })
 	})
 	began, err := w.strike(ctx, f, victim)
+	over := time.Now()
+	if err == nil && f.mend != nil {
+		err = f.mend(victim)
+	}
+	if err == nil {
+		err = errors.Join(s.settled(ctx), w.served(ctx))
+	}
 	ended := time.Now()
 	stop()
 	running.Wait()
 	if err != nil {
-		return 0, 0, fmt.Errorf("%s: %w", f.name, err)
+		return d, fmt.Errorf("%s: %w", f.name, err)
 	}
-	lost, err = w.missing(ctx)
-	return w.longestGap(began, ended), lost, err
+	if f.mend == nil {
+		over = ended // to come back is part of it
+	}
+	d.outage, d.back = w.longestGap(began, over), w.longestGap(over, ended)
+	d.lost, err = w.missing(ctx)
+	return d, err
 }
 
-// strike has the fault happen while writes go on, and waits until all is well.
+// strike has the fault happen while writes go on, and waits until they are served again.
 func (w *writer) strike(ctx context.Context, f fault, victim *procs.Process) (began time.Time, err error) {
 	if err := w.served(ctx); err != nil {
 		return began, err
@@ -81,15 +98,7 @@ func (w *writer) strike(ctx context.Context, f fault, victim *procs.Process) (be
 	if err := f.hit(ctx, w.store, victim); err != nil {
 		return began, err
 	}
-	if err := w.served(ctx); err != nil {
-		return began, err
-	}
-	if f.mend != nil {
-		if err := f.mend(victim); err != nil {
-			return began, err
-		}
-	}
-	return began, errors.Join(w.store.settled(ctx), w.served(ctx))
+	return began, w.served(ctx)
 }
 
 // A writer writes new keys of one owner at a steady pace.

@@ -17,7 +17,9 @@ var page string
 
 // Of costs less is better, of speeds more. An earlier run is compared by these.
 var (
-	costs  = []string{"kill_ms", "hang_ms", "idle_cpu_percent", "idle_memory_mb", "writes_cpu_us", "writes_memory_mb"}
+	costs = []string{
+		"kill_ms", "kill_back_ms", "hang_ms", "idle_cpu_percent", "idle_memory_mb", "writes_cpu_us", "writes_memory_mb",
+	}
 	speeds = []string{"writes_per_second_64", "reads_per_second_64"}
 )
 

@@ -44,13 +44,17 @@ func (t trial) run(ctx context.Context, s store) error {
 		}
 	}
 	for _, f := range faults {
-		outage, lost, err := hurt(ctx, s, f)
+		d, err := hurt(ctx, s, f)
 		if err != nil {
 			return err
 		}
-		t[f.name+"_ms"] = float64(outage.Microseconds()) / 1000
-		t["lost"] += float64(lost)
-		fmt.Printf("        %-8s %8v without service, %d acknowledged writes lost\n", f.name, outage.Round(time.Millisecond/10), lost)
+		t[f.name+"_ms"] = float64(d.outage.Microseconds()) / 1000
+		if f.mend != nil {
+			t[f.name+"_back_ms"] = float64(d.back.Microseconds()) / 1000
+		}
+		t["lost"] += float64(d.lost)
+		fmt.Printf("        %-8s %8v without service, %d acknowledged writes lost\n", f.name,
+			d.outage.Round(time.Millisecond/10), d.lost)
 	}
 	return nil
 }
