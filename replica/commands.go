@@ -99,11 +99,7 @@ func (b *batch) add(c command, answer int, as Command) {
 // notes.
 func (s *commands) run(b *batch, all []any) (err error) {
 	b.notes = func(yield func(string, []byte) bool) { s.notes(b, yield) }
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the machine panicked: %v", p)
-		}
-	}()
+	defer caught(&err)
 	if err := s.machine.Apply(&b.Batch); err != nil {
 		return err
 	}
@@ -116,6 +112,28 @@ func (s *commands) run(b *batch, all []any) (err error) {
 	return nil
 }
 
+// caught, deferred, makes an error of a machine's panic.
+func caught(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("the machine panicked: %v", p)
+	}
+}
+
+// snapshotOf is a machine's Snapshot, whose panics are errors of the function that writes.
+func snapshotOf(m Machine) func(io.Writer) error {
+	write, failed := func() (_ func(io.Writer) error, err error) {
+		defer caught(&err)
+		return m.Snapshot(), nil
+	}()
+	return func(w io.Writer) (err error) {
+		if failed != nil {
+			return failed
+		}
+		defer caught(&err)
+		return write(w)
+	}
+}
+
 func (s *commands) self() *commands { return s }
 
 // last returns the seq of the last command, or of the last primary if that came later.
@@ -123,11 +141,7 @@ func (s *commands) last() uint64 { return s.at.Epoch<<epochBits | s.at.Index }
 
 // query asks the machine.
 func (s *commands) query(q []byte) (answer []byte, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the machine panicked: %v", p)
-		}
-	}()
+	defer caught(&err)
 	return s.machine.Read(q)
 }
 
@@ -138,7 +152,7 @@ func (s *commands) Snapshot() func(io.Writer) error {
 		head = binary.AppendUvarint(head, f)
 	}
 	head = fields.Append(head, s.calls.appendTo(nil))
-	machine := s.machine.Snapshot()
+	machine := snapshotOf(s.machine)
 	return func(w io.Writer) error {
 		_, err := w.Write(head)
 		return errors.Join(err, machine(w))
@@ -147,6 +161,7 @@ func (s *commands) Snapshot() func(io.Writer) error {
 
 // Restore is of host.State.
 func (s *commands) Restore(from io.Reader) (err error) {
+	defer caught(&err)
 	in := &stream{r: bufio.NewReaderSize(from, 64<<10)}
 	s.clock, s.at = in.uvarint(), replog.Place{Epoch: in.uvarint(), Index: in.uvarint()}
 	answers := in.bytes()
@@ -262,7 +277,7 @@ func (d *durable) Sync() error { return d.machine.Sync() }
 func (d *durable) Drop() error { return d.machine.Drop() }
 
 // Snapshot is of host.State.
-func (d *durable) Snapshot() func(io.Writer) error { return d.machine.Snapshot() }
+func (d *durable) Snapshot() func(io.Writer) error { return snapshotOf(d.machine) }
 
 // Replace is of host.Durable.
 func (d *durable) Replace(from io.Reader, install func(swap func() error) error) error {

@@ -7,12 +7,17 @@ import (
 	"errors"
 	"io"
 	"net"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/layers"
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
+
+// copyAgain is the pause after a copy has failed.
+const copyAgain = 100 * time.Millisecond
 
 // acceptCopies takes copies until the node has ended.
 func (h *Host) acceptCopies() {
@@ -46,6 +51,7 @@ func (p *partition) sendCopy(node string, session uint64) {
 		err := p.copyTo(node, session)
 		if err != nil && p.h.ctx.Err() == nil {
 			p.h.logger.Warn("a copy has failed and begins anew", "partition", p.index, "node", node, "error", err)
+			wakeup.Sleep(p.h.ctx, copyAgain)
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -78,7 +84,10 @@ func (p *partition) copyTo(node string, session uint64) error {
 	w := bufio.NewWriterSize(stream, 64<<10)
 	_, err = w.Write(head[:])
 	pieces := pieceWriter{w}
-	if err := errors.Join(err, snapshot(pieces), pieces.end(), w.Flush()); err != nil {
+	if err := errors.Join(err, snapshot(pieces)); err != nil {
+		return err // without the end, which says that it is whole
+	}
+	if err := errors.Join(pieces.end(), w.Flush()); err != nil {
 		return err
 	}
 	_, err = io.ReadFull(stream, head[:1]) // it was restored
