@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -85,7 +86,9 @@ func (s *commands) Apply(es []replog.Entry) ([]any, error) {
 		}
 		s.calls.keep(c.call, c.named, nil) // here, so that replicas whose batches differ forget the same
 		b.add(c, i, Command{
-			Seq: e.Epoch<<epochBits | e.Index, Clock: time.Duration(s.clock) * time.Millisecond, Body: c.body, //#nosec G115 -- milliseconds since the start
+			Seq:   e.Epoch<<epochBits | e.Index,
+			Clock: time.Duration(s.clock) * time.Millisecond, //#nosec G115 -- milliseconds since the start
+			Body:  bytes.Clone(c.body),
 		})
 	}
 	return all, s.run(b, all)
@@ -105,7 +108,7 @@ func (s *commands) run(b *batch, all []any) (err error) {
 	}
 	s.gone = s.gone[:0]
 	for k, c := range b.calls {
-		answer := b.Commands[k].Answer
+		answer := bytes.Clone(b.Commands[k].Answer)
 		s.calls.of(c.named).Answer(c.call.ID, answer)
 		all[b.answers[k]] = applied{state: string(answer)}
 	}
@@ -142,7 +145,8 @@ func (s *commands) last() uint64 { return s.at.Epoch<<epochBits | s.at.Index }
 // query asks the machine.
 func (s *commands) query(q []byte) (answer []byte, err error) {
 	defer caught(&err)
-	return s.machine.Read(q)
+	answer, err = s.machine.Read(q)
+	return bytes.Clone(answer), err // it is used while Apply goes on
 }
 
 // Snapshot is of host.State.

@@ -72,9 +72,9 @@ type Command struct {
 	// Clock is the time of the partition. It runs only while somebody leads that, and
 	// never jumps.
 	Clock time.Duration
-	// Body is there until Apply returns, and not to be changed.
+	// Body is a copy, which is there until Apply returns.
 	Body []byte
-	// Answer is what Do returns. It belongs to the Log when Apply has returned.
+	// Answer is what Do returns. It is copied when Apply has returned.
 	Answer []byte
 }
 
