@@ -105,7 +105,6 @@ func (c *core) together(name string, all []called) (again []called) {
 		}
 		return nil
 	}
-	epoch := c.ck.Snapshot().Partitions[p.Index].Epoch // all that it has lost was below
 	var now read
 	var found row
 	var fresh, later []called
@@ -115,7 +114,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		r := s.(*rows)
 		now.clock = c.clocks.now(p, r.clock)
 		found = r.at(name, now.clock)
-		now.seq, now.last = found.seq, max(r.last, epoch<<epochBits)
+		now.seq, now.last = found.seq, max(r.last, p.Epoch<<epochBits)
 		for _, m := range all {
 			switch first, repeated, err := r.calls.look(m.call, m.named); {
 			case err != nil:
@@ -172,7 +171,8 @@ func tell(all []outcome) {
 // committed.
 func (c *core) perform(name string, now row, was read, all []called) (made change, outcomes []outcome) {
 	table, key := split([]byte(name))
-	made = change{key: name, was: was.seq, state: now.state, anew: now.state == ""}
+	made = change{key: name, state: now.state, anew: now.state == ""}
+	made.follow(was)
 	for _, m := range all {
 		c.methods.mu.Lock()
 		f := c.methods.byName[rowOf(table, m.name)]

@@ -289,8 +289,7 @@ func (c *core) row(p *clusterkit.Partition, key string, call once.Call, along in
 		return fields.Append(append(say(tellDone, clock), 1, 0, 0), first)
 	}
 	b := binary.AppendUvarint(append(say(tellDone, clock), 0), found.seq)
-	epoch := c.ck.Snapshot().Partitions[p.Index].Epoch // all that it has lost was below
-	return found.appendTo(binary.AppendUvarint(b, max(last, epoch<<epochBits)), along)
+	return found.appendTo(binary.AppendUvarint(b, max(last, p.Epoch<<epochBits)), along)
 }
 
 // change has a change carried out, which the primary's times go before.

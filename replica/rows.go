@@ -83,6 +83,8 @@ type change struct {
 	anew  bool
 	call  once.Call
 	named bool
+	// absent means that there was no row, and that was is the partition's seq of that time.
+	absent bool
 	// Of a change that methods have made, instead of call: the highest Seq that they were
 	// given, and their answers.
 	top  uint64
@@ -99,7 +101,7 @@ func stamp(clock uint64, change []byte) []byte {
 
 func (c *change) appendTo(b []byte) []byte {
 	b = fields.Append(b, c.key)
-	for _, f := range []uint64{c.was, c.after, flag(c.named) | flag(c.anew)<<1} {
+	for _, f := range []uint64{c.was, c.after, flag(c.named) | flag(c.anew)<<1 | flag(c.absent)<<2} {
 		b = binary.AppendUvarint(b, f)
 	}
 	b = fields.Append(appendCall(b, c.call), c.state)
@@ -125,7 +127,7 @@ func readChange(b []byte) (change, error) {
 	r := fields.Reader{B: b}
 	c := change{clock: r.Uvarint(), now: r.Uvarint(), key: string(r.Bytes()), was: r.Uvarint(), after: r.Uvarint()}
 	how := r.Uvarint()
-	c.named, c.anew = how&1 != 0, how&2 != 0
+	c.named, c.anew, c.absent = how&1 != 0, how&2 != 0, how&4 != 0
 	c.call, c.state = readCall(&r), string(r.Bytes())
 	parts := fields.Reader{B: r.Bytes()}
 	c.parts = readElements(&parts)
@@ -181,7 +183,7 @@ func (r *rows) apply(e replog.Entry) applied {
 		return applied{}
 	}
 	old, _ := r.all.Get(c.key)
-	if old.seq != c.was && c.was != whatever && (c.was != adds || old.state == "") {
+	if r.overtaken(&c, old) {
 		return applied{conflict: true}
 	}
 	if c.was == adds {
@@ -254,7 +256,7 @@ func (r *rows) expired(clock uint64, n int) (all []change) {
 // Snapshot takes as long for a million keys as for one.
 func (r *rows) Snapshot() func(io.Writer) error {
 	all, clock, last := r.all.Copy(), r.clock, r.last
-	answers := r.calls.appendTo(nil)
+	answers, gone := r.calls.appendTo(nil), r.gone.appendTo(nil)
 	return func(to io.Writer) error {
 		w := bufio.NewWriterSize(to, 64<<10)
 		b := fields.Append(binary.AppendUvarint(binary.AppendUvarint(nil, clock), last), answers)
@@ -264,6 +266,7 @@ func (r *rows) Snapshot() func(io.Writer) error {
 			err = writeParts(w, b, v.parts)
 			return err == nil
 		})
+		_, _ = w.Write(gone) // Flush tells
 		return errors.Join(err, w.Flush())
 	}
 }
@@ -272,7 +275,7 @@ func (r *rows) Snapshot() func(io.Writer) error {
 func (r *rows) Divide(into host.State) error {
 	half := into.(*rows)
 	half.all, half.due, half.clock, half.last = *r.all.Copy(), *r.due.Copy(), r.clock, r.last
-	half.gone.before = r.last
+	half.gone = r.gone.clone()
 	half.calls = r.calls.clone()
 	return nil
 }
@@ -309,6 +312,7 @@ func (r *rows) Restore(from io.Reader) error {
 		key := string(in.bytes())
 		r.put(key, row{}, row{seq: in.uvarint(), until: in.uvarint(), state: string(in.bytes()), parts: readParts(in)})
 	}
+	r.gone.read(in)
 	return in.err
 }
 

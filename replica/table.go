@@ -184,7 +184,8 @@ func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error
 		if err != nil {
 			return none, err
 		}
-		c.was, c.call, c.named = l.was.seq, call, named
+		c.follow(l.was)
+		c.call, c.named = call, named
 		state, err := t.asker.change(ctx, key, &c)
 		if errors.Is(err, errConflict) {
 			continue

@@ -17,9 +17,6 @@ const (
 	// watchWithin is how long a primary keeps a watcher whose key does not change: it
 	// may be gone.
 	watchWithin = 30 * time.Second
-	// removals is how many removed keys a partition remembers, for watchers who ask
-	// again a moment later.
-	removals = 1024
 )
 
 // Watch yields the value of a key, and again after changes: it may skip some, but never
@@ -120,33 +117,4 @@ func (w *watchers) tire() {
 	for _, one := range over {
 		one.answer(binary.AppendUvarint(say(tellDone, 0), one.since))
 	}
-}
-
-// removed remembers when rows were removed last, for a while.
-type removed struct {
-	at    map[string]uint64
-	order []string
-	// before is when the last one was removed that is forgotten.
-	before uint64
-}
-
-func (r *removed) add(key string, seq uint64) {
-	if r.at == nil {
-		r.at = make(map[string]uint64)
-	}
-	r.at[key] = seq
-	r.order = append(r.order, key)
-	for len(r.order) > removals {
-		if oldest := r.order[0]; r.at[oldest] > 0 {
-			r.before = max(r.before, r.at[oldest])
-			delete(r.at, oldest)
-		}
-		r.order = r.order[1:]
-	}
-}
-
-// changed reports whether a row may have changed since then; 0 is before everything.
-func (r *rows) changed(key string, since uint64) bool {
-	now, _ := r.all.Get(key)
-	return since == 0 || since < r.gone.before || now.seq > since || r.gone.at[key] > since
 }
