@@ -305,3 +305,11 @@ func ExampleTable_Reconcile() {
 	fmt.Println(<-sent)
 	// Output: hello to ann
 }
+
+// Is a session absent because it has ended, or because its partition was lost?
+func ExampleTable_Losses() {
+	_ = func(ctx context.Context, sessions *replica.Table[string], id string, atLogin uint64) (lost bool, err error) {
+		now, err := sessions.Losses(ctx, id)
+		return now > atLogin, err
+	}
+}

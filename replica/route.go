@@ -20,12 +20,13 @@ import (
 // the rest. The first byte of an answer says what has become of it, the partition's clock
 // follows. The values are part of the wire form.
 const (
-	askRow      byte = 1  // call, or none, and how much of Maps may come → whether it was answered; the row's seq, the partition's, value
+	askRow      byte = 1  // call, or none, and how much of Maps may come → whether it was answered; clock, the row's seq, the partition's, value
 	askChange   byte = 2  // change → what Apply has answered
 	askFree     byte = 3  // the same for a change that removes a row
 	askWatch    byte = 4  // a partition's seq → its seq, and the row's value, when that has changed since
 	askPage     byte = 16 // the row before → the partition's seq, and for each row its key, what it has left, value
 	askElements byte = 10 // a row's seq, how many, from which on → as many of its Maps' elements
+	askLosses   byte = 17 // → how often the partition has lost changes
 	// Of a Log, with a key in the place of the row's.
 	askCommand byte = 5 // command → the machine's answer
 	askQuery   byte = 6 // query → the same; as askSure after the seq of the partition's last command
@@ -220,6 +221,8 @@ func (c *core) answer(request []byte, answer func([]byte)) {
 		c.method(string(row), &r, answer)
 	case kind[0] == askSure:
 		answer(c.surely(p, string(row)))
+	case kind[0] == askLosses:
+		answer(c.losses(p))
 	case kind[0] == askPage:
 		answer(c.page(p, string(r.Bytes()), string(r.B)))
 	case kind[0] == askWatch:
@@ -286,9 +289,9 @@ func (c *core) row(p *clusterkit.Partition, key string, call once.Call, along in
 	case known != nil:
 		return forgotten(known, clock)
 	case repeated:
-		return fields.Append(append(say(tellDone, clock), 1, 0, 0), first)
+		return fields.Append(append(say(tellDone, clock), 1, 0, 0, 0), first)
 	}
-	b := binary.AppendUvarint(append(say(tellDone, clock), 0), found.seq)
+	b := binary.AppendUvarint(binary.AppendUvarint(append(say(tellDone, clock), 0), clock), found.seq)
 	return found.appendTo(binary.AppendUvarint(b, max(last, p.Epoch<<epochBits)), along)
 }
 

@@ -155,6 +155,9 @@ type applied struct {
 func (r *rows) Apply(es []replog.Entry) ([]any, error) {
 	answers := make([]any, len(es))
 	for i, e := range es {
+		if e.Index == 1 { // whatever somebody has seen of the partition before is lost
+			r.raise(e.Epoch << epochBits)
+		}
 		if len(e.Change) > 0 {
 			answers[i] = r.apply(e)
 		}
@@ -179,7 +182,7 @@ func (r *rows) apply(e replog.Entry) applied {
 		return applied{conflict: true}
 	}
 	if c.was == raise {
-		r.last = max(r.last, c.after)
+		r.raise(c.after)
 		return applied{}
 	}
 	old, _ := r.all.Get(c.key)
@@ -215,6 +218,9 @@ func (r *rows) apply(e replog.Entry) applied {
 	r.calls.keep(c.call, c.named, first)
 	return applied{state: string(first)}
 }
+
+// raise has seqs go on above one, up to which any key may have changed.
+func (r *rows) raise(seq uint64) { r.last, r.gone.before = max(r.last, seq), max(r.gone.before, seq) }
 
 func (r *rows) put(key string, old, now row) {
 	if old.until > 0 {

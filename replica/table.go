@@ -270,11 +270,11 @@ func (t *Table[S]) ask(ctx context.Context, key string, call once.Call, along in
 		return v, was, err
 	}
 	r := fields.Reader{B: b}
-	was = read{repeated: r.Uvarint() == 1, seq: r.Uvarint(), last: r.Uvarint()}
+	was = read{repeated: r.Uvarint() == 1, clock: r.Uvarint(), seq: r.Uvarint(), last: r.Uvarint()}
 	if v = readValue(&r); r.Bad {
 		return v, was, errMalformed
 	}
-	was.clock, was.absent = t.asker.clock(key), v.state == ""
+	was.absent = v.state == ""
 	return v, was, nil
 }
 
