@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -27,13 +28,16 @@ const (
 // archivedPage is a piece of a backup: some keys of one partition.
 type archivedPage struct {
 	// Seq is not lower than any that the partition had given out.
-	Seq  uint64        `json:"seq"`
-	Keys []archivedKey `json:"keys"`
+	Seq uint64 `json:"seq"`
+	// Clock, in the first piece, is that of the partition where it is latest, in milliseconds.
+	Clock uint64        `json:"clock,omitempty"`
+	Keys  []archivedKey `json:"keys"`
 }
 
 type archivedKey struct {
 	Table string `json:"table"`
 	Key   string `json:"key"`
+	Bytes []byte `json:"bytes,omitempty"` // in the place of a key that is no UTF-8, which JSON would change
 	Value []byte `json:"value,omitempty"` // as the table stores it; none: the Maps go on of the key before
 	Maps  []byte `json:"maps,omitempty"`  // some elements
 	// Expires is how much of its partition's time the key has left, in milliseconds.
@@ -66,6 +70,9 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 		k := archivedKey{Expires: r.Uvarint(), Value: r.Bytes(), Maps: r.Bytes()}
 		element = string(r.Bytes())
 		k.Table, k.Key = split([]byte(after))
+		if !utf8.ValidString(k.Key) {
+			k.Key, k.Bytes = "", []byte(k.Key)
+		}
 		page.Keys = append(page.Keys, k)
 	}
 	if r.Bad {
@@ -75,6 +82,11 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 		next = base64.RawURLEncoding.EncodeToString(append(fields.Append(binary.AppendUvarint(nil, partition), after), element...))
 	} else if int(partition)+1 < len(c.ck.Snapshot().Partitions) { //#nosec G115 -- an index
 		next = base64.RawURLEncoding.EncodeToString(binary.AppendUvarint(nil, partition+1))
+	}
+	if from == "" {
+		if page.Clock, err = c.latest(ctx); err != nil {
+			return nil, "", err
+		}
 	}
 	piece, err = json.Marshal(page)
 	return piece, next, err
@@ -99,7 +111,7 @@ func (c *core) page(p *clusterkit.Partition, after, element string) []byte {
 	err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock := c.clocks.now(p, r.clock)
-		b = binary.AppendUvarint(say(tellDone, clock), max(r.last, p.Epoch<<epochBits))
+		b = binary.AppendUvarint(say(tellDone, clock), max(r.last, c.floor(p)))
 		b = r.page(b, after, element, clock)
 	})
 	if err != nil {
@@ -172,12 +184,13 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 			return fmt.Errorf("%w: the program declares no table %q: restore into one that does", clusterkit.ErrInvalid, k.Table)
 		}
 	}
-	if err := c.raise(ctx, page.Seq); err != nil {
+	if err := c.raise(ctx, page.Seq, page.Clock); err != nil {
 		return err
 	}
 	turns, errs := make(chan struct{}, putAtOnce), make([]error, len(page.Keys))
 	var putting sync.WaitGroup
 	for i, k := range page.Keys {
+		k.Key += string(k.Bytes)
 		turns <- struct{}{}
 		putting.Go(func() {
 			defer func() { <-turns }()
@@ -191,25 +204,4 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 	}
 	putting.Wait()
 	return errors.Join(errs...)
-}
-
-// raise has all partitions give out higher seqs than one.
-func (c *core) raise(ctx context.Context, seq uint64) error {
-	seq = (seq>>epochBits + 1) << epochBits // the next pieces will hardly be above that
-	c.mu.Lock()
-	done := c.raised >= seq
-	c.mu.Unlock()
-	for i := 0; !done && i < len(c.ck.Snapshot().Partitions); i++ {
-		key, err := c.keyIn(i)
-		if err == nil {
-			err = c.asker.put(ctx, key, &change{key: rowOf("", key), was: raise, after: seq})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.raised = max(c.raised, seq)
-	return nil
 }

@@ -26,12 +26,13 @@ func (c *clocks) now(p *clusterkit.Partition, last uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b, ok := c.began[p.Index]
-	if !ok || b.epoch != p.Epoch {
+	now := b.clock + uint64(time.Since(b.at).Milliseconds()) //#nosec G115 -- time does not go back
+	if !ok || b.epoch != p.Epoch || now < last {
 		if c.began == nil {
 			c.began = make(map[int]began)
 		}
-		b = began{p.Epoch, time.Now(), last}
-		c.began[p.Index] = b
+		c.began[p.Index] = began{p.Epoch, time.Now(), last}
+		return last
 	}
-	return max(last, b.clock+uint64(time.Since(b.at).Milliseconds())) //#nosec G115 -- time does not go back
+	return now
 }

@@ -114,7 +114,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		r := s.(*rows)
 		now.clock = c.clocks.now(p, r.clock)
 		found = r.at(name, now.clock)
-		now.seq, now.last = found.seq, max(r.last, p.Epoch<<epochBits)
+		now.seq, now.last = found.seq, max(r.last, c.floor(p))
 		for _, m := range all {
 			switch first, repeated, err := r.calls.look(m.call, m.named); {
 			case err != nil:

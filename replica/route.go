@@ -292,11 +292,14 @@ func (c *core) row(p *clusterkit.Partition, key string, call once.Call, along in
 		return fields.Append(append(say(tellDone, clock), 1, 0, 0, 0), first)
 	}
 	b := binary.AppendUvarint(binary.AppendUvarint(append(say(tellDone, clock), 0), clock), found.seq)
-	return found.appendTo(binary.AppendUvarint(b, max(last, p.Epoch<<epochBits)), along)
+	return found.appendTo(binary.AppendUvarint(b, max(last, c.floor(p))), along)
 }
 
 // change has a change carried out, which the primary's times go before.
 func (c *core) change(p *clusterkit.Partition, change []byte, frees bool, answer func([]byte)) {
+	if p.Losses > 0 && c.lifts(p, answer) {
+		return
+	}
 	clock := uint64(0)
 	if err := c.host.Lead(p, func(s host.State) { clock = c.clocks.now(p, s.(*rows).clock) }); err != nil {
 		answer(unable(err))

@@ -36,7 +36,8 @@ const (
 	nobody = math.MaxUint64
 	// whatever has a change replace the row as it is.
 	whatever = nobody - 1
-	// raise has the seqs of all later changes be higher than the change's after.
+	// raise has the seqs of all later changes be higher than the change's after, and their clock
+	// no earlier than its call.
 	raise = nobody - 2
 	// adds has a change bring elements of Maps alone, whatever the row is.
 	adds = nobody - 3
@@ -172,6 +173,11 @@ func (r *rows) apply(e replog.Entry) applied {
 		return applied{err: err}
 	}
 	r.clock = max(r.clock, c.clock)
+	if c.was == raise {
+		r.raise(c.after)
+		r.advance(c.call.Made)
+		return applied{}
+	}
 	var first []byte
 	if len(c.done) == 0 {
 		var found bool
@@ -180,10 +186,6 @@ func (r *rows) apply(e replog.Entry) applied {
 		}
 	} else if r.repeats(&c) {
 		return applied{conflict: true}
-	}
-	if c.was == raise {
-		r.raise(c.after)
-		return applied{}
 	}
 	old, _ := r.all.Get(c.key)
 	if r.overtaken(&c, old) {

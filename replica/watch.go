@@ -65,7 +65,7 @@ func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer f
 	err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock = c.clocks.now(p, r.clock)
-		if waits = !r.changed(key, since); !waits {
+		if waits = !r.changed(key, since) && since <= max(1, r.last); !waits { // or what it has seen is lost
 			reply = r.at(key, clock).appendTo(binary.AppendUvarint(say(tellDone, clock), max(1, r.last)), alongAll)
 			return
 		}
