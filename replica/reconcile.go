@@ -15,7 +15,7 @@ import (
 )
 
 // ErrDeposed: the call was made with the context of a Reconcile function, and another node
-// leads its key by now. Nothing was done.
+// may lead its key by now. Nothing was done.
 var ErrDeposed = errors.New("replica: another node reconciles the key by now")
 
 const (
@@ -23,7 +23,7 @@ const (
 	reconcileAtOnce = 64
 	// Who fails is called again after the first, and then ever later up to the last.
 	againFirst, againLast = 100 * time.Millisecond, 30 * time.Second
-	// leadAgain is how often partitions are looked at that this node begins to lead.
+	// leadAgain is how often the lease is looked at, and partitions that this node begins to lead.
 	leadAgain = 50 * time.Millisecond
 )
 
@@ -37,9 +37,9 @@ const (
 // It is not called for a key that was removed. To undo something, note that in the value, and
 // remove the key when it is done.
 //
-// Ctx ends when another node leads the key; a change of the key that is made with it is
-// ErrDeposed from then on. Call Reconcile after New and before ck.Start, on every node and
-// once for a table.
+// Ctx ends when another node leads the key, and within 50 ms when one may, since this node's
+// lease has ended; a change that is made with it is ErrDeposed from then on. Call Reconcile after
+// New and before ck.Start, on every node and once for a table.
 func (t *Table[S]) Reconcile(f func(ctx context.Context, key string, s S) (again time.Duration, err error)) {
 	inside, ok := t.asker.way.(interface{ kit() *clusterkit.ClusterKit })
 	if !ok {
@@ -79,7 +79,7 @@ type duties struct {
 type term struct {
 	partition int
 	epoch     uint64
-	split     uint64 // Topology.SplitAt: since then keys may have another partition
+	kit       *clusterkit.ClusterKit
 	ctx       context.Context
 	end       context.CancelFunc
 	duties    map[string]*duty // by row
@@ -208,16 +208,25 @@ func (c *core) run(one *duty) {
 
 // lead begins and ends terms until ctx ends.
 func (c *core) lead(ctx context.Context) {
-	for version := uint64(0); ctx.Err() == nil; {
-		wait, cancel := context.WithTimeout(ctx, time.Hour)
-		if c.begins(ctx) {
-			cancel()
-			wait, cancel = context.WithTimeout(ctx, leadAgain)
+	for version, pending := uint64(0), false; ctx.Err() == nil; {
+		if now := c.ck.Snapshot(); pending || now.Version != version || c.lapsed() {
+			version, pending = now.Version, c.begins(ctx)
 		}
+		wait, cancel := context.WithTimeout(ctx, leadAgain)
 		_ = c.ck.WaitVersion(wait, version+1) // or it is time to look again
 		cancel()
-		version = c.ck.Snapshot().Version
 	}
+}
+
+// lapsed reports whether there are terms, and no lease: a node that is cut off does not hear that
+// others lead.
+func (c *core) lapsed() bool {
+	c.duties.mu.Lock()
+	defer c.duties.mu.Unlock()
+	for partition := range c.duties.terms { // all have the same lease
+		return !c.ck.IsPrimary(c.ck.Snapshot().Partitions[partition])
+	}
+	return false
 }
 
 // begins takes partitions over that this node leads, and lets others go. It reports whether
@@ -227,13 +236,13 @@ func (c *core) begins(ctx context.Context) (pending bool) {
 		mine := p.Serving() == c.ck.GetMyNodeID()
 		c.duties.mu.Lock()
 		of := c.duties.terms[p.Index]
-		if of != nil && (!mine || of.epoch != p.Epoch) {
+		if of != nil && (!mine || !c.ck.IsPrimary(p) || of.epoch != p.Epoch) {
 			c.duties.end(of)
 			of = nil
 		}
 		c.duties.mu.Unlock()
 		if mine && of == nil {
-			pending = !c.begin(ctx, p) || pending
+			pending = !c.ck.IsPrimary(p) || !c.begin(ctx, p) || pending
 		}
 	}
 	return pending
@@ -241,7 +250,7 @@ func (c *core) begins(ctx context.Context) (pending bool) {
 
 // begin has all keys of a partition reconciled, if it serves already.
 func (c *core) begin(ctx context.Context, p *clusterkit.Partition) bool {
-	of := &term{partition: p.Index, epoch: p.Epoch, split: c.ck.Snapshot().SplitAt, duties: make(map[string]*duty)}
+	of := &term{partition: p.Index, epoch: p.Epoch, kit: c.ck, duties: make(map[string]*duty)}
 	of.ctx, of.end = context.WithCancel(context.WithValue(ctx, termKey{}, of))
 	err := c.host.Read(p, func(s host.State) { // beside which nothing changes
 		c.duties.mu.Lock()
@@ -272,9 +281,9 @@ func (d *duties) end(of *term) {
 }
 
 // deposed says why a call with the context of a Reconcile function is refused.
-func (c *inside) deposed(ctx context.Context, p *clusterkit.Partition) error {
+func deposed(ctx context.Context) error {
 	of, ok := ctx.Value(termKey{}).(*term)
-	if ok && (of.partition == p.Index && of.epoch != p.Epoch || of.split != c.ck.Snapshot().SplitAt) {
+	if ok && (of.ctx.Err() != nil || of.epoch != of.kit.Snapshot().Partitions[of.partition].Epoch) {
 		return ErrDeposed
 	}
 	return nil

@@ -112,3 +112,39 @@ func TestReconcile(t *testing.T) {
 		}
 	})
 }
+
+// TestReconcileCutOff: a node that is cut off does not hear that another one leads. The context of
+// its function ends all the same, and no key is changed with it any more.
+func TestReconcileCutOff(t *testing.T) {
+	var calls chan call
+	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) *Table[job] {
+		if calls == nil {
+			calls = make(chan call, 100)
+		}
+		jobs := New[job](ck, "jobs", Options{})
+		jobs.Reconcile(func(ctx context.Context, _ string, _ job) (time.Duration, error) {
+			calls <- call{ctx, ck.GetMyNodeID(), jobs}
+			<-ctx.Done()
+			return 0, nil
+		})
+		return jobs
+	}, func(l *lab.Lab[*Table[job]]) {
+		time.Sleep(10 * time.Second) // roles are shared
+		if err := l.Running()[1].App.Set(l.T.Context(), "k", job{Want: 1}); err != nil {
+			l.T.Fatal(err)
+		}
+		old := <-calls
+		l.Net.Isolate(lab.IP(int(old.node[5] - '0')))
+		next := <-calls
+		if time.Sleep(leadAgain); old.ctx.Err() == nil {
+			l.T.Errorf("the function runs on %s, and goes on on %s", next.node, old.node)
+		}
+		l.Net.Heal()
+		l.Healthy()
+		for _, key := range []string{"k", "a", "b", "c"} {
+			if err := old.jobs.Set(context.WithoutCancel(old.ctx), key, job{}); !errors.Is(err, ErrDeposed) {
+				l.T.Errorf("it changes %s: %v, want ErrDeposed", key, err)
+			}
+		}
+	})
+}

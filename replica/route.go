@@ -180,7 +180,7 @@ func (c *inside) try(ctx context.Context, key string, request []byte) (reply []b
 	if err != nil || p.Serving() == "" {
 		return nil, 0, errNobody
 	}
-	if err := c.deposed(ctx, p); err != nil && changes(request) {
+	if err := deposed(ctx); err != nil && changes(request) {
 		return nil, 0, hopeless{err}
 	}
 	if p.Serving() != c.ck.GetMyNodeID() {
