@@ -78,7 +78,7 @@ var rooms = map[string][]string{
 	"lab/procs":   {"topology"},
 
 	"replica": {
-		"", "client", "replica/internal/wire", "replica/internal/fields", "replica/internal/host",
+		"", "client", "internal/streams", "replica/internal/wire", "replica/internal/fields", "replica/internal/host",
 		"replica/internal/once", "replica/internal/replog",
 	},
 	"replica/replicatest":         {"replica"},

@@ -7,8 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/streams"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
 // pause is how long a request waits that nobody can answer just now, unless somebody else
@@ -101,29 +103,25 @@ func runsCode(request []byte) bool {
 	return false
 }
 
+// maxMessage is how many bytes a request or an answer may have: a stream, which all calls share,
+// ends with one that is too large.
+const maxMessage = wire.MaxBody - 64
+
 // ask has the primary of a key's partition answer, and asks again until somebody does
 // or ctx ends. ErrTooOld means that no try was carried out.
 func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, error) {
+	if len(request) > maxMessage {
+		return nil, tooLarge(fmt.Errorf("%d bytes", len(request)))
+	}
 	if err := a.way.ready(ctx); err != nil {
 		return nil, err
 	}
-	changes := changes(request)
-	unknown, why := false, ""
-	gaveUp := func(err error) error {
-		as := ErrUnavailable
-		if unknown && changes {
-			as = ErrUnknown
-		}
-		if why != "" {
-			as = fmt.Errorf("%w: %s", as, why)
-		}
-		return fmt.Errorf("%w: %w", as, err)
-	}
+	t := tries{changes: changes(request)}
 	over, end := a.way.over()
-	for asked, died := "", 0; ; {
-		if asked != "" && !a.way.active(asked) {
-			if asked, died = "", died+1; died == most && runsCode(request) {
-				return nil, gaveUp(errDeadly)
+	for died := 0; ; {
+		if t.asked != "" && !a.way.active(t.asked) {
+			if t.asked, died = "", died+1; died == most && runsCode(request) {
+				return nil, t.gaveUp(errDeadly)
 			}
 		}
 		version := a.way.version()
@@ -135,41 +133,81 @@ func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, er
 			if r.Bad {
 				return nil, errMalformed
 			}
-			switch told[0] {
-			case tellDone:
+			if told[0] == tellDone {
 				return r.B, nil
-			case tellTooLate:
-				if unknown {
-					return nil, ErrTooLate
-				}
-				return nil, errTooOld
-			case tellFatal, tellTooFew:
-				return nil, gaveUp(fmt.Errorf("%w: %s", unserved[told[0]], r.B))
-			case tellElse:
-				why = string(r.B)
-			default:
-				if err := refusal(told[0], &r); err != nil {
-					return nil, err
-				}
 			}
-			unknown = unknown || told[0] == tellUnknown
-		} else if h, ok := errors.AsType[hopeless](err); ok {
-			return nil, gaveUp(h)
-		} else if !errors.Is(err, errNobody) {
-			unknown = true
-			if b, ok := errors.AsType[broken](err); ok {
-				asked = b.node
-			}
+			err = t.told(told[0], &r)
+		} else {
+			err = t.failed(err)
+		}
+		if err != nil {
+			return nil, err
 		}
 		a.rest(ctx, version)
 		select {
 		case <-ctx.Done():
-			return nil, gaveUp(ctx.Err())
+			return nil, t.gaveUp(ctx.Err())
 		case <-over:
-			return nil, gaveUp(end)
+			return nil, t.gaveUp(end)
 		default:
 		}
 	}
+}
+
+// tries is what has become of a request so far.
+type tries struct {
+	changes bool
+	unknown bool   // one may have been carried out
+	asked   string // the node that did not answer the last of these
+	why     error  // the last one was not, if that is known
+}
+
+// gaveUp returns the error of a request that is not tried again.
+func (t *tries) gaveUp(err error) error {
+	as := ErrUnavailable
+	if t.unknown && t.changes {
+		as = ErrUnknown
+	}
+	if t.why != nil {
+		as = fmt.Errorf("%w: %w", as, t.why)
+	}
+	return fmt.Errorf("%w: %w", as, err)
+}
+
+// told takes note of an answer other than tellDone. It returns nil if another try may help.
+func (t *tries) told(what byte, r *fields.Reader) error {
+	switch t.why = nil; {
+	case what == tellTooLate && t.unknown:
+		return ErrTooLate
+	case what == tellTooLate:
+		return errTooOld
+	case unserved[what] != nil:
+		return t.gaveUp(fmt.Errorf("%w: %s", unserved[what], r.B))
+	case what == tellDamaged:
+		t.why = fmt.Errorf("%w: %s", ErrDamaged, r.B)
+	case what == tellElse && len(r.B) > 0:
+		t.why = errors.New(string(r.B))
+	case what == tellUnknown:
+		t.unknown = true
+	}
+	return refusal(what, r)
+}
+
+// failed is told for a try without an answer.
+func (t *tries) failed(err error) error {
+	if h, ok := errors.AsType[hopeless](err); ok {
+		return t.gaveUp(h)
+	}
+	if errors.Is(err, streams.ErrNoListener) { // or the node is about to end
+		t.why = fmt.Errorf("%w or NewLog: %w", ErrNoTable, err)
+	}
+	if !errors.Is(err, errNobody) {
+		t.unknown = true
+		if b, ok := errors.AsType[broken](err); ok {
+			t.asked = b.node
+		}
+	}
+	return nil
 }
 
 // rest waits for the version after this one, or for a pause. No try begins in the last moment of
@@ -184,7 +222,7 @@ func (a *asker) rest(ctx context.Context, version uint64) {
 }
 
 // unserved are the errors of a partition that takes no calls until something is done about it.
-var unserved = map[byte]error{tellFatal: ErrFatal, tellTooFew: ErrTooFew}
+var unserved = map[byte]error{tellFatal: ErrFatal, tellFull: ErrFull, tellTooFew: ErrTooFew}
 
 // refusal returns why a call is not carried out, whoever is asked; nil if that is not so.
 func refusal(told byte, r *fields.Reader) error {
@@ -200,8 +238,6 @@ func refusal(told byte, r *fields.Reader) error {
 		return failure{string(r.B), as}
 	case tellNoTable:
 		return fmt.Errorf("%w: %q", ErrNoTable, r.B)
-	case tellRefused:
-		return errors.New(string(r.B))
 	}
 	return nil
 }

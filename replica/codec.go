@@ -11,7 +11,7 @@ import (
 )
 
 // By its defaults the library cuts times to seconds, and refuses to read strings that
-// are no UTF-8 and long slices, which it has written.
+// are no UTF-8 and long or deep values, which it has written.
 var (
 	writing, errWriting = func() (cbor.EncMode, error) {
 		o := cbor.CoreDetEncOptions()
@@ -27,8 +27,30 @@ var (
 	}()
 	readBy = cbor.DecOptions{
 		UTF8: cbor.UTF8DecodeInvalid, MaxArrayElements: 1<<31 - 1, MaxMapPairs: 1<<31 - 1, FieldNameMatching: cbor.FieldNameMatchingCaseSensitive,
+		MaxNestedLevels: 1 << 10,
 	}
 )
+
+// marshal returns the stored form of a value, if that can be read again.
+func marshal(v any) ([]byte, error) {
+	b, err := writing.Marshal(v)
+	if err == nil && len(b) > readBy.MaxNestedLevels { // each level has a byte
+		err = reading.Wellformed(b)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w (%w)", err, ErrType)
+	}
+	return b, nil
+}
+
+// unfit returns ErrType if something of a T would be lost on the way to another node.
+func unfit[T any]() error {
+	t := reflect.TypeFor[T]()
+	if err := storable(t, t.String(), make(map[reflect.Type]bool)); err != nil {
+		return fmt.Errorf("%w (%w)", err, ErrType)
+	}
+	return nil
+}
 
 // storable says what of a type would be lost on the way to another node.
 func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
@@ -36,7 +58,7 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 		return placed(t, where, above)
 	}
 	if by := writesItself(t); by != "" || above[t] {
-		if t.Kind() == reflect.Struct && t.NumField() > 1 && inherited(t, by) {
+		if by != "" && t.Kind() == reflect.Struct && t.NumField() > 1 && inherited(t, by) {
 			return fmt.Errorf("%s would lose all but the embedded field by whose %s it is read: give that field a name", where, by)
 		}
 		return nil // as time.Time does

@@ -118,7 +118,7 @@ func (s *commands) run(b *batch, all []any) (err error) {
 // caught, deferred, makes an error of a machine's panic.
 func caught(err *error) {
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("the machine panicked: %v", p)
+		*err = fmt.Errorf("%w: %v", ErrPanicked, p)
 	}
 }
 
@@ -145,7 +145,9 @@ func (s *commands) last() uint64 { return s.at.Epoch<<epochBits | s.at.Index }
 // query asks the machine.
 func (s *commands) query(q []byte) (answer []byte, err error) {
 	defer caught(&err)
-	answer, err = s.machine.Read(q)
+	if answer, err = s.machine.Read(q); len(answer) > maxMessage {
+		return nil, fmt.Errorf("%w: the answer has %d bytes: ask for less at a time", ErrTooLarge, len(answer))
+	}
 	return bytes.Clone(answer), err // it is used while Apply goes on
 }
 

@@ -172,9 +172,6 @@ func (o *outside) try(ctx context.Context, key string, request []byte) ([]byte, 
 
 func (o *outside) call(ctx context.Context, protocol, key string, request []byte) ([]byte, int, error) {
 	p := o.client.Map().Locate(key)
-	if len(request) > wire.MaxBody {
-		return nil, 0, hopeless{tooLarge(fmt.Errorf("%d bytes", len(request)))}
-	}
 	node := p.Primary
 	if all := append(slices.Clip(p.Replicas), node); request[0] == askNear {
 		node = all[int(o.turn.Add(1)%uint32(len(all)))] //#nosec G115 -- a few nodes

@@ -50,6 +50,7 @@ func statusOf(err error) int {
 	for as, status := range map[error]int{
 		errAbsent: http.StatusNotFound, errChanged: http.StatusPreconditionFailed, ErrReused: http.StatusConflict, ErrTooLate: http.StatusConflict,
 		ErrUnavailable: http.StatusServiceUnavailable, ErrUnknown: http.StatusGatewayTimeout,
+		ErrTooLarge: http.StatusRequestEntityTooLarge,
 	} {
 		if errors.Is(err, as) {
 			return status

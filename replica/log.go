@@ -116,7 +116,11 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 	}
 	var clock, last uint64
 	var found []byte
-	apart := l.apart(p, c.body)
+	apart, err := l.apart(p, c.body)
+	if err != nil {
+		answer(refuse(err))
+		return
+	}
 	look := l.host.Read
 	if kind[0] == askCommand && !apart {
 		look = l.host.Lead
@@ -149,16 +153,17 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 }
 
 // apart reports whether a command changes keys of other partitions.
-func (l *Log) apart(p *clusterkit.Partition, command []byte) bool {
+func (l *Log) apart(p *clusterkit.Partition, command []byte) (_ bool, err error) {
+	defer caught(&err)
 	if l.keys == nil || len(command) == 0 {
-		return false
+		return false, nil
 	}
 	for key := range l.keys(command) {
 		if of, err := l.ck.GetPartition(key); err != nil || of.Index != p.Index {
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return false, nil
 }
 
 // logs are those of a node: a clusterkit.Store.

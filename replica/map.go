@@ -57,7 +57,7 @@ func (m *Map[K, V]) Get(k K) (v V, ok bool) {
 
 // Set replaces the element of k.
 func (m *Map[K, V]) Set(k K, v V) {
-	b, err := writing.Marshal(v)
+	b, err := marshal(v)
 	must(err)
 	if m.of == nil {
 		m.of = &elements{prefix: prefixOf("")}

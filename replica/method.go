@@ -47,6 +47,8 @@ type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (
 // once: an Update begins anew when another node was first, while calls of a method wait for
 // each other, and go to the replicas together.
 //
+// What another node could not read of C and R is ErrType, of ck.Start and of calls.
+//
 // A call with which two nodes have died is brought to no third, and its outcome is unknown.
 //
 // F is held to what Table.Update says of its own. A program that calls a method which the
@@ -54,7 +56,12 @@ type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (
 // waits for one that does. On a table
 // of Dial only the name and the types count.
 func Method[S, C, R any](t *Table[S], name string, f func(*S, *Tx, C) (R, error)) Call[C, R] {
+	wrong := errors.Join(unfit[C](), unfit[R]())
+	if wrong != nil {
+		wrong = fmt.Errorf("replica: method %s of %s: %w", name, t.name, wrong)
+	}
 	if c, ok := t.asker.way.(*core); ok {
+		c.mistake(wrong)
 		c.methods.declare(rowOf(t.name, name), func(state string, from source, tx *Tx, args []byte) (change, []byte, error) {
 			l, err := t.prepare(state, from)
 			if err != nil {
@@ -64,11 +71,23 @@ func Method[S, C, R any](t *Table[S], name string, f func(*S, *Tx, C) (R, error)
 		})
 	}
 	return func(ctx context.Context, key string, args C, o ...Option) (answer R, err error) {
+		if wrong != nil {
+			return answer, wrong
+		}
 		b, err := t.callMethod(ctx, key, name, args, o)
 		if err == nil {
 			err = reading.Unmarshal(b, &answer)
 		}
 		return answer, err
+	}
+}
+
+// mistake has ck.Start fail with an error, unless that is nil or comes too late.
+func (c *core) mistake(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && !c.opened {
+		c.wrong = append(c.wrong, err)
 	}
 }
 
@@ -86,7 +105,7 @@ func method[S, C, R any](t *Table[S], f func(*S, *Tx, C) (R, error), l *loaded[S
 		return err
 	})
 	if err == nil {
-		answer, err = writing.Marshal(r)
+		answer, err = marshal(r)
 	}
 	return c, answer, err
 }

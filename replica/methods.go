@@ -147,7 +147,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		tell(outcomes)
 	case b[0] == tellConflict:
 		return append(fresh, later...)
-	case b[0] == tellRefused && len(fresh) > 1: // one of them makes the value too large
+	case b[0] == tellFailed && len(fresh) > 1: // one of them makes the value too large
 		for _, m := range fresh {
 			for one := []called{m}; one != nil; {
 				one = c.together(name, one)

@@ -39,7 +39,6 @@ const (
 	tellDone     byte = 1
 	tellConflict byte = 2
 	tellTooLate  byte = 3  // ErrTooLate
-	tellRefused  byte = 4  // and why: trying again does not help
 	tellElse     byte = 5  // and why, if that is known: nothing was done, ask another node, or again
 	tellUnknown  byte = 6  // ask again: it is done once
 	tellReused   byte = 7  // ErrReused
@@ -47,7 +46,9 @@ const (
 	tellFatal    byte = 10 // ErrFatal, and by what: nothing was done now
 	tellTooFew   byte = 11 // ErrTooFew, and how many there are: nothing was done
 	tellApart    byte = 12 // ErrApart
-	tellFailed   byte = 9  // an Error, or none, and the text of what a method has returned
+	tellFull     byte = 13 // ErrFull, and where: nothing was done
+	tellDamaged  byte = 14 // as tellElse, for ErrDamaged
+	tellFailed   byte = 9  // an Error, or none, and a text: trying again does not help
 )
 
 var (
@@ -238,10 +239,11 @@ func say(what byte, clock uint64) []byte {
 }
 
 func tooLarge(err error) error {
-	return fmt.Errorf("replica: the value is too large: %w: spread it over several keys, or put it into a replica.Map, some elements at a time", err)
+	return fmt.Errorf("%w: %w: spread it over several keys, or put it into a replica.Map, some elements at a time",
+		ErrTooLarge, err)
 }
 
-func refuse(err error) []byte { return append(say(tellRefused, 0), err.Error()...) }
+func refuse(err error) []byte { return failed(err, 0) }
 
 // unable answers that nothing was done, and why if that is not to pass soon.
 func unable(err error) []byte {
@@ -250,8 +252,11 @@ func unable(err error) []byte {
 		return append(say(tellFatal, 0), err.Error()...)
 	case errors.Is(err, host.ErrTooFew):
 		return append(say(tellTooFew, 0), err.Error()...)
-	}
-	if errors.Is(err, host.ErrFull) || errors.Is(err, host.ErrDamaged) || errors.Is(err, host.ErrDoubt) {
+	case errors.Is(err, host.ErrFull):
+		return append(say(tellFull, 0), err.Error()...)
+	case errors.Is(err, host.ErrDamaged):
+		return append(say(tellDamaged, 0), err.Error()...)
+	case errors.Is(err, host.ErrDoubt):
 		return append(say(tellElse, 0), err.Error()...)
 	}
 	return say(tellElse, 0)

@@ -17,38 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
 )
 
-// Errors of a Table's methods; test them with errors.Is.
-var (
-	// ErrUnavailable: nobody could answer for the key's partition until ctx ended.
-	// Nothing was done.
-	ErrUnavailable = errors.New("replica: nobody answers for the key's partition")
-	// ErrUnknown: ctx has ended before it was known whether the change was carried
-	// out. The same call with the same ID tells.
-	ErrUnknown = errors.New("replica: the outcome of the change is unknown")
-	// ErrTooLate: a call with an ID was first made too long ago to tell whether it was
-	// carried out. Nothing was done now.
-	ErrTooLate = errors.New("replica: the call with this ID is too old to tell whether it was carried out")
-	// ErrReused: the ID was used for another change of the key: see ID. Nothing was done
-	// now.
-	ErrReused = errors.New("replica: another change of the key had the same ID: use a new one for each change")
-	// ErrApart: the keys of a Log's command are of several partitions: see LogOptions.Keys.
-	// Nothing was done.
-	ErrApart = errors.New("replica: the command's keys are not of one partition")
-	// ErrFatal, with ErrUnavailable or ErrUnknown: a change has ended two processes that
-	// applied it, and waits for an operator: the text says what he can do.
-	ErrFatal = errors.New("replica: the key's partition is out of service")
-	// ErrTooFew, with ErrUnavailable or ErrUnknown: fewer copies of the key's partition are
-	// in-sync than MinCopies. The text says how many. Nothing was done now.
-	ErrTooFew = errors.New("replica: the change is refused")
-	// ErrNoTable: the nodes' programs declare no table of the name. Nothing was done.
-	ErrNoTable = errors.New("replica: the nodes have no such table: declare it there, by New")
-)
-
-// ErrOtherType: the value was written by a program in which a field has another type, or the
-// arguments of a method. Nothing was done. Fields keep their types: one of another type needs a
-// new name.
-const ErrOtherType = Error("replica: a field has another type in the program that wrote it: give a field that changes its type a new name")
-
 // Options of a Table. The same on all nodes.
 type Options struct {
 	// Expire removes a key that nobody has changed for so long. 0: never.
@@ -83,7 +51,7 @@ func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 
 // declare returns a table that asks nobody yet, and what is wrong with its type.
 func declare[S any](name string, o Options) (*Table[S], error) {
-	wrong := storable(reflect.TypeFor[S](), reflect.TypeFor[S]().String(), make(map[reflect.Type]bool))
+	wrong := unfit[S]()
 	zero, err := writing.Marshal(new(S))
 	t := &Table[S]{name: name, after: uint64(max(0, o.Expire).Milliseconds()), zero: zero, maps: mapsOf(reflect.TypeFor[S]())} //#nosec G115 -- not negative
 	return t, errors.Join(wrong, err, errWriting, errReading, errStrict)
@@ -154,8 +122,8 @@ func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error 
 // changed the key meanwhile: it must change nothing but the value, and not call the
 // table for the same key.
 //
-// Errors: that of f; ErrUnavailable and ErrUnknown with that of ctx; others say what
-// is wrong with the change.
+// Errors: that of f; ErrUnavailable and ErrUnknown with that of ctx, or with what
+// keeps the partition from taking changes; ErrTooLarge, ErrPanicked, ErrTooLate, ErrReused.
 func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error, o ...Option) (S, error) {
 	var none S
 	unlock, err := t.keys.lock(ctx, key)
@@ -314,14 +282,14 @@ func (t *Table[S]) run(l *loaded[S], tx Tx, f func(*S, *Tx) error) (c change, er
 				err = b.error
 				return
 			}
-			err = fmt.Errorf("replica: the function that updates %q in %s panicked: %v", tx.Key, t.name, p)
+			err = fmt.Errorf("%w: %v (with %q in %s)", ErrPanicked, p, tx.Key, t.name)
 		}
 	}()
 	tx.after = t.after
 	if err := f(&l.s, &tx); err != nil {
 		return change{}, err
 	}
-	b, err := writing.Marshal(&l.s)
+	b, err := marshal(&l.s)
 	if err != nil {
 		return change{}, fmt.Errorf("replica: the value of %q in %s: %w", tx.Key, t.name, err)
 	}

@@ -35,8 +35,10 @@ const (
 // stream. The text says why.
 var ErrNotTaken = errors.New("the node does not take the stream")
 
+// ErrNoListener, with ErrNotTaken, is one reason.
+var ErrNoListener = errors.New("its program does not listen for the protocol, or not yet")
+
 var refusals = map[byte]string{
-	unknown:   "its program does not listen for the protocol, or not yet",
 	busy:      "too many streams wait for its Accept",
 	elsewhere: "another node has its address by now",
 	stranger:  "this node's certificate is for another NodeID",
@@ -69,7 +71,9 @@ func Greet(ctx context.Context, conn net.Conn, protocol, from, to string) (*Stre
 		_, err := io.ReadFull(conn, answer)
 		return err
 	})
-	if err == nil && answer[0] != taken {
+	if err == nil && answer[0] == unknown {
+		err = fmt.Errorf("%w: %w", ErrNotTaken, ErrNoListener)
+	} else if err == nil && answer[0] != taken {
 		err = fmt.Errorf("%w: %s", ErrNotTaken, refusals[answer[0]])
 	}
 	if err != nil {
