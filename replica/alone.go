@@ -41,6 +41,11 @@ type LogOptions struct {
 	//
 	// nil, the default: each command changes the key alone that it was given for.
 	Keys func(command []byte) iter.Seq[string]
+	// Frees reports whether a command makes the state smaller: those alone are taken when the
+	// disk is full (ErrFull).
+	//
+	// nil, the default: none does.
+	Frees func(command []byte) bool
 	// OnLoss is told of losses on the node that leads the partition now: how many there
 	// are at most, when another primary has died, and how many there were, if that comes
 	// back. It must not block, nor call the Log.

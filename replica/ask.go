@@ -244,7 +244,7 @@ func refusal(told byte, r *fields.Reader) error {
 
 func (a *asker) change(ctx context.Context, key string, c *change) ([]byte, error) {
 	kind := askChange
-	if c.state == "" {
+	if c.frees() {
 		kind = askFree
 	}
 	return a.do(ctx, key, c.call, func(call once.Call) []byte {

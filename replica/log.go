@@ -27,6 +27,7 @@ type Log struct {
 	volatile bool
 	splits   bool
 	keys     func(command []byte) iter.Seq[string]
+	frees    func(command []byte) bool
 	copies   copies
 }
 
@@ -36,7 +37,7 @@ type Log struct {
 //
 // What is wrong is an error of ck.Start.
 func NewLog(ck *clusterkit.ClusterKit, name string, open func(partition int) (Machine, error), o LogOptions) *Log {
-	l := &Log{name: name, open: open, splits: o.Splits, keys: o.Keys}
+	l := &Log{name: name, open: open, splits: o.Splits, keys: o.Keys, frees: o.Frees}
 	l.prepare(ck, host.Config{
 		Name: "log-" + name, Open: l.state, Serve: l.answer, Lag: uint64(max(0, o.Lag)), Gather: o.Gather,
 		MinCopies: o.MinCopies, Splits: o.Splits, OnLoss: o.OnLoss,
@@ -116,7 +117,7 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 	}
 	var clock, last uint64
 	var found []byte
-	apart, err := l.apart(p, c.body)
+	apart, frees, err := l.inspect(p, c.body)
 	if err != nil {
 		answer(refuse(err))
 		return
@@ -142,7 +143,7 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 	case apart:
 		answer(say(tellApart, clock))
 	case kind[0] == askCommand:
-		l.propose(p, clock, r.B, false, answer)
+		l.propose(p, clock, r.B, frees, answer)
 	case err != nil:
 		answer(refuse(err))
 	case kind[0] == askSure:
@@ -152,18 +153,22 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 	}
 }
 
-// apart reports whether a command changes keys of other partitions.
-func (l *Log) apart(p *clusterkit.Partition, command []byte) (_ bool, err error) {
-	defer caught(&err)
-	if l.keys == nil || len(command) == 0 {
-		return false, nil
+// inspect reports whether a command changes keys of other partitions, and whether it frees room.
+func (l *Log) inspect(p *clusterkit.Partition, command []byte) (apart, frees bool, err error) {
+	if len(command) == 0 {
+		return false, false, nil
 	}
+	defer caught(&err)
+	return l.keys != nil && l.apart(p, command), l.frees != nil && l.frees(command), nil
+}
+
+func (l *Log) apart(p *clusterkit.Partition, command []byte) bool {
 	for key := range l.keys(command) {
 		if of, err := l.ck.GetPartition(key); err != nil || of.Index != p.Index {
-			return true, nil
+			return true
 		}
 	}
-	return false, nil
+	return false
 }
 
 // logs are those of a node: a clusterkit.Store.

@@ -141,7 +141,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		return later
 	}
 	result := make(chan []byte, 1)
-	c.propose(p, now.clock, made.appendTo(nil), made.state == "", func(b []byte) { result <- b })
+	c.propose(p, now.clock, made.appendTo(nil), made.frees(), func(b []byte) { result <- b })
 	switch b := <-result; {
 	case b[0] == tellDone:
 		tell(outcomes)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -92,6 +93,12 @@ type change struct {
 	done []done
 	// The primary's times: the partition's clock, and its calendar, in milliseconds.
 	clock, now uint64
+}
+
+// frees reports whether a change removes its row, or elements of it and adds none.
+func (c *change) frees() bool {
+	stays := func(e element) bool { return e.value != "" }
+	return c.state == "" || len(c.parts) > 0 && !slices.ContainsFunc(c.parts, stays)
 }
 
 // stamp has the primary's times go before a change: this is what Apply gets.

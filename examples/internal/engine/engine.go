@@ -51,7 +51,7 @@ func Open(dir string, logger *slog.Logger) (*Engine, error) {
 // backups.
 func (e *Engine) Log(ck *clusterkit.ClusterKit, o replica.LogOptions) *replica.Log {
 	e.hash = func() (ring.Hash, error) { return ring.ParseHash(ck.Snapshot().Hash) }
-	o.Splits, o.Keys = true, ops.Keys
+	o.Splits, o.Keys, o.Frees = true, ops.Keys, ops.Frees
 	log := replica.NewLog(ck, "kv", e.Machine, o)
 	ck.Attach(&archive{ck, log})
 	return log

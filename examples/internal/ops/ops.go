@@ -89,6 +89,14 @@ func Keys(run []byte) iter.Seq[string] {
 	}
 }
 
+// Frees reports whether a run of operations only removes keys: replica.LogOptions.Frees.
+func Frees(run []byte) bool {
+	for len(run) > 0 && run[0] == opDelete {
+		_, run, _ = Next(run) // what makes no sense stores nothing
+	}
+	return len(run) == 0
+}
+
 // take reads a length up to limit, and as many bytes.
 func take(b []byte, limit uint64) (field, rest []byte, ok bool) {
 	n, size := binary.Uvarint(b)

@@ -171,6 +171,9 @@ func New(c Config) *Host {
 // Require has MinCopies be so many at least. Call it before the node starts.
 func (h *Host) Require(copies int) { h.c.MinCopies = max(h.c.MinCopies, copies) }
 
+// UseDisk sets Disk and LogSize, for tests of what is built on a host. Call it before the node starts.
+func (h *Host) UseDisk(d disk.Disk, logSize int) { h.c.Disk, h.c.LogSize = d, logSize }
+
 // Open reads what the node's disk has.
 func (h *Host) Open(o clusterkit.Options) error {
 	h.logger = o.Logger.With("state", h.c.Name)

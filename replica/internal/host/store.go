@@ -289,7 +289,7 @@ func (p *partition) save() error {
 	var write func() error
 	if d, ok := p.state.(Durable); ok {
 		write = d.Sync
-	} else if p.file == nil || p.file.Long() {
+	} else if p.file == nil || p.file.Long() || s.full.Load() { // only a new file is smaller
 		snapshot := p.state.Snapshot()
 		write = func() error { return p.replaceFile(at, snapshot) }
 	} else {
