@@ -254,7 +254,7 @@ func unable(err error) []byte {
 		return append(say(tellTooFew, 0), err.Error()...)
 	case errors.Is(err, host.ErrFull):
 		return append(say(tellFull, 0), err.Error()...)
-	case errors.Is(err, host.ErrDamaged):
+	case errors.Is(err, host.ErrDamaged), errors.Is(err, host.ErrSnapshot):
 		return append(say(tellDamaged, 0), err.Error()...)
 	case errors.Is(err, host.ErrDoubt):
 		return append(say(tellElse, 0), err.Error()...)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"sync/atomic"
@@ -9,8 +10,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/disk"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/nodelog"
 )
 
 // tape is a Machine that keeps the first byte of each command. Its snapshots do not say how long
@@ -97,5 +100,33 @@ func TestSnapshotCutShort(t *testing.T) {
 		if got := copyOf(l.Running()[3]); !bytes.Equal(got, want) || tries.Load() != 3 {
 			l.T.Errorf("after %d snapshots the copy has %v, want 3, and %v", tries.Load(), got, want)
 		}
+	})
+}
+
+// TestSnapshotsFail: a partition whose machines write none is in error until they do. Others go on.
+func TestSnapshotsFail(t *testing.T) {
+	var mended atomic.Bool
+	halfWay := func() error {
+		if mended.Load() {
+			return nil
+		}
+		return errors.New("half-way")
+	}
+	lab.Run(t, 2, false, func(ck *clusterkit.ClusterKit) *Log {
+		log := NewLog(ck, "tape", func(int) (Machine, error) { return &tape{halfWay: halfWay}, nil }, LogOptions{})
+		log.host.UseDisk(disk.NewLossy(), nodelog.MinSize)
+		return log
+	}, func(l *lab.Lab[*Log]) {
+		do := func(key string) error {
+			ctx, cancel := context.WithTimeout(l.T.Context(), 3*time.Second)
+			defer cancel()
+			return errorOf(l.Running()[1].App.Do(ctx, key, make([]byte, 50<<10)))
+		}
+		time.Sleep(10 * time.Second) // roles are shared
+		is(l.T, "the partition", errorOf(untilRefused(func(int) error { return do("k") })), ErrDamaged)
+		is(l.T, "another one", do("a"), nil)
+		mended.Store(true)
+		is(l.T, "afterwards", do("k"), nil)
+		l.Healthy()
 	})
 }

@@ -107,7 +107,7 @@ func (p *partition) heard(node string, s replog.Standing) {
 func (p *partition) accept(node string, m replog.Append) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == nil || p.log.Session() < m.Session || p.h.store != nil && len(m.Entries) > 0 && !p.h.store.takes() {
+	if p.state == nil || p.log.Session() < m.Session || len(m.Entries) > 0 && !p.takes() {
 		return
 	}
 	s, refused, err := p.log.Accept(m)

@@ -7,7 +7,7 @@ func (h *Host) Gauges(send func(name, help, store string, value float64)) {
 	lag, since, out := uint64(0), time.Duration(0), 0
 	for _, p := range h.all() {
 		p.mu.Lock()
-		if p.out != nil {
+		if p.out != nil || p.unsaved != nil {
 			out++
 		} else if p.log != nil && p.log.Leads() != 0 && p.first != 0 {
 			lag, since = max(lag, p.log.Last().Index-p.log.Commit()), max(since, time.Since(p.since))

@@ -33,6 +33,7 @@ type partition struct {
 	weight  int    // of the log in memory, in bytes
 	filed   uint64 // up to here the file has the log
 	unfiled int    // weight of what is applied since
+	unsaved error  // ErrSnapshot, if that is why it takes no changes
 	// out is why this copy takes no part: ErrDamaged, and there is no log, or ErrFatal.
 	out   error
 	fatal note // what was applied when a process ended, as long as this one has not
@@ -194,6 +195,8 @@ func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(a
 		return p.out
 	case p.log == nil || p.log.Leads() != epoch: // in another one the key may belong elsewhere
 		return ErrNotPrimary
+	case p.unsaved != nil:
+		return p.unsaved
 	case p.log.Last().Index-p.applied > maxUnderWay:
 		return ErrBusy
 	}

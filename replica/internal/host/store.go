@@ -41,6 +41,7 @@ type store struct {
 	// weight is that of all changes in no checkpoint.
 	weight  atomic.Int64
 	full    atomic.Bool // there is no reserve
+	unsaved atomic.Bool // a state has written no snapshot
 	refused atomic.Bool // replicas on this node did not follow
 }
 
@@ -220,7 +221,7 @@ func (h *Host) runStore() (end func() error) {
 func (s *store) save() {
 	for {
 		var again <-chan time.Time
-		if s.full.Load() {
+		if s.full.Load() || s.unsaved.Swap(false) {
 			again = time.After(saveAgain)
 		}
 		select {
@@ -263,7 +264,7 @@ func (s *store) fillReserve() error {
 // due reports whether a partition has much that is in no checkpoint. The caller holds the
 // partition's lock.
 func (s *store) due(p *partition) bool {
-	return p.unfiled > s.h.share(s.h.c.LogSize/saveAt) || s.full.Load() && p.unfiled > 0
+	return p.unfiled > s.h.share(s.h.c.LogSize/saveAt) || (s.full.Load() || p.unsaved != nil) && p.unfiled > 0
 }
 
 // unfiled takes note that a partition has applied so much. The caller holds its lock.
@@ -290,7 +291,7 @@ func (p *partition) save() error {
 	if d, ok := p.state.(Durable); ok {
 		write = d.Sync
 	} else if p.file == nil || p.file.Long() || s.full.Load() { // only a new file is smaller
-		snapshot := p.state.Snapshot()
+		snapshot := blamed(p.state.Snapshot())
 		write = func() error { return p.replaceFile(at, snapshot) }
 	} else {
 		entries := p.log.ToApply(p.filed, 16<<20)
@@ -298,11 +299,15 @@ func (p *partition) save() error {
 		write = func() error { return p.appendFile(entries) }
 	}
 	p.mu.Unlock()
-	if err := write(); err != nil {
-		return err
-	}
+	err := write()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if errors.Is(err, ErrSnapshot) {
+		p.suspend(err)
+		return nil // the disk is well
+	} else if err != nil {
+		return err
+	}
 	if p.saved(at, weight); s.due(p) {
 		wake(s.wake)
 	}
@@ -335,6 +340,10 @@ func (p *partition) appendFile(entries []replog.Entry) error {
 // saved takes note of what the file has: the node's log will forget it. The caller holds
 // the lock.
 func (p *partition) saved(at replog.Place, weight int) {
+	if p.unsaved != nil {
+		p.unsaved = nil
+		p.h.store.refused.Store(true)
+	}
 	p.filed = at.Index
 	p.unfiled -= weight
 	p.h.store.weight.Add(int64(-weight))
@@ -361,7 +370,7 @@ func (s *store) forget(p *partition) {
 		s.h.logger.Warn("a partition that went elsewhere stays on disk until the next start", "partition", p.index, "error", err)
 	}
 	s.weight.Add(int64(-p.unfiled))
-	p.unfiled = 0
+	p.unfiled, p.unsaved = 0, nil
 	s.log.Drop(p.index, nil)
 }
 
