@@ -117,6 +117,9 @@ func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, er
 		return nil, err
 	}
 	t := tries{changes: changes(request)}
+	if err := ctx.Err(); err != nil {
+		return nil, t.gaveUp(errors.Join(err, deposed(ctx)))
+	}
 	over, end := a.way.over()
 	for died := 0; ; {
 		if t.asked != "" && !a.way.active(t.asked) {
@@ -143,7 +146,8 @@ func (a *asker) ask(ctx context.Context, key string, request []byte) ([]byte, er
 		if err != nil {
 			return nil, err
 		}
-		a.rest(ctx, version)
+		busy, _ := errors.AsType[BusyError](t.why)
+		a.rest(ctx, version, max(pause, busy.After))
 		select {
 		case <-ctx.Done():
 			return nil, t.gaveUp(ctx.Err())
@@ -183,6 +187,8 @@ func (t *tries) told(what byte, r *fields.Reader) error {
 		return errTooOld
 	case unserved[what] != nil:
 		return t.gaveUp(fmt.Errorf("%w: %s", unserved[what], r.B))
+	case what == tellBusy:
+		t.why = BusyError{After: time.Duration(r.Uvarint())} //#nosec G115 -- unable has written it
 	case what == tellDamaged:
 		t.why = fmt.Errorf("%w: %s", ErrDamaged, r.B)
 	case what == tellElse && len(r.B) > 0:
@@ -210,12 +216,12 @@ func (t *tries) failed(err error) error {
 	return nil
 }
 
-// rest waits for the version after this one, or for a pause. No try begins in the last moment of
+// rest waits for the version after this one, or for so long. No try begins in the last moment of
 // ctx: it would be cut off, and make an unknown outcome of what was certainly not done.
-func (a *asker) rest(ctx context.Context, version uint64) {
-	if end, ok := ctx.Deadline(); !ok || time.Until(end) > 2*pause {
+func (a *asker) rest(ctx context.Context, version uint64, long time.Duration) {
+	if end, ok := ctx.Deadline(); !ok || time.Until(end) > long+pause {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, pause)
+		ctx, cancel = context.WithTimeout(ctx, long)
 		defer cancel()
 	}
 	a.way.wait(ctx, version+1)

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 )
 
 // Errors of a Table's methods; test them with errors.Is.
@@ -51,3 +53,7 @@ const ErrTooLarge = Error("replica: the value is too large")
 
 // ErrPanicked: a function of the program has panicked. Nothing was done.
 const ErrPanicked = Error("replica: mend the function, which has panicked")
+
+// BusyError, with ErrUnavailable or ErrUnknown: the key's partition had too much to do until ctx
+// ended. Its field After says when to come again. Find it with errors.As.
+type BusyError = host.BusyError

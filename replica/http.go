@@ -41,6 +41,9 @@ func (t *Table[S]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", "GET, HEAD, PUT, DELETE")
 		w.WriteHeader(http.StatusMethodNotAllowed)
 	}
+	if _, busy := errors.AsType[BusyError](err); busy {
+		w.Header().Set("Retry-After", "1") // the least that HTTP can say
+	}
 	if err != nil {
 		http.Error(w, err.Error(), statusOf(err))
 	}

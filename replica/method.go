@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -122,7 +123,10 @@ func (t *Table[S]) callMethod(ctx context.Context, key, name string, args any, o
 		return nil, err
 	}
 	return t.asker.do(ctx, key, call, func(as once.Call) []byte {
-		m := called{call: as, named: call.ID != "", name: name, args: sent}
+		m := called{call: as, named: call.ID != "", name: name, args: sent, patience: waitAtMost}
+		if end, ok := ctx.Deadline(); ok {
+			m.patience = max(0, time.Until(end))
+		}
 		return m.appendTo(begin(askMethod, rowOf(t.name, key), len(sent)))
 	})
 }
@@ -137,10 +141,15 @@ type called struct {
 	name  string
 	args  []byte
 	reply func([]byte)
+	// patience is how long its caller waits from when it came.
+	patience time.Duration
+	came     time.Time
 }
 
 func (m *called) appendTo(b []byte) []byte {
-	return append(fields.Append(binary.AppendUvarint(appendCall(b, m.call), flag(m.named)), m.name), m.args...)
+	b = binary.AppendUvarint(appendCall(b, m.call), flag(m.named))
+	b = binary.AppendUvarint(b, uint64(m.patience)) //#nosec G115 -- not negative
+	return append(fields.Append(b, m.name), m.args...)
 }
 
 func flag(set bool) uint64 {

@@ -15,6 +15,13 @@ import (
 // together is how many calls of a key's methods make one change at most.
 const together = 256
 
+const (
+	// waitAtMost is how long a call waits for its key: a caller who is still there asks again.
+	waitAtMost = time.Second
+	// waitingRoom is how many calls may wait for a key.
+	waitingRoom = 16 * together
+)
+
 // methods are those of all tables, and the calls that wait for their key.
 type methods struct {
 	mu     sync.Mutex
@@ -59,7 +66,9 @@ func (m *methods) next(row string) []called {
 
 // method has a call run with those that wait for the same row.
 func (c *core) method(row string, r *fields.Reader, answer func([]byte)) {
-	m := called{call: readCall(r), named: r.Uvarint() == 1, name: string(r.Bytes()), reply: answer}
+	m := called{call: readCall(r), named: r.Uvarint() == 1, reply: answer, came: time.Now()}
+	m.patience = time.Duration(min(r.Uvarint(), uint64(waitAtMost))) //#nosec G115 -- bounded
+	m.name = string(r.Bytes())
 	m.args = append(m.args, r.B...)
 	if r.Bad {
 		answer(refuse(errMalformed))
@@ -75,6 +84,10 @@ func (c *core) method(row string, r *fields.Reader, answer func([]byte)) {
 		c.methods.queues = make(map[string][]called)
 	}
 	waiting, busy := c.methods.queues[row]
+	if len(waiting) >= waitingRoom {
+		answer(unable(BusyError{After: min(time.Since(waiting[0].came), waitAtMost) / 2}))
+		return
+	}
 	c.methods.queues[row] = append(waiting, m)
 	if busy {
 		return
@@ -121,6 +134,8 @@ func (c *core) together(name string, all []called) (again []called) {
 				known = append(known, outcome{m, forgotten(err, now.clock)})
 			case repeated:
 				known = append(known, outcome{m, append(say(tellDone, now.clock), first...)})
+			case time.Since(m.came) > m.patience:
+				known = append(known, outcome{m, unable(BusyError{})})
 			case seen[m.call.ID]: // its caller has tried again
 				later = append(later, m)
 			default:

@@ -33,7 +33,7 @@ const (
 	// Of a table again, for reads that may be old.
 	askNear byte = 7 // nanoseconds → any seq, and the row's value, not older; from any node
 	askSure byte = 8 // → the partition's seq, and the row's value
-	// askMethod: call, whether it is the caller's, name, arguments → the method's answer
+	// askMethod: call, whether it is the caller's, its patience, name, arguments → the method's answer
 	askMethod byte = 9
 
 	tellDone     byte = 1
@@ -48,6 +48,7 @@ const (
 	tellApart    byte = 12 // ErrApart
 	tellFull     byte = 13 // ErrFull, and where: nothing was done
 	tellDamaged  byte = 14 // as tellElse, for ErrDamaged
+	tellBusy     byte = 15 // and in how many nanoseconds to ask again: nothing was done
 	tellFailed   byte = 9  // an Error, or none, and a text: trying again does not help
 )
 
@@ -252,6 +253,9 @@ func unable(err error) []byte {
 		return append(say(tellFatal, 0), err.Error()...)
 	case errors.Is(err, host.ErrTooFew):
 		return append(say(tellTooFew, 0), err.Error()...)
+	case errors.Is(err, host.ErrBusy):
+		busy, _ := errors.AsType[BusyError](err)
+		return binary.AppendUvarint(say(tellBusy, 0), uint64(max(pause, busy.After))) //#nosec G115 -- positive
 	case errors.Is(err, host.ErrFull):
 		return append(say(tellFull, 0), err.Error()...)
 	case errors.Is(err, host.ErrDamaged), errors.Is(err, host.ErrSnapshot):

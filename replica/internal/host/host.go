@@ -30,7 +30,7 @@ var (
 	// ErrTooLarge: the change has more than MaxChange bytes. Nothing was done.
 	ErrTooLarge = errors.New("the change is too large")
 	// ErrBusy: too many changes of the partition are under way. Nothing was done.
-	ErrBusy = errors.New("too many changes of the partition are under way: try again in a moment")
+	ErrBusy = errors.New("too many changes of the partition are under way")
 	// ErrTooFew: fewer copies are in-sync than MinCopies. Nothing was done.
 	ErrTooFew = replog.ErrTooFew
 	// ErrFull: the disk has no room for changes. Nothing was done.
@@ -148,6 +148,7 @@ type Host struct {
 	mu     sync.Mutex
 	parts  map[int]*partition
 	count  atomic.Int64 // of parts
+	waits  atomic.Int64 // the sum of those of parts
 	broken error        // what has ended the host
 }
 

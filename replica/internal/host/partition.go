@@ -31,6 +31,7 @@ type partition struct {
 	applied uint64
 	stuck   bool   // the state takes nothing any more: the node is about to end
 	weight  int    // of the log in memory, in bytes
+	waits   int    // weight of what it has proposed, and not applied
 	filed   uint64 // up to here the file has the log
 	unfiled int    // weight of what is applied since
 	unsaved error  // ErrSnapshot, if that is why it takes no changes
@@ -128,6 +129,9 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	if led == 0 && p.log.Leads() != 0 {
 		p.succeed(t, now)
 	}
+	if p.log.Leads() == 0 || led == 0 {
+		p.wait(0) // what it has proposed may never be applied
+	}
 	if fresh && now.Primary != "" && now.Primary != p.h.self {
 		// The primary may have sent something that this node did not know to be its.
 		p.owe(now.Primary, new(p.log.Refuse()))
@@ -180,6 +184,7 @@ func (p *partition) drop(version uint64) {
 	}
 	p.log, p.state, p.out, p.fatal = nil, nil, nil, note{}
 	clear(p.owes)
+	p.wait(0)
 	for i, w := range p.waiting {
 		delete(p.waiting, i)
 		w.then(nil, ErrUnknown)
@@ -197,8 +202,8 @@ func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(a
 		return ErrNotPrimary
 	case p.unsaved != nil:
 		return p.unsaved
-	case p.log.Last().Index-p.applied > maxUnderWay:
-		return ErrBusy
+	case p.crowded():
+		return p.busy()
 	}
 	if p.h.store != nil {
 		if err := p.h.store.room(frees); err != nil {
@@ -213,6 +218,7 @@ func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(a
 		w.then(nil, ErrUnknown)
 	}
 	p.waiting[at.Index] = waiter{at, then}
+	p.wait(p.waits + weigh([]replog.Entry{{Change: change}}))
 	p.settle()
 	return nil
 }
@@ -286,6 +292,7 @@ func (p *partition) apply(es []replog.Entry) error {
 		return err
 	}
 	p.applied = es[len(es)-1].Index
+	p.wait(p.waits - weigh(es))
 	// What others have, no other primary can lack. What this node alone has counts while
 	// it leads.
 	sure := p.log.Commit()
