@@ -81,7 +81,7 @@ var rooms = map[string][]string{
 		"", "client", "internal/streams", "replica/internal/wire", "replica/internal/fields", "replica/internal/host",
 		"replica/internal/once", "replica/internal/replog",
 	},
-	"replica/replicatest":         {"replica"},
+	"replica/replicatest":         {"", "internal/simnet", "replica"},
 	"replica/internal/lab":        {"", "internal/bubble", "internal/simnet"},
 	"replica/internal/wire":       {},
 	"replica/internal/fields":     {},

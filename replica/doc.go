@@ -27,7 +27,7 @@
 //
 // For a state in a storage engine of your own there is the Log below: all replicas of a
 // partition apply the same commands to their Machines, in the same order. Package
-// replicatest tests machines. With LogOptions.Lag a command is answered when its primary
+// replicatest tests machines, and functions. With LogOptions.Lag a command is answered when its primary
 // alone has it, and what others lack when that dies is lost.
 //
 // In a rolling upgrade the types of values, arguments and answers may gain fields and lose

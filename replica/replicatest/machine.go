@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica"
@@ -57,6 +58,12 @@ func Machine(t testing.TB, open func(partition int) (replica.Machine, error), co
 		t.Errorf("Restore returns %v, and install has failed with %q: the copy would count", err, broken)
 	}
 	c.same("Restore changes the state before install calls swap: a copy that fails would destroy it", other.ask(), before)
+	part := snapshot.Bytes()[:snapshot.Len()/2]
+	short := io.MultiReader(bytes.NewReader(part), iotest.ErrReader(io.ErrUnexpectedEOF))
+	if other.Restore(short, func(swap func() error) error { return swap() }) == nil {
+		t.Error("Restore takes a snapshot that is cut short for the whole")
+	}
+	c.same("a snapshot that is cut short changes the state", other.ask(), before)
 	other.restore(snapshot.Bytes())
 	c.same("a copy differs from what the state was when Snapshot was called", other.ask(), then)
 	many.durable(other, snapshot.Bytes())

@@ -60,7 +60,7 @@ func (s *shelf) Restore(from io.Reader, install func(func() error) error) error 
 	if s.mistake == "restores in place" {
 		clear(s.has.Values)
 	}
-	if err := json.NewDecoder(from).Decode(fresh); err != nil {
+	if err := json.NewDecoder(from).Decode(fresh); err != nil && s.mistake != "takes a part" {
 		return err
 	}
 	if s.mistake == "forgets notes" {
@@ -121,6 +121,7 @@ func TestMistakes(t *testing.T) {
 	for mistake, says := range map[string]string{
 		"": "", "answers by batch": "other batches", "keeps the body": "belongs to the log", "keeps notes": "twice", "late snapshots": "when Snapshot was called",
 		"restores in place": "before install", "forgets notes": "no notes", "hides errors": "would count", "leaves things behind": "after Drop",
+		"takes a part":   "cut short",
 		"clones nothing": "becomes two", "clones no notes": "notes of a clone", "shares with a clone": "a clone that changes", "keeps all": "other partitions",
 	} {
 		r, disk := &report{TB: t}, make(map[int]*content)
