@@ -143,6 +143,13 @@ endif
 bench-tables: ## operations per second and latency of a replica.Table on five nodes (VOLATILE=1: in memory)
 	@cd bench && $(GO) run ./tables $(if $(VOLATILE),-volatile)
 
+.PHONY: bench-rest bench-return
+bench-rest: ## what 1,024 partitions of a replica.Table cost a node at rest, beside 64
+	@cd bench && $(GO) run ./tables -rest -length 15s
+
+bench-return: ## what a node with 1 GB is sent when it was away for ten seconds; takes 10 GB of memory (STATE=MB)
+	@$(GO) test -count 1 -v -run TestReturnCopiesLittle ./replica -state $(or $(STATE),1000)
+
 .PHONY: loss
 loss: ## 16 rounds of faults on real processes of async: what is missing afterwards, against what was reported (ROUNDS=n)
 	@cd bench && $(GO) run ./kvlab loss -store async -histories $(or $(ROUNDS),16) -length 20s

@@ -35,6 +35,7 @@ var (
 	length      = flag.Duration("length", 5*time.Second, "of each measurement, after a second that does not count")
 	concurrency = flag.String("concurrency", "1,64,512", "calls under way")
 	volatile    = flag.Bool("volatile", false, "keep the table in memory")
+	rest        = flag.Bool("rest", false, "measure instead what 64 and 1,024 partitions cost at rest")
 	child       = flag.String("node", "", "internal: be the node that this describes")
 	profile     = flag.Duration("profile", 0,
 		"hold the last measurement for so long, and say where the first node's profiles are")
@@ -45,6 +46,9 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	run := measure
+	if *rest {
+		run = atRest
+	}
 	if *child != "" {
 		run = serve
 	}
@@ -56,13 +60,16 @@ func main() {
 }
 
 // node describes a process.
-type node struct{ ID, Dir, Join, HTTP, Raft, Gossip string }
+type node struct {
+	ID, Dir, Join, HTTP, Raft, Gossip string
+	Partitions                        int
+}
 
 // start starts a node with a table, in this process.
 func (n node) start() (*clusterkit.ClusterKit, *replica.Table[string], error) {
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: n.ID, DataDir: n.Dir, HTTPAddr: n.HTTP, RaftAddr: n.Raft, GossipAddr: n.Gossip, JoinAddr: n.Join,
-		Config: &clusterkit.Config{PartitionCount: 64}, Volatile: *volatile, Insecure: true, Profiling: true,
+		Config: &clusterkit.Config{PartitionCount: n.Partitions}, Volatile: *volatile, Insecure: true, Profiling: true,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	})
 	if err != nil {
@@ -94,7 +101,7 @@ func measure(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	all, err := describe(dir)
+	all, err := describe(dir, 64)
 	if err != nil {
 		return err
 	}
@@ -157,7 +164,7 @@ func measure(ctx context.Context) (err error) {
 }
 
 // describe returns the nodes, and one more.
-func describe(dir string) ([]node, error) {
+func describe(dir string, partitions int) ([]node, error) {
 	all := make([]node, *nodes+1)
 	for i := range all {
 		var ports [3]string
@@ -171,7 +178,7 @@ func describe(dir string) ([]node, error) {
 		}
 		all[i] = node{
 			ID: "node-" + strconv.Itoa(i+1), Dir: filepath.Join(dir, strconv.Itoa(i+1)), HTTP: ports[0],
-			Raft: ports[1], Gossip: ports[2],
+			Raft: ports[1], Gossip: ports[2], Partitions: partitions,
 		}
 		if i > 0 {
 			all[i].Join = all[0].HTTP
@@ -190,6 +197,9 @@ func launch(n node) (*exec.Cmd, error) {
 	// as in kvlab
 	cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(),
 		"GOGC=400", "GOMAXPROCS="+strconv.Itoa(max(1, runtime.NumCPU()/(*nodes+1))))
+	if *rest {
+		cmd.Env = nil // memory is measured with the defaults
+	}
 	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
