@@ -113,6 +113,7 @@ func (c *core) page(p *clusterkit.Partition, after, element string) []byte {
 		clock := c.clocks.now(p, r.clock)
 		b = binary.AppendUvarint(say(tellDone, clock), max(r.last, c.floor(p)))
 		b = r.page(b, after, element, clock)
+		c.timed.Store(true) // see halfRead
 	})
 	if err != nil {
 		return unable(err)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -81,7 +82,8 @@ type core struct {
 	tables   map[string]bool // under mu
 	duties   duties
 	logger   *slog.Logger
-	raised   uint64 // under mu: the seq that raise was asked for last
+	timed    atomic.Bool // something may be due that sweep has not seen
+	raised   uint64      // under mu: the seq that raise was asked for last
 }
 
 // join returns the core of a node, which has the declared table from now on.
@@ -127,6 +129,9 @@ func (c *core) open(partition int) (host.State, error) {
 	return newRows(func(key string, last uint64, now row) {
 		c.watchers.tell(key, last, now)
 		c.duties.changed(partition, key)
+		if now.until > 0 {
+			c.timed.Store(true)
+		}
 	}), nil
 }
 
@@ -355,15 +360,21 @@ const (
 
 // sweep removes expired keys of the partitions that this node leads.
 func (c *core) sweep(ctx context.Context) {
-	for {
+	for version := uint64(0); ; {
 		select {
 		case <-time.After(sweepEvery):
 		case <-ctx.Done():
 			return
 		}
 		c.watchers.tire()
-		for _, p := range c.ck.Snapshot().Partitions {
+		t := c.ck.Snapshot()
+		if !c.timed.Swap(false) && t.Version == version {
+			continue // partitions at rest cost nothing
+		}
+		version = t.Version
+		for _, p := range t.Partitions {
 			if p.Serving() == c.ck.GetMyNodeID() && c.waits(p.Index) {
+				c.timed.Store(true)
 				c.sweepOne(p)
 			}
 		}
