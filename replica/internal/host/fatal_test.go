@@ -138,7 +138,8 @@ func (l hosts) doubt(returns bool) bool {
 			watches = n
 		}
 	}
-	next, last := others[0], others[1]
+	guess := l.order.IntN(2) // who will follow; the order of a map is the same seven times in eight
+	next, last := others[guess], others[1-guess]
 	for _, way := range [][2]int{{next, leads}, {last, leads}, {last, next}} { // changes arrive, and nobody hears so
 		l.Net.Cut(lab.IP(way[0]), lab.IP(way[1]))
 	}
