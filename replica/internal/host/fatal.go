@@ -102,7 +102,7 @@ func (p *partition) leaveOut() {
 	if p.h.store != nil { // else the copy would be lost with this process
 		again = "Stop the node and start it, with another program or more memory, and it is tried once more. Or "
 	}
-	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %sgive the change up, which nobody was told to be carried out: "+
+	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %sgive the change up, and all that follow it: "+
 		"clusterkit post 'data?key=%s'", ErrFatal, topology.Name(p.index), p.h.self, p.fatal.last.Index, p.fatal.last.Epoch, again, p.givenUp())
 	p.h.logger.Error("a partition is out of service on this node", "partition", p.index, "error", p.out)
 }
@@ -216,8 +216,8 @@ func (p *partition) rejoins(t *clusterkit.Topology, now *clusterkit.Partition, m
 	return true
 }
 
-// giveUp ends the log before the change that ends the process. Nobody was told that what
-// follows it is carried out: changes are answered one after the other.
+// giveUp ends the log before the change that ends the process. Changes are answered one after
+// the other: nobody was told that those which follow are carried out, unless it was applied once.
 func (p *partition) giveUp() {
 	p.h.logger.Warn("a change is given up, as an operator wants it", "partition", p.index, "epoch", p.fatal.last.Epoch, "entry", p.fatal.last.Index)
 	log := p.log.Log()
