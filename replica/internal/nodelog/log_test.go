@@ -162,14 +162,14 @@ func TestPowerCuts(t *testing.T) {
 		n.busy = true
 		for range 8 {
 			n.disk.CutAfter(1 + n.order.IntN(700))
-			for err := error(nil); err == nil; err = n.put() {
+			for err := error(nil); err == nil; {
 				for range 1 + n.order.IntN(8) {
 					n.change()
 				}
 				if n.order.IntN(20) == 0 {
 					n.burst()
 				}
-				if errors.Is(err, ErrFull) {
+				if err = n.put(); errors.Is(err, ErrFull) {
 					t.Fatal(err)
 				}
 			}
@@ -200,6 +200,27 @@ func (n *node) found(found map[int]*replog.Log, was map[int]replog.Log) bool {
 		}
 	}
 	return true
+}
+
+// TestQuietPartition: one in which nothing happens does not keep the ring from coming round, and
+// loses nothing by that.
+func TestQuietPartition(t *testing.T) {
+	t.Parallel()
+	const quiet = 9                            // to which change does nothing
+	n := start(t, rand.New(rand.NewPCG(1, 0))) //#nosec G404 -- histories are to be repeated
+	n.holds[quiet] = &replog.Log{}
+	n.Begin(quiet, replog.Place{}, nil)
+	n.append(quiet, n.holds[quiet], replog.Place{})
+	for n.ring.head < 3*small {
+		n.change()
+		if err := n.put(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.disk = n.disk.Restart(n.order)
+	if _, found, _, err := Open(n.file(t), n.held); err != nil || !same(found[quiet], *n.holds[quiet]) {
+		t.Errorf("its entries are not found: %v", err)
+	}
 }
 
 // TestDamage: what the disk had confirmed and has lost is no end of the log.
