@@ -562,16 +562,13 @@ func TestWorkaroundsNameTheirEnd(t *testing.T) {
 	}
 }
 
-// stillWide matches the files whose lines are not held to their width yet.
-var stillWide = regexp.MustCompile(`^(replica|examples|bench/(peers|scale)|internal/(sim|lease|quick))/`)
-
 // TestLineWidth keeps lines below 120 columns, with four for a tab. Raw strings, struct tags among them,
 // and the output of examples cannot be broken.
 func TestLineWidth(t *testing.T) {
 	t.Parallel()
 	err := sources(func(path string) error {
 		b, err := os.ReadFile(path)
-		if err != nil || stillWide.MatchString(filepath.ToSlash(path)) {
+		if err != nil {
 			return err
 		}
 		fset := token.NewFileSet()

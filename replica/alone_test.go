@@ -20,7 +20,8 @@ import (
 func TestLossesAreTold(t *testing.T) {
 	const lag = 20
 	var told atomic.Int64
-	d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(6, 6))} //#nosec G404 -- histories are to be repeated
+	//#nosec G404 -- histories are to be repeated
+	d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(6, 6))}
 	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
 		return NewLog(ck, "counts", func(partition int) (Machine, error) {
 			return d.open(ck.GetMyNodeID(), partition), nil
@@ -69,9 +70,11 @@ func TestLossesAreTold(t *testing.T) {
 		stop()
 		clients.Wait()
 		if missing.Load() == 0 || missing.Load() > told.Load() || answered.Load() < 300 {
-			l.T.Errorf("%d of %d commands are missing, and %d were told of", missing.Load(), answered.Load(), told.Load())
+			l.T.Errorf("%d of %d commands are missing, and %d were told of",
+				missing.Load(), answered.Load(), told.Load())
 		}
-		l.T.Logf("%d of %d commands are missing, at most %d were said to be", missing.Load(), answered.Load(), told.Load())
+		l.T.Logf("%d of %d commands are missing, at most %d were said to be",
+			missing.Load(), answered.Load(), told.Load())
 		time.Sleep(time.Second)
 		for p := range 6 {
 			var first counts
@@ -112,7 +115,8 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 		add := func() {
 			time.Sleep(time.Millisecond)
 			count++
-			if answer, err := one.App.Do(l.T.Context(), "k", []byte("k")); string(answer) != strconv.Itoa(count) || err != nil {
+			if answer, err := one.App.Do(l.T.Context(), "k", []byte("k")); string(answer) != strconv.Itoa(count) ||
+				err != nil {
 				l.T.Fatalf("command %d is answered by %s, %v", count, answer, err)
 			}
 		}
@@ -145,7 +149,8 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 func TestGather(t *testing.T) {
 	const gather = 500 * time.Millisecond
 	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) *Log {
-		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil }, LogOptions{Lag: 10, Gather: gather})
+		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil },
+			LogOptions{Lag: 10, Gather: gather})
 	}, func(l *lab.Lab[*Log]) {
 		p, err := l.Running()[1].Kit.GetPartition("k")
 		if err != nil {

@@ -59,7 +59,8 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 	if err != nil {
 		return nil, "", err
 	}
-	b, err := c.asker.ask(ctx, key, append(fields.Append(fields.Append([]byte{askPage}, rowOf("", key)), after), element...))
+	b, err := c.asker.ask(ctx, key, append(fields.Append(fields.Append([]byte{askPage}, rowOf("", key)), after),
+		element...))
 	if err != nil {
 		return nil, "", err
 	}
@@ -79,7 +80,8 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 		return nil, "", errMalformed
 	}
 	if len(page.Keys) > 0 {
-		next = base64.RawURLEncoding.EncodeToString(append(fields.Append(binary.AppendUvarint(nil, partition), after), element...))
+		next = base64.RawURLEncoding.EncodeToString(append(fields.Append(binary.AppendUvarint(nil, partition), after),
+			element...))
 	} else if int(partition)+1 < len(c.ck.Snapshot().Partitions) { //#nosec G115 -- an index
 		next = base64.RawURLEncoding.EncodeToString(binary.AppendUvarint(nil, partition+1))
 	}
@@ -182,7 +184,8 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 	}
 	for _, k := range page.Keys {
 		if !c.knows(k.Table) {
-			return fmt.Errorf("%w: the program declares no table %q: restore into one that does", clusterkit.ErrInvalid, k.Table)
+			return fmt.Errorf("%w: the program declares no table %q: restore into one that does",
+				clusterkit.ErrInvalid, k.Table)
 		}
 	}
 	if err := c.raise(ctx, page.Seq, page.Clock); err != nil {
@@ -196,7 +199,10 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 		putting.Go(func() {
 			defer func() { <-turns }()
 			maps := fields.Reader{B: k.Maps}
-			ch := change{key: rowOf(k.Table, k.Key), was: whatever, after: k.Expires, state: string(k.Value), parts: readElements(&maps), anew: true}
+			ch := change{
+				key: rowOf(k.Table, k.Key), was: whatever, after: k.Expires, state: string(k.Value),
+				parts: readElements(&maps), anew: true,
+			}
 			if ch.state == "" {
 				ch.was, ch.anew = adds, false
 			}

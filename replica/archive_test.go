@@ -19,7 +19,8 @@ func alone(t *testing.T, partitions int, names ...string) (*clusterkit.ClusterKi
 	t.Helper()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", Volatile: true, Network: simnet.New(1).Host("127.0.0.1"),
-		Config: &clusterkit.Config{PartitionCount: partitions}, DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		Config: &clusterkit.Config{PartitionCount: partitions}, DataDir: t.TempDir(),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +51,10 @@ func TestArchive(t *testing.T) {
 	}
 	var last uint64
 	token := func(table *Table[string], value string) (seq uint64) {
-		if _, err := table.Update(ctx, "report", func(s *string, tx *Tx) error { *s, seq = value, tx.Seq; return nil }); err != nil {
+		if _, err := table.Update(ctx, "report", func(s *string, tx *Tx) error {
+			*s, seq = value, tx.Seq
+			return nil
+		}); err != nil {
 			t.Error(err)
 		}
 		return seq
@@ -59,7 +63,11 @@ func TestArchive(t *testing.T) {
 		last = token(tables[1], fmt.Sprint(i))
 	}
 	token(tables[1], "") // removed: only the partition knows of the tokens
-	if _, err := tables[1].Update(ctx, "soon", func(s *string, tx *Tx) error { *s = "gone"; tx.Expire(time.Hour); return nil }); err != nil {
+	if _, err := tables[1].Update(ctx, "soon", func(s *string, tx *Tx) error {
+		*s = "gone"
+		tx.Expire(time.Hour)
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -95,7 +103,8 @@ func TestArchive(t *testing.T) {
 		t.Error("the key that expires is missing")
 	}
 	piece := json.RawMessage(`{"seq":1,"keys":[{"table":"others","key":"a","value":"YQ=="}]}`)
-	if err := fresh.Attach(new(core)).(*core).Import(ctx, piece); !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "others") {
+	if err := fresh.Attach(new(core)).(*core).Import(ctx, piece); !errors.Is(err, clusterkit.ErrInvalid) ||
+		!strings.Contains(err.Error(), "others") {
 		t.Errorf("a table that nobody declares: %v", err)
 	}
 }

@@ -26,8 +26,9 @@ var (
 		return o.DecMode()
 	}()
 	readBy = cbor.DecOptions{
-		UTF8: cbor.UTF8DecodeInvalid, MaxArrayElements: 1<<31 - 1, MaxMapPairs: 1<<31 - 1, FieldNameMatching: cbor.FieldNameMatchingCaseSensitive,
-		MaxNestedLevels: 1 << 10,
+		UTF8: cbor.UTF8DecodeInvalid, MaxArrayElements: 1<<31 - 1, MaxMapPairs: 1<<31 - 1,
+		FieldNameMatching: cbor.FieldNameMatchingCaseSensitive,
+		MaxNestedLevels:   1 << 10,
 	}
 )
 
@@ -59,14 +60,16 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 	}
 	if by := writesItself(t); by != "" || above[t] {
 		if by != "" && t.Kind() == reflect.Struct && t.NumField() > 1 && inherited(t, by) {
-			return fmt.Errorf("%s would lose all but the embedded field by whose %s it is read: give that field a name", where, by)
+			return fmt.Errorf("%s would lose all but the embedded field by whose %s it is read: "+
+				"give that field a name", where, by)
 		}
 		return nil // as time.Time does
 	}
 	above[t] = true
 	defer delete(above, t)
 	switch t.Kind() {
-	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64, reflect.Complex128:
+	case reflect.Chan, reflect.Func, reflect.Interface, reflect.UnsafePointer, reflect.Uintptr, reflect.Complex64,
+		reflect.Complex128:
 		return fmt.Errorf("%s has type %s, which means nothing on another node: leave it out", where, t)
 	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return storable(t.Elem(), where, above)
@@ -82,7 +85,8 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 			switch tag, own := f.Tag.Lookup("cbor"); {
 			case own && tag == "-": // as it says
 			case !own && f.Tag.Get("json") == "-":
-				all = append(all, fmt.Errorf("%s.%s would be lost by its tag json:\"-\": add cbor:\"%s\" to keep it, or cbor:\"-\"", where, f.Name, f.Name))
+				all = append(all, fmt.Errorf("%s.%s would be lost by its tag json:\"-\": "+
+					"add cbor:\"%s\" to keep it, or cbor:\"-\"", where, f.Name, f.Name))
 			default:
 				all = append(all, storable(f.Type, where+"."+f.Name, above))
 			}
@@ -124,7 +128,8 @@ func placed(t reflect.Type, where string, above map[reflect.Type]bool) error {
 	}
 	for parent := range above {
 		if len(above) > 1 || parent.Kind() != reflect.Struct || isMap(parent) {
-			return fmt.Errorf("%s is a replica.Map inside another value: it can be the table's value, or a field of that", where)
+			return fmt.Errorf("%s is a replica.Map inside another value: "+
+				"it can be the table's value, or a field of that", where)
 		}
 	}
 	above[t] = true

@@ -26,13 +26,15 @@ func (s *signed) UnmarshalBinary(b []byte) error { return json.Unmarshal(b, &s.N
 func TestFormsOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	for name, wrong := range map[string]error{
-		"a field": wrongOf[struct{ At time.Time }](), "alone": wrongOf[struct{ time.Time }](), "a pointer": wrongOf[*url.URL](), "methods of its own": wrongOf[signed](),
+		"a field": wrongOf[struct{ At time.Time }](), "alone": wrongOf[struct{ time.Time }](),
+		"a pointer": wrongOf[*url.URL](), "methods of its own": wrongOf[signed](),
 	} {
 		if wrong != nil {
 			t.Errorf("%s: %v", name, wrong)
 		}
 	}
-	if err := wrongOf[stamped](); err == nil || !strings.Contains(err.Error(), "replica.stamped would lose all but the embedded field") {
+	if err := wrongOf[stamped](); err == nil ||
+		!strings.Contains(err.Error(), "replica.stamped would lose all but the embedded field") {
 		t.Errorf("a field beside an embedded time.Time: %v", err)
 	}
 }

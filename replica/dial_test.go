@@ -25,7 +25,9 @@ import (
 func outsider[A any](l *lab.Lab[A]) *client.Client {
 	from := l.Net.Host("10.0.1.1")
 	c, err := client.New([]string{lab.IP(1) + ":8080", lab.IP(2) + ":8080", lab.IP(3) + ":8080"},
-		client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return from.DialContext(ctx, addr) }))
+		client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return from.DialContext(ctx, addr)
+		}))
 	if err != nil {
 		l.T.Fatal(err)
 	}
@@ -137,7 +139,8 @@ func TestLogOutside(t *testing.T) {
 					}
 				}
 			}
-			if answer, err := log.Do(l.T.Context(), "k", []byte("k")); string(answer) != strconv.Itoa(i+1) || err != nil {
+			if answer, err := log.Do(l.T.Context(), "k", []byte("k")); string(answer) != strconv.Itoa(i+1) ||
+				err != nil {
 				l.T.Fatalf("command %d is answered %q, %v", i+1, answer, err)
 			}
 		}
@@ -156,12 +159,13 @@ func TestOneKnocks(t *testing.T) {
 	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[int]]) {
 		var dials atomic.Int64
 		here := l.Net.Host("10.0.1.1")
-		c, err := client.New([]string{lab.IP(1) + ":8080"}, client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-			if strings.HasPrefix(addr, lab.IP(2)+":") {
-				dials.Add(1)
-			}
-			return here.DialContext(ctx, addr)
-		}))
+		c, err := client.New([]string{lab.IP(1) + ":8080"},
+			client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+				if strings.HasPrefix(addr, lab.IP(2)+":") {
+					dials.Add(1)
+				}
+				return here.DialContext(ctx, addr)
+			}))
 		if err != nil {
 			l.T.Fatal(err)
 		}
@@ -199,7 +203,8 @@ func TestOutsideMistakes(t *testing.T) {
 	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[[]byte]]) {
 		c := outsider(l)
 		ctx := l.T.Context()
-		if _, err := Dial[func()](c, "table", Options{}); err == nil || !strings.Contains(err.Error(), "means nothing") {
+		if _, err := Dial[func()](c, "table", Options{}); err == nil ||
+			!strings.Contains(err.Error(), "means nothing") {
 			l.T.Errorf("a table of functions: %v", err)
 		}
 		none, err := Dial[int](c, "tabel", Options{})
@@ -214,12 +219,14 @@ func TestOutsideMistakes(t *testing.T) {
 			l.T.Fatal(err)
 		}
 		for _, size := range []int{3 << 20, 3 << 19} { // more than a message, and more than a change
-			if err := table.Set(ctx, "k", make([]byte, size)); err == nil || !strings.Contains(err.Error(), "several keys") {
+			if err := table.Set(ctx, "k", make([]byte, size)); err == nil ||
+				!strings.Contains(err.Error(), "several keys") {
 				l.T.Errorf("a value of %d bytes: %v", size, err)
 			}
 		}
 		now := time.Now()
-		if err := errors.Join(table.Set(ctx, "k", []byte("x"), ID("id", now)), l.Running()[2].App.Set(ctx, "k", []byte("x"), ID("id", now))); err != nil {
+		if err := errors.Join(table.Set(ctx, "k", []byte("x"), ID("id", now)),
+			l.Running()[2].App.Set(ctx, "k", []byte("x"), ID("id", now))); err != nil {
 			l.T.Error(err)
 		}
 		if err := table.Set(ctx, "k", []byte("y"), ID("id", now)); !errors.Is(err, ErrReused) {
@@ -242,7 +249,8 @@ func TestOutsideMistakes(t *testing.T) {
 func TestFreshModule(t *testing.T) {
 	t.Parallel()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
+		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -263,7 +271,8 @@ func TestFreshModule(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"go.sum", "replica/testdata/outside/main.go"} { // the sums, so that nobody is asked for them
+	for _, name := range []string{"go.sum", "replica/testdata/outside/main.go"} {
+		// the sums, so that nobody is asked for them
 		b, err := os.ReadFile(filepath.Join("..", filepath.FromSlash(name)))
 		if err != nil {
 			t.Fatal(err)
@@ -284,8 +293,9 @@ func TestFreshModule(t *testing.T) {
 		{"get", "."},
 		{"run", ".", ck.Snapshot().Nodes[0].IP},
 	} {
-		c := exec.CommandContext(ctx, "go", args...)                             //#nosec G204 -- see above
-		c.Dir, c.Env = dir, append(os.Environ(), "GOSUMDB=off", "CGO_ENABLED=0") // go.sum has the sums of all that is built
+		c := exec.CommandContext(ctx, "go", args...) //#nosec G204 -- see above
+		// go.sum has the sums of all that is built
+		c.Dir, c.Env = dir, append(os.Environ(), "GOSUMDB=off", "CGO_ENABLED=0")
 		if said, err = c.CombinedOutput(); err != nil {
 			t.Fatalf("go %v: %v\n%s", args, err, said)
 		}

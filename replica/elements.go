@@ -156,7 +156,8 @@ func (c *core) elements(p *clusterkit.Partition, key string, ask *fields.Reader)
 	}
 	reply := say(tellDone, clock)
 	if found.parts != nil {
-		reply = appendElements(reply, sourceOf(found.parts)(string(ask.B), int(min(atMost, walkAtOnce)))) //#nosec G115 -- bounded
+		//#nosec G115 -- bounded
+		reply = appendElements(reply, sourceOf(found.parts)(string(ask.B), int(min(atMost, walkAtOnce))))
 	}
 	return reply
 }

@@ -50,7 +50,8 @@ func (n notebook) Keep(mine func(key string) bool) error {
 func ExampleSplitter() {
 	ck, stop := node()
 	defer stop()
-	notes := replica.NewLog(ck, "notes", func(int) (replica.Machine, error) { return notebook{}, nil }, replica.LogOptions{Splits: true})
+	notes := replica.NewLog(ck, "notes", func(int) (replica.Machine, error) { return notebook{}, nil },
+		replica.LogOptions{Splits: true})
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}

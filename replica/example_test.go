@@ -234,7 +234,9 @@ func (j *journal) Restore(from io.Reader, install func(swap func() error) error)
 func ExampleLog() {
 	ck, stop := node()
 	defer stop()
-	journals := replica.NewLog(ck, "journal", func(int) (replica.Machine, error) { return new(journal), nil }, replica.LogOptions{})
+	journals := replica.NewLog(ck, "journal", func(int) (replica.Machine, error) {
+		return new(journal), nil
+	}, replica.LogOptions{})
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
@@ -264,7 +266,8 @@ func ExampleDial() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 
-	c, err := client.New([]string{"127.0.0.1:8080"}, client.WithDialer(dial)) // without WithDialer, which is for the network in memory
+	// without WithDialer, which is for the network in memory
+	c, err := client.New([]string{"127.0.0.1:8080"}, client.WithDialer(dial))
 	if err != nil {
 		log.Fatal(err)
 	}

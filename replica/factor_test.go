@@ -15,7 +15,8 @@ import (
 func TestTheReplicationFactorChanges(t *testing.T) {
 	virtual(t, 4, Options{}, func(l *lab.Lab[*Table[int]]) {
 		factor := func(n int) {
-			if err := l.Running()[1].Kit.Admin().Configure(l.T.Context(), clusterkit.Settings{ReplicationFactor: n}); err != nil {
+			if err := l.Running()[1].Kit.Admin().Configure(l.T.Context(),
+				clusterkit.Settings{ReplicationFactor: n}); err != nil {
 				l.T.Error(err)
 			}
 			l.Copies(n)
@@ -57,7 +58,8 @@ func TestMinCopies(t *testing.T) {
 			}
 			l.Copies(copies)
 			for i, err := range change() {
-				if refused := errors.Is(err, ErrTooFew) && strings.Contains(err.Error(), "in-sync are 1,"); refused != (copies == 1) || !refused && err != nil {
+				if refused := errors.Is(err, ErrTooFew) && strings.Contains(err.Error(),
+					"in-sync are 1,"); refused != (copies == 1) || !refused && err != nil {
 					l.T.Errorf("%d copies: change %d: %v", copies, i, err)
 				}
 			}

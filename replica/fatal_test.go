@@ -52,7 +52,8 @@ func TestFatalCommand(t *testing.T) {
 // live is one of the processes.
 func live(t *testing.T, dir string) {
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", Network: simnet.New(1).Host("127.0.0.1"), DataDir: dir, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", Network: simnet.New(1).Host("127.0.0.1"), DataDir: dir,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -127,7 +128,8 @@ func TestFatalMethod(t *testing.T) {
 			died.Store(0)
 			ctx, cancel := context.WithTimeout(l.T.Context(), time.Minute)
 			defer cancel()
-			if _, err := die(ctx, "key", 1); !errors.Is(err, ErrUnknown) || !errors.Is(err, errDeadly) || died.Load() != most {
+			if _, err := die(ctx, "key", 1); !errors.Is(err, ErrUnknown) || !errors.Is(err, errDeadly) ||
+				died.Load() != most {
 				l.T.Errorf("%s: %d nodes have ended, and the caller is told %v", from, died.Load(), err)
 			}
 			for i := 1; i <= 5; i++ {

@@ -51,7 +51,8 @@ func (t *Table[S]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func statusOf(err error) int {
 	for as, status := range map[error]int{
-		errAbsent: http.StatusNotFound, errChanged: http.StatusPreconditionFailed, ErrReused: http.StatusConflict, ErrTooLate: http.StatusConflict,
+		errAbsent: http.StatusNotFound, errChanged: http.StatusPreconditionFailed, ErrReused: http.StatusConflict,
+		ErrTooLate:     http.StatusConflict,
 		ErrUnavailable: http.StatusServiceUnavailable, ErrUnknown: http.StatusGatewayTimeout,
 		ErrTooLarge: http.StatusRequestEntityTooLarge,
 	} {
@@ -100,7 +101,8 @@ func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) 
 		once = append(once, ID(id, first, s, match, none))
 	}
 	if _, err := t.Update(r.Context(), key, func(old *S, tx *Tx) error {
-		if match != "" && (tx.was.absent || match != "*" && match != etag(tx.was.seq)) || none != "" && !tx.was.absent {
+		if match != "" && (tx.was.absent || match != "*" && match != etag(tx.was.seq)) ||
+			none != "" && !tx.was.absent {
 			return errChanged
 		}
 		*old = s

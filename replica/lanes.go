@@ -39,7 +39,8 @@ func (a *asker) enter(partition int) (call once.Call) {
 		call, k.free = k.free[last], k.free[:last]
 	} else {
 		be := binary.BigEndian
-		call.ID = string(be.AppendUint64(be.AppendUint64(nil, rand.Uint64()), rand.Uint64())) //#nosec G404 -- no secret
+		//#nosec G404 -- no secret
+		call.ID = string(be.AppendUint64(be.AppendUint64(nil, rand.Uint64()), rand.Uint64()))
 	}
 	return once.Call{ID: call.ID, Made: k.clock, Sum: call.Sum + 1}
 }

@@ -83,7 +83,8 @@ func (l *Log) state(partition int) (host.State, error) {
 		return nil, err
 	}
 	if _, ok := m.(Splitter); l.splits && !ok {
-		return nil, fmt.Errorf("the machine, a %T, is no Splitter: it needs Clone and Keep, or leave LogOptions.Splits out", m)
+		return nil, fmt.Errorf("the machine, a %T, is no Splitter: "+
+			"it needs Clone and Keep, or leave LogOptions.Splits out", m)
 	}
 	s := &commands{machine: m}
 	kept, ok := m.(Durable)

@@ -208,7 +208,8 @@ func (d *disks) crash(node string) {
 func TestMachinesCountOnce(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "in memory": false} {
 		t.Run(name, func(t *testing.T) {
-			d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(5, 5))} //#nosec G404 -- histories are to be repeated
+			//#nosec G404 -- histories are to be repeated
+			d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(5, 5))}
 			more := 0
 			lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
 				return NewLog(ck, "counts", func(partition int) (Machine, error) {
@@ -262,7 +263,8 @@ func TestMachinesCountOnce(t *testing.T) {
 				if durable && d.restored.Load() == 0 {
 					l.T.Error("no machine took a copy")
 				}
-				if got, err := l.Running()[1].App.Read(l.T.Context(), "a", []byte("a")); string(got) != "180" || err != nil {
+				if got, err := l.Running()[1].App.Read(l.T.Context(), "a", []byte("a")); string(got) != "180" ||
+					err != nil {
 					l.T.Errorf("a is counted %s times, %v, want 180", got, err)
 				}
 			})

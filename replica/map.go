@@ -131,7 +131,10 @@ func (m Map[K, V]) MarshalCBOR() ([]byte, error) { return writing.Marshal(m.Len(
 // nothing else.
 func (m *Map[K, V]) UnmarshalCBOR(b []byte) error {
 	m.of = &elements{prefix: prefixOf(""), stored: func(string, int) []element {
-		panic(broke{errors.New("replica: this value has the number of its Map's elements alone: read them in the function of an Update, View or Method")})
+		panic(broke{
+			errors.New("replica: this value has the number of its Map's elements alone: " +
+				"read them in the function of an Update, View or Method"),
+		})
 	}}
 	return reading.Unmarshal(b, &m.of.n)
 }

@@ -186,11 +186,12 @@ func TestLargeMap(t *testing.T) {
 			l.T.Error(err)
 		}
 		p, _ := l.Running()[1].Kit.GetPartition("berlin")
-		_ = l.Primary(p.Index).App.asker.way.(*core).host.Read(l.Running()[1].Kit.Snapshot().Partitions[p.Index], func(s host.State) {
-			if n := s.(*rows).all.Len(); n != 0 {
-				l.T.Errorf("%d rows are left", n)
-			}
-		})
+		_ = l.Primary(p.Index).App.asker.way.(*core).host.Read(l.Running()[1].Kit.Snapshot().Partitions[p.Index],
+			func(s host.State) {
+				if n := s.(*rows).all.Len(); n != 0 {
+					l.T.Errorf("%d rows are left", n)
+				}
+			})
 	})
 }
 
@@ -280,7 +281,10 @@ func TestSmallMap(t *testing.T) {
 			l.T.Errorf("a value without its elements is set: %v", err)
 		}
 		time.Sleep(2 * time.Minute)
-		if _, err := on(1).Update(ctx, "k", func(w *warehouse, _ *Tx) error { w.City = "Oslo"; return nil }); err != nil {
+		if _, err := on(1).Update(ctx, "k", func(w *warehouse, _ *Tx) error {
+			w.City = "Oslo"
+			return nil
+		}); err != nil {
 			l.T.Error(err)
 		}
 		want = `{"City":"Oslo","Stock":{},"Sales":{}}`
@@ -352,9 +356,12 @@ func TestMapsArePlaced(t *testing.T) {
 		wrong error
 		want  string
 	}{
-		{wrongOf[warehouse](), ""}, {wrongOf[Map[int, warehouseless]](), ""}, {wrongOf[struct{ Map[string, int] }](), ""},
-		{wrongOf[beside](), "give it one"}, {wrongOf[[]Map[string, int]](), "inside another value"}, {wrongOf[struct{ In inner }](), "inside another value"},
-		{wrongOf[Map[string, Map[string, int]]](), "inside another value"}, {wrongOf[Map[string, func()]](), "means nothing"},
+		{wrongOf[warehouse](), ""}, {wrongOf[Map[int, warehouseless]](), ""},
+		{wrongOf[struct{ Map[string, int] }](), ""},
+		{wrongOf[beside](), "give it one"}, {wrongOf[[]Map[string, int]](), "inside another value"},
+		{wrongOf[struct{ In inner }](), "inside another value"},
+		{wrongOf[Map[string, Map[string, int]]](), "inside another value"},
+		{wrongOf[Map[string, func()]](), "means nothing"},
 	} {
 		if got := fmt.Sprint(c.wrong); c.want == "" && c.wrong != nil || !strings.Contains(got, c.want) {
 			t.Errorf("%s, want %q", got, c.want)

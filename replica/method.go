@@ -63,13 +63,14 @@ func Method[S, C, R any](t *Table[S], name string, f func(*S, *Tx, C) (R, error)
 	}
 	if c, ok := t.asker.way.(*core); ok {
 		c.mistake(wrong)
-		c.methods.declare(rowOf(t.name, name), func(state string, from source, tx *Tx, args []byte) (change, []byte, error) {
-			l, err := t.prepare(state, from)
-			if err != nil {
-				return change{}, nil, err
-			}
-			return method(t, f, &l, tx, args)
-		})
+		c.methods.declare(rowOf(t.name, name),
+			func(state string, from source, tx *Tx, args []byte) (change, []byte, error) {
+				l, err := t.prepare(state, from)
+				if err != nil {
+					return change{}, nil, err
+				}
+				return method(t, f, &l, tx, args)
+			})
 	}
 	return func(ctx context.Context, key string, args C, o ...Option) (answer R, err error) {
 		if wrong != nil {
@@ -93,7 +94,9 @@ func (c *core) mistake(err error) {
 }
 
 // method runs a function on a value, and returns the change that it makes with its answer.
-func method[S, C, R any](t *Table[S], f func(*S, *Tx, C) (R, error), l *loaded[S], tx *Tx, b []byte) (c change, answer []byte, err error) {
+func method[S, C, R any](
+	t *Table[S], f func(*S, *Tx, C) (R, error), l *loaded[S], tx *Tx, b []byte,
+) (c change, answer []byte, err error) {
 	var args C
 	if unknown, err := unmarshal(b, &args); err != nil {
 		return c, nil, fmt.Errorf("%w: arguments, read as %T: %w", ErrOtherType, args, err)

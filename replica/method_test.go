@@ -115,12 +115,14 @@ func TestMethod(t *testing.T) {
 			}
 		}
 		s, err := far.Get(ctx, "k")
-		if err != nil || s.Sold != callers*each || len(s.Numbers) != callers*each || !slices.IsSorted(s.Numbers) || len(slices.Compact(s.Numbers)) != callers*each {
+		if err != nil || s.Sold != callers*each || len(s.Numbers) != callers*each || !slices.IsSorted(s.Numbers) ||
+			len(slices.Compact(s.Numbers)) != callers*each {
 			l.T.Errorf("%+v, %v: want %d numbers that rise", s, err, callers*each)
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if _, err := Method(far, "buy", sell)(short, "k", 1); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), `no method "buy"`) {
+		if _, err := Method(far, "buy", sell)(short, "k", 1); !errors.Is(err, ErrUnavailable) ||
+			!strings.Contains(err.Error(), `no method "buy"`) {
 			l.T.Errorf("a method that no node has: %v", err)
 		}
 	})

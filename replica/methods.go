@@ -193,10 +193,13 @@ func (c *core) perform(name string, now row, was read, all []called) (made chang
 		f := c.methods.byName[rowOf(table, m.name)]
 		c.methods.mu.Unlock()
 		if f == nil {
-			outcomes = append(outcomes, outcome{m, append(say(tellElse, 0), fmt.Sprintf("the primary has no method %q of %s yet", m.name, table)...)})
+			outcomes = append(outcomes, outcome{
+				m, append(say(tellElse, 0), fmt.Sprintf("the primary has no method %q of %s yet", m.name, table)...),
+			})
 			continue
 		}
-		tx := Tx{Key: key, Seq: was.last + 1, Clock: time.Duration(was.clock) * time.Millisecond} //#nosec G115 -- milliseconds since the start
+		//#nosec G115 -- milliseconds since the start
+		tx := Tx{Key: key, Seq: was.last + 1, Clock: time.Duration(was.clock) * time.Millisecond}
 		next, answer, err := f(made.state, sourceOf(now.parts), &tx, m.args)
 		if errors.Is(err, errOlder) {
 			outcomes = append(outcomes, outcome{m, append(say(tellElse, 0), err.Error()...)})

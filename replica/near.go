@@ -38,7 +38,8 @@ func (t *Table[S]) GetNear(ctx context.Context, key string, age time.Duration) (
 // and a program outside the cluster the copies in turn.
 func (l *Log) ReadNear(ctx context.Context, key string, query []byte, age time.Duration) ([]byte, error) {
 	if l.host == nil {
-		request := binary.AppendUvarint(fields.Append([]byte{askNear}, key), uint64(max(0, age))) //#nosec G115 -- not negative
+		//#nosec G115 -- not negative
+		request := binary.AppendUvarint(fields.Append([]byte{askNear}, key), uint64(max(0, age)))
 		return l.ask(ctx, key, append(request, query...))
 	}
 	began := l.copies.now()

@@ -84,7 +84,8 @@ func TestNearIsNotOld(t *testing.T) {
 						continue // see TestCutOff
 					}
 					if want := keys[k].before(began.Add(-age)); got < want {
-						l.T.Errorf("reader %d has %d of key %d, and %d was answered more than %v before", who, got, k, want, age)
+						l.T.Errorf("reader %d has %d of key %d, and %d was answered more than %v before",
+							who, got, k, want, age)
 					}
 					mu.Lock()
 					if read++; got < keys[k].before(began) {
@@ -143,7 +144,8 @@ func TestCutOff(t *testing.T) {
 			return read(ctx)
 		}
 		near := func(ctx context.Context) (int, error) { return table.GetNear(ctx, "k", time.Minute) }
-		if got, err := within(func(ctx context.Context) (int, error) { return table.Get(ctx, "k") }); !errors.Is(err, ErrUnavailable) {
+		if got, err := within(func(ctx context.Context) (int, error) { return table.Get(ctx, "k") }); !errors.Is(err,
+			ErrUnavailable) {
 			l.T.Errorf("Get on a node that is cut off: %d, %v", got, err)
 		}
 		if got, err := within(near); got != 1 || err != nil {

@@ -29,7 +29,8 @@ type options struct {
 // with the ID counts as a repeat. For another key an ID is a new one.
 func ID(id string, first time.Time, asked ...any) Option {
 	return func(o *options) {
-		o.id, o.made, o.asked = id, uint64(max(0, first.UnixMilli())), append(o.asked, asked...) //#nosec G115 -- not negative
+		//#nosec G115 -- not negative
+		o.id, o.made, o.asked = id, uint64(max(0, first.UnixMilli())), append(o.asked, asked...)
 	}
 }
 

@@ -21,7 +21,9 @@ const nearWithin = time.Second
 
 // serveClients answers programs outside the cluster until ctx ends. Serve returns what is
 // left to do, and may take long.
-func (c *inside) serveClients(ctx context.Context, serve func(request []byte, answer func([]byte)) (again func(context.Context))) {
+func (c *inside) serveClients(
+	ctx context.Context, serve func(request []byte, answer func([]byte)) (again func(context.Context)),
+) {
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer context.AfterFunc(ctx, func() { _ = c.clients.Close() })()
@@ -60,7 +62,8 @@ func (c *core) serveClient(request []byte, answer func([]byte)) func(context.Con
 		p, err := c.ck.GetPartition(key)
 		if err != nil {
 			answer(say(tellElse, 0))
-		} else if reply := c.near(p, row, time.Duration(r.Uvarint())); reply != nil { //#nosec G115 -- what is negative is never near
+			//#nosec G115 -- what is negative is never near
+		} else if reply := c.near(p, row, time.Duration(r.Uvarint())); reply != nil {
 			answer(reply)
 		} else {
 			return func(ctx context.Context) { c.serveSure(ctx, key, row, answer) }

@@ -45,24 +45,25 @@ func (t *Table[S]) Reconcile(f func(ctx context.Context, key string, s S) (again
 	if !ok {
 		return // a program outside the cluster leads nothing
 	}
-	inside.kit().Attach(new(core)).(*core).duties.declare(t.name, func(ctx context.Context, key string) (again time.Duration, err error) {
-		defer func() {
-			switch p := recover().(type) {
-			case nil:
-			case broke:
-				if err = p.error; errors.Is(err, errConflict) { // f has read of a Map that changed
-					again, err = time.Nanosecond, nil
+	inside.kit().Attach(new(core)).(*core).duties.declare(t.name,
+		func(ctx context.Context, key string) (again time.Duration, err error) {
+			defer func() {
+				switch p := recover().(type) {
+				case nil:
+				case broke:
+					if err = p.error; errors.Is(err, errConflict) { // f has read of a Map that changed
+						again, err = time.Nanosecond, nil
+					}
+				default:
+					err = fmt.Errorf("it panicked: %v", p)
 				}
-			default:
-				err = fmt.Errorf("it panicked: %v", p)
+			}()
+			l, err := t.load(ctx, key, once.Call{})
+			if err != nil || l.was.absent {
+				return 0, err
 			}
-		}()
-		l, err := t.load(ctx, key, once.Call{})
-		if err != nil || l.was.absent {
-			return 0, err
-		}
-		return f(ctx, key, l.s)
-	})
+			return f(ctx, key, l.s)
+		})
 }
 
 // duties are the keys of this node that are to be reconciled.
@@ -189,7 +190,8 @@ func (c *core) run(one *duty) {
 	switch changed := one.changed; {
 	case err != nil:
 		if one.failed == 0 {
-			c.logger.Warn("a value could not be reconciled, and will be tried again", "table", table, "key", key, "error", err)
+			c.logger.Warn("a value could not be reconciled, and will be tried again",
+				"table", table, "key", key, "error", err)
 		}
 		one.failed = min(max(againFirst, 2*one.failed), againLast)
 		one.at = time.Now().Add(one.failed)

@@ -64,7 +64,8 @@ func TestReconcile(t *testing.T) {
 		for round := 1; round <= 4; round++ {
 			for i := range keys {
 				on := l.Running()[4].App
-				if _, err := on.Update(l.T.Context(), fmt.Sprint(i), func(j *job, _ *Tx) error { j.Want = round; return nil }); err != nil {
+				if _, err := on.Update(l.T.Context(), fmt.Sprint(i),
+					func(j *job, _ *Tx) error { j.Want = round; return nil }); err != nil {
 					l.T.Fatal(err)
 				}
 				switch {

@@ -43,7 +43,8 @@ func TestReturnCopiesLittle(t *testing.T) {
 		time.Sleep(time.Second)
 		sent := l.Net.SentTo(lab.IP(3)) - before
 		if sent < 200*small/2 || sent > state/50 {
-			l.T.Errorf("%d bytes were sent to the node for a state of %d, want half of what it has missed at least, and a fiftieth of the state at most", sent, state)
+			l.T.Errorf("%d bytes were sent to the node for a state of %d, want half of what it has missed at least, "+
+				"and a fiftieth of the state at most", sent, state)
 		}
 		l.T.Logf("%d bytes were sent to the node, which has %d", sent, state)
 	})

@@ -21,7 +21,9 @@ import (
 // the rest. The first byte of an answer says what has become of it, the partition's clock
 // follows. The values are part of the wire form.
 const (
-	askRow      byte = 1  // call, or none, and how much of Maps may come → whether it was answered; clock, the row's seq, the partition's, value
+	// call, or none, and how much of Maps may come → whether it was answered;
+	// clock, the row's seq, the partition's, value
+	askRow      byte = 1
 	askChange   byte = 2  // change → what Apply has answered
 	askFree     byte = 3  // the same for a change that removes a row
 	askWatch    byte = 4  // a partition's seq → its seq, and the row's value, when that has changed since

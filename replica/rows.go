@@ -262,7 +262,9 @@ func (r *rows) expired(clock uint64, n int) (all []change) {
 			return false
 		}
 		found, _ := r.all.Get(d[8:])
-		all = append(all, change{key: d[8:], was: found.seq, call: once.Call{ID: fmt.Sprint("expired ", found.seq), Made: clock}})
+		all = append(all, change{
+			key: d[8:], was: found.seq, call: once.Call{ID: fmt.Sprint("expired ", found.seq), Made: clock},
+		})
 		return true
 	})
 	return all
@@ -277,7 +279,8 @@ func (r *rows) Snapshot() func(io.Writer) error {
 		b := fields.Append(binary.AppendUvarint(binary.AppendUvarint(nil, clock), last), answers)
 		_, err := w.Write(binary.AppendUvarint(b, uint64(all.Len()))) //#nosec G115 -- a length
 		all.Scan(func(key string, v row) bool {
-			b = fields.Append(binary.AppendUvarint(binary.AppendUvarint(fields.Append(b[:0], key), v.seq), v.until), v.state)
+			b = fields.Append(binary.AppendUvarint(binary.AppendUvarint(fields.Append(b[:0], key), v.seq), v.until),
+				v.state)
 			err = writeParts(w, b, v.parts)
 			return err == nil
 		})

@@ -44,7 +44,9 @@ func double[A any](l *lab.Lab[A]) {
 func TestSplit(t *testing.T) {
 	for _, volatile := range []bool{true, false} {
 		t.Run(fmt.Sprint("volatile=", volatile), func(t *testing.T) {
-			lab.Run(t, 4, volatile, func(ck *clusterkit.ClusterKit) *Table[int] { return New[int](ck, "table", Options{}) }, splitUnderWrites)
+			lab.Run(t, 4, volatile, func(ck *clusterkit.ClusterKit) *Table[int] {
+				return New[int](ck, "table", Options{})
+			}, splitUnderWrites)
 		})
 	}
 }
@@ -109,7 +111,8 @@ func splitUnderWrites(l *lab.Lab[*Table[int]]) {
 func TestLogSplits(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "in memory": false} {
 		t.Run(name, func(t *testing.T) {
-			d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(5, 5))} //#nosec G404 -- histories are to be repeated
+			//#nosec G404 -- histories are to be repeated
+			d := &disks{all: make(map[string]map[int]kept), order: rand.New(rand.NewPCG(5, 5))}
 			lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
 				return NewLog(ck, "counts", func(partition int) (Machine, error) {
 					if durable {
@@ -149,8 +152,10 @@ func TestLogSplits(t *testing.T) {
 							}
 						})
 					}
-					if want := map[string]int{"a": 180, "b": 180, "c": 180}; !maps.Equal(sums, want) || len(n.Kit.Snapshot().Partitions) != 24 {
-						l.T.Errorf("node %d has %v in %d partitions, want %v in 24", i, sums, len(n.Kit.Snapshot().Partitions), want)
+					if want := map[string]int{"a": 180, "b": 180, "c": 180}; !maps.Equal(sums, want) ||
+						len(n.Kit.Snapshot().Partitions) != 24 {
+						l.T.Errorf("node %d has %v in %d partitions, want %v in 24",
+							i, sums, len(n.Kit.Snapshot().Partitions), want)
 					}
 				}
 			})
@@ -163,7 +168,8 @@ func TestLogSplits(t *testing.T) {
 func TestApart(t *testing.T) {
 	keys := func(command []byte) iter.Seq[string] { return strings.SplitSeq(string(command), "+") }
 	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
-		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil }, LogOptions{Lag: 10, Splits: true, Keys: keys})
+		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil },
+			LogOptions{Lag: 10, Splits: true, Keys: keys})
 	}, func(l *lab.Lab[*Log]) {
 		ctx, log, kit := l.T.Context(), l.Running()[1].App, l.Running()[1].Kit
 		of := func(key string) int {
@@ -185,7 +191,8 @@ func TestApart(t *testing.T) {
 			return err
 		}
 		for key, partition := range began {
-			if err := do(key, key); (err == nil) != (partition == began["0"]) || err != nil && !errors.Is(err, ErrApart) {
+			if err := do(key, key); (err == nil) != (partition == began["0"]) ||
+				err != nil && !errors.Is(err, ErrApart) {
 				l.T.Errorf("0 of partition %d, and %s of %d: %v", began["0"], key, partition, err)
 			}
 		}

@@ -53,7 +53,10 @@ func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 func declare[S any](name string, o Options) (*Table[S], error) {
 	wrong := unfit[S]()
 	zero, err := writing.Marshal(new(S))
-	t := &Table[S]{name: name, after: uint64(max(0, o.Expire).Milliseconds()), zero: zero, maps: mapsOf(reflect.TypeFor[S]())} //#nosec G115 -- not negative
+	//#nosec G115 -- not negative
+	t := &Table[S]{
+		name: name, after: uint64(max(0, o.Expire).Milliseconds()), zero: zero, maps: mapsOf(reflect.TypeFor[S]()),
+	}
 	return t, errors.Join(wrong, err, errWriting, errReading, errStrict)
 }
 
@@ -110,7 +113,8 @@ func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error 
 		value := func(o *options) {
 			o.asked = append(o.asked, "set", cbor.RawMessage(c.state), appendElements(nil, c.parts))
 		}
-		_, err := t.Update(ctx, key, func(old *S, _ *Tx) error { *old = s; return nil }, append(slices.Clip(o), value)...)
+		_, err := t.Update(ctx, key, func(old *S, _ *Tx) error { *old = s; return nil },
+			append(slices.Clip(o), value)...)
 		return err
 	}
 	c.was, c.anew = whatever, true
@@ -144,7 +148,8 @@ func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error
 		if err != nil || l.was.repeated {
 			return l.s, err
 		}
-		tx := Tx{Key: key, Seq: l.was.last + 1, Clock: time.Duration(l.was.clock) * time.Millisecond, was: l.was} //#nosec G115 -- milliseconds since the start
+		//#nosec G115 -- milliseconds since the start
+		tx := Tx{Key: key, Seq: l.was.last + 1, Clock: time.Duration(l.was.clock) * time.Millisecond, was: l.was}
 		c, err := t.run(&l, tx, f)
 		if errors.Is(err, errConflict) {
 			continue // f has read of a Map that changed

@@ -129,7 +129,10 @@ func TestSessions(t *testing.T) {
 		if got.User != "ann" || got.Tags[0] != "x" || !got.Seen.Equal(ann.Seen) {
 			l.T.Errorf("another node has %+v, want %+v", got, ann)
 		}
-		if _, err := on(1).Update(ctx, "7", func(s *session, _ *Tx) error { s.User = "bob"; panic("half-way") }); err == nil || get(3, "7").User != "ann" {
+		if _, err := on(1).Update(ctx, "7", func(s *session, _ *Tx) error {
+			s.User = "bob"
+			panic("half-way")
+		}); err == nil || get(3, "7").User != "ann" {
 			l.T.Errorf("after a panic: %v, and %+v", err, get(3, "7"))
 		}
 		time.Sleep(4 * time.Minute)
@@ -139,7 +142,8 @@ func TestSessions(t *testing.T) {
 		l.Crash(1)
 		time.Sleep(150 * time.Second) // a failover costs up to a minute of the partition's clock
 		if get(3, "7").User != "" || get(3, "8").User != "ann" {
-			l.T.Errorf("after six minutes: %+v and %+v, want one that has expired, and one that was changed", get(3, "7"), get(3, "8"))
+			l.T.Errorf("after six minutes: %+v and %+v, want one that has expired, and one that was changed",
+				get(3, "7"), get(3, "8"))
 		}
 		if err := on(3).Set(ctx, "8", session{}); err != nil || get(2, "8").User != "" {
 			l.T.Errorf("the zero value was set: %+v, %v", get(2, "8"), err)
@@ -147,7 +151,9 @@ func TestSessions(t *testing.T) {
 		left := 0
 		for p := range 6 {
 			n := l.Primary(p)
-			_ = n.App.asker.way.(*core).host.Read(n.Kit.Snapshot().Partitions[p], func(s host.State) { left += s.(*rows).all.Len() })
+			_ = n.App.asker.way.(*core).host.Read(n.Kit.Snapshot().Partitions[p], func(s host.State) {
+				left += s.(*rows).all.Len()
+			})
 		}
 		if left != 0 {
 			l.T.Errorf("%d expired rows are in memory", left)
@@ -262,7 +268,8 @@ func TestLostMemory(t *testing.T) {
 		}
 		again, after := count()
 		if n != 2 || again != 1 || after <= before {
-			l.T.Errorf("the count went from %d to %d, want 2 and 1; Seq from %d to %d, want a higher one", n, again, before, after)
+			l.T.Errorf("the count went from %d to %d, want 2 and 1; Seq from %d to %d, want a higher one",
+				n, again, before, after)
 		}
 	})
 }
@@ -276,7 +283,10 @@ func TestMistakes(t *testing.T) {
 		Kept  string `json:"-" cbor:"kept"`
 		Out   func() `cbor:"-"`
 	}
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,7 +296,10 @@ func TestMistakes(t *testing.T) {
 	New[int](ck, "c", Options{})
 	New[int](ck, "c", Options{})
 	err = ck.Start()
-	for _, want := range []string{"hidden.user would be lost", "function.Done has type func()", "table c: another table has the same name", "table d: replica.tagged.Shown would be lost by its tag"} {
+	for _, want := range []string{
+		"hidden.user would be lost", "function.Done has type func()", "table c: another table has the same name",
+		"table d: replica.tagged.Shown would be lost by its tag",
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Start: %v, want %q", err, want)
 		}
@@ -297,7 +310,8 @@ func TestMistakes(t *testing.T) {
 			l.T.Errorf("a value of 2 MiB: %v", err)
 		}
 		now := time.Now()
-		if err := errors.Join(a.Set(ctx, "k", []byte("x"), ID("id", now)), a.Set(ctx, "k", []byte("x"), ID("id", now))); err != nil {
+		if err := errors.Join(a.Set(ctx, "k", []byte("x"), ID("id", now)),
+			a.Set(ctx, "k", []byte("x"), ID("id", now))); err != nil {
 			l.T.Error(err)
 		}
 		time.Sleep(11 * time.Minute)
@@ -316,7 +330,10 @@ func TestReusedID(t *testing.T) {
 	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[int]]) {
 		ctx, first := l.T.Context(), time.Now()
 		add := func(node int, key string, by int) (int, error) {
-			return l.Running()[node].App.Update(ctx, key, func(n *int, _ *Tx) error { *n += by; return nil }, ID("id", first, by))
+			return l.Running()[node].App.Update(ctx, key, func(n *int, _ *Tx) error {
+				*n += by
+				return nil
+			}, ID("id", first, by))
 		}
 		set := func(node int, value int) error { return l.Running()[node].App.Set(ctx, "set", value, ID("id", first)) }
 		for _, c := range []struct {
@@ -341,7 +358,8 @@ func TestReusedID(t *testing.T) {
 				l.T.Errorf("%s is %d, %v, want %d", key, got, err, want)
 			}
 		}
-		_, err := l.Running()[1].App.Update(ctx, "c", func(*int, *Tx) error { return nil }, ID("other", first, func() {}))
+		_, err := l.Running()[1].App.Update(ctx, "c", func(*int, *Tx) error { return nil },
+			ID("other", first, func() {}))
 		if err == nil || !strings.Contains(err.Error(), "depends on") {
 			l.T.Errorf("a function as what a change depends on: %v", err)
 		}

@@ -68,7 +68,10 @@ func oldProgram(ck *clusterkit.ClusterKit) program {
 func newProgram(ck *clusterkit.ClusterKit) program {
 	t := New[newAccount](ck, "accounts", Options{})
 	// The function has another name by now; its calls have not.
-	add := Method(t, "add", func(a *newAccount, _ *Tx, by newAmount) (int, error) { a.N += by.N + 2*by.Twice; return a.N, nil })
+	add := Method(t, "add", func(a *newAccount, _ *Tx, by newAmount) (int, error) {
+		a.N += by.N + 2*by.Twice
+		return a.N, nil
+	})
 	only := Method(t, "only", func(a *newAccount, _ *Tx, by int) (int, error) { a.N += by; return a.N, nil })
 	return program{isNew: true, only: only, count: func(ctx context.Context, key string, o Option) (int, int, error) {
 		a, err := t.Update(ctx, key, func(a *newAccount, _ *Tx) error {
@@ -162,7 +165,8 @@ func TestOldPrimary(t *testing.T) {
 		}
 		soon, cancel = context.WithTimeout(l.T.Context(), time.Second)
 		defer cancel()
-		if _, err := app.call(soon, key, 1, ID("b", time.Now())); err == nil || !strings.Contains(err.Error(), "arguments") {
+		if _, err := app.call(soon, key, 1, ID("b", time.Now())); err == nil ||
+			!strings.Contains(err.Error(), "arguments") {
 			l.T.Errorf("a new argument: %v", err)
 		}
 		var waiting sync.WaitGroup
@@ -209,7 +213,8 @@ func TestOtherType(t *testing.T) {
 			_, get := two.names.Get(ctx, key)
 			_, update := two.names.Update(ctx, key, func(n *named, _ *Tx) error { n.N = "x"; return nil })
 			for _, err := range []error{get, update} {
-				if !errors.Is(err, ErrOtherType) || !strings.Contains(err.Error(), "new name") || !strings.Contains(err.Error(), "named") {
+				if !errors.Is(err, ErrOtherType) || !strings.Contains(err.Error(), "new name") ||
+					!strings.Contains(err.Error(), "named") {
 					l.T.Errorf("a number as text: %v", err)
 				}
 			}
@@ -237,16 +242,20 @@ func TestMerge(t *testing.T) {
 		want  []newPerson
 	}{
 		{[]oldPerson{{"a"}, {"b"}, {"c"}, {"a"}}, was},
-		{[]oldPerson{{"b"}, {"c"}, {"a"}}, was[1:]},                                                        // the first is gone
-		{[]oldPerson{{"a"}, {"x"}, {"c"}, {"a"}}, []newPerson{{"a", 1}, {"x", 2}, {"c", 3}, {"a", 4}}},     // one has changed
-		{[]oldPerson{{"b"}, {"c"}, {"a"}, {"new"}}, []newPerson{{"b", 2}, {"c", 3}, {"a", 4}, {"new", 0}}}, // one is gone, and one new
+		// the first is gone
+		{[]oldPerson{{"b"}, {"c"}, {"a"}}, was[1:]},
+		// one has changed
+		{[]oldPerson{{"a"}, {"x"}, {"c"}, {"a"}}, []newPerson{{"a", 1}, {"x", 2}, {"c", 3}, {"a", 4}}},
+		// one is gone, and one new
+		{[]oldPerson{{"b"}, {"c"}, {"a"}, {"new"}}, []newPerson{{"b", 2}, {"c", 3}, {"a", 4}, {"new", 0}}},
 		{nil, nil},
 	} {
 		before, err := writing.Marshal(was)
 		after, err2 := writing.Marshal(c.after)
 		b, err3 := keep[[]oldPerson](before, after)
 		var got []newPerson
-		if err := errors.Join(err, err2, err3, reading.Unmarshal(b, &got)); err != nil || fmt.Sprint(got) != fmt.Sprint(c.want) {
+		if err := errors.Join(err, err2, err3, reading.Unmarshal(b, &got)); err != nil ||
+			fmt.Sprint(got) != fmt.Sprint(c.want) {
 			t.Errorf("%v became %v, %v, want %v", c.after, got, err, c.want)
 		}
 	}

@@ -44,7 +44,9 @@ func serveDragonboat(tick uint64) func(context.Context) error {
 		}
 		for shard := range uint64(shards) {
 			if err := host.StartConcurrentReplica(members, false, newValues, config.Config{
-				ReplicaID: uint64(s.Number + 1), ShardID: shard + 1, ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true, //#nosec G115 -- a small number
+				//#nosec G115 -- a small number
+				ReplicaID: uint64(s.Number + 1), ShardID: shard + 1, ElectionRTT: 10, HeartbeatRTT: 1,
+				CheckQuorum: true, PreVote: true,
 			}); err != nil {
 				return err
 			}
@@ -77,7 +79,8 @@ func (b *boat) set(ctx context.Context, key, value string) error {
 	if err != nil {
 		return err
 	}
-	_, err = b.host.SyncPropose(ctx, b.host.GetNoOPSession(uint64(shardOf(key)+1)), command) //#nosec G115 -- a small number
+	//#nosec G115 -- a small number
+	_, err = b.host.SyncPropose(ctx, b.host.GetNoOPSession(uint64(shardOf(key)+1)), command)
 	return err
 }
 

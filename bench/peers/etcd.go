@@ -36,11 +36,14 @@ func openEtcd(args ...string) func(ctx context.Context, dir string) (store, erro
 		e := &etcd{}
 		var commands [][]string
 		for i := range members {
-			name, peer, client := fmt.Sprintf("node-%d", i+1), fmt.Sprintf("http://127.0.0.1:%d", ports[2*i]), fmt.Sprintf("http://127.0.0.1:%d", ports[2*i+1])
+			name, peer, client := fmt.Sprintf("node-%d", i+1), fmt.Sprintf("http://127.0.0.1:%d",
+				ports[2*i]), fmt.Sprintf("http://127.0.0.1:%d", ports[2*i+1])
 			e.endpoints = append(e.endpoints, client)
 			commands = append(commands, append([]string{
-				program("peers/etcd"), "--name", name, "--data-dir", filepath.Join(dir, name, "data"), "--log-level", "warn",
-				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-client-urls", client, "--advertise-client-urls", client,
+				program("peers/etcd"), "--name", name, "--data-dir", filepath.Join(dir, name, "data"),
+				"--log-level", "warn",
+				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-client-urls", client,
+				"--advertise-client-urls", client,
 				"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
 			}, args...))
 		}

@@ -139,7 +139,9 @@ func openFronted(kind string, count int) func(ctx context.Context, dir string) (
 		}
 		var commands [][]string
 		for i := range count {
-			text, err := json.Marshal(seat{i, filepath.Join(dir, "node-"+strconv.Itoa(i+1), "data"), all[0], all[1], all[2]})
+			text, err := json.Marshal(seat{
+				i, filepath.Join(dir, "node-"+strconv.Itoa(i+1), "data"), all[0], all[1], all[2],
+			})
 			if err != nil {
 				return nil, err
 			}
@@ -164,7 +166,8 @@ func (f *fronted) follow(ctx context.Context) {
 	for i := 0; ctx.Err() == nil; i++ {
 		asking, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		var leaders []int
-		if f.ask(asking, i%len(f.addrs), "Front.Leaders", struct{}{}, &leaders) == nil && !slices.Contains(leaders, -1) {
+		if f.ask(asking, i%len(f.addrs), "Front.Leaders", struct{}{}, &leaders) == nil &&
+			!slices.Contains(leaders, -1) {
 			f.known.Store(&leaders)
 		}
 		cancel()

@@ -42,7 +42,8 @@ func openNATS(settings string) func(ctx context.Context, dir string) (store, err
 		for i := range servers {
 			name := fmt.Sprintf("node-%d", i+1)
 			file := filepath.Join(dir, name+".conf")
-			text := fmt.Sprintf("server_name: %s\nlisten: 127.0.0.1:%d\njetstream { store_dir: %q, %s }\ncluster { name: peers, listen: 127.0.0.1:%d, routes: [%s] }\n",
+			text := fmt.Sprintf("server_name: %s\nlisten: 127.0.0.1:%d\njetstream { store_dir: "+
+				"%q, %s }\ncluster { name: peers, listen: 127.0.0.1:%d, routes: [%s] }\n",
 				name, ports[2*i], filepath.Join(dir, name, "data"), settings, ports[2*i+1], strings.Join(routes, ", "))
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 				return nil, err

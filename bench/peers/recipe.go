@@ -77,9 +77,11 @@ func (r *recipe) openRaft() error {
 	}
 	var members raft.Configuration
 	for i, addr := range r.seat.Rafts {
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(i)), Address: raft.ServerAddress(addr)})
+		members.Servers = append(members.Servers,
+			raft.Server{ID: raft.ServerID(strconv.Itoa(i)), Address: raft.ServerAddress(addr)})
 	}
-	if err := raft.BootstrapCluster(c, store, store, snapshots, transport, members); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
+	if err := raft.BootstrapCluster(c, store, store, snapshots, transport, members); err != nil &&
+		!errors.Is(err, raft.ErrCantBootstrap) {
 		return err
 	}
 	r.raft, err = raft.NewRaft(c, r, store, store, snapshots, transport)
@@ -135,7 +137,9 @@ func (r *recipe) holders(shard int) []int {
 		_, _ = fmt.Fprintf(h, "%d of %d", shard, node) // never fails
 		return h.Sum64()
 	}
-	all := slices.SortedFunc(slices.Values(*r.alive.Load()), func(a, b int) int { return cmp.Compare(rank(a), rank(b)) })
+	all := slices.SortedFunc(slices.Values(*r.alive.Load()), func(a, b int) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
 	return all[:min(3, len(all))]
 }
 

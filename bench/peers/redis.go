@@ -45,9 +45,11 @@ func openRedis(args ...string) func(ctx context.Context, dir string) (store, err
 		for i := range count {
 			port := strconv.Itoa(ports[2*i])
 			r.addrs = append(r.addrs, "127.0.0.1:"+port)
-			r.each = append(r.each, redis.NewClient(&redis.Options{Addr: r.addrs[i], ReadTimeout: attempt, MaxRetries: -1}))
+			r.each = append(r.each,
+				redis.NewClient(&redis.Options{Addr: r.addrs[i], ReadTimeout: attempt, MaxRetries: -1}))
 			commands = append(commands, append([]string{
-				program("peers/redis/redis-server"), "--bind", "127.0.0.1", "--port", port, "--cluster-port", strconv.Itoa(ports[2*i+1]),
+				program("peers/redis/redis-server"), "--bind", "127.0.0.1", "--port", port, "--cluster-port",
+				strconv.Itoa(ports[2*i+1]),
 				"--dir", fmt.Sprintf("%s/node-%d", dir, i+1), "--cluster-enabled", "yes",
 			}, args...))
 		}
@@ -73,13 +75,16 @@ func (r *redisCluster) form(ctx context.Context, replicas int) error {
 	}); err != nil {
 		return err
 	}
-	args := append([]string{"--cluster", "create", "--cluster-yes", "--cluster-replicas", strconv.Itoa(replicas)}, r.addrs...)
+	args := append([]string{"--cluster", "create", "--cluster-yes", "--cluster-replicas", strconv.Itoa(replicas)},
+		r.addrs...)
 	tool := exec.CommandContext(ctx, program("peers/redis/redis-cli"), args...) //#nosec G204 -- unpacked by make
 	tool.Env = append(os.Environ(), libraries())
 	if out, err := tool.CombinedOutput(); err != nil {
 		return fmt.Errorf("redis-cli: %w: %s", err, out)
 	}
-	r.client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: r.addrs, DialTimeout: attempt, ReadTimeout: attempt})
+	r.client = redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs: r.addrs, DialTimeout: attempt, ReadTimeout: attempt,
+	})
 	ctx, cancel := context.WithCancel(ctx)
 	var refreshing sync.WaitGroup
 	refreshing.Go(func() {

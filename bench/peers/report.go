@@ -18,7 +18,8 @@ var page string
 // Of costs less is better, of speeds more. An earlier run is compared by these.
 var (
 	costs = []string{
-		"kill_ms", "kill_back_ms", "hang_ms", "idle_cpu_percent", "idle_memory_mb", "writes_cpu_us", "writes_memory_mb",
+		"kill_ms", "kill_back_ms", "hang_ms", "idle_cpu_percent", "idle_memory_mb", "writes_cpu_us",
+		"writes_memory_mb",
 	}
 	speeds = []string{"writes_per_second_64", "reads_per_second_64"}
 )
@@ -29,7 +30,9 @@ func newReport(command string) *figures.Report {
 	r.Charts = []figures.Chart{
 		{Title: "Without service after kill -9, ms (logarithmic)", Figure: "kill_ms", Logarithmic: true},
 		{Title: "Without service after SIGSTOP, ms (logarithmic)", Figure: "hang_ms", Logarithmic: true},
-		{Title: "Writes per second, 64 at once", Figure: "writes_per_second_64", But: func(e *figures.Entry) string { return ", " + e.Writes }},
+		{Title: "Writes per second, 64 at once", Figure: "writes_per_second_64", But: func(e *figures.Entry) string {
+			return ", " + e.Writes
+		}},
 		{Title: "Reads per second, 64 at once", Figure: "reads_per_second_64", But: func(e *figures.Entry) string {
 			if e.Reads == linearizable {
 				return ""
@@ -55,7 +58,9 @@ func versions() (all []string) {
 	}
 	own, _ := debug.ReadBuildInfo() // make builds by modules
 	for _, m := range own.Deps {
-		if slices.Contains([]string{"github.com/lni/dragonboat/v4", "github.com/hashicorp/memberlist", "github.com/hashicorp/raft"}, m.Path) {
+		if slices.Contains([]string{
+			"github.com/lni/dragonboat/v4", "github.com/hashicorp/memberlist", "github.com/hashicorp/raft",
+		}, m.Path) {
 			all = append(all, strings.TrimPrefix(m.Path, "github.com/")+" "+m.Version)
 		}
 	}

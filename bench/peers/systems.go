@@ -38,5 +38,8 @@ var systems = []system{
 	{"NATS JetStream", "defaults", "no disk", mayBeOld, openNATS("")},
 	{"NATS JetStream", "synced", "2 of 3 disks", mayBeOld, openNATS("sync_interval: always")},
 	{"Redis Cluster", "defaults", "no disk", mayBeOld, openRedis()},
-	{"Redis Cluster", "fast, synced", "1 disk", mayBeOld, openRedis("--cluster-node-timeout", "1000", "--appendonly", "yes", "--appendfsync", "always")},
+	{
+		"Redis Cluster", "fast, synced", "1 disk", mayBeOld,
+		openRedis("--cluster-node-timeout", "1000", "--appendonly", "yes", "--appendfsync", "always"),
+	},
 }

@@ -65,7 +65,8 @@ func (t trial) costs(ctx context.Context, s store) error {
 		return err
 	}
 	for _, n := range []int{1, callers} {
-		if err := t.speed(ctx, s, "writes", n, func(ctx context.Context, key string) error { return s.set(ctx, key, value) }); err != nil {
+		if err := t.speed(ctx, s, "writes", n,
+			func(ctx context.Context, key string) error { return s.set(ctx, key, value) }); err != nil {
 			return err
 		}
 		if err := t.speed(ctx, s, "reads", n, func(ctx context.Context, key string) error {
@@ -112,7 +113,9 @@ func use(nodes []*procs.Process) (cpu time.Duration, memory float64, err error) 
 }
 
 // speed keeps n calls under way, and counts those that end within the measured time.
-func (t trial) speed(ctx context.Context, s store, what string, n int, call func(context.Context, string) error) error {
+func (t trial) speed(
+	ctx context.Context, s store, what string, n int, call func(context.Context, string) error,
+) error {
 	var done atomic.Int64
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

@@ -90,8 +90,10 @@ func newReport(command string) *figures.Report {
 	r := figures.New(command)
 	r.Title = "What a node costs in clusters of all sizes"
 	r.Charts = []figures.Chart{
-		{Title: "Failover after kill -9, p99, ms", Figure: "failover_p99_ms"}, {Title: "Idle, % of a core per node", Figure: "idle_cpu_percent"},
-		{Title: "Idle, MB per node", Figure: "idle_memory_mb"}, {Title: "Idle, bytes per second and node", Figure: "idle_sent_bytes"},
+		{Title: "Failover after kill -9, p99, ms", Figure: "failover_p99_ms"},
+		{Title: "Idle, % of a core per node", Figure: "idle_cpu_percent"},
+		{Title: "Idle, MB per node", Figure: "idle_memory_mb"},
+		{Title: "Idle, bytes per second and node", Figure: "idle_sent_bytes"},
 	}
 	return r
 }

@@ -176,7 +176,8 @@ func (t trial) rest(ctx context.Context, l *lab, _ *os.File, nodes int) error {
 	t["idle_cpu_percent"], t["idle_cpu_most_percent"] = sum(after)/n, slices.Max(after)
 	t["idle_memory_mb"], t["idle_memory_most_mb"] = sum(memory)/n, slices.Max(memory)
 	t["idle_sent_bytes"] = (sentAfter - sentBefore) / idle.Seconds() / n
-	fmt.Printf("  idle: %.2f %% of a core, %.1f MB, %.0f bytes/s each\n", t["idle_cpu_percent"], t["idle_memory_mb"], t["idle_sent_bytes"])
+	fmt.Printf("  idle: %.2f %% of a core, %.1f MB, %.0f bytes/s each\n",
+		t["idle_cpu_percent"], t["idle_memory_mb"], t["idle_sent_bytes"])
 	return nil
 }
 
@@ -222,7 +223,8 @@ func (t trial) fail(ctx context.Context, l *lab, _ *os.File, nodes int) error {
 		return nil // nobody else was to be killed
 	}
 	t["failover_p50_ms"], t["failover_p99_ms"] = took[len(took)/2], took[len(took)*99/100]
-	fmt.Printf("  failover: p50 %.0f ms, p99 %.0f ms, at most %.0f ms\n", t["failover_p50_ms"], t["failover_p99_ms"], took[len(took)-1])
+	fmt.Printf("  failover: p50 %.0f ms, p99 %.0f ms, at most %.0f ms\n",
+		t["failover_p50_ms"], t["failover_p99_ms"], took[len(took)-1])
 	return nil
 }
 

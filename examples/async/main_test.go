@@ -47,14 +47,20 @@ func TestAPI(t *testing.T) {
 		status        int
 		contains      string
 	}{
-		{"POST /kv/set", `{"key":"k","value":"v"}`, 200, `"status":"ok","role":"primary","node":"node-1","partition":"partition-`},
+		{
+			"POST /kv/set", `{"key":"k","value":"v"}`, 200,
+			`"status":"ok","role":"primary","node":"node-1","partition":"partition-`,
+		},
 		{"GET /kv/get?key=k", "", 200, `{"key":"k","value":"v"}`},
 		{"GET /kv/get?key=k&max_lag=500ms", "", 200, `{"key":"k","value":"v"}`},
 		{"GET /kv/get?key=none&max_lag=500ms", "", 404, `"code":"key_not_found"`},
 		{"GET /kv/get?key=k&max_lag=soon", "", 400, `"field":"max_lag"`},
 		{"GET /kv/get?key=k&max_lag=-1s", "", 400, `"field":"max_lag"`},
 		{"GET /kv/stats", "", 200, `"keys":1,"keys_as_primary":1,"disk_bytes":`},
-		{"GET /kv/stats", "", 200, `"max_lag_writes":10000,"lag_writes":0,"partitions":[{"partition":"partition-0","role":"primary","epoch":`},
+		{
+			"GET /kv/stats", "", 200,
+			`"max_lag_writes":10000,"lag_writes":0,"partitions":[{"partition":"partition-0","role":"primary","epoch":`,
+		},
 		{"GET /metrics", "", 200, "kv_replication_max_lag_writes 10000\n"},
 		{"GET /metrics", "", 200, `kv_replication_behind_seconds{partition="partition-0"} 0`},
 		{"POST /kv/delete", `{"key":"k"}`, 200, `"ok"`},
@@ -107,7 +113,8 @@ func TestEvents(t *testing.T) {
 	}
 	next := listen("")
 	a.lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 100})
-	if e := next(); e.Kind != "failover" || e.Partition != "partition-1" || e.Epoch != 7 || e.Node != "node-2" || e.Writes != 0 || e.Bound != 10_000 {
+	if e := next(); e.Kind != "failover" || e.Partition != "partition-1" || e.Epoch != 7 || e.Node != "node-2" ||
+		e.Writes != 0 || e.Bound != 10_000 {
 		t.Errorf("a failover is told as %+v", e)
 	}
 	a.lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 3, Known: true})
@@ -254,7 +261,8 @@ func TestGivenUp(t *testing.T) {
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"MAX_LAG=1000 GATHER=0 ACK=durable LOG_KEEP=5": "", "MAX_LAG=999": "MAX_LAG", "MAX_LAG=many": "MAX_LAG", "GATHER=-1ms": "GATHER", "GATHER=1": "GATHER",
+		"MAX_LAG=1000 GATHER=0 ACK=durable LOG_KEEP=5": "", "MAX_LAG=999": "MAX_LAG", "MAX_LAG=many": "MAX_LAG",
+		"GATHER=-1ms": "GATHER", "GATHER=1": "GATHER",
 	} {
 		env := make(map[string]string)
 		for _, v := range strings.Fields(text) {
@@ -283,7 +291,8 @@ func TestEarlierData(t *testing.T) {
 		t.Fatal(err)
 	}
 	env := launch.Env{Options: clusterkit.Options{DataDir: dir}, Get: func(string) string { return "" }}
-	if _, err := open(nil, env, discard); err == nil || !strings.Contains(err.Error(), "start it with a new DATA_DIR") {
+	if _, err := open(nil, env, discard); err == nil ||
+		!strings.Contains(err.Error(), "start it with a new DATA_DIR") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -54,7 +54,8 @@ func writes(commands uint64) int { return int(commands) * ops.Most } //#nosec G1
 
 // note logs an event and tells whoever listens.
 func (a *app) note(e event) {
-	a.logger.Warn("writes may be lost", "event", e.Kind, "partition", e.Partition, "epoch", e.Epoch, "node", e.Node, "writes", e.Writes, "bound", e.Bound)
+	a.logger.Warn("writes may be lost", "event", e.Kind, "partition", e.Partition, "epoch", e.Epoch, "node", e.Node,
+		"writes", e.Writes, "bound", e.Bound)
 	a.events.add(e)
 }
 
@@ -181,7 +182,8 @@ func (a *app) Stats() (any, error) {
 
 var (
 	lagDesc = prometheus.NewDesc("kv_replication_lag_writes",
-		"Writes that a replica lacks, at most, as its primary knows it.", []string{"partition", "replica", "in_sync"}, nil)
+		"Writes that a replica lacks, at most, as its primary knows it.",
+		[]string{"partition", "replica", "in_sync"}, nil)
 	behindDesc = prometheus.NewDesc("kv_replication_behind_seconds",
 		"Age of the oldest write that an in-sync replica lacks, as the primary knows it.", []string{"partition"}, nil)
 	boundDesc = prometheus.NewDesc("kv_replication_max_lag_writes",

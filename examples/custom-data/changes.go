@@ -63,7 +63,9 @@ func changes(before, after *clusterkit.Topology) []change {
 	offered, offers := services(before), services(after)
 	for _, name := range union(offered, offers) {
 		if !slices.Equal(offered[name], offers[name]) {
-			all = append(all, change{Kind: "service", Name: name, Instances: offers[name], Gone: len(offers[name]) == 0})
+			all = append(all, change{
+				Kind: "service", Name: name, Instances: offers[name], Gone: len(offers[name]) == 0,
+			})
 		}
 	}
 	return all

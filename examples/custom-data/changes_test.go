@@ -39,8 +39,13 @@ func TestChanges(t *testing.T) {
 			`[{"kind":"service","name":"billing","gone":true}]`,
 		},
 		"flags come, change and go": {
-			clusterkit.Topology{Data: []*topology.Datum{flag("flags/a", `{}`, 1), flag("flags/b", `{}`, 2), flag("flags/c", `{}`, 3)}},
-			clusterkit.Topology{Data: []*topology.Datum{flag("flags/b", `{"percent":5}`, 4), flag("flags/c", `{}`, 3), flag("flags/d", `{"enabled":true}`, 5), flag("sequences/x", "7", 6)}},
+			clusterkit.Topology{Data: []*topology.Datum{
+				flag("flags/a", `{}`, 1), flag("flags/b", `{}`, 2), flag("flags/c", `{}`, 3),
+			}},
+			clusterkit.Topology{Data: []*topology.Datum{
+				flag("flags/b", `{"percent":5}`, 4), flag("flags/c", `{}`, 3), flag("flags/d", `{"enabled":true}`, 5),
+				flag("sequences/x", "7", 6),
+			}},
 			`[{"kind":"flag","name":"a","gone":true},` +
 				`{"kind":"flag","name":"b","flag":{"name":"b","version":4,"enabled":false,"percent":5}},` +
 				`{"kind":"flag","name":"d","flag":{"name":"d","version":5,"enabled":true,"percent":0}}]`,

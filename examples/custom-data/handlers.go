@@ -60,7 +60,8 @@ func (a *app) putFlag(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "invalid_body", `the body is not {"enabled":true,"percent":25,"users":["ada"],"note":"…","version":7}: `+err.Error())
+		refuse(w, http.StatusBadRequest, "invalid_body",
+			`the body is not {"enabled":true,"percent":25,"users":["ada"],"note":"…","version":7}: `+err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), within)
@@ -108,7 +109,8 @@ func (a *app) takeNumbers(w http.ResponseWriter, r *http.Request) {
 	if text := r.URL.Query().Get("count"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("count %.40q: use a number from 1 to %d", text, maxBlock))
+			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("count %.40q: use a number from 1 to %d",
+				text, maxBlock))
 			return
 		}
 		count = n
@@ -133,7 +135,8 @@ func (a *app) getService(w http.ResponseWriter, r *http.Request) {
 	t := a.cluster.Snapshot()
 	all := services(t)[name]
 	if len(all) == 0 {
-		refuse(w, http.StatusNotFound, "not_found", fmt.Sprintf("no node that is up offers %.80q: GET /services lists what there is", name))
+		refuse(w, http.StatusNotFound,
+			"not_found", fmt.Sprintf("no node that is up offers %.80q: GET /services lists what there is", name))
 		return
 	}
 	answer(w, map[string]any{"name": name, "instances": all, "version": t.Version})
@@ -151,7 +154,8 @@ func (a *app) watch(w http.ResponseWriter, r *http.Request) {
 	if text != "" {
 		var err error
 		if from, err = strconv.ParseUint(text, 10, 64); err != nil {
-			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("from %.40q: use the id of an event", text))
+			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("from %.40q: use the id of an event",
+				text))
 			return
 		}
 	}

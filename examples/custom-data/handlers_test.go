@@ -134,7 +134,8 @@ func TestWatch(t *testing.T) {
 		t.Errorf("resumed from %s: %s", from, e)
 	}
 	lost, _ := reader(ctx, t, s.URL+"/watch?from=1")
-	if e := <-lost; !strings.Contains(e, `"name":"one"`) || !strings.Contains(e, `"name":"two"`) || !strings.Contains(e, `"billing"`) {
+	if e := <-lost; !strings.Contains(e, `"name":"one"`) || !strings.Contains(e, `"name":"two"`) ||
+		!strings.Contains(e, `"billing"`) {
 		t.Errorf("from the beginning: %s", e)
 	}
 	if err := a.cluster.Stop(); err != nil {

@@ -50,7 +50,8 @@ func parseServices(text string) (map[string]string, error) {
 		}
 		name, addr, _ := strings.Cut(word, "=")
 		if _, _, err := net.SplitHostPort(addr); err != nil || !flags.ValidName(name) {
-			return nil, fmt.Errorf("SERVICES %q: use name=host:port, separated by commas, for example billing=10.0.0.5:9090", word)
+			return nil, fmt.Errorf("SERVICES %q: use name=host:port, separated by commas, "+
+				"for example billing=10.0.0.5:9090", word)
 		}
 		if name == service {
 			return nil, fmt.Errorf("SERVICES %q: %s is this node's own API, which it registers itself", word, name)
@@ -82,7 +83,8 @@ func (a *app) Handler() http.Handler {
 	m.HandleFunc("GET /services/{name}", a.getService)
 	m.HandleFunc("GET /watch", a.watch)
 	m.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		refuse(w, http.StatusNotFound, "not_found", "use GET /flags, GET|PUT|DELETE /flags/{name}, GET /flags/{name}/on?user=, "+
+		refuse(w, http.StatusNotFound, "not_found", "use GET /flags, GET|PUT|DELETE /flags/{name}, "+
+			"GET /flags/{name}/on?user=, "+
 			"POST /sequences/{name}?count=, GET /services, GET /services/{name} or GET /watch?from=")
 	})
 	return m

@@ -55,7 +55,8 @@ func (s *sequences) take(ctx context.Context, name string, count uint64) (uint64
 		if err != nil {
 			return 0, err
 		}
-		err = s.cluster.CompareAndSetCustomData(ctx, sequencePrefix+name, version, strconv.AppendUint(nil, next+count, 10))
+		err = s.cluster.CompareAndSetCustomData(ctx, sequencePrefix+name, version,
+			strconv.AppendUint(nil, next+count, 10))
 		if !errors.Is(err, clusterkit.ErrConflict) {
 			return next, err
 		}

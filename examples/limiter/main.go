@@ -40,7 +40,9 @@ func main() {
 	burst := flag.Int("burst", 10, "how often at once; the same on all nodes")
 	every := flag.Duration("every", time.Second, "and then once in this time")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -17,8 +17,11 @@ func TestLimiter(t *testing.T) {
 	t.Parallel()
 	const burst, every = 5, 500 * time.Millisecond
 	var on [2]limiter
-	first := nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) { on[0] = declare(ck, burst, every) })
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP}, func(ck *clusterkit.ClusterKit) { on[1] = declare(ck, burst, every) })
+	first := nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) {
+		on[0] = declare(ck, burst, every)
+	})
+	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP},
+		func(ck *clusterkit.ClusterKit) { on[1] = declare(ck, burst, every) })
 	ask := func(node int, who string) int {
 		w := httptest.NewRecorder()
 		on[node].routes().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "POST", "/"+who, nil))

@@ -35,7 +35,9 @@ func main() {
 	listen := flag.String("locks", "127.0.0.1:9080", "address of the lock service")
 	join := flag.String("join", "", "http address of any member; the first node has none")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

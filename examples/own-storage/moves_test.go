@@ -49,7 +49,8 @@ func (l *lab) start(t *testing.T, c clock, i int) {
 	}
 	host := l.network.Host(ip(i))
 	s, err := newStore(clusterkit.Options{
-		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip(i) + ":8080", RaftAddr: ip(i) + ":9001", GossipAddr: ip(i) + ":10001", JoinAddr: join,
+		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip(i) + ":8080", RaftAddr: ip(i) + ":9001",
+		GossipAddr: ip(i) + ":10001", JoinAddr: join,
 		DataDir: filepath.Join(l.dir, ip(i)), Services: map[string]string{"kv": ip(i) + ":9080"},
 		Network: host, Clock: c, Insecure: true, Logger: slog.New(slog.DiscardHandler),
 		Config: &clusterkit.Config{PartitionCount: partitions, ReplicationFactor: 2},
@@ -118,7 +119,8 @@ func (l *lab) client(t *testing.T, ctx context.Context, c int, written map[strin
 		key := fmt.Sprintf("%d-%d", c, rng.IntN(500))
 		value := fmt.Sprintf("v%d", n)
 		if before, ok := written[key]; ok {
-			if found, err := l.ask(context.WithoutCancel(ctx), rng, http.MethodGet, "/get/"+key); err != nil || found != before {
+			if found, err := l.ask(context.WithoutCancel(ctx), rng, http.MethodGet, "/get/"+key); err != nil ||
+				found != before {
 				t.Errorf("%s is %q (%v), and %q was acknowledged", key, found, err, before)
 			}
 		}
@@ -181,8 +183,8 @@ func (l *lab) move(t *testing.T, rng *rand.Rand, count int) {
 }
 
 // TestPlannedMovesLoseNothing: the program of the README, through moves of roles
-// and replicas under load, and then a restart of one node after the other: every value that was acknowledged is found, by every
-// read after it.
+// and replicas under load, and then a restart of one node after the other: every value
+// that was acknowledged is found, by every read after it.
 func TestPlannedMovesLoseNothing(t *testing.T) {
 	defer func(before *http.Client) { http.DefaultClient = before }(http.DefaultClient)
 	defer func(before http.RoundTripper) { http.DefaultTransport = before }(http.DefaultTransport)
@@ -192,13 +194,16 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	bubble.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // after the nodes have stopped: timers of libraries have a last word
+		// after the nodes have stopped: timers of libraries have a last word
+		t.Cleanup(func() { time.Sleep(time.Minute) })
 		l := &lab{network: simnet.New(1), dir: dir, ends: make(map[int]func())}
 		l.network.SetDelay(200*time.Microsecond, 200*time.Microsecond)
 		from := l.network.Host("10.0.1.1")
 		transport := &http.Transport{
 			MaxIdleConnsPerHost: 64,
-			DialContext:         func(ctx context.Context, _, addr string) (net.Conn, error) { return from.DialContext(ctx, addr) },
+			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+				return from.DialContext(ctx, addr)
+			},
 		}
 		t.Cleanup(transport.CloseIdleConnections)
 		l.http = &http.Client{Transport: transport}

@@ -1,12 +1,11 @@
-// Command queue gives work to workers that may die, and survives its own nodes:
+// Command queue gives work to workers that may die, and survives its own nodes. What is not done
+// in time the next worker gets. A queue has room for some thousands of jobs.
 //
 //	go run . -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
 //	go run . -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
 //	curl -d 'work=write to ann' localhost:9080/mail  # puts a job into the queue mail
 //	curl -X POST 'localhost:9081/mail/take?hold=30s' # any node: "17 write to ann"; 204: nothing is to be done
 //	curl -X DELETE localhost:9080/mail/17            # it is done; 409: too late, somebody else has it
-//
-// What is not done in time the next worker gets. A queue has room for some thousands of jobs.
 package main
 
 import (
@@ -33,7 +32,8 @@ func main() {
 	listen := flag.String("queue", "127.0.0.1:9080", "address of the queues")
 	join := flag.String("join", "", "http address of any member; the first node has none")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	o := clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id}
+	ck, err := clusterkit.NewClusterKit(o)
 	if err != nil {
 		log.Fatal(err)
 	}

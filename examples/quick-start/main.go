@@ -18,7 +18,9 @@ func main() {
 	kv := flag.String("kv", "127.0.0.1:9080", "address of the store")
 	join := flag.String("join", "", "http address of any member; the first node has none")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -13,8 +13,9 @@ import (
 func start(t *testing.T, id, dir, join string) (*clusterkit.ClusterKit, *replica.Table[string]) {
 	t.Helper()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: id, DataDir: dir, HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", JoinAddr: join,
-		Logger: slog.New(slog.DiscardHandler),
+		NodeID: id, DataDir: dir, HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
+		JoinAddr: join,
+		Logger:   slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,9 @@ func main() {
 	listen := flag.String("jobs", "127.0.0.1:9080", "address of the scheduler")
 	join := flag.String("join", "", "http address of any member; the first node has none")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -49,7 +51,9 @@ func main() {
 }
 
 // schedule has work done for each job when it is due. An error of it is a reason to try again.
-func schedule(ck *clusterkit.ClusterKit, work func(ctx context.Context, name string, run uint64) error) *replica.Table[job] {
+func schedule(
+	ck *clusterkit.ClusterKit, work func(ctx context.Context, name string, run uint64) error,
+) *replica.Table[job] {
 	jobs := replica.New[job](ck, "jobs", replica.Options{})
 	jobs.Reconcile(func(ctx context.Context, name string, j job) (again time.Duration, err error) {
 		if wait := time.Until(j.Next); wait > 0 {

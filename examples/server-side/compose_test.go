@@ -41,9 +41,13 @@ func TestContainers(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "docker", "version").CombinedOutput(); err != nil {
 		t.Skipf("no Docker Engine answers here, so containers are not tested: %v: %.200s", err, out)
 	}
-	c := &composed{t: t, compose: []string{"docker", "compose"}, project: "clusterkit-test-" + strconv.Itoa(os.Getpid()), asks: http.Client{Timeout: 10 * time.Second}}
+	c := &composed{
+		t: t, compose: []string{"docker", "compose"}, project: "clusterkit-test-" + strconv.Itoa(os.Getpid()),
+		asks: http.Client{Timeout: 10 * time.Second},
+	}
 	if exec.CommandContext(t.Context(), "docker", "compose", "version").Run() != nil {
-		if c.compose = []string{"docker-compose"}; exec.CommandContext(t.Context(), "docker-compose", "version").Run() != nil {
+		if c.compose = []string{"docker-compose"}; exec.CommandContext(t.Context(),
+			"docker-compose", "version").Run() != nil {
 			t.Skip("neither docker compose nor docker-compose is installed, so containers are not tested")
 		}
 	}
@@ -168,7 +172,8 @@ func (c *composed) down() {
 func (c *composed) container(n int) string {
 	c.t.Helper()
 	return c.must("docker", "ps", "-a", "-q",
-		"--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service=node-"+strconv.Itoa(n))
+		"--filter", "label=com.docker.compose.project="+c.project, "--filter",
+		"label=com.docker.compose.service=node-"+strconv.Itoa(n))
 }
 
 // wellAndUnprivileged: the health check of the image passes, and the node runs
@@ -178,7 +183,8 @@ func (c *composed) wellAndUnprivileged(n int) {
 	deadline := time.Now().Add(time.Minute)
 	state := ""
 	for ; state != "healthy true 65532:65532"; <-time.After(200 * time.Millisecond) {
-		state = c.must("docker", "inspect", "-f", "{{.State.Health.Status}} {{.HostConfig.ReadonlyRootfs}} {{.Config.User}}", c.container(n))
+		state = c.must("docker", "inspect", "-f",
+			"{{.State.Health.Status}} {{.HostConfig.ReadonlyRootfs}} {{.Config.User}}", c.container(n))
 		if time.Now().After(deadline) {
 			c.t.Fatalf("node-%d: %s", n, state)
 		}

@@ -60,7 +60,10 @@ func TestAPI(t *testing.T) {
 		status        int
 		contains      string
 	}{
-		{set, `{"key":"user:123","value":"John <Doe> & \u00e9"}`, 200, `"status":"ok","role":"primary","node":"node-1","partition":"partition-`},
+		{
+			set, `{"key":"user:123","value":"John <Doe> & \u00e9"}`, 200,
+			`"status":"ok","role":"primary","node":"node-1","partition":"partition-`,
+		},
 		{"GET /kv/get?key=user:123", "", 200, `{"key":"user:123","value":"John <Doe> & é"}`},
 		{set, `{"key":"user:123","value":""}`, 200, `"ok"`},
 		{"GET /kv/get?key=user:123", "", 200, `{"key":"user:123","value":""}`},
@@ -112,7 +115,8 @@ func TestLargestValue(t *testing.T) {
 	if status, answer := do(h, "POST", "/kv/set", `{"key":"large","value":"`+value+`"}`); status != 200 {
 		t.Fatalf("got %d %.200s", status, answer)
 	}
-	if status, answer := do(h, "GET", "/kv/get?key=large", ""); status != 200 || answer != `{"key":"large","value":"`+value+`"}` {
+	if status, answer := do(h, "GET", "/kv/get?key=large", ""); status != 200 ||
+		answer != `{"key":"large","value":"`+value+`"}` {
 		t.Errorf("got %d and %d bytes", status, len(answer))
 	}
 }
@@ -121,7 +125,8 @@ func TestLargestValue(t *testing.T) {
 func TestRun(t *testing.T) {
 	addr := free(t)
 	for name, value := range map[string]string{
-		"NODE_ID": "node-1", "WITHDRAW": "0s", "HTTP_ADDR": free(t), "RAFT_ADDR": "127.0.0.1:0", "GOSSIP_ADDR": "127.0.0.1:0", "KV_ADDR": addr,
+		"NODE_ID": "node-1", "WITHDRAW": "0s", "HTTP_ADDR": free(t), "RAFT_ADDR": "127.0.0.1:0",
+		"GOSSIP_ADDR": "127.0.0.1:0", "KV_ADDR": addr,
 		"DATA_DIR": t.TempDir(), "BOOTSTRAP": "true", "PARTITION_COUNT": "4", "LOG_LEVEL": "error",
 	} {
 		t.Setenv(name, value)

@@ -1,13 +1,11 @@
 // Command sessions keeps the sessions of a web site, which survive its nodes: a browser may
-// be served by another one each time.
+// be served by another one each time. A session ends half an hour after its last visit.
 //
 //	go run . -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
 //	go run . -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
 //	curl -c jar -X POST 'localhost:9080/login?user=ann' # a real site asks for more
 //	curl -b jar localhost:9081/                         # any node knows ann
 //	curl -b jar -X POST localhost:9081/logout
-//
-// A session ends half an hour after its last visit.
 package main
 
 import (
@@ -40,7 +38,8 @@ func main() {
 	listen := flag.String("site", "127.0.0.1:9080", "address of the site")
 	join := flag.String("join", "", "http address of any member; the first node has none")
 	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id})
+	o := clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id}
+	ck, err := clusterkit.NewClusterKit(o)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -63,7 +62,8 @@ func (s site) routes() http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		http.SetCookie(w, &http.Cookie{Name: "session", Value: id, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
+		c := http.Cookie{Name: "session", Value: id, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
+		http.SetCookie(w, &c)
 	})
 	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		now, err := s.sessions.Update(r.Context(), cookie(r), func(s *session, _ *replica.Tx) error {

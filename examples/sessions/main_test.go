@@ -15,7 +15,8 @@ func TestSessions(t *testing.T) {
 	t.Parallel()
 	var on [2]site
 	first := nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) { on[0] = declare(ck) })
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP}, func(ck *clusterkit.ClusterKit) { on[1] = declare(ck) })
+	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP},
+		func(ck *clusterkit.ClusterKit) { on[1] = declare(ck) })
 	var session *http.Cookie
 	ask := func(node int, method, path, want string, status int) {
 		t.Helper()

@@ -13,7 +13,9 @@ import (
 // pause.
 func bootTime() time.Duration {
 	var ts unix.Timespec
-	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); err != 0 { //#nosec G103 -- written before the call returns
+	//#nosec G103 -- written before the call returns
+	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)),
+		0); err != 0 {
 		// It exists since Linux 2.6.39; without it no lease could be counted.
 		panic("lease: CLOCK_BOOTTIME: " + err.Error())
 	}

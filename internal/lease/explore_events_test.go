@@ -66,13 +66,15 @@ func (m *model) receive(i int, r rates, x mutant, yield func(string, *model)) {
 				kind: framePong, term: uint8(n.term), round: f.round, request: uint8(request),
 				d: n.record.left(m.nodes[l].granter.term, c.clock(i, r)),
 			}
-			yield(fmt.Sprintf("%s answers round %d of %s with request %d", who(i).UUID, f.round, who(l).UUID, request), c)
+			yield(fmt.Sprintf("%s answers round %d of %s with request %d", who(i).UUID, f.round, who(l).UUID, request),
+				c)
 		}
 		if f := m.grants[l]; f.kind != 0 && i == holder {
 			c := m.clone()
 			c.grants[l] = packet{}
 			c.granted(f, r, x)
-			yield(fmt.Sprintf("%s receives the grant of its request %d for registration %d", who(i).UUID, f.request, f.registration), c)
+			yield(fmt.Sprintf("%s receives the grant of its request %d for registration %d",
+				who(i).UUID, f.request, f.registration), c)
 		}
 	}
 }
@@ -125,7 +127,8 @@ func (m *model) leadership(l int, r rates, x mutant, yield func(string, *model))
 			g.Answer(who(i), uint64(f.term), uint64(f.round), uint64(f.request), f.d, c.clock(l, r))
 			c.spoil(g, i, f, x)
 			c.confirm(l, r, x)
-			yield(fmt.Sprintf("%s receives %s's answer to round %d, request %d", name, who(i).UUID, f.round, f.request), c)
+			yield(fmt.Sprintf("%s receives %s's answer to round %d, request %d",
+				name, who(i).UUID, f.round, f.request), c)
 		}
 	}
 	m.commits(l, r, x, yield)
@@ -161,7 +164,10 @@ func (m *model) confirm(l int, r rates, x mutant) {
 		if x == fromRequest {
 			grant.Duration = g.d
 		}
-		m.grants[l] = packet{kind: frameGrant, request: uint8(grant.Request), registration: uint8(grant.Registration), d: grant.Duration}
+		m.grants[l] = packet{
+			kind: frameGrant, request: uint8(grant.Request), registration: uint8(grant.Registration),
+			d: grant.Duration,
+		}
 		if row := g.rows[grant.To]; x == noSlack {
 			row.ends = g.beginning(row.granted) + length
 		}

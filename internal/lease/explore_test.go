@@ -181,7 +181,8 @@ func (m *model) check(r rates, x mutant) string {
 	primary, registered := toyTopology(m.log)
 	lease := m.held.lease
 	if m.believes(holder, r, x) && (primary != holder || x != anyMap && registered[holder] != lease.Registration) {
-		return fmt.Sprintf("at %v %s takes itself for the primary, and the log names %s", m.now, who(holder).UUID, who(max(0, primary)).UUID)
+		return fmt.Sprintf("at %v %s takes itself for the primary, and the log names %s",
+			m.now, who(holder).UUID, who(max(0, primary)).UUID)
 	}
 	return ""
 }

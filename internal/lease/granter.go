@@ -107,7 +107,8 @@ func (q request) lasts(began, d time.Duration) time.Duration {
 // have granted is covered by SetNodes, which must be called next and counts from then.
 func NewGranter(term uint64, d time.Duration) *Granter {
 	return &Granter{
-		term: term, d: d, next: d, rows: make(map[Incarnation]*row), reports: make(map[string]time.Duration), answered: make(map[string]uint64),
+		term: term, d: d, next: d, rows: make(map[Incarnation]*row), reports: make(map[string]time.Duration),
+		answered: make(map[string]uint64),
 	}
 }
 
@@ -147,7 +148,9 @@ func (g *Granter) SetNodes(nodes []Node, before string, now time.Duration) {
 		}
 	}
 	g.rows, g.began = keep, true
-	g.waiting = slices.DeleteFunc(g.waiting, func(who Incarnation) bool { return keep[who] == nil || !keep[who].waits })
+	g.waiting = slices.DeleteFunc(g.waiting, func(who Incarnation) bool {
+		return keep[who] == nil || !keep[who].waits
+	})
 }
 
 // gracePeriod is how long a new leader waits to hear a node, even if it can rule
@@ -313,7 +316,9 @@ func (g *Granter) Confirm(e Electorate, now time.Duration) []Grant {
 		}
 		r.granted, r.waits = round, round < r.answered // that may be confirmed yet
 		r.ends = max(r.ends, began+Overdue(g.d))
-		grants = append(grants, Grant{To: who, Request: r.newest.number, Registration: r.registration, Duration: lasts})
+		grants = append(grants, Grant{
+			To: who, Request: r.newest.number, Registration: r.registration, Duration: lasts,
+		})
 		return !r.waits
 	})
 	slices.SortFunc(grants, func(a, b Grant) int { return strings.Compare(a.To.UUID, b.To.UUID) })

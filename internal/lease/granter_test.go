@@ -60,7 +60,8 @@ func TestAHigherTermDeposes(t *testing.T) {
 	n, _ := g.Begin(0)
 	g.Answer(who(1), 4, n, 1, 0, 0)
 	g.Answer(who(2), 3, n, 1, 0, 0)
-	if grants := g.Confirm(Electorate{Voters: []string{who(0).UUID, who(1).UUID, who(2).UUID}, Self: who(0).UUID, Own: 3}, 0); grants != nil || !g.deposed {
+	if grants := g.Confirm(Electorate{Voters: []string{who(0).UUID, who(1).UUID, who(2).UUID}, Self: who(0).UUID,
+		Own: 3}, 0); grants != nil || !g.deposed {
 		t.Errorf("granted %v after a higher term was seen", grants)
 	}
 }
@@ -149,7 +150,11 @@ func FuzzFrames(f *testing.F) {
 
 func TestMalformedFrames(t *testing.T) {
 	t.Parallel()
-	for _, b := range [][]byte{{0}, {9}, {frameHello, wireVersion + 1, 0, 0, 0, 0, 0, 0, 0, 1, 1, 'a'}, {frameHello, wireVersion, 0, 0, 0, 0, 0, 0, 0, 1, 0}, frame{kind: framePong, d: -1}.append(nil), frame{kind: framePong, d: Overdue(Longest) + 1}.append(nil)} {
+	for _, b := range [][]byte{
+		{0}, {9}, {frameHello, wireVersion + 1, 0, 0, 0, 0, 0, 0, 0, 1, 1, 'a'},
+		{frameHello, wireVersion, 0, 0, 0, 0, 0, 0, 0, 1, 0}, frame{kind: framePong, d: -1}.append(nil),
+		frame{kind: framePong, d: Overdue(Longest) + 1}.append(nil),
+	} {
 		in := newReader(bytes.NewReader(b))
 		if _, err := in.next(); !errors.Is(err, errFrame) {
 			t.Errorf("%v: %v", b, err)

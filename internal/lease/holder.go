@@ -50,7 +50,8 @@ func (h *Holder) Granted(request, registration, applied uint64, d time.Duration)
 	if h.released || request == 0 || s.request != request || registration != applied || applied == 0 {
 		return h.lease
 	}
-	if l := (Lease{From: s.at, Until: s.at + d, Registration: registration}); l.Until > h.lease.Until || l.Registration != h.lease.Registration {
+	if l := (Lease{From: s.at, Until: s.at + d, Registration: registration}); l.Until > h.lease.Until ||
+		l.Registration != h.lease.Registration {
 		h.lease = l
 	}
 	return h.lease

@@ -219,7 +219,9 @@ func (l *Leases) grants(grants []Grant) (out []outgoing, mine *Grant) {
 		if g.To == l.c.Self {
 			mine = &g
 		} else if k := l.lead.links[g.To]; k != nil && k.conn != nil {
-			out = append(out, outgoing{k.conn, frame{kind: frameGrant, request: g.Request, registration: g.Registration, d: g.Duration}})
+			out = append(out, outgoing{
+				k.conn, frame{kind: frameGrant, request: g.Request, registration: g.Registration, d: g.Duration},
+			})
 		}
 	}
 	return out, mine
@@ -255,7 +257,9 @@ func (l *Leases) ask() []outgoing {
 			_ = k.conn.Close()
 			k.conn = nil
 		default:
-			out = append(out, outgoing{k.conn, frame{kind: framePing, term: l.lead.term, round: l.lead.round, d: d, loaded: loaded}})
+			out = append(out, outgoing{
+				k.conn, frame{kind: framePing, term: l.lead.term, round: l.lead.round, d: d, loaded: loaded},
+			})
 		}
 	}
 	l.lead.cycle.ask(l.lead.round, len(out), now)

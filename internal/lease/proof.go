@@ -73,6 +73,7 @@ func (l *Leases) choked(ctx context.Context, n Node, within time.Duration) bool 
 		return false
 	}
 	_ = conn.Close()
-	l.c.Logger.Warn("a node gets small packets and no full ones, and has no lease: does a tunnel on the way have less room (MTU) than its ends believe?", "raft_addr", n.Addr)
+	l.c.Logger.Warn("a node gets small packets and no full ones, and has no lease: "+
+		"does a tunnel on the way have less room (MTU) than its ends believe?", "raft_addr", n.Addr)
 	return true
 }

@@ -51,12 +51,30 @@ func TestInherit(t *testing.T) {
 		want    time.Duration // after the beginning
 	}{
 		{what: "nobody reports", own: 400 * ms, since: time.Hour, want: Overdue(Longest)},
-		{what: "everybody is given time to be heard", own: 400 * ms, reports: map[int]time.Duration{1: 0}, since: time.Hour, want: gracePeriod},
-		{what: "but for who led before", before: who(0).UUID, own: 400 * ms, reports: map[int]time.Duration{1: 0}, since: time.Hour, want: 400 * ms},
-		{what: "the latest counts", own: 400 * ms, reports: map[int]time.Duration{1: 1400 * ms}, since: time.Hour, want: 1400 * ms},
-		{what: "whoever reports is heard", own: 400 * ms, reports: map[int]time.Duration{1: 0, 2: 1500 * ms}, since: time.Hour, want: 1500 * ms},
-		{what: "voters are new", own: 400 * ms, reports: map[int]time.Duration{1: 0}, since: 50 * ms, want: Overdue(Longest) - 50*ms},
-		{what: "who does not vote does not count", own: 400 * ms, reports: map[int]time.Duration{3: 0}, since: time.Hour, want: Overdue(Longest)},
+		{
+			what: "everybody is given time to be heard", own: 400 * ms, reports: map[int]time.Duration{1: 0},
+			since: time.Hour, want: gracePeriod,
+		},
+		{
+			what: "but for who led before", before: who(0).UUID, own: 400 * ms, reports: map[int]time.Duration{1: 0},
+			since: time.Hour, want: 400 * ms,
+		},
+		{
+			what: "the latest counts", own: 400 * ms, reports: map[int]time.Duration{1: 1400 * ms}, since: time.Hour,
+			want: 1400 * ms,
+		},
+		{
+			what: "whoever reports is heard", own: 400 * ms, reports: map[int]time.Duration{1: 0, 2: 1500 * ms},
+			since: time.Hour, want: 1500 * ms,
+		},
+		{
+			what: "voters are new", own: 400 * ms, reports: map[int]time.Duration{1: 0}, since: 50 * ms,
+			want: Overdue(Longest) - 50*ms,
+		},
+		{
+			what: "who does not vote does not count", own: 400 * ms, reports: map[int]time.Duration{3: 0},
+			since: time.Hour, want: Overdue(Longest),
+		},
 	} {
 		g := NewGranter(7, Shortest)
 		g.SetNodes(nodesOf(1), tc.before, start)

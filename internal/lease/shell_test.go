@@ -49,10 +49,12 @@ func TestLeasesOverStreams(t *testing.T) {
 			t.Errorf("%v remain of a lease that is over", w.nodes[3].Remaining())
 		}
 		w.within(300*time.Millisecond, "the leader says so", ended)
-		w.throughout(3*time.Second, "the others keep theirs", func() bool { return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid() })
+		w.throughout(3*time.Second, "the others keep theirs",
+			func() bool { return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid() })
 
 		w.net.Heal()
-		w.throughout(3*time.Second, "no lease for the old registration", func() bool { return !w.nodes[3].valid() && ended() })
+		w.throughout(3*time.Second, "no lease for the old registration",
+			func() bool { return !w.nodes[3].valid() && ended() })
 		w.register(3, 77)
 		w.within(time.Second, "a lease for the new one", w.allValid)
 		if s, _ := w.nodes[0].State(w.node(3)); s.Ended || !s.Renewing {
@@ -121,7 +123,9 @@ func TestUnfit(t *testing.T) {
 			}
 			return s.Ended
 		})
-		w.throughout(2*testD, "the others keep theirs", func() bool { return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid() })
+		w.throughout(2*testD, "the others keep theirs", func() bool {
+			return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid()
+		})
 		w.nodes[3].unfit.Store(false)
 		w.register(3, 77)
 		w.within(time.Second, "a lease for the new registration", w.allValid)
@@ -133,7 +137,9 @@ func TestUnfit(t *testing.T) {
 func TestFarNodes(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
-	for delay, jitter := range map[time.Duration]time.Duration{5 * ms: ms, 30 * ms: 7 * ms, 100 * ms: 25 * ms, 200 * ms: 20 * ms} {
+	for delay, jitter := range map[time.Duration]time.Duration{
+		5 * ms: ms, 30 * ms: 7 * ms, 100 * ms: 25 * ms, 200 * ms: 20 * ms,
+	} {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t, 5, 3)
 			w.net.SetDelay(delay, jitter)
@@ -223,9 +229,12 @@ func TestLeaderThatWasReplaced(t *testing.T) {
 		}
 		w.nodes[2].leads.Store(true)
 		w.wakeAll()
-		w.within(100*time.Millisecond, "the others have leases", func() bool { return w.nodes[1].valid() && w.nodes[2].valid() })
+		w.within(100*time.Millisecond, "the others have leases",
+			func() bool { return w.nodes[1].valid() && w.nodes[2].valid() })
 		w.net.Heal()
-		w.throughout(5*time.Second, "two lead, one grants", func() bool { return w.nodes[1].valid() && w.nodes[2].valid() })
+		w.throughout(5*time.Second, "two lead, one grants", func() bool {
+			return w.nodes[1].valid() && w.nodes[2].valid()
+		})
 		w.nodes[0].lead.mu.Lock()
 		defer w.nodes[0].lead.mu.Unlock()
 		if w.nodes[0].lead.granter == nil || !w.nodes[0].lead.granter.deposed {
@@ -365,7 +374,8 @@ func TestAPathWithoutRoomForFullPackets(t *testing.T) {
 			s, _ := w.nodes[0].State(w.node(3))
 			return s.Ended && !w.nodes[3].valid()
 		})
-		w.throughout(5*time.Second, "the others keep theirs", func() bool { return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid() })
+		w.throughout(5*time.Second, "the others keep theirs",
+			func() bool { return w.nodes[0].valid() && w.nodes[1].valid() && w.nodes[2].valid() })
 		w.net.Heal()
 		w.register(3, 77)
 		w.within(5*time.Second, "a lease for the new registration", w.allValid)

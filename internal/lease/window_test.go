@@ -61,9 +61,15 @@ func TestHolds(t *testing.T) {
 		{"at its end", &window{lease: lease}, 5, 20, false},
 		{"another registration", &window{lease: lease}, 6, 15, false},
 		{"no registration", &window{lease: Lease{From: 10, Until: 20}}, 0, 15, false},
-		{"the counter is below the window, the clock inside", &window{lease: lease, fromTicks: never[0], untilTicks: never[1]}, 5, 15, true},
-		{"the counter was reset while the machine slept", &window{lease: lease, fromTicks: never[0], untilTicks: never[1]}, 5, 25, false},
-		{"another registration, whatever the counter", &window{lease: lease, fromTicks: always[0], untilTicks: always[1]}, 6, 15, false},
+		{"the counter is below the window, the clock inside", &window{
+			lease: lease, fromTicks: never[0], untilTicks: never[1],
+		}, 5, 15, true},
+		{"the counter was reset while the machine slept", &window{
+			lease: lease, fromTicks: never[0], untilTicks: never[1],
+		}, 5, 25, false},
+		{"another registration, whatever the counter", &window{
+			lease: lease, fromTicks: always[0], untilTicks: always[1],
+		}, 6, 15, false},
 		{"time.Now is sure", &window{lease: lease, seen: now, left: time.Hour}, 5, 25, true},
 		{"another registration, whatever the time", &window{lease: lease, seen: now, left: time.Hour}, 6, 15, false},
 		{"time.Now is not sure, the clock is", &window{lease: lease, seen: now, left: 1}, 5, 15, true},

@@ -58,7 +58,10 @@ func newWorld(t *testing.T, n, voters int) *world {
 	w.net.SetDelay(100*time.Microsecond, 0)
 	for i := range n {
 		ip := fmt.Sprintf("10.0.0.%d", i+1)
-		s := &simulated{w: w, who: Incarnation{UUID: string(rune('a' + i)), Number: 1}, host: w.net.Host(ip), wake: make(chan struct{}, 1)}
+		s := &simulated{
+			w: w, who: Incarnation{UUID: string(rune('a' + i)), Number: 1}, host: w.net.Host(ip),
+			wake: make(chan struct{}, 1),
+		}
 		var err error
 		if s.listener, err = s.host.Listen(ip + ":9000"); err != nil {
 			t.Fatal(err)
@@ -202,7 +205,8 @@ func (s *simulated) Nodes() []Node {
 
 // Now is a clock that is off by the node's rate, and has slept.
 func (s *simulated) Now() time.Duration {
-	return time.Duration(time.Now().UnixNano()%int64(1000*time.Hour))*time.Duration(s.rate.Load())/100 + time.Duration(s.slept.Load())
+	return time.Duration(time.Now().UnixNano()%int64(1000*time.Hour))*time.Duration(s.rate.Load())/100 +
+		time.Duration(s.slept.Load())
 }
 
 func (s *simulated) Dial(ctx context.Context, addr string) (net.Conn, error) {

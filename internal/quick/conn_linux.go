@@ -31,7 +31,8 @@ func (c *conn) NetConn() net.Conn { return c.TCPConn }
 // call reads or writes a descriptor that never blocks.
 func call(trap, fd uintptr, b []byte) (int, syscall.Errno) {
 	for {
-		n, _, e := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b))) //#nosec G103 -- the call is over before b is
+		//#nosec G103 -- the call is over before b is
+		n, _, e := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 		if e != syscall.EINTR {
 			return int(n), e //#nosec G115 -- at most len(b)
 		}

@@ -19,7 +19,8 @@ func Map(f *os.File) *Memory {
 	if err != nil {
 		return nil
 	}
-	b, err := unix.Mmap(int(f.Fd()), 0, int(is.Size()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED) //#nosec G115 -- a descriptor
+	//#nosec G115 -- a descriptor
+	b, err := unix.Mmap(int(f.Fd()), 0, int(is.Size()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return nil
 	}

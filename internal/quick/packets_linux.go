@@ -31,7 +31,9 @@ func PacketConn(c net.PacketConn) net.PacketConn {
 // transfer sends or receives a packet, without waiting.
 func transfer(trap, fd uintptr, b []byte, at *syscall.RawSockaddrInet4, size uintptr) (int, syscall.Errno) {
 	for {
-		n, _, e := syscall.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), 0, uintptr(unsafe.Pointer(at)), size) //#nosec G103 -- the call is over before they are
+		//#nosec G103 -- the call is over before they are
+		n, _, e := syscall.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), 0,
+			uintptr(unsafe.Pointer(at)), size)
 		if e != syscall.EINTR {
 			return int(n), e //#nosec G115 -- at most len(b)
 		}
@@ -48,7 +50,8 @@ func (p *packets) ReadFrom(b []byte) (int, net.Addr, error) {
 	var from syscall.RawSockaddrInet4
 	waited := p.raw.Read(func(fd uintptr) bool {
 		size := uint32(syscall.SizeofSockaddrInet4)
-		n, failed = transfer(syscall.SYS_RECVFROM, fd, b, &from, uintptr(unsafe.Pointer(&size))) //#nosec G103 -- as above
+		//#nosec G103 -- as above
+		n, failed = transfer(syscall.SYS_RECVFROM, fd, b, &from, uintptr(unsafe.Pointer(&size)))
 		return failed != syscall.EAGAIN
 	})
 	if waited != nil {
@@ -72,8 +75,12 @@ func (p *packets) WriteTo(b []byte, to net.Addr) (int, error) {
 	udp, ok := to.(*net.UDPAddr)
 	sent := false
 	if ok && len(b) > 0 && udp.IP.To4() != nil {
-		at := syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: ntohs(uint16(udp.Port)), Addr: [4]byte(udp.IP.To4())} //#nosec G115 -- a port
-		_ = p.raw.Write(func(fd uintptr) bool {                                                                             // an error comes again below
+		//#nosec G115 -- a port
+		at := syscall.RawSockaddrInet4{
+			Family: syscall.AF_INET, Port: ntohs(uint16(udp.Port)), Addr: [4]byte(udp.IP.To4()),
+		}
+		_ = p.raw.Write(func(fd uintptr) bool {
+			// an error comes again below
 			_, e := transfer(syscall.SYS_SENDTO, fd, b, &at, syscall.SizeofSockaddrInet4)
 			sent = e == 0
 			return true

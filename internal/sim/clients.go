@@ -194,7 +194,8 @@ func (w *World) checkTold() error {
 			wrong := known && last.after != assignment.Role || !known && assignment.Role != topology.RoleNone
 			if wrong || known && assignment.Epoch != 0 && last.epoch != assignment.Epoch {
 				n.store.mu.Unlock()
-				return fmt.Errorf("sim: %s: the hook of %s was told %+v last, the topology wants %+v", p.ID, me.ID, last, assignment)
+				return fmt.Errorf("sim: %s: the hook of %s was told %+v last, the topology wants %+v",
+					p.ID, me.ID, last, assignment)
 			}
 		}
 		n.store.mu.Unlock()

@@ -90,7 +90,9 @@ func crowd(t *testing.T, w *World) error {
 		if err := w.Crash(victim); err != nil {
 			return err
 		}
-		err := w.Await(500*time.Millisecond, "over "+Name(victim), func(t *topology.Topology) bool { return failedOver(t, Name(victim)) })
+		err := w.Await(500*time.Millisecond, "over "+Name(victim), func(t *topology.Topology) bool {
+			return failedOver(t, Name(victim))
+		})
 		if err != nil {
 			return err
 		}

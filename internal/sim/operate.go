@@ -44,7 +44,8 @@ func (w *World) operate(i int, rng *rand.Rand) {
 		parts := kit.Snapshot().Partitions
 		what, err = "move a partition to", kit.Admin().MovePartition(ctx, parts[rng.IntN(len(parts))].ID, "", other)
 	case 5:
-		what, err = "write custom data of", kit.SetCustomData(ctx, other, []byte{byte(rng.IntN(256))}) //#nosec G115 -- below 256
+		//#nosec G115 -- below 256
+		what, err = "write custom data of", kit.SetCustomData(ctx, other, []byte{byte(rng.IntN(256))})
 	case 6:
 		factor := 1 + rng.IntN(4)
 		what = fmt.Sprintf("have %d copies for", factor)
@@ -52,7 +53,8 @@ func (w *World) operate(i int, rng *rand.Rand) {
 	case 7:
 		count := 2 * len(kit.Snapshot().Partitions)
 		what = fmt.Sprintf("have %d partitions on", count)
-		for err = kit.Admin().SplitPartitions(ctx, count); errors.Is(err, clusterkit.ErrConflict) && ctx.Err() == nil; {
+		for err = kit.Admin().SplitPartitions(ctx, count); errors.Is(err, clusterkit.ErrConflict) &&
+			ctx.Err() == nil; {
 			time.Sleep(50 * time.Millisecond) // copies and moves are in the way
 			err = kit.Admin().SplitPartitions(ctx, count)
 		}

@@ -66,7 +66,8 @@ func TestSimulation(t *testing.T) {
 				}
 				err := history(w, rng)
 				if err := errors.Join(err, w.Close()); err != nil {
-					t.Errorf("make sim SEED=%d replays this schedule, ORDERS=50 with other orders of events: %v", s, err)
+					t.Errorf("make sim SEED=%d replays this schedule, ORDERS=50 with other orders of events: %v",
+						s, err)
 				}
 			})
 		})
@@ -384,7 +385,8 @@ func (r *script) crashHolders() error {
 		if k == len(r.holders)-1 {
 			return nil // no quorum is left
 		}
-		if err := r.w.Await(time.Second, "failed over", func(t *topology.Topology) bool { return failedOver(t, Name(i)) }); err != nil {
+		if err := r.w.Await(time.Second, "failed over",
+			func(t *topology.Topology) bool { return failedOver(t, Name(i)) }); err != nil {
 			return err
 		}
 	}
@@ -401,7 +403,8 @@ func (r *script) unmoved() error {
 			}
 		}
 		if len(p.Replicas) != len(r.before.Partitions[k].Replicas) {
-			return fmt.Errorf("%s has %d replicas, had %d", p.ID, len(p.Replicas), len(r.before.Partitions[k].Replicas))
+			return fmt.Errorf("%s has %d replicas, had %d",
+				p.ID, len(p.Replicas), len(r.before.Partitions[k].Replicas))
 		}
 	}
 	return nil

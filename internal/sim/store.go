@@ -307,7 +307,9 @@ func (s *store) write(ctx context.Context, kit *clusterkit.ClusterKit, key strin
 
 // send has one replica take a record, and tries until it does or is not
 // needed any more.
-func (s *store) send(ctx context.Context, kit *clusterkit.ClusterKit, to string, p int, epoch uint64, key string, rec record) error {
+func (s *store) send(
+	ctx context.Context, kit *clusterkit.ClusterKit, to string, p int, epoch uint64, key string, rec record,
+) error {
 	for {
 		if target, _ := s.w.running(indexOf(to)); target != nil && s.reach(ctx, target.ip) {
 			err := target.disk.accept(p, epoch, key, rec)

@@ -64,8 +64,10 @@ func (r *script) wellSpread() error {
 				zones[r.w.zone(k)]++
 			}
 		}
-		if len(v.Voters) != 5 || len(zones) != 3 || zones["a"]+zones["b"]+zones["c"] != 5 || max(zones["a"], zones["b"], zones["c"]) > 2 {
-			return fmt.Errorf("%s knows of the voters %v; running are %v, voters among them by zone: %v", Name(i), v.Voters, running, zones)
+		if len(v.Voters) != 5 || len(zones) != 3 || zones["a"]+zones["b"]+zones["c"] != 5 ||
+			max(zones["a"], zones["b"], zones["c"]) > 2 {
+			return fmt.Errorf("%s knows of the voters %v; running are %v, voters among them by zone: %v",
+				Name(i), v.Voters, running, zones)
 		}
 	}
 	return nil

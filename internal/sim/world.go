@@ -99,8 +99,9 @@ type owner struct {
 // New returns a world without nodes. dir holds the nodes' data.
 func New(dir string, seed uint64, partitions, replicas int, logger *slog.Logger) *World {
 	return &World{
-		Net: simnet.New(seed), start: time.Now(), dir: dir, nodes: make(map[int]*Node), owners: make(map[epoch]owner), logger: logger,
-		disks: make(map[int]*disk), acked: make(map[string]record),
+		Net: simnet.New(seed), start: time.Now(), dir: dir, nodes: make(map[int]*Node), owners: make(map[epoch]owner),
+		logger: logger,
+		disks:  make(map[int]*disk), acked: make(map[string]record),
 		config: clusterkit.Config{ClusterName: "sim", PartitionCount: partitions, ReplicationFactor: replicas},
 	}
 }
@@ -129,7 +130,8 @@ func (w *World) options(i int, host *simnet.Host) clusterkit.Options {
 	}
 	o := clusterkit.Options{
 		NodeID: Name(i), HTTPAddr: ip(i) + ":8080", RaftAddr: ip(i) + ":9001", GossipAddr: ip(i) + ":10001",
-		DataDir: filepath.Join(w.dir, Name(i)), Config: &config, Zone: zone, Network: host, Clock: clock, Logger: w.logger.With("node", Name(i)),
+		DataDir: filepath.Join(w.dir, Name(i)), Config: &config, Zone: zone, Network: host, Clock: clock,
+		Logger:   w.logger.With("node", Name(i)),
 		Volatile: w.memory, MinLease: w.lease,
 		Insecure: true, // nobody but the nodes is on this network
 	}
@@ -420,7 +422,8 @@ func (w *World) Describe() string {
 		for _, n := range t.Nodes {
 			out += fmt.Sprintf(" %s.%d %s", n.ID, n.Incarnation, n.State)
 			if n.Intent != "" || n.Flapping || n.Restart != 0 || n.Weight != 1 {
-				out += fmt.Sprintf("(intent %q, flapping %v, restart %v, weight %d)", n.Intent, n.Flapping, n.Restart, n.Weight)
+				out += fmt.Sprintf("(intent %q, flapping %v, restart %v, weight %d)",
+					n.Intent, n.Flapping, n.Restart, n.Weight)
 			}
 		}
 		if t.Pause != nil {
@@ -430,7 +433,8 @@ func (w *World) Describe() string {
 		out += "\n"
 		for _, p := range t.Partitions {
 			if p.State(t.Config.ReplicationFactor) != topology.StateHealthy {
-				out += fmt.Sprintf("  %s epoch %d primary %q replicas %v move %+v\n", p.ID, p.Epoch, p.Primary, p.Replicas, p.Move)
+				out += fmt.Sprintf("  %s epoch %d primary %q replicas %v move %+v\n",
+					p.ID, p.Epoch, p.Primary, p.Replicas, p.Move)
 			}
 		}
 	}

@@ -57,7 +57,8 @@ func Machine(t testing.TB, open func(partition int) (replica.Machine, error), co
 	if !errors.Is(err, broken) {
 		t.Errorf("Restore returns %v, and install has failed with %q: the copy would count", err, broken)
 	}
-	c.same("Restore changes the state before install calls swap: a copy that fails would destroy it", other.ask(), before)
+	c.same("Restore changes the state before install calls swap: a copy that fails would destroy it",
+		other.ask(), before)
 	part := snapshot.Bytes()[:snapshot.Len()/2]
 	short := io.MultiReader(bytes.NewReader(part), iotest.ErrReader(io.ErrUnexpectedEOF))
 	if other.Restore(short, func(swap func() error) error { return swap() }) == nil {
@@ -122,7 +123,9 @@ func (m *machine) apply(commands ...[]byte) (answers [][]byte) {
 	})
 	for _, command := range commands {
 		m.seq++
-		b.Commands = append(b.Commands, replica.Command{Seq: m.seq, Clock: time.Duration(m.seq) * time.Second, Body: slices.Clone(command)})
+		b.Commands = append(b.Commands, replica.Command{
+			Seq: m.seq, Clock: time.Duration(m.seq) * time.Second, Body: slices.Clone(command),
+		})
 	}
 	if err := m.Apply(b); err != nil {
 		m.c.Fatalf("replicatest: Apply returns an error, which would end the node: %v", err)
@@ -151,7 +154,8 @@ func (m *machine) splits() {
 		m.c.Fatalf("replicatest: Clone returns an error, which would end the node: %v", err)
 	}
 	m.c.same("Clone makes another state: what a partition has would be lost when it becomes two", half.ask(), before)
-	if _, ok := m.Machine.(replica.Durable); ok && !maps.EqualFunc(notesOf(half.Machine), notesOf(m.Machine), bytes.Equal) {
+	if _, ok := m.Machine.(replica.Durable); ok &&
+		!maps.EqualFunc(notesOf(half.Machine), notesOf(m.Machine), bytes.Equal) {
 		m.c.Errorf("the notes of a clone are others: commands would be carried out twice")
 	}
 	if err := half.Machine.(replica.Splitter).Keep(func(string) bool { return false }); err != nil {
@@ -191,7 +195,8 @@ func (m *machine) durable(copied *machine, snapshot []byte) {
 		m.c.Fatalf("replicatest: Sync: %v", err)
 	}
 	if got := notesOf(m.Machine); !maps.EqualFunc(got, m.notes, bytes.Equal) {
-		m.c.Errorf("the notes are %.300q, want %.300q: after a restart commands would be carried out twice", got, m.notes)
+		m.c.Errorf("the notes are %.300q, want %.300q: after a restart commands would be carried out twice",
+			got, m.notes)
 	}
 	if len(notesOf(copied.Machine)) == 0 {
 		m.c.Error("a copy has no notes: its node would carry out commands twice")

@@ -119,10 +119,13 @@ var errFatal = errors.New("the test has ended")
 func TestMistakes(t *testing.T) {
 	t.Parallel()
 	for mistake, says := range map[string]string{
-		"": "", "answers by batch": "other batches", "keeps the body": "belongs to the log", "keeps notes": "twice", "late snapshots": "when Snapshot was called",
-		"restores in place": "before install", "forgets notes": "no notes", "hides errors": "would count", "leaves things behind": "after Drop",
-		"takes a part":   "cut short",
-		"clones nothing": "becomes two", "clones no notes": "notes of a clone", "shares with a clone": "a clone that changes", "keeps all": "other partitions",
+		"": "", "answers by batch": "other batches", "keeps the body": "belongs to the log", "keeps notes": "twice",
+		"late snapshots":    "when Snapshot was called",
+		"restores in place": "before install", "forgets notes": "no notes", "hides errors": "would count",
+		"leaves things behind": "after Drop",
+		"takes a part":         "cut short",
+		"clones nothing":       "becomes two", "clones no notes": "notes of a clone",
+		"shares with a clone": "a clone that changes", "keeps all": "other partitions",
 	} {
 		r, disk := &report{TB: t}, make(map[int]*content)
 		func() {
@@ -136,7 +139,8 @@ func TestMistakes(t *testing.T) {
 					disk[partition] = empty()
 				}
 				return &shelf{mistake, disk[partition]}, nil
-			}, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2"), []byte("c1"), []byte("b2")}, [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")})
+			}, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2"), []byte("c1"), []byte("b2")},
+				[][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")})
 		}()
 		if all := strings.Join(r.said, "\n"); (says == "") != (all == "") || !strings.Contains(all, says) {
 			t.Errorf("%q: it says %q, want %q", mistake, all, says)
@@ -154,6 +158,7 @@ func ExampleMachine() {
 		return &shelf{"", disk[partition]}, nil
 	}
 	_ = func(t *testing.T) {
-		replicatest.Machine(t, open, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2")}, [][]byte{[]byte("a"), []byte("b")})
+		replicatest.Machine(t, open, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2")},
+			[][]byte{[]byte("a"), []byte("b")})
 	}
 }

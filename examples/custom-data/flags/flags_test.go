@@ -115,7 +115,8 @@ func TestFlags(t *testing.T) {
 	if err := f.Put(ctx, "b", flags.Flag{}); err != nil {
 		t.Error(err)
 	}
-	if all, err := f.All(); err != nil || len(all) != 2 || all[0].Name != "a" || all[0].Percent != 5 || all[1].Name != "b" {
+	if all, err := f.All(); err != nil || len(all) != 2 || all[0].Name != "a" || all[0].Percent != 5 ||
+		all[1].Name != "b" {
 		t.Errorf("got %+v, %v", all, err)
 	}
 	if err := f.Delete(ctx, "a"); err != nil || f.On("a", "ada") {

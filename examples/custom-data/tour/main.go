@@ -36,7 +36,8 @@ func main() {
 
 func run(ctx context.Context, o options) error {
 	if o.nodes < 3 || o.ops < 3 {
-		return fmt.Errorf("%d nodes and %d operations: use 3 or more of each, since a node is killed on the way", o.nodes, o.ops)
+		return fmt.Errorf("%d nodes and %d operations: use 3 or more of each, since a node is killed on the way",
+			o.nodes, o.ops)
 	}
 	dir, err := os.MkdirTemp("", "custom-data-")
 	if err != nil {
@@ -63,7 +64,8 @@ func run(ctx context.Context, o options) error {
 }
 
 func build(ctx context.Context, to string) error {
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", to, "github.com/skshohagmiah/clusterkit/examples/custom-data") //#nosec G204 -- the go command, with arguments of this program
+	//#nosec G204 -- the go command, with arguments of this program
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", to, "github.com/skshohagmiah/clusterkit/examples/custom-data")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build custom-data (run this in the examples directory, or give -bin): %w\n%s", err, out)

@@ -45,7 +45,8 @@ func begin(ctx context.Context, o options, dir string) (*tour, error) {
 	t.api.http = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}}
 	var err error
 	t.cluster, err = procs.New(procs.Config{
-		Binary: o.bin, Dir: dir, Nodes: o.nodes, Partitions: 16, Replicas: 3, Env: map[string]string{"LOG_LEVEL": "warn"},
+		Binary: o.bin, Dir: dir, Nodes: o.nodes, Partitions: 16, Replicas: 3,
+		Env: map[string]string{"LOG_LEVEL": "warn"},
 	})
 	if err != nil {
 		return nil, err
@@ -139,7 +140,8 @@ type record struct {
 func (t *tour) flags(ctx context.Context) error {
 	began := time.Now()
 	var f record
-	if err := t.api.do(ctx, http.MethodPut, t.any(), "/flags/new-checkout", map[string]any{"enabled": true, "percent": 0, "version": 0}, &f); err != nil {
+	if err := t.api.do(ctx, http.MethodPut, t.any(),
+		"/flags/new-checkout", map[string]any{"enabled": true, "percent": 0, "version": 0}, &f); err != nil {
 		return err
 	}
 	committed := time.Since(began)
@@ -155,7 +157,8 @@ func (t *tour) flags(ctx context.Context) error {
 			}
 		}
 	}
-	t.say("flag new-checkout committed in %v, seen by all %d nodes after %v", committed.Round(time.Microsecond), t.nodes, time.Since(began).Round(time.Microsecond))
+	t.say("flag new-checkout committed in %v, seen by all %d nodes after %v",
+		committed.Round(time.Microsecond), t.nodes, time.Since(began).Round(time.Microsecond))
 
 	// Everybody raises the rollout by one, 40 times in all: each step only on
 	// what was read, so that none is lost.
@@ -170,7 +173,8 @@ func (t *tour) flags(ctx context.Context) error {
 				return err
 			}
 			if f.Percent != steps {
-				return fmt.Errorf("%d steps were acknowledged, and %s says that the flag is at %d%%", steps, n.ID, f.Percent)
+				return fmt.Errorf("%d steps were acknowledged, and %s says that the flag is at %d%%",
+					steps, n.ID, f.Percent)
 			}
 			return nil
 		})
@@ -178,7 +182,8 @@ func (t *tour) flags(ctx context.Context) error {
 			return err
 		}
 	}
-	t.say("%d times raised by one, from all nodes at once: it is %d%%, and %d tries were refused since another was faster", steps, f.Percent, t.conflicts)
+	t.say("%d times raised by one, from all nodes at once: "+
+		"it is %d%%, and %d tries were refused since another was faster", steps, f.Percent, t.conflicts)
 	return nil
 }
 
@@ -208,7 +213,9 @@ func (t *tour) raise(ctx context.Context) error {
 		if err := t.api.do(ctx, http.MethodGet, addr, "/flags/new-checkout", nil, &f); err != nil {
 			return err
 		}
-		err := t.api.do(ctx, http.MethodPut, addr, "/flags/new-checkout", map[string]any{"enabled": true, "percent": f.Percent + 1, "version": f.Version}, nil)
+		err := t.api.do(ctx, http.MethodPut, addr, "/flags/new-checkout", map[string]any{
+			"enabled": true, "percent": f.Percent + 1, "version": f.Version,
+		}, nil)
 		if status(err) != http.StatusConflict {
 			return err
 		}
@@ -250,7 +257,9 @@ func (t *tour) numbers(ctx context.Context) error {
 	if err := victim.Kill(); err != nil {
 		return err
 	}
-	took, err = t.await(ctx, "the end of "+victim.ID, func(known map[string]change) bool { return !offers(known, victim.ID) })
+	took, err = t.await(ctx, "the end of "+victim.ID, func(known map[string]change) bool {
+		return !offers(known, victim.ID)
+	})
 	if err != nil {
 		return err
 	}
@@ -323,7 +332,8 @@ func (t *tour) verify(ctx context.Context) error {
 	if err := t.eventually(ctx, func() error { return t.agree(ctx) }); err != nil {
 		return err
 	}
-	t.say("all %d nodes list the same flags and services, and the watcher heard of each change", len(t.cluster.Alive()))
+	t.say("all %d nodes list the same flags and services, and the watcher heard of each change",
+		len(t.cluster.Alive()))
 	return nil
 }
 

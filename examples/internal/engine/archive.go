@@ -42,7 +42,8 @@ func (a *archive) Export(ctx context.Context, from string) (piece json.RawMessag
 	partition, wrong := strconv.Atoi("0" + index)
 	after, err := base64.RawURLEncoding.DecodeString(key)
 	if count := len(a.ck.Snapshot().Partitions); wrong != nil || err != nil || partition >= count {
-		return nil, "", fmt.Errorf("%w: %q is no place in a backup of %d partitions", clusterkit.ErrInvalid, from, count)
+		return nil, "", fmt.Errorf("%w: %q is no place in a backup of %d partitions",
+			clusterkit.ErrInvalid, from, count)
 	}
 	run, err := a.log.Read(ctx, a.keyIn(partition), ops.PageQuery(string(after)))
 	if err != nil {

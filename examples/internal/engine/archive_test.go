@@ -24,9 +24,10 @@ func TestArchive(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = e.Close() })
 		var a *archive
-		nodetest.Start(t, clusterkit.Options{Config: &clusterkit.Config{PartitionCount: partitions}}, func(ck *clusterkit.ClusterKit) {
-			a = &archive{ck, e.Log(ck, replica.LogOptions{})}
-		})
+		nodetest.Start(t, clusterkit.Options{Config: &clusterkit.Config{PartitionCount: partitions}},
+			func(ck *clusterkit.ClusterKit) {
+				a = &archive{ck, e.Log(ck, replica.LogOptions{})}
+			})
 		return a
 	}
 	from, to := start(2), start(8)
@@ -58,8 +59,10 @@ func TestArchive(t *testing.T) {
 		pieces++
 	}
 	for i := range keys {
-		if got, found, err := Value(to.log.Read(ctx, key(i), ops.Query(key(i)))); !found || string(got) != value(i) || err != nil {
-			t.Fatalf("%q: got %d bytes, %v, %v in %d pieces, want %d bytes", key(i), len(got), found, err, pieces, len(value(i)))
+		if got, found, err := Value(to.log.Read(ctx, key(i), ops.Query(key(i)))); !found ||
+			string(got) != value(i) || err != nil {
+			t.Fatalf("%q: got %d bytes, %v, %v in %d pieces, want %d bytes",
+				key(i), len(got), found, err, pieces, len(value(i)))
 		}
 	}
 	if pieces < 5 {

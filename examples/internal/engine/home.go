@@ -56,12 +56,13 @@ func all(id uint32) pebble.KeyRange {
 // load finds the partitions' homes, and removes what belongs to none: copies that were cut short.
 func (e *Engine) load() error {
 	used := make(map[uint32]bool)
-	err := each(e.db, pebble.KeyRange{Start: prefixed(records, 'h'), End: prefixed(records, 'h'+1)}, func(key, v []byte) error {
-		h := home{binary.BigEndian.Uint32(v), binary.BigEndian.Uint32(v[4:]), ring.Hash(v[8])}
-		e.homes[int(binary.BigEndian.Uint32(key[5:]))], used[h.id] = h, true
-		e.last.Store(max(e.last.Load(), h.id))
-		return nil
-	})
+	err := each(e.db, pebble.KeyRange{Start: prefixed(records, 'h'), End: prefixed(records, 'h'+1)},
+		func(key, v []byte) error {
+			h := home{binary.BigEndian.Uint32(v), binary.BigEndian.Uint32(v[4:]), ring.Hash(v[8])}
+			e.homes[int(binary.BigEndian.Uint32(key[5:]))], used[h.id] = h, true
+			e.last.Store(max(e.last.Load(), h.id))
+			return nil
+		})
 	if err != nil {
 		return err
 	}
@@ -85,7 +86,8 @@ func (e *Engine) load() error {
 	case err == nil:
 		err = done.Close()
 	case errors.Is(err, pebble.ErrNotFound) && len(left) > 0:
-		return fmt.Errorf("%s has the data of an earlier version, in a form that this program does not read: start it with a new DATA_DIR", e.dir)
+		return fmt.Errorf("%s has the data of an earlier version, in a form that this program does not read: "+
+			"start it with a new DATA_DIR", e.dir)
 	case errors.Is(err, pebble.ErrNotFound):
 		err = e.db.Set(formatKey, nil, pebble.Sync)
 	}

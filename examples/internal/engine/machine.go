@@ -41,7 +41,8 @@ func (m *machine) key(key []byte) []byte { return append(prefixed(m.home, data),
 
 // note is where a note lies, beside those of others in the home.
 func (m *machine) note(name []byte) []byte {
-	return append(binary.BigEndian.AppendUint32(prefixed(m.home, notes), uint32(m.partition)), name...) //#nosec G115 -- an index
+	//#nosec G115 -- an index
+	return append(binary.BigEndian.AppendUint32(prefixed(m.home, notes), uint32(m.partition)), name...)
 }
 
 // Where the names begin in what key and note return.
@@ -70,7 +71,9 @@ func (m *machine) each(db pebble.Reader, after []byte, f func(key, value []byte)
 func (m *machine) eachNote(db pebble.Reader, f func(name, note []byte) error) error {
 	next := *m
 	next.partition++
-	return each(db, pebble.KeyRange{Start: m.note(nil), End: next.note(nil)}, func(key, note []byte) error { return f(key[noteAt:], note) })
+	return each(db, pebble.KeyRange{Start: m.note(nil), End: next.note(nil)}, func(key, note []byte) error {
+		return f(key[noteAt:], note)
+	})
 }
 
 // each calls f for keys and their values, in their order.
@@ -98,7 +101,8 @@ func (m *machine) Apply(b *replica.Batch) error {
 		for rest := c.Body; len(rest) > 0; {
 			var o ops.Op
 			o, rest, _ = ops.Next(rest) // Count has read it
-			if m.has(o.Key) {           // a command from before the partition was split, which the other one has as well
+			if m.has(o.Key) {
+				// a command from before the partition was split, which the other one has as well
 				key = append(key[:keyAt], o.Key...)
 				put(w, key, o.Value, o.Delete)
 			}
@@ -167,7 +171,8 @@ func (m *machine) Notes() iter.Seq2[string, []byte] {
 			return nil
 		})
 		if err != nil && !errors.Is(err, enough) {
-			panic(fmt.Errorf("read the notes of partition %d: %w", m.partition, err)) // to go on without them would do things twice
+			// to go on without them would do things twice
+			panic(fmt.Errorf("read the notes of partition %d: %w", m.partition, err))
 		}
 	}
 }
@@ -194,7 +199,9 @@ func (m *machine) clear() error {
 	if m.mine == nil {
 		return err // which keys it had is not known
 	}
-	return errors.Join(err, m.each(m.db, nil, func(key, _ []byte) error { return m.db.Delete(m.key(key), pebble.NoSync) }))
+	return errors.Join(err, m.each(m.db, nil, func(key, _ []byte) error {
+		return m.db.Delete(m.key(key), pebble.NoSync)
+	}))
 }
 
 // pair is a key, behind one of the kinds, and its value, as copies have them.
@@ -247,7 +254,8 @@ func (m *machine) fill(from *gob.Decoder) error {
 	}
 	defer func() { _ = os.Remove(path) }()
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10}) // its end would hold up other writes
-	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), sstable.WriterOptions{TableFormat: m.db.FormatMajorVersion().MaxTableFormat()})
+	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f),
+		sstable.WriterOptions{TableFormat: m.db.FormatMajorVersion().MaxTableFormat()})
 	for {
 		var p pair
 		if err = from.Decode(&p); err != nil {
@@ -283,7 +291,9 @@ func (m *machine) Clone(into replica.Machine) error {
 	}
 	half.home = m.home
 	w := m.db.NewBatch()
-	if err := m.eachNote(m.db, func(name, note []byte) error { return w.Set(half.note(name), note, nil) }); err != nil {
+	if err := m.eachNote(m.db, func(name, note []byte) error {
+		return w.Set(half.note(name), note, nil)
+	}); err != nil {
 		return err
 	}
 	_ = w.Set(recordOf(m.partition), to.record(), nil) // a batch that is too large says so at Commit

@@ -31,10 +31,17 @@ func TestMachine(t *testing.T) {
 	}
 	defer func() { _ = e.Close() }()
 	set := func(key, value string) []byte { return ops.AppendSet(nil, key, value) }
-	run, tooMany := append(set("d", "1"), ops.AppendDelete(set("e", "1"), "d")...), bytes.Repeat(set("f", "1"), ops.Most+1)
+	run, tooMany := append(set("d", "1"), ops.AppendDelete(set("e", "1"), "d")...),
+		bytes.Repeat(set("f", "1"), ops.Most+1)
 	replicatest.Machine(t, e.Machine,
-		[][]byte{set("a", "1"), set("b", "1"), []byte("no operation"), ops.AppendDelete(nil, "a"), run, tooMany, set("c", ""), set("b", strings.Repeat("2", strangers.Large+1))},
-		[][]byte{ops.Query("a"), ops.Query("b"), ops.BriefQuery("b"), ops.Query("c"), ops.Query("d"), ops.Query("e"), ops.Query("f"), nil})
+		[][]byte{
+			set("a", "1"), set("b", "1"), []byte("no operation"), ops.AppendDelete(nil, "a"), run, tooMany,
+			set("c", ""), set("b", strings.Repeat("2", strangers.Large+1)),
+		},
+		[][]byte{
+			ops.Query("a"), ops.Query("b"), ops.BriefQuery("b"), ops.Query("c"), ops.Query("d"), ops.Query("e"),
+			ops.Query("f"), nil,
+		})
 }
 
 // TestSplit: each partition becomes two while somebody writes, and each key is in one of them.
@@ -117,7 +124,8 @@ func TestHomes(t *testing.T) {
 			got = append(got, n)
 		}
 		n := 0
-		if err := each(e.db, pebble.KeyRange{End: prefixed(records)}, func(_, _ []byte) error { n++; return nil }); err != nil {
+		if err := each(e.db, pebble.KeyRange{End: prefixed(records)},
+			func(_, _ []byte) error { n++; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if got = append(got, n); !slices.Equal(got, want) {
@@ -154,11 +162,13 @@ func TestHomes(t *testing.T) {
 	must(one.Restore(bytes.NewReader(snapshot), func(swap func() error) error { return swap() }))
 	sizes("one is copied", 27, 21, 27, 78)
 	refused := errors.New("refused")
-	if err := one.Restore(bytes.NewReader(snapshot), func(func() error) error { return refused }); !errors.Is(err, refused) {
+	if err := one.Restore(bytes.NewReader(snapshot),
+		func(func() error) error { return refused }); !errors.Is(err, refused) {
 		t.Error(err)
 	}
 	sizes("a copy is refused", 27, 21, 27, 78)
-	if err := one.Restore(bytes.NewReader(snapshot), func(swap func() error) error { return errors.Join(swap(), refused) }); !errors.Is(err, refused) {
+	if err := one.Restore(bytes.NewReader(snapshot),
+		func(swap func() error) error { return errors.Join(swap(), refused) }); !errors.Is(err, refused) {
 		t.Error(err)
 	}
 	sizes("a copy is taken, and what follows fails", 27, 21, 27, 78)
@@ -172,7 +182,8 @@ func TestHomes(t *testing.T) {
 	must(e.db.Delete(formatKey, pebble.Sync))
 	must(e.db.DeleteRange(recordOf(0), recordOf(9), pebble.Sync))
 	must(e.Close())
-	if _, err := Open(dir, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "start it with a new DATA_DIR") {
+	if _, err := Open(dir, slog.New(slog.DiscardHandler)); err == nil ||
+		!strings.Contains(err.Error(), "start it with a new DATA_DIR") {
 		t.Errorf("data in the form of an earlier version: %v", err)
 	}
 }

@@ -64,7 +64,8 @@ func New(h http.Handler, fast Fast, limits func(*fasthttp.Server), logger *slog.
 	s := &Server{
 		pages: pages,
 		slow: &http.Server{
-			Handler: sameSite(pages, h), ReadHeaderTimeout: headWithin, ReadTimeout: allWithin, IdleTimeout: idleWithin, ErrorLog: errorLog,
+			Handler: sameSite(pages, h), ReadHeaderTimeout: headWithin, ReadTimeout: allWithin,
+			IdleTimeout: idleWithin, ErrorLog: errorLog,
 			ConnContext: connContext,
 		},
 		over: &handed{conns: make(chan net.Conn), closed: make(chan struct{})},
@@ -100,7 +101,8 @@ func connContext(ctx context.Context, c net.Conn) context.Context {
 // net/http: fasthttp writes the next request where the last one was.
 func keepable(r *http.Request) *http.Request {
 	own := *r
-	own.Method, own.Proto, own.Host, own.RequestURI = strings.Clone(r.Method), strings.Clone(r.Proto), strings.Clone(r.Host), strings.Clone(r.RequestURI)
+	own.Method, own.Proto, own.Host, own.RequestURI = strings.Clone(r.Method), strings.Clone(r.Proto),
+		strings.Clone(r.Host), strings.Clone(r.RequestURI)
 	if u, err := url.ParseRequestURI(own.RequestURI); err == nil { // it was parsed before
 		own.URL = u
 	}
@@ -157,7 +159,8 @@ func sameSite(pages *browser.Guard, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch err := pages.Check(r, certs.State(r) != nil); {
 		case errors.Is(err, browser.ErrHost):
-			http.Error(w, err.Error()+": ask by an address or by localhost, or add the name to HTTP_NAMES", http.StatusMisdirectedRequest)
+			http.Error(w, err.Error()+": ask by an address or by localhost, or add the name to HTTP_NAMES",
+				http.StatusMisdirectedRequest)
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusForbidden)
 		default:

@@ -19,7 +19,9 @@ import (
 )
 
 // start serves /fast by fasthttp and the rest by h, and returns what stops it.
-func start(t *testing.T, h http.HandlerFunc, fast func(*fasthttp.RequestCtx)) (addr string, stop func(within time.Duration) error) {
+func start(
+	t *testing.T, h http.HandlerFunc, fast func(*fasthttp.RequestCtx),
+) (addr string, stop func(within time.Duration) error) {
 	t.Helper()
 	s := front.New(h, func(c *fasthttp.RequestCtx) bool {
 		if string(c.Path()) != "/fast" {
@@ -64,7 +66,8 @@ func TestAnUpgradeGetsTheConnectionAndAllThatWasRead(t *testing.T) {
 		}
 		echoing.Go(func() {
 			defer func() { _ = conn.Close() }()
-			_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
+			_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+
+				"echo\r\n\r\n")
 			_, _ = io.Copy(conn, rw)
 		})
 	}, func(c *fasthttp.RequestCtx) { c.SetBodyString("fast") })
@@ -76,7 +79,8 @@ func TestAnUpgradeGetsTheConnectionAndAllThatWasRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	early := strings.Repeat("early ", 100)
-	_, _ = fmt.Fprintf(conn, "GET /fast HTTP/1.1\r\nHost: localhost\r\n\r\nGET /up HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: echo\r\nKv-To: me\r\n\r\n%s", early)
+	_, _ = fmt.Fprintf(conn, "GET /fast HTTP/1.1\r\nHost: localhost\r\n\r\nGET /up HTTP/1.1\r\nHost: "+
+		"localhost\r\nConnection: Upgrade\r\nUpgrade: echo\r\nKv-To: me\r\n\r\n%s", early)
 	r := bufio.NewReader(conn)
 	for _, want := range []int{200, 101} {
 		resp, err := http.ReadResponse(r, nil)
@@ -200,7 +204,9 @@ func TestABodyIsNoRequest(t *testing.T) {
 		}
 	}, func(*fasthttp.RequestCtx) {})
 	for _, method := range []string{"POST", "GET"} {
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/slow", io.MultiReader(strings.NewReader(inside))) // of no known length
+		// of no known length
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/slow",
+			io.MultiReader(strings.NewReader(inside)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,18 +233,23 @@ func TestTwoParsersSeeOneRequest(t *testing.T) {
 		defer mu.Unlock()
 		asked[path]++
 	}
-	addr, stop := start(t, func(_ http.ResponseWriter, r *http.Request) { count(r.URL.Path) }, func(c *fasthttp.RequestCtx) { count(string(c.Path())) })
+	addr, stop := start(t, func(_ http.ResponseWriter, r *http.Request) { count(r.URL.Path) },
+		func(c *fasthttp.RequestCtx) { count(string(c.Path())) })
 	const inside = "GET /inside HTTP/1.1\r\nHost: localhost\r\n\r\n"
 	chunked := fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(inside), inside)
 	length := fmt.Sprint(len(inside))
 	for _, path := range []string{"/fast", "/slow"} {
 		for _, method := range []string{"GET", "POST", "HEAD", "PUT"} {
 			for header, body := range map[string]string{
-				"Content-Length: " + length: inside, "content-length:\t" + length: inside, "Content-Length : " + length: inside, "Content-Length: +" + length: inside,
+				"Content-Length: " + length: inside, "content-length:\t" + length: inside,
+				"Content-Length : " + length: inside, "Content-Length: +" + length: inside,
 				"X: a\nContent-Length: " + length: inside, "Content-Length: 0\r\nContent-Length: " + length: inside,
-				"Transfer-Encoding: chunked": chunked, "Transfer-Encoding: CHUNKED": chunked, "Transfer-Encoding: gzip, chunked": chunked,
-				"Transfer-Encoding:\r\n chunked": chunked, "Transfer-Encoding: \x0bchunked": chunked, "Transfer-Encoding: other": inside,
-				"Transfer-Encoding: chunked\r\nContent-Length: 4": chunked, "Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: " + length: inside,
+				"Transfer-Encoding: chunked": chunked, "Transfer-Encoding: CHUNKED": chunked,
+				"Transfer-Encoding: gzip, chunked": chunked,
+				"Transfer-Encoding:\r\n chunked":   chunked, "Transfer-Encoding: \x0bchunked": chunked,
+				"Transfer-Encoding: other":                                         inside,
+				"Transfer-Encoding: chunked\r\nContent-Length: 4":                  chunked,
+				"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: " + length: inside,
 			} {
 				conn, err := net.Dial("tcp", addr)
 				if err != nil {

@@ -18,7 +18,8 @@ import (
 var (
 	// ErrUnknown: the write may be stored or not. To write the same again is another
 	// write, which is safe where nobody else writes the key.
-	ErrUnknown = errors.New("the outcome is unknown: the write may be stored or not: read the key, or write it again if nobody else does")
+	ErrUnknown = errors.New("the outcome is unknown: the write may be stored or not: " +
+		"read the key, or write it again if nobody else does")
 	// ErrUnavailable: nothing was done, since too few nodes answered in time.
 	ErrUnavailable = errors.New("the partition has no primary that answers: try again")
 	// ErrBusy: nothing was done, since too much is under way.

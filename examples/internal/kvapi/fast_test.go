@@ -28,7 +28,8 @@ type shelf struct {
 }
 
 var troubles = map[string]error{
-	"unknown": ErrUnknown, "unavailable": fmt.Errorf("%w: nobody", ErrUnavailable), "busy": ErrBusy, "broken": errors.New("the disk \"hums\""),
+	"unknown": ErrUnknown, "unavailable": fmt.Errorf("%w: nobody", ErrUnavailable), "busy": ErrBusy,
+	"broken": errors.New("the disk \"hums\""),
 }
 
 func (s *shelf) Set(_ context.Context, key string, value []byte) (Written, error) {
@@ -160,24 +161,35 @@ func TestBothWaysAnswerAlike(t *testing.T) {
 	long := strings.Repeat("k", maxKey)
 	requests := []string{
 		post("/kv/set", `{"key":"a","value":"b"}`), get("/kv/get?key=a"), get("/kv/get?key=missing"),
-		post("/kv/set", `{"key":"ä <&> \u2028","value":"\ud83d\ude00\t"}`), get("/kv/get?key=%C3%A4+%3C%26%3E+%E2%80%A8"),
-		post("/kv/set", " {\n\"value\" : \"Ada\"\t,\"key\":\"x\" }\r\n"), get("/kv/get?x=1&key=x&key=y"), get("/kv/get?KEY=x"), get("/kv/get?key=%zz&key=x"), get("/kv/get?a;b&key=x"),
+		post("/kv/set", `{"key":"ä <&> \u2028","value":"\ud83d\ude00\t"}`),
+		get("/kv/get?key=%C3%A4+%3C%26%3E+%E2%80%A8"),
+		post("/kv/set", " {\n\"value\" : \"Ada\"\t,\"key\":\"x\" }\r\n"), get("/kv/get?x=1&key=x&key=y"),
+		get("/kv/get?KEY=x"), get("/kv/get?key=%zz&key=x"), get("/kv/get?a;b&key=x"),
 		post("/kv/set", `{"KEY":"cased","value":"v"}`), post("/kv/set", `{"key":"twice","key":"a","value":"v"}`),
 		post("/kv/delete", `{"key":"a"}`), post("/kv/delete", `{"key":"a","value":"v"}`), get("/kv/get?key=a"),
-		post("/kv/set", `{"key":"`+long+`","value":""}`), get("/kv/get?key=" + long), get("/kv/get?key=" + strings.Repeat("%6B", maxKey)), get("/kv/get?key=" + long + "k"),
-		post("/kv/set", ""), post("/kv/set", `{`), post("/kv/set", `[]`), post("/kv/set", `{}`), post("/kv/set", `null`), post("/kv/set", `{"key":"","value":""}`),
-		post("/kv/set", `{"key":1,"value":"v"}`), post("/kv/set", `{"key":"k","value":null}`), post("/kv/set", `{"key":"k"}`), post("/kv/set", `{"key":"k","value":"v"} x`),
-		post("/kv/set", `{"key":"k","value":"v","ttl":"1"}`), post("/kv/set", "{\"key\":\"\xff\",\"value\":\"v\"}"), post("/kv/set", "{\"key\":\"k\nl\",\"value\":\"v\"}"),
+		post("/kv/set", `{"key":"`+long+`","value":""}`), get("/kv/get?key=" + long),
+		get("/kv/get?key=" + strings.Repeat("%6B", maxKey)), get("/kv/get?key=" + long + "k"),
+		post("/kv/set", ""), post("/kv/set", `{`), post("/kv/set", `[]`), post("/kv/set", `{}`),
+		post("/kv/set", `null`), post("/kv/set", `{"key":"","value":""}`),
+		post("/kv/set", `{"key":1,"value":"v"}`), post("/kv/set", `{"key":"k","value":null}`),
+		post("/kv/set", `{"key":"k"}`), post("/kv/set", `{"key":"k","value":"v"} x`),
+		post("/kv/set", `{"key":"k","value":"v","ttl":"1"}`), post("/kv/set", "{\"key\":\"\xff\",\"value\":\"v\"}"),
+		post("/kv/set", "{\"key\":\"k\nl\",\"value\":\"v\"}"),
 		get("/kv/get"), get("/kv/get?key="), get("/kv/get?key=%ff"),
-		get("/kv/set"), post("/kv/get?key=a", ""), "DELETE /kv/delete HTTP/1.1\r\nHost: localhost\r\n\r\n", "HEAD /kv/get?key=x HTTP/1.1\r\nHost: localhost\r\n\r\n",
-		get("/kv/stats"), post("/kv/stats", "body"), get("/other"), get("/"), post("/kv/other", `{"key":"a"}`), get("/kv/get/?key=x"), get("//kv/get?key=x"),
-		get("/kv/get?key=unknown"), get("/kv/get?key=unavailable"), get("/kv/get?key=busy"), get("/kv/get?key=broken"), post("/kv/set", `{"key":"busy","value":"v"}`),
-		"POST /kv/set HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n8\r\n{\"key\":\"\r\n10\r\nc\",\"value\":\"v\"} \r\n0\r\n\r\n", get("/kv/get?key=c"),
+		get("/kv/set"), post("/kv/get?key=a", ""), "DELETE /kv/delete HTTP/1.1\r\nHost: localhost\r\n\r\n",
+		"HEAD /kv/get?key=x HTTP/1.1\r\nHost: localhost\r\n\r\n",
+		get("/kv/stats"), post("/kv/stats", "body"), get("/other"), get("/"), post("/kv/other", `{"key":"a"}`),
+		get("/kv/get/?key=x"), get("//kv/get?key=x"),
+		get("/kv/get?key=unknown"), get("/kv/get?key=unavailable"), get("/kv/get?key=busy"), get("/kv/get?key=broken"),
+		post("/kv/set", `{"key":"busy","value":"v"}`),
+		"POST /kv/set HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: " +
+			"chunked\r\n\r\n8\r\n{\"key\":\"\r\n10\r\nc\",\"value\":\"v\"} \r\n0\r\n\r\n", get("/kv/get?key=c"),
 		"GET /kv/get?key=x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nabc", get("/kv/get?key=x"),
 		"GET /kv/get?key=x HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", get("/kv/get?key=x"),
 	}
 	for _, q := range requests {
-		if a, b := exchange(t, slow, q, get("/kv/get?key=x"), q), exchange(t, quick, q, get("/kv/get?key=x"), q); !slices.Equal(a, b) {
+		if a, b := exchange(t, slow, q, get("/kv/get?key=x"), q), exchange(t, quick, q, get("/kv/get?key=x"),
+			q); !slices.Equal(a, b) {
 			t.Errorf("%.100q\nnet/http: %q\nfast:     %q", q, a, b)
 		}
 	}
@@ -187,13 +199,16 @@ func TestBothWaysAnswerAlike(t *testing.T) {
 	// Its length is enough to refuse it. A body that nobody reads would have the
 	// kernel reset the connection, at times before the answer has been read.
 	large := fmt.Sprintf("POST /kv/set HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", maxBody+1)
-	if got := exchange(t, quick, large); !strings.Contains(got[0], "413") || !strings.Contains(got[0], "body_too_large") {
+	if got := exchange(t, quick, large); !strings.Contains(got[0], "413") ||
+		!strings.Contains(got[0], "body_too_large") {
 		t.Errorf("too large a body: %.300q", got)
 	}
-	if got := exchange(t, quick, get("/kv/get?key=panic"), get("/kv/get?key=x")); len(got) != 2 || !strings.Contains(got[0], "500") || !strings.Contains(got[1], "Ada") {
+	if got := exchange(t, quick, get("/kv/get?key=panic"), get("/kv/get?key=x")); len(got) != 2 ||
+		!strings.Contains(got[0], "500") || !strings.Contains(got[1], "Ada") {
 		t.Errorf("a panic: %q", got)
 	}
-	if got := exchange(t, quick, "POST /kv/set HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\nContent-Length: 5\r\n\r\nabcde"); !strings.Contains(got[0], " 400 ") {
+	if got := exchange(t, quick, "POST /kv/set HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\nContent-Length: "+
+		"5\r\n\r\nabcde"); !strings.Contains(got[0], " 400 ") {
 		t.Errorf("two lengths: %q", got)
 	}
 }
@@ -205,7 +220,8 @@ func TestLargeValuesHaveFewPlaces(t *testing.T) {
 	for _, quick := range []bool{true, false} {
 		addr := serve(t, quick)
 		large := strings.Repeat("v", maxBody-100)
-		if got := exchange(t, addr, post("/kv/set", `{"key":"large","value":"`+large+`"}`)); !strings.Contains(got[0], " 200 ") {
+		if got := exchange(t, addr, post("/kv/set", `{"key":"large","value":"`+large+`"}`)); !strings.Contains(got[0],
+			" 200 ") {
 			t.Fatalf("%.300q", got)
 		}
 		for range 20 {
@@ -219,11 +235,13 @@ func TestLargeValuesHaveFewPlaces(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := exchange(t, addr, post("/kv/set", `{"key":"other","value":"`+large+`"}`)); !strings.Contains(got[0], " 200 ") {
+		if got := exchange(t, addr, post("/kv/set", `{"key":"other","value":"`+large+`"}`)); !strings.Contains(got[0],
+			" 200 ") {
 			t.Errorf("fast %v: a writer beside them has %.300q", quick, got)
 		}
 		for range 3 { // each gives its place back
-			if got := exchange(t, addr, get("/kv/get?key=large"), get("/kv/get?key=large")); !strings.Contains(got[1], large) {
+			if got := exchange(t, addr, get("/kv/get?key=large"),
+				get("/kv/get?key=large")); !strings.Contains(got[1], large) {
 				t.Errorf("fast %v: a reader beside them has %.300q", quick, got)
 			}
 		}

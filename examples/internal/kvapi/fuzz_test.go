@@ -15,8 +15,10 @@ import (
 
 // FuzzBody: what is accepted has what it must have, and a refusal says what is wrong.
 func FuzzBody(f *testing.F) {
-	for _, s := range []string{`{"key":"k","value":"v"}`, ` { "value" : "v" , "key" : "k" } `, `{"key":"k"}`, `{"key":""}`, `{"key":7}`, `{"key":"a","key":"b"}`, `{"key":"\u00e9\ud800"}`,
-		`{"key":"k","value":"v"}x`, `{"key":"k","more":1}`, `{"key":null}`, "{\"key\":\"\xff\"}", `[]`, ``, `{"KEY":"k"}`, "{\"key\":\"a\x01\"}"} {
+	for _, s := range []string{`{"key":"k","value":"v"}`, ` { "value" : "v" , "key" : "k" } `, `{"key":"k"}`,
+		`{"key":""}`, `{"key":7}`, `{"key":"a","key":"b"}`, `{"key":"\u00e9\ud800"}`,
+		`{"key":"k","value":"v"}x`, `{"key":"k","more":1}`, `{"key":null}`, "{\"key\":\"\xff\"}", `[]`, ``,
+		`{"KEY":"k"}`, "{\"key\":\"a\x01\"}"} {
 		f.Add([]byte(s), true)
 		f.Add([]byte(s), false)
 	}
@@ -26,7 +28,8 @@ func FuzzBody(f *testing.F) {
 		switch {
 		case bad != nil && (bad.message == "" || bad.status != http.StatusBadRequest):
 			t.Errorf("%q is refused with %+v", b, bad)
-		case bad == nil && (req.Key == nil || !validKey(*req.Key) || !utf8.ValidString(*req.Key) || set != (req.Value != nil)):
+		case bad == nil &&
+			(req.Key == nil || !validKey(*req.Key) || !utf8.ValidString(*req.Key) || set != (req.Value != nil)):
 			t.Errorf("%q is accepted as %+v", b, req)
 		}
 	})
@@ -35,7 +38,10 @@ func FuzzBody(f *testing.F) {
 // FuzzAPI sends anything to a node of an example: every answer is JSON, every
 // refusal has a code and words, and what was set can be got.
 func FuzzAPI(f *testing.F) {
-	for _, target := range []string{"/kv/set", "/kv/get?key=k", "/kv/get?key=", "/kv/get?key=%zz", "/kv/get?key=%ff", "/kv/delete", "/kv/stats", "/", "/kv/get?key=busy", "/kv/get?key=a&key=b"} {
+	for _, target := range []string{
+		"/kv/set", "/kv/get?key=k", "/kv/get?key=", "/kv/get?key=%zz", "/kv/get?key=%ff", "/kv/delete", "/kv/stats",
+		"/", "/kv/get?key=busy", "/kv/get?key=a&key=b",
+	} {
 		path, query, _ := strings.Cut(target, "?")
 		for _, method := range []string{"GET", "POST"} {
 			f.Add(method, path, query, `{"key":"k","value":"v"}`)
@@ -62,7 +68,8 @@ func FuzzAPI(f *testing.F) {
 		var e struct {
 			Error *struct{ Code, Message string }
 		}
-		if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || w.Code >= 400 && (e.Error == nil || e.Error.Code == "" || e.Error.Message == "") {
+		if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil ||
+			w.Code >= 400 && (e.Error == nil || e.Error.Code == "" || e.Error.Message == "") {
 			t.Errorf("%s %q?%q %q: %d %s", method, path, query, body, w.Code, w.Body)
 		}
 		for key, value := range s.of {

@@ -39,10 +39,15 @@ func NewMux(store Store, logger *slog.Logger) *http.ServeMux {
 	m.HandleFunc("/kv/get", only(http.MethodGet, a.get))
 	m.Handle("/kv/stats", Shared(only(http.MethodGet, a.stats)))
 	m.HandleFunc("/kv/internal/", func(w http.ResponseWriter, _ *http.Request) {
-		problem{http.StatusForbidden, "forbidden", "", "what nodes say to each other is not for others"}.answer().send(w)
+		problem{
+			http.StatusForbidden, "forbidden", "", "what nodes say to each other is not for others",
+		}.answer().send(w)
 	})
 	m.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		problem{http.StatusNotFound, "not_found", "", "use POST /kv/set, GET /kv/get?key=, POST /kv/delete or GET /kv/stats"}.answer().send(w)
+		problem{
+			http.StatusNotFound, "not_found", "",
+			"use POST /kv/set, GET /kv/get?key=, POST /kv/delete or GET /kv/stats",
+		}.answer().send(w)
 	})
 	return m
 }
@@ -136,7 +141,8 @@ func decodeBody(b []byte, wantValue bool) (req body, bad *problem) {
 	wrong, mistyped := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case mistyped && wrong.Field != "":
-		return req, invalid(wrong.Field, fmt.Sprintf("the field %s must be a string, not a %s", wrong.Field, wrong.Value))
+		return req, invalid(wrong.Field, fmt.Sprintf("the field %s must be a string, not a %s",
+			wrong.Field, wrong.Value))
 	case errors.Is(err, io.EOF):
 		return req, invalid("", `the body is empty: send {"key":"…","value":"…"}`)
 	case err != nil:
@@ -183,7 +189,9 @@ func (a *api) write(w http.ResponseWriter, r *http.Request, set bool) {
 	}
 }
 
-var tooLarge = problem{http.StatusRequestEntityTooLarge, "body_too_large", "", fmt.Sprintf("the body is larger than %d bytes", maxBody)}
+var tooLarge = problem{
+	http.StatusRequestEntityTooLarge, "body_too_large", "", fmt.Sprintf("the body is larger than %d bytes", maxBody),
+}
 
 // doWrite carries out a write of a body for a connection, see doGet. Large ones of
 // strangers have as few places as their answers: each is sent to every replica.
@@ -244,7 +252,9 @@ func (a *api) doGet(ctx context.Context, from *strangers.Conn, key string) answe
 }
 
 // read returns the value of a key, and what is to be called when it is sent, or nil.
-func (a *api) read(ctx context.Context, from *strangers.Conn, key string) (value []byte, found bool, done func(), err error) {
+func (a *api) read(
+	ctx context.Context, from *strangers.Conn, key string,
+) (value []byte, found bool, done func(), err error) {
 	if from.IsKnown() {
 		value, found, err = a.store.Get(ctx, key)
 		return value, found, nil, err

@@ -66,7 +66,9 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		GossipAddr: get("GOSSIP_ADDR"), JoinAddr: get("JOIN_ADDR"), DataDir: get("DATA_DIR"), Zone: get("ZONE"),
 		Weight: number("WEIGHT"), Hash: get("HASH"), AuthToken: secret("AUTH_TOKEN"),
 		OnQuorumLoss: clusterkit.QuorumLoss(get("ON_QUORUM_LOSS")),
-		Config:       &clusterkit.Config{PartitionCount: number("PARTITION_COUNT"), ReplicationFactor: number("REPLICATION_FACTOR")},
+		Config: &clusterkit.Config{
+			PartitionCount: number("PARTITION_COUNT"), ReplicationFactor: number("REPLICATION_FACTOR"),
+		},
 	}}
 	for _, name := range []string{"NODE_ID", "HTTP_ADDR"} {
 		if get(name) == "" {
@@ -74,9 +76,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		}
 	}
 	errs = append(errs, e.setKV()...)
-	if e.Options.DataDir == "" {
-		e.Options.DataDir = filepath.Join("clusterkit-data", e.Options.NodeID)
-	}
+	e.Options.DataDir = cmp.Or(e.Options.DataDir, filepath.Join("clusterkit-data", e.Options.NodeID))
 	if v := get("INITIAL_MEMBERS"); v != "" {
 		e.Options.InitialMembers = strings.Split(v, ",")
 	}
@@ -117,7 +117,8 @@ func (e *Env) stayHere() error {
 	if ip := net.ParseIP(host); err != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
 		return nil // what is wrong was said already
 	}
-	return fmt.Errorf("KV_ADDR %s: whoever reaches it reads and writes every key: use 127.0.0.1, or set TLS_CA, TLS_CERT and TLS_KEY, or INSECURE=true on a network that you trust", e.KVAddr)
+	return fmt.Errorf("KV_ADDR %s: whoever reaches it reads and writes every key: "+
+		"use 127.0.0.1, or set TLS_CA, TLS_CERT and TLS_KEY, or INSECURE=true on a network that you trust", e.KVAddr)
 }
 
 // readSecret reads a variable, or the file that NAME_FILE names: others see a process's
@@ -147,7 +148,8 @@ func tlsFiles(get func(string) string) *clusterkit.TLS {
 		return nil
 	}
 	return &clusterkit.TLS{
-		CA: get("TLS_CA"), Cert: get("TLS_CERT"), Key: get("TLS_KEY"), Domain: get("TLS_DOMAIN"), HTTP: clusterkit.HTTPSecurity(get("TLS_HTTP")),
+		CA: get("TLS_CA"), Cert: get("TLS_CERT"), Key: get("TLS_KEY"), Domain: get("TLS_DOMAIN"),
+		HTTP: clusterkit.HTTPSecurity(get("TLS_HTTP")),
 	}
 }
 
@@ -159,7 +161,8 @@ func gossipKeys(text string) (keys [][]byte, err error) {
 	for i, word := range strings.Split(text, ",") {
 		key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(word))
 		if err != nil {
-			return nil, fmt.Errorf("GOSSIP_KEYS: key %d: use base64 of 16, 24 or 32 random bytes, the first key encrypts", i+1)
+			return nil, fmt.Errorf("GOSSIP_KEYS: key %d: use base64 of 16, 24 or 32 random bytes, "+
+				"the first key encrypts", i+1)
 		}
 		keys = append(keys, key)
 	}
@@ -180,7 +183,8 @@ func (e *Env) setKV() (errs []error) {
 		e.KVAdvertise = Advertise(e.KVAddr)
 		// Where others reach the node they reach its store.
 		host, port, _ := net.SplitHostPort(e.KVAdvertise)
-		if raft, _, err := net.SplitHostPort(e.Options.RaftAddr); err == nil && host == "127.0.0.1" && e.KVAdvertise != e.KVAddr {
+		if raft, _, err := net.SplitHostPort(e.Options.RaftAddr); err == nil && host == "127.0.0.1" &&
+			e.KVAdvertise != e.KVAddr {
 			e.KVAdvertise = net.JoinHostPort(raft, port)
 		}
 	} else if err := validAddr(e.KVAdvertise); err != nil {

@@ -27,24 +27,33 @@ func TestEnvironment(t *testing.T) {
 			return "", false
 		}
 	}
-	e, err := ReadEnv(env("NODE_ID=node-2", "NODE_NAME=two", "HTTP_ADDR=:8081", "RAFT_ADDR=127.0.0.1:9002", "GOSSIP_ADDR=127.0.0.1:10002",
+	e, err := ReadEnv(env("NODE_ID=node-2", "NODE_NAME=two", "HTTP_ADDR=:8081",
+		"RAFT_ADDR=127.0.0.1:9002", "GOSSIP_ADDR=127.0.0.1:10002",
 		"JOIN_ADDR=127.0.0.1:8080", "BOOTSTRAP=false", "DATA_DIR=/tmp/x", "KV_ADDR=:8181", "PARTITION_COUNT=64",
 		"REPLICATION_FACTOR=2", "HASH=fnv1a", "ZONE=z", "WEIGHT=3", "ON_QUORUM_LOSS=serve", "LOG_LEVEL=warn",
 		"TLS_CA=ca.pem", "TLS_CERT=n.pem", "TLS_KEY=n-key.pem", "TLS_HTTP=mutual",
 		"INSECURE=true", "GOSSIP_KEYS=MDEyMzQ1Njc4OWFiY2RlZg==, ZmVkY2JhOTg3NjU0MzIxMA==",
 		"AUTH_TOKEN=0123456789abcdef", "AUTH_READS=true", "PROFILING=true"))
 	o := e.Options
-	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" || o.RaftAddr != "127.0.0.1:9002" ||
+	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" ||
+		o.RaftAddr != "127.0.0.1:9002" ||
 		o.GossipAddr != "127.0.0.1:10002" || o.JoinAddr != "127.0.0.1:8080" || o.Bootstrap || o.DataDir != "/tmp/x" ||
-		o.Config.PartitionCount != 64 || o.Config.ReplicationFactor != 2 || o.Hash != "fnv1a" || o.Zone != "z" || o.Weight != 3 || o.OnQuorumLoss != clusterkit.Serve ||
-		o.TLS == nil || *o.TLS != (clusterkit.TLS{CA: "ca.pem", Cert: "n.pem", Key: "n-key.pem", HTTP: clusterkit.HTTPSMutual}) ||
+		o.Config.PartitionCount != 64 || o.Config.ReplicationFactor != 2 || o.Hash != "fnv1a" || o.Zone != "z" ||
+		o.Weight != 3 || o.OnQuorumLoss != clusterkit.Serve ||
+		o.TLS == nil ||
+		*o.TLS != (clusterkit.TLS{CA: "ca.pem", Cert: "n.pem", Key: "n-key.pem", HTTP: clusterkit.HTTPSMutual}) ||
 		!o.Insecure || len(o.GossipKeys) != 2 || string(o.GossipKeys[1]) != "fedcba9876543210" ||
-		o.AuthToken != "0123456789abcdef" || !o.AuthReads || !o.Profiling || e.KVAddr != ":8181" || e.Level != slog.LevelWarn {
+		o.AuthToken != "0123456789abcdef" || !o.AuthReads || !o.Profiling || e.KVAddr != ":8181" ||
+		e.Level != slog.LevelWarn {
 		t.Errorf("got %+v, %v", e, err)
 	}
-	_, err = ReadEnv(env("BOOTSTRAP=maybe", "WEIGHT=-1", "PARTITION_COUNT=many", "KV_ADDR=8181", "LOG_LEVEL=loud", "KV_ADVERTISE=nowhere",
+	_, err = ReadEnv(env("BOOTSTRAP=maybe", "WEIGHT=-1", "PARTITION_COUNT=many", "KV_ADDR=8181", "LOG_LEVEL=loud",
+		"KV_ADVERTISE=nowhere",
 		"INSECURE=perhaps", "GOSSIP_KEYS=s3cret!", "AUTH_READS=perhaps", "PROFILING=perhaps", "WITHDRAW=soon"))
-	for _, name := range []string{"NODE_ID", "HTTP_ADDR", "BOOTSTRAP", "WEIGHT", "PARTITION_COUNT", "KV_ADDR", "KV_ADVERTISE", "LOG_LEVEL", "INSECURE", "GOSSIP_KEYS", "AUTH_READS", "PROFILING", "WITHDRAW"} {
+	for _, name := range []string{
+		"NODE_ID", "HTTP_ADDR", "BOOTSTRAP", "WEIGHT", "PARTITION_COUNT", "KV_ADDR", "KV_ADVERTISE", "LOG_LEVEL",
+		"INSECURE", "GOSSIP_KEYS", "AUTH_READS", "PROFILING", "WITHDRAW",
+	} {
 		if err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("the error does not name %s: %v", name, err)
 		}
@@ -56,18 +65,24 @@ func TestEnvironment(t *testing.T) {
 	if got := e.Options.InitialMembers; err != nil || len(got) != 2 || got[1] != "m=10.0.0.2:1" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080")); err != nil || e.KVAddr != "127.0.0.1:10080" || e.KVAdvertise != e.KVAddr || e.Options.HTTPAddr != "127.0.0.1:8080" {
-		t.Errorf("without certificates HTTP_ADDR is %s, KV_ADDR %s, KV_ADVERTISE %s: %v", e.Options.HTTPAddr, e.KVAddr, e.KVAdvertise, err)
+	if e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080")); err != nil || e.KVAddr != "127.0.0.1:10080" ||
+		e.KVAdvertise != e.KVAddr || e.Options.HTTPAddr != "127.0.0.1:8080" {
+		t.Errorf("without certificates HTTP_ADDR is %s, KV_ADDR %s, KV_ADVERTISE %s: %v",
+			e.Options.HTTPAddr, e.KVAddr, e.KVAdvertise, err)
 	}
-	for addr, refused := range map[string]bool{"0.0.0.0:8180": true, "10.0.0.5:8180": true, "db-1:8180": true, "localhost:8180": false, "[::1]:8180": false} {
-		if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080", "KV_ADDR="+addr)); (err != nil) != refused || refused && !strings.Contains(err.Error(), "TLS_CERT") {
+	for addr, refused := range map[string]bool{
+		"0.0.0.0:8180": true, "10.0.0.5:8180": true, "db-1:8180": true, "localhost:8180": false, "[::1]:8180": false,
+	} {
+		if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080", "KV_ADDR="+addr)); (err != nil) != refused ||
+			refused && !strings.Contains(err.Error(), "TLS_CERT") {
 			t.Errorf("KV_ADDR %s without certificates: %v", addr, err)
 		}
 		if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080", "KV_ADDR="+addr, "INSECURE=true")); err != nil {
 			t.Errorf("KV_ADDR %s on a trusted network: %v", addr, err)
 		}
 	}
-	if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:65000")); err == nil || !strings.Contains(err.Error(), "KV_ADDR") {
+	if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:65000")); err == nil ||
+		!strings.Contains(err.Error(), "KV_ADDR") {
 		t.Errorf("no port 67000: %v", err)
 	}
 	if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:1", "KV_ADDR=:0")); err == nil {
@@ -78,8 +93,11 @@ func TestEnvironment(t *testing.T) {
 // TestSecretsComeFromFiles, trimmed, and never from two places.
 func TestSecretsComeFromFiles(t *testing.T) {
 	t.Parallel()
-	token, keys, empty := filepath.Join(t.TempDir(), "token"), filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "empty")
-	for path, text := range map[string]string{token: "0123456789abcdef\n", keys: "MDEyMzQ1Njc4OWFiY2RlZg==\n", empty: "\n"} {
+	token, keys, empty := filepath.Join(t.TempDir(), "token"), filepath.Join(t.TempDir(),
+		"keys"), filepath.Join(t.TempDir(), "empty")
+	for path, text := range map[string]string{
+		token: "0123456789abcdef\n", keys: "MDEyMzQ1Njc4OWFiY2RlZg==\n", empty: "\n",
+	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -89,11 +107,13 @@ func TestSecretsComeFromFiles(t *testing.T) {
 		return ReadEnv(func(name string) (string, bool) { v, ok := more[name]; return v, ok })
 	}
 	e, err := read(map[string]string{"AUTH_TOKEN_FILE": token, "GOSSIP_KEYS_FILE": keys})
-	if err != nil || e.Options.AuthToken != "0123456789abcdef" || len(e.Options.GossipKeys) != 1 || string(e.Options.GossipKeys[0]) != "0123456789abcdef" {
+	if err != nil || e.Options.AuthToken != "0123456789abcdef" || len(e.Options.GossipKeys) != 1 ||
+		string(e.Options.GossipKeys[0]) != "0123456789abcdef" {
 		t.Errorf("got %q, %q, %v", e.Options.AuthToken, e.Options.GossipKeys, err)
 	}
 	for want, env := range map[string]map[string]string{
-		"both set": {"AUTH_TOKEN": "0123456789abcdef", "AUTH_TOKEN_FILE": token}, "is empty": {"AUTH_TOKEN_FILE": empty}, "no such file": {"GOSSIP_KEYS_FILE": empty + "x"},
+		"both set": {"AUTH_TOKEN": "0123456789abcdef", "AUTH_TOKEN_FILE": token},
+		"is empty": {"AUTH_TOKEN_FILE": empty}, "no such file": {"GOSSIP_KEYS_FILE": empty + "x"},
 	} {
 		if _, err := read(env); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -141,7 +161,10 @@ func TestHealthcheck(t *testing.T) {
 func TestHealthcheckOverTLS(t *testing.T) {
 	files := certstest.New(t, "node-1")
 	ca, cert, key := files.Of("node-1")
-	node, err := certs.Open(certs.Config{CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1", Logger: slog.New(slog.DiscardHandler)})
+	node, err := certs.Open(certs.Config{
+		CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1",
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,8 @@ func Main(name string, open OpenFunc, prepare ...PrepareFunc) int {
 	case len(os.Args) == 2 && (os.Args[1] == "-healthcheck" || os.Args[1] == "--healthcheck"):
 		run = Healthcheck
 	case len(os.Args) > 1:
-		fmt.Fprintf(os.Stderr, "%s: unknown argument %q: a node is configured by environment variables, see README.md; -healthcheck asks a running one\n", name, os.Args[1])
+		fmt.Fprintf(os.Stderr, "%s: unknown argument %q: a node is configured by environment variables, "+
+			"see README.md; -healthcheck asks a running one\n", name, os.Args[1])
 		return 2
 	}
 	if err := run(ctx); err != nil {
@@ -114,7 +115,8 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	guarded := strangers.New("KV_ADDR", maxConns, logger).Listener(listener)
 	if t := env.Options.TLS; t != nil {
 		files, err := certs.Open(certs.Config{
-			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: cmp.Or(t.Domain, certs.DefaultDomain), NodeID: env.Options.NodeID, Logger: logger,
+			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: cmp.Or(t.Domain, certs.DefaultDomain),
+			NodeID: env.Options.NodeID, Logger: logger,
 		})
 		if err != nil {
 			return errors.Join(fmt.Errorf("KV_ADDR %s: %w", env.KVAddr, err), listener.Close())
@@ -129,7 +131,8 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	if f, ok := app.(FastApp); ok {
 		fast = f.Fast()
 	}
-	server := front.New(app.Handler(), fast, kvapi.FastLimits, logger, append(env.Options.HTTPNames, env.KVAdvertise, env.KVAddr)...)
+	server := front.New(app.Handler(), fast, kvapi.FastLimits, logger,
+		append(env.Options.HTTPNames, env.KVAdvertise, env.KVAddr)...)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(guarded) }()
 
@@ -226,7 +229,8 @@ func Healthcheck(ctx context.Context) error {
 			return fmt.Errorf("TLS_HTTP %s: %w", t.HTTP, err)
 		}
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+Advertise(addr)+"/health", nil) //#nosec G704 -- whoever runs the node says where it is
+	//#nosec G704 -- whoever runs the node says where it is
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+Advertise(addr)+"/health", nil)
 	if err != nil {
 		return fmt.Errorf("HTTP_ADDR %q: %w", addr, err)
 	}

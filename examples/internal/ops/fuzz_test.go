@@ -40,7 +40,8 @@ func FuzzOps(f *testing.F) {
 				again = AppendSet(again, string(o.Key), string(o.Value))
 			}
 		}
-		if m, err := Count(again); read != n || m != n || err != nil || len(again) > len(b) || len(again) == len(b) && !bytes.Equal(again, b) {
+		if m, err := Count(again); read != n || m != n || err != nil || len(again) > len(b) ||
+			len(again) == len(b) && !bytes.Equal(again, b) {
 			t.Errorf("%d operations were %d, and came back as %d, %v", n, read, m, err)
 		}
 	})

@@ -84,7 +84,10 @@ func (c *Coordinator) Read(ctx context.Context, partition int, key string) (valu
 // that it asks: one question instead of two, and no promise. It may be older
 // than what a completed write left, and older than what was read before.
 func (c *Coordinator) ReadOne(ctx context.Context, partition int, key string) (value []byte, found bool, err error) {
-	weak := Coordinator{configs: c.configs, transport: c.transport, writer: c.writer, shortcuts: shortcuts{readAny: true, noWriteBack: true}}
+	weak := Coordinator{
+		configs: c.configs, transport: c.transport, writer: c.writer,
+		shortcuts: shortcuts{readAny: true, noWriteBack: true},
+	}
 	weak.turn.Store(c.turn.Add(1))
 	return weak.Read(ctx, partition, key)
 }
@@ -124,7 +127,9 @@ func (c *Coordinator) Write(ctx context.Context, partition int, key string, valu
 
 // query returns the newest record that a quorum has, and whether all of the
 // quorum have it.
-func (c *Coordinator) query(ctx context.Context, partition int, key string) (newest store.Record, agreed bool, err error) {
+func (c *Coordinator) query(
+	ctx context.Context, partition int, key string,
+) (newest store.Record, agreed bool, err error) {
 	kind := kindGet
 	if kvapi.IsBrief(ctx) {
 		kind = kindBrief
@@ -138,7 +143,8 @@ func (c *Coordinator) query(ctx context.Context, partition int, key string) (new
 		for i, a := range answers {
 			var record store.Record
 			if a.Kind == answerOK {
-				if record, _, err = store.DecodeRecord(a.Body); err != nil || record.Key != key || record.Partition != partition {
+				if record, _, err = store.DecodeRecord(a.Body); err != nil || record.Key != key ||
+					record.Partition != partition {
 					return errMalformed
 				}
 			}

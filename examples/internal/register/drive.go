@@ -101,7 +101,8 @@ func (n *Node) step(partition int, c Config, version uint64, want []Member) {
 	defer cancel()
 	err := n.cluster.CompareAndSetCustomData(ctx, configKey(partition), version, next.Encode())
 	if err != nil && !errors.Is(err, clusterkit.ErrConflict) && n.ctx.Err() == nil {
-		n.logger.Warn("the members of a partition were not changed", "partition", partition, "config", next.Number, "error", err)
+		n.logger.Warn("the members of a partition were not changed",
+			"partition", partition, "config", next.Number, "error", err)
 	}
 }
 

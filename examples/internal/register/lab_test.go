@@ -28,7 +28,10 @@ type memCells struct {
 }
 
 func newCells(w *world) *memCells {
-	return &memCells{w: w, visible: make(map[string]store.Record), durable: make(map[string]store.Record), noTombstone: w.without == "tombstones"}
+	return &memCells{
+		w: w, visible: make(map[string]store.Record), durable: make(map[string]store.Record),
+		noTombstone: w.without == "tombstones",
+	}
 }
 
 func (c *memCells) Get(_ int, key string) (store.Record, bool, error) {
@@ -282,7 +285,8 @@ var errLost = errors.New("lab: lost")
 func (l lane) hop(from, to string) (time.Duration, bool) {
 	l.w.mu.Lock()
 	defer l.w.mu.Unlock()
-	return time.Duration(l.w.rng.Int64N(int64(20 * time.Millisecond))), !l.w.cut[[2]string{from, to}] && l.w.rng.Float64() >= l.w.loss
+	return time.Duration(l.w.rng.Int64N(int64(20 * time.Millisecond))), !l.w.cut[[2]string{from, to}] &&
+		l.w.rng.Float64() >= l.w.loss
 }
 
 // Ask implements Transport.

@@ -10,7 +10,9 @@ import (
 )
 
 func FuzzRequest(f *testing.F) {
-	record := store.Record{Partition: 3, Key: "k", Value: []byte("v"), Version: store.Version{Epoch: 2, Sequence: 5, Writer: 7}}
+	record := store.Record{
+		Partition: 3, Key: "k", Value: []byte("v"), Version: store.Version{Epoch: 2, Sequence: 5, Writer: 7},
+	}
 	f.Add(kindGet, encodeGet(3, 9, "key"))
 	f.Add(kindPut, encodePut(9, &record))
 	f.Add(kindFetch, encodeFetch(1, 2, []string{"a", "", "ccc"}))
@@ -35,7 +37,8 @@ func FuzzRequest(f *testing.F) {
 		}
 		other, err := decodeRequest(kind, again)
 		if err != nil || other.partition != q.partition || other.number != q.number || other.key != q.key ||
-			!slices.Equal(other.keys, q.keys) || other.record.Version != q.record.Version || !bytes.Equal(other.record.Value, q.record.Value) {
+			!slices.Equal(other.keys, q.keys) || other.record.Version != q.record.Version ||
+			!bytes.Equal(other.record.Value, q.record.Value) {
 			t.Errorf("%+v became %+v, %v", q, other, err)
 		}
 	})
@@ -43,11 +46,15 @@ func FuzzRequest(f *testing.F) {
 
 // FuzzAnswers: the records and the Config that another member answers with.
 func FuzzAnswers(f *testing.F) {
-	record := store.Record{Partition: 3, Key: "k", Value: []byte("v"), Version: store.Version{Epoch: 2, Sequence: 5, Writer: 7}}
+	record := store.Record{
+		Partition: 3, Key: "k", Value: []byte("v"), Version: store.Version{Epoch: 2, Sequence: 5, Writer: 7},
+	}
 	c := Config{Number: 3, Old: []Member{{"a", "1"}, {"b", "2"}}, New: []Member{{"b", "2"}}}
 	f.Add(encodeRecords([]store.Record{record, record}))
 	f.Add(c.Encode())
-	for _, s := range []string{`{"number":1,"old":[{"node":"a","store":"1"}]}`, `{"number":-1}`, `{"number":1,"old":[{}]}`, `null`} {
+	for _, s := range []string{
+		`{"number":1,"old":[{"node":"a","store":"1"}]}`, `{"number":-1}`, `{"number":1,"old":[{}]}`, `null`,
+	} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -69,7 +76,8 @@ func FuzzAnswers(f *testing.F) {
 			return
 		}
 		again, err := DecodeConfig(c.Encode())
-		if err != nil || again.Number != c.Number || !slices.Equal(again.Old, c.Old) || !slices.Equal(again.New, c.New) {
+		if err != nil || again.Number != c.Number || !slices.Equal(again.Old, c.Old) ||
+			!slices.Equal(again.New, c.New) {
 			t.Errorf("%+v came back as %+v, %v", c, again, err)
 		}
 	})
@@ -123,7 +131,8 @@ func TestNextIsSafe(t *testing.T) {
 					if !ok {
 						continue
 					}
-					if next.Number != 6 || !next.Joint() && !slices.Equal(next.Old, want) || next.Joint() && !slices.Equal(next.New, want) {
+					if next.Number != 6 || !next.Joint() && !slices.Equal(next.Old, want) ||
+						next.Joint() && !slices.Equal(next.New, want) {
 						t.Fatalf("%+v, wanted %+v: %+v", c, want, next)
 					}
 					keeps := slices.Equal(next.Old, old)

@@ -121,7 +121,9 @@ func (d direct) Ask(to Member, kind byte, body []byte, answers chan<- Answer) {
 		d.n.peers.Ask(to, kind, body, answers)
 		return
 	}
-	d.n.replica.Handle(kind, body, func(kind byte, body []byte) { answers <- Answer{From: to, Kind: kind, Body: body} })
+	d.n.replica.Handle(kind, body, func(kind byte, body []byte) {
+		answers <- Answer{From: to, Kind: kind, Body: body}
+	})
 }
 
 // nodeConfigs is what a node knows of the Configs: its own topology.
@@ -159,7 +161,8 @@ func (n *Node) follow() {
 	for n.cluster.WaitVersion(n.ctx, n.adopted.Load()+1) == nil {
 		t := n.cluster.Snapshot()
 		if err := n.adopt(t, seen); err != nil {
-			n.logger.Error("the members of the partitions were not followed: this node answers nothing newer", "error", err)
+			n.logger.Error("the members of the partitions were not followed: this node answers nothing newer",
+				"error", err)
 			if !wakeup.Sleep(n.ctx, syncAgain) {
 				return
 			}

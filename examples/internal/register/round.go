@@ -13,7 +13,9 @@ import (
 
 // round asks members and returns the answers of a quorum, all under the same
 // Config. A read asks just a quorum at first, a write all.
-func (c *Coordinator) round(ctx context.Context, config *Config, partition int, kind byte, body []byte) ([]Answer, error) {
+func (c *Coordinator) round(
+	ctx context.Context, config *Config, partition int, kind byte, body []byte,
+) ([]Answer, error) {
 	members := config.Members()
 	first := len(members)
 	if kind != kindPut {

@@ -59,7 +59,10 @@ func TestAClientLeavesRoomForTheNextWrite(t *testing.T) {
 		kind  byte
 	}{{math.MaxUint64, answerFailed}, {uint64(time.Now().UnixMicro()), answerOK}} {
 		answers := make(chan Answer, 1)
-		his := store.Record{Key: "k", Value: []byte("his"), Version: store.Version{Epoch: tc.epoch, Sequence: math.MaxUint64, Writer: math.MaxUint64}}
+		his := store.Record{
+			Key: "k", Value: []byte("his"),
+			Version: store.Version{Epoch: tc.epoch, Sequence: math.MaxUint64, Writer: math.MaxUint64},
+		}
 		a.Ask(r.self, kindPut, encodePut(1, &his), answers)
 		if got := <-answers; got.Kind != tc.kind {
 			t.Errorf("version %v is answered with %d %s, want %d", his.Version, got.Kind, got.Body, tc.kind)
@@ -77,7 +80,9 @@ func TestAClientLeavesRoomForTheNextWrite(t *testing.T) {
 func TestClientsCopyNothing(t *testing.T) {
 	t.Parallel()
 	r := single(t)
-	for kind, may := range map[byte]bool{kindGet: true, kindPut: true, kindConfig: true, kindDigest: false, kindFetch: false, kindSynced: false} {
+	for kind, may := range map[byte]bool{
+		kindGet: true, kindPut: true, kindConfig: true, kindDigest: false, kindFetch: false, kindSynced: false,
+	} {
 		body := head(0, 1, 0)
 		if kind == kindPut {
 			body = encodePut(1, &store.Record{Key: "k", Version: store.Version{Epoch: 1}})
@@ -106,7 +111,8 @@ func TestBriefReads(t *testing.T) {
 			t.Errorf("%d bytes are read as %d, %v", size, len(v), err)
 		}
 		v, _, err := c.Read(kvapi.Brief(t.Context()), 0, "k")
-		if long, ok := errors.AsType[kvapi.TooLong](err); ok != (size > strangers.Large) || ok && int(long) != size || !ok && len(v) != size {
+		if long, ok := errors.AsType[kvapi.TooLong](err); ok != (size > strangers.Large) || ok && int(long) != size ||
+			!ok && len(v) != size {
 			t.Errorf("%d bytes are briefly read as %d, %v", size, len(v), err)
 		}
 	}

@@ -122,7 +122,9 @@ func (r *Replica) copyFrom(ctx context.Context, t Transport, from Member, partit
 }
 
 // fetchFrom takes over the records of some keys.
-func (r *Replica) fetchFrom(ctx context.Context, t Transport, from Member, partition int, number uint64, keys []string) error {
+func (r *Replica) fetchFrom(
+	ctx context.Context, t Transport, from Member, partition int, number uint64, keys []string,
+) error {
 	for len(keys) > 0 {
 		records, err := r.askPage(ctx, t, from, kindFetch, encodeFetch(partition, number, keys), partition)
 		if err != nil || len(records) == 0 {
@@ -147,7 +149,9 @@ func (r *Replica) fetchFrom(ctx context.Context, t Transport, from Member, parti
 	return nil
 }
 
-func (r *Replica) askPage(ctx context.Context, t Transport, from Member, kind byte, body []byte, partition int) ([]store.Record, error) {
+func (r *Replica) askPage(
+	ctx context.Context, t Transport, from Member, kind byte, body []byte, partition int,
+) ([]store.Record, error) {
 	a, err := askOne(ctx, t, from, kind, body)
 	switch {
 	case err != nil:

@@ -35,7 +35,8 @@ func Database(dir string, logger *slog.Logger) (*pebble.DB, error) {
 		return db, nil
 	}
 	if err == nil {
-		err = errors.Join(fmt.Errorf("store: %s has the data of an earlier version, or of another example, in a form that this program does not read: "+
+		err = errors.Join(fmt.Errorf("store: %s has the data of an earlier version, or of another example, "+
+			"in a form that this program does not read: "+
 			"start it with a new DATA_DIR, and copy the keys from nodes that run the old program", dir), done.Close())
 	}
 	return nil, errors.Join(err, db.Close())
@@ -46,7 +47,8 @@ func settings(logger *slog.Logger) *pebble.Options {
 		// Pebble's default also looks after slow disks, with timers that wake an idle
 		// node, and tells a listener that is not there.
 		FS:        vfs.Default,
-		CacheSize: cacheBytes, MemTableSize: memTableBytes, MemTableStopWritesThreshold: memTables, MaxOpenFiles: openFiles,
+		CacheSize: cacheBytes, MemTableSize: memTableBytes, MemTableStopWritesThreshold: memTables,
+		MaxOpenFiles:       openFiles,
 		FormatMajorVersion: pebble.FormatNewest, Logger: quiet{logger},
 		CompactionConcurrencyRange: func() (lower, upper int) { return 1, 1 },
 	}

@@ -29,11 +29,13 @@ func FuzzDecodeRecord(f *testing.F) {
 			}
 			return
 		}
-		if r.Partition < 0 || r.Partition > maxPartition || r.Deleted && len(r.Value) > 0 || !bytes.HasSuffix(b, rest) {
+		if r.Partition < 0 || r.Partition > maxPartition || r.Deleted && len(r.Value) > 0 ||
+			!bytes.HasSuffix(b, rest) {
 			t.Errorf("accepted %+v, of which %d bytes are left", r, len(rest))
 		}
 		again, rest2, err := DecodeRecord(append(AppendRecord(nil, &r), rest...))
-		if err != nil || !bytes.Equal(rest, rest2) || again.Partition != r.Partition || again.Key != r.Key || again.Version != r.Version || again.Deleted != r.Deleted || !bytes.Equal(again.Value, r.Value) {
+		if err != nil || !bytes.Equal(rest, rest2) || again.Partition != r.Partition || again.Key != r.Key ||
+			again.Version != r.Version || again.Deleted != r.Deleted || !bytes.Equal(again.Value, r.Value) {
 			t.Errorf("%+v came back as %+v, %v", r, again, err)
 		}
 	})

@@ -95,6 +95,7 @@ func (q quiet) Errorf(format string, args ...any) {
 
 // Fatalf must not return, see pebble.Logger. A stack would tell an operator nothing.
 func (q quiet) Fatalf(format string, args ...any) {
-	q.logger.Error("store: the disk failed, this process ends: check the disk, then start it again", "error", fmt.Sprintf(format, args...))
+	q.logger.Error("store: the disk failed, this process ends: check the disk, then start it again",
+		"error", fmt.Sprintf(format, args...))
 	os.Exit(1)
 }

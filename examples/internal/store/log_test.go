@@ -53,7 +53,8 @@ func TestALostDiskEndsTheProcess(t *testing.T) {
 			var told bytes.Buffer
 			cmd.Stdout, cmd.Stderr = &told, &told
 			err := cmd.Run()
-			if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(told.String(), "the disk failed, this process ends") || strings.Contains(told.String(), "goroutine") {
+			if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(told.String(),
+				"the disk failed, this process ends") || strings.Contains(told.String(), "goroutine") {
 				t.Errorf("it ended by %v and told:\n%s", err, told.String())
 			}
 		})

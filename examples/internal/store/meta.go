@@ -14,7 +14,8 @@ var idKey = []byte{metaSpace, 'i'}
 
 // noteKey is where a partition's note is kept.
 func noteKey(partition int) []byte {
-	return binary.BigEndian.AppendUint32([]byte{metaSpace, 'n'}, uint32(partition)) //#nosec G115 -- a partition is below topology.MaxPartitions
+	//#nosec G115 -- a partition is below topology.MaxPartitions
+	return binary.BigEndian.AppendUint32([]byte{metaSpace, 'n'}, uint32(partition))
 }
 
 // ID returns the name that the store was given when it was created: another
@@ -111,7 +112,9 @@ func (s *Store) Page(partition int, after string, limit int) (page []Record, err
 		if err != nil {
 			return nil, err
 		}
-		page = append(page, Record{Partition: partition, Key: string(it.Key()[keyPrefix:]), Version: v, Deleted: deleted})
+		page = append(page, Record{
+			Partition: partition, Key: string(it.Key()[keyPrefix:]), Version: v, Deleted: deleted,
+		})
 	}
 	return page, it.Error()
 }

@@ -42,7 +42,10 @@ func TestIDAndNotesAreKept(t *testing.T) {
 func TestPage(t *testing.T) {
 	s := fresh(t)
 	for i := range 10 {
-		apply(t, s, store.Record{Partition: 1, Key: fmt.Sprintf("k%d", i), Value: []byte("v"), Version: store.Version{Epoch: 1, Sequence: uint64(i)}})
+		apply(t, s, store.Record{
+			Partition: 1, Key: fmt.Sprintf("k%d", i), Value: []byte("v"),
+			Version: store.Version{Epoch: 1, Sequence: uint64(i)},
+		})
 	}
 	apply(t, s, store.Record{Partition: 2, Key: "other", Version: store.Version{Epoch: 1}})
 	seen := 0
@@ -83,7 +86,8 @@ func TestRememberedIsStored(t *testing.T) {
 		write store.Record
 		want  string
 	}{
-		{record(2, "two"), "two"}, {record(1, "one"), "two"}, {record(3, string(make([]byte, 4096))), string(make([]byte, 4096))},
+		{record(2, "two"), "two"}, {record(1, "one"), "two"},
+		{record(3, string(make([]byte, 4096))), string(make([]byte, 4096))},
 		{record(4, "four"), "four"},
 	} {
 		apply(t, s, c.write)

@@ -110,7 +110,8 @@ const (
 )
 
 func prefix(partition int) []byte {
-	return binary.BigEndian.AppendUint32([]byte{dataSpace}, uint32(partition)) //#nosec G115 -- a partition is below topology.MaxPartitions
+	//#nosec G115 -- a partition is below topology.MaxPartitions
+	return binary.BigEndian.AppendUint32([]byte{dataSpace}, uint32(partition))
 }
 
 func keyOf(partition int, key string) []byte { return append(prefix(partition), key...) }
@@ -131,7 +132,10 @@ func decodeHeader(b []byte) (v Version, deleted bool, err error) {
 	if len(b) < valueHeader || b[valueHeader-1] > 1 {
 		return v, false, errDamaged
 	}
-	v = Version{Epoch: binary.BigEndian.Uint64(b), Sequence: binary.BigEndian.Uint64(b[8:]), Writer: binary.BigEndian.Uint64(b[16:])}
+	v = Version{
+		Epoch: binary.BigEndian.Uint64(b), Sequence: binary.BigEndian.Uint64(b[8:]),
+		Writer: binary.BigEndian.Uint64(b[16:]),
+	}
 	return v, b[valueHeader-1] == 1, nil
 }
 

@@ -74,7 +74,8 @@ func (s *Store) Bind(clusterID string) error {
 	}
 	bound := string(v)
 	if bound != clusterID {
-		return fmt.Errorf("store: the data belongs to cluster %s, not to %s: give this node another directory", bound, clusterID)
+		return fmt.Errorf("store: the data belongs to cluster %s, not to %s: give this node another directory",
+			bound, clusterID)
 	}
 	return nil
 }

@@ -56,7 +56,9 @@ type answer struct {
 
 func ask(p *Pool[string], l net.Listener, kind byte, body []byte) <-chan answer {
 	answers := make(chan answer, 1)
-	p.Ask(l.Addr().String(), kind, body, func(kind byte, body []byte, err error) { answers <- answer{frame{kind: kind, body: body}, err} })
+	p.Ask(l.Addr().String(), kind, body, func(kind byte, body []byte, err error) {
+		answers <- answer{frame{kind: kind, body: body}, err}
+	})
 	return answers
 }
 

@@ -112,7 +112,9 @@ func (c *Client) GetContext(ctx context.Context, key string) (string, error) {
 	return c.get(ctx, key, c.coordinator.Read)
 }
 
-func (c *Client) get(ctx context.Context, key string, read func(context.Context, int, string) ([]byte, bool, error)) (string, error) {
+func (c *Client) get(
+	ctx context.Context, key string, read func(context.Context, int, string) ([]byte, bool, error),
+) (string, error) {
 	partition, err := c.partition(ctx, key)
 	if err != nil {
 		return "", err

@@ -33,7 +33,8 @@ func build(ctx context.Context, root string) (_ []byte, err error) {
 		return nil, err
 	}
 	// Paths of this machine must not make another program.
-	if err := command(ctx, root, "test", "-c", "-trimpath", "-ldflags=-s -w", "-modfile="+mod, "-o", wasm, "./internal/sim"); err != nil {
+	if err := command(ctx, root, "test", "-c", "-trimpath", "-ldflags=-s -w",
+		"-modfile="+mod, "-o", wasm, "./internal/sim"); err != nil {
 		return nil, err
 	}
 	return os.ReadFile(wasm) //#nosec G304 -- it was built above

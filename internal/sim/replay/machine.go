@@ -80,7 +80,8 @@ func (m *machine) run(ctx context.Context, chance [2]uint64, out io.Writer, args
 		WithStdout(out).WithStderr(out).
 		WithRandSource(random(chance)).
 		WithNanotime(read, sys.ClockResolution(tick)).
-		WithWalltime(func() (int64, int32) { t := read(); return epoch + t/1e9, int32(t % 1e9) }, sys.ClockResolution(tick)).
+		WithWalltime(func() (int64, int32) { t := read(); return epoch + t/1e9, int32(t % 1e9) },
+			sys.ClockResolution(tick)).
 		WithNanosleep(func(d int64) { now += max(d, 0) }).
 		WithFSConfig(wazero.NewFSConfig().WithDirMount(disk, "/").WithReadOnlyDirMount(m.files, "/sim"))
 	mod, err := m.runtime.InstantiateModule(ctx, m.program, config)

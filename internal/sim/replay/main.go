@@ -57,7 +57,8 @@ func (o options) histories() ([]history, error) {
 	first, err1 := strconv.ParseUint(from, 10, 64)
 	last, err2 := strconv.ParseUint(to, 10, 64)
 	if err := errors.Join(err1, err2); err != nil || first == 0 || last < first || last-first >= maxHistories {
-		return nil, fmt.Errorf("replay: seeds %q: want a number from 1, or the first and the last as in 1-40, at most %d of them", o.seeds, maxHistories)
+		return nil, fmt.Errorf("replay: seeds %q: want a number from 1, or the first and the last as in 1-40, "+
+			"at most %d of them", o.seeds, maxHistories)
 	}
 	low, high := o.order, o.order
 	if o.orders > 0 {
@@ -136,7 +137,8 @@ func (r result) String() string {
 func (m *machine) play(ctx context.Context, h history, out io.Writer) (result, error) {
 	sum, count := sha256.New(), new(lines)
 	code, err := m.run(ctx, [2]uint64{h.seed, h.order}, io.MultiWriter(sum, count, out),
-		"-test.run=^TestSimulation$", "-test.v", "-test.timeout="+patience, "-trace", "-seed="+strconv.FormatUint(h.seed, 10))
+		"-test.run=^TestSimulation$", "-test.v", "-test.timeout="+patience, "-trace",
+		"-seed="+strconv.FormatUint(h.seed, 10))
 	return result{h, code == 0, count.n, [sha256.Size]byte(sum.Sum(nil))}, err
 }
 

@@ -28,7 +28,9 @@ func TestExact(t *testing.T) {
 	if traces[0] != traces[1] {
 		t.Errorf("the same history twice: %s", firstDifference(traces[0], traces[1]))
 	}
-	for _, what := range []string{"start node-1", "applied version", "hook of node-1", "acknowledged key-", "--- PASS: TestSimulation/seed=7"} {
+	for _, what := range []string{
+		"start node-1", "applied version", "hook of node-1", "acknowledged key-", "--- PASS: TestSimulation/seed=7",
+	} {
 		if !strings.Contains(traces[0], what) {
 			t.Errorf("the trace has no line with %q", what)
 		}

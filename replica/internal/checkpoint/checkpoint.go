@@ -154,7 +154,9 @@ func (f *File) Append(es []replog.Entry) error {
 // Read opens the file of a partition, has its snapshot restored, and then calls entries
 // with what follows, which the callee may keep. Errors: ErrDamaged with that of restore,
 // and those of the disk.
-func Read(d disk.Disk, name string, restore func(at replog.Place, from io.Reader) error, entries func([]replog.Entry)) (*File, error) {
+func Read(
+	d disk.Disk, name string, restore func(at replog.Place, from io.Reader) error, entries func([]replog.Entry),
+) (*File, error) {
 	from, err := d.Open(name)
 	if err != nil {
 		return nil, err

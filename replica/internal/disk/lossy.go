@@ -139,7 +139,9 @@ func (d *Lossy) change(f func() error) error {
 func (d *Lossy) Open(name string) (f File, err error) {
 	err = d.change(func() error {
 		if d.files[name] == nil {
-			d.files[name] = &lossyFile{d, 0, make(map[int64]*[block]byte), make(map[int64]*[block]byte), make(map[int64]bool)}
+			d.files[name] = &lossyFile{
+				d, 0, make(map[int64]*[block]byte), make(map[int64]*[block]byte), make(map[int64]bool),
+			}
 		}
 		f = d.files[name]
 		return nil

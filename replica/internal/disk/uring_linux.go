@@ -68,7 +68,8 @@ func newUring() *uring {
 		return nil // a filter may end the process for asking
 	}
 	u := new(uring)
-	r, _, errno := syscall.Syscall(unix.SYS_IO_URING_SETUP, 1, uintptr(unsafe.Pointer(&u.layout)), 0) //#nosec G103 -- ABI
+	//#nosec G103 -- ABI
+	r, _, errno := syscall.Syscall(unix.SYS_IO_URING_SETUP, 1, uintptr(unsafe.Pointer(&u.layout)), 0)
 	if errno != 0 {
 		return nil
 	}

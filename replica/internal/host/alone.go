@@ -52,7 +52,8 @@ func (p *partition) lose(l Loss) {
 	if l.Known {
 		what = "changes that a primary had answered alone are lost"
 	}
-	p.h.logger.Warn(what, "partition", l.Partition, "epoch", l.Epoch, "node", l.Node, "changes", l.Changes, "known", l.Known)
+	p.h.logger.Warn(what, "partition", l.Partition, "epoch", l.Epoch, "node", l.Node, "changes", l.Changes,
+		"known", l.Known)
 	if p.h.c.OnLoss != nil {
 		p.h.c.OnLoss(l)
 	}

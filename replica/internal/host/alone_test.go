@@ -69,7 +69,8 @@ func TestAnswersAlone(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if len(losses) != 2 || losses[0].Known || losses[0].Changes != lag || !losses[1].Known || losses[1].Changes != lag || losses[1].Node != before {
+		if len(losses) != 2 || losses[0].Known || losses[0].Changes != lag || !losses[1].Known ||
+			losses[1].Changes != lag || losses[1].Node != before {
 			l.T.Errorf("losses are %+v, want one of at most %d, and the same when %s is back", losses, lag, before)
 		}
 	})

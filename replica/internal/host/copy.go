@@ -31,7 +31,8 @@ func (h *Host) acceptCopies() {
 			_ = layers.GiveUp(conn)
 			defer context.AfterFunc(h.ctx, func() { _ = conn.Close() })()
 			if err := h.receiveCopy(conn); err != nil && h.ctx.Err() == nil {
-				h.logger.Warn("a copy has failed and begins anew", "from", conn.(clusterkit.Stream).NodeID(), "error", err)
+				h.logger.Warn("a copy has failed and begins anew",
+					"from", conn.(clusterkit.Stream).NodeID(), "error", err)
 			}
 		})
 	}

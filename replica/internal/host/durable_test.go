@@ -34,7 +34,8 @@ func TestPowerCuts(t *testing.T) {
 			}
 		}
 		if answered < 2000 || files == 0 {
-			l.T.Errorf("%d calls were answered, and there are %d checkpoints: too few to say anything", answered, files)
+			l.T.Errorf("%d calls were answered, and there are %d checkpoints: too few to say anything",
+				answered, files)
 		}
 	})
 }
@@ -150,7 +151,8 @@ func TestDamagedFile(t *testing.T) {
 				}
 				other++
 				n := l.Running()[1]
-				if _, err := l.add(n, 0, false); !errors.Is(err, ErrDamaged) || !errors.Is(err, checkpoint.ErrDamaged) {
+				if _, err := l.add(n, 0, false); !errors.Is(err, ErrDamaged) ||
+					!errors.Is(err, checkpoint.ErrDamaged) {
 					l.T.Errorf("a change of the damaged partition: %v, want ErrDamaged", err)
 				}
 				if err := n.App.Read(n.Kit.Snapshot().Partitions[0], func(State) {}); !errors.Is(err, ErrDamaged) {

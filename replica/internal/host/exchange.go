@@ -113,7 +113,8 @@ func (p *partition) accept(node string, m replog.Append) {
 	s, refused, err := p.log.Accept(m)
 	switch {
 	case err != nil:
-		p.h.logger.Error("this node's copy of a partition differs from its primary's, and takes no changes", "partition", p.index, "error", err)
+		p.h.logger.Error("this node's copy of a partition differs from its primary's, and takes no changes",
+			"partition", p.index, "error", err)
 		return
 	case refused:
 		p.owe(node, &s)

@@ -66,7 +66,9 @@ func (h *Host) openNotes(d disk.Disk) error {
 	u := binary.LittleEndian.Uint64
 	for i := 0; len(b) > 0; i, b = i+1, b[noteBytes:] {
 		if first := u(b); first > 0 {
-			h.ended[i] = note{first: first, last: replog.Place{Epoch: u(b[8:]), Index: u(b[16:])}, again: u(b[24:]) == 1}
+			h.ended[i] = note{
+				first: first, last: replog.Place{Epoch: u(b[8:]), Index: u(b[16:])}, again: u(b[24:]) == 1,
+			}
 		}
 	}
 	return nil
@@ -102,8 +104,10 @@ func (p *partition) leaveOut() {
 	if p.h.store != nil { // else the copy would be lost with this process
 		again = "Stop the node and start it, with another program or more memory, and it is tried once more. Or "
 	}
-	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %sgive the change up, and all that follow it: "+
-		"clusterkit post 'data?key=%s'", ErrFatal, topology.Name(p.index), p.h.self, p.fatal.last.Index, p.fatal.last.Epoch, again, p.givenUp())
+	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %sgive the change up, "+
+		"and all that follow it: "+
+		"clusterkit post 'data?key=%s'", ErrFatal, topology.Name(p.index), p.h.self, p.fatal.last.Index,
+		p.fatal.last.Epoch, again, p.givenUp())
 	p.h.logger.Error("a partition is out of service on this node", "partition", p.index, "error", p.out)
 }
 
@@ -115,11 +119,15 @@ func (p *partition) mayLead(t *clusterkit.Topology, since uint64) bool {
 		return true
 	}
 	before := t.Node(p.leader)
-	died := before != nil && before.Reason != topology.DownSilence && (before.State == topology.NodeDown || before.StateIndex > since) // it may be back
+	// it may be back
+	died := before != nil && before.Reason != topology.DownSilence &&
+		(before.State == topology.NodeDown || before.StateIndex > since)
 	if died && !p.trusted && p.log.Doubtful() {
 		p.doubt = p.leader
-		p.out = fmt.Errorf("%w: %s on node %s: two primaries have died one after the other, it seems by the same change: start %s, which knows, "+
-			"or this node tries by itself within %v", ErrDoubt, topology.Name(p.index), p.h.self, p.doubt, p.h.doubts())
+		p.out = fmt.Errorf("%w: %s on node %s: two primaries have died one after the other, "+
+			"it seems by the same change: start %s, which knows, "+
+			"or this node tries by itself within %v",
+			ErrDoubt, topology.Name(p.index), p.h.self, p.doubt, p.h.doubts())
 		p.h.logger.Error("a partition is out of service on this node", "partition", p.index, "error", p.out)
 		of := p.doubt
 		p.h.tasks.Go(func() { p.endDoubt(of) })
@@ -166,7 +174,8 @@ func (p *partition) confessed(s replog.Standing) {
 
 // givenUp is the key of the cluster's metadata by which an operator gives a change up.
 func (p *partition) givenUp() string {
-	return fmt.Sprintf("given-up/%s/%s/%d-%d", p.h.c.Name, topology.Name(p.index), p.fatal.last.Epoch, p.fatal.last.Index)
+	return fmt.Sprintf("given-up/%s/%s/%d-%d", p.h.c.Name, topology.Name(p.index), p.fatal.last.Epoch,
+		p.fatal.last.Index)
 }
 
 // next returns the entries that are to be applied next: one alone where a process has ended, so
@@ -219,7 +228,8 @@ func (p *partition) rejoins(t *clusterkit.Topology, now *clusterkit.Partition, m
 // giveUp ends the log before the change that ends the process. Changes are answered one after
 // the other: nobody was told that those which follow are carried out, unless it was applied once.
 func (p *partition) giveUp() {
-	p.h.logger.Warn("a change is given up, as an operator wants it", "partition", p.index, "epoch", p.fatal.last.Epoch, "entry", p.fatal.last.Index)
+	p.h.logger.Warn("a change is given up, as an operator wants it",
+		"partition", p.index, "epoch", p.fatal.last.Epoch, "entry", p.fatal.last.Index)
 	log := p.log.Log()
 	kept := slices.Clip(log.Entries()[:p.fatal.first-log.Base().Index-1])
 	at := p.log.PlaceOf(p.applied)

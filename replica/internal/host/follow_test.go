@@ -16,7 +16,9 @@ import (
 // answer sooner than the successor could give one.
 func TestAHandOverIsWaitedFor(t *testing.T) {
 	t.Parallel()
-	handing := &clusterkit.Partition{Primary: "a", Move: &topology.Move{From: "a", To: "b", Stage: topology.StageRevoke}}
+	handing := &clusterkit.Partition{
+		Primary: "a", Move: &topology.Move{From: "a", To: "b", Stage: topology.StageRevoke},
+	}
 	if handing.Serving() != "" {
 		t.Fatal("a primary that hands over takes new requests")
 	}
@@ -65,11 +67,13 @@ func TestANewPrimaryTakesChangesAtOnce(t *testing.T) {
 		if to.Kit.GetMyNodeID() == old.Kit.GetMyNodeID() {
 			to = l.Running()[2]
 		}
-		if err := old.Kit.Admin().MovePartition(l.T.Context(), topology.Name(0), "", to.Kit.GetMyNodeID()); err != nil {
+		if err := old.Kit.Admin().MovePartition(l.T.Context(), topology.Name(0),
+			"", to.Kit.GetMyNodeID()); err != nil {
 			t.Fatal(err)
 		}
 		look := func(State) {}
-		for !to.Kit.IsPrimary(to.Kit.Snapshot().Partitions[0]) || to.App.Lead(to.Kit.Snapshot().Partitions[0], look) != nil {
+		for !to.Kit.IsPrimary(to.Kit.Snapshot().Partitions[0]) ||
+			to.App.Lead(to.Kit.Snapshot().Partitions[0], look) != nil {
 			time.Sleep(100 * time.Microsecond)
 		}
 		p := to.Kit.Snapshot().Partitions[0]
@@ -118,10 +122,12 @@ func TestOnlyNewsIsTold(t *testing.T) {
 		now  *clusterkit.Topology
 		want int
 	}{
-		"nothing":      {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, b}}, 0},
-		"a partition":  {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, changed}}, 1},
-		"a split":      {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, b, changed}}, 1},
-		"a node":       {&clusterkit.Topology{Nodes: []*clusterkit.Node{{ID: "a"}}, Partitions: []*clusterkit.Partition{a, b}}, 2},
+		"nothing":     {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, b}}, 0},
+		"a partition": {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, changed}}, 1},
+		"a split":     {&clusterkit.Topology{Nodes: n, Partitions: []*clusterkit.Partition{a, b, changed}}, 1},
+		"a node": {
+			&clusterkit.Topology{Nodes: []*clusterkit.Node{{ID: "a"}}, Partitions: []*clusterkit.Partition{a, b}}, 2,
+		},
 		"another node": {&clusterkit.Topology{Nodes: append(n, n[0]), Partitions: []*clusterkit.Partition{a, b}}, 2},
 	} {
 		if got := news(before, c.now); len(got) != c.want {

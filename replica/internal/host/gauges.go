@@ -14,7 +14,10 @@ func (h *Host) Gauges(send func(name, help, store string, value float64)) {
 		}
 		p.mu.Unlock()
 	}
-	send("replica_lag_changes", "Changes that an in-sync replica lacks, of the partition led here where those are most.", h.c.Name, float64(lag))
-	send("replica_lag_seconds", "Seconds for which the oldest change has waited that an in-sync replica lacks.", h.c.Name, since.Seconds())
-	send("replica_partitions_out", "Partitions whose copy on this node is not used: it is damaged, or a change ends the process.", h.c.Name, float64(out))
+	send("replica_lag_changes", "Changes that an in-sync replica lacks, of the partition led here where those "+
+		"are most.", h.c.Name, float64(lag))
+	send("replica_lag_seconds", "Seconds for which the oldest change has waited that an in-sync replica lacks.",
+		h.c.Name, since.Seconds())
+	send("replica_partitions_out", "Partitions whose copy on this node is not used: "+
+		"it is damaged, or a change ends the process.", h.c.Name, float64(out))
 }

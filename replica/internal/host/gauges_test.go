@@ -14,7 +14,8 @@ func (l hosts) gauge(node int, name string) float64 {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(l.T.Context(), "GET", "http://localhost/metrics", nil)
 	l.Running()[node].Kit.Handler().ServeHTTP(w, r)
-	found := regexp.MustCompile(`clusterkit_replica_` + name + `{store="counter"} (\S+)`).FindStringSubmatch(w.Body.String())
+	found := regexp.MustCompile(`clusterkit_replica_` + name + `{store="counter"} (\S+)`).FindStringSubmatch(
+		w.Body.String())
 	if found == nil {
 		l.T.Fatalf("no %s in %d:\n%.999s", name, w.Code, w.Body)
 	}
@@ -47,7 +48,8 @@ func TestLag(t *testing.T) {
 			n.App.Propose(n.Kit.Snapshot().Partitions[0], []byte{1}, false, func(any, error) {})
 		}
 		time.Sleep(200 * time.Millisecond)
-		if lag, since := l.gauge(leads, "lag_changes"), l.gauge(leads, "lag_seconds"); lag != 3 || since < 0.2 || since > 0.3 {
+		if lag, since := l.gauge(leads, "lag_changes"), l.gauge(leads, "lag_seconds"); lag != 3 ||
+			since < 0.2 || since > 0.3 {
 			l.T.Errorf("%v changes are lacking for %v s, want 3 for 0.2 s", lag, since)
 		}
 		l.Net.Heal()

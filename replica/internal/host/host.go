@@ -160,7 +160,10 @@ func New(c Config) *Host {
 	if c.Keep == 0 {
 		c.Keep = 64 << 20
 	}
-	h := &Host{c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1), large: newGate(), parts: make(map[int]*partition)}
+	h := &Host{
+		c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1),
+		large: newGate(), parts: make(map[int]*partition),
+	}
 	h.beside = join(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mesh = mesh.New(mesh.Config{
@@ -248,7 +251,10 @@ func (h *Host) part(i int) *partition {
 	defer h.mu.Unlock()
 	p := h.parts[i]
 	if p == nil {
-		p = &partition{h: h, index: i, copying: newGate(), files: newGate(), waiting: make(map[uint64]waiter), owes: make(map[string]*replog.Standing), changed: make(chan struct{})}
+		p = &partition{
+			h: h, index: i, copying: newGate(), files: newGate(), waiting: make(map[uint64]waiter),
+			owes: make(map[string]*replog.Standing), changed: make(chan struct{}),
+		}
 		h.parts[i] = p
 		h.count.Store(int64(len(h.parts)))
 	}
@@ -365,7 +371,8 @@ func (h *Host) leading(of *clusterkit.Partition, ready func(*replog.Replica) boo
 // leads reports whether this node leads a partition now, by a lease, under an epoch.
 func (h *Host) leads(partition int, epoch uint64) bool {
 	t := h.c.Kit.Snapshot()
-	return epoch != 0 && partition < len(t.Partitions) && t.Partitions[partition].Epoch == epoch && h.c.Kit.IsPrimary(t.Partitions[partition])
+	return epoch != 0 && partition < len(t.Partitions) && t.Partitions[partition].Epoch == epoch &&
+		h.c.Kit.IsPrimary(t.Partitions[partition])
 }
 
 const (

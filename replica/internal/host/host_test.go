@@ -195,7 +195,8 @@ func (l hosts) add(n *lab.Node[*Host], p int, frees bool) (uint64, error) {
 		err error
 	}
 	answered := make(chan answer, 1)
-	n.App.Propose(n.Kit.Snapshot().Partitions[p], append([]byte{1}, make([]byte, l.bulk)...), frees, func(sum any, err error) { answered <- answer{sum, err} })
+	n.App.Propose(n.Kit.Snapshot().Partitions[p], append([]byte{1}, make([]byte, l.bulk)...), frees,
+		func(sum any, err error) { answered <- answer{sum, err} })
 	select {
 	case a := <-answered:
 		if a.err != nil {
@@ -244,7 +245,8 @@ func TestFaults(t *testing.T) {
 		if answered < 2000 {
 			l.T.Errorf("%d calls were answered: too few to say anything", answered)
 		}
-		l.T.Logf("%d calls in %v; after kill -9 the first addition to the last partition was answered after %v", answered, l.Now(), pause)
+		l.T.Logf("%d calls in %v; after kill -9 the first addition to the last partition was answered after %v",
+			answered, l.Now(), pause)
 	})
 }
 
@@ -293,7 +295,8 @@ func TestHandOver(t *testing.T) {
 				n := l.Running()[i]
 				for p := range all {
 					move, cancel := context.WithTimeout(ctx, 5*time.Second)
-					_ = n.Kit.Admin().MovePartition(move, fmt.Sprintf("partition-%d", p), "", n.Kit.GetMyNodeID()) // it leads already, or another move is under way
+					// it leads already, or another move is under way
+					_ = n.Kit.Admin().MovePartition(move, fmt.Sprintf("partition-%d", p), "", n.Kit.GetMyNodeID())
 					cancel()
 				}
 			}

@@ -89,10 +89,16 @@ func weigh(es []replog.Entry) (n int) {
 
 // turn takes over what a version of the topology says.
 func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *clusterkit.Replica) {
-	v := replog.View{Epoch: now.Epoch, Primary: now.Primary, Revoked: now.Serving() != now.Primary, Session: session(t, me), MinCopies: p.h.c.MinCopies, Lag: p.h.c.Lag}
+	v := replog.View{
+		Epoch: now.Epoch, Primary: now.Primary, Revoked: now.Serving() != now.Primary, Session: session(t, me),
+		MinCopies: p.h.c.MinCopies, Lag: p.h.c.Lag,
+	}
 	for _, r := range now.Replicas {
-		if r.Node != p.h.self && t.Active(r.Node) && (r.State == clusterkit.ReplicaInSync || r.State == clusterkit.ReplicaLearner) {
-			v.Others = append(v.Others, replog.Member{Node: r.Node, Session: session(t, &r), InSync: r.State == clusterkit.ReplicaInSync})
+		if r.Node != p.h.self && t.Active(r.Node) &&
+			(r.State == clusterkit.ReplicaInSync || r.State == clusterkit.ReplicaLearner) {
+			v.Others = append(v.Others, replog.Member{
+				Node: r.Node, Session: session(t, &r), InSync: r.State == clusterkit.ReplicaInSync,
+			})
 		}
 	}
 	p.mu.Lock()
@@ -390,14 +396,16 @@ func (p *partition) judge() (pending bool) {
 		p.mark(m, "caught up", p.h.c.Kit.MarkCopied(p.h.ctx, token, m.Node, m.Session))
 	}
 	for _, m := range late {
-		p.mark(m, "is taken out of the in-sync set, since it holds changes up", p.h.c.Kit.MarkOutOfSync(p.h.ctx, token, m.Node))
+		p.mark(m, "is taken out of the in-sync set, since it holds changes up",
+			p.h.c.Kit.MarkOutOfSync(p.h.ctx, token, m.Node))
 	}
 	return pending
 }
 
 func (p *partition) mark(m replog.Member, what string, err error) {
 	level := p.h.logger.Debug
-	if err != nil && !errors.Is(err, clusterkit.ErrNotPrimary) && !errors.Is(err, clusterkit.ErrConflict) && p.h.ctx.Err() == nil {
+	if err != nil && !errors.Is(err, clusterkit.ErrNotPrimary) && !errors.Is(err, clusterkit.ErrConflict) &&
+		p.h.ctx.Err() == nil {
 		level = p.h.logger.Warn
 	}
 	level("a replica "+what, "partition", p.index, "node", m.Node, "error", err)

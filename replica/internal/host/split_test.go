@@ -46,7 +46,8 @@ func TestSplitInABlackout(t *testing.T) {
 				}
 				for i, sum := range now {
 					if least := before[i%len(before)]; sum < least || i >= len(before) && sum > now[i-len(before)] {
-						l.T.Errorf("partition %d of %d has %d, and the one that it comes from had %d, and has %d", i, len(now), sum, least, now[i%len(before)])
+						l.T.Errorf("partition %d of %d has %d, and the one that it comes from had %d, and has %d",
+							i, len(now), sum, least, now[i%len(before)])
 					}
 				}
 			}

@@ -50,7 +50,8 @@ func (h *Host) openStore(d disk.Disk) error {
 	s := &store{h: h, disk: d, wake: make(chan struct{}, 1)}
 	log, found, err := nodelog.OpenFile(s.disk, "log", int64(h.c.LogSize), h.held)
 	if errors.Is(err, nodelog.ErrDamaged) {
-		err = fmt.Errorf("%w: this node's copies are not to be used: delete DataDir whole, and it joins as a new node and copies from the others", err)
+		err = fmt.Errorf("%w: this node's copies are not to be used: "+
+			"delete DataDir whole, and it joins as a new node and copies from the others", err)
 	}
 	if err != nil {
 		return err
@@ -107,13 +108,14 @@ func (p *partition) recover(log replog.Log, filed bool) error {
 	var entries []replog.Entry
 	var wrong error
 	if filed {
-		p.file, err = checkpoint.Read(p.h.store.disk, topology.Name(p.index), func(at replog.Place, r io.Reader) error {
-			from = at
-			return state.Restore(r)
-		}, func(es []replog.Entry) {
-			_, err := state.Apply(es)
-			entries, wrong = append(entries, es...), errors.Join(wrong, err)
-		})
+		p.file, err = checkpoint.Read(p.h.store.disk,
+			topology.Name(p.index), func(at replog.Place, r io.Reader) error {
+				from = at
+				return state.Restore(r)
+			}, func(es []replog.Entry) {
+				_, err := state.Apply(es)
+				entries, wrong = append(entries, es...), errors.Join(wrong, err)
+			})
 		err = errors.Join(err, wrong)
 	}
 	switch {
@@ -150,7 +152,8 @@ func (p *partition) recover(log replog.Log, filed bool) error {
 // to be used. The caller holds the lock.
 func (p *partition) damage(base replog.Place, err error) {
 	p.lost = base
-	p.out = fmt.Errorf("%w: %s on node %s: %w: stop this node, and PromoteReplica makes another copy the one that counts",
+	p.out = fmt.Errorf("%w: %s on node %s: %w: "+
+		"stop this node, and PromoteReplica makes another copy the one that counts",
 		ErrDamaged, topology.Name(p.index), p.h.self, err)
 	p.h.logger.Error("this node's copy of a partition is damaged, and not used", "partition", p.index, "error", err)
 }
@@ -239,7 +242,8 @@ func (s *store) save() {
 		switch full := s.full.Load(); {
 		case err != nil && !full:
 			s.full.Store(true)
-			s.h.logger.Error("the disk is full: changes are refused, but for those that free room", "error", errors.Join(err, s.disk.Remove(reserve)))
+			s.h.logger.Error("the disk is full: changes are refused, but for those that free room",
+				"error", errors.Join(err, s.disk.Remove(reserve)))
 		case err == nil && full && s.fillReserve() == nil:
 			s.full.Store(false)
 			s.refused.Store(true)
@@ -367,7 +371,8 @@ func (s *store) forget(p *partition) {
 		p.file = nil
 	}
 	if err := errors.Join(err, s.disk.Remove(topology.Name(p.index))); err != nil {
-		s.h.logger.Warn("a partition that went elsewhere stays on disk until the next start", "partition", p.index, "error", err)
+		s.h.logger.Warn("a partition that went elsewhere stays on disk until the next start",
+			"partition", p.index, "error", err)
 	}
 	s.weight.Add(int64(-p.unfiled))
 	p.unfiled, p.unsaved = 0, nil

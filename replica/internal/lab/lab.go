@@ -50,7 +50,10 @@ func (l *Lab[A]) Now() time.Duration { return time.Since(l.began) }
 func Run[A any](t *testing.T, n int, volatile bool, open func(*clusterkit.ClusterKit) A, test func(l *Lab[A])) {
 	dir := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {
-		l := &Lab[A]{T: t, Net: simnet.New(1), Volatile: volatile, open: open, began: time.Now(), dir: dir, nodes: make(map[int]*Node[A])}
+		l := &Lab[A]{
+			T: t, Net: simnet.New(1), Volatile: volatile, open: open, began: time.Now(), dir: dir,
+			nodes: make(map[int]*Node[A]),
+		}
 		for i := range n {
 			l.Start(i + 1)
 		}
@@ -77,9 +80,11 @@ func (l *Lab[A]) Try(i int) error {
 	l.dying.Wait() // a crashed process releases its files when it has noticed
 	ip := IP(i)
 	o := clusterkit.Options{
-		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001", DataDir: filepath.Join(l.dir, ip),
+		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
+		DataDir: filepath.Join(l.dir, ip),
 		Config:  &clusterkit.Config{ClusterName: "lab", PartitionCount: 6, ReplicationFactor: 3},
-		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile, Insecure: true, Profile: clusterkit.ProfileLocal, Logger: slog.New(slog.DiscardHandler),
+		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile, Insecure: true, Profile: clusterkit.ProfileLocal,
+		Logger: slog.New(slog.DiscardHandler),
 	}
 	if i > 1 {
 		o.JoinAddr = "10.0.0.1:8080"

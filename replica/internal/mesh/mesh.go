@@ -111,7 +111,10 @@ func (m *Mesh) link(node string) *link {
 	defer m.mu.Unlock()
 	l := m.links[node]
 	if l == nil {
-		l = &link{m: m, node: node, wake: make(chan struct{}, 1), due: make(map[int]struct{}), asked: make(map[int]struct{}), calls: make(map[uint64]call)}
+		l = &link{
+			m: m, node: node, wake: make(chan struct{}, 1), due: make(map[int]struct{}), asked: make(map[int]struct{}),
+			calls: make(map[uint64]call),
+		}
 		m.links[node] = l
 		if m.ctx.Err() == nil {
 			m.tasks.Go(l.run)

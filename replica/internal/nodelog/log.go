@@ -71,7 +71,9 @@ func (l *Log) Behind() bool {
 func newBatch() *batch { return &batch{data: make([]byte, header, 64<<10)} }
 
 func newLog(held Held) *Log {
-	return &Log{held: held, wake: make(chan struct{}, 1), next: newBatch(), spare: newBatch(), first: make(map[int]uint64)}
+	return &Log{
+		held: held, wake: make(chan struct{}, 1), next: newBatch(), spare: newBatch(), first: make(map[int]uint64),
+	}
 }
 
 // Create makes an empty log of a file that holds so many bytes, and belongs to the log
@@ -82,7 +84,8 @@ func Create(f disk.File, size int64, held Held) (*Log, error) {
 		return nil, fmt.Errorf("a log of %d bytes is too small: it needs %d at least", size, MinSize)
 	}
 	l := newLog(held)
-	l.ring = ring{f: f, size: uint64(size-front) / block * block, id: rand.Uint64()} //#nosec G404 -- a name, not a secret
+	//#nosec G404 -- a name, not a secret
+	l.ring = ring{f: f, size: uint64(size-front) / block * block, id: rand.Uint64()}
 	return l, l.ring.setTail(0)
 }
 

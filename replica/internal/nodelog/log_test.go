@@ -145,7 +145,9 @@ func same(found *replog.Log, was replog.Log) bool {
 		return false
 	}
 	es, want := found.Entries(), was.Entries()
-	return slices.EqualFunc(es[len(es)-len(want):], want, func(a, b replog.Entry) bool { return a.Place == b.Place && bytes.Equal(a.Change, b.Change) })
+	return slices.EqualFunc(es[len(es)-len(want):], want, func(a, b replog.Entry) bool {
+		return a.Place == b.Place && bytes.Equal(a.Change, b.Change)
+	})
 }
 
 // TestPowerCuts: after a crash in the middle of anything a log has what was confirmed,
@@ -300,7 +302,9 @@ func TestFile(t *testing.T) {
 		}
 		var order []uint64
 		for i := life*100 + 1; i <= life*100+100; i++ {
-			l.Append(3, []replog.Entry{{Place: replog.Place{Epoch: 1, Index: i}, Change: fmt.Append(nil, i)}}, func() { order = append(order, i) })
+			l.Append(3, []replog.Entry{{Place: replog.Place{Epoch: 1, Index: i}, Change: fmt.Append(nil, i)}}, func() {
+				order = append(order, i)
+			})
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		stop()
@@ -318,7 +322,8 @@ func TestFile(t *testing.T) {
 func FuzzReplay(f *testing.F) {
 	b := newBatch()
 	b.begin(1, replog.Place{Epoch: 1, Index: 4})
-	b.entries(1, []replog.Entry{{Place: replog.Place{Epoch: 1, Index: 5}, Change: []byte("x")}, {Place: replog.Place{Epoch: 2, Index: 6}}})
+	b.entries(1, []replog.Entry{{Place: replog.Place{Epoch: 1, Index: 5}, Change: []byte("x")},
+		{Place: replog.Place{Epoch: 2, Index: 6}}})
 	b.drop(2)
 	f.Add(b.data[header:])
 	f.Fuzz(func(t *testing.T, records []byte) {
@@ -338,7 +343,9 @@ func BenchmarkAppend(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	l, _, err := OpenFile(folder, "log", 64<<20, func(_ int, again func(replog.Place, []replog.Entry)) { again(replog.Place{}, nil) })
+	l, _, err := OpenFile(folder, "log", 64<<20, func(_ int, again func(replog.Place, []replog.Entry)) {
+		again(replog.Place{}, nil)
+	})
 	if err != nil {
 		b.Fatal(err)
 	}

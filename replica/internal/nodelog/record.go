@@ -77,7 +77,8 @@ func (l *Log) replay(at uint64, records []byte, partitions map[int]*replog.Log) 
 		}
 	}
 	if r.Bad {
-		return fmt.Errorf("%w: the records at byte %d make no sense; a newer version may have written them", ErrDamaged, l.ring.offset(at))
+		return fmt.Errorf("%w: the records at byte %d make no sense; a newer version may have written them",
+			ErrDamaged, l.ring.offset(at))
 	}
 	return nil
 }

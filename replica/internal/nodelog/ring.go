@@ -132,7 +132,8 @@ func (r *ring) whole() error {
 				return err
 			}
 			if b != nil {
-				return fmt.Errorf("%w: what it has from byte %d on is unreadable, and more follows at byte %d", ErrDamaged, r.offset(r.head), r.offset(at)+int64(i))
+				return fmt.Errorf("%w: what it has from byte %d on is unreadable, and more follows at byte %d",
+					ErrDamaged, r.offset(r.head), r.offset(at)+int64(i))
 			}
 		}
 	}

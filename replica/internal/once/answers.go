@@ -121,7 +121,9 @@ func (a *Answers) Forget(horizon uint64) {
 
 // Clone returns equal answers that share nothing that changes.
 func (a *Answers) Clone() *Answers {
-	c := &Answers{horizon: a.horizon, byID: make(map[string]*answer, len(a.oldest)), oldest: make(byAge, len(a.oldest))}
+	c := &Answers{
+		horizon: a.horizon, byID: make(map[string]*answer, len(a.oldest)), oldest: make(byAge, len(a.oldest)),
+	}
 	all := make([]answer, len(a.oldest))
 	for i, k := range a.oldest {
 		all[i] = *k

@@ -50,7 +50,9 @@ func (m *Append) AppendTo(b []byte) []byte {
 
 // ReadAppend returns what AppendTo has written.
 func ReadAppend(r *fields.Reader) Append {
-	m := Append{Epoch: r.Uvarint(), Session: r.Uvarint(), Prev: readPlace(r), Commit: r.Uvarint(), Ask: r.Uvarint() == 1}
+	m := Append{
+		Epoch: r.Uvarint(), Session: r.Uvarint(), Prev: readPlace(r), Commit: r.Uvarint(), Ask: r.Uvarint() == 1,
+	}
 	m.Entries = ReadEntries(r)
 	next := m.Prev.Index + 1
 	if len(m.Entries) > 0 && m.Entries[0].Index != next {
@@ -62,7 +64,9 @@ func ReadAppend(r *fields.Reader) Append {
 // AppendTo appends the answer to b.
 func (s *Standing) AppendTo(b []byte) []byte {
 	ended := s.Fatal != Place{}
-	for _, f := range []uint64{s.Epoch, s.Session, s.Stored.Epoch, s.Stored.Index, number(s.Refused) | number(s.Renew)<<1 | number(ended)<<2} {
+	for _, f := range []uint64{
+		s.Epoch, s.Session, s.Stored.Epoch, s.Stored.Index, number(s.Refused) | number(s.Renew)<<1 | number(ended)<<2,
+	} {
 		b = binary.AppendUvarint(b, f)
 	}
 	if ended {

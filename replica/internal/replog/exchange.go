@@ -89,7 +89,8 @@ func (r *Replica) Accept(m Append) (refusal Standing, refused bool, err error) {
 	if es := r.log.missing(m.Entries); len(es) > 0 {
 		first := es[0].Index
 		if first <= r.commit {
-			return Standing{}, false, fmt.Errorf("%w: epoch %d has another entry %d than epoch %d", ErrDiverged, m.Epoch, first, r.log.at(first).Epoch)
+			return Standing{}, false, fmt.Errorf("%w: epoch %d has another entry %d than epoch %d",
+				ErrDiverged, m.Epoch, first, r.log.at(first).Epoch)
 		}
 		if first <= r.alone {
 			return r.refuse(m.Prev), true, nil // the state has what this one replaces

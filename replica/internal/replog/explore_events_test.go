@@ -43,7 +43,9 @@ func (m *model) events(x mutant, yield func(string, *model)) {
 func (m *model) restart(i, version int, x mutant) {
 	n := &m.nodes[i]
 	state := n.state
-	*n = modelNode{up: true, version: version, disk: n.disk, r: New(name(i), NewLog(Place{}, slices.Clip(n.disk))), from: -1}
+	*n = modelNode{
+		up: true, version: version, disk: n.disk, r: New(name(i), NewLog(Place{}, slices.Clip(n.disk))), from: -1,
+	}
 	if m.left.lag > 0 && !m.left.memory && len(state) > 0 { // one with a disk of its own
 		n.restore(state)
 	}
@@ -59,7 +61,8 @@ func (m *model) learns(i int, x mutant, yield func(string, *model)) {
 	c := m.clone()
 	was, is := &m.log[n.version], &m.log[n.version+1]
 	event := fmt.Sprintf("%s applies %+v", name(i), *is)
-	if planned := was.heir >= 0 && was.heir == is.primary && is.copies[i].active; planned && was.primary == i && n.r.Leads() == was.epoch && n.own > n.r.Commit() {
+	if planned := was.heir >= 0 && was.heir == is.primary && is.copies[i].active; planned && was.primary == i &&
+		n.r.Leads() == was.epoch && n.own > n.r.Commit() {
 		event = fmt.Sprintf("!a planned move ends change %d of %s without an answer", n.own, name(i))
 	}
 	c.nodes[i].version++
@@ -99,7 +102,8 @@ func (m *model) exchanges(i int, x mutant, yield func(string, *model)) {
 		if m.nodes[i].r.mark != 0 && m.nodes[k].up {
 			c := m.clone()
 			if a, ok := c.nodes[i].r.Append(name(k), everything); ok {
-				event := fmt.Sprintf("%s sends %s after %v to %s, commit %d", name(i), text(a.Entries), a.Prev, name(k), a.Commit)
+				event := fmt.Sprintf("%s sends %s after %v to %s, commit %d",
+					name(i), text(a.Entries), a.Prev, name(k), a.Commit)
 				if c.left.late > 0 && m.appends[i][k] == nil {
 					c := c.clone()
 					c.left.late--
@@ -119,7 +123,8 @@ func (m *model) exchanges(i int, x mutant, yield func(string, *model)) {
 		if a := m.appends[k][i]; a != nil {
 			c := m.clone()
 			c.appends[k][i] = nil
-			c.accepts(i, k, *a, fmt.Sprintf("%s receives %s after %v from %s at last", name(i), text(a.Entries), a.Prev, name(k)), x, yield)
+			c.accepts(i, k, *a, fmt.Sprintf("%s receives %s after %v from %s at last",
+				name(i), text(a.Entries), a.Prev, name(k)), x, yield)
 		}
 		if s := m.answers[k][i]; s != nil {
 			c := m.clone()
@@ -303,7 +308,9 @@ func (m *model) commits(x mutant, yield func(string, *model)) {
 }
 
 // marks has a primary judge its replicas.
-func (m *model) marks(p int, x mutant, change func(string, int, func(*topology), ...func(*model)), yield func(string, *model)) {
+func (m *model) marks(
+	p int, x mutant, change func(string, int, func(*topology), ...func(*model)), yield func(string, *model),
+) {
 	t, session, r := m.now(), uint64(len(m.log)+1), m.nodes[p].r
 	if x == impatient {
 		for i := range r.followers {
@@ -320,7 +327,8 @@ func (m *model) marks(p int, x mutant, change func(string, int, func(*topology),
 		if t.copies[k].session != f.Session {
 			continue
 		}
-		if early := x == tooEarly && f.counts || x == learnersLater && f.match >= r.commit; early && !f.InSync && !slices.Contains(ready, f.Member) {
+		if early := x == tooEarly && f.counts || x == learnersLater && f.match >= r.commit; early && !f.InSync &&
+			!slices.Contains(ready, f.Member) {
 			ready = append(ready, f.Member)
 		}
 		if f.counts {
@@ -331,7 +339,9 @@ func (m *model) marks(p int, x mutant, change func(string, int, func(*topology),
 			})
 		}
 		if !t.copies[k].inSync && slices.Contains(ready, f.Member) {
-			change(fmt.Sprintf("%s makes %s in-sync", name(p), f.Node), 0, func(t *topology) { t.copies[k].inSync = true })
+			change(fmt.Sprintf("%s makes %s in-sync", name(p), f.Node), 0, func(t *topology) {
+				t.copies[k].inSync = true
+			})
 		}
 	}
 }

@@ -139,7 +139,10 @@ func start(l limits, x mutant) *model {
 func (m *model) setView(i int, x mutant) {
 	n := &m.nodes[i]
 	t := &m.log[n.version]
-	v := View{Epoch: t.epoch, Revoked: t.heir >= 0, Session: t.copies[i].session, MinCopies: m.left.min, Lag: uint64(m.left.lag)}
+	v := View{
+		Epoch: t.epoch, Revoked: t.heir >= 0, Session: t.copies[i].session, MinCopies: m.left.min,
+		Lag: uint64(m.left.lag),
+	}
 	if x == noBound {
 		v.Lag = everything
 	}
@@ -212,7 +215,8 @@ func (m *model) key() uint64 {
 			flag(c.inSync, c.active)
 		}
 	}
-	u(0xff, uint64(m.left.writes), uint64(m.left.entries), uint64(m.left.crashes), uint64(m.left.late), uint64(m.mayLose))
+	u(0xff, uint64(m.left.writes), uint64(m.left.entries), uint64(m.left.crashes), uint64(m.left.late),
+		uint64(m.mayLose))
 	log(m.seen)
 	if m.left.lag > 0 {
 		log(m.sure)
@@ -226,7 +230,8 @@ func (m *model) key() uint64 {
 				log(a.Entries)
 			}
 			if s != nil {
-				u(s.Epoch, s.Session, s.Stored.Epoch, s.Stored.Index, s.Near.Epoch, s.Near.Index, s.Applied.Epoch, s.Applied.Index)
+				u(s.Epoch, s.Session, s.Stored.Epoch, s.Stored.Index, s.Near.Epoch, s.Near.Index, s.Applied.Epoch,
+					s.Applied.Index)
 				flag(s.Refused)
 			}
 			if c := m.copies[i][k]; c != nil {
@@ -274,7 +279,8 @@ func (m *model) check(x mutant) string {
 		reads := (r.Serves() || x == noMark && r.mark != 0) && leased
 		if reads {
 			if !begins(n.state, m.seen) && !m.loses(n.state) {
-				return fmt.Sprintf("%s may answer a read with %s after an answer from %s", name(i), text(n.state), text(m.seen))
+				return fmt.Sprintf("%s may answer a read with %s after an answer from %s",
+					name(i), text(n.state), text(m.seen))
 			}
 			m.mayLose = 0
 		}
@@ -342,7 +348,9 @@ func (m *model) disks(p Place) int {
 }
 
 func begins(log, with []Entry) bool {
-	return len(log) >= len(with) && slices.EqualFunc(log[:len(with)], with, func(a, b Entry) bool { return a.Place == b.Place && string(a.Change) == string(b.Change) })
+	return len(log) >= len(with) && slices.EqualFunc(log[:len(with)], with, func(a, b Entry) bool {
+		return a.Place == b.Place && string(a.Change) == string(b.Change)
+	})
 }
 
 func text(es []Entry) string {
@@ -415,9 +423,12 @@ func few() bool { return bubble.Watched || testing.Short() }
 // TestNothingAnsweredIsLost walks through every history within the limits.
 func TestNothingAnsweredIsLost(t *testing.T) {
 	t.Parallel()
-	all := []limits{{writes: 1, learner: true}, {writes: 1, entries: 1, two: true}, {writes: 2, entries: 1, lag: 1, two: true}}
+	all := []limits{
+		{writes: 1, learner: true}, {writes: 1, entries: 1, two: true}, {writes: 2, entries: 1, lag: 1, two: true},
+	}
 	if !few() {
-		all = append(all, limits{writes: 1, entries: 2, two: true}, limits{writes: 1, entries: 1}, limits{writes: 1, entries: 1, lag: 1})
+		all = append(all, limits{writes: 1, entries: 2, two: true}, limits{writes: 1, entries: 1},
+			limits{writes: 1, entries: 1, lag: 1})
 	}
 	if *deep {
 		all = append(all,

@@ -127,7 +127,9 @@ func (r *Replica) SetView(v View) {
 	r.followers = make([]follower, len(v.Others))
 	for i, m := range v.Others {
 		f := follower{next: r.log.Last().Index + 1, greet: true}
-		if k := slices.IndexFunc(before, func(f follower) bool { return f.Node == m.Node && f.Session == m.Session }); k >= 0 {
+		if k := slices.IndexFunc(before, func(f follower) bool {
+			return f.Node == m.Node && f.Session == m.Session
+		}); k >= 0 {
 			f = before[k]
 		}
 		f.Member, f.counts = m, f.counts || m.InSync

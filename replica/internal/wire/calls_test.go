@@ -52,7 +52,8 @@ func TestCalls(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 100 {
 		all.Go(func() {
-			if b, err := c.Call(t.Context(), 0, fmt.Append(nil, i)); string(b) != fmt.Sprint("answer to ", i) || err != nil {
+			if b, err := c.Call(t.Context(), 0, fmt.Append(nil, i)); string(b) != fmt.Sprint("answer to ", i) ||
+				err != nil {
 				t.Errorf("call %d: %q, %v", i, b, err)
 			}
 		})

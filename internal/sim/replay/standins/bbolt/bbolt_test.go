@@ -246,13 +246,15 @@ func TestDeleteBucket(t *testing.T) {
 	}); !errors.Is(err, rolledBack) {
 		t.Fatal(err)
 	}
-	if err := db.View(func(tx *Tx) error { return tx.DeleteBucket(name) }); !errors.Is(err, bbolterrors.ErrTxNotWritable) {
+	if err := db.View(func(tx *Tx) error { return tx.DeleteBucket(name) }); !errors.Is(err,
+		bbolterrors.ErrTxNotWritable) {
 		t.Errorf("in a transaction that reads: %v", err)
 	}
 	if err := db.Update(func(tx *Tx) error { return tx.DeleteBucket(name) }); err != nil {
 		t.Error(err)
 	}
-	if err := db.Update(func(tx *Tx) error { return tx.DeleteBucket(name) }); !errors.Is(err, bbolterrors.ErrBucketNotFound) {
+	if err := db.Update(func(tx *Tx) error { return tx.DeleteBucket(name) }); !errors.Is(err,
+		bbolterrors.ErrBucketNotFound) {
 		t.Errorf("once more: %v", err)
 	}
 }
