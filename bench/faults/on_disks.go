@@ -89,8 +89,16 @@ var onDisks = []scenario{
 			if err != nil {
 				return err
 			}
-			files := []string{dataOf(n, "log-kv", "log"), "anon_inode:[io_uring]"}
-			return t.failing(ctx, n, "io_uring_enter,pwrite64:error=EIO", files,
+			// What goes by io_uring strace cannot tell by its file. A node gives a ring up that fails.
+			end, err := t.inject(ctx, n, "io_uring_enter:error=EIO")
+			if err != nil {
+				return err
+			}
+			err = t.hold(ctx, time.Second)
+			if end(); err != nil {
+				return err
+			}
+			return t.failing(ctx, n, "pwrite64:error=EIO", []string{dataOf(n, "log-kv", "log")},
 				"write the node's log", "input/output error")
 		},
 	},
