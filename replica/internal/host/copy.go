@@ -189,7 +189,7 @@ func (p *partition) restore(session uint64, at replog.Place, swap func() (State,
 		p.state = before
 		return err
 	}
-	p.state = state
+	p.state, p.refused = state, lastRefusal{}
 	p.log.Restore(at)
 	if p.h.store != nil {
 		p.saved(at, p.unfiled)

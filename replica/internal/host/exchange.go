@@ -25,9 +25,19 @@ const (
 
 var errMalformed = errors.New("the message makes no sense")
 
+// lastRefusal is that of a copy that has taken nothing since. It goes with every answer to
+// that node: the primary waits for it, and does not know when it was lost.
+type lastRefusal struct {
+	node string
+	why  *replog.Standing
+}
+
 // owe has a node told how far this copy goes, or why it does not take what was sent. The
 // caller holds the lock.
 func (p *partition) owe(node string, refusal *replog.Standing) {
+	if refusal != nil {
+		p.refused = lastRefusal{node, refusal}
+	}
 	p.owes[node] = refusal
 	p.h.mesh.Tell(node, p.index, p.h.c.Gather)
 }
@@ -42,11 +52,16 @@ func (h *Host) gather(node string, index int, b []byte) ([]byte, bool) {
 	}
 	if refusal, ok := p.owes[node]; ok {
 		delete(p.owes, node)
-		s := p.log.Standing()
-		if refusal != nil {
-			s = *refusal
+		if refusal == nil {
+			s := p.log.Standing()
+			b = s.AppendTo(p.head(b, kindStanding))
 		}
-		b = s.AppendTo(p.head(b, kindStanding))
+		if refusal == nil && p.refused.node == node {
+			refusal = p.refused.why
+		}
+		if refusal != nil {
+			b = refusal.AppendTo(p.head(b, kindStanding))
+		}
 	}
 	m, more := p.log.Append(node, pieces)
 	if more {
@@ -108,6 +123,7 @@ func (p *partition) accept(node string, m replog.Append) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state == nil || p.log.Session() < m.Session || len(m.Entries) > 0 && !p.takes() {
+		p.missed = max(p.missed, m.Epoch)
 		return
 	}
 	s, refused, err := p.log.Accept(m)
@@ -120,7 +136,7 @@ func (p *partition) accept(node string, m replog.Append) {
 		p.owe(node, &s)
 		return
 	}
-	p.leader = node
+	p.leader, p.refused = node, lastRefusal{}
 	if m.Ask || len(m.Entries) > 0 && p.h.store == nil {
 		p.owe(node, nil) // with a disk, when that has them
 	}
@@ -133,7 +149,7 @@ func (h *Host) lost(node string) {
 		p.mu.Lock()
 		if p.log != nil {
 			p.log.Lost(node)
-			if (p.leader == node || p.leader == "") && p.log.Leads() == 0 {
+			if (p.leader == node || p.leader == "" || p.refused.node == node) && p.log.Leads() == 0 {
 				p.owes[node] = nil
 			}
 			h.mesh.Tell(node, p.index, 0)

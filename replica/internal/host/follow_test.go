@@ -9,6 +9,8 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -134,4 +136,43 @@ func TestOnlyNewsIsTold(t *testing.T) {
 			t.Errorf("%s has changed: %d partitions are told, want %d", what, len(got), c.want)
 		}
 	}
+}
+
+// TestAPrimaryIsNotLeftWaiting: in a quiet partition no later change shows a gap. So a copy says
+// what it lacks again when that may be lost, and when it comes to know a primary that it has ignored.
+func TestAPrimaryIsNotLeftWaiting(t *testing.T) {
+	t.Parallel()
+	virtual(t, 1, 0, func(l hosts) {
+		h := l.Running()[1].App
+		l.Stop(1) // the test is its network and its topology
+		p := h.part(9)
+		refuses := func(node string) (found bool) {
+			b, _ := h.gather(node, p.index, nil)
+			for r := (fields.Reader{B: b}); len(r.B) > 0 && !found; {
+				_, _ = r.Uvarint(), r.Uvarint()
+				found = replog.ReadStanding(&r).Refused
+			}
+			return found
+		}
+		turn := func(epoch uint64, primary string) {
+			now := &clusterkit.Partition{Epoch: epoch, Primary: primary}
+			p.turn(&clusterkit.Topology{Version: epoch}, now, &clusterkit.Replica{Session: 1})
+		}
+		greeting := replog.Append{Epoch: 2, Session: 1, Prev: replog.Place{Epoch: 2, Index: 5}, Ask: true}
+		p.accept("other", greeting)
+		turn(1, "")
+		if turn(2, "other"); !refuses("other") {
+			l.T.Error("a primary that came before its topology has no answer")
+		}
+		if p.accept("other", greeting); !refuses("other") || refuses("other") {
+			l.T.Error("a gap is not told once")
+		}
+		if h.lost("other"); !refuses("other") {
+			l.T.Error("a refusal that may be lost is not repeated")
+		}
+		p.accept("other", replog.Append{Epoch: 2, Session: 1})
+		if h.lost("other"); refuses("other") {
+			l.T.Error("a refusal is repeated although the primary has heeded it")
+		}
+	})
 }

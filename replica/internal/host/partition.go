@@ -53,7 +53,9 @@ type partition struct {
 	before  string            // the primary that died before this one led: see Loss
 	// owes is what is due to nodes that have sent entries: a refusal, or how far the
 	// disk has the log.
-	owes map[string]*replog.Standing
+	owes    map[string]*replog.Standing
+	refused lastRefusal
+	missed  uint64 // the highest epoch whose primary was not listened to, until it is told
 	// first is the oldest change that is not committed, and since when.
 	first   uint64
 	since   time.Time
@@ -138,9 +140,12 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	if p.log.Leads() == 0 || led == 0 {
 		p.wait(0) // what it has proposed may never be applied
 	}
-	if fresh && now.Primary != "" && now.Primary != p.h.self {
+	if (fresh || p.missed > 0) && now.Primary != "" && now.Primary != p.h.self {
 		// The primary may have sent something that this node did not know to be its.
 		p.owe(now.Primary, new(p.log.Refuse()))
+	}
+	if p.missed <= now.Epoch {
+		p.missed = 0
 	}
 	p.settle()
 }
@@ -190,6 +195,7 @@ func (p *partition) drop(version uint64) {
 	}
 	p.log, p.state, p.out, p.fatal = nil, nil, nil, note{}
 	clear(p.owes)
+	p.refused = lastRefusal{}
 	p.wait(0)
 	for i, w := range p.waiting {
 		delete(p.waiting, i)
