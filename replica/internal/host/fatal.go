@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -100,14 +99,13 @@ func (p *partition) remember() {
 
 // leaveOut has this copy stay as it was before the change that ends processes.
 func (p *partition) leaveOut() {
-	again := ""
+	remedy := "give the change up, and all that follow it"
 	if p.h.store != nil { // else the copy would be lost with this process
-		again = "Stop the node and start it, with another program or more memory, and it is tried once more. Or "
+		remedy = "Stop the node and start it, with another program or more memory, and it is tried once more. " +
+			"Or give the change up"
 	}
-	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %sgive the change up, "+
-		"and all that follow it: "+
-		"clusterkit post 'data?key=%s'", ErrFatal, topology.Name(p.index), p.h.self, p.fatal.last.Index,
-		p.fatal.last.Epoch, again, p.givenUp())
+	p.out = fmt.Errorf("%w: %s on node %s: entry %d of epoch %d has ended two. %s: clusterkit post 'data?key=%s'",
+		ErrFatal, topology.Name(p.index), p.h.self, p.fatal.last.Index, p.fatal.last.Epoch, remedy, p.givenUp())
 	p.h.logger.Error("a partition is out of service on this node", "partition", p.index, "error", p.out)
 }
 
@@ -172,12 +170,6 @@ func (p *partition) confessed(s replog.Standing) {
 	p.trust()
 }
 
-// givenUp is the key of the cluster's metadata by which an operator gives a change up.
-func (p *partition) givenUp() string {
-	return fmt.Sprintf("given-up/%s/%s/%d-%d", p.h.c.Name, topology.Name(p.index), p.fatal.last.Epoch,
-		p.fatal.last.Index)
-}
-
 // next returns the entries that are to be applied next: one alone where a process has ended, so
 // that the next time tells which it was.
 func (p *partition) next() []replog.Entry {
@@ -210,6 +202,8 @@ func (p *partition) carryOut(es []replog.Entry) ([]any, error) {
 // rejoins has a copy that is out take part again, if it can. The caller holds the lock.
 func (p *partition) rejoins(t *clusterkit.Topology, now *clusterkit.Partition, me *clusterkit.Replica) bool {
 	switch {
+	case p.voiding:
+		return false
 	case me.State != clusterkit.ReplicaInSync: // others serve, and it copies what they have
 		if p.log != nil {
 			p.log.Renew()
@@ -217,24 +211,14 @@ func (p *partition) rejoins(t *clusterkit.Topology, now *clusterkit.Partition, m
 	case p.doubt != "" && t.Node(p.doubt) == nil: // it will never say
 		p.trusted = true
 	case p.log != nil && p.doubt == "" && now.Primary == p.h.self && t.Datum(p.givenUp()) != nil:
-		p.giveUp()
+		if !p.giveUp(now) {
+			return false
+		}
 	default:
 		return false // whoever took it for an empty one would lose what it had
 	}
 	p.out, p.doubt = nil, ""
 	return true
-}
-
-// giveUp ends the log before the change that ends the process. Changes are answered one after
-// the other: nobody was told that those which follow are carried out, unless it was applied once.
-func (p *partition) giveUp() {
-	p.h.logger.Warn("a change is given up, as an operator wants it",
-		"partition", p.index, "epoch", p.fatal.last.Epoch, "entry", p.fatal.last.Index)
-	log := p.log.Log()
-	kept := slices.Clip(log.Entries()[:p.fatal.first-log.Base().Index-1])
-	at := p.log.PlaceOf(p.applied)
-	p.log, p.fatal = replog.New(p.h.self, replog.NewLog(log.Base(), kept)), note{}
-	p.log.Restore(at)
 }
 
 // out returns the partitions whose copies take no part.

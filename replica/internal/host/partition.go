@@ -43,6 +43,7 @@ type partition struct {
 	careful uint64
 	doubt   string // the node that is to say whether it has ended by a change
 	trusted bool   // it has said that it has not
+	voiding bool   // the fatal change is being given up
 	// sortAt is the epoch with which a state forgets the keys of other partitions: by then it has
 	// all changes of the time before the partition became two. 0: none is due.
 	sortAt  uint64
@@ -129,6 +130,9 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 		p.sortAt, p.sorted = now.Epoch, true
 	}
 	fresh = fresh || p.log.Session() != v.Session
+	if fresh && p.mayDiffer(t, me) {
+		p.log.Renew()
+	}
 	led := p.log.Leads()
 	if led == 0 && v.Primary == p.h.self && !p.mayLead(t, since) {
 		return

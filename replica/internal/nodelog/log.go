@@ -125,9 +125,9 @@ func (l *Log) Append(partition int, entries []replog.Entry, then func()) {
 	l.gathered(then)
 }
 
-// Begin has a partition's log go on from a place, with nothing after it: an empty one
-// from the zero place, another from that of a snapshot. What Held does not have any more
-// is forgotten without it.
+// Begin has a partition's log go on from a place: an empty one from the zero place, another
+// from that of a snapshot. What follows stays only if the log has that place. What Held does
+// not have any more is forgotten without it.
 func (l *Log) Begin(partition int, base replog.Place, then func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

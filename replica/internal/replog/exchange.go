@@ -108,6 +108,13 @@ func (r *Replica) Accept(m Append) (refusal Standing, refused bool, err error) {
 
 // Standing tells the primary how far this replica's disk has the log.
 func (r *Replica) Standing() Standing {
+	if r.renew { // its log must not make it in-sync
+		return r.Refuse()
+	}
+	return r.standing()
+}
+
+func (r *Replica) standing() Standing {
 	return Standing{Epoch: r.epoch, Session: r.view.Session, Stored: r.log.at(r.stored), Fatal: r.ended}
 }
 
@@ -179,7 +186,7 @@ func (r *Replica) Laggards(index uint64) []Member {
 // Wants reports whether a snapshot as of a place is to replace the state of the copy of a
 // session.
 func (r *Replica) Wants(session uint64, at Place) bool {
-	return r.view.Session == session && at.Compare(r.Ripe()) > 0
+	return r.view.Session == session && (at.Compare(r.Ripe()) > 0 || r.renew && at == r.Ripe())
 }
 
 // Restore takes note that the state is as of a place: the log goes on from there, and
@@ -195,7 +202,7 @@ func (r *Replica) Restore(at Place) {
 }
 
 // Renew has the state replaced by a snapshot, and takes nothing before: it cannot apply what
-// the log has.
+// the log has, or has applied what others have not.
 func (r *Replica) Renew() { r.renew = true }
 
 // Confess has this replica tell with which entry the node's process before has ended.
@@ -206,7 +213,7 @@ func (r *Replica) Confess(ended Place) { r.ended = ended }
 func (r *Replica) Refuse() Standing { return r.refuse(r.log.Last()) }
 
 func (r *Replica) refuse(near Place) Standing {
-	s := r.Standing()
+	s := r.standing()
 	s.Refused, s.Near, s.Applied, s.Renew = true, near, r.Ripe(), r.renew
 	return s
 }

@@ -123,6 +123,7 @@ func (r *Replica) SetView(v View) {
 		r.mark, r.followers = 0, nil
 		return
 	}
+	r.renew = false // its state is the one that counts
 	before := r.followers
 	r.followers = make([]follower, len(v.Others))
 	for i, m := range v.Others {
