@@ -35,8 +35,36 @@ func TestSlowApplier(t *testing.T) {
 	defer cancel()
 	stands, goOn := context.WithCancel(ctx)
 	defer goOn()
+	primary, victim, _ := stall(ctx, t, simnet.New(1), stands.Done())
+	goOn()
+	allInSync(ctx, t, primary.Kit)
+	if got := copyOf(victim); string(got) != "xxx" {
+		t.Errorf("it is in-sync again with %q, want xxx", got)
+	}
+}
+
+// TestFailoverPastSlowApplier: the primary dies while such a replica stands still. The other one
+// takes over, with all that was answered.
+func TestFailoverPastSlowApplier(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	network := simnet.New(1)
+	primary, _, other := stall(ctx, t, network, ctx.Done())
+	network.Host(lab.IP(int(primary.Kit.GetMyNodeID()[5] - '0'))).Crash()
+	is(t, "a command", errorOf(other.App.Do(ctx, "k", []byte("y"))), nil)
+	if got := copyOf(other); string(got) != "xxxy" {
+		t.Errorf("the next primary has %q, want xxxy", got)
+	}
+}
+
+// stall starts three nodes, and has three commands answered, of which one follower applies none
+// before it may go on.
+func stall(
+	ctx context.Context, t *testing.T, network *simnet.Network, goOn <-chan struct{},
+) (primary, stuck, other *lab.Node[*Log]) {
 	var victim atomic.Pointer[lab.Node[*Log]]
-	network, nodes := simnet.New(1), make([]lab.Node[*Log], 3)
+	nodes := make([]lab.Node[*Log], 3)
 	for i := range nodes {
 		n, ip := &nodes[i], lab.IP(i+1)
 		o := clusterkit.Options{
@@ -54,7 +82,7 @@ func TestSlowApplier(t *testing.T) {
 		}
 		wait := func() { // the first that applies a command without leading
 			if n.Kit.Snapshot().Partitions[0].Primary != o.NodeID && victim.CompareAndSwap(nil, n) {
-				<-stands.Done()
+				<-goOn
 			}
 		}
 		n.App = NewLog(n.Kit, "tape", func(int) (Machine, error) { return &slow{wait: wait}, nil }, LogOptions{})
@@ -63,18 +91,7 @@ func TestSlowApplier(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = n.Kit.Stop() })
 	}
-	whole := func(ck *clusterkit.ClusterKit) *clusterkit.Partition {
-		for {
-			now := ck.Snapshot()
-			if p := now.Partitions[0]; p.InSync() == 3 && p.Move == nil && now.Rebalance != nil && now.Rebalance.Done {
-				return p
-			}
-			if err := ck.WaitVersion(ctx, now.Version+1); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	primary := nodes[whole(nodes[0].Kit).Primary[5]-'1']
+	primary = &nodes[allInSync(ctx, t, nodes[0].Kit).Primary[5]-'1']
 	for range 3 { // the second one tells that the first is to be applied
 		is(t, "a command", errorOf(primary.App.Do(ctx, "k", []byte("x"))), nil)
 	}
@@ -82,9 +99,22 @@ func TestSlowApplier(t *testing.T) {
 	if r != nil && r.State == clusterkit.ReplicaInSync {
 		t.Error("three commands are answered, and a replica that has applied none is in-sync")
 	}
-	goOn()
-	whole(primary.Kit)
-	if got := copyOf(victim.Load()); string(got) != "xxx" {
-		t.Errorf("it is in-sync again with %q, want xxx", got)
+	for i := range nodes {
+		if n := &nodes[i]; n != primary && n != victim.Load() {
+			other = n
+		}
+	}
+	return primary, victim.Load(), other
+}
+
+func allInSync(ctx context.Context, t *testing.T, ck *clusterkit.ClusterKit) *clusterkit.Partition {
+	for {
+		now := ck.Snapshot()
+		if p := now.Partitions[0]; p.InSync() == 3 && p.Move == nil && now.Rebalance != nil && now.Rebalance.Done {
+			return p
+		}
+		if err := ck.WaitVersion(ctx, now.Version+1); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
