@@ -55,9 +55,11 @@ type File struct {
 // Place returns that of the last entry in the file.
 func (f *File) Place() replog.Place { return f.place }
 
-// Long reports whether nothing is to be added, since the entries weigh more than the snapshot
-// or the file is shared: a new one is due.
-func (f *File) Long() bool { return f.closed || f.at-f.snapshot > max(f.snapshot, least) }
+// Long reports whether nothing is to be added, since the entries weigh more than so many times
+// the snapshot, or the file is shared: a new one is due.
+func (f *File) Long(times float64) bool {
+	return f.closed || float64(f.at-f.snapshot) > times*float64(max(f.snapshot, least))
+}
 
 // Share has the file be that of another partition as well, which it returns. Neither takes
 // entries any more: see Long.

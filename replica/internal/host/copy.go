@@ -193,6 +193,7 @@ func (p *partition) restore(session uint64, at replog.Place, swap func() (State,
 	p.log.Restore(at)
 	if p.h.store != nil {
 		p.saved(at, p.unfiled)
+		p.spend(-p.spent)
 		p.h.store.goesOn(p.index, at, p.log.Last())
 	}
 	p.applied = at.Index

@@ -134,7 +134,8 @@ type Host struct {
 	copies net.Listener
 	store  *store // nil for a Volatile node
 	notes  disk.File
-	ended  map[int]note // what the process before has left, by partition
+	ended  map[int]note         // what the process before has left, by partition
+	clock  func() time.Duration // by which Apply is timed
 
 	ctx      context.Context // ends with the node
 	cancel   context.CancelFunc
@@ -164,6 +165,8 @@ func New(c Config) *Host {
 		c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1),
 		large: newGate(), parts: make(map[int]*partition),
 	}
+	began := time.Now()
+	h.clock = func() time.Duration { return time.Since(began) }
 	h.beside = join(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mesh = mesh.New(mesh.Config{
@@ -253,7 +256,7 @@ func (h *Host) part(i int) *partition {
 	if p == nil {
 		p = &partition{
 			h: h, index: i, copying: newGate(), files: newGate(), waiting: make(map[uint64]waiter),
-			owes: make(map[string]*replog.Standing), changed: make(chan struct{}),
+			owes: make(map[string]*replog.Standing), changed: make(chan struct{}), stretch: 1,
 		}
 		h.parts[i] = p
 		h.count.Store(int64(len(h.parts)))

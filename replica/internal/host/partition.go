@@ -35,6 +35,9 @@ type partition struct {
 	filed   uint64 // up to here the file has the log
 	unfiled int    // weight of what is applied since
 	unsaved error  // ErrSnapshot, if that is why it takes no changes
+	// spent is how long it took to apply what no snapshot has.
+	spent   time.Duration
+	stretch float64 // see stretch
 	// out is why this copy takes no part: ErrDamaged, and there is no log, or ErrFatal.
 	out   error
 	fatal note // what was applied when a process ended, as long as this one has not
@@ -110,7 +113,7 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 		return // a hook and the topology tell at once
 	}
 	since := p.version
-	p.version = t.Version
+	p.version, p.stretch = t.Version, stretch(now, p.h.self)
 	if p.out != nil && !p.rejoins(t, now, me) {
 		return
 	}
@@ -303,7 +306,9 @@ func (p *partition) stored(log *replog.Replica, b replog.Batch) {
 }
 
 func (p *partition) apply(es []replog.Entry) error {
+	began := p.h.clock()
 	answers, err := p.carryOut(es)
+	p.spend(p.h.clock() - began)
 	if err != nil {
 		return err
 	}

@@ -109,6 +109,7 @@ func (p *partition) divide(half *partition, stored func()) error {
 		stored()
 		return nil
 	}
+	half.spend(p.spent)
 	store.unfiled(half, p.unfiled)
 	log := p.log.Log()
 	store.log.Begin(half.index, p.log.PlaceOf(p.filed), nil)

@@ -40,9 +40,10 @@ type store struct {
 	wake chan struct{} // cap 1: a checkpoint is due
 	// weight is that of all changes in no checkpoint.
 	weight  atomic.Int64
-	full    atomic.Bool // there is no reserve
-	unsaved atomic.Bool // a state has written no snapshot
-	refused atomic.Bool // replicas on this node did not follow
+	spent   atomic.Int64 // the sum of those of the partitions
+	full    atomic.Bool  // there is no reserve
+	unsaved atomic.Bool  // a state has written no snapshot
+	refused atomic.Bool  // replicas on this node did not follow
 }
 
 // openStore reads what the disk has.
@@ -113,7 +114,9 @@ func (p *partition) recover(log replog.Log, filed bool) error {
 				from = at
 				return state.Restore(r)
 			}, func(es []replog.Entry) {
+				began := p.h.clock()
 				_, err := state.Apply(es)
+				p.spend(p.h.clock() - began)
 				entries, wrong = append(entries, es...), errors.Join(wrong, err)
 			})
 		err = errors.Join(err, wrong)
@@ -268,7 +271,8 @@ func (s *store) fillReserve() error {
 // due reports whether a partition has much that is in no checkpoint. The caller holds the
 // partition's lock.
 func (s *store) due(p *partition) bool {
-	return p.unfiled > s.h.share(s.h.c.LogSize/saveAt) || (s.full.Load() || p.unsaved != nil) && p.unfiled > 0
+	return p.unfiled > s.h.share(s.h.c.LogSize/saveAt) || s.full.Load() && p.unfiled > 0 ||
+		p.unsaved != nil || s.slow(p)
 }
 
 // unfiled takes note that a partition has applied so much. The caller holds its lock.
@@ -286,20 +290,21 @@ func (p *partition) save() error {
 	defer p.files.Unlock()
 	s := p.h.store
 	p.mu.Lock()
-	if p.log == nil || !s.due(p) {
+	if p.log == nil || p.stuck || p.voiding || !s.due(p) {
 		p.mu.Unlock()
 		return nil
 	}
-	at, weight := p.log.PlaceOf(p.applied), p.unfiled
+	at, weight, spent := p.log.PlaceOf(p.applied), p.unfiled, p.spent
 	var write func() error
 	if d, ok := p.state.(Durable); ok {
 		write = d.Sync
-	} else if p.file == nil || p.file.Long() || s.full.Load() { // only a new file is smaller
+	} else if p.file == nil || p.file.Long(p.stretch) || s.full.Load() || s.slow(p) || p.filed == p.applied {
+		// Only a new file is smaller, or sooner read.
 		snapshot := blamed(p.state.Snapshot())
 		write = func() error { return p.replaceFile(at, snapshot) }
 	} else {
 		entries := p.log.ToApply(p.filed, 16<<20)
-		at, weight = entries[len(entries)-1].Place, weigh(entries)
+		at, weight, spent = entries[len(entries)-1].Place, weigh(entries), 0
 		write = func() error { return p.appendFile(entries) }
 	}
 	p.mu.Unlock()
@@ -312,6 +317,7 @@ func (p *partition) save() error {
 	} else if err != nil {
 		return err
 	}
+	p.spend(-spent)
 	if p.saved(at, weight); s.due(p) {
 		wake(s.wake)
 	}
@@ -375,6 +381,7 @@ func (s *store) forget(p *partition) {
 			"partition", p.index, "error", err)
 	}
 	s.weight.Add(int64(-p.unfiled))
+	p.spend(-p.spent)
 	p.unfiled, p.unsaved = 0, nil
 	s.log.Drop(p.index, nil)
 }
