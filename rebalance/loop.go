@@ -42,6 +42,7 @@ type Loop struct {
 	c LoopConfig
 
 	owners owners            // Run's alone
+	rest   rest              // Run's alone
 	said   map[any]time.Time // what was logged, and when; Run's alone
 
 	again    chan struct{} // cap 1: a background look has news
@@ -124,7 +125,7 @@ func (l *Loop) round(ctx context.Context, wg *sync.WaitGroup, memory *Memory, no
 			in.Adopt = in.Settings
 		}
 		in.Leases, in.Applied, in.AtOnce = l.leaseTable(t), l.applied.Load(), hurry
-		out := Plan(in)
+		out := l.rest.plan(in)
 		l.logProblems(t, out)
 		if out.Unsettled {
 			l.settle(ctx, wg, t)

@@ -116,8 +116,11 @@ func (c TellPositions) apply(d *draft) Outcome {
 // Asks reports whether the partition waits for the node, which is active, to tell
 // how far its copy reaches.
 func (p *Partition) Asks(node string) bool {
+	if p.Primary != "" {
+		return false
+	}
 	r := p.Replica(node)
-	return p.Primary == "" && r != nil && r.State == ReplicaInSync && !r.Position.Told
+	return r != nil && r.State == ReplicaInSync && !r.Position.Told
 }
 
 func (c FailNode) apply(d *draft) Outcome { return FailNodes{Nodes: []FailNode{c}}.apply(d) }
