@@ -29,7 +29,7 @@ func (r *rest) holds(in *Input) bool {
 		in.Topology == was.Topology && in.Applied == was.Applied && in.AtOnce == was.AtOnce &&
 		slices.Equal(in.Members, was.Members) && maps.Equal(in.Memory, was.Memory) && calm(in.Memory) &&
 		maps.EqualFunc(in.Leases, was.Leases, func(a, b Lease) bool {
-			return a.Renewing && b.Renewing && a.Ended == b.Ended
+			return a.Renewing && b.Renewing
 		})
 }
 
