@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -19,7 +20,7 @@ import (
 type commands struct {
 	machine Machine
 	calls   calls
-	clock   uint64 // as of the last command
+	clock   atomic.Uint64 // as of the last command; it is read while the machine applies
 	at      replog.Place
 	gone    []string // notes of answers that were forgotten since the last batch; of a Durable machine
 }
@@ -79,7 +80,8 @@ func (s *commands) Apply(es []replog.Entry) ([]any, error) {
 			b = new(batch)
 			first, found, err = s.calls.find(c.call, c.named, c.now)
 		}
-		s.clock, s.at = max(s.clock, c.clock), e.Place
+		s.clock.Store(max(s.clock.Load(), c.clock))
+		s.at = e.Place
 		if found || err != nil {
 			all[i] = applied{state: string(first), err: err}
 			continue
@@ -87,7 +89,7 @@ func (s *commands) Apply(es []replog.Entry) ([]any, error) {
 		s.calls.keep(c.call, c.named, nil) // here, so that replicas whose batches differ forget the same
 		b.add(c, i, Command{
 			Seq:   e.Epoch<<epochBits | e.Index,
-			Clock: time.Duration(s.clock) * time.Millisecond, //#nosec G115 -- milliseconds since the start
+			Clock: time.Duration(s.clock.Load()) * time.Millisecond, //#nosec G115 -- milliseconds since the start
 			Body:  bytes.Clone(c.body),
 		})
 	}
@@ -137,7 +139,13 @@ func snapshotOf(m Machine) func(io.Writer) error {
 	}
 }
 
-func (s *commands) self() *commands { return s }
+// commandsOf returns those of a state of a Log.
+func commandsOf(s host.State) *commands {
+	if d, ok := s.(*durable); ok {
+		return d.commands
+	}
+	return s.(*commands)
+}
 
 // last returns the seq of the last command, or of the last primary if that came later.
 func (s *commands) last() uint64 { return s.at.Epoch<<epochBits | s.at.Index }
@@ -154,7 +162,7 @@ func (s *commands) query(q []byte) (answer []byte, err error) {
 // Snapshot is of host.State.
 func (s *commands) Snapshot() func(io.Writer) error {
 	var head []byte
-	for _, f := range []uint64{s.clock, s.at.Epoch, s.at.Index} {
+	for _, f := range []uint64{s.clock.Load(), s.at.Epoch, s.at.Index} {
 		head = binary.AppendUvarint(head, f)
 	}
 	head = fields.Append(head, s.calls.appendTo(nil))
@@ -169,7 +177,8 @@ func (s *commands) Snapshot() func(io.Writer) error {
 func (s *commands) Restore(from io.Reader) (err error) {
 	defer caught(&err)
 	in := &stream{r: bufio.NewReaderSize(from, 64<<10)}
-	s.clock, s.at = in.uvarint(), replog.Place{Epoch: in.uvarint(), Index: in.uvarint()}
+	s.clock.Store(in.uvarint())
+	s.at = replog.Place{Epoch: in.uvarint(), Index: in.uvarint()}
 	answers := in.bytes()
 	if in.err != nil {
 		return in.err
@@ -182,14 +191,15 @@ func (s *commands) Restore(from io.Reader) (err error) {
 
 // Divide is of host.Divisible.
 func (s *commands) Divide(into host.State) error {
-	half := into.(interface{ self() *commands }).self()
+	half := commandsOf(into)
 	if err := s.machine.(Splitter).Clone(half.machine); err != nil {
 		return err
 	}
 	if d, ok := into.(*durable); ok {
 		return d.load()
 	}
-	half.calls, half.clock, half.at = s.calls.clone(), s.clock, s.at
+	half.calls, half.at = s.calls.clone(), s.at
+	half.clock.Store(s.clock.Load())
 	return nil
 }
 
@@ -217,7 +227,7 @@ func noteOf(named bool) string {
 
 // notes yields what a Durable machine is to store with a batch.
 func (s *commands) notes(b *batch, yield func(string, []byte) bool) {
-	at := []uint64{s.at.Epoch, s.at.Index, s.clock, s.calls.named.Horizon(), s.calls.others.Horizon()}
+	at := []uint64{s.at.Epoch, s.at.Index, s.clock.Load(), s.calls.named.Horizon(), s.calls.others.Horizon()}
 	var place []byte
 	for _, f := range at {
 		place = binary.AppendUvarint(place, f)
@@ -254,7 +264,8 @@ func (d *durable) load() error {
 	for name, note := range d.machine.Notes() {
 		r := fields.Reader{B: note}
 		if name == notePlace {
-			fresh.at, fresh.clock = replog.Place{Epoch: r.Uvarint(), Index: r.Uvarint()}, r.Uvarint()
+			fresh.at = replog.Place{Epoch: r.Uvarint(), Index: r.Uvarint()}
+			fresh.clock.Store(r.Uvarint())
 			horizons = [2]uint64{r.Uvarint(), r.Uvarint()}
 		} else if named := name[:1] == noteNamed; named || name[:1] == noteOthers {
 			call := once.Call{ID: name[1:], Made: r.Uvarint(), Sum: r.Uvarint()}
@@ -266,7 +277,8 @@ func (d *durable) load() error {
 	}
 	fresh.calls.named.Forget(horizons[0])
 	fresh.calls.others.Forget(horizons[1])
-	*d.commands = fresh
+	d.calls, d.at, d.gone = fresh.calls, fresh.at, nil
+	d.clock.Store(fresh.clock.Load())
 	for _, named := range []bool{true, false} {
 		d.calls.of(named).Forgotten = func(id string) { d.gone = append(d.gone, noteOf(named)+id) }
 	}

@@ -19,7 +19,7 @@ func TestChangesLeaveOneAnswer(t *testing.T) {
 		}
 		c, answers := n.App.asker.way.(*core), 0
 		p, _ := c.partition("key")
-		c.host.Look(p, func(s host.State) { answers = s.(*rows).calls.others.Len() })
+		c.host.Look(p, 0, func(s host.State) { answers = s.(*rows).calls.others.Len() })
 		if answers != 1 {
 			l.T.Errorf("%d answers are remembered, want 1", answers)
 		}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -40,7 +41,7 @@ func NewLog(ck *clusterkit.ClusterKit, name string, open func(partition int) (Ma
 	l := &Log{name: name, open: open, splits: o.Splits, keys: o.Keys, frees: o.Frees}
 	l.prepare(ck, host.Config{
 		Name: "log-" + name, Open: l.state, Serve: l.answer, Lag: uint64(max(0, o.Lag)), Gather: o.Gather,
-		MinCopies: o.MinCopies, Splits: o.Splits, OnLoss: o.OnLoss,
+		MinCopies: o.MinCopies, Splits: o.Splits, OnLoss: o.OnLoss, Blocks: true,
 	})
 	all := ck.Attach(new(logs)).(*logs)
 	all.mu.Lock()
@@ -116,42 +117,76 @@ func (l *Log) answer(request []byte, answer func([]byte)) {
 		answer([]byte{tellElse, 0})
 		return
 	}
-	var clock, last uint64
-	var found []byte
 	apart, frees, err := l.inspect(p, c.body)
-	if err != nil {
+	switch {
+	case err != nil:
 		answer(refuse(err))
-		return
-	}
-	look := l.host.Read
-	if kind[0] == askCommand && !apart {
-		look = l.host.Lead
-	}
-	if err := look(p, func(state host.State) {
-		s := state.(interface{ self() *commands }).self()
-		clock, last = l.clocks.now(p, s.clock), s.last()
-		if kind[0] != askCommand {
-			found, err = s.query(r.B)
-		} else if apart { // but a repeat, of what was carried out when the keys were together
-			_, known, wrong := s.calls.look(c.call, c.named)
-			apart = !known && wrong == nil
+	case kind[0] == askCommand && !apart:
+		l.carryOut(p, r.B, frees, answer)
+	case kind[0] == askCommand: // unless it repeats what was carried out when the keys were together
+		known := false
+		if clock, ok := l.read(p, request, answer, func(s *commands) {
+			_, found, wrong := s.calls.look(c.call, c.named)
+			known = found || wrong != nil
+		}); ok && known {
+			l.carryOut(p, r.B, frees, answer)
+		} else if ok {
+			answer(say(tellApart, clock))
 		}
-	}); err != nil {
+	default:
+		l.query(p, request, r.B, answer)
+	}
+}
+
+// carryOut has a command applied. It does not wait for the machine.
+func (l *Log) carryOut(p *clusterkit.Partition, command []byte, frees bool, answer func([]byte)) {
+	var clock uint64
+	if err := l.host.Lead(p, func(s host.State) { clock = l.clocks.now(p, commandsOf(s).clock.Load()) }); err != nil {
 		answer(unable(err))
 		return
 	}
+	l.propose(p, clock, command, frees, answer)
+}
+
+// query has the machine answer the query of a request.
+func (l *Log) query(p *clusterkit.Partition, request, query []byte, answer func([]byte)) {
+	var last uint64
+	var found []byte
+	var err error
+	clock, ok := l.read(p, request, answer, func(s *commands) {
+		last = s.last()
+		found, err = s.query(query)
+	})
 	switch {
-	case apart:
-		answer(say(tellApart, clock))
-	case kind[0] == askCommand:
-		l.propose(p, clock, r.B, frees, answer)
+	case !ok:
 	case err != nil:
 		answer(refuse(err))
-	case kind[0] == askSure:
+	case request[0] == askSure:
 		answer(append(binary.AppendUvarint(say(tellDone, clock), last), found...))
 	default:
 		answer(append(say(tellDone, clock), found...))
 	}
+}
+
+// read calls look with the state of a partition that this node leads, and returns its clock. If it
+// cannot, it sees to the answer: the request is refused, or served anew when the machine has applied.
+func (l *Log) read(
+	p *clusterkit.Partition, request []byte, answer func([]byte), look func(*commands),
+) (clock uint64, ok bool) {
+	err := l.host.Read(p, func(state host.State) {
+		s := commandsOf(state)
+		clock = l.clocks.now(p, s.clock.Load())
+		look(s)
+	})
+	ok = err == nil
+	if errors.Is(err, host.ErrApplying) {
+		kept := bytes.Clone(request)
+		err = l.host.AfterApply(p.Index, len(kept), func() { l.answer(kept, answer) })
+	}
+	if err != nil {
+		answer(unable(err))
+	}
+	return clock, ok
 }
 
 // inspect reports whether a command changes keys of other partitions, and whether it frees room.

@@ -14,8 +14,13 @@ type Machine interface {
 	// on every replica: it looks at the commands and the state alone. A command that
 	// makes no sense is answered so; an error ends the node, and others take over: see
 	// ErrFatal. There may be none.
+	//
+	// It may take its time, and holds up this partition alone. Writers go at the pace of the
+	// slowest in-sync replica, and one that keeps them waiting for a second leaves the set.
+	// Machines of different partitions apply concurrently.
 	Apply(*Batch) error
-	// Read answers a query, on the partition's primary, and changes nothing.
+	// Read answers a query, on the partition's primary, and changes nothing. Requests for
+	// other partitions wait for it, as for Snapshot: both must return at once.
 	Read(query []byte) (answer []byte, err error)
 	// Snapshot returns a function that writes the state as it is now, while Apply goes on.
 	// It is called once.

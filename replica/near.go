@@ -34,8 +34,8 @@ func (t *Table[S]) GetNear(ctx context.Context, key string, age time.Duration) (
 
 // ReadNear is Read by a copy nearby: it may miss commands that were answered less than age
 // before the call, and none that are older. On a node that has a copy of the key's partition it
-// asks nobody else, but for one call per partition and age. A node without one asks the primary,
-// and a program outside the cluster the copies in turn.
+// asks nobody else, but for one call per partition and age. A node without one asks the primary, as
+// does one whose Apply has lasted for 100 ms, and a program outside the cluster the copies in turn.
 func (l *Log) ReadNear(ctx context.Context, key string, query []byte, age time.Duration) ([]byte, error) {
 	if l.host == nil {
 		//#nosec G115 -- not negative
@@ -43,7 +43,7 @@ func (l *Log) ReadNear(ctx context.Context, key string, query []byte, age time.D
 		return l.ask(ctx, key, append(request, query...))
 	}
 	began := l.copies.now()
-	if answer, near, err := l.near(key, query, age); near {
+	if answer, near, err := l.near(key, query, age, applyWithin); near {
 		return answer, err
 	}
 	b, err := l.ask(ctx, key, append(fields.Append([]byte{askSure}, key), query...))
@@ -58,15 +58,19 @@ func (l *Log) ReadNear(ctx context.Context, key string, query []byte, age time.D
 	return r.B, nil
 }
 
-// near has this node's copy answer, if there is one that is new enough.
-func (l *Log) near(key string, query []byte, age time.Duration) (answer []byte, near bool, err error) {
+// applyWithin is how long an Apply may last before the primary is asked instead of a copy nearby.
+const applyWithin = 100 * time.Millisecond
+
+// near has this node's copy answer, if there is one that is new enough, and whose Apply lasts no
+// longer than within.
+func (l *Log) near(key string, query []byte, age, within time.Duration) (answer []byte, near bool, err error) {
 	began := l.copies.now()
 	p, known := l.partition(key)
 	if !known {
 		return nil, false, nil
 	}
-	l.host.Look(p, func(state host.State) {
-		s := state.(interface{ self() *commands }).self()
+	l.host.Look(p, within, func(state host.State) {
+		s := commandsOf(state)
 		if h, ok := l.copies.since(p, s.last()); ok && began-h.at <= age {
 			near = true
 			answer, err = s.query(query)
@@ -97,7 +101,7 @@ func (l *Log) serveClient(request []byte, answer func([]byte)) (again func(conte
 		tell(nil, errMalformed)
 		return nil
 	}
-	if found, near, err := l.near(key, r.B, age); near {
+	if found, near, err := l.near(key, r.B, age, 0); near {
 		tell(found, err)
 		return nil
 	}
@@ -183,7 +187,7 @@ func (c *core) try(ctx context.Context, key string, request []byte) ([]byte, int
 // near answers from this node's copy, or returns nil if that may be too old.
 func (c *core) near(p *clusterkit.Partition, row string, age time.Duration) (reply []byte) {
 	began := c.copies.now()
-	c.host.Look(p.Index, func(s host.State) {
+	c.host.Look(p.Index, 0, func(s host.State) {
 		r := s.(*rows)
 		if h, ok := c.copies.since(p.Index, r.last); ok && began-h.at <= age {
 			clock := max(h.clock, r.clock)

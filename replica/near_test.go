@@ -155,7 +155,7 @@ func TestCutOff(t *testing.T) {
 		if got, err := within(near); !errors.Is(err, ErrUnavailable) {
 			l.T.Errorf("a copy that has heard nothing for a minute says %d, %v", got, err)
 		}
-		held := table.asker.way.(*core).host.Look(p.Index, func(host.State) {})
+		held := table.asker.way.(*core).host.Look(p.Index, time.Second, func(host.State) {})
 		if l.Net.Heal(); !held {
 			l.T.Error("the node has no copy: nothing was tried")
 		}

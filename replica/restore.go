@@ -40,7 +40,7 @@ func (c *core) floor(p *clusterkit.Partition) (seq uint64) {
 // has that done, and the caller ask again.
 func (c *core) lifts(p *clusterkit.Partition, answer func([]byte)) bool {
 	floor, last := c.floor(p), uint64(0)
-	c.host.Look(p.Index, func(s host.State) { last = s.(*rows).last })
+	c.host.Look(p.Index, 0, func(s host.State) { last = s.(*rows).last })
 	if floor <= max(last, p.Epoch<<epochBits) {
 		return false
 	}

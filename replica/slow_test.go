@@ -3,14 +3,16 @@ package replica
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/simnet"
+	"github.com/skshohagmiah/clusterkit/replica/internal/disk"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/nodelog"
 )
 
 // slow is a tape that waits before it applies commands.
@@ -26,95 +28,153 @@ func (m *slow) Apply(b *Batch) error {
 	return m.tape.Apply(b)
 }
 
+// stalled is three nodes, of which one applies no commands of the key "k" until goOn is called.
+type stalled struct {
+	*lab.Lab[*Log]
+	partition int
+	// The numbers of nodes. Other is a follower that applies.
+	primary, stuck, other int
+	goOn                  func()
+}
+
+// Who is stuck.
+const thePrimary, firstFollower, secondFollower = 0, 1, 2
+
+func stall(t *testing.T, who int, test func(t *testing.T, s stalled)) {
+	var stuck atomic.Value // a node's ID, and a partition
+	var released <-chan struct{}
+	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
+		l := NewLog(ck, "tape", func(partition int) (Machine, error) {
+			return &slow{tape{halfWay: func() error { return nil }}, func() {
+				if stuck.Load() == fmt.Sprint(ck.GetMyNodeID(), "/", partition) {
+					<-released
+				}
+			}}, nil
+		}, LogOptions{})
+		l.host.UseDisk(disk.NewLossy(), nodelog.MinSize)
+		return l
+	}, func(l *lab.Lab[*Log]) {
+		time.Sleep(time.Minute) // roles are shared out
+		ctx, goOn := context.WithCancel(l.T.Context())
+		defer goOn()
+		s := stalled{Lab: l, goOn: goOn}
+		s.partition, _ = l.Running()[1].App.partition("k")
+		s.primary = int(l.Primary(s.partition).Kit.GetMyNodeID()[5] - '0')
+		s.stuck, s.other = (s.primary+who-1)%3+1, (s.primary+who%2)%3+1
+		released = ctx.Done()
+		stuck.Store(fmt.Sprint("node-", s.stuck, "/", s.partition))
+		test(l.T, s)
+	})
+}
+
+// do has a command carried out, by the follower that applies, and returns how long that took.
+func (s stalled) do(key, command string) time.Duration {
+	s.T.Helper()
+	ctx, cancel := context.WithTimeout(s.T.Context(), 10*time.Second)
+	defer cancel()
+	began := time.Now()
+	is(s.T, "a command for "+key, errorOf(s.Running()[s.other].App.Do(ctx, key, []byte(command))), nil)
+	return time.Since(began)
+}
+
+func (s stalled) inSync(partition int) int {
+	return s.Running()[s.other].Kit.Snapshot().Partitions[partition].InSync()
+}
+
+// othersGoOn checks that no other partition notices anything.
+func (s stalled) othersGoOn() {
+	s.T.Helper()
+	log := s.Running()[s.other].App
+	for i := range 30 {
+		key := fmt.Sprint(i)
+		p, _ := log.partition(key)
+		if p == s.partition {
+			continue
+		}
+		began := time.Now()
+		s.do(key, "o")
+		is(s.T, "a read", errorOf(log.Read(s.T.Context(), key, nil)), nil)
+		if took := time.Since(began); took > 20*time.Millisecond || s.inSync(p) != 3 {
+			s.T.Errorf("partition %d took %v, and has %d copies in-sync", p, took, s.inSync(p))
+		}
+	}
+}
+
 // TestSlowApplier: a replica that receives commands and does not apply them gathers no backlog.
 // Writers wait, then it leaves the in-sync set, and is back when it has applied what it missed.
-// The time is real: a machine is called under a mutex, for which that of a bubble stands still.
 func TestSlowApplier(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	stands, goOn := context.WithCancel(ctx)
-	defer goOn()
-	primary, victim, _ := stall(ctx, t, simnet.New(1), stands.Done())
-	goOn()
-	allInSync(ctx, t, primary.Kit)
-	if got := copyOf(victim); string(got) != "xxx" {
-		t.Errorf("it is in-sync again with %q, want xxx", got)
-	}
+	stall(t, firstFollower, func(t *testing.T, s stalled) {
+		s.do("k", "x")
+		time.Sleep(50 * time.Millisecond) // it hears that this is to be applied
+		s.othersGoOn()
+		if took := s.do("k", "y"); took < time.Second || took > 2*time.Second || s.inSync(s.partition) != 2 {
+			t.Errorf("a command took %v, and %d copies are in-sync; want a second, and 2", took, s.inSync(s.partition))
+		}
+		time.Sleep(5 * time.Second)
+		if s.othersGoOn(); s.inSync(s.partition) != 2 {
+			t.Error("it is in-sync again, and has applied nothing")
+		}
+		s.goOn()
+		s.Healthy()
+		if got := copyOf(s.Running()[s.stuck]); string(got) != "xy" {
+			t.Errorf("it is in-sync again with %q, want xy", got)
+		}
+	})
 }
 
-// TestFailoverPastSlowApplier: the primary dies while such a replica stands still. The other one
-// takes over, with all that was answered.
+// TestSlowApplierHoldsLittle: what it cannot apply fills neither its memory nor the node's log.
+func TestSlowApplierHoldsLittle(t *testing.T) {
+	stall(t, firstFollower, func(t *testing.T, s stalled) {
+		const commands = 2 * nodelog.MinSize >> 19
+		for range commands {
+			s.do("k", strings.Repeat("x", 1<<19))
+			time.Sleep(20 * time.Millisecond)
+		}
+		s.othersGoOn()
+		s.goOn()
+		s.Healthy()
+		if got := copyOf(s.Running()[s.stuck]); len(got) != commands {
+			t.Errorf("it is in-sync again with %d commands, want %d", len(got), commands)
+		}
+	})
+}
+
+// TestFailoverPastSlowApplier: the primary dies while a replica that stands still is in-sync. Whichever
+// is promoted, the one that has nothing to do serves soon, with all that was answered.
 func TestFailoverPastSlowApplier(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	network := simnet.New(1)
-	primary, _, other := stall(ctx, t, network, ctx.Done())
-	network.Host(lab.IP(int(primary.Kit.GetMyNodeID()[5] - '0'))).Crash()
-	is(t, "a command", errorOf(other.App.Do(ctx, "k", []byte("y"))), nil)
-	if got := copyOf(other); string(got) != "xxxy" {
-		t.Errorf("the next primary has %q, want xxxy", got)
-	}
-}
-
-// stall starts three nodes, and has three commands answered, of which one follower applies none
-// before it may go on.
-func stall(
-	ctx context.Context, t *testing.T, network *simnet.Network, goOn <-chan struct{},
-) (primary, stuck, other *lab.Node[*Log]) {
-	var victim atomic.Pointer[lab.Node[*Log]]
-	nodes := make([]lab.Node[*Log], 3)
-	for i := range nodes {
-		n, ip := &nodes[i], lab.IP(i+1)
-		o := clusterkit.Options{
-			NodeID:   fmt.Sprint("node-", i+1),
-			HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
-			DataDir: t.TempDir(), Config: &clusterkit.Config{PartitionCount: 1, ReplicationFactor: 3},
-			Network: network.Host(ip), Volatile: true, Insecure: true, Logger: slog.New(slog.DiscardHandler),
-		}
-		if i > 0 {
-			o.JoinAddr = lab.IP(1) + ":8080"
-		}
-		var err error
-		if n.Kit, err = clusterkit.NewClusterKit(o); err != nil {
-			t.Fatal(err)
-		}
-		wait := func() { // the first that applies a command without leading
-			if n.Kit.Snapshot().Partitions[0].Primary != o.NodeID && victim.CompareAndSwap(nil, n) {
-				<-goOn
+	for _, who := range []int{firstFollower, secondFollower} {
+		stall(t, who, func(t *testing.T, s stalled) {
+			s.do("k", "x")
+			time.Sleep(50 * time.Millisecond)
+			s.Crash(s.primary)
+			if took := s.do("k", "y"); took > 2*time.Second {
+				t.Errorf("the next command took %v", took)
 			}
-		}
-		n.App = NewLog(n.Kit, "tape", func(int) (Machine, error) { return &slow{wait: wait}, nil }, LogOptions{})
-		if err := n.Kit.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = n.Kit.Stop() })
+			if got := copyOf(s.Running()[s.other]); string(got) != "xy" {
+				t.Errorf("the next primary has %q, want xy", got)
+			}
+		})
 	}
-	primary = &nodes[allInSync(ctx, t, nodes[0].Kit).Primary[5]-'1']
-	for range 3 { // the second one tells that the first is to be applied
-		is(t, "a command", errorOf(primary.App.Do(ctx, "k", []byte("x"))), nil)
-	}
-	r := primary.Kit.Snapshot().Partitions[0].Replica(victim.Load().Kit.GetMyNodeID())
-	if r != nil && r.State == clusterkit.ReplicaInSync {
-		t.Error("three commands are answered, and a replica that has applied none is in-sync")
-	}
-	for i := range nodes {
-		if n := &nodes[i]; n != primary && n != victim.Load() {
-			other = n
-		}
-	}
-	return primary, victim.Load(), other
 }
 
-func allInSync(ctx context.Context, t *testing.T, ck *clusterkit.ClusterKit) *clusterkit.Partition {
-	for {
-		now := ck.Snapshot()
-		if p := now.Partitions[0]; p.InSync() == 3 && p.Move == nil && now.Rebalance != nil && now.Rebalance.Done {
-			return p
+// TestSlowPrimary: its own partition waits for it, and no other one. No replica applies the command
+// before it has: it may be one that ends processes.
+func TestSlowPrimary(t *testing.T) {
+	stall(t, thePrimary, func(t *testing.T, s stalled) {
+		other := s.Running()[s.other]
+		var calls sync.WaitGroup
+		calls.Go(func() { s.do("k", "x") })
+		time.Sleep(50 * time.Millisecond)
+		calls.Go(func() {
+			if got, err := other.App.Read(t.Context(), "k", nil); string(got) != "x" {
+				t.Errorf("a read that has waited: %q, %v", got, err)
+			}
+		})
+		time.Sleep(3 * time.Second)
+		if s.othersGoOn(); len(copyOf(other)) > 0 {
+			t.Error("a replica has applied the command before its primary")
 		}
-		if err := ck.WaitVersion(ctx, now.Version+1); err != nil {
-			t.Fatal(err)
-		}
-	}
+		s.goOn()
+		calls.Wait()
+	})
 }

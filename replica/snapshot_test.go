@@ -54,7 +54,7 @@ func (m *tape) Restore(from io.Reader, install func(func() error) error) error {
 // copyOf returns what a node's machine answers that has the key "k".
 func copyOf(n *lab.Node[*Log]) (answer []byte) {
 	p, _ := n.App.partition("k")
-	n.App.host.Look(p, func(s host.State) { answer, _ = s.(*commands).query(nil) })
+	n.App.host.Look(p, time.Second, func(s host.State) { answer, _ = s.(*commands).query(nil) })
 	return answer
 }
 

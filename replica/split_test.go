@@ -144,9 +144,9 @@ func TestLogSplits(t *testing.T) {
 				for i, n := range l.Running() {
 					sums := make(map[string]int)
 					for p := range n.Kit.Snapshot().Partitions {
-						n.App.host.Look(p, func(state host.State) {
+						n.App.host.Look(p, time.Second, func(state host.State) {
 							for _, key := range []string{"a", "b", "c"} {
-								b, _ := state.(interface{ self() *commands }).self().machine.Read([]byte(key))
+								b, _ := commandsOf(state).machine.Read([]byte(key))
 								sum, _ := strconv.Atoi(string(b))
 								sums[key] += sum
 							}

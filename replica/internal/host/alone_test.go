@@ -61,7 +61,7 @@ func TestAnswersAlone(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for i, n := range l.Running() {
-			n.App.Look(0, func(s State) {
+			n.App.Look(0, time.Second, func(s State) {
 				if sum := s.(*counter).sum; sum != 7 {
 					l.T.Errorf("node %d has %d, want 7", i, sum)
 				}

@@ -71,13 +71,11 @@ func (p *partition) copyTo(node string, session uint64) error {
 	defer func() { _ = stream.Close() }()
 	_ = layers.GiveUp(stream)
 	defer context.AfterFunc(p.h.ctx, func() { _ = stream.Close() })()
-	p.mu.Lock()
-	if p.state == nil {
-		p.mu.Unlock()
-		return errGone
+	var at replog.Place
+	var snapshot func(io.Writer) error
+	if !p.h.Look(p.index, patience, func(s State) { at, snapshot = p.log.PlaceOf(p.applied), s.Snapshot() }) {
+		return errors.New("the partition has left this node, or its machine has been applying for a second")
 	}
-	at, snapshot := p.log.PlaceOf(p.applied), p.state.Snapshot()
-	p.mu.Unlock()
 	var head [32]byte
 	for i, f := range []uint64{uint64(p.index), session, at.Epoch, at.Index} { //#nosec G115 -- an index
 		binary.LittleEndian.PutUint64(head[8*i:], f)
@@ -122,14 +120,18 @@ func (h *Host) receiveCopy(stream net.Conn) error {
 func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) error {
 	p.copying.Lock()
 	defer p.copying.Unlock()
+	p.using.Lock() // now, and not while other copies wait for this one
 	p.mu.Lock()
 	state := p.state
 	p.mu.Unlock()
+	p.using.Unlock()
 	if d, ok := state.(Durable); ok {
 		return d.Replace(r, func(swap func() error) error {
 			if err := r.finish(); err != nil {
 				return err
 			}
+			p.using.Lock()
+			defer p.using.Unlock()
 			p.files.Lock()
 			defer p.files.Unlock()
 			return p.restore(session, at, func() (State, error) { return d, swap() })
@@ -142,6 +144,8 @@ func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) er
 	if err := errors.Join(fresh.Restore(r), r.finish()); err != nil {
 		return err
 	}
+	p.using.Lock()
+	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()
 	if !p.wants(session, at) {
@@ -168,7 +172,7 @@ func (p *partition) wanted(session uint64, at replog.Place) bool {
 
 // restore has the log go on from a state that swap returns, which is on disk in the place of
 // this one. Meanwhile there is none, and the log takes nothing: the node's other partitions do
-// not wait. The caller holds files.
+// not wait. The caller holds using and files.
 func (p *partition) restore(session uint64, at replog.Place, swap func() (State, error)) error {
 	p.mu.Lock()
 	if !p.wanted(session, at) {

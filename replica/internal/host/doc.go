@@ -8,7 +8,8 @@
 //	               └──▶ nodelog: one sync for all partitions, after which an entry counts
 //	                       └──▶ checkpoint: what is applied, so that the log can forget it
 //
-// Nothing is done for a partition that is quiet.
+// Nothing is done for a partition that is quiet, and one whose Apply is slow holds up no other:
+// see Config.Blocks.
 //
 // On a node that is Volatile there is no disk: what is in memory counts, and is gone with
 // the process. Otherwise a node that restarts has every entry that it has confirmed. What

@@ -38,8 +38,9 @@ func (p *partition) owe(node string, refusal *replog.Standing) {
 	if refusal != nil {
 		p.refused = lastRefusal{node, refusal}
 	}
-	p.owes[node] = refusal
-	p.h.mesh.Tell(node, p.index, p.h.c.Gather)
+	if p.owes[node] = refusal; p.worker.state == idle { // else it tells when it is
+		p.h.mesh.Tell(node, p.index, p.h.c.Gather)
+	}
 }
 
 // gather appends what a partition has for a node.
@@ -50,7 +51,7 @@ func (h *Host) gather(node string, index int, b []byte) ([]byte, bool) {
 	if p.log == nil || p.stuck { // others would apply what this node could not
 		return b, false
 	}
-	if refusal, ok := p.owes[node]; ok {
+	if refusal, ok := p.owes[node]; ok && p.worker.state == idle {
 		delete(p.owes, node)
 		if refusal == nil {
 			s := p.log.Standing()
@@ -69,7 +70,7 @@ func (h *Host) gather(node string, index int, b []byte) ([]byte, bool) {
 	} else if session, behind := p.log.Behind(node); behind {
 		p.sendCopy(node, session)
 	}
-	return b, more
+	return b, more && p.log.Unsent(node)
 }
 
 func (p *partition) head(b []byte, kind uint64) []byte {
@@ -122,7 +123,7 @@ func (p *partition) heard(node string, s replog.Standing) {
 func (p *partition) accept(node string, m replog.Append) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == nil || p.log.Session() < m.Session || len(m.Entries) > 0 && !p.takes() {
+	if p.state == nil || p.log.Session() < m.Session || len(m.Entries) > 0 && !p.takes(weigh(m.Entries)) {
 		p.missed = max(p.missed, m.Epoch)
 		return
 	}

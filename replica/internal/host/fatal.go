@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -26,6 +27,12 @@ type note struct {
 	first uint64 // the index of the first entry; 0: nothing is applied
 	last  replog.Place
 	again bool // an earlier process has ended with the same entry, or one beside it
+}
+
+// slate is where a note is put together.
+type slate struct {
+	sync.Mutex
+	bytes [noteBytes]byte
 }
 
 // doubtFor is how long a copy waits for the word of a primary that has died soon after the one
@@ -73,16 +80,18 @@ func (h *Host) openNotes(d disk.Disk) error {
 	return nil
 }
 
-// write leaves a note for the next process. The caller holds the lock.
+// write leaves a note for the next process.
 func (p *partition) write(n note) {
+	p.slate.Lock()
+	defer p.slate.Unlock()
 	again := uint64(0)
 	if n.again {
 		again = 1
 	}
 	for i, f := range [...]uint64{n.first, n.last.Epoch, n.last.Index, again} {
-		binary.LittleEndian.PutUint64(p.slate[8*i:], f)
+		binary.LittleEndian.PutUint64(p.slate.bytes[8*i:], f)
 	}
-	p.h.notes.Note(p.slate[:], int64(p.index)*noteBytes)
+	p.h.notes.Note(p.slate.bytes[:], int64(p.index)*noteBytes)
 }
 
 // remember finds out whether the process before has ended while it applied what is in the log.
@@ -191,11 +200,18 @@ func (p *partition) next() []replog.Entry {
 func (p *partition) carryOut(es []replog.Entry) ([]any, error) {
 	last := es[len(es)-1].Place
 	again := last.Index >= p.fatal.first && last.Index <= p.fatal.last.Index && p.log.Has(p.fatal.last)
-	p.write(note{es[0].Index, last, again})
-	answers, err := p.state.Apply(es)
-	if err == nil {
-		p.write(note{})
-	}
+	var answers []any
+	err := p.change(func(s State) (err error) {
+		if again { // one suspect at a time, so that the end of the process tells which it was
+			p.h.suspects.Lock()
+			defer p.h.suspects.Unlock()
+		}
+		p.write(note{es[0].Index, last, again})
+		if answers, err = s.Apply(es); err == nil {
+			p.write(note{})
+		}
+		return err
+	})
 	return answers, err
 }
 

@@ -99,7 +99,7 @@ func TestFatalForOne(t *testing.T) {
 			l.T.Errorf("the sum is %d, want %d", got, before+201)
 		}
 		time.Sleep(100 * time.Millisecond) // what is committed is told with the next message
-		l.Running()[3].App.Look(p, func(s State) {
+		l.Running()[3].App.Look(p, time.Second, func(s State) {
 			if got := s.(*counter).sum; got != before+201 {
 				l.T.Errorf("node 3 has %d, want %d", got, before+201)
 			}

@@ -95,6 +95,8 @@ func (p *partition) standAlone(now *clusterkit.Partition) error {
 // void has the state, on disk too, be as if the entry at a place were empty, and the log go on
 // from there.
 func (p *partition) void(at replog.Place) error {
+	p.using.Lock()
+	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()
 	write, err := p.skip(at)

@@ -18,7 +18,7 @@ func TestFatalAtReplay(t *testing.T) {
 			p++
 		}
 		l.must(p)
-		weak.App.Look(p, func(s State) { s.(*counter).weak = false }) // until it starts again
+		weak.App.Look(p, time.Second, func(s State) { s.(*counter).weak = false }) // until it starts again
 		weak.App.Propose(weak.Kit.Snapshot().Partitions[p], []byte{200}, false, func(any, error) {})
 		l.must(p)
 		want := l.must(p) - 200
@@ -37,7 +37,7 @@ func TestFatalAtReplay(t *testing.T) {
 			l.Healthy()
 			time.Sleep(100 * time.Millisecond) // what is committed is told with the next message
 			for i, n := range l.Running() {
-				n.App.Look(p, func(s State) {
+				n.App.Look(p, time.Second, func(s State) {
 					if got := s.(*counter).sum; got != want {
 						l.T.Errorf("node %d has %d, want %d", i, got, want)
 					}

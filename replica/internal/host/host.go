@@ -54,7 +54,7 @@ const (
 )
 
 // State is what one partition's changes make of it. Its methods are called one at a
-// time; they must not block.
+// time; they must not block, but see Config.Blocks.
 type State interface {
 	// Apply carries changes out: the same in the same order on every replica. It returns
 	// for each what Propose does. An entry without a Change is the mark of an epoch, and
@@ -117,6 +117,8 @@ type Config struct {
 	OnLoss func(Loss)
 	// Splits means that every State is a Divisible: the number of partitions can be doubled.
 	Splits bool
+	// Blocks means that Apply and Keep may take any time, and are to hold up no other partition.
+	Blocks bool
 	// LogSize is how many bytes the node's log takes on disk, Keep how many bytes of
 	// entries are in memory for replicas that were away for a moment. Default: 128 and
 	// 64 MiB.
@@ -146,6 +148,11 @@ type Host struct {
 	under    chan struct{} // cap 1: changes are under way, which a replica may hold up
 	large    gate          // held by the large copy that comes in: several are no faster, and writes wait for the disk
 
+	suspects gate            // held while an entry is applied with which a process has ended
+	work     chan *partition // to a goroutine that waits for some
+	spare    atomic.Int32    // how many do
+	backlog  atomic.Int64    // the sum of those of the workers
+
 	mu     sync.Mutex
 	parts  map[int]*partition
 	count  atomic.Int64 // of parts
@@ -163,7 +170,7 @@ func New(c Config) *Host {
 	}
 	h := &Host{
 		c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1),
-		large: newGate(), parts: make(map[int]*partition),
+		large: newGate(), suspects: newGate(), work: make(chan *partition), parts: make(map[int]*partition),
 	}
 	began := time.Now()
 	h.clock = func() time.Duration { return time.Since(began) }
@@ -222,6 +229,9 @@ func (h *Host) Run(ctx context.Context) error {
 	h.tasks.Go(h.acceptCopies)
 	h.mesh.Run(h.ctx)
 	_ = h.copies.Close()
+	h.mu.Lock()
+	h.cancel() // no worker begins any more
+	h.mu.Unlock()
 	h.tasks.Wait()
 	err := errors.Join(stored(), h.notes.Close())
 	h.mu.Lock()
@@ -255,8 +265,8 @@ func (h *Host) part(i int) *partition {
 	p := h.parts[i]
 	if p == nil {
 		p = &partition{
-			h: h, index: i, copying: newGate(), files: newGate(), waiting: make(map[uint64]waiter),
-			owes: make(map[string]*replog.Standing), changed: make(chan struct{}), stretch: 1,
+			h: h, index: i, copying: newGate(), using: newGate(), files: newGate(), stretch: 1,
+			waiting: make(map[uint64]waiter), owes: make(map[string]*replog.Standing), changed: make(chan struct{}),
 		}
 		h.parts[i] = p
 		h.count.Store(int64(len(h.parts)))
@@ -314,12 +324,17 @@ func (h *Host) transition(ctx context.Context, t clusterkit.Transition) error {
 		return ctx.Err()
 	case clusterkit.RoleRevoked:
 		return p.await(ctx, func() bool {
-			return p.log == nil || p.out == nil && (p.log.Leads() == 0 || p.log.Drained())
+			return p.log == nil || p.out == nil && (p.log.Leads() == 0 || p.drained())
 		})
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.out
+}
+
+// drained reports whether a primary has applied all that it has proposed. The caller holds the lock.
+func (p *partition) drained() bool {
+	return p.log.Drained() && (p.worker.state == idle || p.hindered())
 }
 
 // Propose has a change carried out by all replicas of a partition that this node leads in
@@ -337,38 +352,6 @@ func (h *Host) Propose(p *clusterkit.Partition, change []byte, frees bool, then 
 	if err := h.part(p.Index).propose(p.Epoch, change, frees, then); err != nil {
 		then(nil, err)
 	}
-}
-
-// Read calls read, beside which nothing is applied, with the state of a partition that
-// this node leads in that epoch, and returns nil if it had every change that was answered before.
-// Errors: ErrNotPrimary, ErrDamaged, ErrFatal.
-func (h *Host) Read(of *clusterkit.Partition, read func(State)) error {
-	return h.leading(of, (*replog.Replica).Serves, read)
-}
-
-// Lead is Read for who will propose a change: the state may lack some that were answered
-// before, in the first moments of an epoch, which the log has.
-func (h *Host) Lead(of *clusterkit.Partition, look func(State)) error {
-	return h.leading(of, func(*replog.Replica) bool { return true }, look)
-}
-
-func (h *Host) leading(of *clusterkit.Partition, ready func(*replog.Replica) bool, look func(State)) error {
-	p := h.part(of.Index)
-	p.mu.Lock()
-	leads, out := p.state != nil && !p.stuck && p.log.Leads() == of.Epoch && ready(p.log), p.out
-	if leads {
-		look(p.state)
-	}
-	p.mu.Unlock()
-	switch {
-	case !h.leads(of.Index, of.Epoch):
-		return ErrNotPrimary
-	case out != nil:
-		return out
-	case !leads:
-		return ErrNotPrimary
-	}
-	return nil
 }
 
 // leads reports whether this node leads a partition now, by a lease, under an epoch.

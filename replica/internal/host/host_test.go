@@ -77,6 +77,7 @@ func run(t *testing.T, n, keep int, disks map[string]*disk.Lossy, test func(l ho
 			return &counter{weak: ck.GetMyNodeID() == "node-3"}, nil
 		}
 		c := Config{Kit: ck, Name: "counter", Open: open, Keep: keep, LogSize: nodelog.MinSize, Splits: true}
+		c.Blocks = ck.GetMyNodeID()[5]%2 == 1 // both ways to apply are in every cluster
 		if disks != nil {
 			d := disks[ck.GetMyNodeID()]
 			if d == nil {

@@ -86,7 +86,7 @@ func TestSnapshotsAreSpread(t *testing.T) {
 		var all []uint64
 		written := make(map[*lab.Node[*Host]]int)
 		for _, n := range l.Running() {
-			n.App.Look(0, func(s State) {
+			n.App.Look(0, time.Second, func(s State) {
 				later := s.(*timed).snapshots[1:]
 				all, written[n] = append(all, later...), len(later)
 			})

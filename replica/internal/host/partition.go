@@ -19,7 +19,10 @@ type partition struct {
 	h     *Host
 	index int
 
-	copying gate // held while a copy comes in, and locked before files
+	copying gate // held while a copy comes in, and locked before using
+	// using is held by a worker while it applies, and by who has to wait for that. It is locked before
+	// files.
+	using gate
 	// files is held while its file is read or written, and locked before mu.
 	files gate
 	file  *checkpoint.File // nil: there is none, or it is to be written anew
@@ -29,19 +32,23 @@ type partition struct {
 	log     *replog.Replica // nil while this node holds no copy
 	state   State           // nil also while another one takes its place
 	applied uint64
-	stuck   bool   // the state takes nothing any more: the node is about to end
-	weight  int    // of the log in memory, in bytes
-	waits   int    // weight of what it has proposed, and not applied
-	filed   uint64 // up to here the file has the log
-	unfiled int    // weight of what is applied since
-	unsaved error  // ErrSnapshot, if that is why it takes no changes
+	worker  worker
+	// inherited is what the predecessor had applied, at least, when this copy began to lead.
+	inherited uint64
+	overrun   bool   // entries were not taken, since the worker has too many
+	stuck     bool   // the state takes nothing any more: the node is about to end
+	weight    int    // of the log in memory, in bytes
+	waits     int    // weight of what it has proposed, and not applied
+	filed     uint64 // up to here the file has the log
+	unfiled   int    // weight of what is applied since
+	unsaved   error  // ErrSnapshot, if that is why it takes no changes
 	// spent is how long it took to apply what no snapshot has.
 	spent   time.Duration
 	stretch float64 // see stretch
 	// out is why this copy takes no part: ErrDamaged, and there is no log, or ErrFatal.
 	out   error
 	fatal note // what was applied when a process ended, as long as this one has not
-	slate [noteBytes]byte
+	slate slate
 	// careful is up to where entries are applied one by one, since their primary died.
 	careful uint64
 	doubt   string // the node that is to say whether it has ended by a change
@@ -85,10 +92,13 @@ type waiter struct {
 	then  func(any, error)
 }
 
+// overhead is what an entry or a request takes beside its bytes, about.
+const overhead = 40
+
 // weigh returns how much entries take in memory and in the node's log, about.
 func weigh(es []replog.Entry) (n int) {
 	for i := range es {
-		n += len(es[i].Change) + 40
+		n += len(es[i].Change) + overhead
 	}
 	return n
 }
@@ -136,12 +146,13 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	if fresh && p.mayDiffer(t, me) {
 		p.log.Renew()
 	}
-	led := p.log.Leads()
+	led, inherited := p.log.Leads(), p.log.Commit()
 	if led == 0 && v.Primary == p.h.self && !p.mayLead(t, since) {
 		return
 	}
 	p.log.SetView(v)
 	if led == 0 && p.log.Leads() != 0 {
+		p.inherited = inherited
 		p.succeed(t, now)
 	}
 	if p.log.Leads() == 0 || led == 0 {
@@ -190,6 +201,8 @@ func (p *partition) begin(log *replog.Replica, s State) {
 // drop forgets the copy, which the node does not hold as of a version: unless it does again by a
 // later one, which may have been told first.
 func (p *partition) drop(version uint64) {
+	p.using.Lock()
+	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()
 	p.mu.Lock()
@@ -217,12 +230,12 @@ func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(a
 	switch {
 	case p.out != nil:
 		return p.out
-	case p.log == nil || p.log.Leads() != epoch: // in another one the key may belong elsewhere
+	case p.log == nil || p.log.Leads() != epoch || p.hindered(): // in another one the key may belong elsewhere
 		return ErrNotPrimary
 	case p.unsaved != nil:
 		return p.unsaved
 	case p.crowded():
-		return p.busy()
+		return busySince(p.since)
 	}
 	if p.h.store != nil {
 		if err := p.h.store.room(frees); err != nil {
@@ -237,7 +250,7 @@ func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(a
 		w.then(nil, ErrUnknown)
 	}
 	p.waiting[at.Index] = waiter{at, then}
-	p.wait(p.waits + weigh([]replog.Entry{{Change: change}}))
+	p.wait(p.waits + len(change) + overhead)
 	p.settle()
 	return nil
 }
@@ -254,29 +267,13 @@ func (p *partition) settle() {
 			p.h.store.log.Append(p.index, b.Entries, func() { p.stored(log, b) })
 		}
 	}
-	for !p.stuck && p.state != nil {
-		es := p.next()
-		if len(es) == 0 {
-			break
-		}
-		err := p.apply(es)
-		if err == nil && p.sortAt > 0 && es[len(es)-1].Epoch >= p.sortAt {
-			err = p.sort()
-		}
-		if err != nil {
-			p.stuck = true
-			p.h.fail(fmt.Errorf("apply changes to %s: %w", topology.Name(p.index), err))
-			break
-		}
-		if p.h.store != nil {
-			p.h.store.unfiled(p, weigh(es))
-		}
-	}
+	p.applyRipe()
 	if keep := p.h.keep(); p.weight > 2*keep {
 		p.trim(keep)
 	}
 	if p.log.Leads() != 0 {
 		p.note()
+		p.log.Applied(p.applied)
 		for node, urgent := range p.log.News() {
 			within := p.h.c.Gather
 			if !urgent {
@@ -303,37 +300,6 @@ func (p *partition) stored(log *replog.Replica, b replog.Batch) {
 		p.owe(p.leader, nil)
 	}
 	p.settle()
-}
-
-func (p *partition) apply(es []replog.Entry) error {
-	began := p.h.clock()
-	answers, err := p.carryOut(es)
-	p.spend(p.h.clock() - began)
-	if err != nil {
-		return err
-	}
-	p.applied = es[len(es)-1].Index
-	p.wait(p.waits - weigh(es))
-	// What others have, no other primary can lack. What this node alone has counts while
-	// it leads.
-	sure := p.log.Commit()
-	leads := len(p.waiting) > 0 && sure < p.applied && p.h.leads(p.index, p.log.Leads())
-	for i, e := range es {
-		w, ok := p.waiting[e.Index]
-		if !ok {
-			continue
-		}
-		delete(p.waiting, e.Index)
-		switch {
-		case w.place != e.Place:
-			w.then(nil, ErrReplaced)
-		case e.Index > sure && !leads:
-			w.then(nil, ErrUnknown)
-		default:
-			w.then(answers[i], nil)
-		}
-	}
-	return nil
 }
 
 // trim forgets old entries until about so many bytes are left. The caller holds the lock.
@@ -403,8 +369,12 @@ func (p *partition) judge() (pending bool) {
 	if p.first != 0 && time.Since(p.since) >= patience {
 		late = p.log.Laggards(p.first)
 	}
-	pending = p.first != 0 || len(ready) > 0
+	pending = p.first != 0 || len(ready) > 0 || p.hindered()
+	hindered := p.hindered() && p.log.Serves()
 	p.mu.Unlock()
+	if hindered {
+		p.stepAside()
+	}
 	ready = p.h.beside.ready(p.index, ready)
 	token := clusterkit.Token{PartitionID: topology.Name(p.index), Partition: p.index, Epoch: epoch}
 	for _, m := range ready {

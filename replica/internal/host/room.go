@@ -22,10 +22,27 @@ func (p *partition) crowded() bool {
 	return p.log.Last().Index-p.applied > maxUnderWay || p.h.waits.Load() > int64(room) && p.waits > p.h.share(room)
 }
 
-// busy has callers stay away the longer, the longer the oldest change has waited. The caller holds
-// the lock.
-func (p *partition) busy() error {
-	return BusyError{min(time.Since(p.since)/2, look).Round(time.Millisecond)}
+// busySince has callers stay away the longer, the longer the oldest of them has waited.
+func busySince(oldest time.Time) error {
+	return BusyError{min(time.Since(oldest)/2, look).Round(time.Millisecond)}
+}
+
+// takes reports whether this copy can follow its primary by entries of that weight, and counts
+// them if its worker has others to apply first. The caller holds the lock.
+func (p *partition) takes(weight int) bool {
+	if p.h.store != nil && (p.unsaved != nil || !p.h.store.takes()) {
+		return false
+	}
+	if p.worker.state == idle {
+		return true
+	}
+	if room := p.h.c.LogSize / waitUpTo; p.h.backlog.Load() > int64(room) && p.worker.backlog > p.h.share(room) {
+		p.overrun = true
+		return false
+	}
+	p.worker.backlog += weight
+	p.h.backlog.Add(int64(weight))
+	return true
 }
 
 // wait takes note of how much waits now. The caller holds the lock.

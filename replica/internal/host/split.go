@@ -27,6 +27,8 @@ func (h *Host) split(ctx context.Context, s clusterkit.Split) error {
 	p, half := h.part(s.From), h.part(s.Into)
 	p.copying.Lock()
 	defer p.copying.Unlock()
+	p.using.Lock()
+	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()
 	half.files.Lock()
@@ -120,12 +122,13 @@ func (p *partition) divide(half *partition, stored func()) error {
 // sort has the state forget the keys of other partitions. The caller holds the lock.
 func (p *partition) sort() error {
 	p.sortAt = 0
-	d, ok := p.state.(Divisible)
-	if !ok {
+	if _, ok := p.state.(Divisible); !ok {
 		return nil
 	}
-	return d.Keep(func(key string) bool {
-		now, err := p.h.c.Kit.GetPartition(key)
-		return err != nil || now.Index == p.index
+	return p.change(func(s State) error {
+		return s.(Divisible).Keep(func(key string) bool {
+			now, err := p.h.c.Kit.GetPartition(key)
+			return err != nil || now.Index == p.index
+		})
 	})
 }

@@ -42,7 +42,7 @@ type store struct {
 	weight  atomic.Int64
 	spent   atomic.Int64 // the sum of those of the partitions
 	full    atomic.Bool  // there is no reserve
-	unsaved atomic.Bool  // a state has written no snapshot
+	unsaved atomic.Bool  // a state has written no snapshot, and is to be asked again
 	refused atomic.Bool  // replicas on this node did not follow
 }
 
@@ -286,11 +286,23 @@ func (s *store) unfiled(p *partition, weight int) {
 
 // save has the partition's file take over what is applied, if that is due.
 func (p *partition) save() error {
+	s := p.h.store
+	due := func() bool { return p.log != nil && !p.stuck && !p.voiding && s.due(p) }
+	p.mu.Lock()
+	saves := due()
+	p.mu.Unlock()
+	if !saves {
+		return nil
+	}
+	if !p.use(patience) {
+		s.unsaved.Store(true) // the other partitions do not wait for it
+		return nil
+	}
 	p.files.Lock()
 	defer p.files.Unlock()
-	s := p.h.store
 	p.mu.Lock()
-	if p.log == nil || p.stuck || p.voiding || !s.due(p) {
+	p.using.Unlock() // no Apply begins without the lock
+	if !due() {
 		p.mu.Unlock()
 		return nil
 	}
@@ -304,6 +316,7 @@ func (p *partition) save() error {
 		write = func() error { return p.replaceFile(at, snapshot) }
 	} else {
 		entries := p.log.ToApply(p.filed, 16<<20)
+		entries = entries[:min(uint64(len(entries)), p.applied-p.filed)]
 		at, weight, spent = entries[len(entries)-1].Place, weigh(entries), 0
 		write = func() error { return p.appendFile(entries) }
 	}
@@ -403,7 +416,7 @@ func (s *store) room(frees bool) error {
 
 // takes reports whether a replica can follow. Else resume is due once it can.
 func (s *store) takes() bool {
-	takes := s.weight.Load() < int64(s.h.c.LogSize/followUpTo) && !s.log.Behind()
+	takes := s.weight.Load()+s.h.backlog.Load() < int64(s.h.c.LogSize/followUpTo) && !s.log.Behind()
 	if !takes {
 		s.refused.Store(true)
 	}

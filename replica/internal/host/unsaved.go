@@ -44,6 +44,3 @@ func (p *partition) suspend(err error) {
 	p.unsaved = fmt.Errorf("%s on node %s: %w", topology.Name(p.index), p.h.self, err)
 	p.h.store.unsaved.Store(true)
 }
-
-// takes reports whether this copy can follow its primary. The caller holds the lock.
-func (p *partition) takes() bool { return p.h.store == nil || p.unsaved == nil && p.h.store.takes() }

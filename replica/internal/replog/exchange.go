@@ -9,16 +9,22 @@ import (
 // changes; false if that is nothing. It counts on the message to arrive: see Lost.
 func (r *Replica) Append(node string, size int) (Append, bool) {
 	f := r.follower(node)
-	if f == nil || f.next <= r.log.base.Index || f.next > r.log.Last().Index && f.told == r.commit && !f.greet {
+	if f == nil || f.next <= r.log.base.Index || f.next > r.log.Last().Index && f.told == r.public() && !f.greet {
 		return Append{}, false
 	}
-	m := Append{Epoch: r.epoch, Session: f.Session, Prev: r.log.at(f.next - 1), Commit: r.commit, Ask: f.greet}
+	m := Append{Epoch: r.epoch, Session: f.Session, Prev: r.log.at(f.next - 1), Commit: r.public(), Ask: f.greet}
 	if f.next <= r.log.Last().Index {
 		m.Entries = r.log.after(f.next-1, size)
 	}
 	f.next += uint64(len(m.Entries))
-	f.told, f.greet = r.commit, false
+	f.told, f.greet = m.Commit, false
 	return m, true
+}
+
+// Unsent reports whether the log has entries that a replica was not sent.
+func (r *Replica) Unsent(node string) bool {
+	f := r.follower(node)
+	return f != nil && f.next <= r.log.Last().Index
 }
 
 // Behind reports whether a replica lacks entries that were trimmed, or has applied what
@@ -148,9 +154,9 @@ func (r *Replica) News() iter.Seq2[string, bool] {
 	return func(yield func(node string, urgent bool) bool) {
 		for i := range r.followers {
 			f := &r.followers[i]
-			opened := f.told < r.mark && r.Serves() // see Doubtful
+			opened := f.told < r.mark && r.Opened(r.applied) // see Doubtful
 			urgent := f.greet || opened || f.next <= r.log.Last().Index
-			if (urgent || f.told != r.commit) && !yield(f.Node, urgent) {
+			if (urgent || f.told != r.public()) && !yield(f.Node, urgent) {
 				return
 			}
 		}

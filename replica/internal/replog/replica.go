@@ -3,6 +3,7 @@ package replog
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -91,6 +92,7 @@ type Replica struct {
 	commit  uint64 // up to here entries are committed, as far as is known here
 	alone   uint64 // up to here the state may have them all the same: see View.Lag
 
+	applied   uint64 // see Applied
 	ended     Place  // see Standing
 	renew     bool   // a snapshot is to replace the state, whatever the log has
 	mark      uint64 // index of the own epoch's mark; 0 while another leads
@@ -111,7 +113,10 @@ type follower struct {
 // SetView has brought a view that names this life's copy.
 func New(node string, log Log) *Replica {
 	last := log.Last().Index
-	return &Replica{node: node, log: log, written: last, stored: last, commit: log.base.Index, alone: log.base.Index}
+	return &Replica{
+		node: node, log: log, written: last, stored: last, commit: log.base.Index, alone: log.base.Index,
+		applied: math.MaxUint64,
+	}
 }
 
 // SetView takes over what the topology says. Views come in the order of their
@@ -190,6 +195,17 @@ func (r *Replica) Leads() uint64 {
 // Serves reports whether everything that was ever committed is up to Commit. A read is
 // linearizable if that was applied, and the node's lease is valid after the read.
 func (r *Replica) Serves() bool { return r.mark != 0 && r.commit >= r.mark }
+
+// Opened reports whether a state that is applied up to an index has everything that was committed
+// before this node's epoch.
+func (r *Replica) Opened(applied uint64) bool { return r.Serves() && applied >= r.mark }
+
+// Applied has a primary tell of no commit beyond an index, which its state has: others do not apply
+// what has not returned here. Until it is called, all commits are told.
+func (r *Replica) Applied(index uint64) { r.applied = index }
+
+// public is the commit that others are told.
+func (r *Replica) public() uint64 { return min(r.commit, r.applied) }
 
 // Drained reports whether nothing that was proposed is under way: a revoked primary
 // hands over then.
