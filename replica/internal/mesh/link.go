@@ -27,7 +27,7 @@ type link struct {
 	mu         sync.Mutex
 	due, asked map[int]struct{} // topics; asked is next's, and empty otherwise
 	within     time.Duration    // so soon it speaks, as of the last timer; 0 when that is over
-	out, spare []byte           // frames of calls and answers
+	out        []byte           // frames of calls and answers
 	last       uint64
 	calls      map[uint64]call
 }
@@ -115,7 +115,7 @@ func (l *link) run() {
 		case <-l.m.ctx.Done():
 			return
 		}
-		b := l.next()
+		b := l.next(nil)
 		if len(b) == 0 {
 			continue
 		}
@@ -153,14 +153,13 @@ func (l *link) talk(stream net.Conn, b []byte) {
 			if _, err := stream.Write(b); err != nil {
 				return
 			}
-			l.reuse(b)
-			b = l.next()
+			b = l.next(b)
 			continue
 		}
 		select {
 		case <-l.wake:
 			runtime.Gosched() // who is ready to say something does it first
-			b = l.next()
+			b = l.next(b)
 		case <-broken:
 			return
 		case <-l.m.ctx.Done():
@@ -169,21 +168,15 @@ func (l *link) talk(stream net.Conn, b []byte) {
 	}
 }
 
-// reuse takes back what was written.
-func (l *link) reuse(b []byte) {
-	if cap(b) > enough {
-		return // a burst is over
+// next returns what there is to say: calls, answers, and what topics have. It takes back the
+// memory of what was said before.
+func (l *link) next(before []byte) []byte {
+	if cap(before) > enough {
+		before = nil // a burst is over
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.spare = b[:0]
-}
-
-// next returns what there is to say: calls, answers, and what topics have.
-func (l *link) next() []byte {
-	l.mu.Lock()
 	b := l.out
-	l.out, l.spare = l.spare, nil
+	l.out = before[:0]
 	if len(l.due) == 0 {
 		l.mu.Unlock()
 		return b

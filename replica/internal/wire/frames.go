@@ -33,8 +33,8 @@ var errMalformed = errors.New("the message makes no sense")
 type frames struct {
 	wake chan struct{} // cap 1
 
-	mu         sync.Mutex
-	out, spare []byte
+	mu  sync.Mutex
+	out []byte
 }
 
 // put has a frame written, unless too much waits.
@@ -52,13 +52,13 @@ func (f *frames) put(id uint64, body []byte) bool {
 
 // next returns what waits, and takes back the memory of what was written before.
 func (f *frames) next(written []byte) []byte {
+	if cap(written) > enough {
+		written = nil // a burst is over
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if cap(written) <= enough {
-		f.spare = written[:0]
-	}
 	b := f.out
-	f.out, f.spare = f.spare, nil
+	f.out = written[:0]
 	return b
 }
 
