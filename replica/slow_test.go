@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,15 +19,23 @@ import (
 // slow is a tape that waits before it applies commands.
 type slow struct {
 	tape
-	wait func()
+	wait func(first byte)
+}
+
+func newSlow(wait func(first byte)) *slow {
+	return &slow{tape{halfWay: func() error { return nil }}, wait}
 }
 
 func (m *slow) Apply(b *Batch) error {
-	if len(b.Commands) > 0 {
-		m.wait()
+	for _, c := range b.Commands {
+		m.wait(c.Body[0])
 	}
 	return m.tape.Apply(b)
 }
+
+func (m *slow) Clone(into Machine) error { into.(*slow).has = slices.Clone(m.has); return nil }
+
+func (m *slow) Keep(func(string) bool) error { return nil }
 
 // stalled is three nodes, of which one applies no commands of the key "k" until goOn is called.
 type stalled struct {
@@ -40,30 +49,38 @@ type stalled struct {
 // Who is stuck.
 const thePrimary, firstFollower, secondFollower = 0, 1, 2
 
-func stall(t *testing.T, who int, test func(t *testing.T, s stalled)) {
-	var stuck atomic.Value // a node's ID, and a partition
-	var released <-chan struct{}
+// slowLab runs a test on nodes whose machines call wait for each command.
+func slowLab(t *testing.T, wait func(node, partition int, first byte), who int, test func(*testing.T, stalled)) {
+	number := func(ck *clusterkit.ClusterKit) int { return int(ck.GetMyNodeID()[5] - '0') }
 	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
 		l := NewLog(ck, "tape", func(partition int) (Machine, error) {
-			return &slow{tape{halfWay: func() error { return nil }}, func() {
-				if stuck.Load() == fmt.Sprint(ck.GetMyNodeID(), "/", partition) {
-					<-released
-				}
-			}}, nil
-		}, LogOptions{})
+			return newSlow(func(first byte) { wait(number(ck), partition, first) }), nil
+		}, LogOptions{Splits: true})
 		l.host.UseDisk(disk.NewLossy(), nodelog.MinSize)
 		return l
 	}, func(l *lab.Lab[*Log]) {
 		time.Sleep(time.Minute) // roles are shared out
-		ctx, goOn := context.WithCancel(l.T.Context())
-		defer goOn()
-		s := stalled{Lab: l, goOn: goOn}
+		s := stalled{Lab: l}
 		s.partition, _ = l.Running()[1].App.partition("k")
-		s.primary = int(l.Primary(s.partition).Kit.GetMyNodeID()[5] - '0')
+		s.primary = number(l.Primary(s.partition).Kit)
 		s.stuck, s.other = (s.primary+who-1)%3+1, (s.primary+who%2)%3+1
-		released = ctx.Done()
-		stuck.Store(fmt.Sprint("node-", s.stuck, "/", s.partition))
 		test(l.T, s)
+	})
+}
+
+func stall(t *testing.T, who int, test func(*testing.T, stalled)) {
+	var stuck atomic.Value // a node, and a partition
+	var released <-chan struct{}
+	slowLab(t, func(node, partition int, _ byte) {
+		if stuck.Load() == [2]int{node, partition} {
+			<-released
+		}
+	}, who, func(t *testing.T, s stalled) {
+		ctx, goOn := context.WithCancel(t.Context())
+		defer goOn()
+		released, s.goOn = ctx.Done(), goOn
+		stuck.Store([2]int{s.stuck, s.partition})
+		test(t, s)
 	})
 }
 

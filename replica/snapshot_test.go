@@ -52,8 +52,13 @@ func (m *tape) Restore(from io.Reader, install func(func() error) error) error {
 }
 
 // copyOf returns what a node's machine answers that has the key "k".
-func copyOf(n *lab.Node[*Log]) (answer []byte) {
+func copyOf(n *lab.Node[*Log]) []byte {
 	p, _ := n.App.partition("k")
+	return tapeOf(n, p)
+}
+
+// tapeOf returns what a node's machine of a partition answers.
+func tapeOf(n *lab.Node[*Log], p int) (answer []byte) {
 	n.App.host.Look(p, time.Second, func(s host.State) { answer, _ = s.(*commands).query(nil) })
 	return answer
 }

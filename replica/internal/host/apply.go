@@ -58,7 +58,16 @@ func (p *partition) applyRipe() {
 }
 
 // ripe reports whether there is something to apply. The caller holds the lock.
-func (p *partition) ripe() bool { return !p.stuck && p.state != nil && p.applied < p.log.Ripe().Index }
+func (p *partition) ripe() bool { return !p.stuck && p.state != nil && p.applied < p.reach() }
+
+// reach returns the index up to which this copy may apply. Only one at a time tries a change that
+// nobody has survived yet: the primary. The caller holds the lock.
+func (p *partition) reach() uint64 {
+	if p.log.Leads() != 0 && !p.yields {
+		return p.log.Ripe().Index
+	}
+	return min(p.log.Ripe().Index, p.log.Proven())
+}
 
 // employ has a goroutine work for a partition, unless the host has ended.
 func (h *Host) employ(p *partition) {
@@ -141,6 +150,7 @@ func (p *partition) applyNext() {
 	p.spend(p.h.clock() - began)
 	if err == nil {
 		p.applied = es[len(es)-1].Index
+		p.log.Applied(p.applied)
 		p.answer(es, answers)
 		if p.sortAt > 0 && es[len(es)-1].Epoch >= p.sortAt {
 			err = p.sort()
@@ -196,24 +206,23 @@ func (p *partition) answer(es []replog.Entry, answers []any) {
 	}
 }
 
-// use takes p.using, unless that has to wait for an Apply until it has lasted so long.
+// use takes p.using, unless that has to wait for an Apply that lasts longer than within.
 func (p *partition) use(within time.Duration) bool {
-	select {
-	case p.using <- struct{}{}:
-		return true
-	default:
+	for !p.using.TryLock() {
+		p.mu.Lock()
+		left := within
+		if p.worker.state == applying {
+			left -= time.Since(p.worker.began)
+		}
+		p.mu.Unlock()
+		if left <= 0 {
+			return false
+		}
+		if p.using.LockWithin(left) {
+			break
+		}
 	}
-	p.mu.Lock()
-	if p.worker.state == applying {
-		within -= time.Since(p.worker.began)
-	}
-	p.mu.Unlock()
-	select {
-	case p.using <- struct{}{}:
-		return true
-	case <-time.After(within):
-		return false
-	}
+	return true
 }
 
 // AfterApply calls read when the Apply that has made a Read end with ErrApplying is over, and before
@@ -238,6 +247,16 @@ func (h *Host) AfterApply(partition, size int, read func()) error {
 // hindered reports whether this copy was made primary while it had not applied what its
 // predecessor had, and has not yet. The caller holds the lock.
 func (p *partition) hindered() bool { return p.log.Leads() != 0 && p.applied < p.inherited }
+
+// drained reports whether a revoked primary may hand over: it has applied all that it has proposed,
+// or leaves that to its successor, if it has one. The caller holds the lock.
+func (p *partition) drained(succeeded bool) bool {
+	if !p.log.Drained() {
+		return false
+	}
+	p.yields = p.yields || succeeded && p.revoked && p.hindered()
+	return p.worker.state == idle || p.yields
+}
 
 // stepAside has an in-sync replica take the role of a hindered primary. They have confirmed its
 // epoch, so they have nothing to apply.

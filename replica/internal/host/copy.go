@@ -71,10 +71,9 @@ func (p *partition) copyTo(node string, session uint64) error {
 	defer func() { _ = stream.Close() }()
 	_ = layers.GiveUp(stream)
 	defer context.AfterFunc(p.h.ctx, func() { _ = stream.Close() })()
-	var at replog.Place
-	var snapshot func(io.Writer) error
-	if !p.h.Look(p.index, patience, func(s State) { at, snapshot = p.log.PlaceOf(p.applied), s.Snapshot() }) {
-		return errors.New("the partition has left this node, or its machine has been applying for a second")
+	at, snapshot := p.snapshot()
+	if snapshot == nil {
+		return errGone
 	}
 	var head [32]byte
 	for i, f := range []uint64{uint64(p.index), session, at.Epoch, at.Index} { //#nosec G115 -- an index
@@ -91,6 +90,18 @@ func (p *partition) copyTo(node string, session uint64) error {
 	}
 	_, err = io.ReadFull(stream, head[:1]) // it was restored
 	return err
+}
+
+// snapshot returns what writes the state as of a place; nil if there is none.
+func (p *partition) snapshot() (replog.Place, func(io.Writer) error) {
+	p.using.Lock()
+	defer p.using.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state == nil {
+		return replog.Place{}, nil
+	}
+	return p.log.PlaceOf(p.applied), p.state.Snapshot()
 }
 
 // receiveCopy replaces this node's copy of a partition.
@@ -118,19 +129,21 @@ func (h *Host) receiveCopy(stream net.Conn) error {
 
 // copyFrom has a snapshot as of a place take the place of the state.
 func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) error {
+	p.using.Lock() // an Apply that hangs is waited for now, while nobody waits for this copy
+	p.using.Unlock()
 	p.copying.Lock()
 	defer p.copying.Unlock()
-	p.using.Lock() // now, and not while other copies wait for this one
 	p.mu.Lock()
 	state := p.state
 	p.mu.Unlock()
-	p.using.Unlock()
 	if d, ok := state.(Durable); ok {
 		return d.Replace(r, func(swap func() error) error {
 			if err := r.finish(); err != nil {
 				return err
 			}
-			p.using.Lock()
+			if !p.use(patience) {
+				return ErrApplying
+			}
 			defer p.using.Unlock()
 			p.files.Lock()
 			defer p.files.Unlock()
@@ -144,7 +157,9 @@ func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) er
 	if err := errors.Join(fresh.Restore(r), r.finish()); err != nil {
 		return err
 	}
-	p.using.Lock()
+	if !p.use(patience) {
+		return ErrApplying
+	}
 	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -182,17 +183,41 @@ func (p *partition) confessed(s replog.Standing) {
 // next returns the entries that are to be applied next: one alone where a process has ended, so
 // that the next time tells which it was.
 func (p *partition) next() []replog.Entry {
-	const size = 1 << 20
+	es := p.log.ToApply(p.applied, 1<<20)
+	last := p.reach()
 	switch at := p.applied + 1; {
 	case at > max(p.fatal.last.Index, p.careful):
-		return p.log.ToApply(p.applied, size)
 	case at > p.careful && at < p.fatal.first:
-		es := p.log.ToApply(p.applied, size)
-		return es[:min(uint64(len(es)), p.fatal.first-at)]
+		last = min(last, p.fatal.first-1)
 	default:
-		es := p.log.ToApply(p.applied, 0)
-		return es[:min(len(es), 1)]
+		last = at
 	}
+	return es[:min(uint64(len(es)), last-p.applied)]
+}
+
+// suspects has the entries that may have ended a process applied one at a time in all partitions,
+// so that the next end tells which it was.
+type suspects struct {
+	turn  gate
+	began atomic.Pointer[time.Time] // of the last turn
+}
+
+// enter waits for a turn, but for no Apply longer than look, and returns what ends it.
+func (s *suspects) enter() (leave func()) {
+	for !s.turn.TryLock() {
+		left := look
+		if began := s.began.Load(); began != nil {
+			left -= time.Since(*began)
+		}
+		if left <= 0 {
+			return func() {}
+		}
+		if s.turn.LockWithin(left) {
+			break
+		}
+	}
+	s.began.Store(new(time.Now()))
+	return func() { s.began.Store(nil); s.turn.Unlock() }
 }
 
 // carryOut has the state apply entries, and leaves a note while that lasts: for good if it
@@ -200,11 +225,11 @@ func (p *partition) next() []replog.Entry {
 func (p *partition) carryOut(es []replog.Entry) ([]any, error) {
 	last := es[len(es)-1].Place
 	again := last.Index >= p.fatal.first && last.Index <= p.fatal.last.Index && p.log.Has(p.fatal.last)
+	suspect := again || last.Index <= p.careful
 	var answers []any
 	err := p.change(func(s State) (err error) {
-		if again { // one suspect at a time, so that the end of the process tells which it was
-			p.h.suspects.Lock()
-			defer p.h.suspects.Unlock()
+		if suspect {
+			defer p.h.suspects.enter()()
 		}
 		p.write(note{es[0].Index, last, again})
 		if answers, err = s.Apply(es); err == nil {
@@ -212,6 +237,9 @@ func (p *partition) carryOut(es []replog.Entry) ([]any, error) {
 		}
 		return err
 	})
+	if err == nil && errors.Is(p.out, ErrFatal) {
+		p.write(p.fatal) // see confessed
+	}
 	return answers, err
 }
 

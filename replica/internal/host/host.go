@@ -148,7 +148,7 @@ type Host struct {
 	under    chan struct{} // cap 1: changes are under way, which a replica may hold up
 	large    gate          // held by the large copy that comes in: several are no faster, and writes wait for the disk
 
-	suspects gate            // held while an entry is applied with which a process has ended
+	suspects suspects
 	work     chan *partition // to a goroutine that waits for some
 	spare    atomic.Int32    // how many do
 	backlog  atomic.Int64    // the sum of those of the workers
@@ -170,7 +170,8 @@ func New(c Config) *Host {
 	}
 	h := &Host{
 		c: c, self: c.Kit.GetMyNodeID(), ready: make(chan struct{}, 1), under: make(chan struct{}, 1),
-		large: newGate(), suspects: newGate(), work: make(chan *partition), parts: make(map[int]*partition),
+		large: newGate(), suspects: suspects{turn: newGate()},
+		work: make(chan *partition), parts: make(map[int]*partition),
 	}
 	began := time.Now()
 	h.clock = func() time.Duration { return time.Since(began) }
@@ -324,17 +325,12 @@ func (h *Host) transition(ctx context.Context, t clusterkit.Transition) error {
 		return ctx.Err()
 	case clusterkit.RoleRevoked:
 		return p.await(ctx, func() bool {
-			return p.log == nil || p.out == nil && (p.log.Leads() == 0 || p.drained())
+			return p.log == nil || p.out == nil && (p.log.Leads() == 0 || p.drained(now.Splitting == nil))
 		})
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.out
-}
-
-// drained reports whether a primary has applied all that it has proposed. The caller holds the lock.
-func (p *partition) drained() bool {
-	return p.log.Drained() && (p.worker.state == idle || p.hindered())
 }
 
 // Propose has a change carried out by all replicas of a partition that this node leads in

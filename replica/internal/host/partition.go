@@ -35,12 +35,15 @@ type partition struct {
 	worker  worker
 	// inherited is what the predecessor had applied, at least, when this copy began to lead.
 	inherited uint64
+	revoked   bool   // as of the last turn
+	yields    bool   // it is revoked, and leaves to its successor what nobody has applied
 	overrun   bool   // entries were not taken, since the worker has too many
 	stuck     bool   // the state takes nothing any more: the node is about to end
 	weight    int    // of the log in memory, in bytes
 	waits     int    // weight of what it has proposed, and not applied
 	filed     uint64 // up to here the file has the log
 	unfiled   int    // weight of what is applied since
+	saving    bool   // a checkpoint waits for a long Apply
 	unsaved   error  // ErrSnapshot, if that is why it takes no changes
 	// spent is how long it took to apply what no snapshot has.
 	spent   time.Duration
@@ -74,18 +77,6 @@ type partition struct {
 	awaited bool
 	sending map[string]bool // nodes that a copy is on its way to
 }
-
-// gate is a mutex that is held while others have to do something, such as a disk: whoever waits
-// for it lets the time of a test go on.
-type gate chan struct{}
-
-func newGate() gate { return make(gate, 1) }
-
-// Lock waits until nobody else is in.
-func (g gate) Lock() { g <- struct{}{} }
-
-// Unlock lets the next one in.
-func (g gate) Unlock() { <-g }
 
 type waiter struct {
 	place replog.Place
@@ -146,11 +137,12 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	if fresh && p.mayDiffer(t, me) {
 		p.log.Renew()
 	}
-	led, inherited := p.log.Leads(), p.log.Commit()
+	led, inherited := p.log.Leads(), min(p.log.Commit(), p.log.Proven())
 	if led == 0 && v.Primary == p.h.self && !p.mayLead(t, since) {
 		return
 	}
 	p.log.SetView(v)
+	p.revoked, p.yields = v.Revoked, p.yields && v.Revoked && v.Primary == p.h.self
 	if led == 0 && p.log.Leads() != 0 {
 		p.inherited = inherited
 		p.succeed(t, now)
@@ -267,13 +259,13 @@ func (p *partition) settle() {
 			p.h.store.log.Append(p.index, b.Entries, func() { p.stored(log, b) })
 		}
 	}
+	p.log.Applied(p.applied)
 	p.applyRipe()
 	if keep := p.h.keep(); p.weight > 2*keep {
 		p.trim(keep)
 	}
 	if p.log.Leads() != 0 {
 		p.note()
-		p.log.Applied(p.applied)
 		for node, urgent := range p.log.News() {
 			within := p.h.c.Gather
 			if !urgent {

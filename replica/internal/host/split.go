@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -27,27 +28,8 @@ func (h *Host) split(ctx context.Context, s clusterkit.Split) error {
 	p, half := h.part(s.From), h.part(s.Into)
 	p.copying.Lock()
 	defer p.copying.Unlock()
-	p.using.Lock()
-	defer p.using.Unlock()
-	p.files.Lock()
-	defer p.files.Unlock()
-	half.files.Lock()
-	defer half.files.Unlock()
-	if !p.holds() || half.holds() {
-		return nil // there is nothing, or an earlier process has done it
-	}
-	if p.file != nil {
-		file, err := p.file.Share(h.store.disk, topology.Name(s.From), topology.Name(s.Into))
-		if err != nil {
-			return err
-		}
-		half.file = file
-	}
-	if err := p.sync(); err != nil {
-		return err
-	}
 	stored := make(chan struct{})
-	if err := p.divide(half, func() { close(stored) }); err != nil {
+	if err := p.become(half, func() { close(stored) }); err != nil {
 		return err
 	}
 	select {
@@ -56,6 +38,53 @@ func (h *Host) split(ctx context.Context, s clusterkit.Split) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// become has a partition become two, and calls stored when the new one is on disk.
+func (p *partition) become(half *partition, stored func()) error {
+	free := p.use(patience)
+	if free {
+		defer p.using.Unlock()
+	}
+	p.files.Lock()
+	defer p.files.Unlock()
+	half.files.Lock()
+	defer half.files.Unlock()
+	if !p.holds() || half.holds() {
+		stored() // there is nothing, or an earlier process has done it
+		return nil
+	}
+	if !free {
+		p.miss(half, stored)
+		return nil
+	}
+	if p.file != nil {
+		file, err := p.file.Share(p.h.store.disk, topology.Name(p.index), topology.Name(half.index))
+		if err != nil {
+			return err
+		}
+		half.file = file
+	}
+	if err := p.sync(); err != nil {
+		return err
+	}
+	return p.divide(half, stored)
+}
+
+// miss has the new half of a partition whose Apply hangs be a copy that is lost: it confirms nothing,
+// and so will be copied from its primary. The node's other partitions wait for the split.
+func (p *partition) miss(half *partition, stored func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	half.mu.Lock()
+	defer half.mu.Unlock()
+	p.sorted = false
+	half.damage(p.log.Last(), fmt.Errorf("the machine of %s was too slow to become two", topology.Name(p.index)))
+	if p.h.store == nil {
+		stored()
+		return
+	}
+	p.h.store.log.Begin(half.index, half.lost, stored)
 }
 
 // sync has the disk of a Durable state take over what is applied: the rest of the log is written

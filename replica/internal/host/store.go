@@ -42,7 +42,7 @@ type store struct {
 	weight  atomic.Int64
 	spent   atomic.Int64 // the sum of those of the partitions
 	full    atomic.Bool  // there is no reserve
-	unsaved atomic.Bool  // a state has written no snapshot, and is to be asked again
+	unsaved atomic.Bool  // a state has written no snapshot
 	refused atomic.Bool  // replicas on this node did not follow
 }
 
@@ -242,18 +242,21 @@ func (s *store) save() {
 				err = errors.Join(err, p.save())
 			}
 		}
-		switch full := s.full.Load(); {
-		case err != nil && !full:
-			s.full.Store(true)
-			s.h.logger.Error("the disk is full: changes are refused, but for those that free room",
-				"error", errors.Join(err, s.disk.Remove(reserve)))
-		case err == nil && full && s.fillReserve() == nil:
+		if s.failed(err); err == nil && s.full.Load() && s.fillReserve() == nil {
 			s.full.Store(false)
 			s.refused.Store(true)
 		}
 		if s.refused.Swap(false) && s.takes() {
 			s.resume()
 		}
+	}
+}
+
+// failed takes note of what has come of checkpoints.
+func (s *store) failed(err error) {
+	if err != nil && !s.full.Swap(true) {
+		s.h.logger.Error("the disk is full: changes are refused, but for those that free room",
+			"error", errors.Join(err, s.disk.Remove(reserve)))
 	}
 }
 
@@ -284,25 +287,43 @@ func (s *store) unfiled(p *partition, weight int) {
 	}
 }
 
-// save has the partition's file take over what is applied, if that is due.
+// save has the partition's file take over what is applied, if that is due. If that has to wait for a
+// long Apply it is done later: the other partitions go first.
 func (p *partition) save() error {
-	s := p.h.store
-	due := func() bool { return p.log != nil && !p.stuck && !p.voiding && s.due(p) }
 	p.mu.Lock()
-	saves := due()
+	due := p.due() && !p.saving
 	p.mu.Unlock()
-	if !saves {
+	if !due {
 		return nil
 	}
-	if !p.use(patience) {
-		s.unsaved.Store(true) // the other partitions do not wait for it
-		return nil
+	if p.use(look) {
+		return p.checkpoint()
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.saving = true
+	p.h.tasks.Go(func() {
+		p.using.Lock()
+		p.h.store.failed(p.checkpoint())
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.saving = false
+		wake(p.h.store.wake)
+	})
+	return nil
+}
+
+// due reports whether a checkpoint is. The caller holds the lock.
+func (p *partition) due() bool { return p.log != nil && !p.stuck && !p.voiding && p.h.store.due(p) }
+
+// checkpoint writes one. The caller holds using, which it gives up before it writes.
+func (p *partition) checkpoint() error {
+	s := p.h.store
 	p.files.Lock()
 	defer p.files.Unlock()
 	p.mu.Lock()
 	p.using.Unlock() // no Apply begins without the lock
-	if !due() {
+	if !p.due() {
 		p.mu.Unlock()
 		return nil
 	}

@@ -108,7 +108,8 @@ func (r *Replica) Accept(m Append) (refusal Standing, refused bool, err error) {
 		}
 		r.log.Extend(es)
 	}
-	r.commit = max(r.commit, min(m.Commit, m.Prev.Index+uint64(len(m.Entries))))
+	told := min(m.Commit, m.Prev.Index+uint64(len(m.Entries)))
+	r.commit, r.proven = max(r.commit, told), max(r.proven, told)
 	return Standing{}, false, nil
 }
 

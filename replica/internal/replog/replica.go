@@ -93,6 +93,7 @@ type Replica struct {
 	alone   uint64 // up to here the state may have them all the same: see View.Lag
 
 	applied   uint64 // see Applied
+	proven    uint64 // see Proven
 	ended     Place  // see Standing
 	renew     bool   // a snapshot is to replace the state, whatever the log has
 	mark      uint64 // index of the own epoch's mark; 0 while another leads
@@ -202,7 +203,11 @@ func (r *Replica) Opened(applied uint64) bool { return r.Serves() && applied >= 
 
 // Applied has a primary tell of no commit beyond an index, which its state has: others do not apply
 // what has not returned here. Until it is called, all commits are told.
-func (r *Replica) Applied(index uint64) { r.applied = index }
+func (r *Replica) Applied(index uint64) { r.applied, r.proven = index, max(r.proven, index) }
+
+// Proven returns the index up to which entries are known to have been applied, here or by a primary.
+// It is below Commit on a copy that leads, or has led.
+func (r *Replica) Proven() uint64 { return max(r.proven, r.log.base.Index) }
 
 // public is the commit that others are told.
 func (r *Replica) public() uint64 { return min(r.commit, r.applied) }
@@ -233,7 +238,7 @@ func (r *Replica) ToApply(after uint64, size int) []Entry {
 // Doubtful reports whether the last primary took over entries of another one, and has not told
 // this replica that they are committed. It tells that when it has applied them.
 func (r *Replica) Doubtful() bool {
-	es := r.log.entries[r.commit-r.log.base.Index:]
+	es := r.log.entries[max(min(r.commit, r.proven), r.log.base.Index)-r.log.base.Index:]
 	return len(es) > 0 && es[0].Epoch != es[len(es)-1].Epoch
 }
 
@@ -314,6 +319,6 @@ func (r *Replica) Trim(index uint64) { r.log.trim(min(index, r.commit, r.stored)
 // anything that is not committed.
 func (r *Replica) Half() *Replica {
 	half := New(r.node, NewLog(r.log.base, slices.Clone(r.log.entries)))
-	half.epoch, half.commit, half.alone = r.epoch, r.commit, r.alone
+	half.epoch, half.commit, half.alone, half.proven = r.epoch, r.commit, r.alone, r.proven
 	return half
 }

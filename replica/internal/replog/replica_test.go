@@ -236,3 +236,12 @@ func BenchmarkCommit(b *testing.B) {
 		}
 	}
 }
+
+// TestNoDoubtAfterASnapshot: a copy may be asked to lead before it has heard of any commit.
+func TestNoDoubtAfterASnapshot(t *testing.T) {
+	t.Parallel()
+	r := New("a", Log{})
+	if r.Restore(Place{Epoch: 2, Index: 7}); r.Doubtful() {
+		t.Error("a log without entries is doubtful")
+	}
+}
