@@ -227,7 +227,7 @@ bin/peers/redis: # Debian's packages, unpacked: installed, Redis would start as 
 bench-strangers: bin/failover ## what 1,000 silent and 250 greedy strangers cost a node, and whether failover takes longer beside them
 	@bin/failover -node $(NODE) -only strangers
 
-bench-scale: ## clusters of 10, 30 and 100 nodes on this machine, and what a node costs in each, in 5 minutes (NODES=10,50 prints others; VIRTUAL=1000 nodes in virtual time); writes docs/scale.md
+bench-scale: ## clusters of 10, 30 and 100 nodes on this machine, and what a node costs in each, in 8 minutes (NODES=10,50 prints others; VIRTUAL=1000 nodes in virtual time); writes docs/scale.md
 	@$(GO) build -C bench -o $(CURDIR)/bin/scale ./scale
 	@bin/scale $(if $(NODES),-nodes $(NODES),-save . -command 'make bench-scale')
 	@set -o pipefail; GOMEMLIMIT=15GiB $(GO) test -count=1 -timeout 2h -run TestManyNodes -v ./internal/sim -args -many $(or $(VIRTUAL),100) | grep -E 'nodes|FAIL'

@@ -18,9 +18,9 @@ import (
 
 const (
 	partitions, replicas = 256, 3
-	// calmDown is how long a new cluster is given until it is idle: what was opened while
-	// it formed is closed.
-	calmDown = 10 * time.Second
+	// calmDown is how long a new cluster is given for each node until it is idle: what was opened
+	// while it formed is closed, and every node has passed the rumor of every join on.
+	calmDown = time.Second
 	// patience bounds every wait.
 	patience = time.Minute
 )
@@ -155,7 +155,7 @@ func (t trial) form(ctx context.Context, l *lab, in *os.File, nodes int) error {
 
 // rest measures nodes that have nothing to do.
 func (t trial) rest(ctx context.Context, l *lab, _ *os.File, nodes int) error {
-	if !wakeup.Sleep(ctx, calmDown) {
+	if !wakeup.Sleep(ctx, time.Duration(max(10, nodes))*calmDown) {
 		return ctx.Err()
 	}
 	sentBefore, err := sent()
