@@ -110,8 +110,8 @@ func TestSplitPastSlowApplier(t *testing.T) {
 		s.Healthy()
 		time.Sleep(time.Second)
 		for _, p := range []int{s.partition, s.partition + 6} {
-			if got, want := tapeOf(s.Running()[s.stuck], p), tapeOf(s.Running()[s.other], p); !slices.Equal(got, want) ||
-				!slices.Contains(got, 'x') {
+			got, want := tapeOf(s.Running()[s.stuck], p), tapeOf(s.Running()[s.other], p)
+			if !slices.Equal(got, want) || !slices.Contains(got, 'x') {
 				t.Errorf("partition %d has %q where it was slow, and %q elsewhere", p, got, want)
 			}
 		}
