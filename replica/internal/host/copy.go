@@ -129,8 +129,10 @@ func (h *Host) receiveCopy(stream net.Conn) error {
 
 // copyFrom has a snapshot as of a place take the place of the state.
 func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) error {
-	p.using.Lock() // an Apply that hangs is waited for now, while nobody waits for this copy
-	p.using.Unlock()
+	// An Apply that hangs is waited for now, while nobody waits for this copy.
+	if err := p.await(p.h.ctx, func() bool { return p.worker.state == idle }); err != nil {
+		return err
+	}
 	p.copying.Lock()
 	defer p.copying.Unlock()
 	p.mu.Lock()
