@@ -72,15 +72,28 @@ gosec: ## gosec in every module, but for tests; an exception is #nosec with its 
 # One build serves staticcheck, vet and tests.
 race apart: export CGO_ENABLED := 1
 
-race: # all but the pure packages, in which nothing runs beside anything else
-	@staticcheck=$(STATICCHECK); for m in $(MODULES); do echo "staticcheck, and tests with the race detector: $$m"; \
-		(cd $$m && GOFLAGS="$$GOFLAGS -race" $$staticcheck ./... && \
-		$(GO) test -race -timeout 10m $$($(GO) list ./... | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")) || exit 1; done
+# The detector forgets what it knew of a large object by mapping fresh pages. To overwrite them
+# takes a fifth less where page faults are dear, as in virtual machines. Nor need it linger at exit.
+race apart: export GORACE := clear_shadow_mmap_threshold=33554432 atexit_sleep_ms=0 $(GORACE)
+
+# All but the pure packages, in which nothing runs beside anything else. The tests of the examples and of
+# the benchmarks wait most of the time, and do that together.
+race:
+	@staticcheck=$(STATICCHECK); for m in $(MODULES); do echo "staticcheck: $$m"; \
+		(cd $$m && GOGC=400 GOFLAGS="$$GOFLAGS -race" $$staticcheck ./...) || exit 1; done
+	@$(GO) vet -race ./internal/bubble ./internal/quick # no other files differ from what make vet sees
+	@$(MAKE) --no-print-directory race-in-.
+	@$(MAKE) --no-print-directory -j2 race-in-examples race-in-bench
+
+race-in-%: export CGO_ENABLED := 1
+race-in-%:
+	@echo "tests with the race detector: $*"
+	@cd $* && $(GO) test -race -vet=off -timeout 10m $$($(GO) list ./... | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")
 
 # The cache of results does not know of the simulator, which a test of it builds.
 apart:
 	@staticcheck=$(STATICCHECK); for m in $(APART); do echo "vet, staticcheck and tests: $$m"; \
-		(cd $$m && $(GO) vet -race ./... && GOFLAGS="$$GOFLAGS -race" $$staticcheck ./... && $(GO) test -race -vet=off -count=1 -timeout 30m ./...) || exit 1; done
+		(cd $$m && GOGC=400 $(GO) vet -race ./... && GOGC=400 GOFLAGS="$$GOFLAGS -race" $$staticcheck ./... && $(GO) test -race -vet=off -count=1 -timeout 30m ./...) || exit 1; done
 
 sim: $(if $(REPLAY),replay,histories) ## 1,000 seeded histories of the whole cluster, and every order of events of leases and of replicated logs; SEED=n or SEEDS=a-b replays exactly (ORDER=n, ORDERS=n: other orders of events)
 
