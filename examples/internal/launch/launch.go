@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/internal/certs"
 	"github.com/skshohagmiah/clusterkit/internal/plain"
+	"github.com/skshohagmiah/clusterkit/internal/quick"
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 )
 
@@ -112,7 +113,7 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	if err != nil {
 		return fmt.Errorf("KV_ADDR %s: %w (is another process using it? choose another KV_ADDR)", env.KVAddr, err)
 	}
-	guarded := strangers.New("KV_ADDR", maxConns, logger).Listener(listener)
+	guarded := strangers.New("KV_ADDR", maxConns, logger).Listener(quick.Listener(listener))
 	if t := env.Options.TLS; t != nil {
 		files, err := certs.Open(certs.Config{
 			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: cmp.Or(t.Domain, certs.DefaultDomain),
