@@ -213,10 +213,13 @@ bench-moves: bin/failover ## how long a planned move of a primary keeps writes w
 bench-idle: bin/failover ## what a node costs that has nothing to do
 	@bin/failover -node $(NODE) -only idle
 
+# Every system, but Redis and NATS in one setting each: their failovers take long.
+QUICKEST := ClusterKit|etcd|dragonboat|memberlist|NATS.*defaults|Redis.*fast
+
 .PHONY: bench-peers
-bench-peers: node bin/peers/etcd bin/peers/nats-server bin/peers/redis ## ClusterKit beside etcd, dragonboat, NATS, Redis Cluster and the usual recipe, in 25 minutes (QUICK=1: 6 minutes; ONLY=regexp, FAULTS=regexp); writes docs/peers.md
+bench-peers: node bin/peers/etcd bin/peers/nats-server bin/peers/redis ## ClusterKit beside etcd, dragonboat, NATS, Redis Cluster and the usual recipe, in 25 minutes; writes docs/peers.md (QUICK=1 prints it in 5 minutes; ONLY=regexp, FAULTS=regexp)
 	@CGO_ENABLED=1 $(GO) build -C bench/peers -o $(CURDIR)/bin/peers/peers .
-	@bin/peers/peers -programs $(CURDIR)/bin $(if $(ONLY)$(FAULTS),-only '$(ONLY)' -faults '$(FAULTS)',-save . -command 'make bench-peers$(if $(QUICK), QUICK=1)') $(if $(QUICK),-rounds 1 -length 1s)
+	@bin/peers/peers -programs $(CURDIR)/bin $(if $(ONLY)$(FAULTS)$(QUICK),-only '$(or $(ONLY),$(if $(QUICK),$(QUICKEST)))' -faults '$(FAULTS)',-save . -command 'make bench-peers') $(if $(QUICK),-rounds 1 -length 1s)
 
 .PHONY: bench-check
 bench-check: node bin/peers/etcd ## whether ClusterKit has become worse than in bench/results, beside etcd and from 10 to 30 nodes, by more than noise; in 6 minutes
