@@ -14,8 +14,10 @@ import (
 // Small enough for many nodes on one machine; a store of its own machine
 // would take a hundred times as much.
 const (
-	cacheBytes    = 8 << 20
 	memTableBytes = 4 << 20
+	// cacheBytes leaves 8 MiB for blocks: pebble charges the memtable in use and a spare one to its
+	// cache (findings/pebble-cache-holds-nothing.sh).
+	cacheBytes = 8<<20 + 2*memTableBytes
 	// memTables is how many may wait for the disk before writes do. With pebble's default, 2, a
 	// table that comes in waits as well, and all writes after it.
 	memTables = 8
