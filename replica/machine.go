@@ -20,10 +20,11 @@ type Machine interface {
 	// Machines of different partitions apply concurrently.
 	Apply(*Batch) error
 	// Read answers a query, on the partition's primary, and changes nothing. Requests for
-	// other partitions wait for it, as for Snapshot: both must return at once.
+	// other partitions wait for it: it must return at once.
 	Read(query []byte) (answer []byte, err error)
 	// Snapshot returns a function that writes the state as it is now, while Apply goes on.
-	// It is called once.
+	// It is called once. Snapshots are taken on replicas that do not lead, unless none of them
+	// can: only then does a Snapshot that takes its time keep callers waiting.
 	Snapshot() func(io.Writer) error
 	// Restore reads a state that was written, and then calls install, once, with a function
 	// that puts it in the place of this machine's in one step. It returns the error of

@@ -384,8 +384,9 @@ func (c *core) sweep(ctx context.Context) {
 }
 
 // waits reports whether something of a partition is due some time. Most have nothing, and cost no
-// look at the clock.
-func (c *core) waits(partition int) (found bool) {
+// look at the clock. One that is not read yet may have.
+func (c *core) waits(partition int) bool {
+	found := true
 	c.host.Look(partition, 0, func(s host.State) { r := s.(*rows); found = r.due.Len() > 0 || r.half != nil })
 	return found
 }

@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -31,6 +32,8 @@ const (
 type worker struct {
 	state workerState
 	began time.Time // of the last Apply
+	// freezes means that the state is busy with Snapshot, and not with Apply.
+	freezes bool
 	// backlog is the weight of the entries that a replica has taken since it was idle.
 	backlog int
 	// readers wait for the end of an Apply, with requests of so many bytes.
@@ -83,8 +86,10 @@ func (h *Host) employ(p *partition) {
 	}
 	h.tasks.Go(func() {
 		for p := p; p != nil; p = h.nextWork() {
+			done := p.replay()
 			for p.work() {
 			}
+			done()
 		}
 	})
 }
@@ -128,9 +133,7 @@ func (p *partition) work() (more bool) {
 func (p *partition) rest() {
 	p.h.backlog.Add(int64(-p.worker.backlog))
 	p.worker = worker{}
-	for node := range p.owes {
-		p.h.mesh.Tell(node, p.index, p.h.c.Gather)
-	}
+	p.confirm()
 	if p.overrun && p.log != nil && p.leader != "" {
 		p.owe(p.leader, new(p.log.Refuse()))
 	}
@@ -139,6 +142,33 @@ func (p *partition) rest() {
 		wake(s.wake)
 	}
 	p.notify()
+}
+
+// confirms reports whether this copy tells how far its log goes. The caller holds the lock.
+func (p *partition) confirms() bool { return p.worker.state == idle || p.worker.freezes }
+
+// confirm tells what the copy has withheld. The caller holds the lock.
+func (p *partition) confirm() {
+	for node := range p.owes {
+		p.h.mesh.Tell(node, p.index, p.h.c.Gather)
+	}
+}
+
+// freeze returns what writes the state as it is now. However long that takes, the log goes on, and
+// the copy does not count as one that holds changes up. The caller holds using and the lock.
+func (p *partition) freeze() (write func(io.Writer) error) {
+	if !p.h.c.Blocks {
+		return p.state.Snapshot()
+	}
+	rested := p.worker.state == idle
+	p.worker.freezes = true
+	p.confirm()
+	_ = p.change(func(s State) error { write = s.Snapshot(); return nil })
+	if p.worker.freezes = false; rested {
+		p.h.employ(p) // for what has come meanwhile
+	}
+	p.notify()
+	return write
 }
 
 // applyNext applies some of the ripe entries, and answers who waits for them. The caller holds the

@@ -46,6 +46,7 @@ func (b *beside) hosts() []*Host {
 func (b *beside) position(partition int) (epoch, sequence uint64) {
 	for _, h := range b.hosts() {
 		p := h.part(partition)
+		_ = p.awaitRead(h.ctx) // its file may be damaged; or the node ends, and tells nothing
 		p.mu.Lock()
 		if p.log != nil {
 			last := p.log.Last()

@@ -16,29 +16,65 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// copyAgain is the pause after a copy has failed.
-const copyAgain = 100 * time.Millisecond
+const (
+	// copies ends the name of the protocol. A copy is a head of the receiver's session and a place,
+	// and the snapshot as of that place, in pieces.
+	copies = "/copy"
+	// copyAgain is the pause after a copy has failed.
+	copyAgain = 100 * time.Millisecond
+)
 
-// acceptCopies takes copies until the node has ended.
-func (h *Host) acceptCopies() {
+// accept serves streams until the node has ended, and warns of those that fail.
+func (h *Host) accept(l net.Listener, serve func(net.Conn) error, warning string) {
 	for {
-		conn, err := h.copies.Accept()
+		conn, err := l.Accept()
 		if err != nil {
 			return
 		}
 		h.tasks.Go(func() {
-			defer func() { _ = conn.Close() }()
-			_ = layers.GiveUp(conn)
-			defer context.AfterFunc(h.ctx, func() { _ = conn.Close() })()
-			if err := h.receiveCopy(conn); err != nil && h.ctx.Err() == nil {
-				h.logger.Warn("a copy has failed and begins anew",
-					"from", conn.(clusterkit.Stream).NodeID(), "error", err)
+			defer bind(h.ctx, conn)()
+			if err := serve(conn); err != nil && h.ctx.Err() == nil {
+				h.logger.Warn(warning, "from", conn.(clusterkit.Stream).NodeID(), "error", err)
 			}
 		})
 	}
 }
 
-// sendCopy brings a replica the state that goes before this log, unless that is under
+// dial opens a stream of a protocol, which ends with ctx or done.
+func (h *Host) dial(ctx context.Context, node, protocol string) (stream net.Conn, done func(), err error) {
+	if stream, err = h.c.Kit.DialStream(ctx, node, h.c.Name+protocol); err != nil {
+		return nil, nil, err
+	}
+	return stream, bind(ctx, stream), nil
+}
+
+// bind has a stream end with ctx or done, and when the other end is gone.
+func bind(ctx context.Context, stream net.Conn) (done func()) {
+	_ = layers.GiveUp(stream)
+	stop := context.AfterFunc(ctx, func() { _ = stream.Close() })
+	return func() { stop(); _ = stream.Close() }
+}
+
+// appendHead appends what a stream begins with: the partition, and three numbers.
+func (p *partition) appendHead(b []byte, first, second, third uint64) []byte {
+	for _, f := range []uint64{uint64(p.index), first, second, third} { //#nosec G115 -- an index
+		b = binary.LittleEndian.AppendUint64(b, f)
+	}
+	return b
+}
+
+func (h *Host) readHead(r io.Reader) (*partition, [3]uint64, error) {
+	var head [4]uint64
+	if err := binary.Read(r, binary.LittleEndian, &head); err != nil {
+		return nil, [3]uint64{}, err
+	}
+	if head[0] > uint64(topology.MaxPartitions) {
+		return nil, [3]uint64{}, errMalformed
+	}
+	return h.part(int(head[0])), [3]uint64(head[1:]), nil //#nosec G115 -- bounded
+}
+
+// sendCopy has a replica brought the state that goes before this log, unless that is under
 // way. The caller holds the lock.
 func (p *partition) sendCopy(node string, session uint64) {
 	if p.sending[node] {
@@ -48,8 +84,12 @@ func (p *partition) sendCopy(node string, session uint64) {
 		p.sending = make(map[string]bool)
 	}
 	p.sending[node] = true
+	o := order{reach: p.applied, to: node, session: session}
 	p.h.tasks.Go(func() {
-		err := p.copyTo(node, session)
+		err := p.haveCopied(o)
+		if errors.Is(err, errNotLent) {
+			err = p.copyTo(node, session, func() error { p.using.Lock(); return nil })
+		}
 		if err != nil && p.h.ctx.Err() == nil {
 			p.h.logger.Warn("a copy has failed and begins anew", "partition", p.index, "node", node, "error", err)
 			wakeup.Sleep(p.h.ctx, copyAgain)
@@ -63,67 +103,64 @@ func (p *partition) sendCopy(node string, session uint64) {
 	})
 }
 
-func (p *partition) copyTo(node string, session uint64) error {
-	stream, err := p.h.c.Kit.DialStream(p.h.ctx, node, p.h.c.Name+"/copy")
+// copyTo brings a replica a snapshot of this copy. Use takes p.using, or says why not.
+func (p *partition) copyTo(node string, session uint64, use func() error) error {
+	stream, done, err := p.h.dial(p.h.ctx, node, copies)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close() }()
-	_ = layers.GiveUp(stream)
-	defer context.AfterFunc(p.h.ctx, func() { _ = stream.Close() })()
+	defer done()
+	if err := p.writeCopy(stream, session, use); err != nil {
+		return err
+	}
+	_, err = io.ReadFull(stream, make([]byte, 1)) // it was restored
+	return err
+}
+
+// writeCopy writes a snapshot of this copy for the one of a session.
+func (p *partition) writeCopy(to io.Writer, session uint64, use func() error) error {
+	if err := use(); err != nil {
+		return err
+	}
 	at, snapshot := p.snapshot()
 	if snapshot == nil {
 		return errGone
 	}
-	var head [32]byte
-	for i, f := range []uint64{uint64(p.index), session, at.Epoch, at.Index} { //#nosec G115 -- an index
-		binary.LittleEndian.PutUint64(head[8*i:], f)
-	}
-	w := bufio.NewWriterSize(stream, 64<<10)
-	_, err = w.Write(head[:])
+	w := bufio.NewWriterSize(to, 64<<10)
+	_, err := w.Write(p.appendHead(nil, session, at.Epoch, at.Index))
 	pieces := pieceWriter{w}
 	if err := errors.Join(err, snapshot(pieces)); err != nil {
 		return err // without the end, which says that it is whole
 	}
-	if err := errors.Join(pieces.end(), w.Flush()); err != nil {
-		return err
-	}
-	_, err = io.ReadFull(stream, head[:1]) // it was restored
-	return err
+	return errors.Join(pieces.end(), w.Flush())
 }
 
-// snapshot returns what writes the state as of a place; nil if there is none.
+// snapshot returns what writes the state as of a place; nil if there is none. The caller holds using,
+// which it gives up.
 func (p *partition) snapshot() (replog.Place, func(io.Writer) error) {
-	p.using.Lock()
 	defer p.using.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state == nil {
 		return replog.Place{}, nil
 	}
-	return p.log.PlaceOf(p.applied), p.state.Snapshot()
+	at := p.log.PlaceOf(p.applied)
+	return at, p.freeze()
 }
 
 // receiveCopy replaces this node's copy of a partition.
 func (h *Host) receiveCopy(stream net.Conn) error {
 	r := bufio.NewReaderSize(stream, 64<<10)
-	var head [32]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	p, head, err := h.readHead(r)
+	if err != nil {
 		return err
 	}
-	var f [4]uint64
-	for i := range f {
-		f[i] = binary.LittleEndian.Uint64(head[8*i:])
-	}
-	if f[0] > uint64(topology.MaxPartitions) {
-		return errMalformed
-	}
-	p, pieces := h.part(int(f[0])), &pieceReader{r: r, turn: h.large} //#nosec G115 -- bounded
+	pieces := &pieceReader{r: r, turn: h.large}
 	defer pieces.close()
-	if err := p.copyFrom(pieces, f[1], replog.Place{Epoch: f[2], Index: f[3]}); err != nil {
+	if err := p.copyFrom(pieces, head[0], replog.Place{Epoch: head[1], Index: head[2]}); err != nil {
 		return err
 	}
-	_, err := stream.Write(head[:1])
+	_, err = stream.Write([]byte{0})
 	return err
 }
 

@@ -9,7 +9,8 @@
 //	                       └──▶ checkpoint: what is applied, so that the log can forget it
 //
 // Nothing is done for a partition that is quiet, and one whose Apply is slow holds up no other:
-// see Config.Blocks.
+// see Config.Blocks. Followers take the snapshots (lend.go); after a restart partitions come back
+// one by one (replay.go).
 //
 // On a node that is Volatile there is no disk: what is in memory counts, and is gone with
 // the process. Otherwise a node that restarts has every entry that it has confirmed. What

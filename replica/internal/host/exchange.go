@@ -38,7 +38,7 @@ func (p *partition) owe(node string, refusal *replog.Standing) {
 	if refusal != nil {
 		p.refused = lastRefusal{node, refusal}
 	}
-	if p.owes[node] = refusal; p.worker.state == idle { // else it tells when it is
+	if p.owes[node] = refusal; p.confirms() { // else it tells when it does
 		p.h.mesh.Tell(node, p.index, p.h.c.Gather)
 	}
 }
@@ -51,7 +51,7 @@ func (h *Host) gather(node string, index int, b []byte) ([]byte, bool) {
 	if p.log == nil || p.stuck { // others would apply what this node could not
 		return b, false
 	}
-	if refusal, ok := p.owes[node]; ok && p.worker.state == idle {
+	if refusal, ok := p.owes[node]; ok && p.confirms() {
 		delete(p.owes, node)
 		if refusal == nil {
 			s := p.log.Standing()
@@ -123,6 +123,9 @@ func (p *partition) heard(node string, s replog.Standing) {
 func (p *partition) accept(node string, m replog.Append) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if n := len(m.Entries); n > 0 && len(m.Entries[n-1].Change) > 0 {
+		p.expedite() // a writer waits
+	}
 	if p.state == nil || p.log.Session() < m.Session || len(m.Entries) > 0 && !p.takes(weigh(m.Entries)) {
 		p.missed = max(p.missed, m.Epoch)
 		return

@@ -117,7 +117,7 @@ type Config struct {
 	OnLoss func(Loss)
 	// Splits means that every State is a Divisible: the number of partitions can be doubled.
 	Splits bool
-	// Blocks means that Apply and Keep may take any time, and are to hold up no other partition.
+	// Blocks means that Apply, Snapshot and Keep may take any time, and are to hold up no other partition.
 	Blocks bool
 	// LogSize is how many bytes the node's log takes on disk, Keep how many bytes of
 	// entries are in memory for replicas that were away for a moment. Default: 128 and
@@ -134,6 +134,7 @@ type Host struct {
 	logger *slog.Logger
 	mesh   *mesh.Mesh
 	copies net.Listener
+	orders net.Listener
 	store  *store // nil for a Volatile node
 	notes  disk.File
 	ended  map[int]note         // what the process before has left, by partition
@@ -147,6 +148,8 @@ type Host struct {
 	ready    chan struct{} // cap 1: a learner has caught up
 	under    chan struct{} // cap 1: changes are under way, which a replica may hold up
 	large    gate          // held by the large copy that comes in: several are no faster, and writes wait for the disk
+
+	reading, replaying *turns // after a restart
 
 	suspects suspects
 	work     chan *partition // to a goroutine that waits for some
@@ -173,6 +176,7 @@ func New(c Config) *Host {
 		large: newGate(), suspects: suspects{turn: newGate()},
 		work: make(chan *partition), parts: make(map[int]*partition),
 	}
+	h.reading, h.replaying = newTurns(h), newTurns(h)
 	began := time.Now()
 	h.clock = func() time.Duration { return time.Since(began) }
 	h.beside = join(h)
@@ -212,8 +216,10 @@ func (h *Host) Open(o clusterkit.Options) error {
 	if err := h.mesh.Listen(); err != nil {
 		return err
 	}
-	copies, err := h.c.Kit.ListenStream(h.c.Name + "/copy")
-	h.copies = copies
+	if h.copies, err = h.c.Kit.ListenStream(h.c.Name + copies); err != nil {
+		return err
+	}
+	h.orders, err = h.c.Kit.ListenStream(h.c.Name + orders)
 	return err
 }
 
@@ -227,9 +233,10 @@ func (h *Host) Run(ctx context.Context) error {
 	}
 	h.tasks.Go(h.follow)
 	h.tasks.Go(h.judgeReplicas)
-	h.tasks.Go(h.acceptCopies)
+	h.tasks.Go(func() { h.accept(h.copies, h.receiveCopy, "a copy has failed and begins anew") })
+	h.tasks.Go(func() { h.accept(h.orders, h.lend, "a snapshot for a primary has failed, which asks elsewhere") })
 	h.mesh.Run(h.ctx)
-	_ = h.copies.Close()
+	_, _ = h.copies.Close(), h.orders.Close()
 	h.mu.Lock()
 	h.cancel() // no worker begins any more
 	h.mu.Unlock()
@@ -316,6 +323,10 @@ func (h *Host) transition(ctx context.Context, t clusterkit.Transition) error {
 	for _, one := range h.beside.hosts() { // the hook of the next one is not called before this has returned
 		one.begin(now, t.Version)
 	}
+	if err := p.awaitRead(ctx); err != nil {
+		return err
+	}
+	now = h.c.Kit.Snapshot()
 	h.turn(now, now.Partitions[t.Partition]) // it may have come back before its end was told
 	switch t.After {
 	case clusterkit.RoleLearner:

@@ -34,6 +34,7 @@ func (h *Host) Lead(of *clusterkit.Partition, look func(State)) error {
 func (h *Host) leading(of *clusterkit.Partition, f func(*partition) error) error {
 	p := h.part(of.Index)
 	p.mu.Lock()
+	p.expedite()
 	err := ErrNotPrimary
 	if p.state != nil && !p.stuck && p.log.Leads() == of.Epoch {
 		err = f(p)

@@ -75,30 +75,45 @@ func TestReplayIsShort(t *testing.T) {
 	})
 }
 
-// TestSnapshotsAreSpread: the primary writes the fewest, and no two copies one at the same change,
-// but for the first, which begins the file.
+// TestSnapshotsAreSpread: the primary takes none, and its file begins anew all the same. No two are
+// taken at the same change, but for those that begin the files.
 func TestSnapshotsAreSpread(t *testing.T) {
 	runTimed(t, 0, func(l hosts) {
 		l.bulk = 8000
+		time.Sleep(10 * time.Second) // roles are shared
 		for range 480 {
 			l.must(0)
 		}
-		var all []uint64
-		written := make(map[*lab.Node[*Host]]int)
+		var later []uint64
 		for _, n := range l.Running() {
 			n.App.Look(0, time.Second, func(s State) {
-				later := s.(*timed).snapshots[1:]
-				all, written[n] = append(all, later...), len(later)
+				taken := s.(*timed).snapshots
+				if n == l.Primary(0) && len(taken) > 0 {
+					l.T.Errorf("the primary has taken snapshots after the changes %v", taken)
+				}
+				later = append(later, taken...)
 			})
-		}
-		for n, count := range written {
-			if primary := l.Primary(0); n != primary && count <= written[primary] {
-				l.T.Errorf("a follower has written %d snapshots, and the primary %d", count, written[primary])
+			if n.App.part(0).file.Long(2) {
+				l.T.Errorf("the file of %s has not begun anew", n.Kit.GetMyNodeID())
 			}
 		}
-		slices.Sort(all)
-		if len(slices.Compact(slices.Clone(all))) < len(all) {
-			l.T.Errorf("snapshots were written after the changes %v", all)
+		later = slices.DeleteFunc(later, func(sum uint64) bool { return sum < 50 })
+		slices.Sort(later)
+		if len(later) < 3 || len(slices.Compact(slices.Clone(later))) < len(later) {
+			l.T.Errorf("snapshots were taken after the changes %v", later)
+		}
+		l.cut(1, 2, 3)
+		for i := 1; i <= 3; i++ {
+			l.Start(i)
+		}
+		l.Healthy()
+		time.Sleep(time.Second)
+		for i, n := range l.Running() {
+			n.App.Look(0, time.Second, func(s State) {
+				if got := s.(*timed).sum; got != 480 {
+					l.T.Errorf("node %d has read %d, want 480", i, got)
+				}
+			})
 		}
 	})
 }

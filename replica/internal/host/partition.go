@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -26,6 +27,9 @@ type partition struct {
 	// files is held while its file is read or written, and locked before mu.
 	files gate
 	file  *checkpoint.File // nil: there is none, or it is to be written anew
+	// unread is changed with files and mu. While there is one there is no log, and no state.
+	unread *unread
+	asked  atomic.Int64 // how often callers have found it unread, or behind replayTo
 
 	mu      sync.Mutex
 	version uint64          // of the topology, as of the last turn
@@ -33,6 +37,8 @@ type partition struct {
 	state   State           // nil also while another one takes its place
 	applied uint64
 	worker  worker
+	// replayTo is where the log ended when the node started.
+	replayTo uint64
 	// inherited is what the predecessor had applied, at least, when this copy began to lead.
 	inherited uint64
 	revoked   bool   // as of the last turn
@@ -110,8 +116,8 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t.Version < p.version || p.replaced() {
-		return // a hook and the topology tell at once
+	if t.Version < p.version || p.replaced() || p.unread != nil {
+		return // a hook and the topology tell at once; or it is told again when it has a state
 	}
 	since := p.version
 	p.version, p.stretch = t.Version, stretch(now, p.h.self)
@@ -181,6 +187,7 @@ func (p *partition) anew(d Durable) (State, error) {
 func (p *partition) begin(log *replog.Replica, s State) {
 	at := log.Ripe().Index
 	p.log, p.state, p.applied, p.filed, p.weight = log, s, at, at, 0
+	p.replayTo = 0
 	p.sorted = false // a log may be older than the last split
 	if n := p.h.ended[p.index]; n.first == n.last.Index {
 		log.Confess(n.last)
@@ -199,13 +206,13 @@ func (p *partition) drop(version uint64) {
 	defer p.files.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.log == nil && p.out == nil || p.version > version {
+	if p.log == nil && p.out == nil && p.unread == nil || p.version > version {
 		return
 	}
 	if p.h.store != nil {
 		p.h.store.forget(p)
 	}
-	p.log, p.state, p.out, p.fatal = nil, nil, nil, note{}
+	p.log, p.state, p.out, p.unread, p.fatal = nil, nil, nil, nil, note{}
 	clear(p.owes)
 	p.refused = lastRefusal{}
 	p.wait(0)
@@ -219,7 +226,7 @@ func (p *partition) drop(version uint64) {
 func (p *partition) propose(epoch uint64, change []byte, frees bool, then func(any, error)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch {
+	switch p.expedite(); {
 	case p.out != nil:
 		return p.out
 	case p.log == nil || p.log.Leads() != epoch || p.hindered(): // in another one the key may belong elsewhere

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -26,6 +27,9 @@ func (h *Host) split(ctx context.Context, s clusterkit.Split) error {
 		return nil
 	}
 	p, half := h.part(s.From), h.part(s.Into)
+	if err := errors.Join(p.awaitRead(ctx), half.awaitRead(ctx)); err != nil {
+		return err
+	}
 	p.copying.Lock()
 	defer p.copying.Unlock()
 	stored := make(chan struct{})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,11 +20,11 @@ import (
 )
 
 // What is applied and in no checkpoint takes room in the node's log, of which it may have
-// a quarter. These are parts of it: from the first on checkpoints are written; a primary
-// takes changes up to the second, and up to the third such that free room; and its
-// replicas follow up to the fourth.
+// a quarter. These are parts of it: from the first on checkpoints are written, and from
+// the second on no lender is waited for that has stalled; a primary takes changes up to the
+// third, and up to the fourth such that free room; and its replicas follow up to the fifth.
 const (
-	saveAt, refuseAt, freeUpTo, followUpTo = 16, 8, 6, 5
+	saveAt, hurryAt, refuseAt, freeUpTo, followUpTo = 16, 12, 8, 6, 5
 	// saveAgain is the pause after a disk had no room.
 	saveAgain = time.Second
 	// reserve is a file that goes when the disk is full: what frees room needs some.
@@ -46,7 +45,7 @@ type store struct {
 	refused atomic.Bool  // replicas on this node did not follow
 }
 
-// openStore reads what the disk has.
+// openStore reads the node's log.
 func (h *Host) openStore(d disk.Disk) error {
 	s := &store{h: h, disk: d, wake: make(chan struct{}, 1)}
 	log, found, err := nodelog.OpenFile(s.disk, "log", int64(h.c.LogSize), h.held)
@@ -73,108 +72,11 @@ func (h *Host) openStore(d disk.Disk) error {
 	if !slices.Contains(names, reserve) {
 		s.full.Store(s.fillReserve() != nil)
 	}
-	var reading sync.WaitGroup
-	turns, errs := make(chan struct{}, runtime.GOMAXPROCS(0)), make(chan error, len(found))
 	for i, log := range found {
-		p := h.part(i)
-		turns <- struct{}{}
-		reading.Go(func() {
-			defer func() { <-turns }()
-			errs <- p.recover(*log, slices.Contains(names, topology.Name(i)))
-		})
-	}
-	reading.Wait()
-	close(errs)
-	for one := range errs {
-		err = errors.Join(err, one)
-	}
-	return err
-}
-
-// recover makes this node's copy of what its file and the node's log have.
-func (p *partition) recover(log replog.Log, filed bool) error {
-	p.files.Lock()
-	defer p.files.Unlock()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	state, err := p.h.c.Open(p.index)
-	if err != nil {
-		return fmt.Errorf("open %s: %w", topology.Name(p.index), err)
-	}
-	if d, ok := state.(Durable); ok {
-		return p.resume(d, log)
-	}
-	base := log.Base()
-	var from replog.Place // that the entries follow
-	var entries []replog.Entry
-	var wrong error
-	if filed {
-		p.file, err = checkpoint.Read(p.h.store.disk,
-			topology.Name(p.index), func(at replog.Place, r io.Reader) error {
-				from = at
-				return state.Restore(r)
-			}, func(es []replog.Entry) {
-				began := p.h.clock()
-				_, err := state.Apply(es)
-				p.spend(p.h.clock() - began)
-				entries, wrong = append(entries, es...), errors.Join(wrong, err)
-			})
-		err = errors.Join(err, wrong)
-	}
-	switch {
-	case err != nil && base.Index == 0: // the log has everything
-		if state, err = p.h.c.Open(p.index); err != nil {
+		if err := h.part(i).recover(*log, slices.Contains(names, topology.Name(i))); err != nil {
 			return err
 		}
-		from, entries = replog.Place{}, nil
-	case err != nil:
-	case base.Index > 0 && p.file == nil:
-		err = errors.New("its file is gone")
-	case p.file != nil && p.file.Place().Index < base.Index:
-		err = fmt.Errorf("its file ends at entry %d, and %d were in it", p.file.Place().Index, base.Index)
 	}
-	if err != nil && base.Index > 0 {
-		p.file = nil
-		p.damage(base, err)
-		return nil
-	}
-	if p.file != nil {
-		log.Restart(p.file.Place())
-		p.h.store.goesOn(p.index, p.file.Place(), log.Last())
-	}
-	at := log.Base()
-	r := replog.New(p.h.self, replog.NewLog(from, append(entries, log.Entries()...)))
-	r.Restore(at)
-	p.begin(r, state)
-	p.trim(p.h.keep())
-	p.remember()
-	return nil
-}
-
-// damage takes note that this node's copy, which reached the base of its log once, is not
-// to be used. The caller holds the lock.
-func (p *partition) damage(base replog.Place, err error) {
-	p.lost = base
-	p.out = fmt.Errorf("%w: %s on node %s: %w: "+
-		"stop this node, and PromoteReplica makes another copy the one that counts",
-		ErrDamaged, topology.Name(p.index), p.h.self, err)
-	p.h.logger.Error("this node's copy of a partition is damaged, and not used", "partition", p.index, "error", err)
-}
-
-// resume makes this node's copy of what a state has on its disk, and the node's log. The
-// caller holds the lock.
-func (p *partition) resume(d Durable, log replog.Log) error {
-	at, base := d.Place(), log.Base()
-	if at.Index < base.Index {
-		p.damage(base, fmt.Errorf("its state ends at entry %d, and %d were in it", at.Index, base.Index))
-		return nil
-	}
-	r := replog.New(p.h.self, log)
-	r.Restore(at)
-	p.h.store.goesOn(p.index, at, r.Last()) // it may have copied when the process ended
-	p.begin(r, d)
-	p.trim(p.h.keep())
-	p.remember()
 	return nil
 }
 
@@ -187,6 +89,8 @@ func (h *Host) held(i int, again func(base replog.Place, entries []replog.Entry)
 	case p.log != nil:
 		log := p.log.Log()
 		again(p.log.PlaceOf(p.filed), log.Entries()[p.filed-log.Base().Index:])
+	case p.unread != nil:
+		again(p.unread.log.Base(), p.unread.log.Entries())
 	case p.out != nil:
 		again(p.lost, nil) // the next process is to know of it
 	}
@@ -205,6 +109,7 @@ func (h *Host) runStore() (end func() error) {
 		}
 		ended <- err
 	})
+	h.readFiles()
 	h.tasks.Go(h.store.save)
 	return func() error {
 		stop()
@@ -296,6 +201,9 @@ func (p *partition) save() error {
 	if !due {
 		return nil
 	}
+	if err := p.borrowFile(); !errors.Is(err, errNotLent) {
+		return err
+	}
 	if p.use(look) {
 		return p.checkpoint()
 	}
@@ -316,24 +224,29 @@ func (p *partition) save() error {
 // due reports whether a checkpoint is. The caller holds the lock.
 func (p *partition) due() bool { return p.log != nil && !p.stuck && !p.voiding && p.h.store.due(p) }
 
+// outgrown reports whether the file is to begin anew: only a new one is smaller, or sooner read. The
+// caller holds files and the lock.
+func (p *partition) outgrown() bool {
+	s := p.h.store
+	return p.file == nil || p.file.Long(p.stretch) || s.full.Load() || s.slow(p) || p.filed == p.applied
+}
+
 // checkpoint writes one. The caller holds using, which it gives up before it writes.
 func (p *partition) checkpoint() error {
-	s := p.h.store
 	p.files.Lock()
 	defer p.files.Unlock()
 	p.mu.Lock()
-	p.using.Unlock() // no Apply begins without the lock
 	if !p.due() {
 		p.mu.Unlock()
+		p.using.Unlock()
 		return nil
 	}
 	at, weight, spent := p.log.PlaceOf(p.applied), p.unfiled, p.spent
 	var write func() error
 	if d, ok := p.state.(Durable); ok {
 		write = d.Sync
-	} else if p.file == nil || p.file.Long(p.stretch) || s.full.Load() || s.slow(p) || p.filed == p.applied {
-		// Only a new file is smaller, or sooner read.
-		snapshot := blamed(p.state.Snapshot())
+	} else if p.outgrown() {
+		snapshot := blamed(p.freeze())
 		write = func() error { return p.replaceFile(at, snapshot) }
 	} else {
 		entries := p.log.ToApply(p.filed, 16<<20)
@@ -342,20 +255,26 @@ func (p *partition) checkpoint() error {
 		write = func() error { return p.appendFile(entries) }
 	}
 	p.mu.Unlock()
+	p.using.Unlock()
 	err := write()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if errors.Is(err, ErrSnapshot) {
 		p.suspend(err)
 		return nil // the disk is well
-	} else if err != nil {
-		return err
+	} else if err == nil {
+		p.checkpointed(at, weight, spent)
 	}
+	return err
+}
+
+// checkpointed takes note of one that has taken over entries of that weight, which took so long to
+// apply. The caller holds the lock.
+func (p *partition) checkpointed(at replog.Place, weight int, spent time.Duration) {
 	p.spend(-spent)
-	if p.saved(at, weight); s.due(p) {
-		wake(s.wake)
+	if p.saved(at, weight); p.h.store.due(p) {
+		wake(p.h.store.wake)
 	}
-	return nil
 }
 
 // replaceFile writes a new file. The caller holds files.
