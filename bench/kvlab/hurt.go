@@ -16,9 +16,7 @@ const (
 	// maxJepsenNodes bounds what join adds.
 	maxJepsenNodes = 7
 	// healWithin bounds the time until everything is well again: a node that was
-	// killed three times within minutes is given no primary roles until what is
-	// held against it has halved often enough, which takes three minutes at most
-	// (rebalance/flap.go).
+	// killed three times within a minute leads nothing for 90 s (rebalance/flap.go).
 	healWithin = 4 * time.Minute
 )
 
@@ -55,7 +53,7 @@ func (l *lab) hurtOnce(ctx context.Context, fault string, n *procs.Node, during 
 		if err := n.Kill(); err != nil {
 			return err
 		}
-		if err := os.RemoveAll(filepath.Join(n.Dir, "data", "kv")); err != nil {
+		if err := os.RemoveAll(l.disk(n)); err != nil {
 			return err
 		}
 		if err := n.Start(); err != nil {
@@ -101,6 +99,16 @@ func (l *lab) hurtOnce(ctx context.Context, fault string, n *procs.Node, during 
 		return ignoreEnd(ctx, l.c.Post(ctx, "/nodes/"+n.ID+"/undrain", nil))
 	}
 	return nil
+}
+
+// disk returns what a wipe removes of a node. A store on package replica makes its database again
+// from a short log, so that every other time all of DataDir goes: but for that of the founder, which
+// would found a cluster.
+func (l *lab) disk(n *procs.Node) string {
+	if l.wipes++; l.store != "sync" && n != l.c.Nodes[0] && l.wipes%2 == 0 {
+		return filepath.Join(n.Dir, "data")
+	}
+	return filepath.Join(n.Dir, "data", "kv")
 }
 
 // ignoreEnd is for what the end of a history interrupts.

@@ -49,6 +49,7 @@ type lab struct {
 	rack  *rack // nil: on loopback
 	cuts  map[string]silencer
 	gates []*gate
+	wipes int // so far
 	end   func()
 }
 
