@@ -64,6 +64,19 @@ func Dir(path string) (Disk, error) {
 	return folder(filepath.Clean(path)), folder(filepath.Dir(filepath.Clean(path))).sync()
 }
 
+// Touch makes an empty file, and its folder, unless they are there. It returns when both are on disk.
+func Touch(path string) error {
+	d, err := Dir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	f, err := d.Open(filepath.Base(path))
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
 func (d folder) path(name string) string { return filepath.Join(string(d), filepath.Base(name)) }
 
 // sync has the folder itself on disk: the names in it.

@@ -3,12 +3,14 @@ package host
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/checkpoint"
 	"github.com/skshohagmiah/clusterkit/replica/internal/disk"
+	"github.com/skshohagmiah/clusterkit/replica/internal/nodelog"
 )
 
 // TestPowerCuts: while the power of single nodes goes, every partition answers as one
@@ -161,6 +163,27 @@ func TestDamagedFile(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestFolderIsGone: a node whose copies are gone, while the rest of its DataDir is there, does not take
+// them for empty ones. It goes on when they are back.
+func TestFolderIsGone(t *testing.T) {
+	durable(t, 1, func(l hosts) {
+		l.must(0)
+		l.Stop(1)
+		aside := l.disks["node-1"].Restart(l.order)
+		for range 2 {
+			l.disks["node-1"] = disk.NewLossy()
+			if err := l.Try(1); !errors.Is(err, nodelog.ErrDamaged) || !strings.Contains(err.Error(), "counter") {
+				l.T.Fatalf("a start without the folder: %v, want ErrDamaged and its name", err)
+			}
+		}
+		l.disks["node-1"] = aside
+		l.Start(1)
+		if got := l.must(0); got != 2 {
+			l.T.Errorf("the sum is %d, want 2", got)
+		}
+	})
 }
 
 // TestFullDisks: when all disks are full changes are refused, but for those that free

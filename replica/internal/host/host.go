@@ -209,7 +209,7 @@ func (h *Host) Open(o clusterkit.Options) error {
 		return err
 	}
 	if !o.Volatile {
-		if err := h.openStore(d); err != nil {
+		if err := h.openStore(d, filepath.Join(o.DataDir, "stores", h.c.Name)); err != nil {
 			return err
 		}
 	}

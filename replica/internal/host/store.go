@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,13 +46,19 @@ type store struct {
 	refused atomic.Bool  // replicas on this node did not follow
 }
 
-// openStore reads the node's log.
-func (h *Host) openStore(d disk.Disk) error {
-	s := &store{h: h, disk: d, wake: make(chan struct{}, 1)}
-	log, found, err := nodelog.OpenFile(s.disk, "log", int64(h.c.LogSize), h.held)
+// openStore reads the node's log. The file of that path, if there is one, says that DataDir has had
+// a log: it lies outside the host's folder, so that a copy that is gone is not taken for an empty one.
+func (h *Host) openStore(d disk.Disk, mark string) error {
+	s, size := &store{h: h, disk: d, wake: make(chan struct{}, 1)}, int64(h.c.LogSize)
+	if _, err := os.Stat(mark); err == nil {
+		size = 0
+	}
+	log, found, err := nodelog.OpenFile(s.disk, "log", size, h.held)
 	if errors.Is(err, nodelog.ErrDamaged) {
-		err = fmt.Errorf("%w: this node's copies are not to be used: "+
-			"delete DataDir whole, and it joins as a new node and copies from the others", err)
+		err = fmt.Errorf("folder %s in DataDir: %w: this node's copies are not to be used: put the folder back, or "+
+			"delete DataDir whole, and it joins as a new node and copies from the others", h.c.Name, err)
+	} else if err == nil && size > 0 {
+		err = disk.Touch(mark)
 	}
 	if err != nil {
 		return err

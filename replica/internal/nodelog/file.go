@@ -9,15 +9,17 @@ import (
 )
 
 // OpenFile opens the log that a file of a disk has, or makes one with room for size
-// bytes, which takes as long as writing them. One that is there keeps its size. See
-// Create and Open.
+// bytes, which takes as long as writing them. One that is there keeps its size. With a
+// size of 0 it must be there: else ErrDamaged. See Create and Open.
 func OpenFile(d disk.Disk, name string, size int64, held Held) (*Log, map[int]*replog.Log, error) {
 	f, err := d.Open(name)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the node's log: %w", err)
 	}
 	l, partitions, found, err := Open(f, held)
-	if err == nil && !found {
+	if err == nil && !found && size == 0 {
+		err = fmt.Errorf("%w: it was there before, and is gone or empty", ErrDamaged)
+	} else if err == nil && !found {
 		if err = disk.Fill(f, size); err == nil {
 			l, err = Create(f, size, held)
 		}
