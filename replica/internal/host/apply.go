@@ -144,6 +144,13 @@ func (p *partition) rest() {
 	p.notify()
 }
 
+// frozen reports whether the state is busy with Snapshot.
+func (p *partition) frozen() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.worker.freezes
+}
+
 // confirms reports whether this copy tells how far its log goes. The caller holds the lock.
 func (p *partition) confirms() bool { return p.worker.state == idle || p.worker.freezes }
 
@@ -236,12 +243,13 @@ func (p *partition) answer(es []replog.Entry, answers []any) {
 	}
 }
 
-// use takes p.using, unless that has to wait for an Apply that lasts longer than within.
+// use takes p.using, unless that has to wait for an Apply that lasts longer than within. A Snapshot is
+// waited for.
 func (p *partition) use(within time.Duration) bool {
 	for !p.using.TryLock() {
 		p.mu.Lock()
 		left := within
-		if p.worker.state == applying {
+		if p.worker.state == applying && !p.worker.freezes {
 			left -= time.Since(p.worker.began)
 		}
 		p.mu.Unlock()

@@ -46,12 +46,14 @@ func (b *beside) hosts() []*Host {
 func (b *beside) position(partition int) (epoch, sequence uint64) {
 	for _, h := range b.hosts() {
 		p := h.part(partition)
-		_ = p.awaitRead(h.ctx) // its file may be damaged; or the node ends, and tells nothing
+		var last replog.Place // of a copy that is damaged, or not there
 		p.mu.Lock()
 		if p.log != nil {
-			last := p.log.Last()
-			epoch, sequence = max(epoch, last.Epoch), sequence+last.Index
+			last = p.log.Last()
+		} else if p.unread != nil {
+			last = p.unread.log.Last()
 		}
+		epoch, sequence = max(epoch, last.Epoch), sequence+last.Index
 		p.mu.Unlock()
 	}
 	return epoch, sequence

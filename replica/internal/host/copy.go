@@ -32,12 +32,27 @@ func (h *Host) accept(l net.Listener, serve func(net.Conn) error, warning string
 			return
 		}
 		h.tasks.Go(func() {
-			defer bind(h.ctx, conn)()
+			from := conn.(clusterkit.Stream).NodeID()
+			// A process that hangs ends no stream, and others wait for the turn of its copy.
+			ctx, cancel := h.while(func() bool { return h.c.Kit.Snapshot().Active(from) })
+			defer cancel()
+			defer bind(ctx, conn)()
 			if err := serve(conn); err != nil && h.ctx.Err() == nil {
-				h.logger.Warn(warning, "from", conn.(clusterkit.Stream).NodeID(), "error", err)
+				h.logger.Warn(warning, "from", from, "error", err)
 			}
 		})
 	}
+}
+
+// while returns a context that ends with the node, or soon after a condition has ceased to hold.
+func (h *Host) while(holds func() bool) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(h.ctx)
+	h.tasks.Go(func() {
+		defer cancel()
+		for wakeup.Sleep(ctx, look) && holds() {
+		}
+	})
+	return ctx, cancel
 }
 
 // dial opens a stream of a protocol, which ends with ctx or done.
@@ -88,7 +103,10 @@ func (p *partition) sendCopy(node string, session uint64) {
 	p.h.tasks.Go(func() {
 		err := p.haveCopied(o)
 		if errors.Is(err, errNotLent) {
-			err = p.copyTo(node, session, func() error { p.using.Lock(); return nil })
+			err = p.copyTo(p.h.ctx, node, session, func() (replog.Place, func(io.Writer) error, error) {
+				p.using.Lock()
+				return p.snapshot()
+			})
 		}
 		if err != nil && p.h.ctx.Err() == nil {
 			p.h.logger.Warn("a copy has failed and begins anew", "partition", p.index, "node", node, "error", err)
@@ -103,14 +121,17 @@ func (p *partition) sendCopy(node string, session uint64) {
 	})
 }
 
-// copyTo brings a replica a snapshot of this copy. Use takes p.using, or says why not.
-func (p *partition) copyTo(node string, session uint64, use func() error) error {
-	stream, done, err := p.h.dial(p.h.ctx, node, copies)
+// source takes a snapshot: it returns what writes the state as of a place.
+type source func() (replog.Place, func(io.Writer) error, error)
+
+// copyTo brings a replica a snapshot of this copy.
+func (p *partition) copyTo(ctx context.Context, node string, session uint64, take source) error {
+	stream, done, err := p.h.dial(ctx, node, copies)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if err := p.writeCopy(stream, session, use); err != nil {
+	if err := p.writeCopy(stream, session, take); err != nil {
 		return err
 	}
 	_, err = io.ReadFull(stream, make([]byte, 1)) // it was restored
@@ -118,16 +139,13 @@ func (p *partition) copyTo(node string, session uint64, use func() error) error 
 }
 
 // writeCopy writes a snapshot of this copy for the one of a session.
-func (p *partition) writeCopy(to io.Writer, session uint64, use func() error) error {
-	if err := use(); err != nil {
+func (p *partition) writeCopy(to io.Writer, session uint64, take source) error {
+	at, snapshot, err := take()
+	if err != nil {
 		return err
 	}
-	at, snapshot := p.snapshot()
-	if snapshot == nil {
-		return errGone
-	}
 	w := bufio.NewWriterSize(to, 64<<10)
-	_, err := w.Write(p.appendHead(nil, session, at.Epoch, at.Index))
+	_, err = w.Write(p.appendHead(nil, session, at.Epoch, at.Index))
 	pieces := pieceWriter{w}
 	if err := errors.Join(err, snapshot(pieces)); err != nil {
 		return err // without the end, which says that it is whole
@@ -135,17 +153,16 @@ func (p *partition) writeCopy(to io.Writer, session uint64, use func() error) er
 	return errors.Join(pieces.end(), w.Flush())
 }
 
-// snapshot returns what writes the state as of a place; nil if there is none. The caller holds using,
-// which it gives up.
-func (p *partition) snapshot() (replog.Place, func(io.Writer) error) {
+// snapshot is a source. The caller holds using, which it gives up.
+func (p *partition) snapshot() (replog.Place, func(io.Writer) error, error) {
 	defer p.using.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state == nil {
-		return replog.Place{}, nil
+		return replog.Place{}, nil, errGone
 	}
 	at := p.log.PlaceOf(p.applied)
-	return at, p.freeze()
+	return at, p.freeze(), nil
 }
 
 // receiveCopy replaces this node's copy of a partition.

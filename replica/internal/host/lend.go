@@ -29,7 +29,7 @@ import (
 // snapshot must reach, and the receiver's session; and a line with the receiver, empty for the primary.
 const orders = "/snapshot"
 
-// stalledFor is how long a primary waits for the next piece of a snapshot while its log has room.
+// stalledFor is how long a lender's state may take for the next piece of a snapshot.
 const stalledFor = 10 * patience
 
 // errNotLent means that the node has to take a snapshot itself.
@@ -54,35 +54,56 @@ func (h *Host) lend(stream net.Conn) error {
 		return err
 	}
 	own, o := head[0], order{reach: head[1], session: head[2], to: strings.TrimSuffix(string(line), "\n")}
-	use := func() error { return p.useFor(own, o.reach) }
-	if o.to == "" {
-		return p.writeCopy(stream, o.session, use)
+	// Who waits for a state that writes nothing asks elsewhere once these streams end.
+	ctx, cancel := context.WithCancel(h.ctx)
+	defer cancel()
+	defer bind(ctx, stream)()
+	stalled := time.AfterFunc(stalledFor, cancel)
+	defer stalled.Stop()
+	take := func() (replog.Place, func(io.Writer) error, error) {
+		if err := p.useFor(ctx, own, o.reach); err != nil {
+			return replog.Place{}, nil, err
+		}
+		at, write, err := p.snapshot()
+		return at, func(to io.Writer) error {
+			defer stalled.Stop()
+			return write(paced{to, stalled})
+		}, err
 	}
-	if err := p.copyTo(o.to, o.session, use); err != nil {
+	if o.to == "" {
+		return p.writeCopy(stream, o.session, take)
+	}
+	if err := p.copyTo(ctx, o.to, o.session, take); err != nil {
 		return err
 	}
 	_, err = stream.Write([]byte{0})
 	return err
 }
 
+// paced has a timer run between two writes.
+type paced struct {
+	to      io.Writer
+	between *time.Timer
+}
+
+func (p paced) Write(b []byte) (int, error) {
+	p.between.Stop()
+	defer p.between.Reset(stalledFor)
+	return p.to.Write(b)
+}
+
 // useFor takes p.using when the copy of a session has applied its log up to an index. It waits for as
 // long as an in-sync replica may take for that, and for other snapshots.
-func (p *partition) useFor(session, reach uint64) error {
-	for {
-		ctx, cancel := context.WithTimeout(p.h.ctx, patience)
-		err := p.await(ctx, func() bool {
-			return p.state != nil && p.out == nil && p.log.Session() == session && p.applied >= reach
-		})
-		if cancel(); err == nil && p.use(patience) {
-			return nil
-		}
-		p.mu.Lock()
-		freezes := p.worker.freezes
-		p.mu.Unlock()
-		if !freezes || p.await(p.h.ctx, func() bool { return !p.worker.freezes }) != nil {
-			return fmt.Errorf("this node's copy of %s is not ready up to entry %d", topology.Name(p.index), reach)
-		}
+func (p *partition) useFor(ctx context.Context, session, reach uint64) error {
+	err := p.await(ctx, func() bool { return !p.worker.freezes })
+	soon, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if err != nil || p.await(soon, func() bool {
+		return p.state != nil && p.out == nil && p.log.Session() == session && p.applied >= reach
+	}) != nil || !p.use(patience) {
+		return fmt.Errorf("this node's copy of %s is not ready up to entry %d", topology.Name(p.index), reach)
 	}
+	return nil
 }
 
 // lenders returns the other in-sync replicas of a partition, beginning with another one for each partition.
@@ -118,13 +139,14 @@ func (p *partition) borrowFrom(
 	if lender == nil || lender.State != clusterkit.ReplicaInSync {
 		return errNotLent
 	}
-	ctx, cancel := context.WithCancel(p.h.ctx)
-	defer cancel()
-	from := &progress{}
-	p.h.tasks.Go(func() {
-		defer cancel()
-		p.oversee(ctx, node, &from.bytes, stalled)
+	from, had, since := new(progress), int64(0), time.Now()
+	ctx, cancel := p.h.while(func() bool {
+		if has := from.bytes.Load(); has != had {
+			had, since = has, time.Now()
+		}
+		return slices.Contains(lenders(p.h.c.Kit.Snapshot(), p.index, p.h.self), node) && !stalled(time.Since(since))
 	})
+	defer cancel()
 	stream, done, err := p.h.dial(ctx, node, orders)
 	if err != nil {
 		return errNotLent
@@ -136,23 +158,6 @@ func (p *partition) borrowFrom(
 		return errNotLent
 	}
 	return take(bufio.NewReaderSize(from, 64<<10))
-}
-
-// oversee returns when a lender is not to be waited for any more.
-func (p *partition) oversee(ctx context.Context, node string, bytes *atomic.Int64, stalled func(time.Duration) bool) {
-	for had, since := int64(0), time.Now(); ; {
-		select {
-		case <-time.After(look):
-		case <-ctx.Done():
-			return
-		}
-		if has := bytes.Load(); has != had {
-			had, since = has, time.Now()
-		}
-		if !slices.Contains(lenders(p.h.c.Kit.Snapshot(), p.index, p.h.self), node) || stalled(time.Since(since)) {
-			return
-		}
-	}
 }
 
 // progress counts what is read.
@@ -167,7 +172,8 @@ func (p *progress) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// haveCopied has an in-sync replica bring another one a snapshot. That may take any time.
+// haveCopied has an in-sync replica bring another one a snapshot. That may take any time: the
+// receiver takes one large copy after the other.
 func (p *partition) haveCopied(o order) error {
 	return p.borrow(o, func(time.Duration) bool { return false }, func(r *bufio.Reader) error {
 		if _, err := r.ReadByte(); err != nil {
@@ -193,7 +199,7 @@ func (p *partition) borrowFile() error {
 		return errNotLent
 	}
 	stalled := func(d time.Duration) bool {
-		return d >= stalledFor || d >= patience && s.weight.Load() > int64(p.h.c.LogSize/hurryAt)
+		return d >= patience && s.weight.Load() > int64(p.h.c.LogSize/hurryAt)
 	}
 	return p.borrow(o, stalled, func(r *bufio.Reader) error {
 		_, head, err := p.h.readHead(r)

@@ -69,12 +69,19 @@ func (c *scripted) Apply(es []replog.Entry) ([]any, error) {
 
 func (c *scripted) Snapshot() func(io.Writer) error {
 	err, write := c.take("Snapshot"), c.counter.Snapshot()
-	return func(w io.Writer) error { return errors.Join(err, c.take("write"), write(w)) }
+	return func(w io.Writer) error {
+		// More than a buffer holds has left before the end.
+		return errors.Join(err, c.take("write"), write(w), errorOf(w.Write(make([]byte, 128<<10))), c.take("end"))
+	}
 }
+
+func errorOf[T any](_ T, err error) error { return err }
 
 func (c *scripted) Restore(r io.Reader) error {
 	return errors.Join(c.take("Restore"), c.counter.Restore(r))
 }
+
+func (c *scripted) Divide(into State) error { return c.counter.Divide(&into.(*scripted).counter) }
 
 // runScripted runs a test on nodes that keep little of their logs, and replay two partitions at a time.
 func runScripted(t *testing.T, nodes int, test func(l hosts, s *script)) {
@@ -87,6 +94,7 @@ func runScripted(t *testing.T, nodes int, test func(l hosts, s *script)) {
 		}
 		h := New(Config{
 			Kit: ck, Name: "counter", Disk: disks[node], LogSize: nodelog.MinSize, Keep: 1 << 10, Blocks: true,
+			Splits: true,
 			Open: func(partition int) (State, error) {
 				return &scripted{take: func(method string) error { return s.take(step{method, node, partition}) }}, nil
 			},
@@ -187,12 +195,65 @@ func TestLenderHangs(t *testing.T) {
 			return nil
 		})
 		l.add100(0)
-		time.Sleep(stalledFor)
+		time.Sleep(stalledFor + time.Second)
 		p := primary.App.part(0)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.filed != p.applied {
 			l.T.Errorf("the primary's file ends at entry %d of %d", p.filed, p.applied)
+		}
+	})
+}
+
+// TestSenderHangs: a replica has its copy all the same when the state of the follower that sends it hangs
+// half-way, or when that node is not heard any more.
+func TestSenderHangs(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		runScripted(t, 4, func(l hosts, s *script) {
+			primary, mended := l.Primary(0).Kit.GetMyNodeID(), make(chan struct{})
+			defer close(mended)
+			others := lenders(l.Primary(0).Kit.Snapshot(), 0, primary)
+			away, lender := int(others[0][5]-'0'), int(others[1][5]-'0')
+			l.cut(away)
+			l.add100(0)
+			s.play(func(one step) error {
+				if one == (step{"end", others[1], 0}) {
+					if silent {
+						l.Net.Isolate(lab.IP(lender))
+					}
+					<-mended
+				}
+				return nil
+			})
+			l.Start(away)
+			if time.Sleep(stalledFor / 2); !silent {
+				time.Sleep(stalledFor)
+			}
+			if got := l.sum(away, 0); got != 100 || !slices.Contains(s.of("end"), step{"end", others[1], 0}) {
+				l.T.Errorf("silent: %v: the node has %d after the snapshots %v, want 100", silent, got, s.of("end"))
+			}
+			l.Net.Heal()
+		})
+	}
+}
+
+// TestSplitWaitsForSnapshot: a slow one is not taken for an Apply that hangs, which costs the copy.
+func TestSplitWaitsForSnapshot(t *testing.T) {
+	runScripted(t, 3, func(l hosts, s *script) {
+		slowly(s, "Snapshot", 3*time.Second)
+		l.bulk = 200 << 10
+		l.must(1)
+		time.Sleep(100 * time.Millisecond)
+		if err := l.Running()[1].Kit.Admin().SplitPartitions(l.T.Context(), 12); err != nil {
+			l.T.Fatal(err)
+		}
+		s.play(nil)
+		time.Sleep(10 * time.Second)
+		l.Healthy()
+		for i := range l.Running() {
+			if got := l.sum(i, 7); got != 1 || len(s.of("Restore")) > 0 {
+				l.T.Errorf("the new half on node %d has %d, want 1 without a copy: %v", i, got, s.of("Restore"))
+			}
 		}
 	})
 }

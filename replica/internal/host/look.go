@@ -51,11 +51,11 @@ func (h *Host) leading(of *clusterkit.Partition, f func(*partition) error) error
 
 // Look calls look, beside which nothing is applied, with the state that this node has of a
 // partition, whoever leads it: committed changes alone, and perhaps not the newest. It is
-// false if there is none, or if an Apply is under way that lasts longer than within.
+// false if there is none, or if a Snapshot is under way, or an Apply that lasts longer than within.
 func (h *Host) Look(partition int, within time.Duration, look func(State)) bool {
 	p := h.part(partition)
 	if within > 0 {
-		if !p.use(within) {
+		if p.frozen() || !p.use(within) {
 			return false
 		}
 		defer p.using.Unlock()

@@ -19,13 +19,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// A node that restarts reads its log, and joins. Then each partition has its file read, and applies
-// what the log has beyond that: a few at a time, the most needed first. Each takes part as soon as it
-// has been read.
+// A node that restarts reads its log, verifies its files, and joins. Then each partition has its file
+// read into a state, and applies what the log has beyond that: a few at a time, the most needed first.
+// Each takes part as soon as it has been read.
 
 // unread is a copy whose file is yet to be read.
 type unread struct {
-	log   replog.Log // what the node's log has of it
+	log   replog.Log // what follows the file
 	state State      // empty
 }
 
@@ -45,13 +45,35 @@ func (p *partition) recover(log replog.Log, filed bool) error {
 		p.resume(log, d.Place(), d)
 		p.h.store.goesOn(p.index, d.Place(), p.log.Last()) // it may have copied when the process ended
 	case filed:
-		p.unread = &unread{log, state}
+		at, err := p.verifyFile(log.Base())
+		if err == nil {
+			log.Restart(at)
+			p.h.store.goesOn(p.index, at, log.Last())
+			p.unread = &unread{log, state}
+		} else if log.Base().Index == 0 { // the log has everything
+			p.resume(log, replog.Place{}, state)
+		} else {
+			p.damage(log.Base(), err)
+		}
 	case log.Base().Index > 0:
 		p.damage(log.Base(), errors.New("its file is gone"))
 	default:
 		p.resume(log, replog.Place{}, state)
 	}
 	return nil
+}
+
+// verifyFile returns where the partition's file ends, which must be at a place or later.
+func (p *partition) verifyFile(reach replog.Place) (replog.Place, error) {
+	file, err := checkpoint.Read(p.h.store.disk, topology.Name(p.index),
+		func(replog.Place, io.Reader) error { return nil }, func([]replog.Entry) {})
+	if err != nil {
+		return replog.Place{}, err
+	}
+	if file.Place().Index < reach.Index {
+		err = fmt.Errorf("its file ends at entry %d, and %d were in it", file.Place().Index, reach.Index)
+	}
+	return file.Place(), errors.Join(err, file.Close())
 }
 
 // resume makes this node's copy of a log, and of a state that has it up to a place. The caller holds
@@ -83,10 +105,8 @@ func (h *Host) readFiles() {
 		}
 		h.tasks.Go(func() {
 			defer h.reading.enter(p)()
-			if err := p.read(); err != nil {
-				h.fail(fmt.Errorf("open %s: %w", topology.Name(p.index), err))
-			}
-			if t := h.c.Kit.Snapshot(); h.begun.Load() != 0 {
+			if p.read(); h.begun.Load() != 0 {
+				t := h.c.Kit.Snapshot()
 				h.turn(t, t.Partitions[p.index]) // what was said meanwhile
 			}
 		})
@@ -94,44 +114,16 @@ func (h *Host) readFiles() {
 }
 
 // read makes this node's copy of what its file and the node's log have, unless it was dropped.
-func (p *partition) read() error {
+func (p *partition) read() {
 	p.files.Lock()
 	defer p.files.Unlock()
 	if p.unread == nil || p.h.ctx.Err() != nil {
-		return nil
+		return
 	}
 	log, state := p.unread.log, p.unread.state
-	base := log.Base()
-	filed, spent, wrong := p.readFile(state, base)
-	if wrong != nil && base.Index == 0 { // the log has everything
-		var err error
-		if state, err = p.h.c.Open(p.index); err != nil {
-			return err
-		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	defer p.notify()
-	switch p.unread = nil; {
-	case wrong == nil:
-		at := p.file.Place()
-		log.Restart(at)
-		p.h.store.goesOn(p.index, at, log.Last())
-		p.spend(spent)
-		p.resume(replog.NewLog(filed.Base(), append(filed.Entries(), log.Entries()...)), at, state)
-	case base.Index == 0:
-		p.resume(log, base, state)
-	default:
-		p.damage(base, wrong)
-	}
-	return nil
-}
-
-// readFile fills a state from the partition's file, which must reach a place. It returns the entries
-// that follow the snapshot, and how long it took to apply them. The caller holds files.
-func (p *partition) readFile(state State, reach replog.Place) (_ replog.Log, spent time.Duration, _ error) {
-	var from replog.Place
+	var from replog.Place // that the entries follow
 	var entries []replog.Entry
+	var spent time.Duration
 	var wrong error
 	file, err := checkpoint.Read(p.h.store.disk, topology.Name(p.index),
 		func(at replog.Place, r io.Reader) error {
@@ -143,17 +135,23 @@ func (p *partition) readFile(state State, reach replog.Place) (_ replog.Log, spe
 			spent += p.h.clock() - began
 			entries, wrong = append(entries, es...), errors.Join(wrong, err)
 		})
-	if err != nil {
-		return replog.Log{}, 0, err
+	if err == nil && wrong == nil && file.Place() != log.Base() {
+		wrong = errors.New("its file has changed since the node started")
 	}
-	if wrong == nil && file.Place().Index < reach.Index {
-		wrong = fmt.Errorf("its file ends at entry %d, and %d were in it", file.Place().Index, reach.Index)
+	if err == nil && wrong != nil {
+		err = file.Close()
 	}
-	if wrong != nil {
-		return replog.Log{}, 0, errors.Join(wrong, file.Close())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	defer p.notify()
+	p.unread = nil
+	if err := errors.Join(err, wrong); err != nil {
+		p.damage(log.Base(), err)
+		return
 	}
 	p.file = file
-	return replog.NewLog(from, entries), spent, nil
+	p.spend(spent)
+	p.resume(replog.NewLog(from, append(entries, log.Entries()...)), log.Base(), state)
 }
 
 // awaitRead returns when the partition's file has been read, with ctx, or with the node.

@@ -92,10 +92,16 @@ func TestRank(t *testing.T) {
 }
 
 // TestUnreadIsKept: what the node's log has of a partition whose file is still being read outlasts a
-// round of that log, and a crash.
+// round of that log, and a crash. What the file has takes no room there.
 func TestUnreadIsKept(t *testing.T) {
 	runScripted(t, 1, func(l hosts, s *script) {
-		l.add100(0)
+		l.bulk = 100 << 10
+		for range 55 { // a third of the log, which would be written again and again
+			l.must(0)
+			time.Sleep(20 * time.Millisecond)
+		}
+		l.bulk = 1
+		l.must(0)
 		l.cut(1)
 		read := make(chan struct{})
 		s.play(func(one step) error {
@@ -110,8 +116,44 @@ func TestUnreadIsKept(t *testing.T) {
 		l.cut(1)
 		close(read)
 		l.Start(1)
-		if got := l.must(0); got != 101 {
-			l.T.Errorf("the sum is %d, want 101", got)
+		if got := l.must(0); got != 57 {
+			l.T.Errorf("the sum is %d, want 57", got)
 		}
+	})
+}
+
+// TestNewestUnreadCopyServes: when all nodes were down, the newest copy counts, also beside an old disk
+// that is read much sooner. It serves while other partitions are not read yet.
+func TestNewestUnreadCopyServes(t *testing.T) {
+	runScripted(t, 3, func(l hosts, s *script) {
+		old := l.Primary(5).Kit.GetMyNodeID()
+		for p := range 6 {
+			l.add100(p)
+		}
+		l.cut(1, 2, 3)
+		backup := l.disks[old].Restart(l.order)
+		l.disks[old] = l.disks[old].Restart(l.order)
+		for i := 1; i <= 3; i++ {
+			l.Start(i)
+		}
+		l.Healthy()
+		l.must(5)
+		l.cut(1, 2, 3)
+		l.disks[old] = backup
+		began := l.Now()
+		s.play(func(one step) error {
+			if one.method == "Restore" && one.node != old {
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		})
+		for i := 1; i <= 3; i++ {
+			l.Start(i)
+		}
+		l.served(5)
+		if got, took := l.must(5), l.Now()-began; got != 102 || took >= 15*time.Second {
+			l.T.Errorf("the sum is %d after %v, want 102 before three files can be read in a row", got, took)
+		}
+		l.Healthy()
 	})
 }
