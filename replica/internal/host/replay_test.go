@@ -140,7 +140,6 @@ func TestNewestUnreadCopyServes(t *testing.T) {
 		l.must(5)
 		l.cut(1, 2, 3)
 		l.disks[old] = backup
-		began := l.Now()
 		s.play(func(one step) error {
 			if one.method == "Restore" && one.node != old {
 				time.Sleep(5 * time.Second)
@@ -150,8 +149,9 @@ func TestNewestUnreadCopyServes(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			l.Start(i)
 		}
+		began := l.Now()
 		l.served(5)
-		if got, took := l.must(5), l.Now()-began; got != 102 || took >= 15*time.Second {
+		if got, took := l.must(5), l.Now()-began; got != 102 || took >= 14*time.Second {
 			l.T.Errorf("the sum is %d after %v, want 102 before three files can be read in a row", got, took)
 		}
 		l.Healthy()
