@@ -260,7 +260,7 @@ func (a *asker) change(ctx context.Context, key string, c *change) ([]byte, erro
 	})
 }
 
-// put has a change carried out that has no name of the caller's, and no condition.
+// put is change for who needs no answer.
 func (a *asker) put(ctx context.Context, key string, c *change) error {
 	_, err := a.change(ctx, key, c)
 	return err

@@ -25,7 +25,7 @@ func (c *calls) of(named bool) *once.Answers {
 }
 
 // find returns the first answer to a call that was carried out before. Now is the calendar
-// of the primary, in milliseconds.
+// as the primary has stamped it, in milliseconds.
 func (c *calls) find(call once.Call, named bool, now uint64) (first []byte, found bool, err error) {
 	// Both calendars must have come that far: one that is wrong forgets nothing.
 	if t := min(now, call.Made); named && t > uint64(remember.Milliseconds()) {

@@ -1,11 +1,16 @@
 package replica
 
 import (
+	"cmp"
 	"encoding"
 	"errors"
 	"fmt"
+	"iter"
 	"reflect"
 	"runtime"
+	"slices"
+	"strings"
+	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -34,6 +39,10 @@ var (
 
 // marshal returns the stored form of a value, if that can be read again.
 func marshal(v any) ([]byte, error) {
+	if endless(reflect.TypeOf(v)) && deeper(reflect.ValueOf(v), 4*readBy.MaxNestedLevels) {
+		return nil, fmt.Errorf("a %T has itself inside, or too many levels: "+
+			"give a pointer back the tag cbor:\"-\" (%w)", v, ErrType)
+	}
 	b, err := writing.Marshal(v)
 	if err == nil && len(b) > readBy.MaxNestedLevels { // each level has a byte
 		err = reading.Wellformed(b)
@@ -42,6 +51,121 @@ func marshal(v any) ([]byte, error) {
 		return nil, fmt.Errorf("%w (%w)", err, ErrType)
 	}
 	return b, nil
+}
+
+// endlessTypes remembers what endless has found.
+var endlessTypes sync.Map
+
+// endless reports whether values of a type may have any depth. To write one that has itself inside would
+// end the process.
+func endless(t reflect.Type) bool {
+	is, known := endlessTypes.Load(t)
+	if !known {
+		is = t != nil && recurs(t, make(map[reflect.Type]bool))
+		endlessTypes.Store(t, is)
+	}
+	return is.(bool)
+}
+
+func recurs(t reflect.Type, above map[reflect.Type]bool) bool {
+	if above[t] || writesItself(t) != "" {
+		return above[t]
+	}
+	above[t] = true
+	defer delete(above, t)
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return recurs(t.Elem(), above)
+	case reflect.Struct:
+		return slices.ContainsFunc(slices.Collect(t.Fields()), func(f reflect.StructField) bool {
+			return recurs(f.Type, above)
+		})
+	}
+	return t.Kind() == reflect.Interface
+}
+
+// deeper reports whether what is stored of a value has more than so many levels.
+func deeper(v reflect.Value, levels int) bool {
+	if !v.IsValid() || !endless(v.Type()) || levels == 0 {
+		return levels == 0
+	}
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return deeper(v.Elem(), levels-1)
+	case reflect.Struct:
+		for f, field := range v.Fields() {
+			if nameOfField(f) != "" && deeper(field, levels-1) {
+				return true
+			}
+		}
+	default:
+		for _, e := range v.Seq2() {
+			if deeper(e, levels-1) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// nameOfField returns the name under which a field is stored; "" if it is not.
+func nameOfField(f reflect.StructField) string {
+	if tag := tagOf(f); tag != "-" && (f.IsExported() || f.Anonymous) {
+		name, _, _ := strings.Cut(tag, ",")
+		return cmp.Or(name, f.Name)
+	}
+	return ""
+}
+
+func tagOf(f reflect.StructField) string { return cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")) }
+
+// stored yields the fields of a struct by their stored names. Those of an embedded struct are its own.
+func stored(t reflect.Type) iter.Seq2[string, reflect.StructField] {
+	return func(yield func(string, reflect.StructField) bool) {
+		all := []reflect.Type{t}
+		for i := 0; i < len(all) && i < readBy.MaxNestedLevels; i++ { // a struct may embed a pointer to itself
+			for f := range all[i].Fields() {
+				if inner := flattened(f); inner != nil {
+					all = append(all, inner)
+				} else if name := nameOfField(f); name != "" && !yield(name, f) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// flattened returns the struct of a field that is embedded and has no name; nil for others.
+func flattened(f reflect.StructField) reflect.Type {
+	t := f.Type
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if name, _, _ := strings.Cut(tagOf(f), ","); !f.Anonymous || name != "" || t.Kind() != reflect.Struct {
+		return nil
+	}
+	return t
+}
+
+// ambiguous says which name several fields of a struct have: all but one would be lost, or all.
+func ambiguous(t reflect.Type, where string) error {
+	seen := make(map[string]bool)
+	for name := range stored(t) {
+		if seen[name] {
+			return fmt.Errorf("%s has two fields that are stored as %s: "+
+				"give one another name by a tag cbor, or the struct that is embedded a name", where, name)
+		}
+		seen[name] = true
+	}
+	return nil
+}
+
+// unsendable is unfit for the arguments and answers of methods.
+func unsendable[T any]() error {
+	if t := reflect.TypeFor[T](); len(mapsOf(t)) > 0 {
+		return fmt.Errorf("%s has a replica.Map, whose elements stay in their table: use a map (%w)", t, ErrType)
+	}
+	return unfit[T]()
 }
 
 // unfit returns ErrType if something of a T would be lost on the way to another node.
@@ -65,6 +189,9 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 		}
 		return nil // as time.Time does
 	}
+	if by := writtenBy(t); by != "" {
+		return fmt.Errorf("%s is written by its %s, and could not be read again: add Un%s", where, by, "m"+by[1:])
+	}
 	above[t] = true
 	defer delete(above, t)
 	switch t.Kind() {
@@ -76,7 +203,7 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 	case reflect.Map:
 		return errors.Join(storable(t.Key(), where, above), storable(t.Elem(), where, above))
 	case reflect.Struct:
-		var all []error
+		all := []error{ambiguous(t, where)}
 		for f := range t.Fields() {
 			if !f.IsExported() && f.Name != "_" {
 				all = append(all, fmt.Errorf("%s.%s would be lost: export it, with a capital letter", where, f.Name))
@@ -96,10 +223,21 @@ func storable(t reflect.Type, where string, above map[reflect.Type]bool) error {
 	return nil
 }
 
+// writtenBy returns the method that writes a type in a form of its own, or "".
+func writtenBy(t reflect.Type) string {
+	switch self := reflect.PointerTo(t); {
+	case self.Implements(reflect.TypeFor[cbor.Marshaler]()):
+		return "MarshalCBOR"
+	case self.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()):
+		return "MarshalBinary"
+	}
+	return ""
+}
+
 // writesItself returns the method by which a type is read that has a form of its own, or "".
 func writesItself(t reflect.Type) string {
-	self := reflect.PointerTo(t)
-	switch {
+	switch self := reflect.PointerTo(t); {
+	case writtenBy(t) == "":
 	case self.Implements(reflect.TypeFor[cbor.Unmarshaler]()):
 		return "UnmarshalCBOR"
 	case self.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()):

@@ -38,3 +38,52 @@ func TestFormsOfTheirOwn(t *testing.T) {
 		t.Errorf("a field beside an embedded time.Time: %v", err)
 	}
 }
+
+// mute is written in a form that nobody reads.
+type mute struct{ N byte }
+
+func (m mute) MarshalBinary() ([]byte, error) { return []byte{m.N}, nil }
+
+// TestFieldsThatWouldBeLost: fields of one name, and forms without a way back, are refused.
+func TestFieldsThatWouldBeLost(t *testing.T) {
+	t.Parallel()
+	type User struct{ ID int }
+	type Order struct{ ID int }
+	type twice struct {
+		User
+		Order
+	}
+	type shadows struct {
+		*User
+		ID int
+	}
+	type tagged struct {
+		A int `cbor:"B"`
+		B int
+	}
+	type apart struct {
+		User  `cbor:"user"`
+		Order `cbor:"order"`
+	}
+	for name, err := range map[string]error{
+		"embedded": wrongOf[twice](), "shadowed": wrongOf[shadows](), "tags": wrongOf[tagged](),
+		"no way back": wrongOf[[]mute](), "a Map as an answer": unsendable[Map[string, int]](),
+	} {
+		is(t, name, err, ErrType)
+	}
+	is(t, "with names", wrongOf[apart](), nil)
+}
+
+// TestValueInItself is refused, unless the way back is not stored.
+func TestValueInItself(t *testing.T) {
+	t.Parallel()
+	type tree struct {
+		Up    *tree `cbor:"-"`
+		Named map[string][]*tree
+	}
+	root := &tree{}
+	root.Named = map[string][]*tree{"a": {{Up: root}}}
+	is(t, "a way back that is left out", errorOf(marshal(root)), nil)
+	root.Named["b"] = []*tree{root}
+	is(t, "a circle", errorOf(marshal(root)), ErrType)
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"reflect"
-	"strings"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -147,7 +146,7 @@ func (c *core) elements(p *clusterkit.Partition, key string, ask *fields.Reader)
 	clock := uint64(0)
 	if err := c.host.Read(p, func(s host.State) {
 		clock = c.clocks.now(p, s.(*rows).clock)
-		found = s.(*rows).at(key, clock)
+		found = s.(*rows).get(key)
 	}); err != nil {
 		return unable(err)
 	}
@@ -190,15 +189,8 @@ func mapsOf(t reflect.Type) (all []place) {
 		return []place{{prefix: prefixOf("")}}
 	}
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
-		if f := t.Field(i); f.IsExported() && isMap(f.Type) {
-			name, _, _ := strings.Cut(f.Tag.Get("cbor"), ",")
-			if name == "" {
-				name, _, _ = strings.Cut(f.Tag.Get("json"), ",")
-			}
-			if name == "" {
-				name = f.Name
-			}
-			all = append(all, place{f.Index, prefixOf(name)})
+		if f := t.Field(i); nameOfField(f) != "" && isMap(f.Type) {
+			all = append(all, place{f.Index, prefixOf(nameOfField(f))})
 		}
 	}
 	return all

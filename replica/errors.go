@@ -47,8 +47,8 @@ var (
 const ErrOtherType = Error("replica: a field has another type in the program that wrote it: " +
 	"give a field that changes its type a new name")
 
-// ErrTooLarge: a change has more than a mebibyte, or a query or its answer more than two. Nothing
-// was done.
+// ErrTooLarge: a change has more than a mebibyte, or a query or an answer more than two. Nothing
+// was done, unless the text says that it is the answer to a Log's command.
 const ErrTooLarge = Error("replica: the value is too large")
 
 // ErrPanicked: a function of the program has panicked. Nothing was done.

@@ -46,6 +46,39 @@ func mistakenOf(table *Table[chain], log *Log) mistaken {
 	return mistaken{table, Method(table, "panics", func(*chain, *Tx, int) (int, error) { panic("no") }), log}
 }
 
+// touchy cannot be read without a panic.
+type touchy struct{}
+
+func (touchy) MarshalBinary() ([]byte, error) { return nil, nil }
+func (*touchy) UnmarshalBinary([]byte) error  { panic("no") }
+
+// loud answers each command with too much.
+type loud struct{ tape }
+
+func (*loud) Apply(b *Batch) error {
+	for i := range b.Commands {
+		b.Commands[i].Answer = make([]byte, maxMessage+1)
+	}
+	return nil
+}
+
+// TestOthersGoOn: after arguments that panic while they are read, too long an answer, and a table that is
+// declared wrongly and late.
+func TestOthersGoOn(t *testing.T) {
+	lab.Run(t, 1, true, func(ck *clusterkit.ClusterKit) Call[touchy, int] {
+		NewLog(ck, "log", func(int) (Machine, error) { return new(loud), nil }, LogOptions{})
+		return Method(New[int](ck, "table", Options{}), "m", func(*int, *Tx, touchy) (int, error) { return 0, nil })
+	}, func(l *lab.Lab[Call[touchy, int]]) {
+		t, n, c := l.T, l.Running()[1], outsider(l)
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		is(t, "a late table", errorOf(New[chan int](n.Kit, "late", Options{}).Get(ctx, "k")), ErrType)
+		is(t, "arguments", errorOf(n.App(ctx, "k", touchy{})), ErrPanicked)
+		is(t, "an answer", errorOf(DialLog(c, "log").Do(ctx, "k", []byte("k"))), ErrTooLarge)
+	})
+}
+
 // TestBadInput: each kind has an error of its own, on the primary, on other nodes and outside, and
 // changes nothing.
 func TestBadInput(t *testing.T) {

@@ -1,15 +1,20 @@
 package replica
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 )
+
+// httpWithin bounds a request: those of net/http have no deadline.
+const httpWithin = 10 * time.Second
 
 var (
 	errAbsent  = errors.New("there is no such key")
@@ -26,9 +31,12 @@ var (
 // others update a value: they read it, and begin anew after 412. With Idempotency-Key, and the
 // Date at which it was asked for first, a change is carried out once (see ID).
 //
-// 503 says that nothing was done, 504 that this is unknown. Whoever reaches the handler may read and
-// change everything: protect it as the rest of your server.
+// 503 says that nothing was done, 504 that this is unknown, after ten seconds at most. Whoever reaches
+// the handler may read and change everything: protect it as the rest of your server.
 func (t *Table[S]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), httpWithin)
+	defer cancel()
+	r = r.WithContext(ctx)
 	var err error
 	switch key := strings.TrimPrefix(r.URL.Path, "/"); {
 	case key == "":
@@ -98,16 +106,18 @@ func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) 
 		if err != nil {
 			return fmt.Errorf("send the Date of the first try with Idempotency-Key: %w", err)
 		}
-		once = append(once, ID(id, first, s, match, none))
+		once = append(once, ID(id, first, match, none))
 	}
-	if _, err := t.Update(r.Context(), key, func(old *S, tx *Tx) error {
-		if match != "" && (tx.was.absent || match != "*" && match != etag(tx.was.seq)) ||
-			none != "" && !tx.was.absent {
-			return errChanged
+	var may func(read) error
+	if match != "" || none != "" {
+		may = func(was read) error {
+			if match != "" && (was.absent || match != "*" && match != etag(was.seq)) || none != "" && !was.absent {
+				return errChanged
+			}
+			return nil
 		}
-		*old = s
-		return nil
-	}, once...); err != nil {
+	}
+	if err := t.replace(r.Context(), key, s, may, once); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

@@ -64,5 +64,51 @@ func TestHTTP(t *testing.T) {
 		ask("DELETE", "", 412, "If-Match", read)
 		ask("DELETE", "", 204, "If-Match", tag)
 		ask("GET", "", 404)
+		l.Net.Isolate(lab.IP(1 + (asked+1)%3))
+		time.Sleep(5 * time.Second)
+		ask("GET", "", 503) // though the request has no deadline
+		l.Net.Heal()
+		l.Healthy()
+	})
+}
+
+// TestReplacingIgnoresWhatWas: Set with an ID, PUT and DELETE leave no field of another program behind, and
+// do not mind how much a Map had. Other elements with the same ID are no repeat.
+func TestReplacingIgnoresWhatWas(t *testing.T) {
+	type newer struct {
+		Stock Map[string, int]
+		City  string
+	}
+	type shop struct{ Stock Map[string, int] }
+	virtual(t, 1, Options{}, func(l *lab.Lab[*Table[shop]]) {
+		t, table, c := l.T, l.Running()[1].App, outsider(l)
+		defer c.Close()
+		other, _ := Dial[newer](c, "table", Options{})
+		ask := func(method, body string, status int) {
+			t.Helper()
+			r := httptest.NewRequestWithContext(t.Context(), method, "/k", strings.NewReader(body))
+			w := httptest.NewRecorder()
+			r.Header.Set("Idempotency-Key", method)
+			r.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
+			if table.ServeHTTP(w, r); w.Code != status {
+				t.Errorf("%s %s: %d %s, want %d", method, body, w.Code, w.Body, status)
+			}
+		}
+		for _, remove := range []func(){
+			func() { ask("DELETE", "", 204) },
+			func() { is(t, "Set", table.Set(t.Context(), "k", shop{}, ID("set", time.Now())), nil) },
+			func() { ask("PUT", `{"Stock":{"a":1}}`, 204); is(t, "Set", table.Set(t.Context(), "k", shop{}), nil) },
+		} {
+			for i := range 4 {
+				is(t, "Update", errorOf(other.Update(t.Context(), "k", func(s *newer, _ *Tx) error {
+					s.City = "Oslo"
+					s.Stock.Set(fmt.Sprint(i, strings.Repeat("x", 500<<10)), 1)
+					return nil
+				})), nil)
+			}
+			remove()
+			ask("GET", "", 404)
+		}
+		ask("PUT", `{"Stock":{"b":9}}`, 409)
 	})
 }

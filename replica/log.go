@@ -240,6 +240,7 @@ func (l *logs) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	errs := make([]error, len(l.all))
 	for i, log := range l.all {
+		log.host.Go(log.keepTime)
 		log.host.Go(func(ctx context.Context) { log.serveClients(ctx, log.serveClient) })
 		running.Go(func() {
 			errs[i] = log.host.Run(ctx)

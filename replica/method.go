@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
 )
@@ -40,7 +39,8 @@ func failed(err error, clock uint64) []byte {
 // Call calls a method for the value of a key, from any node and from programs outside the
 // cluster. Errors: those of Table.Update; that of the function, by its text, which
 // errors.Is compares with an Error alone.
-// The same ID with other args is ErrReused.
+// The same ID with other args is ErrReused. A call whose function fails has changed nothing, and is not
+// remembered: its repeat runs again.
 type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (R, error)
 
 // Method gives a function a name, by which it runs where the key's primary is: declare it
@@ -48,7 +48,7 @@ type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (
 // once: an Update begins anew when another node was first, while calls of a method wait for
 // each other, and go to the replicas together.
 //
-// What another node could not read of C and R is ErrType, of ck.Start and of calls.
+// What another node could not read of C and R, a Map for one, is ErrType, of ck.Start and of calls.
 //
 // A call with which two nodes have died is brought to no third, and its outcome is unknown.
 //
@@ -57,14 +57,15 @@ type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (
 // waits for one that does. On a table
 // of Dial only the name and the types count.
 func Method[S, C, R any](t *Table[S], name string, f func(*S, *Tx, C) (R, error)) Call[C, R] {
-	wrong := errors.Join(unfit[C](), unfit[R]())
+	wrong := errors.Join(unsendable[C](), unsendable[R]())
 	if wrong != nil {
 		wrong = fmt.Errorf("replica: method %s of %s: %w", name, t.name, wrong)
 	}
 	if c, ok := t.asker.way.(*core); ok {
 		c.mistake(wrong)
 		c.methods.declare(rowOf(t.name, name),
-			func(state string, from source, tx *Tx, args []byte) (change, []byte, error) {
+			func(state string, from source, tx *Tx, args []byte) (_ change, _ []byte, err error) {
+				defer caught(&err) // types may have code of their own
 				l, err := t.prepare(state, from)
 				if err != nil {
 					return change{}, nil, err
@@ -116,11 +117,11 @@ func method[S, C, R any](
 
 // callMethod has the primary run a method.
 func (t *Table[S]) callMethod(ctx context.Context, key, name string, args any, o []Option) ([]byte, error) {
-	sent, err := writing.Marshal(args)
+	sent, err := marshal(args)
 	if err != nil {
 		return nil, fmt.Errorf("replica: the arguments of %s: %w", name, err)
 	}
-	asked := func(o *options) { o.asked = append(o.asked, name, cbor.RawMessage(sent)) }
+	asked := func(o *options) { o.asked = append(o.asked, name, args) }
 	call, err := nameOf(t.name, key, append(append([]Option{}, o...), asked))
 	if err != nil {
 		return nil, err

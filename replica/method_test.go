@@ -127,3 +127,19 @@ func TestMethod(t *testing.T) {
 		}
 	})
 }
+
+// TestStopUnderWay: a primary that is cut off ends, though the change of a method waits for its replicas.
+func TestStopUnderWay(t *testing.T) {
+	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) Call[int, int] {
+		return Method(New[till](ck, "table", Options{}), "add", func(*till, *Tx, int) (int, error) { return 0, nil })
+	}, func(l *lab.Lab[Call[int, int]]) {
+		primary, _ := roles(l, "k")
+		add := l.Running()[primary].App
+		is(l.T, "before", errorOf(add(l.T.Context(), "k", 1)), nil)
+		l.Net.Isolate(lab.IP(primary))
+		ctx, cancel := context.WithTimeout(l.T.Context(), 10*time.Millisecond)
+		defer cancel()
+		is(l.T, "cut off", errorOf(add(ctx, "k", 1)), ErrUnknown)
+		l.Stop(primary)
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
@@ -92,10 +93,10 @@ func (c *core) method(row string, r *fields.Reader, answer func([]byte)) {
 	if busy {
 		return
 	}
-	c.host.Go(func(context.Context) {
+	c.host.Go(func(ctx context.Context) {
 		for all := c.methods.next(row); all != nil; all = c.methods.next(row) {
 			for all != nil {
-				all = c.together(row, all)
+				all = c.together(ctx, row, all)
 			}
 		}
 	})
@@ -109,7 +110,7 @@ type outcome struct {
 
 // together runs calls one after the other, and makes one change of them. It returns those
 // that are to run again.
-func (c *core) together(name string, all []called) (again []called) {
+func (c *core) together(ctx context.Context, name string, all []called) (again []called) {
 	_, key := split([]byte(name))
 	p, err := c.ck.GetPartition(key) // the key may have another one by now
 	if err != nil {
@@ -126,7 +127,8 @@ func (c *core) together(name string, all []called) (again []called) {
 	if err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		now.clock = c.clocks.now(p, r.clock)
-		found = r.at(name, now.clock)
+		found = r.get(name)
+		c.show(r, now.clock)
 		now.seq, now.last = found.seq, max(r.last, c.floor(p))
 		for _, m := range all {
 			switch first, repeated, err := r.calls.look(m.call, m.named); {
@@ -155,9 +157,7 @@ func (c *core) together(name string, all []called) (again []called) {
 		tell(outcomes)
 		return later
 	}
-	result := make(chan []byte, 1)
-	c.propose(p, now.clock, made.appendTo(nil), made.frees(), func(b []byte) { result <- b })
-	switch b := <-result; {
+	switch b := c.commit(ctx, p, now.clock, &made); {
 	case b[0] == tellDone:
 		tell(outcomes)
 	case b[0] == tellConflict:
@@ -165,7 +165,7 @@ func (c *core) together(name string, all []called) (again []called) {
 	case b[0] == tellFailed && len(fresh) > 1: // one of them makes the value too large
 		for _, m := range fresh {
 			for one := []called{m}; one != nil; {
-				one = c.together(name, one)
+				one = c.together(ctx, name, one)
 			}
 		}
 	default:
@@ -174,6 +174,18 @@ func (c *core) together(name string, all []called) (again []called) {
 		}
 	}
 	return later
+}
+
+// commit has a change carried out, and returns the answer, which is unknown once the node ends.
+func (c *core) commit(ctx context.Context, p *clusterkit.Partition, clock uint64, made *change) []byte {
+	result := make(chan []byte, 1)
+	c.propose(p, clock, made.appendTo(nil), made.frees(), func(b []byte) { result <- b })
+	select {
+	case b := <-result:
+		return b
+	case <-ctx.Done():
+		return say(tellUnknown, clock)
+	}
 }
 
 func tell(all []outcome) {

@@ -190,8 +190,9 @@ func (c *core) near(p *clusterkit.Partition, row string, age time.Duration) (rep
 	c.host.Look(p.Index, 0, func(s host.State) {
 		r := s.(*rows)
 		if h, ok := c.copies.since(p.Index, r.last); ok && began-h.at <= age {
-			clock := max(h.clock, r.clock)
-			reply = r.at(row, clock).appendTo(binary.AppendUvarint(say(tellDone, clock), r.last), alongAll)
+			if found, clock := r.get(row), max(h.clock, r.clock); !found.over(clock) { // else its primary tells
+				reply = found.appendTo(binary.AppendUvarint(say(tellDone, clock), r.last), alongAll)
+			}
 		}
 	})
 	return reply
@@ -216,7 +217,7 @@ func (c *core) surely(p *clusterkit.Partition, key string) (reply []byte) {
 	if err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock := c.clocks.now(p, r.clock)
-		reply = r.at(key, clock).appendTo(binary.AppendUvarint(say(tellDone, clock), r.last), alongAll)
+		reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), r.last), alongAll)
 	}); err != nil {
 		return unable(err)
 	}

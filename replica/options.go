@@ -2,9 +2,11 @@ package replica
 
 import (
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/fxamacker/cbor/v2"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
 )
@@ -21,7 +23,8 @@ type options struct {
 // ID has a change of a key carried out once, however often the caller tries and
 // through whichever node: a repeat gets the first answer, which is remembered for ten
 // minutes, and then ErrTooLate. First is when the caller made the change first: the
-// same in each repeat.
+// same in each repeat. The answer of an Update is the whole value, and takes room for so long:
+// change large ones by a Method. A change that has failed is not remembered.
 //
 // The same ID with another change of the key is ErrReused. What a Set asks for is its
 // value. Of an Update only its caller knows: two functions cannot be compared, so asked
@@ -44,13 +47,19 @@ func nameOf(table, key string, all []Option) (once.Call, error) {
 	if o.id == "" {
 		return once.Call{}, nil
 	}
-	asked, err := writing.Marshal(o.asked)
-	if err == nil {
-		asked, err = said(asked) // a repeat may come from another version of the program
+	asked := make([]cbor.RawMessage, len(o.asked))
+	for i, v := range o.asked {
+		b, err := marshal(v)
+		if err == nil {
+			b, err = said(b, reflect.TypeOf(v)) // a repeat may come from another version of the program
+		}
+		if err != nil {
+			return once.Call{}, fmt.Errorf("replica: what the change %q of %q in %s depends on: %w",
+				o.id, key, table, err)
+		}
+		asked[i] = b
 	}
-	if err != nil {
-		return once.Call{}, fmt.Errorf("replica: what the change %q of %q in %s depends on: %w", o.id, key, table, err)
-	}
+	b, err := writing.Marshal(asked)
 	id := string(fields.Append(nil, rowOf(table, key))) + o.id
-	return once.Call{ID: id, Made: o.made, Sum: xxhash.Sum64(asked)}, nil
+	return once.Call{ID: id, Made: o.made, Sum: xxhash.Sum64(b)}, err
 }

@@ -74,6 +74,8 @@ type duties struct {
 	tables map[string]func(ctx context.Context, key string) (again time.Duration, err error)
 	terms  map[int]*term // by partition
 	queue  byTime
+	// running are the rows for which a function runs, be it of a term that is over.
+	running map[string]bool
 }
 
 // term is a time in which this node leads a partition.
@@ -103,6 +105,7 @@ func (d *duties) declare(table string, f func(context.Context, string) (time.Dur
 	defer d.mu.Unlock()
 	if d.tables == nil {
 		d.tables = make(map[string]func(context.Context, string) (time.Duration, error))
+		d.running = make(map[string]bool)
 		d.terms, d.wake = make(map[int]*term), make(chan struct{}, 1)
 	}
 	d.tables[table] = f
@@ -155,7 +158,7 @@ func (c *core) reconcile(ctx context.Context) {
 		var next *duty
 		if len(d.queue) > 0 {
 			if wait = time.Until(d.queue[0].at); wait <= 0 {
-				next = heap.Pop(&d.queue).(*duty)
+				next = d.take()
 			}
 		}
 		d.mu.Unlock()
@@ -177,6 +180,26 @@ func (c *core) reconcile(ctx context.Context) {
 	}
 }
 
+// take returns the first duty, which runs from now on; nil if that has to wait for one of an earlier
+// term. The caller holds the lock.
+func (d *duties) take() *duty {
+	first := d.queue[0]
+	if d.running[first.row] {
+		first.at = time.Now().Add(leadAgain)
+		heap.Fix(&d.queue, 0)
+		return nil
+	}
+	d.running[first.row] = true
+	return heap.Pop(&d.queue).(*duty)
+}
+
+// wait reports whether a function is to run for a key of a partition, some time.
+func (d *duties) wait(partition int) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.terms[partition] != nil && len(d.terms[partition].duties) > 0
+}
+
 // run calls the function for a key.
 func (c *core) run(one *duty) {
 	d := &c.duties
@@ -184,7 +207,7 @@ func (c *core) run(one *duty) {
 	again, err := d.tables[table](one.of.ctx, key)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if one.of.ctx.Err() != nil {
+	if delete(d.running, one.row); one.of.ctx.Err() != nil {
 		return // another node's, or forgotten already
 	}
 	switch changed := one.changed; {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -146,6 +147,33 @@ func TestReconcileCutOff(t *testing.T) {
 			if err := old.jobs.Set(context.WithoutCancel(old.ctx), key, job{}); !errors.Is(err, ErrDeposed) {
 				l.T.Errorf("it changes %s: %v, want ErrDeposed", key, err)
 			}
+		}
+	})
+}
+
+// TestReconcileOnceAtATime: also when the key's partition has become two, and the function takes its time.
+func TestReconcileOnceAtATime(t *testing.T) {
+	var running sync.Map
+	var runs atomic.Int64
+	lab.Run(t, 1, true, func(ck *clusterkit.ClusterKit) *Table[int] {
+		table := New[int](ck, "table", Options{})
+		table.Reconcile(func(_ context.Context, key string, _ int) (time.Duration, error) {
+			if _, twice := running.LoadOrStore(key, true); twice {
+				t.Errorf("two functions run for %s", key)
+			}
+			defer running.Delete(key)
+			runs.Add(1)
+			time.Sleep(2 * time.Second)
+			return 0, nil
+		})
+		return table
+	}, func(l *lab.Lab[*Table[int]]) {
+		n := l.Running()[1]
+		is(l.T, "Set", n.App.Set(l.T.Context(), "k", 1), nil)
+		time.Sleep(time.Second)
+		is(l.T, "the split", n.Kit.Admin().SplitPartitions(l.T.Context(), 12), nil)
+		if time.Sleep(5 * time.Second); runs.Load() != 2 {
+			l.T.Errorf("it has run %d times, want once in each epoch", runs.Load())
 		}
 	})
 }

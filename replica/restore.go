@@ -45,7 +45,7 @@ func (c *core) lifts(p *clusterkit.Partition, answer func([]byte)) bool {
 		return false
 	}
 	up := change{was: raise, after: floor}
-	c.host.Propose(p, stamp(0, up.appendTo(nil)), true, func(_ any, err error) { answer(unable(err)) })
+	c.host.Propose(p, c.stamp(0, up.appendTo(nil)), true, func(_ any, err error) { answer(unable(err)) })
 	return true
 }
 

@@ -29,6 +29,7 @@ const (
 	askWatch    byte = 4  // a partition's seq → its seq, and the row's value, when that has changed since
 	askPage     byte = 16 // the row before → the partition's seq, and for each row its key, what it has left, value
 	askElements byte = 10 // a row's seq, how many, from which on → as many of its Maps' elements
+	askDate     byte = 18 // alone, of any node → its calendar
 	askLosses   byte = 17 // → how often the partition has lost changes
 	// Of a Log, with a key in the place of the row's.
 	askCommand byte = 5 // command → the machine's answer
@@ -67,6 +68,8 @@ type inside struct {
 	host   *host.Host
 	serve  func(request []byte, answer func([]byte)) // answers as a primary
 	clocks clocks                                    // of the partitions that this node leads
+	// calendar says when answers may be forgotten.
+	calendar calendar
 	// clients are the streams of programs outside the cluster.
 	clients net.Listener
 
@@ -88,8 +91,8 @@ type core struct {
 	raised   uint64      // under mu: the seq that raise was asked for last
 }
 
-// join returns the core of a node, which has the declared table from now on.
-func join(ck *clusterkit.ClusterKit, table string, o Options, wrong error) *core {
+// join returns the asker of a node, which has the declared table from now on.
+func join(ck *clusterkit.ClusterKit, table string, o Options, wrong error) *asker {
 	c := ck.Attach(new(core)).(*core)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,15 +106,34 @@ func join(ck *clusterkit.ClusterKit, table string, o Options, wrong error) *core
 		wrong = errors.Join(wrong, errors.New("another table has the same name"))
 	}
 	c.tables[table] = true
-	if wrong != nil {
-		c.wrong = append(c.wrong, fmt.Errorf("replica: table %s: %w", table, wrong))
+	if wrong == nil {
+		return &c.asker
 	}
-	return c
+	wrong = fmt.Errorf("replica: table %s: %w", table, wrong)
+	if !c.opened {
+		c.wrong = append(c.wrong, wrong)
+	}
+	return &asker{way: barred{c, wrong}}
 }
+
+// barred is the way of a table that is wrongly declared: the node's other tables go on.
+type barred struct {
+	way
+	why error
+}
+
+func (b barred) ready(context.Context) error { return b.why }
 
 func (c *inside) prepare(ck *clusterkit.ClusterKit, on host.Config) {
 	c.way, c.ck, c.serve = c, ck, on.Serve
-	on.Kit = ck
+	c.calendar.machine, c.calendar.used = time.Now, make(chan struct{}, 1)
+	on.Kit, on.Serve = ck, func(request []byte, answer func([]byte)) {
+		if len(request) == 1 && request[0] == askDate {
+			answer(binary.AppendUvarint(say(tellDone, 0), c.calendar.date()))
+			return
+		}
+		c.serve(request, answer)
+	}
 	c.host = host.New(on)
 }
 
@@ -131,7 +153,7 @@ func (c *core) open(partition int) (host.State, error) {
 	return newRows(func(key string, last uint64, now row) {
 		c.watchers.tell(key, last, now)
 		c.duties.changed(partition, key)
-		if now.until > 0 {
+		if !c.timed.Load() {
 			c.timed.Store(true)
 		}
 	}), nil
@@ -149,6 +171,8 @@ func (c *core) Open(o clusterkit.Options) error {
 // Run is of clusterkit.Store.
 func (c *core) Run(ctx context.Context) error {
 	c.host.Go(c.sweep)
+	c.host.Go(c.keepTime)
+	c.host.Go(c.followWatchers)
 	c.host.Go(func(ctx context.Context) { c.serveClients(ctx, c.serveClient) })
 	c.host.Go(c.reconcile)
 	c.host.Go(c.methods.end)
@@ -222,6 +246,7 @@ func (c *core) answer(request []byte, answer func([]byte)) {
 		answer(refuse(errMalformed))
 	case err != nil:
 		answer([]byte{tellElse, 0})
+	case sees(kind[0]) && c.expires(p, string(row), answer):
 	case kind[0] == askRow:
 		answer(c.row(p, string(row), readCall(&r), int(min(r.Uvarint(), alongAll)))) //#nosec G115 -- bounded
 	case kind[0] == askElements:
@@ -239,6 +264,11 @@ func (c *core) answer(request []byte, answer func([]byte)) {
 	default:
 		c.change(p, r.B, kind[0] == askFree, answer)
 	}
+}
+
+// sees reports whether a request tells somebody what a row is.
+func sees(kind byte) bool {
+	return kind == askRow || kind == askMethod || kind == askSure || kind == askWatch
 }
 
 // say begins an answer.
@@ -294,7 +324,9 @@ func (c *core) row(p *clusterkit.Partition, key string, call once.Call, along in
 	if err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock = c.clocks.now(p, r.clock)
-		found, last = r.at(key, clock), r.last
+		if found, last = r.get(key), r.last; along == alongSome { // for a function
+			c.show(r, clock)
+		}
 		if call.ID != "" {
 			first, repeated, known = r.calls.named.Find(call)
 		}
@@ -327,7 +359,7 @@ func (c *core) change(p *clusterkit.Partition, change []byte, frees bool, answer
 // propose has a change carried out, and answers with what became of it. Clock is that of the
 // partition.
 func (c *inside) propose(p *clusterkit.Partition, clock uint64, change []byte, frees bool, answer func([]byte)) {
-	c.host.Propose(p, stamp(clock, change), frees, func(out any, err error) {
+	c.host.Propose(p, c.stamp(clock, change), frees, func(out any, err error) {
 		switch {
 		case errors.Is(err, host.ErrTooLarge):
 			answer(refuse(tooLarge(err)))
@@ -344,70 +376,11 @@ func (c *inside) propose(p *clusterkit.Partition, clock uint64, change []byte, f
 			answer(say(tellConflict, clock))
 		case a.err != nil:
 			answer(forgotten(a.err, clock))
+		case len(a.state) > maxMessage:
+			answer(refuse(fmt.Errorf("%w: the command was carried out, and its answer has %d bytes: read it in pieces",
+				ErrTooLarge, len(a.state))))
 		default:
 			answer(append(say(tellDone, clock), a.state...))
 		}
 	})
-}
-
-const (
-	// sweepEvery is how often expired keys are removed, and sweepAtMost how many of a
-	// partition at a time. They are absent from the moment on at which they expire.
-	sweepEvery  = time.Second
-	sweepAtMost = 1000
-	// tickEvery is how often a partition notes its clock in which nothing changes but
-	// something will expire: so much later it does, at most, after a failover.
-	tickEvery = 60_000
-)
-
-// sweep removes expired keys of the partitions that this node leads.
-func (c *core) sweep(ctx context.Context) {
-	for version := uint64(0); ; {
-		select {
-		case <-time.After(sweepEvery):
-		case <-ctx.Done():
-			return
-		}
-		c.watchers.tire()
-		t := c.ck.Snapshot()
-		if !c.timed.Swap(false) && t.Version == version {
-			continue // partitions at rest cost nothing
-		}
-		version = t.Version
-		for _, p := range t.Partitions {
-			if p.Serving() == c.ck.GetMyNodeID() && c.waits(p.Index) {
-				c.timed.Store(true)
-				c.sweepOne(p)
-			}
-		}
-	}
-}
-
-// waits reports whether something of a partition is due some time. Most have nothing, and cost no
-// look at the clock. One that is not read yet may have.
-func (c *core) waits(partition int) bool {
-	found := true
-	c.host.Look(partition, 0, func(s host.State) { r := s.(*rows); found = r.due.Len() > 0 || r.half != nil })
-	return found
-}
-
-func (c *core) sweepOne(p *clusterkit.Partition) {
-	var over []change
-	clock := uint64(0)
-	if c.host.Read(p, func(s host.State) {
-		r := s.(*rows)
-		clock = c.clocks.now(p, r.clock)
-		over = r.expired(clock, sweepAtMost)
-		if r.half != nil && r.half.till < clock {
-			r.half = nil
-		}
-		if r.due.Len() > len(over) && clock-r.clock > tickEvery {
-			over = append(over, change{was: nobody, call: once.Call{ID: "tick", Made: clock}})
-		}
-	}) != nil {
-		return
-	}
-	for _, ch := range over {
-		c.host.Propose(p, stamp(clock, ch.appendTo(nil)), true, func(any, error) {}) // what fails is found again
-	}
 }

@@ -5,11 +5,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
@@ -67,6 +65,7 @@ type rows struct {
 	last  uint64 // the seq of the last change
 	gone  removed
 	half  *halfRead
+	shown uint64                                 // the last clock that this node has given to a function
 	tell  func(key string, last uint64, now row) // who watches a row
 	calls calls
 }
@@ -102,9 +101,9 @@ func (c *change) frees() bool {
 }
 
 // stamp has the primary's times go before a change: this is what Apply gets.
-func stamp(clock uint64, change []byte) []byte {
-	now := uint64(time.Now().UnixMilli()) //#nosec G115 -- after 1970
-	return append(binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, len(change)+16), clock), now), change...)
+func (c *inside) stamp(clock uint64, change []byte) []byte {
+	b := binary.AppendUvarint(make([]byte, 0, len(change)+16), clock)
+	return append(binary.AppendUvarint(b, c.calendar.now()), change...)
 }
 
 func (c *change) appendTo(b []byte) []byte {
@@ -245,29 +244,10 @@ func (r *rows) put(key string, old, now row) {
 	}
 }
 
-// at returns the row of a key at a time of the partition's clock. One that has expired
-// keeps its seq, by which it is replaced.
-func (r *rows) at(key string, clock uint64) row {
+// get returns the row of a key; the zero one if there is none.
+func (r *rows) get(key string) row {
 	found, _ := r.all.Get(key)
-	if found.until > 0 && found.until <= clock {
-		found.state, found.until, found.parts = "", 0, nil
-	}
 	return found
-}
-
-// expired returns the removals of up to n keys whose time has come.
-func (r *rows) expired(clock uint64, n int) (all []change) {
-	r.due.Scan(func(d string) bool {
-		if binary.BigEndian.Uint64([]byte(d[:8])) > clock || len(all) == n {
-			return false
-		}
-		found, _ := r.all.Get(d[8:])
-		all = append(all, change{
-			key: d[8:], was: found.seq, call: once.Call{ID: fmt.Sprint("expired ", found.seq), Made: clock},
-		})
-		return true
-	})
-	return all
 }
 
 // Snapshot takes as long for a million keys as for one.

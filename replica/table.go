@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/once"
@@ -45,7 +44,7 @@ type Table[S any] struct {
 // read of S, and whatever else is wrong with the table, is an error of ck.Start.
 func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 	t, wrong := declare[S](name, o)
-	t.asker = &join(ck, name, o, wrong).asker
+	t.asker = join(ck, name, o, wrong)
 	return t
 }
 
@@ -53,10 +52,7 @@ func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 func declare[S any](name string, o Options) (*Table[S], error) {
 	wrong := unfit[S]()
 	zero, err := writing.Marshal(new(S))
-	//#nosec G115 -- not negative
-	t := &Table[S]{
-		name: name, after: uint64(max(0, o.Expire).Milliseconds()), zero: zero, maps: mapsOf(reflect.TypeFor[S]()),
-	}
+	t := &Table[S]{name: name, after: millis(max(0, o.Expire)), zero: zero, maps: mapsOf(reflect.TypeFor[S]())}
 	return t, errors.Join(wrong, err, errWriting, errReading, errStrict)
 }
 
@@ -66,8 +62,9 @@ type Tx struct {
 	// Seq is higher than in any earlier change of the key that was carried out: an ID, or
 	// a fencing token.
 	Seq uint64
-	// Clock is the time of the key's partition. It runs only while somebody leads
-	// that, and never jumps: for all that times out.
+	// Clock is the time of the key's partition, for all that times out. It runs only while the
+	// partition is served, never jumps ahead, and is not earlier than in any change before. A
+	// failover may take back what has passed since the last one: see docs/replica.md.
 	Clock time.Duration
 
 	after uint64
@@ -75,10 +72,8 @@ type Tx struct {
 }
 
 // Expire removes the key when d of the Clock has passed since the change, unless a later
-// one says otherwise. 0: never. Without it Options.Expire holds.
-func (tx *Tx) Expire(d time.Duration) {
-	tx.after = uint64(max(0, d).Milliseconds()) //#nosec G115 -- not negative
-}
+// one says otherwise; at once if d is negative. 0: never. Without it Options.Expire holds.
+func (tx *Tx) Expire(d time.Duration) { tx.after = millis(d) }
 
 // Get returns the value of a key: no older than any change that was answered before.
 // It is a copy. Errors: ErrUnavailable with that of ctx; ErrLarge.
@@ -105,20 +100,34 @@ func (t *Table[S]) View(ctx context.Context, key string, f func(*S) error) error
 
 // Set replaces the value of a key, whatever it was. Errors: those of Update.
 func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error {
+	return t.replace(ctx, key, s, nil, o)
+}
+
+// replace is Set of a key for which may, unless that is nil, returns no error.
+func (t *Table[S]) replace(ctx context.Context, key string, s S, may func(read) error, o []Option) error {
 	c, err := t.run(&loaded[S]{s: s}, Tx{Key: key}, func(*S, *Tx) error { return nil })
+	if err == nil && len(o) > 0 {
+		value := func(o *options) { o.asked = append(o.asked, "set", s, appendElements(nil, c.parts)) }
+		c.call, err = nameOf(t.name, key, append(slices.Clip(o), value))
+	}
 	if err != nil {
 		return err
 	}
-	if len(o) > 0 {
-		value := func(o *options) {
-			o.asked = append(o.asked, "set", cbor.RawMessage(c.state), appendElements(nil, c.parts))
+	for c.was, c.anew, c.named = whatever, true, c.call.ID != ""; ; {
+		if may != nil {
+			_, was, err := t.ask(ctx, key, c.call, 0)
+			if err != nil || was.repeated {
+				return err
+			}
+			if err := may(was); err != nil {
+				return err
+			}
+			c.follow(was)
 		}
-		_, err := t.Update(ctx, key, func(old *S, _ *Tx) error { *old = s; return nil },
-			append(slices.Clip(o), value)...)
-		return err
+		if err := t.asker.put(ctx, key, &c); !errors.Is(err, errConflict) {
+			return err
+		}
 	}
-	c.was, c.anew = whatever, true
-	return t.asker.put(ctx, key, &c)
 }
 
 // Update has f change the value of a key, and returns the new one. If f returns an
@@ -142,9 +151,6 @@ func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error
 	named := call.ID != ""
 	for {
 		l, err := t.load(ctx, key, call)
-		if errors.Is(err, errTooOld) {
-			err = ErrTooLate // it may have been carried out by an earlier call
-		}
 		if err != nil || l.was.repeated {
 			return l.s, err
 		}
@@ -239,6 +245,9 @@ func (t *Table[S]) whole(ctx context.Context, key string) (s S, was read, err er
 func (t *Table[S]) ask(ctx context.Context, key string, call once.Call, along int) (v value, was read, err error) {
 	request := appendCall(fields.Append([]byte{askRow}, rowOf(t.name, key)), call)
 	b, err := t.asker.ask(ctx, key, binary.AppendUvarint(request, uint64(along))) //#nosec G115 -- not negative
+	if errors.Is(err, errTooOld) {
+		err = ErrTooLate // it may have been carried out by an earlier call
+	}
 	if err != nil {
 		return v, was, err
 	}
@@ -298,7 +307,7 @@ func (t *Table[S]) run(l *loaded[S], tx Tx, f func(*S, *Tx) error) (c change, er
 	if err != nil {
 		return change{}, fmt.Errorf("replica: the value of %q in %s: %w", tx.Key, t.name, err)
 	}
-	if l.before != nil {
+	if l.before != nil && !(bytes.Equal(b, t.zero) && without[S](l.before)) {
 		if b, err = keep[S](l.before, b); err != nil {
 			return change{}, err
 		}

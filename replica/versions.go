@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"reflect"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -30,7 +31,7 @@ func keep[V any](before, after []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return merge(before, known, after), nil
+	return merger{}.merge(before, known, after), nil
 }
 
 // without reports whether the unknown fields of what was read as a V say nothing.
@@ -40,20 +41,23 @@ func without[V any](before []byte) bool {
 		return false
 	}
 	known, err := writing.Marshal(&v)
-	return err == nil && bytes.Equal(merge(before, known, known), known)
+	return err == nil && bytes.Equal(merger{terse: true}.merge(before, known, known), known)
 }
+
+// merger keeps unknown fields; a terse one leaves those out that say nothing.
+type merger struct{ terse bool }
 
 // merge returns after with what known lacks of before. Known is what before was read as, and after
 // what that was made into.
-func merge(before, known, after cbor.RawMessage) cbor.RawMessage {
+func (m merger) merge(before, known, after cbor.RawMessage) cbor.RawMessage {
 	if bytes.Equal(before, known) {
 		return after
 	}
 	var merged any
 	if was, ok := readAs[map[any]cbor.RawMessage](before, known, after); ok {
-		merged = mergeFields(was[0], was[1], was[2])
+		merged = m.mergeFields(was[0], was[1], was[2])
 	} else if was, ok := readAs[[]cbor.RawMessage](before, known, after); ok && len(was[0]) == len(was[1]) {
-		merged = mergeList(was[0], was[1], was[2])
+		merged = m.mergeList(was[0], was[1], was[2])
 	} else {
 		return after
 	}
@@ -74,14 +78,14 @@ func readAs[T any](all ...cbor.RawMessage) (as []T, ok bool) {
 	return as, true
 }
 
-func mergeFields(before, known, after map[any]cbor.RawMessage) map[any]cbor.RawMessage {
+func (m merger) mergeFields(before, known, after map[any]cbor.RawMessage) map[any]cbor.RawMessage {
 	for name, b := range before {
 		k, isKnown := known[name]
 		a, isThere := after[name]
 		switch {
 		case isKnown && isThere:
-			after[name] = merge(b, k, a)
-		case !isKnown && !isThere && !blank(b):
+			after[name] = m.merge(b, k, a)
+		case !isKnown && !isThere && !(m.terse && blank(b)):
 			after[name] = b
 		}
 	}
@@ -90,7 +94,7 @@ func mergeFields(before, known, after map[any]cbor.RawMessage) map[any]cbor.RawM
 
 // mergeList takes elements that are the same as before for those, and of the others the ones that
 // are in their place.
-func mergeList(before, known, after []cbor.RawMessage) []cbor.RawMessage {
+func (m merger) mergeList(before, known, after []cbor.RawMessage) []cbor.RawMessage {
 	taken := make([]bool, len(known))
 	var others []int
 	next := 0 // most lists keep their order
@@ -107,55 +111,74 @@ func mergeList(before, known, after []cbor.RawMessage) []cbor.RawMessage {
 	}
 	for _, i := range others {
 		if i < len(known) && !taken[i] {
-			after[i] = merge(before[i], known[i], after[i])
+			after[i] = m.merge(before[i], known[i], after[i])
 		}
 	}
 	return after
 }
 
-// said returns a value without fields that say nothing: the same for who does not know them.
-func said(b cbor.RawMessage) (cbor.RawMessage, error) {
-	if fields, ok := readAs[map[any]cbor.RawMessage](b); ok {
-		for name, f := range fields[0] {
-			if blank(f) {
-				delete(fields[0], name)
-				continue
-			}
-			f, err := said(f)
-			if err != nil {
-				return nil, err
-			}
-			fields[0][name] = f
-		}
-		return writing.Marshal(fields[0])
+// said returns a value of a type without the fields of structs that say nothing: the same for who does
+// not know them.
+func said(b cbor.RawMessage, t reflect.Type) (_ cbor.RawMessage, err error) {
+	if t == nil || writesItself(t) != "" {
+		return b, nil
 	}
-	if list, ok := readAs[[]cbor.RawMessage](b); ok {
-		for i, e := range list[0] {
-			e, err := said(e)
-			if err != nil {
-				return nil, err
+	switch t.Kind() {
+	case reflect.Pointer:
+		return said(b, t.Elem())
+	case reflect.Slice, reflect.Array:
+		if list, ok := readAs[[]cbor.RawMessage](b); ok {
+			for i := 0; i < len(list[0]) && err == nil; i++ {
+				list[0][i], err = said(list[0][i], t.Elem())
 			}
-			list[0][i] = e
+			return rewritten(list[0], err)
 		}
-		return writing.Marshal(list[0])
+	case reflect.Map, reflect.Struct:
+		if all, ok := readAs[map[any]cbor.RawMessage](b); ok {
+			return rewritten(all[0], saidEach(all[0], t))
+		}
 	}
 	return b, nil
 }
 
+// saidEach is said for the elements of a map, or the fields of a struct.
+func saidEach(all map[any]cbor.RawMessage, t reflect.Type) (err error) {
+	types := make(map[any]reflect.Type)
+	if t.Kind() == reflect.Struct {
+		for name, f := range stored(t) {
+			types[name] = f.Type
+		}
+	}
+	for name, b := range all {
+		of := types[name]
+		if t.Kind() == reflect.Map {
+			of = t.Elem()
+		}
+		if b, err = said(b, of); err != nil {
+			return err
+		}
+		if all[name] = b; t.Kind() == reflect.Struct && of != nil &&
+			(b[0] == null || of.Kind() != reflect.Pointer && blank(b)) {
+			delete(all, name)
+		}
+	}
+	return nil
+}
+
+func rewritten(v any, err error) (cbor.RawMessage, error) {
+	if err != nil {
+		return nil, err
+	}
+	return writing.Marshal(v)
+}
+
 const null = 0xf6
 
-// blank reports whether a value is that of a field which nobody has set.
+// blank reports whether a value is that of a field which nobody has set. A struct of such fields is not:
+// it looks as a map does whose keys say all.
 func blank(b cbor.RawMessage) bool {
-	if fields, ok := readAs[map[any]cbor.RawMessage](b); ok {
-		for _, f := range fields[0] {
-			if !blank(f) {
-				return false
-			}
-		}
-		return true
-	}
 	switch b[0] {
-	case 0x00, 0x40, 0x60, 0x80, 0xf4, null: // 0, no bytes, no text, no elements, false
+	case 0x00, 0x40, 0x60, 0x80, 0xa0, 0xf4, null: // 0, no bytes, no text, no elements, no pairs, false
 		return true
 	}
 	return bytes.Equal(b, []byte{0xf9, 0, 0}) // 0.0

@@ -260,3 +260,39 @@ func TestMerge(t *testing.T) {
 		}
 	}
 }
+
+// TestKeysSaySomething: keys of a map whose values are zero, and pointers to zero, are kept by a program
+// that does not know them, and tell calls with the same ID apart. Fields that nobody has set do not.
+func TestKeysSaySomething(t *testing.T) {
+	t.Parallel()
+	type older struct{ Name string }
+	type newer struct {
+		Name    string
+		Members map[string]struct{}
+		Limit   *int
+		Place   struct{ X, Y int }
+	}
+	sum := func(v any) uint64 {
+		call, err := nameOf("table", "k", []Option{ID("a", time.Time{}, v)})
+		is(t, "nameOf", err, nil)
+		return call.Sum
+	}
+	sums := map[uint64]bool{sum(older{"a"}): true}
+	if !sums[sum(newer{Name: "a"})] {
+		t.Error("fields that nobody has set make another call")
+	}
+	for _, v := range []newer{
+		{Name: "a", Members: map[string]struct{}{"ann": {}}}, {Name: "a", Members: map[string]struct{}{"bob": {}}},
+		{Name: "a", Limit: new(0)},
+	} {
+		if sums[sum(v)] {
+			t.Errorf("%+v is taken for a repeat", v)
+		}
+		sums[sum(v)] = true
+		before, _ := marshal(v)
+		after, _ := marshal(older{"a"})
+		if kept, err := keep[older](before, after); string(kept) != string(before) || err != nil {
+			t.Errorf("of %+v an older program keeps %x, %v, want %x", v, kept, err, before)
+		}
+	}
+}

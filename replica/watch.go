@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 )
@@ -54,6 +55,7 @@ type watchers struct {
 
 type watcher struct {
 	since  uint64
+	epoch  uint64
 	came   time.Time
 	answer func([]byte)
 }
@@ -66,7 +68,7 @@ func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer f
 		r := s.(*rows)
 		clock = c.clocks.now(p, r.clock)
 		if waits = !r.changed(key, since) && since <= max(1, r.last); !waits { // or what it has seen is lost
-			reply = r.at(key, clock).appendTo(binary.AppendUvarint(say(tellDone, clock), max(1, r.last)), alongAll)
+			reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), max(1, r.last)), alongAll)
 			return
 		}
 		c.watchers.mu.Lock() // beside which nothing is applied: no change is missed
@@ -74,10 +76,12 @@ func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer f
 		if c.watchers.all == nil {
 			c.watchers.all = make(map[string][]watcher)
 		}
-		c.watchers.all[key] = append(c.watchers.all[key], watcher{since, time.Now(), answer})
+		c.watchers.all[key] = append(c.watchers.all[key], watcher{since, p.Epoch, time.Now(), answer})
 	})
 	switch {
-	case waits: // if this node does not lead any more, the caller asks another one
+	case waits && err != nil: // the version by which it has lost the partition may have passed
+		c.watchers.release(func(row string, w watcher) bool { return row == key })
+	case waits:
 	case err != nil:
 		answer(unable(err))
 	default:
@@ -96,14 +100,27 @@ func (w *watchers) tell(key string, last uint64, now row) {
 	}
 }
 
-// tire has those ask again who have waited for long.
-func (w *watchers) tire() {
+// followWatchers has those ask again whose key has another primary, or epoch, until ctx ends: this
+// node's own callers would not notice.
+func (c *core) followWatchers(ctx context.Context) {
+	for version := uint64(0); c.ck.WaitVersion(ctx, version+1) == nil; wakeup.Sleep(ctx, leadAgain) {
+		version = c.ck.Snapshot().Version
+		c.watchers.release(func(row string, w watcher) bool {
+			_, key := split([]byte(row))
+			p, err := c.ck.GetPartition(key)
+			return err != nil || p.Epoch != w.epoch || p.Primary == ""
+		})
+	}
+}
+
+// release has some ask again.
+func (w *watchers) release(which func(row string, w watcher) bool) {
 	var over []watcher
 	w.mu.Lock()
 	for key, all := range w.all {
 		rest := all[:0]
 		for _, one := range all {
-			if time.Since(one.came) > watchWithin {
+			if which(key, one) {
 				over = append(over, one)
 			} else {
 				rest = append(rest, one)

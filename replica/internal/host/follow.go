@@ -46,7 +46,7 @@ func (h *Host) WaitVersion(ctx context.Context, version uint64) {
 	}
 }
 
-// Call has another node serve a request that concerns a partition which it leads, once it
+// Call has another node serve a request that concerns a partition which it leads, or -1, once it
 // knows as much of the topology as this one. The request belongs to the call. See package
 // mesh for the errors.
 func (h *Host) Call(ctx context.Context, node string, partition int, request []byte) ([]byte, error) {
@@ -82,7 +82,7 @@ func (h *Host) follow() {
 		t := h.c.Kit.Snapshot()
 		version = t.Version
 		h.mesh.Redirect(func(node string, partition int) bool {
-			return partition < len(t.Partitions) && finishes(t.Partitions[partition], node)
+			return partition < 0 || partition < len(t.Partitions) && finishes(t.Partitions[partition], node)
 		})
 		if h.begun.Load() != 0 { // what an earlier life of the node held is no matter of this one
 			h.turn(t, news(told, t)...)

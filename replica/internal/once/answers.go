@@ -135,6 +135,14 @@ func (a *Answers) Clone() *Answers {
 // Horizon returns the one up to which answers are forgotten.
 func (a *Answers) Horizon() uint64 { return a.horizon }
 
+// Oldest returns when the oldest call was made whose answer is remembered; false if there is none.
+func (a *Answers) Oldest() (made uint64, ok bool) {
+	if len(a.oldest) == 0 {
+		return 0, false
+	}
+	return a.oldest[0].Made, true
+}
+
 // Limit forgets the oldest answers until no more than n are left, and refuses from
 // then on whatever is as old as they were.
 func (a *Answers) Limit(n int) {
