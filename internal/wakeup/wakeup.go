@@ -54,17 +54,18 @@ func Signal(c chan<- struct{}) {
 	}
 }
 
-// Sleep pauses, and reports whether ctx still runs.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
+// Wait takes the next value of a channel, and reports false if ctx ends first.
+func Wait[T any](ctx context.Context, c <-chan T) bool {
 	select {
-	case <-t.C:
+	case <-c:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
+
+// Sleep pauses, and reports whether ctx still runs.
+func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, time.After(d)) }
 
 // Backoff returns the pause after so many failures in a row, counted from 1. Its limit doubles from
 // first to most. The pause is random, from half the limit up, so that callers that failed together
