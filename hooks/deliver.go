@@ -3,9 +3,6 @@ package hooks
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -20,10 +17,10 @@ type job struct {
 	ack         topology.AckStep
 	detail      string // of an AckFailed
 	transition  Transition
-	target      *topology.Node   // this node, for ChangeFuncs
+	own         transfer         // this node's copy, for ChangeFuncs
 	transitions []TransitionFunc // those that have not succeeded with this assignment
 	changes     []ChangeFunc     // likewise
-	news        []news           // copies of other nodes
+	news        []transfer       // copies of other nodes
 	listeners   []ChangeFunc     // for news
 }
 
@@ -35,35 +32,30 @@ type result struct {
 	ack                  error // why the acknowledgement was not taken
 }
 
-// news is a copy that another node must make.
-type news struct{ from, to *topology.Node }
+// transfer is a copy that a node must make, as ChangeFuncs are told of it.
+type transfer struct {
+	partitionID string
+	from, to    *topology.Node
+}
+
+func transferTo(t *topology.Topology, p *topology.Partition, node string) transfer {
+	c := transfer{partitionID: p.ID, to: t.Node(node)}
+	if sources := t.Sources(p, node); len(sources) > 0 {
+		c.from = sources[0]
+	}
+	return c
+}
 
 // work delivers what one partition wants until it is at rest or must wait.
 func (d *Dispatcher) work(i int, b *delivery) {
-	var j job
-	returned := true
-	defer func() {
-		if !returned {
-			// The hook ended its goroutine (runtime.Goexit, as FailNow of a
-			// test does): a failure like any other.
-			if d.done(b, j, result{err: errExited}) {
-				d.mu.Lock()
-				d.release(b, resting)
-				d.schedule(i)
-				d.mu.Unlock()
-			}
-		}
-	}()
 	for {
 		ctx, cancel := context.WithCancel(d.ctx)
-		var ok bool
-		if j, ok = d.next(i, b, cancel); !ok {
+		j, ok := d.next(i, b, cancel)
+		if !ok {
 			cancel()
 			return
 		}
-		returned = false
 		res := d.run(ctx, j)
-		returned = true
 		res.ended = ctx.Err() != nil
 		cancel()
 		if !d.done(b, j, res) {
@@ -72,8 +64,6 @@ func (d *Dispatcher) work(i int, b *delivery) {
 	}
 }
 
-var errExited = errors.New("hooks: the hook ended its goroutine")
-
 // next decides what is to be done for a partition. When nothing is, it gives
 // the slot back and returns false.
 func (d *Dispatcher) next(i int, b *delivery, cancel context.CancelFunc) (job, bool) {
@@ -81,7 +71,7 @@ func (d *Dispatcher) next(i int, b *delivery, cancel context.CancelFunc) (job, b
 	defer d.mu.Unlock()
 	b.again = false
 	j := job{partition: i}
-	if d.ctx.Err() == nil && i < len(d.topology.Partitions) {
+	if d.ctx.Err() == nil {
 		d.decide(&j, b)
 	}
 	if !j.call && j.ack == "" && len(j.news) == 0 {
@@ -104,7 +94,6 @@ func (d *Dispatcher) decide(j *job, b *delivery) {
 	b.take(j.assignment)
 	j.transitions, j.changes = pending(j.assignment, d.transitions[b.transitions:], d.changes[b.changes:])
 	j.call = due(b.delivered, b.begun, j.assignment, len(j.transitions)+len(j.changes))
-	j.target = copyNode(t.Node(d.c.NodeID))
 	j.transition = transition(t, d.c.NodeID, p, b.before, j.assignment)
 	if j.call || b.acked {
 		j.ack = ackStep(j.assignment)
@@ -115,15 +104,11 @@ func (d *Dispatcher) decide(j *job, b *delivery) {
 	if len(d.changes) == 0 {
 		return
 	}
-	j.listeners = slices.Clone(d.changes)
+	j.own, j.listeners = transferTo(t, p, d.c.NodeID), d.changes
 	now := copies(t, p, d.c.NodeID, true)
 	for _, c := range now {
 		if !slices.Contains(b.told, c) {
-			n := news{to: t.Node(c.node)}
-			if s := t.Sources(p, c.node); len(s) > 0 {
-				n.from = s[0]
-			}
-			j.news = append(j.news, n)
+			j.news = append(j.news, transferTo(t, p, c.node))
 		}
 	}
 	b.told = now
@@ -141,18 +126,15 @@ func (d *Dispatcher) done(b *delivery, j job, res result) bool {
 	b.transitions, b.changes = b.transitions+res.transitions, b.changes+res.changes
 	newest := d.assignment(d.topology.Partitions[j.partition])
 	if res.err != nil {
-		if newest != j.assignment {
-			return true
-		}
-		if d.giveUp(b, j, res.err) {
+		if newest != j.assignment || d.giveUp(b, j, res.err) {
 			return true
 		}
 		d.later(j.partition, b, pauseBefore(b.attempt))
 		return false
 	}
 	if j.call {
-		b.delivered, b.begun, b.resumed, b.attempt, b.since = j.assignment, topology.Assignment{}, false,
-			0, time.Time{}
+		b.delivered, b.begun = j.assignment, topology.Assignment{}
+		b.resumed, b.attempt, b.since = false, 0, time.Time{}
 		if newest != j.assignment {
 			b.since = time.Now()
 		}
@@ -197,10 +179,7 @@ func (d *Dispatcher) run(ctx context.Context, j job) (res result) {
 		for _, f := range j.listeners {
 			// On other nodes than the target this is news, not work: what
 			// fails here is the application's to see to.
-			if err := d.call(func() error {
-				f(j.transition.PartitionID, copyNode(n.from), copyNode(n.to))
-				return nil
-			}); err != nil {
+			if err := d.tell(f, n); err != nil {
 				d.c.Logger.Error("hook panicked", "partition", j.transition.PartitionID, "error", err)
 			}
 		}
@@ -238,36 +217,32 @@ func (d *Dispatcher) callAll(ctx context.Context, j job, res *result) {
 		res.transitions++
 	}
 	for _, f := range j.changes {
-		var from *topology.Node
-		if len(j.transition.Sources) > 0 {
-			from = copyNode(&j.transition.Sources[0])
-		}
-		err := d.call(func() error { f(j.transition.PartitionID, from, copyNode(j.target)); return nil })
-		if res.err = cmp.Or(err, ctx.Err()); res.err != nil {
+		if res.err = cmp.Or(d.tell(f, j.own), ctx.Err()); res.err != nil {
 			return
 		}
 		res.changes++
 	}
 }
 
-// call runs user code: a panic becomes an error.
-func (d *Dispatcher) call(f func() error) (err error) {
-	defer func() {
-		p := recover()
-		if p != nil {
-			err = fmt.Errorf("hooks: panic: %v\n%s", p, debug.Stack())
-		}
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.stats.Calls++
-		if err != nil {
-			d.stats.Failures++
-		}
-		if p != nil {
-			d.stats.Panics++
-		}
-	}()
-	err = errExited // what the counters see if f never returns
-	err = f()
+// tell calls a ChangeFunc, with nodes that it may write to.
+func (d *Dispatcher) tell(f ChangeFunc, c transfer) error {
+	return d.call(func() error {
+		f(c.partitionID, copyNode(c.from), copyNode(c.to))
+		return nil
+	})
+}
+
+// call runs user code, and counts what becomes of it.
+func (d *Dispatcher) call(f func() error) error {
+	panicked, err := guard(f)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stats.Calls++
+	if err != nil {
+		d.stats.Failures++
+	}
+	if panicked {
+		d.stats.Panics++
+	}
 	return err
 }

@@ -111,10 +111,7 @@ func problem(err error) string {
 		}
 		return r
 	}, text)
-	for len(text) > most {
-		_, size := utf8.DecodeLastRuneInString(text)
-		text = text[:len(text)-size]
-	}
+	text = strings.ToValidUTF8(text[:min(len(text), most)], "") // without a rune that was cut
 	return cmp.Or(text, "the hook failed")
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -25,10 +26,6 @@ type Source interface {
 type Acker interface {
 	Ack(ctx context.Context, a topology.Ack) error
 }
-
-// StopWithin is how long Run waits, after its context has ended, for functions of the
-// application that do not heed theirs.
-const StopWithin = 2 * time.Second
 
 // Config says for whom assignments are delivered, and how. All fields but
 // Parallel are required.
@@ -74,9 +71,9 @@ type Dispatcher struct {
 	c Config
 
 	mu          sync.Mutex
-	transitions []TransitionFunc
-	changes     []ChangeFunc
-	topology    *topology.Topology // newest that was looked at
+	transitions []TransitionFunc   // only ever appended to, so that jobs may share them
+	changes     []ChangeFunc       // likewise
+	topology    *topology.Topology // newest that was looked at; nil until this incarnation is registered
 	deliveries  map[int]*delivery  // of partitions that are or were of concern
 	queue       []int              // partitions that wait for a slot
 	running     int
@@ -122,7 +119,7 @@ func (d *Dispatcher) OnPartitionChange(f ChangeFunc) {
 // repeat makes every assignment that is held be delivered to a new hook. The caller
 // holds mu.
 func (d *Dispatcher) repeat() {
-	if d.wg == nil {
+	if d.wg == nil || d.topology == nil {
 		return
 	}
 	for i, b := range d.deliveries {
@@ -130,9 +127,6 @@ func (d *Dispatcher) repeat() {
 			b.resumed = true
 		}
 		d.schedule(i)
-	}
-	if d.topology == nil {
-		return
 	}
 	for _, p := range d.topology.Partitions {
 		if b, known := d.deliveries[p.Index]; known {
@@ -170,15 +164,11 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	d.wg, d.ctx = &wg, ctx
 	d.mu.Unlock()
 	defer d.wait(&wg)
-	adopted := false
-	for {
-		adopted = d.reconcile(adopted)
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
+	d.reconcile()
+	for wakeup.Wait(ctx, changed) {
+		d.reconcile()
 	}
+	return nil
 }
 
 // wait ends what runs and waits for it.
@@ -195,47 +185,30 @@ func (d *Dispatcher) wait(wg *sync.WaitGroup) {
 		}
 	}
 	d.mu.Unlock()
-	ended := make(chan struct{})
-	var waiting sync.WaitGroup // ends with the last hook
-	waiting.Go(func() { wg.Wait(); close(ended) })
-	if !soon(ended) {
+	if !await(d.ctx, wg.Wait) {
 		slices.Sort(late)
 		d.c.Logger.Warn("hooks still run: they should return when their context ends", "partitions", late)
-	}
-}
-
-// soon reports whether what must end does so within StopWithin.
-func soon(ended <-chan struct{}) bool {
-	late := time.NewTimer(StopWithin)
-	defer late.Stop()
-	select {
-	case <-ended:
-		return true
-	case <-late.C:
-		return false
 	}
 }
 
 // reconcile schedules the partitions whose assignment may have changed. Until this
 // incarnation is registered, assignments are those of an earlier life; the first
 // look after that goes over all partitions.
-func (d *Dispatcher) reconcile(adopted bool) bool {
+func (d *Dispatcher) reconcile() {
 	t := d.c.Source.Topology()
 	if !registered(t, topology.Node{ID: d.c.NodeID, UUID: d.c.UUID, Incarnation: d.c.Incarnation}) {
-		return adopted
+		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before := d.topology
 	d.topology = t
-	if !adopted {
-		before = nil
+	if before == nil {
 		d.adopt()
 	}
 	for _, c := range topology.Diff(before, t) {
 		d.touch(c.Before, c.After)
 	}
-	return true
 }
 
 // adopt begins a life of the node. An earlier one may have been told anything,
@@ -284,11 +257,11 @@ func (d *Dispatcher) assignment(p *topology.Partition) topology.Assignment {
 // schedule queues a partition, and starts it when there is a slot. The caller
 // holds mu.
 func (d *Dispatcher) schedule(i int) {
-	if d.wg == nil || d.topology == nil {
+	if d.wg == nil {
 		return
 	}
-	b, exists := d.deliveries[i], i < len(d.topology.Partitions)
-	if exists && b.since.IsZero() && d.assignment(d.topology.Partitions[i]) != b.delivered {
+	b, wanted := d.deliveries[i], d.assignment(d.topology.Partitions[i])
+	if b.since.IsZero() && wanted != b.delivered {
 		b.since = time.Now()
 	}
 	switch b.state {
@@ -298,7 +271,7 @@ func (d *Dispatcher) schedule(i int) {
 	case queued:
 		return
 	case pausing:
-		if exists && d.assignment(d.topology.Partitions[i]) == b.assignment {
+		if wanted == b.assignment {
 			return // the pause before the next try goes on
 		}
 		b.retry.Stop()

@@ -106,6 +106,9 @@ func TestEvents(t *testing.T) {
 	}
 }
 
+// firstOfA is the first run of node a.
+var firstOfA = topology.Node{ID: "a", UUID: "u-a", Incarnation: 1}
+
 // TestLifecycle: every listener is told in order, whatever another one does;
 // a slow one gets what it missed merged.
 func TestLifecycle(t *testing.T) {
@@ -126,7 +129,7 @@ func TestLifecycle(t *testing.T) {
 		hooks.On(l, func(e hooks.NodeLeave) { mu.Lock(); got = append(got, "leave "+e.Node.ID); mu.Unlock() })
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = l.Run(ctx) })
+		running.Go(func() { _ = l.Run(ctx, firstOfA) })
 		pass(time.Second)
 		w.register("b", 1)
 		pass(time.Second)
@@ -151,14 +154,13 @@ func TestNothingIsToldFromBeforeThisIncarnation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, "a", "b")
 		l := hooks.NewLifecycle(w, slog.New(slog.DiscardHandler))
-		l.SetSelf(topology.Node{ID: "a", UUID: "u-a", Incarnation: second})
 		var got []string
 		hooks.On(l, func(e hooks.NodeJoin) { got = append(got, "join "+e.Node.ID) })
 		hooks.On(l, func(e hooks.NodeRejoin) { got = append(got, "rejoin "+e.Node.ID) })
 		hooks.On(l, func(e hooks.NodeLeave) { got = append(got, "leave "+e.Node.ID) })
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = l.Run(ctx) })
+		running.Go(func() { _ = l.Run(ctx, topology.Node{ID: "a", UUID: "u-a", Incarnation: second}) })
 		for _, c := range []topology.Command{
 			topology.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash},
 			topology.FailNode{Node: "b", UUID: "u-b", Incarnation: 1, Reason: topology.DownCrash},
@@ -207,7 +209,7 @@ func TestALifecycleHookThatMisbehaves(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		var running sync.WaitGroup
-		running.Go(func() { defer close(ended); _ = l.Run(ctx) })
+		running.Go(func() { defer close(ended); _ = l.Run(ctx, firstOfA) })
 		pass(time.Second)
 		w.register("b", 1)
 		pass(time.Second)

@@ -119,7 +119,7 @@ func TestLifecycleMemoryIsBounded(t *testing.T) {
 		hooks.On(l, func(hooks.RebalanceStart) { events++ })
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = l.Run(ctx) })
+		running.Go(func() { _ = l.Run(ctx, firstOfA) })
 		pass(time.Second)
 		w.register("c", 1) // the listener is stuck from here
 		pass(time.Second)

@@ -145,7 +145,7 @@ func due(delivered, begun, assignment topology.Assignment, pending int) bool {
 		pending > 0 && assignment.Role != topology.RoleNone
 }
 
-// pending returns copies of the hooks that an assignment concerns, out of those that
+// pending returns the hooks that an assignment concerns, out of those that
 // have not been told of it: every role concerns TransitionFuncs, only copying
 // concerns ChangeFuncs.
 func pending(
@@ -154,7 +154,7 @@ func pending(
 	if assignment.Role != topology.RoleLearner {
 		changes = nil
 	}
-	return slices.Clone(transitions), slices.Clone(changes)
+	return transitions, changes
 }
 
 // ackStep returns what an assignment's success is acknowledged as; "" when nobody

@@ -100,7 +100,6 @@ func (n *Node) launch(w joinTarget) (err error) {
 	})
 	r.hooks.SetSelf(r.record.UUID, r.record.Incarnation, r)
 	n.member.Store(r)
-	n.lifecycle.SetSelf(r.record)
 	n.startMember(r)
 	if w.bootstrap {
 		n.task("found", func(ctx context.Context) error { return r.found(ctx, w.clusterID) })
@@ -198,7 +197,7 @@ func (n *Node) startMember(r *member) {
 	n.task("voters", r.reconcileVoters)
 	n.task("register", r.register)
 	n.task("elect", r.elect)
-	n.task("lifecycle", func(context.Context) error { return n.lifecycle.Run(r.hookContext) })
+	n.task("lifecycle", func(context.Context) error { return n.lifecycle.Run(r.hookContext, r.record) })
 }
 
 // found founds the cluster, if this DataDir has none. That takes as long as the
