@@ -15,42 +15,29 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 )
 
-const (
-	// closeNotifyTimeout bounds how long TLS takes to say that a connection ends: its
-	// own five seconds would be waited for at every connection to who hangs.
-	closeNotifyTimeout = 100 * time.Millisecond
-)
+// closeNotifyTimeout bounds how long TLS takes to say that a connection ends: its
+// own five seconds would be waited for at every connection to who hangs.
+const closeNotifyTimeout = 100 * time.Millisecond
 
 // Listener secures a listener of HTTP: who dials it must show a certificate of a
 // client or a node where mutual is set, and may do so otherwise. With plain, what
 // is not TLS is let in beside it, as nobody. The server on it has Context as its
 // ConnContext, and State tells who has asked.
 func (s *Store) Listener(l net.Listener, plain, mutual bool) net.Listener {
-	return &listener{Listener: l, store: s, config: s.HTTPServer(mutual), plain: plain}
+	config := s.HTTPServer(mutual)
+	return layers.Listener(l, func(raw net.Conn) net.Conn {
+		return &conn{Conn: raw, store: s, config: config, plain: plain}
+	})
 }
 
-// listener accepts connections that are secured when they are first read from,
-// on the goroutine that serves them and within its deadlines.
-type listener struct {
-	net.Listener
-	store  *Store
-	config *tls.Config
-	plain  bool // what is not TLS is let in, too
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	raw, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &conn{Conn: raw, l: l}, nil
-}
-
-// conn is an accepted connection. Whoever serves it reads before it writes, and
-// one goroutine reads at a time.
+// conn is an accepted connection. It is secured when it is first read from, on the
+// goroutine that serves it and within its deadlines. Whoever serves it reads before
+// it writes, and one goroutine reads at a time.
 type conn struct {
 	net.Conn // the connection below
-	l        *listener
+	store    *Store
+	config   *tls.Config
+	plain    bool                    // what is not TLS is let in, too
 	known    bool                    // of the reader: what the connection is
 	tls      atomic.Pointer[secured] // nil: plain, or not known yet
 }
@@ -75,18 +62,18 @@ func (c *conn) Read(b []byte) (int, error) {
 	switch {
 	case b[0] == layers.TLS:
 		first := layers.Unread(c.Conn, bytes.Clone(b[:n]))
-		s := &secured{Conn: tls.Server(first, c.l.config), raw: c.Conn}
+		s := &secured{Conn: tls.Server(first, c.config), raw: c.Conn}
 		c.tls.Store(s)
 		n, err := s.Conn.Read(b)
 		switch state := s.ConnectionState(); {
 		case len(state.VerifiedChains) > 0:
 			strangers.Of(c.Conn).Known()
-			s.watch(c.l.store)
+			s.watch(c.store)
 		case !state.HandshakeComplete:
 			strangers.Of(c.Conn).Refuse(strangers.Refused)
 		}
 		return n, err
-	case !c.l.plain:
+	case !c.plain:
 		_, _ = io.WriteString(c.Conn, askForTLS) // only a kindness
 		return 0, errNoTLS
 	}
@@ -97,7 +84,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	if s := c.tls.Load(); s != nil {
 		return s.Conn.Write(b)
 	}
-	if !c.l.plain {
+	if !c.plain {
 		return 0, errNoTLS // the other side waits for TLS
 	}
 	return c.Conn.Write(b)

@@ -107,6 +107,9 @@ func (s *Store) stamps() (out [3]stamp, err error) {
 		if err != nil {
 			return out, err
 		}
+		if info.Size() > maxFile {
+			return out, fmt.Errorf("%s has %d bytes, at most %d: is this a PEM file?", name, info.Size(), maxFile)
+		}
 		out[i] = stamp{info.ModTime(), info.Size()}
 	}
 	return out, nil
@@ -117,12 +120,6 @@ func (s *Store) read() (*material, error) {
 	var err error
 	if m.stamp, err = s.stamps(); err != nil {
 		return nil, fmt.Errorf("certs: %w", err)
-	}
-	for i, name := range []string{s.c.CA, s.c.Cert, s.c.Key} {
-		if m.stamp[i].size > maxFile {
-			return nil, fmt.Errorf("certs: %s has %d bytes, at most %d: is this a PEM file?",
-				name, m.stamp[i].size, maxFile)
-		}
 	}
 	if m.roots, err = authorities(s.c.CA); err != nil {
 		return nil, err

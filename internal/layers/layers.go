@@ -5,6 +5,7 @@ package layers
 import (
 	"iter"
 	"net"
+	"net/netip"
 )
 
 // Of returns a connection, and then each that lies below the one before.
@@ -28,6 +29,33 @@ func Find[C net.Conn](conn net.Conn) (found C, ok bool) {
 		}
 	}
 	return found, false
+}
+
+// Listener returns a listener that lays what wrap makes over each connection of l.
+func Listener(l net.Listener, wrap func(net.Conn) net.Conn) net.Listener { return &listener{l, wrap} }
+
+type listener struct {
+	net.Listener
+	wrap func(net.Conn) net.Conn
+}
+
+// Accept implements net.Listener.
+func (l *listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return l.wrap(conn), nil
+}
+
+// AddrPort returns one end of a connection, IPv4 as such. It is invalid for what has no
+// IP address, as a Unix socket.
+func AddrPort(a net.Addr) netip.AddrPort {
+	if a == nil {
+		return netip.AddrPort{}
+	}
+	at, _ := netip.ParseAddrPort(a.String())
+	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
 // TLS is the first byte of a connection on which TLS begins: of a handshake record.
@@ -58,7 +86,7 @@ func (u *unread) Read(b []byte) (int, error) {
 }
 
 // Reset ends a connection by a reset of the lowest one. An end of stream would say of a
-// crash link that the process is gone, and TLS's farewell reads like one.
+// crash link that the process is gone, and TLS's close_notify reads like one.
 func Reset(conn net.Conn) {
 	for c := range Of(conn) {
 		if r, ok := c.(interface{ SetLinger(sec int) error }); ok {

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,8 @@ const greeting = 1 + 2*nonceBytes + len(end)
 const end = "\r\n\r\n"
 
 // proof shows that a side knows the token, to the other side of this connection alone.
+// at is where the node is called: somebody else may have its port at another address
+// of the machine, such as the one that localhost means first.
 func proof(token, side string, at netip.AddrPort, theirs, ours []byte) []byte {
 	m := hmac.New(sha256.New, []byte(token))
 	_, _ = fmt.Fprintf(m, "clusterkit %s %s\n", side, at) // a hash takes everything
@@ -51,9 +54,8 @@ func proof(token, side string, at netip.AddrPort, theirs, ours []byte) []byte {
 // Here reports whether the other end of a connection is on this machine, so that there
 // may be something to prove.
 func Here(conn net.Conn) bool {
-	to, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	from, bad := netip.ParseAddrPort(conn.LocalAddr().String())
-	return err == nil && bad == nil && (to.Addr().Unmap().IsLoopback() || to.Addr().Unmap() == from.Addr().Unmap())
+	to, from := layers.AddrPort(conn.RemoteAddr()).Addr(), layers.AddrPort(conn.LocalAddr()).Addr()
+	return to.IsValid() && from.IsValid() && (to.IsLoopback() || to == from)
 }
 
 // Prove proves to the node at the other end of a new connection that this program may
@@ -115,7 +117,7 @@ func prove(ctx context.Context, conn net.Conn) error {
 	if err != nil {
 		return fmt.Errorf("local: %w", err)
 	}
-	at := place(conn.RemoteAddr())
+	at := layers.AddrPort(conn.RemoteAddr())
 	if !hmac.Equal(shown, proof(token, "node", at, nonce, theirs)) {
 		return fmt.Errorf("local: whoever answers does not know what is in %s", path)
 	}
@@ -125,28 +127,10 @@ func prove(ctx context.Context, conn net.Conn) error {
 	return nil
 }
 
-// place is where a node is called: somebody else may have its port at another address
-// of the machine, such as the one that localhost means first.
-func place(a net.Addr) netip.AddrPort {
-	at, _ := netip.ParseAddrPort(a.String()) // of no address it proves nothing, and harms nothing
-	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
-}
-
 // Listener returns a listener on whose connections callers can prove something, when
 // they are first read from. Proven tells who has.
-func (d *Door) Listener(l net.Listener) net.Listener { return &listener{l, d} }
-
-type listener struct {
-	net.Listener
-	door *Door
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &Conn{Conn: c, door: l.door}, nil
+func (d *Door) Listener(l net.Listener) net.Listener {
+	return layers.Listener(l, func(c net.Conn) net.Conn { return &Conn{Conn: c, door: d} })
 }
 
 // Conn is an accepted connection.
@@ -203,8 +187,8 @@ func (c *Conn) ask(first []byte) error {
 	}
 	ours := make([]byte, nonceBytes)
 	_, _ = rand.Read(ours) // never fails
-	at := place(c.LocalAddr())
-	answer := append(append([]byte(nil), ours...), proof(c.door.token, "node", at, nonce, ours)...)
+	at := layers.AddrPort(c.LocalAddr())
+	answer := slices.Concat(ours, proof(c.door.token, "node", at, nonce, ours))
 	answer = binary.BigEndian.AppendUint16(answer, uint16(len(c.door.path))) //#nosec G115 -- Open bounds it
 	if _, err := c.Conn.Write(append(answer, c.door.path...)); err != nil {
 		return err

@@ -62,7 +62,7 @@ func (c Caller) SpeaksFor(nodeID string) error {
 // Far returns who is at the other end of a stream, whichever side has opened it. Of
 // one that was dialled it is known when something was read.
 func (p *Port) Far(conn net.Conn) Caller {
-	far := Caller{Source: addrOf(conn.RemoteAddr()), Local: addrOf(conn.LocalAddr())}
+	far := Caller{Source: layers.AddrPort(conn.RemoteAddr()).Addr(), Local: layers.AddrPort(conn.LocalAddr()).Addr()}
 	for c := range layers.Of(conn) {
 		if secured, ok := c.(interface{ ConnectionState() tls.ConnectionState }); ok {
 			if shown := secured.ConnectionState().PeerCertificates; len(shown) > 0 {
@@ -93,14 +93,6 @@ type stream struct {
 	net.Conn
 	once    sync.Once
 	release func() // gives its place back
-}
-
-func addrOf(a net.Addr) netip.Addr {
-	ap, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.Addr{}
-	}
-	return ap.Addr().Unmap()
 }
 
 // secure shakes hands. When ctx ends it closes the connection.

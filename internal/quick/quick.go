@@ -8,18 +8,11 @@
 // what was written before a message was sent is there for whoever has read it.
 package quick
 
-import "net"
+import (
+	"net"
+
+	"github.com/skshohagmiah/clusterkit/internal/layers"
+)
 
 // Listener returns a listener whose connections are as those of Conn.
-func Listener(l net.Listener) net.Listener { return listener{l} }
-
-type listener struct{ net.Listener }
-
-// Accept implements net.Listener.
-func (l listener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return Conn(c), nil
-}
+func Listener(l net.Listener) net.Listener { return layers.Listener(l, Conn) }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/layers"
 )
 
 const (
@@ -157,14 +159,7 @@ func (r *Room) say() (suppressed int, ok bool) {
 // hostOf is what one host has at its disposal: an address of IPv4, and 64 bits of
 // IPv6. What has no address, as a Unix socket, is of one host.
 func hostOf(addr net.Addr) netip.Addr {
-	if addr == nil {
-		return netip.Addr{}
-	}
-	ap, err := netip.ParseAddrPort(addr.String())
-	if err != nil {
-		return netip.Addr{}
-	}
-	a := ap.Addr().Unmap().WithZone("")
+	a := layers.AddrPort(addr).Addr().WithZone("")
 	if a.Is6() {
 		if p, err := a.Prefix(64); err == nil {
 			return p.Addr()
