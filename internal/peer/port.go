@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -30,22 +31,11 @@ const (
 	App   Kind = 'A'
 )
 
+// kinds are all of them, with their names for logs.
+var kinds = map[Kind]string{Raft: "raft", Calls: "calls", Link: "link", Lease: "lease", App: "application"}
+
 // String names the kind for logs.
-func (k Kind) String() string {
-	switch k {
-	case Raft:
-		return "raft"
-	case Calls:
-		return "calls"
-	case Link:
-		return "link"
-	case Lease:
-		return "lease"
-	case App:
-		return "application"
-	}
-	return fmt.Sprintf("Kind(%#x)", byte(k))
-}
+func (k Kind) String() string { return cmp.Or(kinds[k], fmt.Sprintf("Kind(%#x)", byte(k))) }
 
 const (
 	// tagBytes of a ClusterID's SHA-256 tell clusters apart.
@@ -87,7 +77,7 @@ type Port struct {
 	c        Config
 	listener net.Listener
 	tag      [tagBytes]byte
-	streams  map[Kind]*streams
+	streams  map[Kind]*Streams
 	open     *quota      // streams that have said what they are
 	foreign  chan string // cap 1: who called from another cluster
 
@@ -113,14 +103,14 @@ func Listen(c Config) (*Port, error) {
 	}
 	p := &Port{
 		c: c, listener: l, tag: clusterTag(c.ClusterID),
-		streams: make(map[Kind]*streams), open: &quota{each: c.Limits.Streams, held: make(map[string]int)},
+		streams: make(map[Kind]*Streams), open: &quota{each: c.Limits.Streams, held: make(map[string]int)},
 		foreign: make(chan string, 1),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	for _, k := range []Kind{Raft, Calls, Link, Lease, App} {
-		p.streams[k] = &streams{
-			addr: l.Addr(), ended: p.ctx.Done(), conns: make(chan net.Conn, backlog), closed: make(chan struct{}),
-		}
+	for k := range kinds {
+		s := &Streams{port: p, kind: k, conns: make(chan net.Conn, backlog)}
+		s.ctx, s.cancel = context.WithCancel(p.ctx)
+		p.streams[k] = s
 	}
 	return p, nil
 }
@@ -178,6 +168,9 @@ func (p *Port) dispatch(s *stream) {
 	to := p.streams[kind]
 	select {
 	case to.conns <- s:
+		if p.ctx.Err() != nil {
+			_ = to.Close() // the port was closed meanwhile, and has missed this stream
+		}
 	case <-p.ctx.Done():
 		_ = s.Close()
 	default:
@@ -256,7 +249,7 @@ func (p *Port) Close() {
 		p.cancel()
 		_ = p.listener.Close()
 		for _, s := range p.streams {
-			s.drain()
+			_ = s.Close()
 		}
 	})
 }
@@ -268,21 +261,8 @@ func (p *Port) Addr() net.Addr { return p.listener.Addr() }
 // one: one that nobody has received yet, of all that called.
 func (p *Port) Foreign() <-chan string { return p.foreign }
 
-// Streams are the streams of one kind, to accept and to dial. Closing the listener
-// closes nothing but itself.
-type Streams struct {
-	net.Listener
-	port *Port
-	kind Kind
-}
-
 // Streams returns the streams of one kind.
-func (p *Port) Streams(k Kind) Streams { return Streams{p.streams[k], p, k} }
-
-// Dial opens a stream to a node's cluster port: see Port.Dial.
-func (s Streams) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return s.port.Dial(ctx, s.kind, addr)
-}
+func (p *Port) Streams(k Kind) *Streams { return p.streams[k] }
 
 // Dial opens a stream of the given kind to a node's cluster port. It returns
 // when the connection stands, is secured, and the preamble is written; whether
@@ -290,23 +270,30 @@ func (s Streams) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // first read.
 func (p *Port) Dial(ctx context.Context, k Kind, addr string) (net.Conn, error) {
 	conn, err := p.connect(ctx, addr)
+	if err == nil {
+		err = p.introduce(ctx, conn, k)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("peer: %s stream to %s: %w", k, addr, err)
 	}
+	return conn, nil
+}
+
+// introduce proves what is asked for and writes the preamble, or closes the connection.
+func (p *Port) introduce(ctx context.Context, conn net.Conn, k Kind) error {
 	if p.c.Door != nil {
 		if err := local.Prove(ctx, conn); err != nil {
-			return nil, fmt.Errorf("peer: %s stream to %s: %w", k, addr, err)
+			return err
 		}
 	}
-	if deadline, ok := ctx.Deadline(); ok {
-		_ = conn.SetWriteDeadline(deadline)
-	}
-	if _, err := conn.Write(p.preamble(k)); err != nil {
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetWriteDeadline(deadline)
+	if _, err := conn.Write(append([]byte{byte(k)}, p.tag[:]...)); err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("peer: %s stream to %s: %w", k, addr, err)
+		return err
 	}
 	_ = conn.SetWriteDeadline(time.Time{})
-	return conn, nil
+	return nil
 }
 
 // connect opens a connection that is secured as the port is.
@@ -326,44 +313,42 @@ func (p *Port) connect(ctx context.Context, addr string) (net.Conn, error) {
 	return nil, err
 }
 
-func (p *Port) preamble(k Kind) []byte { return append([]byte{byte(k)}, p.tag[:]...) }
-
-// streams is the listener for one kind.
-type streams struct {
-	addr   net.Addr
-	ended  <-chan struct{} // closed with the port
+// Streams are the streams of one kind, to accept and to dial.
+type Streams struct {
+	port   *Port
+	kind   Kind
 	conns  chan net.Conn
-	once   sync.Once
-	closed chan struct{}
+	ctx    context.Context // ends with Close, and with the port
+	cancel context.CancelFunc
 }
 
-var _ net.Listener = (*streams)(nil)
+// Dial opens a stream to a node's cluster port: see Port.Dial.
+func (s *Streams) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return s.port.Dial(ctx, s.kind, addr)
+}
 
-func (s *streams) Accept() (net.Conn, error) {
+// Accept implements net.Listener.
+func (s *Streams) Accept() (net.Conn, error) {
 	select {
-	case <-s.ended:
-		return nil, net.ErrClosed
-	case <-s.closed:
+	case <-s.ctx.Done():
 		return nil, net.ErrClosed
 	case c := <-s.conns:
 		return c, nil
 	}
 }
 
-func (s *streams) Close() error {
-	s.once.Do(func() { close(s.closed); s.drain() })
-	return nil
-}
+// Addr returns the address of the port.
+func (s *Streams) Addr() net.Addr { return s.port.Addr() }
 
-func (s *streams) Addr() net.Addr { return s.addr }
-
-func (s *streams) drain() {
+// Close ends Accept and closes the streams that nobody has accepted. The port stays open.
+func (s *Streams) Close() error {
+	s.cancel()
 	for {
 		select {
 		case c := <-s.conns:
 			_ = c.Close()
 		default:
-			return
+			return nil
 		}
 	}
 }
