@@ -61,7 +61,7 @@ func accusesNobody(t *testing.T, g *Gossip, link net.Conn) {
 	t.Helper()
 	var reports atomic.Int32
 	g.c.OnReport = func(context.Context, topology.Crash) { reports.Add(1) }
-	g.links.watch(t.Context(), link, Peer{UUID: "x", Incarnation: 1, RaftAddr: "127.0.0.1:1"}, true)
+	g.links.watch(t.Context(), link, hello{UUID: "x", Incarnation: 1}, true)
 	if n := reports.Load(); n != 0 {
 		t.Errorf("%d reports, want none", n)
 	}
@@ -84,8 +84,7 @@ func TestWhoGivesUpADialIsNotDead(t *testing.T) {
 	var dialling sync.WaitGroup
 	defer dialling.Wait()
 	dialling.Go(func() {
-		if conn, _, err := g.links.dial(t.Context(),
-			Peer{UUID: "x", Incarnation: 1, RaftAddr: port.Addr().String()}); err == nil {
+		if conn, _, err := g.links.dial(t.Context(), port.Addr().String(), hello{Want: "x"}); err == nil {
 			_ = conn.Close()
 			t.Error("a link without an answer")
 		}
@@ -304,7 +303,7 @@ func TestLinksEndWithTheirContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { defer close(ended); g.links.run(lateContext{ctx}) }()
-	conn, _, err := other.links.dial(t.Context(), Peer{UUID: "u", RaftAddr: port.Addr().String()})
+	conn, _, err := other.links.dial(t.Context(), port.Addr().String(), hello{Want: "u"})
 	if err != nil {
 		t.Fatal(err)
 	}

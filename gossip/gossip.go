@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"log"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -93,7 +92,7 @@ const (
 	// memberlist's 4 leave somebody out of one rumor in 25, among five nodes of
 	// which one has just died, and for 10 s: until two of them compare all they know.
 	rumorMult = 16
-	// leaveTimeout bounds the wait until others have heard a farewell.
+	// leaveTimeout bounds the wait until others have heard that this node leaves.
 	leaveTimeout = 500 * time.Millisecond
 )
 
@@ -209,12 +208,6 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	return mc, nil
 }
 
-// quiet has memberlist log for debugging alone: it has a line for each packet that a
-// stranger sends, and what matters is in the table.
-func quiet(l *slog.Logger) *log.Logger {
-	return slog.NewLogLogger(l.With("component", "memberlist").Handler(), slog.LevelDebug)
-}
-
 // Self returns this node as others see it, with the address that was opened.
 func (g *Gossip) Self() topology.Member { return g.self }
 
@@ -261,23 +254,41 @@ func (g *Gossip) Look() { wakeup.Signal(g.rejoin) }
 // that it knows, and those need not be joined any more: a new node has the addresses
 // of a whole cluster, and each answer is as long as the cluster is large.
 func (g *Gossip) reunite(ctx context.Context) {
-	lacking := g.lacking()
-	queue := make(chan string)
+	slots := make(chan struct{}, joinsAtOnce)
 	var joins sync.WaitGroup
-	for range min(joinsAtOnce, len(lacking)) {
+	for _, addr := range g.lacking() {
+		slots <- struct{}{}
 		joins.Go(func() {
-			for addr := range queue {
-				if ctx.Err() == nil && slices.Contains(g.lacking(), addr) {
-					g.join(ctx, addr)
-				}
+			defer func() { <-slots }()
+			if ctx.Err() == nil && slices.Contains(g.lacking(), addr) {
+				g.join(ctx, addr)
 			}
 		})
 	}
-	for _, addr := range lacking {
-		queue <- addr
-	}
-	close(queue)
 	joins.Wait()
+}
+
+// join exchanges state with whoever gossips at an address.
+func (g *Gossip) join(ctx context.Context, addr string) {
+	at, err := g.locate(ctx, addr)
+	if err == nil {
+		_, err = g.list.Join(at)
+	}
+	if err == nil {
+		return
+	}
+	err = oneLine(err)
+	g.c.Logger.Debug("cannot join by gossip", "addr", addr, "error", err)
+	g.mu.Lock()
+	g.unheard = err
+	g.mu.Unlock()
+}
+
+// Unheard returns why an address could not be joined last, or nil.
+func (g *Gossip) Unheard() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.unheard
 }
 
 // lacking returns the addresses at which others gossip, in order, and nobody is known to be
@@ -302,7 +313,7 @@ func (g *Gossip) lacking() []string {
 	return slices.DeleteFunc(slices.Compact(known), func(addr string) bool { return addr == "" || alive[addr] })
 }
 
-// Leave says farewell on every link and to memberlist. It blocks until a
+// Leave says goodbye on every link and to memberlist. It blocks until a
 // member has heard it, at most half a second. Run must be ended after it.
 func (g *Gossip) Leave() {
 	if g.links != nil {
@@ -313,7 +324,7 @@ func (g *Gossip) Leave() {
 	}
 }
 
-// Close closes the sockets without a farewell. Run does so by itself.
+// Close closes the sockets without a goodbye. Run does so by itself.
 func (g *Gossip) Close() {
 	g.delegate.closed.Store(true)
 	g.life <- struct{}{}
@@ -413,7 +424,7 @@ func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.heard(n, topology.Member
 func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.heard(n, topology.MemberAlive) }
 
 // NotifyLeave is called when a node did not answer, or left: memberlist does
-// not say which. A farewell is known from its crash link.
+// not say which. A goodbye is known from its crash link.
 func (d *delegate) NotifyLeave(n *memberlist.Node) { d.heard(n, topology.MemberDead) }
 
 // NodeMeta returns what encodeMeta has made, which knows the limit.

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -14,12 +15,7 @@ const askAgain = 3
 // succession asks the runs of nodes that are back already whether they are there still, until
 // ctx ends. A copied disk makes two that are. Gossip's own probes would find out seconds later.
 func (g *Gossip) succession(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-g.succeeded:
-		}
+	for wakeup.Wait(ctx, g.succeeded) {
 		var asked sync.WaitGroup
 		for _, m := range g.waitedFor() {
 			asked.Go(func() {

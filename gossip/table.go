@@ -72,7 +72,7 @@ func (t *table) heard(m topology.Member) bool {
 	if m.Gone = r.member.Gone; r.member == m {
 		return false
 	}
-	// What is final for an incarnation stays: a crash and a farewell outweigh
+	// What is final for an incarnation stays: a crash and a goodbye outweigh
 	// the silence that follows them.
 	final := r.member.Evidence == topology.EvidenceCrash || r.member.State == topology.MemberLeft
 	if final && m.State != topology.MemberAlive {
@@ -136,7 +136,7 @@ func (r *row) refute(incarnation uint64) {
 	}
 }
 
-// left notes the farewell of an incarnation.
+// left notes the goodbye of an incarnation.
 func (t *table) left(uuid string, incarnation uint64) bool {
 	r, ok := t.rows[uuid]
 	if !ok || uuid == t.self || r.member.Gone == incarnation && r.member.State == topology.MemberLeft {

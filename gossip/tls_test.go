@@ -107,7 +107,7 @@ func TestWhoHangsUpOverTLSLives(t *testing.T) {
 	defer func() { cancel(); port.Close(); wg.Wait() }()
 	var conn net.Conn
 	for began := time.Now(); conn == nil; { // a busy machine may need several
-		c, h, err := watcher.links.dial(t.Context(), Peer{UUID: "x", Incarnation: 1, RaftAddr: port.Addr().String()})
+		c, h, err := watcher.links.dial(t.Context(), port.Addr().String(), hello{Want: "x"})
 		switch {
 		case err == nil && !h.direct(c):
 			t.Fatalf("%+v is not direct", h)
@@ -164,7 +164,7 @@ func TestAKilledProcessEndsItsLinksOverTLS(t *testing.T) {
 		_, _ = in.Close(), out.Close()
 		pipes.Wait()
 	})
-	conn, h, err := watcher.links.dial(t.Context(), Peer{UUID: "x", Incarnation: 1, RaftAddr: between.Addr().String()})
+	conn, h, err := watcher.links.dial(t.Context(), between.Addr().String(), hello{Want: "x"})
 	if err != nil || h.UUID != "x" {
 		t.Fatalf("%+v, %v", h, err)
 	}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"strings"
 	"sync"
 	"time"
 
@@ -28,8 +27,6 @@ const (
 	// queue is how many packets may wait for memberlist; beyond, they are lost
 	// as on any network.
 	queue = 1024
-	// locateWithin bounds the look-up of an address to join at.
-	locateWithin = 2 * time.Second
 	// socketBuffer is what the kernel should hold of packets.
 	socketBuffer = 2 << 20
 )
@@ -193,27 +190,4 @@ func hostIP(addr, opened string) (string, int, error) {
 		host = at.Addr().String()
 	}
 	return host, int(at.Port()), err
-}
-
-// join compares notes with whoever gossips at an address.
-func (g *Gossip) join(ctx context.Context, addr string) {
-	at, err := g.locate(ctx, addr)
-	if err == nil {
-		_, err = g.list.Join(at)
-	}
-	if err == nil {
-		return
-	}
-	err = errors.New(strings.Join(strings.Fields(err.Error()), " ")) // memberlist's have several lines
-	g.c.Logger.Debug("cannot join by gossip", "addr", addr, "error", err)
-	g.mu.Lock()
-	g.unheard = err
-	g.mu.Unlock()
-}
-
-// Unheard returns why an address could not be joined last, or nil.
-func (g *Gossip) Unheard() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.unheard
 }

@@ -3,8 +3,11 @@ package gossip
 import (
 	"context"
 	"errors"
+	"log"
 	"log/slog"
 	"net"
+	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 )
@@ -47,6 +50,22 @@ func (v *limitedConn) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// quiet has memberlist log for debugging alone: it has a line for each packet that a
+// stranger sends, and what matters is in the table.
+//
+// Upstream: ingestPacket in net.go logs each as an error. It may go when that is bounded.
+func quiet(l *slog.Logger) *log.Logger {
+	return slog.NewLogLogger(l.With("component", "memberlist").Handler(), slog.LevelDebug)
+}
+
+// oneLine makes an error fit for a line of the log.
+//
+// Upstream: Join in memberlist.go returns a multierror of several lines. It may go when that has one.
+func oneLine(err error) error { return errors.New(strings.Join(strings.Fields(err.Error()), " ")) }
+
+// locateWithin bounds the look-up of an address to join at.
+const locateWithin = 2 * time.Second
 
 // locate makes host:port the addresses at which the host is: memberlist itself
 // would wait for DNS.
