@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 
 // A leader opens a stream to each node. Where it does not get through, as while a firewall
@@ -35,12 +37,7 @@ func (l *Leases) Silent(term uint64) bool {
 // ask this node, until ctx ends. What comes from the leader puts the timer off.
 func (l *Leases) watch(ctx context.Context, tasks *sync.WaitGroup) {
 	var calls atomic.Bool // a leader that hangs answers no call
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.alarm.C:
-		}
+	for wakeup.Wait(ctx, l.alarm.C) {
 		l.expire()
 		wait := l.unasked()
 		if wait <= 0 {

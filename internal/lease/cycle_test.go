@@ -121,7 +121,7 @@ func TestOwnTermIsOfTheRound(t *testing.T) {
 		defer l.lead.mu.Unlock()
 		l.ask()
 	}
-	l.lead.granter, l.lead.cycle, l.lead.term = NewGranter(1, testD), cycle{d: testD}, 1
+	l.lead.granter, l.lead.cycle = NewGranter(1, testD), cycle{d: testD}
 	l.lead.granter.SetNodes(w.active, "", leader.Now())
 	begin()
 	h.during = func() {
@@ -154,7 +154,7 @@ func TestRoundsAreNotReused(t *testing.T) {
 				l := &w.nodes[0].lead
 				l.mu.Lock()
 				defer l.mu.Unlock()
-				return w.allValid() && l.term == term && l.granter.confirmed == l.granter.round
+				return w.allValid() && l.granter.term == term && l.granter.confirmed == l.granter.round
 			})
 			w.nodes[0].lead.mu.Lock()
 			now := w.nodes[0].lead.granter.round

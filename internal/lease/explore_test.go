@@ -310,7 +310,7 @@ func (m *model) key() uint64 {
 
 // start is a cluster whose first node leads term 1 and has applied everything.
 func start(l limits, r rates, x mutant) *model {
-	m := &model{left: l, held: *NewHolder()}
+	m := &model{left: l}
 	for i := range m.nodes {
 		m.nodes[i].term = 1
 		m.nodes[i].record = newRecord(longAgo)

@@ -15,7 +15,7 @@ type Lease struct {
 }
 
 // Holder asks for leases and counts them: a value without I/O or a clock. now
-// is the holder's own boot-time clock throughout.
+// is the holder's own boot-time clock throughout. The zero value has no lease.
 type Holder struct {
 	last     uint64
 	sent     [outstanding]sent
@@ -27,9 +27,6 @@ type sent struct {
 	request uint64
 	at      time.Duration
 }
-
-// NewHolder returns a holder without a lease.
-func NewHolder() *Holder { return &Holder{} }
 
 // Request returns the number of a new request, which must be sent after now was
 // read. It is 0 after Release: ask for nothing.

@@ -19,14 +19,13 @@ const never = time.Duration(math.MaxInt64)
 type leader struct {
 	mu          sync.Mutex
 	granter     *Granter // nil while this node does not lead
-	term        uint64
 	cycle       cycle
 	lasts       duration
 	round       uint64 // the newest; its numbers are never used again by this process
 	nodes       []Node
 	links       map[Incarnation]*link
 	told        map[Incarnation]bool // whose end was told
-	timer       *time.Timer          // has the rounds look again; nil before Run
+	timer       *time.Timer          // has the rounds look again
 	timerAt     time.Duration        // when that is; 0 for nothing that is due
 	nextRound   time.Duration        // when the cycle goes on unless answers come
 	nextExpiry  time.Duration        // when the next lease may be over
@@ -54,18 +53,13 @@ type outgoing struct {
 // rounds leads the rounds while this node leads.
 func (l *Leases) rounds(ctx context.Context, tasks *sync.WaitGroup) {
 	defer l.follow()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	l.lead.mu.Lock()
-	l.lead.timer = timer
-	l.lead.mu.Unlock()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-l.c.Wake:
 		case <-l.lead.news:
-		case <-timer.C:
+		case <-l.lead.timer.C:
 		}
 		l.turn(ctx, tasks)
 		l.tell() // the registration may have changed
@@ -77,7 +71,7 @@ func (l *Leases) rounds(ctx context.Context, tasks *sync.WaitGroup) {
 // caller holds the lock.
 func (l *Leases) look(now time.Duration) {
 	at := min(l.lead.nextRound, l.lead.nextExpiry)
-	if at == l.lead.timerAt || l.lead.timer == nil {
+	if at == l.lead.timerAt {
 		return
 	}
 	l.lead.timerAt = at
@@ -93,9 +87,7 @@ func (l *Leases) follow() {
 		delete(l.lead.links, who)
 	}
 	l.lead.granter, l.lead.nodes, l.lead.told = nil, nil, nil
-	if l.lead.timer != nil {
-		l.lead.timer.Stop()
-	}
+	l.lead.timer.Stop()
 }
 
 // turn takes note of what has changed, goes on with the cycle, and sets the
@@ -114,9 +106,9 @@ func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
 	l.mu.Unlock()
 	l.lead.mu.Lock()
 	l.lead.timerAt, l.lead.nextRound, l.lead.nextExpiry = 0, never, never // the timer may have run off
-	if l.lead.phase(now) == following || l.lead.term != term {
+	if l.lead.phase(now) == following || l.lead.granter.term != term {
 		l.lead.lasts = duration{d: told, since: now}
-		l.lead.granter, l.lead.term = NewGranter(term, told), term
+		l.lead.granter = NewGranter(term, told)
 		// An answer to an earlier leadership's round must not pass for one to a
 		// round of this.
 		l.lead.granter.round = l.lead.round
@@ -148,7 +140,7 @@ func (l *Leases) wakeUp(now time.Duration) {
 	for _, k := range l.lead.links {
 		k.heard = now
 	}
-	l.wake()
+	wakeup.Signal(l.lead.news)
 }
 
 // advance grants what the round has confirmed, begins the next one when it is
@@ -157,7 +149,7 @@ func (l *Leases) wakeUp(now time.Duration) {
 func (l *Leases) advance() {
 	for {
 		l.lead.mu.Lock()
-		g, round, term := l.lead.granter, l.lead.round, l.lead.term
+		g, round := l.lead.granter, l.lead.round
 		if g == nil {
 			l.lead.mu.Unlock()
 			return
@@ -167,7 +159,7 @@ func (l *Leases) advance() {
 		// The leader's own voter confirms a round by what is read after it began:
 		// had another begun meanwhile, this term would be too old for it.
 		e := l.electorate()
-		e.Own, e.Left = l.confirm(term, d)
+		e.Own, e.Left = l.confirm(g.term, d)
 		l.lead.mu.Lock()
 		if l.lead.granter != g {
 			l.lead.mu.Unlock()
@@ -175,7 +167,7 @@ func (l *Leases) advance() {
 		}
 		var out []outgoing
 		var mine *Grant
-		if l.lead.round == round && l.lead.term == term {
+		if l.lead.round == round {
 			out, mine = l.grants(l.confirmed(e))
 			l.adapt(l.lead.granter.Slow())
 		}
@@ -234,8 +226,7 @@ func (l *Leases) ask() []outgoing {
 	request := l.request()
 	now := l.c.Clock.Now()
 	l.lead.granter.Ask(l.c.Self, request, now)
-	var d time.Duration
-	l.lead.round, d = l.lead.granter.Begin(now)
+	l.lead.round, _ = l.lead.granter.Begin(now)
 	loaded := now-l.lead.paddedAt >= Longest
 	if loaded {
 		l.lead.paddedAt = now
@@ -257,13 +248,17 @@ func (l *Leases) ask() []outgoing {
 			_ = k.conn.Close()
 			k.conn = nil
 		default:
-			out = append(out, outgoing{
-				k.conn, frame{kind: framePing, term: l.lead.term, round: l.lead.round, d: d, loaded: loaded},
-			})
+			out = append(out, l.lead.ping(k.conn, loaded))
 		}
 	}
 	l.lead.cycle.ask(l.lead.round, len(out), now)
 	return out
+}
+
+// ping asks a node in the newest round. The caller holds the lock.
+func (l *leader) ping(conn net.Conn, loaded bool) outgoing {
+	g := l.granter
+	return outgoing{conn, frame{kind: framePing, term: g.term, round: l.round, d: g.next, loaded: loaded}}
 }
 
 // patience is how long a stream may carry no answer: two cycles' may be
@@ -353,7 +348,7 @@ func (l *Leases) join(k *link, conn net.Conn, took time.Duration) []outgoing {
 	l.lead.granter.Reached(k.node.Incarnation, took, k.heard)
 	l.adapt(took) // two trips
 	l.lead.cycle.joined()
-	return []outgoing{{conn, frame{kind: framePing, term: l.lead.term, round: l.lead.round, d: l.lead.granter.next}}}
+	return []outgoing{l.lead.ping(conn, false)}
 }
 
 // answer takes one answer, and goes on unless others are about to come.
@@ -370,11 +365,6 @@ func (l *Leases) answer(k *link, f frame) {
 	if !waits {
 		l.advance()
 	}
-}
-
-// wake makes the rounds look.
-func (l *Leases) wake() {
-	wakeup.Signal(l.lead.news)
 }
 
 // Of returns what this node, as the leader, knows of the lease of a node's recorded period

@@ -92,11 +92,11 @@ type Leases struct {
 	valid atomic.Pointer[window]
 
 	mu     sync.Mutex // of what a holder and a voter have
-	holder *Holder
+	holder Holder
 	record record
 	told   time.Duration // how long leases last, by the leader that asked last
 	asked  time.Duration // when that was
-	alarm  *time.Timer   // has this node look whether it is asked, and holds a lease; nil before Run
+	alarm  *time.Timer   // has this node look whether it is asked, and holds a lease
 	voters []string      // as seen last
 	since  time.Duration // since when no others were seen
 	meter  *meter
@@ -109,13 +109,14 @@ type Leases struct {
 func New(c Config) *Leases {
 	now := c.Clock.Now()
 	c.Shortest = cmp.Or(c.Shortest, Shortest)
-	l := &Leases{
-		c: c, holder: NewHolder(), record: newRecord(now), told: c.Shortest, asked: now, since: now,
-		meter: newMeter(c.Clock),
+	if c.Speaks == nil {
+		c.Speaks = func(net.Conn, ...string) error { return nil }
 	}
-	l.lead.links = make(map[Incarnation]*link)
-	l.lead.news = make(chan struct{}, 1)
-	return l
+	return &Leases{
+		c: c, record: newRecord(now), told: c.Shortest, asked: now, since: now, meter: newMeter(c.Clock),
+		alarm: time.NewTimer(silentAfter(Shortest)),
+		lead:  leader{links: make(map[Incarnation]*link), timer: time.NewTimer(0), news: make(chan struct{}, 1)},
+	}
 }
 
 // Valid reports whether this node holds a lease now that was granted for the
@@ -162,9 +163,7 @@ func (l *Leases) confirm(leader uint64, d time.Duration) (term uint64, left time
 	asked := l.c.Clock.Now()
 	l.asked, l.told = asked, d
 	l.record.answer(leader, d, asked)
-	if l.alarm != nil {
-		l.alarm.Reset(silentAfter(d)) // it never runs off while all is well, and wakes nobody
-	}
+	l.alarm.Reset(silentAfter(d)) // it never runs off while all is well, and wakes nobody
 	l.mu.Unlock()
 	term = l.c.Consensus.Term()
 	l.mu.Lock()
@@ -229,9 +228,6 @@ func (l *Leases) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l.mu.Lock()
-	l.alarm = time.NewTimer(silentAfter(Shortest))
-	l.mu.Unlock()
 	defer l.alarm.Stop()
 	tasks.Go(func() { l.accept(ctx, &tasks) })
 	tasks.Go(func() { l.watch(ctx, &tasks) })
@@ -254,13 +250,6 @@ func (l *Leases) accept(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 }
 
-func (l *Leases) speaks(conn net.Conn, uuids ...string) error {
-	if l.c.Speaks == nil {
-		return nil
-	}
-	return l.c.Speaks(conn, uuids...)
-}
-
 // serve answers one leader's pings and takes its grants, until the stream ends.
 func (l *Leases) serve(ctx context.Context, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
@@ -275,7 +264,7 @@ func (l *Leases) serve(ctx context.Context, conn net.Conn) {
 	if err != nil || hello.kind != frameHello || hello.who != l.c.Self {
 		return // meant for another life of this address
 	}
-	if l.speaks(conn, l.c.Consensus.Voters()...) != nil {
+	if l.c.Speaks(conn, l.c.Consensus.Voters()...) != nil {
 		return // only a voter can lead
 	}
 	if _, err := conn.Write(frame{kind: frameHello, who: l.c.Self, loaded: hello.loaded}.append(nil)); err != nil {

@@ -47,9 +47,6 @@ var load = func() (b [loadBytes]byte) {
 	return b
 }()
 
-// frameSize is what follows the kind, of a hello without the UUID.
-var frameSize = [...]int{frameHello: 10, frameCall: 10, framePing: 24, framePong: 32, frameGrant: 24}
-
 // errFrame means that a stream carries something else than frames.
 var errFrame = errors.New("lease: malformed frame")
 
@@ -63,33 +60,36 @@ type frame struct {
 	loaded               bool // there is a load before it
 }
 
+// numbers returns the fields that a ping, a pong or a grant carries before its duration, in
+// their order on the wire; none for any other kind.
+func (f *frame) numbers() []*uint64 {
+	switch f.kind {
+	case framePing:
+		return []*uint64{&f.term, &f.round}
+	case framePong:
+		return []*uint64{&f.term, &f.round, &f.request}
+	case frameGrant:
+		return []*uint64{&f.request, &f.registration}
+	}
+	return nil
+}
+
 // append adds the wire form to b.
 func (f frame) append(b []byte) []byte {
 	if f.loaded {
 		b = append(append(b, frameLoad), load[:]...)
 	}
 	b = append(b, f.kind)
-	switch f.kind {
-	case frameHello, frameCall:
+	if f.kind == frameHello || f.kind == frameCall {
 		b = append(b, wireVersion)
 		b = binary.BigEndian.AppendUint64(b, f.who.Number)
 		b = append(b, byte(len(f.who.UUID))) //#nosec G115 -- this node's own, of 36 bytes
-		b = append(b, f.who.UUID...)
-	case framePing:
-		b = numbers(b, f.term, f.round, uint64(f.d)) //#nosec G115 -- a duration is not negative
-	case framePong:
-		b = numbers(b, f.term, f.round, f.request, uint64(f.d)) //#nosec G115 -- neither is this
-	case frameGrant:
-		b = numbers(b, f.request, f.registration, uint64(f.d)) //#nosec G115 -- nor this
+		return append(b, f.who.UUID...)
 	}
-	return b
-}
-
-func numbers(b []byte, of ...uint64) []byte {
-	for _, n := range of {
-		b = binary.BigEndian.AppendUint64(b, n)
+	for _, n := range f.numbers() {
+		b = binary.BigEndian.AppendUint64(b, *n)
 	}
-	return b
+	return binary.BigEndian.AppendUint64(b, uint64(f.d)) //#nosec G115 -- a duration is not negative
 }
 
 // reader reads frames without allocating for each, and what has come by one call of the
@@ -111,40 +111,41 @@ func (r reader) next() (frame, error) {
 		return frame{}, err
 	}
 	f := frame{kind: kind, loaded: loaded}
-	if int(f.kind) >= len(frameSize) || frameSize[f.kind] == 0 {
-		return frame{}, fmt.Errorf("%w: kind %d", errFrame, f.kind)
+	if kind == frameHello || kind == frameCall {
+		f.who, err = r.who()
+		return f, err
 	}
-	b, err := r.take(frameSize[f.kind])
+	numbers := f.numbers()
+	if numbers == nil {
+		return frame{}, fmt.Errorf("%w: kind %d", errFrame, kind)
+	}
+	b, err := r.take(8*len(numbers) + 8)
 	if err != nil {
 		return frame{}, err
 	}
-	number := func(i int) uint64 { return binary.BigEndian.Uint64(b[i:]) }
-	switch f.kind {
-	case frameHello, frameCall:
-		version, length := b[0], int(b[9])
-		f.who.Number = number(1)
-		if version != wireVersion || length == 0 || length > maxUUID {
-			return frame{}, fmt.Errorf("%w: hello of version %d with a name of %d bytes", errFrame, version, length)
-		}
-		name, err := r.take(length)
-		if err != nil {
-			return frame{}, err
-		}
-		f.who.UUID = string(name)
-	case framePing:
-		f.term, f.round, f.d = number(0), number(8), span(number(16))
-	case framePong:
-		f.term, f.round, f.request, f.d = number(0), number(8), number(16), span(number(24))
-	case frameGrant:
-		f.request, f.registration, f.d = number(0), number(8), span(number(16))
+	for _, n := range numbers {
+		*n, b = binary.BigEndian.Uint64(b), b[8:]
 	}
+	f.d = time.Duration(binary.BigEndian.Uint64(b)) //#nosec G115 -- what is negative then is refused
 	if f.d < 0 || f.d > Overdue(Longest) {
 		return frame{}, fmt.Errorf("%w: a lease of %v", errFrame, f.d)
 	}
 	return f, nil
 }
 
-func span(n uint64) time.Duration { return time.Duration(n) } //#nosec G115 -- next refuses what is negative then
+// who reads what follows the kind of a hello or a call.
+func (r reader) who() (Incarnation, error) {
+	b, err := r.take(1 + 8 + 1)
+	if err != nil {
+		return Incarnation{}, err
+	}
+	version, number, length := b[0], binary.BigEndian.Uint64(b[1:]), int(b[9])
+	if version != wireVersion || length == 0 || length > maxUUID {
+		return Incarnation{}, fmt.Errorf("%w: hello of version %d with a name of %d bytes", errFrame, version, length)
+	}
+	uuid, err := r.take(length)
+	return Incarnation{UUID: string(uuid), Number: number}, err
+}
 
 // take returns the next n bytes, until more are read.
 func (r reader) take(n int) ([]byte, error) {

@@ -88,7 +88,7 @@ func (l *Leases) greet(conn net.Conn, n Node, within time.Duration, loaded bool)
 	if hello.kind != frameHello || hello.who != n.Incarnation {
 		return errFrame
 	}
-	if err := l.speaks(conn, n.UUID); err != nil {
+	if err := l.c.Speaks(conn, n.UUID); err != nil {
 		return err
 	}
 	return conn.SetDeadline(time.Time{})
