@@ -1,6 +1,9 @@
 package client
 
-import "time"
+import (
+	"math/rand/v2"
+	"time"
+)
 
 const (
 	// tripAfter failures in a row open a node's circuit.
@@ -39,14 +42,8 @@ func (c *circuit) judge(ok bool, now time.Duration) {
 		*c = circuit{}
 		return
 	}
-	c.failures++
-	switch {
-	case c.failures < tripAfter:
-	case c.open == 0:
-		c.open = openMin
-		c.until = now + c.open
-	default:
-		c.open = min(2*c.open, openMax)
+	if c.failures++; c.failures >= tripAfter {
+		c.open = min(max(2*c.open, openMin), openMax)
 		c.until = now + c.open
 	}
 }
@@ -61,6 +58,13 @@ const (
 	// with: enough for hundreds of concurrent requests to sit out a failover.
 	budgetMax = 1000.0
 )
+
+// backOff returns a random time of about pause, which it doubles for the next time, up to most.
+func backOff(pause *time.Duration, most time.Duration) time.Duration {
+	d := *pause
+	*pause = min(2*d, most)
+	return d/2 + rand.N(d) //#nosec G404 -- jitter is no secret
+}
 
 // budget is how many further tries a client may make. A value without a clock.
 type budget struct {

@@ -49,7 +49,7 @@ type Client struct {
 type options struct {
 	service   string
 	tls       *tls.Config
-	files     *nodeFiles
+	files     func() (*tls.Config, error) // reads those of WithCertificates
 	token     string
 	clear     bool // the token may be heard
 	proxy     func(*http.Request) (*url.URL, error)
@@ -80,25 +80,13 @@ func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }
 // certificate, for clusters whose API asks for one, and "" otherwise; domain is
 // TLS.Domain, "" for its default. The files are read once, by New.
 func WithCertificates(ca, cert, key, domain string) Option {
-	return func(o *options) { o.files = &nodeFiles{ca: ca, cert: cert, key: key, domain: domain} }
-}
-
-// nodeFiles are the arguments of WithCertificates.
-type nodeFiles struct{ ca, cert, key, domain string }
-
-// load makes them the client's TLS.
-func (f *nodeFiles) load(o *options) error {
-	switch {
-	case o.tls != nil:
-		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
-	case (f.cert == "") != (f.key == ""):
-		return errors.New("client: WithCertificates: cert and key belong together: name both files, or neither")
+	load := func() (*tls.Config, error) {
+		if (cert == "") != (key == "") {
+			return nil, errors.New("cert and key belong together: name both files, or neither")
+		}
+		return certs.ForClient(ca, cert, key, cmp.Or(domain, certs.DefaultDomain))
 	}
-	var err error
-	if o.tls, err = certs.ForClient(f.ca, f.cert, f.key, cmp.Or(f.domain, certs.DefaultDomain)); err != nil {
-		return fmt.Errorf("client: WithCertificates: %w", err)
-	}
-	return nil
+	return func(o *options) { o.files = load }
 }
 
 // WithAuthToken gives the client the cluster's token, that of Options.AuthToken. It is
@@ -172,13 +160,14 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	if o.files != nil {
-		if err := o.files.load(&o); err != nil {
-			return nil, err
+		var err error
+		if o.tls, err = o.files(); err != nil {
+			return nil, fmt.Errorf("client: WithCertificates: %w", err)
 		}
 	}
 	transport := &http.Transport{
 		Proxy: o.proxy, TLSClientConfig: o.tls, DialContext: o.dial,
-		MaxIdleConnsPerHost: o.conns, MaxIdleConns: 0, IdleConnTimeout: 90 * time.Second,
+		MaxIdleConnsPerHost: o.conns, IdleConnTimeout: 90 * time.Second,
 		TLSHandshakeTimeout: 5 * time.Second, ForceAttemptHTTP2: o.tls != nil,
 	}
 	names := dial.New(dial.Machine)
@@ -220,6 +209,8 @@ func (o *options) validate() error {
 		return fmt.Errorf("client: WithReadPolicy(%d): use ReadPrimary or ReadAny", o.policy)
 	case strings.ContainsAny(o.token, "\r\n"):
 		return errors.New("client: WithAuthToken: a token has no line breaks: trim it")
+	case o.tls != nil && o.files != nil:
+		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
 	}
 	return nil
 }
@@ -286,8 +277,7 @@ func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Map, error) 
 		if m := c.current.Load(); m != nil && m.Version >= version {
 			return m, nil
 		}
-		var final *permanentError
-		if errors.As(trouble, &final) {
+		if _, final := errors.AsType[*permanentError](trouble); final {
 			return nil, fmt.Errorf("%w: %w", ErrNoMap, trouble)
 		}
 		select {

@@ -55,8 +55,7 @@ func (c *Client) follow(seeds []string) {
 		c.troubled(err)
 		if err != nil {
 			c.o.logger.Debug("no node answers with a map", "error", err)
-			wakeup.Sleep(c.ctx, wait/2+rand.N(wait)) //#nosec G404 -- jitter is no secret
-			wait = min(2*wait, tryMax)
+			wakeup.Sleep(c.ctx, backOff(&wait, tryMax))
 			continue
 		}
 		wait = tryMin
@@ -69,13 +68,11 @@ func (c *Client) follow(seeds []string) {
 			watching.Go(func() { c.watch(1, "", nil) })
 		}
 		wakeup.Sleep(c.ctx, fetchPause)
-		poll := time.NewTimer(c.o.poll + rand.N(c.o.poll/5+1)) //#nosec G404 -- jitter is no secret
 		select {
 		case <-c.refresh:
-		case <-poll.C:
+		case <-time.After(c.o.poll + rand.N(c.o.poll/5+1)): //#nosec G404 -- jitter is no secret
 		case <-c.ctx.Done():
 		}
-		poll.Stop()
 	}
 }
 
@@ -105,8 +102,7 @@ func (c *Client) watch(i int, addr string, seeds []string) {
 			pause = watchMin
 			wakeup.Sleep(ctx, fetchPause)
 		} else { // without a node, until the next map at most: it may have one
-			wakeup.Sleep(ctx, pause/2+rand.N(pause)) //#nosec G404 -- jitter is no secret
-			pause = min(2*pause, watchMax)
+			wakeup.Sleep(ctx, backOff(&pause, watchMax))
 		}
 		cancel()
 		if !told {
@@ -170,16 +166,9 @@ func (c *Client) url(addr, path string) string {
 	return "http://" + addr + path
 }
 
-// get asks a node's cluster API, and only that. The client's token goes to nodes
+// send asks a node's cluster API, and only that. The client's token goes to nodes
 // that ask for it, and may be heard by nobody on the way.
-func (c *Client) get(ctx context.Context, addr, path, etag string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(addr, path), nil)
-	if err != nil {
-		return nil, err
-	}
-	if etag != "" {
-		req.Header.Set("If-None-Match", etag)
-	}
+func (c *Client) send(req *http.Request) (*http.Response, error) {
 	resp, err := bearer.Do(c.http, req, c.o.token, c.o.clear)
 	if errors.Is(err, bearer.ErrClear) {
 		return nil, &permanentError{
@@ -201,7 +190,14 @@ func (c *Client) fetch(ctx context.Context, addr string, wait time.Duration) err
 			path = fmt.Sprintf("/cluster?version=%d&wait=%s", m.Version, wait)
 		}
 	}
-	resp, err := c.get(ctx, addr, path, etag)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(addr, path), nil)
+	if err != nil {
+		return err
+	}
+	if etag != "" {
+		req.Header.Set("If-None-Match", etag)
+	}
+	resp, err := c.send(req)
 	if err != nil {
 		return err
 	}

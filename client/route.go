@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 )
 
@@ -162,11 +161,8 @@ func (k *call) again(ctx context.Context, m *Map) (*Map, error) {
 	if k.hint != "" {
 		return m, nil // the node that was asked knows better: ask at once
 	}
-	pause := time.NewTimer(k.pause/2 + rand.N(k.pause)) //#nosec G404 -- jitter is no secret
-	defer pause.Stop()
-	k.pause = min(2*k.pause, pauseMax)
 	select {
-	case <-pause.C:
+	case <-time.After(backOff(&k.pause, pauseMax)):
 	case <-changed:
 	case <-ctx.Done():
 		return nil, k.failure(context.Cause(ctx))

@@ -63,10 +63,9 @@ func (c *Client) upgrade(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", streams.Upgrade)
-	resp, err := bearer.Do(c.http, req, c.o.token, c.o.clear)
+	resp, err := c.send(req)
 	if errors.Is(err, bearer.ErrClear) {
-		return nil, fmt.Errorf("%w: %w: use WithCertificates or WithTLS, or WithTokenInClear on a network that "+
-			"you trust", ErrDenied, err)
+		return nil, fmt.Errorf("%w: %w", ErrDenied, err)
 	} else if err != nil {
 		return nil, err
 	}
