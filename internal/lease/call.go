@@ -27,7 +27,7 @@ func (l *Leases) Silent(term uint64) bool {
 		return false
 	}
 	l.mu.Lock()
-	after := silentAfter(l.told)
+	after := silentAfter(l.duration)
 	silent := l.record.term == term && l.c.Clock.Now()-l.asked >= after
 	l.mu.Unlock()
 	return silent && l.c.Consensus.Term() == term
@@ -64,7 +64,7 @@ func (l *Leases) watch(ctx context.Context, tasks *sync.WaitGroup) {
 func (l *Leases) unasked() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.asked + silentAfter(l.told) - l.c.Clock.Now()
+	return l.asked + silentAfter(l.duration) - l.c.Clock.Now()
 }
 
 // callLeader opens a stream to the leader, if another node leads, and says who calls.

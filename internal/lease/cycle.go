@@ -12,7 +12,7 @@ const (
 )
 
 // cycle paces a leader's rounds: a value without I/O or a clock, like the
-// Granter, and with the same now.
+// granter, and with the same now.
 type cycle struct {
 	d       time.Duration
 	round   uint64        // the newest
@@ -63,7 +63,7 @@ func (c *cycle) slept(now time.Duration) bool {
 
 // extendAll lets no lease be over for everybody before a time. It only ever makes
 // the leader wait longer.
-func (g *Granter) extendAll(until time.Duration) {
+func (g *granter) extendAll(until time.Duration) {
 	for _, r := range g.rows {
 		if !r.ended {
 			r.ends = max(r.ends, until)

@@ -62,7 +62,7 @@ func TestRoundsOverlap(t *testing.T) {
 	const ms = time.Millisecond
 	const trip = 400 * ms
 	voters := []string{who(0).UUID, who(1).UUID, who(2).UUID}
-	g, c := NewGranter(1, Longest), &cycle{d: Longest}
+	g, c := newGranter(1, Longest), &cycle{d: Longest}
 	g.SetNodes(nodesOf(1, 2, 3), "", 0)
 	asked := make(map[uint64]time.Duration)
 	var number uint64
@@ -77,7 +77,7 @@ func TestRoundsOverlap(t *testing.T) {
 				g.Answer(who(i), 1, round, number, 0, now)
 				c.answered(round)
 			}
-			if len(g.Confirm(Electorate{Voters: voters, Self: who(0).UUID, Own: 1}, now)) == 2 {
+			if len(g.Confirm(electorate{Voters: voters, Self: who(0).UUID, Own: 1}, now)) == 2 {
 				granted = now
 			}
 		}
@@ -121,7 +121,7 @@ func TestOwnTermIsOfTheRound(t *testing.T) {
 		defer l.lead.mu.Unlock()
 		l.ask()
 	}
-	l.lead.granter, l.lead.cycle = NewGranter(1, testD), cycle{d: testD}
+	l.lead.granter, l.lead.cycle = newGranter(1, testD), cycle{d: testD}
 	l.lead.granter.SetNodes(w.active, "", leader.Now())
 	begin()
 	h.during = func() {

@@ -13,7 +13,7 @@ func (m *model) events(r rates, x mutant, yield func(string, *model)) {
 	}
 	for i := range m.nodes {
 		// What c has applied matters only once it leads, and then it is everything.
-		if n := &m.nodes[i]; n.applied < len(m.log) && (i == holder || n.granter != nil) {
+		if n := &m.nodes[i]; n.applied < len(m.log) && (i == tenant || n.granter != nil) {
 			c := m.clone()
 			c.nodes[i].applied++
 			yield(fmt.Sprintf("%s applies %+v", who(i).UUID, m.log[n.applied]), c)
@@ -57,7 +57,7 @@ func (m *model) receive(i int, r rates, x mutant, yield func(string, *model)) {
 			c := m.clone()
 			c.pings[l][i] = packet{}
 			request := uint64(0)
-			if i == holder {
+			if i == tenant {
 				request = c.held.Request(c.clock(i, r))
 			}
 			n := &c.nodes[i]
@@ -69,7 +69,7 @@ func (m *model) receive(i int, r rates, x mutant, yield func(string, *model)) {
 			yield(fmt.Sprintf("%s answers round %d of %s with request %d", who(i).UUID, f.round, who(l).UUID, request),
 				c)
 		}
-		if f := m.grants[l]; f.kind != 0 && i == holder {
+		if f := m.grants[l]; f.kind != 0 && i == tenant {
 			c := m.clone()
 			c.grants[l] = packet{}
 			c.granted(f, r, x)
@@ -80,15 +80,15 @@ func (m *model) receive(i int, r rates, x mutant, yield func(string, *model)) {
 }
 
 func (m *model) granted(f packet, r rates, x mutant) {
-	_, registered := toyTopology(m.log[:m.nodes[holder].applied])
-	applied := registered[holder]
+	_, registered := toyTopology(m.log[:m.nodes[tenant].applied])
+	applied := registered[tenant]
 	if x == anyMap {
 		applied = uint64(f.registration)
 	}
 	before := m.held.lease
 	after := m.held.Granted(uint64(f.request), uint64(f.registration), applied, f.d)
 	if x == fromReceipt && after != before {
-		m.held.lease.Until = m.clock(holder, r) + length
+		m.held.lease.Until = m.clock(tenant, r) + length
 	}
 }
 
@@ -135,7 +135,7 @@ func (m *model) leadership(l int, r rates, x mutant, yield func(string, *model))
 }
 
 // spoil is what mutants make of an answer that has just been noted.
-func (m *model) spoil(g *Granter, from int, f packet, x mutant) {
+func (m *model) spoil(g *granter, from int, f packet, x mutant) {
 	if x == anyAnswer && uint64(f.term) == g.term {
 		g.answered[who(from).UUID] = g.round
 	}
@@ -148,7 +148,7 @@ func (m *model) confirm(l int, r rates, x mutant) {
 	if x != noOwnRecord {
 		n.record.answer(g.term, g.next, m.clock(l, r))
 	}
-	e := Electorate{
+	e := electorate{
 		Voters: []string{who(0).UUID, who(2).UUID, who(3).UUID}, Since: longAgo,
 		Self: who(l).UUID, Own: n.term, Left: n.record.left(g.term, m.clock(l, r)),
 	}
@@ -179,12 +179,12 @@ func (m *model) confirm(l int, r rates, x mutant) {
 func (m *model) commits(l int, r rates, x mutant, yield func(string, *model)) {
 	name := who(l).UUID
 	_, applied := toyTopology(m.log[:m.nodes[l].applied])
-	node := Node{Incarnation: who(holder), Registration: applied[holder]}
+	node := Node{Incarnation: who(tenant), Registration: applied[tenant]}
 	if node.Registration != 0 && m.told[l] != node.Registration {
 		c := m.clone()
 		if c.nodes[l].granter.State(node, c.clock(l, r)).Ended {
 			if x == grantsEnded {
-				c.nodes[l].granter.rows[who(holder)].ended = false
+				c.nodes[l].granter.rows[who(tenant)].ended = false
 			}
 			c.told[l] = node.Registration
 			yield(name+" is told that the lease has ended", c)
@@ -196,13 +196,13 @@ func (m *model) commits(l int, r rates, x mutant, yield func(string, *model)) {
 	}
 	c := m.clone()
 	switch {
-	case registered[holder] == 0:
+	case registered[tenant] == 0:
 		// A registration that was sent before the node heard of its end may
 		// arrive late: no matter what it has applied.
-		c.commit(l, entry{node: holder}, r)
+		c.commit(l, entry{node: tenant}, r)
 		yield(name+" commits that b registers", c)
-	case m.told[l] == registered[holder]:
-		c.commit(l, entry{fail: true, node: holder}, r)
+	case m.told[l] == registered[tenant]:
+		c.commit(l, entry{fail: true, node: tenant}, r)
 		yield(name+" commits the end of b", c)
 	}
 }

@@ -18,7 +18,7 @@ import (
 var deep = flag.Bool("deep", false, "explore longer histories")
 
 // The explorer walks through every order of events of a cluster of four
-// nodes, over the very Granter and Holder that run in production. Node b holds
+// nodes, over the very granter and holder that run in production. Node b holds
 // a lease and is the primary of the one partition; a, c and d vote; a leads at
 // first, c may be elected. Time has steps of a third of a lease. A message that is never
 // delivered is lost; a node to which nothing happens is paused. In every state,
@@ -32,8 +32,8 @@ const (
 	// soon is the horizon of histories that begin with a grant: a renewal at
 	// once, and everything that is taken over before it is over.
 	soon = 4 * step
-	// holder is the node that holds the lease: b.
-	holder = 1
+	// tenant is the node that holds the lease: b.
+	tenant = 1
 )
 
 // limits bound a history.
@@ -70,7 +70,7 @@ func (l limits) horizon() time.Duration {
 // reaches reports whether a leader's rounds reach a node.
 func (l limits) reaches(leader, i int) bool {
 	with := map[int]int{0: cmp.Or(l.partners[0], 2), 2: l.partners[1]}[leader]
-	return i != leader && (i == with || i == holder && !(l.granted && leader == 2))
+	return i != leader && (i == with || i == tenant && !(l.granted && leader == 2))
 }
 
 // entry is one committed change of the toy topology.
@@ -84,7 +84,7 @@ type model struct {
 	now   time.Duration
 	log   []entry
 	nodes [4]modelNode
-	held  Holder // of the node that is holder
+	held  holder // of the tenant
 	// Of leaders, by node: what is on its way to and from the others.
 	pings  [4][4]packet
 	pongs  [4][4]packet
@@ -104,7 +104,7 @@ type modelNode struct {
 	term    uint64
 	applied int
 	record  record
-	granter *Granter // nil while it does not lead
+	granter *granter // nil while it does not lead
 }
 
 // rates are the nodes' clocks, in percent of true time.
@@ -180,9 +180,9 @@ func (m *model) believes(i int, r rates, x mutant) bool {
 func (m *model) check(r rates, x mutant) string {
 	primary, registered := toyTopology(m.log)
 	lease := m.held.lease
-	if m.believes(holder, r, x) && (primary != holder || x != anyMap && registered[holder] != lease.Registration) {
+	if m.believes(tenant, r, x) && (primary != tenant || x != anyMap && registered[tenant] != lease.Registration) {
 		return fmt.Sprintf("at %v %s takes itself for the primary, and the log names %s",
-			m.now, who(holder).UUID, who(max(0, primary)).UUID)
+			m.now, who(tenant).UUID, who(max(0, primary)).UUID)
 	}
 	return ""
 }
@@ -245,7 +245,7 @@ func (m *model) key() uint64 {
 		n := &m.nodes[i]
 		u(n.term)
 		u(uint64(n.applied))
-		if recorded && i != holder {
+		if recorded && i != tenant {
 			u(n.record.term)
 			u(uint64(n.record.until))
 			u(uint64(n.record.before))
@@ -271,7 +271,7 @@ func (m *model) key() uint64 {
 					u(uint64(at))
 				}
 				b = append(b, 0xfd)
-				if r := g.rows[who(k)]; k == holder && r != nil {
+				if r := g.rows[who(k)]; k == tenant && r != nil {
 					u(r.newest.number)
 					if r.waits {
 						u(uint64(r.newest.arrived))
@@ -351,7 +351,7 @@ func (m *model) afterGrant(r rates, x mutant) *model {
 func (m *model) lead(i int, r rates, x mutant) {
 	n := &m.nodes[i]
 	n.applied = len(m.log)
-	n.granter = NewGranter(n.term, m.left.duration())
+	n.granter = newGranter(n.term, m.left.duration())
 	m.pings[i], m.pongs[i], m.grants[i], m.told[i] = [4]packet{}, [4]packet{}, packet{}, 0
 	m.setNodes(i, r)
 	if !m.left.granted {
@@ -374,10 +374,10 @@ func (m *model) setNodes(i int, r rates) {
 	n := &m.nodes[i]
 	_, registered := toyTopology(m.log[:n.applied])
 	var nodes []Node
-	if reg := registered[holder]; reg != 0 {
-		nodes = append(nodes, Node{Incarnation: who(holder), Registration: reg})
+	if reg := registered[tenant]; reg != 0 {
+		nodes = append(nodes, Node{Incarnation: who(tenant), Registration: reg})
 	}
-	n.granter.SetNodes(nodes, who(holder).UUID, m.clock(i, r))
+	n.granter.SetNodes(nodes, who(tenant).UUID, m.clock(i, r))
 }
 
 // quorum reports whether the leader's term is still that of a quorum, so that

@@ -20,8 +20,8 @@ type Node struct {
 	Addr string
 }
 
-// Grant tells a holder that its request was granted.
-type Grant struct {
+// grant tells a holder that its request was granted.
+type grant struct {
 	To           Incarnation
 	Request      uint64
 	Registration uint64
@@ -29,8 +29,8 @@ type Grant struct {
 	Duration time.Duration
 }
 
-// Electorate is what a leader knows of those whose confirmation counts.
-type Electorate struct {
+// electorate is what a leader knows of those whose confirmation counts.
+type electorate struct {
 	// Voters are the UUIDs of the voters in the newest configuration.
 	Voters []string
 	// Since is since when, by the leader's time, this node has known no other
@@ -43,22 +43,22 @@ type Electorate struct {
 	Left time.Duration
 }
 
-// Overdue returns how long after its beginning a lease of duration d is over
+// overdue returns how long after its beginning a lease of duration d is over
 // for everybody: d on a clock that is 1 % slow, and a quarter of d, 100 ms at most, for
 // what is between reading a clock and acting on it.
-func Overdue(d time.Duration) time.Duration { return d + d/100 + min(d/4, 100*time.Millisecond) }
+func overdue(d time.Duration) time.Duration { return d + d/100 + min(d/4, 100*time.Millisecond) }
 
-// Granter decides for one leadership: a value without I/O or a clock. now is
+// granter decides for one leadership: a value without I/O or a clock. now is
 // the leader's monotonic time throughout.
-type Granter struct {
+type granter struct {
 	term  uint64
 	d     time.Duration // of the leases that are granted now; see SetDuration
 	next  time.Duration // what rounds tell of it, from the round since on
 	since uint64
 
-	begun [open]time.Duration // when the newest rounds began, each at its number modulo their count
-	trip  time.Duration       // what it took until a quorum had answered the round that was confirmed last
-	slow  time.Duration       // see Slow
+	begun [keptRounds]time.Duration // when the newest rounds began, each at its number modulo their count
+	trip  time.Duration             // what it took until a quorum had answered the round that was confirmed last
+	slow  time.Duration             // see Slow
 
 	round     uint64            // the newest that has begun
 	answered  map[string]uint64 // by voter: the newest round that it has answered under the term
@@ -71,8 +71,8 @@ type Granter struct {
 	reports map[string]time.Duration // by voter: when it takes the leases of earlier leaders for over; see inherit
 }
 
-// open bounds the rounds whose beginning is known: where answers take long, several are under way.
-const open = 16
+// keptRounds bounds the rounds whose beginning is known: where answers take long, several are under way.
+const keptRounds = 16
 
 // row is what the leader knows of one node's lease.
 type row struct {
@@ -103,10 +103,10 @@ func (q request) lasts(began, d time.Duration) time.Duration {
 	return d - max(0, q.arrived-began)/50*51
 }
 
-// NewGranter begins a leadership with leases of duration d. What earlier leaders
+// newGranter begins a leadership with leases of duration d. What earlier leaders
 // have granted is covered by SetNodes, which must be called next and counts from then.
-func NewGranter(term uint64, d time.Duration) *Granter {
-	return &Granter{
+func newGranter(term uint64, d time.Duration) *granter {
+	return &granter{
 		term: term, d: d, next: d, rows: make(map[Incarnation]*row), reports: make(map[string]time.Duration),
 		answered: make(map[string]uint64),
 	}
@@ -115,7 +115,7 @@ func NewGranter(term uint64, d time.Duration) *Granter {
 // SetDuration has leases last for d from now on, at most Longest. A longer one is granted
 // only once a quorum has been told, by rounds that carry it: the voters remember until
 // when leases may go on.
-func (g *Granter) SetDuration(d time.Duration) {
+func (g *granter) SetDuration(d time.Duration) {
 	if d != g.next {
 		g.next, g.since = d, g.round+1
 		g.d = min(g.d, d)
@@ -127,14 +127,14 @@ func (g *Granter) SetDuration(d time.Duration) {
 // one, which has been silent or has handed over: it has until its lease is over. A node
 // that registered anew begins anew: it is given the time of a lease to ask for one. One
 // that is not active any more is forgotten.
-func (g *Granter) SetNodes(nodes []Node, before string, now time.Duration) {
+func (g *granter) SetNodes(nodes []Node, before string, now time.Duration) {
 	keep := make(map[Incarnation]*row, len(nodes))
 	for _, n := range nodes {
 		r := g.rows[n.Incarnation]
 		if r == nil || r.registration != n.Registration {
-			r = &row{registration: n.Registration, ends: now + Overdue(Longest)}
+			r = &row{registration: n.Registration, ends: now + overdue(Longest)}
 			if !g.began {
-				r.ends, r.inherited = now+gracePeriod, now+Overdue(Longest)
+				r.ends, r.inherited = now+gracePeriod, now+overdue(Longest)
 			}
 			if !g.began && n.UUID == before {
 				r.ends = now
@@ -160,7 +160,7 @@ const gracePeriod = Longest * 2 / 3
 // Reached notes that a stream to a node has been opened, with a word of the node
 // itself, and how long that took. One that is far, and was not heard yet, is
 // given as long again to be asked and to be confirmed, once.
-func (g *Granter) Reached(who Incarnation, took, now time.Duration) {
+func (g *granter) Reached(who Incarnation, took, now time.Duration) {
 	r := g.rows[who]
 	if r == nil {
 		return
@@ -173,20 +173,20 @@ func (g *Granter) Reached(who Incarnation, took, now time.Duration) {
 
 // Begin begins a round and returns its number, and the duration that it tells. Those
 // that are under way go on: where answers take long, several are.
-func (g *Granter) Begin(now time.Duration) (round uint64, tells time.Duration) {
+func (g *granter) Begin(now time.Duration) (round uint64, tells time.Duration) {
 	g.round++
-	g.begun[g.round%open] = now
+	g.begun[g.round%keptRounds] = now
 	return g.round, g.next
 }
 
 // beginning returns when a round began, or a later one where that is long ago.
-func (g *Granter) beginning(round uint64) time.Duration {
-	return g.begun[max(round, g.round-min(g.round, open-1))%open]
+func (g *granter) beginning(round uint64) time.Duration {
+	return g.begun[max(round, g.round-min(g.round, keptRounds-1))%keptRounds]
 }
 
 // Answer notes a node's answer to a round: its Raft term when it answered, its
 // request, and how long its record lets the leases of earlier leaders go on.
-func (g *Granter) Answer(from Incarnation, term, round, number uint64, left, now time.Duration) {
+func (g *granter) Answer(from Incarnation, term, round, number uint64, left, now time.Duration) {
 	if term > g.term {
 		g.deposed = true
 	}
@@ -207,7 +207,7 @@ func (g *Granter) Answer(from Incarnation, term, round, number uint64, left, now
 
 // report notes for how long a voter of this term lets the leases of earlier leaders go
 // on. It will confirm no more of them, since it never goes back to an earlier term.
-func (g *Granter) report(voter string, left, now time.Duration) {
+func (g *granter) report(voter string, left, now time.Duration) {
 	until := now + left
 	if known, ok := g.reports[voter]; g.reports != nil && (!ok || until < known) {
 		g.reports[voter] = until
@@ -218,11 +218,11 @@ func (g *Granter) report(voter string, left, now time.Duration) {
 // reported: one of these voters confirmed each of them, and was told its duration. A
 // leader that has just learned of other voters may not share a voter with an earlier
 // leader's quorum, and counts from that moment.
-func (g *Granter) inherit(e Electorate) {
+func (g *granter) inherit(e electorate) {
 	if g.reports == nil {
 		return // done
 	}
-	count, last := 0, e.Since+Overdue(Longest)
+	count, last := 0, e.Since+overdue(Longest)
 	for _, v := range e.Voters {
 		if at, ok := g.reports[v]; ok {
 			count++
@@ -241,13 +241,13 @@ func (g *Granter) inherit(e Electorate) {
 // Ask notes a request alone: the leader's own, made before it begins a round. Whoever asks
 // is there: before its lease is taken for over it has as long again to be granted one.
 // The time in which to be heard ends with the first.
-func (g *Granter) Ask(from Incarnation, number uint64, now time.Duration) {
+func (g *granter) Ask(from Incarnation, number uint64, now time.Duration) {
 	if r := g.rows[from]; r != nil && number > r.newest.number {
 		if r.newest.number == 0 {
 			r.ends = 0
 		}
 		r.newest = request{number, now}
-		r.ends = max(r.ends, now+Overdue(g.d))
+		r.ends = max(r.ends, now+overdue(g.d))
 		if !r.waits && !r.ended {
 			r.waits = true
 			g.waiting = append(g.waiting, from)
@@ -270,7 +270,7 @@ func (r *row) slowness(trip time.Duration) time.Duration {
 }
 
 // Slow returns the greatest slowness of a node since this was asked last.
-func (g *Granter) Slow() time.Duration {
+func (g *granter) Slow() time.Duration {
 	slow := g.slow
 	g.slow = 0
 	return slow
@@ -281,7 +281,7 @@ func (g *Granter) Slow() time.Duration {
 //
 // A lease lasts from the beginning of that round. Its holder does not know when that was, and
 // counts from its request, which arrived so much later.
-func (g *Granter) Confirm(e Electorate, now time.Duration) []Grant {
+func (g *granter) Confirm(e electorate, now time.Duration) []grant {
 	switch {
 	case e.Own > g.term:
 		g.deposed = true
@@ -299,7 +299,7 @@ func (g *Granter) Confirm(e Electorate, now time.Duration) []Grant {
 			g.d = g.next
 		}
 	}
-	var grants []Grant
+	var grants []grant
 	g.waiting = slices.DeleteFunc(g.waiting, func(who Incarnation) bool {
 		r := g.rows[who]
 		if r.ended {
@@ -311,23 +311,23 @@ func (g *Granter) Confirm(e Electorate, now time.Duration) []Grant {
 		round := min(r.answered, g.confirmed)
 		began := g.beginning(round)
 		lasts := r.newest.lasts(began, g.d)
-		if round <= r.granted || g.round-round >= open || lasts <= 0 {
+		if round <= r.granted || g.round-round >= keptRounds || lasts <= 0 {
 			return false
 		}
 		r.granted, r.waits = round, round < r.answered // that may be confirmed yet
-		r.ends = max(r.ends, began+Overdue(g.d))
-		grants = append(grants, Grant{
+		r.ends = max(r.ends, began+overdue(g.d))
+		grants = append(grants, grant{
 			To: who, Request: r.newest.number, Registration: r.registration, Duration: lasts,
 		})
 		return !r.waits
 	})
-	slices.SortFunc(grants, func(a, b Grant) int { return strings.Compare(a.To.UUID, b.To.UUID) })
+	slices.SortFunc(grants, func(a, b grant) int { return strings.Compare(a.To.UUID, b.To.UUID) })
 	return grants
 }
 
 // quorum returns the newest round that a quorum of the voters has answered, or
 // answered a later one. The leader's own term was read after the newest began.
-func (g *Granter) quorum(e Electorate) uint64 {
+func (g *granter) quorum(e electorate) uint64 {
 	answers := make([]uint64, 0, maxVoters)
 	for _, v := range e.Voters {
 		if v == e.Self && e.Own == g.term {
@@ -352,10 +352,10 @@ type State = topology.Lease
 // State returns the state of a node's lease for a registration. One that is
 // over for everybody is ended from then on. Of a registration that SetNodes has
 // not named yet, or not any more, nothing is known.
-func (g *Granter) State(n Node, now time.Duration) State {
+func (g *granter) State(n Node, now time.Duration) State {
 	r := g.rows[n.Incarnation]
 	if r == nil || r.registration != n.Registration {
-		return State{Left: Overdue(Longest)}
+		return State{Left: overdue(Longest)}
 	}
 	ends := max(r.ends, r.inherited)
 	if now >= ends {

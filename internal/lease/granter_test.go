@@ -26,7 +26,7 @@ func TestEveryCycleRenews(t *testing.T) {
 	t.Parallel()
 	const d = 1500 * time.Millisecond
 	voters := []string{who(0).UUID, who(1).UUID, who(2).UUID}
-	g := NewGranter(3, d)
+	g := newGranter(3, d)
 	g.SetNodes(nodesOf(1, 2, 3, 4), "", 0)
 	number := uint64(0)
 	for round := range 20 {
@@ -37,7 +37,7 @@ func TestEveryCycleRenews(t *testing.T) {
 		granted := make(map[Incarnation]bool)
 		for _, i := range []int{3, 1, 2} {
 			g.Answer(who(i), 3, n, number, 0, now)
-			for _, grant := range g.Confirm(Electorate{Voters: voters, Self: who(0).UUID, Own: 3}, now) {
+			for _, grant := range g.Confirm(electorate{Voters: voters, Self: who(0).UUID, Own: 3}, now) {
 				granted[grant.To] = true
 			}
 		}
@@ -54,13 +54,13 @@ func TestEveryCycleRenews(t *testing.T) {
 
 func TestAHigherTermDeposes(t *testing.T) {
 	t.Parallel()
-	g := NewGranter(3, time.Second)
+	g := newGranter(3, time.Second)
 	g.SetNodes(nodesOf(1, 2, 3), "", 0)
 	g.Ask(who(0), 1, 0)
 	n, _ := g.Begin(0)
 	g.Answer(who(1), 4, n, 1, 0, 0)
 	g.Answer(who(2), 3, n, 1, 0, 0)
-	if grants := g.Confirm(Electorate{Voters: []string{who(0).UUID, who(1).UUID, who(2).UUID}, Self: who(0).UUID,
+	if grants := g.Confirm(electorate{Voters: []string{who(0).UUID, who(1).UUID, who(2).UUID}, Self: who(0).UUID,
 		Own: 3}, 0); grants != nil || !g.deposed {
 		t.Errorf("granted %v after a higher term was seen", grants)
 	}
@@ -69,18 +69,18 @@ func TestAHigherTermDeposes(t *testing.T) {
 func TestEndedStaysUntilRegistration(t *testing.T) {
 	t.Parallel()
 	const d = Longest
-	g := NewGranter(1, d)
+	g := newGranter(1, d)
 	g.SetNodes(nodesOf(1, 2), "", 0)
-	if s := g.State(nodesOf(1, 2)[1], Overdue(d)-1); s.Ended || s.Left != 1 {
+	if s := g.State(nodesOf(1, 2)[1], overdue(d)-1); s.Ended || s.Left != 1 {
 		t.Errorf("a moment before: %+v", s)
 	}
-	if s := g.State(nodesOf(1, 2)[1], Overdue(d)); !s.Ended {
+	if s := g.State(nodesOf(1, 2)[1], overdue(d)); !s.Ended {
 		t.Errorf("then: %+v", s)
 	}
-	g.Answer(who(1), 1, 0, 9, 0, Overdue(d))
-	g.Ask(who(0), 1, Overdue(d))
-	g.Begin(Overdue(d))
-	for _, grant := range g.Confirm(Electorate{Voters: []string{who(0).UUID}, Self: who(0).UUID, Own: 1}, Overdue(d)) {
+	g.Answer(who(1), 1, 0, 9, 0, overdue(d))
+	g.Ask(who(0), 1, overdue(d))
+	g.Begin(overdue(d))
+	for _, grant := range g.Confirm(electorate{Voters: []string{who(0).UUID}, Self: who(0).UUID, Own: 1}, overdue(d)) {
 		if grant.To == who(1) {
 			t.Error("granted after it was told to have ended")
 		}
@@ -101,7 +101,7 @@ func TestFrames(t *testing.T) {
 	frames := []frame{
 		{kind: frameHello, who: Incarnation{UUID: "uuid", Number: 7}},
 		{kind: framePing, term: 1, round: 2, d: Longest},
-		{kind: framePong, term: 1, round: 2, request: 3, d: Overdue(Longest)},
+		{kind: framePong, term: 1, round: 2, request: 3, d: overdue(Longest)},
 		{kind: frameGrant, request: 4, registration: 5, d: 6},
 	}
 	for _, f := range frames {
@@ -153,7 +153,7 @@ func TestMalformedFrames(t *testing.T) {
 	for _, b := range [][]byte{
 		{0}, {9}, {frameHello, wireVersion + 1, 0, 0, 0, 0, 0, 0, 0, 1, 1, 'a'},
 		{frameHello, wireVersion, 0, 0, 0, 0, 0, 0, 0, 1, 0}, frame{kind: framePong, d: -1}.append(nil),
-		frame{kind: framePong, d: Overdue(Longest) + 1}.append(nil),
+		frame{kind: framePong, d: overdue(Longest) + 1}.append(nil),
 	} {
 		in := newReader(bytes.NewReader(b))
 		if _, err := in.next(); !errors.Is(err, errFrame) {

@@ -14,9 +14,9 @@ type Lease struct {
 	Registration uint64
 }
 
-// Holder asks for leases and counts them: a value without I/O or a clock. now
+// holder asks for leases and counts them: a value without I/O or a clock. now
 // is the holder's own boot-time clock throughout. The zero value has no lease.
-type Holder struct {
+type holder struct {
 	last     uint64
 	sent     [outstanding]sent
 	lease    Lease
@@ -30,7 +30,7 @@ type sent struct {
 
 // Request returns the number of a new request, which must be sent after now was
 // read. It is 0 after Release: ask for nothing.
-func (h *Holder) Request(now time.Duration) uint64 {
+func (h *holder) Request(now time.Duration) uint64 {
 	if h.released {
 		return 0
 	}
@@ -42,7 +42,7 @@ func (h *Holder) Request(now time.Duration) uint64 {
 // Granted takes a grant of duration d and returns the lease. One of a request that is not
 // remembered, or that was made for another registration than this node's own
 // applied one, changes nothing.
-func (h *Holder) Granted(request, registration, applied uint64, d time.Duration) Lease {
+func (h *holder) Granted(request, registration, applied uint64, d time.Duration) Lease {
 	s := h.sent[request%outstanding]
 	if h.released || request == 0 || s.request != request || registration != applied || applied == 0 {
 		return h.lease
@@ -55,7 +55,7 @@ func (h *Holder) Granted(request, registration, applied uint64, d time.Duration)
 }
 
 // Release gives the lease up for good and returns what is left: nothing.
-func (h *Holder) Release() Lease {
+func (h *holder) Release() Lease {
 	h.released, h.lease = true, Lease{}
 	return h.lease
 }

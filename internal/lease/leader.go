@@ -18,13 +18,13 @@ const never = time.Duration(math.MaxInt64)
 // leader is the granting side. Its states are those of phase.
 type leader struct {
 	mu          sync.Mutex
-	granter     *Granter // nil while this node does not lead
+	granter     *granter // nil while this node does not lead
 	cycle       cycle
 	lasts       duration
 	round       uint64 // the newest; its numbers are never used again by this process
 	nodes       []Node
 	links       map[Incarnation]*link
-	told        map[Incarnation]bool // whose end was told
+	reported    map[Incarnation]bool // whose end was reported
 	timer       *time.Timer          // has the rounds look again
 	timerAt     time.Duration        // when that is; 0 for nothing that is due
 	nextRound   time.Duration        // when the cycle goes on unless answers come
@@ -61,15 +61,15 @@ func (l *Leases) rounds(ctx context.Context, tasks *sync.WaitGroup) {
 		case <-l.lead.news:
 		case <-l.lead.timer.C:
 		}
-		l.turn(ctx, tasks)
+		l.step(ctx, tasks)
 		l.tell() // the registration may have changed
 	}
 }
 
-// look sets the timer of the rounds to what is due first. Answers move it
+// armTimer sets the timer of the rounds to what is due first. Answers move it
 // without waking the rounds: of a calm cycle they need to begin it only. The
 // caller holds the lock.
-func (l *Leases) look(now time.Duration) {
+func (l *Leases) armTimer(now time.Duration) {
 	at := min(l.lead.nextRound, l.lead.nextExpiry)
 	if at == l.lead.timerAt {
 		return
@@ -86,13 +86,13 @@ func (l *Leases) follow() {
 		k.cancel()
 		delete(l.lead.links, who)
 	}
-	l.lead.granter, l.lead.nodes, l.lead.told = nil, nil, nil
+	l.lead.granter, l.lead.nodes, l.lead.reported = nil, nil, nil
 	l.lead.timer.Stop()
 }
 
-// turn takes note of what has changed, goes on with the cycle, and sets the
+// step takes note of what has changed, goes on with the cycle, and sets the
 // timer, unless another node leads.
-func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
+func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 	term, leading := l.c.Consensus.Leading()
 	if !leading {
 		l.electorate() // a later leadership of this node counts from its last change
@@ -102,18 +102,18 @@ func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
 	now := l.c.Clock.Now()
 	nodes, before := l.c.Topology.Nodes(), l.c.Consensus.Before()
 	l.mu.Lock()
-	told := l.told
+	d := l.duration
 	l.mu.Unlock()
 	l.lead.mu.Lock()
 	l.lead.timerAt, l.lead.nextRound, l.lead.nextExpiry = 0, never, never // the timer may have run off
 	if l.lead.phase(now) == following || l.lead.granter.term != term {
-		l.lead.lasts = duration{d: told, since: now}
-		l.lead.granter = NewGranter(term, told)
+		l.lead.lasts = duration{d: d, since: now}
+		l.lead.granter = newGranter(term, d)
 		// An answer to an earlier leadership's round must not pass for one to a
 		// round of this.
 		l.lead.granter.round = l.lead.round
-		l.lead.cycle = cycle{d: told}
-		l.lead.told, l.lead.nodes = make(map[Incarnation]bool), nil
+		l.lead.cycle = cycle{d: d}
+		l.lead.reported, l.lead.nodes = make(map[Incarnation]bool), nil
 		l.lead.confirmedAt = now
 	}
 	if l.lead.nodes == nil || !slices.Equal(nodes, l.lead.nodes) {
@@ -122,16 +122,16 @@ func (l *Leases) turn(ctx context.Context, tasks *sync.WaitGroup) {
 		l.connect(ctx, tasks, nodes)
 		l.lead.cycle.hurry() // whoever has registered waits for a lease
 	}
-	l.wakeUp(now)
+	l.allowForPause(now)
 	l.lead.mu.Unlock()
 	l.advance()
-	l.overdue()
+	l.reportEnded()
 }
 
-// wakeUp gives everybody time to be heard when this process has not listened: a
+// allowForPause gives everybody time to be heard when this process has not listened: a
 // leader that was paused must not take its own silence for theirs. The caller
 // holds the lock.
-func (l *Leases) wakeUp(now time.Duration) {
+func (l *Leases) allowForPause(now time.Duration) {
 	if !l.lead.cycle.slept(now) {
 		return
 	}
@@ -166,7 +166,7 @@ func (l *Leases) advance() {
 			return
 		}
 		var out []outgoing
-		var mine *Grant
+		var mine *grant
 		if l.lead.round == round {
 			out, mine = l.grants(l.confirmed(e))
 			l.adapt(l.lead.granter.Slow())
@@ -177,7 +177,7 @@ func (l *Leases) advance() {
 			out = append(out, l.ask()...)
 		} else {
 			l.lead.nextRound = due
-			l.look(now)
+			l.armTimer(now)
 		}
 		l.lead.mu.Unlock()
 		if mine != nil {
@@ -206,7 +206,7 @@ func (l *Leases) adapt(slow time.Duration) {
 
 // grants returns the frames of grants, and this node's own. The caller holds
 // the lock.
-func (l *Leases) grants(grants []Grant) (out []outgoing, mine *Grant) {
+func (l *Leases) grants(grants []grant) (out []outgoing, mine *grant) {
 	for _, g := range grants {
 		if g.To == l.c.Self {
 			mine = &g
@@ -269,12 +269,12 @@ func (l *Leases) patience() time.Duration {
 	return silentAfter(l.lead.lasts.d) + 2*l.lead.granter.trip
 }
 
-// overdue tells of leases that have ended since, and sets the timer to when the
+// reportEnded tells of leases that have ended since, and sets the timer to when the
 // next one may. It passes over this node's own: a leader does not
 // fail itself over, and never registers anew, so that an end for good would
 // leave it without a lease for as long as it leads. Its lease lapses like any
 // other, and the next confirmed round renews it.
-func (l *Leases) overdue() {
+func (l *Leases) reportEnded() {
 	next, news := never, false
 	l.lead.mu.Lock()
 	now := l.c.Clock.Now()
@@ -287,14 +287,14 @@ func (l *Leases) overdue() {
 			switch {
 			case !s.Ended:
 				next = min(next, now+s.Left)
-				delete(l.lead.told, n.Incarnation)
-			case !l.lead.told[n.Incarnation]:
-				l.lead.told[n.Incarnation] = true
+				delete(l.lead.reported, n.Incarnation)
+			case !l.lead.reported[n.Incarnation]:
+				l.lead.reported[n.Incarnation] = true
 				news = true
 			}
 		}
 		l.lead.nextExpiry = next
-		l.look(now)
+		l.armTimer(now)
 	}
 	l.lead.mu.Unlock()
 	if news {
@@ -393,7 +393,7 @@ func nodeOf(n *topology.Node) Node {
 // State says what this node, as the leader, knows of a node's lease for its
 // registration; n.Addr does not matter. It is false while this node does not
 // lead. A lease that is said to have ended stays so until the node registers
-// anew, whatever it answers. Of its own it never says so: see overdue.
+// anew, whatever it answers. Of its own it never says so: see reportEnded.
 func (l *Leases) State(n Node) (State, bool) {
 	now := l.c.Clock.Now()
 	l.lead.mu.Lock()
@@ -401,9 +401,9 @@ func (l *Leases) State(n Node) (State, bool) {
 	if l.lead.phase(now) == following {
 		return State{}, false
 	}
-	l.wakeUp(now)
+	l.allowForPause(now)
 	if n.Incarnation == l.c.Self {
-		return State{Renewing: l.Valid(n.Registration), Left: Overdue(l.lead.lasts.d)}, true
+		return State{Renewing: l.Valid(n.Registration), Left: overdue(l.lead.lasts.d)}, true
 	}
 	if l.lead.phase(now) == doubting {
 		return State{Left: l.lead.lasts.d}, true

@@ -91,16 +91,16 @@ type Leases struct {
 	c     Config
 	valid atomic.Pointer[window]
 
-	mu     sync.Mutex // of what a holder and a voter have
-	holder Holder
-	record record
-	told   time.Duration // how long leases last, by the leader that asked last
-	asked  time.Duration // when that was
-	alarm  *time.Timer   // has this node look whether it is asked, and holds a lease
-	voters []string      // as seen last
-	since  time.Duration // since when no others were seen
-	meter  *meter
-	was    bool // Valid, as told last
+	mu       sync.Mutex // of what a holder and a voter have
+	holder   holder
+	record   record
+	duration time.Duration // how long leases last, by the leader that asked last
+	asked    time.Duration // when that was
+	alarm    *time.Timer   // has this node look whether it is asked, and holds a lease
+	voters   []string      // as seen last
+	since    time.Duration // since when no others were seen
+	meter    *meter
+	was      bool // Valid, as told last
 
 	lead leader
 }
@@ -113,7 +113,7 @@ func New(c Config) *Leases {
 		c.Speaks = func(net.Conn, ...string) error { return nil }
 	}
 	return &Leases{
-		c: c, record: newRecord(now), told: c.Shortest, asked: now, since: now, meter: newMeter(c.Clock),
+		c: c, record: newRecord(now), duration: c.Shortest, asked: now, since: now, meter: newMeter(c.Clock),
 		alarm: time.NewTimer(silentAfter(Shortest)),
 		lead:  leader{links: make(map[Incarnation]*link), timer: time.NewTimer(0), news: make(chan struct{}, 1)},
 	}
@@ -161,7 +161,7 @@ func (l *Leases) request() uint64 {
 func (l *Leases) confirm(leader uint64, d time.Duration) (term uint64, left time.Duration) {
 	l.mu.Lock()
 	asked := l.c.Clock.Now()
-	l.asked, l.told = asked, d
+	l.asked, l.duration = asked, d
 	l.record.answer(leader, d, asked)
 	l.alarm.Reset(silentAfter(d)) // it never runs off while all is well, and wakes nobody
 	l.mu.Unlock()
@@ -172,14 +172,14 @@ func (l *Leases) confirm(leader uint64, d time.Duration) (term uint64, left time
 }
 
 // electorate returns the voters, and since when this node has seen no others.
-func (l *Leases) electorate() Electorate {
+func (l *Leases) electorate() electorate {
 	voters := l.c.Consensus.Voters()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.Equal(voters, l.voters) {
 		l.voters, l.since = voters, l.c.Clock.Now()
 	}
-	return Electorate{Voters: voters, Since: l.since, Self: l.c.Self.UUID}
+	return electorate{Voters: voters, Since: l.since, Self: l.c.Self.UUID}
 }
 
 // granted takes a grant for this node.

@@ -127,7 +127,7 @@ func (r reader) next() (frame, error) {
 		*n, b = binary.BigEndian.Uint64(b), b[8:]
 	}
 	f.d = time.Duration(binary.BigEndian.Uint64(b)) //#nosec G115 -- what is negative then is refused
-	if f.d < 0 || f.d > Overdue(Longest) {
+	if f.d < 0 || f.d > overdue(Longest) {
 		return frame{}, fmt.Errorf("%w: a lease of %v", errFrame, f.d)
 	}
 	return f, nil

@@ -19,7 +19,7 @@ type record struct {
 // newRecord begins a record. What the process answered in an earlier life is
 // forgotten, so its beginning counts as an answer.
 func newRecord(now time.Duration) record {
-	until := now + Overdue(Longest)
+	until := now + overdue(Longest)
 	return record{until: until, before: until}
 }
 
@@ -27,7 +27,7 @@ func newRecord(now time.Duration) record {
 // duration d. It must be called after the round has arrived and before the own term is
 // read for the answer: then whoever reads a later term finds it noted.
 func (r *record) answer(term uint64, d, now time.Duration) {
-	until := now + Overdue(d)
+	until := now + overdue(d)
 	switch {
 	case term > r.term:
 		r.before = max(r.before, r.until)
@@ -46,7 +46,7 @@ func (r *record) left(term uint64, now time.Duration) time.Duration {
 	case term > r.term:
 		until = max(until, r.until)
 	case term < r.term:
-		return Overdue(Longest) // it does not lead any more
+		return overdue(Longest) // it does not lead any more
 	}
-	return min(max(0, until-now), Overdue(Longest))
+	return min(max(0, until-now), overdue(Longest))
 }

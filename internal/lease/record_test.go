@@ -17,22 +17,22 @@ func TestRecord(t *testing.T) {
 			t.Errorf("%s: %v left, want %v", what, got, until-now)
 		}
 	}
-	want("nobody was answered: the record's beginning counts", 1, 2*s, s+Overdue(Longest))
+	want("nobody was answered: the record's beginning counts", 1, 2*s, s+overdue(Longest))
 	want("long ago", 1, 5*s, 5*s)
 	r.answer(1, Longest, 5*s)
 	r.answer(1, Shortest, 5500*time.Millisecond)
 	want("the same leader", 1, 6*s, 6*s)
-	want("a later one: its longest lease counts, not its last", 2, 6*s, 5*s+Overdue(Longest))
-	want("an earlier one", 0, 6*s, 6*s+Overdue(Longest))
+	want("a later one: its longest lease counts, not its last", 2, 6*s, 5*s+overdue(Longest))
+	want("an earlier one", 0, 6*s, 6*s+overdue(Longest))
 	r.answer(3, Shortest, 6*s)
-	want("the later one, answered", 3, 6*s, 5*s+Overdue(Longest))
+	want("the later one, answered", 3, 6*s, 5*s+overdue(Longest))
 	r.answer(2, Shortest, 8*s)
-	want("an earlier one was answered since", 3, 8*s, 8*s+Overdue(Shortest))
+	want("an earlier one was answered since", 3, 8*s, 8*s+overdue(Shortest))
 	r.answer(4, Shortest, 11*s)
 	want("and before the next leader", 4, 11*s, 11*s)
 	r.answer(1, Longest, 13*s)
 	r.answer(5, Shortest, 14*s)
-	want("the latest of the earlier ones counts", 5, 14*s, 13*s+Overdue(Longest))
+	want("the latest of the earlier ones counts", 5, 14*s, 13*s+overdue(Longest))
 }
 
 // TestInherit: what earlier leaders granted is over when the records of a quorum say so,
@@ -50,7 +50,7 @@ func TestInherit(t *testing.T) {
 		before  string        // who led before
 		want    time.Duration // after the beginning
 	}{
-		{what: "nobody reports", own: 400 * ms, since: time.Hour, want: Overdue(Longest)},
+		{what: "nobody reports", own: 400 * ms, since: time.Hour, want: overdue(Longest)},
 		{
 			what: "everybody is given time to be heard", own: 400 * ms, reports: map[int]time.Duration{1: 0},
 			since: time.Hour, want: gracePeriod,
@@ -69,28 +69,28 @@ func TestInherit(t *testing.T) {
 		},
 		{
 			what: "voters are new", own: 400 * ms, reports: map[int]time.Duration{1: 0}, since: 50 * ms,
-			want: Overdue(Longest) - 50*ms,
+			want: overdue(Longest) - 50*ms,
 		},
 		{
 			what: "who does not vote does not count", own: 400 * ms, reports: map[int]time.Duration{3: 0},
-			since: time.Hour, want: Overdue(Longest),
+			since: time.Hour, want: overdue(Longest),
 		},
 	} {
-		g := NewGranter(7, Shortest)
+		g := newGranter(7, Shortest)
 		g.SetNodes(nodesOf(1), tc.before, start)
 		g.Begin(start)
 		for i, left := range tc.reports {
 			g.Answer(who(i), 7, 0, 0, left, start)
 			g.Answer(who(i), 6, 0, 0, 0, start) // of another term: no report
 		}
-		g.Confirm(Electorate{Voters: voters, Since: start - tc.since, Self: who(0).UUID, Own: 7, Left: tc.own}, start)
+		g.Confirm(electorate{Voters: voters, Since: start - tc.since, Self: who(0).UUID, Own: 7, Left: tc.own}, start)
 		if s := g.State(nodesOf(1)[0], start); s.Left != tc.want || s.Ended {
 			t.Errorf("%s: %v are left, want %v", tc.what, s.Left, tc.want)
 		}
 		// A node that registers under this leader has no lease of an earlier one.
 		g.SetNodes(nodesOf(9), "", start)
-		if s := g.State(nodesOf(9)[0], start); s.Left != Overdue(Longest) {
-			t.Errorf("%s: %v are left to a node that registered since, want %v", tc.what, s.Left, Overdue(Longest))
+		if s := g.State(nodesOf(9)[0], start); s.Left != overdue(Longest) {
+			t.Errorf("%s: %v are left to a node that registered since, want %v", tc.what, s.Left, overdue(Longest))
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestTakeoverOfASilentLeader(t *testing.T) {
 			return leading && s.Ended
 		}
 		w.within(3*time.Second, "the lease of the old leader has ended", ended)
-		if took := time.Since(silent); took > Overdue(testD)+5*time.Millisecond {
+		if took := time.Since(silent); took > overdue(testD)+5*time.Millisecond {
 			t.Errorf("took %v since its last word", took)
 		}
 		for i := 1; i < 5; i++ {

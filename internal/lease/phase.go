@@ -8,7 +8,7 @@ import (
 // confirmed returns what the newest answers confirm. A leader that no quorum has
 // confirmed for long may have been the one that was cut off: it hears the others out
 // before it says of any lease that it has ended. The caller holds the lock.
-func (l *Leases) confirmed(e Electorate) []Grant {
+func (l *Leases) confirmed(e electorate) []grant {
 	g, now := l.lead.granter, l.c.Clock.Now()
 	before := g.confirmed
 	grants := g.Confirm(e, now)
