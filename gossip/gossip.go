@@ -35,7 +35,7 @@ const (
 )
 
 // Config says who this node is and how it gossips. All fields but Profile,
-// Seeds, Keys, Links, Speaks, OnReport, Believe and Resolve are required.
+// Seeds, Keys, Links, Speaks, OnReport, Changed, Believe and Resolve are required.
 type Config struct {
 	// ClusterID labels every packet; those of other clusters are dropped.
 	ClusterID string
@@ -377,12 +377,6 @@ type delegate struct {
 
 	closed atomic.Bool // memberlist still calls after Shutdown
 }
-
-var (
-	_ memberlist.Delegate      = (*delegate)(nil)
-	_ memberlist.EventDelegate = (*delegate)(nil)
-	_ memberlist.AliveDelegate = (*delegate)(nil)
-)
 
 // heard takes a node in the given state into the table.
 func (d *delegate) heard(n *memberlist.Node, state topology.MemberState) {

@@ -43,8 +43,6 @@ type transport struct {
 	wg      sync.WaitGroup
 }
 
-var _ memberlist.Transport = (*transport)(nil)
-
 // bindTries is how many ports are tried when any port will do: it must be
 // free for packets and streams alike.
 const bindTries = 20

@@ -27,13 +27,12 @@ type Acker interface {
 	Ack(ctx context.Context, a topology.Ack) error
 }
 
-// Config says for whom assignments are delivered, and how. All fields but
-// Parallel are required.
+// Config says for whom assignments are delivered, and how. Fields that name
+// no default are required.
 type Config struct {
-	// NodeID, UUID and Incarnation name this node. From the 32nd bit on an Incarnation counts
-	// the node's starts. What was told before the first is nothing; any later one begins with
-	// what is unknown.
-	// All but NodeID, and the Acker, may be given later: see SetSelf.
+	// NodeID, UUID and Incarnation name this node. The upper 32 bits of Incarnation count its
+	// starts: after the first, earlier runs may have been told anything (see adopt).
+	// UUID, Incarnation and Acker may be given later, by SetSelf.
 	NodeID      string
 	UUID        string
 	Incarnation uint64
