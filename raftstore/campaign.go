@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/hashicorp/raft"
 )
@@ -57,20 +56,9 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 	if s.raft.State() == raft.Leader || !s.IsVoter() {
 		return false, nil
 	}
-	req, err := s.preVote()
-	if err != nil {
-		return false, err
-	}
-	servers := s.servers()
-	answers := make(chan raft.RequestPreVoteResponse, len(servers))
-	voters := 0
-	for _, server := range servers {
-		if server.Suffrage != raft.Voter {
-			continue
-		}
-		if voters++; server.ID == s.id {
-			continue
-		}
+	req, others := s.preVote(), s.otherVoters()
+	answers := make(chan raft.RequestPreVoteResponse, len(others))
+	for _, server := range others {
 		s.await(func() error {
 			var resp raft.RequestPreVoteResponse
 			err := s.trans.RequestPreVote(server.ID, server.Address, req, &resp)
@@ -79,10 +67,7 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 			return nil // what was answered counts
 		})
 	}
-	for yes, left := 1, voters-1; ; left-- {
-		if yes > voters/2 {
-			return s.CampaignIn(ctx, req.Term)
-		}
+	for yes, left := 1, len(others); yes < quorum(len(others)+1); left-- {
 		if left == 0 {
 			return false, nil
 		}
@@ -96,10 +81,11 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 			}
 		case <-ctx.Done():
 			return false, ctx.Err()
-		case <-s.ending:
-			return false, raft.ErrRaftShutdown
+		case <-s.life.Done():
+			return false, context.Cause(s.life)
 		}
 	}
+	return s.CampaignIn(ctx, req.Term)
 }
 
 // CampaignIn is Campaign unless this node has left the term meanwhile: then another
@@ -117,15 +103,9 @@ func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
 }
 
 // preVote is the question whether a voter of this node's term would vote for it now.
-func (s *Store) preVote() (*raft.RequestPreVoteRequest, error) {
-	// Raft tells these in text only, but both of one moment.
-	stats := s.raft.Stats()
-	last, noIndex := strconv.ParseUint(stats["last_log_index"], 10, 64)
-	term, noTerm := strconv.ParseUint(stats["last_log_term"], 10, 64)
-	if err := errors.Join(noIndex, noTerm); err != nil {
-		return nil, fmt.Errorf("raftstore: the end of the log: %w", err)
-	}
+func (s *Store) preVote() *raft.RequestPreVoteRequest {
+	last, lastTerm, _ := s.logIndexes()
 	return &raft.RequestPreVoteRequest{
-		RPCHeader: s.header(), Term: s.raft.CurrentTerm(), LastLogIndex: last, LastLogTerm: term,
-	}, nil
+		RPCHeader: s.header(), Term: s.raft.CurrentTerm(), LastLogIndex: last, LastLogTerm: lastTerm,
+	}
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -50,8 +51,8 @@ func (s *Store) Commit(ctx context.Context, e topology.Entry) (topology.Result, 
 	case s.slots <- struct{}{}:
 	case <-ctx.Done():
 		return topology.Result{}, notDone(e.ID, ctx.Err())
-	case <-s.ending:
-		return topology.Result{}, notDone(e.ID, raft.ErrRaftShutdown)
+	case <-s.life.Done():
+		return topology.Result{}, notDone(e.ID, context.Cause(s.life))
 	}
 	if err := ctx.Err(); err != nil {
 		s.release()
@@ -113,8 +114,16 @@ func unknown(id string, why error) error {
 // cluster returns ErrHasState at once and changes nothing; one that stopped
 // halfway through founding its own finishes it.
 func (s *Store) Bootstrap(ctx context.Context, found topology.Found) error {
+	err := s.bootstrap(ctx, found)
+	if err == nil || errors.Is(err, ErrHasState) {
+		return err
+	}
+	return fmt.Errorf("raftstore: bootstrap: %w", err)
+}
+
+func (s *Store) bootstrap(ctx context.Context, found topology.Found) error {
 	if err := found.Validate(); err != nil {
-		return fmt.Errorf("raftstore: bootstrap: %w", err)
+		return err
 	}
 	switch bound := s.c.Identity.ClusterID(); {
 	case bound != "" && bound != found.ClusterID || s.Topology().Founded():
@@ -123,41 +132,38 @@ func (s *Store) Bootstrap(ctx context.Context, found topology.Found) error {
 		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.c.Address)}}
 		err := s.do(ctx, func() error { return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error() })
 		if err != nil {
-			return fmt.Errorf("raftstore: bootstrap: %w", err)
+			return err
 		}
 	case !s.alone():
 		return ErrHasState
 	}
-	return s.found(ctx, found)
-}
-
-// found waits for this node, the only voter, to lead, and commits the founding.
-func (s *Store) found(ctx context.Context, found topology.Found) error {
-	wake, cancel := s.Subscribe()
-	defer cancel()
-	if err := s.Campaign(ctx); err != nil {
-		return fmt.Errorf("raftstore: bootstrap: %w", err)
-	}
-	for {
-		if _, ok := s.Leading(); ok {
-			break
-		}
-		select {
-		case <-wake:
-		case <-ctx.Done():
-			return fmt.Errorf("raftstore: bootstrap: this node does not lead yet: %w", ctx.Err())
-		case <-s.g.failed:
-			return s.g.err
-		case <-s.ending:
-			return fmt.Errorf("raftstore: bootstrap: %w", raft.ErrRaftShutdown)
-		}
+	if err := s.electSelf(ctx); err != nil {
+		return err
 	}
 	if s.Topology().Founded() {
 		return ErrHasState
 	}
 	r, err := s.Commit(ctx, topology.Entry{ID: "found-" + found.ClusterID, Commands: []topology.Command{found}})
-	if err != nil {
-		return fmt.Errorf("raftstore: bootstrap: %w", err)
+	return cmp.Or(err, r.Err())
+}
+
+// electSelf returns when this node, the only voter, leads.
+func (s *Store) electSelf(ctx context.Context) error {
+	wake, cancel := s.Subscribe()
+	defer cancel()
+	if err := s.Campaign(ctx); err != nil {
+		return err
 	}
-	return r.Err()
+	for {
+		if _, ok := s.Leading(); ok {
+			return nil
+		}
+		select {
+		case <-wake:
+		case <-ctx.Done():
+			return fmt.Errorf("this node does not lead yet: %w", ctx.Err())
+		case <-s.life.Done():
+			return context.Cause(s.life)
+		}
+	}
 }

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -35,8 +34,7 @@ func (s *Store) Consensus() topology.Consensus {
 		c.LastContact = time.Since(last).Seconds()
 	}
 	c.LeaderUUID, c.LeaderAddr = s.Leader()
-	// Raft tells this one in text only.
-	c.SnapshotIndex, _ = strconv.ParseUint(s.raft.Stats()["last_snapshot_index"], 10, 64)
+	_, _, c.SnapshotIndex = s.logIndexes()
 	for _, server := range s.Servers() {
 		if server.Voter {
 			c.Voters = append(c.Voters, server.UUID)
@@ -68,10 +66,15 @@ func (s *Store) servers() []raft.Server {
 	return s.raft.GetConfiguration().Configuration().Servers
 }
 
-func (s *Store) alone() bool {
-	v := s.Voters()
-	return len(v) == 1 && v[0] == string(s.id)
+// otherVoters returns the voters of the newest configuration but for this node.
+func (s *Store) otherVoters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(s.servers()), func(server raft.Server) bool {
+		return server.Suffrage != raft.Voter || server.ID == s.id
+	})
 }
+
+// alone reports whether this node is the only voter.
+func (s *Store) alone() bool { return slices.Equal(s.Voters(), []string{string(s.id)}) }
 
 // Voters returns the UUIDs of the voters in the newest configuration.
 func (s *Store) Voters() []string {

@@ -7,7 +7,7 @@
 //
 //	LoadIdentity ─▶ Open ─▶ Run ─────────────────▶ Close
 //	                         │  storage failure       ▲
-//	                         └──▶ failed: Done, Err ──┘
+//	                         └──▶ failed: Err ────────┘
 //
 // The life of a leader, as Leading tells it:
 //

@@ -112,7 +112,7 @@ func TestDiskThatHangsForGoodIsGivenUp(t *testing.T) {
 			_, err := c.touch(l, "hung")
 			done <- err
 		}()
-		<-l.store.g.failed
+		<-l.store.g.sound.Done()
 		wantError(t, l.store.Err(), "hangs", logFile)
 		if err := <-done; !errors.Is(err, topology.ErrUnknown) {
 			t.Errorf("the hung commit: %v, want ErrUnknown", err)
@@ -153,7 +153,7 @@ func TestStorageErrorStopsTheNodeWithoutPanic(t *testing.T) {
 				} else if _, err := c.touch(l, "x"); !errors.Is(err, topology.ErrUnknown) {
 					t.Errorf("commit on a failing disk: %v, want ErrUnknown", err)
 				}
-				<-l.store.g.failed
+				<-l.store.g.sound.Done()
 				wantError(t, l.store.Err(), logFile, "wipe")
 				if l.store.IsLeader() {
 					t.Error("the failed node leads")
@@ -183,7 +183,7 @@ func TestEntryOfAnotherVersionStopsTheNode(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		l := c.leader()
 		_ = l.store.raft.Apply([]byte{200, 1, 2}, 0).Error()
-		<-l.store.g.failed
+		<-l.store.g.sound.Done()
 		// The next leader commits it, and stops in turn. The third stays alone,
 		// unless it heard of the commit before: then it stops as well.
 		c.until("the next one stops", func() bool {

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -21,33 +22,25 @@ type guard struct {
 	writing atomic.Int64  // start of the log write under way since epoch, 0 for none
 	began   chan struct{} // cap 1: a log write has begun
 
-	once   sync.Once
-	failed chan struct{}
-	err    error // set before failed is closed
-	onFail func(error)
+	sound context.Context // ends with the first failure, which is its cause
+	// fail ends this node's part in the cluster. Only the first error counts.
+	fail func(error)
 }
 
 func newGuard(onFail func(error)) *guard {
-	return &guard{epoch: time.Now(), began: make(chan struct{}, 1), failed: make(chan struct{}), onFail: onFail}
-}
-
-// fail ends this node's part in the cluster. Only the first error counts.
-func (g *guard) fail(err error) {
-	g.once.Do(func() {
-		g.err = err
-		close(g.failed)
-		g.onFail(err)
-	})
-}
-
-func (g *guard) failure() error {
-	select {
-	case <-g.failed:
-		return g.err
-	default:
-		return nil
+	g := &guard{epoch: time.Now(), began: make(chan struct{}, 1)}
+	sound, end := context.WithCancelCause(context.Background())
+	var once sync.Once
+	g.sound, g.fail = sound, func(err error) {
+		once.Do(func() {
+			end(err)
+			onFail(err)
+		})
 	}
+	return g
 }
+
+func (g *guard) failure() error { return context.Cause(g.sound) }
 
 // beginWrite and endWrite enclose a write of entries. There is one at a time, so that one
 // field is enough.

@@ -43,7 +43,7 @@ func slogLevel(l hclog.Level) slog.Level {
 func (r *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)
 	if slices.Contains(args, any(raft.ErrNothingNewToSnapshot)) {
-		to = levelTrace // an answer, see compacted
+		to = levelTrace // an answer, see compact
 	}
 	if !r.l.Enabled(context.Background(), to) {
 		return

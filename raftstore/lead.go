@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 
 const (
@@ -23,14 +25,11 @@ const (
 
 // run is the state of Run's loop.
 type run struct {
-	s      *Store
-	term   uint64       // term for which the Barrier under way was started
-	lead   <-chan error // Barrier of a new leader under way, or nil
-	retry  <-chan time.Time
-	saving <-chan error // snapshot of a heavy log under way, or nil
-
-	watching bool // the disk is looked after: a write may be under way
-	hung     bool // it hung when it was looked after last
+	s     *Store
+	term  uint64           // term for which the Barrier under way was started
+	lead  <-chan error     // Barrier of a new leader under way, or nil
+	watch <-chan time.Time // the next look at a write that may be under way, or nil
+	hung  bool             // the disk hung at the last look
 }
 
 // Run follows leadership, tells followers of new commits at once, binds the
@@ -40,13 +39,8 @@ type run struct {
 func (s *Store) Run(ctx context.Context) error {
 	published, cancel := s.Subscribe()
 	defer cancel()
-	watch := time.NewTimer(watchEvery)
-	defer watch.Stop()
 	r := &run{s: s}
-	if !s.Topology().Founded() {
-		// Restored from a snapshot it may be already.
-		published = s.unlessBound(published)
-	}
+	published = s.unlessBound(published) // a topology that was restored from a snapshot wakes nobody
 	if s.alone() {
 		// Nobody else can be asked: there is no reason to wait for an election timeout.
 		if err := s.Campaign(ctx); err != nil && ctx.Err() == nil {
@@ -57,17 +51,12 @@ func (s *Store) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return s.g.failure() // what came first counts
-		case <-s.ending:
+		case <-s.life.Done():
 			return s.g.failure()
-		case <-s.g.failed:
-			return s.g.err
 		case leading := <-s.raft.LeaderCh():
 			r.changed(leading)
 		case err := <-r.lead:
 			r.led(err)
-		case <-r.retry:
-			r.retry = nil
-			r.changed(true)
 		case <-s.observed:
 			s.fsm.changed.Wake()
 		case <-s.nudge:
@@ -75,20 +64,13 @@ func (s *Store) Run(ctx context.Context) error {
 		case <-published:
 			published = s.unlessBound(published)
 		case <-s.fsm.weight.heavy:
-			if r.saving == nil {
-				r.saving = s.await(func() error { return s.awaitFuture(s.raft.Snapshot()) })
-			}
-		case err := <-r.saving:
-			r.compacted(err)
+			s.compact()
 		case <-s.g.began:
-			if !r.watching {
-				r.watching = true
-				watch.Reset(watchEvery)
+			if r.watch == nil {
+				r.watch = time.After(watchEvery)
 			}
-		case <-watch.C:
-			if r.watching = r.checkDisk(); r.watching {
-				watch.Reset(watchEvery)
-			}
+		case <-r.watch:
+			r.checkDisk()
 		}
 	}
 }
@@ -98,16 +80,25 @@ func (s *Store) Run(ctx context.Context) error {
 func (r *run) changed(leading bool) {
 	s := r.s
 	s.leadTerm.Store(0)
-	r.lead, r.retry = nil, nil
+	r.lead = nil
 	s.setPace(leading)
 	if !leading {
 		s.log.Info("leadership lost")
 		s.fsm.changed.Wake()
 		return
 	}
+	r.barrier(0)
+}
+
+// barrier begins the Barrier of the present term, after a pause.
+func (r *run) barrier(pause time.Duration) {
+	s := r.s
 	r.term = s.raft.CurrentTerm()
 	s.trans.peers.begin(r.term)
-	r.lead = s.await(func() error { return s.awaitFuture(s.raft.Barrier(0)) })
+	r.lead = s.await(func() error {
+		wakeup.Sleep(s.life, pause)
+		return s.awaitFuture(s.raft.Barrier(0))
+	})
 }
 
 // led ends the Barrier of a new leader: everything committed before is applied.
@@ -119,7 +110,7 @@ func (r *run) led(err error) {
 	case s.raft.State() != raft.Leader:
 		return
 	case err != nil || term != r.term:
-		r.retry = time.After(barrierRetry)
+		r.barrier(barrierRetry)
 		return
 	}
 	s.leadTerm.Store(term)
@@ -142,9 +133,9 @@ func (s *Store) unlessBound(published <-chan struct{}) <-chan struct{} {
 	return nil
 }
 
-// checkDisk reports a hanging disk, and gives this node up in the end. It is
-// false when no write is under way.
-func (r *run) checkDisk() bool {
+// checkDisk reports a hanging disk, and gives this node up in the end. It looks again while a
+// write is under way.
+func (r *run) checkDisk() {
 	s, hung := r.s, false
 	d := s.g.hung()
 	switch {
@@ -158,8 +149,10 @@ func (r *run) checkDisk() bool {
 	if hung || r.hung {
 		s.fsm.changed.Wake() // a leader may lead no more, or again
 	}
-	r.hung = hung
-	return d != 0
+	r.hung, r.watch = hung, nil
+	if d != 0 {
+		r.watch = time.After(watchEvery)
+	}
 }
 
 // header says who sends a request that is not raft's own.
@@ -238,16 +231,11 @@ func (s *Store) transfer(ctx context.Context, refused map[raft.ServerID]bool) er
 // successor returns the voter that answered within the last heartbeats and
 // has the longest log, but for those that were asked before; raft's own choice
 // may be a dead one.
-func (s *Store) successor(asked map[raft.ServerID]bool) (raft.Server, bool) {
-	var best raft.Server
+func (s *Store) successor(asked map[raft.ServerID]bool) (best raft.Server, found bool) {
 	var match uint64
-	found := false
-	for _, server := range s.servers() {
+	for _, server := range s.otherVoters() {
 		p, _ := s.trans.peers.get(server.ID)
-		if server.ID == s.id || asked[server.ID] || server.Suffrage != raft.Voter || !p.answers() {
-			continue
-		}
-		if !found || p.match > match {
+		if !asked[server.ID] && p.answers() && (!found || p.match > match) {
 			best, match, found = server, p.match, true
 		}
 	}

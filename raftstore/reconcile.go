@@ -23,17 +23,10 @@ const (
 // ReconcileVoters brings the Raft configuration closer to the topology's
 // nodes, one committed change after the other, as PlanVoters decides. live
 // tells whether gossip sees the node; it must not block. A leader that is about to
-// go itself hands over when nothing is left to change. The leader calls it
-// on each wake and every second; elsewhere, and while another call is under
-// way, it does nothing. It blocks for at most 2 s per change, or until the
-// context ends.
+// go itself hands over when nothing is left to change. One goroutine calls it, on
+// each wake and from time to time; on a node that does not lead it does nothing. It
+// blocks for at most 2 s per change, or until the context ends.
 func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool) error {
-	select {
-	case s.planning <- struct{}{}:
-		defer func() { <-s.planning }()
-	default:
-		return nil
-	}
 	for range changeRounds {
 		if _, ok := s.Leading(); !ok {
 			return nil
@@ -72,7 +65,7 @@ func (s *Store) yield(ctx context.Context, state VoterState) error {
 // voterState gathers what PlanVoters decides on.
 func (s *Store) voterState(live func(uuid string) bool) VoterState {
 	t := s.Topology()
-	state := VoterState{Self: string(s.id), MaxVoters: t.InForce().MaxVoters, Servers: fromRaft(s.servers())}
+	state := VoterState{Self: string(s.id), MaxVoters: t.InForce().MaxVoters, Servers: s.Servers()}
 	last := s.raft.LastIndex()
 	for _, n := range t.Nodes {
 		alive := n.State == topology.NodeActive && live(n.UUID)

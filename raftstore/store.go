@@ -116,16 +116,18 @@ type Store struct {
 	observed chan raft.Observation // leader changes, cap 1
 	before   atomic.Value          // the last other node that led: its UUID
 
-	slots    chan struct{} // one per commit in flight
-	nudge    chan struct{} // cap 1: followers may have to learn the commit index
-	planning chan struct{} // cap 1, held by ReconcileVoters
+	slots      chan struct{} // one per commit in flight
+	nudge      chan struct{} // cap 1: followers may have to learn the commit index
+	compacting atomic.Bool   // a snapshot of a heavy log is being taken
 
-	mu      sync.Mutex
-	closing bool
+	// life ends when the storage fails or Close begins; its cause says which.
+	life context.Context
+	end  context.CancelCauseFunc
+
+	mu      sync.Mutex     // no goroutine joins waits once life has ended
 	waits   sync.WaitGroup // every goroutine that waits on a future of raft
-	ending  chan struct{}  // closed when Close begins
 	stopped chan struct{}  // closed when raft has stopped
-	closed  chan struct{}  // closed when Close is done
+	closing sync.Once
 }
 
 // Open opens or creates the log in the DataDir and starts raft as a follower.
@@ -141,12 +143,10 @@ func Open(c Config) (*Store, error) {
 		observed: make(chan raft.Observation, 1),
 		slots:    make(chan struct{}, maxInFlight),
 		nudge:    make(chan struct{}, 1),
-		planning: make(chan struct{}, 1),
-		ending:   make(chan struct{}),
 		stopped:  make(chan struct{}),
-		closed:   make(chan struct{}),
 	}
 	s.g = newGuard(s.onFail)
+	s.life, s.end = context.WithCancelCause(s.g.sound)
 	db, err := openBolt(c.Identity)
 	if err != nil {
 		return nil, errors.Join(err, c.Streams.Close())
@@ -155,8 +155,7 @@ func Open(c Config) (*Store, error) {
 	if c.tune.wrap != nil {
 		below = c.tune.wrap(db)
 	}
-	path := filepath.Join(c.Identity.Dir(), logFile)
-	if s.disk, err = newDisk(below, path, s.g, false); err != nil {
+	if s.disk, err = newDisk(below, filepath.Join(c.Identity.Dir(), logFile), s.g, false); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %s", err, remedy), c.Streams.Close(), below.Close())
 	}
 	s.fsm = newFSM(s.disk)
@@ -203,7 +202,7 @@ func (s *Store) start() (err error) {
 		return fmt.Errorf("raftstore: log cache: %w", err)
 	}
 	conf := s.c.raft(log)
-	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snaps, persistent{s.trans, s.away, s.ending})
+	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snaps, persistent{s.trans, s.away})
 	if err != nil {
 		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, remedy)
 	}
@@ -253,13 +252,13 @@ func (s *Store) Subscribe() (<-chan struct{}, func()) { return s.fsm.changed.Sub
 func (s *Store) HasState() bool { return s.raft.CurrentTerm() > 0 || s.raft.LastIndex() > 0 }
 
 // await runs a call that may block on raft, for as long as a hung disk takes,
-// and returns a channel with its error. It fails at once when closing.
+// and returns a channel with its error. It fails at once when life has ended.
 func (s *Store) await(call func() error) <-chan error {
 	c := make(chan error, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing {
-		c <- raft.ErrRaftShutdown
+	if err := context.Cause(s.life); err != nil {
+		c <- err
 		return c
 	}
 	s.waits.Go(func() { c <- call() })
@@ -274,10 +273,8 @@ func (s *Store) do(ctx context.Context, call func() error) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-s.g.failed:
-		return s.g.err
-	case <-s.ending:
-		return raft.ErrRaftShutdown
+	case <-s.life.Done():
+		return context.Cause(s.life)
 	}
 }
 
@@ -285,16 +282,15 @@ func (s *Store) do(ctx context.Context, call func() error) error {
 // stream, and closes the files. It may be called more than once, and blocks
 // until nothing of the Store runs any more: at most 5 s, unless the disk hangs,
 // which it reports.
-func (s *Store) Close() error {
+func (s *Store) Close() (err error) {
+	s.closing.Do(func() { err = s.close() })
+	return err
+}
+
+func (s *Store) close() error {
 	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
-		<-s.closed
-		return nil
-	}
-	s.closing = true
+	s.end(raft.ErrRaftShutdown)
 	s.mu.Unlock()
-	close(s.ending)
 	stopping := s.raft.Shutdown()
 	// Calls under way to peers that hang end with their streams.
 	err := s.trans.Close()
@@ -308,16 +304,12 @@ func (s *Store) Close() error {
 		s.trans.served.Wait()
 		released <- errors.Join(err, s.disk.Close())
 	})
-	timer := time.NewTimer(closeWait)
-	defer timer.Stop()
 	select {
 	case e := <-released:
 		last.Wait()
-		err = errors.Join(err, e)
-	case <-timer.C:
-		err = errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: the disk hangs: "+
+		return errors.Join(err, e)
+	case <-time.After(closeWait):
+		return errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: the disk hangs: "+
 			"end the process", s.disk.path, closeWait))
 	}
-	close(s.closed)
-	return err
 }

@@ -32,10 +32,7 @@ func TestACallAfterARest(t *testing.T) {
 		time.Sleep(2 * idleTimeout)
 		calm := open()
 		for range 3 {
-			req, err := from.preVote()
-			if err != nil {
-				t.Fatal(err)
-			}
+			req := from.preVote()
 			var resp raft.RequestPreVoteResponse
 			if err := from.trans.RequestPreVote(to.id, raft.ServerAddress(to.c.Address), req, &resp); err != nil {
 				t.Fatal(err)

@@ -39,9 +39,17 @@ func (w *weight) reset() { w.bytes.Store(0) }
 
 func (w *weight) saved(n int) { w.snapshot.Store(int64(n)) }
 
-func (r *run) compacted(err error) {
-	r.saving = nil
-	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !errors.Is(err, raft.ErrRaftShutdown) {
-		r.s.log.Warn("Raft log compaction failed, and is retried when the log has grown", "error", err)
+// compact has a snapshot taken in the background, unless one is being taken.
+func (s *Store) compact() {
+	if s.compacting.Swap(true) {
+		return
 	}
+	s.await(func() error {
+		defer s.compacting.Store(false)
+		err := s.awaitFuture(s.raft.Snapshot())
+		if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !errors.Is(err, raft.ErrRaftShutdown) {
+			s.log.Warn("Raft log compaction failed, and is retried when the log has grown", "error", err)
+		}
+		return nil
+	})
 }

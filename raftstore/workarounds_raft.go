@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -123,15 +124,25 @@ func shorten(args *raft.AppendEntriesRequest) (size int) {
 // Upstream: api.go has no call for either. It may go when a voter can be told to campaign.
 func (s *Store) inject(ctx context.Context, req raft.WithRPCHeader) error {
 	return s.do(ctx, func() error {
-		if err := s.g.failure(); err != nil {
-			return err
-		}
 		a, ok := s.trans.ask(raft.RPC{Command: req})
 		if !ok {
 			return raft.ErrRaftShutdown
 		}
 		return a.Error
 	})
+}
+
+// logIndexes returns the last entry of the log with its term, and where the newest snapshot ends, all
+// of one moment. Raft tells them in text only.
+//
+// Upstream: Stats in api.go. It may go when there are calls that return numbers.
+func (s *Store) logIndexes() (last, lastTerm, snapshot uint64) {
+	stats := s.raft.Stats()
+	number := func(key string) uint64 {
+		n, _ := strconv.ParseUint(stats[key], 10, 64) // raft has formatted a uint64
+		return n
+	}
+	return number("last_log_index"), number("last_log_term"), number("last_snapshot_index")
 }
 
 // vetConfiguration finds out whether raft can read a configuration: it panics otherwise.
@@ -154,8 +165,7 @@ func vetConfiguration(b []byte) error {
 type persistent struct {
 	*transport
 	// away reports whether this node leads a term, and has not heard one of its servers for a while.
-	away   func(id raft.ServerID, term uint64) bool
-	ending <-chan struct{}
+	away func(id raft.ServerID, term uint64) bool
 }
 
 // resendWithin bounds the pause between two such tries.
@@ -168,9 +178,7 @@ func (p persistent) AppendEntries(id raft.ServerID, addr raft.ServerAddress, arg
 		if err == nil || heartbeat(raft.RPC{Command: args}) || !p.away(id, args.Term) {
 			return err
 		}
-		select {
-		case <-time.After(wakeup.Backoff(failures, resendWithin/32, resendWithin)):
-		case <-p.ending:
+		if !wakeup.Sleep(p.ctx, wakeup.Backoff(failures, resendWithin/32, resendWithin)) {
 			return err
 		}
 	}
