@@ -18,26 +18,9 @@ func backUp(dir string, now time.Time) (string, error) {
 		return "", fmt.Errorf("raftstore: backup %s exists already: wait a second and try again", name)
 	}
 	tmp := name + ".tmp"
-	err := os.Mkdir(tmp, 0o700)
-	for _, f := range []string{identityFile, logFile} {
-		if err == nil {
-			err = copyTo(filepath.Join(dir, f), filepath.Join(tmp, f))
-		}
-	}
+	err := copyRaft(dir, tmp)
 	if err == nil {
-		err = os.CopyFS(filepath.Join(tmp, snapshotDir), os.DirFS(filepath.Join(dir, snapshotDir)))
-		if errors.Is(err, fs.ErrNotExist) {
-			err = nil // there were none ever
-		}
-	}
-	if err == nil {
-		err = syncAll(tmp)
-	}
-	if err == nil {
-		err = os.Rename(tmp, name)
-	}
-	if err == nil {
-		err = syncOne(dir)
+		err = renameDurably(tmp, name)
 	}
 	if err != nil {
 		// Half a backup helps nobody, and takes room.
@@ -47,17 +30,26 @@ func backUp(dir string, now time.Time) (string, error) {
 	return name, nil
 }
 
-func copyTo(from, to string) error {
-	b, err := os.ReadFile(from) //#nosec G304 -- the file lies in DataDir, which the operator names
-	if err != nil {
+// copyRaft copies the identity, the log and the snapshots into a new directory, which is on the disk
+// with all that is in it when it returns.
+func copyRaft(dir, to string) error {
+	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	return writeDurably(to, b)
-}
-
-// syncAll has a directory and all that is in it on the disk when it returns.
-func syncAll(dir string) error {
-	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+	for _, name := range []string{identityFile, logFile} {
+		b, err := os.ReadFile(filepath.Join(dir, name)) //#nosec G304 -- DataDir, which the operator names
+		if err == nil {
+			err = writeDurably(filepath.Join(to, name), b)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err := os.CopyFS(filepath.Join(to, snapshotDir), os.DirFS(filepath.Join(dir, snapshotDir)))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // there may have been none ever
+		return err
+	}
+	return filepath.WalkDir(to, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Campaign makes this node, a voter, call an election now, as if the leader had
+// campaign makes this node, a voter, call an election now, as if the leader had
 // asked it to take over. It is for a voter that knows the leader to be dead:
 // safety does not depend on who campaigns, but a live leader would be
 // deposed. It returns when the election has begun; a leader does nothing.
-func (s *Store) Campaign(ctx context.Context) error {
+func (s *Store) campaign(ctx context.Context) error {
 	if s.raft.State() == raft.Leader {
 		return nil
 	}
@@ -88,7 +88,7 @@ func (s *Store) PreVote(ctx context.Context) (bool, error) {
 	return s.CampaignIn(ctx, req.Term)
 }
 
-// CampaignIn is Campaign unless this node has left the term meanwhile: then another
+// CampaignIn is campaign, unless this node has left the term meanwhile: then another
 // candidate was quicker, whom a second campaign would depose. Raft may be storing that
 // one's term just now, and says so when it has answered a question. It reports whether it campaigned.
 func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
@@ -99,7 +99,7 @@ func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
 	if err != nil || s.raft.CurrentTerm() != term {
 		return false, err
 	}
-	return true, s.Campaign(ctx)
+	return true, s.campaign(ctx)
 }
 
 // preVote is the question whether a voter of this node's term would vote for it now.

@@ -22,7 +22,7 @@ func TestCampaignAfterLeaderDies(t *testing.T) {
 				break
 			}
 		}
-		if err := next.store.Campaign(t.Context()); err != nil {
+		if err := next.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the campaigner leads", next.store.IsLeader)
@@ -58,7 +58,7 @@ func TestCampaignAgainAfterALostElection(t *testing.T) {
 		}
 		next, other := up[0], up[1]
 		other.end()
-		if err := next.store.Campaign(t.Context()); err != nil {
+		if err := next.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -67,7 +67,7 @@ func TestCampaignAgainAfterALostElection(t *testing.T) {
 		}
 		other.start()
 		start := time.Now()
-		if err := next.store.Campaign(t.Context()); err != nil {
+		if err := next.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the campaigner leads", next.store.IsLeader)
@@ -169,20 +169,20 @@ func TestCampaignWorksAcrossRestartedPeers(t *testing.T) {
 			}
 		}
 		// A vote leaves a pooled stream behind, and the restart breaks it.
-		if err := rest[0].store.Campaign(t.Context()); err != nil {
+		if err := rest[0].store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the campaigner leads", rest[0].store.IsLeader)
 		rest[1].end()
 		rest[1].start()
-		if err := old.store.Campaign(t.Context()); err != nil {
+		if err := old.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the old leader leads", old.store.IsLeader)
 		time.Sleep(2 * time.Second)
 		old.end()
 		start := time.Now()
-		if err := rest[0].store.Campaign(t.Context()); err != nil {
+		if err := rest[0].store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the campaigner leads", rest[0].store.IsLeader)

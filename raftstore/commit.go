@@ -128,7 +128,7 @@ func (s *Store) bootstrap(ctx context.Context, found topology.Found) error {
 	switch bound := s.c.Identity.ClusterID(); {
 	case bound != "" && bound != found.ClusterID || s.Topology().Founded():
 		return ErrHasState
-	case !s.HasState():
+	case !s.hasState():
 		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.c.Address)}}
 		err := s.do(ctx, func() error { return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error() })
 		if err != nil {
@@ -151,7 +151,7 @@ func (s *Store) bootstrap(ctx context.Context, found topology.Found) error {
 func (s *Store) electSelf(ctx context.Context) error {
 	wake, cancel := s.Subscribe()
 	defer cancel()
-	if err := s.Campaign(ctx); err != nil {
+	if err := s.campaign(ctx); err != nil {
 		return err
 	}
 	for {

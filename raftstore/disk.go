@@ -59,14 +59,18 @@ func newDisk(below logStore, path string, g *guard, readOnly bool) (*disk, error
 	return d, nil
 }
 
-// do runs one call to the store below. A missing entry or key is an answer;
-// anything else stops this node.
+// failed reports whether an error of the store is a failure: a missing entry or key is an answer.
+func failed(err error) bool {
+	return err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, raftboltdb.ErrKeyNotFound)
+}
+
+// do runs one call to the store below. A failure stops this node.
 func (d *disk) do(what string, call func() error) error {
 	if err := d.g.failure(); err != nil {
 		return d.g.stop(err)
 	}
 	err := contained(call)
-	if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if !failed(err) {
 		return err
 	}
 	return d.g.stop(d.broken(what, err))
@@ -125,21 +129,15 @@ func (d *disk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{lo
 // stay as they are: the leader sends the very same values to its followers.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
 	d.awaitDurable(everything)
-	last := logs[len(logs)-1].Index
 	sealed := make([]*raft.Log, len(logs), len(logs)+1)
 	for i, l := range logs {
 		sealed[i] = seal(l)
 	}
-	sealed = append(sealed, tailRow(last))
 	return d.do(fmt.Sprintf("write %d entries from %d", len(logs), logs[0].Index), func() error {
 		d.g.beginWrite()
 		write := func() error {
 			defer d.g.endWrite()
-			if err := d.below.StoreLogs(sealed); err != nil {
-				return err
-			}
-			d.tail.Store(last)
-			return nil
+			return d.writeTail(logs[len(logs)-1].Index, sealed...)
 		}
 		reconfigures := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 		if reconfigures || !d.g.running.Load() {

@@ -147,7 +147,7 @@ func TestStorageErrorStopsTheNodeWithoutPanic(t *testing.T) {
 					if other == l {
 						other = c.members[1]
 					}
-					if err := other.store.Campaign(t.Context()); err != nil {
+					if err := other.store.campaign(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 				} else if _, err := c.touch(l, "x"); !errors.Is(err, topology.ErrUnknown) {

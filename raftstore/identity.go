@@ -80,20 +80,25 @@ func LoadIdentity(dir, nodeID string) (*Identity, error) {
 		return nil, fmt.Errorf("raftstore: DataDir %q cannot be created: %w: "+
 			"choose a directory this process may write", dir, err)
 	}
+	return lockIdentity(dir, func(i *Identity) error { return i.start(nodeID) })
+}
+
+// lockIdentity takes the DataDir for this process, if load finds out whose it is.
+func lockIdentity(dir string, load func(*Identity) error) (*Identity, error) {
 	lock, err := lockDir(filepath.Join(dir, lockFile))
 	if err != nil {
 		return nil, err
 	}
 	i := &Identity{dir: dir, lock: lock}
-	if err := i.load(nodeID); err != nil {
+	if err := load(i); err != nil {
 		return nil, errors.Join(err, i.Close())
 	}
 	return i, nil
 }
 
-func (i *Identity) load(nodeID string) error {
-	path := filepath.Join(i.dir, identityFile)
-	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
+// start reads or makes the identity, and counts a start.
+func (i *Identity) start(nodeID string) error {
+	err := i.read(nodeID, "restore it, or wipe the whole DataDir to join as a new node")
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if found := i.leftovers(); found != "" {
@@ -103,11 +108,7 @@ func (i *Identity) load(nodeID string) error {
 		}
 		i.form.Store(&identityForm{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
 	case err != nil:
-		return fmt.Errorf("raftstore: read %s: %w", path, err)
-	default:
-		if err := i.check(path, b, nodeID, "restore it, or wipe the whole DataDir to join as a new node"); err != nil {
-			return err
-		}
+		return err
 	}
 	var run [4]byte
 	rand.Read(run[:]) // never fails, see crypto/rand
@@ -115,29 +116,35 @@ func (i *Identity) load(nodeID string) error {
 	return i.change(func(f *identityForm) { f.Incarnation++ })
 }
 
-// check takes over the form in b, or says why it is refused, and what to do
+// read takes over the form in the file, or says why it is refused, and what to do
 // about one that is damaged. A nodeID of "" is any.
-func (i *Identity) check(path string, b []byte, nodeID, remedy string) error {
-	f, err := parseIdentity(b)
+func (i *Identity) read(nodeID, remedy string) error {
+	path := i.path(identityFile)
+	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
 	if err != nil {
-		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, remedy)
+		return fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err)
 	}
-	if f.Format != identityFormat {
+	f, err := parseIdentity(b)
+	switch {
+	case err != nil:
+		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, remedy)
+	case f.Format != identityFormat:
 		return fmt.Errorf("raftstore: %s has format %d, this version knows %d: upgrade this node; "+
 			"if it is not older, %s", path, f.Format, identityFormat, remedy)
-	}
-	if nodeID != "" && f.NodeID != nodeID {
+	case nodeID != "" && f.NodeID != nodeID:
 		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
 			i.dir, f.NodeID, nodeID)
-	}
-	if f.HasLog {
-		db := filepath.Join(i.dir, logFile)
-		if st, err := os.Stat(db); err != nil || st.Size() == 0 {
-			return lostLog(db)
-		}
+	case f.HasLog && !hasBytes(i.path(logFile)):
+		return lostLog(i.path(logFile))
 	}
 	i.form.Store(&f)
 	return nil
+}
+
+// hasBytes reports whether a file is there, and not empty.
+func hasBytes(path string) bool {
+	st, err := os.Stat(path)
+	return err == nil && st.Size() > 0
 }
 
 // parseIdentity reads and verifies the form. Of a format that is not this
@@ -176,10 +183,10 @@ func lostLog(path string) error {
 
 // leftovers names what Raft left in a directory without an identity.
 func (i *Identity) leftovers() string {
-	if st, err := os.Stat(filepath.Join(i.dir, logFile)); err == nil && st.Size() > 0 {
+	if hasBytes(i.path(logFile)) {
 		return logFile
 	}
-	if entries, err := os.ReadDir(filepath.Join(i.dir, snapshotDir)); err == nil && len(entries) > 0 {
+	if entries, err := os.ReadDir(i.path(snapshotDir)); err == nil && len(entries) > 0 {
 		return snapshotDir
 	}
 	return ""
@@ -195,7 +202,7 @@ func (i *Identity) change(f func(*identityForm)) error {
 	if next == *i.form.Load() {
 		return nil
 	}
-	path := filepath.Join(i.dir, identityFile)
+	path := i.path(identityFile)
 	b, err := json.MarshalIndent(next, "", "  ")
 	if err == nil {
 		err = writeDurably(path, append(b, '\n'))
@@ -216,14 +223,17 @@ func writeDurably(path string, b []byte) error {
 		return err
 	}
 	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, path); err != nil {
+	return renameDurably(tmp, path)
+}
+
+func renameDurably(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return syncOne(filepath.Dir(path))
+	return syncOne(filepath.Dir(to))
 }
 
 // syncOne makes what a file holds durable, or a rename in a directory.
@@ -235,8 +245,8 @@ func syncOne(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Dir returns the DataDir.
-func (i *Identity) Dir() string { return i.dir }
+// path returns that of a file or directory in the DataDir.
+func (i *Identity) path(name string) string { return filepath.Join(i.dir, name) }
 
 // UUID returns the Raft server ID: random, made once, never reused after a wipe.
 func (i *Identity) UUID() string { return i.form.Load().UUID }

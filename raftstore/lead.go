@@ -43,7 +43,7 @@ func (s *Store) Run(ctx context.Context) error {
 	published = s.unlessBound(published) // a topology that was restored from a snapshot wakes nobody
 	if s.alone() {
 		// Nobody else can be asked: there is no reason to wait for an election timeout.
-		if err := s.Campaign(ctx); err != nil && ctx.Err() == nil {
+		if err := s.campaign(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("the only voter could not elect itself at once", "error", err)
 		}
 	}

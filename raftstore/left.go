@@ -3,7 +3,6 @@ package raftstore
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 )
 
@@ -16,7 +15,7 @@ func (i *Identity) StayOut(why string) error {
 	if err := i.change(func(f *identityForm) { f.Left = i.Run() }); err != nil {
 		return err
 	}
-	path := filepath.Join(i.dir, leftFile)
+	path := i.path(leftFile)
 	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
 		why, path)
 	if err := writeDurably(path, []byte(text)); err != nil {
@@ -28,7 +27,7 @@ func (i *Identity) StayOut(why string) error {
 // Left says why this node stays out of its cluster, and how it joins again; "" if
 // it does not.
 func (i *Identity) Left() string {
-	path := filepath.Join(i.dir, leftFile)
+	path := i.path(leftFile)
 	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
 	if os.IsNotExist(err) {
 		return ""

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -110,7 +109,7 @@ func (s *Stopped) Recover(r Recovery, now time.Time) (backup string, err error) 
 		return "", errors.New("raftstore: the recovery has no voters: make it with Held.Recovery")
 	}
 	before := s.held
-	backup, err = backUp(s.id.Dir(), now)
+	backup, err = backUp(s.id.dir, now)
 	if err != nil {
 		return "", err
 	}
@@ -124,7 +123,7 @@ func (s *Stopped) Recover(r Recovery, now time.Time) (backup string, err error) 
 	}
 	if err != nil {
 		return backup, fmt.Errorf("raftstore: recover %s: %w: what was before is in %s: "+
-			"to go back, copy its files over those of the DataDir", s.id.Dir(), err, backup)
+			"to go back, copy its files over those of the DataDir", s.id.dir, err, backup)
 	}
 	return backup, nil
 }
@@ -137,12 +136,12 @@ func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err err
 	if err != nil {
 		return err
 	}
-	logs, err := newDisk(db, filepath.Join(s.id.Dir(), logFile), newGuard(func(error) {}), false)
+	logs, err := newDisk(db, s.id.path(logFile), newGuard(func(error) {}), false)
 	if err != nil {
 		return errors.Join(err, db.Close())
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := newSnapshotStore(s.id.Dir(), newRaftLog(s.log, nil), logs.completed)
+	snaps, err := newSnapshotStore(s.id.dir, newRaftLog(s.log, nil), logs.completed)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/closed"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -119,37 +118,27 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return &m, state, nil
 }
 
-// load reads one snapshot whole. found is false when it is damaged.
-func (s *snapshotStore) load(id string) (_ *topology.Topology, _ *raft.SnapshotMeta, found bool, err error) {
+// load reads one snapshot whole, and fails when it is damaged.
+func (s *snapshotStore) load(id string) (*raft.SnapshotMeta, []byte, error) {
 	m, state, err := s.Open(id)
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, err
 	}
 	b, err := io.ReadAll(io.LimitReader(state, maxSnapshotBytes))
-	if err := errors.Join(err, state.Close()); err != nil {
-		return nil, nil, false, err
-	}
-	t, err := topology.DecodeSnapshot(b)
-	return t, m, true, err
+	return m, b, errors.Join(err, state.Close())
 }
 
 // snapshotsFound is what is in the directory of snapshots.
 type snapshotsFound struct {
-	topology   *topology.Topology // of the newest sound one
-	meta       raft.SnapshotMeta  // likewise; zero for none
-	bad        []badSnapshot
-	unfinished []string
-}
-
-// badSnapshot is one that cannot be used: it is damaged, or not of this version.
-type badSnapshot struct {
-	path    string
-	err     error
-	damaged bool
+	topology *topology.Topology // of the newest sound one
+	meta     raft.SnapshotMeta  // likewise; zero for none
+	problems []string           // which ones cannot be used, and why
+	// useless are the paths of those that are damaged, with why, or were never finished, with nil.
+	useless map[string]error
 }
 
 func (s *snapshotStore) find() (snapshotsFound, error) {
-	f := snapshotsFound{topology: &topology.Topology{}}
+	f := snapshotsFound{topology: &topology.Topology{}, useless: make(map[string]error)}
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return f, fmt.Errorf("raftstore: read %s: %w: DataDir must be readable", s.dir, err)
@@ -160,32 +149,24 @@ func (s *snapshotStore) find() (snapshotsFound, error) {
 			continue
 		}
 		if strings.HasSuffix(e.Name(), tmpSuffix) {
-			f.unfinished = append(f.unfinished, path)
+			f.useless[path] = nil
 			continue
 		}
-		t, m, sound, err := s.load(e.Name())
-		switch {
+		m, state, err := s.load(e.Name())
+		if err != nil {
+			f.useless[path] = err
+			f.problems = append(f.problems, fmt.Sprintf("%s is damaged: %v", path, err))
+			continue
+		}
+		switch t, err := topology.DecodeSnapshot(state); {
 		case err != nil:
-			f.bad = append(f.bad, badSnapshot{path, err, !sound})
+			f.problems = append(f.problems,
+				fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it", path, err))
 		case m.Index >= f.meta.Index:
 			f.topology, f.meta = t, *m
 		}
 	}
 	return f, nil
-}
-
-// problems says what is wrong with which snapshot.
-func (f snapshotsFound) problems() []string {
-	var out []string
-	for _, b := range f.bad {
-		if b.damaged {
-			out = append(out, fmt.Sprintf("%s is damaged: %v", b.path, b.err))
-		} else {
-			out = append(out, fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it",
-				b.path, b.err))
-		}
-	}
-	return out
 }
 
 // verifyAndPrune verifies that snapshots and log together hold everything that this
@@ -197,22 +178,17 @@ func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
 		return err
 	}
 	if err := holds(f.meta.Index, d); err != nil {
-		why := strings.Join(append([]string{err.Error()}, f.problems()...), "; ")
+		why := strings.Join(append([]string{err.Error()}, f.problems...), "; ")
 		return fmt.Errorf("raftstore: %s and %s do not go together: %s: %s", d.path, s.dir, why, remedy)
 	}
-	var failed error
-	for _, b := range f.bad {
-		if b.damaged {
+	for path, damage := range f.useless {
+		if damage != nil {
 			log.Warn("a damaged snapshot is removed: the log or another one holds the same",
-				"snapshot", b.path, "error", b.err)
-			failed = errors.Join(failed, os.RemoveAll(b.path))
+				"snapshot", path, "error", damage)
 		}
-	}
-	for _, path := range f.unfinished {
-		failed = errors.Join(failed, os.RemoveAll(path))
-	}
-	if failed != nil {
-		return fmt.Errorf("raftstore: clean up %s: %w: DataDir must be writable", s.dir, failed)
+		if err := os.RemoveAll(path); err != nil {
+			return fmt.Errorf("raftstore: clean up %s: %w: DataDir must be writable", s.dir, err)
+		}
 	}
 	return nil
 }
@@ -221,7 +197,7 @@ func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
 // everything that this node has ever held.
 func holds(newest uint64, d *disk) error {
 	floor, err := d.number(keySnapshot)
-	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if failed(err) {
 		return fmt.Errorf("%s: %w", keySnapshot, err)
 	}
 	if last := max(newest, d.tail.Load()); last < floor {

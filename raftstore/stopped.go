@@ -85,26 +85,13 @@ func holdIdentity(dir, nodeID string) (*Identity, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err)
 	}
-	lock, err := lockDir(filepath.Join(dir, lockFile))
-	if err != nil {
-		return nil, err
-	}
-	i := &Identity{dir: dir, lock: lock}
-	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err),
-			i.Close())
-	}
-	if err := i.check(path, b, nodeID, recoverElsewhere); err != nil {
-		return nil, errors.Join(err, i.Close())
-	}
-	return i, nil
+	return lockIdentity(dir, func(i *Identity) error { return i.read(nodeID, recoverElsewhere) })
 }
 
 // read fills in what the DataDir holds: the newest snapshot that can be read, and every
 // entry behind it.
 func (s *Stopped) read() (err error) {
-	dir := s.id.Dir()
+	dir := s.id.dir
 	path, snapshots := filepath.Join(dir, logFile), filepath.Join(dir, snapshotDir)
 	if !s.id.hasLog() {
 		return noState(dir)
@@ -135,7 +122,7 @@ func (s *Stopped) read() (err error) {
 		return fmt.Errorf("raftstore: %s and %s do not go together: %w: %s", path, snapshots, err, recoverElsewhere)
 	}
 	h.Term, err = logs.GetUint64(keyTerm)
-	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if failed(err) {
 		return err
 	}
 	h.ClusterID = h.Topology.ClusterID
@@ -157,7 +144,7 @@ func (h *Held) takeSnapshot(snaps *snapshotStore) error {
 	if err != nil {
 		return err
 	}
-	h.Damaged = f.problems()
+	h.Damaged = f.problems
 	if len(h.Damaged) > 0 && f.meta.Index == 0 {
 		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s",
 			strings.Join(h.Damaged, "; "), recoverElsewhere)
@@ -206,15 +193,13 @@ func noState(dir string) error {
 
 // openBoltReadOnly opens an existing log without writing a page of it.
 func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
-	path := filepath.Join(id.Dir(), logFile)
+	path := id.path(logFile)
 	var owner []byte
 	err = contained(func() error {
 		if err := verify(path); err != nil {
 			return err
 		}
-		o := boltOptions()
-		o.ReadOnly = true
-		if db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: o}); err == nil {
+		if db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)}); err == nil {
 			owner, _ = db.Get(keyUUID) // without one it is nobody's
 		}
 		return err

@@ -23,7 +23,7 @@ const (
 	// heartbeatTimeout is how long a follower waits for its leader before it calls an
 	// election, and how long a candidate waits. A leader without a quorum steps down
 	// after half of it. Who has crashed or is silent is noticed by others, and voters
-	// campaign then at once (see Campaign); heartbeats every 100 ms for the sake of this
+	// campaign then at once (see CampaignIn); heartbeats every 100 ms for the sake of this
 	// timeout alone would cost an idle leader half a percent of a core.
 	heartbeatTimeout = 4 * time.Second
 	// deafAfter is how long a node may hear no leader before it is not Fit: longer than packets
@@ -155,7 +155,7 @@ func Open(c Config) (*Store, error) {
 	if c.tune.wrap != nil {
 		below = c.tune.wrap(db)
 	}
-	if s.disk, err = newDisk(below, filepath.Join(c.Identity.Dir(), logFile), s.g, false); err != nil {
+	if s.disk, err = newDisk(below, c.Identity.path(logFile), s.g, false); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %s", err, remedy), c.Streams.Close(), below.Close())
 	}
 	s.fsm = newFSM(s.disk)
@@ -178,7 +178,7 @@ func (s *Store) names(text string) string {
 // start opens the snapshots and starts the transport and raft.
 func (s *Store) start() (err error) {
 	log := newRaftLog(s.log.With("component", "raft"), s.names)
-	dir := s.c.Identity.Dir()
+	dir := s.c.Identity.dir
 	s.snaps, err = newSnapshotStore(dir, log, s.disk.completed)
 	if err != nil {
 		return fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", filepath.Join(dir, snapshotDir), err)
@@ -247,9 +247,9 @@ func (s *Store) Topology() *topology.Topology { return s.fsm.topology.Load() }
 // ends the subscription.
 func (s *Store) Subscribe() (<-chan struct{}, func()) { return s.fsm.changed.Subscribe() }
 
-// HasState reports whether this node takes or took part in a cluster: it has
+// hasState reports whether this node takes or took part in a cluster: it has
 // voted, or holds entries or a snapshot.
-func (s *Store) HasState() bool { return s.raft.CurrentTerm() > 0 || s.raft.LastIndex() > 0 }
+func (s *Store) hasState() bool { return s.raft.CurrentTerm() > 0 || s.raft.LastIndex() > 0 }
 
 // await runs a call that may block on raft, for as long as a hung disk takes,
 // and returns a channel with its error. It fails at once when life has ended.

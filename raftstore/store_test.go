@@ -17,7 +17,7 @@ func TestOneNodeFoundsAtOnce(t *testing.T) {
 		c := &cluster{t: t, net: newMemNet()}
 		m := c.add("node-1", tuning{})
 		defer c.close()
-		if m.store.HasState() {
+		if m.store.hasState() {
 			t.Error("a new store has state")
 		}
 		start := time.Now()
@@ -250,7 +250,7 @@ func TestFullRestartKeepsEverything(t *testing.T) {
 		}
 		for _, m := range c.members {
 			m.start()
-			if !m.store.HasState() {
+			if !m.store.hasState() {
 				t.Errorf("%s: no state after a restart", m.name)
 			}
 			if err := m.store.Bootstrap(t.Context(), testFound); !errors.Is(err, ErrHasState) {
@@ -308,10 +308,10 @@ func TestSnapshotReachesNewAndRestartedNodes(t *testing.T) {
 		}
 		c.until("agreement", c.agree)
 		// The configuration's index comes from the snapshot now.
-		if err := late.store.Campaign(t.Context()); err == nil {
+		if err := late.store.campaign(t.Context()); err == nil {
 			t.Error("a server without a vote campaigned")
 		}
-		if err := down.store.Campaign(t.Context()); err != nil {
+		if err := down.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the restarted one leads", down.store.IsLeader)
@@ -345,7 +345,7 @@ func TestUnknownOutcomeIsFoundByReceipt(t *testing.T) {
 		}
 		// The others may as well elect one of them, and the entry is lost: that
 		// is what unknown means. Here the one that has it is first.
-		if err := l.store.Campaign(t.Context()); err != nil {
+		if err := l.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		c.until("the entry is applied everywhere", func() bool {

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // Checksums of single entries do not tell that the last ones are missing, and
@@ -63,26 +62,19 @@ func (d *disk) first() (uint64, error) {
 func (d *disk) adopt(readOnly bool) error {
 	return contained(func() error {
 		is, err := d.number(keyForm)
-		begun := !errors.Is(err, raftboltdb.ErrKeyNotFound)
-		if err != nil && begun {
+		if failed(err) {
 			return fmt.Errorf("%s: %w", keyForm, err)
 		}
-		last, err := d.below.LastIndex()
+		begun := err == nil
+		if begun && is != form {
+			return fmt.Errorf("the log has form %d, this version knows %d: upgrade this node", is, form)
+		}
+		last, err := d.readTail(begun)
 		switch {
 		case err != nil:
 			return err
-		case begun && is != form:
-			return fmt.Errorf("the log has form %d, this version knows %d: upgrade this node", is, form)
-		case last == tailIndex:
-			last, err = d.readTail()
-		case begun || last != 0:
-			err = errLostTail
-		}
-		if err == nil && !begun && last != 0 {
-			err = fmt.Errorf("%s is missing", keyForm)
-		}
-		if err != nil || readOnly && !begun {
-			return err
+		case !begun && last != 0:
+			return fmt.Errorf("%s is missing", keyForm)
 		}
 		d.tail.Store(last)
 		switch {
@@ -91,14 +83,21 @@ func (d *disk) adopt(readOnly bool) error {
 		case begun:
 			return d.finishTruncation(last)
 		}
-		if err := d.below.StoreLogs([]*raft.Log{tailRow(0)}); err != nil {
+		if err := d.writeTail(0); err != nil {
 			return err
 		}
 		return d.SetUint64(keyForm, form)
 	})
 }
 
-func (d *disk) readTail() (uint64, error) {
+// readTail returns the last entry. Only a log that is empty and was never begun may lack the row.
+func (d *disk) readTail(begun bool) (uint64, error) {
+	switch last, err := d.below.LastIndex(); {
+	case err != nil || last == 0 && !begun:
+		return 0, err
+	case last != tailIndex:
+		return 0, errLostTail
+	}
 	var l raft.Log
 	if err := d.entry(tailIndex, &l); err != nil {
 		return 0, fmt.Errorf("the row that says where the log ends: %w", err)
@@ -107,6 +106,15 @@ func (d *disk) readTail() (uint64, error) {
 		return 0, errLostTail
 	}
 	return binary.BigEndian.Uint64(l.Data), nil
+}
+
+// writeTail writes entries, if there are any, with the row that says that the log ends with last.
+func (d *disk) writeTail(last uint64, sealed ...*raft.Log) error {
+	if err := d.below.StoreLogs(append(sealed, tailRow(last))); err != nil {
+		return err
+	}
+	d.tail.Store(last)
+	return nil
 }
 
 // finishTruncation removes what stands behind the last entry.
@@ -134,11 +142,7 @@ func (d *disk) truncateTail(first uint64) error {
 	if last < begin {
 		last = 0
 	}
-	if err := d.below.StoreLogs([]*raft.Log{tailRow(last)}); err != nil {
-		return err
-	}
-	d.tail.Store(last)
-	return nil
+	return d.writeTail(last)
 }
 
 // verifyLog verifies that every entry after index is there, undamaged, up to the
@@ -174,7 +178,7 @@ func (d *disk) verifyLog(index uint64) error {
 			return fmt.Errorf("%s: %w", keyTerm, err)
 		}
 		for _, key := range [][]byte{keyVoteTerm, keyVotedFor} {
-			if _, err := d.value(key); err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
+			if _, err := d.value(key); failed(err) {
 				return fmt.Errorf("%s: %w", key, err)
 			}
 		}

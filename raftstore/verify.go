@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 
@@ -17,23 +16,20 @@ import (
 
 // openBolt opens or creates the log and ties it to the identity.
 func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
-	path := filepath.Join(id.Dir(), logFile)
-	err = contained(func() error {
-		if st, err := os.Stat(path); err == nil && st.Size() > 0 {
-			err := contained(func() error { return verify(path) })
-			if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) &&
-				!errors.Is(err, fs.ErrPermission) {
-				// The first start was interrupted while the file was made: it was
-				// never used.
-				err = os.Remove(path)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
-		return err
-	})
+	path := id.path(logFile)
+	if hasBytes(path) {
+		err = contained(func() error { return verify(path) })
+	}
+	if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
+		// The first start was interrupted while the file was made: it was never used.
+		err = os.Remove(path)
+	}
+	if err == nil {
+		err = contained(func() error {
+			db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
+			return err
+		})
+	}
 	if err != nil {
 		return nil, openError(path, err)
 	}
@@ -45,10 +41,11 @@ func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
 
 // boltOptions keeps the free list in the file, so that pages are read on the caller's
 // goroutine alone, where whatever a damaged one does can be turned into an error.
-func boltOptions() *bbolt.Options {
+func boltOptions(readOnly bool) *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:      lockWait, // 0 waits for ever
 		FreelistType: bbolt.FreelistMapType,
+		ReadOnly:     readOnly,
 	}
 }
 
@@ -64,9 +61,7 @@ func openError(path string, err error) error {
 // verify reads every page that can be reached, on this goroutine, before bbolt's own
 // check looks for the rest: what keys branches have, and pages that are lost.
 func verify(path string) (err error) {
-	o := boltOptions()
-	o.ReadOnly = true // the list of free pages is not read yet
-	db, err := bbolt.Open(path, dbMode, o)
+	db, err := bbolt.Open(path, dbMode, boltOptions(true)) // so the list of free pages is not read yet
 	if err != nil {
 		return err
 	}
@@ -120,7 +115,7 @@ func known(bucket string, key []byte) bool {
 // carries another one, or none although the identity has had a log.
 func bind(db *raftboltdb.BoltStore, id *Identity, path string) error {
 	owner, err := db.Get(keyUUID)
-	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if failed(err) {
 		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, remedy)
 	}
 	last, err := db.LastIndex()

@@ -16,7 +16,7 @@ import (
 func TestTheLogIsVerified(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), logFile)
-	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
+	db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestTheLogIsVerified(t *testing.T) {
 	if err := os.WriteFile(path, whole, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b, err := bbolt.Open(path, dbMode, boltOptions())
+	b, err := bbolt.Open(path, dbMode, boltOptions(false))
 	if err != nil {
 		t.Fatal(err)
 	}
