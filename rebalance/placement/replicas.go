@@ -77,7 +77,7 @@ func (s *solver) setWants() {
 	}
 	used := int32(0)
 	for z, n := range perZone {
-		if n > 0 && s.zoned(int32(z)) { //#nosec G115 -- there are no more zones than nodes
+		if n > 0 && s.zoned(small(z)) {
 			used++
 		}
 	}
@@ -85,16 +85,10 @@ func (s *solver) setWants() {
 		s.zoneCap = s.stride
 		return
 	}
-	wanted := small(rf)
-	ideal := (wanted + used - 1) / used
-	limit := ideal
-	for s.capped(perZone, limit) < wanted {
-		limit++
+	ideal := (small(rf) + used - 1) / used
+	if s.zoneCap = s.leastCap(perZone, ideal, small(rf)); s.zoneCap > ideal {
+		s.conflicts = append(s.conflicts, Conflict{Kind: ZonesTooSmall, Want: int(ideal), Got: int(s.zoneCap)})
 	}
-	if limit > ideal {
-		s.conflicts = append(s.conflicts, Conflict{Kind: ZonesTooSmall, Want: int(ideal), Got: int(limit)})
-	}
-	s.zoneCap = limit
 }
 
 // replicaQuotas turns weights into ranges of replicas per node. A cordoned node can
@@ -102,19 +96,19 @@ func (s *solver) setWants() {
 func (s *solver) replicaQuotas() []quota {
 	claims := make([]claim, len(s.Nodes))
 	for n := range claims {
-		claims[n] = claim{weight: s.weight[n], limit: int64(len(s.want)) - s.barsOf(int32(n)), zone: s.zone[n]}
+		claims[n] = claim{weight: s.weight[n], limit: int64(len(s.want)) - s.bars[n], zone: s.zone[n]}
 		if !s.receive[n] {
 			claims[n].limit = int64(s.load[n])
 		}
 	}
 	limits := make([]int64, len(s.zones))
 	for z := range limits {
-		limits[z] = s.zoneLimit(int32(z)) //#nosec G115 -- there are no more zones than nodes
+		limits[z] = s.zoneLimit(small(z))
 	}
 	return quotas(s.total(), claims, limits)
 }
 
-// total is the number of replicas there should be.
+// total is the number of places there should be.
 func (s *solver) total() int64 {
 	total := int64(0)
 	for _, w := range s.want {
@@ -133,7 +127,7 @@ func (s *solver) compareWeights() {
 	}
 	total, partitions := s.total(), int64(len(s.want))
 	for z, w := range zoneWeight {
-		limit := s.zoneLimit(int32(z)) //#nosec G115 -- there are no more zones than nodes
+		limit := s.zoneLimit(small(z))
 		if asked := ceilDiv(total*w, weight); asked > limit {
 			s.conflicts = append(s.conflicts,
 				Conflict{Kind: ZoneOutweighed, Zone: s.zones[z], Want: int(asked), Got: int(limit)})
@@ -152,11 +146,7 @@ func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
 // replicas translates the result to the given node indexes.
 func (s *solver) replicas() Placement {
 	out := Placement{Replicas: make([][]int32, len(s.want)), Conflicts: s.conflicts}
-	total := 0
-	for _, c := range s.count {
-		total += int(c)
-	}
-	flat := make([]int32, 0, total)
+	flat := make([]int32, 0, s.total())
 	for p := range small(len(s.want)) {
 		start := len(flat)
 		for _, n := range s.holdersBefore(p) {

@@ -54,9 +54,7 @@ func (s *solver) roleQuotas() []quota {
 	for n := range claims {
 		claims[n].weight = s.weight[n]
 	}
-	total := int64(0)
 	for p, candidates := range s.may {
-		total += int64(s.want[p])
 		desperate := !slices.ContainsFunc(candidates, func(n int32) bool { return !s.node(n).NoPrimary })
 		for _, n := range candidates {
 			if desperate || !s.node(n).NoPrimary || s.holds(small(p), n) {
@@ -64,7 +62,7 @@ func (s *solver) roleQuotas() []quota {
 			}
 		}
 	}
-	return quotas(total, claims, []int64{math.MaxInt64 / 2})
+	return quotas(s.total(), claims, []int64{math.MaxInt64 / 2})
 }
 
 // primaries translates the result to the given node indexes.

@@ -25,7 +25,7 @@ func (s *solver) mayHold(p, n int32) bool {
 	if s.may != nil {
 		return slices.Contains(s.may[p], n)
 	}
-	return (s.receive[n] || s.heldBefore(p, n)) && !slices.Contains(s.bars(p), n)
+	return (s.receive[n] || s.heldBefore(p, n)) && (s.Barred == nil || !slices.Contains(s.Barred[p], s.given[n]))
 }
 
 // inZone counts the places of p in a zone, without the one on node except.

@@ -16,9 +16,10 @@ type solver struct {
 	quota  []quota
 	uneven ConflictKind
 
-	receive []bool // not cordoned
-	barred  *bars  // nil when nothing is
-	zoneCap int32  // places of one partition in a zone
+	receive  []bool  // not cordoned
+	bars     []int64 // how many partitions each node must not get
+	zoneCap  int32   // places of one partition in a zone
+	zoneCaps []int32 // the same by partition, where bars may raise it; or nil
 
 	// A place costs nothing where the partition was before the plan:
 	// on before[off[p]:off[p+1]].
@@ -45,7 +46,7 @@ type solver struct {
 
 func newSolver(c *cluster) *solver {
 	nodes, partitions := len(c.Nodes), len(c.Replicas)
-	s := &solver{
+	return &solver{
 		cluster: c,
 		want:    make([]int32, partitions),
 		off:     make([]int32, partitions+1),
@@ -55,7 +56,6 @@ func newSolver(c *cluster) *solver {
 		order:   make([][]uint64, len(c.zones)),
 		key:     slices.Repeat([]uint64{absent}, nodes),
 	}
-	return s
 }
 
 // rounds limits how often the steps are repeated. More than one that changes

@@ -86,17 +86,9 @@ func (s *solver) pull() {
 // openZones tells in which zones a partition may have one place more.
 func (s *solver) openZones() []bool {
 	open := make([]bool, len(s.zones))
-	full := make([]int32, len(s.zones))
-	for z := range full {
-		full[z] = int32(z) //#nosec G115 -- there are no more zones than nodes
-	}
-	for p := range small(len(s.want)) {
-		full = slices.DeleteFunc(full, func(z int32) bool {
+	for z := range small(len(open)) {
+		for p := int32(0); p < small(len(s.want)) && !open[z]; p++ {
 			open[z] = s.roomIn(z, p, -1)
-			return open[z]
-		})
-		if len(full) == 0 {
-			break
 		}
 	}
 	return open

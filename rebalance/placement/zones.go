@@ -4,23 +4,30 @@ package placement
 // without one.
 func (c *cluster) zoned(z int32) bool { return c.zones[z] != "" }
 
-// capped is the sum of the counts, that of no zone taken for more than limit.
-func (c *cluster) capped(perZone []int32, limit int32) (total int32) {
-	for z, n := range perZone {
-		if c.zoned(int32(z)) { //#nosec G115 -- there are no more zones than nodes
-			n = min(n, limit)
+// leastCap returns the lowest cap per zone, from least on, under which so many nodes in each zone
+// have room for the replicas that are wanted.
+func (s *solver) leastCap(perZone []int32, least, wanted int32) int32 {
+	for ; least < s.stride; least++ {
+		room := int32(0)
+		for z, n := range perZone {
+			if s.zoned(small(z)) {
+				n = min(n, least)
+			}
+			room += n
 		}
-		total += n
+		if room >= wanted {
+			break
+		}
 	}
-	return total
+	return least
 }
 
 // zoneCapOf is how many replicas of p a zone may hold.
 func (s *solver) zoneCapOf(p int32) int32 {
-	if s.barred == nil {
+	if s.zoneCaps == nil {
 		return s.zoneCap
 	}
-	return s.barred.zoneCap[p]
+	return s.zoneCaps[p]
 }
 
 // zoneLimit is how many replicas a zone may hold.
