@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -39,7 +40,7 @@ func (l limits) of(n *topology.Node) int { return l.node + l.quick[n.Run()] }
 func (in *Input) throttle() limits {
 	s, quick := in.Settings.WithDefaults(), make(map[Incarnation]int)
 	for f := range in.Memory {
-		if f.Kind == FactQuick {
+		if f.Kind == factQuick {
 			quick[f.Incarnation] = int(f.Session) //#nosec G115 -- at most mostQuick
 		}
 	}
@@ -64,11 +65,11 @@ func quickCopies(before, after Memory, t *topology.Topology, now time.Duration) 
 	var slow []Incarnation
 	for f, since := range before {
 		switch f.Kind {
-		case FactQuick:
+		case factQuick:
 			if now-since < quickFor {
 				quick[f.Incarnation] += f.Session
 			}
-		case FactCopy:
+		case factCopy:
 			who := []Incarnation{everybody, f.Incarnation}
 			if f.Partition >= len(t.Partitions) {
 				continue
@@ -101,24 +102,38 @@ func copied(p *topology.Partition, session uint64) bool {
 
 // copyFact names the state of a replica that copies, or has given its copy up;
 // false for all others. An offline partition has nobody to copy from.
-func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (Fact, bool) {
-	kind := FactCopy
+func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (fact, bool) {
+	kind := factCopy
 	switch {
 	case r.State == topology.ReplicaError:
-		kind = FactError
+		kind = factError
 	case r.State != topology.ReplicaLearner || p.Primary == "":
-		return Fact{}, false
+		return fact{}, false
 	}
 	n := t.Node(r.Node)
 	if n == nil || n.State != topology.NodeActive {
-		return Fact{}, false
+		return fact{}, false
 	}
-	return Fact{Kind: kind, Incarnation: n.Run(), Partition: p.Index, Session: r.Session}, true
+	return fact{Kind: kind, Incarnation: n.Run(), Partition: p.Index, Session: r.Session}, true
+}
+
+// replicasWith yields the replicas of which a fact of that kind holds, factCopy or factError: the fact,
+// which names the partition, and the NodeID.
+func replicasWith(t *topology.Topology, kind factKind) iter.Seq2[fact, string] {
+	return func(yield func(fact, string) bool) {
+		for _, p := range t.Partitions {
+			for _, r := range p.Replicas {
+				if f, ok := copyFact(t, p, r); ok && f.Kind == kind && !yield(f, r.Node) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // failing is the fact that a replica has been in error and not in-sync since.
-func failing(f Fact) Fact {
-	return Fact{Kind: FactFailing, Incarnation: f.Incarnation, Partition: f.Partition}
+func failing(f fact) fact {
+	return fact{Kind: factFailing, Incarnation: f.Incarnation, Partition: f.Partition}
 }
 
 // copies gives up copies that do not end, so that they go elsewhere, and has
@@ -128,35 +143,26 @@ func copies(in *Input, out *Output) []topology.Command {
 	t := in.Topology
 	var cmds []topology.Command
 	into := make(map[string]int)
-	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			f, ok := copyFact(t, p, r)
-			if !ok || f.Kind != FactCopy {
-				continue
-			}
-			into[r.Node]++
-			if in.due(f, in.Settings.CopyTimeout, out) {
-				cmds = append(cmds, topology.Ack{
-					Partition: p.Index, Node: r.Node, Incarnation: f.Incarnation.Number, Session: r.Session,
-					Step:   topology.AckFailed,
-					Detail: fmt.Sprintf("the copy has not ended within %v (CopyTimeout)", in.Settings.CopyTimeout),
-				})
-			}
+	for f, node := range replicasWith(t, factCopy) {
+		into[node]++
+		if in.due(f, in.Settings.CopyTimeout, out) {
+			cmds = append(cmds, topology.Ack{
+				Partition: f.Partition, Node: node, Incarnation: f.Incarnation.Number, Session: f.Session,
+				Step:   topology.AckFailed,
+				Detail: fmt.Sprintf("the copy has not ended within %v (CopyTimeout)", in.Settings.CopyTimeout),
+			})
 		}
 	}
-	for _, p := range t.Partitions {
-		for _, r := range p.Replicas {
-			f, ok := copyFact(t, p, r)
-			if !ok || f.Kind != FactError || t.Pause != nil || into[r.Node] >= in.limits.of(t.Node(r.Node)) {
-				continue
-			}
-			if wait := retryIn(in.age(f), in.age(failing(f))); wait > 0 {
-				out.deadline(wait)
-				continue
-			}
-			into[r.Node]++
-			cmds = append(cmds, topology.ResetReplica{Partition: p.Index, Node: r.Node})
+	for f, node := range replicasWith(t, factError) {
+		if t.Pause != nil || into[node] >= in.limits.of(t.Node(node)) {
+			continue
 		}
+		if wait := retryIn(in.age(f), in.age(failing(f))); wait > 0 {
+			out.deadline(wait)
+			continue
+		}
+		into[node]++
+		cmds = append(cmds, topology.ResetReplica{Partition: f.Partition, Node: node})
 	}
 	return cmds
 }
@@ -171,17 +177,13 @@ func retryIn(age, first time.Duration) time.Duration {
 // partition is short of replicas: what it lacks goes to others meanwhile.
 func slowNodes(in *Input) map[string]bool {
 	t := in.Topology
-	slow, short, staying := make(map[string]bool), false, t.Staying()
-	for _, p := range t.Partitions {
-		short = short || t.Live(p) < min(t.Config.ReplicationFactor, staying)
-		for _, r := range p.Replicas {
-			if f, ok := copyFact(t, p, r); ok && f.Kind == FactCopy && in.age(f) >= slowCopy {
-				slow[r.Node] = true
-			}
-		}
-	}
-	if !short {
+	wanted := min(t.Config.ReplicationFactor, t.Staying())
+	if !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return t.Live(p) < wanted }) {
 		return nil
+	}
+	slow := make(map[string]bool)
+	for f, node := range replicasWith(t, factCopy) {
+		slow[node] = slow[node] || in.age(f) >= slowCopy
 	}
 	return slow
 }

@@ -17,7 +17,7 @@ func TestAnAnnouncementSeenTooLate(t *testing.T) {
 		topology.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
 	w.settle()
 	for f := range w.memory {
-		if f.Kind == FactFlap {
+		if f.Kind == factFlap {
 			t.Errorf("it counts: %+v", f)
 		}
 	}

@@ -19,17 +19,17 @@ const (
 func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 	announced := make(map[Incarnation]bool)
 	for f := range before {
-		if f.Kind == FactRestart {
+		if f.Kind == factRestart {
 			announced[f.Incarnation] = true
 		}
 	}
 	for f, since := range before {
 		switch f.Kind {
-		case FactFlap:
+		case factFlap:
 			if now-since < flapsQuiet {
 				next[f] = since
 			}
-		case FactActive:
+		case factActive:
 			if _, still := next[f]; still {
 				continue
 			}
@@ -38,7 +38,7 @@ func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 				n.State == topology.NodeDown && (n.Reason == topology.DownStopped || n.Restart > 0) {
 				continue
 			}
-			next[Fact{Kind: FactFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
+			next[fact{Kind: factFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
 		}
 	}
 }
@@ -49,11 +49,11 @@ func flaps(in *Input, out *Output) []topology.Command {
 	for f, since := range in.Memory {
 		uuid, age := f.Incarnation.UUID, in.Now-since
 		switch f.Kind {
-		case FactFlap:
+		case factFlap:
 			if age < flapsWithin {
 				lately[uuid]++
 			}
-		case FactFlapping: // what made an earlier leader mark the node is not known any more
+		case factFlapping: // what made an earlier leader mark the node is not known any more
 		default:
 			continue
 		}

@@ -15,7 +15,7 @@ const unreachedFor = 3 * time.Second
 func (in *Input) lasting(n *topology.Node) (as topology.Node, left time.Duration) {
 	as = *n
 	if n.Unreached {
-		left = unreachedFor - in.age(Fact{Kind: FactUnreached, Incarnation: n.Run()})
+		left = unreachedFor - in.age(fact{Kind: factUnreached, Incarnation: n.Run()})
 		as.Unreached = left <= 0
 	}
 	return as, left
@@ -23,9 +23,8 @@ func (in *Input) lasting(n *topology.Node) (as topology.Node, left time.Duration
 
 // handOvers takes primary roles off nodes that are to lead nothing: drained
 // ones, those about to restart, those that come and go, those to which others cannot
-// deliver. A role goes to the
-// in-sync replica that leads the fewest partitions for its weight. It copies
-// nothing, so no limit applies.
+// deliver. A role goes to the in-sync replica that leads the fewest partitions for its
+// weight. It copies nothing, so no limit applies.
 func handOvers(in *Input, out *Output) []topology.Command {
 	t := in.Topology
 	going := make(map[string]bool)
@@ -40,29 +39,34 @@ func handOvers(in *Input, out *Output) []topology.Command {
 		return nil
 	}
 	var cmds []topology.Command
-	led := t.Leads()
+	next := successors{t: t}
 	for _, p := range t.Partitions {
-		if !going[p.Primary] || p.Move != nil {
-			continue
+		if going[p.Primary] && p.Move == nil {
+			cmds = append(cmds, next.handOver(p, topology.ReasonDrain)...)
 		}
-		best := successor(t, p, led)
-		if best == nil {
-			continue
-		}
-		led[best.ID]++
-		led[p.Primary]--
-		cmds = append(cmds, topology.MoveStart{
-			Partition: p.Index, Version: p.Version, From: p.Primary, To: best.ID, Role: true,
-			Reason: topology.ReasonDrain,
-		})
 	}
 	return cmds
 }
 
-// successor returns the node that may lead the partition in the primary's
-// place, already in-sync; or nil.
-func successor(t *topology.Topology, p *topology.Partition, led map[string]int) *topology.Node {
-	return t.Candidate(p, led, func(r *topology.Replica, n *topology.Node) bool {
+// successors chooses who takes primary roles over, so that those of one plan are spread.
+type successors struct {
+	t   *topology.Topology
+	led map[string]int // how many partitions each node will lead; nil until asked for
+}
+
+// handOver returns the move of the partition's primary role to an in-sync replica; none if
+// no other one may lead.
+func (s *successors) handOver(p *topology.Partition, reason topology.MoveReason) []topology.Command {
+	if s.led == nil {
+		s.led = s.t.Leads()
+	}
+	to := s.t.Candidate(p, s.led, func(r *topology.Replica, n *topology.Node) bool {
 		return r.State == topology.ReplicaInSync && r.Node != p.Primary && n.MayLead()
 	})
+	if to == nil {
+		return nil
+	}
+	s.led[p.Primary]--
+	s.led[to.ID]++
+	return []topology.Command{moveRole(p, to.ID, reason)}
 }

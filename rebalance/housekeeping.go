@@ -2,7 +2,6 @@ package rebalance
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -67,42 +66,37 @@ func restarts(in *Input, out *Output) []topology.Command {
 
 // restartFact names an announcement. One that is made anew with another time is
 // another: it counts from the beginning.
-func restartFact(n *topology.Node) Fact {
+func restartFact(n *topology.Node) fact {
 	//#nosec G115 -- only compared with itself: no bit is lost
-	return Fact{Kind: FactRestart, Incarnation: n.Run(), Session: uint64(n.Restart)}
+	return fact{Kind: factRestart, Incarnation: n.Run(), Session: uint64(n.Restart)}
 }
 
 // losses counts the nodes that are active or lost, and those that were lost
 // together, a moment ago; lost are all that are lost. A farewell is no loss, nor is
 // what happened before the last pause ended.
-func losses(in *Input) (known int, away []*topology.Node, lately int) {
+func losses(in *Input) (known int, lost []*topology.Node, lately int) {
 	t := in.Topology
-	lost := func(n *topology.Node) bool {
-		return n.State == topology.NodeDown && (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) &&
-			n.StateIndex > t.Resumed
-	}
-	away = slices.DeleteFunc(slices.Clone(t.Nodes), func(n *topology.Node) bool { return !lost(n) })
 	newest := int64(0)
-	for _, n := range away {
-		newest = max(newest, n.Since)
+	for _, n := range t.Nodes {
+		switch {
+		case n.State == topology.NodeActive:
+			known++
+		case (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) && n.StateIndex > t.Resumed:
+			known++
+			lost, newest = append(lost, n), max(newest, n.Since)
+		}
 	}
-	for _, n := range away {
+	for _, n := range lost {
 		// A new leader sees the losses before its time all at once. The recorded
 		// wall times tell those that came one by one, long ago; of what it has seen
 		// itself its own clock is enough, whatever becomes of the wall clock.
-		age := in.age(Fact{Kind: FactDown, Incarnation: n.Run()})
-		seen := age < in.age(Fact{Kind: FactLeading})
+		age := in.age(downFact(n))
+		seen := age < in.age(fact{Kind: factLeading})
 		if age <= massWindow && (seen || newest-n.Since <= massWindow.Milliseconds()) {
 			lately++
 		}
 	}
-	known = len(away)
-	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive {
-			known++
-		}
-	}
-	return known, away, lately
+	return known, lost, lately
 }
 
 // names lists the nodes in a note for people.
@@ -129,9 +123,8 @@ func pauses(in *Input, out *Output) []topology.Command {
 				Reason: topology.PauseMassFailure, Note: "lost at once: " + names(lost), TTL: massPause,
 			}}}
 		}
-	case p.Reason == topology.PauseMassFailure && len(lost)*massShare <= known:
-		return []topology.Command{topology.ResumeMoves{Session: p.Session}}
-	case p.TTL > 0 && in.due(Fact{Kind: FactPause, Session: p.Session}, p.TTL, out):
+	case p.Reason == topology.PauseMassFailure && len(lost)*massShare <= known,
+		p.TTL > 0 && in.due(fact{Kind: factPause, Session: p.Session}, p.TTL, out):
 		return []topology.Command{topology.ResumeMoves{Session: p.Session}}
 	}
 	return nil
@@ -149,7 +142,7 @@ func removals(in *Input, out *Output) []topology.Command {
 			in.Topology.Holds(n.ID) {
 			continue
 		}
-		if n.Intent == topology.IntentLeave || in.due(Fact{Kind: FactDown, Incarnation: n.Run()}, forgetAfter, out) {
+		if n.Intent == topology.IntentLeave || in.due(downFact(n), forgetAfter, out) {
 			cmds = append(cmds, topology.RemoveNode{Node: n.ID, UUID: n.UUID})
 		}
 	}

@@ -90,69 +90,79 @@ func (o *Output) deadline(d time.Duration) {
 // Memory is the time since which each current fact holds. It lives on the
 // leader only and holds nothing that cannot be learned again: a new leader
 // starts with an empty one, which delays healing and timeouts, and loses nothing.
-type Memory map[Fact]time.Duration
+type Memory map[fact]time.Duration
 
-// FactKind says what a Fact is about.
-type FactKind uint8
+// factKind says what a fact is about.
+type factKind uint8
 
 const (
-	// FactDown: the incarnation is committed as down.
-	FactDown FactKind = iota + 1
-	// FactNew: the node may hold replicas and holds none.
-	FactNew
-	// FactStage: a move is in a stage.
-	FactStage
-	// FactActive: the incarnation is committed as active; Session is the index
+	// factDown: the incarnation is committed as down.
+	factDown factKind = iota + 1
+	// factNew: the node may hold replicas and holds none.
+	factNew
+	// factStage: a move is in a stage.
+	factStage
+	// factActive: the incarnation is committed as active; Session is the index
 	// since when.
-	FactActive
-	// FactFlap: an active period, by its Session, has ended unannounced.
-	FactFlap
-	// FactFlapping: the node is marked as flapping.
-	FactFlapping
-	// FactRestart: a restart is announced and has not begun; Session is the
+	factActive
+	// factFlap: an active period, by its Session, has ended unannounced.
+	factFlap
+	// factFlapping: the node is marked as flapping.
+	factFlapping
+	// factRestart: a restart is announced and has not begun; Session is the
 	// announced time.
-	FactRestart
-	// FactPause: moves are paused; Session is the pause's.
-	FactPause
-	// FactCopy: a replica copies; FactError: it has given up; Session is the
+	factRestart
+	// factPause: moves are paused; Session is the pause's.
+	factPause
+	// factCopy: a replica copies; factError: it has given up; Session is the
 	// replica's.
-	FactCopy
-	FactError
-	// FactFailing: a replica has been in error, and not in-sync since.
-	FactFailing
-	// FactLeading: this memory is kept; it begins with a leadership.
-	FactLeading
-	// FactQuick: as many copies to or from the node as Session says, or of everybody, have
+	factCopy
+	factError
+	// factFailing: a replica has been in error, and not in-sync since.
+	factFailing
+	// factLeading: this memory is kept; it begins with a leadership.
+	factLeading
+	// factQuick: as many copies to or from the node as Session says, or of everybody, have
 	// ended within quickCopy, one after the other, and none has taken longer.
-	FactQuick
-	// FactUnreached: others cannot deliver to the incarnation.
-	FactUnreached
+	factQuick
+	// factUnreached: others cannot deliver to the incarnation.
+	factUnreached
 )
 
-// Fact is something that has a beginning. Two facts are the same when all
+// fact is something that has a beginning. Two facts are the same when all
 // fields are.
-type Fact struct {
-	Kind        FactKind
+type fact struct {
+	Kind        factKind
 	Incarnation Incarnation
 	Partition   int
 	Session     uint64
 	Stage       topology.MoveStage
 }
 
+func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Run()} }
+
+func activeFact(n *topology.Node) fact {
+	return fact{Kind: factActive, Incarnation: n.Run(), Session: n.StateIndex}
+}
+
+func stageFact(p *topology.Partition) fact {
+	return fact{Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage}
+}
+
 // Observe returns the memory after a look at the cluster: facts that still
 // hold keep their time, new ones begin now, others are forgotten. Pure.
 func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 	next := make(Memory, len(m))
-	note := func(f Fact) {
+	note := func(f fact) {
 		since, ok := m[f]
 		if !ok {
 			since = now
 		}
 		next[f] = since
 	}
-	note(Fact{Kind: FactLeading})
+	note(fact{Kind: factLeading})
 	holds := make(map[string]bool, len(t.Nodes))
-	for i, p := range t.Partitions {
+	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
 			holds[r.Node] = true
 			f, ok := copyFact(t, p, r)
@@ -160,43 +170,43 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 				continue
 			}
 			note(f)
-			if _, known := m[failing(f)]; known || f.Kind == FactError {
+			if _, known := m[failing(f)]; known || f.Kind == factError {
 				note(failing(f))
 			}
 		}
 		if p.Move != nil {
-			note(Fact{Kind: FactStage, Partition: i, Session: p.Move.Session, Stage: p.Move.Stage})
+			note(stageFact(p))
 		}
 	}
 	if t.Pause != nil {
-		note(Fact{Kind: FactPause, Session: t.Pause.Session})
+		note(fact{Kind: factPause, Session: t.Pause.Session})
 	}
 	quick := quickCopies(m, next, t, now)
 	noteQuick := func(who Incarnation) {
 		if n := quick[who]; n > 0 {
-			note(Fact{Kind: FactQuick, Incarnation: who, Session: min(n, mostQuick)})
+			note(fact{Kind: factQuick, Incarnation: who, Session: min(n, mostQuick)})
 		}
 	}
 	noteQuick(everybody)
 	for _, n := range t.Nodes {
 		who := n.Run()
 		if n.Flapping {
-			note(Fact{Kind: FactFlapping, Incarnation: Incarnation{UUID: n.UUID}})
+			note(fact{Kind: factFlapping, Incarnation: Incarnation{UUID: n.UUID}})
 		}
 		if n.State == topology.NodeDown {
-			note(Fact{Kind: FactDown, Incarnation: who})
+			note(downFact(n))
 			continue
 		}
-		note(Fact{Kind: FactActive, Incarnation: who, Session: n.StateIndex})
+		note(activeFact(n))
 		noteQuick(who)
 		if n.Unreached {
-			note(Fact{Kind: FactUnreached, Incarnation: who})
+			note(fact{Kind: factUnreached, Incarnation: who})
 		}
 		if n.Restart > 0 {
 			note(restartFact(n))
 		}
 		if !holds[n.ID] && n.Eligible() {
-			note(Fact{Kind: FactNew, Incarnation: who})
+			note(fact{Kind: factNew, Incarnation: who})
 		}
 	}
 	noteFlaps(m, next, t, now)
@@ -204,17 +214,16 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 }
 
 // age returns how long a fact has held; 0 when it does not.
-func (in *Input) age(f Fact) time.Duration {
-	since, ok := in.Memory[f]
-	if !ok {
-		return 0
+func (in *Input) age(f fact) time.Duration {
+	if since, ok := in.Memory[f]; ok {
+		return in.Now - since
 	}
-	return in.Now - since
+	return 0
 }
 
 // due reports whether a fact has held for long enough, and otherwise has the plan made
 // again when it has.
-func (in *Input) due(f Fact, after time.Duration, out *Output) bool {
+func (in *Input) due(f fact, after time.Duration, out *Output) bool {
 	left := after - in.age(f)
 	out.deadline(left)
 	return left <= 0

@@ -41,9 +41,13 @@ const (
 type Loop struct {
 	c LoopConfig
 
-	owners owners            // Run's alone
-	rest   rest              // Run's alone
-	said   map[any]time.Time // what was logged, and when; Run's alone
+	// Run's alone:
+	start  time.Time         // of the clock by which plans are made
+	memory Memory            // of this term
+	said   map[any]time.Time // what was logged in this term, and when
+	owners owners
+	rest   rest
+	asking sync.WaitGroup // see settle
 
 	again    chan struct{} // cap 1: a background look has news
 	hurry    atomic.Bool   // plan without waiting for joins
@@ -78,13 +82,11 @@ func NewLoop(c LoopConfig) *Loop {
 // Run observes, plans and commits until ctx ends. It returns nil after
 // everything it started has ended.
 func (l *Loop) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	defer l.asking.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var memory Memory
 	var term uint64
-	start := time.Now()
+	l.start = time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -97,11 +99,12 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		current, leading := l.c.Store.Leading()
 		if current != term {
-			term, memory = current, nil
-			l.forget()
+			// What was observed, said and confirmed under an earlier term counts no more.
+			term, l.memory, l.said = current, nil, make(map[any]time.Time)
+			l.applied.Store(0)
 		}
 		if leading {
-			timer.Reset(l.round(ctx, &wg, &memory, time.Since(start)))
+			timer.Reset(l.round(ctx))
 		} else {
 			timer.Stop() // whoever begins to lead is woken
 		}
@@ -110,25 +113,23 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // round plans and commits until there is nothing to do, and returns how long
 // to sleep unless something happens.
-func (l *Loop) round(ctx context.Context, wg *sync.WaitGroup, memory *Memory, now time.Duration) time.Duration {
-	began, hurry := time.Now(), false
+func (l *Loop) round(ctx context.Context) time.Duration {
+	hurry := false
 	for ctx.Err() == nil {
 		hurry = l.hurry.Swap(false) || hurry
-		t, members := l.c.Store.Topology(), l.c.Members()
-		elapsed := now + time.Since(began)
-		*memory = Observe(*memory, t, elapsed)
+		t, members, now := l.c.Store.Topology(), l.c.Members(), time.Since(l.start)
+		l.memory = Observe(l.memory, t, now)
 		in := Input{
-			Topology: t, Members: members, Self: l.c.Self, Now: elapsed, Memory: *memory, Ideal: l.owners.ideal,
+			Topology: t, Members: members, Self: l.c.Self, Now: now, Memory: l.memory, Leases: l.leaseTable(t),
+			AtOnce: hurry, Applied: l.applied.Load(), Settings: t.Settings.Or(l.c.Settings), Ideal: l.owners.ideal,
 		}
-		in.Settings = t.Settings.Or(l.c.Settings)
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
 		}
-		in.Leases, in.Applied, in.AtOnce = l.leaseTable(t), l.applied.Load(), hurry
 		out := l.rest.plan(in)
 		l.logProblems(t, out)
 		if out.Unsettled {
-			l.settle(ctx, wg, t)
+			l.settle(ctx, t)
 		}
 		if len(out.Commands) == 0 {
 			if out.Wait > 0 {
@@ -218,12 +219,6 @@ func (l *Loop) logProblems(t *topology.Topology, out Output) {
 	}
 }
 
-// forget drops what was confirmed and said under an earlier term.
-func (l *Loop) forget() {
-	l.applied.Store(0)
-	l.said = make(map[any]time.Time)
-}
-
 func (l *Loop) leaseTable(t *topology.Topology) map[Incarnation]Lease {
 	out := make(map[Incarnation]Lease, len(t.Nodes))
 	for _, n := range t.Nodes {
@@ -242,11 +237,11 @@ func (l *Loop) Now() {
 
 // settle asks every active node, in the background, whether it has applied
 // what is applied here.
-func (l *Loop) settle(ctx context.Context, wg *sync.WaitGroup, t *topology.Topology) {
+func (l *Loop) settle(ctx context.Context, t *topology.Topology) {
 	if l.applied.Load() >= t.Version || l.settling.Swap(true) {
 		return
 	}
-	wg.Go(func() {
+	l.asking.Go(func() {
 		asked, cancel := context.WithTimeout(ctx, settleWithin)
 		defer cancel()
 		if l.allApplied(asked, t) {

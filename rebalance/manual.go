@@ -21,14 +21,14 @@ func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStar
 	if from == "" {
 		from = p.Primary
 	}
-	source, target := p.Replica(from), t.Node(to)
+	target, held := t.Node(to), p.Replica(to)
 	switch {
 	case p.Primary == "":
 		return refuse("%s has no primary: it cannot be moved before it has one", p.ID)
 	case p.Move != nil:
 		return refuse("%s is being moved already (%s to %s, %s): wait until that is over",
 			p.ID, p.Move.From, p.Move.To, p.Move.Stage)
-	case source == nil:
+	case p.Replica(from) == nil:
 		return refuse("from: %q holds no replica of %s", from, p.ID)
 	case target == nil:
 		return refuse("to: there is no node %q", to)
@@ -36,24 +36,18 @@ func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStar
 		return refuse("to: %q is where it is", to)
 	case !target.Eligible():
 		return refuse("to: node %q is %s, with intent %q: it takes nothing new", to, target.State, target.Intent)
-	}
-	if from == p.Primary && !target.MayLead() {
+	case from == p.Primary && !target.MayLead():
 		return refuse("to: node %q is about to restart, or comes and goes: "+
 			"it leads nothing now, wait until that is over", to)
-	}
-	m := topology.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: topology.ReasonManual}
-	r := p.Replica(to)
-	switch {
-	case r == nil:
-		return m, nil
-	case r.State != topology.ReplicaInSync:
+	case held == nil:
+		return move(p, from, to, topology.ReasonManual), nil
+	case held.State != topology.ReplicaInSync:
 		return refuse("to: the replica of %s on %q is %s: only an in-sync one can take the primary role",
-			p.ID, to, r.State)
+			p.ID, to, held.State)
 	case from != p.Primary:
 		return refuse("to: %q holds a replica of %s already", to, p.ID)
 	}
-	m.Role = true
-	return m, nil
+	return moveRole(p, to, topology.ReasonManual), nil
 }
 
 func refuse(format string, args ...any) (topology.MoveStart, error) {

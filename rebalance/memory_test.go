@@ -124,7 +124,7 @@ func TestMemoryIsBoundedAndPure(t *testing.T) {
 	}
 	flaps := 0
 	for f := range w.memory {
-		if f.Kind == FactFlap {
+		if f.Kind == factFlap {
 			flaps++
 		}
 	}
@@ -135,7 +135,7 @@ func TestMemoryIsBoundedAndPure(t *testing.T) {
 	w.later(10 * time.Minute)
 	w.settle()
 	for f := range w.memory {
-		if f.Kind == FactFlap {
+		if f.Kind == factFlap {
 			t.Errorf("remembered for ten minutes: %+v", f)
 		}
 	}

@@ -36,7 +36,7 @@ const heardWithin = 20 * time.Millisecond
 // failures ends the incarnations that died, all in one command: what matters is
 // who was left to serve, and not who was noticed first. A crash that was
 // witnessed and a farewell are acted upon at once. A silence and a restart wait
-// until it is known of everybody else whether he lives, which takes no longer
+// until it is known of every other node whether it lives, which takes no longer
 // than a lease: after a power cut the dead would be promoted otherwise, in the
 // place of those that return.
 func failures(in *Input, out *Output) []topology.Command {
@@ -56,14 +56,12 @@ func failures(in *Input, out *Output) []topology.Command {
 		}
 		unsure = unsure || !dead && !in.Leases[n.Run()].Renewing
 	}
-	if unsure {
-		known := len(over)
-		over = slices.DeleteFunc(over, func(f topology.FailNode) bool {
-			return f.Reason == topology.DownSilence || f.Reason == topology.DownRestarted
-		})
-		if len(over) < known {
-			out.deadline(heardWithin)
-		}
+	waits := func(f topology.FailNode) bool {
+		return f.Reason == topology.DownSilence || f.Reason == topology.DownRestarted
+	}
+	if unsure && slices.ContainsFunc(over, waits) {
+		over = slices.DeleteFunc(over, waits)
+		out.deadline(heardWithin)
 	}
 	if len(over) == 0 {
 		return nil
@@ -88,7 +86,7 @@ func returns(in *Input, out *Output) []topology.Command {
 			if r.State != topology.ReplicaInSync || n.State != topology.NodeActive {
 				continue
 			}
-			if in.due(Fact{Kind: FactActive, Incarnation: n.Run(), Session: n.StateIndex}, returnWithin, out) {
+			if in.due(activeFact(n), returnWithin, out) {
 				cmds = append(cmds, topology.PromoteReplica{Partition: i, Version: p.Version})
 				break
 			}
@@ -109,7 +107,7 @@ func fresh(in *Input, p *topology.Partition, out *Output) string {
 		case r.State == topology.ReplicaInSync && (n.State == topology.NodeActive || !n.Volatile):
 			return ""
 		case r.State == topology.ReplicaInSync:
-			if !in.due(Fact{Kind: FactDown, Incarnation: n.Run()}, returnWithin, out) {
+			if !in.due(downFact(n), returnWithin, out) {
 				return ""
 			}
 		case n.State == topology.NodeActive && n.Volatile && (best.Node == "" || r.Session < best.Session):
@@ -161,7 +159,6 @@ func underWay(in *Input, out *Output) []topology.Command {
 		if m == nil {
 			continue
 		}
-		since := Fact{Kind: FactStage, Partition: i, Session: m.Session, Stage: m.Stage}
 		switch m.Stage {
 		case topology.StagePrepare:
 			if pointless(in.Topology, p) {
@@ -169,13 +166,11 @@ func underWay(in *Input, out *Output) []topology.Command {
 			}
 		case topology.StageRevoke:
 			within := revokeTimeout
-			if m.Drained {
-				continue // it waits for others, whose time it is
-			}
 			if m.Splits() {
 				within = splitTimeout
 			}
-			if in.due(since, within, out) {
+			// A primary that has drained waits for others, whose time it is.
+			if !m.Drained && in.due(stageFact(p), within, out) {
 				cmds = append(cmds, topology.MoveAbort{Partition: i, Session: m.Session})
 			}
 		case topology.StageSettle:
@@ -183,7 +178,7 @@ func underWay(in *Input, out *Output) []topology.Command {
 			if p.Primary == "" {
 				continue // the source may hold the only copy: the topology keeps it
 			}
-			if from != nil && from.Session <= in.Applied || in.due(since, settleTimeout, out) {
+			if from != nil && from.Session <= in.Applied || in.due(stageFact(p), settleTimeout, out) {
 				cmds = append(cmds, topology.MoveSettle{Partition: i, Session: m.Session})
 			} else {
 				out.Unsettled = true

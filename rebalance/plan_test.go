@@ -178,7 +178,7 @@ func (w *world) limitsHold(plan []topology.Command) {
 	moving, into, from := 0, make(map[string]int), make(map[string]int)
 	for _, p := range w.top.Partitions {
 		for _, r := range p.Replicas {
-			if f, ok := copyFact(w.top, p, r); ok && f.Kind == FactCopy && (!heals || in.age(f) < slowCopy) {
+			if f, ok := copyFact(w.top, p, r); ok && f.Kind == factCopy && (!heals || in.age(f) < slowCopy) {
 				moving++
 				into[r.Node]++
 				from[p.Primary]++

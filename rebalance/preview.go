@@ -111,7 +111,7 @@ func (d *dryRun) round() []topology.PlannedMove {
 			in.Members = append(in.Members, n.Member())
 			continue
 		}
-		d.memory[Fact{Kind: FactDown, Incarnation: n.Run()}] = 0
+		d.memory[downFact(n)] = 0
 	}
 	out := Plan(in)
 	var moves []topology.PlannedMove
@@ -148,16 +148,13 @@ func (d *dryRun) acknowledge() {
 // acknowledgeHooks has every hook succeed that is called now.
 func (d *dryRun) acknowledgeHooks() {
 	var cmds []topology.Command
+	for f, node := range replicasWith(d.t, factCopy) {
+		cmds = append(cmds, topology.Ack{
+			Partition: f.Partition, Node: node, Incarnation: f.Incarnation.Number, Session: f.Session,
+			Step: topology.AckCopied,
+		})
+	}
 	for i, p := range d.t.Partitions {
-		for _, r := range p.Replicas {
-			if n := d.t.Node(r.Node); r.State == topology.ReplicaLearner && n.State == topology.NodeActive &&
-				p.Primary != "" {
-				cmds = append(cmds, topology.Ack{
-					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
-					Step: topology.AckCopied,
-				})
-			}
-		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
 			cmds = append(cmds, topology.Ack{
 				Partition: i, Node: m.From, Incarnation: d.t.Node(m.From).Incarnation, Session: m.Session,

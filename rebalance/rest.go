@@ -36,7 +36,7 @@ func (r *rest) holds(in *Input) bool {
 // calm reports whether no node is down, and nothing under way, whose age a plan would look at.
 func calm(m Memory) bool {
 	for f := range m {
-		if f.Kind != FactLeading && f.Kind != FactActive && f.Kind != FactQuick {
+		if f.Kind != factLeading && f.Kind != factActive && f.Kind != factQuick {
 			return false
 		}
 	}

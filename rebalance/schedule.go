@@ -19,8 +19,8 @@ type schedule struct {
 
 	// all are the copies under way, quick those that healing has to wait for.
 	all, quick *budget
-	staying    int            // active nodes that are not on their way out
-	led        map[string]int // how many partitions each node leads; nil until asked for
+	staying    int // active nodes that are not on their way out
+	successors successors
 }
 
 // want is a partition whose replicas are not where they should be.
@@ -35,17 +35,15 @@ type want struct {
 func newSchedule(in *Input, b *board, target [][]int32) *schedule {
 	s := &schedule{
 		in: in, t: in.Topology, board: b, all: newBudget(), quick: newBudget(), staying: in.Topology.Staying(),
+		successors: successors{t: in.Topology},
+	}
+	for f, node := range replicasWith(s.t, factCopy) {
+		p := s.t.Partitions[f.Partition]
+		if s.all.count(p, node); in.age(f) < slowCopy {
+			s.quick.count(p, node)
+		}
 	}
 	for i, p := range s.t.Partitions {
-		for _, r := range p.Replicas {
-			f, ok := copyFact(s.t, p, r)
-			if !ok || f.Kind != FactCopy {
-				continue
-			}
-			if s.all.count(p, r.Node); in.age(f) < slowCopy {
-				s.quick.count(p, r.Node)
-			}
-		}
 		if w := s.compare(p, target[i]); len(w.add)+len(w.drop) > 0 {
 			s.wants = append(s.wants, w)
 		}
@@ -116,9 +114,7 @@ func (s *schedule) dead(ids []string) string {
 func (s *schedule) start(b *budget, w want, from string, reason topology.MoveReason) {
 	for _, to := range w.add {
 		if s.fits(b, w.Partition, to) {
-			s.cmds = append(s.cmds, topology.MoveStart{
-				Partition: w.Index, Version: w.Version, From: from, To: to, Reason: reason,
-			})
+			s.cmds = append(s.cmds, move(w.Partition, from, to, reason))
 			s.all.count(w.Partition, to)
 			s.quick.count(w.Partition, to)
 			return
@@ -126,18 +122,11 @@ func (s *schedule) start(b *budget, w want, from string, reason topology.MoveRea
 	}
 }
 
-// roles evens out primaries among in-sync replicas. It waits until no copy
-// and no move is under way: a role that moves now could have to move again.
+// roles evens out primaries among in-sync replicas, while no copy and no move is under way.
 func (s *schedule) roles() {
-	if s.all.copying > 0 {
-		return
-	}
 	p := s.board.problem
 	p.Replicas = make([][]int32, len(s.t.Partitions))
 	for i, part := range s.t.Partitions {
-		if part.Move != nil {
-			return
-		}
 		may := make([]int32, 0, len(part.Replicas))
 		for _, r := range part.Replicas {
 			k, ok := s.board.number[r.Node]
@@ -156,10 +145,7 @@ func (s *schedule) roles() {
 		if len(s.cmds) == s.in.limits.all {
 			return
 		}
-		s.cmds = append(s.cmds, topology.MoveStart{
-			Partition: i, Version: part.Version, From: part.Primary, To: s.board.nodes[k].ID,
-			Role: true, Reason: topology.ReasonBalance,
-		})
+		s.cmds = append(s.cmds, moveRole(part, s.board.nodes[k].ID, topology.ReasonBalance))
 	}
 }
 
@@ -221,21 +207,23 @@ func (s *schedule) shrink(w want, drop []string, reason topology.MoveReason) {
 		return
 	}
 	id := w.leastMissed(drop)
-	m := topology.MoveStart{Partition: w.Index, Version: w.Version, From: id, Reason: reason}
-	if w.Replica(id).State == topology.ReplicaInSync && w.live <= min(s.t.Config.ReplicationFactor, s.staying) {
-		return
+	switch {
+	case w.Replica(id).State == topology.ReplicaInSync && w.live <= min(s.t.Config.ReplicationFactor, s.staying):
+	case id != w.Primary:
+		s.cmds = append(s.cmds, move(w.Partition, id, "", reason))
+	default:
+		s.cmds = append(s.cmds, s.successors.handOver(w.Partition, reason)...)
 	}
-	if id == w.Primary {
-		if s.led == nil {
-			s.led = s.t.Leads()
-		}
-		to := successor(s.t, w.Partition, s.led)
-		if to == nil {
-			return
-		}
-		s.led[id]--
-		s.led[to.ID]++
-		m.To, m.Role = to.ID, true
-	}
-	s.cmds = append(s.cmds, m)
+}
+
+// move begins to move a replica; see topology.Move for the forms.
+func move(p *topology.Partition, from, to string, reason topology.MoveReason) topology.MoveStart {
+	return topology.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: reason}
+}
+
+// moveRole begins to move the primary role alone.
+func moveRole(p *topology.Partition, to string, reason topology.MoveReason) topology.MoveStart {
+	m := move(p, p.Primary, to, reason)
+	m.Role = true
+	return m
 }

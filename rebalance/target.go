@@ -23,7 +23,7 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 		return n.Staying()
 	}
 	after := healAfter(in, n)
-	return after < 0 || !n.Draining() && in.age(Fact{Kind: FactDown, Incarnation: n.Run()}) < after
+	return after < 0 || !n.Draining() && in.age(downFact(n)) < after
 }
 
 // newBoard returns the board of the nodes that may keep replicas.
@@ -162,9 +162,6 @@ func newMoves(in *Input, out *Output) []topology.Command {
 		return cmds
 	}
 	wait := joining(in)
-	if in.AtOnce {
-		wait = 0
-	}
 	out.deadline(wait)
 	if len(cmds) > 0 ||
 		wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
@@ -172,7 +169,7 @@ func newMoves(in *Input, out *Output) []topology.Command {
 	}
 	for _, n := range in.Topology.Nodes {
 		if after := healAfter(in, n); n.State == topology.NodeDown && after > 0 {
-			out.deadline(after - in.age(Fact{Kind: FactDown, Incarnation: n.Run()}))
+			out.deadline(after - in.age(downFact(n)))
 		}
 	}
 	b := newBoard(in)
@@ -183,50 +180,43 @@ func newMoves(in *Input, out *Output) []topology.Command {
 	target := placement.Replicas(b.problem)
 	out.Conflicts = target.Conflicts
 	s := newSchedule(in, b, target.Replicas)
-	if pause != nil { // a mass failure: what may be back in a moment is not copied, but a last copy is
+	switch {
+	case pause != nil: // a mass failure: what may be back in a moment is not copied, but a last copy is
 		s.heal(1)
-		return s.cmds
-	}
-	if wait > 0 { // what leaves has to be copied in any case, whoever else joins
+	case wait > 0: // what leaves has to be copied in any case, whoever else joins
 		s.drain()
-		return s.cmds
+	case s.heal(in.Topology.Config.ReplicationFactor) || s.drain() || s.balance():
+	case s.all.copying > 0 || slices.ContainsFunc(in.Topology.Partitions, moving):
+		// Roles wait: one that moves now could have to move again.
+	default:
+		if s.roles(); len(s.cmds) == 0 {
+			return ended(in.Topology)
+		}
 	}
-	if s.heal(in.Topology.Config.ReplicationFactor) || s.drain() || s.balance() {
-		return s.cmds
-	}
-	if s.roles(); len(s.cmds) > 0 {
-		return s.cmds
-	}
-	if s.all.copying > 0 {
-		return nil // roles are evened out after that
-	}
-	return ended(in.Topology)
+	return s.cmds
 }
+
+func moving(p *topology.Partition) bool { return p.Move != nil }
 
 // ended closes the record of a rebalance that has nothing left to do.
 func ended(t *topology.Topology) []topology.Command {
-	if t.Rebalance == nil || t.Rebalance.Done ||
-		slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Move != nil }) {
+	if t.Rebalance == nil || t.Rebalance.Done {
 		return nil
 	}
 	return []topology.Command{topology.EndRebalance{Session: t.Rebalance.Session}}
 }
 
 // joining returns how long to wait for further nodes to join before replicas
-// move to new ones; 0 when none is new, or the waiting is over.
+// move to new ones; 0 when none is new, the waiting is over, or it is skipped.
 func joining(in *Input) time.Duration {
 	var ages []time.Duration
 	for f := range in.Memory {
-		if f.Kind == FactNew {
+		if f.Kind == factNew {
 			ages = append(ages, in.age(f))
 		}
 	}
-	if len(ages) == 0 {
+	if len(ages) == 0 || in.AtOnce {
 		return 0
 	}
-	quiet, most := joinQuiet-slices.Min(ages), joinMax-slices.Max(ages)
-	if quiet <= 0 || most <= 0 {
-		return 0
-	}
-	return max(min(quiet, most), time.Millisecond)
+	return max(0, min(joinQuiet-slices.Min(ages), joinMax-slices.Max(ages)))
 }
