@@ -27,27 +27,28 @@ func (t *Topology) Apply(index uint64, e Entry) (*Topology, []Outcome) {
 	}
 	d := newDraft(t, index, e.At)
 	var failed OutcomeKind
+	anyChanged := false
 	for i, c := range e.Commands {
 		outcomes[i] = c.apply(d)
 		if _, drained := c.(Ack); d.next.Splitting != nil && !drained && outcomes[i].Changed() {
 			d.judgeSplit()
 		}
-		d.changed = d.changed || outcomes[i].Changed()
+		anyChanged = anyChanged || outcomes[i].Changed()
 		if failed == "" && outcomes[i].Kind.Err() != nil {
 			failed = outcomes[i].Kind
 		}
 	}
-	if !d.changed && e.ID == "" {
+	if !anyChanged && e.ID == "" {
 		return t, outcomes
 	}
-	if d.changed {
+	if anyChanged {
 		d.reachAgain()
 		d.next.Version = index
 	}
 	if e.ID != "" {
 		last := t.receipts[max(0, len(t.receipts)-maxReceipts+1):]
 		d.next.receipts = append(slices.Clone(last),
-			Receipt{ID: e.ID, Index: index, Changed: d.changed, Failed: failed})
+			Receipt{ID: e.ID, Index: index, Changed: anyChanged, Failed: failed})
 	}
 	// A copy: a pointer into the draft would keep the version before this one,
 	// and so on, for ever.
@@ -58,11 +59,10 @@ func (t *Topology) Apply(index uint64, e Entry) (*Topology, []Outcome) {
 // draft is a topology being written. Slices and elements are copied on first
 // write, so that the published value it started from stays as it is.
 type draft struct {
-	index   uint64
-	at      int64     // Entry.At
-	base    *Topology // never written
-	next    Topology
-	changed bool
+	index uint64
+	at    int64     // Entry.At
+	base  *Topology // never written
+	next  Topology
 
 	ownNodes      bool
 	ownPartitions bool

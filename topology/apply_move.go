@@ -116,24 +116,16 @@ func (c Ack) apply(d *draft) Outcome {
 	if n == nil || n.State != NodeActive || n.Incarnation != c.Incarnation {
 		return conflict("another incarnation of the node, or it is down")
 	}
-	switch c.Step {
-	case AckCopied:
-		return c.copied(d, p)
-	case AckRevoked:
+	switch r := p.Replica(c.Node); {
+	case c.Step == AckRevoked:
 		return c.revoked(d, p)
-	case AckFailed:
-		return c.failed(d, p)
-	}
-	return refuse("unknown step " + string(c.Step))
-}
-
-// copied makes a learner in-sync, and takes the move that asked for it on.
-func (c Ack) copied(d *draft, p *Partition) Outcome {
-	r := p.Replica(c.Node)
-	if r == nil || r.State != ReplicaLearner || r.Session != c.Session {
+	case c.Step != AckCopied && c.Step != AckFailed:
+		return refuse("unknown step " + string(c.Step))
+	case r == nil || r.State != ReplicaLearner || r.Session != c.Session:
 		return conflict("another session")
-	}
-	if p.Primary == "" {
+	case c.Step == AckFailed:
+		return c.failed(d)
+	case p.Primary == "":
 		// Whatever was copied came from a replica that has died since, and
 		// may lack what the last in-sync one acknowledged afterwards.
 		return conflict("the partition is offline")
@@ -162,16 +154,12 @@ func (d *draft) copied(partition int, node string) {
 
 // failed gives a learner's copy up, and with it the move that asked for it:
 // the source is untouched.
-func (c Ack) failed(d *draft, p *Partition) Outcome {
-	r := p.Replica(c.Node)
-	switch {
-	case r == nil || r.State != ReplicaLearner || r.Session != c.Session:
-		return conflict("another session")
-	case !printable(c.Detail, maxNoteBytes):
+func (c Ack) failed(d *draft) Outcome {
+	if !printable(c.Detail, maxNoteBytes) {
 		return refuse("Detail: use at most 256 printable bytes")
 	}
 	w := d.partition(c.Partition)
-	r = w.Replica(c.Node)
+	r := w.Replica(c.Node)
 	r.State, r.Problem = ReplicaError, c.Detail
 	if m := w.Move; m != nil && m.To == c.Node && m.Stage == StagePrepare {
 		w.Move = nil

@@ -90,7 +90,7 @@ func (c RemoveNode) apply(d *draft) Outcome {
 	}
 	holds := d.next.Holds(c.Node)
 	switch {
-	case n.State == NodeActive && n.Staying():
+	case n.Staying():
 		return refuse("the node is active: drain it first")
 	case holds && !c.Force:
 		return refuse("the node holds replicas: drain it first, or use Force on a node that will not come back")
@@ -170,8 +170,7 @@ func (c MarkReplica) apply(d *draft) Outcome {
 	case c.Node == p.Primary:
 		return refuse("the primary is in-sync by definition")
 	case c.InSync && r.State == ReplicaLearner:
-		n := d.next.Node(c.Node)
-		if n.State != NodeActive {
+		if !d.next.Active(c.Node) {
 			return conflict("the replica's node is down")
 		}
 		d.copied(c.Partition, c.Node)
@@ -204,9 +203,7 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return refuse("node " + c.Node + " is down: start it, or name another")
 	case c.Node != "" && p.Replica(c.Node) == nil && len(p.Replicas) > 0:
 		return refuse("node " + c.Node + " holds no replica of the partition")
-	case c.Node == "" && !slices.ContainsFunc(p.Replicas, func(r Replica) bool {
-		return r.State == ReplicaInSync && d.next.Active(r.Node)
-	}):
+	case c.Node == "" && d.next.Live(p) == 0:
 		return conflict("no in-sync replica is back")
 	}
 	w := d.partition(c.Partition)
@@ -228,10 +225,8 @@ func (c EndRebalance) apply(d *draft) Outcome {
 	if r == nil || r.Done || r.Session != c.Session {
 		return conflict("another rebalance, or none")
 	}
-	for _, p := range d.next.Partitions {
-		if p.Move != nil {
-			return conflict("a move is under way")
-		}
+	if slices.ContainsFunc(d.next.Partitions, func(p *Partition) bool { return p.Move != nil }) {
+		return conflict("a move is under way")
 	}
 	w := d.rebalance()
 	w.Done, w.Ended = true, d.at

@@ -54,7 +54,7 @@ type violation func(format string, args ...any)
 // checkShape tests counts and pointers.
 func (t *Topology) checkShape() error {
 	if err := t.Settings.Validate(); err != nil {
-		return fmt.Errorf("topology: settings: %w", err)
+		return fmt.Errorf("settings: %w", err)
 	}
 	if err := t.Config.Validate(); err != nil {
 		return err

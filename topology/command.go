@@ -16,7 +16,7 @@ type Entry struct {
 }
 
 // Command is one change of the topology, made as a compare-and-set. The set
-// is closed: those of this file and of operate.go.
+// is closed: codec.go lists them all.
 type Command interface {
 	// apply changes the draft, or says why it did not.
 	apply(*draft) Outcome

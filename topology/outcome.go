@@ -12,7 +12,7 @@ var (
 	// ErrInvalid: refused for what it asks; nothing was done.
 	ErrInvalid = errors.New("clusterkit: invalid operation")
 	// ErrNotFound is the ErrInvalid of an operation on what does not exist.
-	ErrNotFound error = notFoundError{}
+	ErrNotFound error = &kindError{kind: ErrInvalid, says: errors.New("clusterkit: not found")}
 	// ErrConflict: it met another state than it was meant for; nothing was done.
 	// Look at the state, and ask again if it still makes sense.
 	ErrConflict = errors.New("clusterkit: the state has changed")
@@ -25,11 +25,6 @@ var (
 	// again.
 	ErrUnknown = errors.New("clusterkit: the outcome of the operation is unknown")
 )
-
-type notFoundError struct{}
-
-func (notFoundError) Error() string        { return "clusterkit: not found" }
-func (notFoundError) Is(target error) bool { return target == ErrInvalid }
 
 // NotLeaderError is the ErrUnavailable of a node that does not lead.
 type NotLeaderError struct {

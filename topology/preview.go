@@ -84,9 +84,9 @@ const maxSafetyReasons = 20
 // on an active node, and no move would be cut short, if the node stopped now. A
 // node that has announced its restart counts as away already.
 func (t *Topology) SafeToStop(node string) Safety {
-	return t.safety(node, func(p *Partition, others int) string {
+	return t.safety(node, func(p *Partition, last bool) string {
 		switch {
-		case p.Replica(node).State == ReplicaInSync && others == 0:
+		case last:
 			return "has no other in-sync replica"
 		case p.Move != nil && !p.Move.Role && (p.Move.From == node || p.Move.To == node):
 			return "is being moved"
@@ -99,8 +99,8 @@ func (t *Topology) SafeToStop(node string) Safety {
 // otherwise is no reason against it: that a partition is to have a single replica.
 func (t *Topology) SafeToRestart(node string) Safety {
 	single := min(t.Config.ReplicationFactor, t.Staying()) < 2
-	return t.safety(node, func(p *Partition, others int) string {
-		if p.Replica(node).State == ReplicaInSync && others == 0 && !single {
+	return t.safety(node, func(_ *Partition, last bool) string {
+		if last && !single {
 			return "has no other in-sync replica"
 		}
 		return ""
@@ -108,8 +108,8 @@ func (t *Topology) SafeToRestart(node string) Safety {
 }
 
 // safety collects what speaks against the stop of a node, partition by partition.
-// others counts the in-sync replicas that would be left.
-func (t *Topology) safety(node string, against func(p *Partition, others int) string) Safety {
+// last says that the node has the last in-sync replica that is not away.
+func (t *Topology) safety(node string, against func(p *Partition, last bool) string) Safety {
 	s := Safety{Node: node}
 	if n := t.Node(node); n == nil {
 		s.Reasons = []string{"no such node"}
@@ -127,7 +127,7 @@ func (t *Topology) safety(node string, against func(p *Partition, others int) st
 			n := t.Node(r.Node)
 			return r.Node != node && r.State == ReplicaInSync && n.State == NodeActive && n.Restart == 0
 		})
-		switch why := against(p, others); {
+		switch why := against(p, others == 0 && p.Replica(node).State == ReplicaInSync); {
 		case why == "":
 		case len(s.Reasons) == maxSafetyReasons:
 			more++

@@ -102,7 +102,7 @@ func (d *draft) double() {
 		d.lead(w, w.Primary)
 		half := *w
 		half.ID, half.Index = Name(i+have), i+have
-		half.Replicas = append([]Replica(nil), w.Replicas...)
+		half.Replicas = slices.Clone(w.Replicas)
 		if d.next.Partitions = append(d.next.Partitions, &half); d.led != nil {
 			d.led[half.Primary]++
 		}

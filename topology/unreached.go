@@ -28,7 +28,7 @@ func (t *Topology) Unreached() []Unreached {
 	return out
 }
 
-// String says it to an operator, with what he can do.
+// String says it to an operator, with the remedy.
 func (u Unreached) String() string {
 	return u.Node + " does not take the writes of " + strings.Join(u.By, ", ") +
 		", and leads nothing meanwhile: open its services' ports to all nodes, or look why it is slow"

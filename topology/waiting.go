@@ -66,7 +66,7 @@ func (t *Topology) Waiting() []Waiting {
 	return out
 }
 
-// String says it to an operator, with what he can do.
+// String says it to an operator, with the remedy.
 func (w Waiting) String() string {
 	what := w.Partitions[0] + " waits"
 	if n := len(w.Partitions); n > 1 {
