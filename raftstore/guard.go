@@ -17,10 +17,9 @@ const hangLimit = 2 * time.Second
 // guard is the verdict over this node's storage and state machine. Everything
 // that can act for the node (transport, commits, Leading) asks it first.
 type guard struct {
-	epoch   time.Time
-	running atomic.Bool   // false while Open still reports errors to its caller
-	writing atomic.Int64  // start of the log write under way since epoch, 0 for none
-	began   chan struct{} // cap 1: a log write has begun
+	running atomic.Bool               // false while Open still reports errors to its caller
+	writing atomic.Pointer[time.Time] // when the log write under way began, nil for none
+	began   chan struct{}             // cap 1: a log write has begun
 
 	sound context.Context // ends with the first failure, which is its cause
 	// fail ends this node's part in the cluster. Only the first error counts.
@@ -28,7 +27,7 @@ type guard struct {
 }
 
 func newGuard(onFail func(error)) *guard {
-	g := &guard{epoch: time.Now(), began: make(chan struct{}, 1)}
+	g := &guard{began: make(chan struct{}, 1)}
 	sound, end := context.WithCancelCause(context.Background())
 	var once sync.Once
 	g.sound, g.fail = sound, func(err error) {
@@ -45,18 +44,17 @@ func (g *guard) failure() error { return context.Cause(g.sound) }
 // beginWrite and endWrite enclose a write of entries. There is one at a time, so that one
 // field is enough.
 func (g *guard) beginWrite() {
-	g.writing.Store(int64(time.Since(g.epoch)) + 1)
+	g.writing.Store(new(time.Now()))
 	wakeup.Signal(g.began)
 }
-func (g *guard) endWrite() { g.writing.Store(0) }
+func (g *guard) endWrite() { g.writing.Store(nil) }
 
 // hung returns how long the log write under way has taken, 0 for none.
 func (g *guard) hung() time.Duration {
-	start := g.writing.Load()
-	if start == 0 {
-		return 0
+	if began := g.writing.Load(); began != nil {
+		return time.Since(*began)
 	}
-	return time.Since(g.epoch) - time.Duration(start-1)
+	return 0
 }
 
 var errHung = errors.New("raftstore: the disk hangs: a log write has not returned for 2s")

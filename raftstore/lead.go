@@ -150,7 +150,7 @@ func (r *run) checkDisk() {
 		s.fsm.changed.Wake() // a leader may lead no more, or again
 	}
 	r.hung, r.watch = hung, nil
-	if d != 0 {
+	if s.g.writing.Load() != nil {
 		r.watch = time.After(watchEvery)
 	}
 }

@@ -72,20 +72,13 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 		p, silent := s.trans.peers.get(raft.ServerID(n.UUID))
 		caughtUp := alive && p.answers() && p.match+caughtUpLag >= last
 		idle := !n.Staying() && !t.Holds(n.ID) // until then its order may be called off
-		address := n.RaftAddr
-		if n.UUID == string(s.id) {
-			address = s.c.Address
-		}
 		state.Nodes = append(state.Nodes, VoterNode{
-			UUID: n.UUID, Address: address, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
+			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			Flapping: n.Flapping,
 			Gone:     !alive && silent >= goneAfter,
 			Going:    alive && (n.Restart != 0 || idle),
 			Idle:     alive && idle,
 		})
-	}
-	if t.NodeByUUID(string(s.id)) == nil {
-		state.Nodes = append(state.Nodes, VoterNode{UUID: string(s.id), Address: s.c.Address, Live: true})
 	}
 	return state
 }

@@ -128,20 +128,19 @@ func newVoterPlan(s VoterState) *voterPlan {
 		if n.Live {
 			p.live++
 		}
-		if !known || n.Gone {
+		switch {
+		case !known || n.Gone:
 			p.gone = append(p.gone, v.UUID)
-			continue
-		}
-		if n.Going {
+		case n.Going:
 			p.going = append(p.going, v.UUID)
-			continue
+		default:
+			p.kept = append(p.kept, v.UUID)
+			p.zones[n.Zone]++
 		}
-		p.kept = append(p.kept, v.UUID)
-		p.zones[n.Zone]++
 	}
 	for _, v := range p.servers {
-		n, known := p.nodes[v.UUID]
-		if known && !v.Voter && n.Live && !n.Going && n.CaughtUp && (!n.Flapping || len(p.kept) < fewVoters) {
+		n := p.nodes[v.UUID]
+		if !v.Voter && n.Live && !n.Going && n.CaughtUp && (!n.Flapping || len(p.kept) < fewVoters) {
 			p.fit = append(p.fit, n)
 		}
 	}
@@ -151,7 +150,7 @@ func newVoterPlan(s VoterState) *voterPlan {
 
 func quorum(voters int) int { return voters/2 + 1 }
 
-// wanted returns the number of voters that n fit servers allow.
+// wanted returns the number of voters that the kept and the fit servers allow.
 func (p *voterPlan) wanted() int {
 	n := min(len(p.kept)+len(p.fit), p.s.MaxVoters)
 	if n > 2 && n%2 == 0 {

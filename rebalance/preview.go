@@ -23,6 +23,11 @@ func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settin
 	settings = t.Settings.Or(settings)
 	settings.NodeCopies, settings.ClusterCopies = len(t.Partitions), 100
 	d := &dryRun{t: t, index: t.Version, settings: settings, memory: Memory{}}
+	for _, n := range t.Nodes {
+		if n.State != topology.NodeActive {
+			d.memory[downFact(n)] = 0
+		}
+	}
 	if err := d.begin(s); err != nil {
 		return out, err
 	}
@@ -105,15 +110,7 @@ func (d *dryRun) begin(s topology.Scenario) error {
 // round plans once and applies the plan. What the planner would wait for is
 // over; nobody dies.
 func (d *dryRun) round() []topology.PlannedMove {
-	in := d.input()
-	for _, n := range d.t.Nodes {
-		if n.State == topology.NodeActive {
-			in.Members = append(in.Members, n.Member())
-			continue
-		}
-		d.memory[downFact(n)] = 0
-	}
-	out := Plan(in)
+	out := Plan(d.input())
 	var moves []topology.PlannedMove
 	for _, c := range out.Commands {
 		if m, ok := c.(topology.MoveStart); ok {
