@@ -118,7 +118,7 @@ func (a Admin) Rebalance(ctx context.Context) error {
 // Plan is a dry run: what the planner would do after the change, until it has
 // nothing left to do.
 func (a Admin) Plan(change Scenario) (Preview, error) {
-	return a.node.Preview(context.Background(), change)
+	return a.node.Preview(change)
 }
 
 // SafeToStop says whether the cluster keeps every partition, and its Raft

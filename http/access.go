@@ -109,7 +109,7 @@ func needs(method, path string) permission {
 }
 
 // permits returns nil if the request may have what it needs.
-func (a Access) permits(r *http.Request, p permission) *failure {
+func (a Access) permits(r *http.Request, p permission) error {
 	open := p == toRead && !a.Reads
 	switch {
 	case p == public:
@@ -134,7 +134,7 @@ func (a Access) permits(r *http.Request, p permission) *failure {
 	case a.Anyone:
 		return nil
 	}
-	return notOperator
+	return errNotOperator
 }
 
 // owns reports whether whoever asks has proved that it may read the node's DataDir.
@@ -159,6 +159,6 @@ func (a Access) who(p permission) string {
 	return "owner"
 }
 
-var notOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, "+
+var errNotOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, "+
 	"with the account that the node has, or send Authorization: Bearer and what is in %s of its DataDir; "+
 	"set AuthToken on every node for those elsewhere, or Insecure to let everybody in", local.File)

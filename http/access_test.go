@@ -19,7 +19,7 @@ const token = "0123456789abcdef-token"
 func guarded(o Operator, a Access) *Handler {
 	f := newFake()
 	f.Operator = o
-	return New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Access: a, Profiles: true})
+	return New(Config{Names: testNames, Node: f, Started: time.Now(), Access: a, Profiles: true})
 }
 
 // endpoints returns every path that the handler serves, with the names of the
@@ -52,7 +52,7 @@ func TestGetChangesNothing(t *testing.T) {
 		for _, method := range []string{
 			"GET", "HEAD", "OPTIONS", "PUT", "DELETE", "PATCH", "TRACE", "post", "INVENTED",
 		} {
-			before := h.c.Source.Topology()
+			before := h.node.Topology()
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel() // /events would go on
 			r := httptest.NewRequestWithContext(ctx, method, path,
@@ -60,7 +60,7 @@ func TestGetChangesNothing(t *testing.T) {
 			r.Header.Set("Content-Type", "application/json")
 			r.Header.Set("X-Http-Method-Override", "POST")
 			h.ServeHTTP(httptest.NewRecorder(), r)
-			if o.asked != "" || h.c.Source.Topology() != before {
+			if o.asked != "" || h.node.Topology() != before {
 				t.Fatalf("%s %s changed something: %q", method, path, o.asked)
 			}
 		}
@@ -265,7 +265,7 @@ func TestMetricsSayWhoMayWhat(t *testing.T) {
 func TestProfilesAreServedOnRequestAlone(t *testing.T) {
 	t.Parallel()
 	f := newFake()
-	without := New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
+	without := New(Config{Names: testNames, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
 	for _, path := range []string{
 		"/debug/pprof/", "/debug/pprof", "/debug/pprof/heap", "/debug/pprof/profile", "/debug/vars",
 	} {
@@ -299,7 +299,7 @@ func TestOnlyNodesAreToldTheWayIn(t *testing.T) {
 	f := newFake()
 	f.stranger = true
 	h := New(Config{
-		Source: f, Node: f, Started: time.Now(), Access: Access{Authorize: BearerTokens(token), Reads: true},
+		Node: f, Started: time.Now(), Access: Access{Authorize: BearerTokens(token), Reads: true},
 	})
 	if w := do(h, "GET", "/entrance", "", "Authorization", "Bearer "+token); w.Code != http.StatusForbidden ||
 		strings.Contains(w.Body.String(), "gossip_addrs") {

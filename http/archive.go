@@ -27,18 +27,18 @@ type Piece struct {
 // maxPiece bounds one that is put back.
 const maxPiece = 8 << 20
 
-func (h *Handler) export(w http.ResponseWriter, r *http.Request) *failure {
-	p, err := h.c.Node.Export(r.Context(), r.URL.Query().Get("from"))
+func (h *Handler) export(w http.ResponseWriter, r *http.Request) error {
+	p, err := h.node.Export(r.Context(), r.URL.Query().Get("from"))
 	if err != nil {
-		return operationFailure(err)
+		return err
 	}
 	return answer(w, p)
 }
 
-func (h *Handler) restore(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) restore(w http.ResponseWriter, r *http.Request) error {
 	var p Piece
-	if f := decodeUpTo(w, r, &p, maxPiece); f != nil {
-		return f
+	if err := decode(w, r, &p, maxPiece); err != nil {
+		return err
 	}
-	return h.finish(w, h.c.Node.Import(r.Context(), p))
+	return h.finish(w, h.node.Import(r.Context(), p))
 }

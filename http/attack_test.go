@@ -261,7 +261,7 @@ func TestNoRequestForgesALogLine(t *testing.T) {
 	var out bytes.Buffer
 	f := newFake()
 	h := New(Config{
-		Names: testNames, Source: f, Node: f, Started: time.Now(), Logger: slog.New(slog.NewTextHandler(&out, nil)),
+		Names: testNames, Node: f, Started: time.Now(), Logger: slog.New(slog.NewTextHandler(&out, nil)),
 	})
 	_ = get(h, "/partitions/key?key=panic", "X-Forged", "a\nlevel=ERROR msg=forged") // panics, and is logged
 	for i := range 1000 {

@@ -11,13 +11,13 @@ import (
 )
 
 // cluster serves the whole map. ETag changes with every committed change.
-func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) *failure {
-	if newer, f := h.awaitNewer(w, r); f != nil {
-		return f
+func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) error {
+	if newer, err := h.awaitNewer(w, r); err != nil {
+		return err
 	} else if !newer {
 		return h.unchanged(w)
 	}
-	return h.whole(w, r, "cluster", func(t *topology.Topology) any { return t.Document(h.c.Source.Encoding()) })
+	return h.whole(w, r, "cluster", func(t *topology.Topology) any { return t.Document(h.node.Encoding()) })
 }
 
 // unmodified names the version of an answer that is asked for again every time, and reports
@@ -67,7 +67,7 @@ const (
 
 // awaitNewer holds a long poll until the topology is newer than the version that it names,
 // and reports whether it is: false when the wait is over.
-func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, *failure) {
+func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, error) {
 	q := r.URL.Query()
 	if !q.Has("version") && !q.Has("wait") {
 		return true, nil
@@ -92,9 +92,9 @@ func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, *fai
 	extend(w, r, wait)
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
-	changed, unsubscribe := h.c.Source.Subscribe()
+	changed, unsubscribe := h.node.Subscribe()
 	defer unsubscribe()
-	for h.c.Source.Topology().Version <= version {
+	for h.node.Topology().Version <= version {
 		select {
 		case <-changed:
 		case <-h.closed:
@@ -107,8 +107,8 @@ func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, *fai
 }
 
 // unchanged answers that there is nothing new.
-func (h *Handler) unchanged(w http.ResponseWriter) *failure {
-	if t := h.c.Source.Topology(); t.Founded() {
+func (h *Handler) unchanged(w http.ResponseWriter) error {
+	if t := h.node.Topology(); t.Founded() {
 		w.Header().Set("ETag", h.edition(t).etag)
 	}
 	w.Header().Set("Cache-Control", "no-cache")

@@ -13,7 +13,7 @@
 //
 //	guard (panics, sizes, paths) ─▶ route (method, permission, query) ─▶ view of one topology ─▶ JSON
 //
-// The package decides nothing: it shows what its sources say. It keeps no
+// The package decides nothing: it shows what its node says. It keeps no
 // queue: a stream that falls behind is moved to the newest state, and what is
 // remembered for streams that resume is bounded.
 package http

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -16,9 +15,7 @@ import (
 type edition struct {
 	topology *topology.Topology
 	etag     string
-
-	mu      sync.Mutex
-	encoded map[string]encoding
+	encoded  map[string]encoding // by name, under Handler.encoding
 }
 
 // encoding is an answer, or a list of elements with where each begins and the last
@@ -47,13 +44,11 @@ func (h *Handler) edition(t *topology.Topology) *edition {
 // encode returns an answer of an edition by its name, and makes it if it is the first
 // to ask. It blocks while another request does so: one core at most encodes maps.
 func (h *Handler) encode(e *edition, name string, fresh func() encoding) encoding {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	h.encoding.Lock()
+	defer h.encoding.Unlock()
 	if made, ok := e.encoded[name]; ok {
 		return made
 	}
-	h.encoding.Lock()
-	defer h.encoding.Unlock()
 	made := fresh()
 	if len(e.encoded) < maxEncoded {
 		e.encoded[name] = made
@@ -69,10 +64,10 @@ const maxEncoded = 16
 // whole answers with what an edition says under a name, which describe makes once per version.
 func (h *Handler) whole(
 	w http.ResponseWriter, r *http.Request, name string, describe func(*topology.Topology) any,
-) *failure {
-	t, f := h.founded()
-	if f != nil {
-		return f
+) error {
+	t, err := h.founded()
+	if err != nil {
+		return err
 	}
 	// Tag and body come from one value: a change between the two must not
 	// pair an old map with a new tag.
@@ -80,16 +75,16 @@ func (h *Handler) whole(
 	if unmodified(w, r, e.etag) {
 		return nil
 	}
-	if f := h.queueForMap(r, len(t.Partitions)+len(t.Nodes)); f != nil {
-		return f
+	if err := h.queueForMap(r, len(t.Partitions)+len(t.Nodes)); err != nil {
+		return err
 	}
-	e = h.edition(h.c.Source.Topology()) // there may be a newer one after the wait
+	e = h.edition(h.node.Topology()) // there may be a newer one after the wait
 	made := h.encode(e, name, func() encoding {
 		b, err := json.Marshal(describe(e.topology))
 		return encoding{bytes: append(b, '\n'), err: err}
 	})
 	if made.err != nil {
-		return codeInternal.errorf("%v", made.err)
+		return made.err
 	}
 	w.Header().Set("ETag", e.etag)
 	send(w, http.StatusOK, "application/json", made.bytes)
@@ -123,26 +118,26 @@ func (e encoding) part(from, to int) []byte {
 func (h *Handler) list(
 	w http.ResponseWriter, r *http.Request, what string, count func(*topology.Topology) int,
 	all func(*topology.Topology) (string, func() encoding),
-) *failure {
-	t, f := h.founded()
-	if f != nil {
-		return f
+) error {
+	t, err := h.founded()
+	if err != nil {
+		return err
 	}
-	from, to, f := window(r, count(t))
-	if f == nil {
-		f = h.queueForMap(r, to-from)
+	from, to, err := window(r, count(t))
+	if err == nil {
+		err = h.queueForMap(r, to-from)
 	}
-	if f != nil {
-		return f
+	if err != nil {
+		return err
 	}
-	e := h.edition(h.c.Source.Topology()) // there may be a newer one after the wait
-	if from, to, f = window(r, count(e.topology)); f != nil {
-		return f
+	e := h.edition(h.node.Topology()) // there may be a newer one after the wait
+	if from, to, err = window(r, count(e.topology)); err != nil {
+		return err
 	}
 	name, fresh := all(e.topology)
 	made := h.encode(e, what+name, fresh)
 	if made.err != nil {
-		return codeInternal.errorf("%v", made.err)
+		return made.err
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	send(w, http.StatusOK, "application/json", fmt.Appendf(nil, `{"count":%d,"%s":[`, count(e.topology), what),

@@ -24,16 +24,16 @@ type Entrance struct {
 
 // entrance lets a node find its cluster. It asks for no token, so that nodes send theirs
 // to nobody.
-func (h *Handler) entrance(w http.ResponseWriter, r *http.Request) *failure {
-	if !h.c.Node.Knows(r) {
+func (h *Handler) entrance(w http.ResponseWriter, r *http.Request) error {
+	if !h.node.Knows(r) {
 		return codeForbidden.errorf("this is for nodes: " +
 			"show a node's certificate, at HTTPAddr itself and through no proxy")
 	}
-	e := Entrance{NodeID: h.c.Node.ID(), ClusterID: h.c.Node.ClusterID(), GossipAddrs: []string{}}
-	if own := h.c.Node.GossipAddr(); own != "" {
+	e := Entrance{NodeID: h.node.ID(), ClusterID: h.node.ClusterID(), GossipAddrs: []string{}}
+	if own := h.node.GossipAddr(); own != "" {
 		e.GossipAddrs = append(e.GossipAddrs, own)
 	}
-	if t := h.c.Source.Topology(); t.Founded() {
+	if t := h.node.Topology(); t.Founded() {
 		e.ClusterID, e.Hash = t.ClusterID, t.Hash
 		e.Config = &topology.ConfigDocument{
 			ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,

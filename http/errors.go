@@ -59,38 +59,37 @@ type failure struct {
 }
 
 // errorf returns a failure with this code.
-func (c code) errorf(format string, args ...any) *failure {
+func (c code) errorf(format string, args ...any) error {
 	return &failure{c, fmt.Sprintf(format, args...)}
 }
 
 func (f *failure) Error() string { return f.message }
 
-// operationFailure is an Operator's error on its way to the client.
-func operationFailure(err error) *failure {
+// codeFor returns the code of an error: its own, or that of the outcome that it is.
+func codeFor(err error) code {
 	if f, ok := errors.AsType[*failure](err); ok {
-		return f
+		return f.code
 	}
 	if kind, known := topology.KindOf(err); known {
-		return codeOf[kind].errorf("%v", err)
+		return codeOf[kind]
 	}
-	return codeInternal.errorf("%v", err)
+	return codeInternal
 }
 
 // fail answers with an error.
-func fail(w http.ResponseWriter, f *failure) {
-	switch statusOf[f.code] {
+func fail(w http.ResponseWriter, err error) {
+	c := codeFor(err)
+	switch statusOf[c] {
 	case http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
 	}
-	write(w, statusOf[f.code], map[string]any{
-		"error": map[string]string{"code": string(f.code), "message": f.message},
-	})
+	write(w, statusOf[c], map[string]any{"error": map[string]string{"code": string(c), "message": err.Error()}})
 }
 
 // answer answers with a value.
-func answer(w http.ResponseWriter, v any) *failure {
+func answer(w http.ResponseWriter, v any) error {
 	write(w, http.StatusOK, v)
 	return nil
 }

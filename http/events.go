@@ -23,6 +23,8 @@ const (
 	leaderEvery = 500 * time.Millisecond
 	// writeWithin is how long a client may take to read one event.
 	writeWithin = 10 * time.Second
+	// retryAdvice begins a stream: a browser whose stream ended comes back after a second.
+	retryAdvice = "retry: 1000\n\n"
 )
 
 // event is the data of a topology event: everything, or what has changed since
@@ -67,10 +69,10 @@ type compactedEvent struct {
 // misses steps in between, never the last state: each event leads from the one
 // before it on this stream to the newest. A node that has no topology yet sends
 // it when it has.
-func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
-	from, f := resumeFrom(r)
-	if f != nil {
-		return f
+func (h *Handler) events(w http.ResponseWriter, r *http.Request) error {
+	from, err := resumeFrom(r)
+	if err != nil {
+		return err
 	}
 	header := w.Header()
 	if r.Method == http.MethodHead {
@@ -91,12 +93,11 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
 	header.Set("Content-Type", "text/event-stream")
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Accel-Buffering", "no") // nginx would hold events back
-	s := &stream{h: h, w: w, out: http.NewResponseController(w)}
-	if err := s.open(); errors.Is(err, http.ErrNotSupported) {
+	s := &stream{h: h, w: w, out: http.NewResponseController(w), from: from}
+	if err := s.send([]byte(retryAdvice)); errors.Is(err, http.ErrNotSupported) {
 		return codeInternal.errorf("the server that this handler is mounted in cannot stream: " +
 			"its ResponseWriter needs Flush or Unwrap")
 	} else if err == nil {
-		s.from = from
 		s.run(r)
 	}
 	return nil
@@ -104,7 +105,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) *failure {
 
 // resumeFrom returns the version that a client has, or 0. The header comes
 // first: a browser that reconnects sends the query of its first request again.
-func resumeFrom(r *http.Request) (uint64, *failure) {
+func resumeFrom(r *http.Request) (uint64, error) {
 	name, text := "Last-Event-ID", r.Header.Get("Last-Event-ID")
 	if text == "" {
 		name, text = "from", r.URL.Query().Get("from")
@@ -130,16 +131,10 @@ type stream struct {
 	leader *leaderEvent       // what it knows of the leader, or nil
 }
 
-// open sends the headers.
-func (s *stream) open() error {
-	// A browser whose stream ended comes back after a second.
-	return s.send([]byte("retry: 1000\n\n"))
-}
-
 // run sends what is new whenever there is something, until the client goes,
 // stops reading, or the handler closes.
 func (s *stream) run(r *http.Request) {
-	changed, cancel := s.h.c.Source.Subscribe()
+	changed, cancel := s.h.node.Subscribe()
 	defer cancel()
 	heartbeat := time.NewTicker(heartbeatEvery)
 	defer heartbeat.Stop()
@@ -166,7 +161,7 @@ func (s *stream) run(r *http.Request) {
 
 // update brings the client to the newest state. A nil error says that it is there.
 func (s *stream) update() error {
-	t := s.h.c.Source.Topology()
+	t := s.h.node.Topology()
 	if !t.Founded() {
 		return nil
 	}
@@ -179,7 +174,7 @@ func (s *stream) update() error {
 		}
 		s.sent = t
 	}
-	c := s.h.c.Node.Consensus()
+	c := s.h.node.Consensus()
 	now := leaderEvent{LeaderID: leaderID(t, c), Term: c.Term}
 	if s.leader != nil && *s.leader == now {
 		return nil
@@ -200,7 +195,7 @@ func (s *stream) resume(t *topology.Topology) error {
 	case from == t.Version:
 		s.sent = t
 	case from < t.Version: // who is ahead of this node is not sent backwards in steps
-		s.sent = s.h.c.Source.Past().Recall(from)
+		s.sent = s.h.node.History().Recall(from)
 	}
 	if s.sent != nil {
 		return nil

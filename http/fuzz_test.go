@@ -23,7 +23,7 @@ func FuzzHandler(f *testing.F) {
 	founded.Operator = o
 	handlers := []*Handler{
 		New(Config{
-			Names: testNames, Source: founded, Node: founded, Started: time.Now(), Access: Access{Anyone: true},
+			Names: testNames, Node: founded, Started: time.Now(), Access: Access{Anyone: true},
 		}),
 		handler(newFake()), handler(unfounded()),
 	}

@@ -33,6 +33,7 @@ const (
 // Handler serves the API. It may be used concurrently.
 type Handler struct {
 	c        Config
+	node     Node // of c
 	mux      *http.ServeMux
 	paths    []string
 	build    buildJSON
@@ -61,7 +62,7 @@ type route struct {
 }
 
 // endpoint answers a request, or returns why not.
-type endpoint func(http.ResponseWriter, *http.Request) *failure
+type endpoint func(http.ResponseWriter, *http.Request) error
 
 // anyQuery is for pages and health checks, which browsers, scrapers and load
 // balancers decorate as they like.
@@ -70,7 +71,7 @@ var anyQuery = []string{"*"}
 // New returns the handler. It starts nothing.
 func New(c Config) *Handler {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	h := &Handler{c: c, mux: http.NewServeMux(), build: readBuild(), closed: make(chan struct{})}
+	h := &Handler{c: c, node: c.Node, mux: http.NewServeMux(), build: readBuild(), closed: make(chan struct{})}
 	h.feed.streams.embedded, h.polls.embedded = make(chan struct{}, maxStreams), make(chan struct{}, maxPolls)
 	h.pages = browser.New(c.Names...)
 	h.metrics = newMetrics(h)
@@ -106,11 +107,11 @@ func (h *Handler) routes() []route {
 		{"/partitions/stats", shown(h, h.partitionStats), nil},
 		{"/partitions/key", h.partitionOfKey, []string{"key"}},
 		{"/nodes", h.nodes, windowQuery},
-		{"/nodes/{id}", h.node, nil},
-		{"/nodes/{id}/drain", h.drainProgress, nil},
-		{"/nodes/{id}/safe-to-stop", h.safeToStop, nil},
+		{"/nodes/{id}", h.ofNode(describeNode), nil},
+		{"/nodes/{id}/drain", h.ofNode(drainProgress), nil},
+		{"/nodes/{id}/safe-to-stop", h.ofNode(h.safeToStop), nil},
 		{"/settings", shown(h, settings), nil},
-		{"/rebalance", shown(h, h.c.describeRebalance), nil},
+		{"/rebalance", shown(h, h.describeRebalance), nil},
 		{"/data", h.data, []string{"key"}},
 		{"/consensus/leader", h.consensusLeader, nil},
 		{"/consensus/stats", h.consensusStats, nil},
@@ -136,21 +137,21 @@ func (h *Handler) routes() []route {
 func (h *Handler) handle(method string, r route) {
 	need := needs(method, r.path)
 	serve := func(w http.ResponseWriter, req *http.Request) {
-		f := h.foreign(req, need)
-		if f == nil {
-			f = h.c.Access.permits(req, need)
+		err := h.foreign(req, need)
+		if err == nil {
+			err = h.c.Access.permits(req, need)
 		}
-		if f == nil {
-			f = checkQuery(req, r.query)
+		if err == nil {
+			err = checkQuery(req, r.query)
 		}
-		if f == nil {
-			f = h.queue(req, r.path)
+		if err == nil {
+			err = h.queue(req, r.path)
 		}
-		if f == nil {
-			f = r.serve(w, req)
+		if err == nil {
+			err = r.serve(w, req)
 		}
-		if f != nil {
-			fail(w, f)
+		if err != nil {
+			fail(w, err)
 		}
 	}
 	name := strings.TrimSuffix(r.path, "{$}")
@@ -159,7 +160,7 @@ func (h *Handler) handle(method string, r route) {
 
 // foreign refuses what a page of another site could have asked. Probes and load
 // balancers call nodes by any name, and learn nothing else.
-func (h *Handler) foreign(r *http.Request, need permission) *failure {
+func (h *Handler) foreign(r *http.Request, need permission) error {
 	if need == public {
 		return nil
 	}
@@ -184,10 +185,10 @@ func (h *Handler) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	w := &recorder{ResponseWriter: rw, conn: strangers.From(r)}
 	defer h.recovered(w, r)
 	secure(w.Header())
-	inner, f := h.admit(w, r)
-	if f != nil {
-		h.metrics.count("(refused)", r.Method, statusOf[f.code])
-		fail(w, f)
+	inner, err := h.admit(w, r)
+	if err != nil {
+		h.metrics.count("(refused)", r.Method, statusOf[codeFor(err)])
+		fail(w, err)
 		return
 	}
 	h.mux.ServeHTTP(w, inner)
@@ -203,7 +204,7 @@ func secure(header http.Header) {
 }
 
 // admit bounds a request and returns it as the endpoints see it: with nothing left to read.
-func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, *failure) {
+func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
 	size := 0
 	for name, values := range r.Header {
 		for _, v := range values {
@@ -217,12 +218,12 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 		return nil, codeURI.errorf("the path and query have %d bytes: send at most %d",
 			len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
 	case r.ContentLength > maxRequestBody && r.Method != http.MethodPost:
-		return nil, bodyTooLarge
+		return nil, errBodyTooLarge
 	}
 	if r.Body != nil && r.ContentLength != 0 && r.Method != http.MethodPost {
 		if _, err := io.Copy(io.Discard, bounded(w, r, maxRequestBody)); err != nil {
-			if tooLarge := new(http.MaxBytesError); errors.As(err, &tooLarge) {
-				return nil, bodyTooLarge
+			if _, large := errors.AsType[*http.MaxBytesError](err); large {
+				return nil, errBodyTooLarge
 			}
 			return nil, codeBadRequest.errorf("the body cannot be read: send none, no endpoint takes one")
 		}
@@ -236,7 +237,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	}
 	// The mux would answer an unclean path with a redirect in HTML.
 	if p[0] != '/' || p != path.Clean(p) {
-		return nil, noEndpoint
+		return nil, errNoEndpoint
 	}
 	inner := new(http.Request)
 	*inner = *r
@@ -248,9 +249,10 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, 
 	return inner, nil
 }
 
-var bodyTooLarge = codeBody.errorf("the body has more than %d bytes: send none, no endpoint takes one", maxRequestBody)
+var errBodyTooLarge = codeBody.errorf("the body has more than %d bytes: send none, no endpoint takes one",
+	maxRequestBody)
 
-var noEndpoint = codeNotFound.errorf("no such endpoint: GET / lists them")
+var errNoEndpoint = codeNotFound.errorf("no such endpoint: GET / lists them")
 
 // recovered ends a request whose endpoint panicked.
 func (h *Handler) recovered(w *recorder, r *http.Request) {
@@ -266,7 +268,7 @@ func (h *Handler) recovered(w *recorder, r *http.Request) {
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // half an answer must not look like a whole one
 	}
-	fail(w, &failure{codeInternal, "this is a bug: the node's log says more"})
+	fail(w, errors.New("this is a bug: the node's log says more"))
 }
 
 // recorder remembers the status that was sent.
@@ -302,29 +304,29 @@ func methodNotAllowed(allowed string) http.HandlerFunc {
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
-		fail(w, &failure{codeMethod, "this endpoint takes " + allowed})
+		fail(w, codeMethod.errorf("this endpoint takes %s", allowed))
 	}
 }
 
 func (h *Handler) notFound(w http.ResponseWriter, r *http.Request) {
 	h.metrics.count("(unknown)", r.Method, http.StatusNotFound)
-	fail(w, noEndpoint)
+	fail(w, errNoEndpoint)
 }
 
 // index lists the endpoints, or sends a browser to the dashboard.
-func (h *Handler) index(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Vary", "Accept")
 	if strings.Contains(r.Header.Get("Accept"), "text/html") {
 		w.Header().Set("Location", "ui") // relative, so that it holds under http.StripPrefix
 		w.WriteHeader(http.StatusFound)
 		return nil
 	}
-	return answer(w, map[string]any{"node": h.c.Node.ID(), "endpoints": h.paths})
+	return answer(w, map[string]any{"node": h.node.ID(), "endpoints": h.paths})
 }
 
 // founded returns the topology, unless there is none yet.
-func (h *Handler) founded() (*topology.Topology, *failure) {
-	t := h.c.Source.Topology()
+func (h *Handler) founded() (*topology.Topology, error) {
+	t := h.node.Topology()
 	if !t.Founded() {
 		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")
 	}
@@ -333,10 +335,10 @@ func (h *Handler) founded() (*topology.Topology, *failure) {
 
 // shown is an endpoint that answers with a part of the topology.
 func shown[T any](h *Handler, part func(*topology.Topology) T) endpoint {
-	return func(w http.ResponseWriter, _ *http.Request) *failure {
-		t, f := h.founded()
-		if f != nil {
-			return f
+	return func(w http.ResponseWriter, _ *http.Request) error {
+		t, err := h.founded()
+		if err != nil {
+			return err
 		}
 		return answer(w, part(t))
 	}

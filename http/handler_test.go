@@ -59,7 +59,7 @@ func (f *fake) Export(context.Context, string) (Piece, error) {
 }
 func (f *fake) Import(context.Context, Piece) error { return nil }
 
-func (f *fake) Past() *history.History { return &f.past }
+func (f *fake) History() *history.History { return &f.past }
 
 func (f *fake) Topology() *topology.Topology {
 	f.mu.Lock()
@@ -168,7 +168,7 @@ func newFake() *fake {
 func unfounded() *fake { return &fake{Operator: &recording{}, top: &topology.Topology{}} }
 
 func handler(f *fake) *Handler {
-	return New(Config{Names: testNames, Source: f, Node: f, Started: time.Now()})
+	return New(Config{Names: testNames, Node: f, Started: time.Now()})
 }
 
 func get(h http.Handler, target string, headers ...string) *httptest.ResponseRecorder {
@@ -498,7 +498,7 @@ func TestSecurityHeaders(t *testing.T) {
 func TestPanicAfterTheHeaderCutsTheConnection(t *testing.T) {
 	t.Parallel()
 	h := handler(newFake())
-	h.handle("GET", route{"/half", func(w http.ResponseWriter, _ *http.Request) *failure {
+	h.handle("GET", route{"/half", func(w http.ResponseWriter, _ *http.Request) error {
 		w.WriteHeader(http.StatusOK)
 		panic("a bug")
 	}, nil})

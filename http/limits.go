@@ -136,14 +136,14 @@ func waitLimit(path string) (most time.Duration, probe bool) {
 }
 
 // queue has a request wait for its turn, if it is a stranger's.
-func (h *Handler) queue(r *http.Request, path string) *failure {
+func (h *Handler) queue(r *http.Request, path string) error {
 	most, probe := waitLimit(path)
 	if probe {
 		return await(r, &h.limiters.probes, costOfRequest, most, probe)
 	}
 	cost := costOfRequest
 	if scans[path] {
-		cost += costOfPartition * time.Duration(len(h.c.Source.Topology().Partitions))
+		cost += costOfPartition * time.Duration(len(h.node.Topology().Partitions))
 	}
 	return await(r, &h.limiters.requests, cost, most, probe)
 }
@@ -155,11 +155,11 @@ var scans = map[string]bool{
 }
 
 // queueForMap does so for so many nodes and partitions that are sent.
-func (h *Handler) queueForMap(r *http.Request, elements int) *failure {
+func (h *Handler) queueForMap(r *http.Request, elements int) error {
 	return await(r, &h.limiters.maps, time.Duration(elements)*costOfElement, maxWait, false)
 }
 
-func await(r *http.Request, t *rateLimiter, cost, most time.Duration, probe bool) *failure {
+func await(r *http.Request, t *rateLimiter, cost, most time.Duration, probe bool) error {
 	if strangers.From(r).IsKnown() {
 		return nil
 	}

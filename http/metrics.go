@@ -18,10 +18,9 @@ import (
 // API itself.
 type metrics struct {
 	registry *prometheus.Registry
-	handler  http.Handler
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
-	shared   strangers.Shared // what strangers are told
+	shared   strangers.Shared // the page, and the copy of it that strangers get
 }
 
 func newMetrics(h *Handler) *metrics {
@@ -37,14 +36,13 @@ func newMetrics(h *Handler) *metrics {
 		}, []string{"route"}),
 	}
 	m.registry.MustRegister(prometheus.CollectorFunc(h.collect), m.requests, m.duration)
-	m.handler = promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
-	m.shared.Handler = m.handler
+	m.shared.Handler = promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
 	return m
 }
 
-func (m *metrics) serve(w http.ResponseWriter, r *http.Request) *failure {
+func (m *metrics) serve(w http.ResponseWriter, r *http.Request) error {
 	if strangers.From(r).IsKnown() {
-		m.handler.ServeHTTP(w, r)
+		m.shared.Handler.ServeHTTP(w, r)
 		return nil
 	}
 	p := m.shared.Answer(r)
@@ -109,20 +107,20 @@ func gauges[K ~string, V int | float64](s scrape, name, help, label string, valu
 
 // collect sends everything.
 func (h *Handler) collect(to chan<- prometheus.Metric) {
-	s, t := scrape{h, to}, h.c.Source.Topology()
+	s, t := scrape{h, to}, h.node.Topology()
 	s.process()
-	s.hooks(h.c.Node.Hooks())
-	s.consensus(h.c.Node.Consensus())
+	s.hooks(h.node.Hooks())
+	s.consensus(h.node.Consensus())
 	s.partitions(t)
 	s.operations(t)
-	h.c.Node.Gauges(func(name, help, store string, v float64) {
+	h.node.Gauges(func(name, help, store string, v float64) {
 		s.send(prometheus.GaugeValue, name, help, v, []string{"store"}, []string{store})
 	})
 }
 
 func (s scrape) process() {
 	s.send(prometheus.GaugeValue, "build_info", "1, with what was built from what.", 1,
-		[]string{"version", "go_version", "node"}, []string{s.h.build.Version, s.h.build.Go, s.h.c.Node.ID()})
+		[]string{"version", "go_version", "node"}, []string{s.h.build.Version, s.h.build.Go, s.h.node.ID()})
 	s.gauge("uptime_seconds", "Seconds since this node was made.", s.h.uptime().Seconds())
 	s.gauge("goroutines", "Goroutines of the whole process.", float64(runtime.NumGoroutine()))
 	for of, n := range strangers.Refusals() {
@@ -133,7 +131,7 @@ func (s scrape) process() {
 	}
 	s.gauge("watch_subscribers", "Open streams of /events.", float64(s.h.feed.streams.open.Load()))
 	ready := make(map[string]float64)
-	for _, check := range s.h.c.Node.Ready() {
+	for _, check := range s.h.node.Ready() {
 		ready[check.Name] = oneIf(check.OK)
 	}
 	gauges(s, "ready", "1 if the named check of readiness holds.", "check", ready)
@@ -144,12 +142,12 @@ func (s scrape) process() {
 			1, []string{"may", "who"}, []string{may, s.h.c.Access.who(p)})
 	}
 	left := make(map[string]float64)
-	for file, d := range s.h.c.Node.Certificates() {
+	for file, d := range s.h.node.Certificates() {
 		left[file] = d.Seconds()
 	}
 	gauges(s, "certificate_remaining_seconds", "Seconds until the node's certificate (TLS.Cert), or the authority on "+
 		"which it rests (TLS.CA), ends; negative when it has ended.", "file", left)
-	l := s.h.c.Node.Lease()
+	l := s.h.node.Lease()
 	s.gauge("lease_valid", "1 while this node holds a lease, and may act as primary.", oneIf(l.Valid))
 	s.gauge("lease_remaining_seconds", "Seconds that are left of this node's lease.", l.Remaining)
 }
@@ -182,8 +180,8 @@ func (s scrape) consensus(c topology.Consensus) {
 
 func (s scrape) partitions(t *topology.Topology) {
 	s.gauge("topology_version", "Raft index of the topology that this node has applied.", float64(t.Version))
-	gauges(s, "members", "Nodes of the cluster by state.", "state", s.h.c.members(t))
-	states := s.h.c.states(t)
+	gauges(s, "members", "Nodes of the cluster by state.", "state", s.h.members(t))
+	states := s.h.states(t)
 	gauges(s, "partitions", "Partitions of the cluster by state.", "state", states)
 	s.gauge("partitions_unassigned", "Partitions of the cluster without a primary.",
 		float64(states[topology.StateOffline]+states[topology.StateUnplaced]))
@@ -194,7 +192,7 @@ func (s scrape) partitions(t *topology.Topology) {
 	s.counter("data_losses_total", "How often partitions of the cluster began with a copy that may lack "+
 		"acknowledged writes.", losses)
 	b := balanceOf(t)
-	mine := b.nodes[s.h.c.Node.ID()]
+	mine := b.nodes[s.h.node.ID()]
 	gauges(s, "node_partitions", "Partitions of this node by role.", "role",
 		map[string]int{"primary": mine.Primaries, "replica": mine.Replicas - mine.Primaries, "learner": mine.Learners})
 	under := moves(t)
@@ -220,7 +218,7 @@ func (s scrape) operations(t *topology.Topology) {
 	}
 	gauges(s, "node_intents", "Nodes by what an operator wants of them; flapping and restarting ones too.",
 		"intent", intents)
-	r := s.h.c.describeRebalance(t)
+	r := s.h.describeRebalance(t)
 	s.gauge("replicas_in_error", "Replicas whose copy was given up.", float64(len(r.InError)))
 	s.gauge("placement_conflicts", "Rules of placement that cannot be kept with the nodes as they are; "+
 		"GET /rebalance names them.",

@@ -19,56 +19,45 @@ type operatedNode struct {
 	Replicas       int     `json:"replicas"`
 }
 
-// node serves one node.
-func (h *Handler) node(w http.ResponseWriter, r *http.Request) *failure {
-	t, n, f := h.named(r)
-	if f != nil {
-		return f
+// ofNode is an endpoint that answers with something of the node that the path names.
+func (h *Handler) ofNode(part func(*topology.Topology, *topology.Node) any) endpoint {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		t, err := h.founded()
+		if err != nil {
+			return err
+		}
+		n := t.Node(r.PathValue("id"))
+		if n == nil {
+			return codeNotFound.errorf("there is no node %s: GET /nodes lists them", quoted(r.PathValue("id")))
+		}
+		return answer(w, part(t, n))
 	}
-	primaries, replicas := t.Held(n.ID)
-	return answer(w, operatedNode{
-		nodeRecord: record(n), Intent: string(n.Intent), WeightSet: n.WeightSet, RestartSeconds: n.Restart.Seconds(),
-		Flapping: n.Flapping, SinceUnix: float64(n.Since) / 1000, Primaries: primaries, Replicas: replicas,
-	})
 }
 
-// named returns the node of the path, and the topology that has it.
-func (h *Handler) named(r *http.Request) (*topology.Topology, *topology.Node, *failure) {
-	t, f := h.founded()
-	if f != nil {
-		return nil, nil, f
+func describeNode(t *topology.Topology, n *topology.Node) any {
+	primaries, replicas := t.Held(n.ID)
+	return operatedNode{
+		nodeRecord: record(n), Intent: string(n.Intent), WeightSet: n.WeightSet, RestartSeconds: n.Restart.Seconds(),
+		Flapping: n.Flapping, SinceUnix: float64(n.Since) / 1000, Primaries: primaries, Replicas: replicas,
 	}
-	n := t.Node(r.PathValue("id"))
-	if n == nil {
-		return nil, nil, codeNotFound.errorf("there is no node %s: GET /nodes lists them", quoted(r.PathValue("id")))
-	}
-	return t, n, nil
 }
 
 // drainProgress says how far a drain has come.
-func (h *Handler) drainProgress(w http.ResponseWriter, r *http.Request) *failure {
-	t, n, f := h.named(r)
-	if f != nil {
-		return f
-	}
+func drainProgress(t *topology.Topology, n *topology.Node) any {
 	primaries, replicas := t.Held(n.ID)
-	return answer(w, map[string]any{
+	return map[string]any{
 		"node": n.ID, "intent": string(n.Intent), "primaries_left": primaries, "replicas_left": replicas,
 		"done": replicas == 0 && !n.Staying(),
-	})
+	}
 }
 
-func (h *Handler) safeToStop(w http.ResponseWriter, r *http.Request) *failure {
-	_, n, f := h.named(r)
-	if f != nil {
-		return f
-	}
-	s := h.c.Node.SafeToStop(n.ID)
-	if s.Reasons == nil {
-		s.Reasons = []string{}
-	}
-	return answer(w, map[string]any{"node": n.ID, "safe": s.Safe, "reasons": s.Reasons})
+func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {
+	s := h.node.SafeToStop(n.ID)
+	return map[string]any{"node": n.ID, "safe": s.Safe, "reasons": orEmpty(s.Reasons)}
 }
+
+// orEmpty returns a list that JSON does not write as null.
+func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 
 // plannedJSON is a move under way.
 type plannedJSON struct {
@@ -120,10 +109,10 @@ type errorJSON struct {
 }
 
 // describeRebalance collects the answer.
-func (c Config) describeRebalance(t *topology.Topology) rebalanceJSON {
+func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 	out := rebalanceJSON{
 		Version: t.Version, Moves: []plannedJSON{}, InError: []errorJSON{},
-		Conflicts: append([]string{}, c.Node.Conflicts()...),
+		Conflicts: orEmpty(h.node.Conflicts()),
 	}
 	if p := t.Pause; p != nil {
 		out.Pause = &pauseJSON{string(p.Reason), p.Note, p.TTL.Seconds()}
@@ -147,10 +136,10 @@ func (c Config) describeRebalance(t *topology.Topology) rebalanceJSON {
 }
 
 // data lists the keys of the replicated metadata, or serves one value.
-func (h *Handler) data(w http.ResponseWriter, r *http.Request) *failure {
-	t, f := h.founded()
-	if f != nil {
-		return f
+func (h *Handler) data(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.founded()
+	if err != nil {
+		return err
 	}
 	if !r.URL.Query().Has("key") {
 		type key struct {
@@ -177,7 +166,7 @@ func (h *Handler) data(w http.ResponseWriter, r *http.Request) *failure {
 
 // plan is a dry run: it is asked by POST, since the question is a body, and
 // changes nothing.
-func (h *Handler) plan(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) plan(w http.ResponseWriter, r *http.Request) error {
 	var in struct {
 		Add []struct {
 			ID     string `json:"id"`
@@ -188,16 +177,16 @@ func (h *Handler) plan(w http.ResponseWriter, r *http.Request) *failure {
 		Weights map[string]int `json:"weights"`
 		Factor  int            `json:"replication_factor"`
 	}
-	if f := decode(w, r, &in); f != nil {
-		return f
+	if err := decode(w, r, &in, maxJSON); err != nil {
+		return err
 	}
 	s := topology.Scenario{Remove: in.Remove, Weights: in.Weights, ReplicationFactor: in.Factor}
 	for _, n := range in.Add {
 		s.Add = append(s.Add, topology.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight})
 	}
-	p, err := h.c.Node.Preview(r.Context(), s)
+	p, err := h.node.Preview(s)
 	if err != nil {
-		return operationFailure(err)
+		return err
 	}
 	moves := make([]plannedJSON, len(p.Moves))
 	for i, m := range p.Moves {
@@ -205,11 +194,8 @@ func (h *Handler) plan(w http.ResponseWriter, r *http.Request) *failure {
 			Partition: m.Partition, From: m.From, To: m.To, Role: m.Role, Stage: "planned", Reason: string(m.Reason),
 		}
 	}
-	if p.Violations == nil {
-		p.Violations = []string{}
-	}
 	return answer(w, map[string]any{
 		"moves": moves, "copies": p.Copies, "role_moves": p.RoleMoves,
-		"before": p.Before, "after": p.After, "violations": p.Violations,
+		"before": p.Before, "after": p.After, "violations": orEmpty(p.Violations),
 	})
 }

@@ -19,11 +19,11 @@ const maxJSON = 64 << 10
 // operations lists the endpoints that change something: by POST alone.
 func (h *Handler) operations() []route {
 	return []route{
-		{"/nodes/{id}/cordon", change(h, h.intent(topology.IntentCordon)), nil},
-		{"/nodes/{id}/uncordon", change(h, h.intent(topology.IntentNone)), nil},
-		{"/nodes/{id}/drain", change(h, h.intent(topology.IntentDrain)), nil},
-		{"/nodes/{id}/undrain", change(h, h.intent(topology.IntentNone)), nil},
-		{"/nodes/{id}/leave", change(h, h.intent(topology.IntentLeave)), nil},
+		{"/nodes/{id}/cordon", h.intent(topology.IntentCordon), nil},
+		{"/nodes/{id}/uncordon", h.intent(topology.IntentNone), nil},
+		{"/nodes/{id}/drain", h.intent(topology.IntentDrain), nil},
+		{"/nodes/{id}/undrain", h.intent(topology.IntentNone), nil},
+		{"/nodes/{id}/leave", h.intent(topology.IntentLeave), nil},
 		{"/nodes/{id}/remove", change(h, h.removeNode), nil},
 		{"/nodes/{id}/restart-intent", change(h, h.restartIntent), nil},
 		{"/nodes/{id}/weight", change(h, h.setWeight), nil},
@@ -32,9 +32,9 @@ func (h *Handler) operations() []route {
 		{"/partitions/promote", change(h, h.promoteReplica), nil},
 		{"/partitions/split", change(h, h.splitPartitions), nil},
 		{"/settings", change(h, h.configure), nil},
-		{"/rebalance", change(h, h.rebalanceNow), nil},
+		{"/rebalance", h.fixed(), nil},
 		{"/rebalance/pause", change(h, h.pause), nil},
-		{"/rebalance/resume", change(h, h.resume), nil},
+		{"/rebalance/resume", h.fixed(topology.ResumeMoves{}), nil},
 		{"/rebalance/plan", h.plan, nil},
 		{"/data", h.putData, []string{"key"}},
 		{"/data/delete", change(h, h.deleteData), []string{"key"}},
@@ -48,10 +48,10 @@ type noBody struct{}
 
 // change is the endpoint of an operation that takes a JSON object.
 func change[In any](h *Handler, run func(*http.Request, In) error) endpoint {
-	return func(w http.ResponseWriter, r *http.Request) *failure {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		var in In
-		if f := decode(w, r, &in); f != nil {
-			return f
+		if err := decode(w, r, &in, maxJSON); err != nil {
+			return err
 		}
 		return h.finish(w, run(r, in))
 	}
@@ -59,15 +59,15 @@ func change[In any](h *Handler, run func(*http.Request, In) error) endpoint {
 
 // finish answers an operation: with the version that this node has applied, so
 // that a caller can wait for it elsewhere.
-func (h *Handler) finish(w http.ResponseWriter, err error) *failure {
+func (h *Handler) finish(w http.ResponseWriter, err error) error {
 	if err != nil {
-		return operationFailure(err)
+		return err
 	}
-	return answer(w, map[string]uint64{"version": h.c.Source.Topology().Version})
+	return answer(w, map[string]uint64{"version": h.node.Topology().Version})
 }
 
 // body reads the body of a request, of at most so many bytes.
-func body(w http.ResponseWriter, r *http.Request, most int64) ([]byte, *failure) {
+func body(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
 	b, err := io.ReadAll(bounded(w, r, most))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return nil, codeBody.errorf("the body has more than %d bytes", most)
@@ -79,14 +79,10 @@ func body(w http.ResponseWriter, r *http.Request, most int64) ([]byte, *failure)
 
 // decode reads the JSON body of an operation, strictly: what is misspelt must
 // not count as left out. An empty body is {}.
-func decode(w http.ResponseWriter, r *http.Request, into any) *failure {
-	return decodeUpTo(w, r, into, maxJSON)
-}
-
-func decodeUpTo(w http.ResponseWriter, r *http.Request, into any, most int64) *failure {
-	in, f := body(w, r, most)
-	if f != nil {
-		return f
+func decode(w http.ResponseWriter, r *http.Request, into any, most int64) error {
+	in, err := body(w, r, most)
+	if err != nil {
+		return err
 	}
 	if len(bytes.TrimSpace(in)) == 0 {
 		return nil
@@ -109,16 +105,21 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, into any, most int64) *f
 	return nil
 }
 
-func (h *Handler) intent(i topology.NodeIntent) func(*http.Request, noBody) error {
-	return func(r *http.Request, _ noBody) error {
-		return h.c.Node.Operate(r.Context(), topology.SetIntent{Node: r.PathValue("id"), Intent: i})
-	}
+// fixed is the endpoint of an operation that is always the same.
+func (h *Handler) fixed(cmds ...topology.Command) endpoint {
+	return change(h, func(r *http.Request, _ noBody) error { return h.node.Operate(r.Context(), cmds...) })
+}
+
+func (h *Handler) intent(i topology.NodeIntent) endpoint {
+	return change(h, func(r *http.Request, _ noBody) error {
+		return h.node.Operate(r.Context(), topology.SetIntent{Node: r.PathValue("id"), Intent: i})
+	})
 }
 
 func (h *Handler) removeNode(r *http.Request, in struct {
 	Force bool `json:"force"`
 }) error {
-	return h.c.Node.Operate(r.Context(), topology.RemoveNode{Node: r.PathValue("id"), Force: in.Force})
+	return h.node.Operate(r.Context(), topology.RemoveNode{Node: r.PathValue("id"), Force: in.Force})
 }
 
 func (h *Handler) restartIntent(r *http.Request, in struct {
@@ -127,11 +128,11 @@ func (h *Handler) restartIntent(r *http.Request, in struct {
 	if in.TTL == nil {
 		return codeMissing.errorf(`the field ttl is required: {"ttl":"2m"}; "0s" calls it off`)
 	}
-	ttl, err := parseTTL(*in.TTL)
+	ttl, err := parseTTL(in.TTL)
 	if err != nil {
 		return err
 	}
-	return h.c.Node.Operate(r.Context(), topology.ExpectRestart{Node: r.PathValue("id"), TTL: ttl})
+	return h.node.Operate(r.Context(), topology.ExpectRestart{Node: r.PathValue("id"), TTL: ttl})
 }
 
 func (h *Handler) setWeight(r *http.Request, in struct {
@@ -140,7 +141,7 @@ func (h *Handler) setWeight(r *http.Request, in struct {
 	if in.Weight == nil {
 		return codeMissing.errorf(`the field weight is required: {"weight":3}; 0 gives it back to the node`)
 	}
-	return h.c.Node.Operate(r.Context(), topology.SetWeight{Node: r.PathValue("id"), Weight: *in.Weight})
+	return h.node.Operate(r.Context(), topology.SetWeight{Node: r.PathValue("id"), Weight: *in.Weight})
 }
 
 func (h *Handler) splitPartitions(r *http.Request, in struct {
@@ -149,7 +150,7 @@ func (h *Handler) splitPartitions(r *http.Request, in struct {
 	if in.Count == nil {
 		return codeMissing.errorf(`the field count is required: twice the present number of partitions`)
 	}
-	return h.c.Node.SplitPartitions(r.Context(), *in.Count)
+	return h.node.SplitPartitions(r.Context(), *in.Count)
 }
 
 func (h *Handler) configure(r *http.Request, in topology.SettingsDocument) error {
@@ -157,7 +158,7 @@ func (h *Handler) configure(r *http.Request, in topology.SettingsDocument) error
 	if err := s.Validate(); err != nil {
 		return codeInvalid.errorf("%v", err)
 	}
-	return h.c.Node.Operate(r.Context(), topology.Configure{Settings: s})
+	return h.node.Operate(r.Context(), topology.Configure{Settings: s})
 }
 
 func (h *Handler) movePartition(r *http.Request, in struct {
@@ -168,7 +169,7 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 		return codeMissing.errorf(
 			`the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`)
 	}
-	return h.c.Node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
+	return h.node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
 }
 
 func (h *Handler) resetReplica(r *http.Request, in struct {
@@ -177,7 +178,7 @@ func (h *Handler) resetReplica(r *http.Request, in struct {
 	if in.Node == "" {
 		return codeMissing.errorf(`the field node is required: {"node":"node-2"}`)
 	}
-	return h.c.Node.ResetReplica(r.Context(), r.PathValue("id"), in.Node)
+	return h.node.ResetReplica(r.Context(), r.PathValue("id"), in.Node)
 }
 
 func (h *Handler) promoteReplica(r *http.Request, in struct {
@@ -188,58 +189,50 @@ func (h *Handler) promoteReplica(r *http.Request, in struct {
 		return codeMissing.errorf(
 			`the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`)
 	}
-	return h.c.Node.PromoteReplica(r.Context(), in.Node, in.Partitions...)
-}
-
-func (h *Handler) rebalanceNow(r *http.Request, _ noBody) error {
-	return h.c.Node.Operate(r.Context())
+	return h.node.PromoteReplica(r.Context(), in.Node, in.Partitions...)
 }
 
 func (h *Handler) pause(r *http.Request, in struct {
 	TTL    *string `json:"ttl"`
 	Reason string  `json:"reason"`
 }) error {
-	ttl := time.Duration(0)
-	if in.TTL != nil {
-		var err error
-		if ttl, err = parseTTL(*in.TTL); err != nil {
-			return err
-		}
+	ttl, err := parseTTL(in.TTL)
+	if err != nil {
+		return err
 	}
-	return h.c.Node.Operate(r.Context(), topology.PauseMoves{
+	return h.node.Operate(r.Context(), topology.PauseMoves{
 		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: in.Reason},
 	})
 }
 
-func (h *Handler) resume(r *http.Request, _ noBody) error {
-	return h.c.Node.Operate(r.Context(), topology.ResumeMoves{})
-}
-
-// parseTTL reads the field ttl, a duration in Go's form.
-func parseTTL(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
+// parseTTL reads the field ttl, a duration in Go's form; 0 when it is left out.
+func parseTTL(text *string) (time.Duration, error) {
+	if text == nil {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(*text)
 	if err != nil || d < 0 {
-		return 0, codeInvalid.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", text)
+		return 0, codeInvalid.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", *text)
 	}
 	return d, nil
 }
 
-func (h *Handler) putData(w http.ResponseWriter, r *http.Request) *failure {
-	key, f := required(r, "key")
-	if f != nil {
-		return f
+func (h *Handler) putData(w http.ResponseWriter, r *http.Request) error {
+	key, err := required(r, "key")
+	if err != nil {
+		return err
 	}
-	value, f := body(w, r, topology.MaxDataValue)
-	if f != nil {
-		return f
+	value, err := body(w, r, topology.MaxDataValue)
+	if err != nil {
+		return err
 	}
-	return h.finish(w, h.c.Node.Operate(r.Context(), topology.PutData{Key: key, Value: value}))
+	return h.finish(w, h.node.Operate(r.Context(), topology.PutData{Key: key, Value: value}))
 }
 
 func (h *Handler) deleteData(r *http.Request, _ noBody) error {
-	key, f := required(r, "key")
-	if f != nil {
-		return f
+	key, err := required(r, "key")
+	if err != nil {
+		return err
 	}
-	return h.c.Node.Operate(r.Context(), topology.DeleteData{Key: key})
+	return h.node.Operate(r.Context(), topology.DeleteData{Key: key})
 }

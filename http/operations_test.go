@@ -60,7 +60,7 @@ func (o *recording) ResetReplica(_ context.Context, p, node string) error {
 func (o *recording) PromoteReplica(_ context.Context, node string, partitions ...string) error {
 	return o.note("promote %s %v", node, partitions)
 }
-func (o *recording) Preview(_ context.Context, s topology.Scenario) (topology.Preview, error) {
+func (o *recording) Preview(s topology.Scenario) (topology.Preview, error) {
 	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}},
 		o.note("plan %v %v %v", s.Add, s.Remove, s.Weights)
 }
@@ -70,7 +70,7 @@ func (o *recording) SafeToStop(node string) topology.Safety {
 func operated(o Operator) *Handler {
 	f := newFake()
 	f.Operator = o
-	return New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
+	return New(Config{Names: testNames, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
 }
 
 // post sends JSON.

@@ -45,7 +45,7 @@ func describe(t *topology.Topology, p *topology.Partition) partitionJSON {
 
 // partitions lists partitions in the order of their index. count is that of
 // the whole list, whatever part of it was asked for.
-func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) error {
 	return h.list(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) },
 		func(t *topology.Topology) (string, func() encoding) {
 			return "", func() encoding {
@@ -55,7 +55,7 @@ func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) *failure {
 }
 
 // partitionOfKey tells who serves a key.
-func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	if !q.Has("key") {
 		return codeMissing.errorf("the parameter key is missing: GET /partitions/key?key=user:123")
@@ -64,11 +64,11 @@ func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) *failur
 	if len(key) > maxKeyBytes {
 		return codeInvalid.errorf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)
 	}
-	t, f := h.founded()
-	if f != nil {
-		return f
+	t, err := h.founded()
+	if err != nil {
+		return err
 	}
-	p, err := h.c.Source.GetPartition(key)
+	p, err := h.node.GetPartition(key)
 	if err != nil {
 		return codeNotReady.errorf("%v", err)
 	}
@@ -132,19 +132,19 @@ func (h *Handler) partitionStats(t *topology.Topology) any {
 	b := balanceOf(t)
 	return map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
-		"states": h.c.states(t), "moves": moves(t), "nodes": b.nodes,
+		"states": h.states(t), "moves": moves(t), "nodes": b.nodes,
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": waiting(t),
 	}
 }
 
 // inTouch reports whether the node holds a lease, so that a quorum has confirmed
 // what it knows a moment ago.
-func (c *Config) inTouch() bool { return c.Node.Lease().Valid }
+func (h *Handler) inTouch() bool { return h.node.Lease().Valid }
 
 // members counts nodes by state; every state is there.
-func (c *Config) members(t *topology.Topology) map[string]int {
+func (h *Handler) members(t *topology.Topology) map[string]int {
 	out := map[string]int{topology.NodeActive.String(): 0, topology.NodeDown.String(): 0}
-	if !c.inTouch() {
+	if !h.inTouch() {
 		out[string(topology.StateUnknown)] = len(t.Nodes)
 		return out
 	}
@@ -155,8 +155,8 @@ func (c *Config) members(t *topology.Topology) map[string]int {
 }
 
 // states counts partitions by state; every state is there.
-func (c *Config) states(t *topology.Topology) map[topology.PartitionState]int {
-	if !c.inTouch() {
+func (h *Handler) states(t *topology.Topology) map[topology.PartitionState]int {
+	if !h.inTouch() {
 		return map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
 	}
 	out := map[topology.PartitionState]int{

@@ -17,20 +17,19 @@ import (
 const maxProfile = 60 * time.Second
 
 // profile serves one profile in the form of go tool pprof, or a trace.
-func (h *Handler) profile(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) profile(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("profile")
-	seconds, f := number(r, "seconds", 30, int(maxProfile/time.Second))
-	if f != nil {
-		return f
+	seconds, err := number(r, "seconds", 30, int(maxProfile/time.Second))
+	if err != nil {
+		return err
 	}
-	debug, f := number(r, "debug", 0, 2)
-	if f != nil {
-		return f
+	debug, err := number(r, "debug", 0, 2)
+	if err != nil {
+		return err
 	}
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
 	header.Set("Content-Type", "application/octet-stream")
-	var err error
 	switch name {
 	case "profile":
 		err = during(w, r, seconds, func() error { return pprof.StartCPUProfile(w) }, pprof.StopCPUProfile)

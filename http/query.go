@@ -13,7 +13,7 @@ import (
 // checkQuery refuses a query that cannot be read, names a parameter that the
 // endpoint does not take, or gives one twice: a typing error must not look
 // like an answer. Pure.
-func checkQuery(r *http.Request, takes []string) *failure {
+func checkQuery(r *http.Request, takes []string) error {
 	if r.URL.RawQuery == "" || slices.Contains(takes, "*") {
 		return nil
 	}
@@ -46,7 +46,7 @@ func quoted(s string) string {
 }
 
 // required returns a parameter that must be given and not be empty.
-func required(r *http.Request, name string) (string, *failure) {
+func required(r *http.Request, name string) (string, error) {
 	v := r.URL.Query().Get(name)
 	if v == "" {
 		return "", codeMissing.errorf("the parameter %s is missing: add ?%s=…", name, name)
@@ -59,17 +59,17 @@ var windowQuery = []string{"offset", "limit"}
 
 // window returns the part of a list of n elements that the request asks for:
 // all of it, unless it names an offset or a limit. Pure.
-func window(r *http.Request, n int) (from, to int, f *failure) {
-	from, f = number(r, "offset", 0, math.MaxInt32)
-	if f == nil {
-		to, f = number(r, "limit", n, math.MaxInt32)
+func window(r *http.Request, n int) (from, to int, err error) {
+	from, err = number(r, "offset", 0, math.MaxInt32)
+	if err == nil {
+		to, err = number(r, "limit", n, math.MaxInt32)
 	}
 	from = min(from, n)
-	return from, from + min(to, n-from), f
+	return from, from + min(to, n-from), err
 }
 
 // number returns a parameter from 0 to most.
-func number(r *http.Request, name string, otherwise, most int) (int, *failure) {
+func number(r *http.Request, name string, otherwise, most int) (int, error) {
 	if !r.URL.Query().Has(name) {
 		return otherwise, nil
 	}

@@ -11,25 +11,20 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Source is the applied topology. Its methods are called concurrently and
-// must not block.
-type Source interface {
+// Node is what the handler asks of the node that it belongs to. Its methods
+// are called concurrently and must not block.
+type Node interface {
 	// Topology returns the newest applied topology, never nil.
 	Topology() *topology.Topology
 	// Subscribe returns a cap-1 channel that is woken after each change, and
 	// the function that ends the subscription.
 	Subscribe() (<-chan struct{}, func())
-	// Past has the topologies that the node remembers.
-	Past() *history.History
+	// History has the topologies that the node remembers.
+	History() *history.History
 	// GetPartition returns the partition of a key; an error before there is one.
 	GetPartition(key string) (*topology.Partition, error)
 	// Encoding names how the cluster's hash is read as a number.
 	Encoding() string
-}
-
-// Node is what the handler asks of the node that it belongs to. Its methods
-// are called concurrently and must not block.
-type Node interface {
 	// ID returns the NodeID.
 	ID() string
 	// Consensus returns what the node knows of Raft.
@@ -80,7 +75,7 @@ type Operator interface {
 	// partitions all of which it has a copy.
 	PromoteReplica(ctx context.Context, node string, partitions ...string) error
 	// Preview is a dry run.
-	Preview(ctx context.Context, s topology.Scenario) (topology.Preview, error)
+	Preview(topology.Scenario) (topology.Preview, error)
 	// SafeToStop says whether a node can be stopped.
 	SafeToStop(node string) topology.Safety
 }
@@ -99,10 +94,9 @@ type Lease struct {
 	Remaining float64 `json:"remaining_seconds"`
 }
 
-// Config says what a Handler shows. Source, Node and Started are required.
+// Config says what a Handler shows. Node and Started are required.
 type Config struct {
-	Source Source
-	Node   Node
+	Node Node
 	// Access says who may ask for what. Default: everybody reads, and this
 	// machine operates.
 	Access Access

@@ -19,10 +19,10 @@ func leaderID(t *topology.Topology, c topology.Consensus) string {
 	return ""
 }
 
-func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) *failure {
-	c := h.c.Node.Consensus()
-	n := h.c.Source.Topology().NodeByUUID(c.LeaderUUID)
-	if n == nil || !h.c.inTouch() {
+func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) error {
+	c := h.node.Consensus()
+	n := h.node.Topology().NodeByUUID(c.LeaderUUID)
+	if n == nil || !h.inTouch() {
 		return codeNoLeader.errorf("no leader is known: an election is under way, or no quorum can be reached")
 	}
 	return answer(w, map[string]any{
@@ -30,9 +30,9 @@ func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) *failu
 	})
 }
 
-func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) *failure {
-	c := h.c.Node.Consensus()
-	t := h.c.Source.Topology()
+func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) error {
+	c := h.node.Consensus()
+	t := h.node.Topology()
 	return answer(w, struct {
 		topology.Consensus
 		NodeID    string   `json:"node_id"`
@@ -44,8 +44,8 @@ func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) *failur
 		// ClusterID is the cluster that its DataDir belongs to.
 		ClusterID string `json:"cluster_id,omitempty"`
 	}{
-		c, h.c.Node.ID(), leaderID(t, c), nodeIDs(t, c.Voters), nodeIDs(t, c.NonVoters), h.c.Node.GossipAddr(),
-		h.c.Node.ClusterID(),
+		c, h.node.ID(), leaderID(t, c), nodeIDs(t, c.Voters), nodeIDs(t, c.NonVoters), h.node.GossipAddr(),
+		h.node.ClusterID(),
 	})
 }
 
@@ -110,10 +110,10 @@ func marks(n *topology.Node) (all []string) {
 
 // nodes lists the nodes in the order of their IDs. count is that of the whole
 // list, whatever part of it was asked for.
-func (h *Handler) nodes(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) nodes(w http.ResponseWriter, r *http.Request) error {
 	return h.list(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
 		func(t *topology.Topology) (string, func() encoding) {
-			c := h.c.Node.Consensus()
+			c := h.node.Consensus()
 			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encoding {
 				per := loads(t)
 				return listOf(t.Nodes, func(n *topology.Node) any {
@@ -135,32 +135,32 @@ func suffrage(c topology.Consensus, uuid string) string {
 
 // health is liveness: the process serves. It never depends on the cluster, or
 // a lost quorum would restart every node that could restore it.
-func (h *Handler) health(w http.ResponseWriter, _ *http.Request) *failure {
-	return answer(w, map[string]any{"status": "ok", "node_id": h.c.Node.ID(), "uptime_seconds": h.seconds()})
+func (h *Handler) health(w http.ResponseWriter, _ *http.Request) error {
+	return answer(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.seconds()})
 }
 
 // seconds returns the uptime in whole milliseconds: more digits say nothing.
 func (h *Handler) seconds() float64 { return h.uptime().Truncate(time.Millisecond).Seconds() }
 
-func (h *Handler) healthDetailed(w http.ResponseWriter, _ *http.Request) *failure {
-	t := h.c.Source.Topology()
-	members := h.c.members(t)
+func (h *Handler) healthDetailed(w http.ResponseWriter, _ *http.Request) error {
+	t := h.node.Topology()
+	members := h.members(t)
 	members["known"] = len(t.Nodes)
-	c := h.c.Node.Consensus()
+	c := h.node.Consensus()
 	ready, checks := h.checks()
 	detail := map[string]any{
 		"status": "ok", "ready": ready, "checks": checks,
-		"node_id": h.c.Node.ID(), "uptime_seconds": h.seconds(), "started": h.c.Started.UTC().Format(time.RFC3339),
+		"node_id": h.node.ID(), "uptime_seconds": h.seconds(), "started": h.c.Started.UTC().Format(time.RFC3339),
 		"build": h.build,
 		"cluster": map[string]any{
 			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c),
 		},
-		"nodes": members, "partitions": h.c.states(t), "consensus": c, "hooks": h.c.Node.Hooks(),
+		"nodes": members, "partitions": h.states(t), "consensus": c, "hooks": h.node.Hooks(),
 		"streams":   h.feed.streams.open.Load(),
-		"rebalance": h.c.describeRebalance(t), "waiting": waiting(t), "unreached": unreached(t),
-		"lease": h.c.Node.Lease(),
+		"rebalance": h.describeRebalance(t), "waiting": waiting(t), "unreached": unreached(t),
+		"lease": h.node.Lease(),
 	}
-	if !h.c.inTouch() {
+	if !h.inTouch() {
 		detail["status"] = "no_quorum"
 	}
 	return answer(w, detail)
@@ -192,24 +192,21 @@ func unreached(t *topology.Topology) []string {
 
 // ready is readiness: this node is a member, knows a leader, and all its
 // replicas are in-sync.
-func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) *failure {
+func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) error {
 	ok, checks := h.checks()
 	status := http.StatusOK
 	if !ok {
 		status = http.StatusServiceUnavailable
 	}
-	write(w, status, map[string]any{"ready": ok, "node_id": h.c.Node.ID(), "checks": checks})
+	write(w, status, map[string]any{"ready": ok, "node_id": h.node.ID(), "checks": checks})
 	return nil
 }
 
 // checks returns the checks, and whether they make the node ready: a node
 // that checks nothing is not.
 func (h *Handler) checks() (bool, []Check) {
-	checks := h.c.Node.Ready()
-	if len(checks) == 0 {
-		return false, []Check{}
-	}
-	return !slices.ContainsFunc(checks, func(c Check) bool { return !c.OK }), checks
+	checks := h.node.Ready()
+	return len(checks) > 0 && !slices.ContainsFunc(checks, func(c Check) bool { return !c.OK }), orEmpty(checks)
 }
 
 // buildJSON says what was built from what.

@@ -10,13 +10,13 @@ import (
 )
 
 // stream makes the connection of a request a stream of the application's own.
-func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) stream(w http.ResponseWriter, r *http.Request) error {
 	if !strings.EqualFold(r.Header.Get("Upgrade"), streams.Upgrade) {
 		return codeBadRequest.errorf("this is for streams: send Connection: Upgrade and Upgrade: %s", streams.Upgrade)
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		return notStreamed
+		return errNotStreamed
 	}
 	if rec, ok := w.(*recorder); ok {
 		rec.status = http.StatusSwitchingProtocols
@@ -30,9 +30,9 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) *failure {
 		_ = conn.Close()
 		return nil
 	}
-	h.c.Node.Take(conn)
+	h.node.Take(conn)
 	return nil
 }
 
-var notStreamed = codeNotImplemented.errorf("application streams need a direct HTTP/1.1 connection to the node's " +
-	"own HTTPAddr")
+var errNotStreamed = codeNotImplemented.errorf("application streams need a direct HTTP/1.1 connection to the " +
+	"node's own HTTPAddr")

@@ -42,14 +42,14 @@ type timelineEntry struct {
 }
 
 // timeline serves what has happened, the newest first, as far as this node remembers.
-func (h *Handler) timeline(w http.ResponseWriter, r *http.Request) *failure {
+func (h *Handler) timeline(w http.ResponseWriter, r *http.Request) error {
 	return h.whole(w, r, "timeline", func(*topology.Topology) any {
 		out := struct {
 			Node    string          `json:"node"`
 			Since   *time.Time      `json:"since,omitempty"`
 			Changes []timelineEntry `json:"changes"`
-		}{Node: h.c.Node.ID()}
-		out.Changes, out.Since = timelineEntries(h.c.Source.Past().Steps())
+		}{Node: h.node.ID()}
+		out.Changes, out.Since = timelineEntries(h.node.History().Steps())
 		return out
 	})
 }
@@ -132,7 +132,7 @@ func ofNodes(before, after *topology.Topology) []timelineEntry {
 		case old == nil:
 			tell(n.ID, "joined", "", "good")
 		case old.State != n.State && n.State == topology.NodeDown:
-			tell(n.ID, "is down", ended(n), "bad")
+			tell(n.ID, "is down", whyDown(n), "bad")
 		case old.State != n.State && n.State == topology.NodeActive:
 			tell(n.ID, "is back", "", "good")
 		case old.Incarnation != n.Incarnation:
@@ -144,20 +144,13 @@ func ofNodes(before, after *topology.Topology) []timelineEntry {
 	return out
 }
 
-// ended says why a node is down.
-func ended(n *topology.Node) string {
-	switch n.Reason {
-	case topology.DownCrash:
-		return "its process ended"
-	case topology.DownSilence:
-		return "it fell silent"
-	case topology.DownStopped:
-		return "it was stopped"
-	case topology.DownRestarted:
-		return "it restarted"
-	}
-	return string(n.Reason)
+// downReasons say why a node is down.
+var downReasons = map[topology.DownReason]string{
+	topology.DownCrash: "its process ended", topology.DownSilence: "it fell silent",
+	topology.DownStopped: "it was stopped", topology.DownRestarted: "it restarted",
 }
+
+func whyDown(n *topology.Node) string { return cmp.Or(downReasons[n.Reason], string(n.Reason)) }
 
 // condition says why partitions go from a node that lives, or "".
 func condition(n *topology.Node) string {
@@ -248,7 +241,7 @@ func ofPrimary(
 	case old == nil || old.State != topology.NodeActive:
 		why := was.Primary + " was removed"
 		if old != nil {
-			why = was.Primary + " is down: " + ended(old)
+			why = was.Primary + " is down: " + whyDown(old)
 		}
 		tell("failed over", why, was.Primary, is.Primary, "bad")
 	case was.Move != nil && was.Move.From == was.Primary:

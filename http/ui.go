@@ -28,7 +28,7 @@ const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; conne
 // asked for again every time, so that an upgraded node never serves half of two pages.
 func asset(contentType string, body []byte) endpoint {
 	tag := fmt.Sprintf(`"%x"`, sha256.Sum256(body))[:17] + `"`
-	return func(w http.ResponseWriter, r *http.Request) *failure {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		if !unmodified(w, r, tag) {
 			send(w, http.StatusOK, contentType, body)
 		}
@@ -39,7 +39,7 @@ func asset(contentType string, body []byte) endpoint {
 // ui serves the dashboard: one page without anything from elsewhere.
 func ui() endpoint {
 	page := asset("text/html; charset=utf-8", uiPage)
-	return func(w http.ResponseWriter, r *http.Request) *failure {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Security-Policy", uiPolicy)
 		return page(w, r)
 	}

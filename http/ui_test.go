@@ -46,7 +46,7 @@ func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
 func TestOpenAPIKnowsEveryEndpoint(t *testing.T) {
 	t.Parallel()
 	f := newFake()
-	h := New(Config{Names: testNames, Source: f, Node: f, Started: time.Now(), Profiles: true})
+	h := New(Config{Names: testNames, Node: f, Started: time.Now(), Profiles: true})
 	text := get(h, "/openapi.yaml").Body.String()
 	var described []string
 	for _, m := range regexp.MustCompile(`(?m)^  (/[^:]*):$`).FindAllStringSubmatch(text, -1) {

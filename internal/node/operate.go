@@ -163,7 +163,7 @@ func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 
 // Preview is a dry run: what the planner would do after the change, until it has
 // nothing left to do.
-func (n *Node) Preview(_ context.Context, change topology.Scenario) (topology.Preview, error) {
+func (n *Node) Preview(change topology.Scenario) (topology.Preview, error) {
 	t := n.Topology()
 	if !t.Founded() {
 		return topology.Preview{}, ErrNotReady

@@ -95,7 +95,7 @@ func operations(t *testing.T, l *lab) {
 	if s := nodes[0].SafeToStop("node-2"); !s.Safe {
 		await(t, nodes[0], "moves to end", func(top *topology.Topology) bool { return healthy(top, 3) })
 	}
-	preview, err := nodes[2].Preview(ctx, topology.Scenario{Remove: []string{"node-4"}})
+	preview, err := nodes[2].Preview(topology.Scenario{Remove: []string{"node-4"}})
 	check(err)
 	if preview.Copies == 0 || preview.After["node-4"].Replicas != 0 {
 		t.Errorf("the dry run says %+v", preview)

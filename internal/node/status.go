@@ -20,7 +20,7 @@ func (n *Node) httpConfig() ckhttp.Config {
 	access := n.settings.access()
 	access.Client = n.knowsClient
 	return ckhttp.Config{
-		Source: public{n}, Node: n, Logger: n.Logger, Started: n.began,
+		Node: public{n}, Logger: n.Logger, Started: n.began,
 		Insecure: n.settings.Unprotected() != nil,
 		Access:   access, Profiles: n.settings.Profiling, Names: n.settings.Config.Names(),
 	}
@@ -54,11 +54,6 @@ func (n *Node) Conflicts() []string {
 	}
 	return nil
 }
-
-var (
-	_ ckhttp.Source = (*Node)(nil)
-	_ ckhttp.Node   = (*Node)(nil)
-)
 
 // Encoding names how the cluster's hash is read as a number.
 func (n *Node) Encoding() string {

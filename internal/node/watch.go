@@ -20,8 +20,8 @@ func (b *base) Topology() *topology.Topology {
 	return &topology.Topology{}
 }
 
-// Past has the topologies that are remembered.
-func (n *Node) Past() *history.History { return &n.history }
+// History has the topologies that are remembered.
+func (n *Node) History() *history.History { return &n.history }
 
 // Subscribe returns a channel that is woken after each change of the topology or of this
 // node's lease, and the function that ends the subscription.
