@@ -23,13 +23,13 @@ func TestAClusterWithAToken(t *testing.T) {
 	t.Parallel()
 	o := config.Options{NodeID: "node-1", AuthToken: testToken, AuthReads: true}
 	first := start(t, o)
-	o.NodeID, o.JoinAddr = "node-2", first.settings.HTTPAddr
+	o.NodeID, o.JoinAddr = "node-2", first.httpAddr
 	second := start(t, o)
 	await(t, second, "both nodes", func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) })
 
 	ask := func(method, path, token string) int {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+second.settings.HTTPAddr+path, nil)
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+second.httpAddr+path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func TestAClusterWithAToken(t *testing.T) {
 		t.Errorf("intent %q", n.Intent)
 	}
 
-	c, err := client.New([]string{first.settings.HTTPAddr}, client.WithAuthToken(testToken))
+	c, err := client.New([]string{first.httpAddr}, client.WithAuthToken(testToken))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestAClusterWithAToken(t *testing.T) {
 	if m, err := c.Ready(ctx); err != nil || len(m.Nodes) != 2 {
 		t.Errorf("the client's map: %+v, %v", m, err)
 	}
-	stranger, err := client.New([]string{first.settings.HTTPAddr})
+	stranger, err := client.New([]string{first.httpAddr})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestStartSaysWhoMayOperate(t *testing.T) {
 			NodeID: "node-1", HTTPAddr: "127.0.0.1:1", Logger: slog.New(slog.NewTextHandler(&out, nil)),
 		}
 		tc.change(&o)
-		s, err := resolved(o)
+		s, err := newNode(o)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,9 +17,9 @@ func TestNamesAreLookedAtWhenTheyAreDialled(t *testing.T) {
 	t.Parallel()
 	names := dial.New(dial.Machine)
 	defer names.Close()
-	s := settings{
-		Config:  &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}},
-		Network: machine{names: names},
+	s := base{
+		config:  &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}},
+		network: machine{names: names},
 	}
 	began := time.Now()
 	conn, err := s.towardsNodes().DialContext(t.Context(), "localhost:1")
@@ -29,7 +29,7 @@ func TestNamesAreLookedAtWhenTheyAreDialled(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "outside AllowedCIDRs") {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
-	s.Config = &config.Config{}
+	s.config = &config.Config{}
 	if _, err := s.towardsNodes().DialContext(t.Context(), "169.254.169.254:80"); err == nil ||
 		!strings.Contains(err.Error(), "AllowedCIDRs") {
 		t.Errorf("the address of a cloud's metadata: %v", err)
@@ -45,7 +45,7 @@ func closedPort(t *testing.T, l *lab) {
 	const closed = "10.0.0.2:9001"
 	o.Network = swallows{o.Network, closed}
 	first := start(t, o)
-	r := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr}).member.Load()
+	r := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}).member.Load()
 	err := r.registerOnce(t.Context(), new(logAhead))
 	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+closed) {
 		t.Errorf("got %v", err)

@@ -58,7 +58,7 @@ type attacker struct {
 
 func attackerOf(c *Node, shows *security) attacker {
 	return attacker{
-		cluster: c.Topology().ClusterID, victim: c.member.Load().record, network: c.settings.Network, shows: shows,
+		cluster: c.Topology().ClusterID, victim: c.member.Load().record, network: c.network, shows: shows,
 	}
 }
 

@@ -60,7 +60,7 @@ func form(t *testing.T, n int, place func(config.Options) config.Options) []*Nod
 	nodes := []*Node{start(t, place(config.Options{NodeID: "node-1"}))}
 	for i := 2; i <= n; i++ {
 		nodes = append(nodes,
-			start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].settings.HTTPAddr})))
+			start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].httpAddr})))
 	}
 	for _, c := range nodes {
 		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool {
@@ -73,7 +73,7 @@ func form(t *testing.T, n int, place func(config.Options) config.Options) []*Nod
 // visitor speaks HTTP, with security HTTPS, on the node's network.
 func visitor(to *Node, security *tls.Config) *http.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return to.settings.Network.DialContext(ctx, addr)
+		return to.network.DialContext(ctx, addr)
 	}
 	return &http.Client{
 		Transport: &http.Transport{DialContext: dial, TLSClientConfig: security, DisableKeepAlives: true},
@@ -239,7 +239,7 @@ func TestWhatIsRememberedIsNotClaimed(t *testing.T) {
 func TestHooksMakeLearnersInSync(t *testing.T) {
 	t.Parallel()
 	first := start(t, config.Options{NodeID: "node-1"})
-	second := create(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr})
+	second := create(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr})
 	var mu sync.Mutex
 	copied := make(map[string]string)
 	second.OnTransition(func(_ context.Context, tr hooks.Transition) error {
@@ -291,7 +291,7 @@ func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
 	if err := os.WriteFile(readOnly, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	join := first.settings.HTTPAddr
+	join := first.httpAddr
 	for _, tc := range []struct {
 		name string
 		o    config.Options
@@ -318,7 +318,7 @@ func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
 			"belongs to node",
 		},
 		{
-			"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: join, DataDir: first.settings.DataDir},
+			"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: join, DataDir: first.config.DataDir},
 			"DataDir",
 		},
 		{
@@ -389,7 +389,7 @@ func founderWithoutItsDisk(t *testing.T, l *lab) {
 			t.Errorf("%q does not name %s", err, want)
 		}
 	}
-	again.JoinAddr = nodes[1].settings.HTTPAddr
+	again.JoinAddr = nodes[1].httpAddr
 	start(t, again)
 	await(t, nodes[1], "node-1 as a new node", func(top *topology.Topology) bool {
 		n := top.Node("node-1")
@@ -421,7 +421,7 @@ func TestAStrangersClusterBindsNothing(t *testing.T) {
 	if err := misled.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	o.JoinAddr = first.settings.HTTPAddr
+	o.JoinAddr = first.httpAddr
 	start(t, o)
 	await(t, first, "the node as a member", func(top *topology.Topology) bool { return top.Node("node-2") != nil })
 }
@@ -437,7 +437,7 @@ func goBack(t *testing.T, l *lab) {
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	o.JoinAddr = anew.settings.HTTPAddr
+	o.JoinAddr = anew.httpAddr
 	again := start(t, o)
 	await(t, again, "its own cluster", func(top *topology.Topology) bool {
 		return healthy(top, 3) && again.member.Load().registered(top)
@@ -475,7 +475,7 @@ func TestHTTPShowsWhatTheNodeKnows(t *testing.T) {
 	c := start(t, config.Options{NodeID: "node-1", Services: map[string]string{"kv": "127.0.0.1:7000"}})
 	await(t, c, "partitions", func(top *topology.Topology) bool { return healthy(top, 1) })
 	get := func(path string, into any) int {
-		resp, err := http.Get("http://" + c.settings.HTTPAddr + path)
+		resp, err := http.Get("http://" + c.httpAddr + path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -49,7 +49,7 @@ func (m *member) askForSeeds(ctx context.Context, ahead *logAhead) {
 			}
 		})
 	}
-	for _, addr := range m.settings.Entrances() {
+	for _, addr := range m.config.Entrances() {
 		asked.Go(func() {
 			// Asked of one that has no map either. Gossip itself refuses other clusters.
 			if e, err := m.entrance(ctx, addr); err == nil {

@@ -66,7 +66,7 @@ func (m *member) elect(ctx context.Context) error {
 			cancel()
 		}
 		if err != nil {
-			m.Logger.Debug("campaign failed", "error", err)
+			m.logger.Debug("campaign failed", "error", err)
 		}
 		if again > 0 {
 			timer.Reset(again)

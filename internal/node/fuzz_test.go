@@ -72,7 +72,7 @@ func FuzzHTTP(f *testing.F) {
 		}
 		r.URL.Path, r.URL.RawQuery, r.RequestURI, r.RemoteAddr = path, query, path, "127.0.0.1:9"
 		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set("Authorization", "Bearer "+c.settings.ownToken())
+		r.Header.Set("Authorization", "Bearer "+c.ownToken())
 		w := httptest.NewRecorder()
 		c.Handler().ServeHTTP(w, r)
 		var e struct {

@@ -13,17 +13,9 @@ func newNode(o config.Options) (*Node, error) {
 	return New(c), nil
 }
 
-func resolved(o config.Options) (settings, error) {
-	c, err := config.New(o)
-	if err != nil {
-		return settings{}, err
-	}
-	return newSettings(c), nil
-}
-
 // optionsOf returns the options to start a node again with, at the address that it had.
 func optionsOf(c *Node) config.Options {
-	o := c.settings.Options
-	o.HTTPAddr = c.settings.HTTPAddr
+	o := c.config.Options
+	o.HTTPAddr = c.httpAddr
 	return o
 }

@@ -33,7 +33,7 @@ func (b *base) positions(t *topology.Topology) map[int]topology.Position {
 	}
 	out := make(map[int]topology.Position)
 	for i, p := range t.Partitions {
-		if p.Asks(b.settings.NodeID) {
+		if p.Asks(b.config.NodeID) {
 			at := topology.Position{Told: true}
 			at.Epoch, at.Sequence = (*f)(i)
 			out[i] = at

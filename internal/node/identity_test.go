@@ -33,7 +33,7 @@ func TestOneIdentityIsOneProcess(t *testing.T) {
 func twice(t *testing.T, l *lab, original, copied int) {
 	nodes := l.cluster(t, 3)
 	o := optionsOf(nodes[2])
-	o.JoinAddr, o.Logger = nodes[0].settings.HTTPAddr, nil
+	o.JoinAddr, o.Logger = nodes[0].httpAddr, nil
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func twice(t *testing.T, l *lab, original, copied int) {
 		<-c.Done()
 		err = c.Err()
 	}
-	at := nodes[2].settings.RaftAddr
+	at := nodes[2].config.RaftAddr
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), at) || time.Since(began) > 8*time.Second {
 		t.Errorf("the copy ended after %v with %v; want one that names %s", time.Since(began), err, at)
 	}

@@ -68,50 +68,50 @@ var errNoSeeds = errors.New("clusterkit: this node can neither join nor found a 
 // enter finds this node's way into its cluster, asking once. An error that
 // wraps ErrRefused or errNoSeeds is final; after any other it helps to ask again.
 func (b *base) enter(ctx context.Context) (joinTarget, error) {
-	s := &b.settings
-	if err := s.checkOwnNames(); err != nil {
+	c := b.config
+	if err := b.checkOwnNames(); err != nil {
 		return joinTarget{}, err
 	}
 	if id := b.identity.ClusterID(); id != "" {
 		// A founder that crashed between choosing the ID and its first log
 		// entry founds again, under the same ID.
-		w := joinTarget{clusterID: id, bootstrap: s.Bootstrap || b.isFounder()}
-		if s.JoinAddr != "" {
-			switch e, _, err := b.ask(ctx, s.Joins); {
+		target := joinTarget{clusterID: id, bootstrap: c.Bootstrap || b.isFounder()}
+		if c.JoinAddr != "" {
+			switch e, _, err := b.ask(ctx, c.Joins); {
 			case err != nil: // the log knows the members, and so will gossip
 			case e.ClusterID != id:
-				w.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
+				target.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
 					"correct one of them, or wipe the whole DataDir to join as a new node",
-					ErrRefused, s.DataDir, id, s.JoinAddr, e.ClusterID)
+					ErrRefused, c.DataDir, id, c.JoinAddr, e.ClusterID)
 			default:
-				w.seeds = e.GossipAddrs
+				target.seeds = e.GossipAddrs
 			}
 		}
-		return w, nil
+		return target, nil
 	}
 	switch {
-	case s.Bootstrap:
+	case c.Bootstrap:
 		return b.enterFirst(ctx)
-	case len(s.Founders) > 0:
+	case len(c.Founders) > 0:
 		return b.enterInitial(ctx)
-	case s.JoinAddr == "":
+	case c.JoinAddr == "":
 		return joinTarget{}, fmt.Errorf("%w: DataDir %s knows no cluster, and JoinAddr is empty: set JoinAddr to "+
 			"the HTTP address of a member, or Bootstrap on the first node of a new cluster",
-			errNoSeeds, s.DataDir)
+			errNoSeeds, c.DataDir)
 	}
-	return b.join(ctx, s.Joins...)
+	return b.join(ctx, c.Joins...)
 }
 
 // enterFirst founds a cluster, unless nodes of another one call this node: then
 // it was a member of theirs and has lost its DataDir, and a second cluster would
 // own every partition once more.
 func (b *base) enterFirst(ctx context.Context) (joinTarget, error) {
-	s := &b.settings
-	w := joinTarget{clusterID: rand.Text(), bootstrap: true}
-	if _, number, _ := net.SplitHostPort(s.RaftAddr); number == "0" {
-		return w, nil // nobody can know the port before it is opened
+	c := b.config
+	target := joinTarget{clusterID: rand.Text(), bootstrap: true}
+	if _, number, _ := net.SplitHostPort(c.RaftAddr); number == "0" {
+		return target, nil // nobody can know the port before it is opened
 	}
-	port, err := b.listen(w.clusterID, slog.New(slog.DiscardHandler))
+	port, err := b.listen(target.clusterID, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", errNoSeeds, err)
 	}
@@ -121,28 +121,28 @@ func (b *base) enterFirst(ctx context.Context) (joinTarget, error) {
 	defer func() { cancel(); <-ran }()
 	select {
 	case from := <-port.Foreign():
-		return joinTarget{}, fmt.Errorf("%w: %s", ErrRefused, s.secondCluster(from))
+		return joinTarget{}, fmt.Errorf("%w: %s", ErrRefused, b.secondCluster(from))
 	case <-ctx.Done():
-		return w, nil
+		return target, nil
 	}
 }
 
 // secondCluster says what is wrong when a node that founds, or has just founded, is
 // called by members of another cluster.
-func (s *settings) secondCluster(from string) string {
+func (b *base) secondCluster(from string) string {
 	remedy := "set JoinAddr to the HTTP address of one of its members, instead of Bootstrap (the default of " +
 		"node-1), to join it as a new node"
-	if len(s.Founders) > 0 {
+	if len(b.config.Founders) > 0 {
 		remedy = "it joins as a new node as soon as another one of InitialMembers answers"
 	}
 	return fmt.Sprintf("DataDir %s is empty, and the cluster of the node at %s knows this node by its RaftAddr %s: "+
 		"%s; to found another cluster, stop that one first or choose another RaftAddr",
-		s.DataDir, from, s.RaftAddr, remedy)
+		b.config.DataDir, from, b.config.RaftAddr, remedy)
 }
 
 // isFounder reports whether this node founds the cluster of InitialMembers.
 func (b *base) isFounder() bool {
-	return len(b.settings.Founders) > 0 && b.settings.Founders[0].ID == b.settings.NodeID
+	return len(b.config.Founders) > 0 && b.config.Founders[0].ID == b.config.NodeID
 }
 
 // enterInitial joins the cluster of InitialMembers if any of them belongs to
@@ -150,13 +150,13 @@ func (b *base) isFounder() bool {
 func (b *base) enterInitial(ctx context.Context) (joinTarget, error) {
 	fresh := 1 // this node
 	var errs []error
-	for _, m := range b.settings.Founders {
-		if m.ID == b.settings.NodeID {
+	for _, m := range b.config.Founders {
+		if m.ID == b.config.NodeID {
 			continue
 		}
-		w, err := b.join(ctx, m.Addr)
+		target, err := b.join(ctx, m.Addr)
 		if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, errNoMap) {
-			return w, err
+			return target, err
 		}
 		if errors.Is(err, errNoCluster) {
 			fresh++
@@ -164,19 +164,19 @@ func (b *base) enterInitial(ctx context.Context) (joinTarget, error) {
 		errs = append(errs, err)
 	}
 	if !b.isFounder() {
-		return joinTarget{}, fmt.Errorf("waiting for %s to found the cluster: %w", b.settings.Founders[0].ID,
+		return joinTarget{}, fmt.Errorf("waiting for %s to found the cluster: %w", b.config.Founders[0].ID,
 			errors.Join(errs...))
 	}
-	if fresh < b.settings.BootstrapExpect {
+	if fresh < b.config.BootstrapExpect {
 		return joinTarget{}, fmt.Errorf("%d of the %d expected InitialMembers are reachable: %w", fresh,
-			b.settings.BootstrapExpect, errors.Join(errs...))
+			b.config.BootstrapExpect, errors.Join(errs...))
 	}
-	w, err := b.enterFirst(ctx)
+	target, err := b.enterFirst(ctx)
 	if errors.Is(err, ErrRefused) {
 		// The others belong to a cluster, and will say so when they can be asked.
-		return joinTarget{}, errors.New(b.settings.secondCluster("another member"))
+		return joinTarget{}, errors.New(b.secondCluster("another member"))
 	}
-	return w, err
+	return target, err
 }
 
 // join asks the members at HTTP addresses for their cluster and checks that
@@ -186,14 +186,14 @@ func (b *base) join(ctx context.Context, addrs ...string) (joinTarget, error) {
 	if err != nil {
 		return joinTarget{}, fmt.Errorf("JoinAddr %s: %w", strings.Join(addrs, ","), err)
 	}
-	differences := b.settings.Differences(configOf(e), e.Hash)
+	differences := b.config.Differences(configOf(e), e.Hash)
 	if _, err := ring.ParseHash(e.Hash); err != nil {
 		differences = append(differences, fmt.Errorf("this node's version is too old: %w", err))
 	}
 	if err := errors.Join(differences...); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, addr)
 	}
-	if err := b.settings.Apart(addr, e.GossipAddrs); err != nil {
+	if err := b.config.Apart(addr, e.GossipAddrs); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return joinTarget{clusterID: e.ClusterID, seeds: e.GossipAddrs}, nil
@@ -211,7 +211,7 @@ func (b *base) ask(ctx context.Context, members []string) (e ckhttp.Entrance, fr
 		from string
 		err  error
 	}
-	addrs := b.settings.addressesOf(ctx, members)
+	addrs := b.addressesOf(ctx, members)
 	answers := make(chan answer, len(addrs))
 	for _, one := range addrs {
 		asking.Go(func() {
@@ -277,13 +277,13 @@ func (b *base) entrance(ctx context.Context, addr string) (e ckhttp.Entrance, er
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return b.settings.Network.DialContext(ctx, addr)
+			return b.network.DialContext(ctx, addr)
 		},
 		DisableKeepAlives: true,
 	}
 	scheme := "http://"
-	if b.certs != nil {
-		scheme, transport.TLSClientConfig = "https://", b.certs.Client()
+	if store := b.certs.Load(); store != nil {
+		scheme, transport.TLSClientConfig = "https://", store.Client()
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+"/entrance", nil)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // Leave takes this node out of the cluster for good.
 func (n *Node) Leave(ctx context.Context) error {
-	id := n.settings.NodeID
+	id := n.config.NodeID
 	if err := n.Operate(ctx, topology.SetIntent{Node: id, Intent: topology.IntentLeave}); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (o *leaveOrder) settled(n *topology.Node, empty bool, withdraw time.Duratio
 func (m *member) left(ctx context.Context) bool {
 	if err := m.removeRecord(ctx); err != nil {
 		if ctx.Err() == nil {
-			m.Logger.Info("this node is empty, and leaves as soon as it can", "error", err)
+			m.logger.Info("this node is empty, and leaves as soon as it can", "error", err)
 		}
 		return false
 	}
@@ -110,7 +110,7 @@ func (m *member) removeRecord(ctx context.Context) error {
 func (m *member) hasLeft() error {
 	why := fmt.Sprintf("%s has left the cluster %s for good, as it was told to", m.record.ID, m.identity.ClusterID())
 	if err := m.identity.StayOut(why); err != nil {
-		m.Logger.Warn("cannot mark DataDir as left: the node will rejoin if it is restarted", "error", err)
+		m.logger.Warn("cannot mark DataDir as left: the node will rejoin if it is restarted", "error", err)
 	}
 	return ErrLeft
 }

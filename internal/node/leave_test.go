@@ -53,7 +53,7 @@ func staysOut(t *testing.T, l *lab) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	o := optionsOf(nodes[2])
-	o.JoinAddr = nodes[0].settings.HTTPAddr
+	o.JoinAddr = nodes[0].httpAddr
 	if err := nodes[2].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestWhoEndsWhileItLeavesStaysOut(t *testing.T) { virtual(t, endsWhileLeavin
 func endsWhileLeaving(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 3)
 	o := optionsOf(nodes[2])
-	o.JoinAddr = nodes[0].settings.HTTPAddr
+	o.JoinAddr = nodes[0].httpAddr
 	if err := nodes[0].Operate(t.Context(),
 		topology.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func allLeave(t *testing.T, l *lab) {
 	}
 	leaving.Wait()
 	var again sync.WaitGroup
-	first := nodes[0].settings.HTTPAddr
+	first := nodes[0].httpAddr
 	for i, c := range nodes {
 		o := optionsOf(c)
 		if i > 0 {

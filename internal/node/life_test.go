@@ -76,7 +76,7 @@ func TestAFailedListenerLeavesNoConnection(t *testing.T) {
 			var err error
 			addr, path := record.RaftAddr, "/identity"
 			if port == "HTTPAddr" {
-				addr, path = c.settings.HTTPAddr, "/health"
+				addr, path = c.httpAddr, "/health"
 				conn, err = net.Dial("tcp", addr)
 			} else {
 				conn, err = attackerOf(c, nil).dial(t.Context(), peer.Calls)
@@ -121,7 +121,7 @@ func TestNothingIsLeftOfAStoppedNode(t *testing.T) {
 			}
 			return
 		}
-		b := start(t, config.Options{NodeID: "node-2", JoinAddr: a.settings.HTTPAddr})
+		b := start(t, config.Options{NodeID: "node-2", JoinAddr: a.httpAddr})
 		await(t, b, "two members", func(top *topology.Topology) bool { return len(top.Nodes) == 2 })
 		if err := errors.Join(b.Stop(), a.Stop()); err != nil {
 			t.Fatal(err)

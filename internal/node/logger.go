@@ -51,22 +51,22 @@ func (g *gate) close() {
 }
 
 // Enabled implements slog.Handler.
-func (q closableHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	if !q.gate.enter() {
+func (h closableHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	if !h.gate.enter() {
 		return false
 	}
-	defer q.gate.inside.Done()
-	return q.Handler.Enabled(ctx, level)
+	defer h.gate.inside.Done()
+	return h.Handler.Enabled(ctx, level)
 }
 
 // Handle implements slog.Handler.
-func (q closableHandler) Handle(ctx context.Context, r slog.Record) error {
-	if !q.gate.enter() {
+func (h closableHandler) Handle(ctx context.Context, r slog.Record) error {
+	if !h.gate.enter() {
 		return nil
 	}
-	defer q.gate.inside.Done()
+	defer h.gate.inside.Done()
 	if r.Level >= slog.LevelInfo {
-		left, ok := q.said.admit(lineOf(q.with, r), time.Now())
+		left, ok := h.said.admit(lineOf(h.with, r), time.Now())
 		if !ok {
 			return nil
 		}
@@ -75,17 +75,17 @@ func (q closableHandler) Handle(ctx context.Context, r slog.Record) error {
 			r.AddAttrs(slog.Int("repeated", left))
 		}
 	}
-	return q.Handler.Handle(ctx, r)
+	return h.Handler.Handle(ctx, r)
 }
 
 // WithAttrs implements slog.Handler.
-func (q closableHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return closableHandler{q.Handler.WithAttrs(attrs), q.gate, q.said, q.with + slog.GroupValue(attrs...).String()}
+func (h closableHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return closableHandler{h.Handler.WithAttrs(attrs), h.gate, h.said, h.with + slog.GroupValue(attrs...).String()}
 }
 
 // WithGroup implements slog.Handler.
-func (q closableHandler) WithGroup(name string) slog.Handler {
-	return closableHandler{q.Handler.WithGroup(name), q.gate, q.said, q.with + name}
+func (h closableHandler) WithGroup(name string) slog.Handler {
+	return closableHandler{h.Handler.WithGroup(name), h.gate, h.said, h.with + name}
 }
 
 const (

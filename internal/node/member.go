@@ -56,69 +56,69 @@ const noticeWithin = 100 * time.Millisecond
 
 // launch opens the cluster port, the log and gossip, and starts everything.
 // On error what it opened is closed.
-func (n *Node) launch(w joinTarget) (err error) {
-	s := &n.settings
-	n.identity.Seek(w.clusterID)
-	if w.bootstrap {
-		if err := n.identity.SetClusterID(w.clusterID); err != nil {
+func (n *Node) launch(target joinTarget) (err error) {
+	c := n.config
+	n.identity.Seek(target.clusterID)
+	if target.bootstrap {
+		if err := n.identity.SetClusterID(target.clusterID); err != nil {
 			return fmt.Errorf("clusterkit: %w", err)
 		}
 	}
-	port, err := n.listen(w.clusterID, s.Logger)
+	port, err := n.listen(target.clusterID, n.logger)
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	host, _, _ := net.SplitHostPort(s.RaftAddr)
+	host, _, _ := net.SplitHostPort(c.RaftAddr)
 	_, opened, _ := net.SplitHostPort(port.Addr().String())
-	r := &member{
+	m := &member{
 		base: &n.base, port: port, client: peer.NewClient(port), hooksDone: make(chan struct{}),
 		deciding: make(chan struct{}, 1),
 		record: topology.Node{
-			ID: s.NodeID, UUID: n.identity.UUID(), Incarnation: n.identity.Run(), Name: s.NodeName, IP: s.HTTPAddr,
-			RaftAddr: net.JoinHostPort(host, opened), GossipAddr: s.GossipAddr, Zone: s.Zone, Weight: s.Weight,
-			Services: s.Services, Volatile: s.Volatile,
+			ID: c.NodeID, UUID: n.identity.UUID(), Incarnation: n.identity.Run(), Name: c.NodeName, IP: n.httpAddr,
+			RaftAddr: net.JoinHostPort(host, opened), GossipAddr: c.GossipAddr, Zone: c.Zone, Weight: c.Weight,
+			Services: c.Services, Volatile: c.Volatile,
 		},
 	}
-	r.hookContext, r.stopHooks = context.WithCancel(n.ctx)
-	r.acks = newAcks(r.commitAcks)
-	if err := r.open(w); err != nil {
+	m.hookContext, m.stopHooks = context.WithCancel(n.ctx)
+	m.acks = newAcks(m.commitAcks)
+	if err := m.open(target); err != nil {
 		port.Close()
 		return err
 	}
-	wake, _ := r.news.Subscribe()
-	r.leases = lease.New(lease.Config{
-		Self:    r.record.Run(),
-		Streams: port.Streams(peer.Lease), Speaks: r.authenticate, Consensus: r.store, Topology: r, Clock: s.Clock,
-		Fit:  r.store.Fit,
-		Wake: wake, Changed: r.leaseChanged, Quiet: r.news.Wake, Shortest: s.MinLease, Logger: s.Logger,
+	wake, _ := m.news.Subscribe()
+	m.leases = lease.New(lease.Config{
+		Self:    m.record.Run(),
+		Streams: port.Streams(peer.Lease), Speaks: m.authenticate, Consensus: m.store, Topology: m, Clock: c.Clock,
+		Fit:  m.store.Fit,
+		Wake: wake, Changed: m.leaseChanged, Quiet: m.news.Wake, Shortest: c.MinLease, Logger: n.logger,
 	})
-	wake, _ = r.news.Subscribe()
-	r.loop = rebalance.NewLoop(rebalance.LoopConfig{
-		Store: r.store, Members: r.gossip.Members, Lease: r.leases.Of, WaitVersion: r.client.WaitVersion,
-		Self:     r.record.UUID,
-		Settings: s.Settings, Wake: wake, Logger: r.Logger,
+	wake, _ = m.news.Subscribe()
+	m.loop = rebalance.NewLoop(rebalance.LoopConfig{
+		Store: m.store, Members: m.gossip.Members, Lease: m.leases.Of, WaitVersion: m.client.WaitVersion,
+		Self:     m.record.UUID,
+		Settings: c.Settings, Wake: wake, Logger: m.logger,
 	})
-	r.hooks.SetSelf(r.record.UUID, r.record.Incarnation, r)
-	n.member.Store(r)
-	n.startMember(r)
-	if w.bootstrap {
-		n.task("found", func(ctx context.Context) error { return r.found(ctx, w.clusterID) })
-		n.task("second cluster", r.yieldToOlder)
+	m.hooks.SetSelf(m.record.UUID, m.record.Incarnation, m)
+	n.member.Store(m)
+	n.startMember(m)
+	if target.bootstrap {
+		n.task("found", func(ctx context.Context) error { return m.found(ctx, target.clusterID) })
+		n.task("second cluster", m.yieldToOlder)
 	}
 	return nil
 }
 
 // open opens gossip and the log.
-func (m *member) open(w joinTarget) error {
-	s := &m.settings
+func (m *member) open(target joinTarget) error {
+	c := m.config
 	var err error
 	gc := gossip.Config{
-		ClusterID: w.clusterID, Profile: gossipProfiles[s.Profile], Seeds: w.seeds, Keys: s.GossipKeys,
-		Network: s.towardsNodes(), Believe: s.Gossiped, Changed: m.news.Wake, Logger: s.Logger,
-		Resolve: machine{names: s.names}.LookupHost,
+		ClusterID: target.clusterID, Profile: gossipProfiles[c.Profile], Seeds: target.seeds, Keys: c.GossipKeys,
+		Network: m.towardsNodes(), Believe: c.Gossiped, Changed: m.news.Wake, Logger: m.logger,
+		Resolve: machine{names: m.names}.LookupHost,
 		Self:    m.record.Member(),
 	}
-	if !s.CrashLinksOff {
+	if !c.CrashLinksOff {
 		gc.Links, gc.OnReport, gc.Speaks = m.port.Streams(peer.Link), m.tellVoters, m.authenticate
 	}
 	if m.gossip, err = gossip.New(gc); err != nil {
@@ -131,17 +131,17 @@ func (m *member) open(w joinTarget) error {
 		Address:  m.record.RaftAddr, Resolve: m.resolve, Elsewhere: m.elsewhere, Speaks: m.authenticate,
 		// m.leases is set before the port runs, and so before this is called.
 		Silent: func(term uint64) bool { return m.leases.Silent(term) },
-		Logger: s.Logger,
+		Logger: m.logger,
 	})
 	switch {
 	case err != nil:
 		err = fmt.Errorf("clusterkit: %w", err)
-	case w.wrongCluster != nil:
+	case target.wrongCluster != nil:
 		if len(m.store.Servers()) > 1 {
-			m.Logger.Warn("JoinAddr is a member of another cluster, and the node goes back to its own",
-				"error", w.wrongCluster)
+			m.logger.Warn("JoinAddr is a member of another cluster, and the node goes back to its own",
+				"error", target.wrongCluster)
 		} else {
-			err = errors.Join(w.wrongCluster, m.store.Close())
+			err = errors.Join(target.wrongCluster, m.store.Close())
 		}
 	}
 	if err != nil {
@@ -172,44 +172,44 @@ func (m *member) elsewhere(uuid, addr string) bool {
 }
 
 // startMember starts every loop of a member. This is the list of its goroutines.
-func (n *Node) startMember(r *member) {
-	n.task("cluster port", r.port.Run)
+func (n *Node) startMember(m *member) {
+	n.task("cluster port", m.port.Run)
 	n.task("calls", func(ctx context.Context) error {
-		defer r.client.Close()
-		return peer.NewServer(r.port, r, r.Logger).Run(ctx)
+		defer m.client.Close()
+		return peer.NewServer(m.port, m, m.logger).Run(ctx)
 	})
 	n.task("streams", func(ctx context.Context) error {
-		return n.streams.Run(ctx, r.port.Streams(peer.App), r.record.ID,
-			func(conn net.Conn, id string) error { return r.port.Far(conn).SpeaksFor(id) })
+		return n.streams.Run(ctx, m.port.Streams(peer.App), m.record.ID,
+			func(conn net.Conn, id string) error { return m.port.Far(conn).SpeaksFor(id) })
 	})
 	n.task("raft", func(ctx context.Context) error {
-		return errors.Join(r.store.Run(ctx), r.store.Close())
+		return errors.Join(m.store.Run(ctx), m.store.Close())
 	})
-	n.task("gossip", r.gossip.Run)
-	n.task("publish", r.publish)
+	n.task("gossip", m.gossip.Run)
+	n.task("publish", m.publish)
 	n.task("hooks", func(context.Context) error {
-		defer close(r.hooksDone)
-		return r.hooks.Run(r.hookContext)
+		defer close(m.hooksDone)
+		return m.hooks.Run(m.hookContext)
 	})
-	n.task("leases", r.leases.Run)
-	n.task("ownership", r.watchOwnership)
-	n.task("rebalance", r.loop.Run)
-	n.task("voters", r.reconcileVoters)
-	n.task("register", r.register)
-	n.task("elect", r.elect)
-	n.task("lifecycle", func(context.Context) error { return n.lifecycle.Run(r.hookContext, r.record) })
+	n.task("leases", m.leases.Run)
+	n.task("ownership", m.watchOwnership)
+	n.task("rebalance", m.loop.Run)
+	n.task("voters", m.reconcileVoters)
+	n.task("register", m.register)
+	n.task("elect", m.elect)
+	n.task("lifecycle", func(context.Context) error { return n.lifecycle.Run(m.hookContext, m.record) })
 }
 
 // found founds the cluster, if this DataDir has none. That takes as long as the
 // disk does: a node that does not lead yet is no reason to end.
 func (m *member) found(ctx context.Context, clusterID string) error {
-	hash := cmp.Or(m.settings.Hash, "xxhash64")
+	hash := cmp.Or(m.config.Hash, "xxhash64")
 	for failures := 1; ; failures++ {
-		err := m.store.Bootstrap(ctx, topology.Found{ClusterID: clusterID, Config: m.settings.Cluster, Hash: hash})
+		err := m.store.Bootstrap(ctx, topology.Found{ClusterID: clusterID, Config: m.config.Cluster, Hash: hash})
 		if err == nil || errors.Is(err, raftstore.ErrHasState) || ctx.Err() != nil {
 			return nil
 		}
-		m.Logger.Warn("the cluster is not founded yet, and will be tried again", "error", err)
+		m.logger.Warn("the cluster is not founded yet, and will be tried again", "error", err)
 		if !backOff(ctx, failures) {
 			return nil
 		}
@@ -227,11 +227,11 @@ func (m *member) yieldToOlder(ctx context.Context) error {
 			return nil
 		case from := <-m.port.Foreign():
 			if m.identity.Incarnation() > 1 || len(m.Topology().Nodes) > 1 {
-				m.Logger.Warn("a node of another cluster calls this one: one of them has a wrong address",
+				m.logger.Warn("a node of another cluster calls this one: one of them has a wrong address",
 					"from", from)
 				return nil
 			}
-			why := "this node has founded a second cluster: " + m.settings.secondCluster(from)
+			why := "this node has founded a second cluster: " + m.secondCluster(from)
 			return errors.Join(fmt.Errorf("%w: %s", ErrRefused, why), m.identity.StayOut(why))
 		}
 	}
@@ -254,7 +254,7 @@ func (m *member) publish(ctx context.Context) error {
 				if err != nil {
 					return err
 				}
-				if m.settings.OnQuorumLoss != config.Serve {
+				if m.config.OnQuorumLoss != config.Serve {
 					v.leases = m.leases
 				} else {
 					v.confirmed, v.shown = true, t // it serves by what it knows
@@ -283,7 +283,7 @@ func (m *member) logLosses(prev *view, t *topology.Topology) {
 	}
 	for _, p := range topology.Losses(prev.topology, t) {
 		if p.Primary == m.record.ID {
-			m.Logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
+			m.logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
 				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
@@ -311,7 +311,7 @@ func (m *member) setPeers(t *topology.Topology, told *peerList) {
 			Active: n.State == topology.NodeActive,
 		}
 		host, _, _ := net.SplitHostPort(n.RaftAddr)
-		m.settings.names.Learn(host)
+		m.names.Learn(host)
 	}
 	m.gossip.SetPeers(peers, leader, voters)
 }
@@ -327,7 +327,7 @@ func (m *member) reconcileVoters(ctx context.Context) error {
 		if _, leading := m.store.Leading(); leading {
 			again.Reset(voterEvery)
 			if err := m.store.ReconcileVoters(ctx, m.alive()); err != nil && ctx.Err() == nil {
-				m.Logger.Debug("voters not reconciled", "error", err)
+				m.logger.Debug("voters not reconciled", "error", err)
 			}
 			m.stepDownIfUnconfirmed(ctx)
 		}
@@ -360,12 +360,12 @@ func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
 	if since < unsureFor {
 		return
 	}
-	m.Logger.Warn("no quorum confirms this leader, transferring leadership: "+
+	m.logger.Warn("no quorum confirms this leader, transferring leadership: "+
 		"check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
 	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
 	if err := m.store.TransferLeadership(ctx); err != nil {
-		m.Logger.Warn("leadership was not handed over", "error", err)
+		m.logger.Warn("leadership was not handed over", "error", err)
 	}
 }
 

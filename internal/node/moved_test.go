@@ -12,7 +12,7 @@ import (
 // host returns the address of the machine that a node runs on.
 func host(t *testing.T, c *Node) string {
 	t.Helper()
-	ip, _, err := net.SplitHostPort(c.settings.RaftAddr)
+	ip, _, err := net.SplitHostPort(c.config.RaftAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func (l *lab) move(t *testing.T, nodes []*Node) {
 		o := l.place(optionsOf(c))
 		o.Logger = nil
 		if i > 0 {
-			o.JoinAddr, o.Bootstrap = nodes[0].settings.HTTPAddr, false
+			o.JoinAddr, o.Bootstrap = nodes[0].httpAddr, false
 		}
 		nodes[i] = create(t, o)
 	}
@@ -58,7 +58,7 @@ func (l *lab) found(t *testing.T, nodes []*Node) {
 		await(t, c, "everybody at the new addresses", func(top *topology.Topology) bool {
 			for _, other := range nodes {
 				n := top.Node(other.ID())
-				if n == nil || n.State != topology.NodeActive || n.RaftAddr != other.settings.RaftAddr {
+				if n == nil || n.State != topology.NodeActive || n.RaftAddr != other.config.RaftAddr {
 					return false
 				}
 			}
@@ -98,12 +98,12 @@ func crashAtNewAddresses(t *testing.T, l *lab) {
 			t.Fatal(err)
 		}
 		o.Logger, o.Bootstrap = nil, false
-		o.JoinAddr = nodes[(i+1)%len(nodes)].settings.HTTPAddr
+		o.JoinAddr = nodes[(i+1)%len(nodes)].httpAddr
 		nodes[i] = l.start(t, o)
 		for _, c := range nodes {
 			await(t, c, o.NodeID+" to be back", func(top *topology.Topology) bool {
 				n := top.Node(o.NodeID)
-				return n.State == topology.NodeActive && n.RaftAddr == nodes[i].settings.RaftAddr && healthy(top, 3)
+				return n.State == topology.NodeActive && n.RaftAddr == nodes[i].config.RaftAddr && healthy(top, 3)
 			})
 		}
 	}

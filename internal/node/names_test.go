@@ -62,8 +62,8 @@ func outliveDNS(t *testing.T, l *lab) {
 			o.JoinAddr = "node-1:8080"
 		}
 		c := create(t, o)
-		c.settings.names = dial.New(lookUp)
-		c.settings.Network = named{o.Network.(*simnet.Host), c.settings.names}
+		c.names = dial.New(lookUp)
+		c.network = named{o.Network.(*simnet.Host), c.names}
 		time.AfterFunc(startWait/2, func() { dns.Store(well) }) // DNS starts last
 		if err := c.Start(); err != nil {
 			t.Fatalf("%s: %v", id, err)

@@ -84,13 +84,14 @@ func mayAppear(addr string, err error) bool {
 }
 
 // checkOwnNames says which name of this node's own is not at this machine yet, or nil.
-func (s *settings) checkOwnNames() error {
-	for _, a := range []struct{ field, addr string }{{"RaftAddr", s.RaftAddr}, {"GossipAddr", s.GossipAddr}} {
+func (b *base) checkOwnNames() error {
+	c := b.config
+	for _, a := range []struct{ field, addr string }{{"RaftAddr", c.RaftAddr}, {"GossipAddr", c.GossipAddr}} {
 		host, _, _ := net.SplitHostPort(a.addr)
 		if net.ParseIP(host) != nil {
 			continue
 		}
-		l, err := s.Network.Listen(net.JoinHostPort(host, "0"))
+		l, err := b.network.Listen(net.JoinHostPort(host, "0"))
 		if err == nil {
 			_ = l.Close()
 		} else if mayAppear(a.addr, err) {
@@ -122,11 +123,11 @@ func (m machine) LookupHost(ctx context.Context, host string) ([]netip.Addr, err
 }
 
 // addressesOf returns the addresses behind members, which are looked up at once.
-func (s *settings) addressesOf(ctx context.Context, members []string) []string {
+func (b *base) addressesOf(ctx context.Context, members []string) []string {
 	found := make([][]string, len(members))
 	var looking sync.WaitGroup
 	for i, addr := range members {
-		looking.Go(func() { found[i] = s.behind(ctx, addr) })
+		looking.Go(func() { found[i] = b.behind(ctx, addr) })
 	}
 	looking.Wait()
 	return slices.Concat(found...)
@@ -134,9 +135,9 @@ func (s *settings) addressesOf(ctx context.Context, members []string) []string {
 
 // behind returns the addresses behind host:port, if a name has several, and
 // otherwise host:port itself: to dial a single one is the network's business.
-func (s *settings) behind(ctx context.Context, addr string) []string {
+func (b *base) behind(ctx context.Context, addr string) []string {
 	host, port, err := net.SplitHostPort(addr)
-	names, ok := s.Network.(resolver)
+	names, ok := b.network.(resolver)
 	if err != nil || !ok || host == "" || net.ParseIP(host) != nil {
 		return []string{addr}
 	}

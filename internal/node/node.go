@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/certs"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/dial"
 	"github.com/skshohagmiah/clusterkit/internal/history"
 	"github.com/skshohagmiah/clusterkit/internal/inflight"
 	"github.com/skshohagmiah/clusterkit/internal/local"
@@ -31,7 +33,13 @@ const startWait = 5 * time.Second
 // base is what a node has before it knows its cluster. The member that it becomes
 // shares it.
 type base struct {
-	settings
+	config   *config.Config
+	httpAddr string // where others reach the HTTP API, once it is open
+	logger   *slog.Logger
+	logGate  *gate // of logger
+	network  config.Network
+	names    *dial.Names
+
 	view      atomic.Pointer[view]
 	published wakeup.Set // woken after view, and when the lease begins or ends
 	history   history.History
@@ -39,8 +47,11 @@ type base struct {
 	hooks     *hooks.Dispatcher
 	position  atomic.Pointer[func(partition int) (epoch, sequence uint64)] // of OnPosition; nil: nobody tells
 	splitter  splitter
-	identity  *raftstore.Identity
-	certs     *certs.Store // nil without TLS
+
+	// Start opens these. Requests may come before, by a Handler that the application has mounted.
+	identity *raftstore.Identity         // under Node.mu until then
+	certs    atomic.Pointer[certs.Store] // stays nil without TLS
+	door     atomic.Pointer[local.Door]  // of DataDir
 
 	ctx    context.Context // ends with Stop, or when the node fails
 	cancel context.CancelCauseFunc
@@ -52,14 +63,13 @@ type base struct {
 type Node struct {
 	base
 	handler   *ckhttp.Handler
-	began     time.Time
 	member    atomic.Pointer[member] // nil until the node knows its cluster
 	lifecycle *hooks.Lifecycle
 	streams   streams.Switch
 	clients   streams.Switch // of programs outside the cluster
 	reach     reach
 
-	mu      sync.Mutex // of identity and certs as well, until the node has started
+	mu      sync.Mutex
 	started bool
 	stopped bool
 	stores  []store
@@ -74,12 +84,20 @@ type Node struct {
 
 // New returns a node that has not started. It touches neither network nor disk.
 func New(c *config.Config) *Node {
-	n := &Node{began: time.Now(), done: make(chan struct{})}
-	n.settings = newSettings(c)
+	n := &Node{done: make(chan struct{})}
+	n.config, n.httpAddr = c, c.HTTPAddr
+	n.logger, n.logGate = newClosable(c.Logger)
+	n.names = dial.New(dial.Machine)
+	if n.network = c.Network; n.network == nil {
+		n.network = machine{names: n.names}
+	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
-	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.Logger})
-	n.handler = ckhttp.New(n.httpConfig())
-	n.lifecycle = hooks.NewLifecycle(n, n.Logger)
+	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
+	n.handler = ckhttp.New(ckhttp.Config{
+		Node: public{n}, Access: n.access(), Names: c.Names(), Profiles: c.Profiling,
+		Insecure: c.Unprotected() != nil, Logger: n.logger, Started: time.Now(),
+	})
+	n.lifecycle = hooks.NewLifecycle(n, n.logger)
 	return n
 }
 
@@ -115,11 +133,11 @@ func (n *Node) awaitEnd() {
 	n.tasks.Wait()
 	if n.identity != nil {
 		if err := n.identity.Close(); err != nil {
-			n.Logger.Warn("cannot release DataDir", "error", err)
+			n.logger.Warn("cannot release DataDir", "error", err)
 		}
 	}
-	n.settings.names.Close()
-	n.settings.logGate.close()
+	n.names.Close()
+	n.logGate.close()
 	close(n.done)
 }
 
@@ -128,7 +146,7 @@ func (n *Node) start() error {
 	if err := n.openCerts(); err != nil {
 		return err
 	}
-	id, err := raftstore.LoadIdentity(n.settings.DataDir, n.settings.NodeID)
+	id, err := raftstore.LoadIdentity(n.config.DataDir, n.config.NodeID)
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
@@ -138,24 +156,24 @@ func (n *Node) start() error {
 	n.mu.Lock()
 	n.identity = id
 	n.mu.Unlock()
-	door, err := local.Open(n.settings.DataDir)
+	door, err := local.Open(n.config.DataDir)
 	if err != nil {
 		return fmt.Errorf("clusterkit: the token for operators: %w", err)
 	}
-	n.settings.door.Store(door)
+	n.door.Store(door)
 	if err := n.openStores(); err != nil {
 		return err
 	}
-	if n.certs != nil {
-		n.task("certificates", n.certs.Run)
+	if store := n.certs.Load(); store != nil {
+		n.task("certificates", store.Run)
 	}
 	if err := n.serveHTTP(); err != nil {
 		return err
 	}
-	if len(n.settings.Founders) > 0 {
+	if len(n.config.Founders) > 0 {
 		n.task("stranded", n.watchStranded)
 	}
-	w, err := n.enter(n.ctx)
+	target, err := n.enter(n.ctx)
 	switch {
 	case errors.Is(err, ErrRefused) || errors.Is(err, errNoSeeds):
 		return err
@@ -163,7 +181,7 @@ func (n *Node) start() error {
 		n.joinFailed(err)
 		n.task("enter", n.keepEntering)
 	default:
-		if err := n.launch(w); err != nil {
+		if err := n.launch(target); err != nil {
 			return err
 		}
 	}
@@ -174,10 +192,10 @@ func (n *Node) start() error {
 // founds one of its own.
 func (n *Node) keepEntering(ctx context.Context) error {
 	for failures := 1; backOff(ctx, failures); failures++ {
-		w, err := n.enter(ctx)
+		target, err := n.enter(ctx)
 		switch {
 		case err == nil:
-			return n.launch(w)
+			return n.launch(target)
 		case errors.Is(err, ErrRefused):
 			return err
 		case ctx.Err() == nil:
@@ -191,7 +209,7 @@ func (n *Node) keepEntering(ctx context.Context) error {
 func (n *Node) joinFailed(err error) {
 	why := err.Error()
 	n.joinError.Store(&why)
-	n.Logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
+	n.logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
 }
 
 // awaitMembership waits until the node is registered and leased, but not long: a cluster
@@ -200,18 +218,18 @@ func (n *Node) awaitMembership() error {
 	ctx, cancel := context.WithTimeout(n.ctx, startWait)
 	defer cancel()
 	err := n.until(ctx, func() (bool, error) {
-		r, t := n.member.Load(), n.Topology()
-		return r != nil && r.registered(t) && placed(t) && n.view.Load().leased(), nil
+		m, t := n.member.Load(), n.Topology()
+		return m != nil && m.registered(t) && placed(t) && n.view.Load().leased(), nil
 	})
 	if err == nil {
 		return nil
 	}
 	if n.ctx.Err() == nil {
-		n.Logger.Warn("not a member yet: the node goes on trying", "waited", startWait.String())
+		n.logger.Warn("not a member yet: the node goes on trying", "waited", startWait.String())
 		return nil
 	}
 	err = context.Cause(n.ctx)
-	if r := n.member.Load(); errors.Is(err, ErrStopped) && r != nil && r.entered(n.Topology()) {
+	if m := n.member.Load(); errors.Is(err, ErrStopped) && m != nil && m.entered(n.Topology()) {
 		return nil // a hook has stopped the node already: it was called since the node was a member
 	}
 	return err
@@ -225,9 +243,9 @@ func placed(t *topology.Topology) bool {
 
 // serveHTTP opens HTTPAddr and serves the API.
 func (n *Node) serveHTTP() error {
-	addr := n.settings.HTTPAddr
+	addr := n.httpAddr
 	opened := addr
-	l, err := n.settings.Network.Listen(addr)
+	l, err := n.network.Listen(addr)
 	switch {
 	case err == nil:
 		opened = l.Addr().String()
@@ -235,12 +253,12 @@ func (n *Node) serveHTTP() error {
 		return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w (is another process using it? choose another "+
 			"HTTPAddr)", addr, err)
 	default:
-		n.Logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying",
+		n.logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying",
 			"http_addr", addr, "error", err)
 	}
-	n.settings.warnOfAccess()
-	n.settings.HTTPAddr = n.advertisedHTTP(opened)
-	server := ckhttp.NewServer(served{n.handler}, n.Logger)
+	n.warnOfAccess()
+	n.httpAddr = n.advertisedHTTP(opened)
+	server := ckhttp.NewServer(served{n.handler}, n.logger)
 	inner := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return certs.Context(inner(ctx, conn), conn)
@@ -250,7 +268,7 @@ func (n *Node) serveHTTP() error {
 			if !backOff(ctx, failures) {
 				return nil
 			}
-			if l, err = n.settings.Network.Listen(addr); err != nil && !mayAppear(addr, err) {
+			if l, err = n.network.Listen(addr); err != nil && !mayAppear(addr, err) {
 				return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w", addr, err)
 			}
 		}
@@ -258,9 +276,9 @@ func (n *Node) serveHTTP() error {
 		stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 		defer stop()
 		defer func() { _ = server.Close() }() // what is open still, when the listener failed
-		listener := n.secureHTTP(n.settings.door.Load().Listener(ckhttp.Listener(l, n.Logger)))
+		listener := n.secureHTTP(n.door.Load().Listener(ckhttp.Listener(l, n.logger)))
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.settings.HTTPAddr, err)
+			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.httpAddr, err)
 		}
 		return nil
 	})
@@ -271,9 +289,9 @@ func (n *Node) serveHTTP() error {
 // the host that was given, or that of the cluster port when HTTPAddr names
 // none, and the port that was opened.
 func (n *Node) advertisedHTTP(opened string) string {
-	host, _, _ := net.SplitHostPort(n.settings.HTTPAddr) // validated
+	host, _, _ := net.SplitHostPort(n.httpAddr) // validated
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host, _, _ = net.SplitHostPort(n.settings.RaftAddr)
+		host, _, _ = net.SplitHostPort(n.config.RaftAddr)
 	}
 	_, port, _ := net.SplitHostPort(opened)
 	return net.JoinHostPort(host, port)
@@ -285,9 +303,9 @@ func (n *Node) task(name string, f func(context.Context) error) {
 	n.tasks.Go(func() {
 		if err := f(n.ctx); err != nil && n.ctx.Err() == nil {
 			if errors.Is(err, ErrLeft) {
-				n.Logger.Info("the node has left its cluster, as it was told to")
+				n.logger.Info("the node has left its cluster, as it was told to")
 			} else {
-				n.Logger.Error("fatal error, the node shuts down", "task", name, "error", err)
+				n.logger.Error("fatal error, the node shuts down", "task", name, "error", err)
 			}
 			n.end(err)
 		}
@@ -298,8 +316,8 @@ func (n *Node) task(name string, f func(context.Context) error) {
 // others take this process for dead, and others for primaries, while it may
 // still answer its application.
 func (n *Node) end(cause error) {
-	if r := n.member.Load(); r != nil {
-		r.leases.Release()
+	if m := n.member.Load(); m != nil {
+		m.leases.Release()
 	}
 	n.cancel(cause)
 }

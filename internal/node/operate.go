@@ -27,13 +27,13 @@ func (n *Node) Operate(ctx context.Context, cmds ...topology.Command) error {
 			}
 		}
 	}
-	r := n.member.Load()
-	if r == nil {
+	m := n.member.Load()
+	if m == nil {
 		return ErrNotReady
 	}
 	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
 	defer cancel()
-	res, err := r.propose(ctx, cmds...)
+	res, err := m.propose(ctx, cmds...)
 	if err = cmp.Or(err, res.Err()); err != nil || !res.Changed() {
 		return err
 	}
@@ -168,7 +168,7 @@ func (n *Node) Preview(change topology.Scenario) (topology.Preview, error) {
 	if !t.Founded() {
 		return topology.Preview{}, ErrNotReady
 	}
-	p, err := rebalance.Preview(t, change, n.settings.Settings)
+	p, err := rebalance.Preview(t, change, n.config.Settings)
 	if err != nil {
 		return topology.Preview{}, fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 	}

@@ -308,7 +308,7 @@ func lifecycle(t *testing.T, l *lab) {
 			note(string(e.Before.Status) + " to " + string(e.After.Status))
 		})
 	}
-	o, addr := optionsOf(nodes[2]), nodes[0].settings.HTTPAddr
+	o, addr := optionsOf(nodes[2]), nodes[0].httpAddr
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +342,7 @@ func TestHTTPOperatesTheCluster(t *testing.T) { virtual(t, operateByHTTP) }
 
 func operateByHTTP(t *testing.T, l *lab) {
 	nodes := l.cluster(t, 2)
-	web, base := visitor(nodes[1], nil), "http://"+nodes[1].settings.HTTPAddr
+	web, base := visitor(nodes[1], nil), "http://"+nodes[1].httpAddr
 	ask := func(method, path, body string, want int) string {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader(body))
@@ -350,7 +350,7 @@ func operateByHTTP(t *testing.T, l *lab) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set("Authorization", "Bearer "+nodes[1].settings.ownToken())
+		r.Header.Set("Authorization", "Bearer "+nodes[1].ownToken())
 		resp, err := web.Do(r)
 		if err != nil {
 			t.Fatal(err)
@@ -396,7 +396,7 @@ func TestANodeWithdrawsBeforeItLeaves(t *testing.T) { virtual(t, withdrawsToLeav
 func withdrawsToLeave(t *testing.T, l *lab) {
 	first := start(t, l.place(config.Options{NodeID: "node-1"}))
 	leaving := start(t, l.place(config.Options{
-		NodeID: "node-2", JoinAddr: first.settings.HTTPAddr, Withdraw: 4 * time.Second,
+		NodeID: "node-2", JoinAddr: first.httpAddr, Withdraw: 4 * time.Second,
 	}))
 	for _, n := range []*Node{first, leaving} {
 		await(t, n, "two replicas of everything", func(top *topology.Topology) bool { return healthy(top, 2) })

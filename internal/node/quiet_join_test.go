@@ -49,10 +49,10 @@ func joinAndLeave(t *testing.T, l *lab) {
 	for _, id := range []string{"node-1", "node-2", "node-3", "node-4"} {
 		o := config.Options{NodeID: id}
 		if len(nodes) > 0 {
-			o.JoinAddr = nodes[0].settings.HTTPAddr
+			o.JoinAddr = nodes[0].httpAddr
 		}
 		c := create(t, l.place(o))
-		c.settings.Logger = slog.New(said)
+		c.logger = slog.New(said)
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,7 @@ func (m *member) register(ctx context.Context) error {
 	for {
 		t := m.Topology()
 		empty := m.leaving(t)
-		settled := ordered.settled(t.Node(m.record.ID), empty, m.settings.Withdraw)
+		settled := ordered.settled(t.Node(m.record.ID), empty, m.config.Withdraw)
 		if going && t.Node(m.record.ID) == nil {
 			return m.hasLeft() // somebody else has removed the record
 		}
@@ -75,7 +75,7 @@ func (m *member) register(ctx context.Context) error {
 				return fmt.Errorf("%w: %w", ErrRefused, err)
 			case err != nil && time.Since(since) > joinWithin:
 				// A join takes a moment: until others have heard of the node by gossip.
-				m.Logger.Warn("cannot register yet", "error", err)
+				m.logger.Warn("cannot register yet", "error", err)
 			}
 			if !wakeup.Sleep(ctx, registerAgain) {
 				return nil
@@ -83,7 +83,7 @@ func (m *member) register(ctx context.Context) error {
 			continue
 		}
 		if !compared {
-			m.settings.compare(t)
+			m.logIgnoredOptions(t)
 			compared = true
 		}
 		if !m.tellPositions(ctx, t) && ctx.Err() == nil {
@@ -159,4 +159,27 @@ func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
 			err, m.record.GossipAddr, unheard)
 	}
 	return err
+}
+
+// logIgnoredOptions logs, once a start, which options have no effect, since the cluster's
+// own record has something else.
+func (b *base) logIgnoredOptions(t *topology.Topology) {
+	for _, err := range b.config.Differences(t.Config, t.Hash) {
+		b.logger.Warn("an option has no effect", "reason", err)
+	}
+	if c := b.config.Config; c != nil && c.PartitionCount != t.Config.PartitionCount &&
+		t.Config.SplitFrom(c.PartitionCount) {
+		b.logger.Warn("an option has no effect: the cluster's partitions were split since it was founded",
+			"asked_for", c.PartitionCount, "cluster", t.Config.PartitionCount)
+	}
+	mine, have := b.config.Settings, t.Settings
+	have.ReplicationFactor = t.Config.ReplicationFactor
+	if c := b.config.Config; c != nil {
+		mine.ReplicationFactor = c.ReplicationFactor
+	}
+	if mine.Or(have) != have.Or(mine) {
+		b.logger.Warn("an option has no effect: the cluster's own settings count, which clusterkit settings and "+
+			"Configure change",
+			"asked_for", fmt.Sprintf("%+v", mine), "cluster", fmt.Sprintf("%+v", t.InForce()))
+	}
 }

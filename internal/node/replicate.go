@@ -121,7 +121,7 @@ func (o Owned) markOutOfSync(ctx context.Context, n topology.Node, why error) er
 	case err != nil:
 		return fmt.Errorf("%w: %s has not taken the write (%v), and is in-sync still", err, n.ID, why)
 	}
-	o.node.Logger.Warn("a replica is taken out of the in-sync set: it has not taken a write in time, and copies anew",
+	o.node.logger.Warn("a replica is taken out of the in-sync set: it has not taken a write in time, and copies anew",
 		"partition", o.partition.ID, "node", n.ID, "waited", replicaWait.String(), "error", why)
 	return nil
 }
@@ -135,7 +135,7 @@ func (n *Node) Mark(ctx context.Context, owned Token, nodeID string, session uin
 		return fmt.Errorf("%w: the token names no partition: take it from Token or Acquire", topology.ErrInvalid)
 	}
 	p := t.Partitions[owned.Partition]
-	if p.Epoch != owned.Epoch || p.Primary != n.settings.NodeID {
+	if p.Epoch != owned.Epoch || p.Primary != n.config.NodeID {
 		return topology.ErrNotPrimary
 	}
 	r := p.Replica(nodeID)

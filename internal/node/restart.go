@@ -12,7 +12,7 @@ import (
 // AnnounceRestart announces that this node is about to restart and will be away for at most
 // ttl.
 func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
-	id := n.settings.NodeID
+	id := n.config.NodeID
 	if err := n.Operate(ctx, topology.ExpectRestart{Node: id, TTL: ttl}); err != nil || ttl == 0 {
 		return err
 	}
@@ -76,15 +76,15 @@ func noQuorum(left, voters int) string {
 func (n *Node) SafeToStop(nodeID string) topology.Safety {
 	t := n.Topology()
 	s := t.SafeToStop(nodeID)
-	r := n.member.Load()
-	if r == nil || t.Node(nodeID) == nil {
+	m := n.member.Load()
+	if m == nil || t.Node(nodeID) == nil {
 		return s
 	}
 	if !n.inTouch() {
 		s.Safe = false
 		s.Reasons = append(s.Reasons, "this node reaches no quorum: it cannot say who else runs")
 	}
-	if voters, left, votes := r.votersWithout(t, nodeID); votes && voters > 1 && left < voters/2+1 {
+	if voters, left, votes := m.votersWithout(t, nodeID); votes && voters > 1 && left < voters/2+1 {
 		s.Safe = false
 		s.Reasons = append(s.Reasons, noQuorum(left, voters))
 	}

@@ -104,7 +104,7 @@ func formSecured(
 		o.TLS, o.Insecure = p.files(p.issue(certs.Node, o.NodeID)), false
 		o.TLS.HTTP = mode
 		if i > 1 {
-			o.JoinAddr = nodes[0].settings.HTTPAddr
+			o.JoinAddr = nodes[0].httpAddr
 		}
 		nodes = append(nodes, start(t, o))
 	}
@@ -125,7 +125,7 @@ func workSecured(t *testing.T, l *lab) {
 	if err := nodes[1].Operate(ctx, topology.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Fatal(err)
 	}
-	url := "https://" + nodes[2].settings.HTTPAddr + "/cluster"
+	url := "https://" + nodes[2].httpAddr + "/cluster"
 	own := p.issue(certs.Client)
 	resp, err := p.client(nodes[2], &own).Get(url)
 	if err != nil {
@@ -136,7 +136,7 @@ func workSecured(t *testing.T, l *lab) {
 		_ = resp.Body.Close()
 		t.Errorf("a client without a certificate was answered: %s", resp.Status)
 	}
-	if resp, err := visitor(nodes[2], nil).Get("http://" + nodes[2].settings.HTTPAddr + "/cluster"); err == nil {
+	if resp, err := visitor(nodes[2], nil).Get("http://" + nodes[2].httpAddr + "/cluster"); err == nil {
 		_ = resp.Body.Close()
 		if resp.StatusCode != http.StatusBadRequest { // what net/http says to HTTP on a TLS port
 			t.Errorf("plain HTTP was answered: %s", resp.Status)
@@ -164,7 +164,7 @@ func TestNoKeyNoEntry(t *testing.T) {
 	p, nodes := secured(t, 1, config.HTTPSMutual)
 	foreign := newPKI(t)
 	key := [][]byte{make([]byte, 32)}
-	addr := nodes[0].settings.HTTPAddr
+	addr := nodes[0].httpAddr
 	var all sync.WaitGroup // each goes on trying for five seconds
 	for _, tc := range []struct {
 		name string
@@ -227,7 +227,7 @@ func TestMetricsSayWhenCertificatesEnd(t *testing.T) {
 	_, nodes := secured(t, 1, config.HTTPPlain)
 	w := httptest.NewRecorder()
 	nodes[0].Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://127.0.0.1/metrics", nil))
-	for _, file := range []string{nodes[0].settings.TLS.Cert, nodes[0].settings.TLS.CA} {
+	for _, file := range []string{nodes[0].config.TLS.Cert, nodes[0].config.TLS.CA} {
 		if want := `clusterkit_certificate_remaining_seconds{file="` + file +
 			`"} `; !strings.Contains(w.Body.String(), want) {
 			t.Errorf("the metrics lack %s", want)

@@ -18,7 +18,7 @@ func TestSettingsBelongToTheCluster(t *testing.T) { virtual(t, settingsOfTheClus
 
 func settingsOfTheCluster(t *testing.T, l *lab) {
 	first := l.start(t, config.Options{NodeID: "node-1", HealAfter: 5 * time.Minute})
-	second := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr, HealAfter: time.Minute})
+	second := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, HealAfter: time.Minute})
 	await(t, second, "the first node's settings", func(top *topology.Topology) bool {
 		return top.Settings.HealAfter == 5*time.Minute
 	})
@@ -42,7 +42,7 @@ func TestTheReplicationFactorChanges(t *testing.T) { virtual(t, replicationFacto
 func replicationFactorChanges(t *testing.T, l *lab) {
 	old := &topology.Config{ReplicationFactor: 1}
 	first := l.start(t, config.Options{NodeID: "node-1", Config: old})
-	l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr, Config: old})
+	l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, Config: old})
 	copies := func(want int) func(*topology.Topology) bool {
 		return func(top *topology.Topology) bool {
 			for _, p := range top.Partitions {
@@ -68,7 +68,7 @@ func replicationFactorChanges(t *testing.T, l *lab) {
 		!strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
 		t.Errorf("conflicts: %q", c)
 	}
-	l.start(t, config.Options{NodeID: "node-3", JoinAddr: first.settings.HTTPAddr, Config: old})
+	l.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: old})
 	await(t, first, "three copies", copies(3))
 	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
 		t.Fatal(err)
@@ -107,11 +107,11 @@ func TestOptionsWithoutEffectAreNamed(t *testing.T) {
 		var log strings.Builder
 		tc.options.NodeID, tc.options.HTTPAddr, tc.options.Logger = "node-1", ":1",
 			slog.New(slog.NewTextHandler(&log, nil))
-		s, err := resolved(tc.options)
+		s, err := newNode(tc.options)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.compare(top)
+		s.logIgnoredOptions(top)
 		for _, text := range tc.say {
 			if !strings.Contains(log.String(), text) {
 				t.Errorf("%+v: %q is missing in %s", tc.options, text, log.String())

@@ -25,7 +25,7 @@ func catchUp(t *testing.T, l *lab) {
 			t.Fatal(err)
 		}
 	}
-	o := l.place(config.Options{NodeID: "node-4", JoinAddr: nodes[0].settings.HTTPAddr})
+	o := l.place(config.Options{NodeID: "node-4", JoinAddr: nodes[0].httpAddr})
 	l.network.SetRate("10.0.0.4", 250e3)
 	far := start(t, o)
 	if err := far.WaitVersion(ctx, nodes[0].Topology().Version); err != nil {

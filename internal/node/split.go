@@ -66,9 +66,9 @@ func (m *member) splits() bool {
 	if len(h.split) < h.keepers || h.count == 0 {
 		return false
 	}
-	if !m.settings.Volatile {
+	if !m.config.Volatile {
 		if err := m.identity.SetPartitions(h.count); err != nil {
-			m.Logger.Warn("partitions cannot be split", "error", err)
+			m.logger.Warn("partitions cannot be split", "error", err)
 			return false
 		}
 	}
@@ -82,7 +82,7 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.count == 0 {
-		if !m.settings.Volatile {
+		if !m.config.Volatile {
 			h.count = m.identity.Partitions()
 		}
 		h.count = cmp.Or(h.count, len(t.Partitions))
@@ -95,13 +95,13 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 		if err := h.run(ctx, t.Hash); err != nil {
 			return fmt.Errorf("split the data of %d partitions: %w", h.count, err)
 		}
-		if !m.settings.Volatile {
+		if !m.config.Volatile {
 			if err := m.identity.SetPartitions(2 * h.count); err != nil {
 				return err
 			}
 		}
 		if took := time.Since(began); took > slowSplit {
-			m.Logger.Warn("the application was slow to split its data, and writes had to wait",
+			m.logger.Warn("the application was slow to split its data, and writes had to wait",
 				"partitions", 2*h.count,
 				"took", took.Round(time.Millisecond).String())
 		}

@@ -19,7 +19,7 @@ func TestSplitAsksEveryNode(t *testing.T) { virtual(t, splitAsks) }
 
 func splitAsks(t *testing.T, l *lab) {
 	first := l.start(t, config.Options{NodeID: "node-1"})
-	second := create(t, l.place(config.Options{NodeID: "node-2", JoinAddr: first.settings.HTTPAddr}))
+	second := create(t, l.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}))
 	second.OnTransition(func(context.Context, hooks.Transition) error { return nil })
 	if err := second.Start(); err != nil {
 		t.Fatal(err)

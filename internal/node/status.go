@@ -16,16 +16,6 @@ import (
 // the application's own as well. It serves before Start and after Stop.
 func (n *Node) Handler() http.Handler { return n.handler }
 
-func (n *Node) httpConfig() ckhttp.Config {
-	access := n.settings.access()
-	access.Client = n.knowsClient
-	return ckhttp.Config{
-		Node: public{n}, Logger: n.Logger, Started: n.began,
-		Insecure: n.settings.Unprotected() != nil,
-		Access:   access, Profiles: n.settings.Profiling, Names: n.settings.Config.Names(),
-	}
-}
-
 // public is the node for people and clients, to whom nothing is told as present that is
 // only remembered.
 type public struct{ *Node }
@@ -40,7 +30,7 @@ func (p public) Topology() *topology.Topology {
 
 // Certificates says how long the node's are still good.
 func (n *Node) Certificates() map[string]time.Duration {
-	store := n.shownCerts()
+	store := n.certs.Load()
 	if store == nil {
 		return nil
 	}
@@ -65,12 +55,12 @@ func (n *Node) Encoding() string {
 }
 
 // ID returns the NodeID.
-func (n *Node) ID() string { return n.settings.NodeID }
+func (n *Node) ID() string { return n.config.NodeID }
 
 // GossipAddr returns where this process gossips; "" before it does.
 func (n *Node) GossipAddr() string {
-	if r := n.member.Load(); r != nil {
-		return r.record.GossipAddr
+	if m := n.member.Load(); m != nil {
+		return m.record.GossipAddr
 	}
 	return ""
 }
@@ -87,8 +77,8 @@ func (n *Node) ClusterID() string {
 
 // Consensus returns what the node knows of Raft.
 func (n *Node) Consensus() topology.Consensus {
-	if r := n.member.Load(); r != nil {
-		return r.store.Consensus()
+	if m := n.member.Load(); m != nil {
+		return m.store.Consensus()
 	}
 	return topology.Consensus{State: "starting", LastContact: -1}
 }
@@ -98,11 +88,11 @@ func (n *Node) Hooks() topology.HookStats { return n.hooks.Stats() }
 
 // Lease returns how long the node may act as primary.
 func (n *Node) Lease() ckhttp.Lease {
-	r := n.member.Load()
-	if r == nil {
+	m := n.member.Load()
+	if m == nil {
 		return ckhttp.Lease{}
 	}
-	left := r.leases.Remaining().Seconds()
+	left := m.leases.Remaining().Seconds()
 	return ckhttp.Lease{Valid: left > 0, Remaining: left}
 }
 
@@ -113,33 +103,33 @@ func (n *Node) Ready() []ckhttp.Check {
 			"they may wait until this node is ready"}}
 	}
 	t := n.Topology()
-	r := n.member.Load()
-	member := ckhttp.Check{Name: "member", OK: r != nil && r.registered(t)}
+	m := n.member.Load()
+	member := ckhttp.Check{Name: "member", OK: m != nil && m.registered(t)}
 	if !member.OK {
 		member.Detail = "the node is not a member yet"
-		if why := n.joinError.Load(); r == nil && why != nil {
+		if why := n.joinError.Load(); m == nil && why != nil {
 			member.Detail += ": " + *why
 		}
 	}
 	if n.stopping() {
 		member.OK, member.Detail = false, "the node is stopping"
-	} else if r != nil && r.leaving(t) {
+	} else if m != nil && m.leaving(t) {
 		member.OK, member.Detail = false, "the node leaves the cluster, and holds nothing any more"
 	}
 	leader := ckhttp.Check{Name: "leader"}
-	if r != nil {
-		uuid, _ := r.store.Leader()
+	if m != nil {
+		uuid, _ := m.store.Leader()
 		leader.OK = uuid != ""
 	}
 	switch {
 	case !leader.OK:
 		leader.Detail = "no Raft leader is known"
-	case !n.inTouch() && n.settings.OnQuorumLoss != config.Serve:
+	case !n.inTouch() && n.config.OnQuorumLoss != config.Serve:
 		leader.OK, leader.Detail = false, "no quorum has confirmed a lease for this node: it serves nothing"
 	}
 	copies := ckhttp.Check{Name: "replicas_in_sync", OK: n.settled.Load()}
 	if !copies.OK && t.Founded() {
-		copies.Detail = unsettled(t, n.settings.NodeID, r != nil && n.identity.Incarnation() == 1)
+		copies.Detail = unsettled(t, n.config.NodeID, m != nil && n.identity.Incarnation() == 1)
 		copies.OK = copies.Detail == ""
 		n.settled.Store(copies.OK && member.OK && leader.OK)
 	}
@@ -194,6 +184,6 @@ func (n *Node) Health() hooks.Health {
 // inTouch reports whether this node holds a lease: a quorum has confirmed a
 // moment ago what it knows.
 func (n *Node) inTouch() bool {
-	r := n.member.Load()
-	return r != nil && r.leases.Remaining() > 0
+	m := n.member.Load()
+	return m != nil && m.leases.Remaining() > 0
 }

@@ -44,8 +44,8 @@ func (n *Node) Stop() error {
 	late := time.NewTimer(stopWithin)
 	defer late.Stop()
 	if first {
-		if r := n.member.Load(); r != nil && n.ctx.Err() == nil {
-			r.shutdown(n.ctx)
+		if m := n.member.Load(); m != nil && n.ctx.Err() == nil {
+			m.shutdown(n.ctx)
 		}
 		n.end(ErrStopped)
 	}
@@ -70,7 +70,7 @@ func (n *Node) stopping() bool {
 
 // shutdown lets the cluster go on without this node at once.
 func (m *member) shutdown(ctx context.Context) {
-	withdrawn := time.NewTimer(m.settings.Withdraw)
+	withdrawn := time.NewTimer(m.config.Withdraw)
 	defer withdrawn.Stop()
 	others := !alone(m.Topology(), m.record.ID)
 	if others && m.announce(ctx) {
@@ -104,7 +104,7 @@ func (m *member) announce(ctx context.Context) bool {
 	_, err := m.propose(ctx, topology.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: stopWithin,
 		Anyway: true})
 	if err != nil {
-		m.Logger.Warn("stopping without a hand-over: the cluster does not answer", "error", err)
+		m.logger.Warn("stopping without a hand-over: the cluster does not answer", "error", err)
 	}
 	return err == nil
 }
@@ -120,7 +120,7 @@ func (m *member) handOver(ctx context.Context) {
 	for m.needed() && wakeup.Sleep(ctx, handOverEvery) {
 	}
 	if last, _ := lastCopies(m.Topology(), m.record.ID); last != 0 {
-		m.Logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
+		m.logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
 			"partitions", last)
 	}
 }
@@ -170,13 +170,13 @@ func (m *member) leaveCluster(ctx context.Context) {
 	defer cancel()
 	if _, leading := m.store.Leading(); leading {
 		if err := m.store.TransferLeadership(ctx); err != nil {
-			m.Logger.Warn("leadership was not handed over", "error", err)
+			m.logger.Warn("leadership was not handed over", "error", err)
 		}
 	}
 	_, err := m.propose(ctx, topology.FailNode{
 		Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation, Reason: topology.DownStopped,
 	})
 	if err != nil {
-		m.Logger.Warn("cannot report the shutdown to the leader: the cluster will treat it as a failure", "error", err)
+		m.logger.Warn("cannot report the shutdown to the leader: the cluster will treat it as a failure", "error", err)
 	}
 }

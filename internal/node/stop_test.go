@@ -32,7 +32,7 @@ func TestStopFromHooks(t *testing.T) {
 
 func stopFromHook(t *testing.T, l *lab, kind string, call func(context.Context, *Node) error) {
 	nodes := l.cluster(t, 2)
-	c := create(t, l.place(config.Options{NodeID: "node-3", JoinAddr: nodes[0].settings.HTTPAddr}))
+	c := create(t, l.place(config.Options{NodeID: "node-3", JoinAddr: nodes[0].httpAddr}))
 	began, returned := make(chan struct{}), make(chan struct{})
 	var called atomic.Bool
 	hook := func() {

@@ -56,8 +56,8 @@ func (n *Node) Gauges(send func(name, help, store string, value float64)) {
 // openStores opens what was attached, and has it run. DataDir must be this process's.
 func (n *Node) openStores() error {
 	for _, s := range n.attached() {
-		o := n.settings.Options
-		o.Logger = n.settings.Logger
+		o := n.config.Options
+		o.Logger = n.logger
 		if err := s.open(o); err != nil {
 			return fmt.Errorf("clusterkit: open what is attached to the node: %w", err)
 		}

@@ -23,12 +23,12 @@ func (n *Node) watchStranded(ctx context.Context) error {
 	defer n.stranded.Store(false)
 	seen := time.Now() // when another member was seen last
 	for wakeup.Sleep(ctx, strandedEvery) {
-		r := n.member.Load()
-		if r != nil {
-			if leader, _ := r.store.Leader(); leader != "" && r.registered(n.Topology()) {
+		m := n.member.Load()
+		if m != nil {
+			if leader, _ := m.store.Leader(); leader != "" && m.registered(n.Topology()) {
 				return nil
 			}
-			if r.anyMember() != "" && !n.stranded.Load() {
+			if m.anyMember() != "" && !n.stranded.Load() {
 				seen = time.Now() // it stays stranded otherwise: its name must resolve until all have met
 			}
 		}

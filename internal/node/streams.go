@@ -22,7 +22,7 @@ func (n *Node) ListenClients(protocol string) (net.Listener, error) {
 
 // Take greets one of them: who speaks was asked by the HTTP API.
 func (n *Node) Take(conn net.Conn) {
-	n.clients.Take(n.ctx, conn, n.settings.NodeID, func(net.Conn, string) error { return nil })
+	n.clients.Take(n.ctx, conn, n.config.NodeID, func(net.Conn, string) error { return nil })
 }
 
 func listen(from *streams.Switch, protocol string) (net.Listener, error) {

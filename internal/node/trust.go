@@ -13,22 +13,21 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// control is called by the machine's dialler with what a name has become.
-func (s *settings) control(_, addr string, _ syscall.RawConn) error {
-	ap, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return err
-	}
-	return s.Allowed.Dialable(ap.Addr())
-}
-
 // towardsNodes is the network by which this node reaches others at addresses
-// that they told.
-func (s *settings) towardsNodes() config.Network {
-	if m, ok := s.Network.(machine); ok {
-		return machine{names: m.names, control: s.control}
+// that they told: the machine's looks at what a name has become.
+func (b *base) towardsNodes() config.Network {
+	m, ok := b.network.(machine)
+	if !ok {
+		return b.network
 	}
-	return s.Network
+	m.control = func(_, addr string, _ syscall.RawConn) error {
+		ap, err := netip.ParseAddrPort(addr)
+		if err != nil {
+			return err
+		}
+		return b.config.Allowed.Dialable(ap.Addr())
+	}
+	return m
 }
 
 // authorize says why a caller may not ask for a command on behalf of the node that
@@ -128,13 +127,13 @@ func (m *member) verifyAddress(ctx context.Context, by peer.Caller, addr string)
 	if err != nil {
 		return topology.OutcomeInvalid.Errorf("%w", err)
 	}
-	ips, fresh, err := m.settings.names.Resolve(ctx, host)
+	ips, fresh, err := m.names.Resolve(ctx, host)
 	if err != nil {
 		return fmt.Errorf("resolve it: %w", err)
 	}
 	var why []error
 	for _, ip := range ips {
-		err := m.settings.Allowed.Told(ip, by.Source, by.Local, config.OwnAddress)
+		err := m.config.Allowed.Told(ip, by.Source, by.Local, config.OwnAddress)
 		if err == nil {
 			return nil // the others are looked at when they are dialled
 		}

@@ -185,7 +185,7 @@ func (m *member) drain(ctx context.Context, a topology.Ack) {
 		return // they have ended, or the move has
 	}
 	if n := m.writes.Drain(within, a.Partition, topology.ErrNotPrimary); n > 0 {
-		m.Logger.Warn("a move goes on without waiting for writes: their functions should return when their context "+
+		m.logger.Warn("a move goes on without waiting for writes: their functions should return when their context "+
 			"ends",
 			"partition", topology.Name(a.Partition), "writes", n)
 	}

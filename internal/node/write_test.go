@@ -145,7 +145,7 @@ func cutOff(t *testing.T, l *lab) {
 		ended <- owner.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error { <-ctx.Done(); return nil })
 	})
 	synctest.Wait()
-	host, _, _ := net.SplitHostPort(owner.settings.HTTPAddr)
+	host, _, _ := net.SplitHostPort(owner.httpAddr)
 	l.network.Isolate(host)
 	writing.Wait() // its context ends with the lease
 	if err := <-ended; !errors.Is(err, topology.ErrUnknown) {
