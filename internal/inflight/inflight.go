@@ -77,7 +77,7 @@ func (s *Writes) leave(key string, t *turn) {
 }
 
 // End ends a write, and reports whether everybody who had to has waited for it:
-// false after Drain has given it up.
+// false after GiveUp.
 func (s *Writes) End(w *Write) bool {
 	w.cancel(nil)
 	s.mu.Lock()
@@ -109,13 +109,9 @@ func (s *Writes) Wait(ctx context.Context, partition int) error {
 	return nil
 }
 
-// Drain waits as Wait does, but gives up the writes that are under way when ctx
-// ends: it cancels them with the cause, and their End returns false. It returns
-// how many they are. New writes of the partition must not begin meanwhile.
-func (s *Writes) Drain(ctx context.Context, partition int, cause error) (givenUp int) {
-	if s.Wait(ctx, partition) == nil {
-		return 0
-	}
+// GiveUp stops waiting for the writes of the partition that are under way: it cancels them with
+// the cause, and their End returns false. It returns how many they are.
+func (s *Writes) GiveUp(partition int, cause error) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := range s.running[partition] {

@@ -103,13 +103,16 @@ func TestDrainGivesUpInTheEnd(t *testing.T) {
 		}
 		within, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if n := s.Drain(within, 1, cause); n != 1 || !errors.Is(context.Cause(ctx), cause) {
+		if err := s.Wait(within, 1); err == nil || ctx.Err() != nil {
+			t.Errorf("the wait ended with %v, and the write's context with %v", err, ctx.Err())
+		}
+		if n := s.GiveUp(1, cause); n != 1 || !errors.Is(context.Cause(ctx), cause) {
 			t.Errorf("%d given up, and the write's context ended with %v", n, context.Cause(ctx))
 		}
 		if s.End(w) {
 			t.Error("a write that was given up seems to have been waited for")
 		}
-		if n := s.Drain(t.Context(), 1, cause); n != 0 {
+		if n := s.GiveUp(1, cause); n != 0 {
 			t.Errorf("%d writes under way after the last", n)
 		}
 	})

@@ -211,7 +211,7 @@ func (b *base) ask(ctx context.Context, members []string) (e ckhttp.Entrance, fr
 		from string
 		err  error
 	}
-	addrs := b.addressesOf(ctx, members)
+	addrs := slices.Concat(atOnce(members, func(addr string) []string { return b.behind(ctx, addr) })...)
 	answers := make(chan answer, len(addrs))
 	for _, one := range addrs {
 		asking.Go(func() {

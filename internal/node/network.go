@@ -122,17 +122,6 @@ func (m machine) LookupHost(ctx context.Context, host string) ([]netip.Addr, err
 	return ips, err
 }
 
-// addressesOf returns the addresses behind members, which are looked up at once.
-func (b *base) addressesOf(ctx context.Context, members []string) []string {
-	found := make([][]string, len(members))
-	var looking sync.WaitGroup
-	for i, addr := range members {
-		looking.Go(func() { found[i] = b.behind(ctx, addr) })
-	}
-	looking.Wait()
-	return slices.Concat(found...)
-}
-
 // behind returns the addresses behind host:port, if a name has several, and
 // otherwise host:port itself: to dial a single one is the network's business.
 func (b *base) behind(ctx context.Context, addr string) []string {
@@ -152,4 +141,15 @@ func (b *base) behind(ctx context.Context, addr string) []string {
 		out[i] = net.JoinHostPort(ip.String(), port)
 	}
 	return out
+}
+
+// atOnce calls f for all items at the same time, and returns the results in their order.
+func atOnce[T, R any](items []T, f func(T) R) []R {
+	results := make([]R, len(items))
+	var calls sync.WaitGroup
+	for i, item := range items {
+		calls.Go(func() { results[i] = f(item) })
+	}
+	calls.Wait()
+	return results
 }

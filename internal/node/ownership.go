@@ -55,35 +55,16 @@ func (n *Node) Acquire(ctx context.Context, p *topology.Partition) (Token, error
 	held, end := context.WithCancelCause(ctx)
 	token.ctx = held
 	go func() {
-		err := n.until(held, func() (bool, error) { return !n.owns(token), nil })
+		err := n.until(held, func() (bool, error) { return !n.view.Load().ownsIn(token.Partition, token.Epoch), nil })
 		end(cmp.Or(err, error(topology.ErrNotPrimary)))
 	}()
 	return token, nil
 }
 
-// owns reports whether the token is that of now.
-func (b *base) owns(t Token) bool {
-	v := b.view.Load()
-	return v != nil && v.owns(t.Partition) && v.topology.Partitions[t.Partition].Epoch == t.Epoch
-}
-
-// lost reports whether the partition may have another owner than this node: a
-// move that takes it away waits for this node's writes.
-func (b *base) lost(partition int) bool {
-	v := b.view.Load()
-	return v.topology.Partitions[partition].Primary != v.self || !v.leased()
-}
-
-// watchOwnership ends the contexts of writes whose ownership has ended.
+// watchOwnership ends the contexts of writes whose ownership has ended, until ctx does.
 func (m *member) watchOwnership(ctx context.Context) error {
-	published, cancel := m.published.Subscribe()
-	defer cancel()
-	for {
-		m.writes.Cancel(topology.ErrNotPrimary, m.lost)
-		select {
-		case <-published:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	return m.until(ctx, func() (bool, error) {
+		m.writes.Cancel(topology.ErrNotPrimary, func(partition int) bool { return !m.view.Load().leads(partition) })
+		return false, nil
+	})
 }

@@ -36,15 +36,7 @@ type Owned struct {
 // Replicate calls send for each of the Replicas, all at once, and returns nil when none can
 // become primary without the write.
 func (o Owned) Replicate(ctx context.Context, send sender) error {
-	ended := make(chan error, len(o.Replicas))
-	for _, n := range o.Replicas {
-		go func() { ended <- o.replicateTo(ctx, n, send) }()
-	}
-	var errs []error
-	for range o.Replicas {
-		errs = append(errs, <-ended)
-	}
-	return errors.Join(errs...)
+	return errors.Join(atOnce(o.Replicas, func(n topology.Node) error { return o.replicateTo(ctx, n, send) })...)
 }
 
 // replicateTo sends the write to one replica until it has it, or need not.

@@ -154,40 +154,39 @@ func (h *splitter) one(ctx context.Context, s hooks.Split) (err error) {
 	return nil
 }
 
-// canSplit finds out which nodes can split their data. ErrConflict names those that cannot.
+// canSplit returns the incarnations of the active nodes, if all can split their data. ErrConflict
+// names those that cannot.
 func (m *member) canSplit(ctx context.Context) (map[string]uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, canSplitTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	var mu sync.Mutex
+	type answer struct {
+		peer.Identity
+		err error
+	}
+	active := slices.DeleteFunc(slices.Clone(m.store.Topology().Nodes), func(n *topology.Node) bool {
+		return n.State != topology.NodeActive
+	})
+	answers := atOnce(active, func(n *topology.Node) answer {
+		if n.UUID == m.record.UUID {
+			return answer{m.Identity(), nil}
+		}
+		id, err := m.client.Identity(ctx, n.RaftAddr)
+		return answer{id, err}
+	})
 	var not []string
 	able := make(map[string]uint64)
-	for _, n := range m.store.Topology().Nodes {
-		if n.State != topology.NodeActive {
-			continue
+	for i, a := range answers {
+		switch id := active[i].ID; {
+		case a.err != nil:
+			not = append(not, fmt.Sprintf("%s does not answer (%v)", id, a.err))
+		case !a.Splits:
+			not = append(not, id+" keeps data that its program cannot split: it needs an OnSplit for each "+
+				"OnTransition and OnPartitionChange, and this version of ClusterKit")
+		default:
+			able[id] = a.Incarnation
 		}
-		asking.Go(func() {
-			id, err := peer.Identity{Incarnation: m.record.Incarnation}, error(nil)
-			if n.UUID == m.record.UUID {
-				id.Splits = m.splits()
-			} else {
-				id, err = m.client.Identity(ctx, n.RaftAddr)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err != nil:
-				not = append(not, fmt.Sprintf("%s does not answer (%v)", n.ID, err))
-			case !id.Splits:
-				not = append(not, n.ID+" keeps data that its program cannot split: it needs an OnSplit for each "+
-					"OnTransition and OnPartitionChange, and this version of ClusterKit")
-			default:
-				able[n.ID] = id.Incarnation
-			}
-		})
 	}
-	if asking.Wait(); len(not) > 0 {
-		slices.Sort(not)
+	if len(not) > 0 {
 		return nil, topology.OutcomeConflict.Errorf("%s", strings.Join(not, "; "))
 	}
 	return able, nil

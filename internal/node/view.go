@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -28,7 +29,7 @@ type view struct {
 	confirmed bool
 	shown     *topology.Topology // topology, or what is known of it while it is not confirmed
 	// nodes memoises, per partition, the records that GetNodes returns.
-	nodes []atomic.Pointer[partitionNodes]
+	nodes []atomic.Pointer[[]topology.Node]
 	// conflicts are the rules of placement that cannot be kept, found when
 	// somebody asks.
 	conflicts func() []string
@@ -43,18 +44,11 @@ const (
 	rolePrimary
 )
 
-// partitionNodes are the nodes of a partition: its primary, if it has one,
-// then the other replicas.
-type partitionNodes struct {
-	all        []topology.Node
-	hasPrimary bool
-}
-
 // newView derives the view of a founded topology. prev, if it is of the same
 // cluster, saves the work for partitions that did not change.
 func newView(t *topology.Topology, prev *view, nodeID string, incarnation uint64) (*view, error) {
 	v := &view{self: nodeID, topology: t, roles: make([]localRole, len(t.Partitions)),
-		nodes: make([]atomic.Pointer[partitionNodes], len(t.Partitions))}
+		nodes: make([]atomic.Pointer[[]topology.Node], len(t.Partitions))}
 	v.conflicts = sync.OnceValue(func() []string { return rebalance.Conflicts(t) })
 	var before *topology.Topology
 	if n := t.Node(nodeID); n != nil && n.State == topology.NodeActive && n.Incarnation == incarnation {
@@ -90,22 +84,22 @@ func newView(t *topology.Topology, prev *view, nodeID string, incarnation uint64
 	return v, nil
 }
 
-// partitionNodes returns the nodes of a partition, built at the first call.
-func (v *view) partitionNodes(i int) *partitionNodes {
-	if n := v.nodes[i].Load(); n != nil {
-		return n
+// partitionNodes returns the nodes of a partition, built at the first call: its primary, if it
+// has one, then the others that take its writes.
+func (v *view) partitionNodes(i int) []topology.Node {
+	if nodes := v.nodes[i].Load(); nodes != nil {
+		return *nodes
+	}
+	if !v.confirmed {
+		return nil
 	}
 	p := v.topology.Partitions[i]
-	n := &partitionNodes{}
-	if !v.confirmed {
-		return n
-	}
+	nodes := v.topology.Receivers(p)
 	if primary := v.topology.Node(p.Primary); primary != nil {
-		n.all, n.hasPrimary = append(n.all, *primary), true
+		nodes = slices.Insert(nodes, 0, *primary)
 	}
-	n.all = append(n.all, v.topology.Receivers(p)...)
-	v.nodes[i].Store(n) // a concurrent call stores an equal value
-	return n
+	v.nodes[i].Store(&nodes) // a concurrent call stores an equal value
+	return nodes
 }
 
 // GetPartition returns the partition that the key belongs to, as this node has applied it
@@ -156,10 +150,10 @@ func (n *Node) GetReplicas(p *topology.Partition) []topology.Node {
 		return nil
 	}
 	nodes := v.partitionNodes(p.Index)
-	if nodes.hasPrimary {
-		return nodes.all[1:]
+	if len(nodes) > 0 && v.topology.Partitions[p.Index].Primary != "" {
+		return nodes[1:]
 	}
-	return nodes.all
+	return nodes
 }
 
 // GetNodes returns the primary, if there is one, followed by what GetReplicas
@@ -169,13 +163,27 @@ func (n *Node) GetNodes(p *topology.Partition) []topology.Node {
 	if v == nil {
 		return nil
 	}
-	return v.partitionNodes(p.Index).all
+	return v.partitionNodes(p.Index)
 }
 
 // IsPrimary reports whether this node owns the partition now.
 func (n *Node) IsPrimary(p *topology.Partition) bool {
 	v := n.lookup(p)
 	return v != nil && v.roles[p.Index] == rolePrimary && !v.split(p) && v.leased()
+}
+
+// owns reports whether this node may accept writes of the partition by this view.
+func (v *view) owns(partition int) bool { return v.roles[partition] == rolePrimary && v.leased() }
+
+// ownsIn is owns in one epoch.
+func (v *view) ownsIn(partition int, epoch uint64) bool {
+	return v.owns(partition) && v.topology.Partitions[partition].Epoch == epoch
+}
+
+// leads reports whether nobody but this node can own the partition. It lasts longer than owns: a
+// move that takes the role away waits for the writes under way, which may end well after it has begun.
+func (v *view) leads(partition int) bool {
+	return v.topology.Partitions[partition].Primary == v.self && v.leased()
 }
 
 // split reports whether a partition, as somebody has looked it up, has become two since:

@@ -57,9 +57,10 @@ func (n *Node) writeTo(
 	p := v.topology.Partitions[partition]
 	err = write(inner, Owned{
 		Stamp:    topology.Stamp{Partition: p.Index, Epoch: p.Epoch, Sequence: w.Sequence, Version: p.Version},
-		Replicas: v.partitionNodes(p.Index).all[1:], node: n, partition: p,
+		Replicas: v.partitionNodes(p.Index)[1:], node: n, partition: p,
 	})
-	lasted := n.leads(p)
+	now := n.view.Load()
+	lasted := now.leads(partition) && now.topology.Partitions[partition].Epoch == p.Epoch
 	ended = true
 	if waited := n.writes.End(w); err == nil && !(lasted && waited) {
 		err = fmt.Errorf("%w: %s has another owner since: write again", topology.ErrUnknown, p.ID)
@@ -76,7 +77,7 @@ func (n *Node) Read(ctx context.Context, key string, read func(*topology.Partiti
 			return err
 		}
 		err = read(p)
-		if now := n.view.Load(); now.owns(p.Index) && now.topology.Partitions[p.Index].Epoch == p.Epoch {
+		if n.view.Load().ownsIn(p.Index, p.Epoch) {
 			return err
 		}
 	}
@@ -155,9 +156,6 @@ func (n *Node) awaitOwnership(ctx context.Context, key string) (*topology.Partit
 	return nil, errors.Join(not, err)
 }
 
-// owns reports whether this node may accept writes of the partition by this view.
-func (v *view) owns(partition int) bool { return v.roles[partition] == rolePrimary && v.leased() }
-
 // notPrimary says who is to be asked instead of this node.
 func (v *view) notPrimary(partition int) *topology.NotPrimaryError {
 	p := v.topology.Partitions[partition]
@@ -168,15 +166,6 @@ func (v *view) notPrimary(partition int) *topology.NotPrimaryError {
 	return e
 }
 
-// leads reports whether nobody but this node can have owned the partition since
-// it did so in p's epoch. A move that takes the role away waits for the writes
-// under way, so they may end well after it has begun.
-func (n *Node) leads(p *topology.Partition) bool {
-	v := n.view.Load()
-	now := v.topology.Partitions[p.Index]
-	return now.Epoch == p.Epoch && now.Primary == v.self && v.leased()
-}
-
 // drain waits for the writes of a partition that a planned move takes away.
 func (m *member) drain(ctx context.Context, a topology.Ack) {
 	within, cancel := context.WithTimeout(ctx, drainWait)
@@ -184,9 +173,8 @@ func (m *member) drain(ctx context.Context, a topology.Ack) {
 	if m.writes.Wait(within, a.Partition) == nil || ctx.Err() != nil {
 		return // they have ended, or the move has
 	}
-	if n := m.writes.Drain(within, a.Partition, topology.ErrNotPrimary); n > 0 {
+	if n := m.writes.GiveUp(a.Partition, topology.ErrNotPrimary); n > 0 {
 		m.logger.Warn("a move goes on without waiting for writes: their functions should return when their context "+
-			"ends",
-			"partition", topology.Name(a.Partition), "writes", n)
+			"ends", "partition", topology.Name(a.Partition), "writes", n)
 	}
 }
