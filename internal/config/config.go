@@ -36,9 +36,9 @@ const (
 // in other words. Nobody changes it.
 type Config struct {
 	Options
-	// Cluster is what a cluster is founded with. Options.Config, as it was given, is
-	// what a cluster that is joined must agree with.
-	Cluster topology.Config
+	// Wanted is Options.Config as it was given, which a cluster that is joined must agree with.
+	// Cluster has the defaults as well, and is what a cluster is founded with.
+	Wanted, Cluster topology.Config
 	// Settings go into the cluster's record, if that has none yet.
 	Settings topology.Settings
 	// Founders are the InitialMembers in the order of their IDs; the first founds.
@@ -61,11 +61,6 @@ func New(o Options) (*Config, error) {
 	}
 	if err := validNodeID(o.NodeID); err != nil {
 		bad("NodeID: %w", err)
-	}
-	if o.HTTPAddr == "" {
-		bad("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
-	} else if _, err := splitPort(o.HTTPAddr); err != nil {
-		bad("HTTPAddr %q: %w", o.HTTPAddr, err)
 	}
 	s.setAddresses(bad)
 	s.setIdentity(bad)
@@ -100,9 +95,14 @@ func New(o Options) (*Config, error) {
 }
 
 func (s *Config) setAddresses(bad func(string, ...any)) {
+	if s.HTTPAddr == "" {
+		bad("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
+		return
+	}
 	httpPort, err := splitPort(s.HTTPAddr)
 	if err != nil {
-		return // reported already
+		bad("HTTPAddr %q: %w", s.HTTPAddr, err)
+		return
 	}
 	if s.RaftAddr == "" {
 		port := above(httpPort, raftPortOffset)
@@ -182,10 +182,10 @@ func validNodeID(id string) error {
 
 func (s *Config) setCluster(bad func(string, ...any)) {
 	if s.Config != nil {
-		s.Cluster = *s.Config
-		wanted := s.Cluster
-		s.Config = &wanted // nobody else's
+		s.Wanted = *s.Config
+		s.Config = new(s.Wanted) // nobody else's
 	}
+	s.Cluster = s.Wanted
 	s.Cluster.ClusterName = cmp.Or(s.Cluster.ClusterName, defaultClusterName)
 	s.Cluster.PartitionCount = cmp.Or(s.Cluster.PartitionCount, defaultPartitionCount)
 	s.Cluster.ReplicationFactor = cmp.Or(s.Cluster.ReplicationFactor, defaultReplicationFactor)
@@ -246,23 +246,19 @@ func splitPort(addr string) (int, error) {
 // it was founded, has otherwise.
 func (s *Config) Differences(have topology.Config, hash string) []error {
 	var errs []error
-	note := func(field string, want, have any) {
-		errs = append(errs, fmt.Errorf("%s is %v, the cluster's is %v since it was founded: set that, or nothing",
-			field, want, have))
+	note := func(field string, want, have any, remedy string) {
+		errs = append(errs, fmt.Errorf("%s is %v, the cluster's is %v since it was founded: set that, or nothing%s",
+			field, want, have, remedy))
 	}
-	want := topology.Config{}
-	if s.Config != nil {
-		want = *s.Config
-	}
+	want := s.Wanted
 	if want.ClusterName != "" && want.ClusterName != have.ClusterName {
-		note("Config.ClusterName", want.ClusterName, have.ClusterName)
+		note("Config.ClusterName", want.ClusterName, have.ClusterName, "")
 	}
 	if want.PartitionCount != 0 && !have.SplitFrom(want.PartitionCount) {
-		note("Config.PartitionCount", want.PartitionCount, have.PartitionCount)
-		errs = append(errs[:len(errs)-1], fmt.Errorf("%w; clusterkit split doubles it", errs[len(errs)-1]))
+		note("Config.PartitionCount", want.PartitionCount, have.PartitionCount, "; clusterkit split doubles it")
 	}
 	if s.Hash != "" && s.Hash != hash {
-		note("Hash", s.Hash, hash)
+		note("Hash", s.Hash, hash, "")
 	}
 	return errs
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"net"
 	"strings"
 
@@ -73,9 +74,7 @@ func (s *Config) setTLS(t TLS, bad func(string, ...any)) {
 			bad("TLS.%s is required: the name of a PEM file, as `clusterkit cert` makes them", f.name)
 		}
 	}
-	if t.Domain == "" {
-		t.Domain = certs.DefaultDomain
-	}
+	t.Domain = cmp.Or(t.Domain, certs.DefaultDomain)
 	s.TLS = &t
 	if err := certs.ValidDomain(t.Domain); err != nil {
 		bad("TLS.Domain: %w", err)

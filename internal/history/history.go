@@ -102,10 +102,10 @@ func (h *History) Steps() iter.Seq[Step] {
 // Recall returns the topology of a version, or nil when it is not remembered.
 func (h *History) Recall(version uint64) *topology.Topology {
 	for s := range h.Steps() {
-		if s.Topology.Version <= version {
-			if s.Topology.Version == version {
-				return s.Topology
-			}
+		if s.Topology.Version == version {
+			return s.Topology
+		}
+		if s.Topology.Version < version {
 			break
 		}
 	}

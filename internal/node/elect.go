@@ -109,10 +109,10 @@ type elector struct {
 }
 
 // next says what to do now, and when to ask again without news; 0 means only with
-// news. quiet is that the leader does not ask for this node's lease any more: it hangs,
+// news. silent is that the leader does not ask for this node's lease any more: it hangs,
 // is cut off or has started anew, or this node is cut off. So others are asked whether they
 // hear it.
-func (e *elector) next(now time.Time, leader string, quiet bool, voters []string,
+func (e *elector) next(now time.Time, leader string, silent bool, voters []string,
 	members []topology.Member) (what electAct, again time.Duration) {
 	if leader == "" {
 		return e.leaderless(now, campaignTurn(voters, members, e.self))
@@ -120,7 +120,7 @@ func (e *elector) next(now time.Time, leader string, quiet bool, voters []string
 	crashed := slices.ContainsFunc(members, func(m topology.Member) bool {
 		return m.UUID == leader && m.State == topology.MemberDead && m.Evidence == topology.EvidenceCrash
 	})
-	if leader == e.self || !crashed && !quiet {
+	if leader == e.self || !crashed && !silent {
 		e.state = stateFollowing
 		return electWait, 0
 	}

@@ -69,7 +69,7 @@ func (o *leaveOrder) settled(n *topology.Node, empty bool, withdraw time.Duratio
 }
 
 // left does the last steps for a node that is to go and holds nothing: its vote,
-// the record, farewell. It reports whether the node has left, and logs what keeps it.
+// the record, gossip. It reports whether the node has left, and logs what keeps it.
 func (m *member) left(ctx context.Context) bool {
 	if err := m.removeRecord(ctx); err != nil {
 		if ctx.Err() == nil {

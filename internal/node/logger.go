@@ -15,23 +15,24 @@ import (
 type closableHandler struct {
 	slog.Handler
 	gate *gate
-	said *repeats
 	with string // what WithAttrs and WithGroup were given
 }
 
+// gate is what a logger and all its descendants share.
 type gate struct {
 	mu     sync.Mutex
 	closed bool
 	inside sync.WaitGroup
+	lines  map[string]*repeat // that were written lately
 }
 
 // newClosable returns a logger that writes to l until its gate is closed.
 func newClosable(l *slog.Logger) (*slog.Logger, *gate) {
 	g := &gate{}
-	return slog.New(closableHandler{l.Handler(), g, &repeats{}, ""}), g
+	return slog.New(closableHandler{l.Handler(), g, ""}), g
 }
 
-// enter reports whether the gate is open; leave must follow.
+// enter reports whether the gate is open; then inside.Done must follow.
 func (g *gate) enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -66,7 +67,7 @@ func (h closableHandler) Handle(ctx context.Context, r slog.Record) error {
 	}
 	defer h.gate.inside.Done()
 	if r.Level >= slog.LevelInfo {
-		left, ok := h.said.admit(lineOf(h.with, r), time.Now())
+		left, ok := h.gate.admit(lineOf(h.with, r), time.Now())
 		if !ok {
 			return nil
 		}
@@ -80,12 +81,12 @@ func (h closableHandler) Handle(ctx context.Context, r slog.Record) error {
 
 // WithAttrs implements slog.Handler.
 func (h closableHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return closableHandler{h.Handler.WithAttrs(attrs), h.gate, h.said, h.with + slog.GroupValue(attrs...).String()}
+	return closableHandler{h.Handler.WithAttrs(attrs), h.gate, h.with + slog.GroupValue(attrs...).String()}
 }
 
 // WithGroup implements slog.Handler.
 func (h closableHandler) WithGroup(name string) slog.Handler {
-	return closableHandler{h.Handler.WithGroup(name), h.gate, h.said, h.with + name}
+	return closableHandler{h.Handler.WithGroup(name), h.gate, h.with + name}
 }
 
 const (
@@ -97,13 +98,8 @@ const (
 	maxRepeats = 1000
 )
 
-// repeats knows which lines were written lately: the same line comes once, and then
-// with the number of those that were left out.
-type repeats struct {
-	mu    sync.Mutex
-	lines map[string]*repeat
-}
-
+// repeat is a line that was written lately: the same line comes once, and then with the number of
+// those that were left out.
 type repeat struct {
 	written time.Time
 	pause   time.Duration // until it is written again
@@ -111,16 +107,16 @@ type repeat struct {
 }
 
 // admit reports whether a line is to be written, and how many like it were left out.
-func (r *repeats) admit(line string, now time.Time) (left int, ok bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.lines[line]
+func (g *gate) admit(line string, now time.Time) (left int, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	l := g.lines[line]
 	switch {
 	case l == nil:
-		if r.lines == nil || len(r.lines) == maxRepeats {
-			r.lines = make(map[string]*repeat)
+		if g.lines == nil || len(g.lines) == maxRepeats {
+			g.lines = make(map[string]*repeat)
 		}
-		r.lines[line] = &repeat{written: now, pause: repeatPause}
+		g.lines[line] = &repeat{written: now, pause: repeatPause}
 		return 0, true
 	case now.Sub(l.written) < l.pause:
 		l.left++

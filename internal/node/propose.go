@@ -46,7 +46,7 @@ func (m *member) propose(ctx context.Context, cmds ...topology.Command) (topolog
 		switch {
 		case errors.Is(err, topology.ErrUnknown):
 			unknown = err
-		case err == nil, errors.Is(err, topology.ErrInvalid), errors.Is(err, topology.ErrConflict):
+		case final(err):
 			return out, err
 		case !errors.Is(err, topology.ErrUnavailable):
 			said = err
@@ -70,6 +70,11 @@ func (m *member) propose(ctx context.Context, cmds ...topology.Command) (topolog
 			return out, fmt.Errorf("%w: %w: %v", topology.ErrUnavailable, ctx.Err(), err)
 		}
 	}
+}
+
+// final reports whether an answer to a proposal is a decision, which asking again does not change.
+func final(answer error) bool {
+	return answer == nil || errors.Is(answer, topology.ErrInvalid) || errors.Is(answer, topology.ErrConflict)
 }
 
 // payload is about how many bytes an entry has beyond those that each one has.
@@ -110,8 +115,7 @@ func (m *member) proposeOnce(ctx context.Context, e topology.Entry, hint string,
 // asked in the leader's place passes on who leads, and decides nothing. Who does not know
 // the leader, as a node that joins, has to believe whom it asks.
 func checkAnswerer(answer error, from, leader string) error {
-	final := answer == nil || errors.Is(answer, topology.ErrInvalid) || errors.Is(answer, topology.ErrConflict)
-	if !final || leader == "" || from == leader {
+	if !final(answer) || leader == "" || from == leader {
 		return nil
 	}
 	return topology.OutcomeUnknown.Errorf("%s has answered in the place of the leader, which is %s", from, leader)
@@ -138,8 +142,8 @@ var (
 )
 
 // Propose commits another node's entry, or this node's own, on the leader.
-// Nodes may speak for themselves only: register, acknowledge, say farewell. An entry without
-// commands is not committed: it has this node plan at once.
+// Nodes may speak for themselves only: register, acknowledge, report their shutdown. An entry
+// without commands is not committed: it has this node plan at once.
 func (m *member) Propose(ctx context.Context, e topology.Entry) (topology.Result, error) {
 	if _, leading := m.store.Leading(); !leading {
 		_, addr := m.store.Leader()
@@ -152,7 +156,7 @@ func (m *member) Propose(ctx context.Context, e topology.Entry) (topology.Result
 	by, foreign := peer.CallerOf(ctx)
 	e.Commands = slices.Clone(e.Commands) // an attempt leaves its caller's as they are
 	for i, cmd := range e.Commands {
-		err := error(nil)
+		var err error
 		if foreign {
 			err = m.admit(ctx, by, cmd)
 		} else {

@@ -130,7 +130,7 @@ const registerTry = 2 * time.Second
 // registerOnce registers this node, and looks for members as long as it knows none.
 func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
 	if m.hookContext.Err() != nil {
-		<-ctx.Done() // this run says farewell, and its record must not come back after that
+		<-ctx.Done() // this run shuts down, and its record must not come back after that
 		return ctx.Err()
 	}
 	ctx, cancel := context.WithTimeout(ctx, registerTry)
@@ -167,16 +167,13 @@ func (b *base) logIgnoredOptions(t *topology.Topology) {
 	for _, err := range b.config.Differences(t.Config, t.Hash) {
 		b.logger.Warn("an option has no effect", "reason", err)
 	}
-	if c := b.config.Config; c != nil && c.PartitionCount != t.Config.PartitionCount &&
-		t.Config.SplitFrom(c.PartitionCount) {
+	wanted := b.config.Wanted
+	if count := wanted.PartitionCount; count != 0 && count != t.Config.PartitionCount && t.Config.SplitFrom(count) {
 		b.logger.Warn("an option has no effect: the cluster's partitions were split since it was founded",
-			"asked_for", c.PartitionCount, "cluster", t.Config.PartitionCount)
+			"asked_for", count, "cluster", t.Config.PartitionCount)
 	}
 	mine, have := b.config.Settings, t.Settings
-	have.ReplicationFactor = t.Config.ReplicationFactor
-	if c := b.config.Config; c != nil {
-		mine.ReplicationFactor = c.ReplicationFactor
-	}
+	mine.ReplicationFactor, have.ReplicationFactor = wanted.ReplicationFactor, t.Config.ReplicationFactor
 	if mine.Or(have) != have.Or(mine) {
 		b.logger.Warn("an option has no effect: the cluster's own settings count, which clusterkit settings and "+
 			"Configure change",

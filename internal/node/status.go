@@ -152,7 +152,7 @@ func (n *Node) Ready() []ckhttp.Check {
 func unsettled(t *topology.Topology, node string, fresh bool) string {
 	active := 0
 	for _, n := range t.Nodes {
-		if n.State == topology.NodeActive && n.Eligible() {
+		if n.Eligible() {
 			active++
 		}
 	}

@@ -1,10 +1,10 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -72,19 +72,14 @@ type archive interface {
 	Import(ctx context.Context, piece json.RawMessage) error
 }
 
-// archived is an archive by the name of its type, which is the same on all nodes.
-type archived struct {
-	name string
-	archive
-}
-
-func (n *Node) archives() (all []archived) {
+// archives returns the attached ones by the names of their types, which are the same on all nodes.
+func (n *Node) archives() map[string]archive {
+	all := make(map[string]archive)
 	for _, s := range n.attached() {
 		if a, ok := s.self.(archive); ok {
-			all = append(all, archived{strings.TrimPrefix(fmt.Sprintf("%T", s.self), "*"), a})
+			all[strings.TrimPrefix(fmt.Sprintf("%T", s.self), "*")] = a
 		}
 	}
-	slices.SortFunc(all, func(a, b archived) int { return cmp.Compare(a.name, b.name) })
 	return all
 }
 
@@ -92,27 +87,26 @@ func (n *Node) archives() (all []archived) {
 func (n *Node) Export(ctx context.Context, from string) (ckhttp.Piece, error) {
 	name, from, _ := strings.Cut(from, "/")
 	all := n.archives()
-	i := slices.IndexFunc(all, func(a archived) bool { return name == "" || a.name == name })
+	names := slices.Sorted(maps.Keys(all))
+	i := slices.IndexFunc(names, func(one string) bool { return name == "" || one == name })
 	if i < 0 {
 		return ckhttp.Piece{}, unarchived(name)
 	}
-	data, next, err := all[i].Export(ctx, from)
-	p := ckhttp.Piece{Store: all[i].name, Data: data}
+	data, next, err := all[names[i]].Export(ctx, from)
+	p := ckhttp.Piece{Store: names[i], Data: data}
 	switch {
 	case next != "":
 		p.Next = p.Store + "/" + next
-	case i+1 < len(all):
-		p.Next = all[i+1].name + "/"
+	case i+1 < len(names):
+		p.Next = names[i+1] + "/"
 	}
 	return p, err
 }
 
 // Import puts a piece of a backup back.
 func (n *Node) Import(ctx context.Context, p ckhttp.Piece) error {
-	for _, a := range n.archives() {
-		if a.name == p.Store {
-			return a.Import(ctx, p.Data)
-		}
+	if a, ok := n.archives()[p.Store]; ok {
+		return a.Import(ctx, p.Data)
 	}
 	return unarchived(p.Store)
 }

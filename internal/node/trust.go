@@ -56,7 +56,7 @@ func speaker(t *topology.Topology, cmd topology.Command) (node string, own bool)
 	switch cmd := cmd.(type) {
 	case topology.RegisterNode:
 		return cmd.Node.ID, true
-	case topology.FailNode: // a farewell
+	case topology.FailNode: // of a node that shuts down
 		return cmd.Node, true
 	case topology.ExpectRestart:
 		return cmd.Node, cmd.Anyway

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,10 +39,11 @@ var ErrNotTaken = errors.New("the node does not take the stream")
 // ErrNoListener, with ErrNotTaken, is one reason.
 var ErrNoListener = errors.New("its program does not listen for the protocol, or not yet")
 
-var refusals = map[byte]string{
-	busy:      "too many streams wait for its Accept",
-	elsewhere: "another node has its address by now",
-	stranger:  "this node's certificate is for another NodeID",
+var refusals = map[byte]error{
+	unknown:   ErrNoListener,
+	busy:      errors.New("too many streams wait for its Accept"),
+	elsewhere: errors.New("another node has its address by now"),
+	stranger:  errors.New("this node's certificate is for another NodeID"),
 }
 
 // Stream is a connection between two nodes.
@@ -71,10 +73,8 @@ func Greet(ctx context.Context, conn net.Conn, protocol, from, to string) (*Stre
 		_, err := io.ReadFull(conn, answer)
 		return err
 	})
-	if err == nil && answer[0] == unknown {
-		err = fmt.Errorf("%w: %w", ErrNotTaken, ErrNoListener)
-	} else if err == nil && answer[0] != taken {
-		err = fmt.Errorf("%w: %s", ErrNotTaken, refusals[answer[0]])
+	if err == nil && answer[0] != taken {
+		err = fmt.Errorf("%w: %w", ErrNotTaken, cmp.Or(refusals[answer[0]], errors.ErrUnsupported))
 	}
 	if err != nil {
 		_ = conn.Close()
