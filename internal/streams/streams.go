@@ -111,7 +111,13 @@ func (s *Switch) Listen(protocol string) (net.Listener, bool) {
 	if s.listeners == nil {
 		s.listeners = make(map[string]*listener)
 	}
-	l := &listener{from: s, protocol: protocol, conns: make(chan *Stream, backlog), closed: make(chan struct{})}
+	l := &listener{protocol: protocol, conns: make(chan *Stream, backlog)}
+	l.withdraw = sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.listeners, protocol)
+		close(l.conns) // hand sends under the lock, and only to those that it finds
+	})
 	s.listeners[protocol] = l
 	return l, true
 }
@@ -201,45 +207,29 @@ func (s *Switch) Close() {
 }
 
 type listener struct {
-	from     *Switch
 	protocol string
-	conns    chan *Stream
-	once     sync.Once
-	closed   chan struct{}
+	conns    chan *Stream // wait for Accept
+	withdraw func()       // closes conns: no more come
 }
 
 // Accept returns the next Stream.
 func (l *listener) Accept() (net.Conn, error) {
-	for {
-		select {
-		case <-l.closed:
-			return nil, net.ErrClosed
-		case c := <-l.conns:
-			if _, err := c.Write([]byte{taken}); err == nil {
-				return c, nil
-			}
-			_ = c.Close() // it was too late
+	for c := range l.conns {
+		if _, err := c.Write([]byte{taken}); err == nil {
+			return c, nil
 		}
+		_ = c.Close() // it was too late
 	}
+	return nil, net.ErrClosed
 }
 
 // Close refuses what nobody has accepted. Streams that were accepted stay open.
 func (l *listener) Close() error {
-	l.once.Do(func() {
-		l.from.mu.Lock()
-		delete(l.from.listeners, l.protocol)
-		l.from.mu.Unlock()
-		close(l.closed)
-		for {
-			select {
-			case c := <-l.conns:
-				_ = refuse(c, unknown)
-				_ = c.Close()
-			default:
-				return
-			}
-		}
-	})
+	l.withdraw()
+	for c := range l.conns {
+		_ = refuse(c, unknown)
+		_ = c.Close()
+	}
 	return nil
 }
 
