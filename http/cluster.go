@@ -40,20 +40,17 @@ func matches(headers []string, tag string) bool {
 			return true
 		}
 		for {
-			rest = strings.TrimLeft(rest, " \t,")
-			candidate := strings.TrimPrefix(rest, "W/")
-			if len(candidate) == 0 || candidate[0] != '"' {
-				break
-			}
+			rest = strings.TrimPrefix(strings.TrimLeft(rest, " \t,"), "W/")
 			// A tag may hold a comma, so that splitting would not do.
-			end := strings.IndexByte(candidate[1:], '"')
-			if end < 0 {
+			inside, opened := strings.CutPrefix(rest, `"`)
+			name, after, closed := strings.Cut(inside, `"`)
+			if !opened || !closed {
 				break
 			}
-			if candidate[:end+2] == tag {
+			if `"`+name+`"` == tag {
 				return true
 			}
-			rest = candidate[end+2:]
+			rest = after
 		}
 	}
 	return false

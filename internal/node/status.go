@@ -8,7 +8,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -47,11 +46,10 @@ func (n *Node) Conflicts() []string {
 
 // Encoding names how the cluster's hash is read as a number.
 func (n *Node) Encoding() string {
-	h, err := ring.ParseHash(n.Topology().Hash)
-	if err != nil {
-		return ""
+	if v := n.view.Load(); v != nil {
+		return v.locator.Hash().Encoding()
 	}
-	return h.Encoding()
+	return ""
 }
 
 // ID returns the NodeID.
@@ -183,7 +181,4 @@ func (n *Node) Health() hooks.Health {
 
 // inTouch reports whether this node holds a lease: a quorum has confirmed a
 // moment ago what it knows.
-func (n *Node) inTouch() bool {
-	m := n.member.Load()
-	return m != nil && m.leases.Remaining() > 0
-}
+func (n *Node) inTouch() bool { return n.Lease().Valid }
