@@ -98,8 +98,8 @@ type Options struct {
 	Profile Profile
 	// CrashLinksOff switches crash links off, for networks in which a proxy between
 	// the nodes ends their connections and takes the addresses and ports of both
-	// sides: other proxies, firewalls and routers do no harm. Failover then takes a
-	// second and a half instead of tens of milliseconds.
+	// sides: other proxies, firewalls and routers do no harm. A crash then fails over when
+	// the node's lease has ended (see MinLease) instead of within tens of milliseconds.
 	CrashLinksOff bool
 
 	// TLS secures the cluster port, and the HTTP API if it says so. Required when
@@ -200,7 +200,8 @@ const (
 // TLS secures the cluster port: both ends of every connection show a
 // certificate of one authority that says "node" (node.<Domain>), by TLS 1.3. A
 // certificate that names NodeIDs (<id>.node.<Domain>) is good for these only.
-// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none.
+// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none, but for the
+// rolling restarts that switch it on or off: see Options.Insecure.
 //
 // CA is a PEM file of the authorities that this node believes, Cert one of its
 // certificate, then those that lead to one of them, Key one of the private key: all are

@@ -87,7 +87,8 @@ type Network interface {
 // TLS secures the cluster port: both ends of every connection show a
 // certificate of one authority that says "node" (node.<Domain>), by TLS 1.3. A
 // certificate that names NodeIDs (<id>.node.<Domain>) is good for these only.
-// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none.
+// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none, but for the
+// rolling restarts that switch it on or off: see Options.Insecure.
 type TLS struct {
 	// CA is a PEM file of the authorities that this node believes. Cert is a PEM
 	// file of its certificate, then those that lead to one of them; Key is one of
