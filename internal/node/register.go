@@ -37,29 +37,25 @@ func (m *member) entered(t *topology.Topology) bool {
 func (m *member) register(ctx context.Context) error {
 	changed, cancel := m.published.Subscribe()
 	defer cancel()
-	going, compared, began := false, false, time.Now()
-	var ahead logAhead
+	began := time.Now()
 	since := began // when the node was registered last
 	ask, forgotten := time.NewTicker(forgottenAfter), false
 	defer ask.Stop()
-	var ordered leaveOrder
+	compare := sync.OnceFunc(func() { m.logIgnoredOptions(m.Topology()) })
+	var ahead logAhead
+	var order leaveOrder
 	for {
 		t := m.Topology()
-		empty := m.leaving(t)
-		settled := ordered.settled(t.Node(m.record.ID), empty, m.config.Withdraw)
-		if going && t.Node(m.record.ID) == nil {
+		own, empty := t.Node(m.record.ID), m.leaving(t)
+		if own == nil && !order.empty.IsZero() {
 			return m.hasLeft() // somebody else has removed the record
 		}
-		if going = empty; going {
+		switch settled := order.settled(own, empty, m.config.Withdraw); {
+		case empty:
 			if settled && m.left(ctx) {
 				return m.hasLeft()
 			}
-			if !wakeup.Sleep(ctx, registerAgain) {
-				return nil
-			}
-			continue
-		}
-		if !m.registered(t) || forgotten {
+		case !m.registered(t) || forgotten:
 			asked := time.Now()
 			err := m.registerOnce(ctx, &ahead)
 			forgotten = false
@@ -77,25 +73,23 @@ func (m *member) register(ctx context.Context) error {
 				// A join takes a moment: until others have heard of the node by gossip.
 				m.logger.Warn("cannot register yet", "error", err)
 			}
-			if !wakeup.Sleep(ctx, registerAgain) {
+		default: // a member
+			compare()
+			if !m.tellPositions(ctx, t) && ctx.Err() == nil {
+				continue
+			}
+			since = time.Now()
+			select {
+			case <-ctx.Done():
 				return nil
+			case <-changed:
+			case <-ask.C:
+				forgotten = m.leases.Remaining() <= 0
 			}
 			continue
 		}
-		if !compared {
-			m.logIgnoredOptions(t)
-			compared = true
-		}
-		if !m.tellPositions(ctx, t) && ctx.Err() == nil {
-			continue
-		}
-		since = time.Now()
-		select {
-		case <-ctx.Done():
+		if !wakeup.Sleep(ctx, registerAgain) {
 			return nil
-		case <-changed:
-		case <-ask.C:
-			forgotten = m.leases.Remaining() <= 0
 		}
 	}
 }
