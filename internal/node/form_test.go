@@ -187,3 +187,23 @@ func readyFirst(t *testing.T, l *lab) {
 		t.Error("a member is stranded")
 	}
 }
+
+// TestAFounderThatIsStoppedFoundsNothing while it listens for another cluster: its next start
+// would found without listening.
+func TestAFounderThatIsStoppedFoundsNothing(t *testing.T) { virtual(t, stoppedFounder) }
+
+func stoppedFounder(t *testing.T, l *lab) {
+	n := create(t, l.place(config.Options{NodeID: "node-1"}))
+	started := make(chan error, 1)
+	go func() { started <- n.Start() }()
+	time.Sleep(foundListen / 2)
+	if err := n.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-started; !errors.Is(err, ErrStopped) {
+		t.Errorf("Start: %v, want ErrStopped", err)
+	}
+	if id := n.ClusterID(); id != "" {
+		t.Errorf("DataDir belongs to cluster %s", id)
+	}
+}

@@ -115,15 +115,15 @@ func (b *base) enterFirst(ctx context.Context) (joinTarget, error) {
 	if err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", errNoSeeds, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, foundListen)
+	listening, cancel := context.WithTimeout(ctx, foundListen)
 	ran := make(chan error, 1)
-	go func() { ran <- port.Run(ctx) }()
+	go func() { ran <- port.Run(listening) }()
 	defer func() { cancel(); <-ran }()
 	select {
 	case from := <-port.Foreign():
 		return joinTarget{}, fmt.Errorf("%w: %s", ErrRefused, b.secondCluster(from))
-	case <-ctx.Done():
-		return target, nil
+	case <-listening.Done():
+		return target, ctx.Err() // a node that is stopped has not listened long enough
 	}
 }
 

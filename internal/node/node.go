@@ -198,15 +198,17 @@ func (n *Node) keepEntering(ctx context.Context) error {
 			return n.launch(target)
 		case errors.Is(err, ErrRefused):
 			return err
-		case ctx.Err() == nil:
-			n.joinFailed(err)
 		}
+		n.joinFailed(err)
 	}
 	return nil
 }
 
 // joinFailed takes note of why the cluster was not found: for Ready, and for the log.
 func (n *Node) joinFailed(err error) {
+	if n.ctx.Err() != nil {
+		return // it was stopped
+	}
 	why := err.Error()
 	n.joinError.Store(&why)
 	n.logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
