@@ -362,3 +362,21 @@ func TestClose(t *testing.T) {
 		t.Errorf("afterwards: %v", err)
 	}
 }
+
+// TestCloseEndsDialStream, though the node never answers.
+func TestCloseEndsDialStream(t *testing.T) {
+	t.Parallel()
+	asked := make(chan struct{})
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(asked)
+		<-r.Context().Done()
+	}))
+	defer silent.Close()
+	c := newCluster(t, 1, "a")
+	c.doc.Cluster.Nodes[2].IP = silent.Listener.Addr().String()
+	cl := open(t, c)
+	go func() { <-asked; cl.Close() }()
+	if _, err := cl.DialStream(t.Context(), "c", "echo"); !errors.Is(err, context.Canceled) {
+		t.Errorf("%v, want it to be cancelled, and not to time out", err)
+	}
+}

@@ -40,6 +40,7 @@ func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.C
 	}
 	ctx, cancel := context.WithTimeout(ctx, streams.Within)
 	defer cancel()
+	defer context.AfterFunc(c.ctx, cancel)()
 	conn, err := c.upgrade(ctx, n.HTTP)
 	if err != nil {
 		return nil, fmt.Errorf("client: stream of %q to %s: %w", protocol, nodeID, err)
