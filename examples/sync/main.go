@@ -14,8 +14,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/front"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
-	"github.com/skshohagmiah/clusterkit/examples/internal/register"
 	"github.com/skshohagmiah/clusterkit/examples/internal/store"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/register"
 )
 
 func main() {

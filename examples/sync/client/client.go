@@ -17,7 +17,7 @@ import (
 
 	sdk "github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/examples/internal/register"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/register"
 )
 
 // within bounds an operation without a context of its own.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/examples/internal/store"
-	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/wire"
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 )
 

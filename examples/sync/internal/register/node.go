@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/store"
-	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/wire"
 	"github.com/skshohagmiah/clusterkit/internal/wakeup"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/skshohagmiah/clusterkit/examples/internal/wire"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/wire"
 )
 
 // protocolOf is what a member speaks on ClusterKit's streams. It names the store, so that a
