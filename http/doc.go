@@ -1,6 +1,6 @@
-// Package http is internal to ClusterKit, and may change with any release: what it serves is
-// public, the HTTP API of a node. It shows what the cluster looks like, whether this node is
-// healthy, a stream of changes, metrics, and a dashboard. Import it as ckhttp.
+// Package http is internal to ClusterKit, and may change with any release, but for NewServer and
+// Listener. What it serves is public, the HTTP API of a node. It shows what the cluster looks like,
+// whether this node is healthy, a stream of changes, metrics, and a dashboard. Import it as ckhttp.
 //
 // GET only reads; operations are POST, and need permission (see [Access]).
 // There is no way to join: nodes do so through gossip and the leader's checks.

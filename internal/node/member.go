@@ -361,7 +361,7 @@ func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
 		return
 	}
 	m.logger.Warn("no quorum confirms this leader, transferring leadership: "+
-		"check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond).String())
+		"check the network and the MTU between it and the voters", "since", since.Round(time.Millisecond))
 	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
 	if err := m.store.TransferLeadership(ctx); err != nil {

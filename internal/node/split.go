@@ -103,7 +103,7 @@ func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
 		if took := time.Since(began); took > slowSplit {
 			m.logger.Warn("the application was slow to split its data, and writes had to wait",
 				"partitions", 2*h.count,
-				"took", took.Round(time.Millisecond).String())
+				"took", took.Round(time.Millisecond))
 		}
 	}
 	return nil

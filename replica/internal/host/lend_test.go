@@ -153,7 +153,7 @@ func TestCopiesComeFromFollowers(t *testing.T) {
 				l.T.Errorf("the node has %d after the copies %v, want 100 by a copy", got, s.of("Restore"))
 			}
 			if took := slices.Contains(s.of("Snapshot"), step{"Snapshot", primary, 0}); took != fails {
-				l.T.Errorf("the follower fails: %v; snapshots: %v; the primary is %s", fails, s.of("Snapshot"), primary)
+				l.T.Errorf("the follower fails: %v; snapshots: %v; %s leads", fails, s.of("Snapshot"), primary)
 			}
 		})
 	}
