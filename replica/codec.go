@@ -74,8 +74,10 @@ func recurs(t reflect.Type, above map[reflect.Type]bool) bool {
 	above[t] = true
 	defer delete(above, t)
 	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return recurs(t.Elem(), above)
+	case reflect.Map:
+		return recurs(t.Key(), above) || recurs(t.Elem(), above)
 	case reflect.Struct:
 		return slices.ContainsFunc(slices.Collect(t.Fields()), func(f reflect.StructField) bool {
 			return recurs(f.Type, above)
@@ -99,8 +101,8 @@ func deeper(v reflect.Value, levels int) bool {
 			}
 		}
 	default:
-		for _, e := range v.Seq2() {
-			if deeper(e, levels-1) {
+		for key, e := range v.Seq2() {
+			if deeper(key, levels-1) || deeper(e, levels-1) {
 				return true
 			}
 		}

@@ -86,4 +86,8 @@ func TestValueInItself(t *testing.T) {
 	is(t, "a way back that is left out", errorOf(marshal(root)), nil)
 	root.Named["b"] = []*tree{root}
 	is(t, "a circle", errorOf(marshal(root)), ErrType)
+	type peer struct{ Knows map[*peer]bool }
+	self := &peer{}
+	self.Knows = map[*peer]bool{self: true}
+	is(t, "one by a key", errorOf(marshal(self)), ErrType)
 }

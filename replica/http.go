@@ -28,7 +28,8 @@ var (
 //
 // An answer to GET has an ETag. PUT and DELETE with it as If-Match are carried out if the value is
 // still the same, and PUT with If-None-Match: * if there is none; otherwise the answer is 412. So
-// others update a value: they read it, and begin anew after 412. With Idempotency-Key, and the
+// others update a value: they read it, and begin anew after 412. Such a PUT keeps fields that this
+// program does not know, as Update does; any other is a Set. With Idempotency-Key, and the
 // Date at which it was asked for first, a change is carried out once (see ID).
 //
 // 503 says that nothing was done, 504 that this is unknown, after ten seconds at most. Whoever reaches
@@ -106,18 +107,26 @@ func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) 
 		if err != nil {
 			return fmt.Errorf("send the Date of the first try with Idempotency-Key: %w", err)
 		}
-		once = append(once, ID(id, first, match, none))
+		body, err := json.Marshal(s) // with the elements of Maps
+		if err != nil {
+			return err
+		}
+		once = append(once, ID(id, first, body, match, none))
 	}
-	var may func(read) error
-	if match != "" || none != "" {
-		may = func(was read) error {
-			if match != "" && (was.absent || match != "*" && match != etag(was.seq)) || none != "" && !was.absent {
+	var err error
+	if match == "" && none == "" {
+		err = t.Set(r.Context(), key, s, once...)
+	} else {
+		_, err = t.Update(r.Context(), key, func(old *S, tx *Tx) error {
+			if match != "" && (tx.was.absent || match != "*" && match != etag(tx.was.seq)) ||
+				none != "" && !tx.was.absent {
 				return errChanged
 			}
+			*old, tx.whole = s, r.Method == http.MethodDelete
 			return nil
-		}
+		}, once...)
 	}
-	if err := t.replace(r.Context(), key, s, may, once); err != nil {
+	if err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

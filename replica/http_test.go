@@ -73,7 +73,8 @@ func TestHTTP(t *testing.T) {
 }
 
 // TestReplacingIgnoresWhatWas: Set with an ID, PUT and DELETE leave no field of another program behind, and
-// do not mind how much a Map had. Other elements with the same ID are no repeat.
+// do not mind how much a Map had. Other elements with the same ID are no repeat. A PUT of what was read
+// keeps the field.
 func TestReplacingIgnoresWhatWas(t *testing.T) {
 	type newer struct {
 		Stock Map[string, int]
@@ -84,11 +85,12 @@ func TestReplacingIgnoresWhatWas(t *testing.T) {
 		t, table, c := l.T, l.Running()[1].App, outsider(l)
 		defer c.Close()
 		other, _ := Dial[newer](c, "table", Options{})
-		ask := func(method, body string, status int) {
+		ask := func(method, body string, status int, match ...string) {
 			t.Helper()
 			r := httptest.NewRequestWithContext(t.Context(), method, "/k", strings.NewReader(body))
 			w := httptest.NewRecorder()
-			r.Header.Set("Idempotency-Key", method)
+			r.Header["If-Match"] = match
+			r.Header.Set("Idempotency-Key", fmt.Sprint(method, match))
 			r.Header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
 			if table.ServeHTTP(w, r); w.Code != status {
 				t.Errorf("%s %s: %d %s, want %d", method, body, w.Code, w.Body, status)
@@ -110,5 +112,13 @@ func TestReplacingIgnoresWhatWas(t *testing.T) {
 			ask("GET", "", 404)
 		}
 		ask("PUT", `{"Stock":{"b":9}}`, 409)
+		is(t, "Set", other.Set(t.Context(), "k", newer{City: "Oslo"}), nil)
+		ask("PUT", `{"Stock":{"a":1}}`, 204, "*")
+		ask("PUT", `{"Stock":{"b":9}}`, 409, "*")
+		if s, err := other.Get(t.Context(), "k"); s.City != "Oslo" || s.Stock.Len() != 1 {
+			t.Errorf("after a PUT with If-Match: %+v, %v", s, err)
+		}
+		ask("DELETE", "", 204, "*")
+		ask("GET", "", 404)
 	})
 }

@@ -266,10 +266,8 @@ func (c *core) answer(request []byte, answer func([]byte)) {
 	}
 }
 
-// sees reports whether a request tells somebody what a row is.
-func sees(kind byte) bool {
-	return kind == askRow || kind == askMethod || kind == askSure || kind == askWatch
-}
+// sees reports whether a request is for what a row is now. Watchers hear of its end anyway.
+func sees(kind byte) bool { return kind == askRow || kind == askMethod || kind == askSure }
 
 // say begins an answer.
 func say(what byte, clock uint64) []byte {

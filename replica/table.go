@@ -22,8 +22,8 @@ type Options struct {
 	Expire time.Duration
 	// MinCopies has changes refused, by ErrTooFew, while fewer copies of a key's partition are
 	// in-sync, the primary's included. One that is under way when a copy is lost waits for
-	// another one. The highest of a node's tables holds for all, since they share their logs.
-	// Default: 1.
+	// another one. To expire is a change: so a key whose time has come cannot be read meanwhile.
+	// The highest of a node's tables holds for all, since they share their logs. Default: 1.
 	MinCopies int
 }
 
@@ -69,6 +69,8 @@ type Tx struct {
 
 	after uint64
 	was   read
+	// whole means that the fields of other programs go with the change.
+	whole bool
 }
 
 // Expire removes the key when d of the Clock has passed since the change, unless a later
@@ -100,11 +102,6 @@ func (t *Table[S]) View(ctx context.Context, key string, f func(*S) error) error
 
 // Set replaces the value of a key, whatever it was. Errors: those of Update.
 func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error {
-	return t.replace(ctx, key, s, nil, o)
-}
-
-// replace is Set of a key for which may, unless that is nil, returns no error.
-func (t *Table[S]) replace(ctx context.Context, key string, s S, may func(read) error, o []Option) error {
 	c, err := t.run(&loaded[S]{s: s}, Tx{Key: key}, func(*S, *Tx) error { return nil })
 	if err == nil && len(o) > 0 {
 		value := func(o *options) { o.asked = append(o.asked, "set", s, appendElements(nil, c.parts)) }
@@ -113,21 +110,8 @@ func (t *Table[S]) replace(ctx context.Context, key string, s S, may func(read) 
 	if err != nil {
 		return err
 	}
-	for c.was, c.anew, c.named = whatever, true, c.call.ID != ""; ; {
-		if may != nil {
-			_, was, err := t.ask(ctx, key, c.call, 0)
-			if err != nil || was.repeated {
-				return err
-			}
-			if err := may(was); err != nil {
-				return err
-			}
-			c.follow(was)
-		}
-		if err := t.asker.put(ctx, key, &c); !errors.Is(err, errConflict) {
-			return err
-		}
-	}
+	c.was, c.anew, c.named = whatever, true, c.call.ID != ""
+	return t.asker.put(ctx, key, &c)
 }
 
 // Update has f change the value of a key, and returns the new one. If f returns an
@@ -307,7 +291,7 @@ func (t *Table[S]) run(l *loaded[S], tx Tx, f func(*S, *Tx) error) (c change, er
 	if err != nil {
 		return change{}, fmt.Errorf("replica: the value of %q in %s: %w", tx.Key, t.name, err)
 	}
-	if l.before != nil && !(bytes.Equal(b, t.zero) && without[S](l.before)) {
+	if l.before != nil && !tx.whole && !(bytes.Equal(b, t.zero) && without[S](l.before)) {
 		if b, err = keep[S](l.before, b); err != nil {
 			return change{}, err
 		}
