@@ -58,10 +58,14 @@ unit:
 
 test-long: race apart sim ## the rest, which CI runs as well: staticcheck, the race detector on everything, real processes, explorers, long histories, the modules that make test leaves out
 
-STATICCHECK = $$(CGO_ENABLED=0 $(GO) tool -n -modfile=$(TOOLS) staticcheck)
+STATICCHECK := $(CURDIR)/bin/staticcheck
 
-lint: vet ## gofmt everywhere; go vet and staticcheck
-	@staticcheck=$(STATICCHECK); for m in $(MODULES); do echo "staticcheck: $$m"; (cd $$m && $$staticcheck ./...) || exit 1; done
+# Not by go tool, which would compile the standard library once more.
+$(STATICCHECK): $(TOOLS)
+	@CGO_ENABLED=0 $(GO) build -modfile=$(TOOLS) -o $@ honnef.co/go/tools/cmd/staticcheck
+
+lint: vet $(STATICCHECK) ## gofmt everywhere; go vet and staticcheck
+	@for m in $(MODULES); do echo "staticcheck: $$m"; (cd $$m && $(STATICCHECK) ./...) || exit 1; done
 
 # It reads every module below this directory, and files instead of packages:
 # without the tag purego it misses the assembly of the lease's clock.
@@ -71,6 +75,8 @@ gosec: ## gosec in every module, but for tests; an exception is #nosec with its 
 
 # One build serves staticcheck, vet and tests.
 race apart: export CGO_ENABLED := 1
+# With C pebble brings zstd, which no test uses, and which takes most of a minute to optimize.
+race apart: export CGO_CFLAGS := -O0
 
 # The detector forgets what it knew of a large object by mapping fresh pages. To overwrite them
 # takes a fifth less where page faults are dear, as in virtual machines. Nor need it linger at exit.
@@ -78,9 +84,9 @@ race apart: export GORACE := clear_shadow_mmap_threshold=33554432 atexit_sleep_m
 
 # All but the pure packages, in which nothing runs beside anything else. The tests of the examples and of
 # the benchmarks wait most of the time, and do that together.
-race:
-	@staticcheck=$(STATICCHECK); for m in $(MODULES); do echo "staticcheck: $$m"; \
-		(cd $$m && GOGC=400 GOFLAGS="$$GOFLAGS -race" $$staticcheck ./...) || exit 1; done
+race: $(STATICCHECK)
+	@for m in $(MODULES); do echo "staticcheck: $$m"; \
+		(cd $$m && GOGC=400 GOFLAGS="$$GOFLAGS -race" $(STATICCHECK) ./...) || exit 1; done
 	@$(GO) vet -race ./internal/bubble ./internal/quick # no other files differ from what make vet sees
 	@$(MAKE) --no-print-directory race-in-.
 	@$(MAKE) --no-print-directory -j2 race-in-examples race-in-bench
@@ -91,9 +97,9 @@ race-in-%:
 	@cd $* && $(GO) test -race -vet=off -timeout 10m $$($(GO) list ./... | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")
 
 # The cache of results does not know of the simulator, which a test of it builds.
-apart:
-	@staticcheck=$(STATICCHECK); for m in $(APART); do echo "vet, staticcheck and tests: $$m"; \
-		(cd $$m && GOGC=400 $(GO) vet -race ./... && GOGC=400 GOFLAGS="$$GOFLAGS -race" $$staticcheck ./... && $(GO) test -race -vet=off -count=1 -timeout 30m ./...) || exit 1; done
+apart: $(STATICCHECK)
+	@for m in $(APART); do echo "vet, staticcheck and tests: $$m"; \
+		(cd $$m && GOGC=400 $(GO) vet -race ./... && GOGC=400 GOFLAGS="$$GOFLAGS -race" $(STATICCHECK) ./... && $(GO) test -race -vet=off -count=1 -timeout 30m ./...) || exit 1; done
 
 sim: $(if $(REPLAY),replay,histories) ## 1,000 seeded histories of the whole cluster, and every order of events of leases and of replicated logs; SEED=n or SEEDS=a-b replays exactly (ORDER=n, ORDERS=n: other orders of events)
 
