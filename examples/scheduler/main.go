@@ -39,7 +39,7 @@ func main() {
 		log.Fatal(err)
 	}
 	jobs := schedule(ck, func(_ context.Context, name string, run uint64) error {
-		log.Printf("%s runs for the %dth time, on %s", name, run, *id)
+		log.Printf("%s runs on %s, as number %d", name, *id, run)
 		return nil
 	})
 	if err := ck.Start(); err != nil {
@@ -77,7 +77,12 @@ func schedule(
 func routes(jobs *replica.Table[job]) http.Handler {
 	m := http.NewServeMux()
 	set := func(w http.ResponseWriter, r *http.Request, j job) {
-		if err := jobs.Set(r.Context(), r.PathValue("name"), j); err != nil {
+		if _, err := jobs.Update(r.Context(), r.PathValue("name"), func(now *job, tx *replica.Tx) error {
+			if *now = j; j.Every > 0 {
+				now.Run = tx.Seq // above those of any job that had the name
+			}
+			return nil
+		}); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	}
@@ -87,7 +92,7 @@ func routes(jobs *replica.Table[job]) http.Handler {
 			http.Error(w, "use every=5s", http.StatusBadRequest)
 			return
 		}
-		set(w, r, job{Next: time.Now().Add(every), Every: every, Run: 1})
+		set(w, r, job{Next: time.Now().Add(every), Every: every})
 	})
 	m.HandleFunc("DELETE /jobs/{name}", func(w http.ResponseWriter, r *http.Request) { set(w, r, job{}) })
 	return m

@@ -15,13 +15,12 @@ import (
 // is removed.
 func TestSchedule(t *testing.T) {
 	t.Parallel()
-	runs, failed := make(chan uint64, 100), false
+	runs, tries := make(chan uint64, 100), 0
 	work := func(_ context.Context, name string, run uint64) error {
 		if name != "report" {
 			t.Errorf("%s runs", name)
 		}
-		if run == 2 && !failed {
-			failed = true
+		if tries++; tries == 2 {
 			return errors.New("the first try of the second run fails")
 		}
 		runs <- run
@@ -40,10 +39,17 @@ func TestSchedule(t *testing.T) {
 	if code := do("PUT", "/jobs/report?every=10ms"); code != 200 {
 		t.Fatal(code)
 	}
-	for want := uint64(1); want <= 5; want++ {
-		if got := <-runs; got != want {
-			t.Errorf("run %d came, want %d", got, want)
+	last := <-runs
+	for range 4 {
+		if last++; <-runs != last {
+			t.Errorf("another run came than %d", last)
 		}
+	}
+	if code := do("PUT", "/jobs/report?every=1h"); code != 200 {
+		t.Error(code)
+	}
+	if j, err := jobs.Get(t.Context(), "report"); err != nil || j.Run <= last {
+		t.Errorf("after run %d the job is set anew, and is %+v, %v", last, j, err)
 	}
 	if code := do("DELETE", "/jobs/report"); code != 200 {
 		t.Error(code)
