@@ -31,6 +31,7 @@ func Machine(t testing.TB, open func(partition int) (replica.Machine, error), co
 	}
 	c := check{TB: t, open: open, queries: queries}
 	one, many := c.machine(0), c.machine(1)
+	one.apply() // a new primary begins so
 	answers := one.apply(commands...)
 	half := len(commands) / 2
 	var singly [][]byte
@@ -67,6 +68,11 @@ func Machine(t testing.TB, open func(partition int) (replica.Machine, error), co
 	c.same("a snapshot that is cut short changes the state", other.ask(), before)
 	other.restore(snapshot.Bytes())
 	c.same("a copy differs from what the state was when Snapshot was called", other.ask(), then)
+	fresh := c.machine(4)
+	fresh.restore(snapshot.Bytes())
+	fresh.seq = uint64(half) //#nosec G115 -- a length
+	const lacks = "a copy goes on in another way than its source: the snapshot lacks a part of the state"
+	c.same(lacks, append(fresh.apply(commands[half:]...), fresh.ask()...), append(answers[half:], one.ask()...))
 	many.durable(other, snapshot.Bytes())
 	one.splits()
 }
@@ -127,7 +133,7 @@ func (m *machine) apply(commands ...[]byte) (answers [][]byte) {
 			Seq: m.seq, Clock: time.Duration(m.seq) * time.Second, Body: slices.Clone(command),
 		})
 	}
-	if err := m.Apply(b); err != nil {
+	if err := m.try(b); err != nil {
 		m.c.Fatalf("replicatest: Apply returns an error, which would end the node: %v", err)
 	}
 	for i := range b.Commands {
@@ -139,6 +145,16 @@ func (m *machine) apply(commands ...[]byte) (answers [][]byte) {
 	}
 	m.c.same("the state has kept the Body of a command, which belongs to the log after Apply", m.ask(), before)
 	return answers
+}
+
+// try makes an error of a panic of Apply, as a Log does.
+func (m *machine) try(b *replica.Batch) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("it panics with %d commands: %v", len(b.Commands), p)
+		}
+	}()
+	return m.Apply(b)
 }
 
 // splits looks at a machine that can become two.

@@ -20,6 +20,7 @@ import (
 type shelf struct {
 	mistake string
 	has     *content
+	seen    int // commands; no snapshot has it
 }
 
 type content struct{ Values, Notes map[string][]byte }
@@ -27,10 +28,16 @@ type content struct{ Values, Notes map[string][]byte }
 func empty() *content { return &content{make(map[string][]byte), make(map[string][]byte)} }
 
 func (s *shelf) Apply(b *replica.Batch) error {
+	if s.mistake == "needs a command" {
+		_ = b.Commands[0]
+	}
 	for i, c := range b.Commands {
 		b.Commands[i].Answer = s.has.Values[string(c.Body[:1])]
 		if s.mistake == "answers by batch" {
 			b.Commands[i].Answer = fmt.Append(nil, i)
+		}
+		if s.seen++; s.mistake == "counts aside" {
+			b.Commands[i].Answer = fmt.Append(nil, s.seen)
 		}
 		s.has.Values[string(c.Body[:1])] = c.Body
 		if s.mistake != "keeps the body" {
@@ -126,6 +133,7 @@ func TestMistakes(t *testing.T) {
 		"takes a part":         "cut short",
 		"clones nothing":       "becomes two", "clones no notes": "notes of a clone",
 		"shares with a clone": "a clone that changes", "keeps all": "other partitions",
+		"needs a command": "panics with 0", "counts aside": "lacks a part",
 	} {
 		r, disk := &report{TB: t}, make(map[int]*content)
 		func() {
@@ -138,7 +146,7 @@ func TestMistakes(t *testing.T) {
 				if disk[partition] == nil {
 					disk[partition] = empty()
 				}
-				return &shelf{mistake, disk[partition]}, nil
+				return &shelf{mistake: mistake, has: disk[partition]}, nil
 			}, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2"), []byte("c1"), []byte("b2")},
 				[][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")})
 		}()
@@ -155,7 +163,7 @@ func ExampleMachine() {
 		if disk[partition] == nil {
 			disk[partition] = empty()
 		}
-		return &shelf{"", disk[partition]}, nil
+		return &shelf{has: disk[partition]}, nil
 	}
 	_ = func(t *testing.T) {
 		replicatest.Machine(t, open, [][]byte{[]byte("a1"), []byte("b1"), []byte("a2")},
