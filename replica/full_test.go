@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"context"
 	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,5 +70,49 @@ func TestCommandsThatFree(t *testing.T) {
 		d.Limit(d.Used())
 		is(l.T, "a full disk", errorOf(untilRefused(func(int) error { return do(make([]byte, 50<<10)) })), ErrFull)
 		is(l.T, "a command that frees", do([]byte("remove")), nil)
+	})
+}
+
+// TestRoomForDurableMachines: changes are refused while a machine with a disk of its own can still store
+// those that free room. It would end its node if it could not.
+func TestRoomForDurableMachines(t *testing.T) {
+	d := disk.NewLossy()
+	lab.Run(t, 1, false, func(ck *clusterkit.ClusterKit) *Log {
+		o := LogOptions{Frees: func(command []byte) bool { return string(command) == "remove" }}
+		log := NewLog(ck, "counts", func(int) (Machine, error) { return newKept(new(atomic.Int64)), nil }, o)
+		log.host.UseDisk(d, nodelog.MinSize)
+		return log
+	}, func(l *lab.Lab[*Log]) {
+		do := func(command []byte) error { return errorOf(l.Running()[1].App.Do(l.T.Context(), "k", command)) }
+		d.Limit(d.Used() + nodelog.MinSize/4)
+		is(l.T, "little room", errorOf(untilRefused(func(int) error { return do(make([]byte, 50<<10)) })), ErrFull)
+		time.Sleep(5 * time.Second)
+		is(l.T, "with the reserve", do([]byte("add")), ErrFull)
+		is(l.T, "a command that frees", do([]byte("remove")), nil)
+		d.Limit(0)
+		time.Sleep(2 * time.Second)
+		is(l.T, "with room", do([]byte("add")), nil)
+	})
+}
+
+// TestOneDiskIsFull: when it has room again its copies catch up, also those that it led, and that are quiet.
+func TestOneDiskIsFull(t *testing.T) {
+	d := disk.NewLossy()
+	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Table[string] {
+		table, own := New[string](ck, "table", Options{}), disk.NewLossy()
+		if ck.GetMyNodeID() == "node-2" {
+			own = d
+		}
+		table.asker.way.(*core).host.UseDisk(own, nodelog.MinSize)
+		return table
+	}, func(l *lab.Lab[*Table[string]]) {
+		d.Limit(d.Used() + 1<<20)
+		for i := range 400 {
+			ctx, cancel := context.WithTimeout(l.T.Context(), 3*time.Second)
+			_ = l.Running()[1].App.Set(ctx, fmt.Sprint(i), strings.Repeat("x", 30<<10)) // some are refused
+			cancel()
+		}
+		d.Limit(0)
+		l.Healthy()
 	})
 }

@@ -296,3 +296,20 @@ func TestKeysSaySomething(t *testing.T) {
 		}
 	}
 }
+
+// TestTableIsAdded: a node with a new table uses it at once, whatever program leads its keys.
+func TestTableIsAdded(t *testing.T) {
+	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) *Table[int] {
+		if New[int](ck, "old", Options{MinCopies: 3}); ck.GetMyNodeID() != "node-3" {
+			return nil
+		}
+		return New[int](ck, "new", Options{})
+	}, func(l *lab.Lab[*Table[int]]) {
+		time.Sleep(10 * time.Second) // roles are shared
+		for i := range 24 {
+			if n, err := l.Running()[3].App.Update(l.T.Context(), fmt.Sprint(i), increment); n != 1 {
+				l.T.Errorf("key %d: %d, %v", i, n, err)
+			}
+		}
+	})
+}

@@ -40,6 +40,8 @@ type Disk interface {
 	Remove(name string) error
 	// Names returns the names of all files.
 	Names() ([]string, error)
+	// Free returns for how many bytes there is room; the highest number if that is not known.
+	Free() int64
 }
 
 // Fill writes zeros to a file up to a size, so that no later write needs more room.

@@ -2,9 +2,11 @@ package disk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -81,6 +83,13 @@ func (d *Lossy) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.used()
+}
+
+// Free is of Disk.
+func (d *Lossy) Free() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(d.room, math.MaxInt64) - d.used()
 }
 
 func (d *Lossy) used() (n int64) {

@@ -134,8 +134,8 @@ func (p *partition) rest() {
 	p.h.backlog.Add(int64(-p.worker.backlog))
 	p.worker = worker{}
 	p.confirm()
-	if p.overrun && p.log != nil && p.leader != "" {
-		p.owe(p.leader, new(p.log.Refuse()))
+	if p.overrun {
+		p.askAgain()
 	}
 	p.overrun = false
 	if s := p.h.store; s != nil && s.refused.Load() {

@@ -43,6 +43,13 @@ func (p *partition) owe(node string, refusal *replog.Standing) {
 	}
 }
 
+// askAgain has the primary send what this copy has not taken. The caller holds the lock.
+func (p *partition) askAgain() {
+	if p.log != nil && p.primary != "" && p.primary != p.h.self {
+		p.owe(p.primary, new(p.log.Refuse()))
+	}
+}
+
 // gather appends what a partition has for a node.
 func (h *Host) gather(node string, index int, b []byte) ([]byte, bool) {
 	p := h.part(index)

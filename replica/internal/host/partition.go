@@ -69,6 +69,7 @@ type partition struct {
 	sorted  bool // since the last split
 	lost    replog.Place
 	waiting map[uint64]waiter // by index
+	primary string            // as of the last turn
 	leader  string            // the node that has sent the last entries
 	before  string            // the primary that died before this one led: see Loss
 	// owes is what is due to nodes that have sent entries: a refusal, or how far the
@@ -120,7 +121,7 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 		return // a hook and the topology tell at once; or it is told again when it has a state
 	}
 	since := p.version
-	p.version, p.stretch = t.Version, stretch(now, p.h.self)
+	p.version, p.primary, p.stretch = t.Version, now.Primary, stretch(now, p.h.self)
 	if p.out != nil && !p.rejoins(t, now, me) {
 		return
 	}
@@ -156,9 +157,8 @@ func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *
 	if p.log.Leads() == 0 || led == 0 {
 		p.wait(0) // what it has proposed may never be applied
 	}
-	if (fresh || p.missed > 0) && now.Primary != "" && now.Primary != p.h.self {
-		// The primary may have sent something that this node did not know to be its.
-		p.owe(now.Primary, new(p.log.Refuse()))
+	if fresh || p.missed > 0 {
+		p.askAgain() // the primary may have sent something that this node did not know to be its
 	}
 	if p.missed <= now.Epoch {
 		p.missed = 0
@@ -194,6 +194,8 @@ func (p *partition) begin(log *replog.Replica, s State) {
 	}
 	if p.h.store == nil {
 		p.filed = math.MaxUint64
+	} else if _, ok := s.(Durable); ok {
+		p.h.store.shared.Store(true)
 	}
 }
 

@@ -42,6 +42,7 @@ type store struct {
 	weight  atomic.Int64
 	spent   atomic.Int64 // the sum of those of the partitions
 	full    atomic.Bool  // there is no reserve
+	shared  atomic.Bool  // states are Durable
 	unsaved atomic.Bool  // a state has written no snapshot
 	refused atomic.Bool  // replicas on this node did not follow
 }
@@ -148,7 +149,7 @@ func (s *store) save() {
 		case <-s.h.ctx.Done():
 			return
 		}
-		err := error(nil)
+		err := s.tight()
 		for _, p := range s.h.all() {
 			if s.h.ctx.Err() == nil {
 				err = errors.Join(err, p.save())
@@ -162,6 +163,19 @@ func (s *store) save() {
 			s.resume()
 		}
 	}
+}
+
+// tight returns an error if states with a disk of their own are about to find it full, which would end
+// the node. They are taken to share the file system, and to need half of LogSize for what they have taken.
+func (s *store) tight() error {
+	need := int64(s.h.c.LogSize / 2)
+	if s.full.Load() {
+		need += int64(s.h.c.LogSize / saveAt) // the reserve
+	}
+	if free := s.disk.Free(); s.shared.Load() && free < need {
+		return fmt.Errorf("%d bytes are free, and the machines need %d", free, need)
+	}
+	return nil
 }
 
 // failed takes note of what has come of checkpoints.
@@ -374,9 +388,7 @@ func (s *store) takes() bool {
 func (s *store) resume() {
 	for _, p := range s.h.all() {
 		p.mu.Lock()
-		if p.log != nil && p.log.Leads() == 0 && p.leader != "" {
-			p.owe(p.leader, new(p.log.Refuse()))
-		}
+		p.askAgain()
 		p.mu.Unlock()
 	}
 }
