@@ -26,8 +26,8 @@ var (
 		"internal/streams/streams.go": "time.Unix", // the same
 		"http/status.go":              "UTC",       // says it to people
 		"replica/options.go":          "UnixMilli", // when a caller made a call first: a part of the call's name
-		// when answers are forgotten, if callers' calendars agree; what is as old is refused
-		"replica/rows.go":          "UnixMilli",
+		// when answers are forgotten, if the calendars of two nodes and a caller agree; what is as old is refused
+		"replica/clock.go":         "UnixMilli",
 		"internal/lease/window.go": "UnixNano",  // whether the machine slept: then another clock is asked
 		"raftstore/backup.go":      "UTC",       // names a directory
 		"raftstore/recover.go":     "UnixMilli", // since when nodes are down, for people
