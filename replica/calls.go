@@ -28,8 +28,8 @@ func (c *calls) of(named bool) *once.Answers {
 // as the primary has stamped it, in milliseconds.
 func (c *calls) find(call once.Call, named bool, now uint64) (first []byte, found bool, err error) {
 	// Both calendars must have come that far: one that is wrong forgets nothing.
-	if t := min(now, call.Made); named && t > uint64(remember.Milliseconds()) {
-		c.named.Forget(t - uint64(remember.Milliseconds()))
+	if t := min(now, call.Made); named && t > millis(remember) {
+		c.named.Forget(t - millis(remember))
 	}
 	return c.look(call, named)
 }

@@ -140,6 +140,8 @@ func run(ctx context.Context) (err error) {
 }
 
 // secrets are made as docs/kubernetes.md says.
+//
+// #nosec G101 -- it makes them, and has none
 const secrets = `set -e; cd "$K/pki"
 clusterkit cert ca
 clusterkit cert node --any

@@ -98,7 +98,7 @@ func try(ctx context.Context, s system) (t trial, err error) {
 	if err != nil {
 		return t, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }() //#nosec G703 -- a temporary folder
 	st, err := s.open(ctx, dir)
 	if err != nil {
 		return t, err

@@ -45,6 +45,7 @@ func openNATS(settings string) func(ctx context.Context, dir string) (store, err
 			text := fmt.Sprintf("server_name: %s\nlisten: 127.0.0.1:%d\njetstream { store_dir: "+
 				"%q, %s }\ncluster { name: peers, listen: 127.0.0.1:%d, routes: [%s] }\n",
 				name, ports[2*i], filepath.Join(dir, name, "data"), settings, ports[2*i+1], strings.Join(routes, ", "))
+			//#nosec G703 -- in a temporary folder
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 				return nil, err
 			}

@@ -49,7 +49,7 @@ func begin(dir string, commands [][]string, env ...string) (group, error) {
 	for i, args := range commands {
 		name := "node-" + strconv.Itoa(i+1)
 		home := filepath.Join(dir, name)
-		if err := os.Mkdir(home, 0o700); err != nil {
+		if err := os.Mkdir(home, 0o700); err != nil { //#nosec G703 -- in a temporary folder
 			return g, err
 		}
 		p := &procs.Process{Name: name, Args: args, Env: append(os.Environ(), env...), Log: filepath.Join(home, "log")}

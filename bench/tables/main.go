@@ -192,7 +192,7 @@ func launch(n node) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	//#nosec G204 -- this program
+	//#nosec G204 G702 -- this program
 	cmd := exec.Command("/proc/self/exe", append(os.Args[1:], "-node", string(text))...)
 	// as in kvlab
 	cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(),

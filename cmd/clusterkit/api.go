@@ -195,6 +195,7 @@ func (a api) asOwner(client *http.Client, req *http.Request, status int) *http.R
 	}
 	again.Header.Del("Authorization")
 	transport := local.AsOwner(client.Transport.(*http.Transport))
+	//#nosec G704 -- the operator says which node to ask
 	resp, err := (&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}).Do(again)
 	if err != nil {
 		return nil // the first answer says what to do

@@ -28,7 +28,7 @@ func (c *post) Run(e *env) error {
 	if err != nil || at.Host != "" {
 		return fmt.Errorf("%q: write the path of an operation, such as nodes/node-3/drain", c.Path)
 	}
-	u := c.Addr.base.JoinPath(at.Path)
+	u := c.Addr.base.JoinPath(at.Path) //#nosec G125 -- the operator says which path he wants
 	u.RawQuery = at.RawQuery
 	resp, err := c.send(ctx, http.MethodPost, u, strings.NewReader(c.Body),
 		http.Header{"Content-Type": {"application/json"}})

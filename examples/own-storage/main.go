@@ -197,6 +197,8 @@ func (s *store) answer(w http.ResponseWriter, r *http.Request, text string, err 
 		http.Error(w, err.Error(), http.StatusServiceUnavailable) // try again
 		return
 	}
+	// Without this a browser may take a value for a page.
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	fmt.Fprint(w, text)
 }
 

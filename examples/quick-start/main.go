@@ -52,5 +52,7 @@ func answer(w http.ResponseWriter, text string, err error) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable) // try again
 		return
 	}
-	fmt.Fprint(w, text)
+	// Without this a browser may take a value for a page.
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	fmt.Fprint(w, text) //#nosec G705 -- plain text
 }

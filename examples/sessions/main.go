@@ -62,6 +62,7 @@ func (s site) routes() http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+		//#nosec G124 -- add Secure when the site has TLS
 		c := http.Cookie{Name: "session", Value: id, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
 		http.SetCookie(w, &c)
 	})
@@ -91,9 +92,8 @@ func (s site) routes() http.Handler {
 }
 
 func cookie(r *http.Request) string {
-	c, err := r.Cookie("session")
-	if err != nil {
-		return ""
+	if c, err := r.Cookie("session"); err == nil {
+		return c.Value
 	}
-	return c.Value
+	return ""
 }

@@ -17,7 +17,7 @@ var ErrClear = errors.New("the node wants the token and speaks plain HTTP, which
 // the clear the token goes to this machine alone, unless clear permits more; the
 // error is ErrClear then. A body must be one that http.NewRequest can repeat.
 func Do(client *http.Client, req *http.Request, token string, clear bool) (*http.Response, error) {
-	resp, err := client.Do(req)
+	resp, err := client.Do(req) //#nosec G704 -- the caller says which node to ask
 	if err != nil || resp.StatusCode != http.StatusUnauthorized || token == "" {
 		return resp, err
 	}
@@ -32,7 +32,7 @@ func Do(client *http.Client, req *http.Request, token string, clear bool) (*http
 		}
 	}
 	again.Header.Set("Authorization", "Bearer "+token)
-	return client.Do(again)
+	return client.Do(again) //#nosec G704 -- the same one
 }
 
 // private reports whether nobody but the one who is asked can read a request.

@@ -129,6 +129,7 @@ func (m *machine) apply(commands ...[]byte) (answers [][]byte) {
 	})
 	for _, command := range commands {
 		m.seq++
+		//#nosec G115 -- a count
 		b.Commands = append(b.Commands, replica.Command{
 			Seq: m.seq, Clock: time.Duration(m.seq) * time.Second, Body: slices.Clone(command),
 		})

@@ -99,7 +99,8 @@ func shared[T any](memory []byte, at uint32) *T {
 
 // write is pwrite(2). B must be on the heap, and be kept until it returns.
 func (u *uring) write(fd uintptr, b []byte, at int64) (int, error) {
-	*shared[submission](u.entry, 0) = submission{ //#nosec G103 G115 -- a descriptor, and sizes of files
+	//#nosec G103 G115 -- a descriptor, and sizes of files
+	*shared[submission](u.entry, 0) = submission{
 		opcode: opWrite, fd: int32(fd), offset: uint64(at),
 		addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))), length: uint32(len(b)),
 	}

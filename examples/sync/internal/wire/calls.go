@@ -66,7 +66,7 @@ type Pool[To comparable] struct {
 // NewPool returns a Pool that opens its streams by dial. Close it.
 func NewPool[To comparable](dial func(context.Context, To) (net.Conn, error)) *Pool[To] {
 	p := &Pool[To]{dial: dial, links: make(map[To]*link)}
-	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.ctx, p.cancel = context.WithCancel(context.Background()) //#nosec G118 -- Close calls it
 	return p
 }
 
