@@ -31,6 +31,9 @@ unit race apart histories: export TMPDIR := $(or $(ROOM),$(TMPDIR),/tmp)
 # Memory is cheaper than time: a quarter less for the simulator. Under the race detector it is not.
 vet unit histories: export GOGC ?= 400
 
+# The packages of a module, backwards: replica takes longest, and would run alone at the end.
+SLOWEST_FIRST = $(GO) list ./... | sort -r
+
 REPLAY   = $(or $(SEED),$(if $(findstring -,$(SEEDS)),$(SEEDS)))
 
 .PHONY: help demo test test-long lint unit race apart sim histories replay fuzz jepsen bench-kv faults faults-long soak bench bench-quick bench-calm bench-moves bench-idle bench-failover bench-scale node image compose-up compose-down clean
@@ -54,7 +57,7 @@ vet:
 
 # Most tests wait for real nodes, and not for a processor: more of them run at once than there are processors.
 unit:
-	@for m in $(MODULES); do echo "tests: $$m"; (cd $$m && $(GO) test -short -vet=off -p 4 -parallel 6 -timeout 5m ./...) || exit 1; done
+	@for m in $(MODULES); do echo "tests: $$m"; (cd $$m && $(GO) test -short -vet=off -p 4 -parallel 6 -timeout 5m $$($(SLOWEST_FIRST))) || exit 1; done
 
 test-long: race apart sim ## the rest, which CI runs as well: staticcheck, the race detector on everything, real processes, explorers, long histories, the modules that make test leaves out
 
@@ -94,7 +97,7 @@ race: $(STATICCHECK)
 race-in-%: export CGO_ENABLED := 1
 race-in-%:
 	@echo "tests with the race detector: $*"
-	@cd $* && $(GO) test -race -vet=off -timeout 10m $$($(GO) list ./... | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")
+	@cd $* && $(GO) test -race -vet=off -timeout 10m $$($(SLOWEST_FIRST) | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")
 
 # The cache of results does not know of the simulator, which a test of it builds.
 apart: $(STATICCHECK)
@@ -104,9 +107,9 @@ apart: $(STATICCHECK)
 sim: $(if $(REPLAY),replay,histories) ## 1,000 seeded histories of the whole cluster, and every order of events of leases and of replicated logs; SEED=n or SEEDS=a-b replays exactly (ORDER=n, ORDERS=n: other orders of events)
 
 histories:
-	@$(GO) test -count=1 -timeout 30m -run 'TestSimulation|TestLossyNetworks|TestScripts' ./internal/sim -args -seeds $(SEEDS)
 	@$(GO) test -count=1 -timeout 10m ./internal/lease $(addprefix ./,$(PURE))
 	@cd examples && $(GO) test -count=1 -timeout 10m -run TestPlannedMoves ./own-storage
+	@$(GO) test -count=1 -timeout 30m -run 'TestSimulation|TestLossyNetworks|TestScripts' ./internal/sim -args -seeds $(SEEDS)
 
 replay:
 	@$(GO) run -C $(REPLAYS) . -seeds $(REPLAY) $(if $(ORDER),-order $(ORDER)) $(if $(ORDERS),-orders $(ORDERS))

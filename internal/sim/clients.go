@@ -65,7 +65,7 @@ func (w *World) Live(rng *rand.Rand, clients int) {
 
 // clientWrites has one key written by whoever owns it.
 func (w *World) clientWrites(ctx context.Context, rng *rand.Rand) {
-	key := "key-" + strconv.Itoa(rng.IntN(clientKeys))
+	key := keyNames[rng.IntN(clientKeys)]
 	ctx, cancel := context.WithTimeout(ctx, writeWithin)
 	defer cancel()
 	for {
@@ -103,34 +103,44 @@ func (w *World) acknowledged(p int, key string, rec record) {
 	}
 }
 
+// keyNames are the clients' keys.
+var keyNames = func() (all [clientKeys]string) {
+	for k := range all {
+		all[k] = "key-" + strconv.Itoa(k)
+	}
+	return all
+}()
+
 // checkOwners looks at all nodes in one instant of virtual time: no partition
 // has two of them that take themselves for its primary, and no key has, whatever
 // partition they take it to belong to.
 func (w *World) checkOwners() {
-	owner, keys := make(map[int]string), make(map[string]string)
+	var owner []int // by partition; nodes count from 1
+	var keys [clientKeys]int
 	for _, i := range w.Running() {
 		_, kit := w.running(i)
 		if kit == nil {
 			continue
 		}
-		for _, p := range kit.Snapshot().Partitions {
+		partitions := kit.Snapshot().Partitions
+		owner = append(owner, make([]int, max(0, len(partitions)-len(owner)))...)
+		for _, p := range partitions {
 			if !kit.IsPrimary(p) {
 				continue
 			}
-			if other, taken := owner[p.Index]; taken {
-				w.fault(fmt.Errorf("%s: %s and %s are primary at once", p.ID, other, Name(i)))
+			if other := owner[p.Index]; other != 0 {
+				w.fault(fmt.Errorf("%s: %s and %s are primary at once", p.ID, Name(other), Name(i)))
 			}
-			owner[p.Index] = Name(i)
+			owner[p.Index] = i
 		}
-		for k := range clientKeys {
-			key := "key-" + strconv.Itoa(k)
+		for k, key := range keyNames {
 			if p, err := kit.GetPartition(key); err != nil || !kit.IsPrimary(p) {
 				continue
 			}
-			if other, taken := keys[key]; taken {
-				w.fault(fmt.Errorf("%s: %s and %s own it at once", key, other, Name(i)))
+			if other := keys[k]; other != 0 {
+				w.fault(fmt.Errorf("%s: %s and %s own it at once", key, Name(other), Name(i)))
 			}
-			keys[key] = Name(i)
+			keys[k] = i
 		}
 	}
 }

@@ -33,7 +33,7 @@ func build(ctx context.Context, root string) (_ []byte, err error) {
 		return nil, err
 	}
 	// Paths of this machine must not make another program.
-	if err := command(ctx, root, "test", "-c", "-trimpath", "-ldflags=-s -w",
+	if err := command(ctx, root, "test", "-c", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w",
 		"-modfile="+mod, "-o", wasm, "./internal/sim"); err != nil {
 		return nil, err
 	}
