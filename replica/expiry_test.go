@@ -181,3 +181,23 @@ func TestWatchOnFormerPrimary(t *testing.T) {
 		l.T.Error("the watcher is not told")
 	})
 }
+
+// TestClockWhileReconcileWaits: a failover takes back a minute of it at most, though nobody has looked.
+func TestClockWhileReconcileWaits(t *testing.T) {
+	const waited = 5 * time.Minute
+	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) *Table[int] {
+		table := New[int](ck, "table", Options{})
+		table.Reconcile(func(context.Context, string, int) (time.Duration, error) { return time.Hour, nil })
+		return table
+	}, func(l *lab.Lab[*Table[int]]) {
+		primary, other := roles(l, "k")
+		table := l.Running()[other].App
+		is(l.T, "Set", table.Set(l.T.Context(), "k", 1), nil)
+		before := clockOf(l.T, table)
+		time.Sleep(waited)
+		l.Crash(primary)
+		if lost := before + waited - clockOf(l.T, table); lost > time.Minute+sweepEvery {
+			l.T.Errorf("a failover has taken back %v of %v", lost, waited)
+		}
+	})
+}
