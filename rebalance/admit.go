@@ -19,7 +19,7 @@ var ErrNotOver = errors.New("rebalance: an earlier run is not known to be over y
 type InUse struct {
 	// By is that run as it is registered.
 	By *topology.Node
-	// What says what it has that n wants, and what to do.
+	// What says what it has that n wants, or lacks, and what to do.
 	What string
 }
 
@@ -34,6 +34,9 @@ func Admit(t *topology.Topology, members []topology.Member, n topology.Node) err
 	}
 	if err := alone(t, n); err != nil {
 		return err
+	}
+	if other, err := t.Misfit(&n); err != nil {
+		return InUse{other, err.Error()}
 	}
 	known := indexMembers(members)
 	if old := t.Node(n.ID); old != nil && old.UUID != n.UUID {

@@ -228,7 +228,7 @@ func (a *asker) rest(ctx context.Context, version uint64, long time.Duration) {
 }
 
 // unserved are the errors of a partition that takes no calls until something is done about it.
-var unserved = map[byte]error{tellFatal: ErrFatal, tellFull: ErrFull, tellTooFew: ErrTooFew}
+var unserved = map[byte]error{tellFatal: ErrFatal, tellFull: ErrFull, tellTooFew: ErrTooFew, tellAsleep: ErrNoTable}
 
 // refusal returns why a call is not carried out, whoever is asked; nil if that is not so.
 func refusal(told byte, r *fields.Reader) error {

@@ -38,6 +38,7 @@ var (
 	// ErrType: a type has something that cannot be stored. The text says what, and what to do.
 	ErrType = errors.New("the type cannot be stored")
 	// ErrNoTable: the nodes' programs declare no table, or log, of the name. Nothing was done.
+	// It comes with ErrUnavailable while only some do: the text names one that does not.
 	ErrNoTable = errors.New("replica: the nodes have no such table: declare it there, by New")
 )
 

@@ -34,8 +34,10 @@ type Log struct {
 
 // NewLog declares a log, on every node and before ck.Start. Open returns the machine of a
 // partition: an empty one, or what a Durable one has on disk. It is called again when a
-// partition comes back, and for a copy of one that is not Durable. To add a log to a cluster stop all
-// nodes first: one that lacks it cannot stay in-sync with those that have it.
+// partition comes back, and for a copy of one that is not Durable.
+//
+// A new log may come by a rolling restart: until the last node has it, calls end with ErrNoTable.
+// From then on a program that lacks it is refused.
 //
 // What is wrong is an error of ck.Start.
 func NewLog(ck *clusterkit.ClusterKit, name string, open func(partition int) (Machine, error), o LogOptions) *Log {

@@ -53,6 +53,7 @@ const (
 	tellFull     byte = 13 // ErrFull, and where: nothing was done
 	tellDamaged  byte = 14 // as tellElse, for ErrDamaged
 	tellBusy     byte = 15 // and in how many nanoseconds to ask again: nothing was done
+	tellAsleep   byte = 16 // ErrNoTable, and which node lacks it: nothing was done
 	tellFailed   byte = 9  // an Error, or none, and a text: trying again does not help
 )
 
@@ -213,6 +214,9 @@ func (c *inside) try(ctx context.Context, key string, request []byte) (reply []b
 	if err != nil || p.Serving() == "" {
 		return nil, 0, errNobody
 	}
+	if err := c.host.Asleep(); err != nil {
+		return unable(err), p.Index, nil
+	}
 	if err := deposed(ctx); err != nil && changes(request) {
 		return nil, 0, hopeless{err}
 	}
@@ -291,6 +295,8 @@ func unable(err error) []byte {
 	case errors.Is(err, host.ErrBusy):
 		busy, _ := errors.AsType[BusyError](err)
 		return binary.AppendUvarint(say(tellBusy, 0), uint64(max(pause, busy.After))) //#nosec G115 -- positive
+	case errors.Is(err, host.ErrAsleep):
+		return append(say(tellAsleep, 0), err.Error()...)
 	case errors.Is(err, host.ErrFull):
 		return append(say(tellFull, 0), err.Error()...)
 	case errors.Is(err, host.ErrDamaged), errors.Is(err, host.ErrSnapshot):

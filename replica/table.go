@@ -41,8 +41,10 @@ type Table[S any] struct {
 }
 
 // New declares a table, on every node and before ck.Start. What another node could not
-// read of S, and whatever else is wrong with the table, is an error of ck.Start. A program's first
-// table must come to all nodes at once; further ones may by a rolling restart.
+// read of S, and whatever else is wrong with the table, is an error of ck.Start.
+//
+// Tables may come by a rolling restart. Calls of a program's first ones end with ErrNoTable until the
+// last node has them, and from then on a program without tables is refused.
 func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 	t, wrong := declare[S](name, o)
 	t.asker = join(ck, name, o, wrong)

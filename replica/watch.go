@@ -31,6 +31,10 @@ func (t *Table[S]) Watch(ctx context.Context, key string) iter.Seq2[S, error] {
 			if ctx.Err() != nil {
 				return
 			}
+			if errors.Is(err, ErrNoTable) && errors.Is(err, ErrUnavailable) { // not all nodes have tables yet
+				t.asker.rest(ctx, t.asker.way.version(), time.Second)
+				continue
+			}
 			r := fields.Reader{B: b}
 			now := r.Uvarint()
 			if now == since && err == nil {

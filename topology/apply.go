@@ -43,6 +43,7 @@ func (t *Topology) Apply(index uint64, e Entry) (*Topology, []Outcome) {
 	}
 	if anyChanged {
 		d.reachAgain()
+		d.beginStores()
 		d.next.Version = index
 	}
 	if e.ID != "" {

@@ -13,11 +13,14 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	if err := n.Validate(); err != nil {
 		return refuse(err.Error())
 	}
+	if _, err := d.next.Misfit(&n); err != nil {
+		return refuse(err.Error())
+	}
 	n.Weight = max(n.Weight, 1)
 	n.State, n.Reason = NodeActive, ""
 	n.StateIndex, n.Since = d.index, d.at
 	n.Intent, n.WeightSet, n.Restart, n.Flapping, n.Unreached = IntentNone, false, 0, false, false
-	n.Services = maps.Clone(n.Services)
+	n.Services, n.Stores = maps.Clone(n.Services), slices.Clone(n.Stores)
 	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
 		return refuse("uuid belongs to node " + other.ID)
 	}

@@ -286,6 +286,7 @@ func (h *history) register(id string) Command {
 		n = *old
 		n.Incarnation = uint64(max(1, int(n.Incarnation)+h.pick(3)-1))
 		n.Volatile = h.pick(6) == 0
+		n.Stores = [][]string{nil, {"log"}}[min(1, h.pick(4))]
 		switch h.pick(8) {
 		case 0:
 			n.UUID = fmt.Sprintf("%s-%d", id, h.index+1)

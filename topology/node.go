@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -88,6 +89,9 @@ type Node struct {
 	Weight int
 	// Services maps a service name to the address at which this node offers it.
 	Services map[string]string
+	// Stores names the replicated stores of the node's program: the tables of package replica are one,
+	// and so is each of its logs. See Topology.Lacking.
+	Stores []string `json:",omitempty"`
 	// Volatile means that the application's data dies with its process: a new run
 	// holds nothing.
 	Volatile bool `json:",omitempty"`
@@ -155,5 +159,5 @@ func (n *Node) SameRecord(m *Node) bool {
 	return n.ID == m.ID && n.UUID == m.UUID && n.Incarnation == m.Incarnation &&
 		n.Name == m.Name && n.IP == m.IP && n.RaftAddr == m.RaftAddr && n.GossipAddr == m.GossipAddr &&
 		n.Zone == m.Zone && (n.WeightSet || n.Weight == m.Weight) &&
-		n.Volatile == m.Volatile && maps.Equal(n.Services, m.Services)
+		n.Volatile == m.Volatile && maps.Equal(n.Services, m.Services) && slices.Equal(n.Stores, m.Stores)
 }

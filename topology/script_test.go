@@ -20,6 +20,7 @@ var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 //	found partitions=2 rf=3 [unclean]
 //	register a b [inc=2] [uuid=x] [weight=3]     one entry, a command per node
 //	         [volatile]                          their data dies with the process
+//	         [stores=x,y]                        their programs have these
 //	         [tells]                             their application can say how far copies reach
 //	tell a 5                                     its copy of partition 0 reaches sequence 5
 //	fail a [reason] [inc=1]
@@ -159,6 +160,7 @@ func (s *script) parse(line string) []Command {
 			if u, ok := opts["uuid"]; ok {
 				n.UUID = u
 			}
+			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
 			n.Volatile = slices.Contains(words, "volatile")
 			if id != "tells" && id != "volatile" && id != "leaving" {
 				out = append(out, RegisterNode{

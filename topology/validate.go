@@ -27,6 +27,7 @@ const (
 	maxServiceBytes = 256 // a service's address may be a URL
 	maxReasonBytes  = 32
 	maxEntryIDBytes = 128
+	maxStores       = 64 // of a node; each has a file of 128 MiB
 )
 
 // Validate checks the bounds of every field that a caller sets; the error
@@ -49,6 +50,10 @@ func (n Node) Validate() error {
 		return fmt.Errorf("node Weight %d: use 1 to %d", n.Weight, MaxWeight)
 	case len(n.Services) > MaxServices:
 		return fmt.Errorf("node Services has %d entries: use at most %d", len(n.Services), MaxServices)
+	case len(n.Stores) > maxStores ||
+		slices.ContainsFunc(n.Stores, func(s string) bool { return !printable(s, maxNameBytes) }):
+		return fmt.Errorf("node Stores: use at most %d, with names of at most %d printable bytes",
+			maxStores, maxNameBytes)
 	}
 	for _, a := range []struct{ field, addr string }{
 		{"IP", n.IP}, {"RaftAddr", n.RaftAddr}, {"GossipAddr", n.GossipAddr},

@@ -3,8 +3,12 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -53,8 +57,39 @@ func (n *Node) Gauges(send func(name, help, store string, value float64)) {
 	}
 }
 
+// replicated returns the names of the stores that every node must have: package replica's.
+func (n *Node) replicated() (names []string) {
+	for _, s := range n.attached() {
+		if r, ok := s.self.(interface{ Stores() []string }); ok {
+			names = append(names, r.Stores()...)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// abandoned returns an error if DataDir has a store that the program lacks. Its copies would fall
+// behind, and pass for in-sync when it is back. Each store that has begun leaves a file of its name.
+func (n *Node) abandoned() error {
+	marks, err := os.ReadDir(filepath.Join(n.config.DataDir, "stores"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("clusterkit: %w", err)
+	}
+	for _, mark := range marks {
+		if name := mark.Name(); !slices.Contains(n.replicated(), name) {
+			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
+				"or its log before Start; to give it up, stop all nodes and delete %[2]s and stores/%[2]s in each "+
+				"DataDir", n.config.DataDir, name)
+		}
+	}
+	return nil
+}
+
 // openStores opens what was attached, and has it run. DataDir must be this process's.
 func (n *Node) openStores() error {
+	if err := n.abandoned(); err != nil {
+		return err
+	}
 	for _, s := range n.attached() {
 		o := n.config.Options
 		o.Logger = n.logger

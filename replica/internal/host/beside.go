@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -10,7 +11,7 @@ import (
 )
 
 // beside are the hosts of one node. What the topology says of a copy it says of all of
-// them. They are the same on every node.
+// them. One sleeps until all nodes have it: see topology.Lacking.
 type beside struct {
 	mu  sync.Mutex
 	all []*Host
@@ -35,6 +36,41 @@ func (b *beside) Open(o clusterkit.Options) error {
 
 // Run is of clusterkit.Store.
 func (*beside) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+
+// Stores is for the node's record.
+func (b *beside) Stores() (names []string) {
+	for _, h := range b.hosts() {
+		names = append(names, h.c.Name)
+	}
+	return names
+}
+
+// Asleep returns ErrAsleep while a node of the cluster lacks this host. Until then it holds no
+// partition, and has no say in any.
+func (h *Host) Asleep() error { return h.asleep(h.c.Kit.Snapshot()) }
+
+func (h *Host) asleep(t *clusterkit.Topology) error {
+	if h.awake.Load() {
+		return nil
+	}
+	if n := t.Lacking(h.c.Name); n != nil {
+		return fmt.Errorf("the program of node %s lacks the store %q, %w", n.ID, h.c.Name, ErrAsleep)
+	}
+	return nil
+}
+
+// wakes reports whether the host takes part, as of a topology in which this node has one.
+func (h *Host) wakes(t *clusterkit.Topology) bool {
+	if h.asleep(t) != nil {
+		return false
+	}
+	if err := h.mark(); err != nil {
+		h.fail(err)
+		return false
+	}
+	h.awake.Store(true)
+	return true
+}
 
 func (b *beside) hosts() []*Host {
 	b.mu.Lock()
@@ -63,6 +99,9 @@ func (b *beside) position(partition int) (epoch, sequence uint64) {
 // copy in-sync as a whole.
 func (b *beside) ready(partition int, learners []replog.Member) []replog.Member {
 	for _, h := range b.hosts() {
+		if h.Asleep() != nil {
+			continue // when it wakes, learners have other sessions
+		}
 		p := h.part(partition)
 		p.mu.Lock()
 		var all []replog.Member

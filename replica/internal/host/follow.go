@@ -116,6 +116,9 @@ func finishes(p *clusterkit.Partition, node string) bool { return p.Primary == n
 
 // turn tells those partitions that this node holds what the topology says of them.
 func (h *Host) turn(t *clusterkit.Topology, all ...*clusterkit.Partition) {
+	if !h.wakes(t) {
+		return
+	}
 	for _, p := range all {
 		if r := p.Replica(h.self); r != nil {
 			h.part(p.Index).turn(t, p, r)

@@ -35,6 +35,8 @@ var (
 	ErrTooFew = replog.ErrTooFew
 	// ErrFull: the disk has no room for changes. Nothing was done.
 	ErrFull = errors.New("the disk of the partition's primary is full")
+	// ErrAsleep: see Host.Asleep. Nothing was done.
+	ErrAsleep = errors.New("which begins when all nodes have it: update that node, or remove it")
 	// ErrDoubt: two primaries have died one after the other, it seems by the same change.
 	ErrDoubt = errors.New("the partition waits for the node that led it last")
 	// ErrDamaged: this node has the only copy of the partition that is complete, and
@@ -144,6 +146,8 @@ type Host struct {
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup
 	topology knowledge
+	awake    atomic.Bool   // all nodes have, or have had, this host
+	mark     func() error  // says so in DataDir, once
 	begun    atomic.Uint64 // the first version of the topology that knows this life of the node
 	ready    chan struct{} // cap 1: a learner has caught up
 	under    chan struct{} // cap 1: changes are under way, which a replica may hold up
@@ -177,6 +181,7 @@ func New(c Config) *Host {
 		work: make(chan *partition), parts: make(map[int]*partition),
 	}
 	h.reading, h.replaying = newTurns(h), newTurns(h)
+	h.mark = func() error { return nil }
 	began := time.Now()
 	h.clock = func() time.Duration { return time.Since(began) }
 	h.beside = join(h)
@@ -326,7 +331,9 @@ func (h *Host) transition(ctx context.Context, t clusterkit.Transition) error {
 	if err := p.awaitRead(ctx); err != nil {
 		return err
 	}
-	now = h.c.Kit.Snapshot()
+	if now = h.c.Kit.Snapshot(); h.asleep(now) != nil {
+		return nil
+	}
 	h.turn(now, now.Partitions[t.Partition]) // it may have come back before its end was told
 	switch t.After {
 	case clusterkit.RoleLearner:

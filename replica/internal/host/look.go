@@ -32,6 +32,9 @@ func (h *Host) Lead(of *clusterkit.Partition, look func(State)) error {
 // leading calls f under the lock of a partition that this node leads, and returns its error if the
 // node still does afterwards.
 func (h *Host) leading(of *clusterkit.Partition, f func(*partition) error) error {
+	if err := h.Asleep(); err != nil {
+		return err
+	}
 	p := h.part(of.Index)
 	p.mu.Lock()
 	p.expedite()

@@ -47,19 +47,20 @@ type store struct {
 	refused atomic.Bool  // replicas on this node did not follow
 }
 
-// openStore reads the node's log. The file of that path, if there is one, says that DataDir has had
-// a log: it lies outside the host's folder, so that a copy that is gone is not taken for an empty one.
+// openStore reads the node's log. The file of that path, if there is one, says that the host has
+// woken: it lies outside its folder, so that a copy that is gone is not taken for an empty one.
 func (h *Host) openStore(d disk.Disk, mark string) error {
 	s, size := &store{h: h, disk: d, wake: make(chan struct{}, 1)}, int64(h.c.LogSize)
 	if _, err := os.Stat(mark); err == nil {
 		size = 0
+		h.awake.Store(true)
+	} else {
+		h.mark = sync.OnceValue(func() error { return disk.Touch(mark) })
 	}
 	log, found, err := nodelog.OpenFile(s.disk, "log", size, h.held)
 	if errors.Is(err, nodelog.ErrDamaged) {
 		err = fmt.Errorf("folder %s in DataDir: %w: this node's copies are not to be used: put the folder back, or "+
 			"delete DataDir whole, and it joins as a new node and copies from the others", h.c.Name, err)
-	} else if err == nil && size > 0 {
-		err = disk.Touch(mark)
 	}
 	if err != nil {
 		return err

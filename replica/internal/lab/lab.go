@@ -42,6 +42,9 @@ type Node[A any] struct {
 // IP returns the address of a node's host.
 func IP(i int) string { return fmt.Sprintf("10.0.0.%d", i) }
 
+// Dir returns the DataDir of a node.
+func (l *Lab[A]) Dir(i int) string { return filepath.Join(l.dir, IP(i)) }
+
 // Now is the time of the bubble.
 func (l *Lab[A]) Now() time.Duration { return time.Since(l.began) }
 
@@ -81,7 +84,7 @@ func (l *Lab[A]) Try(i int) error {
 	ip := IP(i)
 	o := clusterkit.Options{
 		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
-		DataDir: filepath.Join(l.dir, ip),
+		DataDir: l.Dir(i),
 		Config:  &clusterkit.Config{ClusterName: "lab", PartitionCount: 6, ReplicationFactor: 3},
 		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile, Insecure: true, Profile: clusterkit.ProfileLocal,
 		Logger: slog.New(slog.DiscardHandler),
