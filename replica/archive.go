@@ -7,13 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
 	"github.com/skshohagmiah/clusterkit/replica/internal/host"
+	"github.com/skshohagmiah/clusterkit/ring"
 )
 
 const (
@@ -39,7 +39,7 @@ type archivedKey struct {
 	Key   string `json:"key"`
 	Bytes []byte `json:"bytes,omitempty"` // in the place of a key that is no UTF-8, which JSON would change
 	Value []byte `json:"value,omitempty"` // as the table stores it; none: the Maps go on of the key before
-	Maps  []byte `json:"maps,omitempty"`  // some elements
+	Maps  []byte `json:"maps,omitempty"`  // some elements; none either: the key went while it was read
 	// Expires is how much of its partition's time the key has left, in milliseconds.
 	Expires uint64 `json:"expires,omitempty"`
 }
@@ -65,6 +65,9 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 		return nil, "", err
 	}
 	r = fields.Reader{B: b}
+	if err := c.ck.WaitVersion(ctx, r.Uvarint()); err != nil { // of a split, whose halves are to follow
+		return nil, "", err
+	}
 	page := archivedPage{Seq: r.Uvarint()}
 	for len(r.B) > 0 && !r.Bad {
 		after = string(r.Bytes())
@@ -94,17 +97,21 @@ func (c *core) Export(ctx context.Context, from string) (piece json.RawMessage, 
 	return piece, next, err
 }
 
-// keyIn returns any key of a partition: requests are for keys.
+// keyIn returns a key of a partition, be it that a split comes before the answer: requests are for keys.
 func (c *core) keyIn(partition int) (string, error) {
-	if n := len(c.ck.Snapshot().Partitions); partition < 0 || partition >= n {
+	t := c.ck.Snapshot()
+	if n := len(t.Partitions); partition < 0 || partition >= n {
 		return "", fmt.Errorf("%w: there is no partition %d of %d", clusterkit.ErrNotFound, partition, n)
 	}
-	for n := 0; ; n++ {
-		key := strconv.Itoa(n)
-		if p, err := c.ck.GetPartition(key); err != nil || p.Index == partition {
-			return key, err
-		}
+	hash, err := ring.ParseHash(t.Hash)
+	if err != nil {
+		return "", err
 	}
+	keys, err := ring.NewLocator(hash, len(t.Partitions))
+	if err != nil {
+		return "", err
+	}
+	return keys.Key(partition), nil
 }
 
 // page answers with rows of a partition that follow one, or an element of that.
@@ -113,7 +120,8 @@ func (c *core) page(p *clusterkit.Partition, after, element string) []byte {
 	err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock := c.clocks.now(p, r.clock)
-		b = binary.AppendUvarint(say(tellDone, clock), max(r.last, c.floor(p)))
+		b = binary.AppendUvarint(say(tellDone, clock), c.ck.Snapshot().SplitAt)
+		b = binary.AppendUvarint(b, max(r.last, c.floor(p)))
 		b = r.page(b, after, element, clock)
 		c.timed.Store(true) // see halfRead
 	})
@@ -150,11 +158,13 @@ func (r *rows) page(b []byte, after, element string, clock uint64) []byte {
 		return next == "" && len(b) < pageBytes
 	}
 	again := element != ""
-	if again && r.half != nil && r.half.name == after {
+	if again && r.half != nil && r.half.name == after && !r.half.was.over(clock) {
 		if !add(after, r.half.was, element) {
 			return b
 		}
 		again = false
+	} else if now := r.get(after); again && (now.state == "" || now.over(clock)) {
+		b = append(fields.Append(b, after), 0, 0, 0, 0) // what the backup has of it is no value
 	}
 	r.all.Ascend(after, func(name string, v row) bool { return name == after && !again || add(name, v, "") })
 	return b
@@ -203,10 +213,12 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 				key: rowOf(k.Table, k.Key), was: whatever, after: k.Expires, state: string(k.Value),
 				parts: readElements(&maps), anew: true,
 			}
-			if ch.state == "" {
+			if len(k.Value) == 0 && len(k.Maps) > 0 {
 				ch.was, ch.anew = adds, false
 			}
-			errs[i] = c.asker.put(ctx, k.Key, &ch)
+			if err := c.asker.put(ctx, k.Key, &ch); !errors.Is(err, errConflict) { // else it has expired
+				errs[i] = err
+			}
 		})
 	}
 	putting.Wait()

@@ -23,6 +23,20 @@ type commands struct {
 	clock   atomic.Uint64 // as of the last command; it is read while the machine applies
 	at      replog.Place
 	gone    []string // notes of answers that were forgotten since the last batch; of a Durable machine
+	void    *command // that was given up since the last batch
+}
+
+// givenUp is remembered as the answer to a command that an operator has given up.
+const givenUp = "\x00replica: given up\x00"
+
+var errGivenUp = errors.New("replica: the command has ended processes, and an operator has given it up")
+
+// Void is of host.Voider.
+func (s *commands) Void(change []byte) {
+	if c, err := readCommand(change); err == nil {
+		s.calls.keep(c.call, c.named, []byte(givenUp))
+		s.void = &c
+	}
 }
 
 // command is one as it travels, and as it is in the log.
@@ -82,6 +96,9 @@ func (s *commands) Apply(es []replog.Entry) ([]any, error) {
 		}
 		s.clock.Store(max(s.clock.Load(), c.clock))
 		s.at = e.Place
+		if found && string(first) == givenUp {
+			err = errGivenUp
+		}
 		if found || err != nil {
 			all[i] = applied{state: string(first), err: err}
 			continue
@@ -108,7 +125,7 @@ func (s *commands) run(b *batch, all []any) (err error) {
 	if err := s.machine.Apply(&b.Batch); err != nil {
 		return err
 	}
-	s.gone = s.gone[:0]
+	s.gone, s.void = s.gone[:0], nil
 	for k, c := range b.calls {
 		answer := bytes.Clone(b.Commands[k].Answer)
 		s.calls.of(c.named).Answer(c.call.ID, answer)
@@ -235,9 +252,15 @@ func (s *commands) notes(b *batch, yield func(string, []byte) bool) {
 	if !yield(notePlace, place) {
 		return
 	}
-	for k, c := range b.calls {
+	answered := func(c *command, answer []byte) bool {
 		note := binary.AppendUvarint(binary.AppendUvarint(nil, c.call.Made), c.call.Sum)
-		if !yield(noteOf(c.named)+c.call.ID, append(note, b.Commands[k].Answer...)) {
+		return yield(noteOf(c.named)+c.call.ID, append(note, answer...))
+	}
+	if s.void != nil && !answered(s.void, []byte(givenUp)) {
+		return
+	}
+	for k := range b.calls {
+		if !answered(&b.calls[k], b.Commands[k].Answer) {
 			return
 		}
 	}

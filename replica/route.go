@@ -27,7 +27,7 @@ const (
 	askChange   byte = 2  // change → what Apply has answered
 	askFree     byte = 3  // the same for a change that removes a row
 	askWatch    byte = 4  // a partition's seq → its seq, and the row's value, when that has changed since
-	askPage     byte = 16 // the row before → the partition's seq, and for each row its key, what it has left, value
+	askPage     byte = 16 // the row before → SplitAt, the partition's seq, for each row: key, what it has left, value
 	askElements byte = 10 // a row's seq, how many, from which on → as many of its Maps' elements
 	askDate     byte = 18 // alone, of any node → its calendar
 	askLosses   byte = 17 // → how often the partition has lost changes

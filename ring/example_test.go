@@ -17,6 +17,14 @@ func ExampleLocator_Locate() {
 	// Output: partition-2
 }
 
+func ExampleLocator_Key() {
+	now, _ := ring.NewLocator(ring.XXHash64, 16)
+	later, _ := ring.NewLocator(ring.XXHash64, 128)
+	key := now.Key(5)
+	fmt.Println(now.Locate(key), later.Locate(key))
+	// Output: 5 5
+}
+
 func ExampleParseHash() {
 	h, err := ring.ParseHash("fnv1a")
 	fmt.Println(h, h.Encoding(), err)

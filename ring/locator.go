@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"strconv"
 )
 
 // Format is the fmt verb form of a partition's ID, for the wire.
@@ -56,6 +57,18 @@ func (l *Locator) Reduce(sum uint64) int {
 		rest -= l.modulo
 	}
 	return int(rest) //#nosec G115 -- less than the number of partitions, which was an int
+}
+
+// Key returns a key of a partition in [0, partitions), for who has to ask each partition by a key.
+// It stays of that partition when their number is doubled, up to three times. To find it takes
+// about eight hashes for each partition there is.
+func (l *Locator) Key(partition int) string {
+	for i := 0; ; i++ {
+		//#nosec G115 -- an index
+		if key := strconv.Itoa(i); l.hash.Sum(key)%(8*l.modulo) == uint64(partition)%l.modulo {
+			return key
+		}
+	}
 }
 
 // Partitions returns the number of partitions.

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/ring"
 )
 
 // putAtOnce is how many commands a piece of a backup is put back by at a time.
@@ -41,11 +42,18 @@ func (a *archive) Export(ctx context.Context, from string) (piece json.RawMessag
 	index, key, _ := strings.Cut(from, "/")
 	partition, wrong := strconv.Atoi("0" + index)
 	after, err := base64.RawURLEncoding.DecodeString(key)
-	if count := len(a.ck.Snapshot().Partitions); wrong != nil || err != nil || partition >= count {
+	t := a.ck.Snapshot()
+	count := len(t.Partitions)
+	if wrong != nil || err != nil || partition >= count {
 		return nil, "", fmt.Errorf("%w: %q is no place in a backup of %d partitions",
 			clusterkit.ErrInvalid, from, count)
 	}
-	run, err := a.log.Read(ctx, a.keyIn(partition), ops.PageQuery(string(after)))
+	hash, wrong := ring.ParseHash(t.Hash)
+	keys, err := ring.NewLocator(hash, count)
+	if err := errors.Join(wrong, err); err != nil {
+		return nil, "", err
+	}
+	run, err := a.log.Read(ctx, keys.Key(partition), ops.PageQuery(string(after)))
 	if err != nil {
 		return nil, "", Told(err)
 	}
@@ -65,16 +73,6 @@ func (a *archive) Export(ctx context.Context, from string) (piece json.RawMessag
 	}
 	piece, err = json.Marshal(own)
 	return piece, next, err
-}
-
-// keyIn returns any key of a partition: a query is for a key.
-func (a *archive) keyIn(partition int) string {
-	for n := 0; ; n++ {
-		key := strconv.Itoa(n)
-		if p, err := a.ck.GetPartition(key); err != nil || p.Index == partition {
-			return key
-		}
-	}
 }
 
 // Import is of clusterkit.Archive.

@@ -93,8 +93,11 @@ func (d *Lossy) Free() int64 {
 }
 
 func (d *Lossy) used() (n int64) {
+	seen := make(map[*lossyFile]bool) // a second name takes no room
 	for _, f := range d.files {
-		n += f.size
+		if !seen[f] {
+			n, seen[f] = n+f.size, true
+		}
 	}
 	return n
 }

@@ -20,6 +20,13 @@ import (
 //  2. It applies the entry as an empty one, and writes a checkpoint, from which its log goes on.
 //  3. It leads, and applies the rest.
 
+// Voider is a State that knows a repeat of a change.
+type Voider interface {
+	// Void tells of a change that is given up, before an empty entry is applied in its place: its
+	// caller may have brought it to the next primary as well.
+	Void(change []byte)
+}
+
 // givenUp is the key of the cluster's metadata by which an operator gives a change up.
 func (p *partition) givenUp() string {
 	return fmt.Sprintf("%s%d-%d", p.givenUpPrefix(), p.fatal.last.Epoch, p.fatal.last.Index)
@@ -128,9 +135,7 @@ func (p *partition) skip(at replog.Place) (write func() error, err error) {
 	}
 	if p.applied < at.Index { // else only the checkpoint has failed
 		log, base := p.log.Log(), p.log.Base().Index
-		es := slices.Clone(log.Entries()[p.applied-base : at.Index-base])
-		es[len(es)-1].Change = nil
-		if _, err := p.state.Apply(es); err != nil {
+		if err := applyVoid(p.state, log.Entries()[p.applied-base:at.Index-base]); err != nil {
 			p.stuck = true
 			p.h.fail(fmt.Errorf("apply changes to %s: %w", topology.Name(p.index), err))
 			return nil, err
@@ -142,4 +147,19 @@ func (p *partition) skip(at replog.Place) (write func() error, err error) {
 	}
 	snapshot := p.state.Snapshot()
 	return func() error { return p.replaceFile(at, snapshot) }, nil
+}
+
+// applyVoid applies entries, of which the last one is given up.
+func applyVoid(s State, es []replog.Entry) error {
+	last := es[len(es)-1]
+	if len(es) > 1 {
+		if _, err := s.Apply(es[:len(es)-1]); err != nil {
+			return err
+		}
+	}
+	if v, ok := s.(Voider); ok {
+		v.Void(last.Change)
+	}
+	_, err := s.Apply([]replog.Entry{{Place: last.Place}})
+	return err
 }

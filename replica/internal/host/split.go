@@ -62,17 +62,31 @@ func (p *partition) become(half *partition, stored func()) error {
 		p.miss(half, stored)
 		return nil
 	}
-	if p.file != nil {
-		file, err := p.file.Share(p.h.store.disk, topology.Name(p.index), topology.Name(half.index))
-		if err != nil {
+	if err := p.share(half); err != nil { // the split cannot be called off any more: the reserve is for this, too
+		p.h.store.failed(err)
+		_ = p.h.store.disk.Remove(reserve) // another partition may be about to
+		wake(p.h.store.wake)
+		if err := p.share(half); err != nil {
 			return err
 		}
-		half.file = file
 	}
 	if err := p.sync(); err != nil {
 		return err
 	}
 	return p.divide(half, stored)
+}
+
+// share has the partition's file, if it has one, be that of its half as well. The caller holds the
+// files of both.
+func (p *partition) share(half *partition) error {
+	if p.file == nil {
+		return nil
+	}
+	file, err := p.file.Share(p.h.store.disk, topology.Name(p.index), topology.Name(half.index))
+	if err == nil {
+		half.file = file
+	}
+	return err
 }
 
 // miss has the new half of a partition whose Apply hangs be a copy that is lost: it confirms nothing,
@@ -147,8 +161,7 @@ func (p *partition) divide(half *partition, stored func()) error {
 	half.spend(p.spent)
 	store.unfiled(half, p.unfiled)
 	log := p.log.Log()
-	store.log.Begin(half.index, p.log.PlaceOf(p.filed), nil)
-	store.log.Append(half.index, log.Entries()[p.filed-log.Base().Index:], stored)
+	store.log.Begin(half.index, p.log.PlaceOf(p.filed), stored, log.Entries()[p.filed-log.Base().Index:]...)
 	return nil
 }
 

@@ -127,11 +127,13 @@ func (l *Log) Append(partition int, entries []replog.Entry, then func()) {
 
 // Begin has a partition's log go on from a place: an empty one from the zero place, another
 // from that of a snapshot. What follows stays only if the log has that place. What Held does
-// not have any more is forgotten without it.
-func (l *Log) Begin(partition int, base replog.Place, then func()) {
+// not have any more is forgotten without it. Entries are appended in the same step: a crash leaves
+// all of it, or nothing.
+func (l *Log) Begin(partition int, base replog.Place, then func(), entries ...replog.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.next.begin(partition, base)
+	l.next.entries(partition, entries)
 	l.gathered(then)
 }
 
