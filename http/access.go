@@ -99,7 +99,7 @@ func needs(method, path string) permission {
 		return toStream
 	case method != http.MethodGet && method != http.MethodHead:
 		return toOperate
-	case strings.HasPrefix(path, "/debug/"), path == "/archive":
+	case strings.HasPrefix(path, "/debug/"):
 		return toOperate
 	case path == "/entrance" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
 		strings.HasPrefix(path, "/ui/"):

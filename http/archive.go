@@ -27,8 +27,15 @@ type Piece struct {
 // maxPiece bounds one that is put back.
 const maxPiece = 8 << 20
 
+// export is no GET, since where a piece begins may be as long as a key.
 func (h *Handler) export(w http.ResponseWriter, r *http.Request) error {
-	p, err := h.node.Export(r.Context(), r.URL.Query().Get("from"))
+	var in struct {
+		From string `json:"from"`
+	}
+	if err := decode(w, r, &in, maxPiece); err != nil {
+		return err
+	}
+	p, err := h.node.Export(r.Context(), in.From)
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,6 @@ func (h *Handler) routes() []route {
 		{"/data", h.data, []string{"key"}},
 		{"/consensus/leader", h.consensusLeader, nil},
 		{"/consensus/stats", h.consensusStats, nil},
-		{"/archive", h.export, []string{"from"}},
 		{"/entrance", h.entrance, nil},
 		{"/health", h.health, anyQuery},
 		{"/health/detailed", h.healthDetailed, nil},

@@ -399,16 +399,21 @@ paths:
         "101": {description: The stream; see internal/streams for what is said first}
         "400": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
-  /archive:
-    get:
+  /archive/export:
+    post:
       security: [{token: []}]
       summary: A piece of what the application keeps with its nodes, for a backup
-      parameters: [{name: from, in: query, schema: {type: string}, description: next of the piece before; the first has none}]
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, properties: {from: {type: string, description: next of the piece before; the first has none}}}
       responses:
         "200": {description: The piece; without next it is the last, content: {application/json: {schema: {$ref: "#/components/schemas/Piece"}}}}
+        "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /archive:
     post:
       security: [{token: []}]
       summary: Puts a piece back, into this cluster or another one

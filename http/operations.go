@@ -40,6 +40,7 @@ func (h *Handler) operations() []route {
 		{"/data/delete", change(h, h.deleteData), []string{"key"}},
 		{streams.Path, h.stream, nil},
 		{"/archive", h.restore, nil},
+		{"/archive/export", h.export, nil},
 	}
 }
 

@@ -19,6 +19,8 @@ import (
 const (
 	// pageBytes is about how much a piece of a backup has.
 	pageBytes = 1 << 20
+	// pageKeys is how many keys it has at most: they are put back within one request.
+	pageKeys = 2048
 	// putAtOnce is how many keys of a backup are put back at a time.
 	putAtOnce = 64
 	// halfFor is how long a large row is kept as it was for the next piece, in milliseconds.
@@ -138,33 +140,38 @@ type halfRead struct {
 	till uint64 // by the partition's clock: who asks later begins the row again
 }
 
+// page appends rows that follow one. If that was read in part, element is its seq and where to go on.
 func (r *rows) page(b []byte, after, element string, clock uint64) []byte {
+	keys := 0
 	add := func(name string, v row, from string) (more bool) {
-		left := v.until - min(v.until, clock)
-		if v.until > 0 && left == 0 {
+		if v.over(clock) {
 			return true
 		}
 		state := v.state
 		if from != "" {
 			state = ""
 		}
-		b = fields.Append(binary.AppendUvarint(fields.Append(b, name), left), state)
+		b = fields.Append(binary.AppendUvarint(fields.Append(b, name), v.until-min(v.until, clock)), state)
 		some, next := piece(v.parts, from, len(state))
-		b = fields.Append(fields.Append(b, appendElements(nil, some)), next)
-		r.half = nil
 		if next != "" {
-			r.half = &halfRead{name, v, clock + halfFor}
+			if r.half == nil {
+				r.half = make(map[uint64]halfRead)
+			}
+			r.half[v.seq] = halfRead{name, v, clock + halfFor}
+			next = string(binary.AppendUvarint(nil, v.seq)) + next
 		}
-		return next == "" && len(b) < pageBytes
+		b = fields.Append(fields.Append(b, appendElements(nil, some)), next)
+		keys++
+		return next == "" && len(b) < pageBytes && keys < pageKeys
 	}
-	again := element != ""
-	if again && r.half != nil && r.half.name == after && !r.half.was.over(clock) {
-		if !add(after, r.half.was, element) {
+	again, at := element != "", fields.Reader{B: []byte(element)}
+	if h, ok := r.half[at.Uvarint()]; ok && h.name == after && !h.was.over(clock) {
+		if !add(after, h.was, string(at.B)) {
 			return b
 		}
 		again = false
 	} else if now := r.get(after); again && (now.state == "" || now.over(clock)) {
-		b = append(fields.Append(b, after), 0, 0, 0, 0) // what the backup has of it is no value
+		add(after, row{}, "") // takes back what the backup has of it
 	}
 	r.all.Ascend(after, func(name string, v row) bool { return name == after && !again || add(name, v, "") })
 	return b
@@ -213,7 +220,7 @@ func (c *core) Import(ctx context.Context, piece json.RawMessage) error {
 				key: rowOf(k.Table, k.Key), was: whatever, after: k.Expires, state: string(k.Value),
 				parts: readElements(&maps), anew: true,
 			}
-			if len(k.Value) == 0 && len(k.Maps) > 0 {
+			if ch.state == "" && len(ch.parts) > 0 {
 				ch.was, ch.anew = adds, false
 			}
 			if err := c.asker.put(ctx, k.Key, &ch); !errors.Is(err, errConflict) { // else it has expired

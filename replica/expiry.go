@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -82,7 +83,7 @@ func (c *core) waits(partition int) bool {
 	found := true
 	c.host.Look(partition, 0, func(s host.State) {
 		r := s.(*rows)
-		found = r.due.Len() > 0 || r.half != nil || r.shown > r.clock || r.calls.named.Len() > 0
+		found = r.due.Len() > 0 || len(r.half) > 0 || r.shown > r.clock || r.calls.named.Len() > 0
 	})
 	return found || c.duties.wait(partition)
 }
@@ -93,9 +94,7 @@ func (c *core) sweepOne(p *clusterkit.Partition) {
 	if c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock = c.clocks.now(p, r.clock)
-		if r.half != nil && r.half.till < clock {
-			r.half = nil
-		}
+		maps.DeleteFunc(r.half, func(_ uint64, h halfRead) bool { return h.till < clock })
 		all = r.expired(clock)
 		if len(all) == 0 && r.ticks(clock, c.duties.wait(p.Index)) {
 			all = append(all, change{was: nobody, call: once.Call{ID: "tick", Made: clock}})

@@ -1,11 +1,15 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +43,7 @@ func (t *Table[S]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	r = r.WithContext(ctx)
 	var err error
-	switch key := strings.TrimPrefix(r.URL.Path, "/"); {
+	switch key := keyOf(r.URL); {
 	case key == "":
 		err = errAbsent
 	case r.Method == http.MethodGet || r.Method == http.MethodHead:
@@ -94,13 +98,12 @@ func (t *Table[S]) serveGet(w http.ResponseWriter, r *http.Request, key string) 
 func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) error {
 	var s S // which removes the key
 	if r.Method == http.MethodPut {
-		d := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4*host.MaxChange))
-		d.DisallowUnknownFields()
-		if err := d.Decode(&s); err != nil {
-			return fmt.Errorf("the body is no value of the table: %w", err)
+		if err := readJSON(http.MaxBytesReader(w, r.Body, 4*host.MaxChange), &s); err != nil {
+			return err
 		}
 	}
-	match, none := r.Header.Get("If-Match"), r.Header.Get("If-None-Match")
+	match := strings.Join(r.Header.Values("If-Match"), ",")
+	none := strings.Join(r.Header.Values("If-None-Match"), ",")
 	var once []Option
 	if id := r.Header.Get("Idempotency-Key"); id != "" {
 		first, err := http.ParseTime(r.Header.Get("Date"))
@@ -118,8 +121,7 @@ func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) 
 		err = t.Set(r.Context(), key, s, once...)
 	} else {
 		_, err = t.Update(r.Context(), key, func(old *S, tx *Tx) error {
-			if match != "" && (tx.was.absent || match != "*" && match != etag(tx.was.seq)) ||
-				none != "" && !tx.was.absent {
+			if match != "" && !matches(match, tx) || matches(none, tx) {
 				return errChanged
 			}
 			*old, tx.whole = s, r.Method == http.MethodDelete
@@ -131,6 +133,39 @@ func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) 
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// readJSON reads a body that is one value, and nothing else.
+func readJSON(body io.Reader, into any) error {
+	d := json.NewDecoder(body)
+	d.DisallowUnknownFields()
+	err := d.Decode(into)
+	if err == nil {
+		if _, err = d.Token(); errors.Is(err, io.EOF) {
+			return nil
+		}
+		err = cmp.Or(err, errors.New("more follows it"))
+	}
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		return tooLarge(err)
+	}
+	return fmt.Errorf("the body is no value of the table: %w", err)
+}
+
+// matches reports whether there is a value, and a list of entity tags names it (RFC 9110, section 13.1).
+func matches(tags string, tx *Tx) bool {
+	return !tx.was.absent && slices.ContainsFunc(strings.Split(tags, ","), func(tag string) bool {
+		tag = strings.TrimSpace(tag)
+		return tag == "*" || tag == etag(tx.was.seq)
+	})
+}
+
+// keyOf returns the key that a path names. A slash before it is no part of it, unless that is escaped.
+func keyOf(u *url.URL) string {
+	if strings.HasPrefix(u.EscapedPath(), "/") {
+		return u.Path[1:]
+	}
+	return u.Path
 }
 
 func etag(seq uint64) string { return strconv.Quote(strconv.FormatUint(seq, 10)) }

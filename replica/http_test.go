@@ -60,6 +60,11 @@ func TestHTTP(t *testing.T) {
 		ask("PUT", `{"cups":1}`, 400, "Idempotency-Key", "b")
 		ask("PUT", `{"cup":1}`, 400)
 		ask("PUT", `{"cups":"many"}`, 400)
+		ask("PUT", `{"cups":1} {"cups":7}`, 400)
+		ask("PUT", strings.Repeat(" ", 5<<20)+`{"cups":1}`, 413)
+		ask("PUT", `{"cups":1}`, 412, "If-None-Match", tag)
+		ask("PUT", `{"cups":1}`, 204, "If-Match", read+", "+tag)
+		cups(1)
 		ask("POST", "", 405)
 		ask("DELETE", "", 412, "If-Match", read)
 		ask("DELETE", "", 204, "If-Match", tag)
@@ -70,6 +75,19 @@ func TestHTTP(t *testing.T) {
 		l.Net.Heal()
 		l.Healthy()
 	})
+}
+
+// TestKeyOfPath: the prefix may be stripped with its slash or without.
+func TestKeyOfPath(t *testing.T) {
+	for path, want := range map[string]string{"/t/x": "x", "/t/a/b": "a/b", "/t/%2Fx": "/x", "/t/": ""} {
+		for _, prefix := range []string{"/t", "/t/"} {
+			http.StripPrefix(prefix, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if got := keyOf(r.URL); got != want {
+					t.Errorf("%s without %s names %q, want %q", path, prefix, got, want)
+				}
+			})).ServeHTTP(nil, httptest.NewRequestWithContext(t.Context(), "GET", path, nil))
+		}
+	}
 }
 
 // TestReplacingIgnoresWhatWas: Set with an ID, PUT and DELETE leave no field of another program behind, and

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"regexp"
 	"strings"
@@ -169,6 +170,59 @@ func TestArchiveOfMapThatGoes(t *testing.T) {
 	}
 }
 
+// TestBackupsOverlap: each has a Map as it was at one moment.
+func TestBackupsOverlap(t *testing.T) {
+	type shelf = Map[int, []byte]
+	var pieces []json.RawMessage
+	virtual(t, 1, Options{}, func(l *lab.Lab[*Table[shelf]]) {
+		table, next := l.Running()[1].App, 0
+		grow := func() {
+			is(l.T, "grow", errorOf(table.Update(l.T.Context(), "big", func(m *shelf, _ *Tx) error {
+				m.Set(next, make([]byte, 100<<10))
+				return nil
+			})), nil)
+			next++
+		}
+		for range 12 {
+			grow()
+		}
+		pieces = export(l.T, func(piece json.RawMessage) *Table[shelf] {
+			if len(piece) > 100<<10 && next == 12 {
+				grow()
+				for from, size := "", 0; size < 100<<10; { // another one gets as far
+					other, after, err := table.asker.way.(*core).Export(l.T.Context(), from)
+					is(l.T, "the other backup", err, nil)
+					from, size = after, len(other)
+				}
+			}
+			return table
+		})
+	})
+	virtual(t, 1, Options{}, func(l *lab.Lab[*Table[shelf]]) {
+		table := l.Running()[1].App
+		for _, piece := range pieces {
+			is(l.T, "import", table.asker.way.(*core).Import(l.T.Context(), piece), nil)
+		}
+		is(l.T, "view", table.View(l.T.Context(), "big", func(m *shelf) error {
+			if all := maps.Collect(m.All()); len(all) != 12 || m.Len() != 12 {
+				l.T.Errorf("%d elements, and Len is %d, want 12", len(all), m.Len())
+			}
+			return nil
+		}), nil)
+	})
+}
+
+// TestReplayWakesNoWatcher: after a split the other half may apply a key's old changes again.
+func TestReplayWakesNoWatcher(t *testing.T) {
+	told := 0
+	w := watchers{all: map[string][]watcher{"k": {{since: 7, answer: func([]byte) { told++ }}}}}
+	for last, want := range []int{7: 0, 8: 1, 9: 1} {
+		if w.tell("k", uint64(last), row{}); told != want {
+			t.Errorf("after change %d one who has seen 7 was told %d times, want %d", last, told, want)
+		}
+	}
+}
+
 // deadly counts keys, but for one, which ends its node.
 type deadly struct {
 	counts
@@ -223,7 +277,8 @@ func TestRepeatOfWhatIsGivenUp(t *testing.T) {
 		defer cancel()
 		is(l.T, "the command", errorOf(caller.App.Do(ctx, "a", []byte(fatal))), ErrUnknown)
 		supervise()
-		key := regexp.MustCompile(`data\?key=([^']+)`).FindStringSubmatch(fmt.Sprint(caller.App.Do(ctx, "a", []byte("a"))))
+		_, err := caller.App.Do(ctx, "a", []byte("a"))
+		key := regexp.MustCompile(`data\?key=([^']+)`).FindStringSubmatch(fmt.Sprint(err))
 		if key == nil {
 			l.T.Fatal("the partition is not out by name")
 		}

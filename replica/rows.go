@@ -64,7 +64,7 @@ type rows struct {
 	clock uint64 // as of the last change
 	last  uint64 // the seq of the last change
 	gone  removed
-	half  *halfRead
+	half  map[uint64]halfRead                    // by the seqs of the rows: several backups may be under way
 	shown uint64                                 // the last clock that this node has given to a function
 	tell  func(key string, last uint64, now row) // who watches a row
 	calls calls

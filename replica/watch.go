@@ -93,11 +93,21 @@ func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer f
 	}
 }
 
-// tell answers those who wait for a row.
+// tell answers those who wait for a row, and have not seen the change: after a split the other half
+// may apply old ones again, from its log.
 func (w *watchers) tell(key string, last uint64, now row) {
 	w.mu.Lock()
-	all := w.all[key]
-	delete(w.all, key)
+	var all, rest []watcher
+	for _, one := range w.all[key] {
+		if one.since < last {
+			all = append(all, one)
+		} else {
+			rest = append(rest, one)
+		}
+	}
+	if delete(w.all, key); len(rest) > 0 {
+		w.all[key] = rest
+	}
 	w.mu.Unlock()
 	for _, one := range all {
 		one.answer(now.appendTo(binary.AppendUvarint(say(tellDone, 0), last), alongAll))

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"os"
 	"strings"
@@ -103,7 +104,7 @@ func (a api) client() (*http.Client, error) {
 	return &http.Client{
 		Transport: &http.Transport{
 			DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialWithin,
-			ResponseHeaderTimeout: answerWithin, DisableKeepAlives: true,
+			ResponseHeaderTimeout: answerWithin, ExpectContinueTimeout: answerWithin, DisableKeepAlives: true,
 		},
 		// A redirect is not an answer of ClusterKit.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -144,17 +145,24 @@ func (a api) send(
 	for name, values := range header {
 		req.Header[name] = values
 	}
+	if req.ContentLength > 4<<10 { // a node that asks who this is hangs up, and its answer would be lost in a reset
+		req.Header.Set("Expect", "100-continue")
+	}
 	token, err := a.token()
 	if err != nil {
 		return nil, err
 	}
 	resp, err := bearer.Do(client, req, token, a.TokenInClear)
 	if errors.Is(err, bearer.ErrClear) {
-		if resp = a.asOwner(client, req, http.StatusUnauthorized); resp == nil {
+		if resp, err = a.asOwner(client, req, http.StatusUnauthorized); resp == nil && err == nil {
 			return nil, fmt.Errorf("%s: %w: ask it by HTTPS (--ca), from its own machine, "+
-				"or with --token-in-clear on a network that you trust", u.Host, err)
+				"or with --token-in-clear on a network that you trust", u.Host, bearer.ErrClear)
 		}
-		err = nil
+	} else if err == nil {
+		if again, failed := a.asOwner(client, req, resp.StatusCode); again != nil || failed != nil {
+			_ = resp.Body.Close()
+			resp, err = again, failed
+		}
 	}
 	if err != nil {
 		var at *url.Error
@@ -162,10 +170,6 @@ func (a api) send(
 			err = at.Err // it repeats the address
 		}
 		return nil, fmt.Errorf("%s cannot be reached: %w: name the HTTP address of a running node", u.Host, err)
-	}
-	if again := a.asOwner(client, req, resp.StatusCode); again != nil {
-		_ = resp.Body.Close()
-		resp = again
 	}
 	if resp.StatusCode == http.StatusOK {
 		return resp, nil
@@ -183,13 +187,16 @@ func (a api) send(
 
 // asOwner sends a request that was refused again, and proves that this program may read
 // the node's DataDir. nil: it may not, or there was nothing to prove.
-func (a api) asOwner(client *http.Client, req *http.Request, status int) *http.Response {
+func (a api) asOwner(client *http.Client, req *http.Request, status int) (*http.Response, error) {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusServiceUnavailable:
 	default:
-		return nil
+		return nil, nil
 	}
-	again := req.Clone(req.Context())
+	proven := false
+	again := req.Clone(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { proven = true },
+	}))
 	if req.GetBody != nil {
 		again.Body, _ = req.GetBody() // of a buffer: it never fails
 	}
@@ -197,10 +204,10 @@ func (a api) asOwner(client *http.Client, req *http.Request, status int) *http.R
 	transport := local.AsOwner(client.Transport.(*http.Transport))
 	//#nosec G704 -- the operator says which node to ask
 	resp, err := (&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}).Do(again)
-	if err != nil {
-		return nil // the first answer says what to do
+	if err != nil && !proven {
+		return nil, nil // the first answer says what to do
 	}
-	return resp
+	return resp, err
 }
 
 // maxTokenFile bounds a token file: a token has at most 512 characters.

@@ -22,6 +22,8 @@ type kept struct {
 	Version   uint64                    `json:"version"` // of the map
 	Settings  topology.SettingsDocument `json:"settings"`
 	Data      map[string][]byte         `json:"data"` // the replicated metadata
+	// Pieces says that some follow: a file without any was cut short.
+	Pieces bool `json:"pieces,omitempty"`
 }
 
 // piece is a part of what the application keeps with its nodes.
@@ -80,10 +82,7 @@ func (c *backup) Run(e *env) error {
 			return err
 		}
 		if reflect.DeepEqual(before.Keys, after.Keys) {
-			if err := printJSON(e.out, k); err != nil {
-				return err
-			}
-			return c.tables(e)
+			return c.print(e, k)
 		}
 		before = after
 	}
@@ -91,14 +90,19 @@ func (c *backup) Run(e *env) error {
 		"try again when less is written")
 }
 
-// tables prints what the application keeps with its nodes.
-func (c *backup) tables(e *env) error {
+// print prints k, and what the application keeps with its nodes.
+func (c *backup) print(e *env, k kept) error {
 	for from, first := "", true; first || from != ""; first = false {
 		var p piece
-		if err := c.get(e.ctx, "archive", url.Values{"from": {from}}, &p); err != nil {
+		if err := c.post(e.ctx, "archive/export", map[string]string{"from": from}, &p); err != nil {
 			return err
 		}
-		if from = p.Next; p.Store == "" {
+		if k.Pieces = p.Store != ""; first {
+			if err := printJSON(e.out, k); err != nil {
+				return err
+			}
+		}
+		if from = p.Next; !k.Pieces {
 			return nil
 		}
 		if err := json.NewEncoder(e.out).Encode(p); err != nil {
@@ -151,7 +155,7 @@ func (c *restore) Run(e *env) error {
 			return fmt.Errorf("key %q: %w", key, err)
 		}
 	}
-	pieces, whole := 0, true
+	pieces, whole := 0, !k.Pieces
 	for ; ; pieces++ {
 		var p piece
 		if err := from.Decode(&p); errors.Is(err, io.EOF) {
@@ -165,7 +169,7 @@ func (c *restore) Run(e *env) error {
 		}
 	}
 	if !whole {
-		return fmt.Errorf("%s ends after %d pieces, of which the last names another: it was cut short", c.File, pieces)
+		return fmt.Errorf("%s ends after %d pieces, and names another: it was cut short", c.File, pieces)
 	}
 	say(e.out, "Done, with version %d: the settings, %d keys and %d pieces of tables of cluster %s.\n",
 		d.Version, len(k.Data), pieces, k.ClusterID)

@@ -135,7 +135,10 @@ func TestBackupOfTables(t *testing.T) {
 		return command(t.Context(), append(args, "--addr", ck.Snapshot().Node("node-1").IP)...)
 	}
 	old := member(t, clusterkit.Options{NodeID: "node-1"}, declare)
-	for _, key := range []string{"ann", "bob"} {
+	// A piece ends with a key that is too long for a URL, and is too large to be sent before the node
+	// has asked who this is.
+	keys := []string{"ann", "bob", strings.Repeat("k", 400<<10)}
+	for _, key := range keys {
 		if err := tables[0].Set(t.Context(), key, "the value of "+key); err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +150,8 @@ func TestBackupOfTables(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup")
 	fresh := member(t, clusterkit.Options{NodeID: "node-1", Config: &clusterkit.Config{PartitionCount: 3}}, declare)
 	short := strings.Split(strings.TrimSpace(all), "\n")
-	for _, text := range []string{strings.Join(short[:len(short)-1], "\n"), all} {
+	head, _, _ := strings.Cut(all, `{"store"`)
+	for _, text := range []string{head, strings.Join(short[:len(short)-1], "\n"), all} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -156,9 +160,9 @@ func TestBackupOfTables(t *testing.T) {
 			t.Errorf("exit %d, %s", code, errs)
 		}
 	}
-	for _, key := range []string{"ann", "bob"} {
+	for _, key := range keys {
 		if got, err := tables[1].Get(t.Context(), key); got != "the value of "+key || err != nil {
-			t.Errorf("%s is %q, %v", key, got, err)
+			t.Errorf("%.20s is %.40q, %v", key, got, err)
 		}
 	}
 }

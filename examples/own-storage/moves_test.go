@@ -188,7 +188,7 @@ func (l *lab) move(t *testing.T, rng *rand.Rand, count int) {
 func TestPlannedMovesLoseNothing(t *testing.T) {
 	defer func(before *http.Client) { http.DefaultClient = before }(http.DefaultClient)
 	defer func(before http.RoundTripper) { http.DefaultTransport = before }(http.DefaultTransport)
-	dir, err := os.MkdirTemp("/dev/shm", "clusterkit-quick-start-") // in memory: the disk's time is real
+	dir, err := os.MkdirTemp("/dev/shm", "clusterkit-own-storage-") // in memory: the disk's time is real
 	if err != nil {
 		dir = t.TempDir()
 	}

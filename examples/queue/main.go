@@ -1,5 +1,4 @@
-// Command queue gives work to workers that may die, and survives its own nodes. What is not done
-// in time the next worker gets. A queue has room for some thousands of jobs.
+// Command queue gives work to workers that may die: what is not done in time the next one gets.
 //
 //	go run . -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
 //	go run . -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
@@ -70,6 +69,9 @@ func routes(queues *replica.Table[[]job]) http.Handler {
 }
 
 func put(r *http.Request, q *[]job, _ *replica.Tx) (string, int) {
+	if len(*q) >= 1000 || len(r.FormValue("work")) > 1000 { // so it stays within a change, also when all are taken
+		return "a queue has room for 1,000 jobs of 1,000 bytes", http.StatusInsufficientStorage
+	}
 	*q = append(*q, job{Work: r.FormValue("work")})
 	return "", http.StatusOK
 }
@@ -79,21 +81,19 @@ func take(r *http.Request, q *[]job, tx *replica.Tx) (string, int) {
 	if err != nil {
 		return "use hold=30s", http.StatusBadRequest
 	}
-	for i, j := range *q {
-		if j.Until <= tx.Clock {
-			(*q)[i] = job{tx.Seq, j.Work, tx.Clock + hold}
-			return fmt.Sprint(tx.Seq, " ", j.Work), http.StatusOK
-		}
+	i := slices.IndexFunc(*q, func(j job) bool { return j.Until <= tx.Clock })
+	if i < 0 {
+		return "", http.StatusNoContent
 	}
-	return "", http.StatusNoContent
+	(*q)[i].Try, (*q)[i].Until = tx.Seq, tx.Clock+hold
+	return fmt.Sprint(tx.Seq, " ", (*q)[i].Work), http.StatusOK
 }
 
 func done(r *http.Request, q *[]job, _ *replica.Tx) (string, int) {
-	for i, j := range *q {
-		if j.Try > 0 && fmt.Sprint(j.Try) == r.PathValue("try") {
-			*q = slices.Delete(*q, i, i+1)
-			return "", http.StatusOK
-		}
+	i := slices.IndexFunc(*q, func(j job) bool { return j.Try > 0 && fmt.Sprint(j.Try) == r.PathValue("try") })
+	if i < 0 {
+		return "too late", http.StatusConflict
 	}
-	return "too late", http.StatusConflict
+	*q = slices.Delete(*q, i, i+1)
+	return "", http.StatusOK
 }

@@ -33,6 +33,7 @@ func TestQueue(t *testing.T) {
 	}
 	ask(0, "POST", "/mail?work=a", 200)
 	ask(1, "POST", "/mail?work=b", 200)
+	ask(1, "POST", "/mail?work="+strings.Repeat("c", 1001), 507)
 	slow, a := ask(0, "POST", "/mail/take?hold=100ms", 200)
 	quick, b := ask(1, "POST", "/mail/take?hold=1h", 200)
 	if a != "a" || b != "b" {

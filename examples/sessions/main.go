@@ -3,9 +3,10 @@
 //
 //	go run . -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
 //	go run . -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	go run . -id node-3 -http 127.0.0.1:8082 -site 127.0.0.1:9082 -join 127.0.0.1:8080 &
 //	curl -c jar -X POST 'localhost:9080/login?user=ann' # a real site asks for more
 //	curl -b jar localhost:9081/                         # any node knows ann
-//	curl -b jar -X POST localhost:9081/logout
+//	curl -b jar -X POST localhost:9082/logout
 package main
 
 import (
@@ -26,12 +27,6 @@ type session struct {
 	Visits int
 }
 
-type site struct{ sessions *replica.Table[session] }
-
-func declare(ck *clusterkit.ClusterKit) site {
-	return site{replica.New[session](ck, "sessions", replica.Options{Expire: 30 * time.Minute})}
-}
-
 func main() {
 	id := flag.String("id", "node-1", "name of this node")
 	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
@@ -43,22 +38,24 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	s := declare(ck)
+	sessions := replica.New[session](ck, "sessions", replica.Options{Expire: 30 * time.Minute})
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
 	pages := http.NewCrossOriginProtection() // no other site logs anybody in or out
-	server := http.Server{Addr: *listen, Handler: pages.Handler(s.routes()), ReadHeaderTimeout: 5 * time.Second}
-	log.Fatal(server.ListenAndServe())
+	server := http.Server{Addr: *listen, Handler: pages.Handler(routes(sessions)), ReadHeaderTimeout: 5 * time.Second}
+	go func() { log.Fatal(server.ListenAndServe()) }()
+	<-ck.Done()
+	log.Fatal(ck.Err())
 }
 
 var errNobody = errors.New("log in first")
 
-func (s site) routes() http.Handler {
+func routes(sessions *replica.Table[session]) http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
 		id := rand.Text()
-		if err := s.sessions.Set(r.Context(), id, session{User: r.FormValue("user")}); err != nil {
+		if err := sessions.Set(r.Context(), id, session{User: r.FormValue("user")}); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
@@ -67,7 +64,7 @@ func (s site) routes() http.Handler {
 		http.SetCookie(w, &c)
 	})
 	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		now, err := s.sessions.Update(r.Context(), cookie(r), func(s *session, _ *replica.Tx) error {
+		now, err := sessions.Update(r.Context(), cookie(r), func(s *session, _ *replica.Tx) error {
 			if s.User == "" {
 				return errNobody // and no session begins
 			}
@@ -84,7 +81,7 @@ func (s site) routes() http.Handler {
 		}
 	})
 	m.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
-		if err := s.sessions.Set(r.Context(), cookie(r), session{}); err != nil { // the zero value removes it
+		if err := sessions.Set(r.Context(), cookie(r), session{}); err != nil { // the zero value removes it
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})

@@ -8,15 +8,18 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
+	"github.com/skshohagmiah/clusterkit/replica"
 )
 
 // TestSessions: who has logged in at one node is known at the other, until he logs out.
 func TestSessions(t *testing.T) {
 	t.Parallel()
-	var on [2]site
-	first := nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) { on[0] = declare(ck) })
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP},
-		func(ck *clusterkit.ClusterKit) { on[1] = declare(ck) })
+	var on []*replica.Table[session]
+	declare := func(ck *clusterkit.ClusterKit) {
+		on = append(on, replica.New[session](ck, "sessions", replica.Options{}))
+	}
+	first := nodetest.Start(t, clusterkit.Options{}, declare)
+	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP}, declare)
 	var session *http.Cookie
 	ask := func(node int, method, path, want string, status int) {
 		t.Helper()
@@ -25,7 +28,7 @@ func TestSessions(t *testing.T) {
 			r.AddCookie(session)
 		}
 		w := httptest.NewRecorder()
-		on[node].routes().ServeHTTP(w, r)
+		routes(on[node]).ServeHTTP(w, r)
 		if w.Code != status || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s %s: %d %q, want %d %q", method, path, w.Code, w.Body, status, want)
 		}

@@ -15,7 +15,7 @@ func TestTheReadmeHasThePrograms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for section, name := range map[string]string{"Quick start": "quick-start", "Storage of your own": "own-storage"} {
+	for section, name := range map[string]string{"Quick start": "sessions", "Storage of your own": "own-storage"} {
 		program, err := os.ReadFile(filepath.Join("..", name, "main.go"))
 		if err != nil {
 			t.Fatal(err)
