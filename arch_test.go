@@ -79,7 +79,7 @@ var rooms = map[string][]string{
 
 	"replica": {
 		"", "client", "internal/streams", "replica/internal/wire", "replica/internal/fields", "replica/internal/host",
-		"replica/internal/once", "replica/internal/replog",
+		"replica/internal/once", "replica/internal/replog", "ring",
 	},
 	"replica/replicatest":         {"", "internal/simnet", "replica"},
 	"replica/internal/lab":        {"", "internal/bubble", "internal/simnet"},

@@ -3,8 +3,8 @@
 // lag. What a failover has cost is reported. See README.md.
 //
 // It is the server-side example with a Lag: package replica has all copies of a partition
-// carry out the same commands, and package engine is the database below. How far the copies
-// are, and what was lost, is in reports.go.
+// carry out the same commands, and package engine is the database below. Package report shows
+// operators how far the copies are, and what was lost.
 package main
 
 import (
@@ -19,10 +19,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/async/internal/report"
 	"github.com/skshohagmiah/clusterkit/examples/internal/engine"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
@@ -44,8 +42,7 @@ type app struct {
 	ck     *clusterkit.ClusterKit
 	data   *engine.Engine
 	log    *replica.Log
-	maxLag int // in writes
-	events events
+	report *report.Report
 	logger *slog.Logger
 }
 
@@ -58,11 +55,11 @@ func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launc
 	if err != nil {
 		return nil, err
 	}
-	a := &app{ck: ck, data: data, maxLag: maxLag, logger: logger}
+	r := &report.Report{Kit: ck, MaxLag: maxLag, Logger: logger}
 	// A client's batch is one command, and Lag counts commands.
-	a.log = data.Log(ck, replica.LogOptions{Lag: maxLag / ops.Most, Gather: gather, OnLoss: a.lost})
-	ck.OnDataLoss(a.empty)
-	return a, nil
+	r.Log = data.Log(ck, replica.LogOptions{Lag: maxLag / ops.Most, Gather: gather, OnLoss: r.Lost})
+	ck.OnDataLoss(r.Empty)
+	return &app{ck, data, r.Log, r, logger}, nil
 }
 
 // settings reads this example's own environment variables.
@@ -85,11 +82,8 @@ func settings(get func(name string) string, logger *slog.Logger) (maxLag int, ga
 
 // Handler routes the API, events and metrics.
 func (a *app) Handler() http.Handler {
-	metrics := prometheus.NewRegistry()
-	metrics.MustRegister(collector{a})
 	m := kvapi.NewMux(a, a.logger)
-	m.HandleFunc("GET /kv/events", a.serveEvents)
-	m.Handle("GET /metrics", kvapi.Shared(promhttp.HandlerFor(metrics, promhttp.HandlerOpts{})))
+	a.report.Route(m)
 	return withAge(m)
 }
 
@@ -127,6 +121,12 @@ func (a *app) Get(ctx context.Context, key string) (value []byte, found bool, er
 		return engine.Value(a.log.ReadNear(ctx, key, engine.Query(ctx, key), age))
 	}
 	return engine.Value(a.log.Read(ctx, key, engine.Query(ctx, key)))
+}
+
+// Stats is of kvapi.Store. It reads every key.
+func (a *app) Stats() (any, error) {
+	held, err := a.data.Stats(a.ck)
+	return a.report.Stats(held), err
 }
 
 // ageKey is under what the context of a read has how old its answer may be.

@@ -78,6 +78,13 @@ func TestAPI(t *testing.T) {
 // TestEvents: losses are told as they happen, to who asks later too, and once to who resumes.
 func TestEvents(t *testing.T) {
 	t.Parallel()
+	const maxEvents = 256 // README.md
+	type event struct {
+		ID, Writes, Bound int
+		Kind              string `json:"event"`
+		Partition, Node   string
+		Epoch             uint64
+	}
 	a, ck := start(t)
 	for ck.Snapshot().Partitions[2].Primary == "" {
 		if err := ck.WaitVersion(t.Context(), ck.Snapshot().Version+1); err != nil {
@@ -112,23 +119,23 @@ func TestEvents(t *testing.T) {
 		}
 	}
 	next := listen("")
-	a.lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 100})
+	a.report.Lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 100})
 	if e := next(); e.Kind != "failover" || e.Partition != "partition-1" || e.Epoch != 7 || e.Node != "node-2" ||
 		e.Writes != 0 || e.Bound != 10_000 {
 		t.Errorf("a failover is told as %+v", e)
 	}
-	a.lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 3, Known: true})
+	a.report.Lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 3, Known: true})
 	for who, next := range map[string]func() event{"who listens": next, "who resumes": listen("1")} {
 		if e := next(); e.ID != 2 || e.Kind != "lost" || e.Writes != 3*ops.Most {
 			t.Errorf("%s is told of a loss as %+v", who, e)
 		}
 	}
-	a.empty(clusterkit.DataLoss{Partitions: []string{"partition-2", "partition-9"}})
+	a.report.Empty(clusterkit.DataLoss{Partitions: []string{"partition-2", "partition-9"}})
 	if e := next(); e.Kind != "empty" || e.Partition != "partition-2" {
 		t.Errorf("an empty partition is told as %+v", e)
 	}
 	for range maxEvents {
-		a.empty(clusterkit.DataLoss{Partitions: []string{"partition-0"}})
+		a.report.Empty(clusterkit.DataLoss{Partitions: []string{"partition-0"}})
 	}
 	if e := listen("")(); e.ID != 4 {
 		t.Errorf("the oldest of %d events is %d, want 4", 3+maxEvents, e.ID)

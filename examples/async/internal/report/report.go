@@ -1,9 +1,12 @@
-package main
+// Package report tells operators what a log with a Lag has lost, and would lose now: as events,
+// metrics and statistics, whose forms are in the example's README.md. It replicates nothing.
+package report
 
 import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -11,13 +14,34 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/engine"
+	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
+
+// Report is that of one node. Set all fields before the node starts; then its methods may be
+// called concurrently.
+type Report struct {
+	Kit    *clusterkit.ClusterKit
+	Log    *replica.Log
+	MaxLag int // in writes
+	Logger *slog.Logger
+
+	events events
+}
+
+// Route adds GET /kv/events and GET /metrics.
+func (r *Report) Route(m *http.ServeMux) {
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(collector{r})
+	m.HandleFunc("GET /kv/events", r.serveEvents)
+	m.Handle("GET /metrics", kvapi.Shared(promhttp.HandlerFor(metrics, promhttp.HandlerOpts{})))
+}
 
 // event is something that may have cost writes: see README.md.
 type event struct {
@@ -31,20 +55,20 @@ type event struct {
 	Bound     int       `json:"bound"`
 }
 
-// lost is told by the log of what a primary had alone.
-func (a *app) lost(l replica.Loss) {
-	e := event{Kind: "failover", Partition: topology.Name(l.Partition), Epoch: l.Epoch, Node: l.Node, Bound: a.maxLag}
+// Lost is told by the log of what a primary had alone.
+func (r *Report) Lost(l replica.Loss) {
+	e := event{Kind: "failover", Partition: topology.Name(l.Partition), Epoch: l.Epoch, Node: l.Node, Bound: r.MaxLag}
 	if l.Known {
 		e.Kind, e.Writes = "lost", writes(l.Changes)
 	}
-	a.note(e)
+	r.note(e)
 }
 
-// empty is told by ClusterKit of partitions whose complete copies are all gone.
-func (a *app) empty(l clusterkit.DataLoss) {
-	for _, p := range a.ck.Snapshot().Partitions {
-		if p.Primary == a.ck.GetMyNodeID() && slices.Contains(l.Partitions, p.ID) {
-			a.note(event{Kind: "empty", Partition: p.ID, Epoch: p.Epoch})
+// Empty is told by ClusterKit of partitions whose complete copies are all gone.
+func (r *Report) Empty(l clusterkit.DataLoss) {
+	for _, p := range r.Kit.Snapshot().Partitions {
+		if p.Primary == r.Kit.GetMyNodeID() && slices.Contains(l.Partitions, p.ID) {
+			r.note(event{Kind: "empty", Partition: p.ID, Epoch: p.Epoch})
 		}
 	}
 }
@@ -53,10 +77,10 @@ func (a *app) empty(l clusterkit.DataLoss) {
 func writes(commands uint64) int { return int(commands) * ops.Most } //#nosec G115 -- at most MAX_LAG
 
 // note logs an event and tells whoever listens.
-func (a *app) note(e event) {
-	a.logger.Warn("writes may be lost", "event", e.Kind, "partition", e.Partition, "epoch", e.Epoch, "node", e.Node,
+func (r *Report) note(e event) {
+	r.Logger.Warn("writes may be lost", "event", e.Kind, "partition", e.Partition, "epoch", e.Epoch, "node", e.Node,
 		"writes", e.Writes, "bound", e.Bound)
-	a.events.add(e)
+	r.events.add(e)
 }
 
 // maxEvents is how many are kept for those who ask later.
@@ -97,8 +121,8 @@ func (v *events) after(id int) ([]event, <-chan struct{}) {
 
 // serveEvents streams events as they happen, the last 256 first, as server-sent events.
 // Last-Event-ID resumes.
-func (a *app) serveEvents(w http.ResponseWriter, r *http.Request) {
-	id, err := strconv.Atoi(cmp.Or(r.Header.Get("Last-Event-ID"), "0"))
+func (r *Report) serveEvents(w http.ResponseWriter, req *http.Request) {
+	id, err := strconv.Atoi(cmp.Or(req.Header.Get("Last-Event-ID"), "0"))
 	if err != nil {
 		http.Error(w, "the header Last-Event-ID must be a number", http.StatusBadRequest)
 		return
@@ -106,7 +130,7 @@ func (a *app) serveEvents(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	for {
-		news, more := a.events.after(id)
+		news, more := r.events.after(id)
 		for _, e := range news {
 			b, _ := json.Marshal(e) // of numbers and text
 			if _, err := fmt.Fprintf(w, "id: %d\nevent: %s\ndata: %s\n\n", e.ID, e.Kind, b); err != nil {
@@ -119,9 +143,9 @@ func (a *app) serveEvents(w http.ResponseWriter, r *http.Request) {
 		}
 		select {
 		case <-more:
-		case <-r.Context().Done():
+		case <-req.Context().Done():
 			return
-		case <-a.ck.Done():
+		case <-r.Kit.Done():
 			return
 		}
 	}
@@ -153,31 +177,30 @@ type follower struct {
 }
 
 // lags returns those of the partitions that this node leads.
-func (a *app) lags() map[string]lag {
-	t, all := a.ck.Snapshot(), make(map[string]lag)
-	for _, c := range a.log.Copies() {
+func (r *Report) lags() map[string]lag {
+	t, all := r.Kit.Snapshot(), make(map[string]lag)
+	for _, c := range r.Log.Copies() {
 		if c.Epoch == 0 {
 			continue
 		}
 		l := lag{Writes: writes(c.Alone), Behind: c.For.Seconds(), Followers: make(map[string]follower)}
 		for node, n := range c.Lacks {
-			r := t.Partitions[c.Partition].Replica(node)
-			l.Followers[node] = follower{InSync: r != nil && r.State == clusterkit.ReplicaInSync, Lag: writes(n)}
+			held := t.Partitions[c.Partition].Replica(node)
+			l.Followers[node] = follower{held != nil && held.State == clusterkit.ReplicaInSync, writes(n)}
 		}
 		all[topology.Name(c.Partition)] = l
 	}
 	return all
 }
 
-// Stats is of kvapi.Store. It reads every key.
-func (a *app) Stats() (any, error) {
-	held, err := a.data.Stats(a.ck)
-	s, lags := stats{Stats: held, MaxLag: a.maxLag, Partitions: []partitionStats{}}, a.lags()
+// Stats returns what a node holds together with its lag, for JSON.
+func (r *Report) Stats(held engine.Stats) any {
+	s, lags := stats{Stats: held, MaxLag: r.MaxLag, Partitions: []partitionStats{}}, r.lags()
 	for _, p := range held.Partitions {
 		s.Partitions = append(s.Partitions, partitionStats{p, lags[p.Partition]})
 		s.Lag = max(s.Lag, lags[p.Partition].Writes)
 	}
-	return s, err
+	return s
 }
 
 var (
@@ -193,7 +216,7 @@ var (
 )
 
 // collector gathers the metrics of a node.
-type collector struct{ a *app }
+type collector struct{ r *Report }
 
 // Describe implements prometheus.Collector.
 func (collector) Describe(ch chan<- *prometheus.Desc) {
@@ -207,14 +230,14 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	gauge(boundDesc, float64(c.a.maxLag))
-	for partition, l := range c.a.lags() {
+	gauge(boundDesc, float64(c.r.MaxLag))
+	for partition, l := range c.r.lags() {
 		gauge(behindDesc, l.Behind, partition)
 		for node, f := range l.Followers {
 			gauge(lagDesc, float64(f.Lag), partition, node, strconv.FormatBool(f.InSync))
 		}
 	}
-	c.a.events.mu.Lock()
-	defer c.a.events.mu.Unlock()
-	ch <- prometheus.MustNewConstMetric(lostDesc, prometheus.CounterValue, float64(c.a.events.lost))
+	c.r.events.mu.Lock()
+	defer c.r.events.mu.Unlock()
+	ch <- prometheus.MustNewConstMetric(lostDesc, prometheus.CounterValue, float64(c.r.events.lost))
 }
