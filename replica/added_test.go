@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/disk"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
@@ -140,5 +141,37 @@ func TestProgramLacksLog(t *testing.T) {
 		}
 		l.Healthy()
 		countAll(l, l.Running()[1].App, 2)
+	})
+}
+
+// TestStoreIsOlderThanRecords: DataDirs are of a version whose records named no stores, and one node does
+// not come back. Its successor slept, passed for in-sync, and began its partitions empty.
+func TestStoreIsOlderThanRecords(t *testing.T) {
+	table, log := false, false
+	rollout(t, false, &table, &log, func(l *lab.Lab[release]) {
+		table = true
+		restart(l, 1, 2) // their folders are made
+		for i := 3; i > 0; i-- {
+			l.Stop(i)
+		}
+		for i := 1; i <= 2; i++ {
+			is(l.T, "mark", disk.Touch(filepath.Join(l.Dir(i), "stores", "replica")), nil)
+			l.Start(i)
+		}
+		time.Sleep(10 * time.Second)
+		first := l.Running()[1]
+		countAll(l, first.App, 1)
+		l.Start(4)
+		time.Sleep(time.Minute)
+		is(l.T, "remove", first.Kit.Admin().RemoveNode(l.T.Context(), "node-3", true), nil)
+		l.Healthy()
+		l.Crash(2)
+		for i := range 24 {
+			ctx, cancel := context.WithTimeout(l.T.Context(), 10*time.Second)
+			if n, err := first.App.table.Get(ctx, fmt.Sprint(i)); n != 1 {
+				l.T.Errorf("key %d: %d, %v, want 1", i, n, err)
+			}
+			cancel()
+		}
 	})
 }

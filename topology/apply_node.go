@@ -20,7 +20,7 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	n.State, n.Reason = NodeActive, ""
 	n.StateIndex, n.Since = d.index, d.at
 	n.Intent, n.WeightSet, n.Restart, n.Flapping, n.Unreached = IntentNone, false, 0, false, false
-	n.Services, n.Stores = maps.Clone(n.Services), slices.Clone(n.Stores)
+	n.Services, n.Stores, n.Begun = maps.Clone(n.Services), slices.Clone(n.Stores), nil
 	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
 		return refuse("uuid belongs to node " + other.ID)
 	}
@@ -58,6 +58,7 @@ func (c RegisterNode) apply(d *draft) Outcome {
 		empty = n.Volatile && n.Incarnation > old.Incarnation
 	}
 	d.putNode(&n)
+	d.requireStores(c.Node.Begun)
 	d.welcome(&n, c.Tells, empty)
 	return changed()
 }

@@ -92,6 +92,8 @@ type Node struct {
 	// Stores names the replicated stores of the node's program: the tables of package replica are one,
 	// and so is each of its logs. See Topology.Lacking.
 	Stores []string `json:",omitempty"`
+	// Begun, in a registration, names those of Stores that had begun by the node's DataDir. It is not kept.
+	Begun []string `json:",omitempty"`
 	// Volatile means that the application's data dies with its process: a new run
 	// holds nothing.
 	Volatile bool `json:",omitempty"`

@@ -21,6 +21,7 @@ var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 //	register a b [inc=2] [uuid=x] [weight=3]     one entry, a command per node
 //	         [volatile]                          their data dies with the process
 //	         [stores=x,y]                        their programs have these
+//	         [begun=x,y]                         and their DataDirs these
 //	         [tells]                             their application can say how far copies reach
 //	tell a 5                                     its copy of partition 0 reaches sequence 5
 //	fail a [reason] [inc=1]
@@ -161,6 +162,7 @@ func (s *script) parse(line string) []Command {
 				n.UUID = u
 			}
 			n.Stores = strings.Fields(strings.ReplaceAll(opts["stores"], ",", " "))
+			n.Begun = strings.Fields(strings.ReplaceAll(opts["begun"], ",", " "))
 			n.Volatile = slices.Contains(words, "volatile")
 			if id != "tells" && id != "volatile" && id != "leaving" {
 				out = append(out, RegisterNode{

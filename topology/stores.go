@@ -34,8 +34,17 @@ func (t *Topology) begun() (stores []string) {
 }
 
 // Misfit says why n cannot register: it lacks a store that has begun, which the node that is returned
-// has. A member may when all others are down: so a store is given up. Otherwise both are nil.
+// has. A member may when all others are down: so a store is given up. Or the node that is returned runs
+// without a store that n has begun. Otherwise both are nil.
 func (t *Topology) Misfit(n *Node) (*Node, error) {
+	for _, store := range n.Begun {
+		for _, o := range t.Nodes {
+			if o.UUID != n.UUID && o.State == NodeActive && !slices.Contains(o.Stores, store) {
+				return o, fmt.Errorf("node %s keeps the store %q, which the program of node %s lacks: "+
+					"stop that node, and declare the tables and logs that this one does", n.ID, store, o.ID)
+			}
+		}
+	}
 	member := t.NodeByUUID(n.UUID) != nil
 	other := slices.IndexFunc(t.Nodes, func(o *Node) bool { return o.UUID != n.UUID && o.State == NodeActive })
 	if member && other < 0 {
@@ -48,6 +57,16 @@ func (t *Topology) Misfit(n *Node) (*Node, error) {
 		}
 	}
 	return nil, nil
+}
+
+// requireStores has all records name stores that a node has begun. It serves them whatever records say,
+// which may be older than the field: a new node must not sleep beside it, nor one come back without them.
+func (d *draft) requireStores(begun []string) {
+	for _, store := range begun {
+		for n := d.next.Lacking(store); n != nil; n = d.next.Lacking(store) {
+			d.node(n).Stores = append(slices.Clip(n.Stores), store)
+		}
+	}
 }
 
 // beginStores gives all learners a new session if a store begins with this entry: what they have

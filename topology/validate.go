@@ -54,6 +54,9 @@ func (n Node) Validate() error {
 		slices.ContainsFunc(n.Stores, func(s string) bool { return !printable(s, maxNameBytes) }):
 		return fmt.Errorf("node Stores: use at most %d, with names of at most %d printable bytes",
 			maxStores, maxNameBytes)
+	case len(n.Begun) > len(n.Stores) ||
+		slices.ContainsFunc(n.Begun, func(s string) bool { return !slices.Contains(n.Stores, s) }):
+		return fmt.Errorf("node Begun: name only those of Stores %q", n.Stores)
 	}
 	for _, a := range []struct{ field, addr string }{
 		{"IP", n.IP}, {"RaftAddr", n.RaftAddr}, {"GossipAddr", n.GossipAddr},

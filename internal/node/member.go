@@ -76,7 +76,7 @@ func (n *Node) launch(target joinTarget) (err error) {
 		record: topology.Node{
 			ID: c.NodeID, UUID: n.identity.UUID(), Incarnation: n.identity.Run(), Name: c.NodeName, IP: n.httpAddr,
 			RaftAddr: net.JoinHostPort(host, opened), GossipAddr: c.GossipAddr, Zone: c.Zone, Weight: c.Weight,
-			Services: c.Services, Stores: n.replicated(), Volatile: c.Volatile,
+			Services: c.Services, Stores: n.replicated(), Begun: n.begun, Volatile: c.Volatile,
 		},
 	}
 	m.hookContext, m.stopHooks = context.WithCancel(n.ctx)

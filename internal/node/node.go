@@ -52,6 +52,7 @@ type base struct {
 	identity *raftstore.Identity         // under Node.mu until then
 	certs    atomic.Pointer[certs.Store] // stays nil without TLS
 	door     atomic.Pointer[local.Door]  // of DataDir
+	begun    []string                    // the stores that DataDir has
 
 	ctx    context.Context // ends with Stop, or when the node fails
 	cancel context.CancelCauseFunc

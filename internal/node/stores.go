@@ -68,9 +68,9 @@ func (n *Node) replicated() (names []string) {
 	return names
 }
 
-// abandoned returns an error if DataDir has a store that the program lacks. Its copies would fall
-// behind, and pass for in-sync when it is back. Each store that has begun leaves a file of its name.
-func (n *Node) abandoned() error {
+// readBegun finds the stores that have begun: each leaves a file of its name. It is an error if the program
+// lacks one, whose copies would fall behind, and pass for in-sync when it is back.
+func (n *Node) readBegun() error {
 	marks, err := os.ReadDir(filepath.Join(n.config.DataDir, "stores"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
@@ -81,13 +81,14 @@ func (n *Node) abandoned() error {
 				"or its log before Start; to give it up, stop all nodes and delete %[2]s and stores/%[2]s in each "+
 				"DataDir", n.config.DataDir, name)
 		}
+		n.begun = append(n.begun, mark.Name())
 	}
 	return nil
 }
 
 // openStores opens what was attached, and has it run. DataDir must be this process's.
 func (n *Node) openStores() error {
-	if err := n.abandoned(); err != nil {
+	if err := n.readBegun(); err != nil {
 		return err
 	}
 	for _, s := range n.attached() {
