@@ -175,3 +175,16 @@ func TestStoreIsOlderThanRecords(t *testing.T) {
 		}
 	})
 }
+
+// TestLogName: it is that of a folder and a file. With a slash the node ran once, and never started again.
+func TestLogName(t *testing.T) {
+	for _, name := range []string{"a/b", "a/../../b", `a\b`, "a\n"} {
+		lab.Run(t, 0, false, func(ck *clusterkit.ClusterKit) *Log {
+			return NewLog(ck, name, func(int) (Machine, error) { return counts{}, nil }, LogOptions{})
+		}, func(l *lab.Lab[*Log]) {
+			if err := l.Try(1); !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), "slash") {
+				l.T.Errorf("a log named %q: %v, want ErrInvalid and why", name, err)
+			}
+		})
+	}
+}

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -51,6 +53,10 @@ func NewLog(ck *clusterkit.ClusterKit, name string, open func(partition int) (Ma
 	defer all.mu.Unlock()
 	if slices.ContainsFunc(all.all, func(other *Log) bool { return other.name == name }) {
 		l.wrong = append(l.wrong, fmt.Errorf("replica: two logs are named %s", name))
+	}
+	if strings.ContainsFunc(name, func(r rune) bool { return r == '/' || r == '\\' || !unicode.IsPrint(r) }) {
+		l.wrong = append(l.wrong, fmt.Errorf("%w: the name %q is that of a folder too: use printable characters, "+
+			"and no slash", clusterkit.ErrInvalid, name))
 	}
 	all.all = append(all.all, l)
 	return l
