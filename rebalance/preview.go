@@ -79,6 +79,9 @@ func (d *dryRun) begin(s topology.Scenario) error {
 			return fmt.Errorf("add: there is a node %q already", n.ID)
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
+		if len(d.t.Nodes) > 0 {
+			n.Stores = d.t.Nodes[0].Stores // all that have begun are among them
+		}
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)
 		}

@@ -99,6 +99,21 @@ func TestPreviewOfTrouble(t *testing.T) {
 	}
 }
 
+// TestPreviewAddsNodeWithStores: a node that is imagined has the program of the others.
+func TestPreviewAddsNodeWithStores(t *testing.T) {
+	t.Parallel()
+	w := formed(t, 8, 2, 3)
+	for _, n := range w.top.Nodes {
+		with := *n
+		with.Stores = []string{"replica"}
+		w.apply(topology.RegisterNode{Node: with})
+	}
+	p, err := Preview(w.top, topology.Scenario{Add: []topology.Node{{ID: id(3)}}}, w.limits)
+	if err != nil || p.Copies == 0 {
+		t.Errorf("%d copies, %v", p.Copies, err)
+	}
+}
+
 // TestManualMovesArrive: what an operator asks for happens, and a primary's
 // replica takes the role along.
 func TestManualMovesArrive(t *testing.T) {
