@@ -188,3 +188,20 @@ func TestLogName(t *testing.T) {
 		})
 	}
 }
+
+// TestReadNearOfLogThatSleeps: a program outside the cluster is told why, and does not wait.
+func TestReadNearOfLogThatSleeps(t *testing.T) {
+	table, log := false, false
+	rollout(t, true, &table, &log, func(l *lab.Lab[release]) {
+		log = true
+		restart(l, 1, 2)
+		c := outsider(l)
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(l.T.Context(), 5*time.Second)
+		defer cancel()
+		_, err := DialLog(c, "counts").ReadNear(ctx, "k", []byte("k"), time.Second)
+		if !errors.Is(err, ErrNoTable) || ctx.Err() != nil {
+			l.T.Errorf("%v, want ErrNoTable at once", err)
+		}
+	})
+}

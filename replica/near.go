@@ -101,6 +101,10 @@ func (l *Log) serveClient(request []byte, answer func([]byte)) (again func(conte
 		tell(nil, errMalformed)
 		return nil
 	}
+	if err := l.host.Asleep(); err != nil {
+		answer(unable(err))
+		return nil
+	}
 	if found, near, err := l.near(key, r.B, age, 0); near {
 		tell(found, err)
 		return nil
