@@ -197,7 +197,7 @@ func (n *Node) keepEntering(ctx context.Context) error {
 		switch {
 		case err == nil:
 			return n.launch(target)
-		case errors.Is(err, ErrRefused):
+		case errors.Is(err, ErrRefused) || errors.Is(err, errNoSeeds):
 			return err
 		}
 		n.joinFailed(err)
