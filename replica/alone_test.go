@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -167,6 +168,41 @@ func TestGather(t *testing.T) {
 		}
 		if time.Sleep(3 * gather); alone() != 0 {
 			l.T.Errorf("%d commands are the primary's alone later", alone())
+		}
+	})
+}
+
+// ledBy returns a key whose primary is that node.
+func ledBy[A any](l *lab.Lab[A], node int) string {
+	kit := l.Running()[node].Kit
+	for i := 0; ; i++ {
+		if p, err := kit.GetPartition(fmt.Sprint(i)); err == nil && p.Primary == kit.GetMyNodeID() {
+			return fmt.Sprint(i)
+		}
+	}
+}
+
+// TestCheckpointOfWhatIsLost: a primary has what it answered alone in a checkpoint, dies, and comes back to
+// a successor whose log is shorter.
+func TestCheckpointOfWhatIsLost(t *testing.T) {
+	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
+		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil }, LogOptions{Lag: 10})
+	}, func(l *lab.Lab[*Log]) {
+		ctx, key := l.T.Context(), ledBy(l, 3)
+		time.Sleep(time.Second)
+		l.Net.Isolate(lab.IP(3))
+		for range 5 {
+			if _, err := l.Running()[3].App.Do(ctx, key, []byte(key+strings.Repeat("\x00", 500<<10))); err != nil {
+				l.T.Fatal(err)
+			}
+		}
+		time.Sleep(30 * time.Second) // nobody lends it a snapshot
+		l.Crash(3)
+		l.Net.Heal()
+		l.Start(3)
+		l.Healthy()
+		if count, err := l.Running()[3].App.Do(ctx, key, []byte(key)); string(count) != "1" || err != nil {
+			l.T.Errorf("the count is %s, %v, want 1", count, err)
 		}
 	})
 }

@@ -205,6 +205,8 @@ func (r *Replica) Restore(at Place) {
 	}
 	r.log.Restart(at)
 	r.written, r.stored = at.Index, at.Index
+	// New takes its base for committed, which a primary with a Lag may have had alone.
+	r.commit, r.proven = min(r.commit, at.Index), min(r.proven, at.Index)
 	r.cuts++
 }
 
