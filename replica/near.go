@@ -46,14 +46,15 @@ func (l *Log) ReadNear(ctx context.Context, key string, query []byte, age time.D
 	if answer, near, err := l.near(key, query, age, applyWithin); near {
 		return answer, err
 	}
+	p, unknown := l.ck.GetPartition(key)
 	b, err := l.ask(ctx, key, append(fields.Append([]byte{askSure}, key), query...))
 	if err != nil {
 		return nil, err
 	}
 	r := fields.Reader{B: b}
 	last := r.Uvarint()
-	if p, known := l.partition(key); known && !r.Bad {
-		l.copies.note(p, heard{at: began, last: last})
+	if unknown == nil && !r.Bad && last < (p.Epoch+1)<<epochBits { // a later epoch may be that of a half
+		l.copies.note(p.Index, heard{at: began, last: last})
 	}
 	return r.B, nil
 }
@@ -205,23 +206,31 @@ func (c *core) near(p *clusterkit.Partition, row string, age time.Duration) (rep
 // sure has the primary answer, and notes how far this node's copy must go to be as new.
 func (c *core) sure(ctx context.Context, key, row string) ([]byte, int, error) {
 	asked := c.copies.now()
-	reply, partition, err := c.inside.try(ctx, key, fields.Append([]byte{askSure}, row))
+	p, err := c.ck.GetPartition(key)
+	if err != nil {
+		return nil, 0, errNobody
+	}
+	reply, partition, err := c.inside.try(ctx, key, binary.AppendUvarint(fields.Append([]byte{askSure}, row), p.Epoch))
 	if err != nil {
 		return nil, 0, fmt.Errorf("%w: %w", errNobody, err) // a read may be asked again
 	}
 	r := fields.Reader{B: reply}
-	if told, clock, last := r.Take(1), r.Uvarint(), r.Uvarint(); !r.Bad && told[0] == tellDone {
-		c.copies.note(partition, heard{asked, last, clock})
+	if told, clock, last := r.Take(1), r.Uvarint(), r.Uvarint(); !r.Bad && told[0] == tellDone && last > 0 {
+		c.copies.note(p.Index, heard{asked, last, clock})
 	}
 	return reply, partition, nil
 }
 
-// surely answers as the primary, with the seq of the partition's last change and a row.
-func (c *core) surely(p *clusterkit.Partition, key string) (reply []byte) {
+// surely answers as the primary, with the seq of the partition's last change and a row. Who knows of
+// an earlier epoch is told no seq: his copy may have the keys of two partitions.
+func (c *core) surely(p *clusterkit.Partition, key string, epoch uint64) (reply []byte) {
 	if err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
-		clock := c.clocks.now(p, r.clock)
-		reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), r.last), alongAll)
+		clock, last := c.clocks.now(p, r.clock), r.last
+		if epoch != 0 && epoch != p.Epoch {
+			last = 0
+		}
+		reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), last), alongAll)
 	}); err != nil {
 		return unable(err)
 	}

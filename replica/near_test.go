@@ -226,3 +226,38 @@ func TestLogNearIsNotOld(t *testing.T) {
 		}
 	})
 }
+
+// TestNearMissesSplit: a node that has not heard of a split takes nothing that is said of one half for the
+// age of the other one.
+func TestNearMissesSplit(t *testing.T) {
+	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[int]]) {
+		ctx, leader, late := l.T.Context(), l.Running()[1], l.Running()[2]
+		admin := leader.Kit.Admin()
+		is(l.T, "pause", admin.Pause(ctx, time.Hour, ""), nil)
+		for _, p := range leader.Kit.Snapshot().Partitions {
+			_ = admin.MovePartition(ctx, p.ID, "", "node-3") // or it is there
+		}
+		time.Sleep(time.Second)
+		l.Net.SetDelay(time.Millisecond, 0)
+		go func() {
+			_ = leader.Kit.WaitVersion(ctx, leader.Kit.Snapshot().Version+1)
+			l.Net.Cut(lab.IP(1), lab.IP(2))
+		}()
+		is(l.T, "split", admin.SplitPartitions(ctx, 12), nil)
+		keys := make(map[int]string)
+		for i := 0; len(keys) < 12; i++ {
+			p, _ := leader.Kit.GetPartition(fmt.Sprint(i))
+			keys[p.Index] = fmt.Sprint(i)
+		}
+		is(l.T, "set", leader.App.Set(ctx, keys[6], 1), nil)
+		const age = 100 * time.Millisecond
+		time.Sleep(2 * age)
+		_, err := late.App.GetNear(ctx, keys[0], age)
+		is(l.T, "the other half", err, nil)
+		n, err := late.App.GetNear(ctx, keys[6], age)
+		if known := len(late.Kit.Snapshot().Partitions); n != 1 || err != nil || known != 6 {
+			l.T.Errorf("a node that knows of %d partitions reads %d, %v: want 6, and 1", known, n, err)
+		}
+		l.Net.Heal()
+	})
+}

@@ -36,7 +36,7 @@ const (
 	askQuery   byte = 6 // query → the same; as askSure after the seq of the partition's last command
 	// Of a table again, for reads that may be old.
 	askNear byte = 7 // nanoseconds → any seq, and the row's value, not older; from any node
-	askSure byte = 8 // → the partition's seq, and the row's value
+	askSure byte = 8 // an epoch, or none → the partition's seq, or 0 in another one; the row's value
 	// askMethod: call, whether it is the caller's, its patience, name, arguments → the method's answer
 	askMethod byte = 9
 
@@ -258,7 +258,7 @@ func (c *core) answer(request []byte, answer func([]byte)) {
 	case kind[0] == askMethod:
 		c.method(string(row), &r, answer)
 	case kind[0] == askSure:
-		answer(c.surely(p, string(row)))
+		answer(c.surely(p, string(row), r.Uvarint()))
 	case kind[0] == askLosses:
 		answer(c.losses(p))
 	case kind[0] == askPage:
