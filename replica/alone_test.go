@@ -206,3 +206,40 @@ func TestCheckpointOfWhatIsLost(t *testing.T) {
 		}
 	})
 }
+
+// TestLossInPowerCutIsTold: all nodes die at once, and the primary comes back too late.
+func TestLossInPowerCutIsTold(t *testing.T) {
+	var atMost, known [6]atomic.Uint64
+	lab.Run(t, 3, false, func(ck *clusterkit.ClusterKit) *Log {
+		return NewLog(ck, "counts", func(int) (Machine, error) { return counts{}, nil }, LogOptions{
+			Lag: 10, OnLoss: func(l Loss) {
+				if l.Known {
+					known[l.Partition].Add(l.Changes)
+				} else {
+					atMost[l.Partition].Add(l.Changes)
+				}
+			},
+		})
+	}, func(l *lab.Lab[*Log]) {
+		ctx, key := l.T.Context(), ledBy(l, 3)
+		p, _ := l.Running()[3].App.partition(key)
+		time.Sleep(time.Second)
+		l.Net.Isolate(lab.IP(3))
+		_, err := l.Running()[3].App.Do(ctx, key, []byte(key))
+		is(l.T, "alone", err, nil)
+		for i := range 3 {
+			l.Crash(i + 1)
+		}
+		l.Start(1)
+		l.Start(2)
+		count, err := l.Running()[1].App.Read(ctx, key, []byte(key))
+		if told := atMost[p].Load(); string(count) != "0" || err != nil || told != 10 {
+			l.T.Errorf("the count is %s, %v, and at most %d are said to be lost: want 0, and 10", count, err, told)
+		}
+		l.Net.Heal()
+		l.Start(3)
+		if l.Healthy(); known[p].Load() != 1 {
+			l.T.Errorf("%d are known to be lost when the primary is back, want 1", known[p].Load())
+		}
+	})
+}

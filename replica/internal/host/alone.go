@@ -16,6 +16,7 @@ type Loss struct {
 	Epoch     uint64
 	// Node is the primary before. Known is false when it has died: so many changes are
 	// lost at most. It is true when it has come back, and had so many that nobody else has.
+	// When all copies were down nobody knows who led: then Node is one that may have.
 	Node    string
 	Changes uint64
 	Known   bool
@@ -24,24 +25,38 @@ type Loss struct {
 // succeed takes note of a primary before this one that has not handed over. The caller holds
 // the lock.
 func (p *partition) succeed(t *clusterkit.Topology, now *clusterkit.Partition) {
-	before := p.leader
-	if p.leader, p.before = "", ""; before == "" || p.h.c.Lag == 0 {
+	before, restarted := p.leader, p.restarted
+	if p.leader, p.before, p.restarted = "", nil, false; p.h.c.Lag == 0 {
 		return
 	}
-	r := now.Replica(before)
-	if !t.Active(before) || r != nil && r.State == clusterkit.ReplicaLearner {
-		p.before = before
-		p.lose(Loss{Partition: p.index, Epoch: now.Epoch, Node: before, Changes: p.h.c.Lag})
+	dead := ""
+	if before != "" {
+		if r := now.Replica(before); !t.Active(before) || r != nil && r.State == clusterkit.ReplicaLearner {
+			p.before, dead = []string{before}, before
+		}
+	} else if restarted { // any other one may have led
+		for _, r := range now.Replicas {
+			if r.Node != p.h.self {
+				p.before = append(p.before, r.Node)
+			}
+			if !t.Active(r.Node) {
+				dead = r.Node
+			}
+		}
+	}
+	if dead != "" {
+		p.lose(Loss{Partition: p.index, Epoch: now.Epoch, Node: dead, Changes: p.h.c.Lag})
 	}
 }
 
 // returns finds out what the primary before had that is lost: it tells where its log ends
 // before it takes anything. The caller holds the lock.
 func (p *partition) returns(node string, s replog.Standing) {
-	if node != p.before || !s.Refused || s.Epoch != p.log.Leads() {
+	i := slices.Index(p.before, node)
+	if i < 0 || !s.Refused || s.Epoch != p.log.Leads() {
 		return
 	}
-	p.before = ""
+	p.before = slices.Delete(p.before, i, i+1)
 	if lost := p.log.Surplus(s.Stored); lost > 0 {
 		p.lose(Loss{Partition: p.index, Epoch: s.Epoch, Node: node, Changes: min(lost, p.h.c.Lag), Known: true})
 	}

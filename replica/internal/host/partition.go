@@ -71,7 +71,9 @@ type partition struct {
 	waiting map[uint64]waiter // by index
 	primary string            // as of the last turn
 	leader  string            // the node that has sent the last entries
-	before  string            // the primary that died before this one led: see Loss
+	before  []string          // the primary that died before this one led, or who may be that: see Loss
+	// restarted means that the log is from the disk, and has not led since.
+	restarted bool
 	// owes is what is due to nodes that have sent entries: a refusal, or how far the
 	// disk has the log.
 	owes    map[string]*replog.Standing
@@ -187,7 +189,7 @@ func (p *partition) anew(d Durable) (State, error) {
 func (p *partition) begin(log *replog.Replica, s State) {
 	at := log.Ripe().Index
 	p.log, p.state, p.applied, p.filed, p.weight = log, s, at, at, 0
-	p.replayTo = 0
+	p.replayTo, p.restarted = 0, false
 	p.sorted = false // a log may be older than the last split
 	if n := p.h.ended[p.index]; n.first == n.last.Index {
 		log.Confess(n.last)

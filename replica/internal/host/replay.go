@@ -82,7 +82,7 @@ func (p *partition) resume(log replog.Log, at replog.Place, s State) {
 	r := replog.New(p.h.self, log)
 	r.Restore(at)
 	p.begin(r, s)
-	p.replayTo = r.Last().Index
+	p.replayTo, p.restarted = r.Last().Index, true
 	p.trim(p.h.keep())
 	p.remember()
 }
