@@ -71,8 +71,13 @@ func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer f
 	err := c.host.Read(p, func(s host.State) {
 		r := s.(*rows)
 		clock = c.clocks.now(p, r.clock)
-		if waits = !r.changed(key, since) && since <= max(1, r.last); !waits { // or what it has seen is lost
-			reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), max(1, r.last)), alongAll)
+		first := uint64(1)
+		if p.Losses > 0 {
+			first = p.Epoch << epochBits
+		}
+		last := max(first, r.last)
+		if waits = !r.changed(key, since) && first <= since && since <= last; !waits { // or what it has seen is lost
+			reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), last), alongAll)
 			return
 		}
 		c.watchers.mu.Lock() // beside which nothing is applied: no change is missed
