@@ -132,7 +132,7 @@ func (c *core) followWatchers(ctx context.Context) {
 	}
 }
 
-// release has some ask again.
+// release has some ask again, after a pause: a node without a lease releases them at once.
 func (w *watchers) release(which func(row string, w watcher) bool) {
 	var over []watcher
 	w.mu.Lock()
@@ -151,6 +151,6 @@ func (w *watchers) release(which func(row string, w watcher) bool) {
 	}
 	w.mu.Unlock()
 	for _, one := range over {
-		one.answer(binary.AppendUvarint(say(tellDone, 0), one.since))
+		one.answer(say(tellElse, 0))
 	}
 }
