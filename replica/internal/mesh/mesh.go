@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"time"
@@ -114,6 +115,8 @@ func (m *Mesh) link(node string) *link {
 		l = &link{
 			m: m, node: node, wake: make(chan struct{}, 1), due: make(map[int]struct{}), asked: make(map[int]struct{}),
 			calls: make(map[uint64]call),
+			// Answers may still come to what an earlier life of this node has asked.
+			last: rand.Uint64(), //#nosec G404 -- no secret
 		}
 		m.links[node] = l
 		if m.ctx.Err() == nil {
