@@ -30,6 +30,7 @@ type link struct {
 	out        []byte           // frames of calls and answers
 	last       uint64
 	calls      map[uint64]call
+	in         net.Conn // the last stream from the node
 }
 
 // call waits for its answer; nil is none.
@@ -107,6 +108,24 @@ func (l *link) lost() {
 	}
 }
 
+// listens takes note of the stream by which the node asks.
+func (l *link) listens(in net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.in = in
+}
+
+// hangUp ends that stream when there is none back: else the node would wait for answers that are lost.
+func (l *link) hangUp() {
+	l.mu.Lock()
+	in := l.in
+	l.in = nil
+	l.mu.Unlock()
+	if in != nil {
+		_ = in.Close()
+	}
+}
+
 // run keeps a stream to the node while there is something to say.
 func (l *link) run() {
 	for {
@@ -123,6 +142,8 @@ func (l *link) run() {
 		if err == nil {
 			_ = layers.GiveUp(stream) // as the other end does
 			l.talk(stream, b)
+		} else {
+			l.hangUp()
 		}
 		l.lost()
 		select {

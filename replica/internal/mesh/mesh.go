@@ -98,6 +98,7 @@ func (m *Mesh) Run(ctx context.Context) {
 		}
 		m.tasks.Go(func() {
 			from := conn.(clusterkit.Stream).NodeID()
+			m.link(from).listens(conn)
 			defer m.link(from).lost()
 			defer func() { _ = conn.Close() }()
 			defer context.AfterFunc(m.ctx, func() { _ = conn.Close() })()
