@@ -53,8 +53,9 @@ type Durable interface {
 type Splitter interface {
 	Machine
 	// Clone has another machine of the log, which is empty, become equal to this one: a Durable
-	// one on disk, with its notes. The partition's writes wait for it on all replicas: one that
-	// takes a second longer than others has to copy from them.
+	// one on disk, with its notes, which a crash must not leave without the rest. The partition's
+	// writes wait for it on all replicas: one that takes a second longer than others has to copy
+	// from them.
 	Clone(into Machine) error
 	// Keep removes what belongs to other keys than those that mine says so of: keys are what
 	// Log.Do was given, or what LogOptions.Keys yields.

@@ -16,6 +16,8 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
+	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/simnet"
 	"github.com/skshohagmiah/clusterkit/internal/strangers"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -91,6 +93,73 @@ func TestSplit(t *testing.T) {
 		t.Errorf("%d keys in %d partitions, %v, want %d in %d", s.Keys, len(s.Partitions), err, n, 2*parts)
 	}
 }
+
+// cutShort is a machine whose process ends when it has been cloned.
+type cutShort struct{ *machine }
+
+func (c cutShort) Clone(into replica.Machine) error {
+	return errors.Join(c.machine.Clone(into.(cutShort).machine), errors.New("killed"))
+}
+
+// TestKilledInSplit: the database has the new half, and the node's log has not heard of it yet.
+func TestKilledInSplit(t *testing.T) {
+	dir, dataDir, logger := t.TempDir(), t.TempDir(), slog.New(slog.DiscardHandler)
+	bubble.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		network, clock := simnet.New(1), since(time.Now())
+		life := func(killed bool, do func(*clusterkit.ClusterKit, *replica.Log)) {
+			e, err := Open(dir, logger)
+			must(err)
+			defer func() { _ = e.Close() }()
+			e.hash = func() (ring.Hash, error) { return ring.XXHash64, nil }
+			ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+				NodeID: "node-1", HTTPAddr: "10.0.0.1:1", RaftAddr: "10.0.0.1:2", GossipAddr: "10.0.0.1:3",
+				Config:  &clusterkit.Config{ClusterName: "test", PartitionCount: 1, ReplicationFactor: 1},
+				DataDir: dataDir, Network: network.Host("10.0.0.1"), Clock: clock, Insecure: true,
+				Profile: clusterkit.ProfileLocal, Logger: logger,
+			})
+			must(err)
+			log := replica.NewLog(ck, "kv", func(partition int) (replica.Machine, error) {
+				m, err := e.Machine(partition)
+				if killed && err == nil {
+					m = cutShort{m.(*machine)}
+				}
+				return m, err
+			}, replica.LogOptions{Splits: true})
+			must(ck.Start())
+			defer func() { _ = ck.Stop() }()
+			do(ck, log)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		keys := strings.Split("abcdefgh", "")
+		life(true, func(ck *clusterkit.ClusterKit, log *replica.Log) {
+			for _, key := range keys {
+				_, err := log.Do(ctx, key, ops.AppendSet(nil, key, "v"))
+				must(err)
+			}
+			_ = ck.Admin().SplitPartitions(ctx, 2) // the node ends
+		})
+		life(false, func(_ *clusterkit.ClusterKit, log *replica.Log) {
+			for _, key := range keys {
+				if _, ok, err := Value(log.Read(ctx, key, ops.Query(key))); !ok {
+					t.Errorf("%s is lost: %v", key, err)
+				}
+			}
+		})
+		time.Sleep(time.Minute) // timers of libraries have a last word
+	})
+}
+
+// since is a clock in virtual time.
+type since time.Time
+
+func (s since) Now() time.Duration { return time.Since(time.Time(s)) }
 
 // TestHomes: two halves of a partition share a home, also after a restart, until one of them leaves
 // it; and nothing is left of what has gone.

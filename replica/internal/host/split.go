@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -145,24 +146,39 @@ func (p *partition) divide(half *partition, stored func()) error {
 		store.log.Begin(half.index, p.lost, stored)
 		return nil
 	}
-	state, err := half.empty()
+	state, applied, err := p.clone(half)
 	if err != nil {
 		return err
 	}
-	if err := p.state.(Divisible).Divide(state); err != nil {
-		return err
-	}
 	half.begin(p.log.Half(), state)
-	half.applied, half.filed, half.weight, half.sorted, p.sorted = p.applied, p.filed, p.weight, false, false
+	half.applied, half.filed, half.weight, half.sorted, p.sorted = applied, p.filed, p.weight, false, false
 	if store == nil {
 		stored()
 		return nil
 	}
+	half.filed = min(half.filed, applied)
 	half.spend(p.spent)
 	store.unfiled(half, p.unfiled)
 	log := p.log.Log()
-	store.log.Begin(half.index, p.log.PlaceOf(p.filed), stored, log.Entries()[p.filed-log.Base().Index:]...)
+	store.log.Begin(half.index, p.log.PlaceOf(half.filed), stored, log.Entries()[half.filed-log.Base().Index:]...)
 	return nil
+}
+
+// clone returns a state for the half, and up to where that has the log. One that an earlier process has
+// made is kept: the two may share what they have, so that Drop would take its keys from both. The caller
+// holds the locks of both.
+func (p *partition) clone(half *partition) (s State, applied uint64, err error) {
+	s, err = p.h.c.Open(half.index)
+	if d, ok := s.(Durable); ok && err == nil && d.Place() != (replog.Place{}) {
+		if p.log.Has(d.Place()) {
+			return d, d.Place().Index, d.Sync()
+		}
+		s, err = half.anew(d)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	return s, p.applied, p.state.(Divisible).Divide(s)
 }
 
 // sort has the state forget the keys of other partitions. The caller holds the lock.
