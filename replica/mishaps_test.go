@@ -80,6 +80,39 @@ func TestSplitOnFullDisk(t *testing.T) {
 	})
 }
 
+// TestSplitAfterFailedCheckpoint: a file that had no room for more is that of both halves all the same.
+func TestSplitAfterFailedCheckpoint(t *testing.T) {
+	d := disk.NewLossy()
+	onDisk(t, &d, nodelog.MinSize, func(l *lab.Lab[*Table[string]]) {
+		n, value := l.Running()[1], strings.Repeat("x", 100<<10)
+		var keys []string // of one partition, either half of which is larger than the reserve
+		for i := 0; len(keys) < 26; i++ {
+			if p, _ := n.Kit.GetPartition(fmt.Sprint(i)); p.Index == 0 {
+				keys = append(keys, fmt.Sprint(i))
+			}
+		}
+		for i, key := range keys {
+			if i == 24 {
+				d.Limit(d.Used())
+			}
+			is(l.T, "set", n.App.Set(l.T.Context(), key, value), nil)
+			time.Sleep(10 * time.Millisecond)
+		}
+		double(l)
+		l.Stop(1)
+		d.Limit(0)
+		l.Start(1)
+		ctx, cancel := context.WithTimeout(l.T.Context(), 5*time.Second)
+		defer cancel()
+		for _, key := range keys {
+			if got, err := l.Running()[1].App.Get(ctx, key); got != value {
+				l.T.Errorf("key %s has %d bytes, %v", key, len(got), err)
+				return
+			}
+		}
+	})
+}
+
 // export returns the pieces of a backup. After each it asks which node is to bring the next one.
 func export[S any](t *testing.T, by func(piece json.RawMessage) *Table[S]) (pieces []json.RawMessage) {
 	var piece json.RawMessage

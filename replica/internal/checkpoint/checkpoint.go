@@ -50,15 +50,16 @@ type File struct {
 	snapshot int64 // the size of the file when its snapshot was written
 	place    replog.Place
 	closed   bool // nothing is added any more
+	failed   bool // likewise, but it has no second end yet
 }
 
 // Place returns that of the last entry in the file.
 func (f *File) Place() replog.Place { return f.place }
 
 // Long reports whether nothing is to be added, since the entries weigh more than so many times
-// the snapshot, or the file is shared: a new one is due.
+// the snapshot, or the file is shared, or Append has failed: a new one is due.
 func (f *File) Long(times float64) bool {
-	return f.closed || float64(f.at-f.snapshot) > times*float64(max(f.snapshot, least))
+	return f.closed || f.failed || float64(f.at-f.snapshot) > times*float64(max(f.snapshot, least))
 }
 
 // Share has the file be that of another partition as well, which it returns. Neither takes
@@ -141,12 +142,14 @@ func (f *File) frame(body []byte) error {
 }
 
 // Append adds committed entries that follow what the file has, of far less than 64 MiB,
-// and returns when they are on disk. After an error the file is not to be used any more.
+// and returns when they are on disk. After an error the file has what it had, and is Long.
 func (f *File) Append(es []replog.Entry) error {
 	if len(es) == 0 {
 		return nil
 	}
+	at, sum := f.at, f.sum
 	if err := errors.Join(f.frame(replog.AppendEntries(nil, es)), f.f.Sync()); err != nil {
+		f.at, f.sum, f.failed = at, sum, true
 		return err
 	}
 	f.place = es[len(es)-1].Place

@@ -26,7 +26,7 @@ type partition struct {
 	using gate
 	// files is held while its file is read or written, and locked before mu.
 	files gate
-	file  *checkpoint.File // nil: there is none, or it is to be written anew
+	file  *checkpoint.File // nil: there is none
 	// unread is changed with files and mu. While there is one there is no log, and no state.
 	unread *unread
 	asked  atomic.Int64 // how often callers have found it unread, or behind replayTo

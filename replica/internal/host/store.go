@@ -274,7 +274,7 @@ func (p *partition) checkpoint() error {
 		entries := p.log.ToApply(p.filed, 16<<20)
 		entries = entries[:min(uint64(len(entries)), p.applied-p.filed)]
 		at, weight, spent = entries[len(entries)-1].Place, weigh(entries), 0
-		write = func() error { return p.appendFile(entries) }
+		write = func() error { return p.file.Append(entries) }
 	}
 	p.mu.Unlock()
 	p.using.Unlock()
@@ -309,16 +309,6 @@ func (p *partition) replaceFile(at replog.Place, snapshot func(io.Writer) error)
 		err = p.file.Close()
 	}
 	p.file = file
-	return err
-}
-
-// appendFile adds entries to the file. The caller holds files.
-func (p *partition) appendFile(entries []replog.Entry) error {
-	err := p.file.Append(entries)
-	if err != nil {
-		err = errors.Join(err, p.file.Close())
-		p.file = nil
-	}
 	return err
 }
 
