@@ -120,7 +120,7 @@ func (p *partition) void(at replog.Place) error {
 	p.log, p.fatal, p.out = replog.New(p.h.self, log), note{}, nil
 	p.trusted = p.leader != "" // it is known what the last primaries have died of
 	p.saved(at, p.unfiled)
-	p.h.store.log.Begin(p.index, at, nil)
+	p.h.store.log.Begin(p.index, at, nil, log.Entries()...) // what it had before this may be overwritten
 	p.write(note{})
 	return nil
 }

@@ -52,6 +52,41 @@ func TestFatalAtReplay(t *testing.T) {
 	})
 }
 
+// TestGivenUpAndRingWraps: the node's log keeps what follows a change that was given up.
+func TestGivenUpAndRingWraps(t *testing.T) {
+	durable(t, 1, func(l hosts) {
+		large := l
+		large.bulk = 1 << 20
+		others := func(megabytes int) {
+			for i := range megabytes {
+				large.must(1 + i%5)
+				time.Sleep(100 * time.Millisecond) // for a checkpoint, from which the log goes on after a restart
+			}
+		}
+		others(12)
+		l.must(0)
+		want := l.must(0) - 1
+		p := l.Running()[1].App.part(0)
+		p.mu.Lock()
+		at := p.log.PlaceOf(p.applied - 1)
+		p.write(note{first: at.Index, last: at, again: true})
+		p.mu.Unlock()
+		l.cut(1)
+		l.Start(1)
+		n := l.Running()[1]
+		if err := n.Kit.SetCustomData(l.T.Context(), n.App.part(0).givenUp(), nil); err != nil {
+			l.T.Fatal(err)
+		}
+		l.must(0)
+		others(4)
+		l.cut(1)
+		l.Start(1)
+		if got := l.must(0); got != want+2 {
+			l.T.Errorf("the sum is %d, want %d", got, want+2)
+		}
+	})
+}
+
 // endTwice leaves node 3's copy as a process finds it after two have ended with the last entry
 // but two. Real ends would leave it to chance who leads afterwards.
 func (l hosts) endTwice(partition int) {
