@@ -271,3 +271,27 @@ func TestMachinesCountOnce(t *testing.T) {
 		})
 	}
 }
+
+// TestKilledAndThenPowerCut: what a Durable machine has after kill -9 need not be on its disk.
+func TestKilledAndThenPowerCut(t *testing.T) {
+	d := &disks{all: make(map[string]map[int]kept)}
+	lab.Run(t, 1, false, func(ck *clusterkit.ClusterKit) *Log {
+		return NewLog(ck, "counts", func(p int) (Machine, error) { return d.open("node-1", p), nil }, LogOptions{})
+	}, func(l *lab.Lab[*Log]) {
+		ctx, cancel := context.WithTimeout(l.T.Context(), 20*time.Second)
+		defer cancel()
+		for i := range 3 {
+			got, err := l.Running()[1].App.Do(ctx, "a", []byte("a"))
+			if string(got) != strconv.Itoa(i+1) {
+				l.T.Errorf("the count is %q, %v, want %d", got, err, i+1)
+			}
+			l.Stop(1)
+			if i == 1 { // all goes that was not synced
+				for _, k := range d.all["node-1"] {
+					*k.disk = (*k.disk)[:1]
+				}
+			}
+			l.Start(1)
+		}
+	})
+}

@@ -42,6 +42,9 @@ func (p *partition) recover(log replog.Log, filed bool) error {
 		p.damage(log.Base(),
 			fmt.Errorf("its state ends at entry %d, and %d were in it", d.Place().Index, log.Base().Index))
 	case durable:
+		if err := d.Sync(); err != nil { // what a process has left, a power cut may still take
+			return fmt.Errorf("sync %s: %w", topology.Name(p.index), err)
+		}
 		p.resume(log, d.Place(), d)
 		p.h.store.goesOn(p.index, d.Place(), p.log.Last()) // it may have copied when the process ended
 	case filed:
