@@ -219,26 +219,12 @@ func (p *partition) copyFrom(r *pieceReader, session uint64, at replog.Place) er
 	defer p.using.Unlock()
 	p.files.Lock()
 	defer p.files.Unlock()
-	if !p.wants(session, at) {
-		return errGone
-	}
-	if p.h.store != nil {
-		if err := p.replaceFile(at, fresh.Snapshot()); err != nil {
-			return err
+	return p.restore(session, at, func() (State, error) {
+		if p.h.store == nil {
+			return fresh, nil
 		}
-	}
-	return p.restore(session, at, func() (State, error) { return fresh, nil })
-}
-
-// wants reports whether a snapshot has more than this copy.
-func (p *partition) wants(session uint64, at replog.Place) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.wanted(session, at)
-}
-
-func (p *partition) wanted(session uint64, at replog.Place) bool {
-	return p.log != nil && p.log.Wants(session, at)
+		return fresh, p.replaceFile(at, fresh.Snapshot())
+	})
 }
 
 // restore has the log go on from a state that swap returns, which is on disk in the place of
@@ -246,7 +232,7 @@ func (p *partition) wanted(session uint64, at replog.Place) bool {
 // not wait. The caller holds using and files.
 func (p *partition) restore(session uint64, at replog.Place, swap func() (State, error)) error {
 	p.mu.Lock()
-	if !p.wanted(session, at) {
+	if p.log == nil || !p.log.Wants(session, at) {
 		p.mu.Unlock()
 		return errGone
 	}
