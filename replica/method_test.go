@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/host"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
@@ -141,5 +143,34 @@ func TestStopUnderWay(t *testing.T) {
 		defer cancel()
 		is(l.T, "cut off", errorOf(add(ctx, "k", 1)), ErrUnknown)
 		l.Stop(primary)
+	})
+}
+
+// TestOldCallBesideNewOne: a call has the answer to another one of the same change forgotten before that is
+// kept. The partition's snapshot can be read all the same.
+func TestOldCallBesideNewOne(t *testing.T) {
+	virtual(t, 2, Options{}, func(l *lab.Lab[*Table[int]]) {
+		primary, _ := roles(l, "k")
+		table, ctx := l.Running()[primary].App, l.T.Context()
+		add := Method(table, "add", func(n *int, _ *Tx, by int) (int, error) {
+			time.Sleep(10 * time.Millisecond) // the next ones go together
+			*n += by
+			return *n, nil
+		})
+		is(l.T, "the first call", errorOf(add(ctx, "k", 1)), nil)
+		time.Sleep(3 * sweepEvery) // two nodes agree on the date
+		var all sync.WaitGroup
+		old := ID("old", time.Now().Add(-remember-time.Second))
+		for _, o := range [][]Option{nil, {old}, {ID("new", time.Now())}} {
+			all.Go(func() { is(l.T, "a call", errorOf(add(ctx, "k", 1, o...)), nil) })
+			time.Sleep(time.Millisecond)
+		}
+		all.Wait()
+		c := table.asker.way.(*core)
+		p, _ := c.partition("k")
+		var b bytes.Buffer
+		c.host.Look(p, 0, func(s host.State) { is(l.T, "writing", s.Snapshot()(&b), nil) })
+		is(l.T, "reading", newRows(nil).Restore(&b), nil)
+		is(l.T, "a repeat", errorOf(add(ctx, "k", 1, old)), ErrTooLate)
 	})
 }

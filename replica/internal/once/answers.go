@@ -85,8 +85,11 @@ func (a *Answers) FindTurn(c Call) (first []byte, found bool, err error) {
 func (a *Answers) Has(id string) bool { return a.byID[id] != nil }
 
 // Keep remembers the answer to a call that was found to be new, in the place of that to the turn
-// before. It owns the bytes from now on.
+// before. It owns the bytes from now on. A call that the horizon has passed since is forgotten at once.
 func (a *Answers) Keep(c Call, first []byte) {
+	if c.Made < a.horizon {
+		return
+	}
 	if k := a.byID[c.ID]; k != nil {
 		k.Call, k.answer = c, first
 		heap.Fix(&a.oldest, k.at)
