@@ -19,10 +19,10 @@ var (
 // Serve answers what comes by a stream, until that ends or ctx does, and closes it. Ask must
 // not block, and may answer later; the request is valid until it returns.
 func Serve(ctx context.Context, stream net.Conn, ask func(request []byte, answer func([]byte))) {
-	out := frames{wake: make(chan struct{}, 1)}
+	out := newFrames()
 	var under atomic.Int64
-	converse(ctx, stream, &out, func(id uint64, request []byte) error {
-		if under.Add(1) > maxCalls {
+	converse(ctx, stream, out, func(id uint64, request []byte) error {
+		if under.Add(1) > maxCalls || !out.room() {
 			return ErrBusy
 		}
 		ask(request, func(answer []byte) {
@@ -52,7 +52,7 @@ func converse(ctx context.Context, stream net.Conn, out *frames, take func(id ui
 // Caller asks the node at the other end of a stream. Its methods may be called concurrently.
 type Caller struct {
 	stream net.Conn
-	out    frames
+	out    *frames
 
 	mu    sync.Mutex
 	last  uint64
@@ -66,12 +66,12 @@ type call struct {
 
 // New returns who asks by a stream, once Run runs.
 func New(stream net.Conn) *Caller {
-	return &Caller{stream: stream, out: frames{wake: make(chan struct{}, 1)}, calls: make(map[uint64]call)}
+	return &Caller{stream: stream, out: newFrames(), calls: make(map[uint64]call)}
 }
 
 // Run carries calls and answers until the stream or ctx ends, and closes it.
 func (c *Caller) Run(ctx context.Context) {
-	converse(ctx, c.stream, &c.out, func(id uint64, answer []byte) error {
+	converse(ctx, c.stream, c.out, func(id uint64, answer []byte) error {
 		c.mu.Lock()
 		k, ok := c.calls[id]
 		delete(c.calls, id)

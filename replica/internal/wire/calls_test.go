@@ -6,9 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit/internal/fuzz"
 )
@@ -101,6 +103,24 @@ func FuzzRead(f *testing.F) {
 		})
 		if !bytes.HasPrefix(b, again) {
 			t.Errorf("%q was read as %q", b, again)
+		}
+	})
+}
+
+// TestManyLargeAnswers: who asks for more at once than may wait for him, and reads it, is answered.
+func TestManyLargeAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		large := make([]byte, 1<<20)
+		go Serve(t.Context(), far, func(_ []byte, answer func([]byte)) { answer(large) })
+		const calls = maxWaiting>>20 + 4
+		for _, n := range []int{1, calls - 1} {
+			_, _ = near.Write(make([]byte, n*head))
+			synctest.Wait() // the network is slower than the node
+		}
+		if n, err := io.CopyN(io.Discard, near, calls*int64(head+len(large))); err != nil {
+			t.Errorf("%d bytes have come: %v", n, err)
 		}
 	})
 }

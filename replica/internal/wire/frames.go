@@ -21,6 +21,8 @@ const (
 	// maxCalls is how many may be under way on a stream, and maxWaiting how many bytes may
 	// wait for who does not read.
 	maxCalls, maxWaiting = 1 << 14, 32 << 20
+	// ahead is how many bytes of answers may wait when another request is taken.
+	ahead = maxWaiting / 8
 	// enough is how many bytes of memory a stream keeps for the next ones.
 	enough = 1 << 20
 	// writeWithin is how long the other end may take for what is written at once.
@@ -31,10 +33,26 @@ var errMalformed = errors.New("the message makes no sense")
 
 // frames wait to be written. Those that come while others are written go together.
 type frames struct {
-	wake chan struct{} // cap 1
+	wake  chan struct{} // cap 1
+	taken chan struct{} // cap 1; closed when nothing is written any more
 
 	mu  sync.Mutex
 	out []byte
+}
+
+func newFrames() *frames { return &frames{wake: make(chan struct{}, 1), taken: make(chan struct{}, 1)} }
+
+// room waits until little waits to be written; false if it never will be.
+func (f *frames) room() bool {
+	for open := true; open; _, open = <-f.taken {
+		f.mu.Lock()
+		little := len(f.out) <= ahead
+		f.mu.Unlock()
+		if little {
+			return true
+		}
+	}
+	return false
 }
 
 // put has a frame written, unless too much waits.
@@ -59,11 +77,13 @@ func (f *frames) next(written []byte) []byte {
 	defer f.mu.Unlock()
 	b := f.out
 	f.out = written[:0]
+	wakeup.Signal(f.taken)
 	return b
 }
 
 // write writes until that fails, or done is closed.
 func (f *frames) write(to net.Conn, done <-chan struct{}) {
+	defer close(f.taken)
 	for b := f.next(nil); ; b = f.next(b) {
 		if len(b) == 0 {
 			select {
