@@ -201,3 +201,24 @@ func TestClockWhileReconcileWaits(t *testing.T) {
 		}
 	})
 }
+
+// TestClockOfAnUpdateInFailover: a change whose function was told a time that is taken back runs again.
+func TestClockOfAnUpdateInFailover(t *testing.T) {
+	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[string]]) {
+		primary, other := roles(l, "k")
+		table := l.Running()[other].App
+		txOf(l.T, table, "k", "free")
+		time.Sleep(20 * time.Second)
+		var told time.Duration
+		_, err := table.Update(l.T.Context(), "k", func(s *string, tx *Tx) error {
+			if l.Running()[primary] != nil {
+				l.Crash(primary)
+			}
+			*s, told = "taken", tx.Clock
+			return nil
+		})
+		if next := txOf(l.T, table, "k", "free").Clock; err != nil || next < told {
+			l.T.Errorf("the clock says %v after a change at %v, %v", next, told, err)
+		}
+	})
+}

@@ -63,6 +63,7 @@ func (r *removed) read(in *stream) {
 
 // follow has a change be carried out only if its key is still as it was read.
 func (c *change) follow(was read) {
+	c.epoch = was.epoch
 	if c.was, c.absent = was.seq, was.seq == 0; c.absent {
 		c.was = was.last
 	}

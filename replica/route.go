@@ -21,7 +21,7 @@ import (
 // the rest. The first byte of an answer says what has become of it, the partition's clock
 // follows. The values are part of the wire form.
 const (
-	// call, or none, and how much of Maps may come → whether it was answered;
+	// call, or none, and how much of Maps may come → whether it was answered, and above that bit the epoch;
 	// clock, the row's seq, the partition's, value
 	askRow      byte = 1
 	askChange   byte = 2  // change → what Apply has answered
@@ -343,7 +343,8 @@ func (c *core) row(p *clusterkit.Partition, key string, call once.Call, along in
 	case repeated:
 		return fields.Append(append(say(tellDone, clock), 1, 0, 0, 0), first)
 	}
-	b := binary.AppendUvarint(binary.AppendUvarint(append(say(tellDone, clock), 0), clock), found.seq)
+	b := binary.AppendUvarint(say(tellDone, clock), p.Epoch<<1)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, clock), found.seq)
 	return found.appendTo(binary.AppendUvarint(b, max(last, c.floor(p))), along)
 }
 

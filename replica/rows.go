@@ -86,6 +86,8 @@ type change struct {
 	named bool
 	// absent means that there was no row, and that was is the partition's seq of that time.
 	absent bool
+	// epoch is that in which its function was told the clock, which a later one may have taken back; 0: any.
+	epoch uint64
 	// Of a change that methods have made, instead of call: the highest Seq that they were
 	// given, and their answers.
 	top  uint64
@@ -108,7 +110,7 @@ func (c *inside) stamp(clock uint64, change []byte) []byte {
 
 func (c *change) appendTo(b []byte) []byte {
 	b = fields.Append(b, c.key)
-	for _, f := range []uint64{c.was, c.after, flag(c.named) | flag(c.anew)<<1 | flag(c.absent)<<2} {
+	for _, f := range []uint64{c.was, c.after, flag(c.named) | flag(c.anew)<<1 | flag(c.absent)<<2 | c.epoch<<3} {
 		b = binary.AppendUvarint(b, f)
 	}
 	b = fields.Append(appendCall(b, c.call), c.state)
@@ -134,7 +136,7 @@ func readChange(b []byte) (change, error) {
 	r := fields.Reader{B: b}
 	c := change{clock: r.Uvarint(), now: r.Uvarint(), key: string(r.Bytes()), was: r.Uvarint(), after: r.Uvarint()}
 	how := r.Uvarint()
-	c.named, c.anew, c.absent = how&1 != 0, how&2 != 0, how&4 != 0
+	c.named, c.anew, c.absent, c.epoch = how&1 != 0, how&2 != 0, how&4 != 0, how>>3
 	c.call, c.state = readCall(&r), string(r.Bytes())
 	parts := fields.Reader{B: r.Bytes()}
 	c.parts = readElements(&parts)
@@ -194,7 +196,7 @@ func (r *rows) apply(e replog.Entry) applied {
 		return applied{conflict: true}
 	}
 	old, _ := r.all.Get(c.key)
-	if r.overtaken(&c, old) {
+	if r.overtaken(&c, old) || c.epoch != 0 && c.epoch != e.Epoch {
 		return applied{conflict: true}
 	}
 	if c.was == adds {

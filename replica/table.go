@@ -119,8 +119,8 @@ func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error 
 
 // Update has f change the value of a key, and returns the new one. If f returns an
 // error or panics, nothing has changed. F runs here, and again when another node has
-// changed the key meanwhile: it must change nothing but the value, and not call the
-// table for the same key.
+// changed the key meanwhile, or begun to lead it: it must change nothing but the value,
+// and not call the table for the same key.
 //
 // Errors: that of f; ErrUnavailable and ErrUnknown with that of ctx, or with what
 // keeps the partition from taking changes; ErrTooLarge, ErrPanicked, ErrTooLate, ErrReused.
@@ -169,6 +169,7 @@ func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error
 // read is what a key was, or that the call was answered before.
 type read struct {
 	seq, last, clock uint64
+	epoch            uint64 // of the primary that has told the clock
 	repeated, absent bool
 }
 
@@ -239,7 +240,8 @@ func (t *Table[S]) ask(ctx context.Context, key string, call once.Call, along in
 		return v, was, err
 	}
 	r := fields.Reader{B: b}
-	was = read{repeated: r.Uvarint() == 1, clock: r.Uvarint(), seq: r.Uvarint(), last: r.Uvarint()}
+	how := r.Uvarint()
+	was = read{repeated: how&1 != 0, epoch: how >> 1, clock: r.Uvarint(), seq: r.Uvarint(), last: r.Uvarint()}
 	if v = readValue(&r); r.Bad {
 		return v, was, errMalformed
 	}
