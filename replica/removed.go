@@ -17,9 +17,15 @@ const removals = 1024
 // moment later, and for changes of a key that was absent. It is the same on every replica.
 type removed struct {
 	at    map[string]uint64
-	order []string
+	order []went // a key may be there several times
 	// before is when the last one was removed that is forgotten.
 	before uint64
+}
+
+// went is one removal.
+type went struct {
+	key string
+	seq uint64
 }
 
 func (r *removed) add(key string, seq uint64) {
@@ -27,11 +33,11 @@ func (r *removed) add(key string, seq uint64) {
 		r.at = make(map[string]uint64)
 	}
 	r.at[key] = seq
-	r.order = append(r.order, key)
+	r.order = append(r.order, went{key, seq})
 	for len(r.order) > removals {
-		if oldest := r.order[0]; r.at[oldest] > 0 {
-			r.before = max(r.before, r.at[oldest])
-			delete(r.at, oldest)
+		if oldest := r.order[0]; r.at[oldest.key] == oldest.seq {
+			r.before = max(r.before, oldest.seq)
+			delete(r.at, oldest.key)
 		}
 		r.order = r.order[1:]
 	}
@@ -41,8 +47,8 @@ func (r *removed) clone() removed { return removed{maps.Clone(r.at), slices.Clon
 
 func (r *removed) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.before), uint64(len(r.order)))
-	for _, key := range r.order {
-		b = binary.AppendUvarint(fields.Append(b, key), r.at[key])
+	for _, w := range r.order {
+		b = binary.AppendUvarint(fields.Append(b, w.key), w.seq)
 	}
 	return b
 }
@@ -55,7 +61,7 @@ func (r *removed) read(in *stream) {
 	r.before, r.at = in.uvarint(), make(map[string]uint64)
 	for n := in.uvarint(); n > 0 && in.err == nil; n-- {
 		key, seq := string(in.bytes()), in.uvarint()
-		if r.order = append(r.order, key); seq > 0 {
+		if r.order = append(r.order, went{key, seq}); seq > 0 {
 			r.at[key] = seq
 		}
 	}

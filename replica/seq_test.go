@@ -52,3 +52,24 @@ func TestCopiesKnowWhatWasRemoved(t *testing.T) {
 		t.Error("a copy, or a half, remembers other removals")
 	}
 }
+
+// TestAbsentBesideBusyKey: a key that comes and goes all the time does not keep others from being made.
+func TestAbsentBesideBusyKey(t *testing.T) {
+	virtual(t, 1, Options{}, func(l *lab.Lab[*Table[string]]) {
+		n, ctx := l.Running()[1], l.T.Context()
+		locks := New[string](n.Kit, "locks", Options{})
+		for range removals {
+			is(l.T, "removing", locks.Set(ctx, "k", ""), nil)
+		}
+		runs := 0
+		_, err := n.App.Update(ctx, "k", func(s *string, _ *Tx) error {
+			if *s, runs = "new", runs+1; runs == 100 {
+				return errors.New("given up")
+			}
+			return locks.Set(ctx, "k", "")
+		})
+		if err != nil || runs != 1 {
+			l.T.Errorf("the function has run %d times, %v", runs, err)
+		}
+	})
+}
