@@ -39,8 +39,21 @@ func (c *calls) look(call once.Call, named bool) (first []byte, found bool, err 
 	if named {
 		return c.named.Find(call)
 	}
-	return c.others.FindTurn(call)
+	if first, found, err = c.others.FindTurn(call); err != nil {
+		err = behind{err, c.others.Horizon()}
+	}
+	return first, found, err
 }
+
+// behind is why the call of a lane is refused, with the earliest time of one that is not. That is ahead of
+// the clock when callers have heard one that was taken back.
+type behind struct {
+	error
+	horizon uint64
+}
+
+// Unwrap returns the error.
+func (b behind) Unwrap() error { return b.error }
 
 // keep remembers the answer to a call that find did not know, and owns it from now on.
 func (c *calls) keep(call once.Call, named bool, first []byte) {

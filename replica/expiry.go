@@ -39,22 +39,24 @@ func millis(d time.Duration) uint64 {
 func (r row) over(clock uint64) bool { return r.until > 0 && r.until <= clock }
 
 // removal is the change by which a row expires.
-func removal(key string, r row, clock uint64) change {
-	return change{key: key, was: r.seq, call: once.Call{ID: fmt.Sprint("expired ", r.seq), Made: clock}}
+func (r *rows) removal(key string, clock uint64) change {
+	seq, made := r.get(key).seq, max(clock, r.calls.others.Horizon())
+	return change{key: key, was: seq, call: once.Call{ID: fmt.Sprint("expired ", seq), Made: made}}
 }
 
 // expires reports whether the time of a row has come. Then it has that removed, and the caller ask again.
 func (c *core) expires(p *clusterkit.Partition, key string, answer func([]byte)) bool {
-	var found row
+	var gone change
 	clock := uint64(0)
 	if c.host.Lead(p, func(s host.State) {
 		if r := s.(*rows); r.due.Len() > 0 {
-			found, clock = r.get(key), c.clocks.now(p, r.clock)
+			if clock = c.clocks.now(p, r.clock); r.get(key).over(clock) {
+				gone = r.removal(key, clock)
+			}
 		}
-	}) != nil || !found.over(clock) {
+	}) != nil || gone.was == 0 {
 		return false
 	}
-	gone := removal(key, found, clock)
 	c.host.Propose(p, c.stamp(clock, gone.appendTo(nil)), true, func(_ any, err error) { answer(unable(err)) })
 	return true
 }
@@ -121,7 +123,7 @@ func (r *rows) expired(clock uint64) (all []change) {
 		if until(d) > clock || len(all) == sweepAtMost {
 			return false
 		}
-		all = append(all, removal(d[8:], r.get(d[8:]), clock))
+		all = append(all, r.removal(d[8:], clock))
 		return true
 	})
 	return all

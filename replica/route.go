@@ -311,7 +311,8 @@ func unable(err error) []byte {
 func forgotten(err error, clock uint64) []byte {
 	switch {
 	case errors.Is(err, once.ErrTooLate):
-		return say(tellTooLate, clock)
+		b, _ := errors.AsType[behind](err)
+		return say(tellTooLate, max(clock, b.horizon))
 	case errors.Is(err, once.ErrReused):
 		return say(tellReused, clock)
 	}
