@@ -133,6 +133,9 @@ func (o *outside) follow() {
 				if err != nil { // calls wait and no news come: who would tell may hang as well
 					o.client.Refresh()
 				}
+				if partition >= len(m.Partitions) { // it was asked by a newer map, after a split
+					return true
+				}
 				p := m.Partitions[partition].Primary
 				return p != nil && p.ID == to.node
 			})

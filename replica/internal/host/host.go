@@ -52,7 +52,7 @@ const (
 	maxUnderWay = 1 << 14
 	// rules ends the name of the protocol, and changes when the same log would make another
 	// state: such nodes must not follow each other.
-	rules = "/2"
+	rules = "/3"
 )
 
 // State is what one partition's changes make of it. Its methods are called one at a
