@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/skshohagmiah/clusterkit/internal/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/fuzz"
 )
 
@@ -109,7 +110,7 @@ func FuzzRead(f *testing.F) {
 
 // TestManyLargeAnswers: who asks for more at once than may wait for him, and reads it, is answered.
 func TestManyLargeAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		large := make([]byte, 1<<20)
