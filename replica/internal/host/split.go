@@ -97,8 +97,13 @@ func (p *partition) miss(half *partition, stored func()) {
 	defer p.mu.Unlock()
 	half.mu.Lock()
 	defer half.mu.Unlock()
+	p.forgo(half, fmt.Errorf("the machine of %s was too slow to become two", topology.Name(p.index)), stored)
+}
+
+// forgo has the new half be a copy that is lost. The caller holds the locks of both.
+func (p *partition) forgo(half *partition, why error, stored func()) {
 	p.sorted = false
-	half.damage(p.log.Last(), fmt.Errorf("the machine of %s was too slow to become two", topology.Name(p.index)))
+	half.damage(p.log.Last(), why)
 	if p.h.store == nil {
 		stored()
 		return
@@ -147,7 +152,10 @@ func (p *partition) divide(half *partition, stored func()) error {
 		return nil
 	}
 	state, applied, err := p.clone(half)
-	if err != nil {
+	if errors.Is(err, errLeftBehind) {
+		p.forgo(half, err, stored)
+		return nil
+	} else if err != nil {
 		return err
 	}
 	half.begin(p.log.Half(), state)
@@ -164,16 +172,18 @@ func (p *partition) divide(half *partition, stored func()) error {
 	return nil
 }
 
+var errLeftBehind = errors.New("an earlier process has made it in a split, and the log has gone on without it")
+
 // clone returns a state for the half, and up to where that has the log. One that an earlier process has
 // made is kept: the two may share what they have, so that Drop would take its keys from both. The caller
 // holds the locks of both.
 func (p *partition) clone(half *partition) (s State, applied uint64, err error) {
 	s, err = p.h.c.Open(half.index)
 	if d, ok := s.(Durable); ok && err == nil && d.Place() != (replog.Place{}) {
-		if p.log.Has(d.Place()) {
-			return d, d.Place().Index, d.Sync()
+		if !p.log.Has(d.Place()) {
+			return nil, 0, errLeftBehind // nor need this state have had the half's keys applied since
 		}
-		s, err = half.anew(d)
+		return d, d.Place().Index, d.Sync()
 	}
 	if err != nil {
 		return nil, 0, err
