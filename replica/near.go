@@ -71,6 +71,9 @@ func (l *Log) near(key string, query []byte, age, within time.Duration) (answer 
 		return nil, false, nil
 	}
 	l.host.Look(p, within, func(state host.State) {
+		if now, _ := l.partition(key); now != p {
+			return // it was split meanwhile
+		}
 		s := commandsOf(state)
 		if h, ok := l.copies.since(p, s.last()); ok && began-h.at <= age {
 			near = true

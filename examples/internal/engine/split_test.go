@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -115,6 +116,27 @@ func (s site) fill(p process) {
 		_, err := p.log.Do(s.t.Context(), key, ops.AppendSet(nil, key, "v"))
 		s.must(err)
 	}
+}
+
+// TestNearInSplit: a partition is two already, and the node has not said so, since it waits for other data.
+func TestNearInSplit(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s site) {
+		p := s.start(1, mishaps{})
+		defer p.stop()
+		p.ck.OnSplit(func(context.Context, clusterkit.Split) error { time.Sleep(50 * time.Millisecond); return nil })
+		s.fill(p)
+		done := make(chan error, 1)
+		go func() { done <- p.ck.Admin().SplitPartitions(t.Context(), 2) }()
+		for i := 0; len(done) == 0; i++ {
+			key := letters[i%len(letters)]
+			if _, ok, err := Value(p.log.ReadNear(t.Context(), key, ops.Query(key), time.Minute)); !ok {
+				t.Errorf("%s is not found: %v", key, err)
+				break
+			}
+			time.Sleep(time.Millisecond)
+		}
+		s.must(<-done)
+	})
 }
 
 // TestKilledTwiceInSplit: a follower is cloned while it has more to apply, and its log forgets that before

@@ -54,7 +54,8 @@ func (h *Host) leading(of *clusterkit.Partition, f func(*partition) error) error
 
 // Look calls look, beside which nothing is applied, with the state that this node has of a
 // partition, whoever leads it: committed changes alone, and perhaps not the newest. It is
-// false if there is none, or if a Snapshot is under way, or an Apply that lasts longer than within.
+// false if there is none, or if a Snapshot is under way, or an Apply that lasts longer than within;
+// or if a Durable one has become two, and the topology does not say so yet.
 func (h *Host) Look(partition int, within time.Duration, look func(State)) bool {
 	p := h.part(partition)
 	if within > 0 {
@@ -65,7 +66,7 @@ func (h *Host) Look(partition int, within time.Duration, look func(State)) bool 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == nil || p.worker.state == applying {
+	if p.state == nil || p.worker.state == applying || p.half > 0 && p.half >= len(h.c.Kit.Snapshot().Partitions) {
 		return false
 	}
 	look(p.state)

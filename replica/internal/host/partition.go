@@ -67,6 +67,7 @@ type partition struct {
 	// all changes of the time before the partition became two. 0: none is due.
 	sortAt  uint64
 	sorted  bool // since the last split
+	half    int  // the partition that a Durable state was last cloned for, and may have left its keys to
 	lost    replog.Place
 	waiting map[uint64]waiter // by index
 	primary string            // as of the last turn

@@ -158,6 +158,9 @@ func (p *partition) divide(half *partition, stored func()) error {
 	} else if err != nil {
 		return err
 	}
+	if _, ok := state.(Durable); ok {
+		p.half = half.index
+	}
 	half.begin(p.log.Half(), state)
 	half.applied, half.filed, half.weight, half.sorted, p.sorted = applied, p.filed, p.weight, false, false
 	if store == nil {
