@@ -80,6 +80,9 @@ func (f *File) Share(d disk.Disk, name, as string) (*File, error) {
 	return &half, err
 }
 
+// Sync returns when all that the file has is on disk.
+func (f *File) Sync() error { return f.f.Sync() }
+
 // Close closes the file.
 func (f *File) Close() error { return f.f.Close() }
 

@@ -75,6 +75,8 @@ func (p *partition) verifyFile(reach replog.Place) (replog.Place, error) {
 	}
 	if file.Place().Index < reach.Index {
 		err = fmt.Errorf("its file ends at entry %d, and %d were in it", file.Place().Index, reach.Index)
+	} else if file.Place().Index > reach.Index {
+		err = file.Sync() // what a process has left, a power cut may still take
 	}
 	return file.Place(), errors.Join(err, file.Close())
 }
