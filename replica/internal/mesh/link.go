@@ -52,11 +52,11 @@ func appendFrame(b []byte, kind byte, id uint64, body []byte) []byte {
 	return append(binary.LittleEndian.AppendUint64(append(b, kind), id), body...)
 }
 
-// frame has a frame sent, unless too much waits.
+// frame has a frame sent, unless too much waits. One without a body always is.
 func (l *link) frame(kind byte, id uint64, body []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.out) > maxWaiting {
+	if len(l.out) > maxWaiting && len(body) > 0 {
 		return false
 	}
 	l.out = appendFrame(l.out, kind, id, body)
@@ -78,13 +78,20 @@ func (l *link) ask(c call, request []byte) (id uint64, ok bool) {
 	return id, ok
 }
 
+// reply has an answer sent, or an empty one if too much waits: else its caller would wait for ever.
+func (l *link) reply(id uint64, answer []byte) {
+	if !l.frame(replied, id, answer) {
+		l.frame(replied, id, nil)
+	}
+}
+
 func (l *link) answered(id uint64, b []byte) {
 	l.mu.Lock()
 	c, ok := l.calls[id]
 	delete(l.calls, id)
 	l.mu.Unlock()
 	if ok {
-		c.answer <- append([]byte{}, b...)
+		c.answer <- append([]byte(nil), b...)
 	}
 }
 

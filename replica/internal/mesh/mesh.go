@@ -25,7 +25,7 @@ type Config struct {
 	Gather func(node string, topic int, b []byte) ([]byte, bool)
 	// Hear takes what the topics of another node have gathered. An error ends the stream.
 	Hear func(node string, said []byte) error
-	// Serve answers a call, now or later, but must not block.
+	// Serve answers a call, now or later, but must not block. An answer is not empty.
 	Serve func(request []byte, answer func([]byte))
 	// Lost says that what was told to a node, or by it, may not have arrived.
 	Lost func(node string)
@@ -33,7 +33,7 @@ type Config struct {
 
 // Errors of Call.
 var (
-	// ErrBroken: the stream is, or the call was redirected: perhaps it was carried out.
+	// ErrBroken: the stream is, the call was redirected, or its answer dropped: perhaps it was carried out.
 	ErrBroken = errors.New("the connection to the node has ended")
 	// ErrBusy: too much waits for the node already. Nothing was done.
 	ErrBusy = errors.New("too much is under way to the node")
@@ -44,7 +44,7 @@ var (
 const (
 	said    byte = 1 // what topics have gathered
 	asked   byte = 2 // a call's ID, eight bytes, and the request
-	replied byte = 3 // the same ID, and the answer
+	replied byte = 3 // the same ID, and the answer; none if that was dropped
 )
 
 const (
@@ -227,7 +227,7 @@ func (m *Mesh) take(l *link, kind byte, b []byte) error {
 	id := binary.LittleEndian.Uint64(b)
 	switch kind {
 	case asked:
-		m.c.Serve(b[8:], func(answer []byte) { l.frame(replied, id, answer) })
+		m.c.Serve(b[8:], func(answer []byte) { l.reply(id, answer) })
 	case replied:
 		l.answered(id, b[8:])
 	default:

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
@@ -31,5 +33,21 @@ func TestAnswerFindsNoWay(t *testing.T) {
 		cancel()
 		deaf.cancel()
 		running.Wait()
+	})
+}
+
+// TestAnswerFindsNoRoom: a call ends when too much waits for its answer to be sent.
+func TestAnswerFindsNoRoom(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := New(Config{Serve: func(b []byte, answer func([]byte)) { answer(b) }})
+		m.cancel() // its links say nothing by themselves
+		caller, server, answer := m.link("caller"), m.link("server"), make(chan []byte, 1)
+		caller.ask(call{answer: answer}, []byte("hello"))
+		server.out = make([]byte, maxWaiting+1, maxWaiting+64)
+		_ = m.read(server, bytes.NewReader(caller.out))
+		_ = m.read(caller, bytes.NewReader(server.out[maxWaiting+1:]))
+		if len(answer) == 0 || <-answer != nil {
+			t.Error("the call is not told that its answer was dropped")
+		}
 	})
 }
