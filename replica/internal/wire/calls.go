@@ -17,7 +17,8 @@ var (
 )
 
 // Serve answers what comes by a stream, until that ends or ctx does, and closes it. Ask must
-// not block, and may answer later; the request is valid until it returns.
+// not block, and may answer later; the request is valid until it returns. An empty answer ends
+// its call with ErrBroken: it is sent in the place of one that finds no room.
 func Serve(ctx context.Context, stream net.Conn, ask func(request []byte, answer func([]byte))) {
 	out := newFrames()
 	var under atomic.Int64
@@ -27,7 +28,7 @@ func Serve(ctx context.Context, stream net.Conn, ask func(request []byte, answer
 		}
 		ask(request, func(answer []byte) {
 			if under.Add(-1); !out.put(id, answer) {
-				_ = stream.Close() // who asks and does not read
+				out.put(id, nil) // who does not read loses the stream after writeWithin
 			}
 		})
 		return nil
@@ -77,7 +78,7 @@ func (c *Caller) Run(ctx context.Context) {
 		delete(c.calls, id)
 		c.mu.Unlock()
 		if ok {
-			k.answer <- append([]byte{}, answer...)
+			k.answer <- append([]byte(nil), answer...)
 		}
 		return nil
 	})

@@ -125,3 +125,26 @@ func TestManyLargeAnswers(t *testing.T) {
 		}
 	})
 }
+
+// TestAnswerFindsNoRoom: its call ends, and the stream brings the others.
+func TestAnswerFindsNoRoom(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		later, c, ended := make(chan func([]byte), 3), New(near), make(chan error, 1)
+		go Serve(t.Context(), far, func(_ []byte, answer func([]byte)) { later <- answer })
+		go func() { _, err := c.Call(t.Context(), 0, nil); ended <- err }()
+		synctest.Wait()
+		_, _ = near.Write(append(make([]byte, 2*head), c.out.next(nil)...))
+		for _, size := range []int{1, maxWaiting, 1} {
+			synctest.Wait() // the network is slower than the node
+			(<-later)(make([]byte, size))
+		}
+		if n, err := io.CopyN(io.Discard, near, 2*head+1+maxWaiting); err != nil {
+			t.Errorf("%d bytes have come: %v", n, err)
+		}
+		go c.Run(t.Context())
+		if err := <-ended; !errors.Is(err, ErrBroken) {
+			t.Errorf("%v, want ErrBroken", err)
+		}
+	})
+}

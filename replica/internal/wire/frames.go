@@ -55,11 +55,11 @@ func (f *frames) room() bool {
 	return false
 }
 
-// put has a frame written, unless too much waits.
+// put has a frame written, unless too much waits. One without a body always is.
 func (f *frames) put(id uint64, body []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.out) > maxWaiting {
+	if len(f.out) > maxWaiting && len(body) > 0 {
 		return false
 	}
 	f.out = binary.LittleEndian.AppendUint32(f.out, uint32(len(body))) //#nosec G115 -- far below
