@@ -266,6 +266,11 @@ func placed(t reflect.Type, where string, above map[reflect.Type]bool) error {
 	if t.NumField() > 1 {
 		return fmt.Errorf("%s would lose its fields beside the replica.Map, which has no name: give it one", where)
 	}
+	for f := t.Field(0); f.Anonymous; f = f.Type.Field(0) {
+		if f.Type.Kind() != reflect.Struct {
+			return fmt.Errorf("%s embeds a pointer to a replica.Map: leave the * out", where)
+		}
+	}
 	for parent := range above {
 		if len(above) > 1 || parent.Kind() != reflect.Struct || isMap(parent) {
 			return fmt.Errorf("%s is a replica.Map inside another value: "+

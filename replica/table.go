@@ -53,10 +53,12 @@ func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
 
 // declare returns a table that asks nobody yet, and what is wrong with its type.
 func declare[S any](name string, o Options) (*Table[S], error) {
+	t := &Table[S]{name: name, after: millis(max(0, o.Expire)), maps: mapsOf(reflect.TypeFor[S]())}
 	wrong := unfit[S]()
-	zero, err := writing.Marshal(new(S))
-	t := &Table[S]{name: name, after: millis(max(0, o.Expire)), zero: zero, maps: mapsOf(reflect.TypeFor[S]())}
-	return t, errors.Join(wrong, err, errWriting, errReading, errStrict)
+	if wrong == nil { // or writing it may panic
+		t.zero, wrong = writing.Marshal(new(S))
+	}
+	return t, errors.Join(wrong, errWriting, errReading, errStrict)
 }
 
 // Tx tells the function of an Update where it is.
