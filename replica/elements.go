@@ -2,11 +2,9 @@ package replica
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"reflect"
-	"strings"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
@@ -192,9 +190,7 @@ func mapsOf(t reflect.Type) (all []place) {
 	}
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
 		if f := t.Field(i); nameOfField(f) != "" && isMap(f.Type) {
-			own, _, _ := strings.Cut(f.Tag.Get("cbor"), ",")
-			other, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			all = append(all, place{f.Index, prefixOf(cmp.Or(own, other, f.Name))})
+			all = append(all, place{f.Index, prefixOf(nameOfField(f))})
 		}
 	}
 	return all

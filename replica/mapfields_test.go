@@ -12,3 +12,20 @@ func TestEmbeddedPointerToMap(t *testing.T) {
 		t.Errorf("%v, want ErrType", err)
 	}
 }
+
+// TestElementsGoByTheirFieldsName: a tag json that does not name the field does not name its elements.
+func TestElementsGoByTheirFieldsName(t *testing.T) {
+	type before struct {
+		Stock Map[string, int] `cbor:",omitempty" json:"stock"`
+	}
+	type after struct {
+		Stock Map[string, int] `cbor:",omitempty" json:"items"`
+	}
+	older, _ := declare[before]("t", Options{})
+	newer, _ := declare[after]("t", Options{})
+	c, _ := older.run(new(loaded[before]), Tx{}, func(s *before, _ *Tx) error { s.Stock.Set("a", 1); return nil })
+	s, err := newer.open(value{state: c.state, from: sourceOf(amend(nil, c.parts))})
+	if _, ok := s.Stock.Get("a"); !ok || err != nil {
+		t.Errorf("the Map has %d elements, and not the one that was set: %v", s.Stock.Len(), err)
+	}
+}
