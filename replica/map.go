@@ -87,6 +87,9 @@ func (m *Map[K, V]) Len() int {
 	return m.of.n
 }
 
+// IsZero reports whether there are no elements: for the tag omitzero.
+func (m Map[K, V]) IsZero() bool { return m.Len() == 0 }
+
 // All yields the elements in the order of their keys: numbers by size, text by its bytes. The
 // loop may set and delete them.
 func (m *Map[K, V]) All() iter.Seq2[K, V] {

@@ -29,3 +29,19 @@ func TestElementsGoByTheirFieldsName(t *testing.T) {
 		t.Errorf("the Map has %d elements, and not the one that was set: %v", s.Stock.Len(), err)
 	}
 }
+
+// TestEmptyMapIsZero: a value whose last element is deleted is removed, whatever its tags say.
+func TestEmptyMapIsZero(t *testing.T) {
+	type cart struct {
+		Items Map[string, int] `json:"items,omitzero"`
+	}
+	carts, _ := declare[cart]("t", Options{})
+	c, err := carts.run(new(loaded[cart]), Tx{}, func(s *cart, _ *Tx) error {
+		s.Items.Set("a", 1)
+		s.Items.Delete("a")
+		return nil
+	})
+	if c.state != "" || err != nil {
+		t.Errorf("%x stays, %v", c.state, err)
+	}
+}
