@@ -196,6 +196,18 @@ func (l *link) talk(stream net.Conn, b []byte) {
 	}
 }
 
+// cut returns the frames for one write, and the rest: topics must not wait for a burst of calls.
+func cut(frames []byte) (first, rest []byte) {
+	if len(frames) <= enough {
+		return frames, nil
+	}
+	n := 0
+	for n < enough {
+		n += 5 + int(binary.LittleEndian.Uint32(frames[n:]))
+	}
+	return frames[:n:n], frames[n:]
+}
+
 // next returns what there is to say: calls, answers, and what topics have. It takes back the
 // memory of what was said before.
 func (l *link) next(before []byte) []byte {
@@ -203,8 +215,10 @@ func (l *link) next(before []byte) []byte {
 		before = nil // a burst is over
 	}
 	l.mu.Lock()
-	b := l.out
-	l.out = before[:0]
+	b, rest := cut(l.out)
+	if l.out = rest; len(rest) == 0 {
+		l.out = before[:0]
+	}
 	if len(l.due) == 0 {
 		l.mu.Unlock()
 		return b
@@ -216,7 +230,7 @@ func (l *link) next(before []byte) []byte {
 	b = append(b, 0, 0, 0, 0, said)
 	for topic := range l.asked {
 		more := true
-		if len(b) < enough {
+		if len(b)-from < enough {
 			b, more = l.m.c.Gather(l.node, topic, b)
 		}
 		if more {

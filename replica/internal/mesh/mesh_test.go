@@ -51,3 +51,19 @@ func TestAnswerFindsNoRoom(t *testing.T) {
 		}
 	})
 }
+
+// TestTopicsPassCalls: what a follower confirms does not wait for all the large calls of its node.
+func TestTopicsPassCalls(t *testing.T) {
+	asked := false
+	m := New(Config{Gather: func(_ string, _ int, b []byte) ([]byte, bool) { asked = true; return b, false }})
+	m.cancel() // its links say nothing by themselves
+	l := m.link("primary")
+	for range 3 {
+		l.ask(call{}, make([]byte, enough/2))
+	}
+	m.Tell("primary", 0, 0)
+	all := len(l.out)
+	if first := len(l.next(nil)); !asked || first == all || first+len(l.next(nil)) != all {
+		t.Errorf("%d of %d bytes go first; the topic was asked: %v", first, all, asked)
+	}
+}
