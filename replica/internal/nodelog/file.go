@@ -23,6 +23,8 @@ func OpenFile(d disk.Disk, name string, size int64, held Held) (*Log, map[int]*r
 		if err = disk.Fill(f, size); err == nil {
 			l, err = Create(f, size, held)
 		}
+	} else if err == nil {
+		err = f.Sync() // what a process has left counts as stored, and a power cut must not take it
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open the node's log: %w", err), f.Close())
