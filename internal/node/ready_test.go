@@ -58,3 +58,30 @@ func TestAWeightOfAnOperatorLeavesANodeReady(t *testing.T) {
 		}
 	})
 }
+
+// TestANewNodeIsReadyWhenTheQuorumCanSpareOne: or replacing the next machine would end the quorum for good.
+func TestANewNodeIsReadyWhenTheQuorumCanSpareOne(t *testing.T) {
+	t.Parallel()
+	top := &topology.Topology{Nodes: []*topology.Node{{ID: "lost", UUID: "lost", State: topology.NodeDown}}}
+	for _, id := range []string{"new", "x", "y", "z"} {
+		top.Nodes = append(top.Nodes, &topology.Node{ID: id, UUID: id, State: topology.NodeActive})
+	}
+	for _, c := range []struct {
+		voters []string
+		waits  bool
+	}{
+		{[]string{"x", "y"}, true},
+		{[]string{"x", "y", "wiped"}, true},
+		{[]string{"x", "y", "lost"}, true},
+		{[]string{"x", "y", "new"}, false},
+		{[]string{"x", "y", "z"}, false},
+	} {
+		if got := lacksVote(top, "new", c.voters); got != c.waits {
+			t.Errorf("voters %v: waits is %v", c.voters, got)
+		}
+	}
+	top.Settings.MaxVoters = 1
+	if lacksVote(top, "new", []string{"x"}) {
+		t.Error("it waits for a vote that it will never get")
+	}
+}

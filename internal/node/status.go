@@ -127,7 +127,11 @@ func (n *Node) Ready() []ckhttp.Check {
 	}
 	copies := ckhttp.Check{Name: "replicas_in_sync", OK: n.settled.Load()}
 	if !copies.OK && t.Founded() {
-		copies.Detail = unsettled(t, n.config.NodeID, m != nil && n.identity.Incarnation() == 1)
+		fresh := m != nil && n.identity.Incarnation() == 1
+		copies.Detail = unsettled(t, n.config.NodeID, fresh)
+		if copies.Detail == "" && fresh && lacksVote(t, n.config.NodeID, m.store.Consensus().Voters) {
+			copies.Detail = "the node has no vote yet, and the quorum cannot spare another one"
+		}
 		copies.OK = copies.Detail == ""
 		n.settled.Store(copies.OK && member.OK && leader.OK)
 	}
@@ -167,6 +171,22 @@ func unsettled(t *topology.Topology, node string, fresh bool) string {
 		}
 	}
 	return ""
+}
+
+// lacksVote reports whether a node has no vote while the death of one more voter would
+// end the quorum: whoever replaces machines one after the other must not go on yet. Pure.
+func lacksVote(t *topology.Topology, node string, voters []string) bool {
+	live := 0
+	for _, uuid := range voters {
+		switch n := t.NodeByUUID(uuid); {
+		case n == nil:
+		case n.ID == node:
+			return false
+		case n.State == topology.NodeActive:
+			live++
+		}
+	}
+	return t.InForce().MaxVoters > 1 && live-1 <= len(voters)/2
 }
 
 // Health returns the health of the cluster as this node has applied it.
