@@ -231,7 +231,8 @@ func (m *member) yieldToOlder(ctx context.Context) error {
 					"from", from)
 				return nil
 			}
-			why := "this node has founded a second cluster: " + m.secondCluster(from)
+			why := "this node has founded a second cluster: first wipe its DataDir, which belongs to that one. " +
+				"At the start: " + m.secondCluster(from)
 			return errors.Join(fmt.Errorf("%w: %s", ErrRefused, why), m.identity.StayOut(why))
 		}
 	}
