@@ -146,6 +146,7 @@ type Host struct {
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup
 	topology knowledge
+	least    atomic.Int64  // MinCopies
 	awake    atomic.Bool   // all nodes have, or have had, this host
 	mark     func() error  // says so in DataDir, once
 	begun    atomic.Uint64 // the first version of the topology that knows this life of the node
@@ -182,6 +183,7 @@ func New(c Config) *Host {
 	}
 	h.reading, h.replaying = newTurns(h), newTurns(h)
 	h.mark = func() error { return nil }
+	h.Require(c.MinCopies)
 	began := time.Now()
 	h.clock = func() time.Duration { return time.Since(began) }
 	h.beside = join(h)
@@ -192,8 +194,9 @@ func New(c Config) *Host {
 	return h
 }
 
-// Require has MinCopies be so many at least. Call it before the node starts.
-func (h *Host) Require(copies int) { h.c.MinCopies = max(h.c.MinCopies, copies) }
+// Require has MinCopies be so many at least. Once the node has started, each partition hears of
+// it with its next change in the topology. Calls must not overlap.
+func (h *Host) Require(copies int) { h.least.Store(max(h.least.Load(), int64(copies))) }
 
 // UseDisk sets Disk and LogSize, for tests of what is built on a host. Call it before the node starts.
 func (h *Host) UseDisk(d disk.Disk, logSize int) { h.c.Disk, h.c.LogSize = d, logSize }

@@ -108,7 +108,7 @@ func weigh(es []replog.Entry) (n int) {
 func (p *partition) turn(t *clusterkit.Topology, now *clusterkit.Partition, me *clusterkit.Replica) {
 	v := replog.View{
 		Epoch: now.Epoch, Primary: now.Primary, Revoked: now.Serving() != now.Primary, Session: session(t, me),
-		MinCopies: p.h.c.MinCopies, Lag: p.h.c.Lag,
+		MinCopies: int(p.h.least.Load()), Lag: p.h.c.Lag,
 	}
 	for _, r := range now.Replicas {
 		if r.Node != p.h.self && t.Active(r.Node) &&
