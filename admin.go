@@ -4,126 +4,148 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Admin has what operators ask of a cluster. Every operation may be asked of any node, and
-// returns when the change is committed and applied on this one. Errors: ErrInvalid with
-// ErrNotFound among them, and ErrConflict (refused), ErrUnavailable (not done; there may be
-// no leader now), ErrUnknown (may be done: ask again). To ask for what is so already is no
-// error.
+// Admin performs administrative operations on a cluster. Its methods may be called concurrently and
+// on any node. An operation returns when the change is committed and this node has applied it.
+// Requesting a state that already holds is not an error.
+//
+// Errors:
+//   - ErrInvalid, ErrNotFound or ErrConflict: the cluster rejected the operation.
+//   - ErrUnavailable: the operation had no effect, usually because there is no Raft leader.
+//   - ErrUnknown: the operation may have been committed. All operations are idempotent, so retry.
 type Admin struct{ node *node.Node }
 
-// Admin returns the operations on the cluster.
+// Admin returns the administrative operations of the cluster.
 func (c *ClusterKit) Admin() Admin { return Admin{c.node} }
 
-// DrainProgress is how far a drain has come: the Primaries and Replicas that the node
-// still leads and holds.
-type DrainProgress = node.DrainProgress
+// DrainProgress reports what a draining node still holds.
+type DrainProgress struct {
+	// Primaries is the number of partitions for which the node is the primary.
+	Primaries int
+	// Replicas is the number of replicas on the node.
+	Replicas int
+}
 
-// Cordon keeps what the node has and gives it nothing new, until Uncordon.
+// Cordon stops the cluster from assigning new replicas or primary roles to a node, until Uncordon.
+// The node keeps its current assignments.
 func (a Admin) Cordon(ctx context.Context, nodeID string) error {
-	return a.node.Operate(ctx, topology.SetIntent{Node: nodeID, Intent: topology.IntentCordon})
+	return a.node.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentCordon})
 }
 
-// Uncordon makes a cordoned or draining node a node like any other again.
+// Uncordon cancels a cordon or a drain, so that the node receives assignments again.
 func (a Admin) Uncordon(ctx context.Context, nodeID string) error {
-	return a.node.Operate(ctx, topology.SetIntent{Node: nodeID})
+	return a.node.Operate(ctx, fsm.SetIntent{Node: nodeID})
 }
 
-// Drain moves every role and every replica of the node to others, roles
-// first, and returns when it holds nothing. progress, if not nil, is called
-// with each change, on the caller's goroutine. When ctx ends first, the error
-// says what is left, and the drain goes on: Uncordon ends it. The last node that
-// stays has nowhere to move anything to: ErrConflict.
-func (a Admin) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
-	return a.node.Drain(ctx, nodeID, progress)
-}
-
-// SetWeight sets a node's share of replicas and primaries over the head of its
-// own Options.Weight; 0 gives the choice back to its next start.
-func (a Admin) SetWeight(ctx context.Context, nodeID string, weight int) error {
-	return a.node.Operate(ctx, topology.SetWeight{Node: nodeID, Weight: weight})
-}
-
-// Configure changes settings of the cluster, those that are set: they mean the
-// same whichever node leads, and outlast every restart. Snapshot().Settings has
-// what was set so far.
-func (a Admin) Configure(ctx context.Context, s Settings) error {
-	return a.node.Operate(ctx, topology.Configure{Settings: s})
-}
-
-// SplitPartitions makes two of each partition: count is twice their present number. Each pair
-// begins where the one was, so nothing is copied, and keys find their new partition by
-// themselves. It returns when that is so. Writes wait meanwhile: for those under way, 0.15 s at
-// most, and then until the nodes have split their data. With count partitions already it does
-// nothing.
+// Drain moves a node's primary roles and then its replicas to other nodes. It returns when the node
+// holds nothing. If progress is not nil, Drain calls it on the caller's goroutine after each change.
 //
-// ErrConflict names what is in the way, and nothing was done: a copy that is not in-sync, a move,
-// or a node whose program cannot split its data (see OnSplit).
+// If ctx is done first, the error reports what remains, and the drain continues until Uncordon.
+// The error is ErrConflict if no other node could take the replicas.
+func (a Admin) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
+	if progress == nil {
+		return a.node.Drain(ctx, nodeID, nil)
+	}
+	return a.node.Drain(ctx, nodeID, func(p node.DrainProgress) { progress(DrainProgress(p)) })
+}
+
+// SetWeight overrides a node's Options.Weight, which is its relative share of replicas and
+// primaries. A weight of 0 removes the override when the node next starts.
+func (a Admin) SetWeight(ctx context.Context, nodeID string, weight int) error {
+	return a.node.Operate(ctx, fsm.SetWeight{Node: nodeID, Weight: weight})
+}
+
+// Configure changes the cluster-wide settings that are not zero in s. The settings are stored in
+// the Raft log, so they survive restarts and leader changes. Read the current values from
+// Snapshot().Settings.
+func (a Admin) Configure(ctx context.Context, s Settings) error {
+	return a.node.Operate(ctx, fsm.Configure{Settings: s})
+}
+
+// SplitPartitions splits every partition in two. count must be twice the current partition count.
+// If the cluster already has count partitions, the call does nothing.
+//
+// Both child partitions start on the nodes of their parent, so no data crosses the network.
+// Writes block during the split: up to 150 ms for the writes in flight, and then until the nodes
+// have split their data. SplitPartitions returns when the split is complete.
+//
+// The error is ErrConflict if a replica is out of sync, a move is in progress, or a node has no
+// OnSplit hook for its data. The message names the cause, and nothing has changed.
 func (a Admin) SplitPartitions(ctx context.Context, count int) error {
 	return a.node.SplitPartitions(ctx, count)
 }
 
-// MovePartition moves a replica of a partition from one node to another; ""
-// as from means the primary. A target that is already an in-sync replica takes
-// over the primary role, and nothing is copied. It returns when the move has
-// begun. The planner keeps what it can, but evens out again what the move has
-// made uneven.
+// MovePartition moves a replica of a partition between the nodes with the IDs from and to.
+// An empty from means the primary. If the target is already an in-sync replica, it takes over the
+// primary role without copying data. MovePartition returns when the move has started.
+//
+// If the move leaves the cluster unbalanced, the planner makes further moves to correct that.
 func (a Admin) MovePartition(ctx context.Context, partitionID, from, to string) error {
 	return a.node.MovePartition(ctx, partitionID, from, to)
 }
 
-// ResetReplica lets a replica in error (see Replica.Problem) copy again.
+// ResetReplica lets a replica in the state ReplicaError try to copy its partition again.
+// Replica.Problem holds the error that stopped it.
 func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
 	return a.node.ResetReplica(ctx, partitionID, nodeID)
 }
 
-// PromoteReplica has a node serve offline partitions with the copies that it has,
-// whatever they lack: for when the nodes that these partitions wait for will not
-// return with their data (Snapshot().Waiting() names them). Without partition ids
-// it is about every offline partition of which the node holds a copy, or of which
-// no copy is left anywhere. ErrConflict when there is none, or when one is served.
+// PromoteReplica makes a node the primary of offline partitions, even if its replicas are out of
+// sync. This can lose acknowledged writes. Use it when the in-sync replicas will never return;
+// Health.Waiting lists their nodes.
+//
+// Without partition IDs, it applies to every offline partition that has a replica on the node or
+// no replica at all. The error is ErrConflict if there is no such partition, or if a listed
+// partition is online.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	return a.node.PromoteReplica(ctx, nodeID, partitionIDs...)
 }
 
-// RemoveNode removes the record of a node that is down for good. With force
-// it also gives up the replicas that the node still held: a partition that has
-// no other in-sync replica loses what only they knew.
+// RemoveNode deletes the record of a node that is permanently down. With force, it also discards
+// the replicas that are still assigned to the node. A partition without another in-sync replica
+// then loses the writes that only this node had.
+//
+// The cluster remembers the address of its bootstrap node after the record is gone, to keep that
+// node from starting a second cluster. Removing the node again, with force, releases the address.
 func (a Admin) RemoveNode(ctx context.Context, nodeID string, force bool) error {
-	return a.node.Operate(ctx, topology.RemoveNode{Node: nodeID, Force: force})
+	return a.node.Operate(ctx, fsm.RemoveNode{Node: nodeID, Force: force})
 }
 
-// Pause stops healing and balancing until Resume, or for ttl if that is not 0.
-// Failover goes on, and moves under way end. note is for people.
-func (a Admin) Pause(ctx context.Context, ttl time.Duration, note string) error {
-	return a.node.Operate(ctx, topology.PauseMoves{
+// PauseRebalancing stops the planner from starting moves, including those that replace lost
+// replicas. Failover and the moves in progress continue. The pause lasts until ResumeRebalancing,
+// or for ttl if that is not 0. The note is shown to operators.
+func (a Admin) PauseRebalancing(ctx context.Context, ttl time.Duration, note string) error {
+	return a.node.Operate(ctx, fsm.PauseMoves{
 		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: note},
 	})
 }
 
-// Resume ends a pause, the leader's own after a mass failure included.
-func (a Admin) Resume(ctx context.Context) error {
-	return a.node.Operate(ctx, topology.ResumeMoves{})
+// ResumeRebalancing ends a pause. It also ends the pause that the leader starts automatically
+// when many nodes fail together.
+func (a Admin) ResumeRebalancing(ctx context.Context) error {
+	return a.node.Operate(ctx, fsm.ResumeMoves{})
 }
 
-// Rebalance makes the leader plan at once, without waiting for further nodes
-// to join. The planner works by itself; this is for the impatient.
+// Rebalance makes the leader plan moves immediately, instead of waiting for more nodes to join.
+// The leader rebalances automatically, so this call only skips that delay.
 func (a Admin) Rebalance(ctx context.Context) error {
 	return a.node.Operate(ctx)
 }
 
-// Plan is a dry run: what the planner would do after the change, until it has
-// nothing left to do.
+// Plan is a dry run. It returns the moves that the planner would make after the given change.
 func (a Admin) Plan(change Scenario) (Preview, error) {
 	return a.node.Preview(change)
 }
 
-// SafeToStop says whether the cluster keeps every partition, and its Raft
-// quorum, when the node stops now, beside those that have announced a restart. It
-// is a question, and RestartIntent the decision: two may be told yes at one moment.
-func (a Admin) SafeToStop(nodeID string) Safety {
+// SafeToStop reports whether every partition and the Raft quorum would stay available if the node
+// stopped now. It treats nodes that have announced a restart as down.
+//
+// The result reserves nothing, so two nodes can both be reported safe although only one may stop.
+// Use ClusterKit.PrepareRestart to check and reserve atomically.
+func (a Admin) SafeToStop(nodeID string) StopCheck {
 	return a.node.SafeToStop(nodeID)
 }

@@ -9,94 +9,157 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/node"
 )
 
-// ClusterKit is one node of a cluster. NewClusterKit makes it, Start joins it
-// to its cluster, Stop ends it; a stopped one cannot be started again. Its
-// methods may be called concurrently, from hooks as well.
+// ClusterKit is one node of a cluster. Create it with NewClusterKit, then call Start and finally
+// Stop. A stopped node cannot be started again. All methods may be called concurrently, including
+// from hooks.
 type ClusterKit struct{ node *node.Node }
 
-// NewClusterKit checks the options, fills in the defaults and returns a node
-// that has not started. It touches neither network nor disk. The error names
-// every field that is wrong, and how to mend it.
+// NewClusterKit validates the options, fills in their defaults, and returns a node that has not
+// started. It does not use the network or the disk. The error lists every invalid field and how
+// to fix it.
 func NewClusterKit(o Options) (*ClusterKit, error) {
-	c, err := config.New(config.Options(o))
+	c, err := config.New(internalOptions(o))
 	if err != nil {
 		return nil, err
 	}
 	return &ClusterKit{node: node.New(c)}, nil
 }
 
-// Start opens the node's addresses and lets it enter its cluster. It returns
-// nil when the node is a member and lookups answer, or after five seconds when the
-// cluster cannot be reached yet, or DNS does not know this node's own names; the node
-// then goes on trying (see WaitVersion and GET /ready). An error means that the node
-// cannot run, and that nothing of it is left running: an address in use, a DataDir that is not its own, a cluster
-// that refuses it (ErrRefused), or that it has left for good (ErrLeft; the text says
-// how to join again). Register hooks before Start.
+// Start opens the node's listeners and stores, and bootstraps or joins a cluster. Register hooks and
+// stores before you call it.
+//
+// Start returns nil when the node is a member. It also returns nil after five seconds if the cluster
+// is unreachable, DNS is stale or the machine does not have the node's addresses yet. The node then
+// keeps trying in the background; use WaitReady to wait for it.
+//
+// An error means that the node cannot run, and Start has released its resources. Typical causes are
+// an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call
+// returns ErrStarted, and a call after Stop returns ErrStopped.
 func (c *ClusterKit) Start() error {
 	return c.node.Start()
 }
 
-// Stop leaves the cluster gracefully for a while: others take over this node's
-// primary roles, the Raft leadership and, where there is another node for it, its
-// vote; replicas stay assigned to it until HealAfter. It returns when nothing of
-// the node runs any more, except that goroutines of memberlist may take a moment
-// to end; they say nothing to Options.Logger. It takes less than ten seconds,
-// without a quorum as well.
+// WaitReady blocks until the node is ready, which is when GET /ready returns 200:
+// the node is a member, it knows the Raft leader and holds a lease, and it has copied
+// the partitions assigned to it. A node that restarts without a quorum is not ready
+// until enough peers return. As an exception, a node that reaches none of the other
+// Options.InitialMembers reports ready, so that an orchestrator starts the next one.
+// A ready node can become unready again, so callers must still handle errors.
 //
-// Stop may be called more than once, from hooks, and on a node that was not
-// started. A hook that does not return within two seconds after its context has
-// ended is named in the log, and not waited for: the hook that calls Stop is one.
+// Other nodes may need this node before it is ready. If the application replicates
+// or copies data over its own server, start that server before calling Start.
+//
+// If the node stops first, WaitReady returns the error of Err, or ErrStopped after Stop.
+// If ctx is done first, the error lists the failing checks and wraps ctx.Err(); the
+// node keeps running. WaitReady may be called concurrently, and before Start. Do not
+// call it from a hook that copies data, because readiness waits for that hook.
+func (c *ClusterKit) WaitReady(ctx context.Context) error {
+	return c.node.WaitReady(ctx)
+}
+
+// Stop shuts the node down gracefully. The node remains a member of the cluster. Before it stops, it
+// transfers its primary roles and the Raft leadership. It also transfers its Raft vote, if another
+// node can become a voter. Its replicas stay assigned to it for Options.HealAfter.
+// To remove a node permanently, use Leave.
+//
+// Stop returns within ten seconds, even without a quorum. By then the node's goroutines have exited,
+// except that those of memberlist may need a moment longer. The error reports an earlier failure of
+// the node (see Err), or that the node did not stop in time.
+//
+// The handover gets 4.5 s. If that cuts off OnTransition hooks, including those of package replica,
+// the error is ErrShutdownIncomplete. Use Shutdown if the hooks need more time.
+//
+// Stop may be called more than once, before Start, and from a hook. It cancels the contexts of the
+// running hooks and waits two seconds for them. It then logs each hook that is still running.
+// A hook that calls Stop is therefore logged too.
 func (c *ClusterKit) Stop() error {
 	return c.node.Stop()
 }
 
-// Done is closed when the node has ended: after Stop, when it has left its
-// cluster, or by itself on an error that it cannot live with, such as a failed
-// disk (see Err).
+// Shutdown stops the node like Stop, but lets the handover last until ctx is done. Each primary role
+// moves only after its OnTransition hooks and its writes have finished, however long they take. The
+// partition accepts no writes during that time. The node keeps the roles that no remaining node can
+// take, as when the whole cluster stops, and it stops waiting three seconds after it loses the quorum.
+//
+// Shutdown returns nil if it has cut nothing short. ErrShutdownIncomplete names the partitions that
+// fail over without a handover, and counts the hooks that ignored the cancellation of their context.
+// Any other error is an earlier failure of the node; see Err.
+//
+// When ctx is done, Shutdown ends the handover and returns an ErrShutdownIncomplete that also wraps
+// ctx.Err(). The node then needs up to five more seconds; call Stop or use Done to wait for it.
+// A concurrent call of Stop also ends the handover, after 4.5 s. A hook that calls Shutdown must set
+// a deadline, because the handover may wait for that hook.
+func (c *ClusterKit) Shutdown(ctx context.Context) error {
+	return c.node.Shutdown(ctx)
+}
+
+// Done returns a channel that is closed when the node has stopped. That happens after Stop, after
+// the node has left its cluster, or after a fatal error such as a disk failure. See Err.
 func (c *ClusterKit) Done() <-chan struct{} {
 	return c.node.Done()
 }
 
-// Err returns why the node ended by itself, ErrLeft when it has left its
-// cluster; nil while it runs and after Stop.
+// Err returns the fatal error that stopped the node, or ErrLeft if the node has left its cluster.
+// It returns nil while the node runs and after a normal Stop.
 func (c *ClusterKit) Err() error {
 	return c.node.Err()
 }
 
-// RestartIntent announces that this node is about to restart and will be away
-// for at most ttl: it hands its primary roles to in-sync replicas and keeps
-// its replicas, which nobody heals meanwhile. It returns when no role that
-// another node could take is left here; then Stop, and start the new process.
-// The next start ends the announcement; a ttl of 0 calls it off.
+// PrepareRestart announces that this node is about to restart and will be down for at most ttl.
+// The node transfers its primary roles to in-sync replicas. The cluster does not reassign its
+// replicas during ttl. PrepareRestart returns when all transferable roles have moved; then call
+// Stop. The next start clears the announcement, and a ttl of 0 cancels it.
 //
-// The announcement is the decision whether the node may go: ErrConflict says that
-// the cluster cannot spare it now, beside those that are away or have announced
-// the same. Of two nodes that ask at one moment the second is told about the first.
-func (c *ClusterKit) RestartIntent(ctx context.Context, ttl time.Duration) error {
+// The error is ErrConflict if stopping the node is unsafe, given the nodes that are down or have
+// announced a restart. The check and the announcement are atomic, so concurrent calls on different
+// nodes account for each other. See Admin for the other errors.
+func (c *ClusterKit) PrepareRestart(ctx context.Context, ttl time.Duration) error {
 	return c.node.AnnounceRestart(ctx, ttl)
 }
 
-// Leave takes this node out of the cluster for good: its roles and replicas
-// move to other nodes, Raft leadership is handed over, its record is removed,
-// gossip is told, and the node stops; before that /ready says no for as long as
-// Options.Withdraw says. It returns nil once the node has ended.
-// When ctx ends first, the leaving goes on, and the error says what is left;
-// Uncordon calls it off. The last node of a cluster cannot leave, nor can all nodes
-// together: they are told so (ErrConflict) and stay; Stop keeps what they have.
+// Leave removes this node from the cluster permanently. The node moves its roles and replicas to
+// other nodes, transfers the Raft leadership, deletes its record and stops. Before it stops, GET
+// /ready fails for Options.Withdraw. Leave returns nil when the node has stopped.
+//
+// If ctx is done first, the error reports what remains, and the node continues to leave.
+// Admin.Uncordon cancels that. The error is ErrConflict if no node would remain in the cluster;
+// use Stop instead, which keeps the data.
 func (c *ClusterKit) Leave(ctx context.Context) error {
 	return c.node.Leave(ctx)
 }
 
-// Health returns the health of the cluster as this node has applied it. It is
-// critical on a node that reaches no quorum: nobody can say there how the cluster
-// is, and nothing can change.
-func (c *ClusterKit) Health() Health {
-	return c.node.Health()
+// ReportImpairment tells the cluster that this node cannot serve properly, or with ImpairmentNone
+// that it has recovered. An impaired node transfers the Raft leadership. It also transfers all its
+// primary roles to in-sync replicas that are not impaired, even while rebalancing is paused. It keeps
+// a role that no such replica can take. It keeps its replicas, but gets no new ones while its disk
+// is full. If a stuck disk also blocks the node's Raft log, the node loses its lease instead, and
+// the cluster marks it as down.
+//
+// The report lasts until the next report or until this process exits. Repeating it has no effect.
+// ReportImpairment returns when the report is committed, and does not wait for the roles to move.
+// Concurrent reports commit in any order, so make them from one goroutine.
+// Retry after an error: ErrNotReady and ErrConflict mean that the node has not registered yet.
+// See Admin for the other errors.
+func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment) error {
+	return c.node.ReportImpairment(ctx, impairment)
 }
 
-// Handler returns the HTTP API as a handler, to be mounted in a server of
-// the application's own as well. It serves before Start and after Stop. What strangers
-// cost is bounded in a server of package http's NewServer, on a listener of its Listener.
+// Incarnation returns the Node.Incarnation of this process, or 0 before it is known. It is known
+// before the node applies its first topology. A topology knows this process if this node's record has
+// the same value. Incarnation does not block.
+func (c *ClusterKit) Incarnation() uint64 {
+	return c.node.Incarnation()
+}
+
+// Health returns the health of the cluster according to this node's latest topology. On a node that
+// cannot reach a quorum, the status is Critical and NoQuorum is true. Health does not block.
+func (c *ClusterKit) Health() Health {
+	return publicHealth(c.node.Health())
+}
+
+// Handler returns the HTTP API, so that the application can also mount it in its own server.
+// The handler works before Start and after Stop. It does not limit the connections of
+// unauthenticated clients; run the server with Serve to get that protection.
 func (c *ClusterKit) Handler() http.Handler {
 	return c.node.Handler()
 }

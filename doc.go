@@ -1,25 +1,46 @@
-// Package clusterkit tells a Go service which node owns a key, whether it is
-// that node, and what to copy when ownership changes.
+// Package clusterkit turns the processes of a Go service into a cluster that
+// shards state across its nodes.
 //
-// Every node embeds a [ClusterKit]. Gossip and crash links notice joins and
-// failures; the Raft leader plans new assignments with as few moves as
-// possible and commits them; every node applies the same commits and calls the
-// hooks. Storage and replication are the application's.
+// Every node embeds a [ClusterKit]. Keys hash to partitions. Each partition has
+// one primary and several replicas. Gossip and leases detect joins and failures,
+// the Raft leader commits new partition assignments, and every node applies them.
+//
+// # Starting a node
+//
+// Create a node with [NewClusterKit], register hooks and tables, and start it.
+// The first node bootstraps the cluster. The others set Options.JoinAddr.
 //
 //	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
-//	…
-//	ck.OnTransition(copyOrDrop) // before Start
-//	err = ck.Start()
+//	if err != nil {
+//		return err
+//	}
+//	if err := ck.Start(); err != nil {
+//		return err
+//	}
 //	defer ck.Stop()
+//	if err := ck.WaitReady(ctx); err != nil {
+//		return err
+//	}
 //
-//	err = ck.Write(ctx, "user:123", func(ctx context.Context, o clusterkit.Owned) error {
-//		save(value, o.Stamp)                // this node owns the key, until Write returns
-//		return o.Replicate(ctx, sendToNode) // whoever must have the value
-//	})
+// # Storing data
 //
-// An error that is a [NotPrimaryError] names the node which owns the key instead.
-// [ClusterKit.Admin] has what operators ask.
+// Package [github.com/skshohagmiah/clusterkit/replica] provides replicated tables
+// of Go values, with scans, watches and transactions. It routes requests,
+// replicates writes and moves data for you.
 //
-// The nouns live in package topology and are re-exported here. Programs
-// outside the cluster read GET /cluster (package http).
+// To use your own storage, find the partition of a key with
+// [ClusterKit.GetPartition] and its nodes with [ClusterKit.GetPrimary] and
+// [ClusterKit.GetReplicas]. Copy data in an [ClusterKit.OnPartitionChange] or
+// [ClusterKit.OnTransition] hook when a partition moves. Wrap requests in
+// [ClusterKit.Write] and [ClusterKit.Read], which check ownership and make a
+// planned move wait for writes in flight. On any node except the primary they
+// return a [NotPrimaryError] that names the primary.
+//
+// # Operating a cluster
+//
+// [ClusterKit.Admin] drains nodes, moves partitions and changes settings. The
+// same operations are available from the clusterkit command and from the HTTP API
+// at Options.HTTPAddr, which also serves a dashboard at /ui and Prometheus metrics
+// at /metrics. Programs outside the cluster route requests with package
+// [github.com/skshohagmiah/clusterkit/client].
 package clusterkit

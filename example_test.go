@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
-// node starts the first node of a cluster on a network in memory, so that
-// examples need no ports. A program leaves Network and DataDir out.
-func node() (*clusterkit.ClusterKit, func()) {
+// newExampleNode returns the first node of a cluster, and a function that stops it. The node uses
+// an in-memory network, so that the examples need no ports. A real program does not set Network.
+func newExampleNode() (*clusterkit.ClusterKit, func()) {
 	dir, err := os.MkdirTemp("", "clusterkit-example-")
 	if err != nil {
 		log.Fatal(err)
@@ -39,20 +39,38 @@ func node() (*clusterkit.ClusterKit, func()) {
 }
 
 func Example() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	p, err := ck.GetPartition("user:123")
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(p.ID, "is led by", ck.GetPrimary(p).ID)
+	fmt.Println(p.ID, "has the primary", ck.GetPrimary(p).ID)
 	fmt.Println("primary:", ck.IsPrimary(p), "replica:", ck.IsReplica(p), "other replicas:", len(ck.GetReplicas(p)))
 	// Output:
-	// partition-3 is led by node-1
+	// partition-3 has the primary node-1
 	// primary: true replica: false other replicas: 0
+}
+
+func ExampleClusterKit_WaitReady() {
+	ck, stop := newExampleNode()
+	defer stop()
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	if err := ck.WaitReady(ctx); err != nil {
+		log.Fatal(err) // after a timeout, the error lists the failing checks
+	}
+	fmt.Println(ck.GetMyNodeID(), "is ready")
+	// Output: node-1 is ready
 }
 
 func ExampleNewClusterKit() {
@@ -62,16 +80,16 @@ func ExampleNewClusterKit() {
 }
 
 func ExampleOptions_authToken() {
-	// Operations over HTTP need the token; so do reads, with AuthReads.
+	// HTTP operations require the token. With AuthReads, HTTP reads require it too.
 	_, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: ":8080", AuthToken: "secret", AuthReads: true,
 	})
 	fmt.Println(err)
-	// Output: clusterkit: Options.AuthToken has 6 characters: use 16 to 512, for example of: head -c 32 /dev/urandom | base64
+	// Output: clusterkit: Options.AuthToken has 6 characters: use 16 to 512, for example from: head -c 32 /dev/urandom | base64
 }
 
 func ExampleBearerTokens() {
-	// While the cluster changes over from one token to another, both are good.
+	// Accept both tokens during a rotation.
 	authorize := clusterkit.BearerTokens("the-old-token-0123456789", "the-new-token-9876543210")
 	for _, token := range []string{"the-old-token-0123456789", "the-new-token-9876543210", "a-guess"} {
 		r := httptest.NewRequest(http.MethodPost, "/rebalance", nil)
@@ -81,17 +99,20 @@ func ExampleBearerTokens() {
 	// Output:
 	// <nil>
 	// <nil>
-	// the token is not the cluster's: compare it with AuthToken of the node's options
+	// invalid token: it must match Options.AuthToken or a token in Options.Roles
 }
 
 func ExampleClusterKit_DialStream() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	greetings, err := ck.ListenStream("greetings")
 	if err != nil {
 		log.Fatal(err)
 	}
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	go func() {
@@ -101,7 +122,7 @@ func ExampleClusterKit_DialStream() {
 			_ = conn.Close()
 		}
 	}()
-	stream, err := ck.DialStream(context.Background(), "node-1", "greetings") // this one: any node will do
+	stream, err := ck.DialStream(context.Background(), "node-1", "greetings") // a node may dial itself
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -112,31 +133,34 @@ func ExampleClusterKit_DialStream() {
 }
 
 func ExampleClusterKit_OnTransition() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
-	led := make(chan string, 16)
+	promotions := make(chan string, 16)
 	ck.OnTransition(func(_ context.Context, t clusterkit.Transition) error {
 		if t.After == clusterkit.RolePrimary {
-			led <- fmt.Sprintf("from %s to %s, epoch %d", t.Before, t.After, t.Epoch)
+			promotions <- fmt.Sprintf("from %s to %s, epoch %d", t.Before, t.After, t.Epoch)
 		}
 		return nil
 	})
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(<-led)
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(<-promotions)
 	// Output: from none to primary, epoch 1
 }
 
-// The store says how far its copies reach, so that after a power cut of all nodes
-// the newest serves.
+// The application reports the last write of each replica. After a power failure on all nodes,
+// the newest replica then becomes the primary.
 func ExampleClusterKit_OnPosition() {
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{NodeID: "node-1", HTTPAddr: ":8080"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	type version struct{ epoch, sequence uint64 }
-	last := map[int]version{3: {epoch: 7, sequence: 1204}} // kept on disk, with the data
+	last := map[int]version{3: {epoch: 7, sequence: 1204}} // stored on disk with the data
 	ck.OnPosition(func(partition int) (epoch, sequence uint64) {
 		return last[partition].epoch, last[partition].sequence
 	})
@@ -145,9 +169,12 @@ func ExampleClusterKit_OnPosition() {
 }
 
 func ExampleClusterKit_Snapshot() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	t := ck.Snapshot()
@@ -156,32 +183,38 @@ func ExampleClusterKit_Snapshot() {
 }
 
 func ExampleClusterKit_Acquire() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	p, err := ck.GetPartition("user:123")
 	if err != nil {
 		log.Fatal(err)
 	}
-	token, err := ck.Acquire(context.Background(), p) // waits until this node owns it
+	token, ownedCtx, err := ck.Acquire(context.Background(), p) // waits until this node owns p
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println(token.PartitionID, "under epoch", token.Epoch)
-	// Work under token.Context(): it ends when the ownership does. Whoever
-	// receives a write compares the epoch with the highest that it has seen.
-	fmt.Println(token.Context().Err())
+	// Do the work with ownedCtx, which is canceled when the node loses the partition.
+	// The receiver of a write compares the epoch with the highest one that it has seen.
+	fmt.Println(ownedCtx.Err())
 	// Output:
 	// partition-3 under epoch 1
 	// <nil>
 }
 
 func ExampleAdmin_Plan() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	preview, err := ck.Admin().Plan(clusterkit.Scenario{Add: []clusterkit.Node{{ID: "node-2"}, {ID: "node-3"}}})
@@ -197,17 +230,20 @@ func ExampleAdmin_Plan() {
 }
 
 func ExampleClusterKit_Watch() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
 	ctx := context.Background()
-	seen := ck.Snapshot().Version
+	if err := ck.WaitReady(ctx); err != nil {
+		log.Fatal(err)
+	}
+	startVersion := ck.Snapshot().Version
 	if err := ck.SetCustomData(ctx, "flags/dark-mode", []byte("on")); err != nil {
 		log.Fatal(err)
 	}
-	for update, err := range ck.Watch(ctx, seen) {
+	for update, err := range ck.Watch(ctx, startVersion) {
 		if err != nil {
 			log.Fatal(err) // ErrCompacted: take a Snapshot and watch from there
 		}
@@ -220,19 +256,22 @@ func ExampleClusterKit_Watch() {
 	// Output: on ["flags/dark-mode"]
 }
 
-func ExampleAdmin_Pause() {
-	ck, stop := node()
+func ExampleAdmin_PauseRebalancing() {
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
 	ctx := context.Background()
-	if err := ck.Admin().Pause(ctx, 10*time.Minute, "replacing a switch"); err != nil {
+	if err := ck.WaitReady(ctx); err != nil {
 		log.Fatal(err)
 	}
-	p := ck.Snapshot().Pause
-	fmt.Println(p.Reason, p.Note, p.TTL)
-	if err := ck.Admin().Resume(ctx); err != nil {
+	if err := ck.Admin().PauseRebalancing(ctx, 10*time.Minute, "replacing a switch"); err != nil {
+		log.Fatal(err)
+	}
+	pause := ck.Snapshot().Pause
+	fmt.Println(pause.Reason, pause.Note, pause.TTL)
+	if err := ck.Admin().ResumeRebalancing(ctx); err != nil {
 		log.Fatal(err)
 	}
 	err := ck.Admin().MovePartition(ctx, "partition-0", "", "node-9")
@@ -243,7 +282,7 @@ func ExampleAdmin_Pause() {
 }
 
 func ExampleClusterKit_OnClusterHealthChange() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	ck.OnNodeJoin(func(n clusterkit.Node) { fmt.Println(n.ID, "joined") })
 	ck.OnNodeLeave(func(e clusterkit.NodeLeave) { fmt.Println(e.Node.ID, e.Reason, len(e.Primaries)) })
@@ -252,7 +291,34 @@ func ExampleClusterKit_OnClusterHealthChange() {
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
 	h := ck.Health()
 	fmt.Println(h.Status, h.NodesDown, "nodes down") // one node cannot hold three replicas
 	// Output: degraded 0 nodes down
+}
+
+func ExampleClusterKit_Shutdown() {
+	ck, cleanUp := newExampleNode()
+	defer cleanUp()
+	ck.OnTransition(func(_ context.Context, t clusterkit.Transition) error {
+		if t.After == clusterkit.RoleRevoked {
+			log.Println("flushing", t.PartitionID) // The next primary starts after this hook has returned.
+		}
+		return nil
+	})
+	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+
+	// On SIGTERM, allow most of the supervisor's grace period.
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := ck.Shutdown(ctx); err != nil {
+		log.Println(err) // ErrShutdownIncomplete names the partitions that were not flushed.
+	}
+	<-ck.Done()
+	fmt.Println("stopped")
+	// Output: stopped
 }

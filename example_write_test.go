@@ -10,25 +10,28 @@ import (
 )
 
 func ExampleClusterKit_Write() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	type value struct {
 		number int
 		stamp  clusterkit.Stamp
 	}
-	values := make(map[string]value) // with a mutex, where several keys are written at once
+	values := make(map[string]value) // concurrent writes of different keys would need a mutex
 	for range 3 {
-		err := ck.Write(context.Background(), "visits", func(ctx context.Context, o clusterkit.Owned) error {
+		err := ck.Write(context.Background(), "visits", func(ctx context.Context, o clusterkit.Ownership) error {
 			v := value{values["visits"].number + 1, o.Stamp}
 			values["visits"] = v
 			return o.Replicate(ctx, func(_ context.Context, n clusterkit.Node) error {
-				return fmt.Errorf("send %v to %s, which calls Apply", v, n.Service("kv"))
+				return fmt.Errorf("send %v to %s, which calls ApplyReplicated", v, n.Service("kv"))
 			})
 		})
-		if err != nil { // a NotPrimaryError says who is to be asked instead
+		if err != nil { // a NotPrimaryError names the node to forward the request to
 			log.Fatal(err)
 		}
 	}
@@ -37,9 +40,12 @@ func ExampleClusterKit_Write() {
 }
 
 func ExampleClusterKit_Read() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
+		log.Fatal(err)
+	}
+	if err := ck.WaitReady(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	values := map[string]string{"user:123": "Ann"}
@@ -48,34 +54,39 @@ func ExampleClusterKit_Read() {
 		found = values["user:123"]
 		return nil
 	})
-	fmt.Println(found, err) // answer only now: nobody else has owned the key meanwhile
+	fmt.Println(found, err) // use the value only after Read has confirmed ownership
 	// Output: Ann <nil>
 }
 
-func ExampleClusterKit_Apply() {
-	ck, stop := node()
+func ExampleClusterKit_ApplyReplicated() {
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
-	// As a replica's handler does, with the stamp that the owner has sent.
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// A replica receives the stamp from the primary. This one has an outdated epoch.
 	stamp := clusterkit.Stamp{Partition: 3, Epoch: 0, Sequence: 17}
-	err := ck.Apply(context.Background(), stamp, func() error {
+	err := ck.ApplyReplicated(context.Background(), stamp, func() error {
 		fmt.Println("stored")
 		return nil
 	})
-	fmt.Println("of an owner that was replaced:", errors.Is(err, clusterkit.ErrNotPrimary))
-	// Output: of an owner that was replaced: true
+	fmt.Println("rejected:", errors.Is(err, clusterkit.ErrNotPrimary))
+	// Output: rejected: true
 }
 
 func ExampleClusterKit_ServeCopy() {
-	ck, stop := node()
+	ck, stop := newExampleNode()
 	defer stop()
 	if err := ck.Start(); err != nil {
 		log.Fatal(err)
 	}
-	// As the owner's handler does, for a node whose OnTransition hook copies: that
-	// sends the Partition and the Version of its Transition.
+	if err := ck.WaitReady(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	// The primary receives these values from a learner, which takes them from its Transition.
 	partition, version := 3, ck.Snapshot().Version
 	values := map[int]map[string]string{3: {"user:123": "Ann"}}
 	err := ck.ServeCopy(context.Background(), partition, version, func() error {

@@ -6,104 +6,108 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 )
 
-// OnPartitionChange registers a function that is told that copyTo must obtain
-// the data of a partition. copyFrom is a live in-sync replica that has it, or
-// nil when nobody alive has. Most applications act only if copyTo is this node.
+// OnPartitionChange registers a hook that is called when the node copyTo must copy a partition.
+// copyFrom is an in-sync replica on an active node, or nil if there is none. The hook runs on every
+// node, and most applications act only if copyTo is their own node.
 //
-// When: after each commit that asks a node to copy, on every node; after a
-// restart and on late registration for what is still to be copied. Where: on
-// a goroutine of its own, one call at a time per partition. May it block: yes.
-// On copyTo its return says that the data is there and makes the replica
-// in-sync, so copy before returning; a panic is logged and followed by another
-// call. What may be skipped: changes that a newer one has overtaken.
+// The hook may block. On copyTo, returning marks the replica as in-sync, so finish copying first.
+// If the hook panics, the node logs the panic and calls the hook again.
 //
-// Register before Start: a replica that finds no hook has nothing to copy and
-// is in-sync at once.
+// Calls for one partition run one at a time, and calls for different partitions run concurrently.
+// A change that a newer one has superseded may be skipped. After a restart or a late registration,
+// the hook is called for the transfers that are still pending.
+//
+// Register the hook before Start. Without a hook, a new replica becomes in-sync immediately.
 func (c *ClusterKit) OnPartitionChange(f func(partitionID string, copyFrom *Node, copyTo *Node)) {
 	c.node.OnPartitionChange(f)
 }
 
-// OnTransition registers a function that takes this node's roles over and
-// lets them go: the rich form of OnPartitionChange, with a context, an error
-// and every change of role. See Transition, and package hooks for the promise.
-// Both forms may be used together; the node is in-sync when all have succeeded.
+// OnTransition registers a hook that is called when this node's role in a partition changes.
+// [Transition] lists what the hook must do for each role. Unlike OnPartitionChange, it reports
+// every kind of role change, and only on the affected node.
 //
-// Register before Start.
+// Calls for one partition run one at a time, and calls for different partitions run concurrently.
+// The hook may block. Its context is canceled when the transition is superseded or the node stops.
+// If the hook fails or panics, the node calls it again after a backoff, so it must be idempotent.
+//
+// Register the hook before Start. You may register several OnTransition and OnPartitionChange
+// hooks. A replica becomes in-sync when all of them have succeeded.
 func (c *ClusterKit) OnTransition(f func(ctx context.Context, t Transition) error) {
-	c.node.OnTransition(f)
+	c.node.OnTransition(func(ctx context.Context, t hooks.Transition) error { return f(ctx, Transition(t)) })
 }
 
-// OnSplit registers a function that splits this node's data of a partition when the number
-// of partitions is doubled (Admin.SplitPartitions): what belongs to s.Into from now on, by
-// s.Locate, goes there from s.From, and what s.Into has already is newer. Without one for each
-// function of OnTransition and OnPartitionChange the partitions stay as they are.
+// OnSplit registers a hook that splits this node's data when Admin.SplitPartitions doubles the
+// partition count. The hook moves each key for which s.Moves is true from s.From to s.Into. If s.Into
+// already has the key, keep that value, because it is newer. The cluster refuses to split unless each
+// OnTransition and OnPartitionChange hook has a matching OnSplit hook.
 //
-// When: after the commit, on every node, while nobody writes; and after a restart in the
-// middle of it, so it must bear repetition. Where: on goroutines of its own, for many partitions
-// at a time, those that this node has nothing of included. May it block: writes wait for it. An
-// error ends the node, and others take over. Register before Start.
-func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) { c.node.OnSplit(f) }
+// After the split is committed, every node calls the hook concurrently for many partitions, including
+// those that it does not hold. The hook may block, and writes wait for it. It must be idempotent,
+// because a node that restarts during a split calls it again. An error stops the node, and other
+// nodes take over. Register the hook before Start.
+func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
+	c.node.OnSplit(func(ctx context.Context, s hooks.Split) error { return f(ctx, Split(s)) })
+}
 
-// OnPosition registers a function that says how far this node's copy of a
-// partition reaches: the epoch and the sequence of the last write in it, or any
-// two numbers that grow in this order and are equal on all replicas once a write
-// is acknowledged. It returns zeros for a copy that is empty.
+// OnPosition registers a function that reports the position of this node's replica of a partition.
+// The position is the epoch and sequence number of the last stored write, or zeros for an empty
+// replica. Other pairs of numbers also work, if they increase in lexicographic order and are equal
+// on all replicas once a write is acknowledged.
 //
-// When all replicas of a partition stopped, as in a power cut, the newest copy
-// serves: a disk that was put back from an old backup copies from it. Without the
-// function the first node that returns serves.
+// When all replicas of a partition have stopped, as in a power failure, the one with the highest
+// position becomes the primary. A node that was restored from an old backup therefore cannot roll
+// the data back. Without this function, the first node that returns becomes the primary.
 //
-// When: after a return, for each partition that this node held in-sync and that
-// has no primary. May it block: until the disk has answered. Register before
-// Start; the last function counts.
+// A returning node calls the function for each partition that has no primary and for which the
+// node was in-sync. The function may block on disk reads. Register it before Start. A later
+// registration replaces an earlier one.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	c.node.OnPosition(f)
 }
 
-// OnNodeJoin registers a function that is told of new members.
+// OnNodeJoin registers a hook that is called when a new member joins.
 //
-// This and the other lifecycle hooks are called on every node alike, for what
-// was committed and applied after the node started; on one goroutine, one after
-// the other; they may block, and are told afterwards, merged, what happened
-// meanwhile. A panic is logged and ends that call only.
+// It is a lifecycle hook, as are OnNodeRejoin, OnNodeLeave, OnRebalanceStart, OnRebalanceComplete,
+// OnDataLoss and OnClusterHealthChange. Every node calls its lifecycle hooks for the changes that it
+// applies after it has started. The calls run one at a time on one goroutine. A hook may block;
+// the node coalesces the changes that happen during a call. It logs a panic and does not repeat
+// the call.
 func (c *ClusterKit) OnNodeJoin(f func(Node)) {
 	hooks.On(c.node.Events(), func(e hooks.NodeJoin) { f(e.Node) })
 }
 
-// OnNodeRejoin registers a function that is told of nodes that are back, how
-// long they were away, and what they still hold. See OnNodeJoin.
+// OnNodeRejoin registers a lifecycle hook that is called when a member returns. See OnNodeJoin.
 func (c *ClusterKit) OnNodeRejoin(f func(NodeRejoin)) {
-	hooks.On(c.node.Events(), f)
+	hooks.On(c.node.Events(), func(e hooks.NodeRejoin) { f(NodeRejoin(e)) })
 }
 
-// OnNodeLeave registers a function that is told of nodes that are gone, why,
-// and what they held and led. See OnNodeJoin.
-func (c *ClusterKit) OnNodeLeave(f func(NodeLeave)) {
-	hooks.On(c.node.Events(), f)
-}
-
-// OnRebalanceStart registers a function that is told when replicas or roles
-// begin to move. See OnNodeJoin.
-func (c *ClusterKit) OnRebalanceStart(f func(RebalanceStart)) {
-	hooks.On(c.node.Events(), f)
-}
-
-// OnRebalanceComplete registers a function that is told when the planner has
-// nothing left to move, with what moved and how long it took. See OnNodeJoin.
-func (c *ClusterKit) OnRebalanceComplete(f func(RebalanceComplete)) {
-	hooks.On(c.node.Events(), f)
-}
-
-// OnDataLoss registers a function that is told when partitions began with copies
-// that may lack acknowledged writes: the complete ones were lost with their disks
-// or, with Options.Volatile, with their processes, or an operator gave them up.
+// OnNodeLeave registers a lifecycle hook that is called when a member goes down or is removed.
 // See OnNodeJoin.
-func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {
-	hooks.On(c.node.Events(), f)
+func (c *ClusterKit) OnNodeLeave(f func(NodeLeave)) {
+	hooks.On(c.node.Events(), func(e hooks.NodeLeave) { f(NodeLeave(e)) })
 }
 
-// OnClusterHealthChange registers a function that is told when the cluster
-// becomes healthy, degraded or critical. See OnNodeJoin.
+// OnRebalanceStart registers a lifecycle hook that is called when replicas or primary roles start
+// to move. See OnNodeJoin.
+func (c *ClusterKit) OnRebalanceStart(f func(RebalanceStart)) {
+	hooks.On(c.node.Events(), func(e hooks.RebalanceStart) { f(RebalanceStart(e)) })
+}
+
+// OnRebalanceComplete registers a lifecycle hook that is called when the planner has nothing left
+// to move. See OnNodeJoin.
+func (c *ClusterKit) OnRebalanceComplete(f func(RebalanceComplete)) {
+	hooks.On(c.node.Events(), func(e hooks.RebalanceComplete) { f(RebalanceComplete(e)) })
+}
+
+// OnDataLoss registers a lifecycle hook that is called when partitions resume from replicas that
+// may be missing acknowledged writes. This happens when all in-sync replicas lose their disks, when
+// they all restart with Options.Volatile, or when an operator discards them. See OnNodeJoin.
+func (c *ClusterKit) OnDataLoss(f func(DataLoss)) {
+	hooks.On(c.node.Events(), func(e hooks.DataLoss) { f(DataLoss(e)) })
+}
+
+// OnClusterHealthChange registers a lifecycle hook that is called when Health.Status changes.
+// See OnNodeJoin.
 func (c *ClusterKit) OnClusterHealthChange(f func(before, after Health)) {
-	hooks.On(c.node.Events(), func(e hooks.HealthChange) { f(e.Before, e.After) })
+	hooks.On(c.node.Events(), func(e hooks.HealthChange) { f(publicHealth(e.Before), publicHealth(e.After)) })
 }

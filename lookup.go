@@ -1,50 +1,72 @@
 package clusterkit
 
-// GetPartition returns the partition that the key belongs to, as this node
-// has applied it last. The result is immutable and shared: do not modify it.
-// The only error is ErrNotReady, before the node has learned a topology.
-//
-// It costs one atomic load, the hash and an index, and does not allocate.
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// GetPartition returns the key's partition from the latest topology that this node has applied.
+// The result is immutable and shared: do not modify it. The only error is ErrNotReady, before the
+// node has a topology. GetPartition takes no lock and does not allocate.
 func (c *ClusterKit) GetPartition(key string) (*Partition, error) {
 	return c.node.GetPartition(key)
 }
 
-// GetPrimary returns the partition's primary now, even if p is older; nil
-// while there is none, and until this process is registered: what its disk says is of an
-// earlier time. It is this node only while IsPrimary holds, so that
-// nobody forwards to himself. The result is shared: do not modify it. It does
-// not allocate.
+// PartitionByID returns the partition with the given ID, such as "partition-3", from the latest
+// topology that this node has applied. The result is immutable and shared: do not modify it.
+// The error is ErrNotReady before the node has a topology, or ErrNotFound for an unknown ID.
+func (c *ClusterKit) PartitionByID(id string) (*Partition, error) {
+	partitions := c.Snapshot().Partitions
+	if len(partitions) == 0 {
+		return nil, ErrNotReady
+	}
+	index, err := strconv.Atoi(strings.TrimPrefix(id, "partition-"))
+	if err != nil || index < 0 || index >= len(partitions) || partitions[index].ID != id {
+		return nil, fmt.Errorf("%w: partition %q: use partition-0 to partition-%d", ErrNotFound, id, len(partitions)-1)
+	}
+	return partitions[index], nil
+}
+
+// GetPrimary returns the current primary of the partition, even if p comes from an older topology.
+// It returns nil if there is no primary. It also returns nil until this process has registered with
+// the leader, because the topology on disk may be stale.
+//
+// The result is this node only while IsPrimary is true, so a node never forwards a request to
+// itself. The result is shared: do not modify it. GetPrimary does not allocate.
 func (c *ClusterKit) GetPrimary(p *Partition) *Node {
 	return c.node.GetPrimary(p)
 }
 
-// GetReplicas returns the nodes, other than the primary, that must receive
-// the partition's writes now: active ones that are in-sync, and learners that
-// are copying; nobody until this process is registered. p.Replicas tells which is which. The result is shared: do not
-// modify it. It allocates at most once per partition and topology version.
+// GetReplicas returns the nodes other than the primary that must receive the partition's writes.
+// These are the active in-sync replicas and learners; p.Replicas has the state of each. The result
+// is empty until this process has registered with the leader.
+//
+// The result is shared: do not modify it. GetReplicas allocates at most once for each partition
+// and topology version.
 func (c *ClusterKit) GetReplicas(p *Partition) []Node {
 	return c.node.GetReplicas(p)
 }
 
-// GetNodes returns the primary, if there is one, followed by what GetReplicas
-// returns. The result is shared: do not modify it.
+// GetNodes returns the primary, if there is one, followed by the result of GetReplicas.
+// The result is shared: do not modify it.
 func (c *ClusterKit) GetNodes(p *Partition) []Node {
 	return c.node.GetNodes(p)
 }
 
-// IsPrimary reports whether this node owns the partition now: it is the
-// committed primary at this incarnation, no move has revoked it, and it holds a
-// lease (but see Options.OnQuorumLoss). At no moment is it true on two nodes. A
-// process may be paused right after it asked, though: send the epoch along with
-// every write to a replica, and let replicas refuse lower ones (Write and Apply do;
-// see Token). It costs two atomic loads and a look at the processor's clock, and
-// does not allocate.
+// IsPrimary reports whether this node owns the partition now. That requires that this incarnation
+// of the node is the committed primary, that no move has revoked the role, and that the node holds
+// a lease. IsPrimary is true on at most one node, unless Options.OnQuorumLoss is Serve.
+//
+// The process may be paused right after the call and lose the partition. To be safe, use Write and
+// ApplyReplicated, or send a FencingToken with each write. IsPrimary takes no lock and does not
+// allocate.
 func (c *ClusterKit) IsPrimary(p *Partition) bool {
 	return c.node.IsPrimary(p)
 }
 
-// IsReplica reports whether this node is a replica of the partition now, in-sync
-// or copying, and not its primary. It does not allocate.
+// IsReplica reports whether this node is currently an in-sync replica or a learner of the partition,
+// and not its primary. It does not allocate.
 func (c *ClusterKit) IsReplica(p *Partition) bool {
 	return c.node.IsReplica(p)
 }

@@ -1,236 +1,308 @@
 package clusterkit
 
 import (
+	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"time"
 
-	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 
-	"github.com/skshohagmiah/clusterkit/internal/config"
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
 )
 
-// Options say what a node is and where it listens. Only NodeID and HTTPAddr
-// are required; the zero value of every other field means its default.
+// Options configure a node. Only NodeID and HTTPAddr are required. The zero value of any other
+// field selects its default.
 type Options struct {
-	// NodeID names the node: 1 to 64 of A-Z a-z 0-9 . _ - ; unique in the
-	// cluster, and for ever the same for one DataDir. Required.
+	// NodeID identifies the node. It has 1 to 64 characters from A-Z, a-z, 0-9, ".", "_" and "-".
+	// It must be unique in the cluster, and must never change for a given DataDir. Required.
 	NodeID string
-	// HTTPAddr is the host:port of the HTTP API; ":8080" listens on every
-	// interface. Required.
+	// HTTPAddr is the host:port of the HTTP API. ":8080" listens on all interfaces. Required.
 	HTTPAddr string
 
-	// NodeName is for people. Default "Server-1" for a NodeID that ends in 1,
-	// and so on; otherwise the NodeID.
+	// NodeName is the display name. Default: "Server-N" if NodeID ends in the number N,
+	// and otherwise NodeID.
 	NodeName string
-	// RaftAddr is host:port of the cluster port, which other nodes must be
-	// able to reach under this very address. Default 127.0.0.1 with port 9001
-	// for HTTP port 8080, 9002 for 8081, …
+	// RaftAddr is the host:port of the cluster port, which carries Raft and other traffic between
+	// nodes. Other nodes dial exactly this address. Default: 127.0.0.1 with the HTTP port plus 921,
+	// so HTTP port 8080 gives cluster port 9001.
 	RaftAddr string
-	// GossipAddr is host:port of memberlist (UDP and TCP). Default: the host
-	// of RaftAddr, and its port plus 1000.
+	// GossipAddr is the host:port for gossip, over both UDP and TCP. Default: the host of RaftAddr
+	// with its port plus 1000.
 	GossipAddr string
-	// JoinAddr is the HTTP address of any member of the cluster to join, or a name of
-	// all of them, this node included, or several of these with commas between them. A
-	// node that was a member before finds its way back without it.
+	// HTTPBindAddr, RaftBindAddr and GossipBindAddr are the host:port addresses that the node listens on,
+	// if they differ from HTTPAddr, RaftAddr and GossipAddr, which it advertises. Set them behind published
+	// ports or 1:1 NAT. The port numbers may differ, and ":9001" listens on all interfaces. Crash links prove
+	// nothing through NAT, so failover waits for the lease; see docs/networking.md.
+	//
+	// Default: the advertised address. If AllowedCIDRs is set and this machine does not have the advertised
+	// IP address, the default is the same port on all interfaces. With RaftBindAddr, GossipBindAddr defaults
+	// to its host and the port of GossipAddr, or to its port plus 1000 if GossipAddr is not set.
+	HTTPBindAddr, RaftBindAddr, GossipBindAddr string
+	// JoinAddr is a comma-separated list of HTTP addresses of the cluster to join. An address may
+	// be that of any member, or a DNS name for all members including this node. A node that has
+	// joined before can rejoin without it.
 	JoinAddr string
-	// Bootstrap founds a new cluster, unless DataDir holds the state of one.
-	// Exactly one node of a new cluster has it. A node that has lost its DataDir
-	// is refused while members of its cluster call it: it needs JoinAddr. Default
-	// true for NodeID "node-1" without JoinAddr and InitialMembers.
+	// Bootstrap creates a new cluster, unless DataDir already holds one. Set it on exactly one node.
+	// If that node loses its DataDir, it needs JoinAddr instead. It refuses to bootstrap while its
+	// old cluster can reach it, even if it has left that cluster. Default: true if NodeID is
+	// "node-1" and neither JoinAddr nor InitialMembers is set.
 	Bootstrap bool
-	// InitialMembers is for orchestrators that start all nodes with the same
-	// configuration: "NodeID=host:port" of the HTTP address of every first
-	// node. The one with the lowest NodeID founds the cluster once it has
-	// reached BootstrapExpect of them and none belongs to a cluster; the
-	// others join it. Give every node the same list.
+	// InitialMembers lets all nodes start with the same configuration, as under an orchestrator.
+	// It lists each initial node as "NodeID=host:port" with its HTTP address, and must be the same
+	// on all nodes. The node with the lowest ID bootstraps the cluster once it has reached
+	// BootstrapExpect of them and none belongs to a cluster. The others join it.
 	InitialMembers []string
-	// BootstrapExpect is how many of InitialMembers, the founder included,
-	// must be reachable for founding. Default: a majority of them.
+	// BootstrapExpect is the number of InitialMembers that must be reachable before bootstrap,
+	// including the bootstrap node. It must be a majority. Default: the smallest majority.
 	BootstrapExpect int
-	// DataDir holds the identity, the log and the snapshots. Default
-	// "./clusterkit-data". Never share it between nodes; to make a node a new
-	// one, delete it whole.
+	// DataDir is the directory for the node's identity, Raft log and snapshots. Nodes must not
+	// share it. To reset a node, delete the whole directory. Default: "./clusterkit-data".
 	DataDir string
 
-	// Services maps a service name to the address at which this node offers
-	// it; every node and client sees it in the node's record.
+	// Services maps the name of each service of the application to its address on this node.
+	// Other nodes and clients read it from Node.Services.
 	Services map[string]string
-	// Zone names the node's failure domain. Replicas of a partition are
-	// spread over zones. Default: none.
+	// ForwardServices names the Services that every authenticated client may reach through HTTPAddr, if it
+	// cannot reach their addresses; see docs/networking.md. The service sees a connection from this node,
+	// so list only services that authenticate their clients. Operators may reach all Services. Default: none.
+	ForwardServices []string
+	// Zone is the node's failure domain. The planner spreads the replicas of each partition
+	// across zones. Default: none.
 	Zone string
-	// Weight is the node's share of replicas and primaries relative to the
-	// others. Default 1.
+	// Weight is the node's share of replicas and primaries, relative to other nodes. Default: 1.
 	Weight int
-	// Hash maps keys to partitions: "xxhash64" (default), "fnv1a" or "md5".
-	// It is fixed when the cluster is founded.
+	// Hash is the function that maps keys to partitions: "xxhash64", "fnv1a" or "md5".
+	// It cannot change after bootstrap. Default: "xxhash64".
 	Hash string
-	// Config is what the cluster is founded as. On a node that joins, a field that is
-	// set must agree with the cluster, but for ReplicationFactor, which Configure changes;
-	// others are adopted.
+	// Config holds the parameters for bootstrapping the cluster. A joining node adopts the
+	// cluster's values. If it sets ClusterName or PartitionCount, they must match the cluster.
 	Config *Config
 
-	// Volatile says that the application's data dies with the process, as that of a
-	// cache in memory does: a node that restarts is empty, and copies. Where all that
-	// held a partition have restarted it begins anew with what is left, and
-	// OnDataLoss, the log and clusterkit_data_losses_total say so. Default: the data is
-	// on disk, and a node that is back has all that it went with.
+	// Volatile declares that the application loses its data when the process exits, as an
+	// in-memory cache does. A restarted node then copies its partitions again. If all replicas
+	// of a partition restart, the partition loses its data. OnDataLoss, the log and the metric
+	// clusterkit_data_losses_total report that. Default: false, which means that the data is durable.
 	Volatile bool
-	// HealAfter is how long a node may be away before its replicas are given
-	// to other nodes; negative: never. It goes into the cluster's record if that
-	// has none yet, and counts there: see Configure. Default 60 s.
+	// HealAfter is how long a node may be down before its replicas are reassigned. A negative value
+	// means never. It only initializes the cluster-wide setting; change that with Admin.Configure.
+	// Default: 60 s.
 	HealAfter time.Duration
-	// MaxVoters is the largest number of nodes that vote in Raft; odd, at most 9.
-	// It goes into the cluster's record like HealAfter. Default 5.
+	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. Like HealAfter,
+	// it only initializes the cluster-wide setting. Default: 5.
 	MaxVoters int
-	// Withdraw is how long /ready says no before Stop or Leave ends the node, which serves
-	// and forwards meanwhile, so that load balancers send it nothing any more: their
-	// interval times the failures that they wait for. At most 4.5 s: Stop takes no
-	// longer for it than it may without. Default 0.
+	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
+	// serving while load balancers detect this and stop sending it requests. Set it to their probe
+	// interval times their failure threshold. The maximum is 4.5 s, so that Stop still returns
+	// within ten seconds. Default: 0.
 	Withdraw time.Duration
-	// MinLease is how long a lease lasts while all nodes answer at once: 50 ms to 1.5 s. A node
-	// that hangs or is cut off is replaced after about that and a quarter more, and so is one that
-	// merely stalls for as long. Leases are renewed twice in their time, which is most of what an
-	// idle node does; where answers are slow they grow by themselves. That of the node which leads
-	// Raft counts: give all the same. Default 400 ms.
+	// MinLease is the lease duration while all nodes respond quickly, from 50 ms to 1.5 s. Leases
+	// grow automatically when responses are slow. A node that hangs, stalls or is partitioned is
+	// replaced after about 1.25 times the lease. Leases are renewed twice per duration, which is
+	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
+	// all nodes. Default: 400 ms.
 	MinLease time.Duration
-	// Profile tunes failure detection by gossip. Default ProfileLAN.
+	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
 	Profile Profile
-	// CrashLinksOff switches crash links off, for networks in which a proxy between
-	// the nodes ends their connections and takes the addresses and ports of both
-	// sides: other proxies, firewalls and routers do no harm. A crash then fails over when
-	// the node's lease has ended (see MinLease) instead of within tens of milliseconds.
+	// CrashLinksOff disables crash links, the idle TCP connections whose closing reveals a crashed
+	// process within tens of milliseconds. Failover after a crash then waits for the lease to expire;
+	// see MinLease. Set it only if a transparent proxy between the nodes terminates connections
+	// and spoofs the addresses and ports of both ends. Other proxies and firewalls are harmless.
 	CrashLinksOff bool
 
-	// TLS secures the cluster port, and the HTTP API if it says so. Required when
-	// RaftAddr is not a loopback address, unless Insecure is set. Default: none, and the
-	// nodes of the machine prove to each other that they may read each other's DataDir,
-	// for which they need one account.
+	// TLS secures the cluster port, and optionally the HTTP API. It is required if RaftAddr is not
+	// a loopback address, unless Insecure is set. Without TLS, nodes on one machine authenticate
+	// by proving that they can read each other's DataDir, so they must run as the same OS user.
 	TLS *TLS
-	// GossipKeys encrypt and authenticate gossip: AES keys of 16, 24 or 32 bytes,
-	// of which the first encrypts and all decrypt. Who holds one is trusted with
-	// the cluster's membership. Required when GossipAddr is not a loopback
-	// address, unless Insecure is set. Default: one made of the ClusterID, which
-	// every node tells.
+	// GossipKeys are AES keys of 16, 24 or 32 bytes that encrypt and authenticate gossip. The first
+	// key encrypts, and all keys decrypt. Any holder of a key can affect cluster membership. Keys
+	// are required if GossipAddr is not a loopback address, unless Insecure is set. Default: a key
+	// derived from the cluster ID, which is not secret.
 	GossipKeys [][]byte
-	// AllowedCIDRs are the networks that nodes have addresses in, such as
-	// "10.0.0.0/8": addresses in them are believed whoever tells them, and no
-	// node is dialled elsewhere. The same on every node. Default: none, and an
-	// address is believed if it is that of the connection on which it is told;
-	// link-local, multicast and unspecified ones never.
+	// AllowedCIDRs lists the networks of the nodes, such as "10.0.0.0/8". A node accepts any
+	// advertised address within them, and never dials a node outside them. It must be the same on
+	// all nodes. By default, an advertised address must equal the source address of its connection,
+	// and must not be link-local, multicast or unspecified.
 	AllowedCIDRs []string
-	// Insecure lets a node without TLS or without GossipKeys listen on addresses
-	// that are not loopback ones, and has it ask for no proof: whoever reaches it then
-	// owns the cluster. The same on every node. With TLS set as well the node speaks to
-	// those without certificates, too: so a running cluster gets them. It also takes operations over HTTP from
-	// everybody where there is neither AuthToken nor Authorize. It is logged as a warning
-	// at every start, and the metric clusterkit_insecure is 1.
+	// Insecure allows non-loopback addresses without TLS or GossipKeys, and disables authentication
+	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken
+	// nor Authorize is set, the HTTP API also accepts operations from any client.
+	//
+	// With both Insecure and TLS, the node also talks to nodes without certificates. This lets a
+	// running cluster enable TLS by rolling restarts. Insecure must be the same on all nodes.
+	// The node logs a warning at each start and sets the metric clusterkit_insecure to 1.
 	Insecure bool
 
-	// OnQuorumLoss says what becomes of a node that has no lease, because it is
-	// cut off from the Raft quorum, or there is none. Default Fence.
+	// OnQuorumLoss selects how the node behaves without a lease, that is, while it cannot reach
+	// a Raft quorum. Default: Fence.
 	OnQuorumLoss QuorumLoss
 
-	// AuthToken is the secret that operations over HTTP must carry, as
-	// "Authorization: Bearer TOKEN": 16 to 512 characters that no one can guess
-	// (head -c 32 /dev/urandom | base64), the same on every node. Default: none. Whoever
-	// can read DataDir operates its node in any case: clusterkit does on the same machine,
-	// and so does who sends what is in the file operator-token there.
+	// AuthToken is the secret that HTTP operations must send as "Authorization: Bearer TOKEN".
+	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
+	// "head -c 32 /dev/urandom | base64". Default: none.
+	//
+	// The node also accepts the token in the file operator-token in DataDir. The clusterkit
+	// command uses that file when it runs on the node's machine.
 	AuthToken string
-	// Authorize decides about requests instead of AuthToken: nil admits, an error that wraps
-	// ErrForbidden is answered with 403, any other with 401, with its text. It is
-	// called concurrently, for every request that needs permission, and must not
-	// read the body. BearerTokens makes one that knows several tokens.
+	// Authorize replaces the AuthToken check. It returns nil to accept a request. An error that wraps
+	// ErrForbidden results in status 403 and any other error in 401, with the error's message.
+	// The node calls it concurrently for each request that needs authorization. It must not read
+	// the request body. See BearerTokens.
 	Authorize func(*http.Request) error
-	// HTTPNames are further names by which the HTTP API is asked: those of a load
-	// balancer, of a proxy, or of the server that Handler is mounted in. Requests for
-	// names that this node does not know are refused, since any web site can have a
-	// name of its own lead here; probes and HTTPS are not asked. Default: the hosts of
-	// the addresses in these options, and the machine's name.
+	// HTTPNames lists additional host names of the HTTP API, such as those of a load balancer, a proxy
+	// or a server that mounts Handler. The machine's name and the hosts in these options are always
+	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
+	// HTTPS requests are exempt.
 	HTTPNames []string
-	// AuthReads makes reads over HTTP need permission too, but for /health,
-	// /ready and the dashboard's empty page.
+	// AuthReads requires authorization for HTTP reads too. /health, /ready and the dashboard's
+	// static page are exempt. It needs AuthToken, Authorize or Roles. Default: false.
 	AuthReads bool
-	// Profiling serves the profiles of the Go runtime under /debug/pprof/ of the
-	// HTTP API, to who may operate the cluster. Default: nobody gets them.
+	// Roles give tokens and client certificates a part of the data, without the rights of an operator.
+	// They must be the same on all nodes. If there is any role, a client certificate that names no role
+	// has the role "client", and is denied unless that role is defined. Default: none, which lets every
+	// client certificate read and write all data.
+	Roles []ClientRole
+	// ClientLimits bound what one client holds on this node, unless its role has other limits.
+	// Default: 4,096 connections, 250,000 watches and 256 MiB.
+	ClientLimits ClientLimits
+	// TotalClientLimits bound what all clients together hold on this node.
+	// Default: 16,384 connections, 1,000,000 watches and 1 GiB.
+	TotalClientLimits ClientLimits
+	// Profiling serves Go runtime profiles at /debug/pprof/ to clients that may operate the
+	// cluster. Default: false.
 	Profiling bool
 
-	// Logger receives what the node has to say, and nothing more when Stop has
-	// returned. The same line comes once, and then, a minute later at the soonest, with
-	// how often it was repeated. Default slog.Default().
+	// Logger receives the node's log. The node logs nothing after Stop has returned. It logs a
+	// repeated message at most once a minute, with a count. Default: slog.Default().
 	Logger *slog.Logger
-	// Network replaces the machine's network. Default: the machine's.
+	// Registerer also receives the metrics of GET /metrics, from Start until the node has stopped. Start fails if
+	// it has the metrics of another node. To share a registry, give each node its own value of a label such as
+	// clusterkit_node with prometheus.WrapRegistererWith. Default: none.
+	Registerer prometheus.Registerer
+	// TracerProvider turns on OpenTelemetry tracing for the tables of package replica. The node ends spans on
+	// goroutines that must not block, so export them in batches. See docs/tracing.md.
+	// Default: no tracing, even if the program has set a global provider.
+	TracerProvider trace.TracerProvider
+	// Network replaces the operating system's network, for tests and simulations.
 	Network Network
-	// Clock replaces the clock by which this node counts its lease, for tests
-	// and simulations. Default: the machine's, which goes on while it sleeps.
+	// Clock replaces the clock that measures this node's lease, for tests and simulations.
+	// Default: the system's boot clock, which advances while the machine is suspended.
 	Clock Clock
 }
 
-// QuorumLoss says what becomes of a primary without a lease.
-type QuorumLoss = config.QuorumLoss
+// Config holds the parameters with which a cluster is bootstrapped. A zero field selects its default.
+type Config struct {
+	// ClusterName is the display name of the cluster. The cluster refuses a node that sets a
+	// different name. Default: "clusterkit-cluster".
+	ClusterName string
+	// PartitionCount is the number of partitions, from 1 to 65,536. Admin.SplitPartitions
+	// doubles it. Default: 16.
+	PartitionCount int
+	// ReplicationFactor is the number of replicas of each partition including the primary, from
+	// 1 to 16. A cluster with fewer active nodes works, but is Degraded. Admin.Configure
+	// changes it. Default: 3.
+	ReplicationFactor int
+	// AllowUncleanPromotion lets an out-of-sync replica become the primary when all in-sync
+	// replicas are down or wiped, like unclean leader election in Kafka. A leaving replica is
+	// preferred over a learner. This can lose acknowledged writes. Default: false.
+	AllowUncleanPromotion bool
+	// Buckets is the number of groups in which tables store their keys. A cluster with tables cannot
+	// split into more partitions than this. A scan of a whole table visits every bucket. It must be
+	// PartitionCount times a power of two, and at most 65,536. Default: the smallest such number that
+	// is at least 1,024 and allows four splits, within that limit.
+	Buckets int
+}
+
+// QuorumLoss selects how a primary behaves while it has no lease.
+type QuorumLoss string
 
 const (
-	// Fence makes IsPrimary false without a lease: a node that is cut off stops
-	// owning before another one may begin. For everything that must not be
-	// written twice.
-	Fence = config.Fence
-	// Serve goes on by the map that was applied last. Two nodes may take
-	// themselves for the primary of one partition until the cut is healed; their
-	// epochs tell them apart. For caches.
-	Serve = config.Serve
+	// Fence makes IsPrimary return false while the node has no lease. A partitioned node
+	// therefore stops acting as the primary before its replacement starts. Use it when two
+	// concurrent primaries would be unsafe.
+	Fence QuorumLoss = "fence"
+	// Serve lets the node continue with the last topology that it applied. During a network
+	// partition, two nodes may act as the primary of one partition, with different epochs.
+	// Use it for caches.
+	Serve QuorumLoss = "serve"
 )
 
-// Clock is a clock that never goes back; only differences count.
-type Clock = config.Clock
+// Profile selects gossip timeouts for a type of network.
+type Profile string
 
-// Profile tunes gossip for a kind of network.
-type Profile = config.Profile
-
-// The profiles.
 const (
 	// ProfileLocal is for nodes on one machine.
-	ProfileLocal = config.ProfileLocal
-	// ProfileLAN is for one data centre: gossip gives a silent node up within seven
-	// seconds. Leases notice silence sooner, whatever the profile.
-	ProfileLAN = config.ProfileLAN
-	// ProfileWAN is for nodes that are far apart.
-	ProfileWAN = config.ProfileWAN
+	ProfileLocal Profile = "local"
+	// ProfileLAN is for one data center. Gossip declares an unresponsive node dead within
+	// seven seconds. Leases detect the failure sooner in every profile.
+	ProfileLAN Profile = "lan"
+	// ProfileWAN is for nodes in different regions.
+	ProfileWAN Profile = "wan"
 )
 
-// TLS secures the cluster port: both ends of every connection show a
-// certificate of one authority that says "node" (node.<Domain>), by TLS 1.3. A
-// certificate that names NodeIDs (<id>.node.<Domain>) is good for these only.
-// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none, but for the
-// rolling restarts that switch it on or off: see Options.Insecure.
+// TLS configures mutual TLS 1.3 on the cluster port. Both ends of a connection present a
+// certificate from a trusted CA with the name node.<Domain>. A certificate with names of the form
+// <NodeID>.node.<Domain> is valid only for those nodes. "clusterkit cert" creates the files.
 //
-// CA is a PEM file of the authorities that this node believes, Cert one of its
-// certificate, then those that lead to one of them, Key one of the private key: all are
-// required, and followed when they change. Domain is what the names of roles end in, by
-// default "clusterkit". HTTP says whether the HTTP API speaks TLS too.
-type TLS = config.TLS
+// Either all nodes of a cluster use TLS or none does, except during the rolling restarts that
+// enable or disable it; see Options.Insecure.
+//
+// The node reloads the files when they change, and new connections use the new contents.
+// If they are unusable, the node logs the error and keeps the previous certificates.
+type TLS struct {
+	// CA is the path of a PEM file with the trusted CA certificates. Required.
+	CA string
+	// Cert is the path of a PEM file with the node's certificate, followed by any
+	// intermediate certificates. Required.
+	Cert string
+	// Key is the path of a PEM file with the node's private key. Required.
+	Key string
+	// Domain is the suffix of the names in certificates. Clusters that share a CA need
+	// different domains. Default: "clusterkit".
+	Domain string
+	// HTTP selects whether the HTTP API also uses TLS. It must be the same on all nodes.
+	// Default: HTTPPlain.
+	HTTP HTTPSecurity
+}
 
-// HTTPSecurity says how the HTTP API is reached.
-type HTTPSecurity = config.HTTPSecurity
+// HTTPSecurity selects the transport security of the HTTP API.
+type HTTPSecurity string
 
 const (
-	// HTTPPlain is HTTP without TLS, the default.
-	HTTPPlain = config.HTTPPlain
-	// HTTPS shows the node's certificate, and needs none of clients.
-	HTTPS = config.HTTPS
-	// HTTPSMutual also lets in only those who show a certificate of the
-	// authority that says "client" (client.<Domain>) or "node".
-	HTTPSMutual = config.HTTPSMutual
+	// HTTPPlain serves HTTP without TLS.
+	HTTPPlain HTTPSecurity = ""
+	// HTTPS serves TLS with the node's certificate. Clients need no certificate.
+	HTTPS HTTPSecurity = "https"
+	// HTTPSMutual also requires a client certificate from a trusted CA, with the name
+	// client.<Domain>, <role>.client.<Domain> or node.<Domain>.
+	HTTPSMutual HTTPSecurity = "mutual"
 )
 
-// Network is the network as ClusterKit uses it: Listen and ListenPacket open TCP
-// listeners and UDP sockets at a host:port, DialContext opens a stream. Options.Network
-// replaces the machine's, for instance by an in-memory network in tests that run in a
-// testing/synctest bubble. Its methods may be called concurrently.
-type Network = config.Network
+// Clock is a monotonic clock that measures leases.
+type Clock interface {
+	// Now returns the time since an arbitrary fixed instant. The result must never decrease,
+	// and must advance while the machine is suspended. Now may be called concurrently.
+	Now() time.Duration
+}
 
-// BearerTokens returns a function for Options.Authorize that admits requests
-// with "Authorization: Bearer" and one of the tokens; empty ones admit nobody.
-// Comparing takes the same time whatever is sent. To change the token of a
-// cluster, give every node both, then every client and AuthToken the new one,
-// then take the old one away.
+// Network opens the sockets of a node. Tests can replace the real network, for example with an
+// in-memory one that works under testing/synctest. Addresses have the form host:port.
+// The methods may be called concurrently.
+type Network interface {
+	// Listen opens a TCP listener.
+	Listen(addr string) (net.Listener, error)
+	// ListenPacket opens a UDP socket.
+	ListenPacket(addr string) (net.PacketConn, error)
+	// DialContext opens a TCP connection. It must return when ctx is done.
+	DialContext(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// BearerTokens returns a function for Options.Authorize. It accepts a request that has the header
+// "Authorization: Bearer TOKEN" with one of the tokens. An empty token matches no request.
+// The comparison takes constant time.
+//
+// To rotate a token, first let every node accept both tokens. Then switch all clients and
+// Options.AuthToken to the new token. Finally remove the old one.
 func BearerTokens(tokens ...string) func(*http.Request) error { return ckhttp.BearerTokens(tokens...) }

@@ -5,45 +5,48 @@ import (
 	"net"
 )
 
-// Stream is a connection between two nodes on the cluster port.
+// Stream is a connection between two nodes, made over the cluster port.
 type Stream interface {
 	net.Conn
-	// NodeID is the node at the other end. Where nodes have certificates that name
-	// them, it is proved; with others, and without any, it is that node's word.
+	// NodeID returns the ID of the remote node. The ID is authenticated only if that node's
+	// certificate contains it. Otherwise it is the ID that the remote node claims.
 	NodeID() string
 }
 
-// ListenStream accepts the streams that other nodes, or this one, open by
-// DialStream for a protocol of your own: frames, HTTP by http.Server, gRPC. They need no port,
-// address or certificate beside the cluster's, and are as protected as the
-// cluster port is (see docs/security.md).
+// ListenStream returns a listener for the streams that nodes open with DialStream. A stream can carry
+// any protocol, such as HTTP or gRPC. It needs no additional port or certificate, and has the same
+// protection as the cluster port; see docs/security.md.
 //
-// Every connection that Accept returns is a Stream; it is yours, and stays open
-// when the listener is closed. Accept ends with net.ErrClosed when the node has
-// stopped. Call it before Start, so that no node asks in vain, or later. The name
-// has 1 to 64 bytes; a second listener for it is an ErrConflict.
+// Each accepted connection is a Stream. The caller must close it, because closing the listener does
+// not. Accept returns net.ErrClosed after the node has stopped.
+//
+// ListenStream may be called at any time. Call it before Start, so that early dials succeed.
+// The protocol name has 1 to 64 bytes. The error is ErrConflict if the name already has a listener.
 func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
 	return c.node.ListenStream(protocol)
 }
 
-// ListenClients is ListenStream for programs outside the cluster, which open streams by
-// DialStream of package client, at HTTPAddr: it needs no second port either. They have
-// AuthToken or a client's certificate, or may read this node's DataDir; with Insecure,
-// and without AuthToken, everybody may. NodeID of their streams is "".
+// ListenClients is like ListenStream, but accepts streams from programs outside the cluster.
+// They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
+// is empty.
+//
+// A client must present Options.AuthToken or a client certificate, or prove that it can read this
+// node's DataDir. With Options.Insecure and no AuthToken, any client may connect. A client with one
+// of Options.Roles may connect only if ClientRole.Streams lists the protocol.
 func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
 	return c.node.ListenClients(protocol)
 }
 
-// DialStream opens a stream to a node whose program has called ListenStream with the
-// same protocol, and returns when its Accept has. That takes five seconds at most, or as long as
-// ctx allows.
+// DialStream opens a stream to a node that has called ListenStream with the same protocol. The target
+// may be this node. DialStream returns when the target has accepted the stream, and times out after
+// five seconds or when ctx is done. The caller must close the stream.
 //
-// Errors: ErrNotReady before this node knows the cluster; ErrInvalid for a node that
-// is no member; all others are worth another try.
+// The error is ErrNotReady before this node has a topology, and ErrInvalid if the target is not a
+// member. All other errors are temporary.
 func (c *ClusterKit) DialStream(ctx context.Context, nodeID, protocol string) (Stream, error) {
-	s, err := c.node.DialStream(ctx, nodeID, protocol)
+	stream, err := c.node.DialStream(ctx, nodeID, protocol)
 	if err != nil {
 		return nil, err
 	}
-	return s, nil
+	return stream, nil
 }

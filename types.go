@@ -1,78 +1,127 @@
 package clusterkit
 
-import (
-	"github.com/skshohagmiah/clusterkit/hooks"
-	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/topology"
-)
+import "github.com/skshohagmiah/clusterkit/topology"
 
-// The nouns, under the names that programs use. See package topology for
-// their fields and rules.
-type (
-	// Topology is the whole committed state: nodes, partitions and
-	// configuration at one version. An immutable value.
-	Topology = topology.Topology
-	// Node is one process that embeds ClusterKit.
-	Node = topology.Node
-	// Partition is one slice of the key space.
-	Partition = topology.Partition
-	// Replica is a node's part in a partition.
-	Replica = topology.Replica
-	// ReplicaState is a node's standing in a partition: learner, in_sync or leaving.
-	ReplicaState = topology.ReplicaState
-	// Move is a planned relocation of one replica, or of the primary role.
-	Move = topology.Move
-	// Role is what a node is to a partition.
-	Role = topology.Role
-	// Config is what a cluster is founded as.
-	Config = topology.Config
-	// PartitionChange is one partition before and after.
-	PartitionChange = topology.Change
-	// Scenario is a change that might be made, Preview the answer of a dry run.
-	Scenario = topology.Scenario
-	Preview  = topology.Preview
-	// Settings steer healing, copying and voting, and how many copies there are; see
-	// Configure.
-	Settings = topology.Settings
-	// Safety says whether a node can be stopped.
-	Safety = topology.Safety
-	// NodeIntent is what an operator wants of a node.
-	NodeIntent = topology.NodeIntent
-	// Update is what changed between two versions of the topology; see Watch.
-	Update = topology.Update
-	// Stamp says when a write took place: of two values of a key, the one whose stamp
-	// is After the other's is the newer one, on every node and for ever. Send it along
-	// with the write, and store it with the value.
-	Stamp = topology.Stamp
-	// NotPrimaryError is the ErrNotPrimary that names the node which is to be asked.
-	NotPrimaryError = topology.NotPrimaryError
-	// Split is one partition that becomes two: see OnSplit.
-	Split = hooks.Split
-	// Transition tells a hook what has become of this node's role in a partition.
-	Transition = hooks.Transition
+// The types in this file are aliases, so that lookups can return values of the committed topology
+// without copying them. go doc does not show the fields of an alias, so each comment lists them.
 
-	// NodeRejoin is a node that is back.
-	NodeRejoin = hooks.NodeRejoin
-	// NodeLeave is a node that is gone, and why.
-	NodeLeave = hooks.NodeLeave
-	// RebalanceStart and RebalanceComplete bound a period of moves.
-	RebalanceStart    = hooks.RebalanceStart
-	RebalanceComplete = hooks.RebalanceComplete
-	// DataLoss names partitions that have lost acknowledged writes, or may have.
-	DataLoss = hooks.DataLoss
-	// Health is the cluster in a few numbers.
-	Health = hooks.Health
-)
+// Topology is the committed state of the cluster at one version. It is immutable and shared: do
+// not modify it. Package topology documents its methods.
+//
+// Fields:
+//   - ClusterID string: the random ID chosen at bootstrap; empty until the node has a topology.
+//   - Config topology.Config: the cluster's [Config], with the current partition count and
+//     replication factor.
+//   - Hash string: the name of the function that maps keys to partitions.
+//   - InitialPartitions int: the partition count at bootstrap.
+//   - Buckets int: the number of groups in which tables store their keys. See [Config].
+//   - Settings Settings: the settings that operators have changed.
+//   - Version uint64: the Raft index of the last change.
+//   - Nodes []*Node: the members, sorted by ID.
+//   - BootstrapNode topology.NodeAddress: the node that must not bootstrap a second cluster.
+//   - Partitions []*Partition: the partitions, in index order.
+//   - Pause *topology.Pause: the current pause of rebalancing, or nil.
+//   - ResumedAt uint64: the Raft index at which the last pause ended.
+//   - Splitting *topology.Splitting: the partition split in progress, or nil.
+//   - SplitAt uint64: the Raft index at which the last split completed.
+//   - Rebalance *topology.Rebalance: the current or most recent rebalance, or nil.
+//   - Data []*topology.Datum: the custom data, sorted by key.
+type Topology = topology.Topology
 
-// How a cluster can be.
+// Node is the cluster's record of one member. A Node inside a Topology is immutable and shared:
+// copy it, including Services, before you change it.
+//
+// Fields:
+//   - ID string: the node's Options.NodeID.
+//   - UUID string: identifies the node's DataDir. A wiped node returns with a new UUID.
+//   - Incarnation uint64: identifies one start of the node, and increases with each start.
+//   - Name string: the display name.
+//   - IP string: the host:port of the HTTP API.
+//   - RaftAddr string: the host:port of the cluster port.
+//   - GossipAddr string: the host:port for gossip.
+//   - Zone string: the failure domain, or "".
+//   - Weight int: the node's relative share of replicas and primaries; at least 1.
+//   - Services map[string]string: the node's service addresses, by service name.
+//   - Stores []string: the replicated data sets that the node's program declares.
+//   - EnabledStores []string: used only while a node registers; empty in a Topology.
+//   - Volatile bool: the node loses its application data when it restarts.
+//   - State topology.NodeState: whether the node is active or down.
+//   - Reason topology.DownReason: why the node is down.
+//   - StateIndex uint64: the Raft index of the last change of State or Incarnation.
+//   - Since int64: the time of that change on the leader's wall clock, in Unix milliseconds.
+//   - Intent NodeIntent: the operator's request for the node, such as a drain.
+//   - WeightSet bool: an operator has overridden Weight.
+//   - RestartTTL time.Duration: the downtime announced by PrepareRestart, or 0.
+//   - Flapping bool: the node has failed repeatedly, so other nodes are preferred as primaries.
+//   - Unreachable bool: primaries cannot replicate to the node, so other nodes are preferred
+//     as primaries.
+//   - Impairment Impairment: the fault that the process has reported about itself, or "".
+type Node = topology.Node
+
+// Impairment is a fault that a running node reports about itself. See [ClusterKit.ReportImpairment].
+type Impairment = topology.Impairment
+
+// The impairments of a node.
 const (
-	Healthy  = hooks.Healthy
-	Degraded = hooks.Degraded
-	Critical = hooks.Critical
+	// ImpairmentNone means normal operation.
+	ImpairmentNone = topology.ImpairmentNone
+	// ImpairmentDiskFull means that the node has too little disk space to accept writes.
+	ImpairmentDiskFull = topology.ImpairmentDiskFull
+	// ImpairmentDiskSlow means that the node's disk completes writes, but too slowly.
+	ImpairmentDiskSlow = topology.ImpairmentDiskSlow
+	// ImpairmentDiskStuck means that a write to the node's disk does not return.
+	ImpairmentDiskStuck = topology.ImpairmentDiskStuck
 )
 
-// The roles of a node in a partition.
+// Partition is one part of the key space and its assignment to nodes. It is immutable and shared:
+// do not modify it.
+//
+// Fields:
+//   - ID string: "partition-" followed by Index.
+//   - Index int: from 0 to the partition count minus 1.
+//   - Epoch uint64: the fencing token. It increases when the primary changes or restarts.
+//     It is 0 until the first assignment.
+//   - Primary string: the ID of the primary, or "" if there is none.
+//   - PrimaryIncarnation uint64: the Node.Incarnation of the primary.
+//   - Replicas []Replica: all replicas including the primary, sorted by node ID.
+//   - Move *Move: the move in progress, or nil.
+//   - Lost bool: all replicas are gone, and an operator has allowed an empty restart.
+//   - Losses uint64: how often the partition has resumed with possible data loss.
+//   - Version uint64: the Raft index of the partition's last change.
+type Partition = topology.Partition
+
+// Replica is the assignment of one partition to one node.
+//
+// Fields:
+//   - Node string: the node's ID.
+//   - State ReplicaState: whether the replica is copying, in-sync, leaving or failed.
+//   - Session uint64: identifies the current attempt to copy the partition or to leave it.
+//   - Problem string: the error that last put the replica into ReplicaError, until it is in-sync.
+//   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
+//   - Position topology.Position: the result of OnPosition. It is set only while the partition
+//     has no primary and waits for its newest replica.
+type Replica = topology.Replica
+
+// ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLeaving or ReplicaError.
+type ReplicaState = topology.ReplicaState
+
+// The states of a replica.
+const (
+	// ReplicaLearner is copying the partition and also receives new writes.
+	ReplicaLearner = topology.ReplicaLearner
+	// ReplicaInSync has every acknowledged write and may become the primary.
+	ReplicaInSync = topology.ReplicaInSync
+	// ReplicaLeaving was replaced. It keeps its data until all nodes have applied the change.
+	ReplicaLeaving = topology.ReplicaLeaving
+	// ReplicaError failed to copy too many times. The leader restarts the copy after five seconds.
+	ReplicaError = topology.ReplicaError
+)
+
+// Role is the function of a node in a partition. [Transition] lists what the application must do
+// in each role.
+type Role = topology.Role
+
+// The roles of a node in a partition. See [Transition].
 const (
 	RoleNone    = topology.RoleNone
 	RoleLearner = topology.RoleLearner
@@ -83,50 +132,103 @@ const (
 	RoleError   = topology.RoleError
 )
 
-// The states of a replica.
-const (
-	ReplicaLearner = topology.ReplicaLearner
-	ReplicaInSync  = topology.ReplicaInSync
-	ReplicaLeaving = topology.ReplicaLeaving
-	ReplicaError   = topology.ReplicaError
-)
+// Move is a planned transfer of one replica or of the primary role.
+//
+// Fields:
+//   - Session uint64: the Raft index at which the move started.
+//   - From string: the ID of the source node, or "" if the move adds a replica.
+//   - To string: the ID of the target node, or "" if the move removes a replica.
+//   - RoleOnly bool: only the primary role moves. If From equals To, the partition is splitting.
+//   - Stage topology.MoveStage: the progress of the move.
+//   - Reason topology.MoveReason: why the move started.
+//   - Drained bool: during a split, the primary has finished its writes in flight.
+type Move = topology.Move
 
-// Errors that a caller can act on; test them with errors.Is.
-var (
-	// ErrNotReady: the node has not learned a topology yet. It is joining or
-	// starting; try again, or wait with WaitVersion. An ErrUnavailable.
-	ErrNotReady = node.ErrNotReady
-	// ErrStarted: Start was called before.
-	ErrStarted = node.ErrStarted
-	// ErrStopped: Stop was called, or the node ended on an error (see Err). An
-	// ErrUnavailable.
-	ErrStopped = node.ErrStopped
-	// ErrRefused: the cluster refuses this node; the text says why and what to do.
-	ErrRefused = node.ErrRefused
-	// ErrCompacted: the version is older than what is remembered.
-	ErrCompacted = node.ErrCompacted
-	// ErrLeft: the node has left its cluster, by Leave or by an operator's
-	// order. Started again it stays out, and the error says how it joins again.
-	ErrLeft = node.ErrLeft
+// NodeIntent is an operator's request for a node, such as a cordon or a drain. It survives
+// restarts. Package topology defines the values.
+type NodeIntent = topology.NodeIntent
 
-	// ErrForbidden is for Options.Authorize: whoever asks is known, and may not.
-	// The answer is 403 instead of 401.
-	ErrForbidden = ckhttp.ErrForbidden
+// TopologyUpdate is the difference between two versions of the topology. See [ClusterKit.Watch].
+//
+// Fields:
+//   - Before *Topology: the older version.
+//   - After *Topology: the newer version. Pass its Version to Watch to resume.
+//   - Changes []PartitionChange: the partitions that differ, in index order.
+type TopologyUpdate = topology.Update
 
-	// ErrInvalid: an operation was refused for what it asks; nothing was done.
-	ErrInvalid = topology.ErrInvalid
-	// ErrNotFound: the ErrInvalid of an operation on a node or partition that does
-	// not exist.
-	ErrNotFound = topology.ErrNotFound
-	// ErrConflict: an operation met another state than it was meant for;
-	// nothing was done. Look at the state, and ask again if it still makes sense.
-	ErrConflict = topology.ErrConflict
-	// ErrNotPrimary: this node does not own the partition, or not any more.
-	ErrNotPrimary = topology.ErrNotPrimary
-	// ErrUnavailable: there was no leader to commit an operation; nothing was
-	// done. Asking again a little later helps.
-	ErrUnavailable = topology.ErrUnavailable
-	// ErrUnknown: an operation may or may not have been committed. Operations
-	// are idempotent: ask again.
-	ErrUnknown = topology.ErrUnknown
-)
+// PartitionChange is a partition that differs between two versions of the topology.
+//
+// Fields:
+//   - Before *Partition: the older version, or nil for a new partition.
+//   - After *Partition: the newer version.
+type PartitionChange = topology.Change
+
+// Settings are the cluster-wide settings that [Admin.Configure] changes. A zero field is not set.
+//
+// Fields:
+//   - HealAfter time.Duration: how long a node may be down before its replicas are reassigned.
+//     A negative value means never. Default: 60 s.
+//   - CopyTimeout time.Duration: how long copying one partition may take. Default: 2 h.
+//   - NodeCopies int: how many partitions one node may receive, and send, concurrently.
+//     Default: 2, and more while each transfer takes less than a second.
+//   - ClusterCopies int: the percentage of partitions that may be copied concurrently.
+//     Default: 10, and more while transfers are fast.
+//   - MaxVoters int: the maximum number of Raft voters; odd and at most 9. Default: 5.
+//   - ReplicationFactor int: a new value for Config.ReplicationFactor. It is always 0 in
+//     Topology.Settings.
+//   - MinInSyncReplicas int: the in-sync replicas, including the primary, that a partition needs to
+//     accept writes to tables. It is capped at the replication factor. ResetToDefault removes the
+//     setting. Default: 2 if the replication factor and the member count are at least 3, otherwise 1.
+type Settings = topology.Settings
+
+// ResetToDefault is the value of Settings.MinInSyncReplicas that restores the default.
+const ResetToDefault = topology.ResetToDefault
+
+// Scenario is a hypothetical change to the cluster. See [Admin.Plan].
+//
+// Fields:
+//   - Add []Node: the nodes that would join. Only ID, Zone and Weight are used.
+//   - Remove []string: the IDs of the nodes that would leave.
+//   - Weights map[string]int: new weights, by node ID.
+//   - ReplicationFactor int: the new replication factor, or 0 to keep the current one.
+type Scenario = topology.Scenario
+
+// Preview is the result of [Admin.Plan]. It assumes that every transfer succeeds.
+//
+// Fields:
+//   - Moves []topology.PlannedMove: the moves that the planner would make.
+//   - Copies int: the number of moves that transfer data.
+//   - RoleMoves int: the number of moves that transfer only the primary role.
+//   - Before map[string]topology.Load: the current load, by node ID.
+//   - After map[string]topology.Load: the resulting load, by node ID.
+//   - Violations []string: descriptions of the placement rules that cannot be met.
+type Preview = topology.Preview
+
+// StopCheck is the result of [Admin.SafeToStop].
+//
+// Fields:
+//   - Node string: the node's ID.
+//   - Safe bool: the node can stop now.
+//   - Reasons []string: why stopping is unsafe, for display.
+type StopCheck = topology.StopCheck
+
+// Stamp orders the writes of a key. Send it with each write and store it with the value.
+// If a.After(b) is true, the value with stamp a is the newer one on every node.
+//
+// Fields:
+//   - Partition int: the index of the key's partition.
+//   - Epoch uint64: the epoch of the primary that accepted the write.
+//   - Sequence uint64: the write's number within that epoch.
+//   - Version uint64: the Partition.Version when the write started.
+type Stamp = topology.Stamp
+
+// NotPrimaryError reports that this node does not own a partition. The request had no effect, so
+// the caller may forward or retry it. It matches ErrNotPrimary; extract a *NotPrimaryError with
+// errors.As.
+//
+// Fields:
+//   - PartitionID string: the partition's ID.
+//   - Primary *Node: the current or next primary, or nil if there is none. It is never this node.
+//   - Version uint64: the topology version that this node used. The node that receives a forwarded
+//     request should pass it to WaitVersion, which prevents forwarding loops.
+type NotPrimaryError = topology.NotPrimaryError

@@ -6,132 +6,159 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/node"
 )
 
-// Token names one period in which one node owns a partition: no other node,
-// and no other life of this one, ever has the same PartitionID and Epoch. Send
-// it along with writes and side effects, and let whoever carries them out refuse
-// lower epochs than the highest it has seen and written down, as Apply does by the
-// cluster's log. That alone keeps a primary that was replaced while it was paused
-// or cut off from doing harm, without any clock. It also has the partition's index,
-// Partition, and the Context that Acquire bound to the ownership.
-type Token = node.Token
+// FencingToken identifies one period during which one node owns a partition. No other node, and
+// no other incarnation of the same node, ever has the same PartitionID and Epoch.
+//
+// Send the token with each write or side effect. The receiver must persist the highest epoch that
+// it has seen and reject lower ones. This blocks a primary that was replaced while it was paused
+// or partitioned, and it does not depend on clocks. ApplyReplicated performs this check for you.
+type FencingToken struct {
+	// PartitionID is "partition-" followed by Partition.
+	PartitionID string
+	// Partition is the index of the partition.
+	Partition int
+	// Epoch increases whenever the partition's primary changes or restarts.
+	Epoch uint64
+}
 
-// Owned is the ownership of a partition during one write: who else must have it,
-// and its place in the order of writes.
-type Owned struct {
-	// Stamp is the write's; send it along, and store it with the value.
+func publicToken(t node.Token) FencingToken {
+	return FencingToken{PartitionID: t.PartitionID, Partition: t.Partition, Epoch: t.Epoch}
+}
+
+func internalToken(t FencingToken) node.Token {
+	return node.Token{PartitionID: t.PartitionID, Partition: t.Partition, Epoch: t.Epoch}
+}
+
+// Ownership represents this node's ownership of a partition during one call of [ClusterKit.Write].
+type Ownership struct {
+	// Stamp orders this write among the writes of its key. Send it to the replicas and store it
+	// with the value.
 	Stamp Stamp
-	// Replicas must have the write: the other nodes that are in-sync or copying.
-	// Do not modify it.
+	// Replicas are the other nodes that must receive the write: the in-sync replicas and the
+	// learners. The slice is shared: do not modify it.
 	Replicas []Node
 
 	owned node.Owned
 }
 
-// Replicate calls send for each of the Replicas, all at once, and returns nil
-// when none can become primary without the write. A send that fails is repeated,
-// so what it does must bear that. A replica that has not taken the write within a
-// second is taken out of the in-sync set by a commit, and copies anew: after that
-// the write may be acknowledged without it. Send is called on for it, after Replicate
-// has returned as well, until it takes the write: so long ServeCopy refuses it, no
-// other write waits for it, and a node that most others miss leads nothing (Health
-// names it).
+// Replicate calls send concurrently for each of o.Replicas. It returns nil once every replica
+// that could become the primary has the write.
 //
-// Send should return when its context ends; one that does not is left behind.
-// Errors: ErrNotPrimary, ErrUnavailable and ErrUnknown, or that of ctx: the write
-// is not everywhere, so do not acknowledge it.
-func (o Owned) Replicate(ctx context.Context, send func(context.Context, Node) error) error {
+// Replicate retries a failed send, so send must be idempotent. If a replica does not accept the
+// write within one second, Replicate removes it from the in-sync set, and the replica has to copy
+// the partition again. The retries continue in the background, even after Replicate returns.
+// Until one succeeds, ServeCopy rejects that replica and later writes do not wait for it.
+// A node that most primaries cannot reach loses its primary roles; see Health.Unreached.
+//
+// The send function should return when its context is done. If it keeps running, Replicate
+// does not wait for it.
+//
+// The error is ErrNotPrimary, ErrUnavailable, ErrUnknown or ctx.Err(). After an error a replica
+// may be missing the write, so do not acknowledge it.
+func (o Ownership) Replicate(ctx context.Context, send func(context.Context, Node) error) error {
 	return o.owned.Replicate(ctx, send)
 }
 
-// Write calls write while this node owns the key's partition, and returns nil
-// only if it did so all the time. Within write, store the value with Owned's
-// stamp, and have Owned.Replicate send it to the replicas, in either order.
+// Write calls write while this node owns the key's partition. It returns nil only if the node was
+// the owner for the whole call. The write function stores the value with Ownership.Stamp and calls
+// Ownership.Replicate, in either order. Its context is canceled when ctx is done or when the node
+// loses the partition.
 //
-// Writes of one key take turns; other keys do not wait for each other. A planned
-// move waits until the writes under way have returned, for three seconds at most,
-// and a copy that ServeCopy serves has them all. The context of write ends with
-// ctx, and when the ownership does.
+// Writes of the same key run one at a time, and writes of different keys run concurrently.
+// A planned move waits up to three seconds for the writes in flight. ServeCopy also waits for them.
 //
-// Errors: a NotPrimaryError before anything was done, when the partition is
-// another node's, or nobody's for five seconds; the error of write; ErrUnknown
-// when the ownership ended before write did: the value may be stored or not, so
-// write again; ErrNotReady; the error of ctx while waiting.
-func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, Owned) error) error {
+// Errors:
+//   - A *NotPrimaryError if another node owns the partition, or if it has no owner for five
+//     seconds. The write function was not called.
+//   - ErrUnknown if the node lost the partition during the call. The value may or may not be
+//     stored, so retry the write.
+//   - ErrNotReady, the error of write, or ctx.Err() while waiting.
+func (c *ClusterKit) Write(ctx context.Context, key string, write func(context.Context, Ownership) error) error {
 	return c.node.Write(ctx, key, func(ctx context.Context, o node.Owned) error {
-		return write(ctx, Owned{Stamp: o.Stamp, Replicas: o.Replicas, owned: o})
+		return write(ctx, Ownership{Stamp: o.Stamp, Replicas: o.Replicas, owned: o})
 	})
 }
 
-// Read calls read while this node owns the key's partition, and returns nil only
-// if it did so all the time: what read found is then at least as new as every
-// write that was acknowledged before. It may include a write that is under way.
-// Answer after Read has returned, for read may be called again. Errors: those of
-// Write, but ErrUnknown.
+// Read calls read while this node owns the key's partition. It returns nil only if the node was
+// the owner for the whole call. The read function then saw every write that was acknowledged
+// before Read was called, and possibly a write in flight.
+//
+// Read may call read more than once, so use the result only after Read has returned.
+// The errors are those of Write, except for ErrUnknown.
 func (c *ClusterKit) Read(ctx context.Context, key string, read func(*Partition) error) error {
 	return c.node.Read(ctx, key, read)
 }
 
-// Apply calls store for a write that the partition's owner sends, if this node
-// is to have it and no later owner is known. Store keeps the value with the stamp
-// of the newest write. Errors: ErrNotPrimary when the sender does not own the
-// partition any more; ErrConflict when this node is no replica; ErrInvalid; the
-// error of store; that of ctx while this node does not know what the sender knew.
-func (c *ClusterKit) Apply(ctx context.Context, s Stamp, store func() error) error {
-	return c.node.Apply(ctx, s, store)
+// ApplyReplicated handles a write that the primary has sent to this node. It calls store if this
+// node is a replica of the partition and the stamp's epoch is current. Writes can arrive late or
+// twice, so store must keep the value with the newest stamp.
+//
+// Errors:
+//   - ErrNotPrimary if the sender no longer owns the partition.
+//   - ErrConflict if this node is not a replica of the partition.
+//   - ErrInvalid if the stamp refers to an unknown partition.
+//   - The error of store, or ctx.Err() while waiting for the sender's topology version.
+func (c *ClusterKit) ApplyReplicated(ctx context.Context, stamp Stamp, store func() error) error {
+	return c.node.Apply(ctx, stamp, store)
 }
 
-// ServeCopy calls read on the partition's owner when everything is there that a
-// node that copies will not be sent: the node sends the Partition and the Version
-// of its Transition to Transition.Primary, which calls this. Writes go on
-// meanwhile, and reach the copying node by Apply, so what it stores may be newer
-// than the copy: the stamps tell. Errors: a NotPrimaryError, ErrInvalid, the
-// error of read, that of ctx; ErrUnavailable while the node that copies does not
-// take this one's writes, see Owned.Replicate.
+// ServeCopy runs on the primary when a learner requests a partition's data. The learner sends the
+// Partition and Version of its Transition to Transition.Primary, which passes them to ServeCopy.
+//
+// ServeCopy waits for the writes that started before the learner was added, and then calls read.
+// Later writes reach the learner through ApplyReplicated, so they may arrive before the copied
+// data. The learner must compare stamps and keep the newer value.
+//
+// The error is a *NotPrimaryError, ErrInvalid, the error of read, or ctx.Err(). It is
+// ErrUnavailable while the learner does not accept this node's writes; see Ownership.Replicate.
 func (c *ClusterKit) ServeCopy(ctx context.Context, partition int, version uint64, read func() error) error {
 	return c.node.ServeCopy(ctx, partition, version, read)
 }
 
-// Token returns the token of a partition that this node owns now; otherwise
-// ErrNotPrimary. It does not block.
-func (c *ClusterKit) Token(p *Partition) (Token, error) {
-	return c.node.Token(p)
+// Token returns the fencing token of a partition that this node owns. If the node does not own
+// it, the error is ErrNotPrimary. Token does not block.
+func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
+	token, err := c.node.Token(p)
+	return publicToken(token), err
 }
 
-// Acquire waits until this node owns the partition, and returns its token. The
-// token's Context ends when the ownership does: when another epoch begins, a
-// move revokes this node, its lease lapses or the node stops; and when ctx
-// ends. It follows the ownership, it does not bring it about: see
-// MovePartition. When ctx ends first, the error is its own; ErrStopped when the
-// node stops. Work under the token's context checks IsPrimary, or sends the
-// epoch along, where a moment more would do harm: a process that was paused
-// learns of its end a moment after it goes on.
-func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (Token, error) {
-	return c.node.Acquire(ctx, p)
-}
-
-// MarkOutOfSync takes a replica out of the in-sync set of a partition that
-// this node owns: it could not take a write. Once it returns nil the primary
-// may acknowledge writes without that replica, and not before: until then the
-// replica could become primary. The replica's hook is told to copy again, and
-// makes it in-sync when it has caught up. One that copies already begins anew, since
-// its copy may lack the write.
+// Acquire waits until this node owns the partition. It does not request ownership; use
+// Admin.MovePartition for that.
 //
-// Errors: ErrNotPrimary (the token's epoch is over), ErrInvalid, ErrUnavailable
-// (not done), ErrUnknown (may be done: ask again).
-func (c *ClusterKit) MarkOutOfSync(ctx context.Context, owned Token, nodeID string) error {
-	return c.node.Mark(ctx, owned, nodeID, 0, false)
+// Acquire returns the fencing token and a context derived from ctx. That context is canceled when
+// the node loses the partition: the epoch changes, a move revokes the role, the lease expires, or
+// the node stops. Cancel ctx when you no longer need it. A paused process observes the cancellation
+// late, so protect side effects with the token.
+//
+// The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
+// After an error the returned context is nil.
+func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {
+	token, err := c.node.Acquire(ctx, p)
+	if err != nil {
+		return FencingToken{}, nil, err
+	}
+	return publicToken(token), token.Context(), nil
 }
 
-// MarkInSync says that a replica of a partition that this node owns has caught
-// up, for applications whose primary knows that better than the replica's
-// hook. See MarkOutOfSync for the errors.
-func (c *ClusterKit) MarkInSync(ctx context.Context, owned Token, nodeID string) error {
-	return c.node.Mark(ctx, owned, nodeID, 0, true)
+// MarkOutOfSync removes a replica from the in-sync set of a partition that this node owns. Call it
+// when the replica has failed to accept a write. The primary may acknowledge that write only after
+// MarkOutOfSync returns nil, because until then the replica could become the primary.
+//
+// The replica's hook is then called to copy the partition again. A learner restarts its copy,
+// because the data that it has copied may be missing the write.
+//
+// The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
+// ErrUnknown. The call is idempotent.
+func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, nodeID string) error {
+	return c.node.Mark(ctx, internalToken(token), nodeID, 0, false)
 }
 
-// MarkCopied is MarkInSync for one copy of a replica, that of a session: see
-// Replica. A node that has restarted meanwhile, and holds less, has another one, and
-// the error is an ErrConflict.
-func (c *ClusterKit) MarkCopied(ctx context.Context, owned Token, nodeID string, session uint64) error {
-	return c.node.Mark(ctx, owned, nodeID, session, true)
+// MarkInSync adds a learner to the in-sync set of a partition that this node owns. Use it if
+// the primary decides when a learner has caught up. Normally the learner's hook decides that.
+//
+// Pass the Replica.Session in which the learner caught up. If the learner has restarted its copy
+// since then, the error is ErrConflict. A session of 0 skips this check. The other errors are those
+// of MarkOutOfSync.
+func (c *ClusterKit) MarkInSync(ctx context.Context, token FencingToken, nodeID string, session uint64) error {
+	return c.node.Mark(ctx, internalToken(token), nodeID, session, true)
 }

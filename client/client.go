@@ -6,149 +6,211 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
-	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/certs"
-	"github.com/skshohagmiah/clusterkit/internal/dial"
-	"github.com/skshohagmiah/clusterkit/internal/quick"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// Client is a view of one cluster. Its methods may be called concurrently.
+// Defaults of the options.
+const (
+	defaultPollInterval   = 30 * time.Second
+	defaultAttemptTimeout = 2 * time.Second
+	defaultMaxIdleConns   = 64
+)
+
+// Settings of the HTTP transport.
+const (
+	dialTimeout         = time.Second
+	tcpKeepAlive        = 15 * time.Second
+	tlsHandshakeTimeout = 5 * time.Second
+	idleConnTimeout     = 90 * time.Second
+)
+
+// Client routes requests to the nodes of one cluster. Create it with New and release it with
+// Close. Its methods may be called concurrently.
 type Client struct {
-	o       options
-	names   *dial.Names // where nodes were last, for when DNS is gone
-	http    *http.Client
-	current atomic.Pointer[Map]
-	refresh chan struct{} // cap 1: the map is known to be old
-	began   time.Time
-	turn    atomic.Uint64
+	// sharedResources holds the connections of the tables that package replica has dialed through this client.
+	sharedResources //nolint:unused // package resources uses it through a promoted method
 
-	ctx    context.Context
+	opts        options
+	dnsCache    *dial.Resolver // remembers resolved addresses, in case DNS fails
+	seeds       []string
+	routes      atomic.Pointer[Routes]
+	refresh     chan struct{} // capacity 1; tells pollLoop that the routes are stale
+	createdAt   time.Time
+	readCounter atomic.Uint64 // selects replicas round-robin for ReadAny
+
+	http            *http.Client // for the application; it uses DialContext
+	plain           apiClient    // dials an address without a check: for seeds, and for the check itself
+	verified        apiClient    // dials a node's advertised address after a check
+	tunneled        apiClient    // reaches a node through a seed
+	firstSeed       atomic.Int64 // the index of the seed to ask for the next tunnel
+	reachedDirectly atomic.Bool  // a node has responded at its advertised address
+
+	clusterChanged atomic.Pointer[ClusterChangedError] // see Err
+	formerClusters map[string]bool                     // the clusters that it has left; only for pollLoop
+
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	tasks  sync.WaitGroup // background goroutines and requests in flight
 
-	mu      sync.Mutex
-	changed chan struct{} // closed at the next map, and the next trouble
-	trouble error         // why the last round of nodes brought no map; nil if it did
-	nodes   map[string]*circuit
-	budget  budget
-	closers []io.Closer
-	watches [2]watch
+	mu       sync.Mutex
+	changed  chan struct{}              // closed and replaced by notifyWaiters
+	fetchErr error                      // the result of the last fetch in pollLoop
+	breakers map[string]*circuitBreaker // by node ID
+	budget   retryBudget
+	watches  [2]watch // the long polls, one for each watchLoop
+	// forwardedSince has the nodes whose latest connection was forwarded, by ID. The value is the last time at
+	// which a direct connection lost despite its head start.
+	forwardedSince map[string]time.Duration
 }
 
+// options holds the values that Option functions set.
 type options struct {
-	service   string
-	tls       *tls.Config
-	files     func() (*tls.Config, error) // reads those of WithCertificates
-	token     string
-	clear     bool // the token may be heard
-	proxy     func(*http.Request) (*url.URL, error)
-	logger    *slog.Logger
-	poll      time.Duration
-	attempt   time.Duration
-	policy    ReadPolicy
-	conns     int
-	dial      func(ctx context.Context, network, addr string) (net.Conn, error)
-	noStreams bool
+	service        string
+	tls            *tls.Config
+	loadTLS        func() (*tls.Config, error) // reads the files of WithCertificates
+	token          string
+	insecureToken  bool // allows sending the token over plain HTTP
+	proxy          func(*http.Request) (*url.URL, error)
+	logger         *slog.Logger
+	pollInterval   time.Duration
+	attemptTimeout time.Duration
+	readPolicy     ReadPolicy
+	maxIdleConns   int
+	dial           func(ctx context.Context, network, addr string) (net.Conn, error)
+	pollOnly       bool
+	tracerProvider trace.TracerProvider
+	forwarding     Forwarding
+
+	followNewCluster bool
+	onNewCluster     func(oldID, newID string)
 }
 
-// Option changes a default.
+// Option configures a Client. Pass options to New.
 type Option func(*options)
 
-// WithService says which of the nodes' services requests go to: Target.Addr is
-// its address. Default: the nodes' own HTTP address.
+// WithService selects the entry of the nodes' Options.Services that becomes Target.Addr.
+// Default: the address of the nodes' HTTP API.
 func WithService(name string) Option { return func(o *options) { o.service = name } }
 
-// WithTLS speaks HTTPS to the nodes' cluster API, under the given configuration.
-// HTTP returns a client that uses it too. Nodes are dialled by addresses, and
-// certificates of `clusterkit cert` need not name these: see WithCertificates.
+// WithTLS uses HTTPS with the given configuration for the nodes' HTTP API and for Client.HTTP.
+// Do not modify the configuration afterwards. Certificates from "clusterkit cert" may not contain
+// the nodes' addresses, so use WithCertificates for those.
 func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }
 
-// WithCertificates is WithTLS for nodes whose certificates `clusterkit cert`
-// has made: whoever answers must be a node by the authority of the PEM file ca,
-// whatever its address. cert and key are the files of the client's own
-// certificate, for clusters whose API asks for one, and "" otherwise; domain is
-// TLS.Domain, "" for its default. The files are read once, by New.
+// WithCertificates uses HTTPS with certificates from "clusterkit cert". The server must present a
+// node certificate from the CA in the PEM file ca. The client does not check its host name.
+//
+// cert and key are the PEM files of the client's own certificate, or both empty if the cluster
+// requires none. domain is the cluster's TLS.Domain, or empty for the default. New reads the files
+// once.
 func WithCertificates(ca, cert, key, domain string) Option {
 	load := func() (*tls.Config, error) {
 		if (cert == "") != (key == "") {
-			return nil, errors.New("cert and key belong together: name both files, or neither")
+			return nil, errors.New("only one of cert and key is set: pass both files or neither")
 		}
-		return certs.ForClient(ca, cert, key, cmp.Or(domain, certs.DefaultDomain))
+		return certs.LoadClientConfig(ca, cert, key, cmp.Or(domain, certs.DefaultDomain))
 	}
-	return func(o *options) { o.files = load }
+	return func(o *options) { o.loadTLS = load }
 }
 
-// WithAuthToken gives the client the cluster's token, that of Options.AuthToken. It is
-// shown to the cluster API of nodes that ask for it, and to no other service of
-// theirs: by TLS, or on this machine. Default: none.
+// WithAuthToken sets the cluster's Options.AuthToken. The client sends it only to a node's HTTP API,
+// only when the node requires it, and only over TLS or to the local machine. Default: none.
 func WithAuthToken(token string) Option { return func(o *options) { o.token = token } }
 
-// WithTokenInClear shows the token also to nodes on other machines that speak plain
-// HTTP, and so to everybody on the way.
-func WithTokenInClear() Option { return func(o *options) { o.clear = true } }
+// WithInsecureToken also allows sending the token to other machines over plain HTTP.
+// An eavesdropper on the network can then read it.
+func WithInsecureToken() Option { return func(o *options) { o.insecureToken = true } }
 
-// WithProxy has requests go through the proxies that the function names, for example
-// http.ProxyFromEnvironment. Default: through none.
+// WithTokenInClear is the former name of WithInsecureToken.
+//
+// Deprecated: Use [WithInsecureToken].
+func WithTokenInClear() Option { return WithInsecureToken() }
+
+// WithProxy sends HTTP requests through the proxy that the function selects, for example
+// http.ProxyFromEnvironment. Client.HTTP does not use forwarding for such requests. Default: no proxy.
 func WithProxy(proxy func(*http.Request) (*url.URL, error)) Option {
 	return func(o *options) { o.proxy = proxy }
 }
 
-// WithLogger has changes and troubles logged. Default: nothing is.
+// WithLogger sets the logger, which must not be nil. Default: the client does not log.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
-// WithPollInterval sets how often any node is asked whether the map has changed, whatever is
-// told. Default 30 s, with a fifth of jitter.
-func WithPollInterval(d time.Duration) Option { return func(o *options) { o.poll = d } }
+// WithTracerProvider turns on OpenTelemetry tracing for the tables that replica.Dial creates with this client.
+// See docs/tracing.md. Default: no tracing, even if the program has set a global provider.
+func WithTracerProvider(p trace.TracerProvider) Option {
+	return func(o *options) { o.tracerProvider = p }
+}
 
-// WithAttemptTimeout bounds one attempt of Do. Default 2 s.
-func WithAttemptTimeout(d time.Duration) Option { return func(o *options) { o.attempt = d } }
+// TracerProvider returns the argument of WithTracerProvider, or nil.
+func (c *Client) TracerProvider() trace.TracerProvider { return c.opts.tracerProvider }
 
-// WithReadPolicy says where reads go. Default ReadPrimary.
-func WithReadPolicy(p ReadPolicy) Option { return func(o *options) { o.policy = p } }
+// WithPollInterval sets how often the client fetches the topology, in addition to long polling.
+// The client adds up to 20% of jitter. Default: 30 s.
+func WithPollInterval(d time.Duration) Option { return func(o *options) { o.pollInterval = d } }
 
-// WithConnections sets how many idle connections are kept to each node: about
-// the number of concurrent requests. Default 64.
-func WithConnections(n int) Option { return func(o *options) { o.conns = n } }
+// WithAttemptTimeout sets the timeout of each attempt of Do. Default: 2 s.
+func WithAttemptTimeout(d time.Duration) Option { return func(o *options) { o.attemptTimeout = d } }
 
-// WithDialer replaces the machine's network.
+// WithReadPolicy selects the replicas that serve reads. Default: ReadPrimary.
+func WithReadPolicy(p ReadPolicy) Option { return func(o *options) { o.readPolicy = p } }
+
+// WithConnections sets the maximum number of idle HTTP connections to each node. Use about the
+// number of concurrent requests. Default: 64.
+func WithConnections(n int) Option { return func(o *options) { o.maxIdleConns = n } }
+
+// WithDialer replaces the function that opens TCP connections. The client calls it concurrently.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(o *options) { o.dial = dial }
 }
 
-// WithoutEvents polls only: for networks whose proxies end requests that wait.
-func WithoutEvents() Option { return func(o *options) { o.noStreams = true } }
+// WithoutEvents disables long polling, for networks whose proxies abort long requests. The client
+// then refreshes its routes only at the poll interval and after a failed attempt.
+func WithoutEvents() Option { return func(o *options) { o.pollOnly = true } }
 
-// ReadPolicy says which replica a read asks.
+// ReadPolicy selects the replicas that serve reads.
 type ReadPolicy uint8
 
 const (
-	// ReadPrimary asks the primary alone.
+	// ReadPrimary sends all reads to the primary.
 	ReadPrimary ReadPolicy = iota
-	// ReadAny asks the in-sync replicas in turn.
+	// ReadAny distributes reads round-robin over the in-sync replicas, including the primary.
 	ReadAny
 )
 
-// New returns a client of the cluster that the seeds belong to: host:port of
-// the cluster API of any nodes. It does not wait for them; the first request
-// does, or Ready. The error names what is wrong with the arguments.
+// New returns a client for the cluster that the seeds belong to. A seed is the host:port of any
+// node's HTTP API, or of a load balancer or port mapping that leads to one; see [Forwarding].
+//
+// New does not wait for a connection; Ready and the first request do. The error
+// describes an invalid argument. The caller must close the client.
 func New(seeds []string, opts ...Option) (*Client, error) {
-	o := options{poll: 30 * time.Second, attempt: 2 * time.Second, conns: 64, logger: slog.New(slog.DiscardHandler)}
+	o := options{
+		pollInterval:   defaultPollInterval,
+		attemptTimeout: defaultAttemptTimeout,
+		maxIdleConns:   defaultMaxIdleConns,
+		logger:         slog.New(slog.DiscardHandler),
+	}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	if len(seeds) == 0 {
-		return nil, errors.New("client: seeds is empty: name the HTTP address of at least one node, " +
+		return nil, errors.New("client: seeds is empty: pass the HTTP address of at least one node, " +
 			"for example 10.0.0.1:8080")
 	}
 	for _, s := range seeds {
@@ -159,187 +221,230 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	if o.files != nil {
+	if err := rawconn.CheckSwitches(); err != nil {
+		return nil, fmt.Errorf("client: %w", err)
+	}
+	if o.loadTLS != nil {
 		var err error
-		if o.tls, err = o.files(); err != nil {
+		o.tls, err = o.loadTLS()
+		if err != nil {
 			return nil, fmt.Errorf("client: WithCertificates: %w", err)
 		}
 	}
-	transport := &http.Transport{
-		Proxy: o.proxy, TLSClientConfig: o.tls, DialContext: o.dial,
-		MaxIdleConnsPerHost: o.conns, IdleConnTimeout: 90 * time.Second,
-		TLSHandshakeTimeout: 5 * time.Second, ForceAttemptHTTP2: o.tls != nil,
-	}
-	names := dial.New(dial.Machine)
-	if o.dial == nil {
-		transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			conn, err := names.Dial(ctx, (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext, network, addr)
-			if err != nil {
-				return nil, err
-			}
-			return quick.Conn(conn), nil
-		}
-	}
 	c := &Client{
-		o: o, names: names, http: &http.Client{
-			Transport:     transport,
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
-		refresh: make(chan struct{}, 1), began: time.Now(), changed: make(chan struct{}),
-		nodes:  make(map[string]*circuit),
-		budget: budget{tokens: budgetMax},
+		opts:           o,
+		dnsCache:       dial.NewResolver(dial.SystemLookup),
+		seeds:          slices.Clone(seeds),
+		refresh:        make(chan struct{}, 1),
+		createdAt:      time.Now(),
+		formerClusters: make(map[string]bool),
+		changed:        make(chan struct{}),
+		breakers:       make(map[string]*circuitBreaker),
+		budget:         retryBudget{tokens: maxRetryTokens},
+		forwardedSince: make(map[string]time.Duration),
 	}
+	c.http = c.newAPIClient(c.DialContext, false).Client
+	c.plain = c.newAPIClient(c.dialTCP, false)
+	c.verified = c.newAPIClient(c.dialVerified, false)
+	c.tunneled = c.newAPIClient(c.dialTunneled, true)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.tasks.Go(func() { c.follow(seeds) })
+	c.tasks.Go(c.pollLoop)
 	return c, nil
 }
 
-// validate names what is wrong with the options.
+// apiClient is a pool of HTTP connections that are all opened in the same way.
+type apiClient struct {
+	*http.Client
+	// isTunnel is true if the connections are tunnels through a seed.
+	isTunnel bool
+}
+
+// newAPIClient returns a pool that opens its connections with dial.
+func (c *Client) newAPIClient(
+	dial func(ctx context.Context, network, addr string) (net.Conn, error), isTunnel bool,
+) apiClient {
+	transport := &http.Transport{
+		TLSClientConfig: c.opts.tls.Clone(), DialContext: dial,
+		MaxIdleConnsPerHost: c.opts.maxIdleConns, IdleConnTimeout: idleConnTimeout,
+		TLSHandshakeTimeout: tlsHandshakeTimeout, ForceAttemptHTTP2: c.opts.tls != nil,
+	}
+	if !isTunnel {
+		transport.Proxy = c.opts.proxy
+	}
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return apiClient{&http.Client{Transport: transport, CheckRedirect: noRedirects}, isTunnel}
+}
+
+// dialTCP opens a direct connection.
+func (c *Client) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
+	if c.opts.dial != nil {
+		return c.opts.dial(ctx, network, addr)
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	dialer := net.Dialer{KeepAlive: tcpKeepAlive}
+	conn, err := c.dnsCache.Dial(ctx, dialer.DialContext, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return rawconn.Wrap(conn), nil
+}
+
+// closeIdleConnections closes the idle connections of all pools.
+func (c *Client) closeIdleConnections() {
+	for _, pool := range []*http.Client{c.http, c.plain.Client, c.verified.Client, c.tunneled.Client} {
+		pool.CloseIdleConnections()
+	}
+}
+
+// validate returns an error for the first invalid option.
 func (o *options) validate() error {
 	switch {
-	case o.poll <= 0:
-		return fmt.Errorf("client: WithPollInterval(%v): use a time above 0", o.poll)
-	case o.attempt <= 0:
-		return fmt.Errorf("client: WithAttemptTimeout(%v): use a time above 0", o.attempt)
-	case o.conns <= 0:
-		return fmt.Errorf("client: WithConnections(%d): use a number above 0", o.conns)
-	case o.policy > ReadAny:
-		return fmt.Errorf("client: WithReadPolicy(%d): use ReadPrimary or ReadAny", o.policy)
+	case o.pollInterval <= 0:
+		return fmt.Errorf("client: WithPollInterval(%v): use a positive duration", o.pollInterval)
+	case o.attemptTimeout <= 0:
+		return fmt.Errorf("client: WithAttemptTimeout(%v): use a positive duration", o.attemptTimeout)
+	case o.maxIdleConns <= 0:
+		return fmt.Errorf("client: WithConnections(%d): use a positive number", o.maxIdleConns)
+	case o.readPolicy > ReadAny:
+		return fmt.Errorf("client: WithReadPolicy(%d): use ReadPrimary or ReadAny", o.readPolicy)
+	case o.forwarding > ForwardNever:
+		return fmt.Errorf("client: WithForwarding(%d): use ForwardAuto, ForwardAlways or ForwardNever", o.forwarding)
 	case strings.ContainsAny(o.token, "\r\n"):
-		return errors.New("client: WithAuthToken: a token has no line breaks: trim it")
-	case o.tls != nil && o.files != nil:
+		return errors.New("client: WithAuthToken: the token contains a line break: trim it")
+	case o.tls != nil && o.loadTLS != nil:
 		return errors.New("client: WithTLS and WithCertificates exclude each other: use one")
 	}
 	return nil
 }
 
-// Close ends everything that the client has begun, and returns when no
-// goroutine of it is left. Requests under way fail.
-func (c *Client) Close() {
+// Close cancels the requests in flight, closes the tables that were dialed through the
+// client, and waits for the client's goroutines to exit. It returns the errors of closing those
+// tables. Further calls return nil.
+func (c *Client) Close() error {
 	c.mu.Lock()
-	c.cancel()
-	attached := c.closers
-	c.closers = nil
-	c.mu.Unlock() // nothing begins from here on
-	for _, a := range attached {
-		if err := a.Close(); err != nil {
-			c.o.logger.Warn("cannot close what is attached to the client", "error", err)
-		}
-	}
+	c.cancel() // No request can start after this point.
+	c.mu.Unlock()
+	err := resources.CloseAll(c)
 	c.tasks.Wait()
-	c.http.CloseIdleConnections()
-	c.names.Close()
+	c.closeIdleConnections()
+	c.dnsCache.Close()
+	return err
 }
 
-// Attach has something live with the client, which Close closes, and returns it. A client
-// has one of each type: if there is one already, it returns that. After Close it is closed
-// at once.
-func (c *Client) Attach(a io.Closer) io.Closer {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, other := range c.closers {
-		if reflect.TypeOf(other) == reflect.TypeOf(a) {
-			return other
-		}
-	}
-	if c.ctx.Err() != nil {
-		_ = a.Close() // nobody has used it
-		return a
-	}
-	c.closers = append(c.closers, a)
-	return a
-}
+// sharedResources gives the embedded resources.Set an unexported field name.
+type sharedResources = resources.Set //nolint:unused // Client embeds it
 
-// HTTP returns the client's HTTP client: keep-alive connections to every node,
-// as many as WithConnections says, no redirects, no timeout of its own. Use it
-// for requests to the nodes; it is closed with the client.
+// HTTP returns an HTTP client for the application's requests to the nodes. It uses this client's
+// TLS settings and DialContext, follows no redirects, and has no timeout. Close closes its
+// idle connections.
 func (c *Client) HTTP() *http.Client { return c.http }
 
-// Map returns the newest map, or nil before there is one.
-func (c *Client) Map() *Map { return c.current.Load() }
+// Routes returns the latest routes, or nil if the client has none yet. It does not block.
+// The result is immutable and shared: do not modify it.
+func (c *Client) Routes() *Routes { return c.routes.Load() }
 
-// Ready returns the map, and waits for it if there is none yet. It does not
-// wait when the nodes answer what waiting cannot change: ErrIncompatible, or
-// that they do not know the client's token. See Do for the other errors, which
-// say what each node answered last.
-func (c *Client) Ready(ctx context.Context) (*Map, error) {
+// Ready waits until the client has routes, and returns them.
+//
+// The error is ErrClosed, ErrClusterChanged, or ErrNoRoutes with the last failure of each node. ErrNoRoutes
+// wraps ctx.Err() after a timeout or cancellation. Ready fails without waiting if retrying cannot help,
+// as with ErrIncompatible or a rejected token.
+func (c *Client) Ready(ctx context.Context) (*Routes, error) {
 	return c.WaitVersion(ctx, 0)
 }
 
-// WaitVersion is Ready for a map that has at least the version.
-func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Map, error) {
+// WaitVersion is like Ready, but waits for routes with at least the given topology version. The versions of
+// two clusters are unrelated, so it also returns ErrClusterChanged if the client follows a new cluster while it waits.
+func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Routes, error) {
+	first := c.routes.Load()
 	for {
 		c.mu.Lock()
-		changed, trouble := c.changed, c.trouble
+		changed := c.changed
+		fetchErr := c.fetchErr
 		c.mu.Unlock()
-		if m := c.current.Load(); m != nil && m.Version >= version {
-			return m, nil
+		if err := c.Err(); err != nil {
+			return nil, err
 		}
-		if _, final := errors.AsType[*permanentError](trouble); final {
-			return nil, fmt.Errorf("%w: %w", ErrNoMap, trouble)
+		routes := c.routes.Load()
+		if version > 0 && first != nil && first.ClusterID != routes.ClusterID {
+			return nil, &ClusterChangedError{OldID: first.ClusterID, NewID: routes.ClusterID}
+		}
+		if routes != nil && routes.Version >= version {
+			return routes, nil
+		}
+		if isPermanent(fetchErr) {
+			return nil, fmt.Errorf("%w: %w", ErrNoRoutes, fetchErr)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			if trouble != nil {
-				return nil, fmt.Errorf("%w: %w: %w", ErrNoMap, trouble, ctx.Err())
+			if fetchErr != nil {
+				return nil, fmt.Errorf("%w: %w: %w", ErrNoRoutes, fetchErr, ctx.Err())
 			}
-			return nil, fmt.Errorf("%w: %w", ErrNoMap, ctx.Err())
+			return nil, fmt.Errorf("%w: %w", ErrNoRoutes, ctx.Err())
 		case <-c.ctx.Done():
 			return nil, ErrClosed
 		}
 	}
 }
 
-// troubled notes why no node has answered with a map; nil that one has.
-func (c *Client) troubled(err error) {
+// setFetchError records the result of a fetch. It wakes WaitVersion if that may have to return
+// the error: while the client has no routes, or if the cluster was replaced.
+func (c *Client) setFetchError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.trouble = err; err != nil && c.current.Load() == nil {
-		c.announce()
+	c.fetchErr = err
+	if err != nil && (c.routes.Load() == nil || errors.Is(err, ErrClusterChanged)) {
+		c.notifyWaiters()
 	}
 }
 
-// announce wakes whoever waits for a map. The caller holds mu.
-func (c *Client) announce() {
+// notifyWaiters wakes the goroutines that wait for new routes. The caller must hold c.mu.
+func (c *Client) notifyWaiters() {
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
-// next returns a channel that is closed when the next map arrives.
-func (c *Client) next() <-chan struct{} {
+// changedChan returns a channel that is closed when new routes arrive.
+func (c *Client) changedChan() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.changed
 }
 
-// Refresh says that the map is known to be old: it is fetched again at once.
-// It does not wait.
+// Refresh makes the client fetch the topology immediately. Call it when the routes appear to be
+// stale. It does not block.
 func (c *Client) Refresh() { wakeup.Signal(c.refresh) }
 
-// publish makes a map the current one, unless it is older.
-func (c *Client) publish(m *Map) {
+// publish installs new routes, unless the current ones are at least as recent. It returns an error if they belong
+// to another cluster.
+func (c *Client) publish(routes *Routes) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	old := c.current.Load()
-	if old != nil && old.ClusterID == m.ClusterID && m.Version <= old.Version {
-		return
+	old := c.routes.Load()
+	if old != nil && old.ClusterID != routes.ClusterID {
+		return &otherClusterError{routes: routes, want: old.ClusterID}
 	}
-	c.current.Store(m)
+	if old != nil && routes.Version <= old.Version {
+		return nil
+	}
+	c.routes.Store(routes)
 	for _, w := range c.watches {
-		if w.abandon != nil && !m.active(w.addr) {
-			w.abandon() // its cluster has given the node up, of which it may never hear
+		if w.cancel != nil && !routes.isActiveAddr(w.addr) {
+			// The watched node is down, or the watch has no node. A down node may be partitioned,
+			// and would then never report a change.
+			w.cancel()
 		}
 	}
-	for id := range c.nodes {
-		if m.Node(id) == nil {
-			delete(c.nodes, id)
+	for id := range c.breakers {
+		if routes.Node(id) == nil {
+			delete(c.breakers, id)
 		}
 	}
-	c.announce()
+	maps.DeleteFunc(c.forwardedSince, func(id string, _ time.Duration) bool { return routes.Node(id) == nil })
+	c.notifyWaiters()
+	return nil
 }
 
-// now is the time on the client's clock.
-func (c *Client) now() time.Duration { return time.Since(c.began) }
+// now returns the monotonic time since New.
+func (c *Client) now() time.Duration { return time.Since(c.createdAt) }

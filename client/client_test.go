@@ -19,30 +19,32 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// cluster is a fake cluster API whose map the test sets.
-type cluster struct {
+// fakeCluster is a fake HTTP API with a topology that the test controls.
+type fakeCluster struct {
 	*httptest.Server
-	mu      sync.Mutex
-	doc     topology.Document
-	changed chan struct{}
-	fetches atomic.Int64 // requests for the map, but those that wait for the next one
-	bodies  atomic.Int64 // maps that were sent
-	watches atomic.Int64 // requests that wait
-	tried   atomic.Int64 // those that were refused too
-	last    atomic.Value // the host of the newest one
-	token   string       // that every request must have
-	refuses bool         // to let requests wait
+	mu               sync.Mutex
+	doc              topology.Document
+	changed          chan struct{}
+	fetches          atomic.Int64 // requests for the topology, except long polls
+	downloads        atomic.Int64 // responses that contained a topology
+	longPolls        atomic.Int64 // accepted long polls
+	longPollAttempts atomic.Int64 // accepted and rejected long polls
+	lastPolledHost   atomic.Value // the Host header of the last accepted long poll
+	token            string       // if not empty, every request must have this token
+	rejectLongPolls  bool
 }
 
-func newCluster(t *testing.T, partitions int, primaries ...string) *cluster {
+// startTestCluster is like startFakeCluster, but closes the server when the test finishes.
+func startTestCluster(t *testing.T, partitions int, primaries ...string) *fakeCluster {
 	t.Helper()
-	c := fake(partitions, primaries...)
+	c := startFakeCluster(partitions, primaries...)
 	t.Cleanup(c.Close)
 	return c
 }
 
-func fake(partitions int, primaries ...string) *cluster {
-	c := model(partitions, primaries...)
+// startFakeCluster serves a fake cluster on one loopback address, which all its nodes share.
+func startFakeCluster(partitions int, primaries ...string) *fakeCluster {
+	c := newFakeCluster(partitions, primaries...)
 	c.Server = httptest.NewServer(c.handler())
 	for i := range c.doc.Cluster.Nodes {
 		c.doc.Cluster.Nodes[i].IP = c.addr()
@@ -50,9 +52,9 @@ func fake(partitions int, primaries ...string) *cluster {
 	return c
 }
 
-// model is a fake cluster that nobody serves yet.
-func model(partitions int, primaries ...string) *cluster {
-	c := &cluster{changed: make(chan struct{})}
+// newFakeCluster returns a fake cluster with the nodes a, b and c. It has no server yet.
+func newFakeCluster(partitions int, primaries ...string) *fakeCluster {
+	c := &fakeCluster{changed: make(chan struct{})}
 	c.doc.Cluster.ID, c.doc.Cluster.Version = "c1", 1
 	c.doc.HashConfig = topology.HashDocument{
 		Algorithm: "xxhash64", Encoding: "uint64", Modulo: partitions, Format: "partition-%d",
@@ -62,32 +64,32 @@ func model(partitions int, primaries ...string) *cluster {
 			ID: id, Status: "active", Services: map[string]string{"kv": "kv-" + id},
 		})
 	}
-	c.lead(primaries...)
+	c.setPrimaries(primaries...)
 	return c
 }
 
-func (c *cluster) handler() http.Handler {
-	m := http.NewServeMux()
-	m.HandleFunc("/cluster", c.cluster)
+func (c *fakeCluster) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/cluster", c.serveTopology)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c.token != "" && r.Header.Get("Authorization") != "Bearer "+c.token {
-			http.Error(w, "who are you?", http.StatusUnauthorized)
+			http.Error(w, "unauthorized", http.StatusUnauthorized)
 			return
 		}
-		m.ServeHTTP(w, r)
+		mux.ServeHTTP(w, r)
 	})
 }
 
-func (c *cluster) addr() string { return c.Listener.Addr().String() }
+func (c *fakeCluster) addr() string { return c.Listener.Addr().String() }
 
-// lead makes the nodes primaries of the partitions in turn, under a new version.
-func (c *cluster) lead(primaries ...string) {
+// setPrimaries publishes a new version that assigns the given primaries to the partitions round-robin.
+func (c *fakeCluster) setPrimaries(primaries ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.doc.Cluster.Version++
 	parts := make(map[string]topology.PartitionDocument)
 	for i := range c.doc.HashConfig.Modulo {
-		id := topology.Name(i)
+		id := topology.PartitionID(i)
 		p := topology.PartitionDocument{
 			ID: id, PrimaryNode: primaries[i%len(primaries)], Epoch: c.doc.Cluster.Version, State: "healthy",
 		}
@@ -103,10 +105,10 @@ func (c *cluster) lead(primaries ...string) {
 	c.changed = make(chan struct{})
 }
 
-func (c *cluster) cluster(w http.ResponseWriter, r *http.Request) {
+func (c *fakeCluster) serveTopology(w http.ResponseWriter, r *http.Request) {
 	if !r.URL.Query().Has("wait") {
 		c.fetches.Add(1)
-	} else if !c.await(w, r) {
+	} else if !c.awaitChange(w, r) {
 		return
 	}
 	c.mu.Lock()
@@ -117,37 +119,38 @@ func (c *cluster) cluster(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	c.bodies.Add(1)
+	c.downloads.Add(1)
 	_ = json.NewEncoder(w).Encode(c.doc)
 }
 
-// await holds a request until there is another map than it names, or its time is over.
-func (c *cluster) await(w http.ResponseWriter, r *http.Request) bool {
-	c.tried.Add(1)
-	if c.refuses {
-		http.Error(w, "nobody waits here", http.StatusServiceUnavailable)
+// awaitChange holds a long poll until the version changes or the wait expires. It reports whether the
+// caller should send the topology.
+func (c *fakeCluster) awaitChange(w http.ResponseWriter, r *http.Request) bool {
+	c.longPollAttempts.Add(1)
+	if c.rejectLongPolls {
+		http.Error(w, "long polls are disabled", http.StatusServiceUnavailable)
 		return false
 	}
-	known, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
-	wait, bad := time.ParseDuration(r.URL.Query().Get("wait"))
-	if err != nil || bad != nil {
-		http.Error(w, "what is wanted?", http.StatusBadRequest)
+	clientVersion, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
+	wait, waitErr := time.ParseDuration(r.URL.Query().Get("wait"))
+	if err != nil || waitErr != nil {
+		http.Error(w, "invalid version or wait", http.StatusBadRequest)
 		return false
 	}
-	c.last.Store(r.Host)
-	c.watches.Add(1)
-	over := time.NewTimer(wait)
-	defer over.Stop()
+	c.lastPolledHost.Store(r.Host)
+	c.longPolls.Add(1)
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
 	for {
 		c.mu.Lock()
 		changed, version := c.changed, c.doc.Cluster.Version
 		c.mu.Unlock()
-		if version > known {
+		if version > clientVersion {
 			return true
 		}
 		select {
 		case <-changed:
-		case <-over.C:
+		case <-timeout.C:
 			return true
 		case <-r.Context().Done():
 			return false
@@ -155,52 +158,60 @@ func (c *cluster) await(w http.ResponseWriter, r *http.Request) bool {
 	}
 }
 
-func open(t *testing.T, c *cluster, opts ...client.Option) *client.Client {
+// connect returns a client for the service "kv" that has received its routes.
+func connect(t *testing.T, c *fakeCluster, opts ...client.Option) *client.Client {
 	t.Helper()
 	cl, err := client.New([]string{c.addr()}, append([]client.Option{client.WithService("kv")}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(cl.Close)
+	t.Cleanup(func() { _ = cl.Close() })
 	if _, err := cl.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return cl
 }
 
-func TestNewNamesWhatIsWrong(t *testing.T) {
+func TestNew_ErrorNamesInvalidArgument(t *testing.T) {
 	t.Parallel()
 	for want, call := range map[string]func() (*client.Client, error){
 		"seeds is empty":     func() (*client.Client, error) { return client.New(nil) },
 		`seed "10.0.0.1"`:    func() (*client.Client, error) { return client.New([]string{"10.0.0.1"}) },
-		"WithPollInterval":   func() (*client.Client, error) { return newWith(client.WithPollInterval(-1)) },
-		"WithAttemptTimeout": func() (*client.Client, error) { return newWith(client.WithAttemptTimeout(0)) },
-		"WithConnections":    func() (*client.Client, error) { return newWith(client.WithConnections(0)) },
-		"WithReadPolicy(9)":  func() (*client.Client, error) { return newWith(client.WithReadPolicy(9)) },
-		"WithAuthToken":      func() (*client.Client, error) { return newWith(client.WithAuthToken("secret\n")) },
+		"WithPollInterval":   func() (*client.Client, error) { return newWithOption(client.WithPollInterval(-1)) },
+		"WithAttemptTimeout": func() (*client.Client, error) { return newWithOption(client.WithAttemptTimeout(0)) },
+		"WithConnections":    func() (*client.Client, error) { return newWithOption(client.WithConnections(0)) },
+		"WithReadPolicy(9)":  func() (*client.Client, error) { return newWithOption(client.WithReadPolicy(9)) },
+		"WithAuthToken":      func() (*client.Client, error) { return newWithOption(client.WithAuthToken("secret\n")) },
 	} {
 		if _, err := call(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got %v, want an error that contains %q", err, want)
 		}
 	}
 }
 
-func newWith(o client.Option) (*client.Client, error) { return client.New([]string{"h:1"}, o) }
+func TestNew_RejectsInvalidSwitch(t *testing.T) {
+	t.Setenv("CLUSTERKIT_RAW_TCP", "false")
+	if _, err := client.New([]string{"h:1"}); err == nil || !strings.Contains(err.Error(), "CLUSTERKIT_RAW_TCP") {
+		t.Errorf("New = %v, want an error that names the variable", err)
+	}
+}
 
-// TestRoutesByKey: a write goes to the primary's service, with the epoch.
-func TestRoutesByKey(t *testing.T) {
+func newWithOption(o client.Option) (*client.Client, error) { return client.New([]string{"h:1"}, o) }
+
+// A write goes to the primary's service address, and the target has the partition's epoch.
+func TestDo_RoutesWriteToPrimary(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 4, "a", "b", "c")
-	cl := open(t, c)
-	m := cl.Map()
+	c := startTestCluster(t, 4, "a", "b", "c")
+	cl := connect(t, c)
+	routes := cl.Routes()
 	for i := range 50 {
 		key := fmt.Sprint("key-", i)
-		want := m.Locate(key)
+		want := routes.Locate(key)
 		err := cl.Do(t.Context(), client.Request{Key: key, Write: true},
 			func(_ context.Context, got client.Target) error {
 				if got.Node != want.Primary.ID || got.Addr != "kv-"+got.Node || got.Epoch != want.Epoch ||
 					got.Partition != want.ID || !got.Primary || got.Attempt != 1 {
-					t.Errorf("%s: %+v, want %+v", key, got, want)
+					t.Errorf("%s: got %+v, want %+v", key, got, want)
 				}
 				return nil
 			})
@@ -210,139 +221,136 @@ func TestRoutesByKey(t *testing.T) {
 	}
 }
 
-// TestHearsOfChanges at once, long before any poll.
-func TestHearsOfChanges(t *testing.T) {
+// The client learns of a change long before the next periodic poll.
+func TestLongPoll_DeliversChanges(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, "a")
-	cl := open(t, c)
-	for c.watches.Load() == 0 {
+	c := startTestCluster(t, 2, "a")
+	cl := connect(t, c)
+	for c.longPolls.Load() == 0 {
 		if t.Context().Err() != nil {
-			t.Fatal("no node is asked for the next map")
+			t.Fatal("the client started no long poll")
 		}
 	}
-	c.lead("b")
+	c.setPrimaries("b")
 	awaitPrimary(t, cl, "b")
 }
 
-// awaitPrimary waits until the client's map names the node for every key.
+// awaitPrimary waits until the client routes the key "k" to the given node.
 func awaitPrimary(t *testing.T, cl *client.Client, id string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	for cl.Map().Locate("k").Primary.ID != id {
+	for cl.Routes().Locate("k").Primary.ID != id {
 		if ctx.Err() != nil {
-			t.Fatalf("the map still names %s", cl.Map().Locate("k").Primary.ID)
+			t.Fatalf("got primary %s, want %s", cl.Routes().Locate("k").Primary.ID, id)
 		}
 	}
 }
 
-// TestPollsWithoutEvents: where no request may wait the map is polled.
-func TestPollsWithoutEvents(t *testing.T) {
+func TestPoll_DeliversChangesWhenLongPollsAreRejected(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 2, "a")
-	c.refuses = true
-	cl := open(t, c, client.WithPollInterval(10*time.Millisecond))
-	c.lead("b")
+	c := startTestCluster(t, 2, "a")
+	c.rejectLongPolls = true
+	cl := connect(t, c, client.WithPollInterval(10*time.Millisecond))
+	c.setPrimaries("b")
 	awaitPrimary(t, cl, "b")
 }
 
-// TestNotPrimary: the hint is followed at once; without one the map is fetched
-// again. One hint is followed in a row, no more.
-func TestNotPrimary(t *testing.T) {
+// Do follows one redirect immediately. After a second one in a row, it uses refreshed routes.
+func TestDo_FollowsOneRedirect(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, "a")
-	cl := open(t, c)
-	var asked []string
-	err := cl.Do(t.Context(), client.Request{Key: "k", Write: true}, func(_ context.Context, g client.Target) error {
-		asked = append(asked, g.Node)
-		if g.Node == "b" {
+	c := startTestCluster(t, 1, "a")
+	cl := connect(t, c)
+	write := client.Request{Key: "k", Write: true}
+	var visited []string
+	err := cl.Do(t.Context(), write, func(_ context.Context, target client.Target) error {
+		visited = append(visited, target.Node)
+		if target.Node == "b" {
 			return nil
 		}
-		return client.NotPrimary("b")
+		return client.Redirect("b")
 	})
-	if err != nil || !slices.Equal(asked, []string{"a", "b"}) {
-		t.Errorf("asked %v: %v", asked, err)
+	if err != nil || !slices.Equal(visited, []string{"a", "b"}) {
+		t.Errorf("got attempts on %v and error %v, want [a b] and nil", visited, err)
 	}
 
-	asked = nil
-	err = cl.Do(t.Context(), client.Request{Key: "k", Write: true}, func(_ context.Context, g client.Target) error {
-		asked = append(asked, g.Node)
-		switch len(asked) {
+	visited = nil
+	err = cl.Do(t.Context(), write, func(_ context.Context, target client.Target) error {
+		visited = append(visited, target.Node)
+		switch len(visited) {
 		case 1:
-			return client.NotPrimary("b")
+			return client.Redirect("b")
 		case 2:
-			c.lead("c") // they disagree: only the map can tell
-			return client.NotPrimary("a")
+			c.setPrimaries("c") // Nodes a and b redirect to each other, so only new routes help.
+			return client.Redirect("a")
 		}
-		if g.Node == "c" {
+		if target.Node == "c" {
 			return nil
 		}
-		return client.NotPrimary("")
+		return client.Redirect("")
 	})
-	if err != nil || len(asked) < 3 || asked[1] != "b" || asked[len(asked)-1] != "c" {
-		t.Errorf("asked %v: %v", asked, err)
+	if err != nil || len(visited) < 3 || visited[1] != "b" || visited[len(visited)-1] != "c" {
+		t.Errorf("got attempts on %v and error %v, want b second, c last and nil", visited, err)
 	}
 }
 
-// TestOutcomes: a write whose outcome is unknown is not repeated, unless it is
-// idempotent; what was not done is; an answer is final.
-func TestOutcomes(t *testing.T) {
+// Do retries an attempt only if it had no effect or the request is idempotent.
+func TestDo_RetriesOnlyWhenSafe(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, "a")
-	cl := open(t, c)
-	absent := errors.New("no such key")
-	broken := errors.New("connection reset")
+	c := startTestCluster(t, 1, "a")
+	cl := connect(t, c)
+	errNotFound := errors.New("no such key")
+	errReset := errors.New("connection reset")
 	for name, tc := range map[string]struct {
-		r     client.Request
-		first error
-		tries int
-		want  error
+		request  client.Request
+		firstErr error
+		attempts int
+		want     error
 	}{
-		"unknown write":    {client.Request{Write: true}, broken, 1, client.ErrUnknown},
-		"idempotent write": {client.Request{Write: true, Idempotent: true}, broken, 2, nil},
-		"read":             {client.Request{}, broken, 2, nil},
-		"not done":         {client.Request{Write: true}, client.NotDone(broken), 2, nil},
-		"final":            {client.Request{}, client.Final(absent), 1, absent},
+		"unknown write":    {client.Request{Write: true}, errReset, 1, client.ErrUnknown},
+		"idempotent write": {client.Request{Write: true, Idempotent: true}, errReset, 2, nil},
+		"read":             {client.Request{}, errReset, 2, nil},
+		"retryable":        {client.Request{Write: true}, client.Retryable(errReset), 2, nil},
+		"permanent":        {client.Request{}, client.Permanent(errNotFound), 1, errNotFound},
 	} {
-		tries := 0
-		tc.r.Key = "k"
-		err := cl.Do(t.Context(), tc.r, func(context.Context, client.Target) error {
-			if tries++; tries == 1 {
-				return tc.first
+		attempts := 0
+		tc.request.Key = "k"
+		err := cl.Do(t.Context(), tc.request, func(context.Context, client.Target) error {
+			attempts++
+			if attempts == 1 {
+				return tc.firstErr
 			}
 			return nil
 		})
-		if tries != tc.tries || !errors.Is(err, tc.want) {
-			t.Errorf("%s: %d tries, %v", name, tries, err)
+		if attempts != tc.attempts || !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %d attempts and %v, want %d and %v", name, attempts, err, tc.attempts, tc.want)
 		}
 	}
 }
 
-// TestGivesUp: a cluster that never answers costs a bounded number of tries,
-// and the error tells what they met.
-func TestGivesUp(t *testing.T) {
+// If every attempt fails, Do stops after a bounded number and reports the last failure.
+func TestDo_LimitsAttempts(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, "a")
-	cl := open(t, c)
-	tries := 0
+	c := startTestCluster(t, 1, "a")
+	cl := connect(t, c)
+	attempts := 0
 	err := cl.Do(t.Context(), client.Request{Key: "k", Write: true}, func(context.Context, client.Target) error {
-		tries++
-		return client.NotDone(errors.New("too busy"))
+		attempts++
+		return client.Retryable(errors.New("too busy"))
 	})
 	if !errors.Is(err, client.ErrUnavailable) ||
-		!strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open") {
-		t.Errorf("after %d tries: %v", tries, err)
+		(!strings.Contains(err.Error(), "a: too busy") && !strings.Contains(err.Error(), "circuit breaker open")) {
+		t.Errorf("got %v, want ErrUnavailable with the last failure", err)
 	}
-	if tries == 0 || tries > 16 {
-		t.Errorf("%d tries", tries)
+	if attempts == 0 || attempts > 16 {
+		t.Errorf("got %d attempts, want 1 to 16", attempts)
 	}
 }
 
-// TestClose: requests under way fail, new ones too, and nothing is left.
-func TestClose(t *testing.T) {
+func TestClose_FailsCurrentAndLaterRequests(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, "a")
-	cl := open(t, c)
+	c := startTestCluster(t, 1, "a")
+	cl := connect(t, c)
 	started := make(chan struct{})
 	result := make(chan error, 1)
 	go func() {
@@ -354,29 +362,30 @@ func TestClose(t *testing.T) {
 			})
 	}()
 	<-started
-	cl.Close()
+	if err := cl.Close(); err != nil {
+		t.Errorf("Close() = %v, want nil", err)
+	}
 	if err := <-result; !errors.Is(err, client.ErrClosed) || !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("under way: %v", err)
+		t.Errorf("request in flight: got %v, want ErrClosed and ErrUnknown", err)
 	}
 	if err := cl.Do(t.Context(), client.Request{Key: "k"}, nil); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("afterwards: %v", err)
+		t.Errorf("request after Close: got %v, want ErrClosed", err)
 	}
 }
 
-// TestCloseEndsDialStream, though the node never answers.
-func TestCloseEndsDialStream(t *testing.T) {
+func TestClose_CancelsDialStream(t *testing.T) {
 	t.Parallel()
-	asked := make(chan struct{})
-	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		close(asked)
+	received := make(chan struct{})
+	hangingNode := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(received)
 		<-r.Context().Done()
 	}))
-	defer silent.Close()
-	c := newCluster(t, 1, "a")
-	c.doc.Cluster.Nodes[2].IP = silent.Listener.Addr().String()
-	cl := open(t, c)
-	go func() { <-asked; cl.Close() }()
+	defer hangingNode.Close()
+	c := startTestCluster(t, 1, "a")
+	c.doc.Cluster.Nodes[2].IP = hangingNode.Listener.Addr().String()
+	cl := connect(t, c)
+	go func() { <-received; _ = cl.Close() }()
 	if _, err := cl.DialStream(t.Context(), "c", "echo"); !errors.Is(err, context.Canceled) {
-		t.Errorf("%v, want it to be cancelled, and not to time out", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 }

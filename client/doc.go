@@ -1,20 +1,31 @@
-// Package client routes requests of programs outside the cluster: it knows
-// which node leads the partition of a key, follows changes within
-// milliseconds, and tries again where that is safe.
+// Package client routes requests from programs outside a ClusterKit cluster. It finds the primary
+// of a key's partition, learns of topology changes within milliseconds, and retries when that is safe.
 //
 //	c, err := client.New([]string{"10.0.0.1:8080"}, client.WithService("kv"))
+//	if err != nil {
+//		return err
+//	}
 //	defer c.Close()
 //	err = c.Do(ctx, client.Request{Key: "user:123", Write: true}, func(ctx context.Context, t client.Target) error {
-//		return post(ctx, "http://"+t.Addr+"/kv/set", …)
+//		return post(ctx, "http://"+t.Addr+"/kv/set", body)
 //	})
 //
-// What crosses the network is the caller's: HTTP, gRPC, anything. The function
-// says what became of an attempt by its error: NotPrimary (with a hint, if the
-// node knows better), NotDone (nothing happened, another attempt is safe), or
-// any other error, after which only a read or an idempotent write is tried
-// again.
+// The caller's function sends the request, with HTTP, gRPC or any other protocol. Its error tells
+// [Client.Do] how to continue:
 //
-// The map comes from GET /cluster of any node, and the next one from a node that keeps
-// the question until there is one. docs/client.md is the specification for other
-// languages, with test vectors in ring/testdata and testdata.
+//   - [Redirect]: the node is not the primary. Do retries on the primary.
+//   - [Retryable]: the request had no effect. Do retries it.
+//   - [Permanent]: the error is the response. Do returns it.
+//   - Any other error: the outcome is unknown. Do retries only reads and idempotent writes.
+//
+// Retries use exponential backoff with jitter. A retry budget and a circuit breaker for each node
+// keep them from overloading the cluster.
+//
+// A client needs to reach only one address, such as a load balancer or a published port. If the nodes' own
+// addresses are unreachable, the node at that address forwards its connections; see [Forwarding]. If the cluster
+// is redeployed with a new ID, calls fail with [ErrClusterChanged], unless the client has [WithFollowNewCluster].
+//
+// The client builds its [Routes] from GET /cluster of any node, and long-polls that endpoint for
+// changes. docs/client.md specifies the protocol for other languages. The test vectors are in
+// ring/testdata and client/testdata.
 package client

@@ -9,89 +9,98 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
+// Errors of a Client. Test for them with errors.Is.
 var (
-	// ErrUnavailable: no attempt succeeded, and none may have been carried
-	// out. The text says what each of the last ones met.
+	// ErrUnavailable means that no attempt succeeded and none took effect. The message includes the
+	// last failure. It is the same value as clusterkit.ErrUnavailable.
 	ErrUnavailable = topology.ErrUnavailable
-	// ErrUnknown: a write may or may not have been carried out.
+	// ErrUnknown means that a write may or may not have taken effect. It is the same value as
+	// clusterkit.ErrUnknown.
 	ErrUnknown = topology.ErrUnknown
-	// ErrClosed: Close was called.
+	// ErrClosed means that Close was called.
 	ErrClosed = errors.New("client: closed")
-	// ErrNoMap: no seed has answered with a map within the context.
-	ErrNoMap = errors.New("client: no node answers with a map of the cluster")
-	// ErrIncompatible: the cluster hashes keys in a way, or has a map of a
-	// form, that this version does not know. ErrNoMap wraps it.
-	ErrIncompatible = errors.New("client: the map is not one that this version can route by: upgrade the client")
+	// ErrNoRoutes means that the client could not fetch the topology from any node.
+	ErrNoRoutes = errors.New("client: cannot fetch the topology from any node")
+	// ErrIncompatible means that this version of the client does not support the cluster's key hash
+	// or topology format. It is returned together with ErrNoRoutes.
+	ErrIncompatible = errors.New("client: unsupported topology format: upgrade the client")
 )
 
-// NotPrimary says that the node that was asked is not the primary, and did
-// nothing. hint is the ID or the address of the node that is, as far as the
-// one that was asked knows; "" when it does not.
-func NotPrimary(hint string) error {
+// Redirect returns the error for an attempt that a node rejected because it is not the primary.
+// hint is the ID or address of the primary according to that node, or "" if it is unknown.
+// Do follows a hint immediately, but never two hints in a row.
+func Redirect(hint string) error {
 	err := errors.New("client: the node is not the primary")
 	if hint != "" {
-		err = fmt.Errorf("%w: ask %s", err, hint)
+		err = fmt.Errorf("%w: try %s", err, hint)
 	}
-	return &judged{moved, hint, err}
+	return &classifiedError{outcomeRedirected, hint, err}
 }
 
-// NotDone says that an attempt failed with err before it had any effect:
-// trying again, there or elsewhere, is safe even for a write.
-func NotDone(err error) error { return &judged{safe, "", err} }
+// Retryable marks err as the error of an attempt that had no effect, so that Do can safely retry
+// even a write. err must not be nil.
+func Retryable(err error) error { return &classifiedError{outcomeNotApplied, "", err} }
 
-// Final says that an attempt was answered, and that the answer is err: it is
-// returned as it is, no other attempt is made, and no node is blamed. A key
-// that does not exist is of this kind.
-func Final(err error) error { return &judged{done, "", err} }
+// Permanent marks err as the node's response, such as "key not found". Do returns err without
+// a retry, and the attempt does not count as a failure of the node.
+func Permanent(err error) error { return &classifiedError{outcomeCompleted, "", err} }
 
-// judged is an attempt's error with what it says of the attempt.
-type judged struct {
-	verdict verdict
-	hint    string // whom to ask, of moved
+// classifiedError is the error of an attempt whose outcome the caller has declared.
+type classifiedError struct {
+	outcome attemptOutcome
+	hint    string // the primary, for outcomeRedirected
 	err     error
 }
 
-func (e *judged) Error() string { return e.err.Error() }
-func (e *judged) Unwrap() error { return e.err }
+func (e *classifiedError) Error() string { return e.err.Error() }
+func (e *classifiedError) Unwrap() error { return e.err }
 
-// verdict is what an attempt's error says.
-type verdict uint8
+// attemptOutcome is the effect that an attempt had.
+type attemptOutcome uint8
 
 const (
-	// done: there is an answer.
-	done verdict = iota
-	// moved: the node is not the primary; it is well and nothing was done.
-	moved
-	// safe: nothing was done.
-	safe
-	// unsure: it may have been done.
-	unsure
+	// outcomeCompleted means that the node responded, with a success or a permanent error.
+	outcomeCompleted attemptOutcome = iota
+	// outcomeRedirected means that the node is healthy, but is not the primary.
+	outcomeRedirected
+	// outcomeNotApplied means that the attempt failed and had no effect.
+	outcomeNotApplied
+	// outcomeUnknown means that the attempt failed and may have had an effect.
+	outcomeUnknown
 )
 
-// judge sorts an attempt's error. A dial or a handshake that failed sent nothing.
-func judge(err error) (v verdict, hint string) {
-	if by, ok := errors.AsType[*judged](err); ok {
-		return by.verdict, by.hint
+// classify derives the outcome of an attempt from its error.
+func classify(err error) (outcome attemptOutcome, hint string) {
+	if classified, ok := errors.AsType[*classifiedError](err); ok {
+		return classified.outcome, classified.hint
 	}
 	switch {
 	case err == nil:
-		return done, ""
-	case notSent(err):
-		return safe, ""
+		return outcomeCompleted, ""
+	case failedBeforeSending(err):
+		return outcomeNotApplied, ""
 	}
-	return unsure, ""
+	return outcomeUnknown, ""
 }
 
-// notSent reports whether no connection came about, so that nothing was sent.
-func notSent(err error) bool {
-	var op *net.OpError
-	var certificate *tls.CertificateVerificationError
-	var record tls.RecordHeaderError // the other side speaks no TLS
-	return errors.As(err, &op) && op.Op == "dial" || errors.As(err, &certificate) || errors.As(err, &record)
+// failedBeforeSending reports whether err comes from a dial or a TLS handshake. In both cases the
+// request was not sent.
+func failedBeforeSending(err error) bool {
+	var opErr *net.OpError
+	var certErr *tls.CertificateVerificationError
+	var recordErr tls.RecordHeaderError // the server does not use TLS
+	dialFailed := errors.As(err, &opErr) && opErr.Op == "dial"
+	return dialFailed || errors.As(err, &certErr) || errors.As(err, &recordErr)
 }
 
-// permanentError is an answer of a node that asking again will not change.
+// permanentError is a failure to fetch the topology or to connect that a retry cannot fix.
 type permanentError struct{ err error }
 
 func (e *permanentError) Error() string { return e.err.Error() }
 func (e *permanentError) Unwrap() error { return e.err }
+
+// isPermanent reports whether err is or wraps a permanentError.
+func isPermanent(err error) bool {
+	_, ok := errors.AsType[*permanentError](err)
+	return ok
+}

@@ -14,32 +14,32 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 )
 
-// exampleCluster is a cluster of three nodes, whose first one leads.
-func exampleCluster() (seed string, end func()) {
-	c := fake(1, "a")
+// exampleCluster starts a fake cluster of the nodes a, b and c. Node a is the primary.
+func exampleCluster() (seed string, stop func()) {
+	c := startFakeCluster(1, "a")
 	return c.addr(), c.Close
 }
 
 func ExampleNew() {
-	seed, end := exampleCluster()
-	defer end()
-	c, err := client.New([]string{seed}, // the HTTP address of any nodes
-		client.WithService("kv"),              // requests go to this service of theirs
-		client.WithReadPolicy(client.ReadAny), // reads go to the in-sync replicas in turn
+	seed, stop := exampleCluster()
+	defer stop()
+	c, err := client.New([]string{seed}, // the HTTP addresses of one or more nodes
+		client.WithService("kv"),              // requests go to the address of this service
+		client.WithReadPolicy(client.ReadAny), // reads go round-robin to the in-sync replicas
 		client.WithConnections(256),           // about the number of concurrent requests
 	)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	m, err := c.Ready(context.Background())
-	fmt.Println(len(m.Nodes), "nodes", err)
+	routes, err := c.Ready(context.Background())
+	fmt.Println(len(routes.Nodes), "nodes", err)
 	// Output: 3 nodes <nil>
 }
 
 func ExampleClient_Do() {
-	seed, end := exampleCluster()
-	defer end()
+	seed, stop := exampleCluster()
+	defer stop()
 	c, err := client.New([]string{seed}, client.WithService("kv"))
 	if err != nil {
 		log.Fatal(err)
@@ -56,53 +56,53 @@ func ExampleClient_Do() {
 	// <nil>
 }
 
-// An attempt says by its error what became of it, and Do goes on accordingly.
+// The error of each attempt tells Do whether and where to retry.
 func ExampleClient_Do_outcomes() {
-	seed, end := exampleCluster()
-	defer end()
+	seed, stop := exampleCluster()
+	defer stop()
 	c, err := client.New([]string{seed})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	answers := []error{
-		client.NotPrimary("b"),                          // the node knows a better one: it is asked at once
-		client.NotDone(errors.New("too busy")),          // nothing happened: another attempt is safe
-		client.Final(errors.New("the key is too long")), // an answer: no other attempt is made
+	results := []error{
+		client.Redirect("b"),                                // Do retries on b immediately
+		client.Retryable(errors.New("too busy")),            // no effect, so a retry is safe
+		client.Permanent(errors.New("the key is too long")), // Do returns this error
 	}
 	err = c.Do(context.Background(), client.Request{Key: "user:123", Write: true},
 		func(_ context.Context, t client.Target) error {
-			answer := answers[t.Attempt-1]
-			fmt.Printf("%s: %v\n", t.Node, answer)
-			return answer
+			result := results[t.Attempt-1]
+			fmt.Printf("%s: %v\n", t.Node, result)
+			return result
 		})
 	fmt.Println("Do:", err)
 	// Output:
-	// a: client: the node is not the primary: ask b
+	// a: client: the node is not the primary: try b
 	// b: too busy
 	// a: the key is too long
 	// Do: the key is too long
 }
 
-// A write whose answer was lost may have been done. Do repeats it only if that
-// does no harm.
+// A write whose response was lost may have taken effect. Do retries it only if it is idempotent.
 func ExampleRequest() {
-	seed, end := exampleCluster()
-	defer end()
+	seed, stop := exampleCluster()
+	defer stop()
 	c, err := client.New([]string{seed})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	lost := func(_ context.Context, t client.Target) error {
+	loseFirstResponse := func(_ context.Context, t client.Target) error {
 		if t.Attempt == 1 {
 			return errors.New("connection reset")
 		}
 		return nil
 	}
-	err = c.Do(context.Background(), client.Request{Key: "balance", Write: true}, lost)
+	err = c.Do(context.Background(), client.Request{Key: "balance", Write: true}, loseFirstResponse)
 	fmt.Println(errors.Is(err, client.ErrUnknown))
-	err = c.Do(context.Background(), client.Request{Key: "name", Write: true, Idempotent: true}, lost)
+	err = c.Do(context.Background(), client.Request{Key: "name", Write: true, Idempotent: true},
+		loseFirstResponse)
 	fmt.Println(err)
 	// Output:
 	// true
@@ -110,8 +110,8 @@ func ExampleRequest() {
 }
 
 func ExampleClient_Ready() {
-	seed, end := exampleCluster()
-	defer end()
+	seed, stop := exampleCluster()
+	defer stop()
 	c, err := client.New([]string{seed}, client.WithService("kv"))
 	if err != nil {
 		log.Fatal(err)
@@ -119,25 +119,25 @@ func ExampleClient_Ready() {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	m, err := c.Ready(ctx)
+	routes, err := c.Ready(ctx)
 	if err != nil {
-		log.Fatal(err) // says what each node answered
+		log.Fatal(err) // includes the last failure of each node
 	}
-	p := m.Locate("user:123")
-	fmt.Println(p.ID, "is led by", p.Primary.ID)
+	p := routes.Locate("user:123")
+	fmt.Println(p.ID, "has the primary", p.Primary.ID)
 	for _, r := range p.Replicas {
-		fmt.Println("and is in-sync at", r.ID, r.Addr)
+		fmt.Println("and the in-sync replica", r.ID, r.Addr)
 	}
 	// Output:
-	// partition-0 is led by a
-	// and is in-sync at b kv-b
-	// and is in-sync at c kv-c
+	// partition-0 has the primary a
+	// and the in-sync replica b kv-b
+	// and the in-sync replica c kv-c
 }
 
-// HTTP has keep-alive connections to every node.
+// The HTTP client keeps its connections to the nodes open between requests.
 func ExampleClient_HTTP() {
-	seed, end := exampleCluster()
-	defer end()
+	seed, stop := exampleCluster()
+	defer stop()
 	c, err := client.New([]string{seed})
 	if err != nil {
 		log.Fatal(err)
@@ -147,7 +147,7 @@ func ExampleClient_HTTP() {
 		func(ctx context.Context, t client.Target) error {
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+t.Addr+"/cluster", nil)
 			if err != nil {
-				return client.Final(err)
+				return client.Permanent(err)
 			}
 			resp, err := c.HTTP().Do(req)
 			if err != nil {
@@ -163,15 +163,15 @@ func ExampleClient_HTTP() {
 }
 
 func ExampleWithTLS() {
-	cluster := model(1, "a")
+	cluster := newFakeCluster(1, "a")
 	server := httptest.NewTLSServer(cluster.handler())
 	defer server.Close()
 	cluster.token = "secret"
 
-	authorities := x509.NewCertPool()
-	authorities.AddCert(server.Certificate())
+	rootCAs := x509.NewCertPool()
+	rootCAs.AddCert(server.Certificate())
 	c, err := client.New([]string{server.Listener.Addr().String()},
-		client.WithTLS(&tls.Config{RootCAs: authorities}), client.WithAuthToken("secret"))
+		client.WithTLS(&tls.Config{RootCAs: rootCAs}), client.WithAuthToken("secret"))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -179,4 +179,34 @@ func ExampleWithTLS() {
 	_, err = c.Ready(context.Background())
 	fmt.Println(err)
 	// Output: <nil>
+}
+
+// A client behind a load balancer or a port mapping needs no option. ForwardAlways only saves it from
+// trying the nodes' own addresses.
+func ExampleWithForwarding() {
+	seed, stop := exampleCluster()
+	defer stop()
+	c, err := client.New([]string{seed}, client.WithForwarding(client.ForwardAlways))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	routes, err := c.Ready(context.Background())
+	fmt.Println(len(routes.Nodes), "nodes", err)
+	// Output: 3 nodes <nil>
+}
+
+func ExampleWithFollowNewCluster() {
+	seed, stop := exampleCluster()
+	defer stop()
+	c, err := client.New([]string{seed}, client.WithFollowNewCluster(func(oldID, newID string) {
+		log.Printf("cluster %s has replaced %s: dropping the cache", newID, oldID)
+	}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	routes, err := c.Ready(context.Background())
+	fmt.Println("using cluster", routes.ClusterID, err)
+	// Output: using cluster c1 <nil>
 }

@@ -9,30 +9,30 @@ import (
 	"time"
 )
 
-// TestMain fails when a goroutine outlives the tests, all of which close their
-// clients: one of the client's own, or one that serves a connection.
+// TestMain fails if a goroutine of a client or of one of its connections outlives the tests.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if left := leaked(5 * time.Second); code == 0 && left != "" {
-		fmt.Fprintf(os.Stderr, "goroutines are left after every client was closed:\n%s\n", left)
+	if stacks := leakedGoroutines(5 * time.Second); code == 0 && stacks != "" {
+		fmt.Fprintf(os.Stderr, "goroutines leaked after every client was closed:\n%s\n", stacks)
 		code = 1
 	}
 	os.Exit(code)
 }
 
-// leaked returns the stacks of the goroutines that are left after a while:
-// net/http ends those of closed connections in its own time.
-func leaked(within time.Duration) string {
-	for end := time.Now().Add(within); ; runtime.Gosched() {
+// leakedGoroutines returns the stacks of the goroutines that belong to a client or an HTTP connection,
+// or "" as soon as there are none. It polls until the timeout, because net/http stops the
+// goroutines of a closed connection asynchronously.
+func leakedGoroutines(timeout time.Duration) string {
+	for deadline := time.Now().Add(timeout); ; runtime.Gosched() {
 		buf := make([]byte, 1<<20)
-		var left []string
+		var stacks []string
 		for _, stack := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 			if strings.Contains(stack, "clusterkit/client.(") || strings.Contains(stack, "net/http.(*persistConn)") {
-				left = append(left, stack)
+				stacks = append(stacks, stack)
 			}
 		}
-		if len(left) == 0 || time.Now().After(end) {
-			return strings.Join(left, "\n\n")
+		if len(stacks) == 0 || time.Now().After(deadline) {
+			return strings.Join(stacks, "\n\n")
 		}
 	}
 }

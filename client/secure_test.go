@@ -13,38 +13,39 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 )
 
-// TestASecuredCluster: a real node that asks for a certificate and a token is
-// reached with both, and with neither alone.
-func TestASecuredCluster(t *testing.T) {
+// A real node that requires a client certificate and a token rejects a client with only one of them.
+func TestReady_RequiresCertificateAndToken(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	in := func(name string) string { return filepath.Join(dir, name) }
+	path := func(name string) string { return filepath.Join(dir, name) }
 	ca, err := certs.NewCA("test", time.Now(), 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{"ca.pem": ca.Cert}
 	for name, role := range map[string]certs.Role{"node": certs.Node, "ops": certs.Client} {
-		p, err := ca.Issue(certs.Request{Role: role, Domain: certs.DefaultDomain, From: time.Now(), For: time.Hour})
+		pair, err := ca.Issue(certs.Request{
+			Role: role, Domain: certs.DefaultDomain, ValidFrom: time.Now(), ValidFor: time.Hour,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		files[name+".pem"], files[name+"-key.pem"] = p.Cert, p.Key
+		files[name+".pem"], files[name+"-key.pem"] = pair.Cert, pair.Key
 	}
 	for name, b := range files {
-		if err := os.WriteFile(in(name), b, 0o600); err != nil {
+		if err := os.WriteFile(path(name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	const token = "0123456789abcdef"
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", Bootstrap: true,
-		DataDir: in("data"),
+		DataDir: path("data"),
 		TLS: &clusterkit.TLS{
-			CA: in("ca.pem"), Cert: in("node.pem"), Key: in("node-key.pem"), HTTP: clusterkit.HTTPSMutual,
+			CA: path("ca.pem"), Cert: path("node.pem"), Key: path("node-key.pem"), HTTP: clusterkit.HTTPSMutual,
 		},
 		AuthToken: token, AuthReads: true, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -70,27 +71,28 @@ func TestASecuredCluster(t *testing.T) {
 		_, err = c.Ready(ctx)
 		return err
 	}
-	mine := client.WithCertificates(in("ca.pem"), in("ops.pem"), in("ops-key.pem"), "")
-	if err := ready(ctx, mine, client.WithAuthToken(token)); err != nil {
-		t.Errorf("with both: %v", err)
+	withClientCert := client.WithCertificates(path("ca.pem"), path("ops.pem"), path("ops-key.pem"), "")
+	if err := ready(ctx, withClientCert, client.WithAuthToken(token)); err != nil {
+		t.Errorf("with both: got %v, want nil", err)
 	}
-	if err := ready(ctx, mine); !errors.Is(err, client.ErrNoMap) || !strings.Contains(err.Error(), "WithAuthToken") {
-		t.Errorf("without the token: %v", err)
+	err = ready(ctx, withClientCert)
+	if !errors.Is(err, client.ErrNoRoutes) || !strings.Contains(err.Error(), "WithAuthToken") {
+		t.Errorf("without the token: got %v, want ErrNoRoutes that names WithAuthToken", err)
 	}
-	short, cancel := context.WithTimeout(ctx, time.Second)
+	shortCtx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if err := ready(short, client.WithCertificates(in("ca.pem"), "", "", ""),
-		client.WithAuthToken(token)); !errors.Is(err, client.ErrNoMap) {
-		t.Errorf("without a certificate: %v", err)
+	if err := ready(shortCtx, client.WithCertificates(path("ca.pem"), "", "", ""),
+		client.WithAuthToken(token)); !errors.Is(err, client.ErrNoRoutes) {
+		t.Errorf("without a certificate: got %v, want ErrNoRoutes", err)
 	}
 	for want, opts := range map[string][]client.Option{
-		"cert and key":         {client.WithCertificates(in("ca.pem"), in("ops.pem"), "", "")},
-		"exclude each other":   {mine, client.WithTLS(&tls.Config{})},
-		in("nothing.pem"):      {client.WithCertificates(in("nothing.pem"), "", "", "")},
-		"holds no certificate": {client.WithCertificates(in("ops-key.pem"), "", "", "")},
+		"cert and key":         {client.WithCertificates(path("ca.pem"), path("ops.pem"), "", "")},
+		"exclude each other":   {withClientCert, client.WithTLS(&tls.Config{})},
+		path("missing.pem"):    {client.WithCertificates(path("missing.pem"), "", "", "")},
+		"holds no certificate": {client.WithCertificates(path("ops-key.pem"), "", "", "")},
 	} {
 		if err := ready(ctx, opts...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got %v, want an error that contains %q", err, want)
 		}
 	}
 }

@@ -10,105 +10,144 @@ import (
 	"net/http"
 	"net/http/httptrace"
 
-	"github.com/skshohagmiah/clusterkit/internal/bearer"
-	"github.com/skshohagmiah/clusterkit/internal/local"
-	"github.com/skshohagmiah/clusterkit/internal/streams"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 )
 
-// ErrDenied means that a node does not speak with this program. The text says what it
-// has to show.
-var ErrDenied = errors.New("client: the node takes no streams from this program")
+// maxErrorBytes limits how much of an error response the client reads.
+const maxErrorBytes = 4 << 10
 
-// DialStream opens a stream to a node whose program has called ListenClients with the same
-// protocol, at the node's HTTP address, and returns when its Accept has. The client's
-// token or certificate opens it; on the node's machine the account that the node has
-// needs neither.
+// ErrDenied means that a node rejected the client's credentials, or that the client's role lacks a permission.
+// The message names what the node requires. It is the same value as clusterkit.ErrDenied.
+var ErrDenied = access.ErrDenied
+
+// ErrTooManyConnections means that a node refused a stream because the client, or all clients together, have
+// reached their limit of connections; see clusterkit.ClientLimits. A later attempt may succeed.
+var ErrTooManyConnections = access.ErrTooManyConnections
+
+// DialStream opens a stream to a node that has called ListenClients with the same protocol.
+// It connects to the node's HTTP API, directly or through a seed, and returns when the node has accepted the stream.
+// ctx applies only to the dial. The caller must close the stream; Client.Close leaves it open.
 //
-// Errors: ErrDenied, ErrNoMap, ErrClosed; all others are worth another try.
+// The client authenticates with its token or its certificate. A client on the node's machine needs
+// neither if it runs as the node's OS user.
+//
+// ErrDenied, ErrClusterChanged and ErrClosed are permanent. For ErrNoRoutes, see Ready. All other errors are
+// temporary.
 func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
-	if !c.begin() {
+	if !c.beginRequest() {
 		return nil, ErrClosed
 	}
 	defer c.tasks.Done()
-	m, err := c.Ready(ctx)
+	routes, err := c.Ready(ctx)
 	if err != nil {
 		return nil, err
 	}
-	n := m.Node(nodeID)
-	if n == nil {
+	node := routes.Node(nodeID)
+	if node == nil {
 		return nil, fmt.Errorf("client: there is no node %q", nodeID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, streams.Within)
+	ctx, cancel := c.dialScope(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
-	conn, err := c.upgrade(ctx, n.HTTP)
-	if err != nil {
-		return nil, fmt.Errorf("client: stream of %q to %s: %w", protocol, nodeID, err)
+	direct := func(ctx context.Context) (net.Conn, error) {
+		return c.upgrade(ctx, c.plain, c.url(node.HTTP, streams.Path), streams.Upgrade, routes.ClusterID)
 	}
-	s, err := streams.Greet(ctx, conn, protocol, "", nodeID)
-	if err != nil {
-		return nil, fmt.Errorf("client: stream of %q to %s: %w", protocol, nodeID, err)
+	forwarded := func(ctx context.Context) (net.Conn, error) {
+		return c.upgradeInTunnel(ctx, routes, node, streams.Path, streams.Upgrade)
 	}
-	return s, nil
+	conn, err := c.connect(ctx, routes, node, direct, forwarded)
+	if err != nil {
+		if errors.Is(err, errWrongNode) {
+			c.Refresh() // The cluster may have been redeployed.
+		}
+		return nil, fmt.Errorf("client: dial stream %q to %s: %w", protocol, nodeID, err)
+	}
+	stream, err := streams.Open(ctx, conn, protocol, "", nodeID)
+	if err != nil {
+		return nil, fmt.Errorf("client: dial stream %q to %s: %w", protocol, nodeID, err)
+	}
+	return stream, nil
 }
 
-// upgrade asks a node for a stream.
-func (c *Client) upgrade(ctx context.Context, addr string) (net.Conn, error) {
+// upgrade performs the HTTP Upgrade handshake at the URL of an endpoint, and returns the connection.
+func (c *Client) upgrade(ctx context.Context, api apiClient, endpoint, protocol, clusterID string) (net.Conn, error) {
 	var conn net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(i httptrace.GotConnInfo) { conn = i.Conn },
 	})
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url(addr, streams.Path), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", streams.Upgrade)
-	resp, err := c.send(req)
-	if errors.Is(err, bearer.ErrClear) {
-		return nil, fmt.Errorf("%w: %w", ErrDenied, err)
-	} else if err != nil {
+	req.Header.Set("Upgrade", protocol)
+	req.Header.Set(streams.ClusterHeader, clusterID)
+	resp, err := c.send(api, req)
+	if errors.Is(err, httpauth.ErrPlaintext) {
+		return nil, deniedError(err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
-		if again := c.asOwner(req); again != nil {
+		if retried := retryAsLocalUser(api, req); retried != nil {
 			_ = resp.Body.Close()
-			resp = again
+			resp = retried
 		}
 	}
 	if body, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
-		return &stream{conn, body}, nil
+		return &upgradedConn{conn, body}, nil
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var answer struct{ Error struct{ Message string } }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, 4<<10)).Decode(&answer) // then the status has to do
-	err = fmt.Errorf("%s: %s", resp.Status, answer.Error.Message)
-	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
-		err = fmt.Errorf("%w: %w", ErrDenied, err)
+	return nil, upgradeError(resp)
+}
+
+// upgradeError returns the error for a response that has refused an upgrade.
+func upgradeError(resp *http.Response) error {
+	var body struct {
+		Error struct{ Code, Message string }
 	}
-	return nil, err
+	_ = json.NewDecoder(io.LimitReader(resp.Body, maxErrorBytes)).Decode(&body) // A proxy sends other formats.
+	err := fmt.Errorf("%s: %s", resp.Status, body.Error.Message)
+	switch {
+	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden:
+		return deniedError(err)
+	case resp.StatusCode == http.StatusTooManyRequests:
+		return &permanentError{fmt.Errorf("%w: %w", ErrTooManyConnections, err)} // Forwarding would not help.
+	case body.Error.Code == "wrong_cluster":
+		return fmt.Errorf("%w: %w", errWrongNode, err)
+	case resp.StatusCode == http.StatusBadRequest, resp.StatusCode == http.StatusNotFound:
+		return &permanentError{err} // The node is too old, or a proxy has dropped the Upgrade header.
+	}
+	return err
 }
 
-// stream is a connection that HTTP was spoken on.
-type stream struct {
+// deniedError returns a permanent ErrDenied with a cause.
+func deniedError(cause error) error { return &permanentError{fmt.Errorf("%w: %w", ErrDenied, cause)} }
+
+// upgradedConn is a connection after an HTTP upgrade. It reads through the response body, which may
+// have buffered the first bytes of the stream.
+type upgradedConn struct {
 	net.Conn
-	body io.ReadWriteCloser // has what was read too early
+	body io.ReadWriteCloser
 }
 
-// NetConn returns the connection below.
-func (s *stream) NetConn() net.Conn           { return s.Conn }
-func (s *stream) Read(b []byte) (int, error)  { return s.body.Read(b) }
-func (s *stream) Write(b []byte) (int, error) { return s.body.Write(b) }
-func (s *stream) Close() error                { return s.body.Close() }
+// NetConn returns the underlying connection.
+func (u *upgradedConn) NetConn() net.Conn           { return u.Conn }
+func (u *upgradedConn) Read(b []byte) (int, error)  { return u.body.Read(b) }
+func (u *upgradedConn) Write(b []byte) (int, error) { return u.body.Write(b) }
+func (u *upgradedConn) Close() error                { return u.body.Close() }
 
-// asOwner asks again, and proves that this program may read the node's DataDir. nil: it
-// may not.
-func (c *Client) asOwner(req *http.Request) *http.Response {
-	transport := local.AsOwner(c.http.Transport.(*http.Transport))
+// retryAsLocalUser repeats a rejected request with proof that this process can read the node's DataDir.
+// It returns nil if that fails.
+func retryAsLocalUser(api apiClient, req *http.Request) *http.Response {
+	transport := localauth.NewTransport(api.Transport.(*http.Transport))
 	defer transport.CloseIdleConnections()
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return nil // the first answer says what to do
+		return nil // The caller reports the original response, which explains the fix.
 	}
 	return resp
 }

@@ -15,52 +15,56 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/certstest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
-// TestWhoMayStream: a node's program speaks with who has its token, a client's
-// certificate or its account, and with nobody else.
-func TestWhoMayStream(t *testing.T) {
+// A node accepts a stream only from a client with its token, a client certificate, or its OS user.
+func TestDialStream_Authentication(t *testing.T) {
 	t.Parallel()
 	files := certstest.New(t, "node-1")
-	ca, cert, key := files.Of("ops")
+	ca, cert, key := files.Paths("ops")
 	const token = "0123456789abcdef"
 	tls := files.TLS("node-1", clusterkit.HTTPS)
-	anybody := client.WithCertificates(ca, "", "", "")
+	caOnly := client.WithCertificates(ca, "", "", "")
+	always := client.WithForwarding(client.ForwardAlways)
 	for name, tc := range map[string]struct {
-		node    clusterkit.Options
-		closed  bool // DataDir, to this account
-		options []client.Option
-		want    error
+		node      clusterkit.Options
+		otherUser bool // the client cannot read the node's DataDir
+		options   []client.Option
+		want      error
 	}{
-		"the account":         {},
-		"the account, by TLS": {node: clusterkit.Options{TLS: tls}, options: []client.Option{anybody}},
-		"nobody":              {closed: true, want: client.ErrDenied},
-		"anybody, insecure":   {node: clusterkit.Options{Insecure: true}, closed: true},
-		"the token": {
-			node: clusterkit.Options{AuthToken: token}, closed: true,
+		"same OS user":              {},
+		"same OS user, TLS":         {node: clusterkit.Options{TLS: tls}, options: []client.Option{caOnly}},
+		"same OS user, forwarded":   {options: []client.Option{always}},
+		"no credentials, forwarded": {otherUser: true, options: []client.Option{always}, want: client.ErrDenied},
+		"no credentials":            {otherUser: true, want: client.ErrDenied},
+		"insecure node":             {node: clusterkit.Options{Insecure: true}, otherUser: true},
+		"correct token": {
+			node: clusterkit.Options{AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithAuthToken(token)},
 		},
-		"another token": {
-			node: clusterkit.Options{AuthToken: token}, closed: true,
+		"wrong token": {
+			node: clusterkit.Options{AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithAuthToken("x" + token)}, want: client.ErrDenied,
 		},
-		"a client's certificate": {
-			node: clusterkit.Options{TLS: tls, AuthToken: token}, closed: true,
+		"client certificate": {
+			node: clusterkit.Options{TLS: tls, AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithCertificates(ca, cert, key, "")},
 		},
-		"the authority, and no paper": {
-			node: clusterkit.Options{TLS: tls}, closed: true, options: []client.Option{anybody},
+		"TLS without a client certificate": {
+			node: clusterkit.Options{TLS: tls}, otherUser: true, options: []client.Option{caOnly},
 			want: client.ErrDenied,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			o := tc.node
-			o.NodeID, o.HTTPAddr, o.RaftAddr, o.GossipAddr = "node-1", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-			o.DataDir, o.Logger = t.TempDir(), slog.New(slog.DiscardHandler)
-			addr := echoes(t, o)
-			if tc.closed { // as it is to other accounts
+			o.NodeID = "node-1"
+			o.HTTPAddr, o.RaftAddr, o.GossipAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+			o.DataDir = t.TempDir()
+			o.Logger = slog.New(slog.DiscardHandler)
+			addr := startEchoNode(t, o)
+			if tc.otherUser { // Hide the token file, which another OS user could not read.
 				if err := os.Rename(filepath.Join(o.DataDir, "operator-token"),
 					filepath.Join(o.DataDir, "moved")); err != nil {
 					t.Fatal(err)
@@ -74,31 +78,31 @@ func TestWhoMayStream(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			conn, err := c.DialStream(ctx, "node-1", "echo")
-			if !errors.Is(err, tc.want) || tc.want == nil && err != nil {
-				t.Fatalf("%v, want %v", err, tc.want)
+			if !errors.Is(err, tc.want) || (tc.want == nil && err != nil) {
+				t.Fatalf("got %v, want %v", err, tc.want)
 			}
 			if err != nil {
 				return
 			}
 			defer func() { _ = conn.Close() }()
-			cancel() // the stream is the caller's from now on
+			cancel() // The stream must outlive the context of the dial.
 			got := make([]byte, 5)
 			if _, err := conn.Write([]byte("hello")); err != nil {
 				t.Error(err)
 			}
 			if _, err := io.ReadFull(conn, got); string(got) != "hello" || err != nil {
-				t.Errorf("it answers %q, %v", got, err)
+				t.Errorf("got %q, %v, want hello", got, err)
 			}
 			if _, err := c.DialStream(t.Context(), "node-1", "other"); err == nil ||
 				!strings.Contains(err.Error(), "does not listen") {
-				t.Errorf("a protocol that nobody listens for: %v", err)
+				t.Errorf("unknown protocol: got %v, want an error about the missing listener", err)
 			}
 		})
 	}
 }
 
-// echoes starts a node whose program sends back what clients say, and returns its address.
-func echoes(t *testing.T, o clusterkit.Options) string {
+// startEchoNode starts a node that echoes the data of each client stream, and returns its HTTP address.
+func startEchoNode(t *testing.T, o clusterkit.Options) string {
 	t.Helper()
 	node, err := clusterkit.NewClusterKit(o)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestRoutingVectors holds the client to the vectors that other languages use.
+// TestRoutingVectors checks this client against the test vectors for clients in other languages.
 func TestRoutingVectors(t *testing.T) {
 	t.Parallel()
 	raw, err := os.ReadFile("testdata/routing.json")
@@ -32,19 +32,20 @@ func TestRoutingVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(file.Cases) < 10 {
-		t.Fatalf("%d cases", len(file.Cases))
+		t.Fatalf("got %d cases, want at least 10", len(file.Cases))
 	}
 	for _, c := range file.Cases {
-		m, err := parseMap(c.Document, c.Service)
+		routes, err := parseRoutes(c.Document, c.Service)
 		if errors.Is(err, ErrIncompatible) != c.Incompatible {
-			t.Errorf("%s: %v", c.Name, err)
+			t.Errorf("%s: got error %v, want incompatible = %v", c.Name, err, c.Incompatible)
 		}
 		if err != nil {
 			continue
 		}
 		for _, want := range c.Keys {
-			p := m.Locate(want.Key)
-			primary, replicas := "", []string{}
+			p := routes.Locate(want.Key)
+			var primary string
+			var replicas []string
 			if p.Primary != nil {
 				primary = p.Primary.Addr
 			}
@@ -60,14 +61,14 @@ func TestRoutingVectors(t *testing.T) {
 	}
 }
 
-// TestSpecificationInPython has the second implementation check both files of vectors.
-func TestSpecificationInPython(t *testing.T) {
+// The Python reference client checks the same test vectors, and those of package ring.
+func TestRoutingVectors_PythonClient(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("no python3 here: docs/client.py is not checked")
+		t.Skip("python3 is not installed")
 	}
 	if out, err := exec.CommandContext(t.Context(), python, "-B", "../docs/client.py").CombinedOutput(); err != nil {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("docs/client.py failed: %v: %s", err, out)
 	}
 }

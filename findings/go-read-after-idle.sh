@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Software: Go 1.26.8 on Linux, packages net and runtime alone.
-# Expected: a process that reads one small message every 20 ms pays for being woken and for one read, whichever way it makes the system call.
-# Really:   it takes far more of a processor by net.Conn.Read than by the same read(2) of the same connection that Go's scheduler does not hear
-#           of (syscall.RawSyscall): an ordinary call after a pause wakes the runtime's monitor thread, which then looks around every 20 µs.
+# Software: Go 1.26.8 on Linux; only the packages net and runtime.
+# Expected: reading one small message every 20 ms costs one wakeup and one read(2), however the call is made.
+# Observed: net.Conn.Read uses far more CPU than the same read(2) through syscall.RawSyscall, which bypasses the
+#           scheduler. An ordinary system call after an idle period wakes the runtime's sysmon thread, which then
+#           polls every 20 µs.
 #
-# It needs Go 1.21 or newer and a network for the toolchain, works in a temporary folder, prints what it saw, and fails once that is different.
+# Requires Go 1.21 or newer, and network access to download the toolchain. The script runs in a temporary directory,
+# prints its measurements, and fails if the behavior no longer reproduces.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -32,14 +34,14 @@ func check(err error) {
 	}
 }
 
-// used is what this process has taken of a processor.
+// used returns the CPU time that this process has consumed.
 func used() time.Duration {
 	var u syscall.Rusage
 	check(syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// hidden reads as c.Read does, by a system call that the scheduler does not hear of.
+// hidden reads like c.Read, but with a raw system call that bypasses the scheduler.
 func hidden(c *net.TCPConn, b []byte) {
 	raw, err := c.SyscallConn()
 	check(err)
@@ -49,7 +51,7 @@ func hidden(c *net.TCPConn, b []byte) {
 	}))
 }
 
-// read takes the messages that come to it, and prints what that took.
+// read receives all messages and prints the CPU time that it used, in nanoseconds.
 func read(addr string, ordinary bool) {
 	conn, err := net.Dial("tcp", addr)
 	check(err)
@@ -65,7 +67,7 @@ func read(addr string, ordinary bool) {
 	fmt.Println(int64(used() - before))
 }
 
-// cost has another process read messages, and returns what each takes it.
+// cost sends messages to a child process and returns the child's CPU time per message.
 func cost(kind string) time.Duration {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Software: Linux 6.18 and libaio 0.3.113, by which databases write to their files asynchronously; Debian's package.
-# Expected: when a process is killed, its TCP connections end at once, whatever it has done with files before.
-# Really:   if it has a queue of libaio, be it idle, they end 10 to 40 ms later: the kernel takes a process's memory down before its
-#           connections, and waits there until nobody can use the queue. For so long no other machine knows of the death.
+# Software: Linux 6.18 and Debian's libaio 0.3.113, which databases use for asynchronous file I/O.
+# Expected: the TCP connections of a killed process close immediately, whatever file I/O it has done.
+# Observed: if the process has an AIO context, even an idle one, they close 10 to 40 ms later. The kernel releases a
+#           process's memory before its sockets, and that step waits until the context can no longer be in use.
+#           Peers cannot detect the crash during that time.
 #
-# It needs Python 3 and Debian's packages, works in a temporary folder, prints what it saw, and fails once that is different.
+# Requires Python 3 and access to Debian's packages. The script runs in a temporary directory, prints its
+# measurements, and fails if the behavior no longer reproduces.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT

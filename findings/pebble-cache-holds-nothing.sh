@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Software: github.com/cockroachdb/pebble/v2 v2.1.7; Go 1.26.
-# Expected: with Options.CacheSize of 8 MiB and MemTableSize of 4 MiB, one key that is read a thousand times comes from
-#           the block cache. The documentation of CacheSize speaks of blocks alone.
-# Really:   once 20 MB have been written, the cache holds nothing, and stays so while the database is idle: every read
-#           goes to the file and decompresses its block again. Memtables are charged to the cache, and so is the spare
-#           one that is kept for reuse: two of 4 MiB take all of it. With 16 MiB the same reads hit.
+# Expected: with an Options.CacheSize of 8 MiB and a MemTableSize of 4 MiB, repeated reads of one key hit the block
+#           cache. The documentation of CacheSize mentions only blocks.
+# Observed: after 20 MB of writes the cache is empty, and it stays empty while the database is idle. Every read loads
+#           and decompresses its block again. Pebble charges memtables to the cache, including the spare one that it
+#           keeps for reuse, so two memtables of 4 MiB fill it. With a 16 MiB cache the same reads hit.
 #
-# It needs Go and a module proxy, works in a temporary folder, prints what it saw, and fails once that is different.
+# Requires Go and a module proxy. The script runs in a temporary directory, prints its results, and fails if the
+# behavior no longer reproduces.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Software: github.com/hashicorp/raft v1.7.3 and v1.8.0, at their default configuration; Go 1.26.
-# Expected: a follower that was away, and answers its leader's heartbeats again, is sent what it has missed.
-# Really:   it knows its leader within half a second, and gets no entry for up to ten more, also when new ones are committed:
-#           entries have a backoff of their own, which neither an answered heartbeat nor a new entry ends.
+# Software: github.com/hashicorp/raft v1.7.3, at its default configuration; Go 1.26.
+# Expected: when a disconnected follower responds to heartbeats again, the leader sends it the missing entries.
+# Observed: the follower receives a heartbeat within half a second, but no entries for up to ten more seconds, even
+#           while new entries commit. Log replication has its own backoff. Neither a successful heartbeat nor a new
+#           entry resets it.
 #
-# It needs Go and a module proxy, works in a temporary folder, prints what it saw, and fails once that is different.
+# Requires Go and a module proxy. The script runs in a temporary directory, prints its measurements, and fails if
+# the behavior no longer reproduces.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -44,7 +46,7 @@ func main() {
 	must(leader.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}).Error())
 	<-leader.LeaderCh()
 	must(leader.AddNonvoter("b", "b", 0, 0).Error())
-	// commit commits an entry each 20 ms until something is so, for a time at most.
+	// commit commits an entry every 20 ms until the condition holds or the timeout expires.
 	commit := func(most time.Duration, until func() bool) {
 		for began := time.Now(); time.Since(began) < most && !until(); time.Sleep(20 * time.Millisecond) {
 			must(leader.Apply([]byte("entry"), 0).Error())
@@ -65,8 +67,6 @@ func main() {
 	}
 }
 GO
-for version in v1.7.3 v1.8.0; do
-	printf 'module example.com/program\ngo 1.26\nrequire github.com/hashicorp/raft %s\n' $version >go.mod
-	echo -n "raft $version: "
-	go run .
-done
+printf 'module example.com/program\ngo 1.26\nrequire github.com/hashicorp/raft v1.7.3\n' >go.mod
+echo -n "raft v1.7.3: "
+go run .

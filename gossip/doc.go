@@ -1,23 +1,51 @@
-// Package gossip is internal to ClusterKit, and may change with any release. It notices who
-// is there and who has gone: memberlist probes, crash links, and the member table that both
-// feed.
+// Package gossip is ClusterKit's failure detector. It is not part of the public API and may change in
+// any release.
 //
-//	memberlist ──heard──▶ ┌───────┐
-//	crash links ─report─▶ │ table │ ──Members──▶ the leader's control loop
-//	other nodes ─report─▶ └───────┘ ──Changed──▶
+// The package combines two sources in a member table. hashicorp/memberlist (the SWIM protocol) detects
+// unresponsive nodes within seconds. Crash links detect an exited process within milliseconds.
 //
-// One row of the table is the newest known incarnation of a node:
+//	memberlist events ───────▶ ┌────────┐
+//	local crash links ───────▶ │ member │ ──Members, Changed──▶ the leader's control loop
+//	other nodes' reports ────▶ │ table  │
+//	                           └────────┘
 //
-//	        probes unanswered
-//	alive ─────────────────────▶ dead(silence)
-//	 ▲ │                              │
-//	 │ └─── two links ───▶ dead(crash) ◀┘
-//	 │  ended by its kernel   │
-//	 └── a probe or a handshake with this very incarnation answers
+// The package only observes. It never commits a Raft entry, starts an election or removes a node.
 //
-// A higher incarnation replaces the row, which proves nothing of the lower one: what
-// its kernel says of it counts still.
+// # Crash links
 //
-// The package only observes. It never commits, elects or evicts; callbacks of
-// memberlist copy what they are given and return.
+// A crash link is an idle TCP connection between two nodes. When a process exits, its kernel closes the
+// connection, and the other node (the witness) reads EOF. The leader treats a confirmed crash as proof
+// that the process is gone, and fails the node over without waiting for its lease to expire.
+//
+// Invariant: an incarnation is marked as crashed only if its process has exited, or is shutting down
+// and has released its lease. These rules maintain it:
+//
+//   - Only EOF is evidence. A reset or a timeout is not, because firewalls, NAT devices and network
+//     partitions cause them too.
+//   - A running node closes a link with a TCP reset, never with EOF. It closes links normally only
+//     during shutdown, after it has released its lease.
+//   - EOF counts only on a direct connection, where both ends see the same pair of addresses. A proxy
+//     could otherwise send EOF while the process runs.
+//   - A crash requires EOF on two links, reported within five seconds of each other. They must be two
+//     of this node's own links, or links of two different witnesses. One descriptor closed by mistake,
+//     or one faulty witness, is not enough.
+//   - Evidence applies to one incarnation (one run of a node's process), never to the node as a whole.
+//
+// The model checker in explore_test.go checks the invariant, and checks that it fails without each
+// rule.
+//
+// # Member states
+//
+// The table has one row per node, which describes the node's current incarnation:
+//
+//	from                    event                                     to
+//	alive                   memberlist's probes fail                  dead (silence)
+//	alive, dead (silence)   two crash links end with EOF              dead (crash)
+//	alive, dead (silence)   a leave message arrives on a crash link   left
+//	dead (crash)            a link handshake succeeds                 alive
+//	dead, left              memberlist reports it as alive            alive
+//
+// A new incarnation does not prove that the old one has exited, because someone may have copied the
+// data directory. The new one takes over the row when the old one is dead or has left, when the
+// topology lists the new one as active, or when the caller has verified it at its cluster port.
 package gossip

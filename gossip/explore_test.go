@@ -9,82 +9,83 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/layers"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// The explorer walks through every order of what can happen to the links of one
-// node, x, over the functions that decide in production: hangUp, hello.direct,
-// ended, proves, and the table of node b. x may be started again while its first
-// run lives: its disk was copied, or an orchestrator gave the machine up. What is
-// on its way may arrive late or never. Whoever the table calls crashed must be gone.
+// world is the environment of a model checker for crash links. The checker explores every order of
+// events on the links to one node, x. It uses the production logic: netutil.Reset, hello.isDirect,
+// classifyClose, provesExit, and the member table of node b.
+//
+// A second incarnation of x may start while the first is alive, as after a copied disk or a forced
+// replacement by an orchestrator. Reports may arrive late or never. The invariant is that the table
+// never marks a running incarnation as crashed.
 type world struct {
-	alive   [runs]bool
-	links   [watched]link
-	reports [watched]link // that have ended, and of which b has not heard; run 0: none
-	later   bool          // words that were spoken before are old
-	left    troubles
-	proxied bool
+	alive          [incarnations]bool
+	links          [linkCount]link
+	reports        [linkCount]link // crash reports in flight to b; incarnation 0 means none
+	reportsExpired bool            // time has advanced past reportTTL
+	budget         faultBudget
+	proxied        bool
 }
 
 const (
-	runs    = 2 // of x
-	watched = 3 // links to x: two of b, one of c
+	incarnations = 2 // of x
+	linkCount    = 3 // links to x: two from b and one from c
 )
 
 // link is a link to x.
 type link struct {
-	run    uint64 // 0: none
-	number uint64
-	over   reading // how it has ended, and the witness has not read that yet
+	incarnation uint64 // 0 means no link
+	number      uint64
+	status      linkStatus // how the link ended; the witness has not read this yet
 }
 
-// reading is what a witness reads at the end of a link.
-type reading uint8
+// linkStatus is what a witness would read from a link.
+type linkStatus uint8
 
 const (
-	notOver reading = iota
-	finished
-	broken
+	linkOpen linkStatus = iota
+	linkEOF
+	linkReset
 )
 
-// troubles bound a history.
-type troubles struct {
-	kill, start, trouble, mistake, relink, time int8
+// faultBudget limits how often each kind of event may occur in a history.
+type faultBudget struct {
+	kill, start, closeAll, strayClose, relink, time int8
 }
 
-// mutant spoils one part of the rule.
+// A mutant breaks one of the crash link rules.
 type mutant string
 
 const (
-	sound       mutant = ""
-	resets      mutant = "a reset proves as much as an end of stream"
-	anyPath     mutant = "an end of stream counts on any path"
-	politeClose mutant = "a living process hangs up as its kernel would"
-	oneLink     mutant = "the end of one link is enough"
-	anyRun      mutant = "the proof is held against the node, not the run"
+	noMutation      mutant = ""
+	resetIsEvidence mutant = "a reset counts as EOF"
+	anyPath         mutant = "EOF counts on a proxied connection"
+	closeWithEOF    mutant = "a running process closes links with EOF"
+	oneLink         mutant = "one link is enough"
+	anyIncarnation  mutant = "evidence applies to the node instead of the incarnation"
 )
 
-// end is one end of a link: what its Close has the other one read.
-type end struct {
+// fakeConn is one end of a link. It records whether Close would give the other end EOF or a reset.
+type fakeConn struct {
 	net.Conn
-	here, there string
-	linger      int
-	reads       reading
+	local, remote string
+	linger        int // as in SetLinger: 0 makes Close send a reset, and -1 is the default
+	peerSees      linkStatus
 }
 
-func (e *end) LocalAddr() net.Addr     { return address(e.here) }
-func (e *end) RemoteAddr() net.Addr    { return address(e.there) }
-func (e *end) SetLinger(sec int) error { e.linger = sec; return nil }
-func (e *end) Close() error {
-	if e.reads == notOver {
-		e.reads = finished
-		if e.linger == 0 {
-			e.reads = broken
+func (c *fakeConn) LocalAddr() net.Addr     { return address(c.local) }
+func (c *fakeConn) RemoteAddr() net.Addr    { return address(c.remote) }
+func (c *fakeConn) SetLinger(sec int) error { c.linger = sec; return nil }
+func (c *fakeConn) Close() error {
+	if c.peerSees == linkOpen {
+		c.peerSees = linkEOF
+		if c.linger == 0 {
+			c.peerSees = linkReset
 		}
 	}
 	return nil
@@ -95,36 +96,36 @@ type address string
 func (address) Network() string  { return "tcp" }
 func (a address) String() string { return string(a) }
 
-// ends returns both ends of a link to x.
-func (w *world) ends() (near, far *end) {
-	near, far = &end{here: "b", there: "x", linger: -1}, &end{here: "x", there: "b", linger: -1}
+// connPair returns the witness's end and x's end of a link.
+func (w *world) connPair() (witnessEnd, xEnd *fakeConn) {
+	witnessEnd, xEnd = &fakeConn{local: "b", remote: "x", linger: -1}, &fakeConn{local: "x", remote: "b", linger: -1}
 	if w.proxied {
-		near.there, far.there = "proxy", "proxy"
+		witnessEnd.remote, xEnd.remote = "proxy", "proxy"
 	}
-	return near, far
+	return witnessEnd, xEnd
 }
 
-// state is a world, and what b makes of it.
+// state combines the world with b's member table.
 type state struct {
 	world
 	table *table
 	now   time.Duration
 }
 
-func begin(l troubles, proxied bool) state {
-	s := state{table: newTable(member("b", 1, topology.MemberAlive)), world: world{left: l, proxied: proxied}}
-	s.table.heard(member("c", 1, topology.MemberAlive))
-	s.table.heard(member("x", 1, topology.MemberAlive))
+func initialState(budget faultBudget, proxied bool) state {
+	s := state{table: newTable(member("b", 1, fsm.MemberAlive)), world: world{budget: budget, proxied: proxied}}
+	s.table.observe(member("c", 1, fsm.MemberAlive))
+	s.table.observe(member("x", 1, fsm.MemberAlive))
 	s.alive[0] = true
 	for i := range s.links {
-		s.links[i] = link{run: 1, number: uint64(i)}
+		s.links[i] = link{incarnation: 1, number: uint64(i)}
 	}
 	return s
 }
 
 func (s state) clone() state {
-	x := *s.table.rows["x"] // the others do not change
-	x.ended = maps.Clone(x.ended)
+	x := *s.table.rows["x"] // only the row of x changes
+	x.reports = maps.Clone(x.reports)
 	s.table = &table{self: s.table.self, rows: maps.Clone(s.table.rows)}
 	s.table.rows["x"] = &x
 	return s
@@ -132,200 +133,207 @@ func (s state) clone() state {
 
 func (s state) key() string {
 	x := s.table.rows["x"]
-	return fmt.Sprint(s.world, x.member, x.next, x.ended)
+	return fmt.Sprint(s.world, x.member, x.next, x.reports)
 }
 
-// wrong says who is taken for dead and lives.
-func (s state) wrong() string {
+// violation describes how the state violates the invariant, or returns "" if it does not.
+func (s state) violation() string {
 	m := s.table.rows["x"].member
-	if m.Gone != 0 && s.alive[m.Gone-1] {
-		return fmt.Sprintf("x/%d lives, and is taken for gone", m.Gone)
+	if m.LastExited != 0 && s.alive[m.LastExited-1] {
+		return fmt.Sprintf("x/%d is running but is marked as gone", m.LastExited)
 	}
-	if m.Evidence == topology.EvidenceCrash && s.alive[m.Incarnation-1] {
-		return fmt.Sprintf("x/%d lives, and is taken for dead", m.Incarnation)
+	if m.Evidence == fsm.EvidenceCrash && s.alive[m.Incarnation-1] {
+		return fmt.Sprintf("x/%d is running but is marked as crashed", m.Incarnation)
 	}
 	return ""
 }
 
-func witness(i int) string { return [watched]string{"b", "b", "c"}[i] }
+// witness returns the node that watches link i.
+func witness(i int) string { return [linkCount]string{"b", "b", "c"}[i] }
 
-// events calls yield with everything that can happen next.
-func (s state) events(x mutant, yield func(string, state)) {
-	s.processes(yield)
-	s.between(x, yield)
+// events calls yield with a description and the resulting state of every possible next event.
+func (s state) events(mutation mutant, yield func(string, state)) {
+	s.processEvents(yield)
+	s.linkFaultEvents(mutation, yield)
 	for i, l := range s.links {
-		if l.over != notOver {
-			n := s.clone()
-			n.links[i] = link{}
-			if n.proof(l.over, x) {
-				n.reports[i] = l
+		if l.status != linkOpen {
+			next := s.clone()
+			next.links[i] = link{}
+			if next.isEvidence(l.status, mutation) {
+				next.reports[i] = l
 			}
-			yield(fmt.Sprintf("%s reads the end of its link %d to x/%d", witness(i), l.number, l.run), n)
+			yield(fmt.Sprintf("%s reads the end of its link %d to x/%d", witness(i), l.number, l.incarnation), next)
 		}
-		if l := s.reports[i]; l.run != 0 {
-			n := s.clone()
-			n.reports[i] = link{}
-			n.take(witness(i), l, x)
-			yield(fmt.Sprintf("b hears from %s that its link %d to x/%d has ended", witness(i), l.number, l.run), n)
+		if l := s.reports[i]; l.incarnation != 0 {
+			next := s.clone()
+			next.reports[i] = link{}
+			next.deliverReport(witness(i), l, mutation)
+			yield(fmt.Sprintf("b receives %s's report that its link %d to x/%d has ended",
+				witness(i), l.number, l.incarnation), next)
 		}
 	}
 }
 
-// proof is what watch makes of the end of a link.
-func (s *state) proof(e reading, x mutant) bool {
-	near, far := s.ends()
-	err := error(&net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ECONNRESET)})
-	if e == finished || x == resets {
+// isEvidence reports whether watchLink would report a crash for a link that ended with this status.
+func (s *state) isEvidence(status linkStatus, mutation mutant) bool {
+	witnessEnd, xEnd := s.connPair()
+	err := error(&net.OpError{Op: "read", Err: os.NewSyscallError("read", netutil.ErrReset)})
+	if status == linkEOF || mutation == resetIsEvidence {
 		err = io.EOF
 	}
-	return ended(context.Background(), nil, err).proves(hello{}.over(far).direct(near) || x == anyPath)
+	direct := hello{}.withAddrs(xEnd).isDirect(witnessEnd) || mutation == anyPath
+	return classifyClose(context.Background(), nil, err).provesExit(direct)
 }
 
-// take gives b's table a report.
-func (s *state) take(from string, l link, x mutant) {
-	r := topology.Crash{UUID: "x", Incarnation: l.run, Witness: from, Link: l.number}
-	if x == anyRun {
+// deliverReport passes a crash report to b's table.
+func (s *state) deliverReport(from string, l link, mutation mutant) {
+	r := fsm.CrashReport{UUID: "x", Incarnation: l.incarnation, Witness: from, Link: l.number}
+	if mutation == anyIncarnation {
 		r.Incarnation = s.table.rows["x"].member.Incarnation
 	}
-	s.table.crash(r, s.now)
-	if x == oneLink {
-		r.Link = ^r.Link
-		s.table.crash(r, s.now)
+	s.table.recordCrash(r, s.now)
+	if mutation == oneLink {
+		r.Link = ^r.Link // report the same EOF again, as if from another link
+		s.table.recordCrash(r, s.now)
 	}
 }
 
-// processes is what happens to the runs of x.
-func (s state) processes(yield func(string, state)) {
-	if s.left.kill > 0 && s.alive[0] {
-		n := s.clone()
-		n.left.kill--
-		n.alive[0] = false
-		for i := range n.links {
-			if l := &n.links[i]; l.run == 1 && l.over == notOver {
-				l.over = finished
+// processEvents yields crashes and restarts of x, new links, and the passing of time.
+func (s state) processEvents(yield func(string, state)) {
+	if s.budget.kill > 0 && s.alive[0] {
+		next := s.clone()
+		next.budget.kill--
+		next.alive[0] = false
+		for i := range next.links {
+			if l := &next.links[i]; l.incarnation == 1 && l.status == linkOpen {
+				l.status = linkEOF
 			}
 		}
-		yield("x/1 is killed", n)
+		yield("x/1 is killed", next)
 	}
-	if s.left.start > 0 {
-		n := s.clone()
-		n.left.start--
-		n.alive[1] = true
-		n.table.heard(member("x", 2, topology.MemberAlive))
-		yield("x/2 starts", n)
+	if s.budget.start > 0 {
+		next := s.clone()
+		next.budget.start--
+		next.alive[1] = true
+		next.table.observe(member("x", 2, fsm.MemberAlive))
+		yield("x/2 starts", next)
 	}
 	for i, l := range s.links {
 		for run := range s.alive {
-			if s.left.relink > 0 && l.run == 0 && s.alive[run] {
-				n := s.clone()
-				n.left.relink--
-				n.links[i] = link{run: uint64(run + 1), number: uint64(i + watched)}
+			if s.budget.relink > 0 && l.incarnation == 0 && s.alive[run] {
+				next := s.clone()
+				next.budget.relink--
+				next.links[i] = link{incarnation: uint64(run + 1), number: uint64(i + linkCount)}
 				if witness(i) == "b" {
-					n.table.answered("x", uint64(run+1))
+					next.table.recordHandshake("x", uint64(run+1))
 				}
-				yield(fmt.Sprintf("%s has a link to x/%d", witness(i), run+1), n)
+				yield(fmt.Sprintf("%s has a link to x/%d", witness(i), run+1), next)
 			}
 		}
 	}
-	if s.left.time > 0 {
-		n := s.clone()
-		n.left.time--
-		n.now, n.later = n.now+reportFor+1, true
-		yield("time passes", n)
+	if s.budget.time > 0 {
+		next := s.clone()
+		next.budget.time--
+		next.now += reportTTL + 1
+		next.reportsExpired = true
+		yield("time passes", next)
 	}
 }
 
-// between is what happens to links while the process lives.
-func (s state) between(x mutant, yield func(string, state)) {
-	all := func(event string, how reading) {
-		n := s.clone()
-		n.left.trouble--
-		for i := range n.links {
-			if l := &n.links[i]; l.run != 0 && l.over == notOver && n.alive[l.run-1] {
-				l.over = how
+// linkFaultEvents yields the ways in which links can end while x is running.
+func (s state) linkFaultEvents(mutation mutant, yield func(string, state)) {
+	endAll := func(event string, reason linkStatus) {
+		next := s.clone()
+		next.budget.closeAll--
+		for i := range next.links {
+			if l := &next.links[i]; l.incarnation != 0 && l.status == linkOpen && next.alive[l.incarnation-1] {
+				l.status = reason
 			}
 		}
-		yield(event, n)
+		yield(event, next)
 	}
-	if s.left.trouble > 0 {
-		_, far := s.ends()
-		if x == politeClose {
-			_ = far.Close()
+	if s.budget.closeAll > 0 {
+		_, xEnd := s.connPair()
+		if mutation == closeWithEOF {
+			_ = xEnd.Close()
 		} else {
-			layers.Reset(far)
+			netutil.Reset(xEnd)
 		}
-		all("x hangs up on everybody", far.reads)
-		all("a firewall beside x resets its links", broken)
+		endAll("x closes all its links", xEnd.peerSees)
+		endAll("a firewall resets all links to x", linkReset)
 		if s.proxied {
-			all("the proxy before x is reloaded", finished)
+			endAll("the proxy in front of x reloads", linkEOF)
 		}
 	}
 	for i, l := range s.links {
-		if s.left.mistake > 0 && l.run != 0 && l.over == notOver && s.alive[l.run-1] {
-			n := s.clone()
-			n.left.mistake--
-			n.links[i].over = finished
-			yield(fmt.Sprintf("x/%d closes the descriptor of its link to %s by mistake", l.run, witness(i)), n)
+		if s.budget.strayClose > 0 && l.incarnation != 0 && l.status == linkOpen && s.alive[l.incarnation-1] {
+			next := s.clone()
+			next.budget.strayClose--
+			next.links[i].status = linkEOF
+			yield(fmt.Sprintf("x/%d closes the descriptor of its link to %s by mistake",
+				l.incarnation, witness(i)), next)
 		}
 	}
 }
 
-// explore returns the shortest history that ends badly, or nil, and the number of states.
-func explore(l troubles, proxied bool, x mutant) (bad []string, states int) {
+// explore returns the shortest history that violates the invariant, or nil, and the number of states
+// visited.
+func explore(budget faultBudget, proxied bool, mutation mutant) (counterexample []string, states int) {
 	type item struct {
 		state
 		parent *item
 		event  string
 	}
-	queue := []*item{{state: begin(l, proxied), event: "b and c have links to x/1"}}
+	queue := []*item{{state: initialState(budget, proxied), event: "b and c have links to x/1"}}
 	seen := make(map[string]bool)
-	for len(queue) > 0 && bad == nil {
+	for len(queue) > 0 && counterexample == nil {
 		it := queue[0]
 		queue = queue[1:]
-		it.events(x, func(event string, n state) {
-			if key := n.key(); bad != nil || seen[key] {
+		it.events(mutation, func(event string, n state) {
+			key := n.key()
+			if counterexample != nil || seen[key] {
 				return
-			} else {
-				seen[key] = true
 			}
+			seen[key] = true
 			next := &item{state: n, parent: it, event: event}
 			queue = append(queue, next)
-			if wrong := n.wrong(); wrong != "" {
-				bad = append(bad, wrong)
+			if problem := n.violation(); problem != "" {
+				counterexample = append(counterexample, problem)
 				for i := next; i != nil; i = i.parent {
-					bad = append(bad, i.event)
+					counterexample = append(counterexample, i.event)
 				}
-				slices.Reverse(bad)
+				slices.Reverse(counterexample)
 			}
 		})
 	}
-	return bad, len(seen)
+	return counterexample, len(seen)
 }
 
-// every is all that the explorer has happen to x.
-var every = troubles{kill: 1, start: 1, trouble: 1, mistake: 1, relink: 1, time: 1}
+// oneOfEach allows each kind of event once.
+var oneOfEach = faultBudget{kill: 1, start: 1, closeAll: 1, strayClose: 1, relink: 1, time: 1}
 
-// TestWhoIsTakenForDeadIsDead walks through every history within the limits.
-func TestWhoIsTakenForDeadIsDead(t *testing.T) {
+// The invariant holds in every history within the budget.
+func TestModel_RunningProcessIsNeverMarkedCrashed(t *testing.T) {
 	t.Parallel()
 	for _, proxied := range []bool{false, true} {
-		bad, states := explore(every, proxied, sound)
-		if bad != nil {
-			t.Errorf("after %d states:\n%s", states, strings.Join(bad, "\n"))
+		counterexample, states := explore(oneOfEach, proxied, noMutation)
+		if counterexample != nil {
+			t.Errorf("after %d states:\n%s", states, strings.Join(counterexample, "\n"))
 		}
 		t.Logf("proxied %v: %d states", proxied, states)
 	}
 }
 
-// TestEveryPartIsNeeded: without any one part of the rule there is a history in
-// which a living process is taken for dead, and the explorer finds it.
-func TestEveryPartIsNeeded(t *testing.T) {
+// For each mutant, the model checker must find a history in which a running process is marked as
+// crashed.
+func TestModel_DetectsEveryMutant(t *testing.T) {
 	t.Parallel()
-	for _, x := range []mutant{resets, anyPath, politeClose, oneLink, anyRun} {
-		bad, states := explore(every, x == anyPath, x)
-		if bad == nil {
-			t.Errorf("none of %d states is wrong if %s: the part is not needed, or the explorer is blind", states, x)
+	for _, mutation := range []mutant{resetIsEvidence, anyPath, closeWithEOF, oneLink, anyIncarnation} {
+		counterexample, states := explore(oneOfEach, mutation == anyPath, mutation)
+		if counterexample == nil {
+			t.Errorf("no violation in %d states when %s: the rule is unnecessary or the model is incomplete",
+				states, mutation)
 		}
-		t.Logf("%d states; if %s:\n  %s", states, x, strings.Join(bad, "\n  "))
+		t.Logf("%d states; if %s:\n  %s", states, mutation, strings.Join(counterexample, "\n  "))
 	}
 }

@@ -12,24 +12,25 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/simnet"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// lone starts a node that a test drives by hand; it is closed with the test.
-func lone(t *testing.T, gossipAddr string) (*Gossip, error) {
+// newIdleNode creates a node without calling Run. The node is closed when the test ends.
+func newIdleNode(t *testing.T, gossipAddr string) (*Gossip, error) {
 	t.Helper()
-	own, err := net.Listen("tcp", "127.0.0.1:0")
+	linkListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = own.Close() })
+	t.Cleanup(func() { _ = linkListener.Close() })
 	g, err := New(Config{
-		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{own}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{linkListener}, Logger: slog.New(slog.DiscardHandler),
+		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1,
-			RaftAddr: own.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: gossipAddr,
+			RaftAddr: linkListener.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: gossipAddr,
 		},
 	})
 	if err == nil {
@@ -38,55 +39,53 @@ func lone(t *testing.T, gossipAddr string) (*Gossip, error) {
 	return g, err
 }
 
-// cutOff is a link that the own kernel gave up.
-type cutOff struct{ net.Conn }
+// unreachableConn is a link whose reads fail because the peer's host is unreachable.
+type unreachableConn struct{ net.Conn }
 
-func (cutOff) Close() error { return nil }
-func (cutOff) Read([]byte) (int, error) {
+func (unreachableConn) Close() error { return nil }
+func (unreachableConn) Read([]byte) (int, error) {
 	return 0, &net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.EHOSTUNREACH)}
 }
 
-func TestACutCableIsNoEvidence(t *testing.T) {
+func TestLinks_UnreachableHostIsNotACrash(t *testing.T) {
 	t.Parallel()
-	g, err := lone(t, "127.0.0.1:0")
+	g, err := newIdleNode(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	accusesNobody(t, g, cutOff{})
+	requireNoCrashReport(t, g, unreachableConn{})
 }
 
-// accusesNobody watches a link that ends, to where nobody listens: only how it
-// ended speaks for the process at its other end.
-func accusesNobody(t *testing.T, g *Gossip, link net.Conn) {
+// requireNoCrashReport watches link until it ends, and fails the test if that produces a crash report.
+func requireNoCrashReport(t *testing.T, g *Gossip, link net.Conn) {
 	t.Helper()
 	var reports atomic.Int32
-	g.c.OnReport = func(context.Context, topology.Crash) { reports.Add(1) }
-	g.links.watch(t.Context(), link, hello{UUID: "x", Incarnation: 1}, true)
+	g.config.OnReport = func(context.Context, fsm.CrashReport) { reports.Add(1) }
+	g.links.watchLink(t.Context(), link, hello{UUID: "x", Incarnation: 1}, true)
 	if n := reports.Load(); n != 0 {
-		t.Errorf("%d reports, want none", n)
+		t.Errorf("got %d crash reports, want none", n)
 	}
 }
 
-// TestWhoGivesUpADialIsNotDead: the answer to a handshake may be late only, on a
-// network that loses packets. Then the other side has a link already, and its
-// end must not look like the end of the process.
-func TestWhoGivesUpADialIsNotDead(t *testing.T) {
+// On a lossy network, a dialer may time out after the other side has completed the handshake. The
+// abandoned connection must not look like a crash to that side.
+func TestLinks_AbandonedDialIsNotACrash(t *testing.T) {
 	t.Parallel()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = port.Close() }()
-	g, err := lone(t, "127.0.0.1:0")
+	g, err := newIdleNode(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var dialling sync.WaitGroup
-	defer dialling.Wait()
-	dialling.Go(func() {
+	var dialing sync.WaitGroup
+	defer dialing.Wait()
+	dialing.Go(func() {
 		if conn, _, err := g.links.dial(t.Context(), port.Addr().String(), hello{Want: "x"}); err == nil {
 			_ = conn.Close()
-			t.Error("a link without an answer")
+			t.Error("dial succeeded without a handshake response")
 		}
 	})
 	conn, err := port.Accept()
@@ -98,17 +97,17 @@ func TestWhoGivesUpADialIsNotDead(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b [1]byte
-	n, err := conn.Read(b[:]) // the answer is on its way, and the link is watched
-	if how := ended(t.Context(), b[:n], err); how != endedAnyhow {
-		t.Errorf("read %q, %v: ended %d, want %d", b[:n], err, how, endedAnyhow)
+	n, err := conn.Read(b[:]) // read as watchLink would, while the response is delayed
+	if reason := classifyClose(t.Context(), b[:n], err); reason != closedInconclusive {
+		t.Errorf("read %q, %v: close reason = %d, want %d", b[:n], err, reason, closedInconclusive)
 	}
 }
 
-// TestWhoLeavesAccusesNobody: everybody hangs up on a node that has said goodbye,
-// and where packets are lost nobody answers its dials.
-func TestWhoLeavesAccusesNobody(t *testing.T) {
+// Peers close their links after a node sends its leave message. The leaving node must not report them
+// as crashed.
+func TestLinks_LeavingNodeReportsNoCrash(t *testing.T) {
 	t.Parallel()
-	g, err := lone(t, "127.0.0.1:0")
+	g, err := newIdleNode(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,18 +118,18 @@ func TestWhoLeavesAccusesNobody(t *testing.T) {
 		_, _ = far.Read(make([]byte, 1))
 		_ = far.Close()
 	})
-	g.links.goodbye()
-	accusesNobody(t, g, near)
+	g.links.sendLeave()
+	requireNoCrashReport(t, g, near)
 	other.Wait()
 }
 
-// seeking starts a node on a network of the test's, in a bubble: without crash links, it only
-// looks for its seeds.
-func seeking(t *testing.T, n Network, seeds ...string) (g *Gossip, end func()) {
+// runWithSeeds runs a node without crash links on the given network. It returns the node and a function
+// that stops it.
+func runWithSeeds(t *testing.T, n Network, seeds ...string) (g *Gossip, stop func()) {
 	t.Helper()
 	g, err := New(Config{
 		ClusterID: "c1", Network: n, Seeds: seeds, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1,
 			RaftAddr: "10.0.0.1:9001", HTTPAddr: "10.0.0.1:8080", GossipAddr: "10.0.0.1:10001",
 		},
@@ -144,142 +143,145 @@ func seeking(t *testing.T, n Network, seeds ...string) (g *Gossip, end func()) {
 	return g, func() { cancel(); running.Wait() }
 }
 
-// blackhole swallows every dial.
+// blackhole is a Network whose dials block until they are canceled.
 type blackhole struct {
 	Network
-	dialled chan struct{}
+	dialed chan struct{}
 }
 
 func (b blackhole) DialContext(ctx context.Context, _ string) (net.Conn, error) {
-	b.dialled <- struct{}{}
+	b.dialed <- struct{}{}
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// counted counts dials.
-type counted struct {
+// countingNetwork counts dials.
+type countingNetwork struct {
 	Network
 	dials *atomic.Int64
 }
 
-func (c counted) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+func (c countingNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
 	c.dials.Add(1)
 	return c.Network.DialContext(ctx, addr)
 }
 
-// TestANewNodeAsksSome: it has the addresses of a whole cluster, and those that it asks
-// first tell of all others.
-func TestANewNodeAsksSome(t *testing.T) {
+// A new node has every member as a seed. Its first joins reveal all members, so it skips the remaining
+// seeds.
+func TestJoin_SkipsSeedsAlreadyDiscovered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
-		defer time.Sleep(time.Minute) // memberlist does not wait for its last probes
+		defer time.Sleep(time.Minute) // let memberlist's last probes finish
 		var seeds []string
-		for i := range 5 * joinsAtOnce {
-			member := runOn(t, network, i+2, 1)
-			defer member.end()
+		for i := range 5 * maxConcurrentJoins {
+			member := startSimNode(t, network, i+2, 1)
+			defer member.stop()
 			member.AddSeeds([]string{"10.0.0.2:10001"})
 			seeds = append(seeds, member.Self().GossipAddr)
 		}
 		time.Sleep(time.Minute)
 		dials := new(atomic.Int64)
-		g, end := seeking(t, counted{network.Host("10.0.0.1"), dials}, seeds...)
-		defer end()
+		g, stop := runWithSeeds(t, countingNetwork{network.Host("10.0.0.1"), dials}, seeds...)
+		defer stop()
 		time.Sleep(time.Minute)
 		if n := len(g.Members()); n != len(seeds)+1 {
-			t.Errorf("it knows %d nodes of %d", n, len(seeds)+1)
+			t.Errorf("got %d members, want %d", n, len(seeds)+1)
 		}
-		// Every ten seconds two nodes compare notes, by memberlist's own rule.
-		if n := dials.Load(); n > joinsAtOnce+7 {
-			t.Errorf("it has dialled %d times to find %d members", n, len(seeds))
+		// Allow for memberlist's own state exchange, which dials every ten seconds: up to 7 times here.
+		if n := dials.Load(); n > maxConcurrentJoins+7 {
+			t.Errorf("dialed %d times for %d seeds, want one batch of joins", n, len(seeds))
 		}
 	})
 }
 
-func TestRunEndsInTheMiddleOfAJoin(t *testing.T) {
+func TestRun_CancelAbortsJoins(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var seeds []string
-		for i := range 3 * joinsAtOnce {
+		for i := range 3 * maxConcurrentJoins {
 			seeds = append(seeds, fmt.Sprintf("10.9.9.%d:1", i+1))
 		}
 		hole := blackhole{simnet.New(1).Host("10.0.0.1"), make(chan struct{}, len(seeds))}
-		_, end := seeking(t, hole, seeds...)
-		<-hole.dialled
+		_, stop := runWithSeeds(t, hole, seeds...)
+		<-hole.dialed
 		began := time.Now()
-		end()
-		if took := time.Since(began); took > time.Second { // one join alone takes two
-			t.Errorf("Run waits %v for a join that nobody answers", took)
+		stop()
+		if took := time.Since(began); took > time.Second { // a join times out after two seconds
+			t.Errorf("Run took %v to stop, want at most 1s", took)
 		}
-		if n := 1 + len(hole.dialled); n > joinsAtOnce {
-			t.Errorf("%d seeds were tried: more than at once, after the end", n)
+		if n := 1 + len(hole.dialed); n > maxConcurrentJoins {
+			t.Errorf("dialed %d seeds, want no new dials after cancellation", n)
 		}
-		time.Sleep(time.Minute) // memberlist does not wait for its last probes
+		time.Sleep(time.Minute) // let memberlist's last probes finish
 	})
 }
 
-// refusing notes when it is dialled, and refuses.
-type refusing struct {
+// refusingNetwork records the time of each dial and refuses the connection.
+type refusingNetwork struct {
 	Network
-	dialled chan time.Time
+	dialed chan time.Time
 }
 
-func (r refusing) DialContext(context.Context, string) (net.Conn, error) {
-	r.dialled <- time.Now()
-	return nil, syscall.ECONNREFUSED
+func (r refusingNetwork) DialContext(context.Context, string) (net.Conn, error) {
+	r.dialed <- time.Now()
+	return nil, netutil.ErrRefused
 }
 
-// TestLook: who is heard elsewhere is looked for at once, and not when the ten
-// seconds are over; however often that is asked for, there is a pause between.
-func TestLook(t *testing.T) {
+// A requested rejoin does not wait for rejoinInterval, but attempts stay minRejoinInterval apart.
+func TestRejoin_IsPromptAndRateLimited(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		network := refusing{simnet.New(1).Host("10.0.0.1"), make(chan time.Time, 100)}
-		g, end := seeking(t, network, "10.9.9.1:1")
-		last := <-network.dialled
+		network := refusingNetwork{simnet.New(1).Host("10.0.0.1"), make(chan time.Time, 100)}
+		g, stop := runWithSeeds(t, network, "10.9.9.1:1")
+		last := <-network.dialed
 		for range 4 {
-			for len(network.dialled) == 0 {
-				g.Look()
+			for len(network.dialed) == 0 {
+				g.RequestRejoin()
 				time.Sleep(10 * time.Millisecond)
 			}
-			at := <-network.dialled
-			if pause := at.Sub(last); pause < lookAgain || pause > lookAgain+20*time.Millisecond {
-				t.Errorf("looked again after %v, want %v", pause, lookAgain)
+			at := <-network.dialed
+			if pause := at.Sub(last); pause < minRejoinInterval || pause > minRejoinInterval+20*time.Millisecond {
+				t.Errorf("next attempt after %v, want %v", pause, minRejoinInterval)
 			}
 			last = at
 		}
-		end()
-		time.Sleep(time.Minute) // memberlist does not wait for its last probes
+		stop()
+		time.Sleep(time.Minute) // let memberlist's last probes finish
 	})
 }
 
-func TestAnAddressThatNobodyReachesIsRefused(t *testing.T) {
+func TestNew_RejectsUnspecifiedAddress(t *testing.T) {
 	t.Parallel()
 	for _, addr := range []string{"0.0.0.0:0", "[::]:0", ":0"} {
-		if _, err := lone(t, addr); err == nil {
+		if _, err := newIdleNode(t, addr); err == nil {
 			t.Errorf("GossipAddr %s was accepted", addr)
 		}
 	}
 }
 
-func TestLeaveAfterCloseDoesNothing(t *testing.T) {
+func TestLeave_ClosedNodeSendsNothing(t *testing.T) {
 	t.Parallel()
-	g, err := lone(t, "127.0.0.1:0")
+	g, err := newIdleNode(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	g.Close()
-	g.Leave()
+	// The stand-in shares the node's state but has no memberlist, so any call into the library fails the test.
+	standIn := &Gossip{closeMu: g.closeMu, delegate: g.delegate}
+	if err := standIn.leaveUnlessClosed(); err != nil {
+		t.Error(err)
+	}
 }
 
-// lateContext is done before it calls anybody, as every context is for a moment.
+// lateContext never runs its AfterFunc callbacks. It prolongs the moment in which a real context is
+// already done but has not run them yet.
 type lateContext struct{ context.Context }
 
 func (lateContext) AfterFunc(func()) func() bool { return func() bool { return true } }
 
-// Value hides the context below, which would be asked instead.
+// Value hides the embedded context, which package context would otherwise use directly.
 func (lateContext) Value(any) any { return nil }
 
-// TestLinksEndWithTheirContext, even when the one who waits for it is faster
-// than what the context calls.
-func TestLinksEndWithTheirContext(t *testing.T) {
+// linkManager.run closes its links even if it sees the cancellation before its AfterFunc callback runs.
+func TestLinks_CloseOnCancel(t *testing.T) {
 	t.Parallel()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -287,7 +289,7 @@ func TestLinksEndWithTheirContext(t *testing.T) {
 	}
 	g, err := New(Config{
 		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{port}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1",
 			GossipAddr: "127.0.0.1:0",
 		},
@@ -296,13 +298,13 @@ func TestLinksEndWithTheirContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(g.Close)
-	other, err := lone(t, "127.0.0.1:0")
+	other, err := newIdleNode(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() { defer close(ended); g.links.run(lateContext{ctx}) }()
+	done := make(chan struct{})
+	go func() { defer close(done); g.links.run(lateContext{ctx}) }()
 	conn, _, err := other.links.dial(t.Context(), port.Addr().String(), hello{Want: "u"})
 	if err != nil {
 		t.Fatal(err)
@@ -311,8 +313,8 @@ func TestLinksEndWithTheirContext(t *testing.T) {
 	cancel()
 	_ = port.Close()
 	select {
-	case <-ended:
-	case <-time.After(patience):
-		t.Fatal("an accepted link outlives its context")
+	case <-done:
+	case <-time.After(waitTimeout):
+		t.Fatal("an accepted link stayed open after cancellation")
 	}
 }

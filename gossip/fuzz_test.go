@@ -7,14 +7,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// FuzzDecodeMember: whatever a node gossips of itself, it is refused with the
-// field that is wrong, or could be registered as it is.
+// FuzzDecodeMember checks that decodeMember either returns an error or returns a member that could be
+// registered and that survives a round trip.
 func FuzzDecodeMember(f *testing.F) {
-	good, err := encodeMeta(meta{NodeID: "node-1", Raft: "10.0.0.1:9001", HTTP: "10.0.0.1:8080"})
+	good, err := encodeMeta(nodeMeta{NodeID: "node-1", Raft: "10.0.0.1:9001", HTTP: "10.0.0.1:8080"})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -30,31 +31,31 @@ func FuzzDecodeMember(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string, b []byte) {
 		m, err := decodeMember(name, "10.0.0.1:1", b)
-		fuzz.Memory(t, len(name)+len(b), 64, func() { _, _ = decodeMember(name, "10.0.0.1:1", b) })
+		fuzz.CheckAllocations(t, len(name)+len(b), 64, func() { _, _ = decodeMember(name, "10.0.0.1:1", b) })
 		if err != nil {
 			if !strings.HasPrefix(err.Error(), "gossip: ") {
-				t.Errorf("%q, %q: an error without its place: %v", name, b, err)
+				t.Errorf("%q, %q: error has no package prefix: %v", name, b, err)
 			}
 			return
 		}
-		if m.State != topology.MemberAlive || m.GossipAddr != "10.0.0.1:1" {
+		if m.State != fsm.MemberAlive || m.GossipAddr != "10.0.0.1:1" {
 			t.Errorf("accepted %q, %q as %+v", name, b, m)
 		}
 		if err := (topology.Node{ID: m.NodeID, UUID: m.UUID, Incarnation: m.Incarnation, IP: m.HTTPAddr,
 			RaftAddr: m.RaftAddr, GossipAddr: m.GossipAddr}).Validate(); err != nil {
-			t.Errorf("accepted %q, %q, which nobody may register: %v", name, b, err)
+			t.Errorf("accepted %q, %q, which is not a valid node: %v", name, b, err)
 		}
-		again, err := encodeMeta(meta{NodeID: m.NodeID, Raft: m.RaftAddr, HTTP: m.HTTPAddr})
+		again, err := encodeMeta(nodeMeta{NodeID: m.NodeID, Raft: m.RaftAddr, HTTP: m.HTTPAddr})
 		if err != nil {
-			return // escaped it is longer than it came
+			return // JSON escaping pushed it over the size limit
 		}
 		if got, err := decodeMember(memberName(m.UUID, m.Incarnation), "10.0.0.1:1", again); err != nil || got != m {
-			t.Errorf("%+v came back as %+v, %v", m, got, err)
+			t.Errorf("round trip of %+v = %+v, %v", m, got, err)
 		}
 	})
 }
 
-// FuzzHello: the handshake of crash links.
+// FuzzHello checks that an accepted crash link handshake is valid and survives a round trip.
 func FuzzHello(f *testing.F) {
 	add := func(h hello) {
 		var b bytes.Buffer
@@ -71,25 +72,25 @@ func FuzzHello(f *testing.F) {
 	f.Add([]byte{0, 4, 'n', 'u', 'l', 'l'})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := readHello(bytes.NewReader(b))
-		fuzz.Memory(t, len(b), 64, func() { _, _ = readHello(bytes.NewReader(b)) })
+		fuzz.CheckAllocations(t, len(b), 64, func() { _, _ = readHello(bytes.NewReader(b)) })
 		if err != nil {
 			return
 		}
 		if h.UUID == "" || h.Incarnation == 0 {
-			t.Errorf("accepted %q, which names nobody: %+v", b, h)
+			t.Errorf("accepted %q without a UUID or an incarnation: %+v", b, h)
 		}
-		if n := binary.BigEndian.Uint16(b); n > maxHello {
-			t.Errorf("accepted %d bytes", n)
+		if n := binary.BigEndian.Uint16(b); n > maxHelloBytes {
+			t.Errorf("accepted a handshake of %d bytes, want at most %d", n, maxHelloBytes)
 		}
 		var out bytes.Buffer
 		if err := writeHello(&out, h); err != nil {
-			if long, _ := json.Marshal(h); len(long) <= maxHello || out.Len() != 0 {
+			if encoded, _ := json.Marshal(h); len(encoded) <= maxHelloBytes || out.Len() != 0 {
 				t.Fatal(err)
 			}
-			return // escaped it is longer than it came: nothing is sent
+			return // JSON escaping pushed it over the size limit, and nothing was written
 		}
 		if got, err := readHello(&out); err != nil || got != h {
-			t.Errorf("%+v came back as %+v, %v", h, got, err)
+			t.Errorf("round trip of %+v = %+v, %v", h, got, err)
 		}
 	})
 }

@@ -17,107 +17,104 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// Profile tunes the probes for a kind of network.
+// Profile selects probe timings for a type of network.
 type Profile uint8
 
 const (
-	// LAN is the default: a silent node is given up within seven seconds.
+	// LAN is the default. It declares an unresponsive node dead within seven seconds.
 	LAN Profile = iota
 	// Local is for nodes on one machine.
 	Local
-	// WAN is for nodes that are far apart: seconds instead of hundreds of
-	// milliseconds.
+	// WAN is for distant nodes. It uses longer timeouts than LAN.
 	WAN
 )
 
-// Config says who this node is and how it gossips. All fields but Profile,
-// Seeds, Keys, Links, Speaks, OnReport, Changed, Believe and Resolve are required.
+// Config configures a Gossip. ClusterID, Self, Network and Logger are required.
 type Config struct {
-	// ClusterID labels every packet; those of other clusters are dropped.
+	// ClusterID labels every packet. Packets of other clusters are dropped.
 	ClusterID string
-	// Self is this node: NodeID, UUID, Incarnation, RaftAddr and HTTPAddr.
-	// Its GossipAddr is the address to listen on; port 0 means any.
-	Self    topology.Member
+	// Self describes this node, and needs NodeID, UUID, Incarnation, RaftAddr and HTTPAddr. Its
+	// GossipAddr is the address to listen on, where port 0 selects a free port.
+	Self    fsm.Member
 	Profile Profile
-	// Seeds are gossip addresses of members to begin with.
+	// Seeds are the gossip addresses of members to join first.
 	Seeds []string
-	// Keys encrypt and authenticate all gossip: the first encrypts, and what none of
-	// them decrypts is dropped. Default: one that follows from the ClusterID.
+	// Keys encrypt and authenticate all gossip. The first key encrypts, and any key may decrypt. Other
+	// traffic is dropped. The default key is derived from ClusterID and is not secret.
 	Keys [][]byte
-	// Links carries crash links; nil switches them off.
+	// Links opens and accepts crash links. Nil disables them.
 	Links Links
-	// Speaks says why what comes on a link is not the word of the node with that UUID,
-	// or nil. Default: everybody is who he says.
-	Speaks func(conn net.Conn, uuids ...string) error
-	// OnReport receives this node's own evidence, to be told to others. It is
-	// called on a goroutine of Run, at most once per broken link, and may block.
-	OnReport func(context.Context, topology.Crash)
-	// Changed is called whenever a row of the table has changed. It must not block.
-	// Default: nobody is told.
+	// AuthorizePeer returns an error unless the remote end of conn is authenticated as one of the given nodes.
+	// By default every peer is trusted.
+	AuthorizePeer func(conn net.Conn, uuids ...string) error
+	// OnReport receives each crash report from this node's own links, so that the caller can forward it
+	// to other nodes. It is called at most once per link, on a goroutine of Run, and may block. It may
+	// be nil.
+	OnReport func(context.Context, fsm.CrashReport)
+	// Changed is called after the member table changes. It must not block, and may be nil.
 	Changed func()
-	// Believe says why a node is not at the addresses that gossip tells of it, or
-	// nil. It is called often and must not block. Default: all are believed.
-	Believe func(gossip netip.Addr, raftAddr string) error
-	Network Network
-	// Resolve returns the addresses of a host that others gossip at. Required
-	// where addresses have names.
+	// CheckAddrs returns an error if a node's advertised addresses are not acceptable. Gossip then ignores
+	// the node. It is called often and must not block. By default all addresses are accepted.
+	CheckAddrs func(gossip netip.Addr, raftAddr string) error
+	Network    Network
+	// Resolve looks up the IP addresses of a host. It is required if gossip addresses contain host
+	// names.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 	Logger  *slog.Logger
 }
 
-// Peer is a node of the committed topology.
+// Peer is a node in the committed topology.
 type Peer struct {
 	UUID        string
 	Incarnation uint64
 	RaftAddr    string
 	GossipAddr  string
-	// Active says that the node is not committed as down.
+	// Active is true unless the topology lists the node as down.
 	Active bool
 }
 
 const (
-	// rejoinEvery is how often addresses that gossip lacks are tried:
-	// memberlist forgets the dead, and a healed partition would stay two.
-	rejoinEvery = 10 * time.Second
-	// lookAgain is the least pause between two attempts that Look asks for.
-	lookAgain = 250 * time.Millisecond
-	// joinsAtOnce bounds how many of them are tried at one time.
-	joinsAtOnce = 8
-	// rumorMult times the decimal digits of the number of nodes is how often each
-	// node passes a rumor on, to random others, of which some may be dead.
-	// memberlist's 4 leave somebody out of one rumor in 25, among five nodes of
-	// which one has just died, and for 10 s: until two of them compare all they know.
-	rumorMult = 16
-	// leaveTimeout bounds the wait until others have heard that this node leaves.
+	// rejoinInterval is how often Run tries to join addresses that have no live member. memberlist
+	// forgets dead nodes, so the two sides of a network partition would otherwise never merge again.
+	rejoinInterval = 10 * time.Second
+	// minRejoinInterval is the minimum delay before a join attempt that was requested early.
+	minRejoinInterval = 250 * time.Millisecond
+	// maxConcurrentJoins limits how many addresses are joined in parallel.
+	maxConcurrentJoins = 8
+	// retransmitMult is memberlist's RetransmitMult. Each node forwards an update this many times per
+	// decimal digit of the cluster size, to random nodes that may be dead. The default of 4 was too low
+	// in a five-node cluster with one dead node: one update in 25 missed a live node. That node then had
+	// to wait up to 10 s for the next full state exchange.
+	retransmitMult = 16
+	// leaveTimeout limits how long Leave waits for memberlist to broadcast the leave message.
 	leaveTimeout = 500 * time.Millisecond
 )
 
-// Gossip is one node's view of who is there. Its methods may be called
-// concurrently.
+// Gossip is one node's view of cluster membership. Its methods may be called concurrently.
 type Gossip struct {
 	*roster
-	c         Config
+	config    Config
 	list      *memberlist.Memberlist
 	transport *transport
 	delegate  *delegate
-	links     *links
-	rejoin    chan struct{} // cap 1
+	links     *linkManager
+	rejoin    chan struct{} // capacity 1; requests an early join attempt
 
-	life chan struct{} // cap 1, held by Leave and Close: nothing is asked of memberlist after its shutdown
+	closeMu chan struct{} // capacity 1; a mutex that serializes Leave and Close
 
-	// Guarded by the roster's lock.
+	// The fields below are guarded by roster.mu.
 	peers []Peer
 	seeds []string
-	// unheard is why an address could not be joined last.
-	unheard error
+	// lastJoinErr is the error of the most recent failed join.
+	lastJoinErr error
 }
 
-// New opens the sockets and begins to answer probes; it joins nobody before
-// Run. The caller runs Run, or calls Close.
+// New opens the gossip sockets and starts responding to probes. It joins no other node until Run. The
+// caller must call Run or Close.
 func New(c Config) (*Gossip, error) {
 	t, err := newTransport(c.Network, c.Self.GossipAddr, c.Logger)
 	if err != nil {
@@ -132,99 +129,108 @@ func New(c Config) (*Gossip, error) {
 
 func newGossip(c Config, t *transport) (*Gossip, error) {
 	_, port, _ := net.SplitHostPort(t.addr())
-	host, _, _ := net.SplitHostPort(c.Self.GossipAddr) // the transport listens there
+	host, _, _ := net.SplitHostPort(c.Self.GossipAddr) // already validated by newTransport
 	self := c.Self
 	self.GossipAddr = net.JoinHostPort(host, port)
-	g := &Gossip{c: c, transport: t, seeds: c.Seeds, rejoin: make(chan struct{}, 1), life: make(chan struct{}, 1)}
+	g := &Gossip{
+		config: c, transport: t, seeds: c.Seeds, rejoin: make(chan struct{}, 1), closeMu: make(chan struct{}, 1),
+	}
 	g.roster = &roster{
 		self: self, start: time.Now(), changed: c.Changed, table: newTable(self),
-		crashed: make(chan struct{}, 1), succeeded: make(chan struct{}, 1),
+		recheck: make(chan struct{}, 1), reprobe: make(chan struct{}, 1),
 	}
-	b, err := encodeMeta(meta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr})
+	meta, err := encodeMeta(nodeMeta{NodeID: self.NodeID, Raft: self.RaftAddr, HTTP: self.HTTPAddr})
 	if err != nil {
 		return nil, err
 	}
-	g.delegate = &delegate{roster: g.roster, believe: c.Believe, meta: b}
-	mc, err := g.config()
+	g.delegate = &delegate{roster: g.roster, checkAddrs: c.CheckAddrs, meta: meta}
+	listConfig, err := g.memberlistConfig()
 	if err != nil {
 		return nil, err
 	}
-	if g.list, err = memberlist.Create(mc); err != nil {
+	g.list, err = memberlist.Create(listConfig)
+	if err != nil {
 		return nil, fmt.Errorf("gossip: start memberlist: %w", err)
 	}
 	if c.Links != nil {
-		g.links = &links{c: &g.c, roster: g.roster, changed: make(chan struct{}, 1), open: make(map[net.Conn]struct{})}
+		g.links = &linkManager{
+			config: &g.config, roster: g.roster, changed: make(chan struct{}, 1), open: make(map[net.Conn]struct{}),
+		}
 	}
 	return g, nil
 }
 
-// config returns memberlist's configuration. The LAN figures give a silent node up within 7 s.
-// Leases notice it sooner, and an idle node would pay for quicker probes with half of its
-// processor time. Who is back does not wait for them: see succession.
-func (g *Gossip) config() (*memberlist.Config, error) {
-	ip, port, err := hostIP(g.self.GossipAddr, g.transport.addr())
+// memberlistConfig returns memberlist's configuration. The LAN timings declare an unresponsive node
+// dead within 7 s. Faster probes would account for half of an idle node's CPU time, and leases detect
+// such a node sooner anyway. A restarted node does not wait for these probes; see runReprobes.
+func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
+	ip, port, err := advertiseAddr(g.self.GossipAddr, g.transport.addr())
 	if err != nil {
 		return nil, fmt.Errorf("gossip: GossipAddr %s: %w", g.self.GossipAddr, err)
 	}
-	mc := memberlist.DefaultLANConfig()
-	mc.ProbeInterval, mc.ProbeTimeout = time.Second, 500*time.Millisecond
-	mc.SuspicionMult, mc.GossipInterval, mc.GossipNodes = 3, time.Second, 6
-	mc.RetransmitMult = rumorMult
-	mc.PushPullInterval = 10 * time.Second
-	mc.TCPTimeout = 2 * time.Second
-	mc.DeadNodeReclaimTime = rejoinEvery // who has told of a node at a wrong address must not keep it from its own
-	switch g.c.Profile {
+	listConfig := memberlist.DefaultLANConfig()
+	listConfig.ProbeInterval, listConfig.ProbeTimeout = time.Second, 500*time.Millisecond
+	listConfig.SuspicionMult = 3
+	listConfig.GossipInterval, listConfig.GossipNodes = time.Second, 6
+	listConfig.RetransmitMult = retransmitMult
+	listConfig.PushPullInterval = 10 * time.Second
+	listConfig.TCPTimeout = 2 * time.Second
+	listConfig.DeadNodeReclaimTime = rejoinInterval // a wrong address must not block a node forever
+	switch g.config.Profile {
 	case Local:
-		mc.ProbeInterval, mc.ProbeTimeout = 100*time.Millisecond, 50*time.Millisecond
-		mc.GossipInterval, mc.GossipNodes, mc.IndirectChecks = 20*time.Millisecond, 3, 1
+		listConfig.ProbeInterval, listConfig.ProbeTimeout = 100*time.Millisecond, 50*time.Millisecond
+		listConfig.GossipInterval, listConfig.GossipNodes = 20*time.Millisecond, 3
+		listConfig.IndirectChecks = 1
 	case WAN:
-		mc.ProbeInterval, mc.ProbeTimeout = time.Second, 600*time.Millisecond
-		mc.SuspicionMult, mc.GossipInterval, mc.GossipNodes = 4, 200*time.Millisecond, 3
-		mc.TCPTimeout = 10 * time.Second
+		listConfig.ProbeInterval, listConfig.ProbeTimeout = time.Second, 600*time.Millisecond
+		listConfig.SuspicionMult = 4
+		listConfig.GossipInterval, listConfig.GossipNodes = 200*time.Millisecond, 3
+		listConfig.TCPTimeout = 10 * time.Second
 	}
-	mc.Name = memberName(g.self.UUID, g.self.Incarnation)
-	mc.BindAddr, mc.BindPort = ip, port
-	mc.AdvertiseAddr, mc.AdvertisePort = ip, port
-	mc.Label = g.c.ClusterID
-	mc.Transport = g.transport
-	mc.Delegate, mc.Events, mc.Alive = g.delegate, g.delegate, g.delegate
-	mc.Logger = quiet(g.c.Logger)
-	mc.DNSConfigPath = ""
-	// A probe is smaller compressed by nothing, and each compressor takes 72 KB: of
-	// an idle node it was four fifths of what the garbage collector had to do.
-	mc.EnableCompression = false
-	keys := g.c.Keys
+	listConfig.Name = memberName(g.self.UUID, g.self.Incarnation)
+	listConfig.BindAddr, listConfig.BindPort = ip, port
+	listConfig.AdvertiseAddr, listConfig.AdvertisePort = ip, port
+	listConfig.Label = g.config.ClusterID
+	listConfig.Transport = g.transport
+	listConfig.Delegate, listConfig.Events, listConfig.Alive = g.delegate, g.delegate, g.delegate
+	listConfig.Logger = debugLogger(g.config.Logger)
+	listConfig.DNSConfigPath = ""
+	// Compression does not shrink probes, and each compressor allocates 72 KB. That was 80 % of the
+	// garbage on an idle node.
+	listConfig.EnableCompression = false
+	keys := g.config.Keys
 	if len(keys) == 0 {
-		// It keeps nobody out who can ask a node for the ClusterID. But memberlist trusts
-		// what it can decrypt, and anybody could speak to it in the clear.
-		key := sha256.Sum256([]byte("clusterkit gossip " + g.c.ClusterID))
+		// Gossip is always encrypted. This default key is not secret, because every node reveals its
+		// ClusterID.
+		key := sha256.Sum256([]byte("clusterkit gossip " + g.config.ClusterID))
 		keys = [][]byte{key[:]}
 	}
-	if mc.Keyring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
+	listConfig.Keyring, err = memberlist.NewKeyring(keys, keys[0])
+	if err != nil {
 		return nil, fmt.Errorf("gossip: GossipKeys: %w", err)
 	}
-	// What is not encrypted is neither sent nor heard.
-	mc.GossipVerifyIncoming, mc.GossipVerifyOutgoing = true, true
-	return mc, nil
+	// Never send or accept plaintext.
+	listConfig.GossipVerifyIncoming, listConfig.GossipVerifyOutgoing = true, true
+	return listConfig, nil
 }
 
-// Self returns this node as others see it, with the address that was opened.
-func (g *Gossip) Self() topology.Member { return g.self }
+// Self returns this node as other nodes see it, with the gossip port that it actually listens on.
+func (g *Gossip) Self() fsm.Member { return g.self }
 
-// Run joins the seeds, keeps islands from staying apart and keeps crash links,
-// until ctx ends. It returns nil after everything it started has ended.
+// Run joins the seeds, rejoins lost members and maintains the crash links until ctx is canceled. It
+// closes the Gossip, and returns nil after all its goroutines have exited.
 func (g *Gossip) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer g.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(ctx, g.transport.halt)() // a join must not hold up the end
+	defer context.AfterFunc(ctx, g.transport.halt)() // abort joins that are dialing
 	if g.links != nil {
 		wg.Go(func() { g.links.run(ctx) })
 	}
-	wg.Go(func() { g.succession(ctx) })
-	var looked time.Time // when the last attempt ended
+	wg.Go(func() { g.runReprobes(ctx) })
+	var lastAttempt time.Time // when the last join attempt finished
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -232,35 +238,38 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-g.rejoin:
-			if !looked.IsZero() && !wakeup.Sleep(ctx, lookAgain-time.Since(looked)) {
+			if !lastAttempt.IsZero() && !wakeup.Sleep(ctx, minRejoinInterval-time.Since(lastAttempt)) {
 				return nil
 			}
 		case <-timer.C:
 		}
-		g.reunite(ctx)
-		looked = time.Now()
-		// Jitter keeps nodes that started together from asking together.
-		timer.Reset(rejoinEvery*3/4 + rand.N(rejoinEvery/2)) //#nosec G404 -- jitter is no secret
+		seeds := g.currentSeeds()
+		g.joinMissing(ctx)
+		g.forgetDeparted(seeds)
+		lastAttempt = time.Now()
+		// Jitter keeps nodes that started together from rejoining at the same time.
+		timer.Reset(rejoinInterval*3/4 + rand.N(rejoinInterval/2)) //#nosec G404 -- jitter need not be unpredictable
 	}
 }
 
-// Look has the addresses that gossip lacks tried now: somebody at one of them has
-// been heard elsewhere, so that a cut is healed. It may be called as often as one
-// likes, and does not block.
-func (g *Gossip) Look() { wakeup.Signal(g.rejoin) }
+// RequestRejoin requests an early attempt to join the addresses that have no live member. Call it
+// when other traffic shows that a network partition has healed. It does not block, and attempts
+// are rate-limited.
+func (g *Gossip) RequestRejoin() { wakeup.Signal(g.rejoin) }
 
-// reunite joins every known address at which nobody is known to be alive, some at
-// once: one that is cut off must not hold up those behind it. Who answers tells of all
-// that it knows, and those need not be joined any more: a new node has the addresses
-// of a whole cluster, and each answer is as long as the cluster is large.
-func (g *Gossip) reunite(ctx context.Context) {
-	slots := make(chan struct{}, joinsAtOnce)
+// joinMissing joins every known address that has no live member. Joins run in parallel, so that an
+// unreachable address does not delay the rest.
+//
+// Each join returns the peer's full member list, so joinMissing skips addresses that an earlier join
+// has revealed. A new node knows every address, and would otherwise download the list once per member.
+func (g *Gossip) joinMissing(ctx context.Context) {
+	slots := make(chan struct{}, maxConcurrentJoins)
 	var joins sync.WaitGroup
-	for _, addr := range g.lacking() {
+	for _, addr := range g.missingAddrs() {
 		slots <- struct{}{}
 		joins.Go(func() {
 			defer func() { <-slots }()
-			if ctx.Err() == nil && slices.Contains(g.lacking(), addr) {
+			if ctx.Err() == nil && slices.Contains(g.missingAddrs(), addr) {
 				g.join(ctx, addr)
 			}
 		})
@@ -268,43 +277,43 @@ func (g *Gossip) reunite(ctx context.Context) {
 	joins.Wait()
 }
 
-// join exchanges state with whoever gossips at an address.
+// join exchanges member lists with the node at addr.
 func (g *Gossip) join(ctx context.Context, addr string) {
-	at, err := g.locate(ctx, addr)
+	resolved, err := g.resolve(ctx, addr)
 	if err == nil {
-		_, err = g.list.Join(at)
+		_, err = g.list.Join(resolved)
 	}
 	if err == nil {
 		return
 	}
 	err = oneLine(err)
-	g.c.Logger.Debug("cannot join by gossip", "addr", addr, "error", err)
+	g.config.Logger.Debug("gossip join failed", "addr", addr, "error", err)
 	g.mu.Lock()
-	g.unheard = err
+	g.lastJoinErr = err
 	g.mu.Unlock()
 }
 
-// Unheard returns why an address could not be joined last, or nil.
-func (g *Gossip) Unheard() error {
+// LastJoinError returns the error of the most recent failed join, or nil if none has failed.
+func (g *Gossip) LastJoinError() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.unheard
+	return g.lastJoinErr
 }
 
-// lacking returns the addresses at which others gossip, in order, and nobody is known to be
-// alive. Committed ones may be names, which gossip itself does not know.
-func (g *Gossip) lacking() []string {
+// missingAddrs returns the sorted seed and peer addresses that have no live member. It also matches
+// peers by UUID, because the topology may hold host names while memberlist knows only IP addresses.
+func (g *Gossip) missingAddrs() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	alive := make(map[string]bool)
 	for _, r := range g.table.rows {
-		if r.present() {
+		if r.alive() {
 			alive[r.member.GossipAddr] = true
 		}
 	}
 	known := slices.Clone(g.seeds)
 	for _, p := range g.peers {
-		if r := g.table.rows[p.UUID]; r != nil && r.present() {
+		if r := g.table.rows[p.UUID]; r != nil && r.alive() {
 			alive[p.GossipAddr] = true
 		}
 		known = append(known, p.GossipAddr)
@@ -313,50 +322,95 @@ func (g *Gossip) lacking() []string {
 	return slices.DeleteFunc(slices.Compact(known), func(addr string) bool { return addr == "" || alive[addr] })
 }
 
-// Leave says goodbye on every link and to memberlist. It blocks until a
-// member has heard it, at most half a second. Run must be ended after it.
+// Leave announces a graceful shutdown on every crash link and through memberlist. It blocks until
+// memberlist has broadcast the message, for at most half a second. The caller must stop Run afterwards.
 func (g *Gossip) Leave() {
 	if g.links != nil {
-		g.links.goodbye()
+		g.links.sendLeave()
 	}
 	if err := g.leaveUnlessClosed(); err != nil {
-		g.c.Logger.Debug("no member confirmed the leave message", "error", err)
+		g.config.Logger.Debug("no member confirmed the leave message", "error", err)
 	}
 }
 
-// Close closes the sockets without a goodbye. Run does so by itself.
+// Close closes the gossip sockets without a leave message. Run calls it before it returns.
 func (g *Gossip) Close() {
 	g.delegate.closed.Store(true)
-	g.life <- struct{}{}
-	defer func() { <-g.life }()
-	_ = g.list.Shutdown() // logs its own errors, and returns none
+	g.closeMu <- struct{}{}
+	defer func() { <-g.closeMu }()
+	_ = g.list.Shutdown() // logs its errors and always returns nil
 }
 
-// SetPeers tells gossip the committed nodes, the Raft leader and the voters:
-// whom to look for, and whom to keep links to. It does not block.
+// SetPeers sets the committed nodes, and the UUIDs of the Raft leader and the voters. They determine
+// which addresses to rejoin and which crash links to keep. It keeps a reference to the peers slice, and
+// does not block.
 func (g *Gossip) SetPeers(peers []Peer, leader string, voters []string) {
-	known, active := make(map[string]bool, len(peers)), make(map[string]uint64, len(peers))
+	active := make(map[string]uint64, len(peers))
 	for _, p := range peers {
-		known[p.UUID] = true
 		if p.Active {
 			active[p.UUID] = p.Incarnation
 		}
 	}
 	g.mu.Lock()
-	first := len(g.peers) == 0
+	hadNoPeers := len(g.peers) == 0
 	g.peers = peers
-	g.table.commit(active)
-	g.table.forget(func(uuid string) bool { return known[uuid] })
+	g.table.setActive(active)
+	g.pruneTable()
 	g.mu.Unlock()
-	if first {
+	if hadNoPeers {
 		wakeup.Signal(g.rejoin)
 	}
 	if g.links != nil {
-		g.links.set(targets(g.self.UUID, peers, leader, voters), absent(g.self.UUID, peers, voters))
+		g.links.setTargets(linkTargets(g.self.UUID, peers, leader, voters))
 	}
 }
 
-// AddSeeds adds gossip addresses to try, and has them tried at once.
+// currentSeeds returns the seeds. The caller must not modify them.
+func (g *Gossip) currentSeeds() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.seeds
+}
+
+// forgetDeparted stops the attempts to reach nodes that are gone. Run calls it after each round of joins.
+// Once this node is an active peer, it drops the given seeds, because the peers are a more recent list.
+func (g *Gossip) forgetDeparted(triedSeeds []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.table.active[g.self.UUID] != g.self.Incarnation {
+		return
+	}
+	g.pruneTable()
+	wasTried := func(addr string) bool { return slices.Contains(triedSeeds, addr) }
+	g.seeds = slices.DeleteFunc(slices.Clone(g.seeds), wasTried)
+}
+
+// pruneTable drops the dead members that are not peers. The caller holds g.mu.
+func (g *Gossip) pruneTable() {
+	known := make(map[string]bool, len(g.peers))
+	for _, p := range g.peers {
+		known[p.UUID] = true
+	}
+	g.table.prune(func(uuid string) bool { return known[uuid] })
+}
+
+// MarkVerified records that the caller has verified an incarnation at its cluster port, which overrides
+// gossip. It reports whether the table changed. It ignores a node that memberlist does not know, unless
+// the table is full.
+func (g *Gossip) MarkVerified(m fsm.Member) bool {
+	restored := false
+	if _, known := g.Member(m.UUID); !known {
+		// The row may have been dropped after a false crash report. memberlist then has no event to restore it.
+		name := memberName(m.UUID, m.Incarnation)
+		if slices.ContainsFunc(g.list.Members(), func(n *memberlist.Node) bool { return n.Name == name }) {
+			m.State = fsm.MemberAlive
+			restored = g.update(func(t *table) bool { return t.observe(m) })
+		}
+	}
+	return g.update(func(t *table) bool { return t.recordVerified(m) }) || restored
+}
+
+// AddSeeds adds gossip addresses and requests an early attempt to join them.
 func (g *Gossip) AddSeeds(addrs []string) {
 	g.mu.Lock()
 	for _, addr := range addrs {
@@ -368,63 +422,63 @@ func (g *Gossip) AddSeeds(addrs []string) {
 	wakeup.Signal(g.rejoin)
 }
 
-// delegate is memberlist's view of this package. Its methods run on
-// memberlist's goroutines, some under its locks: they copy and return.
+// delegate implements memberlist's callbacks. They run on memberlist's goroutines, some with its locks
+// held, so they copy their arguments and return quickly.
 type delegate struct {
-	roster  *roster
-	believe func(gossip netip.Addr, raftAddr string) error // Config.Believe
-	meta    []byte
+	roster     *roster
+	checkAddrs func(gossip netip.Addr, raftAddr string) error // see Config
+	meta       []byte
 
-	closed atomic.Bool // memberlist still calls after Shutdown
+	closed atomic.Bool // memberlist may invoke callbacks after Shutdown
 }
 
-// heard takes a node in the given state into the table.
-func (d *delegate) heard(n *memberlist.Node, state topology.MemberState) {
-	m, err := decode(n)
+// observe records a memberlist event in the member table.
+func (d *delegate) observe(n *memberlist.Node, state fsm.MemberState) {
+	m, err := decodeNode(n)
 	if d.closed.Load() || err != nil {
 		return
 	}
 	m.State = state
 	d.roster.update(func(t *table) bool {
-		changed := t.heard(m)
+		changed := t.observe(m)
 		if r := t.rows[m.UUID]; r != nil && r.contested() {
-			wakeup.Signal(d.roster.succeeded)
+			wakeup.Signal(d.roster.reprobe)
 		}
 		return changed
 	})
 }
 
-func decode(n *memberlist.Node) (topology.Member, error) {
+func decodeNode(n *memberlist.Node) (fsm.Member, error) {
 	return decodeMember(n.Name, net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))), n.Meta)
 }
 
-// NotifyAlive refuses nodes whose name or metadata is not ours.
+// NotifyAlive rejects a node with an invalid name, invalid metadata or unacceptable addresses.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
-	m, err := decode(n)
-	if err != nil || d.believe == nil || m.UUID == d.roster.self.UUID {
+	m, err := decodeNode(n)
+	if err != nil || d.checkAddrs == nil || m.UUID == d.roster.self.UUID {
 		return err
 	}
 	ip, ok := netip.AddrFromSlice(n.Addr)
 	if !ok {
 		return fmt.Errorf("gossip: %.40q has no IP address", m.NodeID)
 	}
-	if err := d.believe(ip, m.RaftAddr); err != nil {
-		return fmt.Errorf("gossip: node %.40q is not believed: %w", m.NodeID, err)
+	if err := d.checkAddrs(ip, m.RaftAddr); err != nil {
+		return fmt.Errorf("gossip: rejected the addresses of node %.40q: %w", m.NodeID, err)
 	}
 	return nil
 }
 
-func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.heard(n, topology.MemberAlive) }
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.heard(n, topology.MemberAlive) }
+func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.observe(n, fsm.MemberAlive) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.observe(n, fsm.MemberAlive) }
 
-// NotifyLeave is called when a node did not answer, or left: memberlist does
-// not say which. A goodbye is known from its crash link.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.heard(n, topology.MemberDead) }
+// NotifyLeave is called when a node has failed its probes or has left. memberlist does not report
+// which, so only a crash link can reveal a graceful leave.
+func (d *delegate) NotifyLeave(n *memberlist.Node) { d.observe(n, fsm.MemberDead) }
 
-// NodeMeta returns what encodeMeta has made, which knows the limit.
+// NodeMeta returns this node's metadata. encodeMeta has already enforced the size limit.
 func (d *delegate) NodeMeta(int) []byte { return d.meta }
 
-// Gossip is for liveness only: nothing else is sent, or heard.
+// ClusterKit uses gossip only for liveness, so it neither sends nor receives user messages.
 func (d *delegate) NotifyMsg([]byte)                {}
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d *delegate) LocalState(bool) []byte          { return nil }

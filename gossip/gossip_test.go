@@ -2,17 +2,17 @@ package gossip
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-// loopback is the machine's network.
+// loopback is a Network that uses real sockets.
 type loopback struct{}
 
 func (loopback) Listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
@@ -24,7 +24,7 @@ func (loopback) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// tcpLinks are crash links on a port of their own.
+// tcpLinks implements Links on a dedicated TCP port.
 type tcpLinks struct{ net.Listener }
 
 func (tcpLinks) Dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -40,66 +40,67 @@ type process struct {
 	kill   func()
 }
 
-// network starts processes that report to each other, as root has them do.
-type network struct {
-	t  *testing.T
-	mu sync.Mutex
-	ps []*process
+// testCluster starts processes and forwards crash reports between them, as package node does in
+// production.
+type testCluster struct {
+	t         *testing.T
+	mu        sync.Mutex
+	processes []*process
 }
 
-func (n *network) start(uuid string, incarnation uint64, seeds ...string) *process {
-	n.t.Helper()
+func (cluster *testCluster) start(uuid string, incarnation uint64, seeds ...string) *process {
+	cluster.t.Helper()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		n.t.Fatal(err)
+		cluster.t.Fatal(err)
 	}
 	p := &process{port: port, done: make(chan struct{})}
 	p.Gossip, err = New(Config{
 		ClusterID: "c1", Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds,
 		Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		Self: fsm.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,
 			RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",
 		},
-		OnReport: func(_ context.Context, r topology.Crash) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			for _, other := range n.ps {
+		OnReport: func(_ context.Context, r fsm.CrashReport) {
+			cluster.mu.Lock()
+			defer cluster.mu.Unlock()
+			for _, other := range cluster.processes {
 				other.Report(r)
 			}
 		},
 	})
 	if err != nil {
-		n.t.Fatal(err)
+		cluster.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	go func() {
 		defer close(p.done)
 		if err := p.Run(ctx); err != nil {
-			n.t.Errorf("Run: %v", err)
+			cluster.t.Errorf("Run: %v", err)
 		}
 	}()
-	// What a dying process's kernel does: every socket is closed at once.
+	// Simulate a crash by closing every socket without a leave message.
 	p.kill = sync.OnceFunc(func() {
 		_ = port.Close()
 		cancel()
 		<-p.done
 	})
-	n.t.Cleanup(p.kill)
-	n.mu.Lock()
-	n.ps = append(n.ps, p)
-	n.mu.Unlock()
+	cluster.t.Cleanup(p.kill)
+	cluster.mu.Lock()
+	cluster.processes = append(cluster.processes, p)
+	cluster.mu.Unlock()
 	return p
 }
 
-// commit tells every process the committed nodes: all that were started, in
-// their newest incarnation.
-func (n *network) commit() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// commit passes the latest incarnation of every started node to all processes, as the committed
+// topology.
+func (cluster *testCluster) commit() {
+	cluster.mu.Lock()
+	defer cluster.mu.Unlock()
 	newest := make(map[string]Peer)
-	for _, p := range n.ps {
+	for _, p := range cluster.processes {
 		s := p.Self()
 		newest[s.UUID] = Peer{
 			UUID: s.UUID, Incarnation: s.Incarnation, RaftAddr: s.RaftAddr, GossipAddr: s.GossipAddr, Active: true,
@@ -109,16 +110,15 @@ func (n *network) commit() {
 	for _, p := range newest {
 		peers = append(peers, p)
 	}
-	for _, p := range n.ps {
+	for _, p := range cluster.processes {
 		p.SetPeers(peers, "", nil)
 	}
 }
 
-// patience bounds waits that end as soon as what they wait for is there.
-const patience = time.Minute
+// waitTimeout limits polling loops. It is long because it only matters when a test fails.
+const waitTimeout = time.Minute
 
-// join has one node find another. memberlist gives up on a peer that does not
-// answer within seconds, as on a busy machine.
+// join joins g to seed. It retries, because memberlist may time out on a busy machine.
 func join(t *testing.T, g, seed *Gossip) {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -126,120 +126,129 @@ func join(t *testing.T, g, seed *Gossip) {
 		if err == nil {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > waitTimeout {
 			t.Fatal(err)
 		}
 	}
 }
 
-// await waits until the process sees the member as described.
-func (p *process) await(t *testing.T, uuid string, ok func(topology.Member) bool) topology.Member {
+// await waits until the process's view of a member satisfies ok.
+func (p *process) await(t *testing.T, uuid string, ok func(fsm.Member) bool) fsm.Member {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	var last topology.Member
+	var last fsm.Member
 	for {
 		for _, m := range p.Members() {
-			if m.UUID == uuid {
-				if last = m; ok(m) {
-					return m
-				}
+			if m.UUID != uuid {
+				continue
 			}
+			if ok(m) {
+				return m
+			}
+			last = m
 		}
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("%s sees %s as %+v", p.self.UUID, uuid, last)
+			t.Fatalf("timed out: %s still sees %s as %+v", p.self.UUID, uuid, last)
 		}
 	}
 }
 
-func alive(incarnation uint64) func(topology.Member) bool {
-	return func(m topology.Member) bool { return m.State == topology.MemberAlive && m.Incarnation == incarnation }
+// alive returns a condition for await: the member is alive at the given incarnation.
+func alive(incarnation uint64) func(fsm.Member) bool {
+	return func(m fsm.Member) bool { return m.State == fsm.MemberAlive && m.Incarnation == incarnation }
 }
 
-// linked waits until both nodes hold a link between them.
-func linked(t *testing.T, ps ...*process) {
+// awaitLinks waits until every pair of processes is linked.
+func awaitLinks(t *testing.T, nodes ...*process) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for _, p := range ps {
+	for _, p := range nodes {
 		for {
 			p.links.mu.Lock()
 			open := len(p.links.open)
 			p.links.mu.Unlock()
-			// Each pair holds two links: one that either side dialled.
-			if open == 2*(len(ps)-1) {
+			// Each pair has two links, one dialed by each side.
+			if open == 2*(len(nodes)-1) {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatalf("%s has %d links", p.self.UUID, open)
+				t.Fatalf("timed out: %s has only %d links", p.self.UUID, open)
 			}
 			<-tick.C
 		}
 	}
 }
 
-func three(t *testing.T) (*network, []*process) {
+func startThreeNodes(t *testing.T) (*testCluster, []*process) {
 	t.Helper()
-	n := &network{t: t}
-	a := n.start("a", 1)
-	b := n.start("b", 1, a.Self().GossipAddr)
-	c := n.start("c", 1, a.Self().GossipAddr)
+	cluster := &testCluster{t: t}
+	a := cluster.start("a", 1)
+	b := cluster.start("b", 1, a.Self().GossipAddr)
+	c := cluster.start("c", 1, a.Self().GossipAddr)
 	for _, p := range []*process{a, b, c} {
 		for _, uuid := range []string{"a", "b", "c"} {
 			p.await(t, uuid, alive(1))
 		}
 	}
-	n.commit()
-	linked(t, a, b, c)
-	return n, []*process{a, b, c}
+	cluster.commit()
+	awaitLinks(t, a, b, c)
+	return cluster, []*process{a, b, c}
 }
 
-func TestACrashIsSeenByItsLinks(t *testing.T) {
+func TestLinks_DetectCrash(t *testing.T) {
 	t.Parallel()
-	n, ps := three(t)
-	ps[2].kill()
-	for _, p := range ps[:2] {
-		p.await(t, "c", func(m topology.Member) bool { return m.Evidence == topology.EvidenceCrash })
+	cluster, nodes := startThreeNodes(t)
+	nodes[2].kill()
+	for _, p := range nodes[:2] {
+		p.await(t, "c", func(m fsm.Member) bool { return m.Evidence == fsm.EvidenceCrash })
 	}
-	// It comes back as itself, one incarnation later.
-	n.start("c", 2, ps[0].Self().GossipAddr)
-	for _, p := range ps[:2] {
+	// The node restarts with the next incarnation.
+	cluster.start("c", 2, nodes[0].Self().GossipAddr)
+	for _, p := range nodes[:2] {
 		p.await(t, "c", alive(2))
 	}
 }
 
-// TestFalseEvidenceIsRefuted: a node that two witnesses took for crashed is
-// asked, again and again, and is alive for everybody once it has answered.
-func TestFalseEvidenceIsRefuted(t *testing.T) {
+// A running node that two witnesses reported as crashed becomes alive again when it responds to a
+// probe.
+func TestLinks_ProbeRefutesFalseCrash(t *testing.T) {
 	t.Parallel()
-	_, ps := three(t)
-	for range 2 { // the second time as well
-		for _, witness := range []string{"a", "b"} {
-			ps[0].Report(topology.Crash{UUID: "c", Incarnation: 1, Witness: witness})
-		}
-		ps[0].await(t, "c", func(m topology.Member) bool { return m.Evidence == topology.EvidenceCrash })
-		ps[0].await(t, "c", alive(1))
+	_, nodes := startThreeNodes(t)
+	for range 2 { // probing must restart after the first refutation
+		// A probe can refute the reports before this goroutine sees their effect, so repeat them until it does.
+		nodes[0].await(t, "c", func(m fsm.Member) bool {
+			if m.Evidence == fsm.EvidenceCrash {
+				return true
+			}
+			for _, witness := range []string{"a", "b"} {
+				nodes[0].Report(fsm.CrashReport{UUID: "c", Incarnation: 1, Witness: witness})
+			}
+			return false
+		})
+		nodes[0].await(t, "c", alive(1))
 	}
 }
 
-func TestAFarewellIsNotACrash(t *testing.T) {
+func TestLeave_IsNotACrash(t *testing.T) {
 	t.Parallel()
-	_, ps := three(t)
-	ps[2].Leave()
-	for _, p := range ps[:2] {
-		p.await(t, "c", func(m topology.Member) bool { return m.State == topology.MemberLeft })
+	_, nodes := startThreeNodes(t)
+	nodes[2].Leave()
+	for _, p := range nodes[:2] {
+		p.await(t, "c", func(m fsm.Member) bool { return m.State == fsm.MemberLeft })
 	}
-	ps[2].kill()
-	for _, p := range ps[:2] {
-		p.await(t, "c", func(m topology.Member) bool { return m.State == topology.MemberLeft })
+	nodes[2].kill()
+	for _, p := range nodes[:2] {
+		p.await(t, "c", func(m fsm.Member) bool { return m.State == fsm.MemberLeft })
 	}
 }
 
-func TestAPortInUseNamesTheField(t *testing.T) {
+func TestNew_FailsWhenPortIsInUse(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -248,23 +257,22 @@ func TestAPortInUseNamesTheField(t *testing.T) {
 	defer func() { _ = taken.Close() }()
 	_, err = New(Config{
 		ClusterID: "c", Network: loopback{}, Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
 			GossipAddr: taken.Addr().String(),
 		},
 	})
-	if err == nil || errors.Is(err, net.ErrClosed) {
+	if err == nil || !strings.Contains(err.Error(), "GossipAddr "+taken.Addr().String()) {
 		t.Fatalf("got %v, want an error that names GossipAddr", err)
 	}
 }
 
-// TestPacketsAreNotCompressed: memberlist makes a compressor of 72 KB for every
-// packet, ten of which an idle node sends in a second.
-func TestPacketsAreNotCompressed(t *testing.T) {
+// memberlist allocates a 72 KB compressor for every compressed packet, even on an idle node.
+func TestConfig_DisablesCompression(t *testing.T) {
 	t.Parallel()
-	n := &network{t: t}
-	mc, err := n.start("a", 1).config()
+	cluster := &testCluster{t: t}
+	mc, err := cluster.start("a", 1).memberlistConfig()
 	if err != nil || mc.EnableCompression {
-		t.Errorf("compressed: %v, %v", mc.EnableCompression, err)
+		t.Errorf("EnableCompression = %v, error = %v; want false, nil", mc.EnableCompression, err)
 	}
 }

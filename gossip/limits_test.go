@@ -3,25 +3,26 @@ package gossip
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-// TestAnotherClusterIsNotHeard, even if it has the same key.
-func TestAnotherClusterIsNotHeard(t *testing.T) {
+// A node of another cluster cannot join, even with the same key.
+func TestJoin_RejectsOtherCluster(t *testing.T) {
 	t.Parallel()
-	victim, subject := keyed(t, "a", key(1)), keyed(t, "b", key(1))
-	join(t, subject, victim)
-	(&process{Gossip: victim}).await(t, "b", alive(1))
-	stranger, err := New(Config{
+	seed, joiner := newKeyedNode(t, "a", key(1)), newKeyedNode(t, "b", key(1))
+	join(t, joiner, seed)
+	(&process{Gossip: seed}).await(t, "b", alive(1))
+	outsider, err := New(Config{
 		ClusterID: "c2", Profile: Local, Network: loopback{}, Keys: [][]byte{key(1)},
 		Logger: slog.New(slog.DiscardHandler),
-		Self: topology.Member{
+		Self: fsm.Member{
 			NodeID: "node-x", UUID: "x", Incarnation: 1, RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1",
 			GossipAddr: "127.0.0.1:0",
 		},
@@ -29,77 +30,86 @@ func TestAnotherClusterIsNotHeard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(stranger.Close)
-	if _, err := stranger.list.Join([]string{victim.Self().GossipAddr}); err == nil {
+	t.Cleanup(outsider.Close)
+	if _, err := outsider.list.Join([]string{seed.Self().GossipAddr}); err == nil {
 		t.Error("the join succeeded")
 	}
-	if n := len(victim.Members()); n != 2 {
-		t.Errorf("%d members: %v", n, victim.Members())
+	if n := len(seed.Members()); n != 2 {
+		t.Errorf("got %d members, want 2: %v", n, seed.Members())
 	}
 }
 
-// TestStrangersLeaveRoom: what they bring together is bounded, whoever they are, and
-// a member's stream is read to its end all the same.
-func TestStrangersLeaveRoom(t *testing.T) {
+// A flood of large streams stays within the shared memory budget, and does not evict a member's stream.
+func TestLimitStreams_BoundsTotalMemory(t *testing.T) {
 	t.Parallel()
-	room := newRoom(slog.New(slog.DiscardHandler))
-	buf := make([]byte, 64<<10)
-	bring := func(c net.Conn, bytes int) *limitedConn {
-		v := limit(room.Enter(c))
-		for v.brought < bytes {
-			if _, err := v.Read(buf); err != nil {
-				t.Fatal(err)
-			}
+	inner := new(nextConn)
+	l := limitStreams(inner, slog.New(slog.DiscardHandler))
+	receive := func(c net.Conn, bytes int64) {
+		inner.conn = c
+		limited, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
 		}
-		return v
+		if _, err := io.CopyN(io.Discard, limited, bytes); err != nil {
+			t.Fatal(err)
+		}
 	}
-	strangers := make([]*from, 100)
-	for i := range strangers {
-		strangers[i] = &from{addr: fmt.Sprintf("10.0.0.%d:1", i%5)}
-		bring(strangers[i], maxStreamBytes)
+	flood := make([]*endlessConn, 100)
+	for i := range flood {
+		flood[i] = &endlessConn{addr: fmt.Sprintf("10.0.0.%d:1", i%5)}
+		receive(flood[i], maxStreamBytes)
 	}
-	member := &from{addr: "10.0.0.9:1"}
-	bring(member, 1<<20)
+	member := &endlessConn{addr: "10.0.0.9:1"}
+	receive(member, 1<<20)
 	if member.closed {
-		t.Error("a member's stream was closed for strangers")
+		t.Error("the flood evicted a member's stream")
 	}
 	held := 0
-	for _, s := range strangers {
+	for _, s := range flood {
 		if !s.closed {
 			held += maxStreamBytes
 		}
 	}
-	if held == 0 || held > maxStreams*16<<10 {
-		t.Errorf("strangers hold %d MiB", held>>20)
+	const memoryBudget = maxStreams * (16 << 10) // 16 KiB per allowed stream
+	if held == 0 || held > memoryBudget {
+		t.Errorf("flooding streams hold %d MiB, want a positive amount within the budget", held>>20)
 	}
 }
 
-// from is an endless stream from an address.
-type from struct {
+// nextConn is a listener whose Accept returns conn.
+type nextConn struct {
+	net.Listener
+	conn net.Conn
+}
+
+func (l *nextConn) Accept() (net.Conn, error) { return l.conn, nil }
+
+// endlessConn is a connection from addr that always has more data.
+type endlessConn struct {
 	addr   string
 	closed bool
 }
 
-func (f *from) RemoteAddr() net.Addr               { return addrOf(f.addr) }
-func (f *from) LocalAddr() net.Addr                { return addrOf("") }
-func (f *from) Read(p []byte) (int, error)         { return len(p), nil }
-func (f *from) Write(p []byte) (int, error)        { return len(p), nil }
-func (f *from) Close() error                       { f.closed = true; return nil }
-func (f *from) SetDeadline(time.Time) error        { return nil }
-func (f *from) SetReadDeadline(time.Time) error    { return nil }
-func (f *from) SetWriteDeadline(t time.Time) error { return nil }
+func (c *endlessConn) RemoteAddr() net.Addr               { return addrOf(c.addr) }
+func (c *endlessConn) LocalAddr() net.Addr                { return addrOf("") }
+func (c *endlessConn) Read(p []byte) (int, error)         { return len(p), nil }
+func (c *endlessConn) Write(p []byte) (int, error)        { return len(p), nil }
+func (c *endlessConn) Close() error                       { c.closed = true; return nil }
+func (c *endlessConn) SetDeadline(time.Time) error        { return nil }
+func (c *endlessConn) SetReadDeadline(time.Time) error    { return nil }
+func (c *endlessConn) SetWriteDeadline(t time.Time) error { return nil }
 
 type addrOf string
 
 func (a addrOf) Network() string { return "tcp" }
 func (a addrOf) String() string  { return string(a) }
 
-// TestJunkDoesNotFloodTheLog: memberlist has a line for each packet it refuses.
-func TestJunkDoesNotFloodTheLog(t *testing.T) {
+// A memberlist message produces one log line at debug level, and none at info level.
+func TestDebugLogger_OneLineAtDebugLevel(t *testing.T) {
 	t.Parallel()
 	for level, want := range map[slog.Level]int{slog.LevelInfo: 0, slog.LevelDebug: 1} {
 		var out bytes.Buffer
-		l := quiet(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level})))
+		l := debugLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level})))
 		l.Printf("[ERR] memberlist: Decrypt packet failed: %v", "junk\nlevel=ERROR msg=forged")
 		if lines := strings.Count(out.String(), "\n"); lines != want {
 			t.Errorf("%v: %d lines, want %d: %s", level, lines, want, out.String())

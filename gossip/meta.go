@@ -8,67 +8,70 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // metaVersion is the first byte of a node's metadata.
 const metaVersion = 1
 
-// maxMeta is how much metadata memberlist carries.
-const maxMeta = 512
+// maxMetaBytes is memberlist's limit on node metadata.
+const maxMetaBytes = 512
 
-// meta is what a node says of itself in every gossip message. The name that
-// memberlist knows it by says the rest: UUID.incarnation.
-type meta struct {
+// maxNameBytes limits the length of a member name.
+const maxNameBytes = 128
+
+// nodeMeta is the metadata that a node advertises through memberlist. Its UUID and incarnation are in
+// its member name.
+type nodeMeta struct {
 	NodeID string `json:"n"`
 	Raft   string `json:"r"`
 	HTTP   string `json:"h"`
 }
 
-func encodeMeta(m meta) ([]byte, error) {
+func encodeMeta(m nodeMeta) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: encode metadata: %w", err)
 	}
-	if len(b)+1 > maxMeta {
-		return nil, fmt.Errorf("gossip: metadata of %d bytes, at most %d fit: shorten NodeID, RaftAddr or HTTPAddr",
-			len(b)+1, maxMeta)
+	if len(b)+1 > maxMetaBytes {
+		return nil, fmt.Errorf("gossip: metadata has %d bytes; the limit is %d: shorten NodeID, RaftAddr or HTTPAddr",
+			len(b)+1, maxMetaBytes)
 	}
 	return append([]byte{metaVersion}, b...), nil
 }
 
-// decodeMember reads a name and metadata as memberlist hands them over; both
-// come from the network.
-func decodeMember(name, gossipAddr string, b []byte) (topology.Member, error) {
-	uuid, text, ok := strings.Cut(name, ".")
-	incarnation, err := strconv.ParseUint(text, 10, 64)
-	if !ok || err != nil || uuid == "" || incarnation == 0 || len(name) > 128 {
-		return topology.Member{}, fmt.Errorf("gossip: name %.40q is not uuid.incarnation", name)
+// decodeMember parses and validates a member name and its metadata. Both are untrusted network input.
+func decodeMember(name, gossipAddr string, b []byte) (fsm.Member, error) {
+	uuid, incarnationText, ok := strings.Cut(name, ".")
+	incarnation, err := strconv.ParseUint(incarnationText, 10, 64)
+	if !ok || err != nil || uuid == "" || incarnation == 0 || len(name) > maxNameBytes {
+		return fsm.Member{}, fmt.Errorf("gossip: name %.40q is not uuid.incarnation", name)
 	}
-	if len(b) == 0 || len(b) > maxMeta || b[0] != metaVersion {
-		return topology.Member{}, errors.New("gossip: metadata of an unknown form")
+	if len(b) == 0 || len(b) > maxMetaBytes || b[0] != metaVersion {
+		return fsm.Member{}, errors.New("gossip: metadata has an unknown version or an invalid size")
 	}
-	var m meta
+	var m nodeMeta
 	if err := json.Unmarshal(b[1:], &m); err != nil {
-		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+		return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
 	for _, addr := range []string{m.Raft, m.HTTP} {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+			return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 		}
 	}
-	// What could never be registered is no member either.
+	// Reject a member that could not be registered in the topology.
 	n := topology.Node{
 		ID: m.NodeID, UUID: uuid, Incarnation: incarnation, IP: m.HTTP, RaftAddr: m.Raft, GossipAddr: gossipAddr,
 	}
 	if err := n.Validate(); err != nil {
-		return topology.Member{}, fmt.Errorf("gossip: metadata: %w", err)
+		return fsm.Member{}, fmt.Errorf("gossip: metadata: %w", err)
 	}
-	return n.Member(), nil
+	return fsm.MemberOf(&n), nil
 }
 
-// memberName is the name under which memberlist knows an incarnation: a
-// restart never collides with its own past.
+// memberName returns the memberlist name of an incarnation. Each restart uses a new name, so it cannot
+// conflict with memberlist's state for the previous one.
 func memberName(uuid string, incarnation uint64) string {
 	return uuid + "." + strconv.FormatUint(incarnation, 10)
 }

@@ -4,28 +4,28 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-func TestMetaRoundTrip(t *testing.T) {
+func TestMeta_RoundTrip(t *testing.T) {
 	t.Parallel()
-	b, err := encodeMeta(meta{NodeID: "node-1", Raft: "10.0.0.1:9001", HTTP: "10.0.0.1:8080"})
+	b, err := encodeMeta(nodeMeta{NodeID: "node-1", Raft: "10.0.0.1:9001", HTTP: "10.0.0.1:8080"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := decodeMember(memberName("u-1", 7), "10.0.0.1:10001", b)
-	want := topology.Member{
-		NodeID: "node-1", UUID: "u-1", Incarnation: 7, State: topology.MemberAlive,
+	want := fsm.Member{
+		NodeID: "node-1", UUID: "u-1", Incarnation: 7, State: fsm.MemberAlive,
 		GossipAddr: "10.0.0.1:10001", RaftAddr: "10.0.0.1:9001", HTTPAddr: "10.0.0.1:8080",
 	}
 	if err != nil || got != want {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("decodeMember = %+v, %v; want %+v", got, err, want)
 	}
 }
 
-func TestMetaThatDoesNotFitIsRefused(t *testing.T) {
+func TestMeta_RejectsOversized(t *testing.T) {
 	t.Parallel()
-	if _, err := encodeMeta(meta{NodeID: strings.Repeat("x", maxMeta)}); err == nil {
-		t.Error("encoded more than memberlist takes")
+	if _, err := encodeMeta(nodeMeta{NodeID: strings.Repeat("x", maxMetaBytes)}); err == nil {
+		t.Error("encodeMeta accepted oversized metadata")
 	}
 }

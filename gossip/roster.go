@@ -4,62 +4,58 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// roster is the member table behind a lock: memberlist, crash links and other nodes all feed it.
+// roster wraps the member table with a lock and change notifications. memberlist, the crash links and
+// reports from other nodes all update it concurrently.
 type roster struct {
-	self      topology.Member
-	start     time.Time
-	changed   func()        // Config.Changed
-	crashed   chan struct{} // cap 1: a node is taken for crashed, or is looked for
-	succeeded chan struct{} // cap 1: a run waits for the end of another one
+	self    fsm.Member
+	start   time.Time
+	changed func()        // Config.Changed
+	recheck chan struct{} // capacity 1; wakes linkManager.runRechecks
+	reprobe chan struct{} // capacity 1; wakes Gossip.runReprobes
 
 	mu    sync.Mutex
 	table *table
 }
 
-// Report takes a witness's word of a crash.
-func (s *roster) Report(r topology.Crash) {
-	if s.update(func(t *table) bool { return t.crash(r, time.Since(s.start)) }) {
-		wakeup.Signal(s.crashed)
+// Report records a witness's report that a crash link ended with EOF.
+func (r *roster) Report(report fsm.CrashReport) {
+	if r.update(func(t *table) bool { return t.recordCrash(report, time.Since(r.start)) }) {
+		wakeup.Signal(r.recheck)
 	}
 }
 
-// update changes the table, tells if anything changed, and reports whether it did.
-func (s *roster) update(f func(*table) bool) bool {
-	s.mu.Lock()
-	changed := f(s.table)
-	s.mu.Unlock()
-	if changed && s.changed != nil {
-		s.changed()
+// update runs f under the lock and returns its result. If f reports a change, update calls
+// Config.Changed.
+func (r *roster) update(f func(*table) bool) bool {
+	r.mu.Lock()
+	changed := f(r.table)
+	r.mu.Unlock()
+	if changed && r.changed != nil {
+		r.changed()
 	}
 	return changed
 }
 
-// Found tells gossip of a run that was found at its cluster port, and reports whether
-// gossip had something else of this node.
-func (s *roster) Found(m topology.Member) bool {
-	return s.update(func(t *table) bool { return t.found(m) })
+// Members returns the current incarnation of every known node, including this one, sorted by UUID. The
+// caller owns the slice.
+func (r *roster) Members() []fsm.Member {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table.members()
 }
 
-// Members returns the newest known incarnation of every node, this one
-// included, in the order of their UUIDs. The caller owns the slice.
-func (s *roster) Members() []topology.Member {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.table.members()
-}
-
-// Member returns the row of one node, and whether there is one. It does not
+// Member returns the current incarnation of a node, and whether the node is known. It does not
 // allocate.
-func (s *roster) Member(uuid string) (topology.Member, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r, ok := s.table.rows[uuid]
+func (r *roster) Member(uuid string) (fsm.Member, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	entry, ok := r.table.rows[uuid]
 	if !ok {
-		return topology.Member{}, false
+		return fsm.Member{}, false
 	}
-	return r.member, true
+	return entry.member, true
 }

@@ -6,56 +6,57 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 const (
-	// reportFor is how long a report counts: those of one crash come within
-	// milliseconds of each other.
-	reportFor = 5 * time.Second
-	// maxRows bounds the table: ten times the largest cluster measured.
+	// reportTTL is how long a crash report counts. The reports of one crash arrive within milliseconds
+	// of each other.
+	reportTTL = 5 * time.Second
+	// maxRows limits the table to ten times the largest cluster that was measured.
 	maxRows = 10_000
+	// linksToConfirm is how many links must end with EOF before an incarnation counts as crashed.
+	linksToConfirm = 2
 )
 
-// table is the member table. It is a pure state machine: events and the time
-// go in, rows come out. now is on any clock that only moves forward.
+// table is the member table. It is a state machine that does no I/O and reads no clock. Callers pass
+// the time from any monotonic clock. Methods that return a bool report whether a member changed.
 type table struct {
 	self   string
 	rows   map[string]*row
-	active map[string]uint64 // by node: the run that is committed as active
+	active map[string]uint64 // by UUID: the incarnation that the topology lists as active
 }
 
-// row is one run of a node, and what speaks against it and others.
+// row holds a node's current incarnation and the crash reports about any of its incarnations.
 type row struct {
-	member topology.Member
-	// next is another run that is alive: it takes the place when this one is over. Until
-	// then it may be that of a copied disk. The zero value is none.
-	next  topology.Member
-	ended map[topology.Crash]time.Duration // links that a kernel has ended → when that was told
+	member fsm.Member
+	// next is another live incarnation, or the zero value. It replaces member when member is dead or
+	// has left. Until then it may be a duplicate that runs from a copied data directory.
+	next    fsm.Member
+	reports map[fsm.CrashReport]time.Duration // crash reports and their arrival times
 }
 
-// present reports whether gossip has not given the member up.
-func (r *row) present() bool { return r.member.State == topology.MemberAlive }
+// alive reports whether the current incarnation is considered alive.
+func (r *row) alive() bool { return r.member.State == fsm.MemberAlive }
 
-// contested reports whether another run waits for the end of the one that has the row.
-func (r *row) contested() bool { return r.next.Incarnation != 0 && r.present() }
+// contested reports whether another incarnation is waiting to replace the live current one.
+func (r *row) contested() bool { return r.next.Incarnation != 0 && r.alive() }
 
-func newTable(self topology.Member) *table {
+func newTable(self fsm.Member) *table {
 	t := &table{self: self.UUID, rows: make(map[string]*row)}
-	self.State, self.Evidence = topology.MemberAlive, topology.EvidenceNone
+	self.State, self.Evidence = fsm.MemberAlive, fsm.EvidenceNone
 	t.rows[self.UUID] = &row{member: self}
 	return t
 }
 
-// heard takes what memberlist says of an incarnation, and reports whether the
-// table changed. m.State is alive, or dead for silence.
-func (t *table) heard(m topology.Member) bool {
+// observe applies a memberlist event. m.State is either alive or dead.
+func (t *table) observe(m fsm.Member) bool {
 	if m.UUID == t.self || m.UUID == "" {
 		return false
 	}
-	m.Evidence = topology.EvidenceNone
-	if m.State == topology.MemberDead {
-		m.Evidence = topology.EvidenceSilence
+	m.Evidence = fsm.EvidenceNone
+	if m.State == fsm.MemberDead {
+		m.Evidence = fsm.EvidenceSilence
 	}
 	r, ok := t.rows[m.UUID]
 	if !ok {
@@ -66,184 +67,189 @@ func (t *table) heard(m topology.Member) bool {
 		return true
 	}
 	if m.Incarnation != r.member.Incarnation {
-		changed := r.another(m)
-		return t.prefer(m.UUID) || changed
+		changed := r.observeOther(m)
+		return t.preferActive(m.UUID) || changed
 	}
-	if m.Gone = r.member.Gone; r.member == m {
+	m.LastExited = r.member.LastExited
+	if r.member == m {
 		return false
 	}
-	// What is final for an incarnation stays: a crash and a goodbye outweigh
-	// the silence that follows them.
-	final := r.member.Evidence == topology.EvidenceCrash || r.member.State == topology.MemberLeft
-	if final && m.State != topology.MemberAlive {
+	// A crash or a leave is stronger evidence than the failed probes that follow it.
+	exited := r.member.Evidence == fsm.EvidenceCrash || r.member.State == fsm.MemberLeft
+	if exited && m.State != fsm.MemberAlive {
 		return false
 	}
 	r.member = m
-	if m.State == topology.MemberAlive {
+	if m.State == fsm.MemberAlive {
 		r.refute(m.Incarnation)
 	}
-	r.succeed()
+	r.promoteNext()
 	return true
 }
 
-// another takes what memberlist says of a run that does not have the row.
-func (r *row) another(m topology.Member) bool {
+// observeOther applies a memberlist event for an incarnation other than the current one.
+func (r *row) observeOther(m fsm.Member) bool {
 	switch {
-	case m.Incarnation == r.member.Gone:
-		return false // old news
-	case m.State == topology.MemberAlive:
+	case m.Incarnation == r.member.LastExited:
+		return false // a stale event for an incarnation that has exited
+	case m.State == fsm.MemberAlive:
 		r.next = m
 	case m.Incarnation == r.next.Incarnation:
-		r.next = topology.Member{}
+		r.next = fsm.Member{}
 	}
-	return r.succeed()
+	return r.promoteNext()
 }
 
-// succeed gives the row to the next run if the one that has it is over.
-func (r *row) succeed() bool {
-	if r.present() || r.next.Incarnation == 0 {
+// promoteNext makes the waiting incarnation current if the current one is no longer alive.
+func (r *row) promoteNext() bool {
+	if r.alive() || r.next.Incarnation == 0 {
 		return false
 	}
-	r.next.Gone = r.member.Gone
-	r.member, r.next = r.next, topology.Member{}
+	r.next.LastExited = r.member.LastExited
+	r.member, r.next = r.next, fsm.Member{}
 	return true
 }
 
-// commit takes the runs that are committed as active, by node.
-func (t *table) commit(active map[string]uint64) {
+// setActive records the active incarnation of each node in the committed topology.
+func (t *table) setActive(active map[string]uint64) {
 	t.active = active
 	for uuid := range active {
-		t.prefer(uuid)
+		t.preferActive(uuid)
 	}
 }
 
-// prefer gives the row to the run that is committed as active, if it is alive.
-func (t *table) prefer(uuid string) bool {
+// preferActive swaps the current and the waiting incarnation if the topology lists the waiting one as
+// active.
+func (t *table) preferActive(uuid string) bool {
 	r, ok := t.rows[uuid]
 	if !ok || r.next.Incarnation == 0 || r.next.Incarnation != t.active[uuid] {
 		return false
 	}
-	r.next.Gone = r.member.Gone
+	r.next.LastExited = r.member.LastExited
 	r.member, r.next = r.next, r.member
 	return true
 }
 
-// refute forgets what was said against an incarnation.
+// refute discards all evidence that an incarnation has exited.
 func (r *row) refute(incarnation uint64) {
-	maps.DeleteFunc(r.ended, func(w topology.Crash, _ time.Duration) bool { return w.Incarnation == incarnation })
-	if r.member.Gone == incarnation {
-		r.member.Gone = 0
+	maps.DeleteFunc(r.reports, func(report fsm.CrashReport, _ time.Duration) bool {
+		return report.Incarnation == incarnation
+	})
+	if r.member.LastExited == incarnation {
+		r.member.LastExited = 0
 	}
 }
 
-// left notes the goodbye of an incarnation.
-func (t *table) left(uuid string, incarnation uint64) bool {
+// recordLeave records a leave message from an incarnation.
+func (t *table) recordLeave(uuid string, incarnation uint64) bool {
 	r, ok := t.rows[uuid]
-	if !ok || uuid == t.self || r.member.Gone == incarnation && r.member.State == topology.MemberLeft {
+	if !ok || uuid == t.self || (r.member.LastExited == incarnation && r.member.State == fsm.MemberLeft) {
 		return false
 	}
 	r.refute(incarnation)
-	r.over(incarnation, topology.MemberLeft, topology.EvidenceNone)
+	r.markGone(incarnation, fsm.MemberLeft, fsm.EvidenceNone)
 	return true
 }
 
-// over notes that a run is gone for good.
-func (r *row) over(incarnation uint64, state topology.MemberState, by topology.Evidence) {
-	r.member.Gone = incarnation
+// markGone records that an incarnation has exited.
+func (r *row) markGone(incarnation uint64, state fsm.MemberState, evidence fsm.Evidence) {
+	r.member.LastExited = incarnation
 	if r.next.Incarnation == incarnation {
-		r.next = topology.Member{}
+		r.next = fsm.Member{}
 	}
 	if r.member.Incarnation == incarnation {
-		r.member.State, r.member.Evidence = state, by
-		r.succeed()
+		r.member.State, r.member.Evidence = state, evidence
+		r.promoteNext()
 	}
 }
 
-// answered notes that this very incarnation completed a handshake: whatever
-// was said against it is refuted.
-func (t *table) answered(uuid string, incarnation uint64) bool {
+// recordHandshake records that an incarnation completed a link handshake, which refutes all crash
+// reports about it. It does not undo a leave.
+func (t *table) recordHandshake(uuid string, incarnation uint64) bool {
 	r, ok := t.rows[uuid]
 	if !ok || uuid == t.self {
 		return false
 	}
-	was := r.member
-	if was.Incarnation == incarnation && was.State == topology.MemberLeft {
+	before := r.member
+	if before.Incarnation == incarnation && before.State == fsm.MemberLeft {
 		return false
 	}
 	r.refute(incarnation)
-	if was.Incarnation == incarnation && was.Evidence == topology.EvidenceCrash {
-		r.member.State, r.member.Evidence = topology.MemberAlive, topology.EvidenceNone
+	if before.Incarnation == incarnation && before.Evidence == fsm.EvidenceCrash {
+		r.member.State, r.member.Evidence = fsm.MemberAlive, fsm.EvidenceNone
 	}
-	return r.member != was
+	return r.member != before
 }
 
-// found notes that a run was found at its cluster port, which proves it: whatever
-// gossip has heard of this node before counts for less. Of one that gossip has never
-// heard of it says nothing, but where there was no room for it.
-func (t *table) found(m topology.Member) bool {
+// recordVerified makes m the node's current, live incarnation, because it was verified at its cluster
+// port.
+//
+// It ignores a node that has no row, because that node's gossip port may be unreachable. A full table
+// is the exception, so that bogus rows cannot lock out a real node.
+func (t *table) recordVerified(m fsm.Member) bool {
 	r, ok := t.rows[m.UUID]
-	if m.UUID == t.self || !ok && len(t.rows) < maxRows {
+	if m.UUID == t.self || (!ok && len(t.rows) < maxRows) {
 		return false
 	}
 	if !ok {
 		r = new(row)
 		t.rows[m.UUID] = r
 	}
-	if r.member.Incarnation == m.Incarnation && r.member.State == topology.MemberLeft {
-		return false // it is about to stop
+	if r.member.Incarnation == m.Incarnation && r.member.State == fsm.MemberLeft {
+		return false // it is shutting down
 	}
 	r.refute(m.Incarnation)
-	m.State, m.Evidence, m.Gone = topology.MemberAlive, topology.EvidenceNone, r.member.Gone
+	m.State, m.Evidence, m.LastExited = fsm.MemberAlive, fsm.EvidenceNone, r.member.LastExited
 	changed := r.member != m
-	r.member, r.next = m, topology.Member{}
+	r.member, r.next = m, fsm.Member{}
 	return changed
 }
 
-// crash takes a report. Two links that have ended make a death: both of this node's
-// own, or of two witnesses.
-func (t *table) crash(w topology.Crash, now time.Duration) bool {
-	r, ok := t.rows[w.UUID]
-	if !ok || w.UUID == t.self || w.Witness == w.UUID || r.member.Gone == w.Incarnation {
+// recordCrash records a crash report. It marks the incarnation as crashed once two links have ended
+// within reportTTL. They must be two of this node's own links, or links of two different witnesses.
+func (t *table) recordCrash(report fsm.CrashReport, now time.Duration) bool {
+	r, ok := t.rows[report.UUID]
+	if !ok || report.UUID == t.self || report.Witness == report.UUID || r.member.LastExited == report.Incarnation {
 		return false
 	}
-	if _, known := t.rows[w.Witness]; !known {
+	if _, known := t.rows[report.Witness]; !known {
 		return false
 	}
-	if w.Witness != t.self {
-		w.Link = 0 // all of another's are one: no node alone can say of another that it is gone
+	if report.Witness != t.self {
+		report.Link = 0 // count a remote witness once, so that it cannot confirm a crash alone
 	}
-	maps.DeleteFunc(r.ended, func(_ topology.Crash, at time.Duration) bool { return now-at > reportFor })
-	if r.ended == nil {
-		r.ended = make(map[topology.Crash]time.Duration)
+	maps.DeleteFunc(r.reports, func(_ fsm.CrashReport, at time.Duration) bool { return now-at > reportTTL })
+	if r.reports == nil {
+		r.reports = make(map[fsm.CrashReport]time.Duration)
 	}
-	r.ended[w] = now
+	r.reports[report] = now
 	links := 0
-	for other := range r.ended {
-		if other.Incarnation == w.Incarnation {
+	for other := range r.reports {
+		if other.Incarnation == report.Incarnation {
 			links++
 		}
 	}
-	if links < 2 {
+	if links < linksToConfirm {
 		return false
 	}
-	r.over(w.Incarnation, topology.MemberDead, topology.EvidenceCrash)
+	r.markGone(report.Incarnation, fsm.MemberDead, fsm.EvidenceCrash)
 	return true
 }
 
-// forget drops the rows of nodes that are dead or left and no longer wanted.
-func (t *table) forget(wanted func(uuid string) bool) {
+// prune drops the rows of nodes that are dead or have left, unless wanted returns true for them.
+func (t *table) prune(wanted func(uuid string) bool) {
 	for uuid, r := range t.rows {
-		if !r.present() && uuid != t.self && !wanted(uuid) {
+		if !r.alive() && uuid != t.self && !wanted(uuid) {
 			delete(t.rows, uuid)
 		}
 	}
 }
 
-func (t *table) members() []topology.Member {
-	out := make([]topology.Member, 0, len(t.rows))
+func (t *table) members() []fsm.Member {
+	out := make([]fsm.Member, 0, len(t.rows))
 	for _, r := range t.rows {
 		out = append(out, r.member)
 	}
-	slices.SortFunc(out, func(a, b topology.Member) int { return strings.Compare(a.UUID, b.UUID) })
+	slices.SortFunc(out, func(a, b fsm.Member) int { return strings.Compare(a.UUID, b.UUID) })
 	return out
 }

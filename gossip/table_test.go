@@ -9,201 +9,202 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-func member(uuid string, incarnation uint64, state topology.MemberState) topology.Member {
-	return topology.Member{NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation, State: state}
+func member(uuid string, incarnation uint64, state fsm.MemberState) fsm.Member {
+	return fsm.Member{NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation, State: state}
 }
 
-// tableOf returns the table of node a, with the given others alive at incarnation 1.
+// tableOf returns the table of node a, in which the other nodes are alive at incarnation 1.
 func tableOf(others ...string) *table {
-	t := newTable(member("a", 1, topology.MemberAlive))
+	t := newTable(member("a", 1, fsm.MemberAlive))
 	for _, uuid := range others {
-		t.heard(member(uuid, 1, topology.MemberAlive))
+		t.observe(member(uuid, 1, fsm.MemberAlive))
 	}
 	return t
 }
 
-func (t *table) row(uuid string) string {
+// describe formats a row as "incarnation state evidence". It appends the last exited incarnation if that
+// is a different one.
+func (t *table) describe(uuid string) string {
 	for _, m := range t.members() {
 		if m.UUID == uuid {
-			said := fmt.Sprintf("%d %s %s", m.Incarnation, m.State, cmp.Or(m.Evidence, "none"))
-			if m.Gone != 0 && m.Gone != m.Incarnation {
-				said += fmt.Sprintf(", %d is gone", m.Gone)
+			text := fmt.Sprintf("%d %s %s", m.Incarnation, m.State, cmp.Or(m.Evidence, "none"))
+			if m.LastExited != 0 && m.LastExited != m.Incarnation {
+				text += fmt.Sprintf(", %d is gone", m.LastExited)
 			}
-			return said
+			return text
 		}
 	}
 	return "unknown"
 }
 
-func TestTable(t *testing.T) {
+func TestTable_Transitions(t *testing.T) {
 	t.Parallel()
-	report := func(uuid, witness string) topology.Crash {
-		return topology.Crash{UUID: uuid, Incarnation: 1, Witness: witness, Link: 1}
+	report := func(uuid, witness string) fsm.CrashReport {
+		return fsm.CrashReport{UUID: uuid, Incarnation: 1, Witness: witness, Link: 1}
 	}
-	second := topology.Crash{UUID: "b", Incarnation: 1, Witness: "a", Link: 2}
+	secondLink := fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "a", Link: 2}
 	for _, tc := range []struct {
-		name string
-		play func(*table)
-		want string // row of b
+		name  string
+		apply func(*table)
+		want  string // row of b
 	}{
-		{"one link is not enough", func(t *table) { t.crash(report("b", "a"), 0) }, "1 alive none"},
-		{"two links of this node are", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(second, 0)
+		{"one link is not enough", func(t *table) { t.recordCrash(report("b", "a"), 0) }, "1 alive none"},
+		{"two local links confirm a crash", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(secondLink, 0)
 		}, "1 dead crash"},
-		{"two links of another one are not", func(t *table) {
-			t.crash(topology.Crash{UUID: "b", Incarnation: 1, Witness: "c", Link: 1}, 0)
-			t.crash(topology.Crash{UUID: "b", Incarnation: 1, Witness: "c", Link: 2}, 0)
+		{"two links of one remote witness are not enough", func(t *table) {
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 1}, 0)
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 1, Witness: "c", Link: 2}, 0)
 		}, "1 alive none"},
-		{"so are links of two witnesses", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
+		{"two witnesses confirm a crash", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
 		}, "1 dead crash"},
-		{"one link twice is one", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "a"), 1)
+		{"a duplicate report counts once", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "a"), 1)
 		}, "1 alive none"},
-		{"a witness that nobody knows is none", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "x"), 0)
+		{"an unknown witness is ignored", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "x"), 0)
 		}, "1 alive none"},
-		{"a node is no witness against itself", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "b"), 0)
+		{"a report about the witness itself is ignored", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "b"), 0)
 		}, "1 alive none"},
-		{"who is found at its port has the row, whatever gossip tells", func(t *table) {
-			t.heard(member("b", 9, topology.MemberAlive))
-			t.heard(member("b", 1, topology.MemberDead))
-			t.heard(member("b", 9, topology.MemberDead))
-			t.found(member("b", 1, topology.MemberAlive))
+		{"verification overrides gossip", func(t *table) {
+			t.observe(member("b", 9, fsm.MemberAlive))
+			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 9, fsm.MemberDead))
+			t.recordVerified(member("b", 1, fsm.MemberAlive))
 		}, "1 alive none"},
-		{"so has who was taken for crashed", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(second, 0)
-			t.found(member("b", 1, topology.MemberAlive))
+		{"verification refutes a crash", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(secondLink, 0)
+			t.recordVerified(member("b", 1, fsm.MemberAlive))
 		}, "1 alive none"},
-		{"who has left is not found", func(t *table) {
-			t.left("b", 1)
-			t.found(member("b", 1, topology.MemberAlive))
+		{"verification does not undo a leave", func(t *table) {
+			t.recordLeave("b", 1)
+			t.recordVerified(member("b", 1, fsm.MemberAlive))
 		}, "1 left none"},
-		{"old words do not count", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), reportFor+time.Millisecond)
+		{"expired reports do not count", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), reportTTL+time.Millisecond)
 		}, "1 alive none"},
-		{"one link is not enough for two nodes", func(t *table) {
-			t.heard(member("c", 1, topology.MemberDead))
-			t.heard(member("d", 1, topology.MemberDead))
-			t.crash(report("b", "a"), 0)
+		{"one link is not enough even with only two live nodes", func(t *table) {
+			t.observe(member("c", 1, fsm.MemberDead))
+			t.observe(member("d", 1, fsm.MemberDead))
+			t.recordCrash(report("b", "a"), 0)
 		}, "1 alive none"},
-		{"words against another incarnation do not count against this one", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
+		{"reports apply only to their incarnation", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
 		}, "2 alive none, 1 is gone"},
-		{"silence", func(t *table) { t.heard(member("b", 1, topology.MemberDead)) }, "1 dead silence"},
-		{"silence does not soften a crash", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
-			t.heard(member("b", 1, topology.MemberDead))
+		{"silence", func(t *table) { t.observe(member("b", 1, fsm.MemberDead)) }, "1 dead silence"},
+		{"silence does not replace a crash", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
+			t.observe(member("b", 1, fsm.MemberDead))
 		}, "1 dead crash"},
 		{"a handshake refutes a crash", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
-			t.answered("b", 1)
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
+			t.recordHandshake("b", 1)
 		}, "1 alive none"},
-		{"a handshake refutes the first word", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.answered("b", 1)
-			t.crash(report("b", "c"), 0)
+		{"a handshake discards earlier reports", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.recordHandshake("b", 1)
+			t.recordCrash(report("b", "c"), 0)
 		}, "1 alive none"},
 		{"a handshake of another incarnation refutes nothing", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
-			t.answered("b", 2)
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
+			t.recordHandshake("b", 2)
 		}, "1 dead crash"},
-		{"a farewell", func(t *table) { t.left("b", 1) }, "1 left none"},
-		{"silence after a farewell", func(t *table) {
-			t.left("b", 1)
-			t.heard(member("b", 1, topology.MemberDead))
+		{"leave", func(t *table) { t.recordLeave("b", 1) }, "1 left none"},
+		{"silence after a leave", func(t *table) {
+			t.recordLeave("b", 1)
+			t.observe(member("b", 1, fsm.MemberDead))
 		}, "1 left none"},
-		{"a crash after a farewell", func(t *table) {
-			t.left("b", 1)
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
+		{"crash reports after a leave", func(t *table) {
+			t.recordLeave("b", 1)
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
 		}, "1 left none"},
 		{"a restart", func(t *table) {
-			t.heard(member("b", 1, topology.MemberDead))
-			t.heard(member("b", 2, topology.MemberAlive))
+			t.observe(member("b", 1, fsm.MemberDead))
+			t.observe(member("b", 2, fsm.MemberAlive))
 		}, "2 alive none"},
-		{"words against an earlier incarnation, spoken before and after", func(t *table) {
-			t.crash(report("b", "a"), 0)
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.crash(report("b", "c"), 0)
+		{"reports before and after a restart add up", func(t *table) {
+			t.recordCrash(report("b", "a"), 0)
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.recordCrash(report("b", "c"), 0)
 		}, "2 alive none, 1 is gone"},
-		{"an earlier incarnation's farewell", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.left("b", 1)
+		{"an earlier incarnation leaves", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.recordLeave("b", 1)
 		}, "2 alive none, 1 is gone"},
-		{"an earlier incarnation answers", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.crash(report("b", "a"), 0)
-			t.crash(report("b", "c"), 0)
-			t.answered("b", 1)
+		{"an earlier incarnation refutes its crash", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.recordCrash(report("b", "a"), 0)
+			t.recordCrash(report("b", "c"), 0)
+			t.recordHandshake("b", 1)
 		}, "2 alive none"},
-		{"another run beside one that is there", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
+		{"a new incarnation waits while the old one is alive", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
 		}, "1 alive none"},
-		{"another run beside one that goes", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.heard(member("b", 1, topology.MemberDead))
+		{"a new incarnation replaces a dead one", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 1, fsm.MemberDead))
 		}, "2 alive none"},
-		{"another run that has gone meanwhile", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.heard(member("b", 2, topology.MemberDead))
-			t.heard(member("b", 1, topology.MemberDead))
+		{"a dead waiting incarnation is not promoted", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 2, fsm.MemberDead))
+			t.observe(member("b", 1, fsm.MemberDead))
 		}, "1 dead silence"},
-		{"another run that is committed", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.commit(map[string]uint64{"b": 2})
+		{"a committed incarnation is preferred", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.setActive(map[string]uint64{"b": 2})
 		}, "2 alive none"},
-		{"another run that was committed before it was heard of", func(t *table) {
-			t.commit(map[string]uint64{"b": 2})
-			t.heard(member("b", 2, topology.MemberAlive))
+		{"an incarnation is committed before gossip sees it", func(t *table) {
+			t.setActive(map[string]uint64{"b": 2})
+			t.observe(member("b", 2, fsm.MemberAlive))
 		}, "2 alive none"},
-		{"news of an old incarnation", func(t *table) {
-			t.heard(member("b", 2, topology.MemberAlive))
-			t.heard(member("b", 1, topology.MemberDead))
+		{"the death of an old incarnation does not affect the new one", func(t *table) {
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 1, fsm.MemberDead))
 		}, "2 alive none"},
-		{"forgotten when dead and not wanted", func(t *table) {
-			t.heard(member("b", 1, topology.MemberDead))
-			t.forget(func(string) bool { return false })
+		{"pruned when dead and not wanted", func(t *table) {
+			t.observe(member("b", 1, fsm.MemberDead))
+			t.prune(func(string) bool { return false })
 		}, "unknown"},
-		{"not forgotten while alive", func(t *table) { t.forget(func(string) bool { return false }) }, "1 alive none"},
+		{"not pruned while alive", func(t *table) { t.prune(func(string) bool { return false }) }, "1 alive none"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			tb := tableOf("b", "c", "d")
-			tc.play(tb)
-			if got := tb.row("b"); got != tc.want {
+			members := tableOf("b", "c", "d")
+			tc.apply(members)
+			if got := members.describe("b"); got != tc.want {
 				t.Errorf("b is %q, want %q", got, tc.want)
 			}
 		})
 	}
 }
 
-// TestTableProperties plays random events: this node is always alive, a run that is
-// there gives its place to no other, and a death by crash always has words that were
-// spoken against that very incarnation.
-func TestTableProperties(t *testing.T) {
+// After any sequence of events, this node is alive, a live incarnation is replaced only by an event
+// about itself, and every crash has a report about that incarnation.
+func TestTable_Invariants(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		tb := tableOf()
+		members := tableOf()
 		uuids := []string{"a", "b", "c", "d", "e"}
-		before := make(map[string]topology.Member)
-		spoken := make(map[string]map[string]bool) // uuid.incarnation → witnesses
+		before := make(map[string]fsm.Member)
+		witnesses := make(map[string]map[string]bool) // witnesses by member name
 		now := time.Duration(0)
 		for range rapid.IntRange(1, 200).Draw(t, "events") {
 			uuid := rapid.SampledFrom(uuids).Draw(t, "uuid")
@@ -211,40 +212,39 @@ func TestTableProperties(t *testing.T) {
 			now += time.Duration(rapid.IntRange(0, 3000).Draw(t, "ms")) * time.Millisecond
 			switch rapid.IntRange(0, 3).Draw(t, "event") {
 			case 0:
-				state := rapid.SampledFrom([]topology.MemberState{topology.MemberAlive, topology.MemberDead}).Draw(t,
-					"state")
-				tb.heard(member(uuid, incarnation, state))
+				state := rapid.SampledFrom([]fsm.MemberState{fsm.MemberAlive, fsm.MemberDead}).Draw(t, "state")
+				members.observe(member(uuid, incarnation, state))
 			case 1:
 				witness := rapid.SampledFrom(uuids).Draw(t, "witness")
 				key := memberName(uuid, incarnation)
-				if spoken[key] == nil {
-					spoken[key] = make(map[string]bool)
+				if witnesses[key] == nil {
+					witnesses[key] = make(map[string]bool)
 				}
-				spoken[key][witness] = true
-				tb.crash(topology.Crash{UUID: uuid, Incarnation: incarnation, Witness: witness}, now)
+				witnesses[key][witness] = true
+				members.recordCrash(fsm.CrashReport{UUID: uuid, Incarnation: incarnation, Witness: witness}, now)
 			case 2:
-				tb.answered(uuid, incarnation)
+				members.recordHandshake(uuid, incarnation)
 			case 3:
-				tb.left(uuid, incarnation)
+				members.recordLeave(uuid, incarnation)
 			}
-			rows := tb.members()
-			if !slices.IsSortedFunc(rows, func(a, b topology.Member) int { return cmpString(a.UUID, b.UUID) }) {
-				t.Fatalf("not sorted: %v", rows)
+			rows := members.members()
+			if !slices.IsSortedFunc(rows, func(a, b fsm.Member) int { return cmpString(a.UUID, b.UUID) }) {
+				t.Fatalf("members are not sorted by UUID: %v", rows)
 			}
 			for _, m := range rows {
-				if m.UUID == "a" && (m.State != topology.MemberAlive || m.Incarnation != 1) {
-					t.Fatalf("this node is %+v", m)
+				if m.UUID == "a" && (m.State != fsm.MemberAlive || m.Incarnation != 1) {
+					t.Fatalf("the local node is %+v, want alive at incarnation 1", m)
 				}
 				was := before[m.UUID]
-				if was.State == topology.MemberAlive && m.Incarnation != was.Incarnation &&
+				if was.State == fsm.MemberAlive && m.Incarnation != was.Incarnation &&
 					incarnation != was.Incarnation {
-					t.Fatalf("%+v has lost its place to %+v", was, m)
+					t.Fatalf("live member %+v was replaced by %+v", was, m)
 				}
 				before[m.UUID] = m
-				if m.Evidence == topology.EvidenceCrash && len(spoken[memberName(m.UUID, m.Incarnation)]) == 0 {
+				if m.Evidence == fsm.EvidenceCrash && len(witnesses[memberName(m.UUID, m.Incarnation)]) == 0 {
 					t.Fatalf("%+v: a crash without a witness", m)
 				}
-				if (m.State == topology.MemberDead) != (m.Evidence != topology.EvidenceNone) {
+				if (m.State == fsm.MemberDead) != (m.Evidence != fsm.EvidenceNone) {
 					t.Fatalf("%+v: evidence and state disagree", m)
 				}
 			}
@@ -262,53 +262,38 @@ func cmpString(a, b string) int {
 	return 0
 }
 
-func TestAbsent(t *testing.T) {
-	t.Parallel()
-	peers := []Peer{{UUID: "a", Active: true}, {UUID: "b"}, {UUID: "c"}}
-	if got := absent("a", peers, []string{"a", "b"}); len(got) != 2 || got[0].UUID != "b" || got[1].UUID != "c" {
-		t.Errorf("a voter looks for %v", got)
-	}
-	if got := absent("c", peers, []string{"a", "c"}); len(got) != 1 || got[0].UUID != "b" {
-		t.Errorf("a voter that is not active itself looks for %v", got)
-	}
-	if got := absent("a", peers, []string{"b"}); got != nil {
-		t.Errorf("who does not vote looks for %v", got)
-	}
-}
-
-func TestTargets(t *testing.T) {
+func TestLinkTargets(t *testing.T) {
 	t.Parallel()
 	var peers []Peer
 	for _, uuid := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 		peers = append(peers, Peer{UUID: uuid, Active: uuid != "e"})
 	}
-	got := targets("c", peers, "h", []string{"a", "c", "e"})
-	// The leader, the live voters but itself, and the three after c: d, f, g.
+	got := linkTargets("c", peers, "h", []string{"a", "c", "e"})
+	// Expect the leader, the other active voter, and the three active successors of c.
 	for _, want := range []string{"h", "a", "d", "f", "g"} {
 		if _, ok := got[want]; !ok {
 			t.Errorf("no link to %s: %v", want, got)
 		}
 	}
 	if len(got) != 5 {
-		t.Errorf("links to %v", got)
+		t.Errorf("linkTargets = %v, want 5 peers", got)
 	}
-	if got := targets("a", []Peer{{UUID: "a", Active: true}}, "a", nil); len(got) != 0 {
-		t.Errorf("a lone node keeps links to %v", got)
+	if got := linkTargets("a", []Peer{{UUID: "a", Active: true}}, "a", nil); len(got) != 0 {
+		t.Errorf("linkTargets for a single node = %v, want none", got)
 	}
 }
 
-// TestFoundButNotHeard: a node whose GossipAddr is closed is none of the table's, but
-// a table that others have filled keeps nobody out.
-func TestFoundButNotHeard(t *testing.T) {
+// Verification does not add a node that gossip has never seen, unless the table is full.
+func TestTable_VerifiedUnknownNode(t *testing.T) {
 	t.Parallel()
 	table := tableOf()
-	if table.found(member("b", 1, topology.MemberAlive)) {
-		t.Error("found without having been heard")
+	if table.recordVerified(member("b", 1, fsm.MemberAlive)) {
+		t.Error("added a node that gossip has never seen")
 	}
 	for i := range maxRows {
-		table.heard(member(fmt.Sprint("x", i), 1, topology.MemberAlive))
+		table.observe(member(fmt.Sprint("x", i), 1, fsm.MemberAlive))
 	}
-	if !table.found(member("b", 1, topology.MemberAlive)) || table.row("b") != "1 alive none" {
-		t.Errorf("in a full table it is %s", table.row("b"))
+	if !table.recordVerified(member("b", 1, fsm.MemberAlive)) || table.describe("b") != "1 alive none" {
+		t.Errorf("row in a full table = %s, want alive", table.describe("b"))
 	}
 }

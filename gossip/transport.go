@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Network is what gossip needs of the machine's network.
+// Network opens the sockets that gossip uses.
 type Network interface {
 	Listen(addr string) (net.Listener, error)
 	ListenPacket(addr string) (net.PacketConn, error)
@@ -21,31 +21,29 @@ type Network interface {
 }
 
 const (
-	// packetBytes is more than the largest packet that is taken, to tell it from
-	// one that was cut.
-	packetBytes = 2 * maxPacket
-	// queue is how many packets may wait for memberlist; beyond, they are lost
-	// as on any network.
-	queue = 1024
-	// socketBuffer is what the kernel should hold of packets.
-	socketBuffer = 2 << 20
+	// readBufferBytes exceeds maxPacket, so that an oversized packet is detected instead of truncated
+	// to fit.
+	readBufferBytes = 2 * maxPacket
+	// packetQueueLen is how many packets may wait for memberlist. Further packets are dropped.
+	packetQueueLen = 1024
+	// socketBufferBytes is the requested size of the kernel's UDP receive buffer.
+	socketBufferBytes = 2 << 20
 )
 
-// transport carries memberlist over a Network.
+// transport implements memberlist.Transport on a Network.
 type transport struct {
-	network Network
-	packets net.PacketConn
-	streams net.Listener
-	packet  chan *memberlist.Packet
-	stream  chan net.Conn
-	ctx     context.Context // ends with halt: nothing is dialled or taken any more
-	halt    context.CancelFunc
-	wg      sync.WaitGroup
+	network    Network
+	packetConn net.PacketConn
+	listener   net.Listener
+	packetCh   chan *memberlist.Packet
+	streamCh   chan net.Conn
+	ctx        context.Context // canceled by halt, which aborts dials and stops accepting streams
+	halt       context.CancelFunc
+	wg         sync.WaitGroup
 }
 
-// bindTries is how many ports are tried when any port will do: it must be
-// free for packets and streams alike.
-const bindTries = 20
+// bindAttempts is how many ports to try for port 0. The port must be free for both TCP and UDP.
+const bindAttempts = 20
 
 // newTransport listens on addr.
 func newTransport(n Network, addr string, logger *slog.Logger) (*transport, error) {
@@ -55,14 +53,14 @@ func newTransport(n Network, addr string, logger *slog.Logger) (*transport, erro
 	}
 	tries := 1
 	if port == "0" {
-		tries = bindTries
+		tries = bindAttempts
 	}
 	for try := 1; ; try++ {
 		t, err := bindTransport(n, host, port)
 		if err == nil {
-			t.streams = newRoom(logger).Listener(t.streams)
+			t.listener = limitStreams(t.listener, logger)
 			t.wg.Go(t.readPackets)
-			t.wg.Go(t.accept)
+			t.wg.Go(t.acceptLoop)
 			return t, nil
 		}
 		if try == tries {
@@ -77,62 +75,61 @@ func bindTransport(n Network, host, port string) (*transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, opened, _ := net.SplitHostPort(streams.Addr().String())
-	packets, err := n.ListenPacket(net.JoinHostPort(host, opened))
+	_, boundPort, _ := net.SplitHostPort(streams.Addr().String())
+	packets, err := n.ListenPacket(net.JoinHostPort(host, boundPort))
 	if err != nil {
 		return nil, errors.Join(err, streams.Close())
 	}
 	if u, ok := packets.(interface{ SetReadBuffer(int) error }); ok {
-		_ = u.SetReadBuffer(socketBuffer) // the kernel may allow less
+		_ = u.SetReadBuffer(socketBufferBytes) // the kernel may allow less
 	}
 	ctx, halt := context.WithCancel(context.Background())
 	return &transport{
-		ctx: ctx, halt: halt, network: n, packets: packets, streams: streams,
-		packet: make(chan *memberlist.Packet, queue), stream: make(chan net.Conn),
+		ctx: ctx, halt: halt, network: n, packetConn: packets, listener: streams,
+		packetCh: make(chan *memberlist.Packet, packetQueueLen), streamCh: make(chan net.Conn),
 	}, nil
 }
 
 // addr is the host:port on which the transport listens.
-func (t *transport) addr() string { return t.streams.Addr().String() }
+func (t *transport) addr() string { return t.listener.Addr().String() }
 
 func (t *transport) readPackets() {
-	buf := make([]byte, packetBytes)
+	buf := make([]byte, readBufferBytes)
 	for {
-		n, from, err := t.packets.ReadFrom(buf)
-		at := time.Now()
+		n, from, err := t.packetConn.ReadFrom(buf)
+		receivedAt := time.Now()
 		if err != nil {
 			if t.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			continue // an ICMP error of an earlier packet
+			continue // for example, an ICMP error for an earlier packet
 		}
 		if n == 0 || n > maxPacket {
-			continue // a longer one is none of memberlist's
+			continue // not a memberlist packet
 		}
 		select {
-		case t.packet <- &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: at}:
+		case t.packetCh <- &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: receivedAt}:
 		default:
 		}
 	}
 }
 
-func (t *transport) accept() {
+func (t *transport) acceptLoop() {
 	for {
-		c, err := t.streams.Accept()
+		c, err := t.listener.Accept()
 		if err != nil {
-			return // it is closed
+			return // the listener is closed
 		}
-		v := limit(c)
 		select {
-		case t.stream <- v:
+		case t.streamCh <- c:
 		case <-t.ctx.Done():
-			_ = v.Close()
+			_ = c.Close()
 			return
 		}
 	}
 }
 
-// FinalAdvertiseAddr returns what memberlist was configured with.
+// FinalAdvertiseAddr returns the configured address unchanged.
 func (t *transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	parsed := net.ParseIP(ip)
 	if parsed == nil {
@@ -150,15 +147,15 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	_, err = t.packets.WriteTo(b, net.UDPAddrFromAddrPort(to))
+	_, err = t.packetConn.WriteTo(b, net.UDPAddrFromAddrPort(to))
 	return time.Now(), err
 }
 
-// PacketCh returns the packets that arrived.
-func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packet }
+// PacketCh returns the channel of inbound packets.
+func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetCh }
 
-// StreamCh returns the streams that arrived.
-func (t *transport) StreamCh() <-chan net.Conn { return t.stream }
+// StreamCh returns the channel of inbound streams.
+func (t *transport) StreamCh() <-chan net.Conn { return t.streamCh }
 
 // DialTimeout opens a stream.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
@@ -170,22 +167,22 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 // Shutdown closes the sockets and waits for the readers.
 func (t *transport) Shutdown() error {
 	t.halt()
-	err := errors.Join(t.packets.Close(), t.streams.Close())
+	err := errors.Join(t.packetConn.Close(), t.listener.Close())
 	t.wg.Wait()
 	return err
 }
 
-// hostIP returns the host of addr as an IP: memberlist advertises addresses, not
-// names, and a name is where the transport has found it, at opened.
-func hostIP(addr, opened string) (string, int, error) {
-	host, _, _ := net.SplitHostPort(addr) // the transport listens there
+// advertiseAddr returns the IP address and port to advertise. memberlist cannot advertise a host name,
+// so if addr contains one, the result is the IP address in bound, the transport's listening address.
+func advertiseAddr(addr, bound string) (string, int, error) {
+	host, _, _ := net.SplitHostPort(addr) // already validated by newTransport
 	ip := net.ParseIP(host)
 	if host == "" || ip.IsUnspecified() {
-		return "", 0, errors.New("name the address at which other nodes reach this one, for example 10.0.0.5")
+		return "", 0, errors.New("the host is unspecified; use an address that other nodes can reach, such as 10.0.0.5")
 	}
-	at, err := netip.ParseAddrPort(opened)
+	boundAddr, err := netip.ParseAddrPort(bound)
 	if ip == nil {
-		host = at.Addr().String()
+		host = boundAddr.Addr().String()
 	}
-	return host, int(at.Port()), err
+	return host, int(boundAddr.Port()), err
 }

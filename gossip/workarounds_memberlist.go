@@ -9,89 +9,92 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// What this package does because hashicorp/memberlist does not, each with its upstream reference
-// and what would make it superfluous. No release makes any of it so yet, as of v0.7.0.
+// This file holds workarounds for hashicorp/memberlist, as of v0.7.0. Each one names the upstream code
+// and the change that would make it unnecessary.
 
-// What strangers may send before memberlist finds that they hold no key is bounded here.
+// These limits restrict the gossip port to the traffic that the members of a large cluster send.
 //
-// Upstream: the limits in net.go are constants. It may go when Config has them.
+// Upstream: the limits in net.go are constants. Remove these when Config exposes them.
 const (
-	// maxStreams bounds incoming streams, of which members open one every ten
-	// seconds, for a moment; and what they have brought, as if each were silent.
+	// maxStreams limits the number of inbound streams, and determines their shared memory budget. Each
+	// member opens one short-lived stream every ten seconds.
 	maxStreams = 1024
-	// maxStreamBytes bounds one stream: the state of 1,000 nodes is below 1 MiB.
+	// maxStreamBytes limits one stream. The state of 1,000 nodes is smaller than 1 MiB.
 	maxStreamBytes = 2 << 20
-	// maxPacket bounds a packet: memberlist sends 1,400 bytes and a little.
+	// maxPacket limits one packet. memberlist sends slightly more than 1,400 bytes at most.
 	maxPacket = 4 << 10
 )
 
-var errTooMuch = errors.New("gossip: the stream exceeds the size limit")
+var errStreamTooLarge = errors.New("gossip: the stream exceeds the size limit")
 
-func newRoom(logger *slog.Logger) *strangers.Room {
-	return strangers.New("GossipAddr", maxStreams, logger)
+// limitStreams limits the number of incoming streams and the memory that they hold together.
+func limitStreams(l net.Listener, logger *slog.Logger) net.Listener {
+	return netutil.WrapListener(connlimit.NewListener(l, "GossipAddr", maxStreams, logger), func(c net.Conn) net.Conn {
+		return &limitedConn{Conn: connlimit.Of(c)}
+	})
 }
 
-// limitedConn is an incoming stream, of which everything is kept until it ends.
+// limitedConn is an inbound stream whose bytes count against the size limits.
 type limitedConn struct {
-	*strangers.Conn
-	brought int
+	*connlimit.Conn
+	received int
 }
 
-func limit(c net.Conn) *limitedConn { return &limitedConn{Conn: strangers.Of(c)} }
-
-// Read fails when the stream brings too much.
-func (v *limitedConn) Read(p []byte) (int, error) {
-	n, err := v.Conn.Read(p)
-	if v.brought += n; v.brought > maxStreamBytes {
-		return 0, errTooMuch
+// Read returns errStreamTooLarge once the stream exceeds maxStreamBytes.
+func (c *limitedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.Charge(n)
+	c.received += n
+	if c.received > maxStreamBytes {
+		return 0, errStreamTooLarge
 	}
 	return n, err
 }
 
-// quiet has memberlist log for debugging alone: it has a line for each packet that a
-// stranger sends, and what matters is in the table.
+// debugLogger logs memberlist's messages at debug level. The member table reports the events that
+// matter.
 //
-// Upstream: ingestPacket in net.go logs each as an error. It may go when that is bounded.
-func quiet(l *slog.Logger) *log.Logger {
+// Upstream: Config.Logger in config.go has no levels. Remove this when Config takes a leveled logger.
+func debugLogger(l *slog.Logger) *log.Logger {
 	return slog.NewLogLogger(l.With("component", "memberlist").Handler(), slog.LevelDebug)
 }
 
-// oneLine makes an error fit for a line of the log.
+// oneLine reformats an error as a single log line.
 //
-// Upstream: Join in memberlist.go returns a multierror of several lines. It may go when that has one.
+// Upstream: Join in memberlist.go returns a multi-line error. Remove this when it returns one line.
 func oneLine(err error) error { return errors.New(strings.Join(strings.Fields(err.Error()), " ")) }
 
-// locateWithin bounds the look-up of an address to join at.
-const locateWithin = 2 * time.Second
+// resolveTimeout limits the DNS lookup of a join address.
+const resolveTimeout = 2 * time.Second
 
-// locate makes host:port the addresses at which the host is: memberlist itself
-// would wait for DNS.
+// resolve converts host:port to a list of IP:port addresses, with a lookup that ctx can cancel.
 //
-// Upstream: resolveAddr in memberlist.go. It may go when Join takes a context.
-func (g *Gossip) locate(ctx context.Context, addr string) ([]string, error) {
+// Upstream: resolveAddr in memberlist.go. Remove this when Join takes a context.
+func (g *Gossip) resolve(ctx context.Context, addr string) ([]string, error) {
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || net.ParseIP(host) != nil || g.c.Resolve == nil {
+	if err != nil || net.ParseIP(host) != nil || g.config.Resolve == nil {
 		return []string{addr}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, locateWithin)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	ips, err := g.c.Resolve(ctx, host)
-	at := make([]string, len(ips))
+	ips, err := g.config.Resolve(ctx, host)
+	resolved := make([]string, len(ips))
 	for i, ip := range ips {
-		at[i] = net.JoinHostPort(ip.String(), port)
+		resolved[i] = net.JoinHostPort(ip.String(), port)
 	}
-	return at, err
+	return resolved, err
 }
 
-// leaveUnlessClosed tells memberlist that this node leaves.
+// leaveUnlessClosed announces that this node leaves. It is safe to call at any time.
 //
-// Upstream: Leave in memberlist.go panics after Shutdown. It may go when that returns an error.
+// Upstream: Leave in memberlist.go. Remove this when it offers the same guarantee.
 func (g *Gossip) leaveUnlessClosed() error {
-	g.life <- struct{}{}
-	defer func() { <-g.life }()
+	g.closeMu <- struct{}{}
+	defer func() { <-g.closeMu }()
 	if g.delegate.closed.Load() {
 		return nil
 	}

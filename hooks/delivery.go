@@ -8,102 +8,116 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// state is what the dispatcher does for a partition.
+// deliveryState is the scheduling state of one partition.
 //
-//	resting ──topology changed──▶ queued ──slot──▶ working ──nothing left──▶ resting
-//	                                ▲                 │ a hook failed, or an acknowledgement had no effect yet
-//	                                └──── pausing ◀───┘
-type state uint8
+//	idle ──topology changes──▶ queued ──slot is free──▶ running ──no work left──▶ idle
+//	                              ▲                        │ a hook failed, or an
+//	                              └─────── backoff ◀───────┘ acknowledgement is outstanding
+type deliveryState uint8
 
 const (
-	resting state = iota
-	queued
-	working
-	pausing
+	stateIdle    deliveryState = iota // there is nothing to deliver
+	stateQueued                       // waiting for a worker slot
+	stateRunning                      // a worker owns the partition
+	stateBackoff                      // waiting for the retry timer, without a slot
 )
 
-// delivery is what the hooks were told of one partition, and how far its newest
-// assignment is.
+// delivery tracks what the hooks have received for one partition. Dispatcher.mu guards all fields.
 type delivery struct {
-	state  state
-	again  bool               // working, and something has changed meanwhile
-	cancel context.CancelFunc // working: ends the context of the hooks
-	retry  *time.Timer        // pausing: ends the pause
+	state      deliveryState
+	dirty      bool               // while running: the partition was scheduled again after the job was planned
+	cancel     context.CancelFunc // while running: cancels the job's context
+	retryTimer *time.Timer        // during backoff: schedules the partition again
 
-	delivered topology.Assignment // the newest that succeeded; zero while that is not known
-	begun     topology.Assignment // handed out after delivered, without success; zero for none
-	told      []copyOf            // copies of other nodes that ChangeFuncs were told of
-	resumed   bool                // what comes next may have been delivered before
-	since     time.Time           // when the assignment to be delivered was first seen; zero for none
+	delivered    topology.Assignment // last assignment that all hooks handled; zero after a restart
+	attempted    topology.Assignment // last assignment attempted but not delivered; zero if there is none
+	notified     []copyID            // copies to other nodes that need no further notification
+	resumed      bool                // the application may have seen the next assignment before
+	awaitingAck  bool                // an acknowledgement was sent, and is resent until the assignment changes
+	pendingSince time.Time           // when an undelivered assignment was first seen; zero if there is none
 
-	// Of the assignment in work: the role before it, the calls and acknowledgements
-	// so far, and how many hooks of each form have succeeded, in the order in
-	// which they were registered.
-	assignment  topology.Assignment
-	before      topology.Role
-	attempt     int
-	acked       bool // it was delivered, and waits for the effect of its acknowledgement
-	ackAttempt  int
-	failing     time.Time // since when its calls have failed; zero for none
-	gaveUp      string    // the last error of a copy that was given up
-	transitions int
-	changes     int
+	// current is the assignment being delivered. The fields after it describe the progress of that
+	// delivery, and setCurrent resets them.
+	current       topology.Assignment
+	previousRole  topology.Role // the value of Transition.Before
+	attempts      int
+	ackFailures   int
+	failingSince  time.Time // time of the first failure; zero if there was none
+	abandonReason string    // the hook's last error if the copy was abandoned, otherwise empty
+
+	// Hooks run in registration order, so these counts identify the hooks that have succeeded.
+	transitionsDone int
+	changesDone     int
 }
 
-// take makes an assignment the one in work. The caller holds mu.
-func (b *delivery) take(assignment topology.Assignment) {
-	if assignment == b.assignment {
+// setCurrent switches the delivery to an assignment. It keeps the progress if the assignment is
+// unchanged.
+func (progress *delivery) setCurrent(assignment topology.Assignment) {
+	if assignment == progress.current {
 		return
 	}
-	b.assignment, b.before = assignment, b.delivered.Role
-	if b.begun != (topology.Assignment{}) {
-		b.before = b.begun.Role
+	progress.current = assignment
+	progress.previousRole = progress.delivered.Role
+	if progress.attempted != (topology.Assignment{}) {
+		progress.previousRole = progress.attempted.Role
 	}
-	b.attempt, b.ackAttempt, b.transitions, b.changes = 0, 0, 0, 0
-	b.failing, b.gaveUp = time.Time{}, ""
+	progress.attempts = 0
+	progress.ackFailures = 0
+	progress.failingSince = time.Time{}
+	progress.abandonReason = ""
+	progress.transitionsDone = 0
+	progress.changesDone = 0
 }
 
-// begin notes that an assignment is handed out. From then on its end must be told,
-// even if no call succeeds: a copy that was begun may have left data behind. The
-// caller holds mu.
-func (d *Dispatcher) begin(j *job, b *delivery) {
-	hooked := len(j.transitions)+len(j.changes) > 0
-	if j.assignment == b.delivered && b.begun == (topology.Assignment{}) {
-		b.before = j.assignment.Role // only the hook is new
+// markDelivered records that every hook has handled the assignment.
+func (progress *delivery) markDelivered(assignment topology.Assignment) {
+	progress.delivered = assignment
+	progress.attempted = topology.Assignment{}
+	progress.resumed = false
+	progress.attempts = 0
+	progress.pendingSince = time.Time{}
+}
+
+// beginAttempt records that the hooks are about to be called, and completes the job's Transition.
+// From then on the dispatcher must tell the hooks when this role ends, even if no call succeeds,
+// because a partial copy may have left data behind. The caller must hold d.mu.
+func (d *Dispatcher) beginAttempt(j *job, progress *delivery) {
+	if j.assignment == progress.delivered && progress.attempted == (topology.Assignment{}) {
+		progress.previousRole = j.assignment.Role // the role is unchanged; a new hook is catching up
 	}
-	if b.attempt++; b.attempt > 1 && hooked {
+	progress.attempts++
+	hasHooks := len(j.transitionHooks)+len(j.changeHooks) > 0
+	if progress.attempts > 1 && hasHooks {
 		d.stats.Retries++
 	}
-	b.begun = j.assignment
-	j.transition.Before, j.transition.Attempt, j.transition.Resumed = b.before, b.attempt, b.resumed
+	progress.attempted = j.assignment
+	j.transition.Before = progress.previousRole
+	j.transition.Attempt = progress.attempts
+	j.transition.Resumed = progress.resumed
 }
 
-// giveUp decides whether a copy has failed for good: too often and for too
-// long, although there was somebody to copy from. (A partition without such a
-// node is offline; when it is not any more, its copies are of a new session,
-// and what failed meanwhile does not count.) Other assignments are tried for ever:
-// nobody else can do them. The caller holds mu.
-func (d *Dispatcher) giveUp(b *delivery, j job, err error) bool {
-	if b.failing.IsZero() {
-		b.failing = time.Now()
-	}
-	if j.assignment.Role != topology.RoleLearner || len(j.transition.Sources) == 0 ||
-		b.attempt < d.c.GiveUpAttempts || time.Since(b.failing) < d.c.GiveUpAfter {
+// shouldAbandonCopy reports whether the failed job is a copy that has exhausted its retries. Other
+// assignments are retried indefinitely, because no other node can do their work.
+//
+// A copy without a source is not abandoned, because the partition is offline and the hook is not at
+// fault. When the partition comes back online, the copy gets a new session and its failures are
+// forgotten. The caller must hold d.mu.
+func (d *Dispatcher) shouldAbandonCopy(progress *delivery, j job) bool {
+	if j.assignment.Role != topology.RoleLearner || len(j.transition.Sources) == 0 {
 		return false
 	}
-	b.gaveUp = problem(err)
-	d.stats.GivenUp++
-	return true
+	return progress.attempts >= d.config.AbandonAfterAttempts &&
+		time.Since(progress.failingSince) >= d.config.AbandonAfter
 }
 
-// problem makes an error's text fit for the topology: one line, printable, not
-// long, and never empty.
-func problem(err error) string {
-	const most = 256
+// summarizeError returns an error's text in a form that can be stored in the topology: one printable,
+// non-empty line of at most 256 bytes.
+func summarizeError(err error) string {
+	const maxBytes = 256
 	text, _, _ := strings.Cut(err.Error(), "\n")
 	text = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) || r == utf8.RuneError {
@@ -111,9 +125,11 @@ func problem(err error) string {
 		}
 		return r
 	}, text)
-	text = strings.ToValidUTF8(text[:min(len(text), most)], "") // without a rune that was cut
+	text = strings.ToValidUTF8(text[:min(len(text), maxBytes)], "") // drops a rune that the truncation split
 	return cmp.Or(text, "the hook failed")
 }
 
-// pauseBefore returns the pause before the next attempt.
-func pauseBefore(attempt int) time.Duration { return wakeup.Backoff(attempt, backoffMin, backoffMax) }
+// retryDelay returns the exponential backoff, with jitter, after the given failed attempt.
+func retryDelay(attempt int) time.Duration {
+	return wakeup.Backoff(attempt, backoffMin, backoffMax)
+}

@@ -8,161 +8,189 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Source is where the dispatcher reads what is wanted.
+// Source provides the committed topology. Its methods must be safe for concurrent use.
 type Source interface {
-	// Topology returns the newest applied topology.
+	// Topology returns the newest topology that this node has applied. The result is immutable.
 	Topology() *topology.Topology
-	// Subscribe returns a cap-1 channel that is woken after each change, and
-	// the function that ends the subscription.
+	// Subscribe returns a channel of capacity 1 that is signaled after each topology change, and a
+	// function that cancels the subscription.
 	Subscribe() (<-chan struct{}, func())
 }
 
-// Acker has an acknowledgement committed. It may fail: it is asked again
-// until the topology shows that the assignment has changed.
+// Acker proposes acknowledgements to the Raft leader.
 type Acker interface {
-	Ack(ctx context.Context, a topology.Ack) error
+	// Ack proposes one acknowledgement. It is called concurrently, and it may fail. The dispatcher
+	// resends the acknowledgement until the topology shows that the assignment has changed.
+	Ack(ctx context.Context, ack fsm.Ack) error
 }
 
-// Config says for whom assignments are delivered, and how. Fields that name
-// no default are required.
+// Config configures a Dispatcher. Fields without a default are required.
 type Config struct {
-	// NodeID, UUID and Incarnation name this node. The upper 32 bits of Incarnation count its
-	// starts: after the first, earlier runs may have been told anything (see adopt).
-	// UUID, Incarnation and Acker may be given later, by SetSelf.
-	NodeID      string
-	UUID        string
+	// NodeID and UUID identify this node. UUID may be set later, with SetSelf.
+	NodeID string
+	UUID   string
+	// Incarnation identifies this run of the node. Its upper 32 bits count the node's starts, which
+	// is how the dispatcher recognizes a restart. It may be set later, with SetSelf.
 	Incarnation uint64
-	Source      Source
-	Acker       Acker
-	// Parallel is how many hooks run at a time. Default 16.
+	// Source provides the topology.
+	Source Source
+	// Acker proposes this node's acknowledgements. It may be set later, with SetSelf.
+	Acker Acker
+	// Parallel is the number of worker slots: the maximum number of partitions whose hooks run
+	// concurrently. The default is 16.
 	Parallel int
-	// GiveUpAttempts and GiveUpAfter say when a copy is given up: when its hook
-	// has failed so often, and for so long, although there was a replica to
-	// copy from. The replica is in error then, and its partition goes
-	// elsewhere. Default 10 attempts and a minute.
-	GiveUpAttempts int
-	GiveUpAfter    time.Duration
-	Logger         *slog.Logger
+	// AbandonAfterAttempts and AbandonAfter limit the retries of a failing copy. The dispatcher
+	// abandons the copy once it has made that many attempts and that much time has passed since the
+	// first failure, provided that a source replica is available. The replica then enters the error
+	// state, so that the planner can choose another node. The defaults are 10 attempts and one minute.
+	AbandonAfterAttempts int
+	AbandonAfter         time.Duration
+	// Logger receives hook failures.
+	Logger *slog.Logger
 }
 
 const (
-	defaultParallel       = 16
-	defaultGiveUpAttempts = 10
-	defaultGiveUpAfter    = time.Minute
-	// backoffMin and backoffMax bound the pause before another call.
+	defaultParallel             = 16
+	defaultAbandonAfterAttempts = 10
+	defaultAbandonAfter         = time.Minute
+
+	// backoffMin and backoffMax bound the delay before a failed hook or acknowledgement is retried.
 	backoffMin = 50 * time.Millisecond
 	backoffMax = 10 * time.Second
-	// ackAgain is the pause before an acknowledgement that was taken and has
-	// shown no effect is sent again.
-	ackAgain = time.Second
-	// ackTry bounds one attempt to acknowledge, so that a cluster without a
-	// leader does not hold every slot.
-	ackTry = 5 * time.Second
+
+	// ackResendInterval is the delay before the dispatcher resends an acknowledgement that was
+	// accepted but has not changed the assignment.
+	ackResendInterval = time.Second
+
+	// ackTimeout bounds one attempt to acknowledge. Without it, acknowledgements would occupy every
+	// worker slot while the cluster has no leader.
+	ackTimeout = 5 * time.Second
+
+	// startCountShift is the position of the start count, the upper 32 bits of an incarnation.
+	startCountShift = 32
 )
 
-// Dispatcher delivers assignments to hooks. Its methods may be called
-// concurrently, from hooks as well.
+// Dispatcher delivers this node's partition assignments to the application's hooks. Its methods are
+// safe for concurrent use, and hooks may call them.
 type Dispatcher struct {
-	c Config
+	config Config
 
-	mu          sync.Mutex
-	transitions []TransitionFunc   // only ever appended to, so that jobs may share them
-	changes     []ChangeFunc       // likewise
-	topology    *topology.Topology // newest that was looked at; nil until this incarnation is registered
-	deliveries  map[int]*delivery  // of partitions that are or were of concern
-	queue       []int              // partitions that wait for a slot
-	running     int
-	wg          *sync.WaitGroup // of Run; nil before and after
-	ctx         context.Context // of Run
-	stats       topology.HookStats
+	mu sync.Mutex
+	// The hook slices are append-only, so jobs can read them without holding mu.
+	transitionHooks []TransitionFunc
+	changeHooks     []ChangeFunc
+
+	topology   *topology.Topology // last reconciled topology; nil until this incarnation is registered
+	deliveries map[int]*delivery  // by partition index; created on first use and never removed
+	queue      []int              // indexes of the partitions that are waiting for a worker slot
+	running    int                // number of occupied worker slots
+	workers    *sync.WaitGroup    // nil before Run starts and once it begins to shut down
+	ctx        context.Context    // the context passed to Run
+	stats      fsm.HookStats
 }
 
-// New returns a dispatcher without hooks; Run runs it.
-func New(c Config) *Dispatcher {
-	c.Parallel = cmp.Or(c.Parallel, defaultParallel)
-	c.GiveUpAttempts = cmp.Or(c.GiveUpAttempts, defaultGiveUpAttempts)
-	c.GiveUpAfter = cmp.Or(c.GiveUpAfter, defaultGiveUpAfter)
-	return &Dispatcher{c: c, deliveries: make(map[int]*delivery)}
+// New returns a Dispatcher with no hooks. It delivers nothing until Run is called.
+func New(config Config) *Dispatcher {
+	config.Parallel = cmp.Or(config.Parallel, defaultParallel)
+	config.AbandonAfterAttempts = cmp.Or(config.AbandonAfterAttempts, defaultAbandonAfterAttempts)
+	config.AbandonAfter = cmp.Or(config.AbandonAfter, defaultAbandonAfter)
+	return &Dispatcher{config: config, deliveries: make(map[int]*delivery)}
 }
 
-// SetSelf says which life of the node this is, and who has its acknowledgements
-// committed. Call it before Run.
+// SetSelf sets the Config fields that are known only once the node has started. It must be called
+// before Run.
 func (d *Dispatcher) SetSelf(uuid string, incarnation uint64, acker Acker) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.c.UUID, d.c.Incarnation, d.c.Acker = uuid, incarnation, acker
+	d.config.UUID = uuid
+	d.config.Incarnation = incarnation
+	d.config.Acker = acker
 }
 
-// OnTransition adds a hook. One that is added after Run began is told of all
-// assignments that are held, as Resumed; the other hooks are not told again. It
-// does not wait for that.
-func (d *Dispatcher) OnTransition(f TransitionFunc) {
+// OnTransition registers a hook. See TransitionFunc for how it is called.
+//
+// A hook that is registered after Run has started receives this node's current assignments, with
+// Resumed set. Hooks that have already handled those assignments are not called again. OnTransition
+// does not wait for the calls.
+func (d *Dispatcher) OnTransition(hook TransitionFunc) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.transitions = append(d.transitions, f)
-	d.repeat()
+	d.transitionHooks = append(d.transitionHooks, hook)
+	d.catchUpNewHook()
 }
 
-// OnPartitionChange adds a hook of the plain form; see OnTransition.
-func (d *Dispatcher) OnPartitionChange(f ChangeFunc) {
+// HasTransitionHooks reports whether OnTransition has been called.
+func (d *Dispatcher) HasTransitionHooks() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.changes = append(d.changes, f)
-	d.repeat()
+	return len(d.transitionHooks) > 0
 }
 
-// repeat makes every assignment that is held be delivered to a new hook. The caller
-// holds mu.
-func (d *Dispatcher) repeat() {
-	if d.wg == nil || d.topology == nil {
+// OnPartitionChange registers a hook. See ChangeFunc for how it is called.
+//
+// A hook that is registered after Run has started is called for the copies that are still pending.
+// OnPartitionChange does not wait for the calls.
+func (d *Dispatcher) OnPartitionChange(hook ChangeFunc) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.changeHooks = append(d.changeHooks, hook)
+	d.catchUpNewHook()
+}
+
+// catchUpNewHook schedules the partitions again, so that a newly registered hook receives their
+// current state. The caller must hold d.mu.
+func (d *Dispatcher) catchUpNewHook() {
+	if d.workers == nil || d.topology == nil {
 		return
 	}
-	for i, b := range d.deliveries {
-		if b.delivered.Role != topology.RoleNone {
-			b.resumed = true
+	for index, progress := range d.deliveries {
+		if progress.delivered.Role != topology.RoleNone {
+			progress.resumed = true
 		}
-		d.schedule(i)
+		d.schedule(index)
 	}
 	for _, p := range d.topology.Partitions {
-		if b, known := d.deliveries[p.Index]; known {
-			b.told = copies(d.topology, p, d.c.NodeID, false)
+		if progress, tracked := d.deliveries[p.Index]; tracked {
+			progress.notified = completedCopies(p, d.config.NodeID)
 		}
-		d.touch(nil, p)
+		d.reconcilePartition(nil, p)
 	}
 }
 
-// Stats returns the counters. It does not block for long.
-func (d *Dispatcher) Stats() topology.HookStats {
+// Stats returns a snapshot of the dispatcher's counters. It does not wait for running hooks.
+func (d *Dispatcher) Stats() fsm.HookStats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := d.stats
-	s.Running = d.running
-	for _, b := range d.deliveries {
-		if b.state == queued || b.state == pausing && !b.acked {
-			s.Waiting++
+	stats := d.stats
+	stats.Running = d.running
+	for _, progress := range d.deliveries {
+		if progress.state == stateQueued || (progress.state == stateBackoff && !progress.awaitingAck) {
+			stats.Waiting++
 		}
-		if !b.since.IsZero() {
-			s.Oldest = max(s.Oldest, time.Since(b.since).Seconds())
+		if !progress.pendingSince.IsZero() {
+			stats.Oldest = max(stats.Oldest, time.Since(progress.pendingSince).Seconds())
 		}
 	}
-	return s
+	return stats
 }
 
-// Run delivers until ctx ends, and returns when no hook runs any more. A hook
-// that does not heed its context holds Run up, for StopWithin. Run is called once.
-// It returns nil.
+// Run delivers assignments until ctx is canceled. It then waits up to StopTimeout for running hooks to
+// return, and logs the partitions of those that do not. Run must be called only once. It always
+// returns nil.
 func (d *Dispatcher) Run(ctx context.Context) error {
-	changed, unsubscribe := d.c.Source.Subscribe()
+	changed, unsubscribe := d.config.Source.Subscribe()
 	defer unsubscribe()
-	var wg sync.WaitGroup
+	var workers sync.WaitGroup
 	d.mu.Lock()
-	d.wg, d.ctx = &wg, ctx
+	d.workers = &workers
+	d.ctx = ctx
 	d.mu.Unlock()
-	defer d.wait(&wg)
+	defer d.shutdown(&workers)
 	d.reconcile()
 	for wakeup.Wait(ctx, changed) {
 		d.reconcile()
@@ -170,131 +198,145 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// wait ends what runs and waits for it.
-func (d *Dispatcher) wait(wg *sync.WaitGroup) {
+// shutdown stops scheduling, cancels the retry timers and waits for the workers.
+func (d *Dispatcher) shutdown(workers *sync.WaitGroup) {
 	d.mu.Lock()
-	d.wg, d.queue = nil, nil
-	var late []string
-	for i, b := range d.deliveries {
-		switch b.state {
-		case pausing:
-			b.retry.Stop()
-		case working:
-			late = append(late, topology.Name(i))
+	d.workers = nil
+	d.queue = nil
+	var running []string
+	for index, progress := range d.deliveries {
+		switch progress.state {
+		case stateBackoff:
+			progress.retryTimer.Stop()
+		case stateRunning:
+			running = append(running, topology.PartitionID(index))
 		}
 	}
 	d.mu.Unlock()
-	if !await(d.ctx, wg.Wait) {
-		slices.Sort(late)
-		d.c.Logger.Warn("hooks still run: they should return when their context ends", "partitions", late)
+	if !runWithGracePeriod(d.ctx, workers.Wait) {
+		slices.Sort(running)
+		d.config.Logger.Warn("hooks are still running at shutdown; return from a hook when its context is canceled",
+			"partitions", running)
 	}
 }
 
-// reconcile schedules the partitions whose assignment may have changed. Until this
-// incarnation is registered, assignments are those of an earlier life; the first
-// look after that goes over all partitions.
+// reconcile reads the newest topology and schedules the partitions that have changed.
+//
+// It does nothing until this incarnation is registered, because earlier assignments belong to a
+// previous run of the node. The first call after the registration examines every partition.
 func (d *Dispatcher) reconcile() {
-	t := d.c.Source.Topology()
-	if !registered(t, topology.Node{ID: d.c.NodeID, UUID: d.c.UUID, Incarnation: d.c.Incarnation}) {
+	latest := d.config.Source.Topology()
+	self := topology.Node{ID: d.config.NodeID, UUID: d.config.UUID, Incarnation: d.config.Incarnation}
+	if !isRegistered(latest, self) {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	before := d.topology
-	d.topology = t
-	if before == nil {
-		d.adopt()
+	previous := d.topology
+	d.topology = latest
+	if previous == nil {
+		d.resumeAfterRestart()
 	}
-	for _, c := range topology.Diff(before, t) {
-		d.touch(c.Before, c.After)
+	for _, change := range topology.Diff(previous, latest) {
+		d.reconcilePartition(change.Before, change.After)
 	}
 }
 
-// adopt begins a life of the node. An earlier one may have been told anything,
-// and have left data of any partition behind: so all are told what they are now,
-// those that this node is nothing to included. The caller holds mu.
-func (d *Dispatcher) adopt() {
-	if d.c.Incarnation>>32 <= 1 {
+// resumeAfterRestart marks every partition for redelivery, unless this is the node's first start. A
+// previous run may have left data of any partition on disk, so partitions that the node no longer
+// holds are included. The caller must hold d.mu.
+func (d *Dispatcher) resumeAfterRestart() {
+	if starts := d.config.Incarnation >> startCountShift; starts <= 1 {
 		return
 	}
 	for _, p := range d.topology.Partitions {
-		d.deliveries[p.Index] = &delivery{resumed: true, told: copies(d.topology, p, d.c.NodeID, false)}
+		d.deliveries[p.Index] = &delivery{resumed: true, notified: completedCopies(p, d.config.NodeID)}
 	}
 }
 
-// touch schedules one partition if it is of concern. before is what was
-// looked at last, or nil: then copies that are over are history. The caller
-// holds mu.
-func (d *Dispatcher) touch(before, p *topology.Partition) {
+// reconcilePartition schedules p if there may be something to deliver, and cancels a running call
+// whose assignment is out of date.
+//
+// before is the previously reconciled version of p. If it is nil, copies that have already completed
+// are not reported to ChangeFuncs. The caller must hold d.mu.
+func (d *Dispatcher) reconcilePartition(before, p *topology.Partition) {
 	if before == nil && p.Epoch == 0 {
-		return // nobody has had it: there is no data, and this node may take writes of it before it could be told so
+		// The partition has never had a primary, so there is no data to delete. Delivering the role
+		// none would be unsafe: this node could become primary and accept writes before the hook runs,
+		// and the hook would then delete them.
+		return
 	}
-	b, known := d.deliveries[p.Index]
-	if !known {
-		told := copies(d.topology, before, d.c.NodeID, true)
+	self := d.config.NodeID
+	progress, tracked := d.deliveries[p.Index]
+	if !tracked {
+		notified := remoteCopies(d.topology, before, self)
 		if before == nil {
-			told = copies(d.topology, p, d.c.NodeID, false)
+			notified = completedCopies(p, self)
 		}
-		news := len(d.changes) > 0 && !slices.Equal(told, copies(d.topology, p, d.c.NodeID, true))
-		if p.Replica(d.c.NodeID) == nil && !news {
+		mustNotify := len(d.changeHooks) > 0 && !slices.Equal(notified, remoteCopies(d.topology, p, self))
+		if p.Replica(self) == nil && !mustNotify {
 			return
 		}
-		b = &delivery{delivered: topology.Assignment{Role: topology.RoleNone}, told: told}
-		d.deliveries[p.Index] = b
+		progress = &delivery{delivered: topology.Assignment{Role: topology.RoleNone}, notified: notified}
+		d.deliveries[p.Index] = progress
 	}
-	if b.cancel != nil && d.assignment(p) != b.assignment {
-		b.cancel()
+	if progress.cancel != nil && d.latestAssignment(p) != progress.current {
+		progress.cancel()
 	}
 	d.schedule(p.Index)
 }
 
-// assignment returns what the newest topology wants of this node. The caller holds mu.
-func (d *Dispatcher) assignment(p *topology.Partition) topology.Assignment {
-	return d.topology.Assignment(d.topology.Node(d.c.NodeID), p)
+// latestAssignment returns this node's assignment for p. The caller must hold d.mu.
+func (d *Dispatcher) latestAssignment(p *topology.Partition) topology.Assignment {
+	return d.topology.Assignment(d.topology.Node(d.config.NodeID), p)
 }
 
-// schedule queues a partition, and starts it when there is a slot. The caller
-// holds mu.
-func (d *Dispatcher) schedule(i int) {
-	if d.wg == nil {
+// schedule makes sure that a worker will examine the partition. The caller must hold d.mu.
+func (d *Dispatcher) schedule(index int) {
+	if d.workers == nil {
 		return
 	}
-	b, wanted := d.deliveries[i], d.assignment(d.topology.Partitions[i])
-	if b.since.IsZero() && wanted != b.delivered {
-		b.since = time.Now()
+	progress := d.deliveries[index]
+	latest := d.latestAssignment(d.topology.Partitions[index])
+	if progress.pendingSince.IsZero() && latest != progress.delivered {
+		progress.pendingSince = time.Now()
 	}
-	switch b.state {
-	case working:
-		b.again = true
+	switch progress.state {
+	case stateRunning:
+		progress.dirty = true
 		return
-	case queued:
+	case stateQueued:
 		return
-	case pausing:
-		if wanted == b.assignment {
-			return // the pause before the next try goes on
+	case stateBackoff:
+		if latest == progress.current {
+			return // only a new assignment interrupts the backoff
 		}
-		b.retry.Stop()
+		progress.retryTimer.Stop()
 	}
-	b.state = queued
-	d.queue = append(d.queue, i)
-	d.fill()
+	progress.state = stateQueued
+	d.queue = append(d.queue, index)
+	d.startWorkers()
 }
 
-// fill starts queued partitions while there are slots. The caller holds mu.
-func (d *Dispatcher) fill() {
-	for d.wg != nil && d.running < d.c.Parallel && len(d.queue) > 0 {
-		i := d.queue[0]
+// startWorkers starts a worker for each queued partition while slots are free. The caller must hold
+// d.mu.
+func (d *Dispatcher) startWorkers() {
+	for d.workers != nil && d.running < d.config.Parallel && len(d.queue) > 0 {
+		index := d.queue[0]
 		d.queue = d.queue[1:]
-		b := d.deliveries[i]
-		b.state, b.again = working, false
+		progress := d.deliveries[index]
+		progress.state = stateRunning
+		progress.dirty = false
 		d.running++
-		d.wg.Go(func() { d.work(i, b) })
+		d.workers.Go(func() { d.runWorker(index, progress) })
 	}
 }
 
-// release gives a slot back. The caller holds mu.
-func (d *Dispatcher) release(b *delivery, now state) {
-	b.state, b.cancel = now, nil
+// releaseSlot moves a running delivery to the next state, and passes its worker slot to a queued
+// partition. The caller must hold d.mu.
+func (d *Dispatcher) releaseSlot(progress *delivery, next deliveryState) {
+	progress.state = next
+	progress.cancel = nil
 	d.running--
-	d.fill()
+	d.startWorkers()
 }

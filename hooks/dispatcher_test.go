@@ -11,40 +11,41 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// world is a topology that the test changes, and the leader that takes
-// acknowledgements.
-type world struct {
+// fakeCluster implements hooks.Source and hooks.Acker. It applies commands directly to a topology,
+// without Raft.
+type fakeCluster struct {
 	t *testing.T
 
-	mu    sync.Mutex
-	now   *topology.Topology
-	index uint64
-	subs  []chan struct{}
-	nacks int // acknowledgements to refuse
-	acks  []topology.Ack
+	mu           sync.Mutex
+	current      *topology.Topology
+	index        uint64
+	subscribers  []chan struct{}
+	acksToReject int // number of upcoming acknowledgements that fail
+	acks         []fsm.Ack
 }
 
-func newWorld(t *testing.T, partitions int, nodes ...string) *world {
-	w := &world{t: t, now: &topology.Topology{}}
-	w.commit(topology.Found{
+func newFakeCluster(t *testing.T, partitions int, nodes ...string) *fakeCluster {
+	cluster := &fakeCluster{t: t, current: &topology.Topology{}}
+	cluster.commit(fsm.Bootstrap{
 		ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
 		Hash: "xxhash64",
 	})
 	for _, id := range nodes {
-		w.register(id, 1)
+		cluster.register(id, 1)
 	}
-	return w
+	return cluster
 }
 
-// second is the number of a node's second start: see raftstore.Identity.Run.
-const second = 2 << 32
+// secondIncarnation is an incarnation of a node's second start. The upper 32 bits count the starts.
+const secondIncarnation = 2 << 32
 
-func (w *world) register(id string, incarnation uint64) {
-	w.commit(topology.RegisterNode{
+func (cluster *fakeCluster) register(id string, incarnation uint64) {
+	cluster.commit(fsm.RegisterNode{
 		Node: topology.Node{
 			ID: id, UUID: "u-" + id, Incarnation: incarnation, IP: id + ":1", RaftAddr: id + ":2",
 			GossipAddr: id + ":3",
@@ -52,22 +53,24 @@ func (w *world) register(id string, incarnation uint64) {
 	})
 }
 
-// commit applies a command that must change something.
-func (w *world) commit(c topology.Command) {
-	w.t.Helper()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.index++
-	next, out := w.now.Apply(w.index, topology.Entry{Commands: []topology.Command{c}})
+// commit applies a command and notifies the subscribers. It fails the test if the command changes
+// nothing.
+func (cluster *fakeCluster) commit(cmd fsm.Command) {
+	cluster.t.Helper()
+	cluster.mu.Lock()
+	defer cluster.mu.Unlock()
+	cluster.index++
+	next, out := fsm.Apply(cluster.current, cluster.index, fsm.Entry{Commands: []fsm.Command{cmd}})
 	if !out[0].Changed() {
-		w.t.Fatalf("%T: %s", c, out[0].Reason)
+		cluster.t.Fatalf("%T: %s", cmd, out[0].Reason)
 	}
-	if err := next.Check(); err != nil {
-		w.t.Fatal(err)
+	if err := fsm.Check(next); err != nil {
+		cluster.t.Fatal(err)
 	}
-	own := *next // a version of its own, whatever the one before it shares its memory with
-	w.now = &own
-	for _, s := range w.subs {
+	// Allocate each version separately, so that the memory tests can track it with a weak pointer.
+	version := *next
+	cluster.current = &version
+	for _, s := range cluster.subscribers {
 		select {
 		case s <- struct{}{}:
 		default:
@@ -75,33 +78,33 @@ func (w *world) commit(c topology.Command) {
 	}
 }
 
-func (w *world) Topology() *topology.Topology {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.now
+func (cluster *fakeCluster) Topology() *topology.Topology {
+	cluster.mu.Lock()
+	defer cluster.mu.Unlock()
+	return cluster.current
 }
 
-func (w *world) Subscribe() (<-chan struct{}, func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (cluster *fakeCluster) Subscribe() (<-chan struct{}, func()) {
+	cluster.mu.Lock()
+	defer cluster.mu.Unlock()
 	c := make(chan struct{}, 1)
-	w.subs = append(w.subs, c)
+	cluster.subscribers = append(cluster.subscribers, c)
 	return c, func() {}
 }
 
-func (w *world) Ack(_ context.Context, a topology.Ack) error {
-	w.mu.Lock()
-	if w.nacks > 0 {
-		w.nacks--
-		w.mu.Unlock()
+func (cluster *fakeCluster) Ack(_ context.Context, a fsm.Ack) error {
+	cluster.mu.Lock()
+	if cluster.acksToReject > 0 {
+		cluster.acksToReject--
+		cluster.mu.Unlock()
 		return errors.New("no leader")
 	}
-	w.acks = append(w.acks, a)
-	w.index++
-	w.now, _ = w.now.Apply(w.index, topology.Entry{Commands: []topology.Command{a}})
-	subs := w.subs
-	w.mu.Unlock()
-	for _, s := range subs {
+	cluster.acks = append(cluster.acks, a)
+	cluster.index++
+	cluster.current, _ = fsm.Apply(cluster.current, cluster.index, fsm.Entry{Commands: []fsm.Command{a}})
+	subscribers := cluster.subscribers
+	cluster.mu.Unlock()
+	for _, s := range subscribers {
 		select {
 		case s <- struct{}{}:
 		default:
@@ -110,24 +113,25 @@ func (w *world) Ack(_ context.Context, a topology.Ack) error {
 	return nil
 }
 
-// calls notes what a hook was told.
-type calls struct {
+// callRecorder records the transitions that a hook receives.
+type callRecorder struct {
 	mu  sync.Mutex
 	all []hooks.Transition
 }
 
-func (c *calls) add(t hooks.Transition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.all = append(c.all, t)
+func (r *callRecorder) add(t hooks.Transition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.all = append(r.all, t)
 }
 
-// story is the calls in short.
-func (c *calls) story() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// summaries formats each recorded call as "partition before→after #attempt", with " resumed" appended
+// if Resumed is set.
+func (r *callRecorder) summaries() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var out []string
-	for _, t := range c.all {
+	for _, t := range r.all {
 		resumed := ""
 		if t.Resumed {
 			resumed = " resumed"
@@ -137,15 +141,15 @@ func (c *calls) story() []string {
 	return out
 }
 
-func (w *world) config(id string, incarnation uint64) hooks.Config {
+func (cluster *fakeCluster) config(id string, incarnation uint64) hooks.Config {
 	return hooks.Config{
-		NodeID: id, UUID: "u-" + id, Incarnation: incarnation, Source: w, Acker: w,
+		NodeID: id, UUID: "u-" + id, Incarnation: incarnation, Source: cluster, Acker: cluster,
 		Logger: slog.New(slog.DiscardHandler),
 	}
 }
 
-// run runs the dispatcher until the test ends.
-func run(t *testing.T, d *hooks.Dispatcher) (stop func()) {
+// startDispatcher runs d until stop is called or the test finishes.
+func startDispatcher(t *testing.T, d *hooks.Dispatcher) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -160,32 +164,33 @@ func run(t *testing.T, d *hooks.Dispatcher) (stop func()) {
 	return stop
 }
 
-// told runs a node's hooks until the test ends, and returns what they are told.
-func told(t *testing.T, w *world, node string, incarnation uint64) *calls {
+// recordTransitions starts a dispatcher for the node, with a hook that records each call and succeeds.
+func recordTransitions(t *testing.T, cluster *fakeCluster, node string, incarnation uint64) *callRecorder {
 	t.Helper()
-	c, d := new(calls), hooks.New(w.config(node, incarnation))
-	d.OnTransition(func(_ context.Context, tr hooks.Transition) error { c.add(tr); return nil })
-	run(t, d)
-	return c
+	calls := new(callRecorder)
+	d := hooks.New(cluster.config(node, incarnation))
+	d.OnTransition(func(_ context.Context, tr hooks.Transition) error { calls.add(tr); return nil })
+	startDispatcher(t, d)
+	return calls
 }
 
-func expect(t *testing.T, what string, got, want []string) {
+func expectEqual(t *testing.T, what string, got, want []string) {
 	t.Helper()
 	if !slices.Equal(got, want) {
 		t.Errorf("%s:\n got %q\nwant %q", what, got, want)
 	}
 }
 
-func TestALearnerIsInSyncWhenItsHookSucceeded(t *testing.T) {
+func TestDispatcher_LearnerInSyncAfterHookSucceeds(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, "a", "b")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		w.nacks = 2
-		var c calls
-		d := hooks.New(w.config("b", 1))
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		cluster.acksToReject = 2
+		var calls callRecorder
+		d := hooks.New(cluster.config("b", 1))
 		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
-			c.add(tr)
+			calls.add(tr)
 			switch tr.Attempt {
 			case 1:
 				if tr.After == topology.RoleLearner {
@@ -196,246 +201,248 @@ func TestALearnerIsInSyncWhenItsHookSucceeded(t *testing.T) {
 			}
 			return nil
 		})
-		defer run(t, d)()
+		defer startDispatcher(t, d)()
 		time.Sleep(time.Minute)
-		expect(t, "calls", c.story(), []string{
+		expectEqual(t, "calls", calls.summaries(), []string{
 			"0 none→learner #1", "0 none→learner #2", "0 none→learner #3", "0 learner→replica #1",
 		})
-		if got := w.Topology().Partitions[0].Replica("b").State; got != topology.ReplicaInSync {
-			t.Errorf("b is %s", got)
+		if got := cluster.Topology().Partitions[0].Replica("b").State; got != topology.ReplicaInSync {
+			t.Errorf("b is %s, want in-sync", got)
 		}
-		if s := c.all[0].Sources; len(s) != 1 || s[0].ID != "a" {
-			t.Errorf("sources %v", s)
+		if s := calls.all[0].Sources; len(s) != 1 || s[0].ID != "a" {
+			t.Errorf("sources = %v, want only a", s)
 		}
 		if s := d.Stats(); s.Failures != 2 || s.Panics != 1 {
-			t.Errorf("stats %+v", s)
+			t.Errorf("stats = %+v, want 2 failures and 1 panic", s)
 		}
 	})
 }
 
-func TestWithoutHooksEverythingIsAcknowledged(t *testing.T) {
+func TestDispatcher_AcksWithoutHooks(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, "a", "b")
+		cluster := newFakeCluster(t, 3, "a", "b")
 		for i := range 3 {
-			w.commit(topology.Place{Partition: i, Replicas: []string{"a", "b"}})
+			cluster.commit(fsm.Place{Partition: i, Replicas: []string{"a", "b"}})
 		}
-		defer run(t, hooks.New(w.config("b", 1)))()
+		defer startDispatcher(t, hooks.New(cluster.config("b", 1)))()
 		time.Sleep(time.Second)
-		for _, p := range w.Topology().Partitions {
+		for _, p := range cluster.Topology().Partitions {
 			if p.InSync() != 2 {
-				t.Errorf("%s has %d in-sync replicas", p.ID, p.InSync())
+				t.Errorf("%s has %d in-sync replicas, want 2", p.ID, p.InSync())
 			}
 		}
 	})
 }
 
-func TestASupersededCallIsCancelledAndTheNewestDelivered(t *testing.T) {
+func TestDispatcher_CancelsSupersededCall(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, "a", "b", "c")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"a"}})
-		p := w.Topology().Partitions[0]
-		w.commit(topology.MoveStart{
+		cluster := newFakeCluster(t, 1, "a", "b", "c")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a"}})
+		p := cluster.Topology().Partitions[0]
+		cluster.commit(fsm.MoveStart{
 			Partition: 0, Version: p.Version, From: "a", To: "b", Reason: topology.ReasonBalance,
 		})
-		var c calls
+		var calls callRecorder
 		running := 0
-		d := hooks.New(w.config("b", 1))
+		d := hooks.New(cluster.config("b", 1))
 		d.OnTransition(func(ctx context.Context, tr hooks.Transition) error {
-			c.add(tr)
-			if running++; running > 1 {
-				t.Error("two calls for one partition at a time")
+			calls.add(tr)
+			running++
+			if running > 1 {
+				t.Error("two concurrent calls for one partition")
 			}
 			defer func() { running-- }()
 			if tr.After == topology.RoleLearner {
 				<-ctx.Done()
-				time.Sleep(time.Second) // slow to notice
+				time.Sleep(time.Second) // simulates a hook that reacts slowly to cancellation
 				return ctx.Err()
 			}
 			return nil
 		})
-		defer run(t, d)()
+		defer startDispatcher(t, d)()
 		time.Sleep(time.Second)
-		w.commit(topology.MoveAbort{Partition: 0, Session: w.Topology().Partitions[0].Move.Session})
+		cluster.commit(fsm.MoveAbort{Partition: 0, Session: cluster.Topology().Partitions[0].Move.Session})
 		time.Sleep(time.Minute)
-		// What was begun is delivered to its end: the learner's role is gone.
-		expect(t, "calls", c.story(), []string{"0 none→learner #1", "0 learner→none #1"})
+		// The copy never succeeded, but the hook must still see the learner role end.
+		expectEqual(t, "calls", calls.summaries(), []string{"0 none→learner #1", "0 learner→none #1"})
 	})
 }
 
-func TestARestartDeliversWhatIsHeldAndWhatWasLost(t *testing.T) {
+func TestDispatcher_RedeliversAllPartitionsAfterRestart(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, "a", "b")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"b", "a"}})
-		w.commit(topology.Place{Partition: 1, Replicas: []string{"b", "a"}})
-		stop := run(t, hooks.New(w.config("a", 1)))
+		cluster := newFakeCluster(t, 2, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"b", "a"}})
+		cluster.commit(fsm.Place{Partition: 1, Replicas: []string{"b", "a"}})
+		stop := startDispatcher(t, hooks.New(cluster.config("a", 1)))
 		time.Sleep(time.Second)
 		stop()
-		// While a is away its replica of partition 1 is given up.
-		w.commit(topology.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
-		w.commit(topology.MoveStart{
-			Partition: 1, Version: w.Topology().Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
+		// While a is down, it loses its replica of partition 1.
+		cluster.commit(fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
+		cluster.commit(fsm.MoveStart{
+			Partition: 1, Version: cluster.Topology().Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
 		})
 
-		c := told(t, w, "a", second)
+		calls := recordTransitions(t, cluster, "a", secondIncarnation)
 		time.Sleep(time.Second)
-		expect(t, "before this incarnation is registered", c.story(), nil)
-		w.register("a", second)
+		expectEqual(t, "before this incarnation is registered", calls.summaries(), nil)
+		cluster.register("a", secondIncarnation)
 		time.Sleep(time.Minute)
-		got := c.story()
+		got := calls.summaries()
 		slices.Sort(got)
-		expect(t, "calls", got, []string{"0 learner→replica #1", "0 →learner #1 resumed", "1 →none #1 resumed"})
+		expectEqual(t, "calls", got, []string{"0 learner→replica #1", "0 →learner #1 resumed", "1 →none #1 resumed"})
 	})
 }
 
-// TestAStartTellsNoEndOfWhatNobodyHas: a node that was started again while the cluster forms may be
-// given a partition at any moment, and take writes of it. The first start tells of no end at all.
-func TestAStartTellsNoEndOfWhatNobodyHas(t *testing.T) {
+// TestDispatcher_NoRoleNoneForUnplacedPartition checks that a starting node is not instructed to
+// delete a partition that has never been placed. The node could become its primary and accept writes
+// at any moment.
+func TestDispatcher_NoRoleNoneForUnplacedPartition(t *testing.T) {
 	t.Parallel()
 	for incarnation, want := range map[uint64]string{
-		1<<32 + 7: "0 none→primary #1", second + 7: "0 →primary #1 resumed",
+		1<<32 + 7: "0 none→primary #1", secondIncarnation + 7: "0 →primary #1 resumed",
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			w := newWorld(t, 1)
-			w.register("a", incarnation)
-			c := told(t, w, "a", incarnation)
+			cluster := newFakeCluster(t, 1)
+			cluster.register("a", incarnation)
+			calls := recordTransitions(t, cluster, "a", incarnation)
 			time.Sleep(time.Second)
-			expect(t, "before anybody has it", c.story(), nil)
-			w.commit(topology.Place{Partition: 0, Replicas: []string{"a"}})
+			expectEqual(t, "before placement", calls.summaries(), nil)
+			cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a"}})
 			time.Sleep(time.Second)
-			expect(t, "calls", c.story(), []string{want})
+			expectEqual(t, "calls", calls.summaries(), []string{want})
 		})
 	}
 }
 
-func TestALateHookIsToldWhatIsHeld(t *testing.T) {
+func TestDispatcher_LateHookReceivesCurrentState(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, "a", "b")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		d := hooks.New(w.config("a", 1))
-		defer run(t, d)()
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		d := hooks.New(cluster.config("a", 1))
+		defer startDispatcher(t, d)()
 		time.Sleep(time.Second)
-		var c calls
-		d.OnTransition(func(_ context.Context, tr hooks.Transition) error { c.add(tr); return nil })
+		var calls callRecorder
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error { calls.add(tr); return nil })
 		var mu sync.Mutex
-		var news []string
+		var notifications []string
 		d.OnPartitionChange(func(id string, from, to *topology.Node) {
 			mu.Lock()
 			defer mu.Unlock()
-			news = append(news, id+" "+from.ID+"→"+to.ID)
+			notifications = append(notifications, id+" "+from.ID+"→"+to.ID)
 		})
 		time.Sleep(time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		got := c.story()
+		got := calls.summaries()
 		if len(got) == 0 || got[len(got)-1] != "0 primary→primary #1 resumed" {
-			t.Errorf("calls %q", got)
+			t.Errorf("calls = %q, want the last to resume the primary role", got)
 		}
-		if len(news) == 0 || news[0] != "partition-0 a→b" {
-			t.Errorf("news %q", news)
+		if len(notifications) == 0 || notifications[0] != "partition-0 a→b" {
+			t.Errorf("notifications = %q, want the pending copy from a to b first", notifications)
 		}
 	})
 }
 
-func TestEveryNodeIsToldOfCopies(t *testing.T) {
+func TestChangeFunc_CalledOnEveryNode(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, "a", "b", "c")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		news := make(map[string][]string)
+		cluster := newFakeCluster(t, 1, "a", "b", "c")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		notifications := make(map[string][]string)
 		var mu sync.Mutex
 		for _, id := range []string{"a", "b", "c"} {
-			d := hooks.New(w.config(id, 1))
+			d := hooks.New(cluster.config(id, 1))
 			d.OnPartitionChange(func(p string, from, to *topology.Node) {
 				mu.Lock()
 				defer mu.Unlock()
-				news[id] = append(news[id], p+" "+from.ID+"→"+to.ID)
+				notifications[id] = append(notifications[id], p+" "+from.ID+"→"+to.ID)
 			})
-			defer run(t, d)()
+			defer startDispatcher(t, d)()
 		}
 		time.Sleep(time.Second)
-		w.commit(topology.MoveStart{
-			Partition: 0, Version: w.Topology().Partitions[0].Version, To: "c", Reason: topology.ReasonHeal,
+		cluster.commit(fsm.MoveStart{
+			Partition: 0, Version: cluster.Topology().Partitions[0].Version, To: "c", Reason: topology.ReasonHeal,
 		})
 		time.Sleep(time.Minute)
 		mu.Lock()
 		defer mu.Unlock()
 		for _, id := range []string{"a", "b", "c"} {
-			if got := news[id]; !slices.Contains(got, "partition-0 a→c") {
-				t.Errorf("%s was told %q", id, got)
+			if got := notifications[id]; !slices.Contains(got, "partition-0 a→c") {
+				t.Errorf("%s received %q, want the copy from a to c", id, got)
 			}
 		}
 	})
 }
 
-// TestANodeThatIsDownIsNotAskedToCopy: it is when it is back.
-func TestANodeThatIsDownIsNotAskedToCopy(t *testing.T) {
+func TestChangeFunc_WaitsForDownNodeToReturn(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, "a", "b")
-		w.commit(topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-		w.commit(topology.Ack{
-			Partition: 0, Node: "b", Incarnation: 1, Session: w.Topology().Partitions[0].Replica("b").Session,
-			Step: topology.AckCopied,
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		cluster.commit(fsm.Ack{
+			Partition: 0, Node: "b", Incarnation: 1, Session: cluster.Topology().Partitions[0].Replica("b").Session,
+			Step: fsm.AckCopied,
 		})
-		d := hooks.New(w.config("a", 1))
-		var news []string
+		d := hooks.New(cluster.config("a", 1))
+		var notifications []string
 		d.OnPartitionChange(func(id string, from, to *topology.Node) {
-			news = append(news, fmt.Sprintf("%s %s→%s.%d", id, from.ID, to.ID, to.Incarnation>>32))
+			notifications = append(notifications, fmt.Sprintf("%s %s→%s.%d", id, from.ID, to.ID, to.Incarnation>>32))
 		})
-		defer run(t, d)()
-		pass(time.Second)
-		w.commit(topology.FailNode{Node: "b", UUID: "u-b", Incarnation: 1, Reason: topology.DownCrash})
-		pass(time.Second)
-		expect(t, "while b is down", news, nil)
-		w.register("b", second)
-		pass(time.Second)
-		expect(t, "when b is back", news, []string{"partition-0 a→b.2"})
+		defer startDispatcher(t, d)()
+		advance(time.Second)
+		cluster.commit(fsm.FailNode{Node: "b", UUID: "u-b", Incarnation: 1, Reason: topology.DownCrash})
+		advance(time.Second)
+		expectEqual(t, "while b is down", notifications, nil)
+		cluster.register("b", secondIncarnation)
+		advance(time.Second)
+		expectEqual(t, "when b is back", notifications, []string{"partition-0 a→b.2"})
 	})
 }
 
-// TestManyPartitions holds the bound on parallel hooks, and that slow and
-// failing ones hold nobody else up.
-func TestManyPartitions(t *testing.T) {
+// TestDispatcher_LimitsConcurrency checks that at most Config.Parallel hooks run concurrently, and
+// that failing partitions do not block the others.
+func TestDispatcher_LimitsConcurrency(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		const partitions = 500
-		w := newWorld(t, partitions, "a", "b")
+		cluster := newFakeCluster(t, partitions, "a", "b")
 		for i := range partitions {
-			w.commit(topology.Place{Partition: i, Replicas: []string{"a", "b"}})
+			cluster.commit(fsm.Place{Partition: i, Replicas: []string{"a", "b"}})
 		}
 		var mu sync.Mutex
-		running, most := 0, 0
-		c := w.config("b", 1)
-		c.Parallel = 4
-		d := hooks.New(c)
+		running, maxRunning := 0, 0
+		config := cluster.config("b", 1)
+		config.Parallel = 4
+		d := hooks.New(config)
 		d.OnTransition(func(ctx context.Context, tr hooks.Transition) error {
 			mu.Lock()
 			running++
-			most = max(most, running)
+			maxRunning = max(maxRunning, running)
 			mu.Unlock()
 			defer func() { mu.Lock(); running--; mu.Unlock() }()
-			if tr.Partition%100 == 7 {
-				return errors.New("never")
+			if tr.Partition%100 == 7 { // 5 of the 500 partitions
+				return errors.New("permanent failure")
 			}
 			time.Sleep(10 * time.Millisecond)
 			return nil
 		})
-		defer run(t, d)()
+		defer startDispatcher(t, d)()
 		time.Sleep(10 * time.Second)
 		inSync := 0
-		for _, p := range w.Topology().Partitions {
+		for _, p := range cluster.Topology().Partitions {
 			if p.InSync() == 2 {
 				inSync++
 			}
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if inSync != partitions-5 || most != 4 {
-			t.Errorf("%d of %d partitions in-sync, at most %d hooks at a time", inSync, partitions, most)
+		if inSync != partitions-5 || maxRunning != 4 {
+			t.Errorf("got %d partitions in sync and %d concurrent hooks, want %d and 4",
+				inSync, maxRunning, partitions-5)
 		}
 	})
 }

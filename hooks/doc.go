@@ -1,53 +1,62 @@
-// Package hooks is internal to ClusterKit, and may change with any release: package
-// clusterkit has its types. It tells the application what the topology wants of it
-// (Dispatcher), and what happens to nodes and to the cluster (Lifecycle).
+// Package hooks calls the application when the cluster changes. It is not a public API and may
+// change in any release. Applications register their hooks through package clusterkit.
+//
+// The package sits between the committed topology and the application's storage. It has two parts.
+// A [Dispatcher] delivers this node's partition assignments, and acknowledges to the Raft leader
+// when a hook has copied or drained a partition. A [Lifecycle] reports events about nodes and the
+// cluster. Neither runs application code on a Raft or gossip goroutine.
+//
+// Each kind of hook documents when it is called, on which goroutine, whether it may block, and what
+// may be skipped. See [TransitionFunc], [ChangeFunc] and [On].
 //
 // # Assignments
 //
-// The dispatcher is level-triggered: for every partition it compares the assignment
-// that was delivered last with the assignment that the newest topology asks for (see
-// topology.Assignment), and calls the hooks until the two agree. There are no
-// queues: a partition that changed five times meanwhile is delivered once.
+// An assignment is this node's role for one partition, with its epoch and session (see
+// [topology.Assignment]). The dispatcher is level-triggered, like a Kubernetes controller. For each
+// partition it compares the last delivered assignment with the one in the newest topology, and calls
+// the hooks until the two are equal. It keeps no backlog of changes. If a partition changes five
+// times while a hook runs, the next call receives only the latest assignment.
 //
-//	topology changed ──▶ assignment differs ──▶ call hooks ──nil──▶ (ack, if a move waits) ──▶ delivered
-//	                        ▲                │ error, panic
-//	                        └── backoff ◀────┤
-//	                                         └──▶ a copy, too often and too long: ack as failed
+//	assignment changes ──▶ call hooks ──nil──▶ delivered ──▶ acknowledge (learner or revoked)
+//	                        ▲      │ error or panic
+//	                        │      ▼
+//	                        backoff ──▶ copy keeps failing: abandon it
 //
-// The promise, per node and partition: at least once with the newest assignment;
-// one call at a time; in increasing (epoch, session); never before commit; an
-// error, a panic or a crash is followed by another call until one succeeds or
-// the assignment has changed (the call's context ends then). Assignments in between may
-// be skipped, the last never is; an assignment that others wait for cannot be
-// skipped, because the topology does not go on before the acknowledgement.
-// A role that was handed out has its end told, even if no call for it
-// succeeded: a copy that was given up may have left data behind.
+// For each node and partition, the dispatcher guarantees the following:
 //
-// Nothing of this is on disk. A process that was started again does not know
-// what its earlier lives were told, or did: it is told, as Resumed, what it is
-// to every partition now, and After none where that is nothing, but for those that
-// nobody has had yet. So hooks bear to
-// hear an assignment twice, and data that is not to be held any more goes.
+//   - It delivers only committed assignments, in increasing order of epoch and session.
+//   - It makes one call at a time.
+//   - It delivers the newest assignment at least once. After an error or a panic it retries until a
+//     call succeeds or the assignment changes. A change also cancels the running call's context.
+//   - It may skip intermediate assignments. A move cannot advance past a learner or revoked
+//     assignment without this node's acknowledgement, but the move can be aborted or time out.
+//   - Once it has called a hook with a role, it also tells the hook when that role ends, even if no
+//     call succeeded. A failed copy may have left data that the application must delete.
 //
-// A copy whose hook has failed Config.GiveUpAttempts times and for
-// Config.GiveUpAfter, although there was a replica to copy from, is given up:
-// the replica is in error, with the hook's words in the topology; the hook is
-// told so (After RoleError) and asked no more until an operator resets the
-// replica or the node restarts. Every other assignment is tried for ever, because
-// nobody else can do it; Stats tells how often and for how long.
+// A slow hook delays only its own partition, unless slow hooks occupy all [Config.Parallel] worker
+// slots. A partition that is waiting to retry does not occupy a slot.
 //
-// Hooks never run on a goroutine of Raft or gossip, and a slow or failing
-// hook holds up only its own partition, as long as no more than
-// Config.Parallel of them run at a time: one that has failed waits for its
-// next try without a slot.
+// # Restarts
+//
+// The dispatcher stores nothing on disk, so a restarted process does not know what its hooks did
+// before. It therefore delivers the current assignment of every partition, with
+// [Transition.Resumed] set. That includes the role none for partitions that the node does not hold,
+// so that the application can delete leftover data. Partitions that have never had a primary are
+// left out. Because of this redelivery, hooks must be idempotent.
+//
+// # Failed copies
+//
+// The dispatcher abandons a copy when its hook has failed [Config.AbandonAfterAttempts] times, over
+// at least [Config.AbandonAfter], although a source replica was available. The topology then puts the
+// replica in the error state and records the hook's error text, and the hook receives the role
+// error. The copy starts again when an operator resets the replica or the node restarts.
+//
+// The dispatcher retries every other assignment indefinitely, because no other node can do that
+// work. [Dispatcher.Stats] reports the retries and the age of the oldest undelivered assignment.
 //
 // # Events
 //
-// Lifecycle derives events from the topology that was told last and the newest
-// one (see Events), so that every node tells the same story, and a slow
-// listener hears it merged. When: after each commit that this node has
-// applied, from the registration of its own incarnation on; what was so by
-// then is state, not news. Where: on a goroutine of its own, one listener after
-// the other. May it block: yes. What may be skipped: what happened and was
-// undone between two looks; never the last state.
+// Lifecycle is also level-triggered. It derives events by comparing the last topology that it
+// reported with the newest one (see [Events]). All nodes therefore derive their events from the same
+// committed history, and a slow listener receives the net change instead of a backlog.
 package hooks

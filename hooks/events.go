@@ -6,259 +6,280 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Event is something that has happened to a node or to the cluster: NodeJoin,
-// NodeRejoin, NodeLeave, RebalanceStart, RebalanceComplete, HealthChange or DataLoss.
-// Listeners share what an event holds: they must not write to it.
+// Event is one of NodeJoin, NodeRejoin, NodeLeave, RebalanceStart, RebalanceComplete, HealthChange and
+// DataLoss. All listeners share an event's slices and maps, so they must not modify them.
 type Event any
 
-// DataLoss: partitions have begun with copies that may lack acknowledged writes,
-// since the complete ones were lost, or an operator has given them up.
+// DataLoss reports partitions that resumed from replicas that may be missing acknowledged writes. The
+// replicas that had every write were lost, or an operator chose not to wait for them.
 type DataLoss struct {
-	// Partitions are those, by ID, in the order of their index.
+	// Partitions lists the IDs of the affected partitions, in index order.
 	Partitions []string
 }
 
-// NodeJoin: a node that the cluster did not know has become a member, or one
-// whose disk was wiped has come back under its old name.
+// NodeJoin reports a new member, or a node that returned under its old name with an empty disk.
 type NodeJoin struct{ Node topology.Node }
 
-// NodeRejoin: a node that was down is back, or it has restarted before
-// anybody noticed.
+// NodeRejoin reports a node that returned after being down, or that restarted before the cluster noticed.
 type NodeRejoin struct {
 	Node topology.Node
-	// Offline is how long it was down, by the leaders' wall clocks; 0 when that
-	// was not noticed, or is not known.
+	// Offline is how long the node was down, measured with the Raft leaders' wall clocks. It is 0 if
+	// the outage was not observed or its duration is unknown.
 	Offline time.Duration
-	// PartitionsBefore are those of which it held replicas before it came
-	// back, by ID: all that it went with, but for those that healing has given
-	// to others meanwhile. It is in-sync in none of them, unless nobody else is.
+	// PartitionsBefore lists the IDs of the partitions of which the node held a replica just before it
+	// returned. It excludes replicas that were reassigned during the outage. The node must copy each
+	// partition again, unless no other replica is in sync.
 	PartitionsBefore []string
 }
 
-// NodeLeave: a node is no active member any more, or the record of one that
-// was down is gone.
+// NodeLeave reports that a node is no longer an active member, or that the record of a down node was
+// removed.
 type NodeLeave struct {
-	Node topology.Node // as it was
-	// Reason is "crash", "silence", "stopped" or "restarted" for a node that
-	// may come back, "removed" when its record is gone or another node has
-	// taken its name.
+	// Node is the node's record before it left.
+	Node topology.Node
+	// Reason is "crash", "silence", "stopped" or "restarted" for a node that may return. It is
+	// "removed" if the node's record was deleted, or if another node has taken its ID.
 	Reason string
-	// Partitions are those of which it held replicas, Primaries those among
-	// them that it led, by ID.
-	Partitions, Primaries []string
+	// Partitions lists the IDs of the partitions of which the node held a replica.
+	Partitions []string
+	// Primaries lists the IDs of the partitions of which the node was the primary.
+	Primaries []string
 }
 
-// RebalanceStart: replicas or roles begin to move.
+// RebalanceStart reports that replicas or roles have started to move.
 type RebalanceStart struct {
-	// Session names the rebalance; Trigger is why the first move began: "heal",
-	// "balance", "drain" or "manual".
+	// Session identifies the rebalance. The matching RebalanceComplete has the same value.
 	Session uint64
+	// Trigger is the reason for the first move: "heal", "balance", "drain" or "manual".
 	Trigger string
 }
 
-// RebalanceComplete: the planner has nothing left to move. Of a rebalance
-// whose end was missed, because another one has begun meanwhile, it holds what
-// was seen last.
+// RebalanceComplete reports that the planner has nothing left to move. If the next rebalance started before
+// this node saw the end of this one, the event holds the last observed state.
 type RebalanceComplete struct {
+	// Session and Trigger have the same values as in the matching RebalanceStart.
 	Session uint64
 	Trigger string
-	// Moves began; Copies of them carried data; Aborted were given up.
+	// Moves counts the moves that started. Copies counts those that transferred data, and Aborted
+	// those that were aborted.
 	Moves, Copies, Aborted int
-	// Duration is by the leaders' wall clocks; 0 when it is not known.
+	// Duration is measured with the Raft leaders' wall clocks. It is 0 if it is unknown.
 	Duration time.Duration
 }
 
-// HealthStatus says how a cluster is.
+// HealthStatus summarizes the health of a cluster.
 type HealthStatus string
 
 const (
-	// Healthy: every partition has all its replicas, and every node is active.
+	// Healthy means that every partition has all its replicas and every node is active or retired.
 	Healthy HealthStatus = "healthy"
-	// Degraded: everything is served, with less than everything behind it.
+	// Degraded means that every partition has a primary, but a replica is missing or a node is down.
 	Degraded HealthStatus = "degraded"
-	// Critical: some partition has no primary.
+	// Critical means that at least one partition has no primary.
 	Critical HealthStatus = "critical"
 )
 
-// Health is the committed state of a cluster in a few numbers.
+// Health summarizes the committed state of a cluster.
 type Health struct {
 	Status HealthStatus
-	// Partitions counts them by state.
+	// Partitions counts the partitions in each state. States with no partitions are omitted.
 	Partitions map[topology.PartitionState]int
-	// NodesDown, ReplicasInError: as the names say.
-	NodesDown, ReplicasInError int
-	// Paused: healing and balancing are.
+	// NodesDown counts the nodes that are neither active nor retired. See Topology.RetiredNodes.
+	NodesDown int
+	// ReplicasInError counts the replicas whose copy has failed, including those that are retrying.
+	ReplicasInError int
+	// Paused reports whether healing and balancing are paused.
 	Paused bool
-	// CutOff: the node that says this holds no lease. It reaches no quorum: its
-	// partitions are unknown, and the other numbers are those of before. ClusterKit.Health says so; events do not.
-	CutOff bool
-	// Waiting says whom offline partitions wait for, and what an operator can do.
-	Waiting []topology.Waiting
-	// Unreached are the nodes that live, and to which others cannot deliver.
-	Unreached []topology.Unreached
+	// NoQuorum reports that this node holds no lease, because it cannot reach a quorum. Its partition
+	// states are then unknown, and the other fields may be stale. Only ClusterKit.Health sets this
+	// field. It is always false in events.
+	NoQuorum bool
+	// Waiting lists the nodes that offline partitions are waiting for, and the replicas that an
+	// operator could promote instead.
+	Waiting []topology.OfflineGroup
+	// Unreached lists the active nodes that are slow or unreachable, so that primaries cannot replicate to them.
+	Unreached []topology.UnreachableNode
+	// Impaired lists the active nodes that have reported an impairment.
+	Impaired []topology.ImpairedNode
+	// BelowMinInSync counts the partitions that have too few in-sync replicas to accept writes to tables.
+	BelowMinInSync int
 }
 
-// HealthChange: the status has changed.
+// HealthChange reports a change of the health status.
 type HealthChange struct{ Before, After Health }
 
-// HealthOf returns the health of a topology. Pure. O(partitions): about one
-// millisecond for 65,536.
+// HealthOf computes the health of a topology. It is a pure function. Its cost is linear in the number
+// of partitions: about one millisecond for 65,536.
 func HealthOf(t *topology.Topology) Health {
 	h := Health{Status: Healthy, Partitions: make(map[topology.PartitionState]int), Paused: t.Pause != nil}
+	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
-		if n.State != topology.NodeActive {
+		if n.State != topology.NodeActive && !retired[n.ID] {
 			h.NodesDown++
 		}
 	}
-	h.Unreached = t.Unreached()
-	short := 0 // of in-sync replicas, be it that a move hides it
-	var state topology.PartitionState
-	alike := 0 // partitions in a row in that state: the map is dear at 65,536
+	h.Unreached = t.UnreachableNodes()
+	h.Impaired = t.ImpairedNodes()
+	h.BelowMinInSync = t.BelowMinInSync()
+	underReplicated := 0 // counted separately, because the state "moving" can hide a missing replica
+
+	// Count runs of partitions in the same state. One map update per partition would be too slow for
+	// 65,536 partitions.
+	var runState topology.PartitionState
+	runLength := 0
 	for _, p := range t.Partitions {
 		if p.InSync() < t.Config.ReplicationFactor {
-			short++
+			underReplicated++
 		}
-		if is := p.State(t.Config.ReplicationFactor); is != state {
-			h.count(state, alike)
-			state, alike = is, 0
+		if state := p.State(t.Config.ReplicationFactor); state != runState {
+			h.addPartitions(runState, runLength)
+			runState = state
+			runLength = 0
 		}
-		alike++
+		runLength++
 		for i := range p.Replicas {
-			if p.Replicas[i].State == topology.ReplicaError {
+			if p.Replicas[i].CopyFailed() {
 				h.ReplicasInError++
 			}
 		}
 	}
-	h.count(state, alike)
+	h.addPartitions(runState, runLength)
 	switch {
 	case h.Partitions[topology.StateOffline] > 0:
-		h.Status, h.Waiting = Critical, t.Waiting()
-	case h.NodesDown+h.ReplicasInError+short > 0:
+		h.Status = Critical
+		h.Waiting = t.OfflinePartitions()
+	case h.NodesDown+h.ReplicasInError+underReplicated+len(h.Unreached)+len(h.Impaired)+h.BelowMinInSync > 0:
 		h.Status = Degraded
 	}
 	return h
 }
 
-func (h *Health) count(state topology.PartitionState, n int) {
+func (h *Health) addPartitions(state topology.PartitionState, n int) {
 	if n > 0 {
 		h.Partitions[state] += n
 	}
 }
 
-// Events returns what has happened between two topologies: who left, who came,
-// what was moved, how the cluster is. before may be many versions older: steps
-// in between are merged, so that a node that went and came has come back, and
-// one that came back and went again has not moved; the end is never left out.
-// Without a founded before there is no news. Pure.
+// Events returns the events that lead from one topology to another, in this order: departures,
+// arrivals, rebalances, data loss and health. It is a pure function.
+//
+// before may be many versions older than after, and the steps in between are merged. For example, a
+// node that failed and returned produces only a NodeRejoin. A node that returned and failed again
+// produces no event. Events returns nil if before is nil or the cluster was not yet bootstrapped.
 func Events(before, after *topology.Topology) []Event {
-	if before == nil || !before.Founded() || !after.Founded() {
+	if before == nil || !before.Bootstrapped() || !after.Bootstrapped() {
 		return nil
 	}
-	var out []Event
+	var events []Event
 	for _, n := range before.Nodes {
-		if reason := departed(n, after.Node(n.ID)); reason != "" {
-			out = append(out, leave(before, n, reason))
+		if reason := leaveReason(n, after.Node(n.ID)); reason != "" {
+			events = append(events, newNodeLeave(before, n, reason))
 		}
 	}
 	for _, n := range after.Nodes {
-		out = append(out, arrived(before, after, n)...)
+		events = append(events, arrivalEvents(before, after, n)...)
 	}
-	out = append(out, rebalances(before.Rebalance, after.Rebalance)...)
+	events = append(events, rebalanceEvents(before.Rebalance, after.Rebalance)...)
 	if lost := topology.Losses(before, after); len(lost) > 0 {
-		e := DataLoss{}
+		event := DataLoss{}
 		for _, p := range lost {
-			e.Partitions = append(e.Partitions, p.ID)
+			event.Partitions = append(event.Partitions, p.ID)
 		}
-		out = append(out, e)
+		events = append(events, event)
 	}
-	if was, is := HealthOf(before), HealthOf(after); was.Status != is.Status {
-		out = append(out, HealthChange{was, is})
+	oldHealth, newHealth := HealthOf(before), HealthOf(after)
+	if oldHealth.Status != newHealth.Status {
+		events = append(events, HealthChange{Before: oldHealth, After: newHealth})
 	}
-	return out
+	return events
 }
 
-// departed says why a node is gone; "" if it is not, or was before.
-func departed(was, is *topology.Node) string {
-	active := was.State == topology.NodeActive
+// leaveReason compares two records with the same node ID, and returns the Reason of the resulting
+// NodeLeave. It returns "" if there is no such event. after is nil if the record was deleted.
+func leaveReason(before, after *topology.Node) string {
+	wasActive := before.State == topology.NodeActive
 	switch {
-	case is == nil, is.UUID != was.UUID && active:
-		return removed
-	case is.UUID == was.UUID && active && is.State != topology.NodeActive:
-		return string(is.Reason)
+	case after == nil || (wasActive && after.UUID != before.UUID):
+		return reasonRemoved
+	case after.UUID == before.UUID && wasActive && after.State != topology.NodeActive:
+		return string(after.Reason)
 	}
 	return ""
 }
 
-const removed = "removed"
+// reasonRemoved is the NodeLeave.Reason of a node whose record was deleted or replaced.
+const reasonRemoved = "removed"
 
-// leave describes a departure: n and what it held are as t knows them.
-func leave(t *topology.Topology, n *topology.Node, reason string) NodeLeave {
-	e := NodeLeave{Node: *copyNode(n), Reason: reason}
+// newNodeLeave returns the event for n's departure, with the partitions that n holds in t.
+func newNodeLeave(t *topology.Topology, n *topology.Node, reason string) NodeLeave {
+	event := NodeLeave{Node: *cloneNode(n), Reason: reason}
 	for _, p := range t.Partitions {
 		if p.Replica(n.ID) == nil {
 			continue
 		}
-		e.Partitions = append(e.Partitions, p.ID)
+		event.Partitions = append(event.Partitions, p.ID)
 		if p.Primary == n.ID {
-			e.Primaries = append(e.Primaries, p.ID)
+			event.Primaries = append(event.Primaries, p.ID)
 		}
 	}
-	return e
+	return event
 }
 
-// arrived says whether a node has come, or come back, between two topologies.
-// One that came and went has done both.
-func arrived(before, after *topology.Topology, n *topology.Node) []Event {
-	was := before.Node(n.ID)
+// arrivalEvents returns the NodeJoin or NodeRejoin, if any, for a node of the later topology. A new
+// node that is already down produces a NodeJoin followed by a NodeLeave.
+func arrivalEvents(before, after *topology.Topology, n *topology.Node) []Event {
+	previous := before.Node(n.ID)
 	down := n.State != topology.NodeActive
 	switch {
-	case was == nil || was.UUID != n.UUID:
-		out := []Event{NodeJoin{*copyNode(n)}}
+	case previous == nil || previous.UUID != n.UUID:
+		events := []Event{NodeJoin{*cloneNode(n)}}
 		if down {
-			out = append(out, leave(after, n, string(n.Reason)))
+			events = append(events, newNodeLeave(after, n, string(n.Reason)))
 		}
-		return out
-	case down || was.StateIndex == n.StateIndex:
+		return events
+	case down || previous.StateIndex == n.StateIndex: // the node is down, or its state is unchanged
 		return nil
 	}
-	e := NodeRejoin{Node: *copyNode(n)}
-	if was.State == topology.NodeDown && was.Since > 0 && n.Since > was.Since {
-		e.Offline = time.Duration(n.Since-was.Since) * time.Millisecond
+	event := NodeRejoin{Node: *cloneNode(n)}
+	if previous.State == topology.NodeDown && previous.Since > 0 && n.Since > previous.Since {
+		event.Offline = time.Duration(n.Since-previous.Since) * time.Millisecond
 	}
 	for _, p := range before.Partitions {
 		if p.Replica(n.ID) != nil {
-			e.PartitionsBefore = append(e.PartitionsBefore, p.ID)
+			event.PartitionsBefore = append(event.PartitionsBefore, p.ID)
 		}
 	}
-	return []Event{e}
+	return []Event{event}
 }
 
-// rebalances returns the beginnings and ends of rebalances. One that lies
-// wholly between the two looks begins and ends.
-func rebalances(before, after *topology.Rebalance) []Event {
-	var out []Event
+// rebalanceEvents returns the starts and completions between two rebalance records. A rebalance that
+// ran entirely between them produces both events.
+func rebalanceEvents(before, after *topology.Rebalance) []Event {
+	var events []Event
 	if after == nil {
 		return nil
 	}
-	known := before != nil && before.Session == after.Session
-	if before != nil && !before.Done && !known {
-		out = append(out, completed(before)) // how it ended was not seen
+	sameSession := before != nil && before.Session == after.Session
+	if before != nil && !before.Done && !sameSession {
+		// The next rebalance started before this node observed the completion of the previous one.
+		events = append(events, newRebalanceComplete(before))
 	}
-	if !known {
-		out = append(out, RebalanceStart{after.Session, string(after.Trigger)})
+	if !sameSession {
+		events = append(events, RebalanceStart{Session: after.Session, Trigger: string(after.Trigger)})
 	}
-	if after.Done && !(known && before.Done) {
-		out = append(out, completed(after))
+	alreadyReported := sameSession && before.Done
+	if after.Done && !alreadyReported {
+		events = append(events, newRebalanceComplete(after))
 	}
-	return out
+	return events
 }
 
-func completed(r *topology.Rebalance) RebalanceComplete {
-	e := RebalanceComplete{
+func newRebalanceComplete(r *topology.Rebalance) RebalanceComplete {
+	event := RebalanceComplete{
 		Session: r.Session, Trigger: string(r.Trigger), Moves: r.Moves, Copies: r.Copies, Aborted: r.Aborted,
 	}
 	if r.Began > 0 && r.Ended > r.Began {
-		e.Duration = time.Duration(r.Ended-r.Began) * time.Millisecond
+		event.Duration = time.Duration(r.Ended-r.Began) * time.Millisecond
 	}
-	return e
+	return event
 }

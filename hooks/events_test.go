@@ -9,145 +9,155 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// chronicle applies one entry a second and keeps every version by name.
-type chronicle struct {
-	t     *testing.T
-	index uint64
-	top   *topology.Topology
-	named map[string]*topology.Topology
+// topologyHistory applies commands one simulated second apart, and keeps the resulting topologies by
+// name.
+type topologyHistory struct {
+	t        *testing.T
+	index    uint64
+	latest   *topology.Topology
+	versions map[string]*topology.Topology
 }
 
-func newChronicle(t *testing.T, partitions, replicas int, nodes ...string) *chronicle {
-	c := &chronicle{t: t, top: &topology.Topology{}, named: make(map[string]*topology.Topology)}
-	c.step("founded", topology.Found{
+func newTopologyHistory(t *testing.T, partitions, replicas int, nodes ...string) *topologyHistory {
+	history := &topologyHistory{t: t, latest: &topology.Topology{}, versions: make(map[string]*topology.Topology)}
+	history.commit("bootstrapped", fsm.Bootstrap{
 		ClusterID: "c", Hash: "xxhash64",
 		Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas},
 	})
 	for _, id := range nodes {
-		c.step("", member(id, "u-"+id, 1))
+		history.commit("", registerNode(id, "u-"+id, 1))
 	}
-	return c
+	return history
 }
 
-func member(id, uuid string, incarnation uint64) topology.RegisterNode {
-	return topology.RegisterNode{Node: topology.Node{ID: id, UUID: uuid, Incarnation: incarnation}}
+func registerNode(id, uuid string, incarnation uint64) fsm.RegisterNode {
+	return fsm.RegisterNode{Node: topology.Node{ID: id, UUID: uuid, Incarnation: incarnation}}
 }
 
-func failed(id, uuid string, incarnation uint64, why topology.DownReason) topology.FailNode {
-	return topology.FailNode{Node: id, UUID: uuid, Incarnation: incarnation, Reason: why}
+func failNode(id, uuid string, incarnation uint64, reason topology.DownReason) fsm.FailNode {
+	return fsm.FailNode{Node: id, UUID: uuid, Incarnation: incarnation, Reason: reason}
 }
 
-// step commits commands that must change something, and names what they lead to.
-func (c *chronicle) step(name string, cmds ...topology.Command) {
-	c.t.Helper()
-	c.index++
-	next, out := c.top.Apply(c.index, topology.Entry{At: int64(c.index) * 1000, Commands: cmds})
+// commit applies commands as one entry and stores the result under name. It fails the test if a
+// command changes nothing.
+func (history *topologyHistory) commit(name string, cmds ...fsm.Command) {
+	history.t.Helper()
+	history.index++
+	next, out := fsm.Apply(history.latest, history.index, fsm.Entry{At: int64(history.index) * 1000, Commands: cmds})
 	for i, o := range out {
 		if !o.Changed() {
-			c.t.Fatalf("%s: %T: %s", name, cmds[i], o.Reason)
+			history.t.Fatalf("%s: %T: %s", name, cmds[i], o.Reason)
 		}
 	}
-	if err := next.Check(); err != nil {
-		c.t.Fatal(err)
+	if err := fsm.Check(next); err != nil {
+		history.t.Fatal(err)
 	}
-	c.top = next
-	c.named[name] = next
+	history.latest = next
+	history.versions[name] = next
 }
 
-func (c *chronicle) ack(p int, node string, s topology.AckStep) topology.Ack {
-	n, r := c.top.Node(node), c.top.Partitions[p].Replica(node)
-	return topology.Ack{
+func (history *topologyHistory) ack(p int, node string, s fsm.AckStep) fsm.Ack {
+	n, r := history.latest.Node(node), history.latest.Partitions[p].Replica(node)
+	return fsm.Ack{
 		Partition: p, Node: node, Incarnation: n.Incarnation, Session: r.Session, Step: s, Detail: "disk full",
 	}
 }
 
-// TestEventsOfNodes: identities that change, and what lies wholly between two looks.
-func TestEventsOfNodes(t *testing.T) {
+// TestEvents_NodeMembership checks the node events between two topologies, including cases in which
+// a node returns with a new UUID or the observer skips versions. See describeEvents for the format of the
+// expected events.
+func TestEvents_NodeMembership(t *testing.T) {
 	t.Parallel()
-	c := newChronicle(t, 1, 1, "a", "b")
-	c.step("two", topology.Place{Partition: 0, Replicas: []string{"a"}})
-	c.step("b down", failed("b", "u-b", 1, topology.DownSilence))
-	c.step("b wiped", member("b", "u-b2", 1))
-	c.step("b wiped, down", failed("b", "u-b2", 1, topology.DownStopped))
-	c.step("b back", member("b", "u-b2", 2))
-	c.step("b cut off", failed("b", "u-b2", 2, topology.DownSilence))
-	c.step("b reached again", member("b", "u-b2", 2))
-	c.step("b restarted", failed("b", "u-b2", 2, topology.DownRestarted))
-	c.step("b removed", topology.RemoveNode{Node: "b"})
-	c.step("b anew", member("b", "u-b3", 1))
-	c.step("c", member("c", "u-c", 1))
-	c.step("c leaving", topology.SetIntent{Node: "c", Intent: topology.IntentLeave})
-	c.step("c left", topology.RemoveNode{Node: "c"})
+	history := newTopologyHistory(t, 1, 1, "a", "b")
+	history.commit("a and b up", fsm.Place{Partition: 0, Replicas: []string{"a"}})
+	history.commit("b down", failNode("b", "u-b", 1, topology.DownSilence))
+	history.commit("b wiped", registerNode("b", "u-b2", 1))
+	history.commit("b wiped, down", failNode("b", "u-b2", 1, topology.DownStopped))
+	history.commit("b back", registerNode("b", "u-b2", 2))
+	history.commit("b isolated", failNode("b", "u-b2", 2, topology.DownSilence))
+	history.commit("b reached again", registerNode("b", "u-b2", 2))
+	history.commit("b restarted", failNode("b", "u-b2", 2, topology.DownRestarted))
+	history.commit("b removed", fsm.RemoveNode{Node: "b"})
+	history.commit("b replaced", registerNode("b", "u-b3", 1))
+	history.commit("c", registerNode("c", "u-c", 1))
+	history.commit("c leaving", fsm.SetIntent{Node: "c", Intent: topology.IntentLeave})
+	history.commit("c left", fsm.RemoveNode{Node: "c"})
 	for _, tc := range []struct {
 		before, after string
 		want          []string
 	}{
-		{"two", "b down", []string{"leave b, silence, 0 of 0", "healthy to degraded"}},
+		{"a and b up", "b down", []string{"leave b, silence, 0 of 0", "healthy to degraded"}},
 		{"b down", "b wiped", []string{"join b", "degraded to healthy"}},
-		{"two", "b wiped", []string{"leave b, removed, 0 of 0", "join b"}},
+		{"a and b up", "b wiped", []string{"leave b, removed, 0 of 0", "join b"}},
 		{
-			"two", "b wiped, down",
-			[]string{"leave b, removed, 0 of 0", "join b", "leave b, stopped, 0 of 0", "healthy to degraded"},
+			"a and b up", "b wiped, down",
+			[]string{"leave b, removed, 0 of 0", "join b", "leave b, stopped, 0 of 0"}, // b is retired
 		},
-		{"b down", "b wiped, down", []string{"join b", "leave b, stopped, 0 of 0"}},
-		{"founded", "b down", []string{"join a", "join b", "leave b, silence, 0 of 0"}},
-		{"b wiped, down", "b back", []string{"rejoin b after 1s, 0 partitions", "degraded to healthy"}},
-		{"b back", "b cut off", []string{"leave b, silence, 0 of 0", "healthy to degraded"}},
-		{"b cut off", "b reached again", []string{"rejoin b after 1s, 0 partitions", "degraded to healthy"}},
+		{"b down", "b wiped, down", []string{"join b", "leave b, stopped, 0 of 0", "degraded to healthy"}},
+		{"bootstrapped", "b down", []string{"join a", "join b", "leave b, silence, 0 of 0"}},
+		{"b wiped, down", "b back", []string{"rejoin b after 1s, 0 partitions"}},
+		{"b back", "b isolated", []string{"leave b, silence, 0 of 0", "healthy to degraded"}},
+		{"b isolated", "b reached again", []string{"rejoin b after 1s, 0 partitions", "degraded to healthy"}},
 		{"b back", "b reached again", []string{"rejoin b after 0s, 0 partitions"}},
-		{"b wiped, down", "b cut off", nil}, // it came back and went again
+		{"b wiped, down", "b isolated", []string{"healthy to degraded"}}, // b returned and failed again
 		{"b reached again", "b restarted", []string{"leave b, restarted, 0 of 0", "healthy to degraded"}},
 		{"b restarted", "b removed", []string{"leave b, removed, 0 of 0", "degraded to healthy"}},
 		{"b reached again", "b removed", []string{"leave b, removed, 0 of 0"}},
-		{"b removed", "b anew", []string{"join b"}},
-		{"b restarted", "b anew", []string{"join b", "degraded to healthy"}},
+		{"b removed", "b replaced", []string{"join b"}},
+		{"b restarted", "b replaced", []string{"join b", "degraded to healthy"}},
 		{"c", "c leaving", nil},
 		{"c leaving", "c left", []string{"leave c, removed, 0 of 0"}},
-		{"b anew", "c left", nil}, // it came and went
+		{"b replaced", "c left", nil}, // c joined and was removed
 	} {
-		if got := story(hooks.Events(c.named[tc.before], c.named[tc.after])); !reflect.DeepEqual(got, tc.want) {
+		got := describeEvents(hooks.Events(history.versions[tc.before], history.versions[tc.after]))
+		if !reflect.DeepEqual(got, tc.want) {
 			t.Errorf("%s to %s: %q, want %q", tc.before, tc.after, got, tc.want)
 		}
 	}
 }
 
-// TestEventsNamePartitions: what a node held and led when it went, and what
-// it held before it came back.
-func TestEventsNamePartitions(t *testing.T) {
+// TestEvents_ListNodePartitions checks that NodeLeave and NodeRejoin list the partitions that the node
+// held.
+func TestEvents_ListNodePartitions(t *testing.T) {
 	t.Parallel()
-	c := newChronicle(t, 3, 2, "a", "b", "c")
-	c.step("", topology.Place{Partition: 0, Replicas: []string{"a", "b"}},
-		topology.Place{Partition: 1, Replicas: []string{"b", "a"}},
-		topology.Place{Partition: 2, Replicas: []string{"b", "c"}})
-	c.step("placed", c.ack(0, "b", topology.AckCopied), c.ack(1, "a", topology.AckCopied))
-	c.step("a down", failed("a", "u-a", 1, topology.DownCrash))
-	c.step("healed", topology.MoveStart{
-		Partition: 1, Version: c.top.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
+	history := newTopologyHistory(t, 3, 2, "a", "b", "c")
+	history.commit("", fsm.Place{Partition: 0, Replicas: []string{"a", "b"}},
+		fsm.Place{Partition: 1, Replicas: []string{"b", "a"}},
+		fsm.Place{Partition: 2, Replicas: []string{"b", "c"}})
+	history.commit("placed", history.ack(0, "b", fsm.AckCopied), history.ack(1, "a", fsm.AckCopied))
+	history.commit("a down", failNode("a", "u-a", 1, topology.DownCrash))
+	history.commit("healed", fsm.MoveStart{
+		Partition: 1, Version: history.latest.Partitions[1].Version, From: "a", Reason: topology.ReasonHeal,
 	})
-	c.step("a back", member("a", "u-a", 2))
-	one := func(before, after string) hooks.Event { return hooks.Events(c.named[before], c.named[after])[0] }
-	if e := one("placed", "a down").(hooks.NodeLeave); !slices.Equal(e.Partitions,
-		[]string{"partition-0", "partition-1"}) || !slices.Equal(e.Primaries, []string{"partition-0"}) {
-		t.Errorf("it left with %v and led %v", e.Partitions, e.Primaries)
+	history.commit("a back", registerNode("a", "u-a", 2))
+	firstEvent := func(before, after string) hooks.Event {
+		return hooks.Events(history.versions[before], history.versions[after])[0]
 	}
-	if e := one("healed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore, []string{"partition-0"}) ||
-		e.Offline.Seconds() != 2 {
-		t.Errorf("it came back with %v after %v", e.PartitionsBefore, e.Offline)
+	both := []string{"partition-0", "partition-1"}
+	leave := firstEvent("placed", "a down").(hooks.NodeLeave)
+	if !slices.Equal(leave.Partitions, both) || !slices.Equal(leave.Primaries, []string{"partition-0"}) {
+		t.Errorf("NodeLeave = %+v, want two partitions, and primary of partition-0", leave)
 	}
-	if e := one("placed", "a back").(hooks.NodeRejoin); !slices.Equal(e.PartitionsBefore,
-		[]string{"partition-0", "partition-1"}) || e.Offline != 0 || e.Node.Incarnation != 2 {
-		t.Errorf("unnoticed, it came back with %v after %v", e.PartitionsBefore, e.Offline)
+	rejoin := firstEvent("healed", "a back").(hooks.NodeRejoin)
+	if !slices.Equal(rejoin.PartitionsBefore, []string{"partition-0"}) || rejoin.Offline.Seconds() != 2 {
+		t.Errorf("NodeRejoin after healing = %+v, want partition-0 and 2s offline", rejoin)
+	}
+	merged := firstEvent("placed", "a back").(hooks.NodeRejoin)
+	if !slices.Equal(merged.PartitionsBefore, both) || merged.Offline != 0 || merged.Node.Incarnation != 2 {
+		t.Errorf("NodeRejoin after an unobserved outage = %+v, want two partitions and no offline time", merged)
 	}
 }
 
-// TestEventsOfRebalances: those that began and ended between two looks, and
-// those whose end was missed.
-func TestEventsOfRebalances(t *testing.T) {
+// TestEvents_Rebalances checks the rebalance events between two topologies, including rebalances whose
+// start or completion was not observed.
+func TestEvents_Rebalances(t *testing.T) {
 	t.Parallel()
-	r := func(session uint64, trigger topology.MoveReason, moves int, done bool) *topology.Topology {
+	// rebalance returns a topology whose latest rebalance is in the given state.
+	rebalance := func(session uint64, trigger topology.MoveReason, moves int, done bool) *topology.Topology {
 		t := &topology.Topology{
 			ClusterID: "c", Rebalance: &topology.Rebalance{
 				Session: session, Trigger: trigger, Moves: moves, Copies: moves, Aborted: 1, Began: 1000, Done: done,
@@ -165,59 +175,69 @@ func TestEventsOfRebalances(t *testing.T) {
 		want          []string
 	}{
 		{none, none, nil},
-		{none, r(5, heal, 1, false), []string{"start heal"}},
-		{r(5, heal, 1, false), r(5, heal, 2, false), nil},
-		{r(5, heal, 2, false), r(5, heal, 2, true), []string{"complete heal, 2 moves, 2 copies, 1 aborted, 500ms"}},
-		{none, r(5, heal, 2, true), []string{"start heal", "complete heal, 2 moves, 2 copies, 1 aborted, 500ms"}},
-		{r(5, heal, 2, true), r(5, heal, 2, true), nil},
-		{r(5, heal, 2, true), r(9, drain, 1, false), []string{"start drain"}},
-		{r(5, heal, 2, false), r(9, drain, 1, false), []string{"complete heal, 2 moves, 2 copies, 1 aborted, 0s",
-			"start drain"}},
+		{none, rebalance(5, heal, 1, false), []string{"start heal"}},
+		{rebalance(5, heal, 1, false), rebalance(5, heal, 2, false), nil},
 		{
-			r(5, heal, 2, false), r(9, drain, 3, true), []string{
+			rebalance(5, heal, 2, false), rebalance(5, heal, 2, true),
+			[]string{"complete heal, 2 moves, 2 copies, 1 aborted, 500ms"},
+		},
+		{
+			none, rebalance(5, heal, 2, true),
+			[]string{"start heal", "complete heal, 2 moves, 2 copies, 1 aborted, 500ms"},
+		},
+		{rebalance(5, heal, 2, true), rebalance(5, heal, 2, true), nil},
+		{rebalance(5, heal, 2, true), rebalance(9, drain, 1, false), []string{"start drain"}},
+		{
+			rebalance(5, heal, 2, false), rebalance(9, drain, 1, false),
+			[]string{"complete heal, 2 moves, 2 copies, 1 aborted, 0s", "start drain"},
+		},
+		{
+			rebalance(5, heal, 2, false), rebalance(9, drain, 3, true), []string{
 				"complete heal, 2 moves, 2 copies, 1 aborted, 0s", "start drain",
 				"complete drain, 3 moves, 3 copies, 1 aborted, 500ms",
 			},
 		},
-		{r(5, heal, 2, true), r(9, drain, 3, true), []string{"start drain",
-			"complete drain, 3 moves, 3 copies, 1 aborted, 500ms"}},
+		{
+			rebalance(5, heal, 2, true), rebalance(9, drain, 3, true),
+			[]string{"start drain", "complete drain, 3 moves, 3 copies, 1 aborted, 500ms"},
+		},
 	} {
-		if got := story(hooks.Events(tc.before, tc.after)); !reflect.DeepEqual(got, tc.want) {
+		if got := describeEvents(hooks.Events(tc.before, tc.after)); !reflect.DeepEqual(got, tc.want) {
 			t.Errorf("%d: %q, want %q", i, got, tc.want)
 		}
 	}
 }
 
-func TestHealthOf(t *testing.T) {
+func TestHealthOf_SummarizesTopology(t *testing.T) {
 	t.Parallel()
-	c := newChronicle(t, 2, 2, "a", "b", "c")
-	c.step("unplaced", topology.Place{Partition: 0, Replicas: []string{"a", "b"}})
-	c.step("copying", topology.Place{Partition: 1, Replicas: []string{"b", "a"}})
-	c.step("", c.ack(0, "b", topology.AckCopied))
-	c.step("whole", c.ack(1, "a", topology.AckCopied))
-	c.step("paused", topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
-	c.step("moving", topology.MoveStart{
-		Partition: 0, Version: c.top.Partitions[0].Version, From: "b", To: "c", Reason: topology.ReasonManual,
+	history := newTopologyHistory(t, 2, 2, "a", "b", "c")
+	history.commit("unplaced", fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+	history.commit("copying", fsm.Place{Partition: 1, Replicas: []string{"b", "a"}})
+	history.commit("", history.ack(0, "b", fsm.AckCopied))
+	history.commit("in sync", history.ack(1, "a", fsm.AckCopied))
+	history.commit("paused", fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	history.commit("moving", fsm.MoveStart{
+		Partition: 0, Version: history.latest.Partitions[0].Version, From: "b", To: "c", Reason: topology.ReasonManual,
 	})
-	c.step("in error", c.ack(0, "c", topology.AckFailed))
-	c.step("one down", failed("c", "u-c", 1, topology.DownCrash))
-	c.step("two down", failed("b", "u-b", 1, topology.DownCrash))
-	c.step("offline", failed("a", "u-a", 1, topology.DownCrash))
-	c.step("half back", member("b", "u-b", 2))
+	history.commit("in error", history.ack(0, "c", fsm.AckFailed))
+	history.commit("one down", failNode("c", "u-c", 1, topology.DownCrash))
+	history.commit("two down", failNode("b", "u-b", 1, topology.DownCrash))
+	history.commit("offline", failNode("a", "u-a", 1, topology.DownCrash))
+	history.commit("one back", registerNode("b", "u-b", 2))
 	for name, want := range map[string]string{
-		"founded":   "degraded map[unplaced:2], 0 down, 0 in error, paused false",
-		"unplaced":  "degraded map[degraded:1 unplaced:1], 0 down, 0 in error, paused false",
-		"copying":   "degraded map[degraded:2], 0 down, 0 in error, paused false",
-		"whole":     "healthy map[healthy:2], 0 down, 0 in error, paused false",
-		"paused":    "healthy map[healthy:2], 0 down, 0 in error, paused true",
-		"moving":    "healthy map[healthy:1 moving:1], 0 down, 0 in error, paused true",
-		"in error":  "degraded map[healthy:2], 0 down, 1 in error, paused true",
-		"one down":  "degraded map[healthy:2], 1 down, 1 in error, paused true",
-		"two down":  "degraded map[degraded:2], 2 down, 1 in error, paused true",
-		"offline":   "critical map[offline:2], 3 down, 1 in error, paused true",
-		"half back": "critical map[offline:2], 2 down, 1 in error, paused true",
+		"bootstrapped": "degraded map[unplaced:2], 0 down, 0 in error, paused false",
+		"unplaced":     "degraded map[degraded:1 unplaced:1], 0 down, 0 in error, paused false",
+		"copying":      "degraded map[degraded:2], 0 down, 0 in error, paused false",
+		"in sync":      "healthy map[healthy:2], 0 down, 0 in error, paused false",
+		"paused":       "healthy map[healthy:2], 0 down, 0 in error, paused true",
+		"moving":       "healthy map[healthy:1 moving:1], 0 down, 0 in error, paused true",
+		"in error":     "degraded map[healthy:2], 0 down, 1 in error, paused true",
+		"one down":     "degraded map[healthy:2], 1 down, 1 in error, paused true",
+		"two down":     "degraded map[degraded:2], 2 down, 1 in error, paused true",
+		"offline":      "critical map[offline:2], 3 down, 1 in error, paused true",
+		"one back":     "critical map[offline:2], 2 down, 1 in error, paused true",
 	} {
-		h := hooks.HealthOf(c.named[name])
+		h := hooks.HealthOf(history.versions[name])
 		if got := fmt.Sprintf("%s %v, %d down, %d in error, paused %t",
 			h.Status, h.Partitions, h.NodesDown, h.ReplicasInError, h.Paused); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
@@ -225,89 +245,92 @@ func TestHealthOf(t *testing.T) {
 	}
 }
 
-// TestHealthEventsCarryBoth sides, and come with a change of status only.
-func TestHealthEventsCarryBoth(t *testing.T) {
+// TestEvents_HealthChangeOnlyOnNewStatus checks that HealthChange is reported only when the status
+// changes, and that it contains the old and the new health.
+func TestEvents_HealthChangeOnlyOnNewStatus(t *testing.T) {
 	t.Parallel()
-	c := newChronicle(t, 1, 1, "a", "b")
-	c.step("whole", topology.Place{Partition: 0, Replicas: []string{"a"}})
-	c.step("paused", topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
-	c.step("offline", failed("a", "u-a", 1, topology.DownCrash))
-	if e := hooks.Events(c.named["whole"], c.named["paused"]); len(e) != 0 {
-		t.Errorf("a pause is told as %v", e)
+	history := newTopologyHistory(t, 1, 1, "a", "b")
+	history.commit("healthy", fsm.Place{Partition: 0, Replicas: []string{"a"}})
+	history.commit("paused", fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	history.commit("offline", failNode("a", "u-a", 1, topology.DownCrash))
+	if e := hooks.Events(history.versions["healthy"], history.versions["paused"]); len(e) != 0 {
+		t.Errorf("events for a pause = %v, want none", e)
 	}
-	events := hooks.Events(c.named["whole"], c.named["offline"])
+	events := hooks.Events(history.versions["healthy"], history.versions["offline"])
 	e, ok := events[len(events)-1].(hooks.HealthChange)
 	if !ok || e.Before.Status != hooks.Healthy || e.After.Status != hooks.Critical || !e.After.Paused ||
 		e.After.NodesDown != 1 ||
 		!maps.Equal(e.After.Partitions, map[topology.PartitionState]int{topology.StateOffline: 1}) {
-		t.Errorf("%+v", events)
+		t.Errorf("events = %+v, want a change from healthy to critical last", events)
 	}
 }
 
-// TestEventsAddUp: an application that keeps a list of the active nodes by
-// events alone has the right one, whichever versions were looked at.
-func TestEventsAddUp(t *testing.T) {
+// TestEvents_ReconstructMembership checks that an application can track the active nodes and the
+// health status from events alone, whichever topology versions are skipped.
+func TestEvents_ReconstructMembership(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(500) {
 		rng := rand.New(rand.NewPCG(seed, 5))
-		c := newChronicle(t, 2, 2, "a", "b")
-		told, active := c.top, map[string]uint64{"a": 1, "b": 1}
-		status := hooks.HealthOf(told).Status
+		history := newTopologyHistory(t, 2, 2, "a", "b")
+		reported, active := history.latest, map[string]uint64{"a": 1, "b": 1}
+		status := hooks.HealthOf(reported).Status
 		for range 60 {
 			id := string(rune('a' + rng.IntN(4)))
-			n := c.top.Node(id)
+			n := history.latest.Node(id)
 			if n == nil {
 				n = &topology.Node{ID: id, UUID: "u-" + id}
 			}
-			var cmd topology.Command
+			var cmd fsm.Command
 			switch rng.IntN(6) {
 			case 0, 1:
-				cmd = member(id, n.UUID, n.Incarnation+1)
+				cmd = registerNode(id, n.UUID, n.Incarnation+1)
 			case 2:
-				cmd = member(id, fmt.Sprintf("u-%s%d", id, c.index), 1)
+				cmd = registerNode(id, fmt.Sprintf("u-%s%d", id, history.index), 1)
 			case 3:
-				cmd = failed(id, n.UUID, n.Incarnation, topology.DownCrash)
+				cmd = failNode(id, n.UUID, n.Incarnation, topology.DownCrash)
 			case 4:
-				cmd = topology.RemoveNode{Node: id, Force: true}
+				cmd = fsm.RemoveNode{Node: id, Force: true}
 			case 5:
-				cmd = topology.Place{Partition: rng.IntN(2), Replicas: []string{id}}
+				cmd = fsm.Place{Partition: rng.IntN(2), Replicas: []string{id}}
 			}
-			c.index++
-			c.top, _ = c.top.Apply(c.index, topology.Entry{Commands: []topology.Command{cmd}})
+			history.index++
+			history.latest, _ = fsm.Apply(history.latest, history.index, fsm.Entry{Commands: []fsm.Command{cmd}})
 			if rng.IntN(3) != 0 {
 				continue
 			}
-			for _, e := range hooks.Events(told, c.top) {
+			for _, e := range hooks.Events(reported, history.latest) {
 				switch e := e.(type) {
 				case hooks.NodeJoin:
-					if _, is := active[e.Node.ID]; is {
-						t.Errorf("seed %d: %s joins, and is a member", seed, e.Node.ID)
+					if _, isActive := active[e.Node.ID]; isActive {
+						t.Errorf("seed %d: NodeJoin for %s, which is already active", seed, e.Node.ID)
 					}
 					active[e.Node.ID] = e.Node.Incarnation
 				case hooks.NodeRejoin:
 					active[e.Node.ID] = e.Node.Incarnation
 				case hooks.NodeLeave:
-					if _, is := active[e.Node.ID]; !is && e.Reason != "removed" {
-						t.Errorf("seed %d: %s leaves by %s, and is gone", seed, e.Node.ID, e.Reason)
+					if _, isActive := active[e.Node.ID]; !isActive && e.Reason != "removed" {
+						t.Errorf("seed %d: NodeLeave for %s with reason %s, but it is not active",
+							seed, e.Node.ID, e.Reason)
 					}
 					delete(active, e.Node.ID)
 				case hooks.HealthChange:
 					if e.Before.Status != status || e.After.Status == status {
-						t.Errorf("seed %d: %s to %s, was %s", seed, e.Before.Status, e.After.Status, status)
+						t.Errorf("seed %d: HealthChange from %s to %s, want a change from %s",
+							seed, e.Before.Status, e.After.Status, status)
 					}
 					status = e.After.Status
 				}
 			}
-			told = c.top
+			reported = history.latest
 			want := make(map[string]uint64)
-			for _, n := range told.Nodes {
+			for _, n := range reported.Nodes {
 				if n.State == topology.NodeActive {
 					want[n.ID] = n.Incarnation
 				}
 			}
-			if !maps.Equal(active, want) || status != hooks.HealthOf(told).Status {
+			if !maps.Equal(active, want) || status != hooks.HealthOf(reported).Status {
 				t.Fatalf("seed %d, version %d: events add up to %v, %s; want %v, %s",
-					seed, told.Version, active, status, want, hooks.HealthOf(told).Status)
+					seed, reported.Version, active, status, want, hooks.HealthOf(reported).Status)
 			}
 		}
 	}

@@ -8,59 +8,63 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// shelf is a source of one topology; what is acknowledged is committed.
-type shelf struct {
+// memoryCluster implements hooks.Source and hooks.Acker. It applies acknowledgements directly to its
+// topology.
+type memoryCluster struct {
 	mu      sync.Mutex
-	top     *topology.Topology
+	topo    *topology.Topology
 	changed chan struct{}
 }
 
-// newShelf returns a cluster of two nodes. b is to copy the only partition from a.
-func newShelf() *shelf {
-	t, _ := new(topology.Topology).Apply(1, topology.Entry{Commands: []topology.Command{
-		topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+// newMemoryCluster returns a cluster of two nodes, in which b must copy the only partition from a.
+func newMemoryCluster() *memoryCluster {
+	t, _ := fsm.Apply(new(topology.Topology), 1, fsm.Entry{Commands: []fsm.Command{
+		fsm.Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
 			ClusterName: "demo", PartitionCount: 1, ReplicationFactor: 2,
 		}},
-		topology.RegisterNode{Node: topology.Node{ID: "a", UUID: "u-a", Incarnation: 1}},
-		topology.RegisterNode{Node: topology.Node{ID: "b", UUID: "u-b", Incarnation: 1}},
-		topology.Place{Partition: 0, Replicas: []string{"a", "b"}},
+		fsm.RegisterNode{Node: topology.Node{ID: "a", UUID: "u-a", Incarnation: 1}},
+		fsm.RegisterNode{Node: topology.Node{ID: "b", UUID: "u-b", Incarnation: 1}},
+		fsm.Place{Partition: 0, Replicas: []string{"a", "b"}},
 	}})
-	return &shelf{top: t, changed: make(chan struct{}, 1)}
+	return &memoryCluster{topo: t, changed: make(chan struct{}, 1)}
 }
 
-func (s *shelf) Topology() *topology.Topology {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.top
+func (c *memoryCluster) Topology() *topology.Topology {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.topo
 }
 
-func (s *shelf) Subscribe() (<-chan struct{}, func()) { return s.changed, func() {} }
+func (c *memoryCluster) Subscribe() (<-chan struct{}, func()) { return c.changed, func() {} }
 
-func (s *shelf) Ack(_ context.Context, a topology.Ack) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.top, _ = s.top.Apply(s.top.Version+1, topology.Entry{Commands: []topology.Command{a}})
-	s.changed <- struct{}{}
+func (c *memoryCluster) Ack(_ context.Context, a fsm.Ack) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.topo, _ = fsm.Apply(c.topo, c.topo.Version+1, fsm.Entry{Commands: []fsm.Command{a}})
+	c.changed <- struct{}{}
 	return nil
 }
 
-// A copy is tried until it succeeds; then the node is in-sync and learns so.
+// The dispatcher retries a failed copy. Once the copy succeeds, the learner becomes an in-sync
+// replica.
 func ExampleDispatcher_OnTransition() {
-	s := newShelf()
+	cluster := newMemoryCluster()
 	d := hooks.New(hooks.Config{
-		NodeID: "b", UUID: "u-b", Incarnation: 1, Source: s, Acker: s, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "b", UUID: "u-b", Incarnation: 1,
+		Source: cluster, Acker: cluster, Logger: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	d.OnTransition(func(_ context.Context, t hooks.Transition) error {
 		fmt.Printf("%s: %s to %s, attempt %d\n", t.PartitionID, t.Before, t.After, t.Attempt)
 		switch {
 		case t.After == topology.RoleLearner && t.Attempt == 1:
-			return errors.New("the source hung up")
+			return errors.New("connection to the source lost")
 		case t.After == topology.RoleReplica:
-			cancel() // enough for an example
+			cancel() // makes Run return
 		}
 		return nil
 	})
@@ -73,12 +77,13 @@ func ExampleDispatcher_OnTransition() {
 	// partition-0: learner to replica, attempt 1
 }
 
-// The plain form says who must copy from whom; its return on the target is
-// the success.
+// A ChangeFunc receives the source and the target of a copy. On the target, returning from the hook
+// confirms the copy.
 func ExampleDispatcher_OnPartitionChange() {
-	s := newShelf()
+	cluster := newMemoryCluster()
 	d := hooks.New(hooks.Config{
-		NodeID: "b", UUID: "u-b", Incarnation: 1, Source: s, Acker: s, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "b", UUID: "u-b", Incarnation: 1,
+		Source: cluster, Acker: cluster, Logger: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	d.OnPartitionChange(func(partitionID string, copyFrom, copyTo *topology.Node) {

@@ -8,24 +8,26 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// StopWithin is how long Run waits, after its context has ended, for functions of the
-// application that do not heed theirs.
-const StopWithin = 2 * time.Second
+// StopTimeout is how long Dispatcher.Run and Lifecycle.Run wait for running hooks after their context
+// is canceled.
+const StopTimeout = 2 * time.Second
 
-var errExited = errors.New("hooks: the hook ended its goroutine")
+var errGoexit = errors.New("hooks: the hook called runtime.Goexit")
 
-// guard runs user code on a goroutine of its own. A panic becomes an error, and so does
-// the end of that goroutine (runtime.Goexit, as FailNow of a test does).
-func guard(f func() error) (panicked bool, err error) {
-	err = errExited
+// callGuarded runs application code and returns its error. A panic becomes an error with a stack
+// trace. It runs f on a new goroutine and waits for it, so that runtime.Goexit (which
+// testing.T.FailNow calls) also becomes an error and does not terminate the caller.
+func callGuarded(f func() error) (panicked bool, err error) {
+	err = errGoexit // kept only if f neither returns nor panics
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer func() {
 			if p := recover(); p != nil {
-				panicked, err = true, fmt.Errorf("hooks: panic: %v\n%s", p, debug.Stack())
+				panicked = true
+				err = fmt.Errorf("hooks: panic: %v\n%s", p, debug.Stack())
 			}
 		}()
 		err = f()
@@ -34,15 +36,19 @@ func guard(f func() error) (panicked bool, err error) {
 	return panicked, err
 }
 
-// await runs f and reports whether it has returned. StopWithin after the end of ctx it is left behind.
-func await(ctx context.Context, f func()) bool {
+// runWithGracePeriod runs f on a new goroutine and reports whether f returned. Once ctx is canceled,
+// it waits at most StopTimeout longer. It then returns false and leaves f running.
+func runWithGracePeriod(ctx context.Context, f func()) bool {
 	returned := make(chan struct{})
-	var running sync.WaitGroup // ends with f, which may outlive the caller
-	running.Go(func() { f(); close(returned) })
+	var running sync.WaitGroup // never waited for, because f may outlive this call
+	running.Go(func() {
+		f()
+		close(returned)
+	})
 	if wakeup.Wait(ctx, returned) {
 		return true
 	}
-	late, cancel := context.WithTimeout(context.Background(), StopWithin)
+	graceCtx, cancel := context.WithTimeout(context.Background(), StopTimeout)
 	defer cancel()
-	return wakeup.Wait(late, returned)
+	return wakeup.Wait(graceCtx, returned)
 }

@@ -6,81 +6,85 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Lifecycle tells the application what happens to nodes and to the cluster.
+// Lifecycle reports events about nodes and the cluster to the listeners registered with On. It is
+// safe for concurrent use.
 //
-// When: after each commit that this node has applied, on every node alike.
-// What was so at the first look is state, and not news; see Run for when
-// that is. Where: on a goroutine of its own, one call at a time. May it block:
-// yes; what happens meanwhile is told afterwards, merged. What may be skipped:
-// steps between two states, such as a node that went and came; never the last
-// one. A panic is logged, and is the end of that call only. Nothing is told
-// again after a restart.
-//
-// Its memory is bounded: it keeps the topology that it has told of, and reads
-// the newest when it is free.
+// Lifecycle does not queue events. It keeps the last topology that it reported, and reads the newest
+// one when the listeners have returned. A slow listener therefore does not increase memory use.
 type Lifecycle struct {
 	source Source
 	logger *slog.Logger
 
 	mu        sync.Mutex
-	listeners []func(event Event) // only ever appended to
+	listeners []func(event Event) // append-only, so a copy of the slice can be read without holding mu
 }
 
-// NewLifecycle returns one without listeners; Run runs it.
+// NewLifecycle returns a Lifecycle with no listeners. It reports nothing until Run is called.
 func NewLifecycle(source Source, logger *slog.Logger) *Lifecycle {
 	return &Lifecycle{source: source, logger: logger}
 }
 
-// eventType is one of the events, so that a listener for anything else does
-// not compile.
+// eventType restricts On to the event types, so that a listener for any other type does not compile.
 type eventType interface {
 	NodeJoin | NodeRejoin | NodeLeave | RebalanceStart | RebalanceComplete | HealthChange | DataLoss
 }
 
-// On registers a function for one type of event. It may be called at any
-// time, from listeners too; what has happened before is not told.
-func On[E eventType](l *Lifecycle, f func(E)) {
+// On registers a listener for events of type E. It may be called at any time, also from a listener.
+//
+// When: after this node has applied the commit that causes the event. Every node reports the event.
+//
+// Goroutine: a background goroutine. All listeners of one Lifecycle run one at a time, in
+// registration order.
+//
+// Blocking: allowed, but it delays every other listener. It does not delay Raft or partition hooks.
+//
+// Skipping: changes that happen while a listener runs are merged, as described for Events. The
+// latest state is always reported. Events from before the listener was registered, or from before
+// this run of the node registered with the cluster, are not replayed. A panic is logged, and the call
+// is not retried.
+func On[E eventType](l *Lifecycle, listener func(E)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.listeners = append(l.listeners, func(event Event) {
 		if e, ok := event.(E); ok {
-			f(e)
+			listener(e)
 		}
 	})
 }
 
-// Run tells until ctx ends, and returns when no listener runs any more, or after
-// StopWithin; one that holds it up is named in the log.
+// Run reports events until ctx is canceled. It then waits up to StopTimeout for a running listener to
+// return, and logs the event type if it does not. Run always returns nil.
 //
-// self names this node by ID, UUID and Incarnation: the first look is at the first
-// topology in which this incarnation is registered. A node that restarts applies what
-// happened while it was away, its own end among it, and that is no news to it.
+// The ID, UUID and Incarnation of self identify this run of the node. The first topology in which that
+// incarnation is registered is the baseline, and produces no events. A restarted node first applies
+// the log entries that it missed, including its own failure, and must not report those as new.
 func (l *Lifecycle) Run(ctx context.Context, self topology.Node) error {
 	changed, unsubscribe := l.source.Subscribe()
 	defer unsubscribe()
-	var told *topology.Topology
+	var reported *topology.Topology
 	for ctx.Err() == nil {
-		if now := l.source.Topology(); told != nil || registered(now, self) {
-			l.tell(ctx, told, now)
-			told = now
+		latest := l.source.Topology()
+		if reported != nil || isRegistered(latest, self) {
+			l.notifyListeners(ctx, reported, latest)
+			reported = latest
 		}
 		wakeup.Wait(ctx, changed)
 	}
 	return nil
 }
 
-// registered reports whether the topology knows this very incarnation.
-func registered(t *topology.Topology, self topology.Node) bool {
+// isRegistered reports whether the topology contains self with the same UUID and incarnation.
+func isRegistered(t *topology.Topology, self topology.Node) bool {
 	n := t.Node(self.ID)
 	return n != nil && n.UUID == self.UUID && n.Incarnation == self.Incarnation
 }
 
-// tell calls every listener with what has happened between two topologies.
-func (l *Lifecycle) tell(ctx context.Context, before, after *topology.Topology) {
+// notifyListeners passes each event between two topologies to every listener.
+func (l *Lifecycle) notifyListeners(ctx context.Context, before, after *topology.Topology) {
 	l.mu.Lock()
 	listeners := l.listeners
 	l.mu.Unlock()
@@ -88,23 +92,28 @@ func (l *Lifecycle) tell(ctx context.Context, before, after *topology.Topology) 
 		return
 	}
 	for _, event := range Events(before, after) {
-		for _, f := range listeners {
+		for _, listener := range listeners {
 			if ctx.Err() == nil {
-				l.call(ctx, f, event)
+				l.callListener(ctx, listener, event)
 			}
 		}
 	}
 }
 
-// call runs one listener, and logs it if that fails or holds up the stop.
-func (l *Lifecycle) call(ctx context.Context, f func(Event), event Event) {
-	kind := fmt.Sprintf("%T", event)
-	returned := await(ctx, func() {
-		if _, err := guard(func() error { f(event); return nil }); err != nil {
-			l.logger.Error("lifecycle hook failed", "event", kind, "error", err)
+// callListener runs one listener. It logs a panic, and a listener that is still running at shutdown.
+func (l *Lifecycle) callListener(ctx context.Context, listener func(Event), event Event) {
+	eventName := fmt.Sprintf("%T", event)
+	returned := runWithGracePeriod(ctx, func() {
+		_, err := callGuarded(func() error {
+			listener(event)
+			return nil
+		})
+		if err != nil {
+			l.logger.Error("lifecycle hook failed", "event", eventName, "error", err)
 		}
 	})
 	if !returned {
-		l.logger.Warn("a lifecycle hook still runs: it should return soon when the node stops", "event", kind)
+		l.logger.Warn("lifecycle hook is still running at shutdown; return promptly when the node stops",
+			"event", eventName)
 	}
 }

@@ -12,24 +12,25 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestPromise drives random histories of topologies past one node whose hooks
-// fail, panic, dawdle and lose acknowledgements, and which restarts now and
-// then. Whatever happened: a minute after the last fault every partition has
-// been delivered as the topology wants it.
-func TestPromise(t *testing.T) {
+// TestDispatcher_RandomHistories runs one node's dispatcher against random topology histories. Hooks
+// fail, panic and stall, acknowledgements are lost, and the node restarts. Every call must satisfy the
+// guarantees in the package documentation. One minute after the last fault, every partition's newest
+// assignment must have been delivered.
+func TestDispatcher_RandomHistories(t *testing.T) {
 	t.Parallel()
 	histories := 300
 	if testing.Short() {
 		histories = 50
 	}
-	inError := 0
+	errorStates := 0
 	defer func() {
-		if inError == 0 {
-			t.Error("no copy was given up in any history")
+		if errorStates == 0 {
+			t.Error("no history abandoned a copy")
 		}
 	}()
 	for seed := range histories {
@@ -38,9 +39,9 @@ func TestPromise(t *testing.T) {
 		}
 		bubble.Test(t, func(t *testing.T) {
 			h := newHistory(t, uint64(seed))
-			h.play(60)
-			h.settle()
-			inError += h.inError
+			h.runSteps(60)
+			h.checkConvergence()
+			errorStates += h.errorStates
 			if t.Failed() {
 				t.Logf("seed %d\n%s", seed, strings.Join(h.log, "\n"))
 			}
@@ -48,14 +49,14 @@ func TestPromise(t *testing.T) {
 	}
 }
 
-// FuzzPromise is TestPromise for seeds of the fuzzer's choice.
-func FuzzPromise(f *testing.F) {
+// FuzzDispatcher runs the checks of TestDispatcher_RandomHistories with seeds from the fuzzer.
+func FuzzDispatcher(f *testing.F) {
 	f.Add(uint64(1))
 	f.Fuzz(func(t *testing.T, seed uint64) {
 		bubble.Test(t, func(t *testing.T) {
 			h := newHistory(t, seed)
-			h.play(60)
-			h.settle()
+			h.runSteps(60)
+			h.checkConvergence()
 			if t.Failed() {
 				t.Logf("%s", strings.Join(h.log, "\n"))
 			}
@@ -63,46 +64,50 @@ func FuzzPromise(f *testing.F) {
 	})
 }
 
+// self is the node whose dispatcher is under test.
 const self = "a"
 
-// history is one random run: the topology, its observer, and what the
-// observer's hooks were told.
+// oneStart is the amount that each start of a node adds to its incarnation.
+const oneStart = 1 << 32
+
+// history is one random run. It implements hooks.Source and hooks.Acker, and records the calls that
+// the hooks of node self receive.
 type history struct {
 	t   *testing.T
 	rng *rand.Rand
 
-	mu      sync.Mutex
-	top     *topology.Topology
-	past    map[uint64]*topology.Topology
-	index   uint64
-	changed chan struct{}
-	faulty  bool
-	inHook  map[int]bool
-	version map[int]uint64                // of the last call, per partition
-	epoch   map[int]uint64                // likewise
-	begun   map[int]bool                  // a role was handed out, even if the call failed
-	last    map[int]hooks.Transition      // last call that succeeded
-	told    map[string]map[string]*string // partition, target: copyFrom
-	log     []string
+	mu           sync.Mutex
+	topo         *topology.Topology
+	versions     map[uint64]*topology.Topology
+	index        uint64
+	changed      chan struct{}
+	injectFaults bool
+	inHook       map[int]bool                  // by partition: a call is running
+	lastVersion  map[int]uint64                // by partition: Version of the last call
+	lastEpoch    map[int]uint64                // by partition: Epoch of the last call
+	attempted    map[int]bool                  // by partition: the hook received a role, even if it failed
+	lastSuccess  map[int]hooks.Transition      // by partition: the last call that succeeded
+	notified     map[string]map[string]*string // by partition ID and target: the source passed to the ChangeFunc
+	log          []string
 
-	stop    func()
-	inError int // how often a replica was seen in error
+	stop        func()
+	errorStates int // how often self's replica was observed in the error state
 }
 
 func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{
-		t: t, rng: rand.New(rand.NewPCG(seed, 11)), top: &topology.Topology{},
-		past: map[uint64]*topology.Topology{}, faulty: true,
-		inHook: map[int]bool{}, version: map[int]uint64{}, epoch: map[int]uint64{}, begun: map[int]bool{},
-		last: map[int]hooks.Transition{},
-		told: map[string]map[string]*string{},
+		t: t, rng: rand.New(rand.NewPCG(seed, 11)), topo: &topology.Topology{},
+		versions: map[uint64]*topology.Topology{}, injectFaults: true,
+		inHook: map[int]bool{}, lastVersion: map[int]uint64{}, lastEpoch: map[int]uint64{}, attempted: map[int]bool{},
+		lastSuccess: map[int]hooks.Transition{},
+		notified:    map[string]map[string]*string{},
 	}
-	h.commit(topology.Found{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
+	h.commit(fsm.Bootstrap{ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
 		ClusterName: "c", PartitionCount: 1 + h.rng.IntN(6), ReplicationFactor: 1 + h.rng.IntN(3),
 		AllowUncleanPromotion: h.rng.IntN(4) == 0,
 	}})
 	for _, id := range []string{self, "b", "c", "d"} {
-		h.register(id, 1<<32)
+		h.register(id, oneStart)
 	}
 	h.start()
 	return h
@@ -111,7 +116,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 func (h *history) Topology() *topology.Topology {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.top
+	return h.topo
 }
 
 func (h *history) Subscribe() (<-chan struct{}, func()) {
@@ -121,39 +126,39 @@ func (h *history) Subscribe() (<-chan struct{}, func()) {
 	return h.changed, func() {}
 }
 
-func (h *history) Ack(_ context.Context, a topology.Ack) error {
-	switch fault := h.draw(4); {
-	case fault == 0:
+func (h *history) Ack(_ context.Context, a fsm.Ack) error {
+	switch h.random(4) {
+	case 0:
 		return errors.New("no leader")
-	case fault == 1:
+	case 1:
 		h.commit(a)
 		return errors.New("unknown outcome")
-	case fault == 2:
-		return nil // lost, although it was taken
+	case 2:
+		return nil // accepted, but never committed
 	}
 	h.commit(a)
 	return nil
 }
 
-// draw returns a random number below n while there are faults, else -1.
-func (h *history) draw(n int) int {
+// random returns a number in [0, n). Once fault injection has stopped, it returns -1.
+func (h *history) random(n int) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.faulty {
+	if !h.injectFaults {
 		return -1
 	}
 	return h.rng.IntN(n)
 }
 
-func (h *history) commit(c topology.Command) {
+func (h *history) commit(c fsm.Command) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.index++
-	next, out := h.top.Apply(h.index, topology.Entry{Commands: []topology.Command{c}})
+	next, out := fsm.Apply(h.topo, h.index, fsm.Entry{Commands: []fsm.Command{c}})
 	if !out[0].Changed() {
 		return
 	}
-	h.top, h.past[next.Version] = next, next
+	h.topo, h.versions[next.Version] = next, next
 	h.log = append(h.log, fmt.Sprintf("%d %T%+v", h.index, c, c))
 	select {
 	case h.changed <- struct{}{}:
@@ -162,46 +167,51 @@ func (h *history) commit(c topology.Command) {
 }
 
 func (h *history) register(id string, incarnation uint64) {
-	h.commit(topology.RegisterNode{Node: topology.Node{ID: id, UUID: "u-" + id, Incarnation: incarnation}})
+	h.commit(fsm.RegisterNode{Node: topology.Node{ID: id, UUID: "u-" + id, Incarnation: incarnation}})
 }
 
-// start starts the dispatcher of the incarnation that is registered.
+// start starts a dispatcher for self's registered incarnation.
 func (h *history) start() {
 	d := hooks.New(hooks.Config{
 		NodeID: self, UUID: "u-" + self, Incarnation: h.Topology().Node(self).Incarnation, Source: h, Acker: h,
-		Parallel: 1 + h.draw(4), GiveUpAttempts: 1 + h.draw(3), GiveUpAfter: 300 * time.Millisecond,
+		Parallel: 1 + h.random(4), AbandonAfterAttempts: 1 + h.random(3), AbandonAfter: 300 * time.Millisecond,
 		Logger: slog.New(slog.DiscardHandler),
 	})
-	d.OnTransition(h.hook)
-	d.OnPartitionChange(h.news)
-	h.stop = run(h.t, d)
+	d.OnTransition(h.onTransition)
+	d.OnPartitionChange(h.onPartitionChange)
+	h.stop = startDispatcher(h.t, d)
 }
 
-// hook is the observer's. Every call is held against the promise.
-func (h *history) hook(ctx context.Context, tr hooks.Transition) error {
+// onTransition checks each call against the dispatcher's guarantees, and then injects a random fault.
+func (h *history) onTransition(ctx context.Context, tr hooks.Transition) error {
 	h.mu.Lock()
-	t, p := h.past[tr.Version], tr.Partition
+	t := h.versions[tr.Version]
+	p := tr.Partition
 	h.log = append(h.log, fmt.Sprintf("  call %d %s→%s version %d session %d #%d",
 		p, tr.Before, tr.After, tr.Version, tr.Session, tr.Attempt))
 	switch {
 	case t == nil:
-		h.t.Errorf("%s: asked by version %d, which was never committed", tr.PartitionID, tr.Version)
+		h.t.Errorf("%s: received version %d, which was never committed", tr.PartitionID, tr.Version)
 	case t.Assignment(t.Node(self), t.Partitions[p]).Role != tr.After:
-		h.t.Errorf("%s: told %s, but version %d wants %s",
+		h.t.Errorf("%s: received role %s, but version %d assigns %s",
 			tr.PartitionID, tr.After, tr.Version, t.Assignment(t.Node(self), t.Partitions[p]).Role)
 	}
 	if h.inHook[p] {
-		h.t.Errorf("%s: two calls at a time", tr.PartitionID)
+		h.t.Errorf("%s: two concurrent calls", tr.PartitionID)
 	}
-	if tr.Version < h.version[p] || tr.Epoch < h.epoch[p] {
+	if tr.Version < h.lastVersion[p] || tr.Epoch < h.lastEpoch[p] {
 		h.t.Errorf("%s: version %d and epoch %d after %d and %d",
-			tr.PartitionID, tr.Version, tr.Epoch, h.version[p], h.epoch[p])
+			tr.PartitionID, tr.Version, tr.Epoch, h.lastVersion[p], h.lastEpoch[p])
 	}
-	h.inHook[p], h.version[p], h.epoch[p], h.begun[p] = true, tr.Version, tr.Epoch, h.begun[p] ||
-		tr.After != topology.RoleNone
+	h.inHook[p] = true
+	h.lastVersion[p] = tr.Version
+	h.lastEpoch[p] = tr.Epoch
+	if tr.After != topology.RoleNone {
+		h.attempted[p] = true
+	}
 	h.mu.Unlock()
 
-	fault := h.draw(6)
+	fault := h.random(6) // 0 fails, 1 panics, 4 and 5 stall, and any other value succeeds
 	if fault >= 4 {
 		select {
 		case <-ctx.Done():
@@ -213,56 +223,56 @@ func (h *history) hook(ctx context.Context, tr hooks.Transition) error {
 	h.inHook[p] = false
 	switch fault {
 	case 0:
-		return errors.New("cannot")
+		return errors.New("injected failure")
 	case 1:
 		panic("a bug")
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	h.last[p] = tr
+	h.lastSuccess[p] = tr
 	return nil
 }
 
-func (h *history) news(id string, from, to *topology.Node) {
+func (h *history) onPartitionChange(id string, from, to *topology.Node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if to == nil {
 		h.t.Errorf("%s: a copy without a target", id)
 		return
 	}
-	if h.told[id] == nil {
-		h.told[id] = map[string]*string{}
+	if h.notified[id] == nil {
+		h.notified[id] = map[string]*string{}
 	}
-	var name *string
+	var sourceID *string
 	if from != nil {
-		name = &from.ID
+		sourceID = &from.ID
 	}
-	h.told[id][to.ID] = name
+	h.notified[id][to.ID] = sourceID
 }
 
-// play makes random commits with pauses between them.
-func (h *history) play(steps int) {
+// runSteps makes random changes with random pauses between them.
+func (h *history) runSteps(steps int) {
 	for range steps {
-		h.step()
-		if pause := h.draw(4); pause > 0 {
+		h.randomStep()
+		if pause := h.random(4); pause > 0 {
 			time.Sleep(time.Duration(pause*pause) * 100 * time.Millisecond)
 		}
 		for _, p := range h.Topology().Partitions {
 			if r := p.Replica(self); r != nil && r.State == topology.ReplicaError {
-				h.inError++
+				h.errorStates++
 			}
 		}
 	}
 }
 
-func (h *history) step() {
+func (h *history) randomStep() {
 	t := h.Topology()
-	p := t.Partitions[h.draw(len(t.Partitions))]
-	node := []string{self, self, "b", "c", "d"}[h.draw(5)]
-	switch h.draw(11) {
+	p := t.Partitions[h.random(len(t.Partitions))]
+	node := []string{self, self, "b", "c", "d"}[h.random(5)]
+	switch h.random(11) {
 	case 10:
-		h.commit(topology.ResetReplica{Partition: p.Index, Node: self})
+		h.commit(fsm.ResetReplica{Partition: p.Index, Node: self})
 	case 0, 1:
 		ids := []string{node}
 		for _, id := range []string{self, "b", "c"} {
@@ -270,109 +280,109 @@ func (h *history) step() {
 				ids = append(ids, id)
 			}
 		}
-		h.commit(topology.Place{Partition: p.Index, Replicas: ids})
+		h.commit(fsm.Place{Partition: p.Index, Replicas: ids})
 	case 2, 3:
 		from := ""
 		if len(p.Replicas) > 0 {
-			from = p.Replicas[h.draw(len(p.Replicas))].Node
+			from = p.Replicas[h.random(len(p.Replicas))].Node
 		}
-		h.commit(topology.MoveStart{
+		h.commit(fsm.MoveStart{
 			Partition: p.Index, Version: p.Version, From: from, To: node, Reason: topology.ReasonBalance,
 		})
 	case 4:
-		h.commit(topology.MoveStart{
-			Partition: p.Index, Version: p.Version, From: p.Primary, To: node, Role: true,
+		h.commit(fsm.MoveStart{
+			Partition: p.Index, Version: p.Version, From: p.Primary, To: node, RoleOnly: true,
 			Reason: topology.ReasonBalance,
 		})
 	case 5, 6:
 		if p.Move != nil {
-			h.commit(topology.MoveSettle{Partition: p.Index, Session: p.Move.Session})
-			h.commit(topology.MoveAbort{Partition: p.Index, Session: p.Move.Session})
+			h.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
+			h.commit(fsm.MoveAbort{Partition: p.Index, Session: p.Move.Session})
 		}
 	case 7:
 		for _, r := range p.Replicas {
 			if r.Node != self {
-				h.commit(topology.Ack{
+				h.commit(fsm.Ack{
 					Partition: p.Index, Node: r.Node, Incarnation: t.Node(r.Node).Incarnation, Session: r.Session,
-					Step: topology.AckCopied,
+					Step: fsm.AckCopied,
 				})
 			}
 		}
 	case 8:
-		h.fail(node)
+		h.failAndRecover(node)
 	case 9:
-		if node == self && h.draw(2) == 0 {
+		if node == self && h.random(2) == 0 {
 			h.restart()
 		}
 	}
 }
 
-// fail ends a node for a while. The observer notices nothing but what is
-// committed: it may have been cut off.
-func (h *history) fail(node string) {
+// failAndRecover marks a node down and registers it again after a pause. Other nodes restart. Node
+// self keeps its incarnation and its dispatcher, as in a network partition.
+func (h *history) failAndRecover(node string) {
 	n := h.Topology().Node(node)
-	h.commit(topology.FailNode{Node: node, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
-	time.Sleep(time.Duration(h.draw(10)) * 100 * time.Millisecond)
+	h.commit(fsm.FailNode{Node: node, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
+	time.Sleep(time.Duration(h.random(10)) * 100 * time.Millisecond)
 	if node != self {
-		h.register(node, n.Incarnation+1<<32)
+		h.register(node, n.Incarnation+oneStart)
 		return
 	}
 	h.register(node, n.Incarnation)
 }
 
-// restart ends the observer and starts its next incarnation, while the
-// cluster goes on.
+// restart stops self's dispatcher and starts its next incarnation. In between, self may lose a
+// replica.
 func (h *history) restart() {
 	n := h.Topology().Node(self)
 	h.stop()
 	h.mu.Lock()
-	if len(h.inHook) > 0 {
-		for p, in := range h.inHook {
-			if in {
-				h.t.Errorf("partition %d: a hook runs after Run has returned", p)
-			}
+	for p, running := range h.inHook {
+		if running {
+			h.t.Errorf("partition %d: a hook is running after Run returned", p)
 		}
 	}
 	h.log = append(h.log, "  restart")
 	h.mu.Unlock()
-	h.commit(topology.FailNode{Node: self, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
-	if t := h.Topology(); h.draw(2) == 0 {
-		p := t.Partitions[h.draw(len(t.Partitions))]
+	h.commit(fsm.FailNode{Node: self, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash})
+	if h.random(2) == 0 {
+		t := h.Topology()
+		p := t.Partitions[h.random(len(t.Partitions))]
 		if p.Replica(self) != nil {
-			h.commit(topology.MoveStart{
+			h.commit(fsm.MoveStart{
 				Partition: p.Index, Version: p.Version, From: self, Reason: topology.ReasonHeal,
 			})
 		}
 	}
-	h.register(self, n.Incarnation+1<<32)
+	h.register(self, n.Incarnation+oneStart)
 	h.start()
 }
 
-// settle ends the faults and looks at what has become of every partition.
-func (h *history) settle() {
+// checkConvergence stops injecting faults, waits a minute, and checks that every partition's newest
+// assignment was delivered and acknowledged.
+func (h *history) checkConvergence() {
 	h.mu.Lock()
-	h.faulty = false
+	h.injectFaults = false
 	h.mu.Unlock()
 	time.Sleep(time.Minute)
 	h.stop()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range h.top.Partitions {
-		assignment := h.top.Assignment(h.top.Node(self), p)
-		last, done := h.last[p.Index]
+	for _, p := range h.topo.Partitions {
+		assignment := h.topo.Assignment(h.topo.Node(self), p)
+		lastSuccess, succeeded := h.lastSuccess[p.Index]
 		switch {
-		case !done && (assignment.Role != topology.RoleNone || h.begun[p.Index]):
-			h.t.Errorf("%s: is %s, and no call has succeeded", p.ID, assignment.Role)
-		case done && (last.After != assignment.Role || last.Session != assignment.Session ||
-			assignment.Epoch != 0 && last.Epoch != assignment.Epoch):
-			h.t.Errorf("%s: last delivered %s session %d epoch %d, the topology wants %+v",
-				p.ID, last.After, last.Session, last.Epoch, assignment)
-		case assignment.Role == topology.RoleLearner && p.Primary != "" || assignment.Role == topology.RoleRevoked:
+		case !succeeded && (assignment.Role != topology.RoleNone || h.attempted[p.Index]):
+			h.t.Errorf("%s: the role is %s, but no call succeeded", p.ID, assignment.Role)
+		case succeeded && (lastSuccess.After != assignment.Role || lastSuccess.Session != assignment.Session ||
+			(assignment.Epoch != 0 && lastSuccess.Epoch != assignment.Epoch)):
+			h.t.Errorf("%s: last delivered %s session %d epoch %d, want %+v",
+				p.ID, lastSuccess.After, lastSuccess.Session, lastSuccess.Epoch, assignment)
+		case (assignment.Role == topology.RoleLearner && p.Primary != "") || assignment.Role == topology.RoleRevoked:
 			h.t.Errorf("%s: still %s: the acknowledgement was lost", p.ID, assignment.Role)
 		}
 		for _, r := range p.Replicas {
-			if _, ok := h.told[p.ID][r.Node]; r.State == topology.ReplicaLearner && !ok {
-				h.t.Errorf("%s: nobody said that %s must copy", p.ID, r.Node)
+			if _, ok := h.notified[p.ID][r.Node]; r.State == topology.ReplicaLearner && !ok {
+				h.t.Errorf("%s: the ChangeFunc was not called for the copy to %s", p.ID, r.Node)
 			}
 		}
 	}

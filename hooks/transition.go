@@ -5,92 +5,116 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Transition is one change of this node's assignment for one partition. The call
-// may keep it: nothing in it is shared.
+// Transition describes a change of this node's assignment for one partition. Each call receives its
+// own deep copy, which the hook may keep or modify.
 //
-//	After     the application
-//	learner   copies from Sources, and takes new writes meanwhile; nil makes it in-sync
-//	replica   follows the primary
-//	primary   accepts writes under Epoch, and sends each to Targets as they are by then
-//	revoked   accepts no more writes and drains; nil hands the role over
-//	leaving   was replaced: it keeps its data until every node knows
-//	error     is not asked to copy any more, after too many failures; its data may go
-//	none      drops its data
+// The role in After determines what the application must do:
+//
+//	learner   Copy the data from Sources, and accept replicated writes during the copy.
+//	          Returning nil marks the replica in sync.
+//	replica   Accept replicated writes from the primary.
+//	primary   Accept writes under Epoch, and replicate each one to the current replicas.
+//	revoked   Reject new writes and finish those in flight. Returning nil transfers the primary role.
+//	leaving   Keep the data. The replica has been replaced, but some nodes may not know that yet.
+//	error     Stop copying. The copy was abandoned after repeated failures; its data may be deleted.
+//	none      Delete the partition's data.
 type Transition struct {
-	// PartitionID is "partition-<Partition>".
+	// PartitionID is the partition's name, such as "partition-3".
 	PartitionID string
-	Partition   int
-	// Epoch is the partition's: the fencing token of its primary.
+	// Partition is the partition's index, starting at 0.
+	Partition int
+	// Epoch is the partition's current epoch. It is the fencing token of the primary.
 	Epoch uint64
-	// Session tells one copy from the next; key idempotence on (Partition,
-	// Epoch, Session).
+	// Session distinguishes successive copies of the partition on this node. Use (Partition, Epoch,
+	// Session) as an idempotency key.
 	Session uint64
-	// Version is the topology version that asks for this. A node that copies
-	// passes it to its source, which must have applied it (WaitVersion) before
-	// it reads: from then on the source sends new writes to this node as well.
+	// Version is the topology version from which this transition was derived. A learner sends it to
+	// its source, and the source must apply that version (see WaitVersion) before it reads the data.
+	// From that version on, the source also replicates new writes to the learner, so none are missed.
 	Version uint64
-	// Before is the role that was handed out last, whether or not a call for
-	// it succeeded, or "" when an earlier life of the node may have been told
-	// anything; After is the one to take. After none, the data may go.
-	Before, After topology.Role
-	// Sources are the active in-sync replicas other than this node, the
-	// primary first: where to copy from.
+	// Before is the role most recently passed to the hooks, even if no call for it succeeded. It is
+	// empty after a restart, when the previous role is unknown.
+	Before topology.Role
+	// After is the role that the application must now take.
+	After topology.Role
+	// Sources lists the nodes to copy from: the active in-sync replicas other than this node, with the
+	// primary first.
 	Sources []topology.Node
-	// Primary is the node that leads the partition, which may be this one or
-	// one that is being revoked; nil while nobody does.
+	// Primary is the partition's primary, or nil if there is none. It may be this node, or a node
+	// whose role is being revoked.
 	Primary *topology.Node
-	// Targets are, for a primary, the active nodes that must receive its writes
-	// from now on: replicas that are in-sync, and learners. One that is added
-	// later is no transition of the primary's: look at the topology for every
-	// write (GetReplicas), and see Version.
+	// Targets is set when After is primary. It lists the active in-sync replicas and learners, which
+	// must receive the primary's writes. The list is a snapshot: adding a replica later does not call
+	// the primary's hook again. Call GetReplicas for each write to get the current list.
 	Targets []topology.Node
-	// Reason is what the partition's move is for: "heal", "balance", "drain" or
-	// "manual"; "" without a move. Stage is how far it has come; 0 without.
+	// Reason is why the partition is moving: "heal", "balance", "drain" or "manual". It is empty if no
+	// move is in flight.
 	Reason string
-	Stage  topology.MoveStage
-	// Resumed means that this may have been delivered before: the process or the
-	// hook is new to an assignment that is not.
+	// Stage is the stage of the move, or 0 if no move is in flight.
+	Stage topology.MoveStage
+	// Resumed reports that the application may have handled this assignment before. It is set after a
+	// restart, and for a hook that was registered after the assignment was delivered.
 	Resumed bool
-	// Attempt counts the calls for this assignment, from 1.
+	// Attempt counts the attempts to deliver this assignment, starting at 1.
 	Attempt int
 }
 
-// TransitionFunc takes a role over, or lets it go.
+// TransitionFunc is a hook that applies a change of this node's role for a partition.
 //
-// When: after the change was committed and applied on this node. Where: on a
-// goroutine of its own, one call at a time per partition. May it block: yes,
-// for as long as copying takes; ctx ends when the assignment is superseded or the
-// node stops, and the call should return soon then. What may be skipped: any
-// assignment but the newest. An error, or a panic, is followed by another call.
+// When: after the change has been committed and this node has applied it. After an error or a panic,
+// the hook is called again with exponential backoff.
 //
-// Returning nil for After learner says that this node holds the partition's
-// data; for After revoked, that it accepts no more writes and has drained.
+// Goroutine: a background goroutine. Calls for one partition run one at a time, in registration
+// order. Calls for different partitions run concurrently, up to Config.Parallel.
+//
+// Blocking: allowed, for as long as a copy takes. ctx is canceled when the assignment is superseded
+// or the node stops, and the hook should then return promptly.
+//
+// Skipping: any assignment except the newest may be skipped. An assignment may also be delivered more
+// than once, so the hook must be idempotent.
+//
+// For the role learner, returning nil confirms that this node has the partition's data. For the role
+// revoked, it confirms that this node rejects new writes and has none in flight.
 type TransitionFunc func(ctx context.Context, t Transition) error
 
-// Split is one partition that becomes two, where it is.
+// Split describes how one partition divides into two. The data stays on the same nodes.
 type Split struct {
-	// From and Into are the indexes of the partition and of the new one, which takes over a
-	// part of its keys: those that Locate says so of.
-	From, Into int
-	// Locate returns the index of the partition that a key belongs to from now on.
+	// From is the index of the existing partition.
+	From int
+	// Into is the index of the new partition, which takes over some of From's keys.
+	Into int
+	// Locate returns the index of the partition that a key belongs to after the split.
 	Locate func(key string) int
 }
 
-// Moves reports whether a key goes from one to the other.
+// Moves reports whether key belongs to the new partition after the split.
 func (s Split) Moves(key string) bool { return s.Locate(key) == s.Into }
 
-// ChangeFunc is told that copyTo must obtain the data of a partition, and
-// that copyFrom, a live in-sync replica, has it; copyFrom is nil when nobody
-// alive has. It is called on every node; on copyTo its return says that the
-// data is there. The same rules as for TransitionFunc hold, but that it cannot
-// fail, and on other nodes than copyTo is called once.
+// ChangeFunc is a hook that reports that copyTo must obtain a partition's data from copyFrom.
+// copyFrom is an active in-sync replica, or nil if there is none. The hook may keep or modify both
+// nodes.
+//
+// When: on every node, after that node has applied the commit that requests the copy. On copyTo, the
+// hook must perform the copy: returning marks the replica in sync, and a panic is retried. On other
+// nodes the call is only a notification, and a panic is not retried.
+//
+// Goroutine: a background goroutine. Calls for one partition, including TransitionFunc calls, run one
+// at a time. Calls for different partitions run concurrently, up to Config.Parallel.
+//
+// Blocking: allowed, but the hook has no context, so it cannot be canceled. It delays the partition's
+// other hooks on this node until it returns.
+//
+// Skipping: a copy that is aborted before the hook's turn is not reported. A pending copy may be
+// reported again after a restart, or after another hook is registered.
 type ChangeFunc func(partitionID string, copyFrom, copyTo *topology.Node)
 
-// transition describes the step from one assignment to another.
-func transition(
+// newTransition returns the Transition that takes node self from role before to assignment after. The
+// result shares memory with t, so it must be cloned before a hook receives it.
+func newTransition(
 	t *topology.Topology, self string, p *topology.Partition, before topology.Role, after topology.Assignment,
 ) Transition {
 	tr := Transition{
@@ -107,48 +131,51 @@ func transition(
 		tr.Sources = append(tr.Sources, *n)
 	}
 	if after.Role == topology.RolePrimary {
-		tr.Targets = t.Receivers(p)
+		tr.Targets = t.WriteTargets(p)
 	}
 	return tr
 }
 
-// clone returns a transition that shares nothing with this one.
+// clone returns a deep copy of t.
 func (t Transition) clone() Transition {
-	t.Sources, t.Targets = cloneNodes(t.Sources), cloneNodes(t.Targets)
-	t.Primary = copyNode(t.Primary)
+	t.Sources = cloneNodes(t.Sources)
+	t.Targets = cloneNodes(t.Targets)
+	t.Primary = cloneNode(t.Primary)
 	return t
 }
 
 func cloneNodes(nodes []topology.Node) []topology.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
-		nodes[i] = *copyNode(&nodes[i])
+		nodes[i] = *cloneNode(&nodes[i])
 	}
 	return nodes
 }
 
-// copyNode returns a node that user code may write to.
-func copyNode(n *topology.Node) *topology.Node {
+// cloneNode returns a deep copy of n, or nil if n is nil.
+func cloneNode(n *topology.Node) *topology.Node {
 	if n == nil {
 		return nil
 	}
-	c := *n
-	c.Services = maps.Clone(n.Services)
-	return &c
+	clone := *n
+	clone.Services = maps.Clone(n.Services)
+	return &clone
 }
 
-// due decides whether an assignment is to be handed out: it differs from the one
-// that was delivered; or one was begun since, which this one must end; or a
-// hook has not been told of it. A new hook is not called for RoleNone.
-func due(delivered, begun, assignment topology.Assignment, pending int) bool {
-	return assignment != delivered || begun != (topology.Assignment{}) ||
-		pending > 0 && assignment.Role != topology.RoleNone
+// needsDelivery reports whether the hooks must be called for an assignment. That is the case if:
+//   - it differs from the last delivered assignment;
+//   - an attempt since the last delivery did not succeed, so the hooks must either retry it or learn
+//     that its role has ended; or
+//   - some hooks have not handled it yet. A new hook is not called for the role none.
+func needsDelivery(delivered, attempted, assignment topology.Assignment, pendingHooks int) bool {
+	return assignment != delivered ||
+		attempted != (topology.Assignment{}) ||
+		(pendingHooks > 0 && assignment.Role != topology.RoleNone)
 }
 
-// pending returns the hooks that an assignment concerns, out of those that
-// have not been told of it: every role concerns TransitionFuncs, only copying
-// concerns ChangeFuncs.
-func pending(
+// applicableHooks returns those of the given hooks that handle the assignment. TransitionFuncs handle
+// every role. ChangeFuncs handle only the role learner.
+func applicableHooks(
 	assignment topology.Assignment, transitions []TransitionFunc, changes []ChangeFunc,
 ) ([]TransitionFunc, []ChangeFunc) {
 	if assignment.Role != topology.RoleLearner {
@@ -157,38 +184,48 @@ func pending(
 	return transitions, changes
 }
 
-// ackStep returns what an assignment's success is acknowledged as; "" when nobody
-// waits for it.
-func ackStep(d topology.Assignment) topology.AckStep {
-	switch d.Role {
+// ackStepFor returns the acknowledgement to send once the assignment has been delivered. It returns ""
+// if the cluster does not wait for one.
+func ackStepFor(assignment topology.Assignment) fsm.AckStep {
+	switch assignment.Role {
 	case topology.RoleLearner:
-		return topology.AckCopied
+		return fsm.AckCopied
 	case topology.RoleRevoked:
-		return topology.AckRevoked
+		return fsm.AckRevoked
 	}
 	return ""
 }
 
-// copyOf names a copy that a node must make, or has made.
-type copyOf struct {
+// copyID identifies one copy of a partition to a node.
+type copyID struct {
 	node    string
 	session uint64
 }
 
-// copies returns the copies that a partition has asked of nodes other than self, which
-// may be over before this node looks, and, with pending, those that it asks for now. A
-// primary has nothing to copy, and what leaves does not either; a node that is down is
-// asked when it is back, in a session of its own.
-func copies(t *topology.Topology, p *topology.Partition, self string, pending bool) []copyOf {
+// remoteCopies returns the pending and completed copies of p to nodes other than self. Completed
+// copies are included because a copy may start and finish between two reconciliations. A learner that
+// is down is left out, because it gets a new session when it returns.
+func remoteCopies(t *topology.Topology, p *topology.Partition, self string) []copyID {
+	return filterCopies(p, self, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync || (r.State == topology.ReplicaLearner && t.Active(r.Node))
+	})
+}
+
+// completedCopies returns the copies of p to nodes other than self that are already in sync.
+func completedCopies(p *topology.Partition, self string) []copyID {
+	return filterCopies(p, self, func(r topology.Replica) bool { return r.State == topology.ReplicaInSync })
+}
+
+// filterCopies returns the copies of the replicas that satisfy include. It leaves out self, and the
+// primary, which has nothing to copy. p may be nil.
+func filterCopies(p *topology.Partition, self string, include func(topology.Replica) bool) []copyID {
 	if p == nil {
 		return nil
 	}
-	var out []copyOf
+	var out []copyID
 	for _, r := range p.Replicas {
-		wanted := r.State == topology.ReplicaInSync ||
-			pending && r.State == topology.ReplicaLearner && t.Active(r.Node)
-		if wanted && r.Node != self && r.Node != p.Primary {
-			out = append(out, copyOf{r.Node, r.Session})
+		if r.Node != self && r.Node != p.Primary && include(r) {
+			out = append(out, copyID{node: r.Node, session: r.Session})
 		}
 	}
 	return out

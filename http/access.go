@@ -4,60 +4,64 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
+	"net"
 	"net/http"
 	"strings"
 
-	"github.com/skshohagmiah/clusterkit/internal/local"
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
-	"github.com/skshohagmiah/clusterkit/internal/streams"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 )
 
-// Access says who may ask for what. The zero value takes reads from everybody, and
-// operations from whoever proves that it may read the node's DataDir: on a connection
-// of package local, or with Own.
+// Access configures authorization. With the zero value, any client may read, and only the node's owner
+// may run operations. The owner is a client that proves it can read the node's DataDir, either through
+// the handshake of package localauth or with the token that OwnerToken returns.
 type Access struct {
-	// Authorize decides about every request that needs permission: operations,
-	// and with Reads almost everything else. nil admits it, an error that wraps
-	// ErrForbidden is answered with 403, any other with 401; its text goes to
-	// the client. It is called concurrently, and must not read the body.
-	// Default: nobody else has permission.
+	// Authorize is called for every request that needs permission: operations and, if ProtectReads is set,
+	// most reads. It returns nil to allow the request. An error that wraps ErrForbidden results in status 403,
+	// and any other error in 401. The client receives the error text. Authorize is called concurrently and
+	// must not read the body.
+	// Default: only the owner has permission.
 	Authorize func(*http.Request) error
-	// Own returns the token that lies in the node's DataDir, "" before there is one. It
-	// is good for everything. Default: there is none.
-	Own func() string
-	// Reads makes reads need permission as well, but for /health, /ready,
-	// /openapi.yaml and the dashboard's files, which say nothing of the cluster, and
-	// /entrance, which asks for another proof.
-	Reads bool
-	// Client reports whether a request has shown a client's certificate, which is good
-	// for streams. Default: none has.
-	Client func(*http.Request) bool
-	// Anyone takes operations from everybody when there is no Authorize.
-	Anyone bool
+	// OwnerToken returns the operator token stored in the node's DataDir, or "" if none exists yet. That token
+	// grants every permission. Default: no operator token.
+	OwnerToken func() string
+	// ProtectReads requires permission for reads too. /health, /ready, /openapi.yaml and the dashboard's static
+	// files are exempt, because they do not reveal the topology. /entrance is exempt because it checks for
+	// a node certificate itself.
+	ProtectReads bool
+	// Certificate returns the identity in the request's client certificate, or false if it has no valid one.
+	// Default: no request has one.
+	Certificate func(*http.Request) (access.Identity, bool)
+	// Policy has the roles and the limits of clients. [New] defaults it to a policy without roles.
+	Policy *access.Policy
+	// AllowAnyone allows every client to run operations. It has no effect if Authorize is set.
+	AllowAnyone bool
 }
 
-// ErrForbidden: whoever asks is known, and may not.
+// ErrForbidden means that the caller is authenticated but lacks the permission.
 var ErrForbidden = errors.New("forbidden")
 
-// BearerTokens returns an Authorize function for [Access] that admits requests
-// with "Authorization: Bearer" and one of the tokens; empty ones admit nobody.
-// Comparing takes the same time whatever is sent. Two tokens let clients and
-// nodes change over from one to the other.
+// BearerTokens returns an Authorize function for [Access] that allows requests whose "Authorization:
+// Bearer" header contains one of the tokens. Empty tokens are ignored. The comparison takes constant
+// time. Pass the old and the new token to rotate without downtime.
 func BearerTokens(tokens ...string) func(*http.Request) error {
-	var sums [][sha256.Size]byte
+	var digests [][sha256.Size]byte
 	for _, t := range tokens {
 		if t != "" {
-			sums = append(sums, sha256.Sum256([]byte(t)))
+			digests = append(digests, sha256.Sum256([]byte(t)))
 		}
 	}
 	return func(r *http.Request) error {
-		token, ok := bearer(r)
+		token, ok := bearerToken(r)
 		if !ok {
 			return errNoToken
 		}
-		sum, found := sha256.Sum256([]byte(token)), 0
-		for i := range sums {
-			found |= subtle.ConstantTimeCompare(sum[:], sums[i][:])
+		digest := sha256.Sum256([]byte(token))
+		found := 0
+		for i := range digests {
+			found |= subtle.ConstantTimeCompare(digest[:], digests[i][:])
 		}
 		if found == 0 {
 			return errWrongToken
@@ -67,98 +71,265 @@ func BearerTokens(tokens ...string) func(*http.Request) error {
 }
 
 var (
-	errNoToken    = errors.New("this needs the cluster's token: send Authorization: Bearer TOKEN")
-	errWrongToken = errors.New("the token is not the cluster's: compare it with AuthToken of the node's options")
+	errNoToken    = errors.New("this request needs the cluster's token: send Authorization: Bearer TOKEN")
+	errWrongToken = errors.New("invalid token: it must match Options.AuthToken or a token in Options.Roles")
 )
 
-// bearer returns the token that a request carries.
-func bearer(r *http.Request) (string, bool) {
+// bearerToken returns the token in the Authorization header, and whether there is one.
+func bearerToken(r *http.Request) (string, bool) {
 	values := r.Header.Values("Authorization")
 	if len(values) != 1 {
-		return "", false // two of them are somebody's trick
+		return "", false // missing, or ambiguous because the header is repeated
 	}
 	scheme, token, ok := strings.Cut(values[0], " ")
 	token = strings.TrimSpace(token)
 	return token, ok && token != "" && strings.EqualFold(scheme, "Bearer")
 }
 
-// permission is what a request needs.
+// permission is the level of access that a route requires.
 type permission uint8
 
 const (
-	public    permission = iota // nothing is told that a stranger may not know, or the endpoint asks itself
-	toRead                      // looks at the cluster
-	toOperate                   // changes it, or shows what only its operators should see
-	toStream                    // speaks with the application
+	permNone       permission = iota // the response is public, or the endpoint does its own check
+	permRead                         // read cluster state
+	permReadCustom                   // read custom data
+	permOperate                      // change the cluster, or read data that is restricted to operators
+	permData                         // open a stream or use a table, which then checks the client's role
+	permExport                       // read the data of all stores
+	permImport                       // replace the data of all stores, which also changes the cluster
 )
 
-// needs returns what a request for a route needs. Pure.
-func needs(method, path string) permission {
+// requiredPermission returns the permission that a route requires.
+func requiredPermission(method, path string) permission {
 	switch {
-	case path == streams.Path:
-		return toStream
+	case path == tunnel.IdentityPath:
+		return permNone
+	case path == streams.Path || path == tunnel.Path || path == keysPath:
+		return permData
+	case path == "/archive/export":
+		return permExport
+	case path == "/archive":
+		return permImport
 	case method != http.MethodGet && method != http.MethodHead:
-		return toOperate
+		return permOperate
 	case strings.HasPrefix(path, "/debug/"):
-		return toOperate
+		return permOperate
 	case path == "/entrance" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
 		strings.HasPrefix(path, "/ui/"):
-		return public
+		return permNone
+	case path == "/data":
+		return permReadCustom
 	}
-	return toRead
+	return permRead
 }
 
-// permits returns nil if the request may have what it needs.
-func (a Access) permits(r *http.Request, p permission) error {
-	open := p == toRead && !a.Reads
-	switch {
-	case p == public:
-		return nil
-	case a.owns(r), p == toStream && a.Client != nil && a.Client(r):
-		strangers.From(r).Known()
-		return nil
-	case open && (a.Authorize == nil || len(r.Header["Authorization"]) == 0):
-		return nil
-	case a.Authorize != nil:
-		err := a.Authorize(r)
-		switch {
-		case err == nil:
-			strangers.From(r).Known()
-			return nil
-		case open: // a token that is not needed, and wrong, shows nothing
-			return nil
-		case errors.Is(err, ErrForbidden):
-			return codeForbidden.errorf("%v", err)
+// heldBy reports whether a client has the permission. action describes the permission for an error message.
+func (p permission) heldBy(c *access.Client) (held bool, action string) {
+	switch p {
+	case permNone, permRead, permData:
+		return true, ""
+	case permReadCustom:
+		return c.CanOperate() || c.CanRead(access.Any, ""), "read custom data, which needs Operate or all tables"
+	case permExport:
+		return c.CanRead(access.Any, ""), "make a backup, which reads all tables"
+	case permImport:
+		return c.CanOperate() && c.CanWrite(access.Any, ""), "restore a backup, which needs Operate and all tables"
+	}
+	return c.CanOperate(), "operate the cluster"
+}
+
+// check returns an error unless the request has the required permission. Otherwise it returns the request with its
+// client, if it has one, in the context.
+func (a Access) check(w http.ResponseWriter, r *http.Request, required permission) (*http.Request, error) {
+	if required == permNone {
+		return r, nil
+	}
+	public := (required == permRead || required == permReadCustom) && !a.ProtectReads
+	client, err := a.authenticate(r, required, public)
+	if err != nil && public {
+		return r, nil // The request needs no credentials, so wrong ones only leave it unauthenticated.
+	}
+	if err != nil {
+		return r, err
+	}
+	if err := countConnection(w, r, client); err != nil {
+		return r, err
+	}
+	if held, action := required.heldBy(client); !held && !public {
+		return r, codeDenied.errorf("%s", client.Denial(action))
+	}
+	return r.WithContext(access.NewContext(r.Context(), client)), nil
+}
+
+// authenticate returns the client of a request. A certificate that names a role decides alone, and a role's token
+// precedes Authorize. Otherwise an Authorize that accepts any certificate or token would make them operators.
+// It marks the connection of an operator, which exempts it from the limits on unauthenticated clients.
+func (a Access) authenticate(r *http.Request, required permission, public bool) (*access.Client, error) {
+	certificate, hasCertificate := a.certificate(r)
+	if hasCertificate && certificate.Role != access.DefaultRole && certificate.Role != access.NodeRole {
+		return a.client(certificate)
+	}
+	if a.isOwner(r) {
+		connOf(r).limit.MarkAuthenticated()
+		return a.client(operatorIdentity(r))
+	}
+	if token, ok := bearerToken(r); ok {
+		if identity, found := a.Policy.IdentifyToken(token); found {
+			return a.client(identity)
 		}
-		return codeUnauthorized.errorf("%v", err)
-	case a.Anyone:
-		return nil
 	}
-	return errNotOperator
+
+	var err error
+	switch {
+	case public && len(r.Header["Authorization"]) == 0:
+		err = errNoToken
+	case a.Authorize != nil:
+		if err = a.Authorize(r); err == nil {
+			connOf(r).limit.MarkAuthenticated()
+			return a.client(operatorIdentity(r))
+		}
+	case a.AllowAnyone:
+		return a.client(operatorIdentity(r))
+	case !a.Policy.HasTokens():
+		err = errNotOperator
+	case len(r.Header["Authorization"]) == 0:
+		err = errNoToken
+	default:
+		err = errWrongToken
+	}
+	code := codeUnauthorized
+	if err == errNotOperator || errors.Is(err, ErrForbidden) {
+		code = codeForbidden
+	}
+
+	// A certificate without a role often serves only for mutual TLS. If it does not suffice, the response
+	// therefore asks for a token.
+	if hasCertificate && (required == permData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())) {
+		client, certificateErr := a.Policy.Client(certificate)
+		if certificateErr != nil {
+			return nil, code.errorf("%v; %v", certificateErr, err)
+		}
+		if held, _ := required.heldBy(client); held {
+			return client, nil
+		}
+	}
+	return nil, code.errorf("%v", err)
 }
 
-// owns reports whether whoever asks has proved that it may read the node's DataDir.
-func (a Access) owns(r *http.Request) bool {
-	if owner(r) {
+func (a Access) certificate(r *http.Request) (access.Identity, bool) {
+	if a.Certificate == nil {
+		return access.Identity{}, false
+	}
+	return a.Certificate(r)
+}
+
+func (a Access) client(id access.Identity) (*access.Client, error) {
+	client, err := a.Policy.Client(id)
+	if err != nil {
+		return nil, codeDenied.errorf("%v", err)
+	}
+	return client, nil
+}
+
+// operatorIdentity tells operators apart by their addresses, because many programs may share AuthToken.
+func operatorIdentity(r *http.Request) access.Identity {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr) // Clients without an address share the empty name.
+	return access.Identity{Role: access.OperatorRole, Name: host}
+}
+
+// countConnection moves a connection from the limit on unauthenticated clients to the limits of its client.
+// Operators and nodes are exempt, so that other clients cannot lock them out.
+func countConnection(w http.ResponseWriter, r *http.Request, client *access.Client) error {
+	role := client.Identity().Role
+	if role == access.OperatorRole || role == access.NodeRole {
+		return nil
+	}
+	conn := connOf(r).limit
+	if !client.CanOperate() {
+		if err := conn.Hold(client.Connect); err != nil {
+			return refuseConnection(w, err)
+		}
+	}
+	conn.MarkAuthenticated()
+	return nil
+}
+
+// countCertificate applies countConnection to a request with a certificate, whatever its path is. Until then,
+// the connection of a client counts as unauthenticated.
+func (a Access) countCertificate(w http.ResponseWriter, r *http.Request) error {
+	identity, ok := a.certificate(r)
+	if !ok {
+		return nil
+	}
+	client, err := a.Policy.Client(identity)
+	if err != nil {
+		w.Header().Set("Connection", "close") // The certificate has no role to count the connection for.
+		return nil
+	}
+	return countConnection(w, r, client)
+}
+
+func refuseConnection(w http.ResponseWriter, reason error) error {
+	w.Header().Set("Connection", "close")
+	return codeConnections.errorf("%v", reason)
+}
+
+// Authenticate returns a handler that passes only the requests of authenticated clients to next, each with its
+// client in the context. Policy must be set.
+func (a Access) Authenticate(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r, err := a.check(w, r, permData)
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// AuthenticateCertificates is like Authenticate, but passes on requests without a certificate unchanged.
+func (a Access) AuthenticateCertificates(next http.Handler) http.Handler {
+	authenticated := a.Authenticate(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		identity, ok := a.certificate(r)
+		if !ok || identity.Role == access.NodeRole {
+			next.ServeHTTP(w, r)
+			return
+		}
+		if err := a.countCertificate(w, r); err != nil {
+			writeError(w, err)
+			return
+		}
+		authenticated.ServeHTTP(w, r)
+	})
+}
+
+// isOwner reports whether the client has proved that it can read the node's DataDir.
+func (a Access) isOwner(r *http.Request) bool {
+	if connOf(r).local.Authenticated() {
 		return true
 	}
-	shown, ok := bearer(r)
-	return ok && a.Own != nil && a.Own() != "" && subtle.ConstantTimeCompare([]byte(shown), []byte(a.Own())) == 1
+	token, ok := bearerToken(r)
+	if !ok || a.OwnerToken == nil {
+		return false
+	}
+	ownerToken := a.OwnerToken()
+	return ownerToken != "" && subtle.ConstantTimeCompare([]byte(token), []byte(ownerToken)) == 1
 }
 
-// who says for a metric who has a permission.
-func (a Access) who(p permission) string {
+// metricLabel returns the "who" label of clusterkit_http_access: the clients that have permission p.
+func (a Access) metricLabel(p permission) string {
 	switch {
-	case p == toRead && !a.Reads:
+	case p == permRead && !a.ProtectReads:
 		return "anyone"
-	case a.Authorize != nil:
+	case a.Authorize != nil || a.Policy.HasTokens():
 		return "token"
-	case a.Anyone:
+	case a.AllowAnyone:
 		return "anyone"
 	}
 	return "owner"
 }
 
-var errNotOperator = codeForbidden.errorf("this needs an operator: use clusterkit on the node's machine, "+
-	"with the account that the node has, or send Authorization: Bearer and what is in %s of its DataDir; "+
-	"set AuthToken on every node for those elsewhere, or Insecure to let everybody in", local.File)
+var errNotOperator = codeForbidden.errorf("operator permission required: run clusterkit on the node's machine "+
+	"as the node's OS user, or send Authorization: Bearer with the contents of %s in its DataDir; "+
+	"set AuthToken on every node to allow remote operators, or Insecure to allow all clients", localauth.TokenFile)

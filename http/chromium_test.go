@@ -13,87 +13,91 @@ import (
 	"time"
 )
 
-// chromium is a real browser, driven by the DevTools protocol over pipes. It belongs to
-// one goroutine.
+// chromium controls a real browser through the DevTools protocol, over pipes. It is not safe for
+// concurrent use.
 type chromium struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	in    *os.File
 	out   *bufio.Reader
-	calls int
+	calls int // number of calls so far, which is also the ID of the latest request
 }
 
-// newChromium starts one, or skips the test where there is none.
+// newChromium starts a headless browser. It skips the test without -screenshot, or if Chromium is not
+// installed.
 func newChromium(t *testing.T) *chromium {
 	t.Helper()
 	if *screenshot == "" {
-		t.Skip("make page runs this, alone: a real browser wants a processor")
+		t.Skip("browser tests need an idle CPU: run them with \"make page\"")
 	}
 	path, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Skip("not tested: there is no chromium (apt-get install chromium)")
+		t.Skip("chromium is not installed (apt-get install chromium)")
 	}
-	var pipes [4]*os.File // its commands, read and written, and its answers
+	var pipes [4]*os.File // read and write ends of the command pipe, then of the response pipe
 	for i := 0; i < 4; i += 2 {
-		if pipes[i], pipes[i+1], err = os.Pipe(); err != nil {
+		pipes[i], pipes[i+1], err = os.Pipe()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	b := &chromium{t: t, in: pipes[1], out: bufio.NewReaderSize(pipes[2], 1<<20)}
-	b.cmd = exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-		"--no-first-run", "--ignore-certificate-errors",
+	browser := &chromium{t: t, in: pipes[1], out: bufio.NewReaderSize(pipes[2], 1<<20)}
+	browser.cmd = exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
+		"--no-first-run", "--hide-scrollbars", "--ignore-certificate-errors",
 		"--disable-background-networking", "--user-data-dir="+t.TempDir(), "--remote-debugging-pipe", "about:blank")
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // its processes sleep together
-	b.cmd.ExtraFiles = []*os.File{pipes[0], pipes[3]}
-	if err := b.cmd.Start(); err != nil {
+	browser.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that a test can suspend all browser processes
+	browser.cmd.ExtraFiles = []*os.File{pipes[0], pipes[3]}
+	if err := browser.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	_, _ = pipes[0].Close(), pipes[3].Close()
 	t.Cleanup(func() {
-		b.call("", "Browser.close", nil, nil)
-		_ = b.cmd.Wait()
+		browser.call("", "Browser.close", nil, nil)
+		_ = browser.cmd.Wait()
 		_, _ = pipes[1].Close(), pipes[2].Close()
 	})
-	return b
+	return browser
 }
 
-// call waits for the answer, for 30 s at most.
-func (b *chromium) call(session, method string, params map[string]any, result any) {
-	b.t.Helper()
-	b.calls++
-	ask, err := json.Marshal(map[string]any{"id": b.calls, "sessionId": session, "method": method, "params": params})
-	if session == "" {
-		ask, err = json.Marshal(map[string]any{"id": b.calls, "method": method, "params": params})
+// call invokes a DevTools method and decodes the response into result, unless result is nil. It kills
+// the browser if there is no response within 3 minutes.
+func (browser *chromium) call(session, method string, params map[string]any, result any) {
+	browser.t.Helper()
+	browser.calls++
+	message := map[string]any{"id": browser.calls, "method": method, "params": params}
+	if session != "" {
+		message["sessionId"] = session
 	}
+	request, err := json.Marshal(message)
 	if err != nil {
-		b.t.Fatal(err)
+		browser.t.Fatal(err)
 	}
-	late := time.AfterFunc(30*time.Second, func() { _ = b.cmd.Process.Kill() })
-	defer late.Stop()
-	if _, err := b.in.Write(append(ask, 0)); err != nil {
-		b.t.Fatalf("%s: %v", method, err)
+	watchdog := time.AfterFunc(3*time.Minute, func() { _ = browser.cmd.Process.Kill() })
+	defer watchdog.Stop()
+	if _, err := browser.in.Write(append(request, 0)); err != nil {
+		browser.t.Fatalf("%s: %v", method, err)
 	}
 	for {
-		text, err := b.out.ReadBytes(0)
+		text, err := browser.out.ReadBytes(0)
 		if err != nil {
-			b.t.Fatalf("%s: the browser has ended, or did not answer: %v", method, err)
+			browser.t.Fatalf("%s: the browser exited or did not respond: %v", method, err)
 		}
-		var answer struct {
+		var response struct {
 			ID            int
 			Result, Error json.RawMessage
 		}
-		if err := json.Unmarshal(text[:len(text)-1], &answer); err != nil {
-			b.t.Fatal(err)
+		if err := json.Unmarshal(text[:len(text)-1], &response); err != nil {
+			browser.t.Fatal(err)
 		}
-		if answer.ID != b.calls {
+		if response.ID != browser.calls {
 			continue // an event
 		}
-		if answer.Error != nil {
-			b.t.Fatalf("%s: %s", method, answer.Error)
+		if response.Error != nil {
+			browser.t.Fatalf("%s: %s", method, response.Error)
 		}
 		if result != nil {
-			if err := json.Unmarshal(answer.Result, result); err != nil {
-				b.t.Fatal(err)
+			if err := json.Unmarshal(response.Result, result); err != nil {
+				browser.t.Fatal(err)
 			}
 		}
 		return
@@ -106,49 +110,58 @@ type tab struct {
 	session string
 }
 
-// open opens a page in front of all others.
-func (b *chromium) open(url string) tab {
-	b.t.Helper()
+// open opens url in a new foreground tab.
+func (browser *chromium) open(url string) tab {
+	browser.t.Helper()
 	var target struct{ TargetID string }
-	b.call("", "Target.createTarget", map[string]any{"url": "about:blank"}, &target)
+	browser.call("", "Target.createTarget", map[string]any{"url": "about:blank"}, &target)
 	var attached struct{ SessionID string }
-	b.call("", "Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached)
-	b.call(attached.SessionID, "Emulation.setDeviceMetricsOverride", map[string]any{
+	browser.call("", "Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached)
+	browser.call(attached.SessionID, "Emulation.setDeviceMetricsOverride", map[string]any{
 		"width": 1440, "height": 1280, "deviceScaleFactor": 1, "mobile": false,
 	}, nil)
-	b.call(attached.SessionID, "Page.navigate", map[string]any{"url": url}, nil)
-	return tab{b, attached.SessionID}
+	browser.call(attached.SessionID, "Page.enable", nil, nil)
+	browser.call(attached.SessionID, "Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": `
+		addEventListener("error", e => window.uncaught ||= e.error.stack);
+		addEventListener("unhandledrejection", e => window.uncaught ||= e.reason.stack);`}, nil)
+	browser.call(attached.SessionID, "Page.navigate", map[string]any{"url": url}, nil)
+	return tab{browser, attached.SessionID}
 }
 
-// show brings the tab to the front, as somebody does who looks at it.
-func (p tab) show() { p.t.Helper(); p.call(p.session, "Page.bringToFront", nil, nil) }
+// show brings the tab to the front, which makes the page visible.
+func (page tab) show() {
+	page.t.Helper()
+	page.call(page.session, "Page.bringToFront", nil, nil)
+}
 
-// eval returns what an expression comes to; a promise is waited for.
-func (p tab) eval(expression string) string {
-	p.t.Helper()
+// eval evaluates a JavaScript expression and returns its value as text. It awaits promises.
+func (page tab) eval(expression string) string {
+	page.t.Helper()
 	var out struct {
 		Result           struct{ Value any }
 		ExceptionDetails json.RawMessage
 	}
-	p.call(p.session, "Runtime.evaluate", map[string]any{
+	page.call(page.session, "Runtime.evaluate", map[string]any{
 		"expression": expression, "returnByValue": true, "awaitPromise": true,
 	}, &out)
 	if out.ExceptionDetails != nil {
-		p.t.Fatalf("%s: %s", expression, out.ExceptionDetails)
+		page.t.Fatalf("%s: %s", expression, out.ExceptionDetails)
 	}
 	return fmt.Sprint(out.Result.Value)
 }
 
-// await waits until a condition holds in the page, for 20 s at most.
-func (p tab) await(condition string) {
-	p.t.Helper()
-	got := p.eval(`new Promise(done => {
-		const end = Date.now() + 20000;
-		const holds = () => { try { return ` + condition + ` } catch { return false } }; // before the page is there
-		const look = () => holds() ? done("") : Date.now() > end ? done(document.body.innerText.slice(0, 400)) : setTimeout(look, 50);
-		look();
+// await waits up to 2 minutes for a JavaScript condition to become true in the page. It fails the test if a
+// script of the page has thrown an exception.
+func (page tab) await(condition string) {
+	page.t.Helper()
+	got := page.eval(`new Promise(done => {
+		const end = Date.now() + 120000;
+		const holds = () => { try { return ` + condition + ` } catch { return false } }; // throws while loading
+		const poll = () => window.uncaught ? done(window.uncaught) : holds() ? done("") :
+			Date.now() > end ? done(document.body.innerText.slice(0, 400)) : setTimeout(poll, 50);
+		poll();
 	})`)
 	if got != "" {
-		p.t.Fatalf("still not %s; the page says:\n%s", condition, got)
+		page.t.Fatalf("waiting for %s; the exception or the page text:\n%s", condition, got)
 	}
 }

@@ -7,41 +7,46 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// cluster serves the whole map. ETag changes with every committed change.
-func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) error {
-	if newer, err := h.awaitNewer(w, r); err != nil {
+// serveCluster serves GET /cluster, the whole topology. The ETag changes with every committed change.
+func (h *Handler) serveCluster(w http.ResponseWriter, r *http.Request) error {
+	w.Header().Set(tunnel.SupportHeader, "1")
+	newer, err := h.waitForNewerVersion(w, r)
+	if err != nil {
 		return err
-	} else if !newer {
-		return h.unchanged(w)
 	}
-	return h.whole(w, r, "cluster", func(t *topology.Topology) any { return t.Document(h.node.Encoding()) })
+	if !newer {
+		return h.writeNotModified(w)
+	}
+	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any { return t.Document(h.node.Encoding()) })
 }
 
-// unmodified names the version of an answer that is asked for again every time, and reports
-// whether the client has it and was told so.
-func unmodified(w http.ResponseWriter, r *http.Request, tag string) bool {
+// checkNotModified sets the ETag and requires clients to revalidate. If If-None-Match matches the tag,
+// it writes status 304 and returns true.
+func checkNotModified(w http.ResponseWriter, r *http.Request, tag string) bool {
 	w.Header().Set("ETag", tag)
 	w.Header().Set("Cache-Control", "no-cache")
-	has := matches(r.Header.Values("If-None-Match"), tag)
-	if has {
+	matched := etagMatches(r.Header.Values("If-None-Match"), tag)
+	if matched {
 		w.WriteHeader(http.StatusNotModified)
 	}
-	return has
+	return matched
 }
 
-// matches applies If-None-Match (RFC 9110, 13.1.2): lists of tags compared
-// weakly, or * for any. What is no list of tags matches nothing. Pure.
-func matches(headers []string, tag string) bool {
+// etagMatches evaluates If-None-Match headers (RFC 9110, section 13.1.2). A header is a list of entity
+// tags, which are compared weakly, or "*", which matches any tag. Parsing of a header stops at the
+// first malformed element.
+func etagMatches(headers []string, tag string) bool {
 	for _, rest := range headers {
 		if strings.TrimSpace(rest) == "*" {
 			return true
 		}
 		for {
 			rest = strings.TrimPrefix(strings.TrimLeft(rest, " \t,"), "W/")
-			// A tag may hold a comma, so that splitting would not do.
+			// A tag may contain a comma, so the header cannot be split at commas.
 			inside, opened := strings.CutPrefix(rest, `"`)
 			name, after, closed := strings.Cut(inside, `"`)
 			if !opened || !closed {
@@ -56,37 +61,40 @@ func matches(headers []string, tag string) bool {
 	return false
 }
 
-// maxPollWait bounds a long poll, and maxPolls how many there may be.
+// maxPollWait limits the duration of a long poll. maxPolls limits the number of concurrent long polls
+// when the handler is embedded in another server, where no Listener limits the connections.
 const (
 	maxPollWait = time.Minute
 	maxPolls    = 1024
 )
 
-// awaitNewer holds a long poll until the topology is newer than the version that it names,
-// and reports whether it is: false when the wait is over.
-func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, error) {
+// waitForNewerVersion implements long polling. It blocks until the topology is newer than the
+// request's version parameter, and then returns true. It returns false if the wait times out or the
+// handler closes. Without the version and wait parameters it returns true immediately.
+func (h *Handler) waitForNewerVersion(w http.ResponseWriter, r *http.Request) (bool, error) {
 	q := r.URL.Query()
 	if !q.Has("version") && !q.Has("wait") {
 		return true, nil
 	}
 	version, err := strconv.ParseUint(q.Get("version"), 10, 64)
 	if err != nil {
-		return false, codeInvalid.errorf("the parameter version is %s: use the version of a map that you have, "+
+		return false, codeInvalidParam.errorf("the parameter version is %s: use your current topology version, "+
 			"as in /cluster?version=42&wait=30s", quoted(q.Get("version")))
 	}
 	wait := time.Duration(0)
 	if q.Has("wait") {
-		if wait, err = time.ParseDuration(q.Get("wait")); err != nil || wait < 0 || wait > maxPollWait {
-			return false, codeInvalid.errorf("the parameter wait is %s: use a duration up to 60s, such as 30s",
+		wait, err = time.ParseDuration(q.Get("wait"))
+		if err != nil || wait < 0 || wait > maxPollWait {
+			return false, codeInvalidParam.errorf("the parameter wait is %s: use a duration up to 60s, such as 30s",
 				quoted(q.Get("wait")))
 		}
 	}
-	release, ok := h.polls.take(r)
+	release, ok := h.polls.acquire(r)
 	if !ok {
-		return false, codeBusy.errorf("too many requests wait for a change: ask without wait")
+		return false, codeBusy.errorf("too many concurrent long polls: retry without the wait parameter")
 	}
 	defer release()
-	extend(w, r, wait)
+	extendWriteDeadline(w, r, wait)
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
 	changed, unsubscribe := h.node.Subscribe()
@@ -103,10 +111,10 @@ func (h *Handler) awaitNewer(w http.ResponseWriter, r *http.Request) (bool, erro
 	return true, nil
 }
 
-// unchanged answers that there is nothing new.
-func (h *Handler) unchanged(w http.ResponseWriter) error {
-	if t := h.node.Topology(); t.Founded() {
-		w.Header().Set("ETag", h.edition(t).etag)
+// writeNotModified ends a long poll with status 304.
+func (h *Handler) writeNotModified(w http.ResponseWriter) error {
+	if t := h.node.Topology(); t.Bootstrapped() {
+		w.Header().Set("ETag", h.cacheFor(t).etag)
 	}
 	w.Header().Set("Cache-Control", "no-cache")
 	w.WriteHeader(http.StatusNotModified)

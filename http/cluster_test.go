@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func TestMatches(t *testing.T) {
+func TestETag_IfNoneMatchParsing(t *testing.T) {
 	t.Parallel()
 	const tag = `"C-4"`
 	for _, tc := range []struct {
@@ -37,19 +37,19 @@ func TestMatches(t *testing.T) {
 		{[]string{`W/`}, false},
 		{[]string{`W/W/"C-4"`}, false},
 	} {
-		if got := matches(tc.headers, tag); got != tc.want {
-			t.Errorf("%q: %t", tc.headers, got)
+		if got := etagMatches(tc.headers, tag); got != tc.want {
+			t.Errorf("etagMatches(%q) = %t, want %t", tc.headers, got, tc.want)
 		}
 	}
 }
 
-func TestETagChangesWithEveryCommit(t *testing.T) {
+func TestETag_ChangesWithTopologyVersion(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	tag := get(h, "/cluster").Header().Get("ETag")
 	if tag != `"CLUSTER7-4"` {
-		t.Errorf("ETag is %s", tag)
+		t.Errorf("got ETag %s, want version 4 of CLUSTER7", tag)
 	}
 	for _, tc := range []struct {
 		header string
@@ -62,40 +62,41 @@ func TestETagChangesWithEveryCommit(t *testing.T) {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
 			w := do(h, method, "/cluster", "", "If-None-Match", tc.header)
 			if w.Code != tc.want || w.Header().Get("ETag") != tag {
-				t.Errorf("%s with %q: %d, %q", method, tc.header, w.Code, w.Header().Get("ETag"))
+				t.Errorf("%s with %q: got %d, ETag %s; want %d, ETag %s",
+					method, tc.header, w.Code, w.Header().Get("ETag"), tc.want, tag)
 			}
 			if w.Code == http.StatusNotModified && w.Body.Len() > 0 {
 				t.Errorf("304 with a body: %s", w.Body)
 			}
 		}
 	}
-	f.commit(copied)
+	f.commit(ackCopied)
 	if w := get(h, "/cluster", "If-None-Match", tag); w.Code != http.StatusOK || w.Header().Get("ETag") == tag {
-		t.Errorf("after a commit: %d, %q", w.Code, w.Header().Get("ETag"))
+		t.Errorf("after a commit: got %d, ETag %s; want 200 and a new ETag", w.Code, w.Header().Get("ETag"))
 	}
-	now := get(h, "/cluster").Header().Get("ETag")
-	f.commit(nothing)
-	if w := get(h, "/cluster", "If-None-Match", now); w.Code != http.StatusNotModified {
-		t.Errorf("after a commit that changed nothing: %d", w.Code)
+	newTag := get(h, "/cluster").Header().Get("ETag")
+	f.commit(noOpCommand)
+	if w := get(h, "/cluster", "If-None-Match", newTag); w.Code != http.StatusNotModified {
+		t.Errorf("after a commit that changed nothing: got %d, want 304", w.Code)
 	}
 }
 
-// TestOneEncodingPerVersion: pollers cost an encoding only when there is
-// something new, however many there are.
-func TestOneEncodingPerVersion(t *testing.T) {
+// TestCache_EncodesOncePerVersion checks that concurrent clients share one encoding, and that status
+// 304 needs none.
+func TestCache_EncodesOncePerVersion(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	tag := etag(f.Topology())
 	for range 10 {
 		get(h, "/cluster", "If-None-Match", tag)
 	}
-	if e := h.newest.Load(); e == nil || len(e.encoded) != 0 {
-		t.Error("a 304 encoded the map")
+	if e := h.cache.Load(); e == nil || len(e.encoded) != 0 {
+		t.Error("a 304 encoded the topology")
 	}
-	var all sync.WaitGroup
+	var clients sync.WaitGroup
 	for range 8 {
-		all.Go(func() {
+		clients.Go(func() {
 			for range 50 {
 				get(h, "/cluster")
 				get(h, "/partitions")
@@ -104,51 +105,54 @@ func TestOneEncodingPerVersion(t *testing.T) {
 			}
 		})
 	}
-	all.Wait()
-	first := h.newest.Load()
+	clients.Wait()
+	first := h.cache.Load()
 	if len(first.encoded) != 3 {
-		t.Errorf("%d answers were encoded, want one for each of three", len(first.encoded))
+		t.Errorf("got %d cached bodies, want 3: one per endpoint", len(first.encoded))
 	}
-	h.encode(first, "partitions", func() encoding { t.Error("an answer was encoded twice"); return encoding{} })
-	f.commit(nothing)
+	h.encodeOnce(first, "partitions", func() encodedBody {
+		t.Error("a response was encoded twice")
+		return encodedBody{}
+	})
+	f.commit(noOpCommand)
 	get(h, "/cluster")
-	if h.newest.Load() != first {
+	if h.cache.Load() != first {
 		t.Error("the same version was encoded again")
 	}
-	f.commit(copied)
+	f.commit(ackCopied)
 	get(h, "/cluster")
-	if h.newest.Load() == first {
+	if h.cache.Load() == first {
 		t.Error("a new version is not served")
 	}
 }
 
-// TestALateRequestServesWhatIsNewer: tag and body belong together even when a
-// request looked at the topology before a commit and at the cache after it.
-func TestALateRequestServesWhatIsNewer(t *testing.T) {
+// TestCache_NeverMovesBackwards covers a request that reads the topology before a commit and the cache
+// after it. The ETag and the body must still match.
+func TestCache_NeverMovesBackwards(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	old := f.Topology()
-	f.commit(copied)
+	f.commit(ackCopied)
 	get(h, "/cluster")
-	if d := h.edition(old); d.topology.Version != 5 || d.etag != `"CLUSTER7-5"` {
-		t.Errorf("version %d as %s", d.topology.Version, d.etag)
+	if cache := h.cacheFor(old); cache.topology.Version != 5 || cache.etag != `"CLUSTER7-5"` {
+		t.Errorf("got version %d with ETag %s, want version 5", cache.topology.Version, cache.etag)
 	}
 	other := &topology.Topology{ClusterID: "OTHER", Version: 1}
-	if d := h.edition(other); d.topology != other {
-		t.Errorf("another cluster is served version %d", d.topology.Version)
+	if cache := h.cacheFor(other); cache.topology != other {
+		t.Errorf("got cached version %d, want the other cluster's topology", cache.topology.Version)
 	}
 }
 
-func TestSpread(t *testing.T) {
+func TestSpread_AccountsForWeights(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name            string
 		counts, weights []int
 		want            spread
 	}{
-		{"nobody", nil, nil, spread{}},
-		{"nothing", []int{0, 0}, []int{1, 1}, spread{}},
+		{"no nodes", nil, nil, spread{}},
+		{"no load", []int{0, 0}, []int{1, 1}, spread{}},
 		{"even", []int{4, 4}, []int{1, 1}, spread{4, 4, 4, 1}},
 		{"twice the share", []int{8, 0}, []int{1, 1}, spread{0, 8, 4, 2}},
 		{"even by weight", []int{6, 2}, []int{3, 1}, spread{2, 6, 4, 1}},
@@ -161,8 +165,8 @@ func TestSpread(t *testing.T) {
 }
 
 func BenchmarkCluster304(b *testing.B) {
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	tag := etag(f.Topology())
 	for b.Loop() {
 		get(h, "/cluster", "If-None-Match", tag)

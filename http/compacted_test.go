@@ -2,65 +2,69 @@ package http
 
 import (
 	"encoding/json"
+	"strconv"
 	"testing"
 	"testing/synctest"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestCompacted: who comes back with a version from which the steps are not
-// known is told so, once, before the snapshot; nobody else is.
-func TestCompacted(t *testing.T) {
+// TestEvents_CompactedPrecedesSnapshot checks that a client gets exactly one "compacted" event if its
+// resume version is not in the history, and none otherwise.
+func TestEvents_CompactedPrecedesSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const kept = 8
-		f := newFake() // at version 4
-		f.keeps = kept
-		h := handler(f)
-		p := serve(t, h)
-		watcher := open(t, p, "/events")
-		for i := range kept + 2 {
-			f.commit(node(3 + i))
-			watcher.topology()
+		const retained = 8
+		f := newFakeNode() // at version 4
+		f.historyLimit = retained
+		h := newTestHandler(f)
+		p := servePipes(t, h)
+		watcher := openEvents(t, p, "/events")
+		for i := range retained + 2 {
+			f.commit(registerNode(3 + i))
+			watcher.nextTopology()
 		}
 		newest := f.Topology().Version
 		for _, tc := range []struct {
 			what      string
-			ahead     int // of the newest version is the client's
+			ahead     int // the client's version minus the newest version
 			byHeader  bool
 			compacted bool
 		}{
 			{"the newest", 0, true, false},
-			{"the oldest that is kept", 1 - kept, false, false},
-			{"one before", -kept, false, true},
-			{"one before, by header", -kept, true, true},
+			{"the oldest retained", 1 - retained, false, false},
+			{"just before the oldest", -retained, false, true},
+			{"just before the oldest, by header", -retained, true, true},
 			{"ahead of this node", 7, true, true},
 		} {
 			from := newest + uint64(tc.ahead)
-			target, headers := "/events?from="+version(from), []string(nil)
+			target, headers := "/events?from="+formatVersion(from), []string(nil)
 			if tc.byHeader {
-				target, headers = "/events", []string{"Last-Event-ID", version(from)}
+				target, headers = "/events", []string{"Last-Event-ID", formatVersion(from)}
 			}
-			c := open(t, p, target, headers...)
+			c := openEvents(t, p, target, headers...)
 			name, id, data := c.next()
 			var e compactedEvent
 			if name == "compacted" {
-				if err := json.Unmarshal(data, &e); err != nil || e.From != from || e.Version != newest || id != "" {
-					t.Errorf("%s: %s, id %q, %v", tc.what, data, id, err)
+				err := json.Unmarshal(data, &e)
+				if err != nil || e.From != from || e.Version != newest || id != "" {
+					t.Errorf("%s: got %s, id %q, %v; want from %d, version %d, no id",
+						tc.what, data, id, err, from, newest)
 				}
-				if next := c.topology(); !next.Snapshot || next.Version != newest {
-					t.Errorf("%s: followed by %+v", tc.what, next)
+				if next := c.nextTopology(); !next.Snapshot || next.Version != newest {
+					t.Errorf("%s: got next event %+v, want a snapshot of version %d", tc.what, next, newest)
 				}
 			}
-			if name == "compacted" != tc.compacted {
-				t.Errorf("%s: %s %s", tc.what, name, data)
+			if (name == "compacted") != tc.compacted {
+				t.Errorf("%s: got event %s %s, want compacted = %t", tc.what, name, data, tc.compacted)
 			}
-			f.commit(node(100 + int(newest))) // the stream goes on, and tells it no second time
+			f.commit(registerNode(100 + int(newest))) // the stream must continue without another "compacted"
 			newest++
-			watcher.topology()
+			watcher.nextTopology()
 			for name, _, _ = c.next(); name != "topology"; name, _, _ = c.next() {
 				if name == "compacted" {
-					t.Errorf("%s: told twice", tc.what)
+					t.Errorf("%s: got a second compacted event", tc.what)
 				}
 			}
 			_ = c.conn.Close()
@@ -68,21 +72,21 @@ func TestCompacted(t *testing.T) {
 	})
 }
 
-// TestCompactedBeforeTheFirstTopology: a node that has just been started is
-// behind whoever comes back to it.
-func TestCompactedBeforeTheFirstTopology(t *testing.T) {
+// TestEvents_CompactedBeforeFirstTopology covers a client that reconnects to a freshly started node,
+// which is behind the client.
+func TestEvents_CompactedBeforeFirstTopology(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := unfounded()
-		c := open(t, serve(t, handler(f)), "/events?from=7")
+		f := newUnbootstrappedNode()
+		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events?from=7")
 		synctest.Wait()
-		f.commit(topology.Found{
+		f.commit(fsm.Bootstrap{
 			ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1},
 			Hash: "md5",
 		})
 		if name, _, data := c.next(); name != "compacted" || string(data) != `{"from":7,"version":1}` {
-			t.Errorf("%s %s", name, data)
+			t.Errorf("got event %s %s, want compacted from 7 to 1", name, data)
 		}
 	})
 }
 
-func version(v uint64) string { b, _ := json.Marshal(v); return string(b) }
+func formatVersion(v uint64) string { return strconv.FormatUint(v, 10) }

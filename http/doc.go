@@ -1,19 +1,20 @@
-// Package http is internal to ClusterKit, and may change with any release, but for NewServer and
-// Listener. What it serves is public, the HTTP API of a node. It shows what the cluster looks like,
-// whether this node is healthy, a stream of changes, metrics, and a dashboard. Import it as ckhttp.
+// Package http serves the HTTP API of a node: the topology, health checks, an event stream, metrics,
+// operator commands and a dashboard. The endpoints are public API. The Go API is internal to
+// ClusterKit and may change in any release, except for NewServer and Listener. Import it as ckhttp.
 //
-// GET only reads; operations are POST, and need permission (see [Access]).
-// There is no way to join: nodes do so through gossip and the leader's checks.
-// openapi.yaml, served at
+// GET requests never change state. Operations use POST and require permission (see [Access]). No
+// endpoint adds a node: nodes join through gossip, and the leader admits them. openapi.yaml, served at
 // /openapi.yaml, describes every endpoint. Errors are JSON:
 //
 //	{"error":{"code":"missing_parameter","message":"…"}}
 //
-// One request, from the outside in:
+// A request passes through these stages:
 //
-//	guard (panics, sizes, paths) ─▶ route (method, permission, query) ─▶ view of one topology ─▶ JSON
+//  1. [Handler.ServeHTTP] recovers panics, limits sizes and validates the path.
+//  2. The route checks the origin, the permission, the query and the rate limit.
+//  3. The endpoint reads an immutable topology, or calls the [Node], and writes the response.
 //
-// The package decides nothing: it shows what its node says. It keeps no
-// queue: a stream that falls behind is moved to the newest state, and what is
-// remembered for streams that resume is bounded.
+// The package makes no cluster decisions; it reports what its [Node] returns. It does not queue
+// events. A slow event stream skips ahead to the latest topology, and the history from which streams
+// resume is bounded.
 package http

@@ -8,109 +8,114 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-// code is a stable name of an error, which has a status.
-type code string
+// errorCode is the stable, machine-readable name of an API error. Each code has one HTTP status.
+type errorCode string
 
 var (
-	statusOf = make(map[code]int)
-	codeOf   = make(map[topology.OutcomeKind]code)
+	statusByCode  = make(map[errorCode]int)
+	codeByOutcome = make(map[fsm.OutcomeKind]errorCode)
 )
 
-// define gives a code its status, and makes it that of operations with one of the outcomes.
-func define(c code, status int, outcomes ...topology.OutcomeKind) code {
-	statusOf[c] = status
+// defineCode registers the HTTP status of a code, and the command outcomes that map to the code.
+func defineCode(c errorCode, status int, outcomes ...fsm.OutcomeKind) errorCode {
+	statusByCode[c] = status
 	for _, kind := range outcomes {
-		codeOf[kind] = c
+		codeByOutcome[kind] = c
 	}
 	return c
 }
 
 var (
-	codeNotReady       = define("not_ready", http.StatusServiceUnavailable)
-	codeNoLeader       = define("no_leader", http.StatusServiceUnavailable, topology.OutcomeUnavailable)
-	codeBusy           = define("too_many_streams", http.StatusServiceUnavailable)
-	codeMissing        = define("missing_parameter", http.StatusBadRequest)
-	codeInvalid        = define("invalid_parameter", http.StatusBadRequest, topology.OutcomeInvalid)
-	codeBadRequest     = define("bad_request", http.StatusBadRequest)
-	codeUnauthorized   = define("unauthorized", http.StatusUnauthorized)
-	codeForbidden      = define("forbidden", http.StatusForbidden)
-	codeNotFound       = define("not_found", http.StatusNotFound, topology.OutcomeNotFound)
-	codeMethod         = define("method_not_allowed", http.StatusMethodNotAllowed)
-	codeConflict       = define("conflict", http.StatusConflict, topology.OutcomeConflict, topology.OutcomeNotPrimary)
-	codeBody           = define("body_too_large", http.StatusRequestEntityTooLarge)
-	codeURI            = define("uri_too_long", http.StatusRequestURITooLong)
-	codeMediaType      = define("unsupported_media_type", http.StatusUnsupportedMediaType)
-	codeMisdirected    = define("misdirected", http.StatusMisdirectedRequest)
-	codeHeaders        = define("headers_too_large", http.StatusRequestHeaderFieldsTooLarge)
-	codeInternal       = define("internal", http.StatusInternalServerError)
-	codeNotImplemented = define("not_implemented", http.StatusNotImplemented)
-	_                  = define("unknown", http.StatusGatewayTimeout, topology.OutcomeUnknown)
+	codeNotReady        = defineCode("not_ready", http.StatusServiceUnavailable)
+	codeNoLeader        = defineCode("no_leader", http.StatusServiceUnavailable, fsm.OutcomeUnavailable)
+	codeBusy            = defineCode("too_many_streams", http.StatusServiceUnavailable)
+	codeMissingParam    = defineCode("missing_parameter", http.StatusBadRequest)
+	codeInvalidParam    = defineCode("invalid_parameter", http.StatusBadRequest, fsm.OutcomeInvalid)
+	codeBadRequest      = defineCode("bad_request", http.StatusBadRequest)
+	codeUnauthorized    = defineCode("unauthorized", http.StatusUnauthorized)
+	codeForbidden       = defineCode("forbidden", http.StatusForbidden)
+	codeDenied          = defineCode("denied", http.StatusForbidden)
+	codeConnections     = defineCode("too_many_connections", http.StatusTooManyRequests)
+	codeOverloaded      = defineCode("overloaded", http.StatusTooManyRequests)
+	codeNotFound        = defineCode("not_found", http.StatusNotFound, fsm.OutcomeNotFound)
+	codeMethod          = defineCode("method_not_allowed", http.StatusMethodNotAllowed)
+	codeConflict        = defineCode("conflict", http.StatusConflict, fsm.OutcomeConflict, fsm.OutcomeNotPrimary)
+	codeWrongCluster    = defineCode("wrong_cluster", http.StatusConflict)
+	codeUnreachable     = defineCode("unreachable", http.StatusBadGateway)
+	codeBodyTooLarge    = defineCode("body_too_large", http.StatusRequestEntityTooLarge)
+	codeURITooLong      = defineCode("uri_too_long", http.StatusRequestURITooLong)
+	codeMediaType       = defineCode("unsupported_media_type", http.StatusUnsupportedMediaType)
+	codeMisdirected     = defineCode("misdirected", http.StatusMisdirectedRequest)
+	codeHeadersTooLarge = defineCode("headers_too_large", http.StatusRequestHeaderFieldsTooLarge)
+	codeInternal        = defineCode("internal", http.StatusInternalServerError)
+	codeNotImplemented  = defineCode("not_implemented", http.StatusNotImplemented)
+	_                   = defineCode("unknown", http.StatusGatewayTimeout, fsm.OutcomeUnknown)
 )
 
-// failure is an error on its way to the client. Its message names what was
-// wrong and what to do.
-type failure struct {
-	code    code
+// apiError is an error that is sent to the client. Its message states the problem and how to fix it.
+type apiError struct {
+	code    errorCode
 	message string
 }
 
-// errorf returns a failure with this code.
-func (c code) errorf(format string, args ...any) error {
-	return &failure{c, fmt.Sprintf(format, args...)}
+// errorf returns an apiError with code c.
+func (c errorCode) errorf(format string, args ...any) error {
+	return &apiError{c, fmt.Sprintf(format, args...)}
 }
 
-func (f *failure) Error() string { return f.message }
+func (e *apiError) Error() string { return e.message }
 
-// codeFor returns the code of an error: its own, or that of the outcome that it is.
-func codeFor(err error) code {
-	if f, ok := errors.AsType[*failure](err); ok {
-		return f.code
+// codeFor returns the code of an apiError or of a command outcome. Any other error is internal.
+func codeFor(err error) errorCode {
+	if apiErr, ok := errors.AsType[*apiError](err); ok {
+		return apiErr.code
 	}
-	if kind, known := topology.KindOf(err); known {
-		return codeOf[kind]
+	if kind, known := fsm.KindOf(err); known {
+		return codeByOutcome[kind]
 	}
 	return codeInternal
 }
 
-// fail answers with an error.
-func fail(w http.ResponseWriter, err error) {
+// writeError writes err as a JSON error response.
+func writeError(w http.ResponseWriter, err error) {
 	c := codeFor(err)
-	switch statusOf[c] {
-	case http.StatusServiceUnavailable:
+	switch statusByCode[c] {
+	case http.StatusServiceUnavailable, http.StatusTooManyRequests:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
 	}
-	write(w, statusOf[c], map[string]any{"error": map[string]string{"code": string(c), "message": err.Error()}})
+	writeJSON(w, statusByCode[c], map[string]any{"error": map[string]string{"code": string(c), "message": err.Error()}})
 }
 
-// answer answers with a value.
-func answer(w http.ResponseWriter, v any) error {
-	write(w, http.StatusOK, v)
+// writeOK writes v as JSON with status 200. It always returns nil, so an endpoint can return its
+// result.
+func writeOK(w http.ResponseWriter, v any) error {
+	writeJSON(w, http.StatusOK, v)
 	return nil
 }
 
-// write encodes first and sends then, so that the length is known and HEAD
-// has the headers of GET.
-func write(w http.ResponseWriter, status int, v any) {
+// writeJSON encodes v before it writes the headers. The response therefore has a Content-Length, and
+// HEAD returns the same headers as GET.
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		status, body = http.StatusInternalServerError,
-			[]byte(`{"error":{"code":"internal","message":"the answer cannot be encoded: this is a bug"}}`)
+		status = http.StatusInternalServerError
+		body = []byte(`{"error":{"code":"internal","message":"cannot encode the response: this is a bug"}}`)
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	send(w, status, "application/json", append(body, '\n'))
+	writeBody(w, status, "application/json", append(body, '\n'))
 }
 
-// onePiece is what is written at once.
-const onePiece = 64 << 10
+// writeChunkBytes is the size of one write. Each write counts as activity, so a slow download does not
+// look idle.
+const writeChunkBytes = 64 << 10
 
-// send sends a whole body, which may be in pieces.
-func send(w http.ResponseWriter, status int, contentType string, body ...[]byte) {
+// writeBody writes a complete response. The body is the concatenation of the given slices.
+func writeBody(w http.ResponseWriter, status int, contentType string, body ...[]byte) {
 	size := 0
 	for _, b := range body {
 		size += len(b)
@@ -118,16 +123,11 @@ func send(w http.ResponseWriter, status int, contentType string, body ...[]byte)
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(size))
 	w.WriteHeader(status)
-	if rec, ok := w.(*recorder); ok && rec.conn != nil && size > strangers.SendBuffer {
-		// Others share the bytes, but not for ever: the map changes.
-		rec.conn.Weigh(strangers.SendBuffer + size/4)
-		defer rec.conn.Weigh(-strangers.SendBuffer - size/4)
-	}
 	for _, b := range body {
-		for piece := range slices.Chunk(b, onePiece) { // whole, they would weigh as if nobody shared them
-			//#nosec G705 -- every caller names a type that is no page, the dashboard apart, and browsers may not sniff
-			if _, err := w.Write(piece); err != nil {
-				return // the client is gone: nobody to tell
+		for chunk := range slices.Chunk(b, writeChunkBytes) {
+			//#nosec G705 -- only the dashboard's static page is sent as HTML, and nosniff is always set
+			if _, err := w.Write(chunk); err != nil {
+				return // the client has disconnected
 			}
 		}
 	}

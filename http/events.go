@@ -12,29 +12,28 @@ import (
 )
 
 const (
-	// maxStreams bounds the /events streams of an embedded handler: each costs a
-	// connection, a goroutine and one encoded event.
+	// maxStreams limits the /events streams of a handler that is embedded in another server. Each stream
+	// costs a connection, a goroutine and one encoded event.
 	maxStreams = 1024
-	// heartbeatEvery keeps middleboxes from closing a quiet stream, and is how a client
-	// knows that what it has is the present.
-	heartbeatEvery = 5 * time.Second
-	// leaderEvery is how often a stream looks for another Raft leader, which
-	// changes without a commit.
-	leaderEvery = 500 * time.Millisecond
-	// writeWithin is how long a client may take to read one event.
-	writeWithin = 10 * time.Second
-	// retryAdvice begins a stream: a browser whose stream ended comes back after a second.
-	retryAdvice = "retry: 1000\n\n"
+	// heartbeatInterval is the time between heartbeats. They keep proxies from closing an idle stream, and
+	// let the client detect a dead connection.
+	heartbeatInterval = 5 * time.Second
+	// leaderPollInterval is how often a stream checks the Raft leader, which can change without a commit.
+	leaderPollInterval = 500 * time.Millisecond
+	// eventWriteTimeout is how long a client may take to read one event.
+	eventWriteTimeout = 10 * time.Second
+	// retryDirective starts every stream. It makes a browser reconnect one second after a disconnect.
+	retryDirective = "retry: 1000\n\n"
 )
 
-// event is the data of a topology event: everything, or what has changed since
-// the event before it on the same stream.
-type event struct {
+// topologyEvent is the payload of a "topology" event. It is either a full snapshot or a delta against
+// the previous event on the same stream.
+type topologyEvent struct {
 	Version uint64 `json:"version"`
-	// Snapshot says that the event replaces all that was known.
+	// Snapshot is true if the event replaces all of the client's state.
 	Snapshot bool         `json:"snapshot"`
 	Cluster  eventCluster `json:"cluster"`
-	// Since is the version that the changes build upon; absent in a snapshot.
+	// Since is the version that a delta applies to. It is absent in a snapshot.
 	Since        uint64          `json:"since,omitempty"`
 	Nodes        []nodeRecord    `json:"nodes"`
 	RemovedNodes []string        `json:"removed_nodes,omitempty"`
@@ -48,29 +47,29 @@ type eventCluster struct {
 	ReplicationFactor int    `json:"replication_factor"`
 }
 
-// leaderEvent is the data of a leader event.
+// leaderEvent is the payload of a "leader" event.
 type leaderEvent struct {
-	LeaderID string `json:"leader_id"` // "" while none is known
+	LeaderID string `json:"leader_id"` // "" while the leader is unknown
 	Term     uint64 `json:"term"`
 }
 
-// compactedEvent is the data of a compacted event.
+// compactedEvent is the payload of a "compacted" event, which reports that a stream cannot resume.
 type compactedEvent struct {
-	From    uint64 `json:"from"`    // what the client has
-	Version uint64 `json:"version"` // that of the snapshot which follows
+	From    uint64 `json:"from"`    // the version that the client requested
+	Version uint64 `json:"version"` // the version of the snapshot that follows
 }
 
-// events streams changes as server-sent events. The id of a topology event is
-// its version. The first is a snapshot, unless the client says, by
-// Last-Event-ID or ?from=, which version it has, and the handler still
-// remembers that one. If it does not, or is itself behind the client, it says
-// so by a compacted event before the snapshot: the steps from there are not to
-// be had, and what was known is to be replaced. A client that reads slowly
-// misses steps in between, never the last state: each event leads from the one
-// before it on this stream to the newest. A node that has no topology yet sends
-// it when it has.
-func (h *Handler) events(w http.ResponseWriter, r *http.Request) error {
-	from, err := resumeFrom(r)
+// serveEvents serves GET /events, which streams topology changes as server-sent events. The ID of a
+// topology event is its version.
+//
+// The first event is a snapshot, unless the client resumes with Last-Event-ID or ?from= and that
+// version is still in the node's history. If it is not, or if the client is ahead of this node, a
+// "compacted" event precedes the snapshot.
+//
+// A slow client skips intermediate versions, but always receives the latest. A node without a topology
+// sends the first event once it has one.
+func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
+	from, err := parseResumeVersion(r)
 	if err != nil {
 		return err
 	}
@@ -82,30 +81,32 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) error {
 	}
 	select {
 	case <-h.closed:
-		return codeNotReady.errorf("this node is stopping: ask another")
+		return codeNotReady.errorf("this node is stopping: connect to another node")
 	default:
 	}
-	release, ok := h.feed.streams.take(r)
+	release, ok := h.feed.streams.acquire(r)
 	if !ok {
-		return codeBusy.errorf("%d streams are open: poll GET /cluster with If-None-Match instead", maxStreams)
+		return codeBusy.errorf("too many event streams (limit %d): poll GET /cluster with If-None-Match", maxStreams)
 	}
 	defer release()
 	header.Set("Content-Type", "text/event-stream")
 	header.Set("Cache-Control", "no-store")
-	header.Set("X-Accel-Buffering", "no") // nginx would hold events back
-	s := &stream{h: h, w: w, out: http.NewResponseController(w), from: from}
-	if err := s.send([]byte(retryAdvice)); errors.Is(err, http.ErrNotSupported) {
-		return codeInternal.errorf("the server that this handler is mounted in cannot stream: " +
+	header.Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events
+	s := &eventStream{handler: h, w: w, controller: http.NewResponseController(w), resumeVersion: from}
+	err = s.send([]byte(retryDirective))
+	if errors.Is(err, http.ErrNotSupported) {
+		return codeInternal.errorf("the enclosing HTTP server does not support streaming: " +
 			"its ResponseWriter needs Flush or Unwrap")
-	} else if err == nil {
+	}
+	if err == nil {
 		s.run(r)
 	}
 	return nil
 }
 
-// resumeFrom returns the version that a client has, or 0. The header comes
-// first: a browser that reconnects sends the query of its first request again.
-func resumeFrom(r *http.Request) (uint64, error) {
+// parseResumeVersion returns the version from which the client wants to resume, or 0. The header takes
+// precedence, because a reconnecting browser repeats the query of its original request.
+func parseResumeVersion(r *http.Request) (uint64, error) {
 	name, text := "Last-Event-ID", r.Header.Get("Last-Event-ID")
 	if text == "" {
 		name, text = "from", r.URL.Query().Get("from")
@@ -115,106 +116,106 @@ func resumeFrom(r *http.Request) (uint64, error) {
 	}
 	v, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, codeInvalid.errorf("%s is %s, which is no version: use the id of an event", name, quoted(text))
+		return 0, codeInvalidParam.errorf("%s is %s, not a version: use the ID of an event", name, quoted(text))
 	}
 	return v, nil
 }
 
-// stream is one client of /events, owned by its request's goroutine.
-type stream struct {
-	h   *Handler
-	w   http.ResponseWriter
-	out *http.ResponseController
+// eventStream is the state of one /events client. Only the request's goroutine uses it.
+type eventStream struct {
+	handler    *Handler
+	w          http.ResponseWriter
+	controller *http.ResponseController
 
-	from   uint64             // the version that the client came with, until it was looked for; or 0
-	sent   *topology.Topology // what the client has, or nil
-	leader *leaderEvent       // what it knows of the leader, or nil
+	resumeVersion uint64             // the version to resume from; 0 if there is none, or once resume has run
+	sent          *topology.Topology // the topology that the client has, or nil
+	leader        *leaderEvent       // the last leader event sent, or nil
 }
 
-// run sends what is new whenever there is something, until the client goes,
-// stops reading, or the handler closes.
-func (s *stream) run(r *http.Request) {
-	changed, cancel := s.h.node.Subscribe()
-	defer cancel()
-	heartbeat := time.NewTicker(heartbeatEvery)
+// run sends updates until the client disconnects or stops reading, or the handler closes.
+func (s *eventStream) run(r *http.Request) {
+	changed, unsubscribe := s.handler.node.Subscribe()
+	defer unsubscribe()
+	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
-	leader := time.NewTicker(leaderEvery)
-	defer leader.Stop()
+	leaderPoll := time.NewTicker(leaderPollInterval)
+	defer leaderPoll.Stop()
 	for {
-		if err := s.update(); err != nil {
+		if err := s.sendUpdates(); err != nil {
 			return
 		}
 		select {
 		case <-changed:
-		case <-leader.C:
+		case <-leaderPoll.C:
 		case <-heartbeat.C:
 			if err := s.send([]byte(": still here\n\n")); err != nil {
 				return
 			}
 		case <-r.Context().Done():
 			return
-		case <-s.h.closed:
+		case <-s.handler.closed:
 			return
 		}
 	}
 }
 
-// update brings the client to the newest state. A nil error says that it is there.
-func (s *stream) update() error {
-	t := s.h.node.Topology()
-	if !t.Founded() {
+// sendUpdates sends the events that bring the client up to date with the topology and the leader.
+func (s *eventStream) sendUpdates() error {
+	t := s.handler.node.Topology()
+	if !t.Bootstrapped() {
 		return nil
 	}
 	if err := s.resume(t); err != nil {
 		return err
 	}
 	if s.sent == nil || s.sent.Version != t.Version || s.sent.ClusterID != t.ClusterID {
-		if err := s.send(s.h.feed.encode(s.sent, t)); err != nil {
+		if err := s.send(s.handler.feed.encode(s.sent, t)); err != nil {
 			return err
 		}
 		s.sent = t
 	}
-	c := s.h.node.Consensus()
-	now := leaderEvent{LeaderID: leaderID(t, c), Term: c.Term}
-	if s.leader != nil && *s.leader == now {
+	raftStatus := s.handler.node.Consensus()
+	leader := leaderEvent{LeaderID: leaderID(t, raftStatus), Term: raftStatus.Term}
+	if s.leader != nil && *s.leader == leader {
 		return nil
 	}
-	s.leader = &now
-	// Without an id: the client's place among the versions stays.
-	return s.send(frame("", "leader", now))
+	s.leader = &leader
+	// A leader event has no ID, so the client's Last-Event-ID remains a topology version.
+	return s.send(encodeSSE("", "leader", leader))
 }
 
-// resume looks, once, for the version that the client came with, and tells it
-// when the steps from there are not known.
-func (s *stream) resume(t *topology.Topology) error {
-	from := s.from
-	if s.from = 0; from == 0 {
+// resume looks up the client's resume version in the history, and sends a "compacted" event if it is
+// not there. Only the first call has an effect.
+func (s *eventStream) resume(t *topology.Topology) error {
+	from := s.resumeVersion
+	s.resumeVersion = 0
+	if from == 0 {
 		return nil
 	}
 	switch {
 	case from == t.Version:
 		s.sent = t
-	case from < t.Version: // who is ahead of this node is not sent backwards in steps
-		s.sent = s.h.node.History().Recall(from)
+	case from < t.Version: // a client that is ahead of this node gets a snapshot instead
+		s.sent = s.handler.node.History().Get(from)
 	}
 	if s.sent != nil {
 		return nil
 	}
-	return s.send(frame("", "compacted", compactedEvent{From: from, Version: t.Version}))
+	return s.send(encodeSSE("", "compacted", compactedEvent{From: from, Version: t.Version}))
 }
 
-// send writes and flushes within writeWithin, which replaces the server's
-// WriteTimeout: that one would end the stream.
-func (s *stream) send(p []byte) error {
-	_ = s.out.SetWriteDeadline(time.Now().Add(writeWithin))
+// send writes and flushes p within eventWriteTimeout. That deadline replaces the server's
+// WriteTimeout, which would otherwise close the stream.
+func (s *eventStream) send(p []byte) error {
+	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := s.w.Write(p); err != nil {
 		return err
 	}
-	return s.out.Flush()
+	return s.controller.Flush()
 }
 
-// frame encodes one server-sent event.
-func frame(id, name string, data any) []byte {
+// encodeSSE encodes one server-sent event. It omits the id field if id is empty.
+func encodeSSE(id, name string, data any) []byte {
 	body, err := json.Marshal(data)
 	if err != nil {
 		panic(fmt.Sprintf("http: encode a %s event: %v", name, err)) // no field can fail to encode

@@ -19,18 +19,18 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// pipes is a listener whose connections are in memory, for servers in a
-// synctest bubble.
-type pipes struct {
+// pipeListener is a net.Listener for in-memory connections, for servers in a synctest bubble.
+type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
 }
 
-func (p pipes) Accept() (net.Conn, error) {
+func (p pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -39,20 +39,20 @@ func (p pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p pipes) Close() error   { close(p.done); return nil }
-func (p pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
+func (p pipeListener) Close() error   { close(p.done); return nil }
+func (p pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// serve runs a server with all its timeouts inside the bubble, and returns how
-// to reach it.
-func serve(t *testing.T, h *Handler) pipes {
+// servePipes runs a server with the production timeouts inside a synctest bubble. To connect, send one
+// end of a net.Pipe to the conns channel of the result.
+func servePipes(t *testing.T, h *Handler) pipeListener {
 	t.Helper()
-	p := pipes{make(chan net.Conn), make(chan struct{})}
+	p := pipeListener{make(chan net.Conn), make(chan struct{})}
 	s := NewServer(h, nil)
-	ended := make(chan error, 1)
-	go func() { ended <- s.Serve(p) }()
+	done := make(chan error, 1)
+	go func() { done <- s.Serve(p) }()
 	t.Cleanup(func() {
 		_ = s.Close()
-		if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+		if err := <-done; !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("Serve: %v", err)
 		}
 		synctest.Wait()
@@ -60,19 +60,20 @@ func serve(t *testing.T, h *Handler) pipes {
 	return p
 }
 
-// client is one stream of /events.
-type client struct {
+// eventClient reads one /events stream.
+type eventClient struct {
 	t    *testing.T
 	conn net.Conn
 	body *bufio.Reader
 }
 
-// open asks for /events and reads the headers.
-func open(t *testing.T, p pipes, target string, headers ...string) *client {
+// openEvents requests an event stream and reads the response headers. headers alternates names and
+// values.
+func openEvents(t *testing.T, p pipeListener, target string, headers ...string) *eventClient {
 	t.Helper()
-	here, there := net.Pipe()
-	t.Cleanup(func() { _ = here.Close() })
-	p.conns <- there
+	clientConn, serverConn := net.Pipe()
+	t.Cleanup(func() { _ = clientConn.Close() })
+	p.conns <- serverConn
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://node"+target, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -80,21 +81,21 @@ func open(t *testing.T, p pipes, target string, headers ...string) *client {
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	if err := r.Write(here); err != nil {
+	if err := r.Write(clientConn); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := http.ReadResponse(bufio.NewReader(here), r)
+	resp, err := http.ReadResponse(bufio.NewReader(clientConn), r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != "text/event-stream" {
-		t.Fatalf("%d %v", resp.StatusCode, resp.Header)
+		t.Fatalf("got %d %v, want 200 with an event stream", resp.StatusCode, resp.Header)
 	}
-	return &client{t: t, conn: here, body: bufio.NewReader(resp.Body)}
+	return &eventClient{t: t, conn: clientConn, body: bufio.NewReader(resp.Body)}
 }
 
-// next reads the next event, comments and retry lines aside.
-func (c *client) next() (name string, id string, data []byte) {
+// next reads the next event. It skips comments and retry directives.
+func (c *eventClient) next() (name string, id string, data []byte) {
 	c.t.Helper()
 	for {
 		line, err := c.body.ReadString('\n')
@@ -104,110 +105,111 @@ func (c *client) next() (name string, id string, data []byte) {
 		line = strings.TrimSuffix(line, "\n")
 		switch {
 		case strings.HasPrefix(line, "id: "):
-			id = line[4:]
+			id = line[len("id: "):]
 		case strings.HasPrefix(line, "event: "):
-			name = line[7:]
+			name = line[len("event: "):]
 		case strings.HasPrefix(line, "data: "):
-			data = []byte(line[6:])
+			data = []byte(line[len("data: "):])
 		case line == "" && name != "":
 			return name, id, data
 		}
 	}
 }
 
-// topology reads the next topology event, whose id must be its version.
-func (c *client) topology() event {
+// nextTopology skips to the next topology event, and checks that its ID equals its version.
+func (c *eventClient) nextTopology() topologyEvent {
 	c.t.Helper()
 	for {
 		name, id, data := c.next()
 		if name != "topology" {
 			continue
 		}
-		var e event
+		var e topologyEvent
 		if err := json.Unmarshal(data, &e); err != nil {
 			c.t.Fatal(err)
 		}
 		if id != strconv.FormatUint(e.Version, 10) {
-			c.t.Errorf("version %d has the id %q", e.Version, id)
+			c.t.Errorf("got event ID %q, want %d", id, e.Version)
 		}
 		return e
 	}
 }
 
-// leader reads the next event, which must be about the leader.
-func (c *client) leader() string {
+// nextLeader reads the next event, which must be a leader event, and returns the leader's ID.
+func (c *eventClient) nextLeader() string {
 	c.t.Helper()
 	name, id, data := c.next()
 	var e leaderEvent
 	if err := json.Unmarshal(data, &e); err != nil || name != "leader" || id != "" {
-		c.t.Fatalf("%s %q %s: %v", name, id, data, err)
+		c.t.Fatalf("got event %s with ID %q, data %s, error %v; want a leader event without ID", name, id, data, err)
 	}
 	return e.LeaderID
 }
 
-func TestEventsAreDifferences(t *testing.T) {
+func TestEvents_SnapshotThenDeltas(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFake()
-		c := open(t, serve(t, handler(f)), "/events")
-		if e := c.topology(); !e.Snapshot || len(e.Nodes) != 2 || len(e.Partitions) != 2 || e.Version != 4 ||
-			e.Cluster.Name != "demo" {
-			t.Errorf("the first event: %+v", e)
+		f := newFakeNode()
+		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events")
+		e := c.nextTopology()
+		if !e.Snapshot || len(e.Nodes) != 2 || len(e.Partitions) != 2 || e.Version != 4 || e.Cluster.Name != "demo" {
+			t.Errorf("first event: got %+v, want a snapshot of version 4", e)
 		}
-		if l := c.leader(); l != "node-1" {
-			t.Errorf("the leader is %q", l)
+		if l := c.nextLeader(); l != "node-1" {
+			t.Errorf("got leader %q, want node-1", l)
 		}
-		f.commit(crash)
-		if e := c.topology(); e.Snapshot || e.Since != 4 || len(e.Nodes) != 1 || e.Nodes[0].Status != "down" ||
+		f.commit(crashNode2)
+		e = c.nextTopology()
+		if e.Snapshot || e.Since != 4 || len(e.Nodes) != 1 || e.Nodes[0].Status != "down" ||
 			len(e.Partitions) != 2 || e.Version != 5 {
-			t.Errorf("a crash: %+v", e)
+			t.Errorf("after a crash: got %+v, want a delta from 4 to 5 with one node down", e)
 		}
-		f.commit(nothing)
-		f.lead("")
-		if l := c.leader(); l != "" { // and nothing about the commit that changed nothing
-			t.Errorf("the leader is still %q", l)
+		f.commit(noOpCommand)
+		f.setLeader("")
+		if l := c.nextLeader(); l != "" { // the no-op commit must not produce an event
+			t.Errorf("got leader %q, want none", l)
 		}
 	})
 }
 
-// TestStreamsOutliveTheServersTimeouts, by the hour, and beat in between.
-func TestStreamsOutliveTheServersTimeouts(t *testing.T) {
+// TestEvents_OutliveServerTimeouts keeps an idle stream open for 240 heartbeats.
+func TestEvents_OutliveServerTimeouts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFake()
-		c := open(t, serve(t, handler(f)), "/events")
-		c.topology()
-		c.leader()
+		f := newFakeNode()
+		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events")
+		c.nextTopology()
+		c.nextLeader()
 		began := time.Now()
 		for range 240 {
 			if line, err := c.body.ReadString('\n'); err != nil || line != ": still here\n" {
-				t.Fatalf("after %s: %q, %v", time.Since(began), line, err)
+				t.Fatalf("after %s: got %q, %v; want a heartbeat", time.Since(began), line, err)
 			}
 			_, _ = c.body.ReadString('\n')
 		}
-		if took := time.Since(began); took != 240*heartbeatEvery {
-			t.Errorf("240 heartbeats took %s", took)
+		if took := time.Since(began); took != 240*heartbeatInterval {
+			t.Errorf("240 heartbeats took %s, want %s", took, 240*heartbeatInterval)
 		}
-		f.commit(crash)
-		if e := c.topology(); e.Version != 5 {
-			t.Errorf("%+v", e)
+		f.commit(crashNode2)
+		if e := c.nextTopology(); e.Version != 5 {
+			t.Errorf("got %+v, want version 5", e)
 		}
 	})
 }
 
-func TestResume(t *testing.T) {
+func TestEvents_ResumeFromVersion(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.keeps = 2
-		p := serve(t, handler(f))
-		watcher := open(t, p, "/events")
-		watcher.topology()
-		f.commit(crash)
-		watcher.topology() // versions 4 and 5 are remembered
+		f := newFakeNode()
+		f.historyLimit = 2
+		p := servePipes(t, newTestHandler(f))
+		watcher := openEvents(t, p, "/events")
+		watcher.nextTopology()
+		f.commit(crashNode2)
+		watcher.nextTopology() // versions 4 and 5 are in the history
 		for _, tc := range []struct {
 			what, target, header string
 			snapshot             bool
 			since                uint64
 		}{
-			{"nothing known", "/events", "", true, 0},
+			{"no resume version", "/events", "", true, 0},
 			{"one behind", "/events?from=4", "", false, 4},
 			{"one behind, by header", "/events", "4", false, 4},
 			{"the header is newer than the query", "/events?from=2", "4", false, 4},
@@ -218,183 +220,185 @@ func TestResume(t *testing.T) {
 			if tc.header != "" {
 				headers = []string{"Last-Event-ID", tc.header}
 			}
-			c := open(t, p, tc.target, headers...)
-			if e := c.topology(); e.Snapshot != tc.snapshot || e.Since != tc.since || e.Version != 5 {
-				t.Errorf("%s: %+v", tc.what, e)
+			e := openEvents(t, p, tc.target, headers...).nextTopology()
+			if e.Snapshot != tc.snapshot || e.Since != tc.since || e.Version != 5 {
+				t.Errorf("%s: got %+v, want snapshot = %t, since %d, version 5", tc.what, e, tc.snapshot, tc.since)
 			}
 		}
-		current := open(t, p, "/events?from=5")
-		if l := current.leader(); l != "node-1" { // no topology before it
-			t.Errorf("the leader is %q", l)
+		current := openEvents(t, p, "/events?from=5")
+		if l := current.nextLeader(); l != "node-1" { // an up-to-date client gets no topology event first
+			t.Errorf("got leader %q, want node-1", l)
 		}
-		f.commit(node(3))
-		if e := current.topology(); e.Snapshot || e.Since != 5 || len(e.Nodes) != 1 {
-			t.Errorf("after resuming: %+v", e)
+		f.commit(registerNode(3))
+		if e := current.nextTopology(); e.Snapshot || e.Since != 5 || len(e.Nodes) != 1 {
+			t.Errorf("after resuming: got %+v, want a delta since 5 with one node", e)
 		}
 	})
 }
 
-// TestASlowClientIsSkippedForward: it gets what was on its way, and then the
-// newest state, whatever happened in between.
-func TestASlowClientIsSkippedForward(t *testing.T) {
+// TestEvents_SlowClientSkipsToLatest checks that a slow client receives the event in flight and then
+// the latest state, without the versions in between.
+func TestEvents_SlowClientSkipsToLatest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFake()
-		c := open(t, serve(t, handler(f)), "/events")
-		c.topology()
-		c.leader()
+		f := newFakeNode()
+		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events")
+		c.nextTopology()
+		c.nextLeader()
 		for i := range 50 {
-			f.commit(node(3 + i))
+			f.commit(registerNode(3 + i))
 			synctest.Wait()
 		}
+		// The cluster started at version 4 with 2 nodes, so it is now at version 54 with 52 nodes.
 		var seen []uint64
 		nodes := 2
 		for last := uint64(0); last != 54; {
-			e := c.topology()
+			e := c.nextTopology()
 			last = e.Version
 			seen = append(seen, last)
 			nodes += len(e.Nodes)
 		}
 		if len(seen) > 3 || nodes != 52 {
-			t.Errorf("%d nodes in %d events: %v", nodes, len(seen), seen)
+			t.Errorf("got %d nodes in %d events (versions %v), want 52 in at most 3", nodes, len(seen), seen)
 		}
 	})
 }
 
-// TestAClientThatNeverReadsIsDropped, and so is one that goes.
-func TestAClientThatNeverReadsIsDropped(t *testing.T) {
+// TestEvents_DropsStalledClient checks that a stream is released when its client stops reading or
+// disconnects.
+func TestEvents_DropsStalledClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFake()
-		h := handler(f)
-		p := serve(t, h)
-		open(t, p, "/events")
-		gone := open(t, p, "/events")
-		gone.topology()
-		gone.leader()
+		f := newFakeNode()
+		h := newTestHandler(f)
+		p := servePipes(t, h)
+		openEvents(t, p, "/events") // the stalled client, which never reads an event
+		disconnecting := openEvents(t, p, "/events")
+		disconnecting.nextTopology()
+		disconnecting.nextLeader()
 		synctest.Wait()
 		if h.feed.streams.open.Load() != 2 {
-			t.Errorf("%d streams are open", h.feed.streams.open.Load())
+			t.Errorf("got %d open streams, want 2", h.feed.streams.open.Load())
 		}
-		_ = gone.conn.Close()
+		_ = disconnecting.conn.Close()
 		synctest.Wait()
 		if h.feed.streams.open.Load() != 1 {
-			t.Errorf("a client went, and %d streams are open", h.feed.streams.open.Load())
+			t.Errorf("after a disconnect: got %d open streams, want 1", h.feed.streams.open.Load())
 		}
-		time.Sleep(writeWithin + time.Second)
+		time.Sleep(eventWriteTimeout + time.Second)
 		synctest.Wait()
 		if h.feed.streams.open.Load() != 0 || len(f.subs) != 0 {
-			t.Errorf("%d streams and %d subscriptions are open", h.feed.streams.open.Load(), len(f.subs))
+			t.Errorf("got %d streams and %d subscriptions, want none", h.feed.streams.open.Load(), len(f.subs))
 		}
 	})
 }
 
-func TestAStreamWaitsForTheTopology(t *testing.T) {
+func TestEvents_WaitForFirstTopology(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := unfounded()
-		c := open(t, serve(t, handler(f)), "/events?from=7")
+		f := newUnbootstrappedNode()
+		c := openEvents(t, servePipes(t, newTestHandler(f)), "/events?from=7")
 		synctest.Wait()
-		f.commit(topology.Found{
+		f.commit(fsm.Bootstrap{
 			ClusterID: "C", Config: topology.Config{ClusterName: "late", PartitionCount: 1, ReplicationFactor: 1},
 			Hash: "md5",
 		})
-		if e := c.topology(); !e.Snapshot || e.Version != 1 {
-			t.Errorf("%+v", e)
+		if e := c.nextTopology(); !e.Snapshot || e.Version != 1 {
+			t.Errorf("got %+v, want a snapshot of version 1", e)
 		}
 	})
 }
 
-func TestStreamsAreBoundedAndEndWithTheHandler(t *testing.T) {
+func TestEvents_StreamLimitAndClose(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := handler(newFake())
-		p := serve(t, h)
+		h := newTestHandler(newFakeNode())
+		p := servePipes(t, h)
 		for range maxStreams {
-			c := open(t, p, "/events")
-			c.topology()
-			c.leader()
+			c := openEvents(t, p, "/events")
+			c.nextTopology()
+			c.nextLeader()
 		}
 		wantError(t, "one stream too many", get(h, "/events"), 503, codeBusy)
 		if w := do(h, http.MethodHead, "/events", ""); w.Code != http.StatusOK {
-			t.Errorf("HEAD takes a slot: %d", w.Code)
+			t.Errorf("HEAD at the stream limit: got %d, want 200", w.Code)
 		}
 		h.Close()
 		h.Close()
 		synctest.Wait()
 		if n := h.feed.streams.open.Load(); n != 0 {
-			t.Errorf("%d streams outlive the handler", n)
+			t.Errorf("after Close: got %d open streams, want 0", n)
 		}
-		wantError(t, "a stream after the end", get(h, "/events"), 503, codeNotReady)
+		wantError(t, "a stream after Close", get(h, "/events"), 503, codeNotReady)
 		if w := get(h, "/cluster"); w.Code != http.StatusOK {
-			t.Errorf("/cluster after Close: %d", w.Code)
+			t.Errorf("/cluster after Close: got %d, want 200", w.Code)
 		}
 	})
 }
 
-func TestShutdownEndsStreams(t *testing.T) {
+func TestEvents_ServerShutdownClosesStreams(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := handler(newFake())
-		p := pipes{make(chan net.Conn), make(chan struct{})}
+		h := newTestHandler(newFakeNode())
+		p := pipeListener{make(chan net.Conn), make(chan struct{})}
 		s := NewServer(h, nil)
 		go func() { _ = s.Serve(p) }()
-		c := open(t, p, "/events")
-		c.topology()
-		c.leader()
-		ended := make(chan error)
+		c := openEvents(t, p, "/events")
+		c.nextTopology()
+		c.nextLeader()
+		done := make(chan error)
 		go func() {
 			_, err := c.body.ReadByte()
-			ended <- err
+			done <- err
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Errorf("Shutdown: %v", err)
 		}
-		if err := <-ended; !errors.Is(err, io.EOF) {
-			t.Errorf("the client saw %v", err)
+		if err := <-done; !errors.Is(err, io.EOF) {
+			t.Errorf("client read: got %v, want EOF", err)
 		}
 	})
 }
 
-// bare is a ResponseWriter that cannot flush.
-type bare struct{ http.ResponseWriter }
+// nonFlushingWriter is a ResponseWriter that cannot flush.
+type nonFlushingWriter struct{ http.ResponseWriter }
 
-func TestAServerThatCannotStreamIsNamed(t *testing.T) {
+func TestEvents_ErrorWithoutFlushSupport(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder()
-	handler(newFake()).ServeHTTP(bare{w}, httptest.NewRequest("GET", "/events", nil))
+	newTestHandler(newFakeNode()).ServeHTTP(nonFlushingWriter{w}, httptest.NewRequest("GET", "/events", nil))
 	if !strings.Contains(w.Body.String(), "Flush or Unwrap") {
-		t.Errorf("%d %s", w.Code, w.Body)
+		t.Errorf("got %d %s, want an error that names Flush or Unwrap", w.Code, w.Body)
 	}
 }
 
-func TestAnotherClusterBeginsAnew(t *testing.T) {
+func TestEventFeed_SnapshotWhenClusterChanges(t *testing.T) {
 	t.Parallel()
-	var d feed
-	if e := d.encode(newFake().Topology(),
-		&topology.Topology{ClusterID: "OTHER", Version: 9}); !strings.Contains(string(e), `"snapshot":true`) {
-		t.Errorf("another cluster is sent as %s", e)
+	var feed eventFeed
+	e := feed.encode(newFakeNode().Topology(), &topology.Topology{ClusterID: "OTHER", Version: 9})
+	if !strings.Contains(string(e), `"snapshot":true`) {
+		t.Errorf("got %s, want a snapshot", e)
 	}
 }
 
-// TestStreamsThatKeepUpShareAnEncoding.
-func TestStreamsThatKeepUpShareAnEncoding(t *testing.T) {
+func TestEventFeed_ReusesEncoding(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	var d feed
+	f := newFakeNode()
+	var feed eventFeed
 	before := f.Topology()
-	f.commit(crash)
-	first, second := d.encode(before, f.Topology()), d.encode(before, f.Topology())
+	f.commit(crashNode2)
+	first, second := feed.encode(before, f.Topology()), feed.encode(before, f.Topology())
 	if &first[0] != &second[0] {
-		t.Error("encoded twice")
+		t.Error("the same event was encoded twice")
 	}
 }
 
-// TestDifferencesAddUp: a client that applies what it is sent, whichever steps
-// it misses and wherever topologies come from, knows what a snapshot says.
-func TestDifferencesAddUp(t *testing.T) {
+// TestEvents_DeltasEqualSnapshot checks that applying the deltas yields the same state as one
+// snapshot. The client skips random versions, and some topologies share no pointers with their
+// predecessor.
+func TestEvents_DeltasEqualSnapshot(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		f := newFake()
+		f := newFakeNode()
 		nodes, parts := map[string]nodeRecord{}, map[string]partitionJSON{}
-		apply := func(e event) {
+		apply := func(e topologyEvent) {
 			if e.Snapshot {
 				clear(nodes)
 				clear(parts)
@@ -411,86 +415,86 @@ func TestDifferencesAddUp(t *testing.T) {
 		}
 		var sent *topology.Topology
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
-			top := f.Topology()
+			topo := f.Topology()
 			switch rapid.IntRange(0, 5).Draw(t, "what") {
 			case 0:
-				f.commit(node(rapid.IntRange(1, 5).Draw(t, "node")))
+				f.commit(registerNode(rapid.IntRange(1, 5).Draw(t, "node")))
 			case 1:
-				n := top.Nodes[rapid.IntRange(0, len(top.Nodes)-1).Draw(t, "node")]
-				f.commit(topology.FailNode{
+				n := topo.Nodes[rapid.IntRange(0, len(topo.Nodes)-1).Draw(t, "node")]
+				f.commit(fsm.FailNode{
 					Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownCrash,
 				})
 			case 2:
-				n := *top.Nodes[rapid.IntRange(0, len(top.Nodes)-1).Draw(t, "node")]
+				n := *topo.Nodes[rapid.IntRange(0, len(topo.Nodes)-1).Draw(t, "node")]
 				n.Incarnation++
-				f.commit(topology.RegisterNode{Node: n})
+				f.commit(fsm.RegisterNode{Node: n})
 			case 3:
-				p := top.Partitions[rapid.IntRange(0, 1).Draw(t, "partition")]
+				p := topo.Partitions[rapid.IntRange(0, 1).Draw(t, "partition")]
 				for _, r := range p.Replicas {
-					if n := top.Node(r.Node); r.State == topology.ReplicaLearner && n != nil {
-						f.commit(topology.Ack{
+					if n := topo.Node(r.Node); r.State == topology.ReplicaLearner && n != nil {
+						f.commit(fsm.Ack{
 							Partition: p.Index, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
-							Step: topology.AckCopied,
+							Step: fsm.AckCopied,
 						})
 					}
 				}
-			case 4: // a copy that shares nothing, as from a Raft snapshot
-				f.top = deepCopy(top)
+			case 4: // simulate a restore from a Raft snapshot
+				f.topo = deepCopy(topo)
 			case 5:
-				apply(difference(sent, f.Topology()))
+				apply(newTopologyEvent(sent, f.Topology()))
 				sent = f.Topology()
 			}
 		}
-		apply(difference(sent, f.Topology()))
-		wholeNodes, wholeParts := nodes, parts
+		apply(newTopologyEvent(sent, f.Topology()))
+		deltaNodes, deltaParts := nodes, parts
 		nodes, parts = map[string]nodeRecord{}, map[string]partitionJSON{}
-		apply(difference(nil, f.Topology()))
-		if !reflect.DeepEqual(nodes, wholeNodes) || !reflect.DeepEqual(parts, wholeParts) {
-			t.Fatalf("differences: %v %v\nsnapshot: %v %v", wholeNodes, wholeParts, nodes, parts)
+		apply(newTopologyEvent(nil, f.Topology()))
+		if !reflect.DeepEqual(nodes, deltaNodes) || !reflect.DeepEqual(parts, deltaParts) {
+			t.Fatalf("from deltas: %v %v\nfrom the snapshot: %v %v", deltaNodes, deltaParts, nodes, parts)
 		}
-		if again := difference(deepCopy(f.Topology()),
-			f.Topology()); len(again.Nodes)+len(again.Partitions)+len(again.RemovedNodes) > 0 {
-			t.Fatalf("a difference to itself: %+v", again)
+		delta := newTopologyEvent(deepCopy(f.Topology()), f.Topology())
+		if len(delta.Nodes)+len(delta.Partitions)+len(delta.RemovedNodes) > 0 {
+			t.Fatalf("delta between equal topologies: got %+v, want it empty", delta)
 		}
 	})
 }
 
 func deepCopy(t *topology.Topology) *topology.Topology {
-	c := *t
-	c.Nodes, c.Partitions = nil, nil
+	clone := *t
+	clone.Nodes, clone.Partitions = nil, nil
 	for _, n := range t.Nodes {
 		m := *n
-		c.Nodes = append(c.Nodes, &m)
+		clone.Nodes = append(clone.Nodes, &m)
 	}
 	for _, p := range t.Partitions {
-		q := *p
-		q.Replicas = append([]topology.Replica(nil), p.Replicas...)
+		partition := *p
+		partition.Replicas = append([]topology.Replica(nil), p.Replicas...)
 		if p.Move != nil {
 			m := *p.Move
-			q.Move = &m
+			partition.Move = &m
 		}
-		c.Partitions = append(c.Partitions, &q)
+		clone.Partitions = append(clone.Partitions, &partition)
 	}
-	return &c
+	return &clone
 }
 
 func BenchmarkSnapshotEvent(b *testing.B) {
-	f := unfounded()
-	f.commit(topology.Found{
+	f := newUnbootstrappedNode()
+	f.commit(fsm.Bootstrap{
 		ClusterID: "C", Config: topology.Config{ClusterName: "big", PartitionCount: 4096, ReplicationFactor: 3},
 		Hash: "xxhash64",
 	})
 	for i := range 100 {
-		f.commit(node(i))
+		f.commit(registerNode(i))
 	}
 	for i := range 4096 {
-		f.commit(topology.Place{
+		f.commit(fsm.Place{
 			Partition: i, Replicas: []string{
 				fmt.Sprintf("node-%d", i%100), fmt.Sprintf("node-%d", (i+1)%100), fmt.Sprintf("node-%d", (i+2)%100),
 			},
 		})
 	}
 	for b.Loop() {
-		frame("1", "topology", difference(nil, f.Topology()))
+		encodeSSE("1", "topology", newTopologyEvent(nil, f.Topology()))
 	}
 }

@@ -8,64 +8,67 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// feed is what the streams of a handler share: how many there may be, and the last
-// events, so that streams that keep up with each other share one encoding.
-type feed struct {
-	streams places
+// eventFeed is the state that all event streams of a handler share. It counts the open streams. It
+// also caches the last snapshot and the last delta, so that streams at the same version share one
+// encoding.
+type eventFeed struct {
+	streams longRequests
 
-	snapshot, difference atomic.Pointer[encodedEvent]
+	lastSnapshot, lastDelta atomic.Pointer[encodedEvent]
 }
 
-// encodedEvent leads from one topology to another.
+// encodedEvent is the encoded event that takes a client from before to after.
 type encodedEvent struct {
 	before, after *topology.Topology
 	bytes         []byte
 }
 
-// encode returns the event that leads from one topology to another.
-func (f *feed) encode(before, after *topology.Topology) []byte {
+// encode returns the encoded event that takes a client from before to after. The event is a snapshot
+// if before is nil or belongs to another cluster. The caller must not modify the result.
+func (f *eventFeed) encode(before, after *topology.Topology) []byte {
 	if before != nil && before.ClusterID != after.ClusterID {
 		before = nil
 	}
-	slot := &f.difference
+	cached := &f.lastDelta
 	if before == nil {
-		slot = &f.snapshot
+		cached = &f.lastSnapshot
 	}
-	if e := slot.Load(); e != nil && e.before == before && e.after == after {
+	if e := cached.Load(); e != nil && e.before == before && e.after == after {
 		return e.bytes
 	}
 	e := &encodedEvent{before: before, after: after}
-	e.bytes = frame(strconv.FormatUint(after.Version, 10), "topology", difference(before, after))
-	slot.Store(e)
+	e.bytes = encodeSSE(strconv.FormatUint(after.Version, 10), "topology", newTopologyEvent(before, after))
+	cached.Store(e)
 	return e.bytes
 }
 
-// difference returns the event that leads from one topology to another; nil
-// as the first makes it a snapshot. Pure.
-func difference(before, after *topology.Topology) event {
-	c := after.Config
-	e := event{
+// newTopologyEvent returns the delta from before to after, or a snapshot of after if before is nil.
+func newTopologyEvent(before, after *topology.Topology) topologyEvent {
+	config := after.Config
+	event := topologyEvent{
 		Version: after.Version, Snapshot: before == nil,
-		Cluster: eventCluster{after.ClusterID, c.ClusterName, c.PartitionCount, c.ReplicationFactor},
+		Cluster: eventCluster{after.ClusterID, config.ClusterName, config.PartitionCount, config.ReplicationFactor},
 		Nodes:   []nodeRecord{}, Partitions: []partitionJSON{},
 	}
 	if before == nil {
 		before = &topology.Topology{}
 	}
-	e.Since = before.Version
+	event.Since = before.Version
 	for _, n := range after.Nodes {
-		// A topology from a snapshot shares nothing: compare contents.
-		if old := before.Node(n.ID); old != n && (old == nil || !reflect.DeepEqual(*old, *n)) {
-			e.Nodes = append(e.Nodes, record(n))
+		// A topology restored from a Raft snapshot shares no pointers with its predecessor, so nodes with
+		// different pointers must be compared by value.
+		old := before.Node(n.ID)
+		if old != n && (old == nil || !reflect.DeepEqual(*old, *n)) {
+			event.Nodes = append(event.Nodes, newNodeRecord(n))
 		}
 	}
 	for _, n := range before.Nodes {
 		if after.Node(n.ID) == nil {
-			e.RemovedNodes = append(e.RemovedNodes, n.ID)
+			event.RemovedNodes = append(event.RemovedNodes, n.ID)
 		}
 	}
 	for _, change := range topology.Diff(before, after) {
-		e.Partitions = append(e.Partitions, describe(after, change.After))
+		event.Partitions = append(event.Partitions, describePartition(after, change.After))
 	}
-	return e
+	return event
 }

@@ -10,27 +10,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
-// FuzzHandler sends anything to every endpoint, of a node with an operator, one
-// without, and one that has no topology yet. Every refusal is an error in JSON
-// with a code and words, none is a crash, nothing is changed but by POST, and
-// no request takes much more memory than it has bytes.
+// FuzzHandler sends arbitrary requests to three handlers: one that allows operations, one that does
+// not, and one without a topology. It checks that no request panics, that every error is JSON with a
+// code and a message, that only POST changes state, and that allocations are proportional to the
+// request size.
 func FuzzHandler(f *testing.F) {
-	o := &recording{}
-	founded := newFake()
-	founded.Operator = o
+	o := &recordingOperator{}
+	bootstrapped := newFakeNode()
+	bootstrapped.Operator = o
 	handlers := []*Handler{
 		New(Config{
-			Names: testNames, Node: founded, Started: time.Now(), Access: Access{Anyone: true},
+			Names: allowedTestHosts, Node: bootstrapped, Started: time.Now(), Access: Access{AllowAnyone: true},
 		}),
-		handler(newFake()), handler(unfounded()),
+		newTestHandler(newFakeNode()), newTestHandler(newUnbootstrappedNode()),
 	}
 	for _, h := range handlers {
-		h.Close() // streams and long polls end at once
+		h.Close() // so that streams and long polls return immediately
 	}
-	for _, r := range append(handlers[0].routes(), handlers[0].operations()...) {
+	for _, r := range append(handlers[0].readRoutes(), handlers[0].operationRoutes()...) {
 		for _, method := range []string{"GET", "POST", "HEAD"} {
 			f.Add(method, strings.Replace(r.path, "{id}", "node-1", 1), "", "Content-Type", "application/json", "")
 		}
@@ -65,10 +65,10 @@ func FuzzHandler(f *testing.F) {
 			return
 		}
 		if q, err := url.ParseQuery(query); err == nil && q.Get("key") == "panic" {
-			return // the fake's own
+			return // fakeNode panics on this key on purpose
 		}
 		for _, h := range handlers {
-			ask := func() *httptest.ResponseRecorder {
+			send := func() *httptest.ResponseRecorder {
 				r := httptest.NewRequest(method, "http://node", strings.NewReader(body))
 				r.URL.Path, r.URL.RawQuery, r.RequestURI = path, query, path
 				r.Header.Set(name, value)
@@ -76,26 +76,26 @@ func FuzzHandler(f *testing.F) {
 				h.ServeHTTP(w, r)
 				return w
 			}
-			o.asked = ""
-			w := ask()
-			if o.asked != "" && method != http.MethodPost {
-				t.Errorf("%s %q changed something: %s", method, path, o.asked)
+			o.lastCall = ""
+			w := send()
+			if o.lastCall != "" && method != http.MethodPost {
+				t.Errorf("%s %q changed state: %s", method, path, o.lastCall)
 			}
-			checkRefusal(t, w, method+" "+path+"?"+query)
+			checkErrorResponse(t, w, method+" "+path+"?"+query)
 			size := 512 + len(path) + len(query) + len(value) + len(body)
 			if path == "/metrics" {
-				size += 512 // a histogram for each of 46 routes, whatever is sent
+				size += 512 // the response has one histogram per route, regardless of the request
 			}
-			fuzz.Memory(t, size, 600, func() { ask() })
+			fuzz.CheckAllocations(t, size, 600, func() { send() })
 		}
 	})
 }
 
-// checkRefusal looks at an answer that is no success.
-func checkRefusal(t *testing.T, w *httptest.ResponseRecorder, what string) {
+// checkErrorResponse fails on status 500, and checks that any other error response is well formed.
+func checkErrorResponse(t *testing.T, w *httptest.ResponseRecorder, what string) {
 	t.Helper()
 	if w.Code < 200 || w.Code == http.StatusInternalServerError {
-		t.Errorf("%q: %d %s", what, w.Code, w.Body)
+		t.Errorf("%q: unexpected status %d: %s", what, w.Code, w.Body)
 	}
 	if w.Code < 400 {
 		return
@@ -104,30 +104,31 @@ func checkRefusal(t *testing.T, w *httptest.ResponseRecorder, what string) {
 		Error *struct{ Code, Message string } `json:"error"`
 		Ready *bool                           `json:"ready"`
 	}
-	switch err := json.Unmarshal(w.Body.Bytes(), &e); {
+	err := json.Unmarshal(w.Body.Bytes(), &e)
+	switch {
 	case err != nil:
 		t.Errorf("%q: %d without JSON: %s", what, w.Code, w.Body)
 	case e.Error == nil && e.Ready == nil:
 		t.Errorf("%q: %d without an error: %s", what, w.Code, w.Body)
-	case e.Error != nil && (statusOf[code(e.Error.Code)] != w.Code || e.Error.Message == ""):
+	case e.Error != nil && (statusByCode[errorCode(e.Error.Code)] != w.Code || e.Error.Message == ""):
 		t.Errorf("%q: %d with the error %+v", what, w.Code, *e.Error)
 	}
 }
 
-// FuzzMatches: the tag in a list of tags matches, whatever stands around it, and
-// what does not hold it never does.
+// FuzzMatches checks that a header which starts with the tag matches, and that a header without the
+// tag matches only if it is "*".
 func FuzzMatches(f *testing.F) {
 	for _, s := range []string{`*`, `"a"`, `W/"a", "b"`, `"a`, `,,"tag-1"`, `"x,\"tag-1\""`} {
 		f.Add(s)
 	}
 	const tag = `"tag-1"`
 	f.Fuzz(func(t *testing.T, header string) {
-		if got := matches([]string{header}, tag); got && !strings.Contains(header, tag) &&
-			strings.TrimSpace(header) != "*" {
+		matched := etagMatches([]string{header}, tag)
+		if matched && !strings.Contains(header, tag) && strings.TrimSpace(header) != "*" {
 			t.Errorf("%q matches %s", header, tag)
 		}
-		if !matches([]string{"W/" + tag + ", " + header}, tag) ||
-			!slices.ContainsFunc([]string{header, tag}, func(h string) bool { return matches([]string{h}, tag) }) {
+		if !etagMatches([]string{"W/" + tag + ", " + header}, tag) ||
+			!slices.ContainsFunc([]string{header, tag}, func(h string) bool { return etagMatches([]string{h}, tag) }) {
 			t.Errorf("%s before %q does not match", tag, header)
 		}
 	})

@@ -15,246 +15,271 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/browser"
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// maxRequestBody bounds the bodies of requests that only read: none takes
-	// one, and some clients send an empty JSON object anyway.
+	// maxRequestBody limits the body of requests other than POST. No such endpoint takes a body, but some
+	// clients send an empty JSON object anyway.
 	maxRequestBody = 1 << 10
-	// maxURI bounds the path and the query: the longest key, escaped.
+	// maxURI limits the length of the path and query, in bytes. It fits the longest key with every byte
+	// percent-encoded as three characters, plus 256 bytes for the path and the parameter name.
 	maxURI = 3*maxKeyBytes + 256
-	// maxKeyBytes bounds the key of /partitions/key.
+	// maxKeyBytes limits the key parameter of /partitions/key.
 	maxKeyBytes = 4 << 10
 )
 
-// Handler serves the API. It may be used concurrently.
+// Handler serves the HTTP API of one node. It is safe for concurrent use.
 type Handler struct {
-	c        Config
-	node     Node // of c
+	config   Config
+	node     Node // config.Node
 	mux      *http.ServeMux
-	paths    []string
+	paths    []string // the endpoints that GET / lists
 	build    buildJSON
 	metrics  *metrics
-	newest   atomic.Pointer[edition]
-	feed     feed
-	polls    places       // of requests that wait for a change
-	limiters rateLimiters // of strangers
-	// encoding is held while a map is encoded.
-	encoding sync.Mutex
-	// pages keeps out what pages of other sites make a browser ask.
-	pages *browser.Guard
+	cache    atomic.Pointer[responseCache]
+	feed     eventFeed
+	polls    longRequests
+	limiters rateLimiters
+	// encodeMu serializes the encoding of topologies, and guards responseCache.encoded.
+	encodeMu sync.Mutex
+	// originGuard rejects cross-site requests and DNS rebinding.
+	originGuard *httpauth.Guard
 
-	closing sync.Once
-	closed  chan struct{} // closed by Close: streams end
+	closeOnce sync.Once
+	closed    chan struct{} // closed by Close, to end event streams and long polls
 }
 
 var _ http.Handler = (*Handler)(nil)
 
-// route is one endpoint: GET and HEAD of one path, or POST.
+// route binds a path to an endpoint.
 type route struct {
 	path  string
 	serve endpoint
-	// query names the parameters it takes; anyQuery takes all.
+	// query lists the allowed query parameters.
 	query []string
 }
 
-// endpoint answers a request, or returns why not.
+// endpoint handles a request. If it returns an error, the caller writes the error response.
 type endpoint func(http.ResponseWriter, *http.Request) error
 
-// anyQuery is for pages and health checks, which browsers, scrapers and load
-// balancers decorate as they like.
+// anyQuery is the route.query that allows all query parameters. It is for pages, metrics and health
+// checks, to which browsers, scrapers and load balancers add parameters of their own.
 var anyQuery = []string{"*"}
 
-// New returns the handler. It starts nothing.
+// New returns a handler for c.Node. It starts no goroutines and opens no listener.
 func New(c Config) *Handler {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	h := &Handler{c: c, node: c.Node, mux: http.NewServeMux(), build: readBuild(), closed: make(chan struct{})}
-	h.feed.streams.embedded, h.polls.embedded = make(chan struct{}, maxStreams), make(chan struct{}, maxPolls)
-	h.pages = browser.New(c.Names...)
+	if c.Access.Policy == nil {
+		c.Access.Policy = access.NewPolicy(nil, access.Limits{}, access.Limits{})
+	}
+	h := &Handler{config: c, node: c.Node, mux: http.NewServeMux(), build: readBuild(), closed: make(chan struct{})}
+	h.feed.streams.embeddedSlots = make(chan struct{}, maxStreams)
+	h.polls.embeddedSlots = make(chan struct{}, maxPolls)
+	h.limiters = newRateLimiters()
+	h.originGuard = httpauth.NewGuard(c.Names...)
 	h.metrics = newMetrics(h)
-	allowed := make(map[string][]string) // methods by path
-	reads := h.routes()
+	methodsByPath := make(map[string][]string)
+	reads := h.readRoutes()
 	for _, r := range reads {
 		h.paths = append(h.paths, r.path)
 	}
-	for _, r := range append(reads, route{"/{$}", h.index, anyQuery},
-		route{"/ui/app.js", asset("text/javascript; charset=utf-8", uiScript), anyQuery},
-		route{"/ui/app.css", asset("text/css; charset=utf-8", uiStyle), anyQuery}) {
+	// GET / does not list these routes. The pattern "/{$}" matches only the root path.
+	unlisted := append(uiRoutes(), route{"/{$}", h.serveIndex, anyQuery})
+	for _, r := range append(reads, unlisted...) {
 		h.handle("GET", r)
-		allowed[r.path] = []string{"GET", "HEAD"}
+		methodsByPath[r.path] = []string{"GET", "HEAD"}
 	}
-	for _, r := range h.operations() {
+	for _, r := range h.operationRoutes() {
 		h.handle("POST", r)
-		allowed[r.path] = append(allowed[r.path], "POST")
+		methodsByPath[r.path] = append(methodsByPath[r.path], "POST")
 		h.paths = append(h.paths, "POST "+r.path)
 	}
-	for path, methods := range allowed {
-		refuse := methodNotAllowed(strings.Join(methods, ", "))
-		h.mux.Handle(path, h.metrics.counted(strings.TrimSuffix(path, "{$}"), refuse))
+	for _, method := range keysMethods {
+		h.handle(method, route{keysPath, h.serveKeys, anyQuery})
+	}
+	methodsByPath[keysPath] = append([]string{"HEAD"}, keysMethods...)
+	h.paths = append(h.paths, keysPath)
+	// A pattern without a method receives the methods that were not registered above.
+	for path, methods := range methodsByPath {
+		rejectMethod := methodNotAllowed(strings.Join(methods, ", "))
+		h.mux.Handle(path, h.metrics.instrument(strings.TrimSuffix(path, "{$}"), rejectMethod))
 	}
 	h.mux.HandleFunc("/", h.notFound)
 	return h
 }
 
-// routes lists the endpoints that only read, as GET / does.
-func (h *Handler) routes() []route {
+// readRoutes returns the GET routes, in the order in which GET / lists them.
+func (h *Handler) readRoutes() []route {
 	all := []route{
-		{"/cluster", h.cluster, []string{"version", "wait"}},
-		{"/partitions", h.partitions, windowQuery},
-		{"/partitions/stats", shown(h, h.partitionStats), nil},
-		{"/partitions/key", h.partitionOfKey, []string{"key"}},
-		{"/nodes", h.nodes, windowQuery},
-		{"/nodes/{id}", h.ofNode(describeNode), nil},
-		{"/nodes/{id}/drain", h.ofNode(drainProgress), nil},
-		{"/nodes/{id}/safe-to-stop", h.ofNode(h.safeToStop), nil},
-		{"/settings", shown(h, settings), nil},
-		{"/rebalance", shown(h, h.describeRebalance), nil},
-		{"/data", h.data, []string{"key"}},
-		{"/consensus/leader", h.consensusLeader, nil},
-		{"/consensus/stats", h.consensusStats, nil},
-		{"/entrance", h.entrance, nil},
-		{"/health", h.health, anyQuery},
-		{"/health/detailed", h.healthDetailed, nil},
-		{"/ready", h.ready, anyQuery},
-		{"/events", h.events, []string{"from"}},
-		{"/timeline", h.timeline, nil},
+		{"/cluster", h.serveCluster, []string{"version", "wait"}},
+		{"/partitions", h.servePartitions, pageParams},
+		{"/partitions/stats", topologyEndpoint(h, h.partitionStats), nil},
+		{"/partitions/key", h.servePartitionForKey, []string{"key"}},
+		{"/nodes", h.serveNodes, pageParams},
+		{"/nodes/{id}", h.nodeEndpoint(describeNode), nil},
+		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},
+		{"/nodes/{id}/safe-to-stop", h.nodeEndpoint(h.safeToStop), nil},
+		{"/settings", topologyEndpoint(h, effectiveSettings), nil},
+		{"/rebalance", topologyEndpoint(h, h.describeRebalance), nil},
+		{"/tables", h.serveTables, nil},
+		{"/data", h.serveData, []string{"key"}},
+		{"/consensus/leader", h.serveConsensusLeader, nil},
+		{"/consensus/stats", h.serveConsensusStats, nil},
+		{"/entrance", h.serveJoinInfo, nil},
+		{tunnel.IdentityPath, h.serveIdentity, []string{"cluster", "node"}},
+		{"/health", h.serveHealth, anyQuery},
+		{"/health/detailed", h.serveHealthDetailed, nil},
+		{"/ready", h.serveReady, anyQuery},
+		{"/events", h.serveEvents, []string{"from"}},
+		{"/timeline", h.serveTimeline, nil},
 		{"/metrics", h.metrics.serve, anyQuery},
-		{"/openapi.yaml", asset("application/yaml", openAPIText), nil},
-		{"/ui", ui(), anyQuery},
+		{"/openapi.yaml", assetEndpoint("application/yaml", openAPIText), nil},
+		{"/ui", dashboardEndpoint(), anyQuery},
 	}
-	if h.c.Profiles {
-		all = append(all, route{"/debug/pprof/{profile}", h.profile, []string{"seconds", "debug", "gc"}})
+	if h.config.Profiles {
+		all = append(all, route{"/debug/pprof/{profile}", h.serveProfile, []string{"seconds", "debug", "gc"}})
 	}
 	return all
 }
 
-// handle registers a route for a method; GET includes HEAD. Every request is
-// counted.
+// handle registers a route for a method, with its access checks, rate limit and metrics. GET includes
+// HEAD.
 func (h *Handler) handle(method string, r route) {
-	need := needs(method, r.path)
+	required := requiredPermission(method, r.path)
 	serve := func(w http.ResponseWriter, req *http.Request) {
-		err := h.foreign(req, need)
+		err := h.checkOrigin(req, required)
 		if err == nil {
-			err = h.c.Access.permits(req, need)
+			err = h.checkCluster(req)
+		}
+		if err == nil {
+			req, err = h.config.Access.check(w, req, required)
 		}
 		if err == nil {
 			err = checkQuery(req, r.query)
 		}
 		if err == nil {
-			err = h.queue(req, r.path)
+			err = h.throttle(req, r.path)
 		}
 		if err == nil {
 			err = r.serve(w, req)
 		}
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 		}
 	}
-	name := strings.TrimSuffix(r.path, "{$}")
-	h.mux.Handle(method+" "+r.path, h.metrics.counted(name, serve))
+	routeLabel := strings.TrimSuffix(r.path, "{$}")
+	h.mux.Handle(method+" "+r.path, h.metrics.instrument(routeLabel, serve))
 }
 
-// foreign refuses what a page of another site could have asked. Probes and load
-// balancers call nodes by any name, and learn nothing else.
-func (h *Handler) foreign(r *http.Request, need permission) error {
-	if need == public {
+// checkOrigin rejects cross-site browser requests, and requests with an unknown Host header, which
+// prevents DNS rebinding. Public routes are exempt, because probes and load balancers use arbitrary
+// host names.
+func (h *Handler) checkOrigin(r *http.Request, required permission) error {
+	if required == permNone {
 		return nil
 	}
-	switch err := h.pages.Check(r, r.TLS != nil); {
-	case errors.Is(err, browser.ErrHost):
-		return codeMisdirected.errorf("%v: ask by an address or by localhost, or add the name to Options.HTTPNames",
-			err)
+	err := h.originGuard.Check(r, r.TLS != nil)
+	switch {
+	case errors.Is(err, httpauth.ErrUnknownHost):
+		return codeMisdirected.errorf("%v: use an IP address or localhost, or add the name to Options.HTTPNames", err)
 	case err != nil:
 		return codeForbidden.errorf("%v", err)
 	}
 	return nil
 }
 
-// Close ends every open stream of /events, and new ones at once; one whose
-// client does not read ends within 10 seconds. The other endpoints keep
-// serving. It does not block, and may be called twice.
-func (h *Handler) Close() { h.closing.Do(func() { close(h.closed) }) }
+// Close ends all /events streams and long polls, and rejects new streams. A stream whose client is not
+// reading ends within 10 seconds. The other endpoints keep serving. Close does not block and is
+// idempotent.
+func (h *Handler) Close() { h.closeOnce.Do(func() { close(h.closed) }) }
 
-// ServeHTTP answers one request. A panic in an endpoint is logged and answered
-// with an error, and ends nothing else.
+// ServeHTTP implements [http.Handler]. If an endpoint panics, ServeHTTP logs the panic and responds
+// with status 500. It aborts the response instead if the status has already been written.
 func (h *Handler) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
-	w := &recorder{ResponseWriter: rw, conn: strangers.From(r)}
-	defer h.recovered(w, r)
-	secure(w.Header())
-	inner, err := h.admit(w, r)
+	w := &statusRecorder{ResponseWriter: rw}
+	defer h.recoverPanic(w, r)
+	setSecurityHeaders(w.Header())
+	sanitized, err := h.sanitizeRequest(w, r)
+	err = cmp.Or(h.config.Access.countCertificate(w, r), err)
 	if err != nil {
-		h.metrics.count("(refused)", r.Method, statusOf[codeFor(err)])
-		fail(w, err)
+		h.metrics.count("(refused)", r.Method, statusByCode[codeFor(err)])
+		writeError(w, err)
 		return
 	}
-	h.mux.ServeHTTP(w, inner)
+	h.mux.ServeHTTP(w, sanitized)
 }
 
-// secure sets the headers that every answer has. The dashboard sets a policy
-// of its own. There are no CORS headers: pages of other sites read nothing.
-func secure(header http.Header) {
+// setSecurityHeaders sets the headers that every response has. The dashboard overrides the content
+// security policy. There are no CORS headers, so pages of other origins cannot read responses.
+func setSecurityHeaders(header http.Header) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("X-Frame-Options", "DENY")
 	header.Set("Referrer-Policy", "no-referrer")
 	header.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
 }
 
-// admit bounds a request and returns it as the endpoints see it: with nothing left to read.
-func (h *Handler) admit(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
-	size := 0
+// sanitizeRequest enforces the size limits and validates the path. It returns a copy of the request
+// for the mux. Only a POST request, and the PUT request of a key, keep their body.
+func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http.Request, error) {
+	headerBytes := 0
 	for name, values := range r.Header {
 		for _, v := range values {
-			size += len(name) + len(v)
+			headerBytes += len(name) + len(v)
 		}
 	}
+	forKeys := isKeysRequest(r)
+	keepsBody := r.Method == http.MethodPost || (forKeys && r.Method == http.MethodPut)
 	switch {
-	case size > maxHeaderBytes:
-		return nil, codeHeaders.errorf("the headers have %d bytes: send at most %d", size, maxHeaderBytes)
-	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI:
-		return nil, codeURI.errorf("the path and query have %d bytes: send at most %d",
+	case headerBytes > maxHeaderBytes:
+		return nil, codeHeadersTooLarge.errorf("the headers have %d bytes: send at most %d",
+			headerBytes, maxHeaderBytes)
+	case len(r.URL.Path)+len(r.URL.RawQuery) > maxURI && !forKeys: // a table limits its keys and cursors itself
+		return nil, codeURITooLong.errorf("the path and query have %d bytes: send at most %d",
 			len(r.URL.Path)+len(r.URL.RawQuery), maxURI)
-	case r.ContentLength > maxRequestBody && r.Method != http.MethodPost:
+	case r.ContentLength > maxRequestBody && !keepsBody:
 		return nil, errBodyTooLarge
 	}
-	if r.Body != nil && r.ContentLength != 0 && r.Method != http.MethodPost {
-		if _, err := io.Copy(io.Discard, bounded(w, r, maxRequestBody)); err != nil {
-			if _, large := errors.AsType[*http.MaxBytesError](err); large {
+	if r.Body != nil && r.ContentLength != 0 && !keepsBody {
+		if _, err := io.Copy(io.Discard, limitBody(w, r, maxRequestBody)); err != nil {
+			if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 				return nil, errBodyTooLarge
 			}
-			return nil, codeBadRequest.errorf("the body cannot be read: send none, no endpoint takes one")
+			return nil, codeBadRequest.errorf("cannot read the body: send this request without one")
 		}
 	}
-	p := cmp.Or(r.URL.Path, "/")
-	// Load balancers ask with a slash at the end as well.
-	if whole := strings.TrimSuffix(p, "/"); len(whole) < len(p) {
-		if _, probe := waitLimit(whole); probe {
-			p = whole
-		}
+	urlPath := cmp.Or(r.URL.Path, "/")
+	// Some load balancers and scrapers append a slash.
+	if trimmed := strings.TrimSuffix(urlPath, "/"); isProbe(trimmed) || trimmed == "/metrics" {
+		urlPath = trimmed
 	}
-	// The mux would answer an unclean path with a redirect in HTML.
-	if p[0] != '/' || p != path.Clean(p) {
+	// The mux would respond to a non-canonical path with an HTML redirect.
+	if !forKeys && urlPath != "/ui/" && (urlPath[0] != '/' || urlPath != path.Clean(urlPath)) {
 		return nil, errNoEndpoint
 	}
-	inner := new(http.Request)
-	*inner = *r
-	inner.URL = &url.URL{Path: p, RawQuery: r.URL.RawQuery}
-	inner.RequestURI = "" // the mux looks at it, and it may be "*"
-	if r.Method != http.MethodPost || r.Body == nil {
-		inner.Body = http.NoBody // an operation reads and bounds its own
+	sanitized := new(http.Request)
+	*sanitized = *r
+	sanitized.URL = &url.URL{Path: urlPath, RawQuery: r.URL.RawQuery}
+	if forKeys {
+		sanitized.URL.RawPath = r.URL.RawPath // the name of a table may contain escaped slashes
 	}
-	return inner, nil
+	sanitized.RequestURI = "" // the mux would reject "*" with its own error
+	if !keepsBody || r.Body == nil {
+		sanitized.Body = http.NoBody // the other endpoints read and limit the body themselves
+	}
+	return sanitized, nil
 }
 
-var errBodyTooLarge = codeBody.errorf("the body has more than %d bytes: send none, no endpoint takes one",
+var errBodyTooLarge = codeBodyTooLarge.errorf("the body has more than %d bytes: send this request without one",
 	maxRequestBody)
 
 var errNoEndpoint = codeNotFound.errorf("no such endpoint: GET / lists them")
 
-// recovered ends a request whose endpoint panicked.
-func (h *Handler) recovered(w *recorder, r *http.Request) {
+// recoverPanic handles a panic in an endpoint. It must be deferred.
+func (h *Handler) recoverPanic(w *statusRecorder, r *http.Request) {
 	p := recover()
 	if p == nil {
 		return
@@ -262,86 +287,86 @@ func (h *Handler) recovered(w *recorder, r *http.Request) {
 	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(p)
 	}
-	h.c.Logger.Error("http handler panicked",
+	h.config.Logger.Error("http handler panicked",
 		"path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	if w.status != 0 {
-		panic(http.ErrAbortHandler) // half an answer must not look like a whole one
+		panic(http.ErrAbortHandler) // a truncated response must not look complete
 	}
-	fail(w, errors.New("this is a bug: the node's log says more"))
+	writeError(w, errors.New("internal error: see the node's log"))
 }
 
-// recorder remembers the status that was sent.
-type recorder struct {
+// statusRecorder is a ResponseWriter that records the response status.
+type statusRecorder struct {
 	http.ResponseWriter
 	status int
-	conn   *strangers.Conn // nil when it came by no Listener
 }
 
-// WriteHeader sends the status.
-func (r *recorder) WriteHeader(status int) {
+// WriteHeader implements [http.ResponseWriter].
+func (r *statusRecorder) WriteHeader(status int) {
 	if r.status == 0 {
 		r.status = status
 	}
 	r.ResponseWriter.WriteHeader(status)
 }
 
-// Write sends a part of the body.
-func (r *recorder) Write(p []byte) (int, error) {
+// Write implements [http.ResponseWriter].
+func (r *statusRecorder) Write(p []byte) (int, error) {
 	if r.status == 0 {
 		r.status = http.StatusOK
 	}
 	return r.ResponseWriter.Write(p)
 }
 
-// Unwrap lets http.ResponseController find the connection.
-func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (r *statusRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
+// methodNotAllowed returns the handler for the methods that a path does not support.
 func methodNotAllowed(allowed string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", allowed)
-		if r.Method == http.MethodOptions { // a load balancer's usual health check
+		if r.Method == http.MethodOptions { // some load balancers use OPTIONS as a health check
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
-		fail(w, codeMethod.errorf("this endpoint takes %s", allowed))
+		writeError(w, codeMethod.errorf("method not allowed: use %s", allowed))
 	}
 }
 
 func (h *Handler) notFound(w http.ResponseWriter, r *http.Request) {
 	h.metrics.count("(unknown)", r.Method, http.StatusNotFound)
-	fail(w, errNoEndpoint)
+	writeError(w, errNoEndpoint)
 }
 
-// index lists the endpoints, or sends a browser to the dashboard.
-func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
+// serveIndex serves GET /. It lists the endpoints, or redirects a browser to the dashboard.
+func (h *Handler) serveIndex(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Vary", "Accept")
 	if strings.Contains(r.Header.Get("Accept"), "text/html") {
-		w.Header().Set("Location", "ui") // relative, so that it holds under http.StripPrefix
+		w.Header().Set("Location", "ui") // relative, so that it works under http.StripPrefix
 		w.WriteHeader(http.StatusFound)
 		return nil
 	}
-	return answer(w, map[string]any{"node": h.node.ID(), "endpoints": h.paths})
+	return writeOK(w, map[string]any{"node": h.node.ID(), "endpoints": h.paths})
 }
 
-// founded returns the topology, unless there is none yet.
-func (h *Handler) founded() (*topology.Topology, error) {
+// bootstrappedTopology returns the current topology, or a not_ready error if the node has none yet.
+func (h *Handler) bootstrappedTopology() (*topology.Topology, error) {
 	t := h.node.Topology()
-	if !t.Founded() {
+	if !t.Bootstrapped() {
 		return nil, codeNotReady.errorf("this node has not learned the topology yet: it is starting or joining")
 	}
 	return t, nil
 }
 
-// shown is an endpoint that answers with a part of the topology.
-func shown[T any](h *Handler, part func(*topology.Topology) T) endpoint {
+// topologyEndpoint returns an endpoint that responds with describe's result for the current topology.
+func topologyEndpoint[T any](h *Handler, describe func(*topology.Topology) T) endpoint {
 	return func(w http.ResponseWriter, _ *http.Request) error {
-		t, err := h.founded()
+		t, err := h.bootstrappedTopology()
 		if err != nil {
 			return err
 		}
-		return answer(w, part(t))
+		return writeOK(w, describe(t))
 	}
 }
 
-// uptime returns how long the node has run.
-func (h *Handler) uptime() time.Duration { return time.Since(h.c.Started) }
+// uptime returns the time since the node was created.
+func (h *Handler) uptime() time.Duration { return time.Since(h.config.Started) }

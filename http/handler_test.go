@@ -18,56 +18,75 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/history"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// fake is a node with a topology that the test changes.
-type fake struct {
-	mu        sync.Mutex
-	top       *topology.Topology
-	index     uint64
-	subs      []chan struct{}
-	ready     []Check
-	leader    string // UUID
-	encodings int    // how often Encoding was asked for
-	past      history.History
-	keeps     int // so many topologies; 0 is a thousand
-	lease     func() Lease
-	certs     map[string]time.Duration
-	stranger  bool // whoever asks is no node
+// fakeNode implements Node, with a topology that the test changes through commit.
+type fakeNode struct {
+	mu              sync.Mutex
+	topo            *topology.Topology
+	index           uint64
+	subs            []chan struct{}
+	ready           []Check
+	leader          string // UUID
+	encodings       int    // number of calls of Encoding
+	history         history.History
+	historyLimit    int // number of topologies to retain; 0 means 1,000
+	lease           func() Lease
+	certs           map[string]time.Duration
+	tables          topology.TableReport
+	keys            func(w http.ResponseWriter, r *http.Request, table string) // nil without tables
+	callerIsNotNode bool                                                       // requests have no node certificate
 	Operator
+	Forwarder
 }
 
-func (f *fake) Lease() Lease {
+func (f *fakeNode) Tables(context.Context) (topology.TableReport, error) {
+	if f.tables.Tables == nil {
+		return topology.NewTableReport(), nil
+	}
+	return f.tables, nil
+}
+
+func (f *fakeNode) Lease() Lease {
 	if f.lease != nil {
 		return f.lease()
 	}
 	return Lease{Valid: true, Remaining: 0.25}
 }
-func (f *fake) Certificates() map[string]time.Duration { return f.certs }
-func (f *fake) Conflicts() []string                    { return nil }
-func (f *fake) Gauges(send func(name, help, store string, v float64)) {
-	send("replica_partitions_out", "Some.", "replica", 1)
+func (f *fakeNode) Certificates() map[string]time.Duration { return f.certs }
+func (f *fakeNode) Conflicts() []string                    { return nil }
+func (f *fakeNode) CollectStores(chan<- prometheus.Metric) {}
+func (f *fakeNode) IsNodeRequest(*http.Request) bool       { return !f.callerIsNotNode }
+func (f *fakeNode) AcceptStream(c net.Conn)                { _ = c.Close() }
+func (f *fakeNode) Export(context.Context, string) (BackupChunk, error) {
+	return BackupChunk{}, nil
 }
-func (f *fake) Knows(*http.Request) bool { return !f.stranger }
-func (f *fake) Take(c net.Conn)          { _ = c.Close() }
-func (f *fake) Export(context.Context, string) (Piece, error) {
-	return Piece{}, nil
+func (f *fakeNode) Import(context.Context, BackupChunk) error { return nil }
+
+func (f *fakeNode) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
+	if f.keys == nil {
+		return topology.ErrNotFound
+	}
+	f.keys(w, r, table)
+	return nil
 }
-func (f *fake) Import(context.Context, Piece) error { return nil }
 
-func (f *fake) History() *history.History { return &f.past }
+func (f *fakeNode) History() *history.History { return &f.history }
 
-func (f *fake) Topology() *topology.Topology {
+func (f *fakeNode) Topology() *topology.Topology {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.top
+	return f.topo
 }
 
-func (f *fake) Subscribe() (<-chan struct{}, func()) {
+func (f *fakeNode) Subscribe() (<-chan struct{}, func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := make(chan struct{}, 1)
@@ -79,50 +98,51 @@ func (f *fake) Subscribe() (<-chan struct{}, func()) {
 	}
 }
 
-func (f *fake) GetPartition(key string) (*topology.Partition, error) {
+func (f *fakeNode) GetPartition(key string) (*topology.Partition, error) {
 	if key == "panic" {
 		panic("a bug")
 	}
-	if t := f.Topology(); t.Founded() {
+	if t := f.Topology(); t.Bootstrapped() {
 		return t.Partitions[len(key)%len(t.Partitions)], nil
 	}
 	return nil, errors.New("no topology yet")
 }
 
-func (f *fake) Encoding() string {
+func (f *fakeNode) Encoding() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.encodings++
 	return "uint64"
 }
 
-func (f *fake) ID() string                { return "node-1" }
-func (f *fake) Hooks() topology.HookStats { return topology.HookStats{Calls: 3, Failures: 1} }
-func (f *fake) Ready() []Check            { return f.ready }
-func (f *fake) GossipAddr() string        { return "" }
-func (f *fake) ClusterID() string         { return "" }
+func (f *fakeNode) ID() string           { return "node-1" }
+func (f *fakeNode) Hooks() fsm.HookStats { return fsm.HookStats{Calls: 3, Failures: 1} }
+func (f *fakeNode) Ready() []Check       { return f.ready }
+func (f *fakeNode) GossipAddr() string   { return "" }
+func (f *fakeNode) ClusterID() string    { return "" }
 
-func (f *fake) Consensus() topology.Consensus {
+func (f *fakeNode) Consensus() fsm.RaftStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return topology.Consensus{
+	return fsm.RaftStatus{
 		State: "leader", Term: 4, LeaderUUID: f.leader, LeaderAddr: "10.0.0.1:9001", Voters: []string{"u-node-1"},
 		NonVoters: []string{"u-node-2", "u-gone"},
 	}
 }
 
-func (f *fake) lead(uuid string) {
+func (f *fakeNode) setLeader(uuid string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.leader = uuid
 }
 
-func (f *fake) commit(cmds ...topology.Command) {
+// commit applies cmds as one log entry and signals the subscribers.
+func (f *fakeNode) commit(cmds ...fsm.Command) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.index++
-	f.top, _ = f.top.Apply(f.index, topology.Entry{Commands: cmds})
-	f.past.Keep(f.top, cmp.Or(f.keeps, 1000))
+	f.topo, _ = fsm.Apply(f.topo, f.index, fsm.Entry{Commands: cmds})
+	f.history.Add(f.topo, cmp.Or(f.historyLimit, 1000))
 	for _, s := range f.subs {
 		select {
 		case s <- struct{}{}:
@@ -131,8 +151,9 @@ func (f *fake) commit(cmds ...topology.Command) {
 	}
 }
 
-func node(i int) topology.RegisterNode {
-	return topology.RegisterNode{Node: topology.Node{
+// registerNode returns the command that registers node-i.
+func registerNode(i int) fsm.RegisterNode {
+	return fsm.RegisterNode{Node: topology.Node{
 		ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprintf("u-node-%d", i), Incarnation: 1,
 		Name: fmt.Sprintf("Server-%d", i),
 		IP:   fmt.Sprintf("10.0.0.%d:8080", i), RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i),
@@ -141,43 +162,51 @@ func node(i int) topology.RegisterNode {
 	}}
 }
 
+// placementSession is the session of the replicas in the test clusters. It is the index of the log
+// entry that places them.
+const placementSession = 3
+
 var (
-	crash   = topology.FailNode{Node: "node-2", UUID: "u-node-2", Incarnation: 1, Reason: topology.DownCrash}
-	nothing = topology.FailNode{Node: "node-9", UUID: "x", Incarnation: 1, Reason: topology.DownCrash}
-	copied  = topology.Ack{Partition: 1, Node: "node-1", Incarnation: 1, Session: 3, Step: topology.AckCopied}
+	crashNode2  = fsm.FailNode{Node: "node-2", UUID: "u-node-2", Incarnation: 1, Reason: topology.DownCrash}
+	noOpCommand = fsm.FailNode{Node: "node-9", UUID: "x", Incarnation: 1, Reason: topology.DownCrash}
+	ackCopied   = fsm.Ack{Partition: 1, Node: "node-1", Incarnation: 1, Session: placementSession, Step: fsm.AckCopied}
 )
 
-// newFake returns two nodes and two partitions, one of which still copies, at version 4.
-func newFake() *fake {
-	f := &fake{
-		Operator: &recording{}, top: &topology.Topology{}, leader: "u-node-1",
+// newFakeNode returns a cluster at version 4 with two nodes and two partitions. Node-1 is still
+// copying partition 1.
+func newFakeNode() *fakeNode {
+	f := &fakeNode{
+		Operator: &recordingOperator{}, topo: &topology.Topology{}, leader: "u-node-1",
 		ready: []Check{{Name: "member", OK: true}, {Name: "leader", OK: true}, {Name: "replicas_in_sync", OK: true}},
 	}
-	f.commit(topology.Found{
+	f.commit(fsm.Bootstrap{
 		ClusterID: "CLUSTER7", Config: topology.Config{ClusterName: "demo", PartitionCount: 2, ReplicationFactor: 2},
 		Hash: "xxhash64",
 	})
-	f.commit(node(1), node(2))
-	f.commit(topology.Place{Partition: 0, Replicas: []string{"node-1", "node-2"}},
-		topology.Place{Partition: 1, Replicas: []string{"node-2", "node-1"}})
-	f.commit(topology.Ack{Partition: 0, Node: "node-2", Incarnation: 1, Session: 3, Step: topology.AckCopied})
+	f.commit(registerNode(1), registerNode(2))
+	f.commit(fsm.Place{Partition: 0, Replicas: []string{"node-1", "node-2"}},
+		fsm.Place{Partition: 1, Replicas: []string{"node-2", "node-1"}})
+	f.commit(fsm.Ack{Partition: 0, Node: "node-2", Incarnation: 1, Session: placementSession, Step: fsm.AckCopied})
 	return f
 }
 
-// unfounded returns a node that has not learned a topology.
-func unfounded() *fake { return &fake{Operator: &recording{}, top: &topology.Topology{}} }
+// newUnbootstrappedNode returns a node without a topology.
+func newUnbootstrappedNode() *fakeNode {
+	return &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}}
+}
 
-func handler(f *fake) *Handler {
-	return New(Config{Names: testNames, Node: f, Started: time.Now()})
+func newTestHandler(f *fakeNode) *Handler {
+	return New(Config{Names: allowedTestHosts, Node: f, Started: time.Now()})
 }
 
 func get(h http.Handler, target string, headers ...string) *httptest.ResponseRecorder {
 	return do(h, http.MethodGet, target, "", headers...)
 }
 
-// testNames are the hosts that httptest and the fuzz targets ask for.
-var testNames = []string{"example.com", "node"}
+// allowedTestHosts are the Host header values that test handlers accept. httptest and the fuzz targets send them.
+var allowedTestHosts = []string{"example.com", "node"}
 
+// do sends a request to h and records the response. headers alternates names and values.
 func do(h http.Handler, method, target, body string, headers ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	for i := 0; i < len(headers); i += 2 {
@@ -188,16 +217,17 @@ func do(h http.Handler, method, target, body string, headers ...string) *httptes
 	return w
 }
 
-// changing are the values of an answer that differ from run to run.
-var changing = regexp.MustCompile(`("(uptime_seconds|started|go|platform|version|revision)": )("[^"]*"|[0-9.e-]+)(,?)`)
+// volatileFields matches the response fields that differ from run to run.
+var volatileFields = regexp.MustCompile(
+	`("(uptime_seconds|started|go|platform|version|revision)": )("[^"]*"|[0-9.e-]+)(,?)`)
 
-// TestGolden freezes the shapes of the answers.
-func TestGolden(t *testing.T) {
+// TestResponses_MatchGoldenFiles guards the JSON formats. Run it with -update to rewrite the files.
+func TestResponses_MatchGoldenFiles(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
-	offline := newFake()
-	offline.commit(crash)
+	f := newFakeNode()
+	h := newTestHandler(f)
+	offline := newFakeNode()
+	offline.commit(crashNode2)
 	for _, tc := range []struct {
 		h    http.Handler
 		path string
@@ -207,7 +237,7 @@ func TestGolden(t *testing.T) {
 		{h, "/partitions", "partitions"},
 		{h, "/partitions/stats", "partitions_stats"},
 		{h, "/partitions/key?key=user:123", "partitions_key"},
-		{handler(offline), "/partitions/key?key=x", "partitions_key_offline"},
+		{newTestHandler(offline), "/partitions/key?key=x", "partitions_key_offline"},
 		{h, "/consensus/leader", "consensus_leader"},
 		{h, "/consensus/stats", "consensus_stats"},
 		{h, "/entrance", "entrance"},
@@ -219,7 +249,7 @@ func TestGolden(t *testing.T) {
 	} {
 		w := get(tc.h, tc.path)
 		if w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/json" {
-			t.Errorf("%s: %d %s", tc.path, w.Code, w.Header())
+			t.Errorf("%s: got %d %s, want 200 with JSON", tc.path, w.Code, w.Header())
 		}
 		var v any
 		if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil {
@@ -230,7 +260,7 @@ func TestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.HasPrefix(tc.path, "/health") {
-			pretty = changing.ReplaceAll(pretty, []byte("$1\"…\"$4"))
+			pretty = volatileFields.ReplaceAll(pretty, []byte("$1\"…\"$4"))
 		}
 		file := "testdata/" + tc.file + ".json"
 		if *update {
@@ -248,14 +278,14 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestHeadIsGetWithoutABody compares the headers of every endpoint.
-func TestHeadIsGetWithoutABody(t *testing.T) {
+// TestHandler_HeadMatchesGet compares the headers of every endpoint.
+func TestHandler_HeadMatchesGet(t *testing.T) {
 	t.Parallel()
-	s := httptest.NewServer(handler(newFake()))
+	s := httptest.NewServer(newTestHandler(newFakeNode()))
 	defer s.Close()
-	for _, path := range append(handler(newFake()).paths, "/", "/ui/app.js", "/ui/app.css", "/nothing") {
+	for _, path := range append(newTestHandler(newFakeNode()).paths, "/", "/ui/app.js", "/ui/app.css", "/nothing") {
 		if path == "/events" || path == "/metrics" || strings.HasPrefix(path, "POST ") {
-			// no length, and one that grows
+			// /events has no Content-Length, and that of /metrics grows with every request.
 			continue
 		}
 		path = strings.Replace(path, "{id}", "node-1", 1)
@@ -285,10 +315,10 @@ func TestHeadIsGetWithoutABody(t *testing.T) {
 	}
 }
 
-func TestReadyNeedsEveryCheck(t *testing.T) {
+func TestReady_RequiresEveryCheck(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	for _, tc := range []struct {
 		checks []Check
 		want   int
@@ -299,21 +329,21 @@ func TestReadyNeedsEveryCheck(t *testing.T) {
 	} {
 		f.ready = tc.checks
 		if w := get(h, "/ready"); w.Code != tc.want || !strings.Contains(w.Body.String(), `"checks":[`) {
-			t.Errorf("%+v: %d %s", tc.checks, w.Code, w.Body)
+			t.Errorf("%+v: got %d %s, want %d with the checks", tc.checks, w.Code, w.Body, tc.want)
 		}
 		for _, path := range []string{"/health", "/health/detailed"} {
 			if w := get(h, path); w.Code != http.StatusOK {
-				t.Errorf("liveness depends on readiness: %d", w.Code)
+				t.Errorf("%s: got %d, want 200 regardless of readiness", path, w.Code)
 			}
 		}
 	}
-	if w := get(handler(unfounded()), "/health/detailed"); w.Code != http.StatusOK {
-		t.Errorf("liveness depends on a cluster: %d", w.Code)
+	if w := get(newTestHandler(newUnbootstrappedNode()), "/health/detailed"); w.Code != http.StatusOK {
+		t.Errorf("/health/detailed without a topology: got %d, want 200", w.Code)
 	}
 }
 
-// wantError checks that an answer is an error that says what to do.
-func wantError(t *testing.T, what string, w *httptest.ResponseRecorder, status int, c code) {
+// wantError checks that w is a JSON error response with the given status and code, and with a message.
+func wantError(t *testing.T, what string, w *httptest.ResponseRecorder, status int, c errorCode) {
 	t.Helper()
 	var e struct {
 		Error struct{ Code, Message string }
@@ -325,11 +355,11 @@ func wantError(t *testing.T, what string, w *httptest.ResponseRecorder, status i
 	}
 }
 
-// TestEveryFormOfHealthCheck: load balancers ask in ways of their own, and a node
-// that is well is not taken out for the form of the question.
-func TestEveryFormOfHealthCheck(t *testing.T) {
+// TestHealth_AcceptsLoadBalancerVariants covers the methods, queries and trailing slashes that load
+// balancers use. None of them may make a healthy node look unhealthy.
+func TestHealth_AcceptsLoadBalancerVariants(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	for _, tc := range []struct {
 		method, target string
 		want           int
@@ -345,15 +375,15 @@ func TestEveryFormOfHealthCheck(t *testing.T) {
 	}
 }
 
-func TestErrorsAreJSONAndSayWhatToDo(t *testing.T) {
+func TestErrors_AreJSONWithCodeAndMessage(t *testing.T) {
 	t.Parallel()
-	h, empty := handler(newFake()), handler(unfounded())
+	h, noTopology := newTestHandler(newFakeNode()), newTestHandler(newUnbootstrappedNode())
 	long := strings.Repeat("x", 5000)
 	for _, tc := range []struct {
 		h              http.Handler
 		method, target string
 		status         int
-		code           code
+		code           errorCode
 	}{
 		{h, "GET", "/nothing", 404, codeNotFound},
 		{h, "GET", "/cluster/", 404, codeNotFound},
@@ -367,64 +397,65 @@ func TestErrorsAreJSONAndSayWhatToDo(t *testing.T) {
 		{h, "DELETE", "/nodes", 405, codeMethod},
 		{h, "TRACE", "/metrics", 405, codeMethod},
 		{h, "BREW", "/ui", 405, codeMethod},
-		{h, "GET", "/partitions/key", 400, codeMissing},
-		{empty, "GET", "/partitions/key", 400, codeMissing},
-		{h, "GET", "/partitions/key?key=" + long, 400, codeInvalid},
-		{h, "GET", "/partitions/key?key=a&key=b", 400, codeInvalid},
-		{h, "GET", "/partitions/key?key=%zz", 400, codeInvalid},
-		{h, "GET", "/partitions/key?key=a;b", 400, codeInvalid},
-		{h, "GET", "/cluster?pretty", 400, codeInvalid},
-		{h, "GET", "/nodes?offset=-1", 400, codeInvalid},
-		{h, "GET", "/nodes?offset=99999999999999999999", 400, codeInvalid},
-		{h, "GET", "/nodes?limit=ten", 400, codeInvalid},
-		{h, "GET", "/partitions?limit=-5", 400, codeInvalid},
-		{h, "GET", "/partitions?offset=", 400, codeInvalid},
-		{h, "GET", "/events?from=x", 400, codeInvalid},
-		{h, "GET", "/events?from=-1", 400, codeInvalid},
-		{h, "GET", "/" + strings.Repeat("x", 20000), 414, codeURI},
+		{h, "GET", "/partitions/key", 400, codeMissingParam},
+		{noTopology, "GET", "/partitions/key", 400, codeMissingParam},
+		{h, "GET", "/partitions/key?key=" + long, 400, codeInvalidParam},
+		{h, "GET", "/partitions/key?key=a&key=b", 400, codeInvalidParam},
+		{h, "GET", "/partitions/key?key=%zz", 400, codeInvalidParam},
+		{h, "GET", "/partitions/key?key=a;b", 400, codeInvalidParam},
+		{h, "GET", "/cluster?pretty", 400, codeInvalidParam},
+		{h, "GET", "/nodes?offset=-1", 400, codeInvalidParam},
+		{h, "GET", "/nodes?offset=99999999999999999999", 400, codeInvalidParam},
+		{h, "GET", "/nodes?limit=ten", 400, codeInvalidParam},
+		{h, "GET", "/partitions?limit=-5", 400, codeInvalidParam},
+		{h, "GET", "/partitions?offset=", 400, codeInvalidParam},
+		{h, "GET", "/events?from=x", 400, codeInvalidParam},
+		{h, "GET", "/events?from=-1", 400, codeInvalidParam},
+		{h, "GET", "/" + strings.Repeat("x", 20000), 414, codeURITooLong},
 		{h, "GET", "/partitions/key?key=panic", 500, codeInternal},
-		{empty, "GET", "/cluster", 503, codeNotReady},
-		{empty, "GET", "/partitions", 503, codeNotReady},
-		{empty, "GET", "/partitions/stats", 503, codeNotReady},
-		{empty, "GET", "/partitions/key?key=a", 503, codeNotReady},
-		{empty, "GET", "/nodes", 503, codeNotReady},
-		{empty, "GET", "/consensus/leader", 503, codeNoLeader},
+		{noTopology, "GET", "/cluster", 503, codeNotReady},
+		{noTopology, "GET", "/partitions", 503, codeNotReady},
+		{noTopology, "GET", "/partitions/stats", 503, codeNotReady},
+		{noTopology, "GET", "/partitions/key?key=a", 503, codeNotReady},
+		{noTopology, "GET", "/nodes", 503, codeNotReady},
+		{noTopology, "GET", "/consensus/leader", 503, codeNoLeader},
 	} {
 		w := do(tc.h, tc.method, tc.target, "")
 		wantError(t, tc.method+" "+tc.target, w, tc.status, tc.code)
 		if allow := w.Header().Get("Allow"); (tc.status == 405) != (allow == "GET, HEAD") {
-			t.Errorf("%s %s: Allow is %q", tc.method, tc.target, allow)
+			t.Errorf("%s %s: Allow is %q, want \"GET, HEAD\" if and only if the status is 405",
+				tc.method, tc.target, allow)
 		}
 	}
-	wantError(t, "a bad Last-Event-ID", get(h, "/events", "Last-Event-ID", "seven"), 400, codeInvalid)
-	wantError(t, "large headers", get(h, "/cluster", "Cookie", strings.Repeat("x", 17<<10)), 431, codeHeaders)
-	f := newFake()
-	f.lead("")
-	wantError(t, "no leader", get(handler(f), "/consensus/leader"), 503, codeNoLeader)
+	wantError(t, "a bad Last-Event-ID", get(h, "/events", "Last-Event-ID", "seven"), 400, codeInvalidParam)
+	wantError(t, "large headers", get(h, "/cluster", "Cookie", strings.Repeat("x", 17<<10)), 431, codeHeadersTooLarge)
+	f := newFakeNode()
+	f.setLeader("")
+	wantError(t, "no leader", get(newTestHandler(f), "/consensus/leader"), 503, codeNoLeader)
 }
 
-// TestEveryCodeHasAStatus keeps the one table whole.
-func TestEveryCodeHasAStatus(t *testing.T) {
+// TestErrorCodes_HaveStatusAndAreDocumented compares the error codes with openapi.yaml.
+func TestErrorCodes_HaveStatusAndAreDocumented(t *testing.T) {
 	t.Parallel()
-	for c, status := range statusOf {
+	for c, status := range statusByCode {
 		if status < 400 || http.StatusText(status) == "" {
-			t.Errorf("%s has status %d", c, status)
+			t.Errorf("%s has status %d, want a standard error status", c, status)
 		}
 		if !strings.Contains(string(openAPIText), string(c)) {
-			t.Errorf("openapi.yaml does not know the code %s", c)
+			t.Errorf("openapi.yaml does not list the code %s", c)
 		}
 	}
 }
 
-func TestBodies(t *testing.T) {
+func TestHandler_LimitsRequestBodies(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	small, large := strings.Repeat("x", maxRequestBody), strings.Repeat("x", maxRequestBody+1)
 	if w := do(h, "GET", "/cluster", small); w.Code != http.StatusOK {
-		t.Errorf("a small body: %d", w.Code)
+		t.Errorf("a small body: got %d, want 200", w.Code)
 	}
-	wantError(t, "a large body", do(h, "GET", "/cluster", large), 413, codeBody)
-	wantError(t, "a large body to a method that is not allowed", do(h, "PUT", "/cluster", large), 413, codeBody)
+	wantError(t, "a large body", do(h, "GET", "/cluster", large), 413, codeBodyTooLarge)
+	wantError(t, "a large body with an unsupported method", do(h, "PUT", "/cluster", large), 413, codeBodyTooLarge)
 	wantError(t, "a body to an endpoint that takes none", do(h, "POST", "/cluster", large), 405, codeMethod)
 	for body, want := range map[string]int{small: http.StatusOK, large: http.StatusRequestEntityTooLarge} {
 		r := httptest.NewRequest("GET", "/cluster", struct{ *strings.Reader }{strings.NewReader(body)})
@@ -437,9 +468,9 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestWindows(t *testing.T) {
+func TestNodes_Pagination(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	for query, want := range map[string]string{
 		"": "node-1 node-2", "?limit=1": "node-1", "?offset=1": "node-2", "?offset=1&limit=0": "",
 		"?offset=7&limit=7":          "",
@@ -457,56 +488,56 @@ func TestWindows(t *testing.T) {
 			ids = append(ids, n.ID)
 		}
 		if strings.Join(ids, " ") != want || got.Count != 2 {
-			t.Errorf("%q: %v of %d, want %s", query, ids, got.Count, want)
+			t.Errorf("%q: got nodes %v and count %d, want %s and count 2", query, ids, got.Count, want)
 		}
 	}
 }
 
-func TestPrefix(t *testing.T) {
+func TestHandler_WorksUnderStripPrefix(t *testing.T) {
 	t.Parallel()
-	stripped := http.StripPrefix("/deep/down", handler(newFake()))
+	stripped := http.StripPrefix("/deep/down", newTestHandler(newFakeNode()))
 	for _, path := range []string{
 		"/deep/down", "/deep/down/", "/deep/down/cluster", "/deep/down/ui", "/deep/down/ui/app.js",
 	} {
 		if w := get(stripped, path); w.Code != http.StatusOK {
-			t.Errorf("%s: %d", path, w.Code)
+			t.Errorf("%s: got %d, want 200", path, w.Code)
 		}
 	}
 	wantError(t, "unclean", get(stripped, "/deep/down//cluster"), 404, codeNotFound)
-	if w := get(stripped, "/deep/down/", "Accept", "text/html"); w.Code != http.StatusFound ||
-		w.Header().Get("Location") != "ui" {
-		t.Errorf("a browser is sent to %q", w.Header().Get("Location"))
+	w := get(stripped, "/deep/down/", "Accept", "text/html")
+	if w.Code != http.StatusFound || w.Header().Get("Location") != "ui" {
+		t.Errorf("browser: got %d to %q, want 302 to ui", w.Code, w.Header().Get("Location"))
 	}
 }
 
-func TestSecurityHeaders(t *testing.T) {
+func TestHandler_SetsSecurityHeaders(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	for _, path := range []string{"/cluster", "/nothing", "/ui", "/metrics"} {
 		header := get(h, path, "Origin", "http://elsewhere").Header()
 		if header.Get("X-Content-Type-Options") != "nosniff" ||
 			!strings.Contains(header.Get("Content-Security-Policy"), "default-src 'none'") {
-			t.Errorf("%s: %v", path, header)
+			t.Errorf("%s: got headers %v, want nosniff and a content security policy", path, header)
 		}
 		if header.Get("Access-Control-Allow-Origin") != "" {
-			t.Errorf("%s is open to other sites", path)
+			t.Errorf("%s allows cross-origin reads", path)
 		}
 	}
 }
 
-// TestPanicAfterTheHeaderCutsTheConnection: half an answer must not look whole.
-func TestPanicAfterTheHeaderCutsTheConnection(t *testing.T) {
+// TestHandler_PanicAfterHeaderAbortsResponse checks that a truncated response cannot look complete.
+func TestHandler_PanicAfterHeaderAbortsResponse(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	h.handle("GET", route{"/half", func(w http.ResponseWriter, _ *http.Request) error {
 		w.WriteHeader(http.StatusOK)
 		panic("a bug")
 	}, nil})
 	defer func() {
 		if p := recover(); p != http.ErrAbortHandler {
-			t.Errorf("panicked with %v", p)
+			t.Errorf("got panic %v, want http.ErrAbortHandler", p)
 		}
 	}()
 	get(h, "/half")
-	t.Error("did not panic")
+	t.Error("ServeHTTP returned, want a panic with http.ErrAbortHandler")
 }

@@ -2,7 +2,6 @@ package http
 
 import (
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,12 +11,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func TestMetricsAreWellFormed(t *testing.T) {
+func TestMetrics_AreWellFormed(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	get(h, "/cluster")
 	do(h, "BREW", "/cluster", "")
 	get(h, "/nothing")
@@ -46,44 +46,46 @@ func TestMetricsAreWellFormed(t *testing.T) {
 		`clusterkit_http_requests_total{code="500",method="GET",route="/partitions/key"} 1`,
 	} {
 		if !strings.Contains(body, want+"\n") {
-			t.Errorf("no %s in\n%s", want, body)
+			t.Errorf("missing %s in\n%s", want, body)
 		}
 	}
 	problems, err := testutil.GatherAndLint(h.metrics.registry)
 	if err != nil || len(problems) > 0 {
-		t.Errorf("%v, %v", problems, err)
+		t.Errorf("lint: got problems %v, error %v", problems, err)
 	}
 	for line := range strings.Lines(body) {
 		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "clusterkit_") {
-			t.Errorf("a foreign metric: %s", line)
+			t.Errorf("metric without the clusterkit_ prefix: %s", line)
 		}
 	}
 }
 
-// TestMetricsBeforeThereIsACluster: a scrape never fails.
-func TestMetricsBeforeThereIsACluster(t *testing.T) {
+// TestMetrics_WithoutTopology checks that a scrape succeeds before the node has joined a cluster.
+func TestMetrics_WithoutTopology(t *testing.T) {
 	t.Parallel()
-	f := unfounded()
+	f := newUnbootstrappedNode()
 	f.ready = []Check{{Name: "member"}, {Name: "member"}}
-	if w := get(handler(f), "/metrics"); w.Code != 200 ||
-		!strings.Contains(w.Body.String(), "clusterkit_topology_version 0") {
-		t.Errorf("%d %s", w.Code, w.Body)
+	w := get(newTestHandler(f), "/metrics")
+	if w.Code != 200 || !strings.Contains(w.Body.String(), "clusterkit_topology_version 0") {
+		t.Errorf("got %d %s, want 200 with topology version 0", w.Code, w.Body)
 	}
 }
 
-// TestMonitoringAsksForWhatThereIs: a rule over a metric that does not exist never fires.
-func TestMonitoringAsksForWhatThereIs(t *testing.T) {
+// TestMetrics_CoverMonitoringRules checks that every metric used in deploy/monitoring exists. An alert
+// on a missing metric would never fire.
+func TestMetrics_CoverMonitoringRules(t *testing.T) {
 	t.Parallel()
-	f := newFake()
+	f := newFakeNode()
 	f.certs = map[string]time.Duration{"node.pem": time.Hour}
-	h := handler(f)
+	f.commit(fsm.ReportImpairment{Node: "node-2", Incarnation: 1, Impairment: topology.ImpairmentDiskFull})
+	h := newTestHandler(f)
 	get(h, "/cluster")
-	strangers.New("HTTPAddr", 1, slog.New(slog.DiscardHandler))
-	there := get(h, "/metrics").Body.String()
-	name := regexp.MustCompile(`[a-z:]*clusterkit_[a-z_]+`) // with a colon it is a rule's
-	files, err := filepath.Glob("../deploy/monitoring/*.[yj]*")
+	Listener(nil, slog.New(slog.DiscardHandler)) // registers the connection counters
+	exported := get(h, "/metrics").Body.String()
+	name := regexp.MustCompile(`[a-z:]*clusterkit_[a-z_]+`)     // names with a colon are recording rules
+	files, err := filepath.Glob("../deploy/monitoring/*.[yj]*") // YAML and JSON files
 	if err != nil || len(files) < 4 {
-		t.Fatalf("%v, %v", files, err)
+		t.Fatalf("got files %v, error %v; want at least 4 files", files, err)
 	}
 	for _, file := range files {
 		b, err := os.ReadFile(file)
@@ -91,40 +93,23 @@ func TestMonitoringAsksForWhatThereIs(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, metric := range name.FindAllString(string(b), -1) {
-			if !strings.Contains(metric, ":") && !strings.Contains(there, "\n"+metric) {
-				t.Errorf("%s asks for %s, which /metrics does not have", file, metric)
+			if strings.HasPrefix(metric, "clusterkit_table_") || strings.HasPrefix(metric, "clusterkit_replica_") {
+				continue // Package replica exports these, and has the same test.
+			}
+			if !strings.Contains(metric, ":") && !strings.Contains(exported, "\n"+metric) {
+				t.Errorf("%s uses %s, which /metrics does not export", file, metric)
 			}
 		}
 	}
 }
 
-// TestStrangersHaveMetricsOfNow: they may share what is gathered (strangers.Shared), and
-// nobody is told what was so before he asked.
-func TestStrangersHaveMetricsOfNow(t *testing.T) {
+// TestStatus_UnknownWithoutQuorum checks that a node does not report stale states as current when it
+// cannot reach a quorum. The node detects that condition by the loss of its lease.
+func TestStatus_UnknownWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	gathered := 0
-	f.lease = func() Lease { gathered++; return Lease{} }
-	h := handler(f)
-	for range 3 {
-		before := gathered
-		p := h.metrics.shared.Answer(new(http.Request))
-		if p.Status != 200 || !strings.HasPrefix(p.Header().Get("Content-Type"), "text/plain") ||
-			!strings.Contains(string(p.Body), "\nclusterkit_lease_valid 0\n") {
-			t.Errorf("%d %v: %.300s", p.Status, p.Header(), p.Body)
-		}
-		if gathered == before {
-			t.Error("an answer is older than the question")
-		}
-	}
-}
-
-// TestWithoutAQuorum: what was known of others is not shown as what is.
-func TestWithoutAQuorum(t *testing.T) {
-	t.Parallel()
-	f := newFake()
+	f := newFakeNode()
 	f.lease = func() Lease { return Lease{} }
-	h := handler(f)
+	h := newTestHandler(f)
 	for path, wants := range map[string][]string{
 		"/metrics": {
 			`clusterkit_members{state="active"} 0`, `clusterkit_members{state="unknown"} 2`,
@@ -137,7 +122,7 @@ func TestWithoutAQuorum(t *testing.T) {
 	} {
 		for _, want := range wants {
 			if body := get(h, path).Body.String(); !strings.Contains(body, want) {
-				t.Errorf("%s: no %s in\n%s", path, want, body)
+				t.Errorf("%s: missing %s in\n%s", path, want, body)
 			}
 		}
 	}

@@ -3,40 +3,41 @@ info:
   title: ClusterKit node API
   version: "1"
   description: >
-    What a node knows of its cluster, by GET and HEAD, and operations on the cluster, by POST. Parameters and fields
-    that an endpoint does not take are refused. An operation may be asked of any node; its answer is
-    {"version": N}, the topology version that this node has applied since, and it may be asked again when its
-    outcome is unknown. Nodes join through gossip and the leader's checks, never through here. Operations need the
-    cluster's token, Authorization: Bearer TOKEN, or that of the node, which lies in operator-token of its DataDir. A cluster may ask for the token for reads too, but for /health, /ready, /openapi.yaml and /ui.
+    GET and HEAD requests return a node's view of its cluster. POST requests run operations on the cluster. Unknown
+    parameters and fields are rejected. Any node accepts an operation and responds with {"version": N}, the topology
+    version that it has applied afterwards. An operation whose outcome is unknown can be retried. No endpoint adds a
+    node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
+    TOKEN, with either the cluster's token or the node's own, which is in the file operator-token in its DataDir.
+    A cluster can also require the token for reads, except for /health, /ready, /entrance, /openapi.yaml and /ui.
 security: [{}, {token: []}]
 paths:
   /:
     get:
-      summary: The list of endpoints; a browser is sent to /ui
+      summary: List the endpoints, or redirect a browser to /ui
       responses:
         "200": {description: Endpoints, content: {application/json: {}}}
-        "302": {description: To the dashboard, for Accept text/html}
+        "302": {description: Redirect to the dashboard if the request accepts text/html}
   /cluster:
     get:
-      summary: The whole map, with a strong ETag that changes with every committed change
+      summary: The whole topology, with a strong ETag that changes with every committed change
       parameters:
-        - {name: version, in: query, schema: {type: integer}, description: Answer once the map is newer than this}
-        - {name: wait, in: query, schema: {type: string}, description: "How long to wait for that, up to 60s; then 304"}
-        - {name: If-None-Match, in: header, schema: {type: string}, description: "Tags, weak ones too, or *"}
+        - {name: version, in: query, schema: {type: integer}, description: Respond once the topology is newer than this version}
+        - {name: wait, in: query, schema: {type: string}, description: "How long to wait for a newer version, up to 60s; a timeout results in 304"}
+        - {name: If-None-Match, in: header, schema: {type: string}, description: "A list of strong or weak ETags, or *"}
       responses:
         "200":
-          description: The map
+          description: The topology
           headers: {ETag: {schema: {type: string}, description: '"<cluster id>-<version>"'}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Document"}}}
-        "304": {description: Nothing has changed}
+        "304": {description: The topology has not changed}
         "503": {$ref: "#/components/responses/Error"}
   /partitions:
     get:
-      summary: All partitions in the order of their index
+      summary: All partitions, ordered by index
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":
-          description: Partitions; count is that of all of them
+          description: One page of partitions; count is the total number
           content:
             application/json:
               schema:
@@ -50,7 +51,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /partitions/stats:
     get:
-      summary: How many partitions are in which state, and how evenly they lie
+      summary: Partition counts by state, and their distribution over the nodes
       responses:
         "200":
           description: Counts
@@ -71,7 +72,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /partitions/key:
     get:
-      summary: Who has a key
+      summary: The partition of a key and the nodes that serve it
       parameters:
         - {name: key, in: query, required: true, schema: {type: string, maxLength: 4096}}
       responses:
@@ -92,11 +93,11 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /nodes:
     get:
-      summary: All nodes in the order of their ids, with addresses, load and part in Raft
+      summary: All nodes, ordered by ID, with their addresses, load and Raft role
       parameters: [{$ref: "#/components/parameters/offset"}, {$ref: "#/components/parameters/limit"}]
       responses:
         "200":
-          description: Nodes; count is that of all of them
+          description: One page of nodes; count is the total number
           content:
             application/json:
               schema:
@@ -110,23 +111,23 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /nodes/{id}:
     get:
-      summary: One node as operators see it: intent, weight, announced restart, flapping, load
+      summary: The intent, weight, announced restart, flapping state and load of one node
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
-        "200": {description: The answer, content: {application/json: {}}}
+        "200": {description: The node's status, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
   /nodes/{id}/drain:
     get:
-      summary: How far a drain has come: primaries_left, replicas_left, done
+      summary: The progress of a drain (primaries_left, replicas_left, done)
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
-        "200": {description: The answer, content: {application/json: {}}}
+        "200": {description: The drain's progress, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
     post:
       security: [{token: []}]
-      summary: Move every role and replica to other nodes, roles first
+      summary: Move all primary roles, and then all replicas, to other nodes
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -136,16 +137,16 @@ paths:
         "504": {$ref: "#/components/responses/Error"}
   /nodes/{id}/safe-to-stop:
     get:
-      summary: Whether every partition and the Raft quorum survive when the node stops now, and what speaks against it
+      summary: Whether every partition and the Raft quorum stay available if the node stops now
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
-        "200": {description: The answer, content: {application/json: {}}}
+        "200": {description: The result and any reasons against stopping, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
   /nodes/{id}/cordon:
     post:
       security: [{token: []}]
-      summary: Keep what the node has and give it nothing new
+      summary: Assign no new partitions to the node; it keeps its current ones
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -156,7 +157,7 @@ paths:
   /nodes/{id}/uncordon:
     post:
       security: [{token: []}]
-      summary: Make it a node like any other again
+      summary: Cancel a cordon, drain or leave
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -178,7 +179,7 @@ paths:
   /nodes/{id}/leave:
     post:
       security: [{token: []}]
-      summary: Drain the node, remove its record, and end its process
+      summary: Drain the node, remove its record, and stop it
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -189,7 +190,7 @@ paths:
   /nodes/{id}/remove:
     post:
       security: [{token: []}]
-      summary: Remove the record of a node that is down; with force its replicas too
+      summary: Remove the record of a node that is down; force also discards its replicas
       parameters: [{$ref: "#/components/parameters/id"}]
       requestBody: {content: {application/json: {schema: {type: object, properties: {force: {type: boolean}}}}}}
       responses:
@@ -202,9 +203,10 @@ paths:
   /nodes/{id}/restart-intent:
     post:
       security: [{token: []}]
-      summary: Announce a restart, if the cluster can spare the node beside those that are away; 409 is wait. It leads nothing then, and keeps its replicas for the ttl
+      summary: Announce a restart
+      description: The node hands over its primary roles and keeps its replicas for the ttl. Status 409 means that the cluster cannot spare the node now; retry later.
       parameters: [{$ref: "#/components/parameters/id"}]
-      requestBody: {content: {application/json: {schema: {type: object, properties: {ttl: {type: string, description: "such as 2m; 0s calls it off"}}}}}}
+      requestBody: {content: {application/json: {schema: {type: object, properties: {ttl: {type: string, description: "A duration such as 2m; 0s cancels the announcement"}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
@@ -215,7 +217,7 @@ paths:
   /nodes/{id}/weight:
     post:
       security: [{token: []}]
-      summary: Set the share of replicas and primaries; 0 gives it back to the node
+      summary: Set the node's relative share of replicas and primaries; 0 restores the node's own weight
       parameters: [{$ref: "#/components/parameters/id"}]
       requestBody: {content: {application/json: {schema: {type: object, properties: {weight: {type: integer}}}}}}
       responses:
@@ -227,13 +229,13 @@ paths:
         "504": {$ref: "#/components/responses/Error"}
   /settings:
     get:
-      summary: The cluster's settings, whichever node leads
+      summary: The cluster-wide settings
       responses:
-        "200": {description: The answer, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
+        "200": {description: The settings in effect, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
         "503": {$ref: "#/components/responses/Error"}
     post:
       security: [{token: []}]
-      summary: Change the settings that are named
+      summary: Change the given settings; omitted ones keep their values
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -243,9 +245,9 @@ paths:
   /partitions/{id}/move:
     post:
       security: [{token: []}]
-      summary: Begin a move; an in-sync target takes the primary role over without a copy
+      summary: Start a move; a target that is already in sync becomes primary without copying data
       parameters: [{$ref: "#/components/parameters/id"}]
-      requestBody: {content: {application/json: {schema: {type: object, properties: {from: {type: string, description: "the primary when left out"}, to: {type: string}}}}}}
+      requestBody: {content: {application/json: {schema: {type: object, properties: {from: {type: string, description: "Defaults to the primary"}, to: {type: string}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
@@ -256,7 +258,7 @@ paths:
   /partitions/{id}/reset:
     post:
       security: [{token: []}]
-      summary: Let a replica in error copy again
+      summary: Retry the data copy of a replica that is in the error state
       parameters: [{$ref: "#/components/parameters/id"}]
       requestBody: {content: {application/json: {schema: {type: object, properties: {node: {type: string}}}}}}
       responses:
@@ -269,7 +271,8 @@ paths:
   /partitions/split:
     post:
       security: [{token: []}]
-      summary: Make two of each partition, where it is; count is twice their present number. 409 says what is in the way, and nothing has changed
+      summary: Split every partition in two, without moving data
+      description: count must be twice the current partition count. Status 409 gives the reason why the split is not possible; nothing has changed in that case.
       requestBody: {content: {application/json: {schema: {type: object, required: [count], properties: {count: {type: integer}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -280,7 +283,8 @@ paths:
   /partitions/promote:
     post:
       security: [{token: []}]
-      summary: Have a node serve offline partitions with the copies that it has; what only others knew is lost. Without partitions, all of which it has one
+      summary: Make a node the primary of offline partitions, accepting data loss
+      description: Writes that only other nodes had are lost. Without partitions, this promotes every offline partition that the node has a replica of.
       requestBody: {content: {application/json: {schema: {type: object, properties: {node: {type: string}, partitions: {type: array, items: {type: string}}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -291,22 +295,22 @@ paths:
         "504": {$ref: "#/components/responses/Error"}
   /rebalance:
     get:
-      summary: The pause, the newest rebalance, moves under way and replicas in error
+      summary: The pause state, the latest rebalance, moves in flight and replicas in the error state
       responses:
-        "200": {description: The answer, content: {application/json: {}}}
+        "200": {description: The rebalance status, content: {application/json: {}}}
         "404": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
     post:
       security: [{token: []}]
-      summary: Make the leader plan now
+      summary: Run the leader's rebalance planner immediately
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "503": {$ref: "#/components/responses/Error"}
   /rebalance/pause:
     post:
       security: [{token: []}]
-      summary: Stop healing and balancing; failover goes on
-      requestBody: {content: {application/json: {schema: {type: object, properties: {ttl: {type: string, description: "no end when left out"}, reason: {type: string}}}}}}
+      summary: Pause healing and balancing; failover continues
+      requestBody: {content: {application/json: {schema: {type: object, properties: {ttl: {type: string, description: "If omitted, the pause does not expire"}, reason: {type: string}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
@@ -315,7 +319,7 @@ paths:
   /rebalance/resume:
     post:
       security: [{token: []}]
-      summary: End a pause, that of a mass failure included
+      summary: End a pause, including the automatic pause after a mass failure
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "503": {$ref: "#/components/responses/Error"}
@@ -323,7 +327,7 @@ paths:
   /rebalance/plan:
     post:
       security: [{token: []}]
-      summary: A dry run of nodes that join, leave or weigh more, or of another replication factor; nothing changes
+      summary: Preview the moves for added, removed or reweighted nodes, or for another replication factor; nothing changes
       requestBody:
         content:
           application/json:
@@ -338,9 +342,18 @@ paths:
         "200": {description: "Moves, copies, loads before and after, violations", content: {application/json: {}}}
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /tables:
+    get:
+      summary: The size and the load of the tables, partitions and nodes of the whole cluster
+      description: >
+        The node asks all active nodes, waits up to 2 seconds for them, and reuses the result for 1 second. The figures
+        exclude the nodes in unreachable. The response contains no keys and no values.
+      responses:
+        "200": {description: The report; its arrays are empty without tables, content: {application/json: {schema: {$ref: "#/components/schemas/TableReport"}}}}
+        "503": {$ref: "#/components/responses/Error"}
   /data:
     get:
-      summary: The keys of the replicated metadata, or with key the value under it, with an ETag
+      summary: List the keys of the replicated metadata, or return the value of one key with an ETag
       parameters: [{name: key, in: query, schema: {type: string, maxLength: 256}}]
       responses:
         "200": {description: Keys as JSON or one value, content: {application/json: {}, application/octet-stream: {}}}
@@ -361,13 +374,54 @@ paths:
   /data/delete:
     post:
       security: [{token: []}]
-      summary: Delete a key; one that is not there is no error
+      summary: Delete a key; a missing key is not an error
       parameters: [{name: key, in: query, required: true, schema: {type: string, maxLength: 256}}]
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
+  /tables/{table}/keys:
+    description: >
+      The keys and values of a table, as JSON. docs/tables-http.md describes the parameters, the headers and the table's own
+      error codes. The response header Value-Type is string, bytes or json.
+    parameters:
+      - {name: table, in: path, required: true, schema: {type: string}}
+      - {name: key, in: query, schema: {type: string}, description: Selects one key}
+    get:
+      security: [{token: []}]
+      summary: Read, list or watch keys
+      parameters:
+        - {name: entry, in: query, schema: {const: true}, description: Return the key's entry instead of only its value}
+        - {name: prefix, in: query, schema: {type: string}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: cursor, in: query, schema: {type: string}}
+        - {name: keys_only, in: query, schema: {const: true}}
+        - {name: watch, in: query, schema: {const: true}}
+      responses:
+        "200": {description: "A value, an entry, a page of entries or a stream of events", content: {application/json: {}, text/event-stream: {}}}
+        default: {description: An error, content: {application/json: {}}}
+    put:
+      security: [{token: []}]
+      summary: Write the value of a key, after checking it against the table's type
+      parameters:
+        - {name: ttl, in: query, schema: {type: string}, description: "A duration such as 90s, or 0 for no expiry"}
+      requestBody: {required: true, content: {application/json: {}}}
+      responses:
+        "204": {description: The value is committed}
+        default: {description: An error, content: {application/json: {}}}
+    delete:
+      security: [{token: []}]
+      summary: Delete a key, or the keys with a prefix
+      parameters:
+        - {name: prefix, in: query, schema: {type: string, minLength: 1}}
+        - {name: all, in: query, schema: {const: true}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100000}}
+        - {name: cursor, in: query, schema: {type: string}}
+      responses:
+        "200": {description: "The number of deleted keys, and a cursor if more may remain", content: {application/json: {}}}
+        "204": {description: The key is deleted}
+        default: {description: An error, content: {application/json: {}}}
   /consensus/leader:
     get:
       summary: The Raft leader
@@ -387,36 +441,68 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /consensus/stats:
     get:
-      summary: What this node knows of Raft
+      summary: This node's Raft status
       responses:
-        "200": {description: "State, term, indexes, voters and non-voters, where this process gossips, and the cluster that its DataDir belongs to", content: {application/json: {}}}
+        "200": {description: "State, term, indexes, voters and non-voters, the gossip address, and the cluster that the node's DataDir belongs to", content: {application/json: {}}}
   /streams:
     post:
       security: [{token: []}]
-      summary: Makes the connection a stream for a protocol of the application's own; a client's certificate will do
-      parameters: [{name: Upgrade, in: header, required: true, schema: {const: clusterkit-stream}}]
+      summary: Upgrade the connection to an application stream; a client certificate also grants access
+      parameters:
+        - {name: Upgrade, in: header, required: true, schema: {const: clusterkit-stream}}
+        - {name: Clusterkit-Cluster-Id, in: header, description: A node of another cluster refuses the stream, schema: {type: string}}
       responses:
-        "101": {description: The stream; see internal/streams for what is said first}
+        "101": {description: The connection is upgraded; internal/transport/streams describes the handshake}
         "400": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
+  /forward:
+    post:
+      security: [{token: []}]
+      summary: Upgrade the connection to a tunnel to a member's API, or to a service of this node
+      description: >
+        It needs the same credentials as /streams. The member at the end of the tunnel authenticates the client again. A service
+        needs the permission to operate, unless Options.ForwardServices lists it.
+      parameters:
+        - {name: node, in: query, description: The ID of the member, schema: {type: string}}
+        - {name: service, in: query, description: The name of the service; it excludes node, schema: {type: string}}
+        - {name: Upgrade, in: header, required: true, schema: {const: clusterkit-tunnel}}
+        - {name: Clusterkit-Cluster-Id, in: header, description: A node of another cluster refuses this and any other request, schema: {type: string}}
+      responses:
+        "101": {description: The connection now leads to the destination}
+        "400": {$ref: "#/components/responses/Error"}
+        "403": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "501": {$ref: "#/components/responses/Error"}
+        "502": {$ref: "#/components/responses/Error"}
+  /identity:
+    get:
+      summary: Whether this is the given node of the given cluster; it needs no credentials
+      parameters:
+        - {name: cluster, in: query, required: true, schema: {type: string}}
+        - {name: node, in: query, required: true, schema: {type: string}}
+      responses:
+        "200": {description: The result, content: {application/json: {schema: {type: object, required: [match], properties: {match: {type: boolean}}}}}}
+        "400": {$ref: "#/components/responses/Error"}
   /archive/export:
     post:
       security: [{token: []}]
-      summary: A piece of what the application keeps with its nodes, for a backup
+      summary: Export one chunk of the application data, for a backup
       requestBody:
         content:
           application/json:
-            schema: {type: object, properties: {from: {type: string, description: next of the piece before; the first has none}}}
+            schema: {type: object, properties: {from: {type: string, description: The next field of the previous chunk; omit it for the first chunk}}}
       responses:
-        "200": {description: The piece; without next it is the last, content: {application/json: {schema: {$ref: "#/components/schemas/Piece"}}}}
+        "200": {description: The chunk; the last one has no next field, content: {application/json: {schema: {$ref: "#/components/schemas/Piece"}}}}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
+        "429": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
   /archive:
     post:
       security: [{token: []}]
-      summary: Puts a piece back, into this cluster or another one
+      summary: Restore one chunk of a backup, into the same or another cluster
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Piece"}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -426,11 +512,11 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /entrance:
     get:
-      summary: What a node needs to know to join by this one
-      description: With certificates it is told to who shows a node's, at HTTPAddr, which takes TLS whatever TLS.HTTP is; never for a token.
+      summary: The information that a node needs to join through this node
+      description: If the cluster uses TLS, the caller must present a node certificate; a token is not sufficient. HTTPAddr accepts TLS connections for this purpose regardless of TLS.HTTP.
       responses:
         "200":
-          description: The cluster, what it was founded with, and where its members gossip
+          description: The cluster ID, the bootstrap settings and the gossip addresses of the members
           content:
             application/json:
               schema:
@@ -438,16 +524,16 @@ paths:
                 required: [node_id, cluster_id, gossip_addrs]
                 properties:
                   node_id: {type: string}
-                  cluster_id: {type: string, description: Empty when the node belongs to none}
+                  cluster_id: {type: string, description: Empty if the node belongs to no cluster}
                   gossip_addrs: {type: array, items: {type: string}}
                   config: {type: object}
                   hash: {type: string}
         "403": {$ref: "#/components/responses/Error"}
   /health:
     get:
-      summary: "Liveness: 200 as long as the process serves"
+      summary: "Liveness: 200 as long as the process can serve requests"
       responses:
-        "200": {description: It does, content: {application/json: {}}}
+        "200": {description: The process is alive, content: {application/json: {}}}
   /health/detailed:
     get:
       summary: Uptime, members, partitions, consensus, hooks, checks and build
@@ -455,35 +541,35 @@ paths:
         "200": {description: Details, content: {application/json: {}}}
   /ready:
     get:
-      summary: "Readiness: member of the cluster, a leader is known, all replicas here are in-sync"
+      summary: "Readiness: the node is a member, knows the leader, has all its replicas in sync, and holds a lease"
       responses:
-        "200": {description: All checks hold, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
-        "503": {description: A check does not hold, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
+        "200": {description: All checks pass, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
+        "503": {description: At least one check fails, content: {application/json: {schema: {$ref: "#/components/schemas/Ready"}}}}
   /events:
     get:
       summary: Server-sent events, one per topology version
       description: >
-        An event "topology" has the version as its id, and leads from the version before it on the same stream to the
-        newest: a slow client misses steps, never the last state. The first is a snapshot, unless the client names, by
-        Last-Event-ID or from, a version that is current or still remembered. If it is not, or the node itself is behind it, an
-        event "compacted", {"from","version"}, comes before the snapshot: the steps are not to be had. An event "leader" names
-        the Raft leader. A comment comes every 5 seconds.
+        The ID of a "topology" event is its version. Each one is a delta against the previous event on the same stream.
+        A slow client skips versions, but always receives the latest. The first event is a snapshot, unless the client
+        resumes with Last-Event-ID or from, and that version is still in the node's history. If it is not, or if the
+        client is ahead of the node, a "compacted" event with the fields from and version precedes the snapshot.
+        A "leader" event names the Raft leader. A heartbeat comment is sent every 5 seconds.
       parameters:
         - {name: from, in: query, schema: {type: integer, minimum: 0}}
         - {name: Last-Event-ID, in: header, schema: {type: integer, minimum: 0}}
       responses:
         "200":
-          description: The stream. The schema is that of the data of a topology event.
+          description: The event stream. The schema describes the data of a topology event.
           content: {text/event-stream: {schema: {$ref: "#/components/schemas/TopologyEvent"}}}
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
   /timeline:
     get:
-      summary: What has happened, the newest first, and why, as far as this node remembers
-      description: About a thousand versions of a small cluster, none from before the node's last start. ETag changes with every committed change.
+      summary: Recent changes and their causes, newest first
+      description: The node retains about 1,000 versions of a small cluster, and none from before its last start. The ETag changes with every committed change.
       responses:
         "200":
-          description: Changes, by the clock of the node
+          description: The changes, with timestamps from this node's clock
           content:
             application/json:
               schema:
@@ -502,9 +588,9 @@ paths:
                         version: {type: integer}
                         what: {type: string}
                         why: {type: string}
-                        paths: {type: string, description: "Between which nodes, and how often"}
+                        paths: {type: string, description: "Source and target nodes, with the number of partitions for each pair"}
                         severity: {enum: [good, bad]}
-                        partitions: {type: integer, description: How many it is about; 0 when it is about a node}
+                        partitions: {type: integer, description: The number of affected partitions; 0 for a node event}
         "503": {$ref: "#/components/responses/Error"}
   /metrics:
     get:
@@ -513,12 +599,12 @@ paths:
         "200": {description: Metrics, content: {text/plain: {}}}
   /debug/pprof/{profile}:
     get:
-      summary: A profile of the Go runtime, for go tool pprof; served only where Options.Profiling says so, and needs the token
+      summary: A Go runtime profile for go tool pprof; requires Options.Profiling and the token
       security: [{token: []}]
       parameters:
         - {name: profile, in: path, required: true, schema: {enum: [profile, trace, heap, allocs, goroutine, block, mutex, threadcreate]}}
-        - {name: seconds, in: query, schema: {type: integer, minimum: 0, maximum: 60, default: 30}, description: Of profile and trace}
-        - {name: debug, in: query, schema: {type: integer, minimum: 0, maximum: 2}, description: As text}
+        - {name: seconds, in: query, schema: {type: integer, minimum: 0, maximum: 60, default: 30}, description: Duration of a CPU profile or trace}
+        - {name: debug, in: query, schema: {type: integer, minimum: 0, maximum: 2}, description: Values above 0 select text output}
       responses:
         "200": {description: The profile, content: {application/octet-stream: {}}}
         "404": {$ref: "#/components/responses/Error"}
@@ -535,35 +621,86 @@ paths:
         "200": {description: A page, content: {text/html: {}}}
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer, description: Options.AuthToken of the nodes}
+    token: {type: http, scheme: bearer, description: The nodes' Options.AuthToken or a token of Options.Roles}
   parameters:
     id: {name: id, in: path, required: true, schema: {type: string}}
     offset: {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
-    limit: {name: limit, in: query, schema: {type: integer, minimum: 0}, description: Default all}
+    limit: {name: limit, in: query, schema: {type: integer, minimum: 0}, description: Defaults to all elements}
   responses:
     Done:
-      description: Committed, and applied on this node
+      description: The change is committed, and applied on this node
       content: {application/json: {schema: {type: object, properties: {version: {type: integer}}}}}
     Error:
-      description: What was wrong and what to do
+      description: An error, with a stable code and a message that explains how to fix it
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
   schemas:
+    TableReport:
+      type: object
+      required: [window_seconds, tables, partitions, nodes, unreachable]
+      properties:
+        window_seconds: {type: number, description: The recent period that rates and percentiles cover}
+        tables:
+          type: array
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              codec: {type: string}
+              ttl_seconds: {type: number, description: The default TTL; 0 if keys do not expire}
+              primary_only: {type: boolean}
+              keys: {type: integer, description: An estimate that counts each key once}
+              bytes: {type: integer, description: An estimate of the size of the keys and the encoded values}
+              watchers: {type: integer, description: Waiting watch requests; a prefix watch has one per partition}
+              requests_per_second: {type: number, description: The sum of reads and writes}
+              reads_per_second: {type: number}
+              writes_per_second: {type: number}
+              errors_per_second: {type: number}
+              p99_seconds: {type: number, description: 0 without requests}
+        partitions:
+          type: array
+          items:
+            type: object
+            properties:
+              id: {type: string}
+              index: {type: integer}
+              primary: {type: string, description: Empty if the partition has no primary}
+              requests_per_second: {type: number}
+              keys: {type: integer}
+              bytes: {type: integer}
+        nodes:
+          type: array
+          items:
+            type: object
+            properties:
+              id: {type: string}
+              requests_per_second: {type: number}
+              fsync_p99_seconds: {type: number}
+              replication_lag_seconds: {type: number}
+              queued_bytes: {type: integer}
+              disk_bytes: {type: integer}
+              disk_free_bytes: {type: integer, description: -1 if unknown}
+              condition: {enum: [ok, slow, full]}
+              reason: {type: string, description: Explains a condition other than ok}
+        unreachable:
+          type: array
+          items: {type: object, properties: {id: {type: string}, error: {type: string}}}
     Piece:
       type: object
       required: [store]
       properties:
-        store: {type: string, description: Whose the data is; empty if the application keeps nothing}
-        data: {description: That store's own matter}
-        next: {type: string, description: Where the next piece begins}
+        store: {type: string, description: The store that owns the data; empty if the application has no store}
+        data: {description: Data in a format that the store defines}
+        next: {type: string, description: The cursor of the next chunk}
     Settings:
       type: object
       properties:
-        heal_after_seconds: {type: number, description: "How long a node may be away before its replicas go to others; negative: for ever"}
-        copy_timeout_seconds: {type: number, description: How long the copy of one partition may take}
-        node_copies: {type: integer, description: Copies that a node may receive, and serve, at a time}
-        cluster_copies: {type: integer, description: Percentage of the partitions that may be copying at a time}
-        max_voters: {type: integer, description: Most nodes that vote in Raft; odd}
+        heal_after_seconds: {type: number, description: "How long a node may be down before its replicas are rebuilt on other nodes; negative means never"}
+        copy_timeout_seconds: {type: number, description: The timeout for copying one partition}
+        node_copies: {type: integer, description: "The limit on concurrent copies to a node, and on those from a node"}
+        cluster_copies: {type: integer, description: Percentage of the partitions that may be copying concurrently}
+        max_voters: {type: integer, description: The maximum number of Raft voters; must be odd}
         replication_factor: {type: integer, description: "How many replicas each partition should have, 1 to 16"}
+        min_in_sync_replicas: {type: integer, description: "The in-sync replicas that a partition needs to accept writes to tables, 1 to 16; -1 restores the default"}
     Error:
       type: object
       required: [error]
@@ -574,7 +711,8 @@ components:
           properties:
             code:
               enum: [conflict, unknown, unauthorized, forbidden, unsupported_media_type, misdirected, not_implemented, not_ready, no_leader, missing_parameter, invalid_parameter, bad_request, not_found, method_not_allowed,
-                     body_too_large, uri_too_long, headers_too_large, too_many_streams, internal]
+                     body_too_large, uri_too_long, headers_too_large, too_many_streams, too_many_connections, overloaded,
+                     denied, wrong_cluster, unreachable, internal]
             message: {type: string}
     Node:
       type: object
@@ -609,31 +747,31 @@ components:
             suffrage: {enum: [voter, nonvoter]}
             marks:
               type: array
-              description: Why a node that is well gets nothing new, or loses what it has; absent when nothing is so
-              items: {enum: [cordoned, drained, leaves, may restart, flaps, unreached]}
+              description: Why a live node receives no new partitions or is losing its partitions; absent if none applies
+              items: {enum: [cordoned, drained, leaves, may restart, flaps, slow or unreachable, disk full, disk slow, disk stuck]}
     Load:
       type: object
       required: [primaries, replicas, learners]
       properties:
         primaries: {type: integer}
-        replicas: {type: integer, description: In-sync ones, the primaries included}
+        replicas: {type: integer, description: In-sync replicas including primaries}
         learners: {type: integer}
     Spread:
       type: object
-      description: Over the active nodes that are neither cordoned nor drained
+      description: The distribution over the active nodes that are neither cordoned nor drained
       required: [min, max, avg, imbalance]
       properties:
         min: {type: integer}
         max: {type: integer}
         avg: {type: number}
-        imbalance: {type: number, description: Largest load over its fair share by weight; 1 is even}
+        imbalance: {type: number, description: The highest ratio of a node's load to its weighted share; 1 is balanced}
     Partition:
       type: object
       required: [id, primary_node, replica_nodes, epoch, state]
       properties:
         id: {type: string}
-        primary_node: {type: string, description: Empty while there is none}
-        replica_nodes: {type: array, items: {type: string}, description: In-sync ones without the primary}
+        primary_node: {type: string, description: Empty if the partition has no primary}
+        replica_nodes: {type: array, items: {type: string}, description: The in-sync replicas other than the primary}
         learner_nodes: {type: array, items: {type: string}}
         epoch: {type: integer}
         state: {enum: [healthy, degraded, moving, offline, unplaced, unknown]}

@@ -7,149 +7,158 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"reflect"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/streams"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// maxJSON bounds the body of an operation.
+// maxJSON limits the request body of an operation, in bytes.
 const maxJSON = 64 << 10
 
-// operations lists the endpoints that change something: by POST alone.
-func (h *Handler) operations() []route {
+// operationRoutes returns the POST routes. All of them require permission.
+func (h *Handler) operationRoutes() []route {
 	return []route{
-		{"/nodes/{id}/cordon", h.intent(topology.IntentCordon), nil},
-		{"/nodes/{id}/uncordon", h.intent(topology.IntentNone), nil},
-		{"/nodes/{id}/drain", h.intent(topology.IntentDrain), nil},
-		{"/nodes/{id}/undrain", h.intent(topology.IntentNone), nil},
-		{"/nodes/{id}/leave", h.intent(topology.IntentLeave), nil},
-		{"/nodes/{id}/remove", change(h, h.removeNode), nil},
-		{"/nodes/{id}/restart-intent", change(h, h.restartIntent), nil},
-		{"/nodes/{id}/weight", change(h, h.setWeight), nil},
-		{"/partitions/{id}/move", change(h, h.movePartition), nil},
-		{"/partitions/{id}/reset", change(h, h.resetReplica), nil},
-		{"/partitions/promote", change(h, h.promoteReplica), nil},
-		{"/partitions/split", change(h, h.splitPartitions), nil},
-		{"/settings", change(h, h.configure), nil},
-		{"/rebalance", h.fixed(), nil},
-		{"/rebalance/pause", change(h, h.pause), nil},
-		{"/rebalance/resume", h.fixed(topology.ResumeMoves{}), nil},
-		{"/rebalance/plan", h.plan, nil},
+		{"/nodes/{id}/cordon", h.intentEndpoint(topology.IntentCordon), nil},
+		{"/nodes/{id}/uncordon", h.intentEndpoint(topology.IntentNone), nil},
+		{"/nodes/{id}/drain", h.intentEndpoint(topology.IntentDrain), nil},
+		{"/nodes/{id}/undrain", h.intentEndpoint(topology.IntentNone), nil},
+		{"/nodes/{id}/leave", h.intentEndpoint(topology.IntentLeave), nil},
+		{"/nodes/{id}/remove", operationEndpoint(h, h.removeNode), nil},
+		{"/nodes/{id}/restart-intent", operationEndpoint(h, h.restartIntent), nil},
+		{"/nodes/{id}/weight", operationEndpoint(h, h.setWeight), nil},
+		{"/partitions/{id}/move", operationEndpoint(h, h.movePartition), nil},
+		{"/partitions/{id}/reset", operationEndpoint(h, h.resetReplica), nil},
+		{"/partitions/promote", operationEndpoint(h, h.promoteReplica), nil},
+		{"/partitions/split", operationEndpoint(h, h.splitPartitions), nil},
+		{"/settings", operationEndpoint(h, h.configure), nil},
+		{"/rebalance", h.commandEndpoint(), nil},
+		{"/rebalance/pause", operationEndpoint(h, h.pause), nil},
+		{"/rebalance/resume", h.commandEndpoint(fsm.ResumeMoves{}), nil},
+		{"/rebalance/plan", h.servePlan, nil},
 		{"/data", h.putData, []string{"key"}},
-		{"/data/delete", change(h, h.deleteData), []string{"key"}},
-		{streams.Path, h.stream, nil},
-		{"/archive", h.restore, nil},
-		{"/archive/export", h.export, nil},
+		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},
+		{streams.Path, h.serveStreamUpgrade, nil},
+		{tunnel.Path, h.serveForward, []string{"node", "service"}},
+		{"/archive", h.importBackup, nil},
+		{"/archive/export", h.exportBackup, nil},
 	}
 }
 
-// noBody is for an operation that takes nothing.
+// noBody is the input type of an operation without arguments.
 type noBody struct{}
 
-// change is the endpoint of an operation that takes a JSON object.
-func change[In any](h *Handler, run func(*http.Request, In) error) endpoint {
+// operationEndpoint returns an endpoint that decodes the JSON body into an In and calls run.
+func operationEndpoint[In any](h *Handler, run func(*http.Request, In) error) endpoint {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var in In
-		if err := decode(w, r, &in, maxJSON); err != nil {
+		if err := decodeJSON(w, r, &in, maxJSON); err != nil {
 			return err
 		}
-		return h.finish(w, run(r, in))
+		return h.writeOperationResult(w, run(r, in))
 	}
 }
 
-// finish answers an operation: with the version that this node has applied, so
-// that a caller can wait for it elsewhere.
-func (h *Handler) finish(w http.ResponseWriter, err error) error {
+// writeOperationResult returns err if it is not nil. Otherwise it responds with the topology version
+// that this node has applied, so that the client can wait for that version on other nodes.
+func (h *Handler) writeOperationResult(w http.ResponseWriter, err error) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, map[string]uint64{"version": h.node.Topology().Version})
+	return writeOK(w, map[string]uint64{"version": h.node.Topology().Version})
 }
 
-// body reads the body of a request, of at most so many bytes.
-func body(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
-	b, err := io.ReadAll(bounded(w, r, most))
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return nil, codeBody.errorf("the body has more than %d bytes", most)
-	} else if err != nil {
-		return nil, codeBadRequest.errorf("the body cannot be read: %v", err)
+// readBody reads the request body. It fails if the body is larger than maxBytes.
+func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, error) {
+	b, err := io.ReadAll(limitBody(w, r, maxBytes))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return nil, codeBodyTooLarge.errorf("the body has more than %d bytes", maxBytes)
+	}
+	if err != nil {
+		return nil, codeBadRequest.errorf("cannot read the body: %v", err)
 	}
 	return b, nil
 }
 
-// decode reads the JSON body of an operation, strictly: what is misspelt must
-// not count as left out. An empty body is {}.
-func decode(w http.ResponseWriter, r *http.Request, into any, most int64) error {
-	in, err := body(w, r, most)
+// decodeJSON decodes the request body. It rejects unknown fields, so that a misspelled field is not
+// treated as omitted. An empty body is equivalent to {}.
+func decodeJSON(w http.ResponseWriter, r *http.Request, into any, maxBytes int64) error {
+	body, err := readBody(w, r, maxBytes)
 	if err != nil {
 		return err
 	}
-	if len(bytes.TrimSpace(in)) == 0 {
+	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
 	}
-	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return codeMediaType.errorf("send the body as Content-Type: application/json")
+	mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if err != nil || mediaType != "application/json" {
+		return codeMediaType.errorf("unsupported content type: send Content-Type: application/json")
 	}
-	d := json.NewDecoder(bytes.NewReader(in))
-	d.DisallowUnknownFields()
-	var wrong *json.UnmarshalTypeError
-	switch err := d.Decode(into); {
-	case errors.As(err, &wrong) && wrong.Field != "":
-		return codeInvalid.errorf("the field %s must be a %s, not a %s", wrong.Field, wrong.Type, wrong.Value)
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	var typeErr *json.UnmarshalTypeError
+	err = decoder.Decode(into)
+	switch {
+	case errors.As(err, &typeErr) && typeErr.Field != "":
+		return codeInvalidParam.errorf("the field %s must be %s, but is a JSON %s",
+			typeErr.Field, describeJSONType(typeErr.Type), typeErr.Value)
 	case err != nil:
-		return codeBadRequest.errorf("the body is not the JSON object that the endpoint takes: %v", err)
+		return codeBadRequest.errorf("invalid JSON body: %v", err)
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return codeBadRequest.errorf("something follows the JSON object")
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
+		return codeBadRequest.errorf("unexpected data after the JSON object")
 	}
 	return nil
 }
 
-// fixed is the endpoint of an operation that is always the same.
-func (h *Handler) fixed(cmds ...topology.Command) endpoint {
-	return change(h, func(r *http.Request, _ noBody) error { return h.node.Operate(r.Context(), cmds...) })
+// commandEndpoint returns an endpoint that takes no arguments and commits cmds.
+func (h *Handler) commandEndpoint(cmds ...fsm.Command) endpoint {
+	return operationEndpoint(h, func(r *http.Request, _ noBody) error { return h.node.Operate(r.Context(), cmds...) })
 }
 
-func (h *Handler) intent(i topology.NodeIntent) endpoint {
-	return change(h, func(r *http.Request, _ noBody) error {
-		return h.node.Operate(r.Context(), topology.SetIntent{Node: r.PathValue("id"), Intent: i})
+// intentEndpoint returns an endpoint that sets the intent of the node named in the path.
+func (h *Handler) intentEndpoint(intent topology.NodeIntent) endpoint {
+	return operationEndpoint(h, func(r *http.Request, _ noBody) error {
+		return h.node.Operate(r.Context(), fsm.SetIntent{Node: r.PathValue("id"), Intent: intent})
 	})
 }
 
 func (h *Handler) removeNode(r *http.Request, in struct {
 	Force bool `json:"force"`
 }) error {
-	return h.node.Operate(r.Context(), topology.RemoveNode{Node: r.PathValue("id"), Force: in.Force})
+	return h.node.Operate(r.Context(), fsm.RemoveNode{Node: r.PathValue("id"), Force: in.Force})
 }
 
 func (h *Handler) restartIntent(r *http.Request, in struct {
 	TTL *string `json:"ttl"`
 }) error {
 	if in.TTL == nil {
-		return codeMissing.errorf(`the field ttl is required: {"ttl":"2m"}; "0s" calls it off`)
+		return codeMissingParam.errorf(`the field ttl is required: {"ttl":"2m"}; "0s" cancels the announced restart`)
 	}
 	ttl, err := parseTTL(in.TTL)
 	if err != nil {
 		return err
 	}
-	return h.node.Operate(r.Context(), topology.ExpectRestart{Node: r.PathValue("id"), TTL: ttl})
+	return h.node.Operate(r.Context(), fsm.ExpectRestart{Node: r.PathValue("id"), TTL: ttl})
 }
 
 func (h *Handler) setWeight(r *http.Request, in struct {
 	Weight *int `json:"weight"`
 }) error {
 	if in.Weight == nil {
-		return codeMissing.errorf(`the field weight is required: {"weight":3}; 0 gives it back to the node`)
+		return codeMissingParam.errorf(`the field weight is required: {"weight":3}; 0 restores the node's own weight`)
 	}
-	return h.node.Operate(r.Context(), topology.SetWeight{Node: r.PathValue("id"), Weight: *in.Weight})
+	return h.node.Operate(r.Context(), fsm.SetWeight{Node: r.PathValue("id"), Weight: *in.Weight})
 }
 
 func (h *Handler) splitPartitions(r *http.Request, in struct {
 	Count *int `json:"count"`
 }) error {
 	if in.Count == nil {
-		return codeMissing.errorf(`the field count is required: twice the present number of partitions`)
+		return codeMissingParam.errorf(`the field count is required: twice the current number of partitions`)
 	}
 	return h.node.SplitPartitions(r.Context(), *in.Count)
 }
@@ -157,9 +166,9 @@ func (h *Handler) splitPartitions(r *http.Request, in struct {
 func (h *Handler) configure(r *http.Request, in topology.SettingsDocument) error {
 	s := in.Settings()
 	if err := s.Validate(); err != nil {
-		return codeInvalid.errorf("%v", err)
+		return codeInvalidParam.errorf("%v", err)
 	}
-	return h.node.Operate(r.Context(), topology.Configure{Settings: s})
+	return h.node.Operate(r.Context(), fsm.Configure{Settings: s})
 }
 
 func (h *Handler) movePartition(r *http.Request, in struct {
@@ -167,8 +176,8 @@ func (h *Handler) movePartition(r *http.Request, in struct {
 	To   string `json:"to"`
 }) error {
 	if in.To == "" {
-		return codeMissing.errorf(
-			`the field to is required: {"from":"node-1","to":"node-2"}; without from the primary moves`)
+		return codeMissingParam.errorf(
+			`the field to is required: {"from":"node-1","to":"node-2"}; from defaults to the primary`)
 	}
 	return h.node.MovePartition(r.Context(), r.PathValue("id"), in.From, in.To)
 }
@@ -177,7 +186,7 @@ func (h *Handler) resetReplica(r *http.Request, in struct {
 	Node string `json:"node"`
 }) error {
 	if in.Node == "" {
-		return codeMissing.errorf(`the field node is required: {"node":"node-2"}`)
+		return codeMissingParam.errorf(`the field node is required: {"node":"node-2"}`)
 	}
 	return h.node.ResetReplica(r.Context(), r.PathValue("id"), in.Node)
 }
@@ -187,8 +196,8 @@ func (h *Handler) promoteReplica(r *http.Request, in struct {
 	Partitions []string `json:"partitions"`
 }) error {
 	if in.Node == "" {
-		return codeMissing.errorf(
-			`the field node is required: {"node":"node-2"}; with "partitions":["partition-3"] only these`)
+		return codeMissingParam.errorf(
+			`the field node is required: {"node":"node-2"}; add "partitions":["partition-3"] to select partitions`)
 	}
 	return h.node.PromoteReplica(r.Context(), in.Node, in.Partitions...)
 }
@@ -201,39 +210,60 @@ func (h *Handler) pause(r *http.Request, in struct {
 	if err != nil {
 		return err
 	}
-	return h.node.Operate(r.Context(), topology.PauseMoves{
+	return h.node.Operate(r.Context(), fsm.PauseMoves{
 		Pause: topology.Pause{Reason: topology.PauseOperator, TTL: ttl, Note: in.Reason},
 	})
 }
 
-// parseTTL reads the field ttl, a duration in Go's form; 0 when it is left out.
+// parseTTL parses the ttl field with time.ParseDuration. It returns 0 if the field is omitted.
 func parseTTL(text *string) (time.Duration, error) {
 	if text == nil {
 		return 0, nil
 	}
 	d, err := time.ParseDuration(*text)
 	if err != nil || d < 0 {
-		return 0, codeInvalid.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", *text)
+		return 0, codeInvalidParam.errorf("the field ttl is %.40q: use a duration such as 90s, 2m or 1h30m", *text)
 	}
 	return d, nil
 }
 
 func (h *Handler) putData(w http.ResponseWriter, r *http.Request) error {
-	key, err := required(r, "key")
+	key, err := requiredParam(r, "key")
 	if err != nil {
 		return err
 	}
-	value, err := body(w, r, topology.MaxDataValue)
+	value, err := readBody(w, r, topology.MaxDataValue)
 	if err != nil {
 		return err
 	}
-	return h.finish(w, h.node.Operate(r.Context(), topology.PutData{Key: key, Value: value}))
+	return h.writeOperationResult(w, h.node.Operate(r.Context(), fsm.PutData{Key: key, Value: value}))
 }
 
 func (h *Handler) deleteData(r *http.Request, _ noBody) error {
-	key, err := required(r, "key")
+	key, err := requiredParam(r, "key")
 	if err != nil {
 		return err
 	}
-	return h.node.Operate(r.Context(), topology.DeleteData{Key: key})
+	return h.node.Operate(r.Context(), fsm.DeleteData{Key: key})
+}
+
+// describeJSONType names the JSON value that decodes into t, with its article, such as "an integer".
+func describeJSONType(t reflect.Type) string {
+	zero := reflect.Zero(t)
+	switch {
+	case zero.CanInt():
+		return "an integer"
+	case zero.CanUint():
+		return "a non-negative integer"
+	case zero.CanFloat():
+		return "a number"
+	case t.Kind() == reflect.Bool:
+		return "a boolean"
+	case t.Kind() == reflect.String:
+		return "a string"
+	case t.Kind() == reflect.Slice:
+		return "an array"
+	default:
+		return "an object"
+	}
 }

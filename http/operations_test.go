@@ -10,70 +10,73 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// recording is an Operator that says what it was asked.
-type recording struct {
-	asked string
-	err   error
+// recordingOperator is an Operator that records a description of its last call, and returns err.
+type recordingOperator struct {
+	lastCall string
+	err      error
 }
 
-func (o *recording) note(format string, args ...any) error {
-	o.asked = fmt.Sprintf(format, args...)
+func (o *recordingOperator) record(format string, args ...any) error {
+	o.lastCall = fmt.Sprintf(format, args...)
 	return o.err
 }
 
-func (o *recording) Operate(_ context.Context, cmds ...topology.Command) error {
+func (o *recordingOperator) Operate(_ context.Context, cmds ...fsm.Command) error {
 	if len(cmds) != 1 {
-		return o.note("rebalance")
+		return o.record("rebalance")
 	}
 	switch c := cmds[0].(type) {
-	case topology.SetIntent:
-		return o.note("intent %s %q", c.Node, c.Intent)
-	case topology.SetWeight:
-		return o.note("weight %s %d", c.Node, c.Weight)
-	case topology.Configure:
-		return o.note("configure %v %d %d", c.Settings.HealAfter, c.Settings.MaxVoters, c.Settings.ReplicationFactor)
-	case topology.ExpectRestart:
-		return o.note("restart %s %v", c.Node, c.TTL)
-	case topology.RemoveNode:
-		return o.note("remove %s %v", c.Node, c.Force)
-	case topology.PauseMoves:
-		return o.note("pause %v %s", c.Pause.TTL, c.Pause.Note)
-	case topology.ResumeMoves:
-		return o.note("resume")
-	case topology.PutData:
-		return o.note("put %s %d", c.Key, len(c.Value))
-	case topology.DeleteData:
-		return o.note("delete %s", c.Key)
+	case fsm.SetIntent:
+		return o.record("intent %s %q", c.Node, c.Intent)
+	case fsm.SetWeight:
+		return o.record("weight %s %d", c.Node, c.Weight)
+	case fsm.Configure:
+		return o.record("configure %v %d %d", c.Settings.HealAfter, c.Settings.MaxVoters, c.Settings.ReplicationFactor)
+	case fsm.ExpectRestart:
+		return o.record("restart %s %v", c.Node, c.TTL)
+	case fsm.RemoveNode:
+		return o.record("remove %s %v", c.Node, c.Force)
+	case fsm.PauseMoves:
+		return o.record("pause %v %s", c.Pause.TTL, c.Pause.Note)
+	case fsm.ResumeMoves:
+		return o.record("resume")
+	case fsm.PutData:
+		return o.record("put %s %d", c.Key, len(c.Value))
+	case fsm.DeleteData:
+		return o.record("delete %s", c.Key)
 	}
-	return o.note("%T", cmds[0])
+	return o.record("%T", cmds[0])
 }
-func (o *recording) SplitPartitions(_ context.Context, n int) error { return o.note("split %d", n) }
-func (o *recording) MovePartition(_ context.Context, p, from, to string) error {
-	return o.note("move %s %q %s", p, from, to)
+func (o *recordingOperator) SplitPartitions(_ context.Context, n int) error {
+	return o.record("split %d", n)
 }
-func (o *recording) ResetReplica(_ context.Context, p, node string) error {
-	return o.note("reset %s %s", p, node)
+func (o *recordingOperator) MovePartition(_ context.Context, p, from, to string) error {
+	return o.record("move %s %q %s", p, from, to)
 }
-func (o *recording) PromoteReplica(_ context.Context, node string, partitions ...string) error {
-	return o.note("promote %s %v", node, partitions)
+func (o *recordingOperator) ResetReplica(_ context.Context, p, node string) error {
+	return o.record("reset %s %s", p, node)
 }
-func (o *recording) Preview(s topology.Scenario) (topology.Preview, error) {
+func (o *recordingOperator) PromoteReplica(_ context.Context, node string, partitions ...string) error {
+	return o.record("promote %s %v", node, partitions)
+}
+func (o *recordingOperator) Preview(s topology.Scenario) (topology.Preview, error) {
 	return topology.Preview{Copies: 3, Moves: []topology.PlannedMove{{Partition: "partition-0", To: "n"}}},
-		o.note("plan %v %v %v", s.Add, s.Remove, s.Weights)
+		o.record("plan %v %v %v", s.Add, s.Remove, s.Weights)
 }
-func (o *recording) SafeToStop(node string) topology.Safety {
-	return topology.Safety{Node: node, Reasons: []string{"no quorum"}}
+func (o *recordingOperator) SafeToStop(node string) topology.StopCheck {
+	return topology.StopCheck{Node: node, Reasons: []string{"no quorum"}}
 }
-func operated(o Operator) *Handler {
-	f := newFake()
+func newHandlerWithOperator(o Operator) *Handler {
+	f := newFakeNode()
 	f.Operator = o
-	return New(Config{Names: testNames, Node: f, Started: time.Now(), Access: Access{Anyone: true}})
+	return New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Access: Access{AllowAnyone: true}})
 }
 
-// post sends JSON.
+// post sends a JSON POST request from loopback. header alternates names and values.
 func post(h *Handler, path, body string, header ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodPost, path, strings.NewReader(body))
 	r.RemoteAddr, r.Host = "127.0.0.1:40000", "localhost:8080"
@@ -86,9 +89,9 @@ func post(h *Handler, path, body string, header ...string) *httptest.ResponseRec
 	return w
 }
 
-func TestOperations(t *testing.T) {
+func TestOperations_CallOperator(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ path, body, asked string }{
+	for _, tc := range []struct{ path, body, wantCall string }{
 		{"/nodes/node-1/cordon", "", `intent node-1 "cordon"`},
 		{"/nodes/node-1/uncordon", "{}", `intent node-1 ""`},
 		{"/nodes/node-1/drain", "", `intent node-1 "drain"`},
@@ -113,19 +116,20 @@ func TestOperations(t *testing.T) {
 		{"/rebalance/resume", "", "resume"},
 		{"/data/delete?key=k", "", "delete k"},
 	} {
-		o := &recording{}
-		if w := post(operated(o), tc.path, tc.body); w.Code != http.StatusOK || o.asked != tc.asked ||
-			!strings.Contains(w.Body.String(), `"version":`) {
-			t.Errorf("POST %s %s: %d %s, asked %q, want %q", tc.path, tc.body, w.Code, w.Body, o.asked, tc.asked)
+		o := &recordingOperator{}
+		w := post(newHandlerWithOperator(o), tc.path, tc.body)
+		if w.Code != http.StatusOK || o.lastCall != tc.wantCall || !strings.Contains(w.Body.String(), `"version":`) {
+			t.Errorf("POST %s %s: got %d %s and call %q, want 200 and call %q",
+				tc.path, tc.body, w.Code, w.Body, o.lastCall, tc.wantCall)
 		}
-		if w := do(operated(o), "PUT", strings.Split(tc.path, "?")[0], ""); w.Code != http.StatusMethodNotAllowed ||
-			!strings.Contains(w.Header().Get("Allow"), "POST") {
-			t.Errorf("PUT %s: %d, Allow %s", tc.path, w.Code, w.Header().Get("Allow"))
+		w = do(newHandlerWithOperator(o), "PUT", strings.Split(tc.path, "?")[0], "")
+		if w.Code != http.StatusMethodNotAllowed || !strings.Contains(w.Header().Get("Allow"), "POST") {
+			t.Errorf("PUT %s: got %d, Allow %s; want 405, Allow POST", tc.path, w.Code, w.Header().Get("Allow"))
 		}
 	}
 }
 
-func TestOperationsRefuse(t *testing.T) {
+func TestOperations_RejectInvalidRequests(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		path, body string
@@ -136,10 +140,12 @@ func TestOperationsRefuse(t *testing.T) {
 		{"/settings", `{"copy_timeout_seconds":0.1}`, 400, "CopyTimeout 100ms: use a second or more"},
 		{"/settings", `{"max_voters":4}`, 400, "MaxVoters 4: use an odd number"},
 		{"/settings", `{"replication_factor":17}`, 400, "ReplicationFactor 17: use 1 to 16"},
-		{"/nodes/node-1/weight", `{"weight":"3"}`, 400, "the field weight must be a int"},
+		{"/nodes/node-1/weight", `{"weight":"3"}`, 400, "the field weight must be an integer, but is a JSON string"},
+		{"/partitions/promote", `{"partitions":1}`, 400, "the field partitions must be an array"},
+		{"/settings", `{"copy_timeout_seconds":[]}`, 400, "must be a number, but is a JSON array"},
 		{"/nodes/node-1/weight", `{"wieght":3}`, 400, "wieght"},
-		{"/nodes/node-1/weight", `{"weight":3}{}`, 400, "something follows"},
-		{"/nodes/node-1/weight", `[`, 400, "not the JSON object"},
+		{"/nodes/node-1/weight", `{"weight":3}{}`, 400, "unexpected data after"},
+		{"/nodes/node-1/weight", `[`, 400, "invalid JSON body"},
 		{"/nodes/node-1/cordon", `{"why":1}`, 400, "why"},
 		{"/nodes/node-1/restart-intent", `{}`, 400, "the field ttl is required"},
 		{"/nodes/node-1/restart-intent", `{"ttl":"-1s"}`, 400, "use a duration"},
@@ -154,40 +160,41 @@ func TestOperationsRefuse(t *testing.T) {
 		{"/data?key=k", strings.Repeat("x", topology.MaxDataValue+1), 413, "more than"},
 		{"/rebalance?now=1", "", 400, "unknown"},
 	} {
-		o := &recording{}
-		if w := post(operated(o), tc.path, tc.body); w.Code != tc.status ||
-			!strings.Contains(w.Body.String(), tc.want) || o.asked != "" {
-			t.Errorf("POST %s %.40s: %d %s, asked %q; want %d %s",
-				tc.path, tc.body, w.Code, w.Body, o.asked, tc.status, tc.want)
+		o := &recordingOperator{}
+		w := post(newHandlerWithOperator(o), tc.path, tc.body)
+		if w.Code != tc.status || !strings.Contains(w.Body.String(), tc.want) || o.lastCall != "" {
+			t.Errorf("POST %s %.40s: got %d %s and call %q; want %d %s and no call",
+				tc.path, tc.body, w.Code, w.Body, o.lastCall, tc.status, tc.want)
 		}
 	}
-	o := &recording{}
-	if w := post(operated(o), "/rebalance/pause", "{}",
-		"Content-Type", "text/plain"); w.Code != http.StatusUnsupportedMediaType || o.asked != "" {
-		t.Errorf("text/plain: %d", w.Code)
+	o := &recordingOperator{}
+	w := post(newHandlerWithOperator(o), "/rebalance/pause", "{}", "Content-Type", "text/plain")
+	if w.Code != http.StatusUnsupportedMediaType || o.lastCall != "" {
+		t.Errorf("text/plain: got %d, want 415", w.Code)
 	}
-	if w := post(operated(o), "/rebalance", "", "Sec-Fetch-Site", "cross-site"); w.Code != http.StatusForbidden ||
-		o.asked != "" {
-		t.Errorf("a page of another site: %d", w.Code)
+	w = post(newHandlerWithOperator(o), "/rebalance", "", "Sec-Fetch-Site", "cross-site")
+	if w.Code != http.StatusForbidden || o.lastCall != "" {
+		t.Errorf("cross-site request: got %d, want 403", w.Code)
 	}
 }
 
-func TestOperationOutcomes(t *testing.T) {
+func TestOperations_MapErrorsToStatus(t *testing.T) {
 	t.Parallel()
 	for err, status := range map[error]int{
 		topology.ErrNotFound: 404, topology.ErrInvalid: 400, topology.ErrConflict: 409, topology.ErrUnavailable: 503,
 		topology.ErrUnknown: 504, errors.New("a bug"): 500,
 	} {
-		w := post(operated(&recording{err: fmt.Errorf("%w: because", err)}), "/rebalance/resume", "")
+		o := &recordingOperator{err: fmt.Errorf("%w: because", err)}
+		w := post(newHandlerWithOperator(o), "/rebalance/resume", "")
 		if w.Code != status || !strings.Contains(w.Body.String(), "because") {
-			t.Errorf("%v: %d %s", err, w.Code, w.Body)
+			t.Errorf("%v: got %d %s, want %d with the error text", err, w.Code, w.Body, status)
 		}
 	}
 }
 
-func TestReadsForOperators(t *testing.T) {
+func TestOperations_ReadOnlyEndpoints(t *testing.T) {
 	t.Parallel()
-	h := operated(&recording{})
+	h := newHandlerWithOperator(&recordingOperator{})
 	for path, want := range map[string]string{
 		"/nodes/node-1":              `"intent":""`,
 		"/nodes/node-1/drain":        `"done":false`,
@@ -196,38 +203,38 @@ func TestReadsForOperators(t *testing.T) {
 		"/data":                      `"count":0`,
 	} {
 		if w := get(h, path); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
-			t.Errorf("GET %s: %d %s", path, w.Code, w.Body)
+			t.Errorf("GET %s: got %d %s, want 200 with %s", path, w.Code, w.Body, want)
 		}
 	}
 	for _, path := range []string{
-		"/nodes/nobody", "/nodes/nobody/drain", "/nodes/nobody/safe-to-stop", "/data?key=none",
+		"/nodes/unknown", "/nodes/unknown/drain", "/nodes/unknown/safe-to-stop", "/data?key=none",
 	} {
 		wantError(t, path, get(h, path), 404, codeNotFound)
 	}
 	w := post(h, "/rebalance/plan", `{"add":[{"id":"n","weight":2}],"remove":["node-1"],"weights":{"node-2":3}}`)
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"copies":3`) ||
 		!strings.Contains(w.Body.String(), `"stage":"planned"`) {
-		t.Errorf("plan: %d %s", w.Code, w.Body)
+		t.Errorf("plan: got %d %s, want 200 with 3 copies and a planned move", w.Code, w.Body)
 	}
 }
 
-func TestLongPoll(t *testing.T) {
+func TestLongPoll_StatusCodes(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := handler(f)
+	f := newFakeNode()
+	h := newTestHandler(f)
 	version := f.Topology().Version
 	if w := get(h, fmt.Sprintf("/cluster?version=%d&wait=30s", version-1)); w.Code != http.StatusOK {
-		t.Errorf("an old version: %d %s", w.Code, w.Body)
+		t.Errorf("an old version: got %d %s, want 200", w.Code, w.Body)
 	}
-	if w := get(h, fmt.Sprintf("/cluster?version=%d", version)); w.Code != http.StatusNotModified ||
-		w.Header().Get("ETag") == "" {
-		t.Errorf("the newest, without waiting: %d", w.Code)
+	w := get(h, fmt.Sprintf("/cluster?version=%d", version))
+	if w.Code != http.StatusNotModified || w.Header().Get("ETag") == "" {
+		t.Errorf("current version without wait: got %d, want 304 with an ETag", w.Code)
 	}
 	h.Close()
 	if w := get(h, fmt.Sprintf("/cluster?version=%d&wait=60s", version)); w.Code != http.StatusNotModified {
-		t.Errorf("a node that stops: %d", w.Code)
+		t.Errorf("after Close: got %d, want 304", w.Code)
 	}
 	for _, q := range []string{"version=x", "wait=5s", "version=1&wait=2h", "version=1&wait=soon"} {
-		wantError(t, q, get(h, "/cluster?"+q), 400, codeInvalid)
+		wantError(t, q, get(h, "/cluster?"+q), 400, codeInvalidParam)
 	}
 }

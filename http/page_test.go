@@ -3,7 +3,6 @@
 package http
 
 import (
-	"encoding/base64"
 	"flag"
 	"fmt"
 	"net"
@@ -17,221 +16,263 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-var screenshot = flag.String("screenshot", "", "where TestPageOfAHundredNodes writes what it sees")
+var screenshot = flag.String("screenshot", "", "file to which TestPage_Tables writes a screenshot")
 
-// cable is a listener whose connections can be cut for good, so that neither side is told.
-type cable struct {
+// faultyListener simulates a network partition. Its connections silently drop all data, without being
+// closed.
+type faultyListener struct {
 	net.Listener
-	broken atomic.Bool
-	cuts   atomic.Int64
+	partitioned atomic.Bool
+	generation  atomic.Int64
 }
 
-// cut ends what there is, and all that comes before mend.
-func (c *cable) cut()  { c.broken.Store(true) }
-func (c *cable) mend() { c.cuts.Add(1); c.broken.Store(false) }
+// partition makes all connections drop their data.
+func (l *faultyListener) partition() { l.partitioned.Store(true) }
 
-func (c *cable) Accept() (net.Conn, error) {
-	conn, err := c.Listener.Accept()
-	return &wire{conn, c, c.cuts.Load()}, err
+// heal ends the partition for new connections. Existing connections stay dead.
+func (l *faultyListener) heal() {
+	l.generation.Add(1)
+	l.partitioned.Store(false)
 }
 
-type wire struct {
+func (l *faultyListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return &faultyConn{conn, l, l.generation.Load()}, err
+}
+
+// faultyConn is a connection of a faultyListener.
+type faultyConn struct {
 	net.Conn
-	cable *cable
-	cuts  int64
+	listener   *faultyListener
+	generation int64
 }
 
-func (w *wire) dead() bool { return w.cable.broken.Load() || w.cuts != w.cable.cuts.Load() }
+func (c *faultyConn) dead() bool {
+	return c.listener.partitioned.Load() || c.generation != c.listener.generation.Load()
+}
 
-func (w *wire) Read(p []byte) (int, error) {
+func (c *faultyConn) Read(p []byte) (int, error) {
 	for {
-		if n, err := w.Conn.Read(p); err != nil || !w.dead() {
+		if n, err := c.Conn.Read(p); err != nil || !c.dead() {
 			return n, err
 		}
 	}
 }
 
-func (w *wire) Write(p []byte) (int, error) {
-	if w.dead() {
+func (c *faultyConn) Write(p []byte) (int, error) {
+	if c.dead() {
 		return len(p), nil
 	}
-	return w.Conn.Write(p)
+	return c.Conn.Write(p)
 }
 
-// page serves a handler on a cable, and returns where the dashboard is.
-func page(t *testing.T, h *Handler) (string, *cable) {
+// serveDashboard serves h on a faultyListener, and returns the dashboard's URL and the listener.
+func serveDashboard(t *testing.T, h *Handler) (string, *faultyListener) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cable{Listener: l}
+	network := &faultyListener{Listener: l}
 	s := NewServer(h, nil)
-	ended := make(chan error)
-	go func() { ended <- s.Serve(c) }()
+	done := make(chan error)
+	go func() { done <- s.Serve(network) }()
 	t.Cleanup(func() {
 		_ = s.Close()
-		<-ended
+		<-done
 	})
-	return "http://" + l.Addr().String() + "/ui", c
+	return "http://" + l.Addr().String() + "/ui", network
 }
 
+// JavaScript conditions on the dashboard's connection indicator, whose element ID is "link".
 const (
-	live = `document.getElementById("link").textContent === "live"`
-	past = `document.getElementById("link").textContent.startsWith("not live since ")`
+	isLive  = `document.getElementById("link").textContent === "live"`
+	isStale = `document.getElementById("link").textContent.startsWith("not live since ")`
 )
 
-// shows is whether the page has a version of the map.
-func shows(v uint64) string {
+// showsVersion returns a JavaScript condition that is true when the page shows topology version v.
+func showsVersion(v uint64) string {
 	return fmt.Sprintf(`document.getElementById("version").textContent === "%d"`, v)
 }
 
-// TestPageInTenTabs: each shows the cluster as it is as soon as somebody looks, though a
-// browser opens six connections to a host.
-func TestPageInTenTabs(t *testing.T) {
-	b := newChromium(t)
-	f := newFake()
-	at, _ := page(t, handler(f))
+// TestPage_TenTabs checks that each tab is up to date when it becomes visible, although a browser
+// opens at most six connections per host.
+func TestPage_TenTabs(t *testing.T) {
+	browser := newChromium(t)
+	f := newFakeNode()
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
 	var tabs []tab
 	for range 10 {
-		tabs = append(tabs, b.open(at))
+		tabs = append(tabs, browser.open(pageURL))
 	}
-	for i, p := range tabs {
-		f.commit(node(3 + i))
-		p.show()
-		p.await(live + " && " + shows(f.Topology().Version))
+	for i, page := range tabs {
+		f.commit(registerNode(3 + i))
+		page.show()
+		page.await(isLive + " && " + showsVersion(f.Topology().Version))
 	}
 }
 
-// TestPageOfACutNetwork: it says since when it shows the past, and the present as soon as it can.
-func TestPageOfACutNetwork(t *testing.T) {
-	b := newChromium(t)
-	f := newFake()
-	at, cable := page(t, handler(f))
-	p := b.open(at)
-	p.await(live)
-	cable.cut()
-	f.commit(crash)
-	p.await(past)
-	cable.mend()
-	p.await(live + " && " + shows(f.Topology().Version))
-	p.await(`document.getElementById("log").innerText.includes("node-2 is down: its process ended")`)
+// TestPage_NetworkPartition checks that the page marks its data as stale, and recovers when the
+// network does.
+func TestPage_NetworkPartition(t *testing.T) {
+	browser := newChromium(t)
+	f := newFakeNode()
+	pageURL, network := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(isLive)
+	network.partition()
+	f.commit(crashNode2)
+	page.await(isStale)
+	network.heal()
+	page.await(isLive + " && " + showsVersion(f.Topology().Version))
+	page.await(`document.getElementById("log").innerText.includes("node-2 is down: its process exited")`)
 
-	// No quorum: the node answers, and what it knows is the past all the same.
-	f.lead("")
-	p.await(past + ` && document.getElementById("alert").textContent.includes("knows no Raft leader")`)
-	f.lead("u-node-1")
-	p.await(live)
+	// Without a leader the node still responds, but its data may be stale.
+	f.setLeader("")
+	page.await(isStale + ` && document.getElementById("alert").textContent.includes("has no Raft leader")`)
+	f.setLeader("u-node-1")
+	page.await(isLive)
 }
 
-// TestPageOfASleepingLaptop: whose connections are gone when it wakes, which nobody tells it.
-func TestPageOfASleepingLaptop(t *testing.T) {
-	b := newChromium(t)
-	f := newFake()
-	at, cable := page(t, handler(f))
-	p := b.open(at)
-	p.await(live)
-	if err := syscall.Kill(-b.cmd.Process.Pid, syscall.SIGSTOP); err != nil {
+// TestPage_ResumesAfterSuspend simulates a laptop whose connections die silently while it is
+// suspended.
+func TestPage_ResumesAfterSuspend(t *testing.T) {
+	browser := newChromium(t)
+	f := newFakeNode()
+	pageURL, network := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(isLive)
+	if err := syscall.Kill(-browser.cmd.Process.Pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	cable.cut()
-	f.commit(crash)
-	<-time.After(8 * time.Second) // this is how long it sleeps
-	cable.mend()
-	if err := syscall.Kill(-b.cmd.Process.Pid, syscall.SIGCONT); err != nil {
+	network.partition()
+	f.commit(crashNode2)
+	<-time.After(8 * time.Second) // longer than the page's heartbeat timeout
+	network.heal()
+	if err := syscall.Kill(-browser.cmd.Process.Pid, syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	p.eval("window.woke = Date.now()")
-	p.await(live + " && " + shows(f.Topology().Version))
-	if took := p.eval("Date.now() - woke < 3000"); took != "true" {
-		t.Error("it shows the past for more than 3 s")
+	page.eval("window.woke = Date.now()")
+	page.await(isLive + " && " + showsVersion(f.Topology().Version))
+	if took := page.eval("Date.now() - woke < 3000"); took != "true" {
+		t.Error("the page showed stale data for more than 3 s after resuming")
 	}
 }
 
-// TestPageBehindAProxy: by HTTPS, under a prefix, with links to nobody whom a browser may not reach.
-func TestPageBehindAProxy(t *testing.T) {
-	b := newChromium(t)
-	f := newFake()
-	at, _ := page(t, handler(f))
-	node, err := url.Parse(at)
+// TestPage_BehindProxy serves the page through an HTTPS proxy, under a path prefix. The page must not
+// link to node addresses, which the browser may be unable to reach.
+func TestPage_BehindProxy(t *testing.T) {
+	browser := newChromium(t)
+	f := newFakeNode()
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	node, err := url.Parse(pageURL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	node.Path = "/"
-	front := httptest.NewTLSServer(http.StripPrefix("/east/node-1", httputil.NewSingleHostReverseProxy(node)))
-	defer front.Close()
-	defer front.CloseClientConnections() // the stream of events lasts
-	p := b.open(front.URL + "/east/node-1/")
-	p.await(live + ` && location.pathname === "/east/node-1/ui"`)
-	f.commit(crash)
-	p.await(shows(f.Topology().Version))
-	if links := p.eval(`document.querySelectorAll("#nodes a").length`); links != "0" {
-		t.Errorf("%s links to addresses behind the proxy", links)
+	proxy := httptest.NewTLSServer(http.StripPrefix("/east/node-1", httputil.NewSingleHostReverseProxy(node)))
+	defer proxy.Close()
+	defer proxy.CloseClientConnections() // the event stream would block Close
+	page := browser.open(proxy.URL + "/east/node-1/")
+	page.await(isLive + ` && location.pathname === "/east/node-1/ui"`)
+	f.commit(crashNode2)
+	page.await(showsVersion(f.Topology().Version))
+	if links := page.eval(`document.querySelectorAll("#nodes a").length`); links != "0" {
+		t.Errorf("got %s links to addresses behind the proxy, want 0", links)
 	}
 }
 
-// large returns 100 nodes with 1,024 partitions, of which some move.
-func large() *fake {
-	const nodes, partitions = 100, 1024
-	f := &fake{Operator: &recording{}, top: &topology.Topology{}, leader: "u-node-1"}
-	f.commit(topology.Found{
+// replicaNode returns the node for a replica of partition p. It spreads the replicas over all nodes.
+func replicaNode(nodes, p, replica int) string {
+	stride := p/nodes%((nodes-1)/2) + 1
+	return fmt.Sprintf("node-%d", (p+replica*stride)%nodes+1)
+}
+
+// newPlacedCluster returns a cluster of at least three nodes, with three in-sync replicas of each partition.
+func newPlacedCluster(nodes, partitions int) *fakeNode {
+	f := &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}, leader: "u-node-1"}
+	f.commit(fsm.Bootstrap{
 		ClusterID: "CLUSTER7", Config: topology.Config{
 			ClusterName: "shop", PartitionCount: partitions, ReplicationFactor: 3,
 		}, Hash: "xxhash64",
 	})
-	var join, place, copies, moves []topology.Command
+	var join, place, copies []fsm.Command
 	for i := range nodes {
-		n := node(i + 1)
+		n := registerNode(i + 1)
 		n.Node.Zone = fmt.Sprintf("zone-%c", 'a'+i%3)
 		join = append(join, n)
 	}
-	name := func(p, copy int) string { return fmt.Sprintf("node-%d", (p+copy*(p/nodes+1))%nodes+1) }
+	nodeFor := func(p, replica int) string { return replicaNode(nodes, p, replica) }
 	for p := range partitions {
-		place = append(place, topology.Place{Partition: p, Replicas: []string{name(p, 0), name(p, 1), name(p, 2)}})
-		for copy := 1; copy < 3; copy++ {
-			copies = append(copies, topology.Ack{
-				Partition: p, Node: name(p, copy), Incarnation: 1, Session: 3, Step: topology.AckCopied,
-			})
-		}
-		if p%40 == 7 {
-			moves = append(moves, topology.MoveStart{
-				Partition: p, Version: 4, From: name(p, 1), To: name(p, 50), Reason: topology.ReasonBalance,
+		place = append(place, fsm.Place{Partition: p, Replicas: []string{nodeFor(p, 0), nodeFor(p, 1), nodeFor(p, 2)}})
+		for replica := 1; replica < 3; replica++ {
+			copies = append(copies, fsm.Ack{
+				Partition: p, Node: nodeFor(p, replica), Incarnation: 1, Session: placementSession, Step: fsm.AckCopied,
 			})
 		}
 	}
 	f.commit(join...)
 	f.commit(place...)
 	f.commit(copies...)
-	f.commit(moves...)
-	f.commit(topology.FailNode{Node: "node-57", UUID: "u-node-57", Incarnation: 1, Reason: topology.DownCrash})
-	f.commit(topology.SetIntent{Node: "node-12", Intent: topology.IntentDrain})
 	return f
 }
 
-// TestPageOfAHundredNodes: 1,024 partitions on 100 nodes can be read, and what moves says why.
-func TestPageOfAHundredNodes(t *testing.T) {
-	b := newChromium(t)
-	at, _ := page(t, handler(large()))
-	p := b.open(at)
-	p.await(live + ` && document.getElementById("log").innerText.includes("began to copy: to even out the load")`)
-	p.await(`document.querySelectorAll("#grid .p").length === 1024 && document.querySelectorAll("#nodes tr").length === 100`)
-	if cut := p.eval(
-		`[...document.querySelectorAll("#grid .p, #nodes td, .tiles li *")].filter(e => e.clientWidth && e.scrollWidth > e.clientWidth + 1).map(e => e.className + " " + e.innerText).slice(0, 5).join()`); cut != "" {
-		t.Errorf("these do not fit: %s", cut)
+// newLargeCluster returns a cluster of 100 nodes and 1,024 partitions, some of which are moving.
+func newLargeCluster() *fakeNode {
+	const nodes, partitions = 100, 1024
+	const inSyncVersion = 4 // the index of the entry that acknowledges the copies
+	f := newPlacedCluster(nodes, partitions)
+	var moves []fsm.Command
+	for p := 7; p < partitions; p += 40 {
+		moves = append(moves, fsm.MoveStart{
+			Partition: p, Version: inSyncVersion, From: replicaNode(nodes, p, 1), To: replicaNode(nodes, p, 50),
+			Reason: topology.ReasonBalance,
+		})
 	}
-	if wide := p.eval(`document.documentElement.scrollWidth > innerWidth`); wide != "false" {
+	f.commit(moves...)
+	f.commit(fsm.FailNode{Node: "node-57", UUID: "u-node-57", Incarnation: 1, Reason: topology.DownCrash})
+	f.commit(fsm.SetIntent{Node: "node-12", Intent: topology.IntentDrain})
+	return f
+}
+
+// TestPage_LargeCluster checks that 1,024 partitions on 100 nodes fit the page, and that the timeline
+// explains moves.
+func TestPage_LargeCluster(t *testing.T) {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, newTestHandler(newLargeCluster()))
+	page := browser.open(pageURL)
+	page.await(isLive + ` && document.getElementById("log").innerText.includes("started copying: load balancing")`)
+	page.await(`document.querySelectorAll("#grid .p").length === 1024 &&
+			document.querySelectorAll("#nodes tr").length === 100`)
+	page.checkFits()
+}
+
+// checkFits fails the test if the page or one of its elements is wider than its space.
+func (page tab) checkFits() {
+	t := page.t
+	t.Helper()
+	clipped := page.eval(`[...document.querySelectorAll("#grid .p, #nodes td, .tiles li *")]
+			.filter(e => e.clientWidth && e.scrollWidth > e.clientWidth + 1)
+			.map(e => e.className + " " + e.innerText).slice(0, 5).join()`)
+	if clipped != "" {
+		t.Errorf("elements overflow their boxes: %s", clipped)
+	}
+	if wide := page.eval(`document.documentElement.scrollWidth > innerWidth`); wide != "false" {
 		t.Error("the page is wider than the window")
 	}
-	var shot struct{ Data string }
-	p.call(p.session, "Page.captureScreenshot", map[string]any{"format": "png"}, &shot)
-	png, err := base64.StdEncoding.DecodeString(shot.Data)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(*screenshot, png, 0o644); err != nil {
-		t.Fatal(err)
+}
+
+// saveScreenshot writes an image of the whole page.
+func (page tab) saveScreenshot(file string) {
+	page.t.Helper()
+	var shot struct{ Data []byte }
+	options := map[string]any{"format": "png", "captureBeyondViewport": true}
+	page.call(page.session, "Page.captureScreenshot", options, &shot)
+	if err := os.WriteFile(file, shot.Data, 0o644); err != nil {
+		page.t.Fatal(err)
 	}
 }

@@ -24,12 +24,12 @@ type replicaJSON struct {
 type moveJSON struct {
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
-	Role   bool   `json:"role,omitempty"`
+	Role   bool   `json:"role,omitempty"` // only the primary role moves; no data is copied
 	Stage  string `json:"stage"`
 	Reason string `json:"reason"`
 }
 
-func describe(t *topology.Topology, p *topology.Partition) partitionJSON {
+func describePartition(t *topology.Topology, p *topology.Partition) partitionJSON {
 	out := partitionJSON{
 		PartitionDocument: p.Document(t.Config.ReplicationFactor), Version: p.Version,
 		Replicas: make([]replicaJSON, len(p.Replicas)),
@@ -38,33 +38,33 @@ func describe(t *topology.Topology, p *topology.Partition) partitionJSON {
 		out.Replicas[i] = replicaJSON{r.Node, r.State.String()}
 	}
 	if m := p.Move; m != nil {
-		out.Move = &moveJSON{m.From, m.To, m.Role, m.Stage.String(), string(m.Reason)}
+		out.Move = &moveJSON{m.From, m.To, m.RoleOnly, m.Stage.String(), string(m.Reason)}
 	}
 	return out
 }
 
-// partitions lists partitions in the order of their index. count is that of
-// the whole list, whatever part of it was asked for.
-func (h *Handler) partitions(w http.ResponseWriter, r *http.Request) error {
-	return h.list(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) },
-		func(t *topology.Topology) (string, func() encoding) {
-			return "", func() encoding {
-				return listOf(t.Partitions, func(p *topology.Partition) any { return describe(t, p) })
+// servePartitions serves GET /partitions, ordered by index. The count field is the total number of
+// partitions, regardless of the page.
+func (h *Handler) servePartitions(w http.ResponseWriter, r *http.Request) error {
+	return h.serveList(w, r, "partitions", func(t *topology.Topology) int { return len(t.Partitions) },
+		func(t *topology.Topology) (string, func() encodedBody) {
+			return "", func() encodedBody {
+				return encodeList(t.Partitions, func(p *topology.Partition) any { return describePartition(t, p) })
 			}
 		})
 }
 
-// partitionOfKey tells who serves a key.
-func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) error {
+// servePartitionForKey serves GET /partitions/key: the partition of a key and the nodes that serve it.
+func (h *Handler) servePartitionForKey(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	if !q.Has("key") {
-		return codeMissing.errorf("the parameter key is missing: GET /partitions/key?key=user:123")
+		return codeMissingParam.errorf("the parameter key is missing: GET /partitions/key?key=user:123")
 	}
 	key := q.Get("key")
 	if len(key) > maxKeyBytes {
-		return codeInvalid.errorf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)
+		return codeInvalidParam.errorf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)
 	}
-	t, err := h.founded()
+	t, err := h.bootstrappedTopology()
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,8 @@ func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return codeNotReady.errorf("%v", err)
 	}
-	// Of the same partition, what t says: it names the nodes of t.
+	// GetPartition may have read a newer topology. Use the partition from t, so that it is consistent with
+	// the nodes of t.
 	if p.Index < len(t.Partitions) {
 		p = t.Partitions[p.Index]
 	}
@@ -82,47 +83,47 @@ func (h *Handler) partitionOfKey(w http.ResponseWriter, r *http.Request) error {
 		Epoch     uint64                  `json:"epoch"`
 		Primary   *topology.NodeDocument  `json:"primary"`
 		Replicas  []topology.NodeDocument `json:"replicas"`
-	}{Key: key, Partition: describe(t, p), Epoch: p.Epoch, Replicas: []topology.NodeDocument{}}
-	for _, rep := range p.Replicas {
-		n := t.Node(rep.Node)
+	}{Key: key, Partition: describePartition(t, p), Epoch: p.Epoch, Replicas: []topology.NodeDocument{}}
+	for _, replica := range p.Replicas {
+		n := t.Node(replica.Node)
 		switch {
 		case n == nil:
-		case rep.Node == p.Primary:
-			d := n.Document()
-			out.Primary = &d
-		case rep.State == topology.ReplicaInSync:
+		case replica.Node == p.Primary:
+			primary := n.Document()
+			out.Primary = &primary
+		case replica.State == topology.ReplicaInSync:
 			out.Replicas = append(out.Replicas, n.Document())
 		}
 	}
-	return answer(w, out)
+	return writeOK(w, out)
 }
 
-// load is how much of the partitions one node has.
-type load struct {
+// nodeLoad counts the partition replicas on one node.
+type nodeLoad struct {
 	Primaries int `json:"primaries"`
-	Replicas  int `json:"replicas"` // in-sync, the primaries included
+	Replicas  int `json:"replicas"` // in-sync replicas, including primaries
 	Learners  int `json:"learners"`
 }
 
-// loads counts for every node of the topology. Pure.
-func loads(t *topology.Topology) map[string]load {
-	out := make(map[string]load, len(t.Nodes))
+// nodeLoads returns the load of every node, by node ID.
+func nodeLoads(t *topology.Topology) map[string]nodeLoad {
+	out := make(map[string]nodeLoad, len(t.Nodes))
 	for _, n := range t.Nodes {
-		out[n.ID] = load{}
+		out[n.ID] = nodeLoad{}
 	}
 	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
-			l := out[r.Node]
+			load := out[r.Node]
 			switch r.State {
 			case topology.ReplicaInSync:
-				l.Replicas++
+				load.Replicas++
 			case topology.ReplicaLearner:
-				l.Learners++
+				load.Learners++
 			}
 			if r.Node == p.Primary {
-				l.Primaries++
+				load.Primaries++
 			}
-			out[r.Node] = l
+			out[r.Node] = load
 		}
 	}
 	return out
@@ -132,31 +133,37 @@ func (h *Handler) partitionStats(t *topology.Topology) any {
 	b := balanceOf(t)
 	return map[string]any{
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
-		"states": h.states(t), "moves": moves(t), "nodes": b.nodes,
-		"primaries": b.primaries, "replicas": b.replicas, "waiting": waiting(t),
+		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
+		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
 	}
 }
 
-// inTouch reports whether the node holds a lease, so that a quorum has confirmed
-// what it knows a moment ago.
-func (h *Handler) inTouch() bool { return h.node.Lease().Valid }
+// hasLease reports whether this node holds a lease, which means that a quorum has recently confirmed
+// its view of the cluster.
+func (h *Handler) hasLease() bool { return h.node.Lease().Valid }
 
-// members counts nodes by state; every state is there.
-func (h *Handler) members(t *topology.Topology) map[string]int {
+// countNodesByState always includes the active and down states. Without a lease the topology may be
+// stale, so it counts every node as unknown.
+func (h *Handler) countNodesByState(t *topology.Topology) map[string]int {
 	out := map[string]int{topology.NodeActive.String(): 0, topology.NodeDown.String(): 0}
-	if !h.inTouch() {
+	if !h.hasLease() {
 		out[string(topology.StateUnknown)] = len(t.Nodes)
 		return out
 	}
 	for _, n := range t.Nodes {
 		out[n.State.String()]++
 	}
+	if retired := len(t.RetiredNodes()); retired > 0 {
+		out[topology.NodeDown.String()] -= retired
+		out["retired"] = retired
+	}
 	return out
 }
 
-// states counts partitions by state; every state is there.
-func (h *Handler) states(t *topology.Topology) map[topology.PartitionState]int {
-	if !h.inTouch() {
+// countPartitionsByState includes states whose count is zero. Without a lease the topology may be
+// stale, so it returns only the unknown state.
+func (h *Handler) countPartitionsByState(t *topology.Topology) map[topology.PartitionState]int {
+	if !h.hasLease() {
 		return map[topology.PartitionState]int{topology.StateUnknown: len(t.Partitions)}
 	}
 	out := map[topology.PartitionState]int{
@@ -169,8 +176,8 @@ func (h *Handler) states(t *topology.Topology) map[topology.PartitionState]int {
 	return out
 }
 
-// moves counts the moves that are under way. Pure.
-func moves(t *topology.Topology) int {
+// countMoves returns the number of partition moves in flight.
+func countMoves(t *topology.Topology) int {
 	n := 0
 	for _, p := range t.Partitions {
 		if p.Move != nil {
@@ -180,26 +187,25 @@ func moves(t *topology.Topology) int {
 	return n
 }
 
-// spread says how even something is over the active nodes that are to have their share.
+// spread summarizes how evenly primaries or replicas are distributed over the eligible nodes.
 type spread struct {
 	Min int     `json:"min"`
 	Max int     `json:"max"`
 	Avg float64 `json:"avg"`
-	// Imbalance is the largest load of a node over its fair share by weight:
-	// 1 is perfect, 2 means that one node has twice its share. 0 when there
-	// is nothing to share.
+	// Imbalance is the highest ratio of a node's load to its weighted fair share. 1 is perfectly balanced,
+	// and 2 means that one node has twice its share. It is 0 if there is no load.
 	Imbalance float64 `json:"imbalance"`
 }
 
-// balance is the load of every node, and how even it is.
+// balance holds the load of every node and the resulting spreads.
 type balance struct {
-	nodes               map[string]load
+	nodes               map[string]nodeLoad
 	primaries, replicas spread
 }
 
-// balanceOf weighs a topology. Pure.
+// balanceOf computes the balance of a topology.
 func balanceOf(t *topology.Topology) balance {
-	b := balance{nodes: loads(t)}
+	b := balance{nodes: nodeLoads(t)}
 	var primaries, replicas, weights []int
 	for _, n := range t.Nodes {
 		if n.Eligible() {
@@ -212,21 +218,23 @@ func balanceOf(t *topology.Topology) balance {
 	return b
 }
 
+// spreadOf computes the spread for nodes with the given loads and weights. counts[i] and weights[i]
+// belong to the same node.
 func spreadOf(counts, weights []int) spread {
 	if len(counts) == 0 {
 		return spread{}
 	}
-	sum, weight := 0, 0
+	totalCount, totalWeight := 0, 0
 	for i, c := range counts {
-		sum += c
-		weight += weights[i]
+		totalCount += c
+		totalWeight += weights[i]
 	}
-	s := spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: float64(sum) / float64(len(counts))}
-	if sum == 0 {
+	s := spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: float64(totalCount) / float64(len(counts))}
+	if totalCount == 0 {
 		return s
 	}
 	for i, c := range counts {
-		s.Imbalance = max(s.Imbalance, float64(c)*float64(weight)/(float64(sum)*float64(weights[i])))
+		s.Imbalance = max(s.Imbalance, float64(c)*float64(totalWeight)/(float64(totalCount)*float64(weights[i])))
 	}
 	return s
 }

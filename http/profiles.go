@@ -7,23 +7,29 @@ import (
 	"runtime/trace"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// Profiles are served by package runtime/pprof alone: importing net/http/pprof
-// would put them on http.DefaultServeMux of the program around this one.
+// This file uses runtime/pprof directly. Importing net/http/pprof would register the profiles on the
+// host program's http.DefaultServeMux.
 
-// maxProfile bounds how long a profile may be taken.
-const maxProfile = 60 * time.Second
+const (
+	// defaultProfileSeconds is the duration of a CPU profile or trace if the request does not specify one.
+	defaultProfileSeconds = 30
+	// maxProfileDuration limits the duration of a CPU profile or trace.
+	maxProfileDuration = 60 * time.Second
+	// maxProfileDebugLevel is the highest debug level that pprof.Profile.WriteTo defines.
+	maxProfileDebugLevel = 2
+)
 
-// profile serves one profile in the form of go tool pprof, or a trace.
-func (h *Handler) profile(w http.ResponseWriter, r *http.Request) error {
+// serveProfile serves GET /debug/pprof/{profile}: a profile for go tool pprof, or an execution trace.
+func (h *Handler) serveProfile(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("profile")
-	seconds, err := number(r, "seconds", 30, int(maxProfile/time.Second))
+	seconds, err := intParam(r, "seconds", defaultProfileSeconds, int(maxProfileDuration/time.Second))
 	if err != nil {
 		return err
 	}
-	debug, err := number(r, "debug", 0, 2)
+	debug, err := intParam(r, "debug", 0, maxProfileDebugLevel)
 	if err != nil {
 		return err
 	}
@@ -32,33 +38,34 @@ func (h *Handler) profile(w http.ResponseWriter, r *http.Request) error {
 	header.Set("Content-Type", "application/octet-stream")
 	switch name {
 	case "profile":
-		err = during(w, r, seconds, func() error { return pprof.StartCPUProfile(w) }, pprof.StopCPUProfile)
+		err = recordProfile(w, r, seconds, func() error { return pprof.StartCPUProfile(w) }, pprof.StopCPUProfile)
 	case "trace":
-		err = during(w, r, seconds, func() error { return trace.Start(w) }, trace.Stop)
+		err = recordProfile(w, r, seconds, func() error { return trace.Start(w) }, trace.Stop)
 	default:
 		p := pprof.Lookup(name)
 		if p == nil {
-			return codeNotFound.errorf("there is no profile %s: use profile, trace, heap, allocs, goroutine, block, "+
+			return codeNotFound.errorf("unknown profile %s: use profile, trace, heap, allocs, goroutine, block, "+
 				"mutex or threadcreate", quoted(name))
 		}
 		if name == "heap" {
-			runtime.GC() // what is held, not what was
+			runtime.GC() // so that the profile shows only live objects
 		}
 		if debug > 0 {
 			header.Set("Content-Type", "text/plain; charset=utf-8")
 		}
-		_ = p.WriteTo(w, debug) // the client is gone: nobody to tell
+		_ = p.WriteTo(w, debug) // fails only if the client has disconnected
 	}
 	if err != nil {
-		return codeConflict.errorf("another profile is being taken: %v", err)
+		return codeConflict.errorf("another profile is already being recorded: %v", err)
 	}
 	return nil
 }
 
-// during runs between start and stop for some seconds, or until the client goes.
-func during(w http.ResponseWriter, r *http.Request, seconds int, start func() error, stop func()) error {
+// recordProfile calls start, waits for the given seconds or until the client disconnects, and calls
+// stop.
+func recordProfile(w http.ResponseWriter, r *http.Request, seconds int, start func() error, stop func()) error {
 	d := time.Duration(seconds) * time.Second
-	extend(w, r, d)
+	extendWriteDeadline(w, r, d)
 	if err := start(); err != nil {
 		return err
 	}
@@ -67,10 +74,10 @@ func during(w http.ResponseWriter, r *http.Request, seconds int, start func() er
 	return nil
 }
 
-// extend lets an answer begin later than the server's WriteTimeout allows. A
-// server without one is left alone: nobody would take the deadline back.
-func extend(w http.ResponseWriter, r *http.Request, by time.Duration) {
+// extendWriteDeadline gives the response extra time beyond the server's WriteTimeout. It does nothing
+// if the server has no WriteTimeout, because such a server might not reset the deadline afterwards.
+func extendWriteDeadline(w http.ResponseWriter, r *http.Request, extra time.Duration) {
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.WriteTimeout > 0 {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(by + s.WriteTimeout))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(extra + s.WriteTimeout))
 	}
 }

@@ -10,74 +10,78 @@ import (
 	"strings"
 )
 
-// checkQuery refuses a query that cannot be read, names a parameter that the
-// endpoint does not take, or gives one twice: a typing error must not look
-// like an answer. Pure.
-func checkQuery(r *http.Request, takes []string) error {
-	if r.URL.RawQuery == "" || slices.Contains(takes, "*") {
+// checkQuery rejects a query that is malformed, has a parameter that is not allowed, or repeats a
+// parameter. Otherwise a typo would produce a plausible but wrong response.
+func checkQuery(r *http.Request, allowed []string) error {
+	if r.URL.RawQuery == "" || slices.Contains(allowed, "*") {
 		return nil
 	}
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return codeInvalid.errorf("the query cannot be read: escape it as application/x-www-form-urlencoded")
+		return codeInvalidParam.errorf("malformed query: encode it as application/x-www-form-urlencoded")
 	}
-	// In order, so that the same query gets the same answer.
+	// Sort the names, so that the error is deterministic.
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		switch {
-		case !slices.Contains(takes, name) && len(takes) == 0:
-			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes none", quoted(name))
-		case !slices.Contains(takes, name):
-			return codeInvalid.errorf("the parameter %s is unknown: this endpoint takes %s",
-				quoted(name), strings.Join(takes, ", "))
+		case !slices.Contains(allowed, name) && len(allowed) == 0:
+			return codeInvalidParam.errorf("the parameter %s is unknown: this endpoint takes none", quoted(name))
+		case !slices.Contains(allowed, name):
+			return codeInvalidParam.errorf("the parameter %s is unknown: this endpoint takes %s",
+				quoted(name), strings.Join(allowed, ", "))
 		case len(q[name]) > 1:
-			return codeInvalid.errorf("the parameter %s is given %d times: give it once", name, len(q[name]))
+			return codeInvalidParam.errorf("the parameter %s is given %d times: give it once", name, len(q[name]))
 		}
 	}
 	return nil
 }
 
-// quoted returns what a client sent, shortened, for an error message.
+// quoted truncates and quotes client input for an error message.
 func quoted(s string) string {
-	const most = 64
-	if len(s) > most {
-		return strconv.Quote(s[:most]) + "…"
+	const maxLen = 64
+	if len(s) > maxLen {
+		return strconv.Quote(s[:maxLen]) + "…"
 	}
 	return strconv.Quote(s)
 }
 
-// required returns a parameter that must be given and not be empty.
-func required(r *http.Request, name string) (string, error) {
+// requiredParam returns a query parameter, or an error if it is missing or empty.
+func requiredParam(r *http.Request, name string) (string, error) {
 	v := r.URL.Query().Get(name)
 	if v == "" {
-		return "", codeMissing.errorf("the parameter %s is missing: add ?%s=…", name, name)
+		return "", codeMissingParam.errorf("the parameter %s is missing: add ?%s=…", name, name)
 	}
 	return v, nil
 }
 
-// windowQuery are the parameters of endpoints that serve lists.
-var windowQuery = []string{"offset", "limit"}
+// pageParams are the query parameters of paginated endpoints.
+var pageParams = []string{"offset", "limit"}
 
-// window returns the part of a list of n elements that the request asks for:
-// all of it, unless it names an offset or a limit. Pure.
-func window(r *http.Request, n int) (from, to int, err error) {
-	from, err = number(r, "offset", 0, math.MaxInt32)
-	if err == nil {
-		to, err = number(r, "limit", n, math.MaxInt32)
+// parsePage returns the range [from, to) that the offset and limit parameters select from a list of n
+// elements. The default is the whole list.
+func parsePage(r *http.Request, n int) (from, to int, err error) {
+	offset, err := intParam(r, "offset", 0, math.MaxInt32)
+	if err != nil {
+		return 0, 0, err
 	}
-	from = min(from, n)
-	return from, from + min(to, n-from), err
+	limit, err := intParam(r, "limit", n, math.MaxInt32)
+	if err != nil {
+		return 0, 0, err
+	}
+	from = min(offset, n)
+	return from, from + min(limit, n-from), nil
 }
 
-// number returns a parameter from 0 to most.
-func number(r *http.Request, name string, otherwise, most int) (int, error) {
+// intParam parses a query parameter in the range [0, maxValue]. It returns defaultValue if the
+// parameter is absent.
+func intParam(r *http.Request, name string, defaultValue, maxValue int) (int, error) {
 	if !r.URL.Query().Has(name) {
-		return otherwise, nil
+		return defaultValue, nil
 	}
 	text := r.URL.Query().Get(name)
-	n, err := strconv.ParseUint(text, 10, 31)
-	if err != nil || int(n) > most {
-		return 0, codeInvalid.errorf("the parameter %s is %s: use a whole number from 0 to %d",
-			name, quoted(text), most)
+	n, err := strconv.ParseUint(text, 10, 31) // 31 bits, so that n fits in an int on every platform
+	if err != nil || int(n) > maxValue {
+		return 0, codeInvalidParam.errorf("the parameter %s is %s: use a whole number from 0 to %d",
+			name, quoted(text), maxValue)
 	}
 	return int(n), nil
 }

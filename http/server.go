@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// maxHeaderBytes bounds a request's line and headers: browsers and proxies
-// stay far below it.
+// maxHeaderBytes limits the request line and headers. Browsers and proxies send much less.
 const maxHeaderBytes = 16 << 10
 
-// NewServer returns a server that gives slow and greedy clients short shrift.
-// Serve it with a [Listener], which bounds what they cost together.
-// Streams of /events outlive its timeouts by setting their own deadlines. If
-// the handler has a method Close, as [Handler] does, Shutdown calls it, so
-// that open streams do not hold it up. A nil logger logs nothing.
+// NewServer returns a server with timeouts and a header size limit that protect against slow or
+// abusive clients. Serve it on a [Listener], which limits the number of connections. /events streams
+// set their own deadlines, so the timeouts do not close them.
+//
+// If h has a Close method, as [Handler] does, Shutdown calls it, so that open streams do not block the
+// shutdown. A nil logger discards log output.
 func NewServer(h http.Handler, logger *slog.Logger) *http.Server {
 	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	s := &http.Server{
-		ConnContext:       connContext,
+		ConnContext:       ConnContext,
 		Handler:           h,
 		ReadHeaderTimeout: 30 * time.Second,
 		ReadTimeout:       10 * time.Second,
@@ -27,7 +27,7 @@ func NewServer(h http.Handler, logger *slog.Logger) *http.Server {
 		IdleTimeout:       60 * time.Second,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-		// OPTIONS * gets the handler's answer, like every other request.
+		// Pass "OPTIONS *" to the handler, like every other request.
 		DisableGeneralOptionsHandler: true,
 	}
 	if c, ok := h.(interface{ Close() }); ok {

@@ -8,40 +8,41 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// leaderID returns the NodeID of the Raft leader, or "". Pure.
-func leaderID(t *topology.Topology, c topology.Consensus) string {
+// leaderID returns the NodeID of the Raft leader, or "" if it is unknown.
+func leaderID(t *topology.Topology, c fsm.RaftStatus) string {
 	if n := t.NodeByUUID(c.LeaderUUID); n != nil {
 		return n.ID
 	}
 	return ""
 }
 
-func (h *Handler) consensusLeader(w http.ResponseWriter, _ *http.Request) error {
+func (h *Handler) serveConsensusLeader(w http.ResponseWriter, _ *http.Request) error {
 	c := h.node.Consensus()
 	n := h.node.Topology().NodeByUUID(c.LeaderUUID)
-	if n == nil || !h.inTouch() {
-		return codeNoLeader.errorf("no leader is known: an election is under way, or no quorum can be reached")
+	if n == nil || !h.hasLease() {
+		return codeNoLeader.errorf("no leader is known: an election is in progress, or this node cannot reach a quorum")
 	}
-	return answer(w, map[string]any{
+	return writeOK(w, map[string]any{
 		"leader_id": n.ID, "leader_ip": n.IP, "leader_raft_addr": n.RaftAddr, "term": c.Term,
 	})
 }
 
-func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) error {
+func (h *Handler) serveConsensusStats(w http.ResponseWriter, _ *http.Request) error {
 	c := h.node.Consensus()
 	t := h.node.Topology()
-	return answer(w, struct {
-		topology.Consensus
+	return writeOK(w, struct {
+		fsm.RaftStatus
 		NodeID    string   `json:"node_id"`
 		LeaderID  string   `json:"leader_id"`
 		Voters    []string `json:"voters"`
 		NonVoters []string `json:"non_voters"`
-		// GossipAddr is where this process gossips, whatever is committed.
+		// GossipAddr is this process's current gossip address, which may differ from the committed one.
 		GossipAddr string `json:"gossip_addr,omitempty"`
-		// ClusterID is the cluster that its DataDir belongs to.
+		// ClusterID is the cluster that the node's DataDir belongs to.
 		ClusterID string `json:"cluster_id,omitempty"`
 	}{
 		c, h.node.ID(), leaderID(t, c), nodeIDs(t, c.Voters), nodeIDs(t, c.NonVoters), h.node.GossipAddr(),
@@ -49,8 +50,8 @@ func (h *Handler) consensusStats(w http.ResponseWriter, _ *http.Request) error {
 	})
 }
 
-// nodeIDs names servers of the Raft configuration by NodeID, and those that
-// the topology does not know by UUID. Pure.
+// nodeIDs converts Raft server UUIDs to sorted NodeIDs. A UUID that is not in the topology is returned
+// unchanged.
 func nodeIDs(t *topology.Topology, uuids []string) []string {
 	out := make([]string, len(uuids))
 	for i, u := range uuids {
@@ -63,7 +64,7 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 	return out
 }
 
-// nodeRecord is a node as it is committed, with what only operators want to know.
+// nodeRecord is the committed record of a node, including the details that only operators need.
 type nodeRecord struct {
 	topology.NodeDocument
 	UUID        string `json:"uuid"`
@@ -73,57 +74,61 @@ type nodeRecord struct {
 	DownReason  string `json:"down_reason,omitempty"`
 }
 
-func record(n *topology.Node) nodeRecord {
+func newNodeRecord(n *topology.Node) nodeRecord {
 	return nodeRecord{
 		NodeDocument: n.Document(), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
 	}
 }
 
-// nodeJSON is a node with what it carries and its part in Raft.
+// nodeJSON is an element of GET /nodes: a node with its load and its Raft role.
 type nodeJSON struct {
 	nodeRecord
-	load
-	// Suffrage is "voter" or "nonvoter"; absent while it is not known.
+	nodeLoad
+	// Suffrage is "voter" or "nonvoter". It is absent if the node is not in the Raft configuration.
 	Suffrage string `json:"suffrage,omitempty"`
 	Leader   bool   `json:"leader"`
-	// Marks say why a node that is well gets nothing new, or loses what it has.
+	// Marks explain why a live node receives no new partitions, or is losing its partitions.
 	Marks []string `json:"marks,omitempty"`
 }
 
-// marks returns those of a node, in words. Pure.
-func marks(n *topology.Node) (all []string) {
+// nodeMarks returns the values of nodeJSON.Marks for a node.
+func nodeMarks(n *topology.Node) (marks []string) {
 	for _, m := range []struct {
-		is   bool
-		text string
+		applies bool
+		text    string
 	}{
 		{n.Intent == topology.IntentCordon, "cordoned"}, {n.Intent == topology.IntentDrain, "drained"},
 		{n.Intent == topology.IntentLeave, "leaves"},
-		{n.Restart > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreached, "unreached"},
+		{n.RestartTTL > 0, "may restart"}, {n.Flapping, "flaps"}, {n.Unreachable, "slow or unreachable"},
+		{n.Impaired(), string(n.Impairment)},
 	} {
-		if m.is {
-			all = append(all, m.text)
+		if m.applies {
+			marks = append(marks, m.text)
 		}
 	}
-	return all
+	return marks
 }
 
-// nodes lists the nodes in the order of their IDs. count is that of the whole
-// list, whatever part of it was asked for.
-func (h *Handler) nodes(w http.ResponseWriter, r *http.Request) error {
-	return h.list(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
-		func(t *topology.Topology) (string, func() encoding) {
+// serveNodes serves GET /nodes, ordered by ID. The count field is the total number of nodes,
+// regardless of the page.
+func (h *Handler) serveNodes(w http.ResponseWriter, r *http.Request) error {
+	return h.serveList(w, r, "nodes", func(t *topology.Topology) int { return len(t.Nodes) },
+		func(t *topology.Topology) (string, func() encodedBody) {
 			c := h.node.Consensus()
-			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encoding {
-				per := loads(t)
-				return listOf(t.Nodes, func(n *topology.Node) any {
-					return nodeJSON{record(n), per[n.ID], suffrage(c, n.UUID), n.UUID == c.LeaderUUID, marks(n)}
+			// The Raft roles are not part of the topology, so they are part of the cache key.
+			return fmt.Sprint(c.LeaderUUID, c.Voters, c.NonVoters), func() encodedBody {
+				loads := nodeLoads(t)
+				return encodeList(t.Nodes, func(n *topology.Node) any {
+					isLeader := n.UUID == c.LeaderUUID
+					return nodeJSON{newNodeRecord(n), loads[n.ID], suffrage(c, n.UUID), isLeader, nodeMarks(n)}
 				})
 			}
 		})
 }
 
-func suffrage(c topology.Consensus, uuid string) string {
+// suffrage returns "voter", "nonvoter", or "" if the node is not in the Raft configuration.
+func suffrage(c fsm.RaftStatus, uuid string) string {
 	switch {
 	case slices.Contains(c.Voters, uuid):
 		return "voter"
@@ -133,85 +138,92 @@ func suffrage(c topology.Consensus, uuid string) string {
 	return ""
 }
 
-// health is liveness: the process serves. It never depends on the cluster, or
-// a lost quorum would restart every node that could restore it.
-func (h *Handler) health(w http.ResponseWriter, _ *http.Request) error {
-	return answer(w, map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.seconds()})
+// serveHealth serves GET /health, the liveness probe. Its status never depends on the cluster.
+// Otherwise a loss of quorum would make the orchestrator restart the very nodes that could restore it.
+func (h *Handler) serveHealth(w http.ResponseWriter, _ *http.Request) error {
+	body := map[string]any{"status": "ok", "node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds()}
+	if impaired := h.node.Topology().ImpairedNodes(); len(impaired) > 0 {
+		body["impaired"] = impaired
+	}
+	return writeOK(w, body)
 }
 
-// seconds returns the uptime in whole milliseconds: more digits say nothing.
-func (h *Handler) seconds() float64 { return h.uptime().Truncate(time.Millisecond).Seconds() }
+// uptimeSeconds returns the uptime in seconds, truncated to milliseconds.
+func (h *Handler) uptimeSeconds() float64 { return h.uptime().Truncate(time.Millisecond).Seconds() }
 
-func (h *Handler) healthDetailed(w http.ResponseWriter, _ *http.Request) error {
+func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) error {
 	t := h.node.Topology()
-	members := h.members(t)
+	members := h.countNodesByState(t)
 	members["known"] = len(t.Nodes)
 	c := h.node.Consensus()
-	ready, checks := h.checks()
+	ready, checks := h.readiness()
 	detail := map[string]any{
 		"status": "ok", "ready": ready, "checks": checks,
-		"node_id": h.node.ID(), "uptime_seconds": h.seconds(), "started": h.c.Started.UTC().Format(time.RFC3339),
-		"build": h.build,
+		"node_id": h.node.ID(), "uptime_seconds": h.uptimeSeconds(),
+		"started": h.config.Started.UTC().Format(time.RFC3339),
+		"build":   h.build,
 		"cluster": map[string]any{
 			"id": t.ClusterID, "name": t.Config.ClusterName, "version": t.Version, "leader_id": leaderID(t, c),
 		},
-		"nodes": members, "partitions": h.states(t), "consensus": c, "hooks": h.node.Hooks(),
+		"nodes": members, "partitions": h.countPartitionsByState(t), "consensus": c, "hooks": h.node.Hooks(),
 		"streams":   h.feed.streams.open.Load(),
-		"rebalance": h.describeRebalance(t), "waiting": waiting(t), "unreached": unreached(t),
-		"lease": h.node.Lease(),
+		"rebalance": h.describeRebalance(t), "waiting": describeWaiting(t), "unreached": describeUnreachable(t),
+		"lease": h.node.Lease(), "impaired": orEmpty(t.ImpairedNodes()), "below_min_in_sync": t.BelowMinInSync(),
 	}
-	if !h.inTouch() {
+	if !h.hasLease() {
 		detail["status"] = "no_quorum"
 	}
-	return answer(w, detail)
+	return writeOK(w, detail)
 }
 
-// waitingJSON says whom offline partitions wait for, and what an operator can do.
+// waitingJSON names the nodes that offline partitions are waiting for. Text adds advice for the
+// operator.
 type waitingJSON struct {
-	topology.Waiting
+	topology.OfflineGroup
 	Text string `json:"text"`
 }
 
-// waiting lists them. Pure.
-func waiting(t *topology.Topology) []waitingJSON {
+// describeWaiting lists what the offline partitions are waiting for. It never returns nil.
+func describeWaiting(t *topology.Topology) []waitingJSON {
 	out := []waitingJSON{}
-	for _, w := range t.Waiting() {
+	for _, w := range t.OfflinePartitions() {
 		out = append(out, waitingJSON{w, w.String()})
 	}
 	return out
 }
 
-// unreached lists the nodes to which others cannot deliver. Pure.
-func unreached(t *topology.Topology) []string {
+// describeUnreachable describes the active nodes to which primaries cannot replicate. It never returns nil.
+func describeUnreachable(t *topology.Topology) []string {
 	out := []string{}
-	for _, u := range t.Unreached() {
+	for _, u := range t.UnreachableNodes() {
 		out = append(out, u.String())
 	}
 	return out
 }
 
-// ready is readiness: this node is a member, knows a leader, and all its
-// replicas are in-sync.
-func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) error {
-	ok, checks := h.checks()
+// serveReady serves GET /ready, the readiness probe. It responds with status 503 unless every check of
+// Node.Ready passes.
+func (h *Handler) serveReady(w http.ResponseWriter, _ *http.Request) error {
+	ok, checks := h.readiness()
 	status := http.StatusOK
 	if !ok {
 		status = http.StatusServiceUnavailable
 	}
-	write(w, status, map[string]any{"ready": ok, "node_id": h.node.ID(), "checks": checks})
+	writeJSON(w, status, map[string]any{"ready": ok, "node_id": h.node.ID(), "checks": checks})
 	return nil
 }
 
-// checks returns the checks, and whether they make the node ready: a node
-// that checks nothing is not.
-func (h *Handler) checks() (bool, []Check) {
+// readiness reports whether the node is ready, and returns the checks. A node without checks is not
+// ready.
+func (h *Handler) readiness() (bool, []Check) {
 	checks := h.node.Ready()
-	return len(checks) > 0 && !slices.ContainsFunc(checks, func(c Check) bool { return !c.OK }), orEmpty(checks)
+	failed := slices.ContainsFunc(checks, func(c Check) bool { return !c.OK })
+	return len(checks) > 0 && !failed, orEmpty(checks)
 }
 
-// buildJSON says what was built from what.
+// buildJSON identifies the build of the running program.
 type buildJSON struct {
-	// Version is that of the ClusterKit module, or "(devel)".
+	// Version is the version of the ClusterKit module, or "(devel)".
 	Version string `json:"version"`
 	// Revision is the version control revision of the program, if it is known.
 	Revision string `json:"revision,omitempty"`
@@ -219,7 +231,7 @@ type buildJSON struct {
 	Platform string `json:"platform"`
 }
 
-// readBuild reads what the linker left in the program.
+// readBuild reads the build information embedded in the binary.
 func readBuild() buildJSON {
 	const module = "github.com/skshohagmiah/clusterkit"
 	b := buildJSON{Version: "(devel)", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}

@@ -10,97 +10,105 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/history"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// maxTimeline bounds a timeline.
-	maxTimeline = 200
-	// mergeWindow is how long the same may go on and be one line.
+	// maxTimelineEntries limits the number of timeline entries.
+	maxTimelineEntries = 200
+	// mergeWindow is the time within which similar partition events are merged into one entry.
 	mergeWindow = 10 * time.Second
-	// maxPaths bounds the nodes that a line names.
+	// maxPaths limits the number of "source → target" pairs that an entry lists.
 	maxPaths = 4
 )
 
-// timelineEntry is one line of the timeline: something of one node, or the same of some
-// partitions, for the same reason.
+// timelineEntry is one line of the timeline. It describes an event on one node, or the same event with
+// the same cause on several partitions.
 type timelineEntry struct {
-	At      time.Time `json:"at"` // when this node learned of it
+	At      time.Time `json:"at"` // when this node applied the change
 	Version uint64    `json:"version"`
-	What    string    `json:"what"` // with its subject: "node-3 is down"
+	What    string    `json:"what"` // subject and verb, such as "node-3 is down"
 	Why     string    `json:"why,omitempty"`
-	// Paths say between which nodes, and how often.
+	// Paths lists the source and target nodes, such as "node-1 → node-2 ×3".
 	Paths string `json:"paths,omitempty"`
-	// Severity is "good", "bad", or "" for what is neither.
+	// Severity is "good", "bad", or "" for a neutral event.
 	Severity string `json:"severity,omitempty"`
-	// Partitions are how many it is about; 0 when it is about a node.
+	// Partitions is the number of affected partitions. It is 0 for a node event.
 	Partitions int `json:"partitions"`
 
+	// timelineEntries builds What and Paths from these fields, after it has merged the entries.
 	subject, verb string
-	paths         map[string]int
+	paths         map[string]int // number of partitions for each "source → target" pair
 }
 
-// timeline serves what has happened, the newest first, as far as this node remembers.
-func (h *Handler) timeline(w http.ResponseWriter, r *http.Request) error {
-	return h.whole(w, r, "timeline", func(*topology.Topology) any {
+// serveTimeline serves GET /timeline: the changes in this node's topology history, newest first.
+func (h *Handler) serveTimeline(w http.ResponseWriter, r *http.Request) error {
+	return h.serveCached(w, r, "timeline", func(*topology.Topology) any {
 		out := struct {
 			Node    string          `json:"node"`
 			Since   *time.Time      `json:"since,omitempty"`
 			Changes []timelineEntry `json:"changes"`
 		}{Node: h.node.ID()}
-		out.Changes, out.Since = timelineEntries(h.node.History().Steps())
+		out.Changes, out.Since = timelineEntries(h.node.History().Entries())
 		return out
 	})
 }
 
-// timelineEntries tells what has happened between the steps, of which the newest comes first, and
-// since when they are known. Pure.
-func timelineEntries(steps iter.Seq[history.Step]) (out []timelineEntry, since *time.Time) {
+// timelineEntries describes the changes between consecutive versions, which must be ordered newest
+// first. It also returns the time of the oldest version, or nil if there are no versions.
+func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, since *time.Time) {
 	out = []timelineEntry{}
-	var last history.Step
-	for step := range steps {
-		before, after := step.Topology, last.Topology
-		if after != nil && before.Founded() && len(out) <= maxTimeline {
-			for _, next := range slices.Backward(append(ofNodes(before, after), ofPartitions(before, after)...)) {
-				next.At, next.Version = last.Learned, after.Version
-				out = merge(out, next)
+	var newer history.Entry
+	for older := range versions {
+		before, after := older.Topology, newer.Topology
+		if after != nil && before.Bootstrapped() && len(out) <= maxTimelineEntries {
+			entries := append(nodeEntries(before, after), partitionEntries(before, after)...)
+			for _, next := range slices.Backward(entries) {
+				next.At = newer.ReceivedAt
+				next.Version = after.Version
+				out = mergeEntry(out, next)
 			}
 		}
-		last, since = step, &step.Learned
+		newer = older
+		since = &older.ReceivedAt
 	}
-	out = out[:min(len(out), maxTimeline)]
+	out = out[:min(len(out), maxTimelineEntries)]
 	for i := range out {
-		h := &out[i]
-		if h.Partitions > 1 {
-			h.subject = fmt.Sprintf("%d partitions", h.Partitions)
+		entry := &out[i]
+		if entry.Partitions > 1 {
+			entry.subject = fmt.Sprintf("%d partitions", entry.Partitions)
 		}
-		h.What, h.Paths = h.subject+" "+h.verb, pathsOf(h.paths)
+		entry.What = entry.subject + " " + entry.verb
+		entry.Paths = formatPaths(entry.paths)
 	}
 	return out, since
 }
 
-// merge adds what happened just before the rest, to a line that says the same if there is one.
-func merge(all []timelineEntry, next timelineEntry) []timelineEntry {
-	for i := len(all) - 1; i >= 0 && all[i].At.Sub(next.At) < mergeWindow; i-- {
-		if h := &all[i]; next.Partitions > 0 && h.verb == next.verb && h.Why == next.Why {
-			h.Partitions += next.Partitions
+// mergeEntry adds next, which is older than all existing entries. A partition event is merged into an
+// entry within mergeWindow that has the same verb and cause. Any other event is appended.
+func mergeEntry(entries []timelineEntry, next timelineEntry) []timelineEntry {
+	for i := len(entries) - 1; i >= 0 && entries[i].At.Sub(next.At) < mergeWindow; i-- {
+		entry := &entries[i]
+		if next.Partitions > 0 && entry.verb == next.verb && entry.Why == next.Why {
+			entry.Partitions += next.Partitions
 			for path, n := range next.paths {
-				h.paths[path] += n
+				entry.paths[path] += n
 			}
-			return all
+			return entries
 		}
 	}
-	return append(all, next)
+	return append(entries, next)
 }
 
-// pathsOf says "node-1 → node-2 ×3", the most frequent first.
-func pathsOf(paths map[string]int) string {
+// formatPaths formats path counts as "node-1 → node-2 ×3", most frequent first.
+func formatPaths(paths map[string]int) string {
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return path == "" })
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(paths[b]-paths[a], cmp.Compare(a, b)) })
 	more := ""
 	if len(names) > maxPaths {
-		names, more = names[:maxPaths], fmt.Sprintf(", and %d more", len(names)-maxPaths)
+		more = fmt.Sprintf(", and %d more", len(names)-maxPaths)
+		names = names[:maxPaths]
 	}
 	for i, path := range names {
 		if n := paths[path]; n > 1 {
@@ -110,145 +118,153 @@ func pathsOf(paths map[string]int) string {
 	return strings.Join(names, ", ") + more
 }
 
-// ofNodes tells what became of nodes, and what operators want. Pure.
-func ofNodes(before, after *topology.Topology) []timelineEntry {
+// nodeEntries describes the changes to nodes and to the rebalance pause between two topologies.
+func nodeEntries(before, after *topology.Topology) []timelineEntry {
 	var out []timelineEntry
-	tell := func(subject, verb, why, severity string) {
+	add := func(subject, verb, why, severity string) {
 		out = append(out, timelineEntry{subject: subject, verb: verb, Why: why, Severity: severity})
 	}
 	if p := after.Pause; p != nil && before.Pause == nil {
-		tell("moves", "are paused", strings.TrimSuffix(string(p.Reason)+": "+p.Note, ": "), "")
+		add("moves", "are paused", strings.TrimSuffix(string(p.Reason)+": "+p.Note, ": "), "")
 	} else if p == nil && before.Pause != nil {
-		tell("moves", "go on", "", "")
+		add("moves", "are resumed", "", "")
 	}
 	for _, n := range before.Nodes {
 		if after.Node(n.ID) == nil {
-			tell(n.ID, "was removed", "", "")
+			add(n.ID, "was removed", "", "")
 		}
 	}
 	for _, n := range after.Nodes {
-		switch old := before.Node(n.ID); {
+		old := before.Node(n.ID)
+		switch {
 		case old == n:
 		case old == nil:
-			tell(n.ID, "joined", "", "good")
+			add(n.ID, "joined", "", "good")
 		case old.State != n.State && n.State == topology.NodeDown:
-			tell(n.ID, "is down", whyDown(n), "bad")
+			add(n.ID, "is down", describeDownReason(n), "bad")
 		case old.State != n.State && n.State == topology.NodeActive:
-			tell(n.ID, "is back", "", "good")
+			add(n.ID, "is up again", "", "good")
 		case old.Incarnation != n.Incarnation:
-			tell(n.ID, "restarted", "", "")
-		case condition(old) != condition(n):
-			tell(n.ID, cmp.Or(condition(n), "may lead as any other"), "", "")
+			add(n.ID, "restarted", "", "")
+		case nodeCondition(old) != nodeCondition(n):
+			add(n.ID, cmp.Or(nodeCondition(n), "is back to normal"), "", "")
 		}
 	}
 	return out
 }
 
-// downReasons say why a node is down.
+// downReasons holds the display text for each DownReason.
 var downReasons = map[topology.DownReason]string{
-	topology.DownCrash: "its process ended", topology.DownSilence: "it fell silent",
+	topology.DownCrash: "its process exited", topology.DownSilence: "it stopped responding",
 	topology.DownStopped: "it was stopped", topology.DownRestarted: "it restarted",
 }
 
-func whyDown(n *topology.Node) string { return cmp.Or(downReasons[n.Reason], string(n.Reason)) }
+func describeDownReason(n *topology.Node) string {
+	return cmp.Or(downReasons[n.Reason], string(n.Reason))
+}
 
-// condition says why partitions go from a node that lives, or "".
-func condition(n *topology.Node) string {
+// nodeCondition describes the condition that keeps partitions away from a live node, or returns "".
+func nodeCondition(n *topology.Node) string {
 	switch {
 	case n.Intent == topology.IntentDrain:
-		return "is drained"
+		return "is draining"
 	case n.Intent == topology.IntentLeave:
-		return "leaves the cluster"
-	case n.Restart > 0:
+		return "is leaving the cluster"
+	case n.RestartTTL > 0:
 		return "is about to restart"
 	case n.Flapping:
-		return "comes and goes"
-	case n.Unreached:
-		return "does not take what others send"
+		return "is flapping"
+	case n.Impaired():
+		return "is impaired (" + string(n.Impairment) + ")"
+	case n.Unreachable:
+		return "is slow or unreachable"
 	case n.Intent == topology.IntentCordon:
 		return "is cordoned"
 	}
 	return ""
 }
 
-// purpose says what a move is for.
-func purpose(t *topology.Topology, m *topology.Move) string {
+// describeMoveReason returns the display text for the reason of a move.
+func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 	switch m.Reason {
 	case topology.ReasonHeal:
-		return "copies were missing"
+		return "too few replicas"
 	case topology.ReasonBalance:
-		return "to even out the load"
+		return "load balancing"
 	case topology.ReasonManual:
-		return "an operator asked for it"
+		return "operator request"
 	case topology.ReasonDrain:
-		if n := t.Node(m.From); n != nil && condition(n) != "" {
-			return n.ID + " " + condition(n)
+		if n := t.Node(m.From); n != nil && nodeCondition(n) != "" {
+			return n.ID + " " + nodeCondition(n)
 		}
-		return m.From + " was to be empty"
+		return m.From + " was being drained"
 	}
 	return string(m.Reason)
 }
 
-// ofPartitions tells what became of partitions. Pure.
-func ofPartitions(before, after *topology.Topology) []timelineEntry {
+// partitionEntries describes the changes to partitions between two topologies.
+func partitionEntries(before, after *topology.Topology) []timelineEntry {
 	var out []timelineEntry
 	for _, c := range topology.Diff(before, after) {
 		if c.Before == nil {
 			continue
 		}
-		tell := func(verb, why, from, to, severity string) {
+		add := func(verb, why, from, to, severity string) {
 			path := strings.Trim(from+" → "+to, "→ ")
 			out = append(out, timelineEntry{
 				subject: c.After.ID, verb: verb, Why: why, Severity: severity, Partitions: 1,
 				paths: map[string]int{path: 1},
 			})
 		}
-		was, is := c.Before, c.After
-		if was.Primary != is.Primary {
-			ofPrimary(before, after, was, is, tell)
+		oldPart, newPart := c.Before, c.After
+		if oldPart.Primary != newPart.Primary {
+			addPrimaryChange(before, after, oldPart, newPart, add)
 		}
-		if is.Losses > was.Losses {
-			tell("may have lost writes", "no complete copy was left", "", is.Primary, "bad")
+		if newPart.Losses > oldPart.Losses {
+			add("may have lost writes", "no in-sync replica was left", "", newPart.Primary, "bad")
 		}
-		if m := was.Move; m != nil && !m.Role && (is.Move == nil || is.Move.Session != m.Session) {
-			switch r := is.Replica(m.To); {
+		if m := oldPart.Move; m != nil && !m.RoleOnly && (newPart.Move == nil || newPart.Move.Session != m.Session) {
+			target := newPart.Replica(m.To)
+			switch {
 			case m.To == "":
-				tell("dropped a copy", purpose(before, m), m.From, "", "")
-			case r != nil && r.State == topology.ReplicaInSync:
-				tell("moved", purpose(before, m), m.From, m.To, "")
+				add("dropped a replica", describeMoveReason(before, m), m.From, "", "")
+			case target != nil && target.State == topology.ReplicaInSync:
+				add("moved", describeMoveReason(before, m), m.From, m.To, "")
 			default:
-				tell("gave up a move", "to try again", m.From, m.To, "")
+				add("aborted a move", "the planner will retry", m.From, m.To, "")
 			}
 		}
-		if m := is.Move; m != nil && m.Stage == topology.StagePrepare &&
-			(was.Move == nil || was.Move.Session != m.Session) {
-			tell("began to copy", purpose(after, m), m.From, m.To, "")
+		if m := newPart.Move; m != nil && m.Stage == topology.StagePrepare &&
+			(oldPart.Move == nil || oldPart.Move.Session != m.Session) {
+			add("started copying", describeMoveReason(after, m), m.From, m.To, "")
 		}
 	}
 	return out
 }
 
-// ofPrimary tells why another node leads a partition, or none.
-func ofPrimary(
-	before, after *topology.Topology, was, is *topology.Partition, tell func(verb, why, from, to, severity string),
+// addPrimaryChange calls add with the cause of a partition's change of primary.
+func addPrimaryChange(
+	before, after *topology.Topology, oldPart, newPart *topology.Partition,
+	add func(verb, why, from, to, severity string),
 ) {
-	old := after.Node(was.Primary)
+	oldPrimary := after.Node(oldPart.Primary)
 	switch {
-	case is.Primary == "":
-		tell("went offline", "no complete copy is on a live node", was.Primary, "", "bad")
-	case was.Primary == "":
-		tell("came online", "", "", is.Primary, "good")
-	case old == nil || old.State != topology.NodeActive:
-		why := was.Primary + " was removed"
-		if old != nil {
-			why = was.Primary + " is down: " + whyDown(old)
+	case newPart.Primary == "":
+		add("went offline", "no in-sync replica is on a live node", oldPart.Primary, "", "bad")
+	case oldPart.Primary == "":
+		add("came online", "", "", newPart.Primary, "good")
+	case oldPrimary == nil || oldPrimary.State != topology.NodeActive:
+		why := oldPart.Primary + " was removed"
+		if oldPrimary != nil {
+			why = oldPart.Primary + " is down: " + describeDownReason(oldPrimary)
 		}
-		tell("failed over", why, was.Primary, is.Primary, "bad")
-	case was.Move != nil && was.Move.From == was.Primary:
-		tell("got another primary", purpose(before, was.Move), was.Primary, is.Primary, "")
-	case before.Node(was.Primary).Incarnation != old.Incarnation:
-		tell("failed over", was.Primary+" restarted", was.Primary, is.Primary, "bad")
+		add("failed over", why, oldPart.Primary, newPart.Primary, "bad")
+	case oldPart.Move != nil && oldPart.Move.From == oldPart.Primary:
+		add("changed primary", describeMoveReason(before, oldPart.Move), oldPart.Primary, newPart.Primary, "")
+	case before.Node(oldPart.Primary).Incarnation != oldPrimary.Incarnation:
+		add("failed over", oldPart.Primary+" restarted", oldPart.Primary, newPart.Primary, "bad")
 	default:
-		tell("got another primary", strings.TrimSpace(old.ID+" "+condition(old)), was.Primary, is.Primary, "")
+		add("changed primary", strings.TrimSpace(oldPrimary.ID+" "+nodeCondition(oldPrimary)),
+			oldPart.Primary, newPart.Primary, "")
 	}
 }

@@ -6,19 +6,21 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// said returns the lines of a timeline, the oldest first.
-func said(t *testing.T, f *fake) []string {
+// timelineLines returns the timeline as "what | why | paths" lines, oldest first.
+func timelineLines(t *testing.T, f *fakeNode) []string {
 	t.Helper()
 	var out struct {
 		Node    string
 		Changes []timelineEntry
 	}
-	if w := get(handler(f), "/timeline"); w.Code != http.StatusOK || json.Unmarshal(w.Body.Bytes(), &out) != nil ||
-		out.Node != "node-1" {
-		t.Fatalf("%d %s", w.Code, w.Body)
+	w := get(newTestHandler(f), "/timeline")
+	err := json.Unmarshal(w.Body.Bytes(), &out)
+	if w.Code != http.StatusOK || err != nil || out.Node != "node-1" {
+		t.Fatalf("got %d %s, want the timeline of node-1", w.Code, w.Body)
 	}
 	var lines []string
 	for _, c := range out.Changes {
@@ -28,75 +30,77 @@ func said(t *testing.T, f *fake) []string {
 	return lines
 }
 
-// TestTimelineSaysWhy each thing changed or moved.
-func TestTimelineSaysWhy(t *testing.T) {
+// TestTimeline_ExplainsChanges commits a series of commands and checks the entries that each one adds.
+func TestTimeline_ExplainsChanges(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	f.commit(copied)
-	before := said(t, f)
-	if want := []string{"node-1 joined |  | ", "node-2 joined |  | ",
-		"2 partitions came online |  | node-1, node-2"}; !slices.Equal(before, want) {
-		t.Errorf("%q, not %q", before, want)
+	f := newFakeNode()
+	f.commit(ackCopied)
+	before := timelineLines(t, f)
+	want := []string{"node-1 joined |  | ", "node-2 joined |  | ", "2 partitions came online |  | node-1, node-2"}
+	if !slices.Equal(before, want) {
+		t.Errorf("got %q, want %q", before, want)
 	}
 	for _, step := range []struct {
-		commands []topology.Command
+		commands []fsm.Command
 		want     []string
 	}{
-		{[]topology.Command{node(3)}, []string{"node-3 joined |  | "}},
-		{[]topology.Command{
-			topology.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance},
+		{[]fsm.Command{registerNode(3)}, []string{"node-3 joined |  | "}},
+		{[]fsm.Command{
+			fsm.MoveStart{Partition: 0, Version: 4, From: "node-2", To: "node-3", Reason: topology.ReasonBalance},
 		},
-			[]string{"partition-0 began to copy | to even out the load | node-2 → node-3"}},
+			[]string{"partition-0 started copying | load balancing | node-2 → node-3"}},
 		{
-			[]topology.Command{
-				topology.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: topology.AckCopied},
+			[]fsm.Command{
+				fsm.Ack{Partition: 0, Node: "node-3", Incarnation: 1, Session: 7, Step: fsm.AckCopied},
 			}, nil,
 		},
-		{[]topology.Command{topology.MoveSettle{Partition: 0, Session: 7}},
-			[]string{"partition-0 moved | to even out the load | node-2 → node-3"}},
-		{[]topology.Command{topology.SetIntent{Node: "node-2", Intent: topology.IntentDrain}},
-			[]string{"node-2 is drained |  | "}},
+		{[]fsm.Command{fsm.MoveSettle{Partition: 0, Session: 7}},
+			[]string{"partition-0 moved | load balancing | node-2 → node-3"}},
+		{[]fsm.Command{fsm.SetIntent{Node: "node-2", Intent: topology.IntentDrain}},
+			[]string{"node-2 is draining |  | "}},
 		{
-			[]topology.Command{
-				topology.MoveStart{
-					Partition: 1, Version: 5, From: "node-2", To: "node-1", Role: true, Reason: topology.ReasonDrain,
+			[]fsm.Command{
+				fsm.MoveStart{
+					Partition: 1, Version: 5, From: "node-2", To: "node-1", RoleOnly: true,
+					Reason: topology.ReasonDrain,
 				},
 			}, nil,
 		},
-		{[]topology.Command{
-			topology.Ack{Partition: 1, Node: "node-2", Incarnation: 1, Session: 11, Step: topology.AckRevoked},
+		{[]fsm.Command{
+			fsm.Ack{Partition: 1, Node: "node-2", Incarnation: 1, Session: 11, Step: fsm.AckRevoked},
 		},
-			[]string{"partition-1 got another primary | node-2 is drained | node-2 → node-1"}},
-		{[]topology.Command{
-			topology.FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: topology.DownSilence},
+			[]string{"partition-1 changed primary | node-2 is draining | node-2 → node-1"}},
+		{[]fsm.Command{
+			fsm.FailNode{Node: "node-1", UUID: "u-node-1", Incarnation: 1, Reason: topology.DownSilence},
 		},
-			[]string{"node-1 is down | it fell silent | ",
-				"2 partitions failed over | node-1 is down: it fell silent | node-1 → node-2, node-1 → node-3"}},
+			[]string{"node-1 is down | it stopped responding | ",
+				"2 partitions failed over | node-1 is down: it stopped responding | " +
+					"node-1 → node-2, node-1 → node-3"}},
 		{
-			[]topology.Command{
-				topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "a new switch"}},
+			[]fsm.Command{
+				fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator, Note: "a new switch"}},
 			}, []string{"moves are paused | operator: a new switch | "},
 		},
-		{[]topology.Command{crash}, []string{"node-2 is down | its process ended | ",
-			"partition-1 went offline | no complete copy is on a live node | node-2"}},
+		{[]fsm.Command{crashNode2}, []string{"node-2 is down | its process exited | ",
+			"partition-1 went offline | no in-sync replica is on a live node | node-2"}},
 	} {
 		f.commit(step.commands...)
-		now := said(t, f)
+		now := timelineLines(t, f)
 		if len(now) < len(before) || !slices.Equal(now[len(before):], step.want) {
-			t.Errorf("%+v:\n%q, not\n%q", step.commands, now[min(len(before), len(now)):], step.want)
+			t.Errorf("%+v:\ngot  %q\nwant %q", step.commands, now[min(len(before), len(now)):], step.want)
 		}
 		before = now
 	}
 }
 
-// TestTimelineIsBounded, and tells of the newest.
-func TestTimelineIsBounded(t *testing.T) {
+func TestTimeline_KeepsNewestEntries(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	for i := range maxTimeline + 10 {
-		f.commit(node(3 + i))
+	f := newFakeNode()
+	for i := range maxTimelineEntries + 10 {
+		f.commit(registerNode(3 + i))
 	}
-	if lines := said(t, f); len(lines) != maxTimeline || lines[maxTimeline-1] != "node-212 joined |  | " {
-		t.Errorf("%d lines, the last is %q", len(lines), lines[len(lines)-1])
+	lines := timelineLines(t, f)
+	if len(lines) != maxTimelineEntries || lines[maxTimelineEntries-1] != "node-212 joined |  | " {
+		t.Errorf("got %d lines ending in %q, want the newest %d", len(lines), lines[len(lines)-1], maxTimelineEntries)
 	}
 }

@@ -2,45 +2,66 @@ package http
 
 import (
 	"crypto/sha256"
-	_ "embed"
+	"embed"
 	"fmt"
 	"net/http"
+	"path"
 )
 
 //go:embed ui/index.html
 var uiPage []byte
 
-//go:embed ui/app.js
-var uiScript []byte
-
-//go:embed ui/app.css
-var uiStyle []byte
+// uiAssets holds the dashboard's scripts and its stylesheet.
+//
+//go:embed ui/*.js ui/*.css
+var uiAssets embed.FS
 
 //go:embed openapi.yaml
 var openAPIText []byte
 
-// uiPolicy lets the dashboard load its own script and style, and talk to this
-// API; nothing else, from nowhere else.
+// uiPolicy is the dashboard's content security policy. It allows only this node's scripts, stylesheet
+// and API, and inline images.
 const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// asset serves a file that is a part of the program; a browser that has it is told so. It is
-// asked for again every time, so that an upgraded node never serves half of two pages.
-func asset(contentType string, body []byte) endpoint {
-	tag := fmt.Sprintf(`"%x"`, sha256.Sum256(body))[:17] + `"`
+// assetEndpoint serves an embedded file with an ETag. Browsers must revalidate on every use, so that
+// they never mix files from before and after an upgrade.
+func assetEndpoint(contentType string, body []byte) endpoint {
+	digest := sha256.Sum256(body)
+	tag := fmt.Sprintf(`"%x"`, digest[:8])
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if !unmodified(w, r, tag) {
-			send(w, http.StatusOK, contentType, body)
+		if !checkNotModified(w, r, tag) {
+			writeBody(w, http.StatusOK, contentType, body)
 		}
 		return nil
 	}
 }
 
-// ui serves the dashboard: one page without anything from elsewhere.
-func ui() endpoint {
-	page := asset("text/html; charset=utf-8", uiPage)
+// uiRoutes returns the routes below /ui/.
+func uiRoutes() []route {
+	contentTypes := map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8"}
+	routes := []route{{"/ui/{$}", redirectToDashboard, anyQuery}}
+	files, _ := uiAssets.ReadDir("ui") // Reading embedded files cannot fail.
+	for _, file := range files {
+		name := "ui/" + file.Name()
+		body, _ := uiAssets.ReadFile(name)
+		routes = append(routes, route{"/" + name, assetEndpoint(contentTypes[path.Ext(name)], body), anyQuery})
+	}
+	return routes
+}
+
+// dashboardEndpoint serves the dashboard's HTML page.
+func dashboardEndpoint() endpoint {
+	page := assetEndpoint("text/html; charset=utf-8", uiPage)
 	return func(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Security-Policy", uiPolicy)
 		return page(w, r)
 	}
+}
+
+// redirectToDashboard serves /ui/. The page cannot be served there, because its URLs are relative to /ui.
+func redirectToDashboard(w http.ResponseWriter, _ *http.Request) error {
+	w.Header().Set("Location", "../ui") // relative, so that it works under http.StripPrefix
+	w.WriteHeader(http.StatusFound)
+	return nil
 }

@@ -9,27 +9,28 @@ import (
 	"time"
 )
 
-func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
+func TestDashboard_IsSelfContained(t *testing.T) {
 	t.Parallel()
-	h := handler(newFake())
+	h := newTestHandler(newFakeNode())
 	w := get(h, "/ui")
 	if w.Code != http.StatusOK || w.Header().Get("Content-Security-Policy") != uiPolicy ||
 		strings.Contains(uiPolicy, "unsafe") {
-		t.Errorf("%d %s", w.Code, w.Header())
+		t.Errorf("got %d %s, want 200 with a strict content security policy", w.Code, w.Header())
 	}
 	page := w.Body.String()
 	names := regexp.MustCompile(`(?:href|src)="(ui/[^"]*)"`).FindAllStringSubmatch(page, -1)
 	if len(names) != 2 {
-		t.Errorf("the page names %v", names)
+		t.Errorf("got assets %v, want 2", names)
 	}
+	names = append(names, []string{"", "ui/common.js"}, []string{"", "ui/tables.js"}, []string{"", "ui/keys.js"})
 	for _, name := range names {
 		w := get(h, "/"+name[1])
 		if w.Code != http.StatusOK || w.Header().Get("ETag") == "" {
-			t.Errorf("%s: %d %s", name[1], w.Code, w.Header())
+			t.Errorf("%s: got %d %s, want 200 with an ETag", name[1], w.Code, w.Header())
 		}
-		if again := get(h, "/"+name[1],
-			"If-None-Match", w.Header().Get("ETag")); again.Code != http.StatusNotModified {
-			t.Errorf("%s again: %d", name[1], again.Code)
+		again := get(h, "/"+name[1], "If-None-Match", w.Header().Get("ETag"))
+		if again.Code != http.StatusNotModified {
+			t.Errorf("%s with If-None-Match: got %d, want 304", name[1], again.Code)
 		}
 		page += w.Body.String()
 	}
@@ -38,15 +39,16 @@ func TestTheDashboardNeedsNothingFromElsewhere(t *testing.T) {
 	}
 	if strings.Contains(page, "style=") || strings.Contains(page, "innerHTML") ||
 		regexp.MustCompile(`\son[a-z]+="`).MatchString(page) {
-		t.Error("the page does what its policy forbids, or what lets a node's name become markup")
+		t.Error("the page uses inline styles or handlers, which its policy forbids, or innerHTML, which risks XSS")
 	}
 }
 
-// TestOpenAPIKnowsEveryEndpoint, and no other.
-func TestOpenAPIKnowsEveryEndpoint(t *testing.T) {
+// TestOpenAPI_MatchesRoutes checks that openapi.yaml describes exactly the served paths, and that its
+// references resolve.
+func TestOpenAPI_MatchesRoutes(t *testing.T) {
 	t.Parallel()
-	f := newFake()
-	h := New(Config{Names: testNames, Node: f, Started: time.Now(), Profiles: true})
+	f := newFakeNode()
+	h := New(Config{Names: allowedTestHosts, Node: f, Started: time.Now(), Profiles: true})
 	text := get(h, "/openapi.yaml").Body.String()
 	var described []string
 	for _, m := range regexp.MustCompile(`(?m)^  (/[^:]*):$`).FindAllStringSubmatch(text, -1) {
@@ -65,7 +67,7 @@ func TestOpenAPIKnowsEveryEndpoint(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`"#/components/([a-z]+)/(\w+)"`).FindAllStringSubmatch(text, -1) {
 		if !regexp.MustCompile(`(?m)^    ` + m[2] + `:`).MatchString(text) {
-			t.Errorf("%s names nothing", m[0])
+			t.Errorf("reference %s does not resolve", m[0])
 		}
 	}
 }

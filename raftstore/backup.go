@@ -7,37 +7,38 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
-// backUp copies what Raft has in the DataDir, and the identity that it belongs
-// to, into a directory of its own inside the DataDir, durably. The directory
-// bears its name once it is complete, and no earlier.
+// backUp copies the identity, the log and the snapshots into a new subdirectory of the DataDir, and returns
+// its path. It writes to a temporary name and then renames, so a backup with the final name is complete and
+// durable.
 func backUp(dir string, now time.Time) (string, error) {
 	name := filepath.Join(dir, "recover-backup-"+now.UTC().Format("20060102T150405.000Z"))
 	if _, err := os.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("raftstore: backup %s exists already: wait a second and try again", name)
+		return "", fmt.Errorf("raftstore: backup %s already exists: wait a second and try again", name)
 	}
 	tmp := name + ".tmp"
-	err := copyRaft(dir, tmp)
+	err := copyRaftFiles(dir, tmp)
 	if err == nil {
-		err = renameDurably(tmp, name)
+		err = fsutil.Rename(tmp, name)
 	}
 	if err != nil {
-		// Half a backup helps nobody, and takes room.
+		// An incomplete backup is useless and takes disk space.
 		return "", errors.Join(fmt.Errorf("raftstore: back up %s: %w: nothing else was changed; "+
-			"DataDir must be writable and have room for a copy of %s", dir, err, logFile), os.RemoveAll(tmp))
+			"DataDir must be writable and have free space for a copy of %s", dir, err, logFile), os.RemoveAll(tmp))
 	}
 	return name, nil
 }
 
-// copyRaft copies the identity, the log and the snapshots into a new directory, which is on the disk
-// with all that is in it when it returns.
-func copyRaft(dir, to string) error {
+// copyRaftFiles copies the identity, the log and the snapshots into a new directory, and syncs the copies.
+func copyRaftFiles(dir, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
 	for _, name := range []string{identityFile, logFile} {
-		b, err := os.ReadFile(filepath.Join(dir, name)) //#nosec G304 -- DataDir, which the operator names
+		b, err := os.ReadFile(filepath.Join(dir, name)) //#nosec G304 -- the operator chooses DataDir
 		if err == nil {
 			err = writeDurably(filepath.Join(to, name), b)
 		}
@@ -45,14 +46,29 @@ func copyRaft(dir, to string) error {
 			return err
 		}
 	}
-	err := os.CopyFS(filepath.Join(to, snapshotDir), os.DirFS(filepath.Join(dir, snapshotDir)))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // there may have been none ever
+	if err := copySnapshots(filepath.Join(dir, snapshotDir), filepath.Join(to, snapshotDir)); err != nil {
 		return err
 	}
-	return filepath.WalkDir(to, func(path string, _ fs.DirEntry, err error) error {
+	return filepath.WalkDir(to, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		return syncOne(path)
+		if entry.IsDir() {
+			return fsutil.SyncDir(path)
+		}
+		return fsutil.SyncFile(path)
 	})
+}
+
+func copySnapshots(from, to string) error {
+	info, err := os.Stat(from)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil // The node has never taken a snapshot.
+	case err != nil:
+		return err
+	case !info.IsDir():
+		return fmt.Errorf("%s is not a directory", from)
+	}
+	return os.CopyFS(to, os.DirFS(from))
 }

@@ -8,10 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// campaign makes this node, a voter, call an election now, as if the leader had
-// asked it to take over. It is for a voter that knows the leader to be dead:
-// safety does not depend on who campaigns, but a live leader would be
-// deposed. It returns when the election has begun; a leader does nothing.
+// campaign starts an election immediately, as if the leader had transferred leadership to this voter. Call it
+// only when the leader is known to be dead: it is always safe, but it deposes a healthy leader. It returns
+// once the election has started. On a leader it does nothing.
 func (s *Store) campaign(ctx context.Context) error {
 	if s.raft.State() == raft.Leader {
 		return nil
@@ -19,26 +18,27 @@ func (s *Store) campaign(ctx context.Context) error {
 	if !s.IsVoter() {
 		return errors.New("raftstore: campaign: this node is not a voter")
 	}
-	if s.raft.State() == raft.Candidate {
-		// An election that was begun and not won is ended, so that another can begin at once.
-		if err := s.enterTerm(ctx, s.raft.CurrentTerm()+1); err != nil {
-			return err
-		}
+	if err := s.abandonElection(ctx); err != nil {
+		return err
 	}
-	if err := s.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: s.header()}); err != nil {
+	if err := s.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: s.rpcHeader()}); err != nil {
 		return fmt.Errorf("raftstore: campaign: %w", err)
 	}
 	return nil
 }
 
-// nobody is the address of no node, which is given no vote.
-const nobody = "nobody"
+// placeholderAddress is the candidate address in the request that enterTerm injects. It is not a real address.
+const placeholderAddress = "placeholder"
 
-// enterTerm has this node follow in a later term: it asks itself for a vote in it, for nobody.
+// enterTerm makes this node a follower in a later term. It injects a vote request for that term with an empty
+// log, which Raft answers by adopting the term.
 func (s *Store) enterTerm(ctx context.Context, term uint64) error {
 	req := &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(nobody)},
-		Term:      term, LeadershipTransfer: true, // whoever led before
+		RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id), Addr: []byte(placeholderAddress),
+		},
+		Term:               term,
+		LeadershipTransfer: true, // makes Raft process the request even if it knows a leader
 	}
 	if err := s.inject(ctx, req); err != nil {
 		return fmt.Errorf("raftstore: enter term %d: %w", term, err)
@@ -46,54 +46,58 @@ func (s *Store) enterTerm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// PreVote asks the other voters whether they would vote for this node, which
-// changes nothing anywhere, and campaigns if a majority would: one that knows a
-// leader, is in a later term, or has more in its log, says no. So it is for a voter that
-// cannot tell whether there is a leader, or an election. The question names the present
-// term, and not the next: whoever is in a later one has seen another candidate, which a
-// campaign would depose. Then this node enters that term. It reports whether it campaigned.
+// PreVote runs a pre-vote round (section 9.6 of the Raft thesis), and starts an election if a majority would
+// vote for this node. It reports whether it started one. It is for a voter that cannot tell whether there is
+// a leader or an election in progress. A pre-vote request changes no state on a peer. A peer refuses if it
+// has a leader, a later term or a longer log.
+//
+// Unlike a standard pre-vote, the request carries the current term instead of the next one. A peer in a later
+// term has already seen another candidate, which a new election would depose. In that case this node enters
+// the later term and does not campaign.
 func (s *Store) PreVote(ctx context.Context) (bool, error) {
 	if s.raft.State() == raft.Leader || !s.IsVoter() {
 		return false, nil
 	}
-	req, others := s.preVote(), s.otherVoters()
-	answers := make(chan raft.RequestPreVoteResponse, len(others))
+	req := s.newPreVoteRequest()
+	others := s.otherVoters()
+	responses := make(chan raft.RequestPreVoteResponse, len(others))
 	for _, server := range others {
-		s.await(func() error {
+		s.goCall(func() error {
 			var resp raft.RequestPreVoteResponse
-			err := s.trans.RequestPreVote(server.ID, server.Address, req, &resp)
+			err := s.transport.RequestPreVote(server.ID, server.Address, req, &resp)
 			resp.Granted = err == nil && resp.Granted
-			answers <- resp
-			return nil // what was answered counts
+			responses <- resp
+			return nil // a failed request counts as a refusal
 		})
 	}
-	for yes, left := 1, len(others); yes < quorum(len(others)+1); left-- {
-		if left == 0 {
+	granted := 1 // this node's own vote
+	for pending := len(others); granted < quorum(len(others)+1); pending-- {
+		if pending == 0 {
 			return false, nil
 		}
 		select {
-		case a := <-answers:
-			if a.Term > req.Term {
-				return false, s.enterTerm(ctx, a.Term)
+		case resp := <-responses:
+			if resp.Term > req.Term {
+				return false, s.enterTerm(ctx, resp.Term)
 			}
-			if a.Granted {
-				yes++
+			if resp.Granted {
+				granted++
 			}
 		case <-ctx.Done():
 			return false, ctx.Err()
-		case <-s.life.Done():
-			return false, context.Cause(s.life)
+		case <-s.ctx.Done():
+			return false, context.Cause(s.ctx)
 		}
 	}
-	return s.CampaignIn(ctx, req.Term)
+	return s.CampaignInTerm(ctx, req.Term)
 }
 
-// CampaignIn is campaign, unless this node has left the term meanwhile: then another
-// candidate was quicker, whom a second campaign would depose. Raft may be storing that
-// one's term just now, and says so when it has answered a question. It reports whether it campaigned.
-func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
-	err := s.do(ctx, func() error {
-		_ = s.awaitFuture(s.raft.VerifyLeader()) // whether it leads does not matter
+// CampaignInTerm starts an election if this node is still in the given term, and reports whether it tried to. A
+// later term means that another candidate was faster, and a second election would depose it.
+func (s *Store) CampaignInTerm(ctx context.Context, term uint64) (bool, error) {
+	// Raft may be persisting a later term right now. A round trip through its main loop waits for that.
+	err := s.runCall(ctx, func() error {
+		_ = s.awaitFuture(s.raft.VerifyLeader()) // only the round trip matters
 		return nil
 	})
 	if err != nil || s.raft.CurrentTerm() != term {
@@ -102,10 +106,10 @@ func (s *Store) CampaignIn(ctx context.Context, term uint64) (bool, error) {
 	return true, s.campaign(ctx)
 }
 
-// preVote is the question whether a voter of this node's term would vote for it now.
-func (s *Store) preVote() *raft.RequestPreVoteRequest {
+// newPreVoteRequest returns a pre-vote request for the current term.
+func (s *Store) newPreVoteRequest() *raft.RequestPreVoteRequest {
 	last, lastTerm, _ := s.logIndexes()
 	return &raft.RequestPreVoteRequest{
-		RPCHeader: s.header(), Term: s.raft.CurrentTerm(), LastLogIndex: last, LastLogTerm: lastTerm,
+		RPCHeader: s.rpcHeader(), Term: s.raft.CurrentTerm(), LastLogIndex: last, LastLogTerm: lastTerm,
 	}
 }

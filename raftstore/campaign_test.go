@@ -7,79 +7,77 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestCampaignAfterLeaderDies(t *testing.T) {
+func TestCampaign_WinsAfterLeaderCrash(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		old := c.leader()
+		oldLeader := c.leader()
 		time.Sleep(5 * time.Second)
-		term := old.store.Term()
-		old.end()
+		term := oldLeader.store.Term()
+		oldLeader.crash()
 		start := time.Now()
-		var next *member
+		var candidate *member
 		for _, m := range c.members {
 			if m.store != nil {
-				next = m
+				candidate = m
 				break
 			}
 		}
-		if err := next.store.campaign(t.Context()); err != nil {
+		if err := candidate.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the campaigner leads", next.store.IsLeader)
+		c.waitUntil("the candidate leads", candidate.store.IsLeader)
 		if d := time.Since(start); d > 100*time.Millisecond {
-			t.Errorf("assisted election took %v", d)
+			t.Errorf("the election took %v, want at most 100ms", d)
 		}
-		if next.store.Term() <= term {
-			t.Error("the term did not grow")
+		if candidate.store.Term() <= term {
+			t.Error("the term did not increase")
 		}
-		if _, err := c.touch(next, "after"); err != nil {
+		if _, err := c.commitName(candidate, "after"); err != nil {
 			t.Fatal(err)
 		}
-		old.start()
-		c.until("the old leader follows", func() bool { return nodeName(old) == "after" })
-		if old.store.IsLeader() {
-			t.Error("two leaders")
+		oldLeader.start()
+		c.waitUntil("the old leader follows", func() bool { return appliedName(oldLeader) == "after" })
+		if oldLeader.store.IsLeader() {
+			t.Error("the old leader still reports that it leads")
 		}
 	})
 }
 
-// TestCampaignAgainAfterALostElection: a node whose election was not won, since
-// too few could vote, is elected at once when it campaigns again.
-func TestCampaignAgainAfterALostElection(t *testing.T) {
+// A candidate whose election lacked a quorum wins immediately when it campaigns again with one.
+func TestCampaign_RetriesFailedElection(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		time.Sleep(5 * time.Second)
-		c.leader().end()
-		var up []*member
+		c.leader().crash()
+		var running []*member
 		for _, m := range c.members {
 			if m.store != nil {
-				up = append(up, m)
+				running = append(running, m)
 			}
 		}
-		next, other := up[0], up[1]
-		other.end()
-		if err := next.store.campaign(t.Context()); err != nil {
+		candidate, other := running[0], running[1]
+		other.crash()
+		if err := candidate.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(500 * time.Millisecond)
-		if state := next.store.raft.State(); state != raft.Candidate {
-			t.Fatalf("alone it is %v, not a candidate", state)
+		if state := candidate.store.raft.State(); state != raft.Candidate {
+			t.Fatalf("without a quorum: got state %v, want Candidate", state)
 		}
 		other.start()
 		start := time.Now()
-		if err := next.store.campaign(t.Context()); err != nil {
+		if err := candidate.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the campaigner leads", next.store.IsLeader)
+		c.waitUntil("the candidate leads", candidate.store.IsLeader)
 		if d := time.Since(start); d > 500*time.Millisecond {
-			t.Errorf("the second election took %v", d)
+			t.Errorf("the second election took %v, want at most 500ms", d)
 		}
 	})
 }
 
-// TestPreVote: a node that finds no leader has one elected at once; where one
-// leads, or a majority is missing, asking changes nothing.
-func TestPreVote(t *testing.T) {
+// PreVote changes nothing while there is a leader or no quorum. Otherwise it elects a leader immediately.
+func TestPreVote_CampaignsOnlyWithQuorumAndNoLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
@@ -91,22 +89,22 @@ func TestPreVote(t *testing.T) {
 				other = m
 			}
 		}
-		if won, err := other.store.PreVote(t.Context()); won || err != nil {
-			t.Errorf("with a leader: campaigned %v, %v", won, err)
+		if campaigned, err := other.store.PreVote(t.Context()); campaigned || err != nil {
+			t.Errorf("with a leader: campaigned %v, %v", campaigned, err)
 		}
 		time.Sleep(time.Second)
 		if leader.store.Term() != term || !leader.store.IsLeader() {
-			t.Error("asking has deposed the leader")
+			t.Error("the pre-vote deposed the leader")
 		}
 		for _, m := range c.members {
-			m.end()
+			m.crash()
 		}
 		other.start()
-		if won, err := other.store.PreVote(t.Context()); won || err != nil {
-			t.Errorf("alone: campaigned %v, %v", won, err)
+		if campaigned, err := other.store.PreVote(t.Context()); campaigned || err != nil {
+			t.Errorf("without a quorum: campaigned %v, %v", campaigned, err)
 		}
 		if got := other.store.Term(); got != term {
-			t.Errorf("asking alone changed the term from %d to %d", term, got)
+			t.Errorf("a pre-vote without a quorum changed the term from %d to %d", term, got)
 		}
 		for _, m := range c.members {
 			if m != other {
@@ -114,80 +112,122 @@ func TestPreVote(t *testing.T) {
 			}
 		}
 		start := time.Now()
-		if won, err := leader.store.PreVote(t.Context()); !won || err != nil {
-			t.Errorf("after a restart of all: campaigned %v, %v", won, err)
+		if campaigned, err := leader.store.PreVote(t.Context()); !campaigned || err != nil {
+			t.Errorf("after a full restart: campaigned %v, %v", campaigned, err)
 		}
-		c.until("it leads", leader.store.IsLeader)
+		c.waitUntil("the node leads", leader.store.IsLeader)
 		if d := time.Since(start); d > 200*time.Millisecond {
-			t.Errorf("the election took %v", d)
+			t.Errorf("the election took %v, want at most 200ms", d)
 		}
 	})
 }
 
-// TestPreVoteLeavesAnotherElectionAlone: a voter that has entered a later term may have voted
-// there. Who asks it for another vote follows first, and deposes nobody.
-func TestPreVoteLeavesAnotherElectionAlone(t *testing.T) {
+// A peer in a later term may already have voted for another candidate. The node that runs the pre-vote must
+// enter that term instead of starting a competing election.
+func TestPreVote_DoesNotDisruptLaterElection(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		time.Sleep(5 * time.Second)
-		c.leader().end()
-		var up []*member
+		c.leader().crash()
+		var running []*member
 		for _, m := range c.members {
 			if m.store != nil {
-				up = append(up, m)
+				running = append(running, m)
 			}
 		}
-		asks, votes := up[0].store, up[1].store
-		later := asks.Term() + 1
-		if err := votes.enterTerm(t.Context(), later); err != nil {
+		candidate, peer := running[0].store, running[1].store
+		laterTerm := candidate.Term() + 1
+		if err := peer.enterTerm(t.Context(), laterTerm); err != nil {
 			t.Fatal(err)
 		}
-		if won, err := asks.PreVote(t.Context()); won || err != nil {
-			t.Errorf("while another may be elected: campaigned %v, %v", won, err)
+		if campaigned, err := candidate.PreVote(t.Context()); campaigned || err != nil {
+			t.Errorf("with a peer in a later term: campaigned %v, %v", campaigned, err)
 		}
-		if got := asks.Term(); got != later {
-			t.Errorf("it is in term %d, and not in %d, in which others vote", got, later)
+		if got := candidate.Term(); got != laterTerm {
+			t.Errorf("got term %d, want the peer's term %d", got, laterTerm)
 		}
-		if won, err := asks.CampaignIn(t.Context(), later-1); won || err != nil {
-			t.Errorf("in a term that it has left: campaigned %v, %v", won, err)
+		if campaigned, err := candidate.CampaignInTerm(t.Context(), laterTerm-1); campaigned || err != nil {
+			t.Errorf("CampaignInTerm with a stale term: campaigned %v, %v", campaigned, err)
 		}
-		if won, err := asks.PreVote(t.Context()); !won || err != nil {
-			t.Errorf("when that led to nothing: campaigned %v, %v", won, err)
+		if campaigned, err := candidate.PreVote(t.Context()); !campaigned || err != nil {
+			t.Errorf("after the later term elected no leader: campaigned %v, %v", campaigned, err)
 		}
-		c.until("it leads", asks.IsLeader)
+		c.waitUntil("the node leads", candidate.IsLeader)
 	})
 }
 
-func TestCampaignWorksAcrossRestartedPeers(t *testing.T) {
+func TestCampaign_RedialsRestartedPeer(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		old := c.leader()
-		var rest []*member
+		oldLeader := c.leader()
+		var followers []*member
 		for _, m := range c.members {
-			if m != old {
-				rest = append(rest, m)
+			if m != oldLeader {
+				followers = append(followers, m)
 			}
 		}
-		// A vote leaves a pooled stream behind, and the restart breaks it.
-		if err := rest[0].store.campaign(t.Context()); err != nil {
+		// The election leaves a connection in the pool, and the peer's restart breaks it.
+		if err := followers[0].store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the campaigner leads", rest[0].store.IsLeader)
-		rest[1].end()
-		rest[1].start()
-		if err := old.store.campaign(t.Context()); err != nil {
+		c.waitUntil("the candidate leads", followers[0].store.IsLeader)
+		followers[1].crash()
+		followers[1].start()
+		if err := oldLeader.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the old leader leads", old.store.IsLeader)
+		c.waitUntil("the old leader leads", oldLeader.store.IsLeader)
 		time.Sleep(2 * time.Second)
-		old.end()
+		oldLeader.crash()
 		start := time.Now()
-		if err := rest[0].store.campaign(t.Context()); err != nil {
+		if err := followers[0].store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the campaigner leads", rest[0].store.IsLeader)
+		c.waitUntil("the candidate leads", followers[0].store.IsLeader)
 		if d := time.Since(start); d > 100*time.Millisecond {
-			t.Errorf("election over broken pooled streams took %v", d)
+			t.Errorf("the election over broken pooled connections took %v, want at most 100ms", d)
+		}
+	})
+}
+
+// Two voters campaign in the same term. Raft leaves the loser in the candidate state, in which it ignores
+// TimeoutNow. A transfer to the loser must still succeed, because the leader commits nothing until then.
+func TestTransferLeadership_SucceedsToLoserOfElection(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, tuning{})
+		time.Sleep(5 * time.Second)
+		oldLeader := c.leader()
+		var followers []*member
+		for _, m := range c.members {
+			if m != oldLeader {
+				followers = append(followers, m)
+			}
+		}
+		winner, loser := followers[0].store, followers[1].store
+		c.net.setPartitioned(loser.config.Address, true)
+		for _, candidate := range []*Store{loser, winner} {
+			if err := candidate.campaign(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.waitUntil("the winner leads", winner.IsLeader)
+		c.net.setPartitioned(loser.config.Address, false)
+		c.waitUntil("the loser has the winner's log", func() bool {
+			progress, _ := winner.transport.peers.get(loser.id)
+			return progress.match == winner.raft.LastIndex()
+		})
+		if state := loser.raft.State(); state != raft.Candidate {
+			t.Fatalf("after the election: got state %v, want Candidate", state)
+		}
+
+		start := time.Now()
+		excluded := map[raft.ServerID]bool{oldLeader.store.id: true}
+		if err := winner.transferExcluding(t.Context(), excluded); err != nil {
+			t.Fatal(err)
+		}
+		c.waitUntil("the loser leads", loser.IsLeader)
+		if d := time.Since(start); d > 100*time.Millisecond {
+			t.Errorf("the transfer took %v, want at most 100ms", d)
 		}
 	})
 }

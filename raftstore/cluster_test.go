@@ -11,25 +11,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// memNet carries streams between stores of one process, inside a synctest
-// bubble. An address that is cut neither dials nor answers.
+// memNet is an in-memory network for the stores of one test. It works inside a synctest bubble. A partitioned
+// address can neither dial nor accept connections.
 type memNet struct {
-	mu        sync.Mutex
-	listeners map[string]*memStreams
-	cut       map[string]bool
-	conns     map[string][]net.Conn
+	mu          sync.Mutex
+	listeners   map[string]*memStreams
+	partitioned map[string]bool
+	conns       map[string][]net.Conn
 }
 
 func newMemNet() *memNet {
 	return &memNet{
-		listeners: make(map[string]*memStreams), cut: make(map[string]bool), conns: make(map[string][]net.Conn),
+		listeners: make(map[string]*memStreams), partitioned: make(map[string]bool), conns: make(map[string][]net.Conn),
 	}
 }
 
+// memStreams implements Streams for one address on a memNet.
 type memStreams struct {
 	net    *memNet
 	addr   string
@@ -38,11 +40,11 @@ type memStreams struct {
 	closed chan struct{}
 }
 
-// advertised is the net.Addr of a name.
-type advertised string
+// memAddr implements net.Addr for a memNet address.
+type memAddr string
 
-func (advertised) Network() string  { return "tcp" }
-func (a advertised) String() string { return string(a) }
+func (memAddr) Network() string  { return "tcp" }
+func (a memAddr) String() string { return string(a) }
 
 func (n *memNet) listen(addr string) *memStreams {
 	s := &memStreams{net: n, addr: addr, accept: make(chan net.Conn), closed: make(chan struct{})}
@@ -52,12 +54,12 @@ func (n *memNet) listen(addr string) *memStreams {
 	return s
 }
 
-// setCut cuts an address off, with its open streams, or heals it.
-func (n *memNet) setCut(addr string, cut bool) {
+// setPartitioned isolates an address and closes its connections, or heals the network partition.
+func (n *memNet) setPartitioned(addr string, partitioned bool) {
 	n.mu.Lock()
-	n.cut[addr] = cut
+	n.partitioned[addr] = partitioned
 	var open []net.Conn
-	if cut {
+	if partitioned {
 		open, n.conns[addr] = n.conns[addr], nil
 	}
 	n.mu.Unlock()
@@ -80,20 +82,20 @@ func (s *memStreams) Close() error {
 	return nil
 }
 
-func (s *memStreams) Addr() net.Addr { return advertised(s.addr) }
+func (s *memStreams) Addr() net.Addr { return memAddr(s.addr) }
 
 func (s *memStreams) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n := s.net
 	n.mu.Lock()
 	to, ok := n.listeners[addr]
-	ok = ok && !n.cut[s.addr] && !n.cut[addr]
+	reachable := ok && !n.partitioned[s.addr] && !n.partitioned[addr]
 	n.mu.Unlock()
-	if !ok {
+	if !reachable {
 		return nil, errors.New("memnet: refused")
 	}
-	near, far := net.Pipe()
+	local, remote := net.Pipe()
 	select {
-	case to.accept <- far:
+	case to.accept <- remote:
 	case <-to.closed:
 		return nil, errors.New("memnet: refused")
 	case <-ctx.Done():
@@ -101,9 +103,9 @@ func (s *memStreams) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.conns[s.addr] = append(n.conns[s.addr], near)
-	n.conns[addr] = append(n.conns[addr], near)
-	return near, nil
+	n.conns[s.addr] = append(n.conns[s.addr], local)
+	n.conns[addr] = append(n.conns[addr], local)
+	return local, nil
 }
 
 // member is one node of a test cluster.
@@ -115,18 +117,19 @@ type member struct {
 	net  *memNet
 	tune tuning
 
-	speaks func(net.Conn, ...string) error // see Config.Speaks
+	authorize func(net.Conn, ...string) error // authenticates peers; nil accepts all
 
-	id    *Identity
-	store *Store
-	stop  context.CancelFunc
-	ran   chan error
+	id     *Identity
+	store  *Store
+	stop   context.CancelFunc
+	runErr chan error
 }
 
 func newMember(t *testing.T, n *memNet, name string) *member {
 	return &member{t: t, name: name, addr: name + ":9001", dir: filepath.Join(t.TempDir(), name), net: n}
 }
 
+// start opens the member's DataDir and runs its Store.
 func (m *member) start() {
 	m.t.Helper()
 	id, err := LoadIdentity(m.dir, m.name)
@@ -134,19 +137,21 @@ func (m *member) start() {
 		m.t.Fatal(err)
 	}
 	s, err := Open(Config{
-		Identity: id, Streams: m.net.listen(m.addr), Address: m.addr, Speaks: m.speaks, tune: m.tune,
+		Identity: id, Streams: m.net.listen(m.addr), Address: m.addr, AuthorizePeer: m.authorize, tune: m.tune,
 	})
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.id, m.store = id, s
+	m.id = id
+	m.store = s
 	ctx, cancel := context.WithCancel(context.Background())
-	m.stop, m.ran = cancel, make(chan error, 1)
-	go func() { m.ran <- s.Run(ctx) }()
+	m.stop = cancel
+	m.runErr = make(chan error, 1)
+	go func() { m.runErr <- s.Run(ctx) }()
 }
 
-// end closes the store as a crash would: nothing is handed over.
-func (m *member) end() {
+// crash closes the member's Store without transferring leadership. It does nothing if the member is down.
+func (m *member) crash() {
 	m.t.Helper()
 	if m.store == nil {
 		return
@@ -155,7 +160,7 @@ func (m *member) end() {
 	if err := m.store.Close(); err != nil {
 		m.t.Errorf("close %s: %v", m.name, err)
 	}
-	<-m.ran
+	<-m.runErr
 	if err := m.id.Close(); err != nil {
 		m.t.Error(err)
 	}
@@ -168,19 +173,19 @@ func (m *member) node() topology.Node {
 	}
 }
 
-// cluster is a set of members; those without a store are down.
+// cluster is a test cluster. A member whose store is nil is down.
 type cluster struct {
 	t       *testing.T
 	net     *memNet
 	members []*member
 }
 
-var testFound = topology.Found{
+var bootstrapCommand = fsm.Bootstrap{
 	ClusterID: "c-1", Hash: "xxhash64",
 	Config: topology.Config{ClusterName: "test", PartitionCount: 16, ReplicationFactor: 3},
 }
 
-// newCluster founds a cluster of size voters.
+// newCluster starts size members, bootstraps a cluster on the first, and waits until up to five are voters.
 func newCluster(t *testing.T, size int, tune tuning) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newMemNet()}
@@ -188,13 +193,15 @@ func newCluster(t *testing.T, size int, tune tuning) *cluster {
 		c.add(fmt.Sprintf("node-%d", i+1), tune)
 	}
 	t.Cleanup(c.close)
-	if err := c.members[0].store.Bootstrap(t.Context(), testFound); err != nil {
+	if err := c.members[0].store.Bootstrap(t.Context(), bootstrapCommand); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range c.members {
 		c.register(m)
 	}
-	c.until("every member votes", func() bool { return len(c.members[0].store.Voters()) == min(size, 5) && c.agree() })
+	c.waitUntil("every member votes", func() bool {
+		return len(c.members[0].store.Voters()) == min(size, 5) && c.converged()
+	})
 	return c
 }
 
@@ -208,26 +215,27 @@ func (c *cluster) add(name string, tune tuning) *member {
 
 func (c *cluster) close() {
 	for _, m := range c.members {
-		m.end()
+		m.crash()
 	}
 }
 
+// register commits the member's node record to the topology.
 func (c *cluster) register(m *member) {
 	c.t.Helper()
-	c.until("a leader", func() bool { return c.leader() != nil })
+	c.waitUntil("a leader", func() bool { return c.leader() != nil })
 	if _, err := c.leader().store.Commit(c.t.Context(),
-		topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: m.node()}}}); err != nil {
+		fsm.Entry{Commands: []fsm.Command{fsm.RegisterNode{Node: m.node()}}}); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// IsLeader reports whether this node leads; see Leading.
+// IsLeader reports whether Leading returns true.
 func (s *Store) IsLeader() bool {
 	_, ok := s.Leading()
 	return ok
 }
 
-// leader returns the member that leads, or nil.
+// leader returns the current leader, or nil.
 func (c *cluster) leader() *member {
 	for _, m := range c.members {
 		if m.store != nil && m.store.IsLeader() {
@@ -257,8 +265,8 @@ func (c *cluster) live(uuid string) bool {
 	return false
 }
 
-// agree reports whether all running members have published the same version.
-func (c *cluster) agree() bool {
+// converged reports whether all running members have the same topology version.
+func (c *cluster) converged() bool {
 	versions := make(map[uint64]bool)
 	for _, m := range c.members {
 		if m.store != nil {
@@ -268,8 +276,9 @@ func (c *cluster) agree() bool {
 	return len(versions) == 1
 }
 
-// until reconciles voters and waits, in the bubble's time, for a condition.
-func (c *cluster) until(what string, ok func() bool) {
+// waitUntil polls a condition for up to two minutes of simulated time. It reconciles the voters between
+// polls.
+func (c *cluster) waitUntil(what string, ok func() bool) {
 	c.t.Helper()
 	deadline := time.Now().Add(2 * time.Minute)
 	for !ok() {
@@ -279,7 +288,7 @@ func (c *cluster) until(what string, ok func() bool) {
 					c.t.Logf("%s: %+v err=%v", m.name, m.store.Consensus(), m.store.Err())
 				}
 			}
-			c.t.Fatalf("never happened: %s", what)
+			c.t.Fatalf("timed out waiting for: %s", what)
 		}
 		if l := c.leader(); l != nil {
 			if err := l.store.ReconcileVoters(c.t.Context(), c.live); err != nil {
@@ -290,20 +299,22 @@ func (c *cluster) until(what string, ok func() bool) {
 	}
 }
 
-// touch commits a change of a node's name.
-func (c *cluster) touch(m *member, value string) (topology.Result, error) {
+// commitName commits, through m, an entry that sets the Name of node-1. Tests use it as a generic write.
+func (c *cluster) commitName(m *member, value string) (fsm.Result, error) {
 	n := *m.store.Topology().Node("node-1")
 	n.Name = value
-	return m.store.Commit(c.t.Context(), topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: n}}})
+	return m.store.Commit(c.t.Context(), fsm.Entry{Commands: []fsm.Command{fsm.RegisterNode{Node: n}}})
 }
 
-func nodeName(m *member) string {
+// appliedName returns the Name of node-1 in the member's topology. See commitName.
+func appliedName(m *member) string {
 	if n := m.store.Topology().Node("node-1"); n != nil {
 		return n.Name
 	}
 	return ""
 }
 
+// inBubble runs f as a parallel test in a synctest bubble, where time is simulated.
 func inBubble(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	t.Parallel()

@@ -10,144 +10,146 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// maxInFlight bounds the commits under way: few enough that followers keep up,
-	// and that receipts (256) outlive them.
+	// maxInFlight limits concurrent commits. It is low enough for followers to keep up, and for the
+	// topology's 256 receipts to cover every commit in flight.
 	maxInFlight = 64
-	// enqueueWait bounds the wait for raft to take an entry: beyond it the
-	// entry was certainly not taken.
-	enqueueWait = 2 * time.Second
+	// enqueueTimeout limits the wait for Raft to accept an entry. After this timeout the entry is certainly
+	// not in the log.
+	enqueueTimeout = 2 * time.Second
 )
 
-// ErrHasState means that this node already takes part in a cluster, and will not
-// found another.
+// ErrHasState is returned by Bootstrap when this node already belongs to a cluster.
 var ErrHasState = errors.New("raftstore: this node already belongs to a cluster")
 
-// Commit has the entry committed, and applied and published on this node. It
-// blocks until then, or until the context ends.
+// Commit appends an entry to the Raft log. It blocks until the entry is committed and applied on this node,
+// or until ctx is canceled. At most 64 commits are in flight; further callers wait. An entry without an ID
+// gets a random one.
 //
-// Errors: topology.ErrUnavailable (not done; a NotLeaderError where this node does
-// not lead), ErrInvalid, and ErrUnknown: the entry may or may not become committed.
-// Topology().Receipt(its ID) tells once it is applied, and to commit an entry with the
-// same ID and commands again is safe.
-//
-// At most 64 entries are under way at once; more callers wait.
-func (s *Store) Commit(ctx context.Context, e topology.Entry) (topology.Result, error) {
+// An error matches one of three sentinels. topology.ErrInvalid means that the entry cannot be encoded.
+// topology.ErrUnavailable means that it was not appended; on a follower the error is a NotLeaderError.
+// topology.ErrUnknown means that the entry may or may not commit. In that case fsm.FindReceipt reports the
+// result once the entry is applied, and a retry with the same ID and commands is safe.
+func (s *Store) Commit(ctx context.Context, e fsm.Entry) (fsm.Result, error) {
 	if e.ID == "" {
 		e.ID = rand.Text()
 	}
-	b, err := topology.EncodeEntry(e)
+	encoded, err := fsm.EncodeEntry(e)
 	if err != nil {
-		return topology.Result{}, fmt.Errorf("%w: commit %s: %w", topology.ErrInvalid, e.ID, err)
+		return fsm.Result{}, fmt.Errorf("%w: commit %s: %w", topology.ErrInvalid, e.ID, err)
 	}
 	if _, ok := s.Leading(); !ok {
-		return topology.Result{}, s.notLeader()
+		return fsm.Result{}, s.notLeaderError()
 	}
 	select {
-	case s.slots <- struct{}{}:
+	case s.commitSlots <- struct{}{}:
 	case <-ctx.Done():
-		return topology.Result{}, notDone(e.ID, ctx.Err())
-	case <-s.life.Done():
-		return topology.Result{}, notDone(e.ID, context.Cause(s.life))
+		return fsm.Result{}, unavailableError(e.ID, ctx.Err())
+	case <-s.ctx.Done():
+		return fsm.Result{}, unavailableError(e.ID, context.Cause(s.ctx))
 	}
 	if err := ctx.Err(); err != nil {
-		s.release()
-		return topology.Result{}, notDone(e.ID, err)
+		s.finishCommit()
+		return fsm.Result{}, unavailableError(e.ID, err)
 	}
-	var response any // written before the call has returned
-	err = s.do(ctx, func() error {
-		defer s.release()
-		f := s.raft.Apply(b, enqueueWait)
-		if err := s.awaitFuture(f); err != nil {
+	var response any // valid only if runCall returns nil
+	err = s.runCall(ctx, func() error {
+		defer s.finishCommit()
+		future := s.raft.Apply(encoded, enqueueTimeout)
+		if err := s.awaitFuture(future); err != nil {
 			return err
 		}
-		response = f.Response()
+		response = future.Response()
 		return nil
 	})
 	if err != nil {
-		return topology.Result{}, s.notCommitted(e.ID, err)
+		return fsm.Result{}, s.classifyCommitError(e.ID, err)
 	}
-	r, ok := response.(topology.Result)
+	result, ok := response.(fsm.Result)
 	if !ok {
-		return topology.Result{}, unknown(e.ID, s.Err())
+		return fsm.Result{}, unknownOutcomeError(e.ID, s.Err())
 	}
-	return r, nil
+	return result, nil
 }
 
-// release ends a commit, and has followers told of what it committed, whatever
-// became of it, and whether or not anybody waited.
-func (s *Store) release() {
-	<-s.slots
-	wakeup.Signal(s.nudge)
+// finishCommit frees the commit's slot and triggers a broadcast of the commit index. It runs whatever the
+// outcome was, and even if the caller has stopped waiting.
+func (s *Store) finishCommit() {
+	<-s.commitSlots
+	wakeup.Signal(s.broadcastNeeded)
 }
 
-// notCommitted sorts the errors of a commit into not done and unknown.
-func (s *Store) notCommitted(id string, err error) error {
+// classifyCommitError maps an error from Raft to "not appended" or "outcome unknown".
+func (s *Store) classifyCommitError(id string, err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return s.notLeader()
+		return s.notLeaderError()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return notDone(id, fmt.Errorf("raft took no entry for %v: %w", enqueueWait, err))
+		cause := fmt.Errorf("the entry was not accepted by Raft within %v: %w", enqueueTimeout, err)
+		return unavailableError(id, cause)
 	}
-	return unknown(id, err)
+	return unknownOutcomeError(id, err)
 }
 
-func (s *Store) notLeader() error {
+func (s *Store) notLeaderError() error {
 	_, addr := s.Leader()
-	return &topology.NotLeaderError{Leader: addr}
+	return &fsm.NotLeaderError{Leader: addr}
 }
 
-func notDone(id string, why error) error {
-	return topology.OutcomeUnavailable.Errorf("raftstore: commit %s: not done: %w", id, why)
+func unavailableError(id string, cause error) error {
+	return fsm.OutcomeUnavailable.Errorf("raftstore: commit %s: not appended: %w", id, cause)
 }
 
-func unknown(id string, why error) error {
-	return topology.OutcomeUnknown.Errorf("raftstore: commit %s: the outcome is unknown: %w", id, why)
+func unknownOutcomeError(id string, cause error) error {
+	return fsm.OutcomeUnknown.Errorf("raftstore: commit %s: the outcome is unknown: %w", id, cause)
 }
 
-// Bootstrap founds a cluster with this node as its only voter, and commits
-// the Found command. It needs Run to be running. A node that takes part in a
-// cluster returns ErrHasState at once and changes nothing; one that stopped
-// halfway through founding its own finishes it.
-func (s *Store) Bootstrap(ctx context.Context, found topology.Found) error {
-	err := s.bootstrap(ctx, found)
+// Bootstrap creates a cluster with this node as its only voter, and commits the cluster's first command. Run
+// must be running. If the node already belongs to a cluster, Bootstrap changes nothing and returns
+// ErrHasState. If an earlier Bootstrap on this node was interrupted, this call completes it.
+func (s *Store) Bootstrap(ctx context.Context, cmd fsm.Bootstrap) error {
+	err := s.bootstrap(ctx, cmd)
 	if err == nil || errors.Is(err, ErrHasState) {
 		return err
 	}
 	return fmt.Errorf("raftstore: bootstrap: %w", err)
 }
 
-func (s *Store) bootstrap(ctx context.Context, found topology.Found) error {
-	if err := found.Validate(); err != nil {
+func (s *Store) bootstrap(ctx context.Context, cmd fsm.Bootstrap) error {
+	if err := cmd.Validate(); err != nil {
 		return err
 	}
-	switch bound := s.c.Identity.ClusterID(); {
-	case bound != "" && bound != found.ClusterID || s.Topology().Founded():
+	knownClusterID := s.config.Identity.ClusterID()
+	switch {
+	case (knownClusterID != "" && knownClusterID != cmd.ClusterID) || s.Topology().Bootstrapped():
 		return ErrHasState
 	case !s.hasState():
-		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.c.Address)}}
-		err := s.do(ctx, func() error { return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error() })
+		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.config.Address)}}
+		err := s.runCall(ctx, func() error {
+			return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error()
+		})
 		if err != nil {
 			return err
 		}
-	case !s.alone():
+	case !s.isSoleVoter():
 		return ErrHasState
 	}
 	if err := s.electSelf(ctx); err != nil {
 		return err
 	}
-	if s.Topology().Founded() {
+	if s.Topology().Bootstrapped() {
 		return ErrHasState
 	}
-	r, err := s.Commit(ctx, topology.Entry{ID: "found-" + found.ClusterID, Commands: []topology.Command{found}})
-	return cmp.Or(err, r.Err())
+	result, err := s.Commit(ctx, fsm.Entry{ID: "found-" + cmd.ClusterID, Commands: []fsm.Command{cmd}})
+	return cmp.Or(err, result.Err())
 }
 
-// electSelf returns when this node, the only voter, leads.
+// electSelf starts an election on the only voter, and waits until this node leads.
 func (s *Store) electSelf(ctx context.Context) error {
 	wake, cancel := s.Subscribe()
 	defer cancel()
@@ -162,8 +164,8 @@ func (s *Store) electSelf(ctx context.Context) error {
 		case <-wake:
 		case <-ctx.Done():
 			return fmt.Errorf("this node does not lead yet: %w", ctx.Err())
-		case <-s.life.Done():
-			return context.Cause(s.life)
+		case <-s.ctx.Done():
+			return context.Cause(s.ctx)
 		}
 	}
 }

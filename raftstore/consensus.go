@@ -7,53 +7,54 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
 // Server is a member of the Raft configuration.
 type Server struct {
-	UUID    string
+	UUID    string // the Raft server ID
 	Address string // host:port
-	Voter   bool
+	Voter   bool   // false for a non-voter, which only receives the log
 }
 
-// Consensus returns what this node knows now. It does not block.
-func (s *Store) Consensus() topology.Consensus {
-	c := topology.Consensus{
+// Consensus returns this node's current view of the Raft state. It does not block.
+func (s *Store) Consensus() fsm.RaftStatus {
+	status := fsm.RaftStatus{
 		State:        strings.ToLower(s.raft.State().String()),
 		Term:         s.raft.CurrentTerm(),
 		LastLogIndex: s.raft.LastIndex(),
 		CommitIndex:  s.raft.CommitIndex(),
 		AppliedIndex: s.raft.AppliedIndex(),
-		LastContact:  -1,
+		LastContact:  -1, // no contact with a leader yet
 	}
-	switch last := s.raft.LastContact(); {
-	case c.State == "leader":
-		c.LastContact = 0
-	case !last.IsZero():
-		c.LastContact = time.Since(last).Seconds()
+	lastContact := s.raft.LastContact()
+	switch {
+	case status.State == "leader":
+		status.LastContact = 0
+	case !lastContact.IsZero():
+		status.LastContact = time.Since(lastContact).Seconds()
 	}
-	c.LeaderUUID, c.LeaderAddr = s.Leader()
-	_, _, c.SnapshotIndex = s.logIndexes()
+	status.LeaderUUID, status.LeaderAddr = s.Leader()
+	_, _, status.SnapshotIndex = s.logIndexes()
 	for _, server := range s.Servers() {
 		if server.Voter {
-			c.Voters = append(c.Voters, server.UUID)
+			status.Voters = append(status.Voters, server.UUID)
 		} else {
-			c.NonVoters = append(c.NonVoters, server.UUID)
+			status.NonVoters = append(status.NonVoters, server.UUID)
 		}
 	}
-	return c
+	return status
 }
 
-// Servers returns the newest Raft configuration, which may not be committed yet, in the
-// order in which they joined.
-func (s *Store) Servers() []Server { return fromRaft(s.servers()) }
+// Servers returns the members of the newest Raft configuration, in the order in which they were added. The
+// configuration may be uncommitted.
+func (s *Store) Servers() []Server { return fromRaftServers(s.servers()) }
 
-func fromRaft(servers []raft.Server) []Server {
+func fromRaftServers(servers []raft.Server) []Server {
 	out := make([]Server, len(servers))
 	for i, server := range servers {
 		out[i] = Server{
-			UUID: string(server.ID), Address: addressOf(server.ID, server.Address),
+			UUID: string(server.ID), Address: hostPort(server.ID, server.Address),
 			Voter: server.Suffrage == raft.Voter,
 		}
 	}
@@ -62,19 +63,19 @@ func fromRaft(servers []raft.Server) []Server {
 
 // servers returns the newest configuration.
 func (s *Store) servers() []raft.Server {
-	// This future is born resolved, and has no error.
+	// GetConfiguration returns a completed future that never has an error.
 	return s.raft.GetConfiguration().Configuration().Servers
 }
 
-// otherVoters returns the voters of the newest configuration but for this node.
+// otherVoters returns the voters in the newest configuration, except this node.
 func (s *Store) otherVoters() []raft.Server {
 	return slices.DeleteFunc(slices.Clone(s.servers()), func(server raft.Server) bool {
 		return server.Suffrage != raft.Voter || server.ID == s.id
 	})
 }
 
-// alone reports whether this node is the only voter.
-func (s *Store) alone() bool { return slices.Equal(s.Voters(), []string{string(s.id)}) }
+// isSoleVoter reports whether this node is the only voter.
+func (s *Store) isSoleVoter() bool { return slices.Equal(s.Voters(), []string{string(s.id)}) }
 
 // Voters returns the UUIDs of the voters in the newest configuration.
 func (s *Store) Voters() []string {
@@ -87,5 +88,5 @@ func (s *Store) Voters() []string {
 	return out
 }
 
-// IsVoter reports whether this node votes.
+// IsVoter reports whether this node is a voter in the newest configuration.
 func (s *Store) IsVoter() bool { return slices.Contains(s.Voters(), string(s.id)) }

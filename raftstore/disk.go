@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,16 +12,16 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// lockWait bounds the wait for a log that another process still holds: a
-// predecessor that is just ending.
-const lockWait = 2 * time.Second
+// lockTimeout limits the wait for the lock on the log file. The node's previous process may still be exiting.
+const lockTimeout = 2 * time.Second
 
-// dbMode is for the owner only: the log holds every address of the cluster.
+// dbMode restricts the log file to its owner, because the log contains every address in the cluster.
 const dbMode = 0o600
 
-const remedy = "stop this node, check its disk, and wipe the whole DataDir to rejoin as a new node"
+// wipeAdvice is appended to the errors that report corrupt storage on a node that can rejoin its cluster.
+const wipeAdvice = "stop this node, check its disk, and wipe the whole DataDir to rejoin as a new node"
 
-// logStore is what raft needs of a disk.
+// logStore is the storage that Raft needs: the log, and the stable store for the term and the vote.
 type logStore interface {
 	raft.LogStore
 	raft.StableStore
@@ -35,162 +33,175 @@ var (
 	_ logStore = (*disk)(nil)
 )
 
-// disk is a logStore that trusts the one below it with nothing: entries, terms
-// and votes carry a checksum, the end of the log is written down (see tail.go),
-// whatever happens below becomes an error, and an error stops the node (see
-// guard.stop) before raft hears of it.
+// disk wraps a logStore with integrity checks. It adds checksums to entries, the term and the vote, and
+// records the last index in a tail record (see tail.go). It converts a panic in the wrapped store to an
+// error. Any failure stops the node before Raft sees the error (see guard.stop).
 type disk struct {
-	below logStore
+	store logStore
 	path  string
-	g     *guard
+	guard *guard
 
-	tail atomic.Uint64 // the last entry, see tail.go
+	writeLock chan struct{}                   // a semaphore of size 1; see timedWrite
+	writeGate atomic.Pointer[<-chan struct{}] // nil except in tests; see Store.StallWrites
 
-	behind atomic.Pointer[batch] // what is being written, or nil; see behind.go
-	writer sync.WaitGroup        // who writes it
+	tail      atomic.Uint64 // index of the last entry; see tail.go
+	allocated int64         // bytes that keepHeadroom has allocated; guarded by writeLock
 }
 
-// newDisk returns the disk over a store that was opened. Errors name the file.
-func newDisk(below logStore, path string, g *guard, readOnly bool) (*disk, error) {
-	d := &disk{below: below, path: path, g: g}
-	if err := d.adopt(readOnly); err != nil {
+// newDisk wraps an open store and loads its tail record. Its errors include the path of the file.
+func newDisk(store logStore, path string, g *guard, readOnly bool) (*disk, error) {
+	d := &disk{store: store, path: path, guard: g, writeLock: make(chan struct{}, 1)}
+	if err := d.loadTail(readOnly); err != nil {
 		return nil, fmt.Errorf("raftstore: read %s: %w", path, err)
+	}
+	if !readOnly {
+		d.keepHeadroom()
 	}
 	return d, nil
 }
 
-// failed reports whether an error of the store is a failure: a missing entry or key is an answer.
-func failed(err error) bool {
+// isStoreFailure reports whether err is a storage failure. A missing entry or key is a normal result.
+func isStoreFailure(err error) bool {
 	return err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, raftboltdb.ErrKeyNotFound)
 }
 
-// do runs one call to the store below. A failure stops this node.
-func (d *disk) do(what string, call func() error) error {
-	if err := d.g.failure(); err != nil {
-		return d.g.stop(err)
+// guarded runs one operation on the wrapped store, and stops the node if it fails.
+func (d *disk) guarded(op string, call func() error) error {
+	if err := d.guard.failure(); err != nil {
+		return d.guard.stop(err)
 	}
-	err := contained(call)
-	if !failed(err) {
+	err := catchPanic(call)
+	if !isStoreFailure(err) {
 		return err
 	}
-	return d.g.stop(d.broken(what, err))
+	return d.guard.stop(d.wrapFailure(op, err))
 }
 
-// read is do for a call that returns something.
-func read[T any](d *disk, what string, call func() (T, error)) (v T, err error) {
-	err = d.do(what, func() error {
+// timedWrite is like guarded, and lets the guard detect that the write stalls. It runs one write at a time, as
+// bbolt does.
+func (d *disk) timedWrite(op string, write func() error) error {
+	return d.guarded(op, func() error {
+		d.writeLock <- struct{}{}
+		defer func() { <-d.writeLock }()
+		d.guard.beginWrite()
+		defer d.guard.endWrite()
+		if gate := d.writeGate.Load(); gate != nil {
+			<-*gate
+		}
+		defer d.keepHeadroom()
+		return write()
+	})
+}
+
+// guardedRead is like disk.guarded, for an operation that returns a value.
+func guardedRead[T any](d *disk, op string, call func() (T, error)) (v T, err error) {
+	err = d.guarded(op, func() error {
 		v, err = call()
 		return err
 	})
 	return v, err
 }
 
-func (d *disk) broken(what string, err error) error {
-	return fmt.Errorf("raftstore: %s in %s: %w: %s", what, d.path, err, remedy)
+func (d *disk) wrapFailure(op string, err error) error {
+	return fmt.Errorf("raftstore: %s in %s: %w: %s", op, d.path, err, adviceFor(err))
 }
 
+// FirstIndex implements raft.LogStore.
 func (d *disk) FirstIndex() (uint64, error) {
-	d.awaitDurable(everything)
-	return read(d, "read first index", d.first)
+	return guardedRead(d, "read first index", d.firstIndex)
 }
 
+// LastIndex implements raft.LogStore. The tail record does not count as an entry.
 func (d *disk) LastIndex() (uint64, error) {
-	d.awaitDurable(everything)
-	return read(d, "read last index", func() (uint64, error) {
-		if first, err := d.first(); first == 0 {
+	return guardedRead(d, "read last index", func() (uint64, error) {
+		if first, err := d.firstIndex(); first == 0 {
 			return 0, err
 		}
 		return d.tail.Load(), nil
 	})
 }
 
-// GetLog implements raft.LogStore; the checksum is verified and removed.
+// GetLog implements raft.LogStore. It verifies and removes the entry's checksum.
 func (d *disk) GetLog(index uint64, log *raft.Log) error {
-	if l, ok := d.unwritten(index); ok {
-		*log = *l
-		return nil
-	}
-	return d.do(fmt.Sprintf("read entry %d", index), func() error { return d.entry(index, log) })
+	return d.guarded(fmt.Sprintf("read entry %d", index), func() error { return d.readEntry(index, log) })
 }
 
-// entry reads one entry and verifies it. Unlike those of GetLog, its errors stop nothing.
-func (d *disk) entry(index uint64, log *raft.Log) error {
-	return contained(func() error {
-		if err := d.below.GetLog(index, log); err != nil {
+// readEntry reads and verifies one entry. Unlike GetLog, it does not stop the node on an error.
+func (d *disk) readEntry(index uint64, log *raft.Log) error {
+	return catchPanic(func() error {
+		if err := d.store.GetLog(index, log); err != nil {
 			return err
 		}
-		return unseal(index, log)
+		return stripChecksum(index, log)
 	})
 }
 
+// StoreLog implements raft.LogStore.
 func (d *disk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs implements raft.LogStore: it returns while the entries are being written. They
-// stay as they are: the leader sends the very same values to its followers.
+// StoreLogs implements raft.LogStore. It returns after the entries are durable.
+// It does not modify them, because the leader sends the same values to its followers.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	d.awaitDurable(everything)
-	sealed := make([]*raft.Log, len(logs), len(logs)+1)
+	checksummed := make([]*raft.Log, len(logs), len(logs)+1) // writeTail appends the tail record
 	for i, l := range logs {
-		sealed[i] = seal(l)
+		checksummed[i] = appendChecksum(l)
 	}
-	return d.do(fmt.Sprintf("write %d entries from %d", len(logs), logs[0].Index), func() error {
-		d.g.beginWrite()
-		write := func() error {
-			defer d.g.endWrite()
-			return d.writeTail(logs[len(logs)-1].Index, sealed...)
-		}
-		reconfigures := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
-		if reconfigures || !d.g.running.Load() {
-			return write()
-		}
-		d.writeBehind(logs, write)
-		return nil
+	return d.timedWrite(fmt.Sprintf("write %d entries from %d", len(logs), logs[0].Index), func() error {
+		return d.writeTail(logs[len(logs)-1].Index, checksummed...)
 	})
 }
 
+// DeleteRange implements raft.LogStore. If the range includes the last entry, it updates the tail record
+// first.
 func (d *disk) DeleteRange(first, last uint64) error {
-	d.awaitDurable(everything)
-	return d.do(fmt.Sprintf("delete entries %d to %d", first, last), func() error {
+	return d.guarded(fmt.Sprintf("delete entries %d to %d", first, last), func() error {
 		last = min(last, tailIndex-1)
 		if last >= d.tail.Load() {
 			if err := d.truncateTail(first); err != nil {
 				return err
 			}
 		}
-		return d.below.DeleteRange(first, last)
+		return d.store.DeleteRange(first, last)
 	})
 }
 
+// Set implements raft.StableStore.
 func (d *disk) Set(key, value []byte) error {
-	return d.do("write "+string(key), func() error { return d.below.Set(key, sealValue(key, value)) })
+	return d.timedWrite("write "+string(key), func() error {
+		return d.store.Set(key, appendValueChecksum(key, value))
+	})
 }
 
-func (d *disk) completed(index uint64) error {
+// recordSnapshotIndex stores the last index of a completed snapshot, so that Open can detect a lost snapshot.
+func (d *disk) recordSnapshotIndex(index uint64) error {
 	return d.SetUint64(keySnapshot, index)
 }
 
+// Get implements raft.StableStore.
 func (d *disk) Get(key []byte) ([]byte, error) {
-	return read(d, "read "+string(key), func() ([]byte, error) { return d.value(key) })
+	return guardedRead(d, "read "+string(key), func() ([]byte, error) { return d.readValue(key) })
 }
 
-func (d *disk) value(key []byte) ([]byte, error) {
-	b, err := d.below.Get(key)
+func (d *disk) readValue(key []byte) ([]byte, error) {
+	b, err := d.store.Get(key)
 	if err != nil {
 		return nil, err
 	}
-	return unsealValue(key, b)
+	return stripValueChecksum(key, b)
 }
 
+// SetUint64 implements raft.StableStore.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	return d.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
+// GetUint64 implements raft.StableStore.
 func (d *disk) GetUint64(key []byte) (uint64, error) {
-	return read(d, "read "+string(key), func() (uint64, error) { return d.number(key) })
+	return guardedRead(d, "read "+string(key), func() (uint64, error) { return d.readUint64(key) })
 }
 
-func (d *disk) number(key []byte) (uint64, error) {
-	b, err := d.value(key)
+func (d *disk) readUint64(key []byte) (uint64, error) {
+	b, err := d.readValue(key)
 	if err == nil && len(b) != 8 {
 		err = fmt.Errorf("%s has %d bytes and should have 8", key, len(b))
 	}
@@ -200,10 +211,9 @@ func (d *disk) number(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// Close closes the store below, once everything is written.
+// Close closes the wrapped store.
 func (d *disk) Close() error {
-	d.writer.Wait()
-	if err := d.below.Close(); err != nil {
+	if err := d.store.Close(); err != nil {
 		return fmt.Errorf("raftstore: close %s: %w", d.path, err)
 	}
 	return nil

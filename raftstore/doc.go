@@ -1,33 +1,40 @@
-// Package raftstore is internal to ClusterKit, and may change with any release. It keeps the
-// committed topology: hashicorp/raft over bbolt in the DataDir, the state machine that
-// applies entries, snapshots, the node's identity, the founding of a cluster and the choice
-// of voters.
+// Package raftstore replicates the cluster topology with Raft. It is internal to ClusterKit, and may change
+// in any release.
 //
-// The life of a Store:
+// The package runs hashicorp/raft on a bbolt log in the DataDir. It contains the state machine that applies
+// log entries, the snapshot store, the Raft transport, the node's identity file, cluster bootstrap and voter
+// selection. It never runs user code and never assigns partitions.
+//
+// # Lifecycle
+//
+// A Store goes through these steps:
 //
 //	LoadIdentity ─▶ Open ─▶ Run ─────────────────▶ Close
 //	                         │  storage failure       ▲
 //	                         └──▶ failed: Err ────────┘
 //
-// The life of a leader, as Leading tells it:
+// [Store.Leading] reports leadership only after the new leader has applied all entries of earlier terms:
 //
 //	not leading ──election won, Barrier applied──▶ leading ──┐
-//	     ▲                                                   │ term lost, disk
-//	     └───────────────────────────────────────────────────┘ hung, or failed
+//	     ▲                                                   │ leadership lost, disk
+//	     └───────────────────────────────────────────────────┘ stalled, or storage failed
 //
-// Storage is not trusted. Log entries, terms, votes, the identity and what a
-// snapshot says of itself carry checksums; the log says where it ends, and how
-// far snapshots went; it names the identity it belongs to, so that an emptied
-// or exchanged one is refused. Open verifies all of that, so that a node holds
-// everything that it has ever acknowledged, or does not start. A
-// storage error stops this node and never panics the process that embeds it; a
-// leader whose log write hangs falls silent, so that the others elect another.
-// Every Raft stream begins by naming the server it is meant for: a node with a
-// wiped disk at an old address cannot answer, or vote, for its former self.
+// # Guarantees
 //
-// When a majority of the voters is lost for good, OpenStopped reads what is
-// left on a stopped node, and Stopped.Recover makes it the one that decides.
+// A node either has everything that it ever acknowledged, or refuses to start. Log entries, the term, the vote,
+// the identity and snapshot metadata carry checksums. The log records its last index, the index of the newest
+// snapshot, and the UUID of its owner, so [Open] detects a truncated, emptied or swapped file.
 //
-// The package never runs user code, decides nothing about partitions, and
-// never lets a node that has state found a cluster.
+// A storage error stops the node, but never panics the process that embeds it. A leader whose log write stalls
+// stops sending requests, so that the other voters elect a new leader.
+//
+// Every Raft connection starts with the UUID of the server that it is meant for. A node that restarts with a
+// wiped disk at its old address therefore cannot respond or vote under its previous identity.
+//
+// A node that has Raft state never bootstraps a second cluster.
+//
+// # Disaster recovery
+//
+// If a majority of the voters is permanently lost, [OpenStopped] reads the DataDir of a stopped survivor, and
+// the Recover method of its result replaces the Raft configuration with one that lists only the survivors.
 package raftstore

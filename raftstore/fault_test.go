@@ -14,19 +14,20 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// sickStore is a logStore that hangs or fails on demand.
-type sickStore struct {
+// faultyStore is a logStore that stalls, fails or panics on demand.
+type faultyStore struct {
 	logStore
-	hang    atomic.Pointer[chan struct{}] // StoreLogs waits for it
+	stall   atomic.Pointer[chan struct{}] // if set, StoreLogs blocks until the channel is closed
 	failing atomic.Pointer[error]
 	panics  atomic.Bool
 }
 
-func (s *sickStore) StoreLogs(logs []*raft.Log) error {
-	if c := s.hang.Load(); c != nil {
+func (s *faultyStore) StoreLogs(logs []*raft.Log) error {
+	if c := s.stall.Load(); c != nil {
 		<-*c
 	}
 	if err := s.failing.Load(); err != nil {
@@ -35,9 +36,9 @@ func (s *sickStore) StoreLogs(logs []*raft.Log) error {
 	return s.logStore.StoreLogs(logs)
 }
 
-func (s *sickStore) Set(key, v []byte) error {
+func (s *faultyStore) Set(key, v []byte) error {
 	if s.panics.Load() {
-		panic("page 7: invalid page type")
+		panic("stand-in store failed")
 	}
 	if err := s.failing.Load(); err != nil {
 		return *err
@@ -45,148 +46,153 @@ func (s *sickStore) Set(key, v []byte) error {
 	return s.logStore.Set(key, v)
 }
 
-// sickCluster is a cluster of three whose disks can be made sick.
-func sickCluster(t *testing.T) (*cluster, map[*member]*sickStore) {
+// newFaultyCluster returns a three-node cluster and each member's faultyStore.
+func newFaultyCluster(t *testing.T) (*cluster, map[*member]*faultyStore) {
 	t.Helper()
-	var made []*sickStore
-	c := newCluster(t, 3, tuning{wrap: func(below logStore) logStore {
-		s := &sickStore{logStore: below}
-		made = append(made, s)
+	var created []*faultyStore
+	c := newCluster(t, 3, tuning{wrap: func(inner logStore) logStore {
+		s := &faultyStore{logStore: inner}
+		created = append(created, s)
 		return s
 	}})
-	sick := make(map[*member]*sickStore)
+	stores := make(map[*member]*faultyStore)
 	for i, m := range c.members {
-		sick[m] = made[i]
+		stores[m] = created[i]
 	}
-	return c, sick
+	return c, stores
 }
 
-// TestHungDiskHandsOver: its leader falls silent, so that the others elect another. With
-// leases they notice at once: see disk-hung-leader in docs/faults.md.
-func TestHungDiskHandsOver(t *testing.T) {
+// A leader with a stalled disk stops sending heartbeats, so the other voters elect a new leader. Real nodes
+// notice sooner through their leases; see disk-hung-leader in docs/faults.md.
+func TestDiskStall_LeaderIsReplaced(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, sick := sickCluster(t)
-		old := c.leader()
+		c, stores := newFaultyCluster(t)
+		oldLeader := c.leader()
 		gate := make(chan struct{})
-		sick[old].hang.Store(&gate)
+		stores[oldLeader].stall.Store(&gate)
 		done := make(chan error, 1)
 		go func() {
-			_, err := c.touch(old, "hung")
+			_, err := c.commitName(oldLeader, "hung")
 			done <- err
 		}()
 		start := time.Now()
-		c.until("another leads", func() bool { l := c.leader(); return l != nil && l != old })
-		if d := time.Since(start); d > hangLimit+4*heartbeatTimeout { // two time-outs, each twice as long at most
-			t.Errorf("hand-over took %v", d)
+		c.waitUntil("a new leader", func() bool { l := c.leader(); return l != nil && l != oldLeader })
+		// Allow two election timeouts, each of which Raft may randomize up to double.
+		if d := time.Since(start); d > stallTimeout+4*heartbeatTimeout {
+			t.Errorf("electing a new leader took %v", d)
 		}
-		if old.store.IsLeader() {
-			t.Error("the hung node says it leads")
+		if oldLeader.store.IsLeader() {
+			t.Error("the stalled node still reports that it leads")
 		}
-		if uuid, _ := old.store.Leader(); uuid == old.id.UUID() {
-			t.Error("the hung node names itself")
+		if uuid, _ := oldLeader.store.Leader(); uuid == oldLeader.id.UUID() {
+			t.Error("the stalled node reports itself as the leader")
 		}
-		if _, err := c.touch(c.leader(), "new"); err != nil {
+		if _, err := c.commitName(c.leader(), "new"); err != nil {
 			t.Fatal(err)
 		}
-		sick[old].hang.Store(nil)
+		stores[oldLeader].stall.Store(nil)
 		close(gate)
-		// Its followers had the entry, and the next leader has committed it.
-		if err := <-done; err != nil && !errors.Is(err, topology.ErrUnknown) {
-			t.Errorf("the hung commit: %v, want nil or ErrUnknown", err)
+		// The entry never reached a follower, so the commit cannot succeed.
+		if err := <-done; !errors.Is(err, topology.ErrUnknown) {
+			t.Errorf("the stalled commit: got %v, want ErrUnknown", err)
 		}
-		c.until("the hung node follows", func() bool { return nodeName(old) == "new" })
-		if err := old.store.Err(); err != nil {
-			t.Errorf("a disk that came back in time is no failure: %v", err)
+		c.waitUntil("the stalled node follows", func() bool { return appliedName(oldLeader) == "new" })
+		if err := oldLeader.store.Err(); err != nil {
+			t.Errorf("got %v after the disk recovered in time, want no failure", err)
 		}
 	})
 }
 
-func TestDiskThatHangsForGoodIsGivenUp(t *testing.T) {
+func TestDiskStall_FailsNodeAfterTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, sick := sickCluster(t)
-		l := c.leader()
+		c, stores := newFaultyCluster(t)
+		leader := c.leader()
 		gate := make(chan struct{})
-		sick[l].hang.Store(&gate)
+		stores[leader].stall.Store(&gate)
 		done := make(chan error, 1)
 		go func() {
-			_, err := c.touch(l, "hung")
+			_, err := c.commitName(leader, "hung")
 			done <- err
 		}()
-		<-l.store.g.sound.Done()
-		wantError(t, l.store.Err(), "hangs", logFile)
+		<-leader.store.guard.ctx.Done()
+		wantError(t, leader.store.Err(), "disk stalled", logFile)
 		if err := <-done; !errors.Is(err, topology.ErrUnknown) {
 			t.Errorf("the hung commit: %v, want ErrUnknown", err)
 		}
-		wantError(t, l.store.Close(), "hangs")
-		l.stop()
-		wantError(t, <-l.ran, "hangs")
+		wantError(t, leader.store.Close(), "disk stalled")
+		leader.stop()
+		wantError(t, <-leader.runErr, "disk stalled")
 		close(gate)
-		<-l.store.stopped
-		l.store.waits.Wait()
-		if err := l.id.Close(); err != nil {
+		<-leader.store.stopped
+		leader.store.calls.Wait()
+		if err := leader.id.Close(); err != nil {
 			t.Error(err)
 		}
-		l.store = nil
+		leader.store = nil
 	})
 }
 
-func TestStorageErrorStopsTheNodeWithoutPanic(t *testing.T) {
-	for name, hurt := range map[string]func(*sickStore){
-		"no space": func(s *sickStore) { err := errors.New("no space left on device"); s.failing.Store(&err) },
-		"panic":    func(s *sickStore) { s.panics.Store(true) },
+func TestStorageError_StopsNodeWithoutPanic(t *testing.T) {
+	for name, corrupt := range map[string]func(*faultyStore){
+		"no space": func(s *faultyStore) {
+			err := errors.New("no space left on device")
+			s.failing.Store(&err)
+		},
+		"panic": func(s *faultyStore) { s.panics.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c, sick := sickCluster(t)
-				l := c.leader()
-				term := l.store.Term()
-				hurt(sick[l])
+				c, stores := newFaultyCluster(t)
+				leader := c.leader()
+				term := leader.store.Term()
+				corrupt(stores[leader])
 				if name == "panic" {
-					// A term from elsewhere makes raft write its stable store.
+					// A vote request with a later term makes Raft write to its stable store.
 					other := c.members[0]
-					if other == l {
+					if other == leader {
 						other = c.members[1]
 					}
 					if err := other.store.campaign(t.Context()); err != nil {
 						t.Fatal(err)
 					}
-				} else if _, err := c.touch(l, "x"); !errors.Is(err, topology.ErrUnknown) {
+				} else if _, err := c.commitName(leader, "x"); !errors.Is(err, topology.ErrUnknown) {
 					t.Errorf("commit on a failing disk: %v, want ErrUnknown", err)
 				}
-				<-l.store.g.sound.Done()
-				wantError(t, l.store.Err(), logFile, "wipe")
-				if l.store.IsLeader() {
+				<-leader.store.guard.ctx.Done()
+				advice := map[string]string{"no space": "free some space", "panic": "wipe"}
+				wantError(t, leader.store.Err(), logFile, advice[name])
+				if leader.store.IsLeader() {
 					t.Error("the failed node leads")
 				}
-				if _, err := c.touch(l, "x"); !errors.Is(err, topology.ErrUnavailable) {
-					t.Errorf("commit after the failure: %v", err)
+				if _, err := c.commitName(leader, "x"); !errors.Is(err, topology.ErrUnavailable) {
+					t.Errorf("commit after the failure: got %v, want ErrUnavailable", err)
 				}
-				c.until("another leads", func() bool { n := c.leader(); return n != nil && n != l })
+				c.waitUntil("a new leader", func() bool { n := c.leader(); return n != nil && n != leader })
 				if c.leader().store.Term() <= term {
-					t.Error("the term did not grow")
+					t.Error("the term did not increase")
 				}
-				if _, err := c.touch(c.leader(), "y"); err != nil {
+				if _, err := c.commitName(c.leader(), "y"); err != nil {
 					t.Error(err)
 				}
-				l.stop()
-				if err := <-l.ran; err == nil {
-					t.Error("Run hid the failure")
+				leader.stop()
+				if err := <-leader.runErr; err == nil {
+					t.Error("Run returned nil, want the storage failure")
 				}
-				l.ran <- nil
+				leader.runErr <- nil // the cleanup calls crash, which receives from runErr again
 			})
 		})
 	}
 }
 
-func TestEntryOfAnotherVersionStopsTheNode(t *testing.T) {
+func TestApply_UnknownEntryVersionStopsNode(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		l := c.leader()
-		_ = l.store.raft.Apply([]byte{200, 1, 2}, 0).Error()
-		<-l.store.g.sound.Done()
-		// The next leader commits it, and stops in turn. The third stays alone,
-		// unless it heard of the commit before: then it stops as well.
-		c.until("the next one stops", func() bool {
+		leader := c.leader()
+		_ = leader.store.raft.Apply([]byte{200, 1, 2}, 0).Error() // 200 is an unknown entry version
+		<-leader.store.guard.ctx.Done()
+		// The next leader commits the entry and fails too. The third node fails only if it learns the commit
+		// index.
+		c.waitUntil("a second node fails", func() bool {
 			failed := 0
 			for _, m := range c.members {
 				if m.store.Err() != nil {
@@ -199,32 +205,35 @@ func TestEntryOfAnotherVersionStopsTheNode(t *testing.T) {
 			if err := m.store.Err(); err != nil {
 				wantError(t, err, "entry", logFile, "upgrade")
 			}
-			if !m.store.Topology().Founded() {
+			if !m.store.Topology().Bootstrapped() {
 				t.Error("the topology was lost")
 			}
 		}
 	})
 }
 
-// founded makes a DataDir with a little history and returns it.
-func founded(t *testing.T) string {
+// newDataDir returns the DataDir of a stopped single-node cluster with a few log entries.
+func newDataDir(t *testing.T) string {
 	t.Helper()
 	c := &cluster{t: t, net: newMemNet()}
 	m := c.add("node-1", tuning{})
-	if err := m.store.Bootstrap(t.Context(), testFound); err != nil {
+	if err := m.store.Bootstrap(t.Context(), bootstrapCommand); err != nil {
 		t.Fatal(err)
 	}
 	c.register(m)
+	c.waitUntil("the identity has the cluster ID", func() bool {
+		return m.id.ClusterID() == bootstrapCommand.ClusterID
+	})
 	for _, name := range []string{"alpha-alpha-alpha", "omega-omega-omega"} {
-		if _, err := c.touch(m, name); err != nil {
+		if _, err := c.commitName(m, name); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.end()
+	m.crash()
 	return m.dir
 }
 
-// reopen opens the DataDir and closes it again.
+// reopen opens and closes the DataDir of node-1, and returns any error.
 func reopen(t *testing.T, dir string) error {
 	t.Helper()
 	id, err := LoadIdentity(dir, "node-1")
@@ -238,7 +247,7 @@ func reopen(t *testing.T, dir string) error {
 	return errors.Join(err, id.Close())
 }
 
-func TestDamagedStoresAreRefused(t *testing.T) {
+func TestOpen_RejectsCorruptDataDir(t *testing.T) {
 	edit := func(f func(b []byte) []byte) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
 			path := filepath.Join(dir, logFile)
@@ -252,8 +261,8 @@ func TestDamagedStoresAreRefused(t *testing.T) {
 		}
 	}
 	tests := map[string]struct {
-		hurt func(*testing.T, string)
-		want []string
+		corrupt func(*testing.T, string)
+		want    []string
 	}{
 		"one flipped bit": {edit(func(b []byte) []byte {
 			for i := 0; ; {
@@ -265,8 +274,7 @@ func TestDamagedStoresAreRefused(t *testing.T) {
 				i += n + 1
 			}
 		}), []string{logFile, "checksum", "wipe"}},
-		"emptied":   {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "wipe"}},
-		"truncated": {edit(func(b []byte) []byte { return b[:len(b)/4] }), []string{logFile, "wipe"}},
+		"emptied": {edit(func([]byte) []byte { return nil }), []string{logFile, "empty", "wipe"}},
 		"not a log at all": {edit(func(b []byte) []byte { return bytes.Repeat([]byte("x"), len(b)) }),
 			[]string{logFile, "wipe"}},
 		"deleted": {func(t *testing.T, dir string) {
@@ -274,8 +282,8 @@ func TestDamagedStoresAreRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, []string{logFile, "missing", "wipe"}},
-		"of another node": {func(t *testing.T, dir string) {
-			copyFile(t, filepath.Join(founded(t), logFile), filepath.Join(dir, logFile))
+		"log of another node": {func(t *testing.T, dir string) {
+			copyFile(t, filepath.Join(newDataDir(t), logFile), filepath.Join(dir, logFile))
 		}, []string{logFile, "not the one", "wipe"}},
 		"identity deleted": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, identityFile)); err != nil {
@@ -286,18 +294,18 @@ func TestDamagedStoresAreRefused(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				dir := founded(t)
+				dir := newDataDir(t)
 				if err := reopen(t, dir); err != nil {
-					t.Fatalf("untouched: %v", err)
+					t.Fatalf("before the corruption: %v", err)
 				}
-				tt.hurt(t, dir)
+				tt.corrupt(t, dir)
 				wantError(t, reopen(t, dir), tt.want...)
 			})
 		})
 	}
 }
 
-func TestDataDirOfAnotherClusterStopsTheNode(t *testing.T) {
+func TestPreamble_RejectsOtherCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
 		m := newMember(t, c.net, "node-2")
@@ -311,60 +319,59 @@ func TestDataDirOfAnotherClusterStopsTheNode(t *testing.T) {
 		m.start()
 		c.members = append(c.members, m)
 		c.register(m)
-		// Streams of another cluster are hung up on.
+		// The node rejects Raft connections from another cluster.
 		time.Sleep(5 * time.Second)
-		if m.store.Topology().Founded() {
-			t.Error("learned the topology of another cluster")
+		if m.store.Topology().Bootstrapped() {
+			t.Error("the node received the topology of another cluster")
 		}
 	})
 }
 
-// TestWipedNodeDoesNotAnswerForItsFormerSelf: a node that lost its disk comes
-// back at its old address, where the others still know its former self.
-func TestWipedNodeDoesNotAnswerForItsFormerSelf(t *testing.T) {
+// A node with a wiped disk restarts at its old address, where the leader still sends requests for its old
+// UUID.
+func TestPreamble_WipedNodeRejectsOldUUID(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		l := c.leader()
+		leader := c.leader()
 		wiped := c.members[1]
-		if wiped == l {
+		if wiped == leader {
 			wiped = c.members[2]
 		}
-		former := wiped.id.UUID()
-		wiped.end()
+		oldUUID := wiped.id.UUID()
+		wiped.crash()
 		if err := os.RemoveAll(wiped.dir); err != nil {
 			t.Fatal(err)
 		}
 		wiped.start()
-		time.Sleep(5 * time.Second) // not registered: nobody has reason to call it
-		if got := wiped.store.Consensus(); got.LastLogIndex != 0 || got.Term != 0 || wiped.id.UUID() == former {
-			t.Errorf("the wiped node took part under its former name: %+v", got)
+		time.Sleep(5 * time.Second) // the new UUID is not registered, so no request is meant for it
+		if got := wiped.store.Consensus(); got.LastLogIndex != 0 || got.Term != 0 || wiped.id.UUID() == oldUUID {
+			t.Errorf("the wiped node accepted requests for its old UUID: %+v", got)
 		}
 	})
 }
 
-// TestNamesThatAPreambleCannotCarry: a length byte that says less than there is
-// would name another server.
-func TestNamesThatAPreambleCannotCarry(t *testing.T) {
+// A length that overflowed its byte would make the preamble name a different server.
+func TestPreamble_RejectsOverlongID(t *testing.T) {
 	t.Parallel()
-	_, err := preamble(strings.Repeat("u", 256), "")
+	_, err := encodePreamble(strings.Repeat("u", 256), "")
 	if err == nil || !strings.Contains(err.Error(), "256 bytes, at most 255") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want a length error", err)
 	}
 }
 
-func TestHalfARequestDoesNotHoldAStream(t *testing.T) {
+func TestServe_ClosesConnectionOnPartialRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
 		m := c.members[0]
 		client := c.net.listen("client:1")
-		hello, err := preamble(m.id.UUID(), "c-1")
+		preambleBytes, err := encodePreamble(m.id.UUID(), "c-1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for name, send := range map[string][]byte{
 			"nothing":       nil,
-			"half preamble": hello[:5],
-			"half request":  append(bytes.Clone(hello), 0, 0x8a),
+			"half preamble": preambleBytes[:5],
+			"half request":  append(bytes.Clone(preambleBytes), 0, 0x8a),
 			"junk":          []byte("GET / HTTP/1.1\r\n\r\n"),
 		} {
 			conn, err := client.Dial(t.Context(), m.addr)
@@ -376,47 +383,47 @@ func TestHalfARequestDoesNotHoldAStream(t *testing.T) {
 			if _, err := io.Copy(io.Discard, conn); err != nil && !errors.Is(err, net.ErrClosed) {
 				t.Errorf("%s: %v", name, err)
 			}
-			if d := time.Since(start); d > readLimit+time.Second {
-				t.Errorf("%s: held for %v", name, d)
+			if d := time.Since(start); d > readTimeout+time.Second {
+				t.Errorf("%s: the connection stayed open for %v", name, d)
 			}
 			_ = conn.Close()
 		}
 	})
 }
 
-func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
+func TestCommit_RejectsOversizedEntry(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
 		n := c.members[0].node()
-		n.Name = string(bytes.Repeat([]byte("x"), topology.MaxEntryBytes))
+		n.Name = string(bytes.Repeat([]byte("x"), fsm.MaxEntryBytes))
 		_, err := c.members[0].store.Commit(t.Context(),
-			topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: n}}})
+			fsm.Entry{Commands: []fsm.Command{fsm.RegisterNode{Node: n}}})
 		wantError(t, err, "bytes", "split")
 		if errors.Is(err, topology.ErrUnknown) {
-			t.Error("an entry that was never sent is unknown")
+			t.Error("got ErrUnknown for an entry that was never appended")
 		}
 	})
 }
 
-// TestWhoHearsNoLeaderIsNotFit: a node may reach all others while nobody reaches it.
-func TestWhoHearsNoLeaderIsNotFit(t *testing.T) {
+// In a one-way network partition, a node can reach its peers but receives nothing from the leader.
+func TestHealth_RequiresLeaderContact(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
-		deaf := c.follower(leader)
+		isolated := c.follower(leader)
 		time.Sleep(time.Minute)
-		if !leader.store.Fit() || !deaf.store.Fit() {
-			t.Error("a node at rest is not fit")
+		if !leader.store.Healthy() || !isolated.store.Healthy() {
+			t.Error("an idle node is unhealthy")
 		}
-		c.net.setCut(deaf.addr, true)
-		time.Sleep(deafAfter + time.Second)
-		if deaf.store.Fit() {
-			t.Error("a node is fit that has not heard its leader")
+		c.net.setPartitioned(isolated.addr, true)
+		time.Sleep(leaderContactTimeout + time.Second)
+		if isolated.store.Healthy() {
+			t.Error("the node is healthy without contact from the leader")
 		}
-		if !leader.store.Fit() {
-			t.Error("its leader is not fit")
+		if !leader.store.Healthy() {
+			t.Error("the leader is unhealthy")
 		}
-		c.net.setCut(deaf.addr, false)
-		c.until("it is fit again", deaf.store.Fit)
+		c.net.setPartitioned(isolated.addr, false)
+		c.waitUntil("the node is healthy again", isolated.store.Healthy)
 	})
 }

@@ -7,123 +7,125 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// maxSnapshotBytes bounds what is read into memory as a snapshot: several
-// times the largest topology there can be.
+// maxSnapshotBytes limits the size of a snapshot in memory. It is several times the largest possible
+// topology.
 const maxSnapshotBytes = 1 << 30
 
-// fsm is raft's view of the topology: decode, apply, publish. It decides
-// nothing and runs no user code. Apply, Snapshot, Restore and
-// StoreConfiguration are called by one goroutine of raft.
-type fsm struct {
-	g    *guard
-	disk *disk
+// stateMachine implements raft.FSM. It decodes each entry, applies it to the topology, and publishes the
+// result. It never runs user code. Raft calls Apply, Snapshot, Restore and StoreConfiguration from one
+// goroutine.
+type stateMachine struct {
+	guard *guard
+	disk  *disk
 
-	topology atomic.Pointer[topology.Topology]
-	config   atomic.Uint64 // index of the newest configuration applied since the last Restore
-	changed  wakeup.Set    // the topology, or who leads
-	weight   weight        // of what was applied since the newest snapshot
+	topology    atomic.Pointer[topology.Topology]
+	configIndex atomic.Uint64     // index of the newest configuration since the last Restore
+	changed     wakeup.Set        // signaled when the topology or the leader changes
+	compaction  compactionTrigger // bytes applied since the newest snapshot
 }
 
-var _ raft.ConfigurationStore = (*fsm)(nil)
+var _ raft.ConfigurationStore = (*stateMachine)(nil)
 
-func newFSM(disk *disk) *fsm {
-	f := &fsm{g: disk.g, disk: disk, weight: weight{limit: logBytes, heavy: make(chan struct{}, 1)}}
-	f.topology.Store(&topology.Topology{})
-	return f
+func newStateMachine(disk *disk) *stateMachine {
+	m := &stateMachine{
+		guard:      disk.guard,
+		disk:       disk,
+		compaction: compactionTrigger{limit: compactionBytes, due: make(chan struct{}, 1)},
+	}
+	m.topology.Store(&topology.Topology{})
+	return m
 }
 
-// Apply implements raft.FSM. It returns a topology.Result, or an error after this node
-// has failed.
-func (f *fsm) Apply(l *raft.Log) any {
-	f.disk.awaitDurable(l.Index)
-	if err := f.g.failure(); err != nil {
+// Apply implements raft.FSM. It returns an fsm.Result, or an error if this node has failed.
+func (m *stateMachine) Apply(entry *raft.Log) any {
+	if err := m.guard.failure(); err != nil {
 		return err
 	}
-	e, err := topology.DecodeEntry(l.Data)
+	decoded, err := fsm.DecodeEntry(entry.Data)
 	if err != nil {
-		// Skipping what the others apply would make this node's topology
-		// differ from theirs for ever.
+		// Skipping an entry that other nodes apply would make this node's topology diverge permanently.
 		err = fmt.Errorf("raftstore: entry %d of %s: %w: upgrade this node to the version of the others; "+
-			"if it is not older, %s", l.Index, f.disk.path, err, remedy)
-		f.g.fail(err)
+			"if no newer version wrote it, %s", entry.Index, m.disk.path, err, wipeAdvice)
+		m.guard.fail(err)
 		return err
 	}
-	next, outcomes := f.topology.Load().Apply(l.Index, e)
-	f.publish(next)
-	f.weight.add(len(l.Data))
-	return topology.Result{Index: l.Index, Outcomes: outcomes}
+	next, outcomes := fsm.Apply(m.topology.Load(), entry.Index, decoded)
+	m.publish(next)
+	m.compaction.add(len(entry.Data))
+	return fsm.Result{Index: entry.Index, Outcomes: outcomes}
 }
 
-func (f *fsm) publish(t *topology.Topology) {
-	f.topology.Store(t)
-	f.changed.Wake()
+func (m *stateMachine) publish(t *topology.Topology) {
+	m.topology.Store(t)
+	m.changed.Wake()
 }
 
-// StoreConfiguration implements raft.ConfigurationStore: raft tells the index
-// of a configuration nowhere else, and changes to it are compare-and-set.
-func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
-	f.config.Store(index)
+// StoreConfiguration implements raft.ConfigurationStore. It records the configuration's index, which the next
+// membership change needs for its compare-and-set. Raft does not expose that index elsewhere.
+func (m *stateMachine) StoreConfiguration(index uint64, c raft.Configuration) {
+	m.configIndex.Store(index)
 	size := 0
-	for _, s := range c.Servers { // each change lists all of them
+	for _, s := range c.Servers { // every configuration entry lists all servers
 		size += len(s.ID) + len(s.Address)
 	}
-	f.weight.add(size)
+	m.compaction.add(size)
 }
 
-// Snapshot implements raft.FSM. It only captures the pointer.
-func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if err := f.g.failure(); err != nil {
+// Snapshot implements raft.FSM. Topologies are immutable, so it only captures the pointer.
+func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
+	if err := m.guard.failure(); err != nil {
 		return nil, err
 	}
-	f.weight.reset()
-	return snapshot{f.topology.Load(), &f.weight}, nil
+	m.compaction.reset()
+	return snapshot{m.topology.Load(), &m.compaction}, nil
 }
 
 // Restore implements raft.FSM: the snapshot replaces the topology.
-func (f *fsm) Restore(r io.ReadCloser) error {
+func (m *stateMachine) Restore(r io.ReadCloser) error {
 	b, err := io.ReadAll(io.LimitReader(r, maxSnapshotBytes))
 	if err != nil {
 		return fmt.Errorf("raftstore: read snapshot: %w", err)
 	}
-	t, err := topology.DecodeSnapshot(b)
+	t, err := fsm.DecodeSnapshot(b)
 	if err != nil {
 		err = fmt.Errorf("raftstore: snapshot: %w: upgrade this node to the version of the others; "+
-			"if it is not older, %s", err, remedy)
-		if f.g.running.Load() {
-			// Sent by the leader: it would send the same for ever. While Open
-			// runs raft tries the snapshot before this one.
-			f.g.fail(err)
+			"if no newer version wrote it, %s", err, wipeAdvice)
+		if m.guard.running.Load() {
+			// The leader sent this snapshot, and would resend it indefinitely. During Open the error is not
+			// fatal, because Raft falls back to the previous snapshot.
+			m.guard.fail(err)
 		}
 		return err
 	}
-	f.config.Store(0) // the snapshot's own is the newest now, see configIndex
-	f.publish(t)
-	f.weight.reset()
-	f.weight.saved(len(b))
+	m.configIndex.Store(0) // makes Store.configIndex read the index from the snapshot
+	m.publish(t)
+	m.compaction.reset()
+	m.compaction.setSnapshotSize(len(b))
 	return nil
 }
 
-// snapshot is one published topology, written while newer entries are applied.
+// snapshot implements raft.FSMSnapshot. Raft persists it while newer entries are applied.
 type snapshot struct {
-	t      *topology.Topology
-	weight *weight
+	topology   *topology.Topology
+	compaction *compactionTrigger
 }
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	b, err := topology.EncodeSnapshot(s.t)
+	b, err := fsm.EncodeSnapshot(s.topology)
 	if err == nil {
 		_, err = sink.Write(b)
 	}
 	if err != nil {
-		// The sink's own error would hide why it was given up.
+		// An error from Cancel would hide the original error.
 		_ = sink.Cancel()
 		return fmt.Errorf("raftstore: write snapshot: %w", err)
 	}
-	s.weight.saved(len(b))
+	s.compaction.setSnapshotSize(len(b))
 	return sink.Close()
 }
 

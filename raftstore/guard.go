@@ -7,65 +7,77 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// hangLimit is how long one log write may take before a leader falls silent
-// so that the others elect another.
-const hangLimit = 2 * time.Second
+// stallTimeout is how long a log write may take before the node stops sending Raft requests. If the node is
+// the leader, the other voters then elect a new one.
+const stallTimeout = 2 * time.Second
 
-// guard is the verdict over this node's storage and state machine. Everything
-// that can act for the node (transport, commits, Leading) asks it first.
+// stuckStallTimeout replaces stallTimeout while the application reports that the disk is stuck.
+const stuckStallTimeout = 100 * time.Millisecond
+
+// guard tracks the health of this node's storage and state machine. The transport, Commit and Store.Leading
+// check it before they act for the node.
 type guard struct {
-	running atomic.Bool               // false while Open still reports errors to its caller
-	writing atomic.Pointer[time.Time] // when the log write under way began, nil for none
-	began   chan struct{}             // cap 1: a log write has begun
+	running      atomic.Bool               // false during Open, which returns errors to its caller
+	writeStart   atomic.Pointer[time.Time] // start of the log write in progress, or nil
+	writeStarted chan struct{}             // signaled when a log write starts; capacity 1
+	diskStuck    atomic.Bool               // see Store.SetDiskStuck
 
-	sound context.Context // ends with the first failure, which is its cause
-	// fail ends this node's part in the cluster. Only the first error counts.
+	ctx context.Context // canceled by the first failure, which is its cause
+	// fail records a failure, which permanently stops this node's participation in Raft. Only the first call
+	// has an effect.
 	fail func(error)
 }
 
-func newGuard(onFail func(error)) *guard {
-	g := &guard{began: make(chan struct{}, 1)}
-	sound, end := context.WithCancelCause(context.Background())
+func newGuard(onFailure func(error)) *guard {
+	g := &guard{writeStarted: make(chan struct{}, 1)}
+	ctx, cancel := context.WithCancelCause(context.Background())
 	var once sync.Once
-	g.sound, g.fail = sound, func(err error) {
+	g.ctx = ctx
+	g.fail = func(err error) {
 		once.Do(func() {
-			end(err)
-			onFail(err)
+			cancel(err)
+			onFailure(err)
 		})
 	}
 	return g
 }
 
-func (g *guard) failure() error { return context.Cause(g.sound) }
+// failure returns the first failure, or nil.
+func (g *guard) failure() error { return context.Cause(g.ctx) }
 
-// beginWrite and endWrite enclose a write of entries. There is one at a time, so that one
-// field is enough.
+// beginWrite records the start of a log write. Writes run one at a time, so one timestamp is enough.
 func (g *guard) beginWrite() {
-	g.writing.Store(new(time.Now()))
-	wakeup.Signal(g.began)
+	g.writeStart.Store(new(time.Now()))
+	wakeup.Signal(g.writeStarted)
 }
-func (g *guard) endWrite() { g.writing.Store(nil) }
 
-// hung returns how long the log write under way has taken, 0 for none.
-func (g *guard) hung() time.Duration {
-	if began := g.writing.Load(); began != nil {
+// endWrite records that the log write has returned.
+func (g *guard) endWrite() { g.writeStart.Store(nil) }
+
+// writeDuration returns how long the current log write has been running, or 0 if there is none.
+func (g *guard) writeDuration() time.Duration {
+	if began := g.writeStart.Load(); began != nil {
 		return time.Since(*began)
 	}
 	return 0
 }
 
-var errHung = errors.New("raftstore: the disk hangs: a log write has not returned for 2s")
+var errDiskStalled = errors.New("raftstore: disk stalled: a log write has not returned in time")
 
-// silent returns why this node must not speak for itself, or nil.
-func (g *guard) silent() error {
+// checkHealth returns an error if the storage has failed or a log write is stalled.
+func (g *guard) checkHealth() error {
 	if err := g.failure(); err != nil {
 		return err
 	}
-	if g.hung() > hangLimit {
-		return errHung
+	timeout := stallTimeout
+	if g.diskStuck.Load() {
+		timeout = stuckStallTimeout
+	}
+	if g.writeDuration() > timeout {
+		return errDiskStalled
 	}
 	return nil
 }

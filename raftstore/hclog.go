@@ -8,26 +8,33 @@ import (
 	"net"
 	"slices"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 )
 
-// levelTrace is for what raft logs in normal operation at its debug level.
+// levelTrace is the slog level for Raft's debug output.
 const levelTrace = slog.LevelDebug - 4
 
-// newRaftLog returns a logger for raft, which wants one of hclog, that writes to a
-// *slog.Logger. names makes the UUIDs in a text the names that people gave; nil leaves them.
-func newRaftLog(l *slog.Logger, names func(text string) string) hclog.Logger {
-	log := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off}) // what it writes by itself
-	log.RegisterSink(&raftSink{l: l, names: names})
+// newRaftLogger adapts l to the hclog.Logger that Raft requires. replaceUUIDs replaces the node UUIDs in a
+// warning with node IDs. mentionsStoppedPeer reports whether a text mentions a peer that stopped on purpose.
+// Both may be nil.
+func newRaftLogger(
+	l *slog.Logger, replaceUUIDs func(text string) string, mentionsStoppedPeer func(text string) bool,
+) hclog.Logger {
+	log := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off}) // only the sink writes output
+	log.RegisterSink(&raftSink{logger: l, replaceUUIDs: replaceUUIDs, mentionsStoppedPeer: mentionsStoppedPeer})
 	return log
 }
 
-// raftSink takes what raft logs. What raft calls an error is a peer that does not
-// answer: a warning here. This package reports by itself what stops a node.
+// raftSink forwards Raft's log records to slog. It lowers errors to warnings, because Raft logs an error for
+// every unreachable peer. This package logs fatal failures itself.
 type raftSink struct {
-	l     *slog.Logger
-	names func(text string) string
+	logger              *slog.Logger
+	replaceUUIDs        func(text string) string
+	mentionsStoppedPeer func(text string) bool
 }
 
 func slogLevel(l hclog.Level) slog.Level {
@@ -40,40 +47,62 @@ func slogLevel(l hclog.Level) slog.Level {
 	return levelTrace
 }
 
+// Accept implements hclog.SinkAdapter.
 func (r *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
-	to := slogLevel(level)
+	outLevel := slogLevel(level)
 	if slices.Contains(args, any(raft.ErrNothingNewToSnapshot)) {
-		to = levelTrace // an answer, see compact
+		outLevel = levelTrace // an expected result; see Store.compact
 	}
-	if !r.l.Enabled(context.Background(), to) {
+	if !r.logger.Enabled(context.Background(), outLevel) {
 		return
 	}
-	if to >= slog.LevelWarn && ordinary(msg, args) {
-		to = slog.LevelDebug
+	if outLevel >= slog.LevelWarn && (isExpectedWarning(msg, args) || r.aboutStoppedPeer(args)) {
+		outLevel = slog.LevelDebug
 	}
-	for i, v := range args { // they are this call's own
+	for i, v := range args { // args belongs to this call, so it may be modified
 		if f, ok := v.(hclog.Format); ok && len(f) > 0 {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
-		if to >= slog.LevelWarn && r.names != nil {
-			if text := fmt.Sprint(args[i]); r.names(text) != text {
-				args[i] = r.names(text)
+		if outLevel >= slog.LevelWarn && r.replaceUUIDs != nil {
+			if text := fmt.Sprint(args[i]); r.replaceUUIDs(text) != text {
+				args[i] = r.replaceUUIDs(text)
 			}
 		}
 	}
-	r.l.Log(context.Background(), to, msg, args...)
+	r.logger.Log(context.Background(), outLevel, msg, args...)
 }
 
-// ordinary reports whether a warning is part of every join, or of every end: a
-// node that has nothing yet is sent everything, and one that stops hangs up.
-func ordinary(msg string, args []any) bool {
+// aboutStoppedPeer reports whether a warning concerns a peer that is expected to be unreachable.
+func (r *raftSink) aboutStoppedPeer(args []any) bool {
+	return r.mentionsStoppedPeer != nil && r.mentionsStoppedPeer(fmt.Sprint(args...))
+}
+
+// isExpectedWarning reports whether a warning is a normal part of a join, an election or a shutdown. The node
+// itself reports a missing quorum, so the steps of an election need no warning.
+func isExpectedWarning(msg string, args []any) bool {
 	switch msg {
 	case "appendEntries rejected, sending older logs", "failed to get previous log",
-		"no known peers, aborting election":
+		"no known peers, aborting election", "heartbeat timeout reached, starting election":
 		return true
+	case "rejecting vote request since our last term is greater",
+		"rejecting vote request since our last index is greater",
+		"rejecting vote request since we have a leader",
+		"rejecting pre-vote request since our last term is greater",
+		"rejecting pre-vote request since our last index is greater",
+		"rejecting pre-vote request since we have a leader":
+		return true
+	case "failed to make requestVote RPC":
+		if hasError(args, netutil.ErrRefused) {
+			return true
+		}
 	}
+	return hasError(args, net.ErrClosed)
+}
+
+// hasError reports whether one of a log record's arguments is an error that matches target.
+func hasError(args []any, target error) bool {
 	return slices.ContainsFunc(args, func(v any) bool {
 		err, ok := v.(error)
-		return ok && errors.Is(err, net.ErrClosed)
+		return ok && errors.Is(err, target)
 	})
 }

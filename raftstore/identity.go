@@ -16,7 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/skshohagmiah/clusterkit/internal/closed"
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -28,62 +28,79 @@ const (
 	lockFile       = "lock"
 )
 
-// Identity is who this DataDir is: made once, kept beside the Raft log, and
-// held under a lock that keeps a second process out until Close.
-// It is safe for concurrent use.
+// Identity is the persistent identity of a node. It is created once, and stored in the DataDir with the Raft
+// log. It holds a lock that excludes other processes from the DataDir until Close. It is safe for concurrent
+// use.
 type Identity struct {
-	dir    string
-	run    uint32                       // random, see Run
-	form   atomic.Pointer[identityForm] // what the file holds: readers never wait for the disk
-	sought atomic.Value                 // the ClusterID given to Seek
+	dir               string
+	runNonce          uint32                         // the random low 32 bits of RunID
+	record            atomic.Pointer[identityRecord] // the file's content, cached so that reads never block
+	expectedClusterID atomic.Value                   // the ID of the cluster that the node is joining
 
-	mu   sync.Mutex // one writer of the file at a time
+	mu   sync.Mutex // serializes writes to the file
 	lock *os.File   // nil when closed
 }
 
-// identityForm is the file. Released fields are never renamed.
-type identityForm struct {
+// identityRecord is the content of the identity file. Never rename a JSON field that has been released.
+type identityRecord struct {
 	Format      int    `json:"format"`
 	UUID        string `json:"uuid"`
 	NodeID      string `json:"node_id"`
 	ClusterID   string `json:"cluster_id,omitempty"`
 	Incarnation uint64 `json:"incarnation"`
-	// HasLog is set once the log was created under this identity: from then
-	// on a missing or empty log is a lost vote, not a first start.
+	// HasLog is set once the Raft log has been created. From then on, a missing or empty log means data loss
+	// and not a first start.
 	HasLog bool `json:"has_log"`
-	// Left is the last run that ended out of the cluster for good, see StayOut.
+	// Left is the run ID of the process that last left the cluster, or 0 if the node never left.
 	Left uint64 `json:"left,omitempty"`
-	// Partitions is by how many of them the application's data lies on disk, see SetPartitions.
+	// Partitions is the partition count of the application's data on disk. See SetPartitions.
 	Partitions int `json:"partitions,omitempty"`
-	// Checksum is the CRC-32C of the file without it, spelled the way that sum does.
+	// Checksum is the result of computeChecksum.
 	Checksum string `json:"checksum"`
 }
 
-func (f identityForm) sum() string {
-	b := fmt.Appendf(nil, "%d %q %q %q %d %t", f.Format, f.UUID, f.NodeID, f.ClusterID, f.Incarnation, f.HasLog)
-	if f.Partitions != 0 {
-		b = fmt.Appendf(b, " %d", f.Partitions)
+// computeChecksum returns the hexadecimal CRC-32C of the record. It covers all fields except Left and
+// Checksum.
+func (record identityRecord) computeChecksum() string {
+	b := fmt.Appendf(nil, "%d %q %q %q %d %t",
+		record.Format, record.UUID, record.NodeID, record.ClusterID, record.Incarnation, record.HasLog)
+	if record.Partitions != 0 {
+		b = fmt.Appendf(b, " %d", record.Partitions)
 	}
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
-// LoadIdentity reads the identity of the DataDir, or makes one in a DataDir
-// that has none, and raises its incarnation durably: two starts never share
-// one. It refuses a directory that another process holds, that belongs to
-// another NodeID, or whose Raft log is missing or has lost its identity. The
-// caller closes the Identity after the Store that was opened with it.
+// LoadIdentity locks the DataDir and reads its identity, creating both if necessary. It durably increments
+// the incarnation, so that every start has a different one.
+//
+// It returns an error if another process holds the DataDir, if the DataDir belongs to another NodeID, or if
+// only one of the identity file and the Raft log has survived. The caller closes the Identity after closing
+// the Store that uses it.
 func LoadIdentity(dir, nodeID string) (*Identity, error) {
-	if nodeID == "" {
-		return nil, errors.New("raftstore: NodeID is empty: give the node a name of its own")
+	i, err := ReadIdentity(dir, nodeID)
+	if err != nil {
+		return nil, err
 	}
-	if err := closed.Dir(dir); err != nil {
+	if err := i.BeginRun(); err != nil {
+		return nil, errors.Join(err, i.Close())
+	}
+	return i, nil
+}
+
+// ReadIdentity is the first half of LoadIdentity. It needs no disk space in a DataDir that a node has used before.
+// The caller can therefore free space under the DataDir's lock. It must then call BeginRun.
+func ReadIdentity(dir, nodeID string) (*Identity, error) {
+	if nodeID == "" {
+		return nil, errors.New("raftstore: NodeID is empty: give the node a unique name")
+	}
+	if err := fsutil.EnsurePrivateDir(dir); err != nil {
 		return nil, fmt.Errorf("raftstore: DataDir %q cannot be created: %w: "+
 			"choose a directory this process may write", dir, err)
 	}
-	return lockIdentity(dir, func(i *Identity) error { return i.start(nodeID) })
+	return lockIdentity(dir, func(i *Identity) error { return i.loadOrCreate(nodeID) })
 }
 
-// lockIdentity takes the DataDir for this process, if load finds out whose it is.
+// lockIdentity locks the DataDir and calls load to read the identity. It releases the lock if load fails.
 func lockIdentity(dir string, load func(*Identity) error) (*Identity, error) {
 	lock, err := lockDir(filepath.Join(dir, lockFile))
 	if err != nil {
@@ -96,94 +113,115 @@ func lockIdentity(dir string, load func(*Identity) error) (*Identity, error) {
 	return i, nil
 }
 
-// start reads or makes the identity, and counts a start.
-func (i *Identity) start(nodeID string) error {
-	err := i.read(nodeID, "restore it, or wipe the whole DataDir to join as a new node")
+// lockDir takes an exclusive lock on the DataDir. The kernel releases the lock when the process exits or
+// crashes.
+func lockDir(path string) (*os.File, error) {
+	//#nosec G304 -- the operator chooses DataDir
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("raftstore: open %s: %w: DataDir must be writable by this process", path, err)
+	}
+	if err := fsutil.TryLock(f); err != nil {
+		return nil, errors.Join(fmt.Errorf("raftstore: lock %s: %w: another process uses this DataDir: "+
+			"stop it, or choose another DataDir", path, err), f.Close())
+	}
+	return f, nil
+}
+
+// loadOrCreate reads the identity, or creates it in memory.
+func (i *Identity) loadOrCreate(nodeID string) error {
+	err := i.load(nodeID, "restore it, or wipe the whole DataDir to join as a new node")
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if found := i.leftovers(); found != "" {
-			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: it is not known whose votes these are: "+
+		if found := i.findRaftFiles(); found != "" {
+			return fmt.Errorf("raftstore: DataDir %s holds %s but no %s: the owner of this Raft state is unknown: "+
 				"restore %s, or wipe the whole DataDir to join as a new node",
 				i.dir, found, identityFile, identityFile)
 		}
-		i.form.Store(&identityForm{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
+		i.record.Store(&identityRecord{Format: identityFormat, UUID: newUUID(), NodeID: nodeID})
 	case err != nil:
 		return err
 	}
-	var run [4]byte
-	rand.Read(run[:]) // never fails, see crypto/rand
-	i.run = binary.BigEndian.Uint32(run[:])
-	return i.change(func(f *identityForm) { f.Incarnation++ })
-}
-
-// read takes over the form in the file, or says why it is refused, and what to do
-// about one that is damaged. A nodeID of "" is any.
-func (i *Identity) read(nodeID, remedy string) error {
-	path := i.path(identityFile)
-	b, err := os.ReadFile(path) //#nosec G304 -- the file lies in DataDir, which the operator names
-	if err != nil {
-		return fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err)
-	}
-	f, err := parseIdentity(b)
-	switch {
-	case err != nil:
-		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, remedy)
-	case f.Format != identityFormat:
-		return fmt.Errorf("raftstore: %s has format %d, this version knows %d: upgrade this node; "+
-			"if it is not older, %s", path, f.Format, identityFormat, remedy)
-	case nodeID != "" && f.NodeID != nodeID:
-		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
-			i.dir, f.NodeID, nodeID)
-	case f.HasLog && !hasBytes(i.path(logFile)):
-		return lostLog(i.path(logFile))
-	}
-	i.form.Store(&f)
+	var nonce [4]byte
+	rand.Read(nonce[:]) // crypto/rand.Read never fails
+	i.runNonce = binary.BigEndian.Uint32(nonce[:])
 	return nil
 }
 
-// hasBytes reports whether a file is there, and not empty.
-func hasBytes(path string) bool {
-	st, err := os.Stat(path)
-	return err == nil && st.Size() > 0
+// BeginRun durably increments the incarnation. Call it once after ReadIdentity, before Open and RunID.
+func (i *Identity) BeginRun() error {
+	return i.update(func(record *identityRecord) { record.Incarnation++ })
 }
 
-// parseIdentity reads and verifies the form. Of a format that is not this
-// version's only the format is sure.
-func parseIdentity(b []byte) (f identityForm, err error) {
+// load reads and validates the identity file. advice is appended to the error for a corrupt file. An empty
+// nodeID matches any node.
+func (i *Identity) load(nodeID, advice string) error {
+	path := i.path(identityFile)
+	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
+	if err != nil {
+		return fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
+	}
+	record, err := parseIdentity(b)
+	switch {
+	case err != nil:
+		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
+	case record.Format != identityFormat:
+		return fmt.Errorf("raftstore: %s has format %d, but this version supports %d: upgrade this node; "+
+			"if no newer version wrote the file, %s", path, record.Format, identityFormat, advice)
+	case nodeID != "" && record.NodeID != nodeID:
+		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
+			i.dir, record.NodeID, nodeID)
+	case record.HasLog && !isNonEmptyFile(i.path(logFile)):
+		return lostLogError(i.path(logFile))
+	}
+	i.record.Store(&record)
+	return nil
+}
+
+// isNonEmptyFile reports whether the file exists and is not empty.
+func isNonEmptyFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Size() > 0
+}
+
+// parseIdentity decodes and validates an identity file. For a file in another format, it returns a record in
+// which only Format is set.
+func parseIdentity(b []byte) (record identityRecord, err error) {
 	var head struct {
 		Format int `json:"format"`
 	}
-	if err := json.Unmarshal(b, &head); err != nil || head.Format != identityFormat && head.Format != 0 {
-		return identityForm{Format: head.Format}, err
+	err = json.Unmarshal(b, &head)
+	if err != nil || (head.Format != identityFormat && head.Format != 0) {
+		return identityRecord{Format: head.Format}, err
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields() // a name that has changed is damage, too
-	if err := d.Decode(&f); err != nil {
-		return f, err
+	decoder := json.NewDecoder(bytes.NewReader(b))
+	decoder.DisallowUnknownFields() // detects a corrupt field name
+	if err := decoder.Decode(&record); err != nil {
+		return record, err
 	}
 	switch {
-	case f.UUID == "" || f.NodeID == "" || f.Incarnation == 0:
+	case record.UUID == "" || record.NodeID == "" || record.Incarnation == 0:
 		err = errors.New("uuid, node_id or incarnation is missing")
-	case f.Incarnation >= math.MaxUint32: // see Run
+	case record.Incarnation >= math.MaxUint32: // the run ID has 32 bits for it
 		err = errors.New("the incarnation counter is out of range")
-	case f.Checksum != f.sum():
+	case record.Checksum != record.computeChecksum():
 		err = errors.New("it does not match its checksum")
 	default:
-		err = topology.Node{ID: f.NodeID, UUID: f.UUID, Incarnation: f.Incarnation}.Validate()
+		err = topology.Node{ID: record.NodeID, UUID: record.UUID, Incarnation: record.Incarnation}.Validate()
 	}
-	return f, err
+	return record, err
 }
 
-// lostLog is the refusal to start without the log that remembers the votes
-// this node has given: with an empty one it could vote twice.
-func lostLog(path string) error {
+// lostLogError returns the error for a node that has lost its log. The log stores the node's vote, so a node
+// that started with an empty log could vote twice in one term.
+func lostLogError(path string) error {
 	return fmt.Errorf("raftstore: %s is missing, empty or not the one this node wrote, "+
 		"although the node has had Raft state: restore it, or wipe the whole DataDir to rejoin as a new node", path)
 }
 
-// leftovers names what Raft left in a directory without an identity.
-func (i *Identity) leftovers() string {
-	if hasBytes(i.path(logFile)) {
+// findRaftFiles returns the name of a Raft file or directory that holds data, or "" if there is none.
+func (i *Identity) findRaftFiles() string {
+	if isNonEmptyFile(i.path(logFile)) {
 		return logFile
 	}
 	if entries, err := os.ReadDir(i.path(snapshotDir)); err == nil && len(entries) > 0 {
@@ -192,32 +230,35 @@ func (i *Identity) leftovers() string {
 	return ""
 }
 
-// change makes a change of the form durable before anything may rely on it.
-func (i *Identity) change(f func(*identityForm)) error {
+// update applies modify to the record, and writes the result durably before readers can see it.
+func (i *Identity) update(modify func(*identityRecord)) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	next := *i.form.Load()
-	f(&next)
-	next.Checksum = next.sum()
-	if next == *i.form.Load() {
+	next := *i.record.Load()
+	modify(&next)
+	next.Checksum = next.computeChecksum()
+	if next == *i.record.Load() {
 		return nil
 	}
 	path := i.path(identityFile)
 	b, err := json.MarshalIndent(next, "", "  ")
 	if err == nil {
-		err = writeDurably(path, append(b, '\n'))
+		err = replaceUsingSpare(path, append(b, '\n'))
+	}
+	if isDiskFull(err) {
+		return fmt.Errorf("raftstore: write %s: %w: %s", path, err, freeSpaceAdvice)
 	}
 	if err != nil {
-		return fmt.Errorf("raftstore: write %s: %w: DataDir must be writable and have room", path, err)
+		return fmt.Errorf("raftstore: write %s: %w: DataDir must be writable and have free space", path, err)
 	}
-	i.form.Store(&next)
+	i.record.Store(&next)
 	return nil
 }
 
-// writeDurably replaces a file so that a crash leaves the old or the new one.
+// writeDurably replaces a file atomically. After a crash, the file has either its old or its new content.
 func writeDurably(path string, b []byte) error {
 	tmp := path + ".tmp"
-	//#nosec G304 -- the file lies in DataDir, which the operator names
+	//#nosec G304 -- the operator chooses DataDir
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -226,76 +267,62 @@ func writeDurably(path string, b []byte) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return renameDurably(tmp, path)
+	return fsutil.Rename(tmp, path)
 }
 
-func renameDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return syncOne(filepath.Dir(to))
-}
-
-// syncOne makes what a file holds durable, or a rename in a directory.
-func syncOne(path string) error {
-	d, err := os.Open(path) //#nosec G304 -- the file lies in DataDir, which the operator names
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
-// path returns that of a file or directory in the DataDir.
+// path returns the path of a file or directory in the DataDir.
 func (i *Identity) path(name string) string { return filepath.Join(i.dir, name) }
 
-// UUID returns the Raft server ID: random, made once, never reused after a wipe.
-func (i *Identity) UUID() string { return i.form.Load().UUID }
+// UUID returns the Raft server ID. It is random, and a node with a wiped DataDir gets a new one.
+func (i *Identity) UUID() string { return i.record.Load().UUID }
 
-// NodeID returns the name the identity was made for.
-func (i *Identity) NodeID() string { return i.form.Load().NodeID }
+// NodeID returns the ID of the node that owns the DataDir.
+func (i *Identity) NodeID() string { return i.record.Load().NodeID }
 
 // Incarnation returns the number of this start, counted from 1.
-func (i *Identity) Incarnation() uint64 { return i.form.Load().Incarnation }
+func (i *Identity) Incarnation() uint64 { return i.record.Load().Incarnation }
 
-// Run names this start among all of the identity, those from copies of the DataDir
-// included: the Incarnation, and 32 random bits below it.
-func (i *Identity) Run() uint64 { return i.Incarnation()<<32 | uint64(i.run) }
+// RunID returns an ID for this start of the node. The high 32 bits are the incarnation. The low 32 bits are
+// random, which distinguishes starts from copies of the same DataDir.
+func (i *Identity) RunID() uint64 { return i.Incarnation()<<32 | uint64(i.runNonce) }
 
 // ClusterID returns the cluster this DataDir belongs to, or "" before it is known.
 func (i *Identity) ClusterID() string {
-	sought, _ := i.sought.Load().(string)
-	return cmp.Or(i.form.Load().ClusterID, sought)
+	expected, _ := i.expectedClusterID.Load().(string)
+	return cmp.Or(i.record.Load().ClusterID, expected)
 }
 
-// Seek has this start take a cluster for its own, and binds nothing: who has named it
-// has proved nothing yet. The store binds the DataDir when it has the cluster's log.
-func (i *Identity) Seek(clusterID string) { i.sought.Store(clusterID) }
+// ExpectCluster sets the ID that ClusterID returns while the DataDir is not bound to a cluster. It writes nothing to
+// disk, because the peer that reported the ID is not verified yet. The Store binds the DataDir once it has
+// received the cluster's log.
+func (i *Identity) ExpectCluster(clusterID string) { i.expectedClusterID.Store(clusterID) }
 
-// SetClusterID binds the DataDir to a cluster, durably and once. Setting the
-// same ID again does nothing; another one is an error.
+// SetClusterID durably binds the DataDir to a cluster. Setting the same ID again does nothing. Setting a
+// different ID returns an error.
 func (i *Identity) SetClusterID(id string) error {
-	if bound := i.form.Load().ClusterID; bound != "" && bound != id {
+	if bound := i.record.Load().ClusterID; bound != "" && bound != id {
 		return fmt.Errorf("raftstore: DataDir %s belongs to cluster %s, not %s: point the node at its own cluster, "+
 			"or wipe the whole DataDir to join the other as a new node",
 			i.dir, bound, id)
 	}
-	return i.change(func(f *identityForm) { f.ClusterID = id })
+	return i.update(func(record *identityRecord) { record.ClusterID = id })
 }
 
-// Partitions returns what SetPartitions has noted; 0 if that was never called.
-func (i *Identity) Partitions() int { return i.form.Load().Partitions }
+// Partitions returns the count stored by SetPartitions, or 0 if there is none.
+func (i *Identity) Partitions() int { return i.record.Load().Partitions }
 
-// SetPartitions notes, durably, by how many partitions the application's data lies in this
-// DataDir.
+// SetPartitions durably records the partition count of the application's data in this DataDir.
 func (i *Identity) SetPartitions(n int) error {
-	return i.change(func(f *identityForm) { f.Partitions = n })
+	return i.update(func(record *identityRecord) { record.Partitions = n })
 }
 
-func (i *Identity) markLog() error { return i.change(func(f *identityForm) { f.HasLog = true }) }
+func (i *Identity) markLogCreated() error {
+	return i.update(func(record *identityRecord) { record.HasLog = true })
+}
 
-func (i *Identity) hasLog() bool { return i.form.Load().HasLog }
+func (i *Identity) hasLog() bool { return i.record.Load().HasLog }
 
-// Close lets another process have the DataDir. It may be called more than once.
+// Close releases the lock on the DataDir. It may be called more than once.
 func (i *Identity) Close() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -310,10 +337,11 @@ func (i *Identity) Close() error {
 	return nil
 }
 
+// newUUID returns a random (version 4) UUID.
 func newUUID() string {
 	var b [16]byte
-	rand.Read(b[:]) // never fails, see crypto/rand
-	b[6] = b[6]&0x0f | 0x40
-	b[8] = b[8]&0x3f | 0x80
+	rand.Read(b[:])         // crypto/rand.Read never fails
+	b[6] = b[6]&0x0f | 0x40 // version 4
+	b[8] = b[8]&0x3f | 0x80 // the RFC 9562 variant
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }

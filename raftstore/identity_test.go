@@ -5,10 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/filemode"
 )
 
-// loadOnce makes or reads an identity and lets go of it.
-func loadOnce(t *testing.T, dir, node string) (*Identity, error) {
+// loadAndClose loads or creates an identity, and releases the DataDir again.
+func loadAndClose(t *testing.T, dir, node string) (*Identity, error) {
 	t.Helper()
 	id, err := LoadIdentity(dir, node)
 	if err == nil {
@@ -17,24 +19,25 @@ func loadOnce(t *testing.T, dir, node string) (*Identity, error) {
 	return id, err
 }
 
+// wantError checks that err is not nil and contains all the given substrings.
 func wantError(t *testing.T, err error, parts ...string) {
 	t.Helper()
 	if err == nil {
-		t.Fatalf("no error, want one that says %q", parts)
+		t.Fatalf("got no error, want one that contains %q", parts)
 	}
 	for _, p := range parts {
 		if !strings.Contains(err.Error(), p) {
-			t.Errorf("error %q does not say %q", err, p)
+			t.Errorf("error %q does not contain %q", err, p)
 		}
 	}
 }
 
-func TestIdentityCountsStarts(t *testing.T) {
+func TestLoadIdentity_IncrementsIncarnation(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	var uuid string
 	for i := uint64(1); i <= 3; i++ {
-		id, err := loadOnce(t, dir, "node-1")
+		id, err := loadAndClose(t, dir, "node-1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,20 +48,18 @@ func TestIdentityCountsStarts(t *testing.T) {
 			t.Errorf("start %d: incarnation %d, uuid %s after %s", i, id.Incarnation(), id.UUID(), uuid)
 		}
 	}
-	other, err := loadOnce(t, filepath.Join(t.TempDir(), "data"), "node-1")
+	other, err := loadAndClose(t, filepath.Join(t.TempDir(), "data"), "node-1")
 	if err != nil || other.UUID() == uuid {
-		t.Errorf("another DataDir: uuid %s, %v", other.UUID(), err)
+		t.Errorf("another DataDir: got UUID %s, %v; want a different UUID", other.UUID(), err)
 	}
-	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("a DataDir that others may look into: %v, %v", info, err)
-	}
+	filemode.WantPrivate(t, dir)
 }
 
-func TestIdentityRefusals(t *testing.T) {
+func TestLoadIdentity_RejectsInvalidDataDir(t *testing.T) {
 	t.Parallel()
-	made := func(t *testing.T) string {
+	dirWithIdentity := func(t *testing.T) string {
 		dir := t.TempDir()
-		if _, err := loadOnce(t, dir, "node-1"); err != nil {
+		if _, err := loadAndClose(t, dir, "node-1"); err != nil {
 			t.Fatal(err)
 		}
 		return dir
@@ -70,33 +71,33 @@ func TestIdentityRefusals(t *testing.T) {
 	}
 	t.Run("another node", func(t *testing.T) {
 		t.Parallel()
-		_, err := loadOnce(t, made(t), "node-2")
+		_, err := loadAndClose(t, dirWithIdentity(t), "node-2")
 		wantError(t, err, `"node-1"`, `"node-2"`, "own DataDir")
 	})
 	t.Run("no node id", func(t *testing.T) {
 		t.Parallel()
-		_, err := loadOnce(t, t.TempDir(), "")
+		_, err := loadAndClose(t, t.TempDir(), "")
 		wantError(t, err, "NodeID")
 	})
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
-		dir := made(t)
+		dir := dirWithIdentity(t)
 		write(t, dir, identityFile, `{"format":1,"uu`)
-		_, err := loadOnce(t, dir, "node-1")
+		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, identityFile, "damaged", "wipe")
 	})
-	t.Run("of a newer version", func(t *testing.T) {
+	t.Run("newer format", func(t *testing.T) {
 		t.Parallel()
-		dir := made(t)
+		dir := dirWithIdentity(t)
 		write(t, dir, identityFile, `{"format":9,"uuid":"u","node_id":"node-1"}`)
-		_, err := loadOnce(t, dir, "node-1")
+		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, "format 9", "upgrade")
 	})
 	t.Run("log without identity", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
 		write(t, dir, logFile, "something")
-		_, err := loadOnce(t, dir, "node-1")
+		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, logFile, identityFile, "wipe")
 	})
 	t.Run("held by another process", func(t *testing.T) {
@@ -111,8 +112,8 @@ func TestIdentityRefusals(t *testing.T) {
 		if err := id.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := loadOnce(t, dir, "node-1"); err != nil || again.Incarnation() != 2 {
-			t.Errorf("after the holder left: incarnation %d, %v; a refused start must not count",
+		if again, err := loadAndClose(t, dir, "node-1"); err != nil || again.Incarnation() != 2 {
+			t.Errorf("got incarnation %d, %v; want 2, because a rejected start does not count",
 				again.Incarnation(), err)
 		}
 	})
@@ -120,51 +121,55 @@ func TestIdentityRefusals(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
 		write(t, dir, "file", "x")
-		_, err := loadOnce(t, filepath.Join(dir, "file"), "node-1")
+		_, err := loadAndClose(t, filepath.Join(dir, "file"), "node-1")
 		wantError(t, err, "DataDir", "file")
 	})
 }
 
-func TestIdentityJoinsOneCluster(t *testing.T) {
+func TestIdentity_BindsToOneCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	id, err := LoadIdentity(dir, "node-1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Seek("c-0")
+	id.ExpectCluster("c-0")
 	if err := id.Close(); err != nil || id.ClusterID() != "c-0" {
-		t.Fatalf("%q, %v", id.ClusterID(), err)
+		t.Fatalf("got cluster ID %q, %v; want c-0", id.ClusterID(), err)
 	}
-	if id, err = LoadIdentity(dir, "node-1"); err != nil || id.ClusterID() != "" {
-		t.Fatalf("bound to %q by a word, %v", id.ClusterID(), err)
+	id, err = LoadIdentity(dir, "node-1")
+	if err != nil || id.ClusterID() != "" {
+		t.Fatalf("got cluster ID %q, %v; want the unverified ID not to be stored", id.ClusterID(), err)
 	}
 	for range 2 {
 		if err := id.SetClusterID("c-1"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if id.Seek("c-0"); id.ClusterID() != "c-1" {
-		t.Errorf("it leaves its cluster for %s", id.ClusterID())
+	id.ExpectCluster("c-0")
+	if id.ClusterID() != "c-1" {
+		t.Errorf("got cluster ID %s, want the bound ID c-1", id.ClusterID())
 	}
 	wantError(t, id.SetClusterID("c-2"), "c-1", "c-2", dir, "wipe")
 	if err := id.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if id, err = loadOnce(t, dir, "node-1"); err != nil || id.ClusterID() != "c-1" {
-		t.Errorf("after a restart: %q, %v", id.ClusterID(), err)
+	id, err = loadAndClose(t, dir, "node-1")
+	if err != nil || id.ClusterID() != "c-1" {
+		t.Errorf("after a restart: got cluster ID %q, %v; want c-1", id.ClusterID(), err)
 	}
 }
 
-func TestIdentityFormIsFrozen(t *testing.T) {
+func TestLoadIdentity_ReadsFormat1(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	copyFile(t, filepath.Join("testdata", "identity-1.json"), filepath.Join(dir, identityFile))
-	id, err := loadOnce(t, dir, "node-7")
+	id, err := loadAndClose(t, dir, "node-7")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if id.UUID() != "6f1c2a8e-0d3b-4f57-9c1e-2b7a5d9e4c10" || id.ClusterID() != "c-1" || id.Incarnation() != 42 {
-		t.Errorf("read %s, %s, %d", id.UUID(), id.ClusterID(), id.Incarnation())
+		t.Errorf("got UUID %s, cluster %s, incarnation %d; want the values in the fixture",
+			id.UUID(), id.ClusterID(), id.Incarnation())
 	}
 }

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,23 +12,24 @@ import (
 )
 
 const (
-	// caughtUpLag is how many entries a server may be behind and count as
-	// caught up: what can be in flight at any moment.
-	caughtUpLag = maxInFlight
-	// changeWait bounds one change of the configuration.
-	changeWait = 2 * time.Second
-	// changeRounds bounds the changes of one reconciliation.
-	changeRounds = 8
+	// maxCaughtUpLag is how many entries a server may lag and still count as caught up. It equals the number
+	// of entries that can be in flight.
+	maxCaughtUpLag = maxInFlight
+	// configChangeTimeout is the timeout of one configuration change.
+	configChangeTimeout = 2 * time.Second
+	// maxChangesPerReconcile limits the configuration changes in one call of ReconcileVoters.
+	maxChangesPerReconcile = 8
 )
 
-// ReconcileVoters brings the Raft configuration closer to the topology's
-// nodes, one committed change after the other, as PlanVoters decides. live
-// tells whether gossip sees the node; it must not block. A leader that is about to
-// go itself hands over when nothing is left to change. One goroutine calls it, on
-// each wake and from time to time; on a node that does not lead it does nothing. It
-// blocks for at most 2 s per change, or until the context ends.
+// ReconcileVoters moves the Raft configuration towards the nodes in the topology. It commits the changes that
+// PlanVoters returns, one at a time. If no change remains and this leader is about to stop, it
+// transfers leadership. On a follower it does nothing.
+//
+// live reports whether gossip considers a node alive, and must not block. Call ReconcileVoters from one
+// goroutine, both periodically and when Subscribe signals. It blocks for up to 2 s per change, or until ctx
+// is canceled.
 func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool) error {
-	for range changeRounds {
+	for range maxChangesPerReconcile {
 		if _, ok := s.Leading(); !ok {
 			return nil
 		}
@@ -35,7 +37,7 @@ func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool
 		state := s.voterState(live)
 		change, ok := PlanVoters(state)
 		if !ok {
-			return s.yield(ctx, state)
+			return s.transferIfStopping(ctx, state)
 		}
 		if err := s.changeVoters(ctx, change, index); err != nil {
 			return fmt.Errorf("raftstore: %s server %s: %w", change.Action, change.UUID, err)
@@ -47,74 +49,81 @@ func (s *Store) ReconcileVoters(ctx context.Context, live func(uuid string) bool
 	return nil
 }
 
-// yield hands the leadership to a voter that stays, if this node is about to go:
-// who leads keeps its vote.
-func (s *Store) yield(ctx context.Context, state VoterState) error {
-	going := make(map[raft.ServerID]bool)
+// transferIfStopping transfers leadership to a voter that is staying, if this node is about to stop.
+// PlanVoters never demotes the leader, so the node must step down before it can give up its vote.
+func (s *Store) transferIfStopping(ctx context.Context, state VoterState) error {
+	stopping := make(map[raft.ServerID]bool)
 	for _, n := range state.Nodes {
-		if n.Going {
-			going[raft.ServerID(n.UUID)] = true
+		if n.Stopping {
+			stopping[raft.ServerID(n.UUID)] = true
 		}
 	}
-	if _, ok := s.successor(going); !going[s.id] || !ok {
+	if _, ok := s.pickSuccessor(stopping); !ok || !stopping[s.id] {
 		return nil
 	}
-	return s.transfer(ctx, going)
+	return s.transferExcluding(ctx, stopping)
 }
 
-// voterState gathers what PlanVoters decides on.
+// voterState collects the input for PlanVoters.
 func (s *Store) voterState(live func(uuid string) bool) VoterState {
 	t := s.Topology()
-	state := VoterState{Self: string(s.id), MaxVoters: t.InForce().MaxVoters, Servers: s.Servers()}
-	last := s.raft.LastIndex()
+	settings := t.EffectiveSettings()
+	state := VoterState{Self: string(s.id), MaxVoters: settings.MaxVoters, Servers: s.Servers()}
+	lastIndex := s.raft.LastIndex()
+	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
 		alive := n.State == topology.NodeActive && live(n.UUID)
-		p, silent := s.trans.peers.get(raft.ServerID(n.UUID))
-		caughtUp := alive && p.answers() && p.match+caughtUpLag >= last
-		idle := !n.Staying() && !t.Holds(n.ID) // until then its order may be called off
+		progress, silence := s.transport.peers.get(raft.ServerID(n.UUID))
+		isVoter := func(server Server) bool { return server.UUID == n.UUID && server.Voter }
+		if retired[n.ID] && silence >= voterFailureTimeout && !slices.ContainsFunc(state.Servers, isVoter) {
+			continue // PlanVoters removes the server, so that Raft stops calling it.
+		}
+		caughtUp := alive && progress.responsive() && progress.match+maxCaughtUpLag >= lastIndex
+		restartAnnounced := n.RestartTTL != 0
+		drained := !n.InService() && !t.HasReplicas(n.ID) // a drain can still be canceled while the node holds replicas
 		state.Nodes = append(state.Nodes, VoterNode{
 			UUID: n.UUID, Address: n.RaftAddr, Zone: n.Zone, Live: alive, CaughtUp: caughtUp,
 			Flapping: n.Flapping,
-			Gone:     !alive && silent >= goneAfter,
-			Going:    alive && (n.Restart != 0 || idle),
-			Idle:     alive && idle,
+			Failed:   !alive && silence >= voterFailureTimeout,
+			Stopping: alive && (restartAnnounced || drained),
+			Drained:  alive && drained,
 		})
 	}
 	return state
 }
 
-// configIndex returns the index of the newest committed configuration: of the
-// applied entries, or of the snapshot they follow. 0 when it is not known.
+// configIndex returns the index of the newest committed configuration, or 0 if it is unknown. It takes the
+// index from the applied entries, or else from the newest snapshot.
 func (s *Store) configIndex() uint64 {
-	index := s.fsm.config.Load()
+	index := s.fsm.configIndex.Load()
 	if index != 0 {
 		return index
 	}
-	metas, err := s.snaps.List()
+	metas, err := s.snapshots.List()
 	if err != nil || len(metas) == 0 {
 		return 0
 	}
 	return metas[0].ConfigurationIndex
 }
 
-// changeVoters has one change committed, if the configuration is still the
-// one at index.
+// changeVoters commits one configuration change. The change fails if index is no longer the index of the
+// newest configuration.
 func (s *Store) changeVoters(ctx context.Context, c VoterChange, index uint64) error {
 	id := raft.ServerID(c.UUID)
 	addr := serverAddress(id, c.Address)
-	ctx, cancel := context.WithTimeout(ctx, changeWait)
+	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
-	return s.do(ctx, func() error {
+	return s.runCall(ctx, func() error {
 		var f raft.IndexFuture
 		switch c.Action {
 		case AddServer:
-			f = s.raft.AddNonvoter(id, addr, index, changeWait)
+			f = s.raft.AddNonvoter(id, addr, index, configChangeTimeout)
 		case Promote:
-			f = s.raft.AddVoter(id, addr, index, changeWait)
+			f = s.raft.AddVoter(id, addr, index, configChangeTimeout)
 		case Demote:
-			f = s.raft.DemoteVoter(id, index, changeWait)
+			f = s.raft.DemoteVoter(id, index, configChangeTimeout)
 		case RemoveServer:
-			f = s.raft.RemoveServer(id, index, changeWait)
+			f = s.raft.RemoveServer(id, index, configChangeTimeout)
 		default:
 			panic("raftstore: unknown voter action")
 		}

@@ -11,76 +11,85 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Survivor is a node that is to vote after a recovery.
+// Survivor is a node that will be a voter after a recovery.
 type Survivor struct {
 	NodeID string
-	// Address is host:port of its cluster port, as the others will dial it.
+	// Address is the host:port at which the other survivors will reach the node's cluster port.
 	Address string
 }
 
-// Recovery is what a recovery would make of a DataDir.
-type Recovery struct {
-	// Voters is the new Raft configuration, in the order of node ids.
+// RecoveryPlan is a plan for recovering a DataDir after the permanent loss of the quorum.
+type RecoveryPlan struct {
+	// Voters is the new Raft configuration, sorted by node ID.
 	Voters []Server
-	// Kept are the nodes that vote, Gone all others of the topology.
-	Kept, Gone []*topology.Node
-	// Offline are the placed partitions that no kept node holds in-sync, in
-	// the order of their index: they are offline, or stay so, until a node
-	// returns that does.
+	// Survivors lists the surviving nodes, in the same order as Voters.
+	Survivors []*topology.Node
+	// Lost lists all other nodes in the topology.
+	Lost []*topology.Node
+	// Offline lists the assigned partitions that have no in-sync replica on a survivor, sorted by index. Each
+	// stays offline until a node with an in-sync replica returns.
 	Offline []*topology.Partition
 }
 
-// Recovery plans a recovery with the given survivors, this node among them;
-// none means this node alone, under its committed address. It decides only:
-// nothing is written. Errors name the survivor and what is wrong with it.
-func (h Held) Recovery(keep []Survivor) (Recovery, error) {
-	self := h.Topology.NodeByUUID(h.UUID)
+// maxSurvivors is the largest number of voters that all have to agree on a leader. Each survivor recovers its own
+// topology, so a majority without the newest one could elect a stale topology and discard newer data.
+const maxSurvivors = 2
+
+// PlanRecovery plans a recovery with one or two survivors, which must include this node. An empty list means this
+// node alone, at its address in the topology. It writes nothing. An error names the invalid survivor.
+func (s StoredState) PlanRecovery(survivors []Survivor) (RecoveryPlan, error) {
+	self := s.Topology.NodeByUUID(s.UUID)
 	if self == nil {
-		return Recovery{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: "+
-			"it was removed, or wiped and replaced: recover a node that was a member to the end", h.NodeID, h.UUID)
+		return RecoveryPlan{}, fmt.Errorf("raftstore: node %s (%s) is not in the topology that its own DataDir holds: "+
+			"it was removed, or wiped and replaced: recover a node that was still a member", s.NodeID, s.UUID)
 	}
-	if len(keep) == 0 {
-		keep = []Survivor{{self.ID, self.RaftAddr}}
+	if len(survivors) == 0 {
+		survivors = []Survivor{{self.ID, self.RaftAddr}}
 	}
-	var r Recovery
-	for _, k := range slices.SortedFunc(slices.Values(keep), func(a, b Survivor) int {
-		return cmp.Compare(a.NodeID, b.NodeID)
-	}) {
-		n := h.Topology.Node(k.NodeID)
+	var plan RecoveryPlan
+	byNodeID := func(a, b Survivor) int { return cmp.Compare(a.NodeID, b.NodeID) }
+	for _, survivor := range slices.SortedFunc(slices.Values(survivors), byNodeID) {
+		n := s.Topology.Node(survivor.NodeID)
 		if n == nil {
-			return Recovery{}, fmt.Errorf("raftstore: keep %s: the cluster knows no such node: it knows %s",
-				k.NodeID, nodeIDs(h.Topology.Nodes))
+			return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s: no such node: the cluster has %s",
+				survivor.NodeID, nodeIDs(s.Topology.Nodes))
 		}
-		if host, port, err := net.SplitHostPort(k.Address); err != nil || host == "" || port == "" || port == "0" {
-			return Recovery{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; "+
-				"the last known was %s", k.NodeID, k.Address, n.RaftAddr)
+		host, port, err := net.SplitHostPort(survivor.Address)
+		if err != nil || host == "" || port == "" || port == "0" {
+			return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s=%s: give the host:port of its cluster port; "+
+				"the last known was %s", survivor.NodeID, survivor.Address, n.RaftAddr)
 		}
-		for i, v := range r.Voters {
-			if v.UUID == n.UUID || v.Address == k.Address {
-				return Recovery{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, "+
-					"each with an address of its own", r.Kept[i].ID, v.Address, k.NodeID, k.Address)
+		for i, v := range plan.Voters {
+			if v.UUID == n.UUID || v.Address == survivor.Address {
+				return RecoveryPlan{}, fmt.Errorf("raftstore: keep %s=%s and %s=%s: list every node once, "+
+					"each with a different address", plan.Survivors[i].ID, v.Address, survivor.NodeID, survivor.Address)
 			}
 		}
-		r.Kept = append(r.Kept, n)
-		r.Voters = append(r.Voters, Server{UUID: n.UUID, Address: k.Address, Voter: true})
+		plan.Survivors = append(plan.Survivors, n)
+		plan.Voters = append(plan.Voters, Server{UUID: n.UUID, Address: survivor.Address, Voter: true})
 	}
-	if !slices.Contains(r.Kept, self) {
-		return Recovery{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+
+	if !slices.Contains(plan.Survivors, self) {
+		return RecoveryPlan{}, fmt.Errorf("raftstore: keep does not list this node, %s: "+
 			"the list is the same on every survivor and names all of them", self.ID)
 	}
-	r.Gone = slices.DeleteFunc(slices.Clone(h.Topology.Nodes), func(n *topology.Node) bool {
-		return slices.Contains(r.Kept, n)
+	if len(plan.Survivors) > maxSurvivors {
+		return RecoveryPlan{}, fmt.Errorf("raftstore: keep lists %d nodes, and a stale one could win the election: "+
+			"recover only the node with the newest last entry, and then start the others", len(plan.Survivors))
+	}
+	plan.Lost = slices.DeleteFunc(slices.Clone(s.Topology.Nodes), func(n *topology.Node) bool {
+		return slices.Contains(plan.Survivors, n)
 	})
-	r.Offline = slices.DeleteFunc(slices.Clone(h.Topology.Partitions), func(p *topology.Partition) bool {
-		return p.Epoch == 0 || slices.ContainsFunc(r.Kept, func(n *topology.Node) bool {
-			rep := p.Replica(n.ID)
-			return rep != nil && rep.State == topology.ReplicaInSync
+	plan.Offline = slices.DeleteFunc(slices.Clone(s.Topology.Partitions), func(p *topology.Partition) bool {
+		return p.Epoch == 0 || slices.ContainsFunc(plan.Survivors, func(n *topology.Node) bool {
+			replica := p.Replica(n.ID)
+			return replica != nil && replica.State == topology.ReplicaInSync
 		})
 	})
-	return r, nil
+	return plan, nil
 }
 
 func nodeIDs(nodes []*topology.Node) string {
@@ -91,47 +100,43 @@ func nodeIDs(nodes []*topology.Node) string {
 	return strings.Join(ids, ", ")
 }
 
-// Recover makes the voters of the plan the only ones, and counts every entry
-// that the log holds as committed: the way out when a majority of the voters is
-// lost for good, and no other. What is lost with them stays lost.
+// Recover replaces the Raft configuration with the voters in plan, and treats every entry in the log as
+// committed. Use it only when a majority of the voters is permanently lost. Entries that only the lost voters
+// had are not recovered.
 //
-// Before anything is changed, the log, the snapshots and the identity are
-// copied to the directory that is returned, whose name ends in the time now.
-// The change itself is one new snapshot, which is complete or does not count;
-// emptying the log follows. So a recovery that is interrupted at any point is
-// either not begun or is completed by the next one, and the copies bring back
-// what was. Of the DataDir it changes the log and the snapshots only.
+// Recover first copies the log, the snapshots and the identity to a backup directory, and returns its path.
+// The directory's name ends with the timestamp given in now. Recover then writes one new snapshot atomically,
+// and finally empties the log. An interrupted recovery has therefore either changed nothing or taken effect,
+// and is safe to repeat. Recover changes no other files in the DataDir.
 //
-// It blocks while the files are copied and synced. An error names the backup
-// once there is one.
-func (s *Stopped) Recover(r Recovery, now time.Time) (backup string, err error) {
-	if len(r.Voters) == 0 {
-		return "", errors.New("raftstore: the recovery has no voters: make it with Held.Recovery")
+// It blocks while it copies and syncs the files. Once the backup exists, an error includes its path.
+func (s *StoppedStore) Recover(plan RecoveryPlan, now time.Time) (backup string, err error) {
+	if len(plan.Voters) == 0 {
+		return "", errors.New("raftstore: the recovery plan has no voters: list at least one survivor")
 	}
-	before := s.held
+	before := s.state
 	backup, err = backUp(s.id.dir, now)
 	if err != nil {
 		return "", err
 	}
-	index := before.LastIndex + topology.Leap
-	err = s.rewrite(r.Voters, index, now)
+	index := before.LastIndex + fsm.RecoveryGap
+	err = s.writeRecoverySnapshot(plan.Voters, index, now)
 	if err == nil {
-		err = s.read()
+		err = s.load()
 	}
 	if err == nil {
-		err = readBack(before, s.held, index, r.Voters)
+		err = verifyRecovery(before, s.state, index, plan.Voters)
 	}
 	if err != nil {
-		return backup, fmt.Errorf("raftstore: recover %s: %w: what was before is in %s: "+
-			"to go back, copy its files over those of the DataDir", s.id.dir, err, backup)
+		return backup, fmt.Errorf("raftstore: recover %s: %w: the previous state is in %s: "+
+			"to roll back, copy its files over those of the DataDir", s.id.dir, err, backup)
 	}
 	return backup, nil
 }
 
-// rewrite writes what a recovery makes of the topology as a snapshot with the new
-// configuration, which ends at the given index, and empties the log, so that no older
-// configuration in it counts.
-func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err error) {
+// writeRecoverySnapshot writes the recovered topology and the new configuration as a snapshot at index. It
+// then empties the log, so that no older configuration remains in it.
+func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now time.Time) (err error) {
 	db, err := openBolt(s.id)
 	if err != nil {
 		return err
@@ -141,7 +146,7 @@ func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err err
 		return errors.Join(err, db.Close())
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := newSnapshotStore(s.id.dir, newRaftLog(s.log, nil), logs.completed)
+	snaps, err := newSnapshotStore(s.id.dir, newRaftLogger(s.log, nil, nil), logs.recordSnapshotIndex)
 	if err != nil {
 		return err
 	}
@@ -151,23 +156,26 @@ func (s *Stopped) rewrite(voters []Server, index uint64, now time.Time) (err err
 			Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: serverAddress(raft.ServerID(v.UUID), v.Address),
 		})
 	}
-	_, spell := raft.NewInmemTransport("") // it spells addresses, for versions of raft that are long gone
-	sink, err := snaps.Create(raft.SnapshotVersionMax, index, s.held.LastTerm, conf, 1, spell)
+	// Create needs a transport only to encode addresses in a legacy metadata field.
+	_, addressEncoder := raft.NewInmemTransport("")
+	const confIndex = 1 // the log index that the snapshot records for its configuration
+	sink, err := snaps.Create(raft.SnapshotVersionMax, index, s.state.LastTerm, conf, confIndex, addressEncoder)
 	if err != nil {
 		return err
 	}
-	if err := (snapshot{s.held.Topology.Recovered(index, now.UnixMilli()), new(weight)}).Persist(sink); err != nil {
+	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli()), new(compactionTrigger)}
+	if err := recovered.Persist(sink); err != nil {
 		return err
 	}
 	first, err := logs.FirstIndex()
 	if err != nil || first == 0 {
 		return err
 	}
-	return logs.DeleteRange(first, s.held.LastIndex)
+	return logs.DeleteRange(first, s.state.LastIndex)
 }
 
-// readBack compares what was read back with what was there before.
-func readBack(before, after Held, index uint64, voters []Server) error {
+// verifyRecovery checks that the state read back after a recovery has the intended voters, index and term.
+func verifyRecovery(before, after StoredState, index uint64, voters []Server) error {
 	switch {
 	case !slices.Equal(after.Servers, voters):
 		return fmt.Errorf("the voters read back are %v, not %v", after.Servers, voters)

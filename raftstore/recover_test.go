@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// hold opens the DataDir of a stopped member until the test ends.
-func hold(t *testing.T, dir string) *Stopped {
+// mustOpenStopped opens the DataDir of a stopped member, and closes it when the test ends.
+func mustOpenStopped(t *testing.T, dir string) *StoppedStore {
 	t.Helper()
 	s, err := OpenStopped(dir, "", nil)
 	if err != nil {
@@ -31,21 +32,21 @@ func hold(t *testing.T, dir string) *Stopped {
 	return s
 }
 
-// peek returns what a DataDir holds, and lets go of it.
-func peek(t *testing.T, dir string) Held {
+// readState returns the state in the DataDir of a stopped member.
+func readState(t *testing.T, dir string) StoredState {
 	t.Helper()
-	s := hold(t, dir)
+	s := mustOpenStopped(t, dir)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return s.Held()
+	return s.State()
 }
 
-// recoverDir recovers a DataDir and returns the backup.
+// recoverDir recovers a DataDir and returns the path of the backup.
 func recoverDir(t *testing.T, dir string, keep ...Survivor) string {
 	t.Helper()
-	s := hold(t, dir)
-	r, err := s.Held().Recovery(keep)
+	s := mustOpenStopped(t, dir)
+	r, err := s.State().PlanRecovery(keep)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,18 +57,18 @@ func recoverDir(t *testing.T, dir string, keep ...Survivor) string {
 	return backup
 }
 
-// encoded is a topology in bytes, receipts included.
-func encoded(t *testing.T, topo *topology.Topology) []byte {
+// encodeTopology returns the snapshot encoding of a topology, which includes its receipts.
+func encodeTopology(t *testing.T, topo *topology.Topology) []byte {
 	t.Helper()
-	b, err := topology.EncodeSnapshot(topo)
+	b, err := fsm.EncodeSnapshot(topo)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-// tree returns a hash of every file below dir.
-func tree(t *testing.T, dir string) map[string][32]byte {
+// hashFiles returns the SHA-256 of every file under dir, by relative path.
+func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	t.Helper()
 	out := make(map[string][32]byte)
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -76,7 +77,7 @@ func tree(t *testing.T, dir string) map[string][32]byte {
 		}
 		b, err := os.ReadFile(path)
 		rel, relErr := filepath.Rel(dir, path)
-		out[rel] = sha256.Sum256(b)
+		out[filepath.ToSlash(rel)] = sha256.Sum256(b)
 		return errors.Join(err, relErr)
 	})
 	if err != nil {
@@ -85,8 +86,8 @@ func tree(t *testing.T, dir string) map[string][32]byte {
 	return out
 }
 
-// changed names the files that differ between two trees, sorted.
-func changed(a, b map[string][32]byte) []string {
+// changedFiles returns the sorted names of the files that differ between two results of hashFiles.
+func changedFiles(a, b map[string][32]byte) []string {
 	var out []string
 	for name, sum := range a {
 		if b[name] != sum {
@@ -102,85 +103,86 @@ func changed(a, b map[string][32]byte) []string {
 	return slices.Compact(out)
 }
 
-// newest returns the member whose DataDir knows most. All must be down.
-func newest(t *testing.T, members []*member) *member {
+// mostUpToDate returns the member with the most up-to-date log. All members must be down.
+func mostUpToDate(t *testing.T, members []*member) *member {
 	t.Helper()
 	return slices.MaxFunc(members, func(a, b *member) int {
-		ha, hb := peek(t, a.dir), peek(t, b.dir)
-		if ha.LastTerm != hb.LastTerm {
-			return int(ha.LastTerm) - int(hb.LastTerm)
+		stateA, stateB := readState(t, a.dir), readState(t, b.dir)
+		if stateA.LastTerm != stateB.LastTerm {
+			return int(stateA.LastTerm) - int(stateB.LastTerm)
 		}
-		return int(ha.LastIndex) - int(hb.LastIndex)
+		return int(stateA.LastIndex) - int(stateB.LastIndex)
 	})
 }
 
-// afterLoss makes three voters of which one has lagged, ends them all, and
-// returns the cluster, the member with the newest log, the laggard, and the
-// topology that was committed last.
-func afterLoss(t *testing.T, tune tuning) (c *cluster, best, laggard *member, last *topology.Topology) {
+// newCrashedCluster runs three voters, one of which misses the last 40 entries, and then crashes them all. It
+// returns the cluster, the member with the most up-to-date log, the lagging member, and the last committed
+// topology.
+func newCrashedCluster(t *testing.T, tune tuning) (c *cluster, newest, laggard *member, last *topology.Topology) {
 	t.Helper()
 	c = newCluster(t, 3, tune)
-	l := c.leader()
+	leader := c.leader()
 	laggard = c.members[0]
-	if laggard == l {
+	if laggard == leader {
 		laggard = c.members[1]
 	}
-	laggard.end()
+	laggard.crash()
 	for i := range 40 {
-		if _, err := c.touch(l, fmt.Sprintf("name-%d", i)); err != nil {
+		if _, err := c.commitName(leader, fmt.Sprintf("name-%d", i)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	c.until("agreement", c.agree)
-	last = l.store.Topology()
+	c.waitUntil("convergence", c.converged)
+	last = leader.store.Topology()
 	c.close()
-	best = newest(t, c.members)
-	if best == laggard {
-		t.Fatal("the laggard is said to have the newest log")
+	newest = mostUpToDate(t, c.members)
+	if newest == laggard {
+		t.Fatal("the lagging member has the most up-to-date log")
 	}
-	return c, best, laggard, last
+	return c, newest, laggard, last
 }
 
-func TestRecoverAloneLeadsAndTakesOthersBack(t *testing.T) {
+func TestRecover_SingleSurvivorLeadsAndOthersRejoin(t *testing.T) {
 	for name, tune := range map[string]tuning{"log only": {}, "snapshots": smallSnapshots} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c, best, laggard, last := afterLoss(t, tune)
-				before := peek(t, best.dir)
+				c, newest, laggard, last := newCrashedCluster(t, tune)
+				before := readState(t, newest.dir)
 				if (before.SnapshotIndex > 0) != (name == "snapshots") {
-					t.Fatalf("the snapshot ends at %d", before.SnapshotIndex)
+					t.Fatalf("got snapshot index %d, want a snapshot only in the snapshots case", before.SnapshotIndex)
 				}
-				if got := encoded(t, before.Topology); !bytes.Equal(got, encoded(t, last)) {
-					t.Errorf("inspected:\n%s\nwas:\n%s", got, encoded(t, last))
+				if got := encodeTopology(t, before.Topology); !bytes.Equal(got, encodeTopology(t, last)) {
+					t.Errorf("got topology:\n%s\nwant:\n%s", got, encodeTopology(t, last))
 				}
 				if len(before.Servers) != 3 || before.ClusterID != "c-1" || before.Term < before.LastTerm {
-					t.Errorf("held: %+v", before)
+					t.Errorf("unexpected stored state: %+v", before)
 				}
-				recoverDir(t, best.dir)
-				best.start()
-				if got := best.store.Topology(); got.Version != before.LastIndex+topology.Leap ||
-					nodeName(best) != last.Node("node-1").Name {
+				recoverDir(t, newest.dir)
+				newest.start()
+				if got := newest.store.Topology(); got.Version != before.LastIndex+fsm.RecoveryGap ||
+					appliedName(newest) != last.Node("node-1").Name {
 					t.Errorf("restarted with version %d and %q, after %d and %q",
-						got.Version, nodeName(best), before.LastIndex, last.Node("node-1").Name)
+						got.Version, appliedName(newest), before.LastIndex, last.Node("node-1").Name)
 				}
-				c.until("it leads", best.store.IsLeader)
-				if got := best.store.Voters(); !slices.Equal(got, []string{best.id.UUID()}) {
-					t.Errorf("voters %v", got)
+				c.waitUntil("the node leads", newest.store.IsLeader)
+				if got := newest.store.Voters(); !slices.Equal(got, []string{newest.id.UUID()}) {
+					t.Errorf("got voters %v, want only the survivor", got)
 				}
-				if _, err := c.touch(best, "after"); err != nil {
+				if _, err := c.commitName(newest, "after"); err != nil {
 					t.Fatal(err)
 				}
-				// A survivor that was not recovered comes back with its old log,
-				// a lost one with an empty disk.
+				// A survivor that was not recovered rejoins with its old log. A replacement node joins with
+				// an empty disk.
 				laggard.start()
 				c.register(laggard)
 				fresh := c.add("node-4", tune)
 				c.register(fresh)
-				c.until("both are back", func() bool {
-					return nodeName(laggard) == "after" && nodeName(fresh) == "after" && len(best.store.Voters()) == 3
+				c.waitUntil("both nodes have caught up and vote", func() bool {
+					return appliedName(laggard) == "after" && appliedName(fresh) == "after" &&
+						len(newest.store.Voters()) == 3
 				})
-				if err := best.store.Topology().Check(); err != nil {
+				if err := fsm.Check(newest.store.Topology()); err != nil {
 					t.Error(err)
 				}
 			})
@@ -188,133 +190,135 @@ func TestRecoverAloneLeadsAndTakesOthersBack(t *testing.T) {
 	}
 }
 
-func TestRecoverTwoOfFive(t *testing.T) {
+func TestRecover_TwoSurvivorsOfFive(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, best, laggard, last := fiveWithLaggard(t)
-		keep := []Survivor{{best.name, best.addr}, {laggard.name, laggard.addr}}
-		recoverDir(t, best.dir, keep...)
+		c, newest, laggard, last := newDivergedCluster(t)
+		keep := []Survivor{{newest.name, newest.addr}, {laggard.name, laggard.addr}}
+		recoverDir(t, newest.dir, keep...)
 		recoverDir(t, laggard.dir, keep[1], keep[0])
 		laggard.start()
-		best.start()
-		c.until("the newest log leads", best.store.IsLeader)
-		if got := best.store.Voters(); len(got) != 2 {
-			t.Errorf("voters %v", got)
+		newest.start()
+		c.waitUntil("the member with the newest log leads", newest.store.IsLeader)
+		if got := newest.store.Voters(); len(got) != 2 {
+			t.Errorf("got voters %v, want the two survivors", got)
 		}
-		if got := nodeName(best); got != last {
-			t.Errorf("committed last was %q, got %q", last, got)
+		if got := appliedName(newest); got != last {
+			t.Errorf("last committed name is %q, got %q", last, got)
 		}
-		if _, err := c.touch(best, "after"); err != nil {
+		if _, err := c.commitName(newest, "after"); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the laggard follows", func() bool { return nodeName(laggard) == "after" })
-		if a, b := encoded(t, best.store.Topology()), encoded(t, laggard.store.Topology()); !bytes.Equal(a, b) {
-			t.Errorf("they differ:\n%s\n%s", a, b)
+		c.waitUntil("the laggard follows", func() bool { return appliedName(laggard) == "after" })
+		a, b := encodeTopology(t, newest.store.Topology()), encodeTopology(t, laggard.store.Topology())
+		if !bytes.Equal(a, b) {
+			t.Errorf("the topologies differ:\n%s\n%s", a, b)
 		}
 	})
 }
 
-// fiveWithLaggard makes five voters. One of them leads alone with an entry
-// that nobody else has, then the others move on in a later term; all end.
-func fiveWithLaggard(t *testing.T) (c *cluster, best, laggard *member, last string) {
+// newDivergedCluster runs five voters. It partitions the leader, which appends an entry that never commits.
+// The others commit a different entry in a later term. It then crashes all members, and returns the old
+// leader as laggard and the last committed name as last.
+func newDivergedCluster(t *testing.T) (c *cluster, newest, laggard *member, last string) {
 	t.Helper()
 	c = newCluster(t, 5, tuning{})
 	laggard = c.leader()
-	c.net.setCut(laggard.addr, true)
-	alone := make(chan error, 1)
+	c.net.setPartitioned(laggard.addr, true)
+	commitErr := make(chan error, 1)
 	go func() {
-		_, err := c.touch(laggard, "never committed")
-		alone <- err
+		_, err := c.commitName(laggard, "never committed")
+		commitErr <- err
 	}()
 	others := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m == laggard })
-	c.until("another leads", func() bool {
+	c.waitUntil("a new leader", func() bool {
 		return slices.ContainsFunc(others, func(m *member) bool { return m.store.IsLeader() })
 	})
-	if err := <-alone; err == nil {
-		t.Fatal("a leader that was cut off has committed")
+	if err := <-commitErr; err == nil {
+		t.Fatal("a partitioned leader committed an entry")
 	}
-	laggard.end()
+	laggard.crash()
 	last = "committed"
-	if _, err := c.touch(c.leader(), last); err != nil {
+	if _, err := c.commitName(c.leader(), last); err != nil {
 		t.Fatal(err)
 	}
-	c.until("agreement", c.agree)
+	c.waitUntil("convergence", c.converged)
 	c.close()
-	c.net.setCut(laggard.addr, false)
-	best = newest(t, c.members)
-	if got := peek(t, laggard.dir).Topology.Node("node-1").Name; got != "never committed" {
-		t.Fatalf("the laggard's log ends with %q: the test wants logs that differ", got)
+	c.net.setPartitioned(laggard.addr, false)
+	newest = mostUpToDate(t, c.members)
+	if got := readState(t, laggard.dir).Topology.Node("node-1").Name; got != "never committed" {
+		t.Fatalf("the old leader's log ends with %q, want its uncommitted entry", got)
 	}
-	return c, best, laggard, last
+	return c, newest, laggard, last
 }
 
-// TestRecoverTwice: a recovery of what was recovered, and has not run since, goes like the first.
-func TestRecoverTwice(t *testing.T) {
+// A second recovery succeeds even if the node has not run since the first.
+func TestRecover_CanBeRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, best, _, last := afterLoss(t, tuning{})
+		c, newest, _, last := newCrashedCluster(t, tuning{})
 		for range 2 {
-			recoverDir(t, best.dir)
-			time.Sleep(time.Second) // another name for the backup
+			recoverDir(t, newest.dir)
+			time.Sleep(time.Second) // backup names contain the time
 		}
-		best.start()
-		c.until("it leads", best.store.IsLeader)
-		if got, want := nodeName(best), last.Node("node-1").Name; got != want {
-			t.Errorf("the last name is %q, was %q", got, want)
-		}
-	})
-}
-
-func TestInspectChangesNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		_, best, _, _ := afterLoss(t, smallSnapshots)
-		before := tree(t, best.dir)
-		s := hold(t, best.dir)
-		if _, err := s.Held().Recovery(nil); err != nil {
-			t.Fatal(err)
-		}
-		if diff := changed(before, tree(t, best.dir)); diff != nil {
-			t.Errorf("changed: %v", diff)
+		newest.start()
+		c.waitUntil("the node leads", newest.store.IsLeader)
+		if got, want := appliedName(newest), last.Node("node-1").Name; got != want {
+			t.Errorf("got name %q, want %q", got, want)
 		}
 	})
 }
 
-func TestRecoverChangesLogAndSnapshotsOnly(t *testing.T) {
+func TestOpenStopped_ChangesNoFiles(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		_, best, _, _ := afterLoss(t, smallSnapshots)
-		mine := filepath.Join(best.dir, "hooks.db")
-		if err := os.WriteFile(mine, []byte("of another"), 0o600); err != nil {
+		_, newest, _, _ := newCrashedCluster(t, smallSnapshots)
+		before := hashFiles(t, newest.dir)
+		s := mustOpenStopped(t, newest.dir)
+		if _, err := s.State().PlanRecovery(nil); err != nil {
 			t.Fatal(err)
 		}
-		held, before := peek(t, best.dir), tree(t, best.dir)
-		backup := recoverDir(t, best.dir)
-		for _, name := range changed(before, tree(t, best.dir)) {
+		if diff := changedFiles(before, hashFiles(t, newest.dir)); diff != nil {
+			t.Errorf("files changed unexpectedly: %v", diff)
+		}
+	})
+}
+
+func TestRecover_ChangesOnlyLogAndSnapshots(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		_, newest, _, _ := newCrashedCluster(t, smallSnapshots)
+		unrelatedFile := filepath.Join(newest.dir, "hooks.db")
+		if err := os.WriteFile(unrelatedFile, []byte("unrelated data"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		stateBefore, before := readState(t, newest.dir), hashFiles(t, newest.dir)
+		backup := recoverDir(t, newest.dir)
+		for _, name := range changedFiles(before, hashFiles(t, newest.dir)) {
 			if name != logFile && !strings.HasPrefix(name, snapshotDir+"/") &&
 				!strings.HasPrefix(name, filepath.Base(backup)+"/") {
-				t.Errorf("changed: %s", name)
+				t.Errorf("%s changed unexpectedly", name)
 			}
 		}
-		// The way back: the copies over the files.
+		// Roll back by copying the backup over the files.
 		for _, name := range []string{logFile, snapshotDir} {
-			if err := os.RemoveAll(filepath.Join(best.dir, name)); err != nil {
+			if err := os.RemoveAll(filepath.Join(newest.dir, name)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := os.CopyFS(filepath.Join(best.dir, snapshotDir),
+		if err := os.CopyFS(filepath.Join(newest.dir, snapshotDir),
 			os.DirFS(filepath.Join(backup, snapshotDir))); err != nil {
 			t.Fatal(err)
 		}
-		copyFile(t, filepath.Join(backup, logFile), filepath.Join(best.dir, logFile))
-		copied := tree(t, best.dir)
+		copyFile(t, filepath.Join(backup, logFile), filepath.Join(newest.dir, logFile))
+		copied := hashFiles(t, newest.dir)
 		for name := range copied {
 			if strings.HasPrefix(name, filepath.Base(backup)+"/") {
 				delete(copied, name)
 			}
 		}
-		if diff := changed(before, copied); diff != nil {
-			t.Errorf("after the way back these differ: %v", diff)
+		if diff := changedFiles(before, copied); diff != nil {
+			t.Errorf("files differ after the rollback: %v", diff)
 		}
-		if again := peek(t, best.dir); again.LastIndex != held.LastIndex ||
-			!slices.Equal(again.Servers, held.Servers) {
-			t.Errorf("after the way back: %+v, want %+v", again, held)
+		if again := readState(t, newest.dir); again.LastIndex != stateBefore.LastIndex ||
+			!slices.Equal(again.Servers, stateBefore.Servers) {
+			t.Errorf("after the rollback: got %+v, want %+v", again, stateBefore)
 		}
 	})
 }

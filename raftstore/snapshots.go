@@ -14,134 +14,150 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/closed"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// snapshotStore is raft's store of snapshots in files, and verifies what raft's
-// does not: the file beside the state, which says where in the log the snapshot
-// ends and who votes, has no checksum. It is added in front of the state, where
-// raft's own checksum of the state covers it. Over the network a snapshot
-// travels without it.
+// snapshotStore extends raft.FileSnapshotStore with a checksum of the metadata. The file store checksums the
+// state, but not meta.json, which holds the index, the term and the configuration. snapshotStore writes a
+// checksum of those fields as a header in front of the state. The header is not sent to peers.
 type snapshotStore struct {
 	*raft.FileSnapshotStore
 	dir string
-	// completed is told where a snapshot ends that is complete and durable. nil
-	// where none is written.
-	completed func(index uint64) error
+	// onComplete is called with the last index of each snapshot that has become durable. It is nil if the
+	// store is only read.
+	onComplete func(index uint64) error
 }
 
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
 const (
-	snapshotMagic = "cksnap1\n"
-	headSize      = int64(len(snapshotMagic)) + 4
-	// tmpSuffix is that of a snapshot that is being written.
+	snapshotMagic      = "cksnap1\n"
+	snapshotHeaderSize = int64(len(snapshotMagic)) + crc32.Size
+	// tmpSuffix marks the directory of a snapshot that is still being written.
 	tmpSuffix = ".tmp"
 )
 
-func newSnapshotStore(dir string, log hclog.Logger, completed func(uint64) error) (*snapshotStore, error) {
-	// raft makes its files for everybody to read.
-	if err := closed.Dir(filepath.Join(dir, snapshotDir)); err != nil {
+func newSnapshotStore(dir string, log hclog.Logger, onComplete func(uint64) error) (*snapshotStore, error) {
+	// Create the directory with private permissions first, because Raft makes its files world-readable.
+	if err := fsutil.EnsurePrivateDir(filepath.Join(dir, snapshotDir)); err != nil {
 		return nil, fmt.Errorf("raftstore: %w", err)
 	}
-	files, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, log)
+	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, log)
 	if err != nil {
 		return nil, err
 	}
-	return &snapshotStore{FileSnapshotStore: files, dir: filepath.Join(dir, snapshotDir), completed: completed}, nil
+	return &snapshotStore{FileSnapshotStore: files, dir: filepath.Join(dir, snapshotDir), onComplete: onComplete}, nil
 }
 
-// snapshotHead returns what stands in front of a snapshot's state. Its fields are
-// written out one by one: raft's own encodings may change.
-func snapshotHead(m *raft.SnapshotMeta) []byte {
-	b := binary.BigEndian.AppendUint64(nil, m.Index)
-	b = binary.BigEndian.AppendUint64(b, m.Term)
-	b = binary.BigEndian.AppendUint64(b, m.ConfigurationIndex)
-	for _, s := range m.Configuration.Servers {
+// snapshotHeader returns the header that precedes a snapshot's state. It encodes the fields itself, because
+// Raft's encodings may change between versions.
+func snapshotHeader(meta *raft.SnapshotMeta) []byte {
+	b := binary.BigEndian.AppendUint64(nil, meta.Index)
+	b = binary.BigEndian.AppendUint64(b, meta.Term)
+	b = binary.BigEndian.AppendUint64(b, meta.ConfigurationIndex)
+	for _, s := range meta.Configuration.Servers {
 		b = fmt.Appendf(b, "%d %q %q\n", s.Suffrage, s.ID, s.Address)
 	}
 	return binary.BigEndian.AppendUint32([]byte(snapshotMagic), crc32.Checksum(b, castagnoli))
 }
 
+// Create implements raft.SnapshotStore. It writes the header before it returns the sink.
 func (s *snapshotStore) Create(
 	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	sink, err := s.FileSnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, s.removeUnfinished(term, index))
 	}
-	head := snapshotHead(&raft.SnapshotMeta{
+	head := snapshotHeader(&raft.SnapshotMeta{
 		Index: index, Term: term, Configuration: conf, ConfigurationIndex: confIndex,
 	})
 	if _, err := sink.Write(head); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return &snapshotSink{SnapshotSink: sink, index: index, completed: s.completed}, nil
+	return &snapshotSink{SnapshotSink: sink, store: s, term: term, index: index}, nil
 }
 
-// snapshotSink tells of a snapshot that is complete.
+// removeUnfinished removes the files of a failed snapshot. Raft leaves them behind when the disk is full.
+func (s *snapshotStore) removeUnfinished(term, index uint64) error {
+	entries, err := os.ReadDir(s.dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), fmt.Sprintf("%d-%d-", term, index)) && strings.HasSuffix(e.Name(), tmpSuffix) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, e.Name())))
+		}
+	}
+	return err
+}
+
+// snapshotSink calls onComplete after a snapshot has been closed successfully.
 type snapshotSink struct {
 	raft.SnapshotSink
-	index     uint64
-	completed func(uint64) error
+	store       *snapshotStore
+	term, index uint64
 }
 
 func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
-		return err
+		return errors.Join(err, s.store.removeUnfinished(s.term, s.index))
 	}
-	return s.completed(s.index)
+	return s.store.onComplete(s.index)
 }
 
-// Open implements raft.SnapshotStore: it returns the state alone.
+func (s *snapshotSink) Cancel() error {
+	return errors.Join(s.SnapshotSink.Cancel(), s.store.removeUnfinished(s.term, s.index))
+}
+
+// Open implements raft.SnapshotStore. It verifies the header, and returns the state without it.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	stored, state, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
 		return nil, nil, fmt.Errorf("raftstore: read meta.json and state.bin of snapshot %s: %w",
 			filepath.Join(s.dir, id), err)
 	}
-	m := *stored
-	head := make([]byte, headSize)
+	meta := *stored
+	head := make([]byte, snapshotHeaderSize)
 	_, err = io.ReadFull(state, head)
 	switch {
-	case m.ID != id:
-		err = fmt.Errorf("it says that it is %q", m.ID)
-	case err == nil && string(head) != string(snapshotHead(&m)):
-		err = errors.New("meta.json is not what was written with the state")
+	case meta.ID != id:
+		err = fmt.Errorf("meta.json has the ID %q", meta.ID)
+	case err == nil && string(head) != string(snapshotHeader(&meta)):
+		err = errors.New("meta.json does not match the checksum in state.bin")
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("raftstore: snapshot %s: %w", filepath.Join(s.dir, id), err),
 			state.Close())
 	}
-	m.Size -= headSize
-	return &m, state, nil
+	meta.Size -= snapshotHeaderSize
+	return &meta, state, nil
 }
 
-// load reads one snapshot whole, and fails when it is damaged.
+// load reads a whole snapshot into memory. It returns an error if the snapshot is corrupt.
 func (s *snapshotStore) load(id string) (*raft.SnapshotMeta, []byte, error) {
-	m, state, err := s.Open(id)
+	meta, state, err := s.Open(id)
 	if err != nil {
 		return nil, nil, err
 	}
 	b, err := io.ReadAll(io.LimitReader(state, maxSnapshotBytes))
-	return m, b, errors.Join(err, state.Close())
+	return meta, b, errors.Join(err, state.Close())
 }
 
-// snapshotsFound is what is in the directory of snapshots.
-type snapshotsFound struct {
-	topology *topology.Topology // of the newest sound one
-	meta     raft.SnapshotMeta  // likewise; zero for none
-	problems []string           // which ones cannot be used, and why
-	// useless are the paths of those that are damaged, with why, or were never finished, with nil.
-	useless map[string]error
+// snapshotScan describes the content of the snapshot directory.
+type snapshotScan struct {
+	topology *topology.Topology // the state in the newest valid snapshot
+	meta     raft.SnapshotMeta  // that snapshot's metadata; zero if there is none
+	problems []string           // one message per unusable snapshot
+	// removable maps the path of each corrupt snapshot to its error, and that of each unfinished one to nil.
+	removable map[string]error
 }
 
-func (s *snapshotStore) find() (snapshotsFound, error) {
-	f := snapshotsFound{topology: &topology.Topology{}, useless: make(map[string]error)}
+// scan reads and verifies every snapshot.
+func (s *snapshotStore) scan() (snapshotScan, error) {
+	result := snapshotScan{topology: &topology.Topology{}, removable: make(map[string]error)}
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
-		return f, fmt.Errorf("raftstore: read %s: %w: DataDir must be readable", s.dir, err)
+		return result, fmt.Errorf("raftstore: read %s: %w: DataDir must be readable", s.dir, err)
 	}
 	for _, e := range entries {
 		path := filepath.Join(s.dir, e.Name())
@@ -149,42 +165,43 @@ func (s *snapshotStore) find() (snapshotsFound, error) {
 			continue
 		}
 		if strings.HasSuffix(e.Name(), tmpSuffix) {
-			f.useless[path] = nil
+			result.removable[path] = nil
 			continue
 		}
-		m, state, err := s.load(e.Name())
+		meta, state, err := s.load(e.Name())
 		if err != nil {
-			f.useless[path] = err
-			f.problems = append(f.problems, fmt.Sprintf("%s is damaged: %v", path, err))
+			result.removable[path] = err
+			result.problems = append(result.problems, fmt.Sprintf("%s is damaged: %v", path, err))
 			continue
 		}
-		switch t, err := topology.DecodeSnapshot(state); {
+		t, err := fsm.DecodeSnapshot(state)
+		switch {
 		case err != nil:
-			f.problems = append(f.problems,
+			result.problems = append(result.problems,
 				fmt.Sprintf("%s cannot be read: %v: upgrade this node to the version that wrote it", path, err))
-		case m.Index >= f.meta.Index:
-			f.topology, f.meta = t, *m
+		case meta.Index >= result.meta.Index:
+			result.topology, result.meta = t, *meta
 		}
 	}
-	return f, nil
+	return result, nil
 }
 
-// verifyAndPrune verifies that snapshots and log together hold everything that this
-// node has ever held, and then removes snapshots that are damaged or were never
-// finished: raft would try to send the former to others.
+// verifyAndPrune checks that the snapshots and the log together contain every entry that this node has
+// stored. It then removes unfinished snapshots, and corrupt ones, which Raft would otherwise try to send to
+// peers.
 func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
-	f, err := s.find()
+	scan, err := s.scan()
 	if err != nil {
 		return err
 	}
-	if err := holds(f.meta.Index, d); err != nil {
-		why := strings.Join(append([]string{err.Error()}, f.problems...), "; ")
-		return fmt.Errorf("raftstore: %s and %s do not go together: %s: %s", d.path, s.dir, why, remedy)
+	if err := verifyCoverage(scan.meta.Index, d); err != nil {
+		reasons := strings.Join(append([]string{err.Error()}, scan.problems...), "; ")
+		return fmt.Errorf("raftstore: %s and %s are inconsistent: %s: %s", d.path, s.dir, reasons, wipeAdvice)
 	}
-	for path, damage := range f.useless {
-		if damage != nil {
-			log.Warn("a damaged snapshot is removed: the log or another one holds the same",
-				"snapshot", path, "error", damage)
+	for path, corruptionErr := range scan.removable {
+		if corruptionErr != nil {
+			log.Warn("removing a corrupt snapshot; the log or another snapshot covers it",
+				"snapshot", path, "error", corruptionErr)
 		}
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("raftstore: clean up %s: %w: DataDir must be writable", s.dir, err)
@@ -193,15 +210,16 @@ func (s *snapshotStore) verifyAndPrune(d *disk, log *slog.Logger) error {
 	return nil
 }
 
-// holds verifies that a snapshot that ends with newest and the log hold
-// everything that this node has ever held.
-func holds(newest uint64, d *disk) error {
-	floor, err := d.number(keySnapshot)
-	if failed(err) {
+// verifyCoverage checks that the log and a snapshot whose last index is snapshotIndex together contain every
+// entry that this node has stored.
+func verifyCoverage(snapshotIndex uint64, d *disk) error {
+	recordedIndex, err := d.readUint64(keySnapshot)
+	if isStoreFailure(err) {
 		return fmt.Errorf("%s: %w", keySnapshot, err)
 	}
-	if last := max(newest, d.tail.Load()); last < floor {
-		return fmt.Errorf("there were entries up to %d, and %d is the last now", floor, last)
+	if last := max(snapshotIndex, d.tail.Load()); last < recordedIndex {
+		return fmt.Errorf("entries are missing: a snapshot reached index %d, but the last index is now %d",
+			recordedIndex, last)
 	}
-	return d.verifyLog(newest)
+	return d.verifyLog(snapshotIndex)
 }

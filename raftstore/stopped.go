@@ -14,87 +14,87 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// recoverElsewhere is the remedy for damage in what may be the last copy:
-// unlike a node of a cluster that has its quorum, it must not be wiped.
-const recoverElsewhere = "keep this DataDir as it is, and recover another survivor, or restore a copy of it"
+// keepAdvice is appended to the errors that report corrupt storage during a recovery. The DataDir may be the
+// last copy of the cluster's state, so the operator must not wipe it.
+const keepAdvice = "keep this DataDir as it is, and recover another survivor, or restore a copy of it"
 
-// Held is what the DataDir of a stopped node holds: every entry read, every
-// checksum verified, and the log replayed to its end.
-type Held struct {
+// StoredState is the Raft state in the DataDir of a stopped node, after all checksums have been verified and the
+// whole log has been replayed.
+type StoredState struct {
+	// Dir is the path of the DataDir. The other three fields identify its node and cluster.
 	Dir, NodeID, UUID, ClusterID string
 	// Term is the newest term this node has taken part in.
 	Term uint64
-	// LastIndex and LastTerm are those of the newest entry, committed or not.
-	// Of several nodes, the one with the highest LastTerm knows most, and
-	// among those the one with the highest LastIndex.
+	// LastIndex and LastTerm identify the newest entry, which may be uncommitted. The most up-to-date node is
+	// the one with the highest LastTerm, with ties broken by LastIndex.
 	LastIndex, LastTerm uint64
-	// SnapshotIndex is where the snapshot ends that the entries follow; 0 for none.
+	// SnapshotIndex is the last index in the snapshot that the replay started from, or 0 if there is none.
 	SnapshotIndex uint64
 	// Topology is the state after LastIndex, as if all entries were committed.
 	Topology *topology.Topology
 	// Servers is the newest Raft configuration, committed or not.
 	Servers []Server
-	// Damaged says which snapshots were passed over, and why.
-	Damaged []string
+	// SkippedSnapshots has one message for each snapshot that was skipped as unusable.
+	SkippedSnapshots []string
 }
 
-// Stopped is the DataDir of a node that does not run, held under its lock
-// until Close. It is for one goroutine.
-type Stopped struct {
-	id   *Identity
-	log  *slog.Logger
-	held Held
+// StoppedStore gives access to the DataDir of a stopped node, and holds its lock until Close. It is not safe for
+// concurrent use.
+type StoppedStore struct {
+	id    *Identity
+	log   *slog.Logger
+	state StoredState
 }
 
-// OpenStopped locks the DataDir of a stopped node and reads what it holds,
-// without changing anything of it. nodeID may be "" when it does not matter
-// whose DataDir it is. It refuses a directory that a process holds, that is
-// not a DataDir or belongs to another NodeID, that holds no state, or in which
-// something is damaged, and names the file. It blocks while the log is read:
-// seconds for a large one. logger receives what Raft has to say, nil discards it.
-func OpenStopped(dir, nodeID string, logger *slog.Logger) (*Stopped, error) {
-	id, err := holdIdentity(dir, nodeID)
+// OpenStopped locks the DataDir of a stopped node and reads its state without modifying it. An empty nodeID
+// matches any node. logger receives Raft's log output, and may be nil. Reading a large log takes seconds.
+//
+// It returns an error that names the file if the directory is in use, is not a DataDir, belongs to another
+// NodeID, has no cluster state, or is corrupt.
+func OpenStopped(dir, nodeID string, logger *slog.Logger) (*StoppedStore, error) {
+	id, err := lockExistingIdentity(dir, nodeID)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stopped{id: id, log: cmp.Or(logger, slog.New(slog.DiscardHandler))}
-	if err := s.read(); err != nil {
+	s := &StoppedStore{id: id, log: cmp.Or(logger, slog.New(slog.DiscardHandler))}
+	if err := s.load(); err != nil {
 		return nil, errors.Join(err, id.Close())
 	}
 	return s, nil
 }
 
-// Held returns what the DataDir holds; after Recover, what it holds since.
-// The caller must not change what it points to.
-func (s *Stopped) Held() Held { return s.held }
+// State returns the state in the DataDir. After Recover, it returns the recovered state. The caller must not
+// modify the topology or the slices in the result.
+func (s *StoppedStore) State() StoredState { return s.state }
 
-// Close lets the node start again. It may be called more than once.
-func (s *Stopped) Close() error { return s.id.Close() }
+// Close unlocks the DataDir, so that the node can start again. It may be called more than once.
+func (s *StoppedStore) Close() error { return s.id.Close() }
 
-// holdIdentity locks a DataDir and reads its identity. Unlike LoadIdentity it
-// counts no start and creates nothing but the lock.
-func holdIdentity(dir, nodeID string) (*Identity, error) {
+// lockExistingIdentity locks a DataDir and reads its identity. Unlike LoadIdentity, it does not increment the
+// incarnation, and creates only the lock file.
+func lockExistingIdentity(dir, nodeID string) (*Identity, error) {
 	path := filepath.Join(dir, identityFile)
-	// Before the lock, which would leave a file in a directory of others.
+	// Check before locking, so that no lock file is left in an unrelated directory.
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("raftstore: %s is no DataDir: it holds no %s: "+
+		return nil, fmt.Errorf("raftstore: %s is not a DataDir: it has no %s: "+
 			"name the DataDir of a node that has been a member", dir, identityFile)
 	} else if err != nil {
-		return nil, fmt.Errorf("raftstore: read %s: %w: run as the user that the node runs as", path, err)
+		return nil, fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
 	}
-	return lockIdentity(dir, func(i *Identity) error { return i.read(nodeID, recoverElsewhere) })
+	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, keepAdvice) })
 }
 
-// read fills in what the DataDir holds: the newest snapshot that can be read, and every
-// entry behind it.
-func (s *Stopped) read() (err error) {
+// load reads the newest usable snapshot and replays the entries after it.
+func (s *StoppedStore) load() (err error) {
 	dir := s.id.dir
-	path, snapshots := filepath.Join(dir, logFile), filepath.Join(dir, snapshotDir)
+	path := filepath.Join(dir, logFile)
+	snapshots := filepath.Join(dir, snapshotDir)
 	if !s.id.hasLog() {
-		return noState(dir)
+		return noStateError(dir)
 	}
 	db, err := openBoltReadOnly(s.id)
 	if err != nil {
@@ -102,105 +102,110 @@ func (s *Stopped) read() (err error) {
 	}
 	logs, err := newDisk(db, path, newGuard(func(error) {}), true)
 	if err != nil {
-		return errors.Join(fmt.Errorf("%w: %s", err, recoverElsewhere), db.Close())
+		return errors.Join(fmt.Errorf("%w: %s", err, keepAdvice), db.Close())
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	h := Held{Dir: dir, NodeID: s.id.NodeID(), UUID: s.id.UUID(), Topology: &topology.Topology{}}
-	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // there may have been none ever
-		snaps, err := newSnapshotStore(dir, newRaftLog(s.log, nil), nil)
+	state := StoredState{Dir: dir, NodeID: s.id.NodeID(), UUID: s.id.UUID(), Topology: &topology.Topology{}}
+	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // the node may never have taken a snapshot
+		snaps, err := newSnapshotStore(dir, newRaftLogger(s.log, nil, nil), nil)
 		if err != nil {
-			return fmt.Errorf("raftstore: open %s: %w: run as the user that the node runs as", snapshots, err)
+			return fmt.Errorf("raftstore: open %s: %w: run as the node's OS user", snapshots, err)
 		}
-		if err := h.takeSnapshot(snaps); err != nil {
+		if err := state.restoreSnapshot(snaps); err != nil {
 			return err
 		}
 	}
-	if err := h.replay(logs); err != nil {
+	if err := state.replay(logs); err != nil {
 		return err
 	}
-	if err := holds(h.SnapshotIndex, logs); err != nil {
-		return fmt.Errorf("raftstore: %s and %s do not go together: %w: %s", path, snapshots, err, recoverElsewhere)
+	if err := verifyCoverage(state.SnapshotIndex, logs); err != nil {
+		return fmt.Errorf("raftstore: %s and %s are inconsistent: %w: %s", path, snapshots, err, keepAdvice)
 	}
-	h.Term, err = logs.GetUint64(keyTerm)
-	if failed(err) {
+	state.Term, err = logs.GetUint64(keyTerm)
+	if isStoreFailure(err) {
 		return err
 	}
-	h.ClusterID = h.Topology.ClusterID
-	switch known := s.id.ClusterID(); {
-	case h.LastIndex == 0 || !h.Topology.Founded():
-		return noState(dir)
-	case known != "" && known != h.ClusterID:
-		return fmt.Errorf("raftstore: %s says cluster %s, but %s belongs to cluster %s: one of them was exchanged: "+
+	state.ClusterID = state.Topology.ClusterID
+	identityClusterID := s.id.ClusterID()
+	switch {
+	case state.LastIndex == 0 || !state.Topology.Bootstrapped():
+		return noStateError(dir)
+	case identityClusterID != "" && identityClusterID != state.ClusterID:
+		return fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: one file was replaced: "+
 			"restore the DataDir from one copy",
-			filepath.Join(dir, identityFile), known, path, h.ClusterID)
+			filepath.Join(dir, identityFile), identityClusterID, path, state.ClusterID)
 	}
-	s.held = h
+	s.state = state
 	return nil
 }
 
-// takeSnapshot begins with the newest snapshot that can be read.
-func (h *Held) takeSnapshot(snaps *snapshotStore) error {
-	f, err := snaps.find()
+// restoreSnapshot initializes s from the newest usable snapshot.
+func (s *StoredState) restoreSnapshot(snaps *snapshotStore) error {
+	scan, err := snaps.scan()
 	if err != nil {
 		return err
 	}
-	h.Damaged = f.problems
-	if len(h.Damaged) > 0 && f.meta.Index == 0 {
+	s.SkippedSnapshots = scan.problems
+	if len(s.SkippedSnapshots) > 0 && scan.meta.Index == 0 {
 		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s",
-			strings.Join(h.Damaged, "; "), recoverElsewhere)
+			strings.Join(s.SkippedSnapshots, "; "), keepAdvice)
 	}
-	h.Topology, h.Servers = f.topology, fromRaft(f.meta.Configuration.Servers)
-	h.SnapshotIndex, h.LastIndex, h.LastTerm = f.meta.Index, f.meta.Index, f.meta.Term
+	s.Topology = scan.topology
+	s.Servers = fromRaftServers(scan.meta.Configuration.Servers)
+	s.SnapshotIndex = scan.meta.Index
+	s.LastIndex, s.LastTerm = scan.meta.Index, scan.meta.Term
 	return nil
 }
 
-// replay applies every entry behind the snapshot.
-func (h *Held) replay(logs *disk) error {
+// replay applies every entry after the snapshot.
+func (s *StoredState) replay(logs *disk) error {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	for index := h.SnapshotIndex + 1; index <= last; index++ {
-		var l raft.Log
-		err := logs.entry(index, &l)
+	for index := s.SnapshotIndex + 1; index <= last; index++ {
+		var entry raft.Log
+		err := logs.readEntry(index, &entry)
 		if errors.Is(err, raft.ErrLogNotFound) {
 			err = errors.New("the entry is missing")
 		}
 		if err != nil {
-			return fmt.Errorf("raftstore: read entry %d of %s, whose last is %d: %w: %s",
-				index, logs.path, last, err, recoverElsewhere)
+			return fmt.Errorf("raftstore: read entry %d of %s (last index %d): %w: %s",
+				index, logs.path, last, err, keepAdvice)
 		}
-		switch l.Type {
+		switch entry.Type {
 		case raft.LogCommand:
-			e, err := topology.DecodeEntry(l.Data)
+			decoded, err := fsm.DecodeEntry(entry.Data)
 			if err != nil {
-				return fmt.Errorf("raftstore: entry %d of %s: %w: use the clusterkit of the version that the node ran",
+				return fmt.Errorf("raftstore: entry %d of %s: %w: use the same clusterkit version as the node",
 					index, logs.path, err)
 			}
-			h.Topology, _ = h.Topology.Apply(index, e)
+			s.Topology, _ = fsm.Apply(s.Topology, index, decoded)
 		case raft.LogConfiguration:
-			h.Servers = fromRaft(raft.DecodeConfiguration(l.Data).Servers) // the checksum vouches for the bytes
+			// readEntry has verified the checksum, so the data can be decoded.
+			s.Servers = fromRaftServers(raft.DecodeConfiguration(entry.Data).Servers)
 		}
-		h.LastIndex, h.LastTerm = l.Index, l.Term
+		s.LastIndex, s.LastTerm = entry.Index, entry.Term
 	}
 	return nil
 }
 
-func noState(dir string) error {
+func noStateError(dir string) error {
 	return fmt.Errorf("raftstore: DataDir %s holds no state of a cluster: there is nothing to recover: "+
 		"choose a node that was a member, or let this one join", dir)
 }
 
-// openBoltReadOnly opens an existing log without writing a page of it.
+// openBoltReadOnly verifies an existing log file and opens it read-only.
 func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	path := id.path(logFile)
 	var owner []byte
-	err = contained(func() error {
-		if err := verify(path); err != nil {
+	err = catchPanic(func() error {
+		if err := verifyLogFile(path); err != nil {
 			return err
 		}
-		if db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)}); err == nil {
-			owner, _ = db.Get(keyUUID) // without one it is nobody's
+		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})
+		if err == nil {
+			owner, _ = db.Get(keyUUID) // a missing owner fails the comparison below
 		}
 		return err
 	})
@@ -208,7 +213,7 @@ func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return nil, openError(path, err)
 	case err != nil:
-		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, recoverElsewhere)
+		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, keepAdvice)
 	case string(owner) != id.UUID():
 		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: "+
 			"restore the DataDir from one copy", path, id.NodeID()), db.Close())

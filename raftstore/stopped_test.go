@@ -13,16 +13,16 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestRecoverInterrupted stops a recovery at each point at which the disk
-// differs, and runs it again.
-func TestRecoverInterrupted(t *testing.T) {
+// Each case recreates the files that a crash at one step of a recovery would leave, and then recovers again.
+func TestRecover_SucceedsAfterInterruption(t *testing.T) {
 	tests := map[string]func(t *testing.T, dir, backup string){
 		"while backing up": func(t *testing.T, dir, backup string) {
-			// The backup has no name yet, nothing else has changed.
-			restore(t, dir, backup)
+			// The backup still has its temporary name, and nothing else has changed.
+			restoreBackup(t, dir, backup)
 			if err := os.Rename(backup, backup+".tmp"); err != nil {
 				t.Fatal(err)
 			}
@@ -31,12 +31,12 @@ func TestRecoverInterrupted(t *testing.T) {
 			}
 		},
 		"while writing the snapshot": func(t *testing.T, dir, backup string) {
-			restore(t, dir, backup)
-			half := filepath.Join(dir, snapshotDir, "9-99-1.tmp")
-			if err := os.MkdirAll(half, 0o755); err != nil {
+			restoreBackup(t, dir, backup)
+			unfinished := filepath.Join(dir, snapshotDir, "9-99-1.tmp")
+			if err := os.MkdirAll(unfinished, 0o755); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(filepath.Join(half, "state.bin"), []byte("{"), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(unfinished, "state.bin"), []byte("{"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -47,18 +47,18 @@ func TestRecoverInterrupted(t *testing.T) {
 	for name, interrupt := range tests {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c, best, _, last := afterLoss(t, tuning{})
-				backup := recoverDir(t, best.dir)
-				interrupt(t, best.dir, backup)
-				held := peek(t, best.dir)
-				if got, want := held.Topology.Node("node-1").Name, last.Node("node-1").Name; got != want {
-					t.Errorf("between the two the last name is %q, was %q", got, want)
+				c, newest, _, last := newCrashedCluster(t, tuning{})
+				backup := recoverDir(t, newest.dir)
+				interrupt(t, newest.dir, backup)
+				state := readState(t, newest.dir)
+				if got, want := state.Topology.Node("node-1").Name, last.Node("node-1").Name; got != want {
+					t.Errorf("after the interruption: got name %q, want %q", got, want)
 				}
-				time.Sleep(time.Second) // another name for the backup
-				recoverDir(t, best.dir)
-				best.start()
-				c.until("it leads", best.store.IsLeader)
-				if _, err := c.touch(best, "after"); err != nil {
+				time.Sleep(time.Second) // backup names contain the time
+				recoverDir(t, newest.dir)
+				newest.start()
+				c.waitUntil("the node leads", newest.store.IsLeader)
+				if _, err := c.commitName(newest, "after"); err != nil {
 					t.Fatal(err)
 				}
 			})
@@ -66,24 +66,23 @@ func TestRecoverInterrupted(t *testing.T) {
 	}
 }
 
-// TestInterruptedRecoveryIsInForceOnceTheSnapshotIs starts a node whose
-// recovery was interrupted after the snapshot: the old configuration in the
-// log does not count any more.
-func TestInterruptedRecoveryIsInForceOnceTheSnapshotIs(t *testing.T) {
+// If a recovery is interrupted after it has written the snapshot, the node ignores the old configuration that
+// is still in the log.
+func TestRecover_TakesEffectOnceSnapshotIsWritten(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, best, _, _ := afterLoss(t, tuning{})
-		backup := recoverDir(t, best.dir)
-		copyFile(t, filepath.Join(backup, logFile), filepath.Join(best.dir, logFile))
-		best.start()
-		c.until("it leads", best.store.IsLeader)
-		if _, err := c.touch(best, "after"); err != nil {
+		c, newest, _, _ := newCrashedCluster(t, tuning{})
+		backup := recoverDir(t, newest.dir)
+		copyFile(t, filepath.Join(backup, logFile), filepath.Join(newest.dir, logFile))
+		newest.start()
+		c.waitUntil("the node leads", newest.store.IsLeader)
+		if _, err := c.commitName(newest, "after"); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// restore brings back log and snapshots as they were before a recovery.
-func restore(t *testing.T, dir, backup string) {
+// restoreBackup restores the log and the snapshots from a recovery's backup.
+func restoreBackup(t *testing.T, dir, backup string) {
 	t.Helper()
 	if err := os.RemoveAll(filepath.Join(dir, snapshotDir)); err != nil {
 		t.Fatal(err)
@@ -94,50 +93,51 @@ func restore(t *testing.T, dir, backup string) {
 	copyFile(t, filepath.Join(backup, logFile), filepath.Join(dir, logFile))
 }
 
-// TestFailedBackupChangesNothing has no room for the backup's directory.
-func TestFailedBackupChangesNothing(t *testing.T) {
+// The backup fails first because its name is taken, and then because the snapshots cannot be copied.
+func TestRecover_FailedBackupChangesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		dir := founded(t)
-		s := hold(t, dir)
-		r, err := s.Held().Recovery(nil)
+		dir := newDataDir(t)
+		s := mustOpenStopped(t, dir)
+		r, err := s.State().PlanRecovery(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		now := time.Now()
-		taken := filepath.Join(dir, "recover-backup-"+now.UTC().Format("20060102T150405.000Z"))
-		if err := os.Mkdir(taken, 0o700); err != nil {
+		existingBackup := filepath.Join(dir, "recover-backup-"+now.UTC().Format("20060102T150405.000Z"))
+		if err := os.Mkdir(existingBackup, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		before := tree(t, dir)
+		before := hashFiles(t, dir)
 		_, err = s.Recover(r, now)
-		wantError(t, err, taken, "exists")
-		if err := os.RemoveAll(taken); err != nil {
+		wantError(t, err, existingBackup, "exists")
+		if err := os.RemoveAll(existingBackup); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Rename(filepath.Join(dir, snapshotDir), filepath.Join(dir, "away")); err != nil {
 			t.Fatal(err)
 		}
-		// A file where a directory should be cannot be copied as one.
+		// A regular file in place of the snapshot directory makes the copy fail.
 		if err := os.WriteFile(filepath.Join(dir, snapshotDir), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		_, err = s.Recover(r, now)
 		wantError(t, err, "back up", "nothing else was changed")
-		if left, _ := filepath.Glob(filepath.Join(dir, "recover-backup-*")); len(left) != 0 {
-			t.Errorf("left behind: %v", left)
+		if leftovers, _ := filepath.Glob(filepath.Join(dir, "recover-backup-*")); len(leftovers) != 0 {
+			t.Errorf("the failed backup left files behind: %v", leftovers)
 		}
 		if err := errors.Join(os.Remove(filepath.Join(dir, snapshotDir)),
 			os.Rename(filepath.Join(dir, "away"), filepath.Join(dir, snapshotDir))); err != nil {
 			t.Fatal(err)
 		}
-		if diff := changed(before, tree(t, dir)); diff != nil {
-			t.Errorf("changed: %v", diff)
+		if diff := changedFiles(before, hashFiles(t, dir)); diff != nil {
+			t.Errorf("files changed unexpectedly: %v", diff)
 		}
 	})
 }
 
-// hurtEntry changes a byte in the stored form of one entry.
-func hurtEntry(t *testing.T, dir string, pick func(value []byte) bool) (index uint64) {
+// corruptEntry flips a payload bit in the first stored entry that pick selects, and returns the entry's
+// index.
+func corruptEntry(t *testing.T, dir string, pick func(value []byte) bool) (index uint64) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, logFile), 0o600, nil)
 	if err != nil {
@@ -163,13 +163,13 @@ func hurtEntry(t *testing.T, dir string, pick func(value []byte) bool) (index ui
 	return index
 }
 
-func TestOpenStoppedRefusals(t *testing.T) {
+func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 	tests := map[string]struct {
 		prepare func(t *testing.T) (dir string, want []string)
 		node    string
 	}{
-		"a process holds it": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
+		"locked by another process": {prepare: func(t *testing.T) (string, []string) {
+			dir := newDataDir(t)
 			id, err := LoadIdentity(dir, "node-1")
 			if err != nil {
 				t.Fatal(err)
@@ -185,58 +185,56 @@ func TestOpenStoppedRefusals(t *testing.T) {
 			dir := t.TempDir()
 			t.Cleanup(func() {
 				if entries, err := os.ReadDir(dir); err != nil || len(entries) != 0 {
-					t.Errorf("something was left in a directory of others: %v, %v", entries, err)
+					t.Errorf("files were left in an unrelated directory: %v, %v", entries, err)
 				}
 			})
-			return dir, []string{"no DataDir", identityFile}
+			return dir, []string{"not a DataDir", identityFile}
 		}},
 		"another node": {prepare: func(t *testing.T) (string, []string) {
-			return founded(t), []string{`belongs to node "node-1", not "node-2"`}
+			return newDataDir(t), []string{`belongs to node "node-1", not "node-2"`}
 		}, node: "node-2"},
 		"never a member": {prepare: func(t *testing.T) (string, []string) {
 			dir := t.TempDir()
-			if _, err := loadOnce(t, dir, "node-1"); err != nil {
+			if _, err := loadAndClose(t, dir, "node-1"); err != nil {
 				t.Fatal(err)
 			}
 			return dir, []string{"no state"}
 		}},
 		"a corrupt entry": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
-			index := hurtEntry(t, dir, func(v []byte) bool { return bytes.Contains(v, []byte("omega")) })
+			dir := newDataDir(t)
+			index := corruptEntry(t, dir, func(v []byte) bool { return bytes.Contains(v, []byte("omega")) })
 			return dir, []string{
 				filepath.Join(dir, logFile), fmt.Sprintf("entry %d", index), "checksum", "another survivor",
 			}
 		}},
-		"a truncated log": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
-			if err := os.Truncate(filepath.Join(dir, logFile), 8192); err != nil {
-				t.Fatal(err)
-			}
+		"a log that fails verification": {prepare: func(t *testing.T) (string, []string) {
+			dir := newDataDir(t)
+			corruptKey(t, dir, keyVotedFor)
 			return dir, []string{filepath.Join(dir, logFile), "another survivor"}
 		}},
 		"an entry is missing": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
+			dir := newDataDir(t)
 			deleteEntry(t, dir, 3)
 			return dir, []string{filepath.Join(dir, logFile), "entry 3", "missing"}
 		}},
-		"the log of another": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
-			copyFile(t, filepath.Join(founded(t), logFile), filepath.Join(dir, logFile))
+		"log of another node": {prepare: func(t *testing.T) (string, []string) {
+			dir := newDataDir(t)
+			copyFile(t, filepath.Join(newDataDir(t), logFile), filepath.Join(dir, logFile))
 			return dir, []string{filepath.Join(dir, logFile), "not the log"}
 		}},
 		"another cluster's identity": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
+			dir := newDataDir(t)
 			id, err := LoadIdentity(dir, "node-1")
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(id.change(func(f *identityForm) { f.ClusterID = "c-9" }), id.Close()); err != nil {
+			if err := errors.Join(id.update(func(f *identityRecord) { f.ClusterID = "c-9" }), id.Close()); err != nil {
 				t.Fatal(err)
 			}
 			return dir, []string{identityFile, "c-9", "c-1"}
 		}},
 		"a damaged identity": {prepare: func(t *testing.T) (string, []string) {
-			dir := founded(t)
+			dir := newDataDir(t)
 			path := filepath.Join(dir, identityFile)
 			b, err := os.ReadFile(path)
 			if err != nil {
@@ -248,11 +246,11 @@ func TestOpenStoppedRefusals(t *testing.T) {
 			return dir, []string{path, "checksum", "another survivor"}
 		}},
 		"all snapshots are damaged": {prepare: func(t *testing.T) (string, []string) {
-			_, best, _, _ := afterLoss(t, smallSnapshots)
-			for _, state := range states(t, best.dir) {
-				flipLast(t, state)
+			_, newest, _, _ := newCrashedCluster(t, smallSnapshots)
+			for _, state := range snapshotStateFiles(t, newest.dir) {
+				flipLastByte(t, state)
 			}
-			return best.dir, []string{snapshotDir, "CRC", "another survivor"}
+			return newest.dir, []string{snapshotDir, "CRC", "another survivor"}
 		}},
 	}
 	for name, tt := range tests {
@@ -265,14 +263,14 @@ func TestOpenStoppedRefusals(t *testing.T) {
 				}
 				wantError(t, err, want...)
 				if err != nil && strings.Contains(err.Error(), "wipe") {
-					t.Errorf("what may be the last copy is not to be wiped: %v", err)
+					t.Errorf("the error advises wiping what may be the last copy: %v", err)
 				}
 			})
 		})
 	}
 }
 
-// deleteEntry takes one entry out of the log.
+// deleteEntry deletes one entry from the log file.
 func deleteEntry(t *testing.T, dir string, index byte) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, logFile), 0o600, nil)
@@ -287,17 +285,18 @@ func deleteEntry(t *testing.T, dir string, index byte) {
 	}
 }
 
-// states lists the state files of the snapshots, oldest first.
-func states(t *testing.T, dir string) []string {
+// snapshotStateFiles returns the paths of the snapshots' state files, sorted by name.
+func snapshotStateFiles(t *testing.T, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("snapshots: %v, %v", files, err)
+		t.Fatalf("got snapshots %v, %v; want at least one", files, err)
 	}
 	return files
 }
 
-func flipLast(t *testing.T, path string) {
+// flipLastByte flips one bit in the last byte of a file.
+func flipLastByte(t *testing.T, path string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -309,38 +308,39 @@ func flipLast(t *testing.T, path string) {
 	}
 }
 
-// TestDamagedSnapshotIsNamed falls back on what still leads to the same state.
-func TestDamagedSnapshotIsNamed(t *testing.T) {
+// OpenStopped reports a corrupt snapshot, and rebuilds the same state from an older one and the log.
+func TestOpenStopped_SkipsCorruptSnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		_, best, _, last := afterLoss(t, tuning{
+		_, newest, _, last := newCrashedCluster(t, tuning{
 			trailingLogs: 1000, snapshotThreshold: 8, snapshotInterval: 100 * time.Millisecond,
 		})
-		snaps, err := os.ReadDir(filepath.Join(best.dir, snapshotDir))
+		snaps, err := os.ReadDir(filepath.Join(newest.dir, snapshotDir))
 		if err != nil || len(snaps) < 2 {
-			t.Fatalf("the test wants two snapshots: %v, %v", snaps, err)
+			t.Fatalf("got snapshots %v, %v; want at least two", snaps, err)
 		}
-		hurt := newestSnapshot(t, best.dir)
-		flipLast(t, filepath.Join(hurt, "state.bin"))
-		held := peek(t, best.dir)
-		if len(held.Damaged) != 1 || !strings.Contains(held.Damaged[0], hurt) {
-			t.Errorf("damaged: %v, want %s", held.Damaged, hurt)
+		corrupt := newestSnapshot(t, newest.dir)
+		flipLastByte(t, filepath.Join(corrupt, "state.bin"))
+		state := readState(t, newest.dir)
+		if len(state.SkippedSnapshots) != 1 || !strings.Contains(state.SkippedSnapshots[0], corrupt) {
+			t.Errorf("got skipped snapshots %v, want only %s", state.SkippedSnapshots, corrupt)
 		}
-		if got := encoded(t, held.Topology); !bytes.Equal(got, encoded(t, last)) {
-			t.Errorf("without it:\n%s\nwas:\n%s", got, encoded(t, last))
+		if got := encodeTopology(t, state.Topology); !bytes.Equal(got, encodeTopology(t, last)) {
+			t.Errorf("got topology:\n%s\nwant:\n%s", got, encodeTopology(t, last))
 		}
-		if err := os.WriteFile(filepath.Join(hurt, "meta.json"), []byte("{"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(corrupt, "meta.json"), []byte("{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if held := peek(t, best.dir); len(held.Damaged) != 1 || !strings.Contains(held.Damaged[0], "meta.json") {
-			t.Errorf("damaged: %v", held.Damaged)
+		if state := readState(t, newest.dir); len(state.SkippedSnapshots) != 1 ||
+			!strings.Contains(state.SkippedSnapshots[0], "meta.json") {
+			t.Errorf("got skipped snapshots %v, want one error about meta.json", state.SkippedSnapshots)
 		}
 	})
 }
 
-// newestSnapshot returns the directory of the snapshot that raft would take.
+// newestSnapshot returns the directory of the snapshot that Raft would restore.
 func newestSnapshot(t *testing.T, dir string) string {
 	t.Helper()
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, nil)
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -351,110 +351,112 @@ func newestSnapshot(t *testing.T, dir string) string {
 	return filepath.Join(dir, snapshotDir, metas[0].ID)
 }
 
-func TestRecoveryPlan(t *testing.T) {
+func TestRecoveryPlan_ValidatesSurvivors(t *testing.T) {
 	t.Parallel()
 	node := func(id string) *topology.Node {
 		return &topology.Node{ID: id, UUID: "uuid-" + id, RaftAddr: id + ":9001", State: topology.NodeActive}
 	}
-	part := func(i int, replicas ...topology.Replica) *topology.Partition {
-		return &topology.Partition{ID: topology.Name(i), Index: i, Epoch: 1, Replicas: replicas}
+	partition := func(i int, replicas ...topology.Replica) *topology.Partition {
+		return &topology.Partition{ID: topology.PartitionID(i), Index: i, Epoch: 1, Replicas: replicas}
 	}
-	in := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaInSync} }
+	inSync := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaInSync} }
 	learner := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaLearner} }
-	held := Held{NodeID: "a", UUID: "uuid-a", Topology: &topology.Topology{
+	state := StoredState{NodeID: "a", UUID: "uuid-a", Topology: &topology.Topology{
 		Nodes: []*topology.Node{node("a"), node("b"), node("c")},
 		Partitions: []*topology.Partition{
-			part(0, in("a"), in("b")), part(1, in("b"), in("c")), part(2, learner("a"), in("c")), part(3),
-			{ID: topology.Name(4), Index: 4}, // never placed
+			partition(0, inSync("a"), inSync("b")), partition(1, inSync("b"), inSync("c")),
+			partition(2, learner("a"), inSync("c")), partition(3),
+			{ID: topology.PartitionID(4), Index: 4}, // never placed
 		},
 	}}
-	removed := held
+	removed := state
 	removed.UUID = "uuid-old"
 	tests := map[string]struct {
-		held Held
-		keep []Survivor
-		want string // voters, gone, offline; or a part of the error
+		state StoredState
+		keep  []Survivor
+		want  string // the plan's summary, or a substring of the error
 	}{
-		"alone":        {held, nil, "[a:9001] gone b, c offline [1 2 3]"},
-		"alone, moved": {held, []Survivor{{"a", "new:1"}}, "[new:1] gone b, c offline [1 2 3]"},
-		"two":          {held, []Survivor{{"b", "b:1"}, {"a", "a:1"}}, "[a:1 b:1] gone c offline [2 3]"},
+		"alone":        {state, nil, "[a:9001] gone b, c offline [1 2 3]"},
+		"alone, moved": {state, []Survivor{{"a", "new:1"}}, "[new:1] gone b, c offline [1 2 3]"},
+		"two":          {state, []Survivor{{"b", "b:1"}, {"a", "a:1"}}, "[a:1 b:1] gone c offline [2 3]"},
 		"all": {
-			held, []Survivor{{"b", "b:1"}, {"a", "a:1"}, {"c", "c:1"}}, "[a:1 b:1 c:1] gone  offline [3]",
+			state, []Survivor{{"b", "b:1"}, {"a", "a:1"}, {"c", "c:1"}}, "a stale one could win the election",
 		},
-		"without self":  {held, []Survivor{{"b", "b:1"}}, "does not list this node, a"},
-		"unknown":       {held, []Survivor{{"a", "a:1"}, {"x", "x:1"}}, "knows a, b, c"},
-		"twice":         {held, []Survivor{{"a", "a:1"}, {"a", "a:2"}}, "every node once"},
-		"same address":  {held, []Survivor{{"a", "a:1"}, {"b", "a:1"}}, "address of its own"},
-		"no port":       {held, []Survivor{{"a", "a"}}, "the last known was a:9001"},
-		"no host":       {held, []Survivor{{"a", ":1"}}, "host:port"},
+		"without self":  {state, []Survivor{{"b", "b:1"}}, "does not list this node, a"},
+		"unknown":       {state, []Survivor{{"a", "a:1"}, {"x", "x:1"}}, "has a, b, c"},
+		"twice":         {state, []Survivor{{"a", "a:1"}, {"a", "a:2"}}, "every node once"},
+		"same address":  {state, []Survivor{{"a", "a:1"}, {"b", "a:1"}}, "different address"},
+		"no port":       {state, []Survivor{{"a", "a"}}, "the last known was a:9001"},
+		"no host":       {state, []Survivor{{"a", ":1"}}, "host:port"},
 		"removed since": {removed, nil, "not in the topology"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, err := tt.held.Recovery(tt.keep)
+			plan, err := tt.state.PlanRecovery(tt.keep)
 			if err != nil {
 				wantError(t, err, tt.want)
 				return
 			}
 			var addrs []string
-			for i, v := range r.Voters {
-				if !v.Voter || v.UUID != r.Kept[i].UUID {
-					t.Errorf("voter %+v for %s", v, r.Kept[i].ID)
+			for i, v := range plan.Voters {
+				if !v.Voter || v.UUID != plan.Survivors[i].UUID {
+					t.Errorf("voter %+v for %s", v, plan.Survivors[i].ID)
 				}
 				addrs = append(addrs, v.Address)
 			}
 			var offline []int
-			for _, p := range r.Offline {
+			for _, p := range plan.Offline {
 				offline = append(offline, p.Index)
 			}
-			if got := fmt.Sprintf("%v gone %s offline %v", addrs, nodeIDs(r.Gone), offline); got != tt.want {
+			if got := fmt.Sprintf("%v gone %s offline %v", addrs, nodeIDs(plan.Lost), offline); got != tt.want {
 				t.Errorf("got  %s\nwant %s", got, tt.want)
 			}
 		})
 	}
 }
 
-// TestFailedRecoveryNamesTheBackup: a file is where the new snapshot should be.
-func TestFailedRecoveryNamesTheBackup(t *testing.T) {
+// A regular file at the path of the new snapshot makes the recovery fail after the backup.
+func TestRecover_ErrorNamesBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		dir := founded(t)
-		before := peek(t, dir)
-		s := hold(t, dir)
-		_, err := s.Recover(Recovery{}, time.Now())
+		dir := newDataDir(t)
+		before := readState(t, dir)
+		s := mustOpenStopped(t, dir)
+		_, err := s.Recover(RecoveryPlan{}, time.Now())
 		wantError(t, err, "no voters")
-		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, before.LastIndex+topology.Leap, time.Now().UnixMilli())
+		name := fmt.Sprintf("%d-%d-%d.tmp", before.LastTerm, before.LastIndex+fsm.RecoveryGap, time.Now().UnixMilli())
 		if err := errors.Join(os.MkdirAll(filepath.Join(dir, snapshotDir), 0o700),
 			os.WriteFile(filepath.Join(dir, snapshotDir, name), nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		backup, err := s.Recover(Recovery{Voters: before.Servers}, time.Now())
-		wantError(t, err, name, backup, "to go back")
+		backup, err := s.Recover(RecoveryPlan{Voters: before.Servers}, time.Now())
+		wantError(t, err, name, backup, "to roll back")
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if after := peek(t, dir); after.LastIndex != before.LastIndex ||
-			!bytes.Equal(encoded(t, after.Topology), encoded(t, before.Topology)) {
-			t.Errorf("it holds %+v, was %+v", after, before)
+		if after := readState(t, dir); after.LastIndex != before.LastIndex ||
+			!bytes.Equal(encodeTopology(t, after.Topology), encodeTopology(t, before.Topology)) {
+			t.Errorf("got state %+v, want %+v", after, before)
 		}
 	})
 }
 
-func TestWhatIsReadBackIsCompared(t *testing.T) {
+func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
 	t.Parallel()
 	voters := []Server{{UUID: "a", Address: "a:1", Voter: true}}
-	before := Held{LastIndex: 4, LastTerm: 2}
-	after := Held{LastIndex: 7, LastTerm: 2, Servers: voters, Topology: &topology.Topology{Version: 7}}
-	if err := readBack(before, after, 7, voters); err != nil {
+	before := StoredState{LastIndex: 4, LastTerm: 2}
+	after := StoredState{LastIndex: 7, LastTerm: 2, Servers: voters, Topology: &topology.Topology{Version: 7}}
+	if err := verifyRecovery(before, after, 7, voters); err != nil {
 		t.Error(err)
 	}
-	index, term, version, servers := after, after, after, after
-	index.LastIndex, term.LastTerm = 6, 1
-	version.Topology = &topology.Topology{Version: 5}
-	servers.Servers = []Server{{UUID: "a", Address: "a:1"}}
-	for want, h := range map[string]Held{
-		"6 of term 2": index, "7 of term 1": term, "version 5": version, "voters": servers,
+	wrongIndex, wrongTerm, wrongVersion, wrongServers := after, after, after, after
+	wrongIndex.LastIndex = 6
+	wrongTerm.LastTerm = 1
+	wrongVersion.Topology = &topology.Topology{Version: 5}
+	wrongServers.Servers = []Server{{UUID: "a", Address: "a:1"}}
+	for want, mismatched := range map[string]StoredState{
+		"6 of term 2": wrongIndex, "7 of term 1": wrongTerm, "version 5": wrongVersion, "voters": wrongServers,
 	} {
-		wantError(t, readBack(before, h, 7, voters), want)
+		wantError(t, verifyRecovery(before, mismatched, 7, voters), want)
 	}
 }

@@ -20,296 +20,330 @@ import (
 )
 
 const (
-	// heartbeatTimeout is how long a follower waits for its leader before it calls an
-	// election, and how long a candidate waits. A leader without a quorum steps down
-	// after half of it. Who has crashed or is silent is noticed by others, and voters
-	// campaign then at once (see CampaignIn); heartbeats every 100 ms for the sake of this
-	// timeout alone would cost an idle leader half a percent of a core.
+	// heartbeatTimeout is how long a follower waits for the leader before it starts an election, and how long
+	// a candidate waits for votes. A leader without a quorum steps down after half of it.
+	//
+	// The timeout is long because failover does not depend on it: the node's failure detectors notice a dead
+	// leader sooner, and then call PreVote. Heartbeats every 100 ms would cost an idle leader 0.5% of a CPU
+	// core.
 	heartbeatTimeout = 4 * time.Second
-	// deafAfter is how long a node may hear no leader before it is not Fit: longer than packets
-	// that get lost hold up a stream.
-	deafAfter = 3 * heartbeatTimeout
-	// goneAfter is how long a voter must be away before it is replaced.
-	goneAfter = 10 * time.Second
-	// keptSnapshots: the newest, and one to fall back on.
-	keptSnapshots = 2
-	// closeWait bounds Close on a disk that hangs.
-	closeWait = 5 * time.Second
+	// leaderContactTimeout is how long a node may go without contact from a leader before it reports itself
+	// unhealthy. It is longer than the stalls that packet loss causes on a TCP connection.
+	leaderContactTimeout = 3 * heartbeatTimeout
+	// voterFailureTimeout is how long a voter must be unreachable before the leader replaces it.
+	voterFailureTimeout = 10 * time.Second
+	// retainedSnapshots is the number of snapshots on disk: the newest one and a fallback.
+	retainedSnapshots = 2
+	// logCacheEntries is the number of recent log entries that are cached in memory.
+	logCacheEntries = 64
+	// closeTimeout limits how long Close waits for a stalled disk.
+	closeTimeout = 5 * time.Second
 )
 
-// Config says how to open a Store. Identity, Streams and Address are required.
+// Config configures a Store. Identity, Streams and Address are required. The callbacks must be safe for
+// concurrent use and must not block.
 type Config struct {
-	// Identity of the DataDir; the Store keeps its log and snapshots beside
-	// it. The caller closes it after the Store.
+	// Identity is the locked DataDir in which the Store keeps its log and snapshots. The caller closes it
+	// after closing the Store.
 	Identity *Identity
-	// Streams carries Raft's streams; the Store closes it.
+	// Streams accepts and dials Raft connections. The Store closes it.
 	Streams Streams
 	// Address is the host:port at which the other nodes reach Streams.
 	Address string
-	// Resolve returns the newest known address of a server, so that a node
-	// whose address changed is reached before the change is committed. It must
-	// not block. nil means: committed addresses only.
+	// Resolve returns the newest known address of a server. It lets Raft reach a node that has moved before
+	// the new address is committed. If it is nil, Raft uses the addresses in its configuration.
 	Resolve func(uuid string) (addr string, ok bool)
-	// Elsewhere reports whether a server is known to live, at another address than
-	// this one: then who asks for votes there in its name is refused. It must not
-	// block. nil means: no server is.
-	Elsewhere func(uuid, addr string) bool
-	// Speaks says why what comes on a connection of Streams is not the word of any of the
-	// servers, or nil. It must not block. nil means: every connection speaks for all.
-	Speaks func(conn net.Conn, uuids ...string) error
-	// Silent reports whether the leader of a term has fallen silent: then this node tells
-	// who asks that it would vote for another. It must not block. nil means: Raft alone
-	// knows, after heartbeatTimeout.
-	Silent func(term uint64) bool
-	// Logger receives what happens. nil discards it.
+	// AliveElsewhere reports whether the server with the given UUID is known to be alive at an address other than
+	// addr. The Store then rejects vote requests from addr under that UUID. If it is nil, the Store skips
+	// this check.
+	AliveElsewhere func(uuid, addr string) bool
+	// AuthorizePeer returns nil if the peer on conn may act as one of the given servers, and otherwise the reason
+	// why it may not. If it is nil, every peer may act as any server.
+	AuthorizePeer func(conn net.Conn, uuids ...string) error
+	// LeaderSilent reports whether this node has lost contact with the leader of the given term. The Store then
+	// grants pre-votes for that term without waiting for Raft's heartbeat timeout. If it is nil, Raft alone
+	// decides on pre-votes.
+	LeaderSilent func(term uint64) bool
+	// Logger receives the Store's log output. If it is nil, the output is discarded.
 	Logger *slog.Logger
 
 	tune tuning
 }
 
-// tuning is what only tests change.
+// tuning holds overrides that only tests set.
 type tuning struct {
 	trailingLogs      uint64
 	snapshotThreshold uint64
 	snapshotInterval  time.Duration
-	logBytes          int64
+	compactionBytes   int64
 	wrap              func(logStore) logStore
 }
 
-func (c Config) raft(log hclog.Logger) *raft.Config {
-	r := raft.DefaultConfig()
-	r.LocalID = raft.ServerID(c.Identity.UUID())
-	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = heartbeatTimeout, heartbeatTimeout,
-		heartbeatTimeout/2
-	// Followers learn of a commit at once (see tellFollowers); this is only for the
-	// case that they did not hear it. At raft's own 50 ms it costs an idle leader of
-	// four followers 3 % of a core.
-	r.CommitTimeout = 2 * time.Second
-	// A removed server stays a follower: whether it leaves is not raft's decision.
-	r.ShutdownOnRemove = false
-	r.TrailingLogs = leastTrailing
-	r.NoLegacyTelemetry = true
-	r.Logger = log
+// raftConfig returns the configuration for hashicorp/raft.
+func (c Config) raftConfig(log hclog.Logger) *raft.Config {
+	conf := raft.DefaultConfig()
+	conf.LocalID = raft.ServerID(c.Identity.UUID())
+	conf.HeartbeatTimeout = heartbeatTimeout
+	conf.ElectionTimeout = heartbeatTimeout
+	conf.LeaderLeaseTimeout = heartbeatTimeout / 2
+	// broadcastCommitIndex notifies followers of each commit immediately, so CommitTimeout matters only when
+	// that request is lost. Raft's default of 50 ms costs an idle leader with four followers 3% of a CPU
+	// core.
+	conf.CommitTimeout = 2 * time.Second
+	// A removed server keeps running as a follower. The node, not Raft, decides when to shut down.
+	conf.ShutdownOnRemove = false
+	conf.TrailingLogs = defaultTrailingLogs
+	conf.NoLegacyTelemetry = true
+	conf.Logger = log
 	if c.tune.snapshotThreshold != 0 {
-		r.TrailingLogs = c.tune.trailingLogs
-		r.SnapshotThreshold = c.tune.snapshotThreshold
-		r.SnapshotInterval = c.tune.snapshotInterval
+		conf.TrailingLogs = c.tune.trailingLogs
+		conf.SnapshotThreshold = c.tune.snapshotThreshold
+		conf.SnapshotInterval = c.tune.snapshotInterval
 	}
-	return r
+	return conf
 }
 
-// Store is one node's part in the consensus over the topology. All methods
-// are safe for concurrent use. Leading, commits, voters and the watch over the
-// storage need Run to be running.
+// Store is the local member of the Raft group that replicates the topology. All methods are safe for
+// concurrent use. Leadership, commits, voter changes and disk monitoring work only while Run is running.
 type Store struct {
-	c     Config
-	log   *slog.Logger
-	id    raft.ServerID
-	g     *guard
-	disk  *disk
-	snaps *snapshotStore
-	trans *transport
-	fsm   *fsm
-	raft  *raft.Raft
+	config    Config
+	log       *slog.Logger
+	id        raft.ServerID
+	guard     *guard
+	disk      *disk
+	snapshots *snapshotStore
+	transport *transport
+	fsm       *stateMachine
+	raft      *raft.Raft
 
-	leadTerm atomic.Uint64         // term whose Barrier was applied here, 0 for none
-	observed chan raft.Observation // leader changes, cap 1
-	before   atomic.Value          // the last other node that led: its UUID
+	leaderTerm     atomic.Uint64         // the term whose Barrier this leader has applied, or 0
+	leaderChanges  chan raft.Observation // receives leader changes; capacity 1
+	previousLeader atomic.Value          // UUID of the most recent leader other than this node
 
-	slots      chan struct{} // one per commit in flight
-	nudge      chan struct{} // cap 1: followers may have to learn the commit index
-	compacting atomic.Bool   // a snapshot of a heavy log is being taken
+	commitSlots     chan struct{} // semaphore: one slot per commit in flight
+	broadcastNeeded chan struct{} // signaled when followers may need the commit index; capacity 1
+	compacting      atomic.Bool   // true while compact takes a snapshot
 
-	// life ends when the storage fails or Close begins; its cause says which.
-	life context.Context
-	end  context.CancelCauseFunc
+	// ctx is canceled when the storage fails or Close is called. Its cause distinguishes the two.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 
-	mu      sync.Mutex     // no goroutine joins waits once life has ended
-	waits   sync.WaitGroup // every goroutine that waits on a future of raft
-	stopped chan struct{}  // closed when raft has stopped
-	closing sync.Once
+	mu        sync.Mutex     // keeps goCall from starting a goroutine after Close cancels ctx
+	calls     sync.WaitGroup // the goroutines started by goCall
+	stopped   chan struct{}  // closed when Raft has shut down
+	closeOnce sync.Once
 }
 
-// Open opens or creates the log in the DataDir and starts raft as a follower.
-// Errors name the file or field and what to do. It blocks for up to 2 s on a
-// log that another process holds, and while the log since the last snapshot
-// is read. On error everything it opened is closed, Streams included.
+// Open opens or creates the log in the DataDir, verifies it, and starts Raft as a follower. It blocks while
+// it reads the log, and waits up to 2 s for another process to release the log file.
+//
+// An error names the affected file and the fix. On error, Open closes Config.Streams and everything that it
+// opened.
 func Open(c Config) (*Store, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{
-		c:        c,
-		log:      c.Logger,
-		id:       raft.ServerID(c.Identity.UUID()),
-		observed: make(chan raft.Observation, 1),
-		slots:    make(chan struct{}, maxInFlight),
-		nudge:    make(chan struct{}, 1),
-		stopped:  make(chan struct{}),
+		config:          c,
+		log:             c.Logger,
+		id:              raft.ServerID(c.Identity.UUID()),
+		leaderChanges:   make(chan raft.Observation, 1),
+		commitSlots:     make(chan struct{}, maxInFlight),
+		broadcastNeeded: make(chan struct{}, 1),
+		stopped:         make(chan struct{}),
 	}
-	s.g = newGuard(s.onFail)
-	s.life, s.end = context.WithCancelCause(s.g.sound)
+	s.guard = newGuard(s.onFailure)
+	s.ctx, s.cancel = context.WithCancelCause(s.guard.ctx)
 	db, err := openBolt(c.Identity)
 	if err != nil {
 		return nil, errors.Join(err, c.Streams.Close())
 	}
-	var below logStore = db
+	var store logStore = db
 	if c.tune.wrap != nil {
-		below = c.tune.wrap(db)
+		store = c.tune.wrap(db)
 	}
-	if s.disk, err = newDisk(below, c.Identity.path(logFile), s.g, false); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %s", err, remedy), c.Streams.Close(), below.Close())
+	s.disk, err = newDisk(store, c.Identity.path(logFile), s.guard, false)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%w: %s", err, adviceFor(err)), c.Streams.Close(), store.Close())
 	}
-	s.fsm = newFSM(s.disk)
-	s.fsm.weight.limit = cmp.Or(c.tune.logBytes, logBytes)
+	s.fsm = newStateMachine(s.disk)
+	s.fsm.compaction.limit = cmp.Or(c.tune.compactionBytes, compactionBytes)
 	if err := s.start(); err != nil {
 		return nil, errors.Join(err, c.Streams.Close(), s.disk.Close())
 	}
-	s.g.running.Store(true)
+	s.guard.running.Store(true)
 	return s, nil
 }
 
-// names replaces the UUIDs of nodes in a text by their NodeIDs.
-func (s *Store) names(text string) string {
+// replaceUUIDs replaces each node UUID in text with that node's ID.
+func (s *Store) replaceUUIDs(text string) string {
 	for _, n := range s.Topology().Nodes {
 		text = strings.ReplaceAll(text, n.UUID, n.ID)
 	}
 	return text
 }
 
-// start opens the snapshots and starts the transport and raft.
+// mentionsStoppedPeer reports whether text contains the UUID of another node that has stopped gracefully or
+// has announced a restart.
+func (s *Store) mentionsStoppedPeer(text string) bool {
+	for _, n := range s.Topology().Nodes {
+		stopped := n.RestartTTL != 0 || n.Reason == topology.DownStopped
+		if stopped && n.UUID != string(s.id) && strings.Contains(text, n.UUID) {
+			return true
+		}
+	}
+	return false
+}
+
+// start opens the snapshot store, and starts the transport and Raft.
 func (s *Store) start() (err error) {
-	log := newRaftLog(s.log.With("component", "raft"), s.names)
-	dir := s.c.Identity.dir
-	s.snaps, err = newSnapshotStore(dir, log, s.disk.completed)
+	log := newRaftLogger(s.log.With("component", "raft"), s.replaceUUIDs, s.mentionsStoppedPeer)
+	dir := s.config.Identity.dir
+	s.snapshots, err = newSnapshotStore(dir, log, s.disk.recordSnapshotIndex)
 	if err != nil {
 		return fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", filepath.Join(dir, snapshotDir), err)
 	}
-	if err := s.snaps.verifyAndPrune(s.disk, s.log); err != nil {
+	if err := s.snapshots.verifyAndPrune(s.disk, s.log); err != nil {
 		return err
 	}
-	s.trans = newTransport(&s.c, s.disk, s.nudge, log)
+	s.transport = newTransport(&s.config, s.guard, s.broadcastNeeded, log)
 	defer func() {
-		// Whatever raft finds, the process that embeds this node goes on.
+		// A panic during startup must not crash the process that embeds this node.
 		if p := recover(); p != nil {
-			err = fmt.Errorf("raftstore: start raft on %s: %v: %s", dir, p, remedy)
+			err = fmt.Errorf("raftstore: start raft on %s: %v: %s", dir, p, adviceFor(p))
 		}
 		if err != nil {
-			err = errors.Join(err, s.trans.Close())
-			s.trans.served.Wait()
+			err = errors.Join(err, s.transport.Close())
+			s.transport.handlers.Wait()
 		}
 	}()
-	cached, err := raft.NewLogCache(64, s.disk)
+	cached, err := raft.NewLogCache(logCacheEntries, s.disk)
 	if err != nil {
 		return fmt.Errorf("raftstore: log cache: %w", err)
 	}
-	conf := s.c.raft(log)
-	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snaps, persistent{s.trans, s.away})
+	conf := s.config.raftConfig(log)
+	trans := retryingTransport{transport: s.transport, shouldRetry: s.isUnreachableFollower}
+	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snapshots, trans)
 	if err != nil {
-		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, remedy)
+		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, adviceFor(err))
 	}
-	s.raft.RegisterObserver(raft.NewObserver(s.observed, false, func(o *raft.Observation) bool {
-		led, ok := o.Data.(raft.LeaderObservation)
-		if ok && led.LeaderID != "" && led.LeaderID != s.id {
-			s.before.Store(string(led.LeaderID))
+	s.transport.beforeTimeoutNow.Store(new(s.abandonElection))
+	s.raft.RegisterObserver(raft.NewObserver(s.leaderChanges, false, func(o *raft.Observation) bool {
+		change, ok := o.Data.(raft.LeaderObservation)
+		if ok && change.LeaderID != "" && change.LeaderID != s.id {
+			s.previousLeader.Store(string(change.LeaderID))
 		}
 		return ok
 	}))
 	return nil
 }
 
-// onFail hangs up on the cluster, so that it goes on without this node.
-func (s *Store) onFail(err error) {
-	s.log.Error("storage failed, this node stops", "error", err)
-	if s.trans != nil {
-		_ = s.trans.Close() // the failure itself is what is reported
+// onFailure closes all Raft connections, so that the cluster continues without this node.
+func (s *Store) onFailure(err error) {
+	s.log.Error("storage failed; stopping this node", "error", err)
+	if s.transport != nil {
+		_ = s.transport.Close() // the storage failure is the error to report
 	}
 	s.fsm.changed.Wake()
 }
 
-// Err returns why this node's storage or state machine has failed, so that the node must be
-// stopped, or nil.
-func (s *Store) Err() error { return s.g.failure() }
+// Err returns the failure of this node's storage or state machine, or nil. After a failure, the caller must
+// stop the node.
+func (s *Store) Err() error { return s.guard.failure() }
 
-// Fit reports whether this node can follow what the cluster decides: its storage works, no
-// write to the log has hung for 2 s, and a leader that it has heard was heard within
-// deafAfter. A node that reaches others, and is reached by nobody any more, would go
-// on by an old topology.
-func (s *Store) Fit() bool {
-	heard := s.raft.LastContact()
-	return s.g.silent() == nil && (s.raft.State() == raft.Leader || heard.IsZero() || time.Since(heard) < deafAfter)
+// Healthy reports whether this node can keep up with the cluster's decisions. It returns false if the storage has
+// failed, if a log write has been stalled for 2 s, or if a leader last contacted it over 12 s ago. The last
+// condition detects a one-way network partition, in which the node can still reach its peers but would act on
+// a stale topology.
+func (s *Store) Healthy() bool {
+	if s.guard.checkHealth() != nil {
+		return false
+	}
+	lastContact := s.raft.LastContact()
+	return s.raft.State() == raft.Leader || lastContact.IsZero() || time.Since(lastContact) < leaderContactTimeout
 }
 
-// Topology returns the newest published topology; never nil, and not founded
-// before this node has learned of the founding. One atomic load.
+// StorageErr returns an error if the storage has failed or a log write is stalled.
+func (s *Store) StorageErr() error { return s.guard.checkHealth() }
+
+// StallWrites blocks all log writes until release is closed. The tests of other packages use it to simulate a stuck
+// disk.
+func (s *Store) StallWrites(release <-chan struct{}) { s.disk.writeGate.Store(&release) }
+
+// SetDiskStuck records whether the application has found the disk to be stuck. While it is, a log write counts as
+// stalled after 100 ms instead of 2 s. The node then loses its lease and the leadership sooner. It cannot transfer
+// them, because that requires log writes.
+func (s *Store) SetDiskStuck(stuck bool) { s.guard.diskStuck.Store(stuck) }
+
+// Topology returns the newest applied topology, at the cost of one atomic load. The result is never nil. It
+// is empty until this node has applied the bootstrap entry. The caller must not modify it.
 func (s *Store) Topology() *topology.Topology { return s.fsm.topology.Load() }
 
-// Subscribe returns a cap-1 channel that is woken after each published topology, and when
-// this node gains or loses the leadership or learns of another leader, and the function that
-// ends the subscription.
+// Subscribe returns a channel of capacity 1 and a function that cancels the subscription. The channel is
+// signaled when the topology or the leader changes.
 func (s *Store) Subscribe() (<-chan struct{}, func()) { return s.fsm.changed.Subscribe() }
 
-// hasState reports whether this node takes or took part in a cluster: it has
-// voted, or holds entries or a snapshot.
+// hasState reports whether this node has ever taken part in a cluster, that is, whether it has a term, log
+// entries or a snapshot.
 func (s *Store) hasState() bool { return s.raft.CurrentTerm() > 0 || s.raft.LastIndex() > 0 }
 
-// await runs a call that may block on raft, for as long as a hung disk takes,
-// and returns a channel with its error. It fails at once when life has ended.
-func (s *Store) await(call func() error) <-chan error {
-	c := make(chan error, 1)
+// goCall runs call on a goroutine that Close waits for, and returns a channel that receives its error. It is
+// meant for calls into Raft, which block for as long as the disk stalls. If the Store has failed or is
+// closing, goCall does not run call, and the channel receives the reason.
+func (s *Store) goCall(call func() error) <-chan error {
+	result := make(chan error, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := context.Cause(s.life); err != nil {
-		c <- err
-		return c
+	if err := context.Cause(s.ctx); err != nil {
+		result <- err
+		return result
 	}
-	s.waits.Go(func() { c <- call() })
-	return c
+	s.calls.Go(func() { result <- call() })
+	return result
 }
 
-// do runs a call that may block on raft, and waits for it, but not beyond the context, the
-// Store's failure or its end.
-func (s *Store) do(ctx context.Context, call func() error) error {
+// runCall runs call with goCall and waits for the result. It returns early if ctx is canceled, the storage
+// fails or the Store closes. In that case call may still be running.
+func (s *Store) runCall(ctx context.Context, call func() error) error {
 	select {
-	case err := <-s.await(call):
+	case err := <-s.goCall(call):
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-s.life.Done():
-		return context.Cause(s.life)
+	case <-s.ctx.Done():
+		return context.Cause(s.ctx)
 	}
 }
 
-// Close stops raft without handing over (see TransferLeadership), ends every
-// stream, and closes the files. It may be called more than once, and blocks
-// until nothing of the Store runs any more: at most 5 s, unless the disk hangs,
-// which it reports.
+// Close stops Raft, and closes all connections and files. It does not transfer leadership; call
+// TransferLeadership first. Close waits up to 5 s for the Store's goroutines to exit, and returns an error if
+// a stalled disk prevents that. Later calls return nil.
 func (s *Store) Close() (err error) {
-	s.closing.Do(func() { err = s.close() })
+	s.closeOnce.Do(func() { err = s.close() })
 	return err
 }
 
 func (s *Store) close() error {
 	s.mu.Lock()
-	s.end(raft.ErrRaftShutdown)
+	s.cancel(raft.ErrRaftShutdown)
 	s.mu.Unlock()
-	stopping := s.raft.Shutdown()
-	// Calls under way to peers that hang end with their streams.
-	err := s.trans.Close()
+	shutdown := s.raft.Shutdown()
+	// Closing the connections aborts requests in flight to unresponsive peers.
+	err := s.transport.Close()
 
-	released := make(chan error, 1)
-	var last sync.WaitGroup
-	last.Go(func() {
-		err := stopping.Error()
+	shutdownDone := make(chan error, 1)
+	var closer sync.WaitGroup
+	closer.Go(func() {
+		err := shutdown.Error()
 		close(s.stopped)
-		s.waits.Wait()
-		s.trans.served.Wait()
-		released <- errors.Join(err, s.disk.Close())
+		s.calls.Wait()
+		s.transport.handlers.Wait()
+		shutdownDone <- errors.Join(err, s.disk.Close())
 	})
 	select {
-	case e := <-released:
-		last.Wait()
-		return errors.Join(err, e)
-	case <-time.After(closeWait):
-		return errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: the disk hangs: "+
-			"end the process", s.disk.path, closeWait))
+	case shutdownErr := <-shutdownDone:
+		closer.Wait()
+		return errors.Join(err, shutdownErr)
+	case <-time.After(closeTimeout):
+		return errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: disk stalled: "+
+			"stop the process", s.disk.path, closeTimeout))
 	}
 }

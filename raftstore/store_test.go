@@ -8,11 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func TestOneNodeFoundsAtOnce(t *testing.T) {
+func TestBootstrap_SingleNodeLeadsImmediately(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := &cluster{t: t, net: newMemNet()}
 		m := c.add("node-1", tuning{})
@@ -21,34 +22,36 @@ func TestOneNodeFoundsAtOnce(t *testing.T) {
 			t.Error("a new store has state")
 		}
 		start := time.Now()
-		if err := m.store.Bootstrap(t.Context(), testFound); err != nil {
+		if err := m.store.Bootstrap(t.Context(), bootstrapCommand); err != nil {
 			t.Fatal(err)
 		}
 		if d := time.Since(start); d > 100*time.Millisecond {
-			t.Errorf("founding waited %v for an election", d)
+			t.Errorf("Bootstrap took %v, want no wait for an election timeout", d)
 		}
-		if !m.store.Topology().Founded() || m.id.ClusterID() != "c-1" &&
-			!waitFor(func() bool { return m.id.ClusterID() == "c-1" }) {
-			t.Error("not founded, or the identity is not bound")
+		bootstrapped := m.store.Topology().Bootstrapped()
+		bound := waitFor(func() bool { return m.id.ClusterID() == "c-1" })
+		if !bootstrapped || !bound {
+			t.Error("the topology is empty, or the identity has no cluster ID")
 		}
-		if err := m.store.Bootstrap(t.Context(), testFound); !errors.Is(err, ErrHasState) {
-			t.Errorf("second founding: %v, want ErrHasState", err)
+		if err := m.store.Bootstrap(t.Context(), bootstrapCommand); !errors.Is(err, ErrHasState) {
+			t.Errorf("second Bootstrap: got %v, want ErrHasState", err)
 		}
-		first := m.id.Incarnation()
-		m.end()
+		firstIncarnation := m.id.Incarnation()
+		m.crash()
 		m.start()
 		start = time.Now()
-		c.until("leads again", func() bool { return m.store.IsLeader() })
+		c.waitUntil("the node leads again", func() bool { return m.store.IsLeader() })
 		if d := time.Since(start); d > 200*time.Millisecond {
 			t.Errorf("the only voter waited %v for an election", d)
 		}
-		if !m.store.Topology().Founded() || m.id.Incarnation() != first+1 {
-			t.Errorf("restart: founded %v, incarnation %d after %d",
-				m.store.Topology().Founded(), m.id.Incarnation(), first)
+		if !m.store.Topology().Bootstrapped() || m.id.Incarnation() != firstIncarnation+1 {
+			t.Errorf("after a restart: bootstrapped = %v, incarnation = %d; want true and one more than %d",
+				m.store.Topology().Bootstrapped(), m.id.Incarnation(), firstIncarnation)
 		}
 	})
 }
 
+// waitFor polls a condition for up to two seconds, and reports whether it became true.
 func waitFor(ok func() bool) bool {
 	for range 100 {
 		if ok() {
@@ -59,27 +62,27 @@ func waitFor(ok func() bool) bool {
 	return false
 }
 
-func TestCommitReachesFollowersAtOnce(t *testing.T) {
+func TestCommit_ReachesFollowersImmediately(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		l := c.leader()
+		leader := c.leader()
 		time.Sleep(time.Second)
 		for i, name := range []string{"a", "b", "c", "d"} {
-			before := l.store.raft.LastIndex()
-			if _, err := c.touch(l, name); err != nil {
+			before := leader.store.raft.LastIndex()
+			if _, err := c.commitName(leader, name); err != nil {
 				t.Fatal(err)
 			}
-			if nodeName(l) != name {
+			if appliedName(leader) != name {
 				t.Fatalf("commit %d: not published on the leader", i)
 			}
-			// No time passes in the bubble while the nodes work: untold, followers
-			// would learn after seconds.
+			// Simulated time stands still while the nodes work. Without the broadcast, followers would learn
+			// the commit index only after CommitTimeout.
 			time.Sleep(10 * time.Millisecond)
-			if n := l.store.raft.LastIndex() - before; n != 1 {
-				t.Errorf("commit %d: %d entries went to every disk, want 1", i, n)
+			if n := leader.store.raft.LastIndex() - before; n != 1 {
+				t.Errorf("commit %d: appended %d entries, want 1", i, n)
 			}
 			for _, m := range c.members {
-				if nodeName(m) != name {
+				if appliedName(m) != name {
 					t.Errorf("commit %d: %s has not applied it", i, m.name)
 				}
 			}
@@ -87,140 +90,139 @@ func TestCommitReachesFollowersAtOnce(t *testing.T) {
 	})
 }
 
-// TestProgress: answers overtake each other, and those to an earlier leadership
-// say nothing.
-func TestProgress(t *testing.T) {
+// Responses may arrive out of order, and responses from an earlier term must be ignored.
+func TestProgressTracker_HandlesReorderedResponses(t *testing.T) {
 	t.Parallel()
-	var p progress
-	p.begin(2)
-	p.note("b", 2, 11, 9)
-	p.note("b", 2, 10, 10)
+	var p progressTracker
+	p.beginTerm(2)
+	p.recordResponse("b", 2, 11, 9)
+	p.recordResponse("b", 2, 10, 10)
 	for _, step := range []struct {
 		term, commit uint64
 		want         bool
 	}{
-		{2, 12, false}, // it lacks the entry
-		{3, 11, false}, // nothing is known of that term
-		{2, 10, false}, // it knows
+		{2, 12, false}, // the peer does not have the entry
+		{3, 11, false}, // no progress is recorded for that term
+		{2, 10, false}, // the peer already has this commit index
 		{2, 11, true},
-		{2, 11, false}, // it was told
+		{2, 11, false}, // the previous step claimed it
 	} {
-		if got := p.tell("b", step.term, step.commit); got != step.want {
-			t.Errorf("term %d, entry %d: told %v, want %v", step.term, step.commit, got, step.want)
+		if got := p.claimCommitNotice("b", step.term, step.commit); got != step.want {
+			t.Errorf("term %d, commit %d: got %v, want %v", step.term, step.commit, got, step.want)
 		}
 	}
-	p.note("b", 3, 5, 5)
-	p.note("b", 2, 12, 12)
+	p.recordResponse("b", 3, 5, 5)
+	p.recordResponse("b", 2, 12, 12)
 	if got, _ := p.get("b"); got.match != 5 {
-		t.Errorf("an answer to an earlier leadership counts: %+v", got)
+		t.Errorf("got %+v after a response from an earlier term, want match 5", got)
 	}
 }
 
-// TestFollowersAreToldWhoeverWaits: of a commit that nobody waited for, and of one
-// behind which another was under way that came to nothing.
-func TestFollowersAreToldWhoeverWaits(t *testing.T) {
+// Followers must learn the commit index even if the caller stopped waiting, or if another commit was in
+// flight and then failed.
+func TestCommit_BroadcastsWithoutWaitingCaller(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c, sick := sickCluster(t)
-		l := c.leader()
+		c, stores := newFaultyCluster(t)
+		leader := c.leader()
 		time.Sleep(time.Second)
-		told := func(name string) {
+		wantApplied := func(name string) {
 			t.Helper()
 			time.Sleep(10 * time.Millisecond)
 			for _, m := range c.members {
-				if nodeName(m) != name {
+				if appliedName(m) != name {
 					t.Errorf("%s: %s has not applied it", name, m.name)
 				}
 			}
 		}
 
-		n := *l.store.Topology().Node("node-1")
-		n.Name = "nobody waits"
-		hang := make(chan struct{})
-		sick[l].hang.Store(&hang)
+		n := *leader.store.Topology().Node("node-1")
+		n.Name = "caller timed out"
+		gate := make(chan struct{})
+		stores[leader].stall.Store(&gate)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
-		_, err := l.store.Commit(ctx, topology.Entry{Commands: []topology.Command{topology.RegisterNode{Node: n}}})
+		_, err := leader.store.Commit(ctx, fsm.Entry{Commands: []fsm.Command{fsm.RegisterNode{Node: n}}})
 		if !errors.Is(err, topology.ErrUnknown) {
-			t.Fatalf("a commit that the disk held up: %v", err)
+			t.Fatalf("commit on a stalled disk: got %v, want ErrUnknown", err)
 		}
-		sick[l].hang.Store(nil)
-		close(hang)
-		told("nobody waits")
+		stores[leader].stall.Store(nil)
+		close(gate)
+		wantApplied("caller timed out")
 
-		l.store.slots <- struct{}{} // of another one
-		if _, err := c.touch(l, "another is under way"); err != nil {
+		leader.store.commitSlots <- struct{}{} // simulates a second commit in flight
+		if _, err := c.commitName(leader, "concurrent commit"); err != nil {
 			t.Fatal(err)
 		}
-		l.store.release()
-		told("another is under way")
+		leader.store.finishCommit()
+		wantApplied("concurrent commit")
 	})
 }
 
-func TestFollowerRefusesCommit(t *testing.T) {
+func TestCommit_RejectedOnFollower(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		for _, m := range c.members {
 			if m == c.leader() {
 				continue
 			}
-			if _, err := c.touch(m, "x"); !errors.Is(err, topology.ErrUnavailable) {
+			if _, err := c.commitName(m, "x"); !errors.Is(err, topology.ErrUnavailable) {
 				t.Errorf("%s: %v, want ErrUnavailable", m.name, err)
 			}
 			uuid, addr := m.store.Leader()
 			if uuid != c.leader().id.UUID() || addr != c.leader().addr {
-				t.Errorf("%s names leader %s at %s", m.name, uuid, addr)
+				t.Errorf("%s: got leader %s at %s, want the current leader", m.name, uuid, addr)
 			}
 		}
 	})
 }
 
-func TestElectionByTimeout(t *testing.T) {
+func TestElection_StartsAfterHeartbeatTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		old := c.leader()
-		old.end()
+		oldLeader := c.leader()
+		oldLeader.crash()
 		start := time.Now()
-		c.until("another leads", func() bool { return c.leader() != nil })
-		// Two voters whose timers end together split the votes, two times in five: some
-		// seconds for each round. (Nodes ask for votes in turn: see elect in internal/node.)
+		c.waitUntil("a new leader", func() bool { return c.leader() != nil })
+		// In about two of five rounds, both voters time out together and split the vote. Each round takes
+		// several seconds. Real nodes avoid this by campaigning in turn; see internal/node.
 		if d := time.Since(start); d < time.Second || d > 30*time.Second {
-			t.Errorf("election took %v", d)
+			t.Errorf("the election took %v, want between 1s and 30s", d)
 		}
 	})
 }
 
-func TestTransferLeadership(t *testing.T) {
+func TestTransferLeadership_CompletesQuickly(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		old := c.leader()
+		oldLeader := c.leader()
 		time.Sleep(time.Second)
 		start := time.Now()
-		if err := old.store.TransferLeadership(t.Context()); err != nil {
+		if err := oldLeader.store.TransferLeadership(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		old.end()
-		c.until("another leads", func() bool { return c.leader() != nil })
+		oldLeader.crash()
+		c.waitUntil("a new leader", func() bool { return c.leader() != nil })
 		if d := time.Since(start); d > 200*time.Millisecond {
-			t.Errorf("hand-over took %v", d)
+			t.Errorf("the transfer took %v, want at most 200ms", d)
 		}
 		if err := c.leader().store.TransferLeadership(t.Context()); err != nil {
-			t.Errorf("hand-over with one voter down: %v", err)
+			t.Errorf("transfer with one voter down: %v", err)
 		}
 	})
 }
 
-// TestPaceOfHeartbeats: a leader sends fewer than raft would, and a node that
-// leads no more waits for its leader as long as the others.
-func TestPaceOfHeartbeats(t *testing.T) {
+// Only the leader has the longer timeout that spaces out its heartbeats. A node that steps down returns to
+// the normal timeout.
+func TestHeartbeatInterval_LongerOnLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		old := c.leader()
+		oldLeader := c.leader()
 		time.Sleep(time.Second)
-		if err := old.store.TransferLeadership(t.Context()); err != nil {
+		if err := oldLeader.store.TransferLeadership(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("another leads", func() bool { l := c.leader(); return l != nil && l != old })
-		time.Sleep(20 * time.Millisecond) // the old one changes its pace a moment later
+		c.waitUntil("a new leader", func() bool { l := c.leader(); return l != nil && l != oldLeader })
+		time.Sleep(20 * time.Millisecond) // the old leader updates its configuration asynchronously
 		for _, m := range c.members {
 			got, want := m.store.raft.ReloadableConfig(), heartbeatTimeout
 			if m == c.leader() {
@@ -233,160 +235,161 @@ func TestPaceOfHeartbeats(t *testing.T) {
 		leader := c.leader()
 		time.Sleep(time.Minute)
 		if c.leader() != leader {
-			t.Error("a calm minute changed the leader")
+			t.Error("the leader changed during an idle minute")
 		}
 	})
 }
 
-func TestFullRestartKeepsEverything(t *testing.T) {
+func TestRestart_WholeClusterKeepsState(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		if _, err := c.touch(c.leader(), "kept"); err != nil {
+		if _, err := c.commitName(c.leader(), "kept"); err != nil {
 			t.Fatal(err)
 		}
 		version := c.leader().store.Topology().Version
 		for _, m := range c.members {
-			m.end()
+			m.crash()
 		}
 		for _, m := range c.members {
 			m.start()
 			if !m.store.hasState() {
 				t.Errorf("%s: no state after a restart", m.name)
 			}
-			if err := m.store.Bootstrap(t.Context(), testFound); !errors.Is(err, ErrHasState) {
-				t.Errorf("%s: founding after a restart: %v", m.name, err)
+			if err := m.store.Bootstrap(t.Context(), bootstrapCommand); !errors.Is(err, ErrHasState) {
+				t.Errorf("%s: Bootstrap after a restart: got %v, want ErrHasState", m.name, err)
 			}
 		}
-		c.until("a leader", func() bool { return c.leader() != nil && c.agree() })
-		if l := c.leader(); nodeName(l) != "kept" || l.store.Topology().Version != version {
-			t.Errorf("got name %q, version %d; want kept, %d", nodeName(l), l.store.Topology().Version, version)
+		c.waitUntil("a leader", func() bool { return c.leader() != nil && c.converged() })
+		if l := c.leader(); appliedName(l) != "kept" || l.store.Topology().Version != version {
+			t.Errorf("got name %q, version %d; want kept, %d", appliedName(l), l.store.Topology().Version, version)
 		}
-		if err := c.leader().store.Topology().Check(); err != nil {
+		if err := fsm.Check(c.leader().store.Topology()); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
+// smallSnapshots makes Raft take a snapshot after only a few entries.
 var smallSnapshots = tuning{trailingLogs: 4, snapshotThreshold: 16, snapshotInterval: 100 * time.Millisecond}
 
-func TestSnapshotReachesNewAndRestartedNodes(t *testing.T) {
+func TestSnapshot_ReachesNewAndRestartedNodes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, smallSnapshots)
-		l := c.leader()
-		down := c.follower(l)
-		down.end()
+		leader := c.leader()
+		down := c.follower(leader)
+		down.crash()
 		for range 60 {
-			if _, err := c.touch(l, time.Now().String()); err != nil {
+			if _, err := c.commitName(leader, time.Now().String()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		c.until("a snapshot", func() bool { return l.store.Consensus().SnapshotIndex > 20 })
-		last := *l.store.Topology().Node("node-1")
+		c.waitUntil("a snapshot", func() bool { return leader.store.Consensus().SnapshotIndex > 20 })
+		last := *leader.store.Topology().Node("node-1")
 		last.Name = "last"
-		if _, err := l.store.Commit(t.Context(), topology.Entry{
-			ID: "entry-last", Commands: []topology.Command{topology.RegisterNode{Node: last}},
+		if _, err := leader.store.Commit(t.Context(), fsm.Entry{
+			ID: "entry-last", Commands: []fsm.Command{fsm.RegisterNode{Node: last}},
 		}); err != nil {
 			t.Fatal(err)
 		}
 		down.start()
-		late := c.add("node-4", smallSnapshots)
-		c.register(late)
-		c.until("both caught up", func() bool {
-			return nodeName(down) == "last" && nodeName(late) == "last" && c.agree()
+		newcomer := c.add("node-4", smallSnapshots)
+		c.register(newcomer)
+		c.waitUntil("both caught up", func() bool {
+			return appliedName(down) == "last" && appliedName(newcomer) == "last" && c.converged()
 		})
-		if _, ok := late.store.Topology().Receipt("entry-last"); !ok {
+		if _, ok := fsm.FindReceipt(newcomer.store.Topology(), "entry-last"); !ok {
 			t.Error("the receipt did not survive")
 		}
-		if err := late.store.Topology().Check(); err != nil {
+		if err := fsm.Check(newcomer.store.Topology()); err != nil {
 			t.Error(err)
 		}
-		late.end()
-		late.start()
-		if !late.store.Topology().Founded() {
-			t.Error("a restart from a snapshot knows nothing")
+		newcomer.crash()
+		newcomer.start()
+		if !newcomer.store.Topology().Bootstrapped() {
+			t.Error("the topology is empty after a restart from a snapshot")
 		}
-		c.until("agreement", c.agree)
-		// The configuration's index comes from the snapshot now.
-		if err := late.store.campaign(t.Context()); err == nil {
-			t.Error("a server without a vote campaigned")
+		c.waitUntil("convergence", c.converged)
+		// From here on, configIndex reads the configuration's index from the snapshot.
+		if err := newcomer.store.campaign(t.Context()); err == nil {
+			t.Error("a non-voter started an election")
 		}
 		if err := down.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the restarted one leads", down.store.IsLeader)
-		five := c.add("node-5", smallSnapshots)
-		c.register(five)
-		c.until("five voters", func() bool { return len(down.store.Voters()) == 5 })
+		c.waitUntil("the restarted node leads", down.store.IsLeader)
+		fifthNode := c.add("node-5", smallSnapshots)
+		c.register(fifthNode)
+		c.waitUntil("five voters", func() bool { return len(down.store.Voters()) == 5 })
 	})
 }
 
-func TestUnknownOutcomeIsFoundByReceipt(t *testing.T) {
+func TestCommit_ReceiptResolvesUnknownOutcome(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
-		l := c.leader()
+		leader := c.leader()
 		for _, m := range c.members {
-			if m != l {
-				c.net.setCut(m.addr, true)
+			if m != leader {
+				c.net.setPartitioned(m.addr, true)
 			}
 		}
-		n := *l.store.Topology().Node("node-1")
+		n := *leader.store.Topology().Node("node-1")
 		n.Name = "unknown"
-		e := topology.Entry{ID: "entry-1", Commands: []topology.Command{topology.RegisterNode{Node: n}}}
-		_, err := l.store.Commit(t.Context(), e)
+		e := fsm.Entry{ID: "entry-1", Commands: []fsm.Command{fsm.RegisterNode{Node: n}}}
+		_, err := leader.store.Commit(t.Context(), e)
 		if !errors.Is(err, topology.ErrUnknown) || !strings.Contains(err.Error(), "entry-1") {
 			t.Fatalf("commit without a quorum: %v, want ErrUnknown with the ID", err)
 		}
-		if _, ok := l.store.Topology().Receipt("entry-1"); ok {
-			t.Error("a receipt before the commit")
+		if _, ok := fsm.FindReceipt(leader.store.Topology(), "entry-1"); ok {
+			t.Error("got a receipt for an uncommitted entry")
 		}
 		for _, m := range c.members {
-			c.net.setCut(m.addr, false)
+			c.net.setPartitioned(m.addr, false)
 		}
-		// The others may as well elect one of them, and the entry is lost: that
-		// is what unknown means. Here the one that has it is first.
-		if err := l.store.campaign(t.Context()); err != nil {
+		// If another node won the election, the entry would be lost, which ErrUnknown allows. Make the node
+		// that has the entry win.
+		if err := leader.store.campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the entry is applied everywhere", func() bool {
+		c.waitUntil("the entry is applied everywhere", func() bool {
 			for _, m := range c.members {
-				if _, ok := m.store.Topology().Receipt("entry-1"); !ok {
+				if _, ok := fsm.FindReceipt(m.store.Topology(), "entry-1"); !ok {
 					return false
 				}
 			}
 			return true
 		})
-		c.until("a leader", func() bool { return c.leader() != nil })
+		c.waitUntil("a leader", func() bool { return c.leader() != nil })
 		r, err := c.leader().store.Commit(t.Context(), e)
 		if err != nil || r.Outcomes[0].Changed() {
-			t.Errorf("the same entry again: %+v, %v", r, err)
+			t.Errorf("retry of the same entry: got %+v, %v; want no change", r, err)
 		}
 	})
 }
 
-func TestStoresEndInsideTheirBubble(t *testing.T) {
+func TestClose_LeaksNoGoroutinesUnderLoad(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		// Closing under load must leave no goroutine: the bubble would panic.
+		// The bubble panics if any goroutine outlives the test.
 		c := newCluster(t, 3, tuning{})
-		l := c.leader()
+		leader := c.leader()
 		done := make(chan struct{})
-		begun := make(chan struct{}, 1)
+		writing := make(chan struct{}, 1)
 		for range 8 {
 			go func() {
 				for i := 0; ; i++ {
 					if i == 5 {
-						wakeup.Signal(begun)
+						wakeup.Signal(writing)
 					}
-					if _, err := c.touch(l, time.Now().String()); err != nil {
+					if _, err := c.commitName(leader, time.Now().String()); err != nil {
 						done <- struct{}{}
 						return
 					}
 				}
 			}()
 		}
-		// The writers keep the bubble's clock still: wait for them, not for time.
-		<-begun
-		store := l.store
+		// Simulated time does not advance while the writers run, so wait for a signal instead of sleeping.
+		<-writing
+		store := leader.store
 		if err := store.Close(); err != nil {
 			t.Error(err)
 		}

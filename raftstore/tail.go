@@ -9,181 +9,182 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Checksums of single entries do not tell that the last ones are missing, and
-// nothing else in the log would: raft would take the shorter log for all there
-// ever was, although others count on what this node has acknowledged. So every
-// write of entries also writes, in the same transaction, a row behind all
-// entries that says which is the last one.
+// Per-entry checksums cannot detect that the last entries of the log are missing. Raft would accept the
+// shorter log, although other nodes rely on the entries that this node acknowledged. Every write therefore
+// also updates a tail record in the same transaction. The tail record is stored after all entries, and holds
+// the index of the last one.
 //
-// Entries behind that one are left over from a truncation that was interrupted:
-// the row is written first.
+// A truncation updates the tail record before it deletes entries. Entries beyond the recorded index are
+// therefore left over from an interrupted truncation.
 
-// tailIndex is the key of the row; no log gets that far.
+// tailIndex is the index at which the tail record is stored. No real log reaches it.
 const tailIndex = math.MaxUint64
 
-// The stable store holds what raft keeps there, and three values of its own.
-// verify refuses a log with any other key: a name that is no longer the one
-// that was written is a vote forgotten.
+// These are the only keys in the stable store. verifyLogFile rejects any other key, because a corrupt key
+// name could hide a stored vote.
 var (
-	// keyUUID binds the log file to the identity beside it.
+	// keyUUID holds the UUID of the identity that owns the log file.
 	keyUUID = []byte("clusterkit.uuid")
-	// keyForm is there once the tail is.
-	keyForm = []byte("clusterkit.form")
-	// keySnapshot is the index of the newest snapshot that was completed.
+	// keyFormat holds logFormat. It is written after the first tail record.
+	keyFormat = []byte("clusterkit.form")
+	// keySnapshot holds the last index of the newest completed snapshot.
 	keySnapshot = []byte("clusterkit.snapshot")
 
-	// keyTerm, keyVoteTerm and keyVotedFor are raft's.
+	// Raft itself writes keyTerm, keyVoteTerm and keyVotedFor.
 	keyTerm     = []byte("CurrentTerm")
 	keyVoteTerm = []byte("LastVoteTerm")
 	keyVotedFor = []byte("LastVoteCand")
 )
 
-// form is the value of keyForm.
-const form = 2
+// logFormat is the version of the log file's layout.
+const logFormat = 2
 
-var errLostTail = errors.New("the row that says where the log ends is missing")
+var errMissingTail = errors.New("the log's tail record is missing")
 
-// tailRow returns the row for a log that ends with last.
-func tailRow(last uint64) *raft.Log {
-	return seal(&raft.Log{Index: tailIndex, Type: raft.LogNoop, Data: binary.BigEndian.AppendUint64(nil, last)})
+// tailRecord returns the tail record for a log whose last index is last.
+func tailRecord(last uint64) *raft.Log {
+	data := binary.BigEndian.AppendUint64(nil, last)
+	return appendChecksum(&raft.Log{Index: tailIndex, Type: raft.LogNoop, Data: data})
 }
 
-// first returns the first entry's index, or 0.
-func (d *disk) first() (uint64, error) {
-	index, err := d.below.FirstIndex()
+// firstIndex returns the index of the first entry, or 0 if the log is empty.
+func (d *disk) firstIndex() (uint64, error) {
+	index, err := d.store.FirstIndex()
 	if index == tailIndex {
 		index = 0
 	}
 	return index, err
 }
 
-// adopt reads where the log ends, or begins one, unless it may only be read. It is
-// called before any other method.
-func (d *disk) adopt(readOnly bool) error {
-	return contained(func() error {
-		is, err := d.number(keyForm)
-		if failed(err) {
-			return fmt.Errorf("%s: %w", keyForm, err)
+// loadTail reads the tail record, and must be called before any other method. Unless readOnly is set, it also
+// initializes a new log or completes an interrupted truncation.
+func (d *disk) loadTail(readOnly bool) error {
+	return catchPanic(func() error {
+		format, err := d.readUint64(keyFormat)
+		if isStoreFailure(err) {
+			return fmt.Errorf("%s: %w", keyFormat, err)
 		}
-		begun := err == nil
-		if begun && is != form {
-			return fmt.Errorf("the log has form %d, this version knows %d: upgrade this node", is, form)
+		initialized := err == nil
+		if initialized && format != logFormat {
+			return fmt.Errorf("the log has format %d, but this version supports %d: upgrade this node",
+				format, logFormat)
 		}
-		last, err := d.readTail(begun)
+		last, err := d.readTail(initialized)
 		switch {
 		case err != nil:
 			return err
-		case !begun && last != 0:
-			return fmt.Errorf("%s is missing", keyForm)
+		case !initialized && last != 0:
+			return fmt.Errorf("%s is missing", keyFormat)
 		}
 		d.tail.Store(last)
 		switch {
 		case readOnly:
 			return nil
-		case begun:
+		case initialized:
 			return d.finishTruncation(last)
 		}
 		if err := d.writeTail(0); err != nil {
 			return err
 		}
-		return d.SetUint64(keyForm, form)
+		return d.SetUint64(keyFormat, logFormat)
 	})
 }
 
-// readTail returns the last entry. Only a log that is empty and was never begun may lack the row.
-func (d *disk) readTail(begun bool) (uint64, error) {
-	switch last, err := d.below.LastIndex(); {
-	case err != nil || last == 0 && !begun:
+// readTail returns the index in the tail record. Only an empty, uninitialized log may lack the record.
+func (d *disk) readTail(initialized bool) (uint64, error) {
+	last, err := d.store.LastIndex()
+	switch {
+	case err != nil || (last == 0 && !initialized):
 		return 0, err
 	case last != tailIndex:
-		return 0, errLostTail
+		return 0, errMissingTail
 	}
-	var l raft.Log
-	if err := d.entry(tailIndex, &l); err != nil {
-		return 0, fmt.Errorf("the row that says where the log ends: %w", err)
+	var record raft.Log
+	if err := d.readEntry(tailIndex, &record); err != nil {
+		return 0, fmt.Errorf("read the log's tail record: %w", err)
 	}
-	if len(l.Data) != 8 {
-		return 0, errLostTail
+	if len(record.Data) != 8 { // the data is one uint64
+		return 0, errMissingTail
 	}
-	return binary.BigEndian.Uint64(l.Data), nil
+	return binary.BigEndian.Uint64(record.Data), nil
 }
 
-// writeTail writes entries, if there are any, with the row that says that the log ends with last.
-func (d *disk) writeTail(last uint64, sealed ...*raft.Log) error {
-	if err := d.below.StoreLogs(append(sealed, tailRow(last))); err != nil {
+// writeTail stores the given entries, if any, and a tail record for index last in one transaction. The
+// entries must already have checksums.
+func (d *disk) writeTail(last uint64, entries ...*raft.Log) error {
+	if err := d.store.StoreLogs(append(entries, tailRecord(last))); err != nil {
 		return err
 	}
 	d.tail.Store(last)
 	return nil
 }
 
-// finishTruncation removes what stands behind the last entry.
+// finishTruncation deletes any entries after index last.
 func (d *disk) finishTruncation(last uint64) error {
-	if err := d.below.GetLog(last+1, new(raft.Log)); errors.Is(err, raft.ErrLogNotFound) {
+	if err := d.store.GetLog(last+1, new(raft.Log)); errors.Is(err, raft.ErrLogNotFound) {
 		return nil
 	}
-	return d.below.DeleteRange(last+1, tailIndex-1)
+	return d.store.DeleteRange(last+1, tailIndex-1)
 }
 
-// truncateTail notes, before entries from first on are deleted, that the log ends
-// with the one before.
+// truncateTail moves the tail record to the last entry before index first. The caller then deletes the
+// entries from first onwards.
 func (d *disk) truncateTail(first uint64) error {
-	begin, err := d.first()
+	firstStored, err := d.firstIndex()
 	if err != nil {
 		return err
 	}
 	last := first - 1
-	// There may be a gap before first, which a snapshot has filled.
-	for ; last >= begin && last > 0; last-- {
-		if err := d.below.GetLog(last, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
-			break // what it holds is not asked here
+	// Installing a snapshot may have left a gap in the log before first.
+	for ; last >= firstStored && last > 0; last-- {
+		if err := d.store.GetLog(last, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+			break // only the entry's existence matters here
 		}
 	}
-	if last < begin {
+	if last < firstStored {
 		last = 0
 	}
 	return d.writeTail(last)
 }
 
-// verifyLog verifies that every entry after index is there, undamaged, up to the
-// end of the log (those before may be missing, but not be damaged), and so are
-// the term and the vote.
-func (d *disk) verifyLog(index uint64) error {
-	return contained(func() error {
-		begin, err := d.first()
-		if err != nil || begin == 0 && index == 0 {
+// verifyLog checks that every entry after the snapshot index exists and is intact. Entries up to that index
+// may be missing, but must not be corrupt. It also verifies the term and the vote.
+func (d *disk) verifyLog(snapshotIndex uint64) error {
+	return catchPanic(func() error {
+		firstStored, err := d.firstIndex()
+		if err != nil || (firstStored == 0 && snapshotIndex == 0) {
 			return err
 		}
-		if begin == 0 {
-			begin = index + 1
+		if firstStored == 0 {
+			firstStored = snapshotIndex + 1
 		}
-		term := uint64(0)
-		for i := begin; i <= d.tail.Load(); i++ {
-			var l raft.Log
-			err := d.entry(i, &l)
-			if errors.Is(err, raft.ErrLogNotFound) && i <= index {
+		lastEntryTerm := uint64(0)
+		for i := firstStored; i <= d.tail.Load(); i++ {
+			var entry raft.Log
+			err := d.readEntry(i, &entry)
+			if errors.Is(err, raft.ErrLogNotFound) && i <= snapshotIndex {
 				continue
 			}
 			if err != nil {
 				return fmt.Errorf("entry %d of a log that ends with %d: %w", i, d.tail.Load(), err)
 			}
-			term = l.Term
+			lastEntryTerm = entry.Term
 		}
-		if begin > index+1 {
-			return fmt.Errorf("the log begins with entry %d, and there is no sound snapshot that ends with %d "+
-				"or later", begin, begin-1)
+		if firstStored > snapshotIndex+1 {
+			return fmt.Errorf("the log begins with entry %d, and there is no valid snapshot that ends with %d "+
+				"or later", firstStored, firstStored-1)
 		}
-		current, err := d.number(keyTerm)
+		currentTerm, err := d.readUint64(keyTerm)
 		if err != nil {
 			return fmt.Errorf("%s: %w", keyTerm, err)
 		}
 		for _, key := range [][]byte{keyVoteTerm, keyVotedFor} {
-			if _, err := d.value(key); failed(err) {
+			if _, err := d.readValue(key); isStoreFailure(err) {
 				return fmt.Errorf("%s: %w", key, err)
 			}
 		}
-		if current < term {
-			return fmt.Errorf("%s is %d, although the last entry is of term %d", keyTerm, current, term)
+		if currentTerm < lastEntryTerm {
+			return fmt.Errorf("%s is %d, although the last entry is of term %d", keyTerm, currentTerm, lastEntryTerm)
 		}
 		return nil
 	})

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// editLog changes rows of a log as no node would.
+// editLog modifies the buckets of a log file directly.
 func editLog(t *testing.T, dir string, edit func(logs, conf *bbolt.Bucket) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, logFile), 0o600, nil)
@@ -29,9 +29,8 @@ func editLog(t *testing.T, dir string, edit func(logs, conf *bbolt.Bucket) error
 
 func indexKey(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, i) }
 
-// TestWhatWasPromisedIsNotForgotten takes away, one at a time, what an entry's
-// own checksum does not tell of.
-func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
+// Each case removes or corrupts data in a way that the checksums of the entries cannot detect.
+func TestOpen_DetectsLostAcknowledgedState(t *testing.T) {
 	remove := func(key []byte) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
 			editLog(t, dir, func(_, conf *bbolt.Bucket) error { return conf.Delete(key) })
@@ -47,13 +46,13 @@ func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
 		}
 	}
 	tests := map[string]struct {
-		hurt func(*testing.T, string)
-		want []string
+		corrupt func(*testing.T, string)
+		want    []string
 	}{
 		"the last entry": {func(t *testing.T, dir string) {
 			editLog(t, dir, func(logs, _ *bbolt.Bucket) error {
 				c := logs.Cursor()
-				c.Last() // the tail
+				c.Last() // skips the tail record
 				k, _ := c.Prev()
 				return logs.Delete(k)
 			})
@@ -65,7 +64,7 @@ func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
 				before, _ := c.Prev()
 				return errors.Join(logs.Delete(slices.Clone(before)), logs.Delete(slices.Clone(k)))
 			})
-		}, []string{logFile, "where the log ends", "wipe"}},
+		}, []string{logFile, "tail record", "wipe"}},
 		"an entry in the middle": {func(t *testing.T, dir string) { deleteEntry(t, dir, 3) },
 			[]string{logFile, "entry 3", "wipe"}},
 		"the first entries": {func(t *testing.T, dir string) {
@@ -76,29 +75,29 @@ func TestWhatWasPromisedIsNotForgotten(t *testing.T) {
 		"the term":          {remove(keyTerm), []string{logFile, "CurrentTerm", "wipe"}},
 		"a bit of the term": {flip(keyTerm), []string{logFile, "CurrentTerm", "checksum", "wipe"}},
 		"a bit of the vote": {flip(keyVotedFor), []string{logFile, "LastVoteCand", "checksum", "wipe"}},
-		"the vote, misnamed": {func(t *testing.T, dir string) { misname(t, dir, keyVotedFor) },
+		"the vote's key": {func(t *testing.T, dir string) { corruptKey(t, dir, keyVotedFor) },
 			[]string{logFile, "unknown key", "wipe"}},
 		"the last transaction": {func(t *testing.T, dir string) {
-			at := newestMeta(t, filepath.Join(dir, logFile))
-			flipByte(t, filepath.Join(dir, logFile), at+16+48)
-		}, []string{logFile, "written last", "checksum", "wipe"}},
+			at := newestMetaOffset(t, filepath.Join(dir, logFile))
+			flipByte(t, filepath.Join(dir, logFile), at+pageHeaderSize+metaTxIDOffset)
+		}, []string{logFile, "meta page", "checksum", "wipe"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				dir := founded(t)
+				dir := newDataDir(t)
 				if err := reopen(t, dir); err != nil {
-					t.Fatalf("untouched: %v", err)
+					t.Fatalf("before the corruption: %v", err)
 				}
-				tt.hurt(t, dir)
+				tt.corrupt(t, dir)
 				wantError(t, reopen(t, dir), tt.want...)
 			})
 		})
 	}
 }
 
-// misname gives a value of the stable store another name.
-func misname(t *testing.T, dir string, key []byte) {
+// corruptKey moves a stable store value to a key that differs in one bit.
+func corruptKey(t *testing.T, dir string, key []byte) {
 	t.Helper()
 	editLog(t, dir, func(_, conf *bbolt.Bucket) error {
 		v := slices.Clone(conf.Get(key))
@@ -108,15 +107,15 @@ func misname(t *testing.T, dir string, key []byte) {
 	})
 }
 
-// newestMeta returns where the page begins that describes the last transaction.
-func newestMeta(t *testing.T, path string) int64 {
+// newestMetaOffset returns the file offset of the meta page of the newest transaction.
+func newestMetaOffset(t *testing.T, path string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	page := os.Getpagesize()
-	txid := func(at int) uint64 { return binary.NativeEndian.Uint64(b[at+16+48:]) }
+	txid := func(at int) uint64 { return binary.NativeEndian.Uint64(b[at+pageHeaderSize+metaTxIDOffset:]) }
 	if txid(0) > txid(page) {
 		return 0
 	}
@@ -135,43 +134,43 @@ func flipByte(t *testing.T, path string, at int64) {
 	}
 }
 
-func TestSnapshotsAndLogGoTogether(t *testing.T) {
-	newest := func(t *testing.T, dir string) string {
-		s := states(t, dir)
+func TestOpen_ChecksSnapshotsAgainstLog(t *testing.T) {
+	newestSnapshotDir := func(t *testing.T, dir string) string {
+		s := snapshotStateFiles(t, dir)
 		return filepath.Dir(slices.Max(s))
 	}
-	t.Run("the snapshots are gone", func(t *testing.T) {
+	t.Run("missing snapshots", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			_, best, _, _ := afterLoss(t, smallSnapshots)
-			if err := os.RemoveAll(filepath.Join(best.dir, snapshotDir)); err != nil {
+			_, m, _, _ := newCrashedCluster(t, smallSnapshots)
+			if err := os.RemoveAll(filepath.Join(m.dir, snapshotDir)); err != nil {
 				t.Fatal(err)
 			}
-			wantError(t, reopenAs(t, best), logFile, snapshotDir, "begins with", "wipe")
+			wantError(t, reopenMember(t, m), logFile, snapshotDir, "begins with", "wipe")
 		})
 	})
-	t.Run("the snapshots are gone and so is the log", func(t *testing.T) {
+	t.Run("missing snapshots and empty log", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			_, best, _, _ := afterLoss(t, smallSnapshots)
-			if err := os.RemoveAll(filepath.Join(best.dir, snapshotDir)); err != nil {
+			_, m, _, _ := newCrashedCluster(t, smallSnapshots)
+			if err := os.RemoveAll(filepath.Join(m.dir, snapshotDir)); err != nil {
 				t.Fatal(err)
 			}
-			editLog(t, best.dir, func(logs, _ *bbolt.Bucket) error {
+			editLog(t, m.dir, func(logs, _ *bbolt.Bucket) error {
 				c := logs.Cursor()
 				for k, _ := c.First(); k != nil && binary.BigEndian.Uint64(k) != tailIndex; k, _ = c.Next() {
 					if err := c.Delete(); err != nil {
 						return err
 					}
 				}
-				// As raft leaves it behind a snapshot.
-				return logs.Put(indexKey(tailIndex), rowBytes(t, tailRow(0)))
+				// The log is now empty, as it can be after a snapshot.
+				return logs.Put(indexKey(tailIndex), storedBytes(t, tailRecord(0)))
 			})
-			wantError(t, reopenAs(t, best), logFile, snapshotDir, "there were entries", "wipe")
+			wantError(t, reopenMember(t, m), logFile, snapshotDir, "entries are missing", "wipe")
 		})
 	})
-	t.Run("the newest says that it ends elsewhere", func(t *testing.T) {
+	t.Run("wrong index in the snapshot metadata", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			_, best, _, _ := afterLoss(t, smallSnapshots)
-			path := filepath.Join(newest(t, best.dir), "meta.json")
+			_, m, _, _ := newCrashedCluster(t, smallSnapshots)
+			path := filepath.Join(newestSnapshotDir(t, m.dir), "meta.json")
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
@@ -184,41 +183,41 @@ func TestSnapshotsAndLogGoTogether(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			wantError(t, reopenAs(t, best), filepath.Dir(path), "meta.json", "wipe")
+			wantError(t, reopenMember(t, m), filepath.Dir(path), "meta.json", "wipe")
 		})
 	})
-	t.Run("the older one and the log hold the same", func(t *testing.T) {
+	t.Run("fallback to an older snapshot", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			c, best, _, _ := afterLoss(t, tuning{
+			_, m, _, _ := newCrashedCluster(t, tuning{
 				trailingLogs: 1000, snapshotThreshold: 16, snapshotInterval: smallSnapshots.snapshotInterval,
 			})
-			last := best.dir
-			before := peek(t, last)
-			hurt := newest(t, last)
-			flipLast(t, filepath.Join(hurt, "state.bin"))
-			half := filepath.Join(last, snapshotDir, "9-99-1"+tmpSuffix)
-			if err := os.MkdirAll(half, 0o755); err != nil {
+			dir := m.dir
+			before := readState(t, dir)
+			corrupt := newestSnapshotDir(t, dir)
+			flipLastByte(t, filepath.Join(corrupt, "state.bin"))
+			unfinished := filepath.Join(dir, snapshotDir, "9-99-1"+tmpSuffix)
+			if err := os.MkdirAll(unfinished, 0o755); err != nil {
 				t.Fatal(err)
 			}
-			if err := reopenAs(t, best); err != nil {
+			if err := reopenMember(t, m); err != nil {
 				t.Fatal(err)
 			}
-			for _, gone := range []string{hurt, half} {
-				if _, err := os.Stat(gone); !errors.Is(err, os.ErrNotExist) {
-					t.Errorf("%s is still there: %v", gone, err)
+			for _, removed := range []string{corrupt, unfinished} {
+				if _, err := os.Stat(removed); !errors.Is(err, os.ErrNotExist) {
+					t.Errorf("%s is still there: %v", removed, err)
 				}
 			}
-			if after := peek(t, last); string(encoded(t, after.Topology)) != string(encoded(t, before.Topology)) ||
+			after := readState(t, dir)
+			if string(encodeTopology(t, after.Topology)) != string(encodeTopology(t, before.Topology)) ||
 				after.LastIndex != before.LastIndex {
-				t.Error("the state is another")
+				t.Error("the state changed")
 			}
-			_ = c
 		})
 	})
 }
 
-// reopenAs opens a member's DataDir and closes it again.
-func reopenAs(t *testing.T, m *member) error {
+// reopenMember opens and closes a member's DataDir, and returns any error.
+func reopenMember(t *testing.T, m *member) error {
 	t.Helper()
 	id, err := LoadIdentity(m.dir, m.name)
 	if err != nil {
@@ -231,8 +230,8 @@ func reopenAs(t *testing.T, m *member) error {
 	return errors.Join(err, id.Close())
 }
 
-// rowBytes returns an entry as raft-boltdb stores it.
-func rowBytes(t *testing.T, l *raft.Log) []byte {
+// storedBytes returns an entry as raft-boltdb stores it.
+func storedBytes(t *testing.T, l *raft.Log) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "row")
 	db, err := raftboltdb.New(raftboltdb.Options{Path: path})
@@ -257,8 +256,8 @@ func rowBytes(t *testing.T, l *raft.Log) []byte {
 	return out
 }
 
-// tornDisk is a disk over a log of its own.
-func tornDisk(t *testing.T, path string, wrap func(logStore) logStore) *disk {
+// openTestDisk returns a disk on the log file at path. wrap may inject faults into the underlying store.
+func openTestDisk(t *testing.T, path string, wrap func(logStore) logStore) *disk {
 	t.Helper()
 	db, err := raftboltdb.New(raftboltdb.Options{Path: path})
 	if err != nil {
@@ -271,23 +270,23 @@ func tornDisk(t *testing.T, path string, wrap func(logStore) logStore) *disk {
 	return d
 }
 
-// noDelete is a store whose process dies before it deletes.
-type noDelete struct{ logStore }
+// failingDeleteStore simulates a crash between the update of the tail record and the deletion of the entries.
+type failingDeleteStore struct{ logStore }
 
-func (noDelete) DeleteRange(uint64, uint64) error { return errors.New("died") }
+func (failingDeleteStore) DeleteRange(uint64, uint64) error { return errors.New("simulated crash") }
 
-func logsOf(from, to uint64) (out []*raft.Log) {
+func makeEntries(from, to uint64) (out []*raft.Log) {
 	for i := from; i <= to; i++ {
 		out = append(out, &raft.Log{Index: i, Term: 1, Data: []byte("x")})
 	}
 	return out
 }
 
-func TestInterruptedTruncationIsFinished(t *testing.T) {
+func TestTail_CompletesInterruptedTruncation(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), logFile)
-	d := tornDisk(t, path, func(s logStore) logStore { return noDelete{s} })
-	if err := d.StoreLogs(logsOf(1, 9)); err != nil {
+	d := openTestDisk(t, path, func(s logStore) logStore { return failingDeleteStore{s} })
+	if err := d.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.DeleteRange(6, 9); err == nil {
@@ -296,7 +295,7 @@ func TestInterruptedTruncationIsFinished(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	d = tornDisk(t, path, func(s logStore) logStore { return s })
+	d = openTestDisk(t, path, func(s logStore) logStore { return s })
 	defer func() { _ = d.Close() }()
 	if last, err := d.LastIndex(); err != nil || last != 5 {
 		t.Errorf("last index %d, %v; want 5", last, err)
@@ -306,26 +305,26 @@ func TestInterruptedTruncationIsFinished(t *testing.T) {
 	}
 }
 
-// TestTailFollowsTheLog does what raft does to its log, and compares with a
-// store that has no tail.
-func TestTailFollowsTheLog(t *testing.T) {
+// The test applies Raft's access patterns to a disk and to a plain store without a tail record. Both must
+// report the same first and last index.
+func TestTail_TracksLastIndex(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	d := tornDisk(t, filepath.Join(dir, logFile), func(s logStore) logStore { return s })
+	d := openTestDisk(t, filepath.Join(dir, logFile), func(s logStore) logStore { return s })
 	plain, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "plain")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = errors.Join(d.Close(), plain.Close()) }()
 	steps := []func(raft.LogStore) error{
-		func(s raft.LogStore) error { return s.StoreLogs(logsOf(1, 20)) },
-		func(s raft.LogStore) error { return s.DeleteRange(1, 5) },   // compacted
-		func(s raft.LogStore) error { return s.DeleteRange(18, 20) }, // overruled
-		func(s raft.LogStore) error { return s.StoreLogs(logsOf(18, 19)) },
-		func(s raft.LogStore) error { return s.StoreLogs(logsOf(100, 103)) }, // behind a snapshot
+		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(1, 20)) },
+		func(s raft.LogStore) error { return s.DeleteRange(1, 5) },   // compaction
+		func(s raft.LogStore) error { return s.DeleteRange(18, 20) }, // conflict with a new leader's log
+		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(18, 19)) },
+		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(100, 103)) }, // append after an installed snapshot
 		func(s raft.LogStore) error { return s.DeleteRange(100, 103) },
-		func(s raft.LogStore) error { return s.DeleteRange(6, 19) }, // all of it
-		func(s raft.LogStore) error { return s.StoreLogs(logsOf(104, 105)) },
+		func(s raft.LogStore) error { return s.DeleteRange(6, 19) }, // all remaining entries
+		func(s raft.LogStore) error { return s.StoreLogs(makeEntries(104, 105)) },
 		func(s raft.LogStore) error { return s.DeleteRange(104, 200) },
 	}
 	for i, step := range steps {
@@ -340,16 +339,16 @@ func TestTailFollowsTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		if first != wantFirst || last != wantLast {
-			t.Errorf("step %d: %d to %d, want %d to %d", i, first, last, wantFirst, wantLast)
+			t.Errorf("step %d: got indexes %d to %d, want %d to %d", i, first, last, wantFirst, wantLast)
 		}
 	}
 }
 
-func TestHalfMadeLogOfTheFirstStartIsMadeAnew(t *testing.T) {
+func TestOpen_RecreatesPartialLogFromFirstStart(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		for _, size := range []int{1, 4096, 8192, 12288} {
 			dir := t.TempDir()
-			if _, err := loadOnce(t, dir, "node-1"); err != nil {
+			if _, err := loadAndClose(t, dir, "node-1"); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.WriteFile(filepath.Join(dir, logFile), make([]byte, size), 0o600); err != nil {

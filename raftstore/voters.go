@@ -6,122 +6,130 @@ import (
 	"slices"
 )
 
-// VoterState is what PlanVoters decides on.
+// VoterState is the input of PlanVoters.
 type VoterState struct {
-	// Self is the leader that plans; it is never demoted or removed.
+	// Self is the UUID of the leader. PlanVoters never demotes or removes it.
 	Self string
 	// MaxVoters is odd and at least 1.
 	MaxVoters int
 	// Servers is the Raft configuration.
 	Servers []Server
-	// Nodes are the nodes of the topology. A server that is not among them,
-	// but for Self, has departed for good.
+	// Nodes lists the nodes in the topology. A server other than Self that is not listed has left the cluster,
+	// or is a retired non-voter.
 	Nodes []VoterNode
 }
 
-// VoterNode is a node of the topology as a candidate for a vote.
+// VoterNode describes a node in the topology for voter selection.
 type VoterNode struct {
 	UUID    string
 	Address string // host:port
-	Zone    string // "" is a zone like any other
-	// Live: gossip and the topology agree that it runs.
+	Zone    string // nodes without a zone form one zone
+	// Live is true if both gossip and the topology consider the node to be running.
 	Live bool
-	// CaughtUp: it is live and its log is as long as the leader's.
+	// CaughtUp is true if the node is live and its log is close to the leader's.
 	CaughtUp bool
-	// Flapping: it went and came too often lately.
+	// Flapping is true if the node has recently failed and returned too often.
 	Flapping bool
-	// Gone: it has not been Live for a while.
-	Gone bool
-	// Going: it has announced that it will go, for a moment or for good.
-	Going bool
-	// Idle: it goes for good and holds nothing any more, so that it may end at
-	// any moment.
-	Idle bool
+	// Failed is true if the node has been down for long enough to be replaced.
+	Failed bool
+	// Stopping is true if the node has announced a restart or is Drained.
+	Stopping bool
+	// Drained is true if the node is leaving permanently and holds no replicas, so it may exit at any moment.
+	Drained bool
 }
 
-// VoterAction is a kind of change of the Raft configuration.
+// VoterAction is a kind of change to the Raft configuration.
 type VoterAction string
 
 const (
-	// AddServer adds a server that does not vote.
+	// AddServer adds a server as a non-voter.
 	AddServer VoterAction = "add"
-	// Promote gives a server its vote.
+	// Promote turns a non-voter into a voter.
 	Promote VoterAction = "promote"
-	// Demote takes it away; the server stays.
+	// Demote turns a voter into a non-voter.
 	Demote VoterAction = "demote"
 	// RemoveServer removes a server.
 	RemoveServer VoterAction = "remove"
 )
 
-// VoterChange is one change of the Raft configuration.
+// VoterChange is one change to the Raft configuration.
 type VoterChange struct {
 	Action  VoterAction
 	UUID    string
-	Address string // for all but Demote and RemoveServer
+	Address string // empty for Demote and RemoveServer
 }
 
-// fewVoters is the size below which flapping nodes vote, too: with one voter
-// nothing survives its death, and two are only the way to three.
-const fewVoters = 3
+// minResilientVoters is the smallest number of voters that tolerates a failure. Below it, even flapping nodes
+// are promoted.
+const minResilientVoters = 3
 
-// PlanVoters returns the next single change of the Raft configuration, and
-// whether there is one. It is pure, and applying its changes one after the
-// other comes to an end. No change leaves fewer live voters than the new
-// configuration's quorum. In order:
+// PlanVoters returns the next change to the Raft configuration, or false if none is needed. It is a pure
+// function, and applying its changes one by one always converges. Every change leaves a quorum of live voters
+// in the new configuration. The first rule that applies wins:
 //
-//  1. remove servers that departed from the topology (a wiped node comes back
-//     under another UUID, often at the same address, which is free only then)
-//  2. add live nodes, without a vote
-//  3. promote who has caught up, at once, since nodes that start together may
-//     die together: the number of voters is the largest odd one, up to
-//     MaxVoters, that the servers fit for it allow, or two when there are just
-//     two; the zone with the fewest voters first
-//  4. demote voters that are gone, once replaced, or when two are gone:
-//     otherwise their vote costs nothing, and they may return
-//  5. demote voters that are going, once replaced, or before they end for good
-//  6. demote voters in excess
-//  7. swap a voter of a crowded zone for one of a zone with two fewer
+//  1. Remove a server that is no longer in the topology. A wiped node returns with a new UUID, often at the
+//     same address.
+//  2. Add a live node as a non-voter.
+//  3. Promote a server that has caught up, preferring the zone with the fewest voters. There is no waiting
+//     period, because nodes that start together may also fail together. The target is the largest odd number
+//     of voters that the eligible servers and MaxVoters allow, or two if there are only two.
+//  4. Demote a failed voter once it has been replaced, or if two have failed. Otherwise it keeps its vote,
+//     because it may return and demoting it would not improve fault tolerance.
+//  5. Demote a stopping voter once it has been replaced, or before it exits permanently.
+//  6. Demote a surplus voter.
+//  7. Move a vote from a crowded zone to a zone with at least two fewer voters.
 //
-// So any number of voters may go at a time: who gives its vote up before it ends
-// takes nothing from the quorum of the others.
+// Any number of voters can therefore leave at the same time. Each is demoted before it exits, so the remaining
+// voters keep their quorum.
 func PlanVoters(s VoterState) (VoterChange, bool) {
 	p := newVoterPlan(s)
-	change := cmp.Or(p.removeDeparted(), p.addServer(), p.promote(), p.demoteGone(), p.demoteGoing(), p.demoteExcess(),
-		p.swapZones())
+	change := cmp.Or(
+		p.removeDeparted(),
+		p.addServer(),
+		p.promote(),
+		p.demoteFailed(),
+		p.demoteStopping(),
+		p.demoteExcess(),
+		p.swapZones(),
+	)
 	return change, change != VoterChange{}
 }
 
-// voterPlan is the state, sorted and counted.
+// voterPlan classifies the servers in a VoterState. Each of its rule methods returns the zero VoterChange if
+// the rule does not apply.
 type voterPlan struct {
-	s       VoterState
-	servers []Server // by UUID
+	state   VoterState
+	servers []Server // sorted by UUID
 	nodes   map[string]VoterNode
 
-	voters int
-	live   int            // live voters
-	gone   []string       // voters that are gone or departed, by UUID
-	going  []string       // voters that live and are about to go, by UUID
-	kept   []string       // the other voters, by UUID
-	zones  map[string]int // kept voters per zone
-	fit    []VoterNode    // servers that may be promoted, best first
+	voters   int
+	live     int            // live voters
+	failed   []string       // UUIDs of voters that have failed or left the topology
+	stopping []string       // UUIDs of live voters that are about to stop
+	staying  []string       // UUIDs of all other voters
+	zones    map[string]int // number of staying voters in each zone
+	eligible []VoterNode    // non-voters that may be promoted, best first
 }
 
 func newVoterPlan(s VoterState) *voterPlan {
 	p := &voterPlan{
-		s: s, servers: slices.Clone(s.Servers), nodes: make(map[string]VoterNode), zones: make(map[string]int),
+		state: s, servers: slices.Clone(s.Servers), nodes: make(map[string]VoterNode), zones: make(map[string]int),
 	}
 	slices.SortFunc(p.servers, func(a, b Server) int { return cmp.Compare(a.UUID, b.UUID) })
 	for _, n := range s.Nodes {
 		p.nodes[n.UUID] = n
 	}
-	// The leader lives, whatever gossip says.
+	// The leader is running this code, so it is alive even if gossip disagrees.
 	self := p.nodes[s.Self]
-	self.UUID, self.Live, self.CaughtUp, self.Gone = s.Self, true, true, false
+	self.UUID = s.Self
+	self.Live = true
+	self.CaughtUp = true
+	self.Failed = false
 	p.nodes[s.Self] = self
 
-	for _, v := range p.servers {
-		n, known := p.nodes[v.UUID]
-		if !v.Voter {
+	for _, server := range p.servers {
+		n, known := p.nodes[server.UUID]
+		if !server.Voter {
 			continue
 		}
 		p.voters++
@@ -129,58 +137,63 @@ func newVoterPlan(s VoterState) *voterPlan {
 			p.live++
 		}
 		switch {
-		case !known || n.Gone:
-			p.gone = append(p.gone, v.UUID)
-		case n.Going:
-			p.going = append(p.going, v.UUID)
+		case !known || n.Failed:
+			p.failed = append(p.failed, server.UUID)
+		case n.Stopping:
+			p.stopping = append(p.stopping, server.UUID)
 		default:
-			p.kept = append(p.kept, v.UUID)
+			p.staying = append(p.staying, server.UUID)
 			p.zones[n.Zone]++
 		}
 	}
-	for _, v := range p.servers {
-		n := p.nodes[v.UUID]
-		if !v.Voter && n.Live && !n.Going && n.CaughtUp && (!n.Flapping || len(p.kept) < fewVoters) {
-			p.fit = append(p.fit, n)
+	for _, server := range p.servers {
+		n := p.nodes[server.UUID]
+		if !server.Voter && n.Live && !n.Stopping && n.CaughtUp &&
+			(!n.Flapping || len(p.staying) < minResilientVoters) {
+			p.eligible = append(p.eligible, n)
 		}
 	}
-	slices.SortStableFunc(p.fit, func(a, b VoterNode) int { return cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]) })
+	slices.SortStableFunc(p.eligible, func(a, b VoterNode) int { return cmp.Compare(p.zones[a.Zone], p.zones[b.Zone]) })
 	return p
 }
 
+// quorum returns the size of a majority of the given number of voters.
 func quorum(voters int) int { return voters/2 + 1 }
 
-// wanted returns the number of voters that the kept and the fit servers allow.
-func (p *voterPlan) wanted() int {
-	n := min(len(p.kept)+len(p.fit), p.s.MaxVoters)
+// targetVoters returns how many voters the configuration should have, given the staying and eligible servers.
+func (p *voterPlan) targetVoters() int {
+	n := min(len(p.staying)+len(p.eligible), p.state.MaxVoters)
 	if n > 2 && n%2 == 0 {
 		n--
 	}
 	return n
 }
 
-// canLose reports whether the other live voters remain a quorum without this one.
+// canLose reports whether the live voters still form a quorum after this voter is demoted. It returns false
+// for the leader.
 func (p *voterPlan) canLose(uuid string) bool {
 	live := p.live
 	if n := p.nodes[uuid]; n.Live {
 		live--
 	}
-	return uuid != p.s.Self && p.voters > 1 && live >= quorum(p.voters-1)
+	return uuid != p.state.Self && p.voters > 1 && live >= quorum(p.voters-1)
 }
 
+// removeDeparted removes a server that is no longer in the topology, unless the quorum needs it.
 func (p *voterPlan) removeDeparted() VoterChange {
-	for _, v := range p.servers {
-		if _, known := p.nodes[v.UUID]; !known && (!v.Voter || p.canLose(v.UUID)) {
-			return VoterChange{Action: RemoveServer, UUID: v.UUID}
+	for _, server := range p.servers {
+		if _, known := p.nodes[server.UUID]; !known && (!server.Voter || p.canLose(server.UUID)) {
+			return VoterChange{Action: RemoveServer, UUID: server.UUID}
 		}
 	}
 	return VoterChange{}
 }
 
+// addServer adds the live node with the lowest UUID that is not yet in the configuration.
 func (p *voterPlan) addServer() VoterChange {
-	missing := slices.DeleteFunc(slices.Clone(p.s.Nodes), func(n VoterNode) bool {
-		return n.UUID == p.s.Self || !n.Live || n.Address == "" ||
-			slices.ContainsFunc(p.servers, func(v Server) bool { return v.UUID == n.UUID })
+	missing := slices.DeleteFunc(slices.Clone(p.state.Nodes), func(n VoterNode) bool {
+		return n.UUID == p.state.Self || !n.Live || n.Address == "" ||
+			slices.ContainsFunc(p.servers, func(server Server) bool { return server.UUID == n.UUID })
 	})
 	if len(missing) == 0 {
 		return VoterChange{}
@@ -189,83 +202,93 @@ func (p *voterPlan) addServer() VoterChange {
 	return VoterChange{Action: AddServer, UUID: n.UUID, Address: n.Address}
 }
 
+// promote promotes a server if fewer voters are staying than targetVoters asks for.
 func (p *voterPlan) promote() VoterChange {
-	// One voter above the limit is room for a replacement before its demotion.
-	if len(p.kept) >= p.wanted() || p.voters > p.s.MaxVoters {
+	// Allow one voter above MaxVoters, so that a replacement is promoted before its predecessor is demoted.
+	if len(p.staying) >= p.targetVoters() || p.voters > p.state.MaxVoters {
 		return VoterChange{}
 	}
 	return p.promoteBest()
 }
 
-// promoteBest gives its vote to the server that is fittest, if that leaves a quorum alive.
+// promoteBest promotes the best eligible server, if the live voters form a quorum afterwards.
 func (p *voterPlan) promoteBest() VoterChange {
-	if len(p.fit) == 0 || p.live+1 < quorum(p.voters+1) {
+	if len(p.eligible) == 0 || p.live+1 < quorum(p.voters+1) {
 		return VoterChange{}
 	}
-	i := slices.IndexFunc(p.servers, func(v Server) bool { return v.UUID == p.fit[0].UUID })
+	i := slices.IndexFunc(p.servers, func(server Server) bool { return server.UUID == p.eligible[0].UUID })
 	return VoterChange{Action: Promote, UUID: p.servers[i].UUID, Address: p.servers[i].Address}
 }
 
-// demote takes the vote of the first that can be spared.
-func (p *voterPlan) demote(due []string) VoterChange {
-	if i := slices.IndexFunc(due, p.canLose); i >= 0 {
-		return VoterChange{Action: Demote, UUID: due[i]}
+// demoteFirst demotes the first of the candidates that the quorum does not need.
+func (p *voterPlan) demoteFirst(candidates []string) VoterChange {
+	if i := slices.IndexFunc(candidates, p.canLose); i >= 0 {
+		return VoterChange{Action: Demote, UUID: candidates[i]}
 	}
 	return VoterChange{}
 }
 
-func (p *voterPlan) demoteGone() VoterChange {
-	if len(p.kept) < fewVoters || p.voters%2 != 0 && len(p.gone) < 2 {
+// demoteFailed demotes a failed voter if the number of voters is even, or if at least two have failed. It does
+// nothing while fewer than minResilientVoters are staying.
+func (p *voterPlan) demoteFailed() VoterChange {
+	if len(p.staying) < minResilientVoters || (p.voters%2 != 0 && len(p.failed) < 2) {
 		return VoterChange{}
 	}
-	return p.demote(p.gone)
+	return p.demoteFirst(p.failed)
 }
 
-// demoteGoing takes the votes of those that are about to go. Of an even number of
-// voters one is worth nothing, least that of a node that is gone. Of an odd number
-// only those that end for good give theirs up: another may be back in a moment.
-// Where they cannot be spared, those that are gone already come first.
-func (p *voterPlan) demoteGoing() VoterChange {
-	var idle, away []string
-	for _, uuid := range p.going {
-		if p.nodes[uuid].Idle {
-			idle = append(idle, uuid)
+// demoteStopping demotes a voter when some voter is about to stop.
+//
+// With an even number of voters, one vote adds no fault tolerance. It then demotes a failed voter, or else a
+// drained one, or else a restarting one.
+//
+// With an odd number, a restarting voter keeps its vote, because it will be back soon. A drained voter is
+// demoted. If the quorum still needs that voter, a failed voter is demoted first, which shrinks the quorum.
+func (p *voterPlan) demoteStopping() VoterChange {
+	var drained, restarting []string
+	for _, uuid := range p.stopping {
+		if p.nodes[uuid].Drained {
+			drained = append(drained, uuid)
 		} else {
-			away = append(away, uuid)
+			restarting = append(restarting, uuid)
 		}
 	}
 	switch {
-	case len(p.going) != 0 && p.voters%2 == 0:
-		return p.demote(slices.Concat(p.gone, idle, away))
-	case len(idle) != 0:
-		return p.demote(slices.Concat(idle, p.gone))
+	case len(p.stopping) != 0 && p.voters%2 == 0:
+		return p.demoteFirst(slices.Concat(p.failed, drained, restarting))
+	case len(drained) != 0:
+		return p.demoteFirst(slices.Concat(drained, p.failed))
 	}
 	return VoterChange{}
 }
 
-// demoteExcess prefers voters that are away, then those of crowded zones.
+// demoteExcess demotes a surplus voter. It prefers voters that are down, and then those in crowded zones.
 func (p *voterPlan) demoteExcess() VoterChange {
-	if len(p.gone)+len(p.going) != 0 && len(p.kept) <= p.s.MaxVoters || len(p.kept) <= p.wanted() {
+	replacing := len(p.failed)+len(p.stopping) != 0
+	if (replacing && len(p.staying) <= p.state.MaxVoters) || len(p.staying) <= p.targetVoters() {
 		return VoterChange{}
 	}
-	crowd := func(uuid string) int {
+	priority := func(uuid string) int {
 		n := p.nodes[uuid]
 		if !n.Live {
-			return len(p.servers) + p.zones[n.Zone]
+			return len(p.servers) + p.zones[n.Zone] // higher than that of any live voter
 		}
 		return p.zones[n.Zone]
 	}
-	return p.demote(slices.SortedStableFunc(slices.Values(p.kept), func(a, b string) int {
-		return cmp.Compare(crowd(b), crowd(a))
+	return p.demoteFirst(slices.SortedStableFunc(slices.Values(p.staying), func(a, b string) int {
+		return cmp.Compare(priority(b), priority(a))
 	}))
 }
 
-// swapZones begins a swap with a promotion; demoteExcess ends it.
+// swapZones starts moving a vote to a less crowded zone by promoting a server there. A later demoteExcess
+// completes the move.
 func (p *voterPlan) swapZones() VoterChange {
-	if len(p.fit) == 0 || len(p.gone)+len(p.going) != 0 || len(p.kept) != p.wanted() || len(p.kept) < fewVoters {
+	settled := len(p.failed)+len(p.stopping) == 0 && len(p.staying) == p.targetVoters()
+	if !settled || len(p.eligible) == 0 || len(p.staying) < minResilientVoters {
 		return VoterChange{}
 	}
-	if p.zones[p.fit[0].Zone]+2 > slices.Max(slices.Collect(maps.Values(p.zones))) {
+	// A move evens out the zones only if the most crowded one has at least two more voters.
+	if p.zones[p.eligible[0].Zone]+2 > slices.Max(slices.Collect(maps.Values(p.zones))) {
 		return VoterChange{}
 	}
 	return p.promoteBest()

@@ -8,97 +8,239 @@ import (
 	"pgregory.net/rapid"
 )
 
-// fit returns a node that runs and keeps up.
-func fit(uuid, zone string) VoterNode {
+// healthy returns a live node that has caught up.
+func healthy(uuid, zone string) VoterNode {
 	return VoterNode{UUID: uuid, Address: uuid + ":1", Zone: zone, Live: true, CaughtUp: true}
 }
 
-func gone(uuid string) VoterNode { return VoterNode{UUID: uuid, Address: uuid + ":1", Gone: true} }
+func failed(uuid string) VoterNode {
+	return VoterNode{UUID: uuid, Address: uuid + ":1", Failed: true}
+}
 
 func voter(uuid string) Server    { return Server{UUID: uuid, Address: uuid + ":1", Voter: true} }
 func nonvoter(uuid string) Server { return Server{UUID: uuid, Address: uuid + ":1"} }
 
 func TestPlanVoters(t *testing.T) {
 	t.Parallel()
-	flapping := func(uuid string) VoterNode { n := fit(uuid, ""); n.Flapping = true; return n }
-	behind := func(uuid string) VoterNode { n := fit(uuid, ""); n.CaughtUp = false; return n }
-	moved := fit("b", "")
+	flapping := func(uuid string) VoterNode {
+		n := healthy(uuid, "")
+		n.Flapping = true
+		return n
+	}
+	lagging := func(uuid string) VoterNode {
+		n := healthy(uuid, "")
+		n.CaughtUp = false
+		return n
+	}
+	moved := healthy("b", "")
 	moved.Address = "elsewhere:1"
-	same := fit("d", "")
-	same.Address = "c:1"
-	away := VoterNode{UUID: "c", Address: "c:1"}
-	going := func(uuid string) VoterNode { n := fit(uuid, ""); n.Going = true; return n }
-	idle := func(uuid string) VoterNode { n := going(uuid); n.Idle = true; return n }
+	reusedAddress := healthy("d", "")
+	reusedAddress.Address = "c:1"
+	brieflyDown := VoterNode{UUID: "c", Address: "c:1"}
+	restarting := func(uuid string) VoterNode {
+		n := healthy(uuid, "")
+		n.Stopping = true
+		return n
+	}
+	drained := func(uuid string) VoterNode {
+		n := restarting(uuid)
+		n.Drained = true
+		return n
+	}
 	tests := []struct {
 		name    string
 		servers []Server
 		nodes   []VoterNode
 		want    string
 	}{
-		{"a lone founder rests", []Server{voter("a")}, []VoterNode{fit("a", "")}, "none"},
-		{"a new node is added without a vote", []Server{voter("a")}, []VoterNode{fit("a", ""), fit("b", "")}, "add b"},
-		{"a node that is down is not added", []Server{voter("a")}, []VoterNode{fit("a", ""), gone("b")}, "none"},
-		{"the second votes, even if it flaps", []Server{voter("a"), nonvoter("b")}, []VoterNode{fit("a", ""),
-			flapping("b")}, "promote b"},
 		{
-			"the third too", []Server{voter("a"), voter("b"), nonvoter("c")},
-			[]VoterNode{fit("a", ""), fit("b", ""), flapping("c")}, "promote c",
+			name:    "a single voter needs no change",
+			servers: []Server{voter("a")},
+			nodes:   []VoterNode{healthy("a", "")},
+			want:    "none",
 		},
-		{"the fourth waits for a fifth", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", "")}, "none"},
-		{"with a fifth both vote", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", ""), fit("e", "")}, "promote d"},
-		{"the fifth must not flap", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", ""), flapping("e")}, "none"},
-		{"and must have caught up", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), fit("d", ""), behind("e")}, "none"},
-		{"a server that moved keeps its place", []Server{voter("a"), voter("b")}, []VoterNode{fit("a", ""),
-			moved}, "none"},
-		{"who takes an address over is added beside the one that left it",
-			[]Server{voter("a"), voter("b"), nonvoter("c")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), same}, "add d"},
-		{"a voter that is away for a moment stays", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), away, fit("d", "")}, "none"},
-		{"one that is gone is replaced: first promote", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), gone("c"), fit("d", "")}, "promote d"},
-		{"then demote", []Server{voter("a"), voter("b"), voter("c"), voter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), gone("c"), fit("d", "")}, "demote c"},
-		{"without a replacement it stays", []Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), fit("b", ""), gone("c")}, "none"},
-		{"two of five gone: the others are worth more alone",
-			[]Server{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")},
-			[]VoterNode{fit("a", ""), fit("b", ""), fit("c", ""), gone("d"), gone("e")}, "demote d"},
-		{"a wiped node makes room for its successor at the same address", []Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), fit("b", ""), same}, "remove c"},
-		{"the last quorum is never removed", []Server{voter("a"), voter("b"), voter("c"), voter("d")},
-			[]VoterNode{fit("a", "")}, "none"},
-		{"zones: the empty one first", []Server{voter("a"), voter("b"), nonvoter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", "x"), fit("b", "y"), fit("c", "x"), fit("d", "z")}, "promote d"},
-		{"zones: a crowded one gives a vote away", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", "x"), fit("b", "x"), fit("c", "x"), fit("d", "y")}, "promote d"},
-		{"and the swap ends", []Server{voter("a"), voter("b"), voter("c"), voter("d")},
-			[]VoterNode{fit("a", "x"), fit("b", "x"), fit("c", "x"), fit("d", "y")}, "demote b"},
-		{"one that restarts keeps its vote when nobody can have it", []Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), fit("b", ""), going("c")}, "none"},
-		{"otherwise another gets one first", []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), going("c"), flapping("d")}, "promote d"},
-		{"then it gives its own up", []Server{voter("a"), voter("b"), voter("c"), voter("d")},
-			[]VoterNode{fit("a", ""), fit("b", ""), going("c"), flapping("d")}, "demote c"},
-		{"one of two needs no vote while it restarts", []Server{voter("a"), voter("b")},
-			[]VoterNode{fit("a", ""), going("b")}, "demote b"},
-		{"it gets none meanwhile", []Server{voter("a"), nonvoter("b")}, []VoterNode{fit("a", ""), going("b")}, "none"},
-		{"two of three leave: the first", []Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), idle("b"), idle("c")}, "demote b"},
 		{
-			"and the second", []Server{voter("a"), nonvoter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), idle("b"), idle("c")}, "demote c",
+			name:    "a new node is added as a non-voter",
+			servers: []Server{voter("a")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", "")},
+			want:    "add b",
 		},
-		{"who leaves stays a voter while it is needed: first who is gone gives a vote up",
-			[]Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), idle("b"), gone("c")}, "demote c"},
-		{"a moment's absence is not enough for that", []Server{voter("a"), voter("b"), voter("c")},
-			[]VoterNode{fit("a", ""), idle("b"), away}, "none"},
-		{"a leader that is not registered yet stays", []Server{voter("a")}, nil, "none"},
+		{
+			name:    "a node that is down is not added",
+			servers: []Server{voter("a")},
+			nodes:   []VoterNode{healthy("a", ""), failed("b")},
+			want:    "none",
+		},
+		{
+			name:    "a second voter is promoted even if it is flapping",
+			servers: []Server{voter("a"), nonvoter("b")},
+			nodes:   []VoterNode{healthy("a", ""), flapping("b")},
+			want:    "promote b",
+		},
+		{
+			name:    "a third voter is promoted even if it is flapping",
+			servers: []Server{voter("a"), voter("b"), nonvoter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), flapping("c")},
+			want:    "promote c",
+		},
+		{
+			name:    "a fourth server is not promoted alone",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", "")},
+			want:    "none",
+		},
+		{
+			name:    "a fourth server is promoted when there is a fifth",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			nodes: []VoterNode{
+				healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), healthy("e", ""),
+			},
+			want: "promote d",
+		},
+		{
+			name:    "a flapping fifth server does not count",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), flapping("e")},
+			want:    "none",
+		},
+		{
+			name:    "a lagging fifth server does not count",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d"), nonvoter("e")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), healthy("d", ""), lagging("e")},
+			want:    "none",
+		},
+		{
+			name:    "an address change needs no configuration change",
+			servers: []Server{voter("a"), voter("b")},
+			nodes:   []VoterNode{healthy("a", ""), moved},
+			want:    "none",
+		},
+		{
+			name:    "a node that reuses a server's address is added",
+			servers: []Server{voter("a"), voter("b"), nonvoter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), reusedAddress},
+			want:    "add d",
+		},
+		{
+			name:    "a voter that is briefly down keeps its vote",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), brieflyDown, healthy("d", "")},
+			want:    "none",
+		},
+		{
+			name:    "the replacement for a failed voter is promoted first",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), failed("c"), healthy("d", "")},
+			want:    "promote d",
+		},
+		{
+			name:    "a failed voter is demoted once it is replaced",
+			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), failed("c"), healthy("d", "")},
+			want:    "demote c",
+		},
+		{
+			name:    "a failed voter without a replacement keeps its vote",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), failed("c")},
+			want:    "none",
+		},
+		{
+			name:    "a failed voter is demoted when two of five have failed",
+			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), healthy("c", ""), failed("d"), failed("e")},
+			want:    "demote d",
+		},
+		{
+			name:    "a wiped node's old server is removed first",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), reusedAddress},
+			want:    "remove c",
+		},
+		{
+			name:    "no server is removed without a live quorum",
+			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d")},
+			nodes:   []VoterNode{healthy("a", "")},
+			want:    "none",
+		},
+		{
+			name:    "promotion prefers a zone without voters",
+			servers: []Server{voter("a"), voter("b"), nonvoter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", "x"), healthy("b", "y"), healthy("c", "x"), healthy("d", "z")},
+			want:    "promote d",
+		},
+		{
+			name:    "a zone swap starts with a promotion",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", "x"), healthy("b", "x"), healthy("c", "x"), healthy("d", "y")},
+			want:    "promote d",
+		},
+		{
+			name:    "a zone swap ends with a demotion",
+			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d")},
+			nodes:   []VoterNode{healthy("a", "x"), healthy("b", "x"), healthy("c", "x"), healthy("d", "y")},
+			want:    "demote b",
+		},
+		{
+			name:    "a restarting voter without a replacement keeps its vote",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c")},
+			want:    "none",
+		},
+		{
+			name:    "the replacement for a restarting voter is promoted first",
+			servers: []Server{voter("a"), voter("b"), voter("c"), nonvoter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), flapping("d")},
+			want:    "promote d",
+		},
+		{
+			name:    "a restarting voter is demoted once it is replaced",
+			servers: []Server{voter("a"), voter("b"), voter("c"), voter("d")},
+			nodes:   []VoterNode{healthy("a", ""), healthy("b", ""), restarting("c"), flapping("d")},
+			want:    "demote c",
+		},
+		{
+			name:    "a restarting voter is demoted if there are two voters",
+			servers: []Server{voter("a"), voter("b")},
+			nodes:   []VoterNode{healthy("a", ""), restarting("b")},
+			want:    "demote b",
+		},
+		{
+			name:    "a restarting non-voter is not promoted",
+			servers: []Server{voter("a"), nonvoter("b")},
+			nodes:   []VoterNode{healthy("a", ""), restarting("b")},
+			want:    "none",
+		},
+		{
+			name:    "the first of two drained voters is demoted",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), drained("b"), drained("c")},
+			want:    "demote b",
+		},
+		{
+			name:    "the second of two drained voters is demoted",
+			servers: []Server{voter("a"), nonvoter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), drained("b"), drained("c")},
+			want:    "demote c",
+		},
+		{
+			name:    "a failed voter is demoted before a drained voter that the quorum needs",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), drained("b"), failed("c")},
+			want:    "demote c",
+		},
+		{
+			name:    "a briefly down voter is not demoted for a drained one",
+			servers: []Server{voter("a"), voter("b"), voter("c")},
+			nodes:   []VoterNode{healthy("a", ""), drained("b"), brieflyDown},
+			want:    "none",
+		},
+		{
+			name:    "an unregistered leader is not removed",
+			servers: []Server{voter("a")},
+			nodes:   nil,
+			want:    "none",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -119,7 +261,7 @@ func TestPlanVoters(t *testing.T) {
 	}
 }
 
-// applyChange is what Raft does with a change; it refuses what Raft refuses.
+// applyChange models how Raft applies a configuration change. It rejects adding an existing server.
 func applyChange(servers []Server, c VoterChange) ([]Server, error) {
 	out := slices.Clone(servers)
 	i := slices.IndexFunc(out, func(v Server) bool { return v.UUID == c.UUID })
@@ -139,73 +281,76 @@ func applyChange(servers []Server, c VoterChange) ([]Server, error) {
 	return out, nil
 }
 
-func TestPlanVotersConverges(t *testing.T) {
+func TestPlanVoters_Converges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s := VoterState{Self: "n0", MaxVoters: rapid.SampledFrom([]int{1, 3, 5, 7}).Draw(t, "max")}
-		n := rapid.IntRange(1, 12).Draw(t, "nodes")
-		for i := range n {
+		nodeCount := rapid.IntRange(1, 12).Draw(t, "nodes")
+		for i := range nodeCount {
 			uuid := fmt.Sprintf("n%d", i)
-			v := VoterNode{
+			// There are fewer than 20 nodes, so the address formula gives each node a different host.
+			node := VoterNode{
 				UUID: uuid, Address: fmt.Sprintf("h%d:1", rapid.IntRange(0, 14).Draw(t, "addr")*20+i),
 				Zone: rapid.SampledFrom([]string{"", "x", "y", "z"}).Draw(t, "zone"),
 			}
-			v.Live = i == 0 || rapid.IntRange(0, 3).Draw(t, "live") > 0
-			v.CaughtUp = v.Live && rapid.Bool().Draw(t, "caught up")
-			v.Flapping = rapid.IntRange(0, 3).Draw(t, "flapping") == 0
-			v.Gone = !v.Live && rapid.Bool().Draw(t, "gone")
-			v.Going = v.Live && rapid.IntRange(0, 3).Draw(t, "going") == 0
-			v.Idle = v.Going && rapid.Bool().Draw(t, "idle")
+			node.Live = i == 0 || rapid.IntRange(0, 3).Draw(t, "live") > 0
+			node.CaughtUp = node.Live && rapid.Bool().Draw(t, "caught up")
+			node.Flapping = rapid.IntRange(0, 3).Draw(t, "flapping") == 0
+			node.Failed = !node.Live && rapid.Bool().Draw(t, "failed")
+			node.Stopping = node.Live && rapid.IntRange(0, 3).Draw(t, "stopping") == 0
+			node.Drained = node.Stopping && rapid.Bool().Draw(t, "drained")
 			member := i == 0 || rapid.Bool().Draw(t, "member")
 			if member {
 				vote := i == 0 || rapid.Bool().Draw(t, "vote")
-				addr := v.Address
+				addr := node.Address
 				if rapid.IntRange(0, 4).Draw(t, "moved") == 0 {
 					addr = uuid + ":old"
 				}
 				s.Servers = append(s.Servers, Server{UUID: uuid, Address: addr, Voter: vote})
 			}
 			if i == 0 || rapid.IntRange(0, 5).Draw(t, "departed") > 0 {
-				s.Nodes = append(s.Nodes, v)
+				s.Nodes = append(s.Nodes, node)
 			}
 		}
-		if a, b := liveVoters(s); a < quorum(b) {
-			t.Skip("no leader could be planning here")
+		if live, voters := liveVoters(s); live < quorum(voters) {
+			t.Skip("a leader needs a live quorum")
 		}
+		const maxRounds = 60 // a generous limit for at most 12 nodes
 		for round := 0; ; round++ {
 			shuffled := s
 			shuffled.Nodes = rapid.Permutation(s.Nodes).Draw(t, "node order")
 			shuffled.Servers = rapid.Permutation(s.Servers).Draw(t, "server order")
-			c, ok := PlanVoters(s)
-			if other, _ := PlanVoters(shuffled); other != c {
-				t.Fatalf("the order of the input decides: %+v or %+v", c, other)
+			change, ok := PlanVoters(s)
+			if other, _ := PlanVoters(shuffled); other != change {
+				t.Fatalf("the result depends on the input order: %+v or %+v", change, other)
 			}
 			if !ok {
 				break
 			}
-			if round > 60 {
-				t.Fatalf("does not converge: still %+v on %+v", c, s)
+			if round > maxRounds {
+				t.Fatalf("does not converge: still %+v on %+v", change, s)
 			}
-			if c.UUID == s.Self {
-				t.Fatalf("the leader is to %+v", c)
+			if change.UUID == s.Self {
+				t.Fatalf("the change affects the leader: %+v", change)
 			}
-			next, err := applyChange(s.Servers, c)
+			next, err := applyChange(s.Servers, change)
 			if err != nil {
-				t.Fatalf("%+v: %v", c, err)
+				t.Fatalf("%+v: %v", change, err)
 			}
 			before, _ := liveVoters(s)
 			s.Servers = next
 			if after, voters := liveVoters(s); after < quorum(voters) {
-				t.Fatalf("%+v leaves %d live of %d voters, %d before", c, after, voters, before)
-			} else if c.Action == Promote && voters > max(s.MaxVoters+1, 2) {
-				t.Fatalf("%+v makes %d voters of at most %d", c, voters, s.MaxVoters)
+				t.Fatalf("%+v loses the quorum: %d of %d voters are live, and %d were before",
+					change, after, voters, before)
+			} else if change.Action == Promote && voters > max(s.MaxVoters+1, 2) {
+				t.Fatalf("%+v results in %d voters, but MaxVoters is %d", change, voters, s.MaxVoters)
 			}
 		}
 		checkSettled(t, s)
 	})
 }
 
-// liveVoters counts the voters that run, and all.
+// liveVoters returns the number of live voters and the total number of voters.
 func liveVoters(s VoterState) (live, all int) {
 	for _, v := range s.Servers {
 		if !v.Voter {
@@ -213,14 +358,14 @@ func liveVoters(s VoterState) (live, all int) {
 		}
 		all++
 		i := slices.IndexFunc(s.Nodes, func(n VoterNode) bool { return n.UUID == v.UUID })
-		if v.UUID == s.Self || i >= 0 && s.Nodes[i].Live {
+		if v.UUID == s.Self || (i >= 0 && s.Nodes[i].Live) {
 			live++
 		}
 	}
 	return live, all
 }
 
-// checkSettled checks what must hold when nothing is left to change.
+// checkSettled checks the invariants of a configuration that needs no further change.
 func checkSettled(t *rapid.T, s VoterState) {
 	p := newVoterPlan(s)
 	for _, n := range s.Nodes {
@@ -229,16 +374,18 @@ func checkSettled(t *rapid.T, s VoterState) {
 			t.Fatalf("%s was not added", n.UUID)
 		}
 	}
-	if want := min(len(p.kept)+len(p.fit), s.MaxVoters, fewVoters); len(p.kept) < want && p.voters <= s.MaxVoters {
-		t.Fatalf("%d voters although %d are possible: %+v", len(p.kept), want, s)
+	want := min(len(p.staying)+len(p.eligible), s.MaxVoters, minResilientVoters)
+	if len(p.staying) < want && p.voters <= s.MaxVoters {
+		t.Fatalf("%d voters although %d are possible: %+v", len(p.staying), want, s)
 	}
-	for _, uuid := range p.going {
-		if (p.nodes[uuid].Idle || p.voters%2 == 0) && p.canLose(uuid) {
-			t.Fatalf("%s is about to go and has a vote that nobody needs: %+v", uuid, s)
+	for _, uuid := range p.stopping {
+		if (p.nodes[uuid].Drained || p.voters%2 == 0) && p.canLose(uuid) {
+			t.Fatalf("%s is stopping, but keeps a vote that the quorum does not need: %+v", uuid, s)
 		}
 	}
-	if len(p.gone)+len(p.going) == 0 && (len(p.kept) > s.MaxVoters || len(p.kept) > 2 && len(p.kept)%2 == 0) &&
-		p.live == p.voters {
-		t.Fatalf("settled with %d voters of at most %d, all live", len(p.kept), s.MaxVoters)
+	stable := len(p.failed)+len(p.stopping) == 0 && p.live == p.voters
+	surplus := len(p.staying) > s.MaxVoters || (len(p.staying) > 2 && len(p.staying)%2 == 0)
+	if stable && surplus {
+		t.Fatalf("settled with %d live voters, which includes a surplus; MaxVoters is %d", len(p.staying), s.MaxVoters)
 	}
 }

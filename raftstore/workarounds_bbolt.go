@@ -7,121 +7,138 @@ import (
 	"runtime/debug"
 )
 
-// Bbolt believes what a file says, on goroutines of its own as well: a damaged page may have it
-// read what is not there, walk in a circle for ever, or write over what it takes for free. So
-// its pages are read here first, where Go's own bounds checks find all that lies elsewhere than
-// it may: verifyPages panics then, and is for contained alone. A recover around bbolt does not do: it
-// ends no endless walk, and reaches no other goroutine. Nor does it notice that bbolt silently goes
-// back by one transaction, which may be a vote, when the newest meta page is damaged.
+// A node starts only on a log file that is structurally intact and holds its newest transaction.
+// This file checks that invariant against bbolt's file format. The checks rely on Go's bounds checks,
+// so callers run verifyPages inside catchPanic.
 //
-// Upstream: https://github.com/etcd-io/bbolt/issues/446, open as of v1.5.0. It may go when
-// bbolt opens no damaged file, or returns an error for it.
+// Upstream: Open in db.go, as of v1.5.0. Remove this check when Open can verify the whole file.
 
-// A page of bbolt begins with its number, flags, a count, and how many pages it goes on for. Then
-// the first two describe a transaction, one lists free pages, and the others have
-// an element for each key, which says where its bytes are from there on.
+// A bbolt page starts with a header: the page ID, flags, an element count and the number of overflow pages.
+// Pages 0 and 1 are meta pages, which describe the last two transactions. One page holds the free list.
+// Branch and leaf pages have one element per key, which holds the offset and size of the key's data.
 const (
-	pageHeader  = 16
-	elementSize = 16
-	branchPage  = 0x01
-	leafPage    = 0x02
-	listPage    = 0x10
-	manyFree    = 0xffff     // a count of free pages: the list begins with it
-	noList      = ^uint64(0) // the free pages are in no list
-	isBucket    = 0x01       // the flag of a leaf's element
-	bucketHead  = 16         // of a bucket's value: its root, 0 when that page follows, and a counter
+	pageHeaderSize   = 16
+	elementSize      = 16
+	branchPage       = 0x01
+	leafPage         = 0x02
+	freeListPage     = 0x10
+	overflowCount    = 0xffff     // as a free list's count: the real count is the list's first item
+	noFreeList       = ^uint64(0) // as the free list's page ID: the file stores no free list
+	bucketFlag       = 0x01       // flag of a leaf element whose value is a bucket
+	bucketHeaderSize = 16         // a bucket's root page ID (0 if the page is inline) and sequence number
 )
 
-// pages is a walk over the pages of a file.
-type pages struct {
-	file []byte
-	size uint64 // of a page
-	seen []bool
+// Byte offsets of the fields of a meta page, counted from the end of its page header.
+const (
+	metaPageSizeOffset  = 8
+	metaRootOffset      = 16
+	metaFreeListOffset  = 32
+	metaPageCountOffset = 40
+	metaTxIDOffset      = 48
+	metaChecksumOffset  = 56 // the checksum covers all bytes before it
+	metaSize            = 64
+)
+
+// Byte offsets of the fields of a page header. The page ID comes first.
+const (
+	pageFlagsOffset    = 8
+	pageCountOffset    = 10
+	pageOverflowOffset = 12
+)
+
+// pageWalker visits the pages of a bbolt file, and records which ones it has seen.
+type pageWalker struct {
+	file     []byte
+	pageSize uint64 // in bytes
+	seen     []bool
 }
 
+// u16, u32 and u64 read an integer in the machine's byte order, which bbolt uses.
 func u16(b []byte) uint64 { return uint64(binary.NativeEndian.Uint16(b)) }
 func u32(b []byte) uint64 { return uint64(binary.NativeEndian.Uint32(b)) }
 func u64(b []byte) uint64 { return binary.NativeEndian.Uint64(b) }
 
-// verifyPages verifies what both descriptions say of the last transactions, and that every page of
-// the last one is named once and holds what it says.
+// verifyPages checks the checksums of both meta pages. It then checks that every page of the newest
+// transaction is well formed and referenced only once.
 func verifyPages(file []byte) error {
-	p := pages{file: file, size: u32(file[pageHeader+8:])}
-	var last []byte
+	w := pageWalker{file: file, pageSize: u32(file[pageHeaderSize+metaPageSizeOffset:])}
+	var newest []byte
 	for i := range uint64(2) {
-		meta := file[i*p.size+pageHeader:][:64]
+		meta := file[i*w.pageSize+pageHeaderSize:][:metaSize]
 		sum := fnv.New64a()
-		_, _ = sum.Write(meta[:56]) // never fails
-		if sum.Sum64() != u64(meta[56:]) {
-			return fmt.Errorf("page %d, which says what was written last, does not match its checksum", i)
+		_, _ = sum.Write(meta[:metaChecksumOffset]) // writing to a hash never fails
+		if sum.Sum64() != u64(meta[metaChecksumOffset:]) {
+			return fmt.Errorf("meta page %d does not match its checksum", i)
 		}
-		if last == nil || u64(meta[48:]) > u64(last[48:]) {
-			last = meta
+		if newest == nil || u64(meta[metaTxIDOffset:]) > u64(newest[metaTxIDOffset:]) {
+			newest = meta
 		}
 	}
-	root, list, n := u64(last[16:]), u64(last[32:]), u64(last[40:])
-	if has := uint64(len(file)) / p.size; has < n {
-		return fmt.Errorf("the file has %d pages and should have %d", has, n)
+	root := u64(newest[metaRootOffset:])
+	freeListID := u64(newest[metaFreeListOffset:])
+	wantPages := u64(newest[metaPageCountOffset:])
+	if filePages := uint64(len(file)) / w.pageSize; filePages < wantPages {
+		return fmt.Errorf("the file has %d pages and should have %d", filePages, wantPages)
 	}
-	p.seen = make([]bool, n)
-	p.seen[0], p.seen[1] = true, true
-	if list != noList {
-		if err := p.free(list); err != nil {
+	w.seen = make([]bool, wantPages)
+	w.seen[0], w.seen[1] = true, true // the meta pages
+	if freeListID != noFreeList {
+		if err := w.markFreeList(freeListID); err != nil {
 			return err
 		}
 	}
-	return p.tree(root, true)
+	return w.verifyTree(root, true)
 }
 
-// mark notes n pages, each of which may be named once.
-func (p *pages) mark(id, n uint64) error {
+// mark records n consecutive pages as seen. It returns an error if one was seen before.
+func (w *pageWalker) mark(id, n uint64) error {
 	for ; n > 0; id, n = id+1, n-1 {
-		if p.seen[id] {
-			return fmt.Errorf("page %d is named twice", id)
+		if w.seen[id] {
+			return fmt.Errorf("page %d is referenced twice", id)
 		}
-		p.seen[id] = true
+		w.seen[id] = true
 	}
 	return nil
 }
 
-// page returns a page, with those that it goes on for.
-func (p *pages) page(id uint64) ([]byte, error) {
-	if err := p.mark(id, 1); err != nil {
+// readPage marks and returns a page, including its overflow pages.
+func (w *pageWalker) readPage(id uint64) ([]byte, error) {
+	if err := w.mark(id, 1); err != nil {
 		return nil, err
 	}
-	b := p.file[id*p.size:]
+	b := w.file[id*w.pageSize:]
 	if u64(b) != id {
-		return nil, fmt.Errorf("page %d says that it is page %d", id, u64(b))
+		return nil, fmt.Errorf("page %d has the ID %d in its header", id, u64(b))
 	}
-	more := u32(b[12:])
-	end := (1 + more) * p.size
-	return b[:end:end], p.mark(id+1, more)
+	overflow := u32(b[pageOverflowOffset:])
+	end := (1 + overflow) * w.pageSize
+	return b[:end:end], w.mark(id+1, overflow)
 }
 
-// free notes the pages that are listed as free.
-func (p *pages) free(list uint64) error {
-	b, err := p.page(list)
+// markFreeList marks the free list's own page and the pages that it lists.
+func (w *pageWalker) markFreeList(id uint64) error {
+	b, err := w.readPage(id)
 	if err != nil {
 		return err
 	}
-	if u16(b[8:]) != listPage {
-		return fmt.Errorf("page %d lists no free pages", list)
+	if u16(b[pageFlagsOffset:]) != freeListPage {
+		return fmt.Errorf("page %d is not a free list", id)
 	}
-	n, ids := u16(b[10:]), b[pageHeader:]
-	if n == manyFree {
+	n, ids := u16(b[pageCountOffset:]), b[pageHeaderSize:]
+	if n == overflowCount {
 		n, ids = u64(ids), ids[8:]
 	}
 	for ; n > 0 && err == nil; n, ids = n-1, ids[8:] {
-		err = p.mark(u64(ids), 1)
+		err = w.mark(u64(ids), 1)
 	}
 	return err
 }
 
-// tree verifies a page and those below it. There are buckets at the root only.
-func (p *pages) tree(id uint64, root bool) error {
-	b, err := p.page(id)
+// verifyTree verifies a page and its descendants. Only the root bucket may contain other buckets.
+func (w *pageWalker) verifyTree(id uint64, inRootBucket bool) error {
+	b, err := w.readPage(id)
 	if err == nil {
-		err = p.elements(b, root)
+		err = w.verifyElements(b, inRootBucket)
 	}
 	if err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
@@ -129,44 +146,44 @@ func (p *pages) tree(id uint64, root bool) error {
 	return nil
 }
 
-func (p *pages) elements(b []byte, root bool) (err error) {
-	flags, count := u16(b[8:]), u16(b[10:])
+// verifyElements verifies the elements of a branch or leaf page, and the pages that they reference.
+func (w *pageWalker) verifyElements(b []byte, inRootBucket bool) (err error) {
+	flags, count := u16(b[pageFlagsOffset:]), u16(b[pageCountOffset:])
 	if flags != leafPage && (flags != branchPage || count == 0) {
-		return fmt.Errorf("it is of no tree: its flags are %#x, and it has %d keys", flags, count)
+		return fmt.Errorf("not a valid branch or leaf page: flags %#x, %d keys", flags, count)
 	}
 	for i := uint64(0); i < count && err == nil; i++ {
-		e := b[pageHeader+elementSize*i:]
+		elem := b[pageHeaderSize+elementSize*i:]
 		if flags == branchPage {
-			_ = e[u32(e):][:u32(e[4:])] // the key
-			err = p.tree(u64(e[8:]), root)
+			keyOffset, keySize, childID := u32(elem), u32(elem[4:]), u64(elem[8:])
+			_ = elem[keyOffset:][:keySize] // checks that the key lies within the page
+			err = w.verifyTree(childID, inRootBucket)
 			continue
 		}
-		value := e[u32(e[4:]):][u32(e[8:]):][:u32(e[12:])]
+		elementFlags, keyOffset, keySize, valueSize := u32(elem), u32(elem[4:]), u32(elem[8:]), u32(elem[12:])
+		value := elem[keyOffset:][keySize:][:valueSize]
 		switch {
-		case u32(e)&isBucket == 0:
-		case !root:
-			err = fmt.Errorf("key %d is a bucket in a bucket", i)
-		case u64(value) != 0:
-			err = p.tree(u64(value), false)
-		default:
-			err = p.elements(value[bucketHead:], false)
+		case elementFlags&bucketFlag == 0: // an ordinary value
+		case !inRootBucket:
+			err = fmt.Errorf("key %d is a nested bucket", i)
+		case u64(value) != 0: // a bucket with its own root page
+			err = w.verifyTree(u64(value), false)
+		default: // a bucket whose page is inline
+			err = w.verifyElements(value[bucketHeaderSize:], false)
 		}
 	}
 	return err
 }
 
-// contained returns the error of a call into a library, also where a damaged file
-// makes it panic or touch memory that is not there: the process that embeds this
-// node goes on.
-//
-// Upstream: https://github.com/etcd-io/bbolt/issues/447, closed without a change as of v1.5.0.
-// It may go when bbolt returns errors.
-func contained(call func() error) (err error) {
+// catchPanic runs call and returns a panic or memory fault in it as an error. A failure in a library must not
+// crash the process that embeds the node.
+func catchPanic(call func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("it is damaged: %v", p)
 		}
 	}()
+	// The inner call turns memory faults into panics now. The deferred call restores the previous setting.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	return call()
 }

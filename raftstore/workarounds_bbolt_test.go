@@ -9,21 +9,22 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/skshohagmiah/clusterkit/internal/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
-func verifiedPages(file []byte) error {
-	return contained(func() error { return verifyPages(file) })
+func verifyPagesSafely(file []byte) error {
+	return catchPanic(func() error { return verifyPages(file) })
 }
 
-// forest returns a file whose trees have branches, pages that overflow, and buckets
-// that are values.
-func forest(t testing.TB) []byte {
+// sampleBoltFile returns the content of a bbolt file that has branch pages, overflow pages and an inline
+// bucket.
+func sampleBoltFile(t testing.TB) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "bolt.db")
 	db, err := bbolt.Open(path, 0o600, nil)
@@ -39,15 +40,15 @@ func forest(t testing.TB) []byte {
 		few, e := tx.CreateBucket([]byte("few"))
 		return errors.Join(err, e, few.Put([]byte("k"), []byte("v")))
 	})
-	whole, e := os.ReadFile(path)
+	original, e := os.ReadFile(path)
 	if err := errors.Join(err, db.Close(), e); err != nil {
 		t.Fatal(err)
 	}
-	return whole
+	return original
 }
 
-// TestWhatBboltWritesIsVerified: after any transactions, pages fit together.
-func TestWhatBboltWritesIsVerified(t *testing.T) {
+// verifyPages accepts the file after every one of a series of random transactions.
+func TestVerifyPages_AcceptsValidFiles(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(8)
 	if testing.Short() {
@@ -63,11 +64,11 @@ func TestWhatBboltWritesIsVerified(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 60 {
-			if err := db.Update(func(tx *bbolt.Tx) error { return scribble(tx, rng) }); err != nil {
+			if err := db.Update(func(tx *bbolt.Tx) error { return writeRandomKeys(tx, rng) }); err != nil {
 				t.Fatal(err)
 			}
 			file, err := os.ReadFile(path)
-			if err := errors.Join(err, verifiedPages(file)); err != nil {
+			if err := errors.Join(err, verifyPagesSafely(file)); err != nil {
 				t.Fatalf("seed %d, after transaction %d: %v", seed, i, err)
 			}
 		}
@@ -77,8 +78,8 @@ func TestWhatBboltWritesIsVerified(t *testing.T) {
 	}
 }
 
-// scribble changes some keys of some bucket.
-func scribble(tx *bbolt.Tx, rng *rand.Rand) error {
+// writeRandomKeys puts and deletes random keys in a random bucket.
+func writeRandomKeys(tx *bbolt.Tx, rng *rand.Rand) error {
 	name := func() []byte { return fmt.Appendf(nil, "bucket-%d", rng.IntN(4)) }
 	if rng.IntN(6) == 0 {
 		if err := tx.DeleteBucket(name()); err != nil && !errors.Is(err, bbolterrors.ErrBucketNotFound) {
@@ -103,95 +104,116 @@ func scribble(tx *bbolt.Tx, rng *rand.Rand) error {
 	return err
 }
 
-// TestManyFreePages: a list of more pages than a header can count says so, and goes
-// on for pages.
-func TestManyFreePages(t *testing.T) {
+// A free list that is too long for the header's count field stores its count in its first item, and spans
+// overflow pages.
+func TestVerifyPages_AcceptsLongFreeList(t *testing.T) {
 	t.Parallel()
-	whole := forest(t)
+	original := sampleBoltFile(t)
 	page := uint64(os.Getpagesize())
-	const free, list = 70_000, 200 // more than the list needs
-	at := uint64(len(whole)) / page
-	file := make([]byte, (at+list+free)*page)
-	copy(file, whole)
-	b := file[at*page:]
-	binary.NativeEndian.PutUint64(b, at)
-	copy(b[8:], []byte{0x10, 0, 0xff, 0xff})
-	binary.NativeEndian.PutUint32(b[12:], list-1)
-	binary.NativeEndian.PutUint64(b[16:], free)
-	for i := range uint64(free) {
-		binary.NativeEndian.PutUint64(b[24+8*i:], at+list+i)
+	const freePages, listPages = 70_000, 200 // the number of free pages, and of pages reserved for the list
+	listID := uint64(len(original)) / page
+	file := make([]byte, (listID+listPages+freePages)*page)
+	copy(file, original)
+	b := file[listID*page:]
+	binary.NativeEndian.PutUint64(b, listID)
+	copy(b[pageFlagsOffset:], []byte{freeListPage, 0, 0xff, 0xff}) // the flags, then overflowCount
+	binary.NativeEndian.PutUint32(b[pageOverflowOffset:], listPages-1)
+	binary.NativeEndian.PutUint64(b[pageHeaderSize:], freePages)
+	for i := range uint64(freePages) {
+		binary.NativeEndian.PutUint64(b[pageHeaderSize+8+8*i:], listID+listPages+i)
 	}
 	for i := range uint64(2) {
-		meta := file[i*page+16:]
-		binary.NativeEndian.PutUint64(meta[32:], at)
-		binary.NativeEndian.PutUint64(meta[40:], at+list+free)
+		meta := file[i*page+pageHeaderSize:]
+		binary.NativeEndian.PutUint64(meta[metaFreeListOffset:], listID)
+		binary.NativeEndian.PutUint64(meta[metaPageCountOffset:], listID+listPages+freePages)
 		sum := fnv.New64a()
-		_, _ = sum.Write(meta[:56])
-		binary.NativeEndian.PutUint64(meta[56:], sum.Sum64())
+		_, _ = sum.Write(meta[:metaChecksumOffset])
+		binary.NativeEndian.PutUint64(meta[metaChecksumOffset:], sum.Sum64())
 	}
-	if err := verifiedPages(file); err != nil {
+	if err := verifyPagesSafely(file); err != nil {
 		t.Error(err)
 	}
-	binary.NativeEndian.PutUint64(b[24:], at)
-	wantError(t, verifiedPages(file), "named twice")
-	binary.NativeEndian.PutUint64(b[24:], at+list+free)
-	wantError(t, verifiedPages(file), "out of range")
-	binary.NativeEndian.PutUint64(b[24:], at+list)
-	binary.NativeEndian.PutUint64(b[16:], free+1)
-	wantError(t, verifiedPages(file), "named twice") // page 0, behind the last one listed
+	walker := pageWalker{file: file, pageSize: page, seen: make([]bool, listID+listPages+freePages)}
+	if err := walker.markFreeList(listID); err != nil {
+		t.Fatal(err)
+	}
+	if i := slices.Index(walker.seen[listID:], false); i >= 0 {
+		t.Errorf("page %d is not marked", listID+uint64(i))
+	}
+	// The last page is unused, but verifyPages requires it too.
+	wantError(t, verifyPagesSafely(file[:uint64(len(file))-page]), "should have")
 }
 
-// TestWhatAPageHoldsLiesInIt: a page of 64 bytes with one key of 4, whose value of
-// 28 ends with it.
-func TestWhatAPageHoldsLiesInIt(t *testing.T) {
+// TestPages_ElementEndsWithinPage checks one valid leaf against two page sizes.
+func TestPages_ElementEndsWithinPage(t *testing.T) {
 	t.Parallel()
-	leaf := func(keys uint16, pos, key, value uint32) []byte {
-		b := make([]byte, 64, 128) // another page follows
-		binary.NativeEndian.PutUint16(b[8:], leafPage)
-		binary.NativeEndian.PutUint16(b[10:], keys)
-		binary.NativeEndian.PutUint32(b[pageHeader+4:], pos)
-		binary.NativeEndian.PutUint32(b[pageHeader+8:], key)
-		binary.NativeEndian.PutUint32(b[pageHeader+12:], value)
-		return b[:64:64]
-	}
-	for name, c := range map[string]struct {
-		page []byte
-		ok   bool
-	}{
-		"it ends with the page":    {leaf(1, 16, 4, 28), true},
-		"it ends a byte behind it": {leaf(1, 16, 4, 29), false},
-		"more keys than fit":       {leaf(4, 16, 4, 28), false},
-	} {
-		err := contained(func() error { return new(pages).elements(c.page, false) })
-		if (err == nil) != c.ok {
-			t.Errorf("%s: %v", name, err)
+	const keySize, valueSize = 4, 28
+	const size = pageHeaderSize + elementSize + keySize + valueSize
+	leaf := make([]byte, size)
+	binary.NativeEndian.PutUint16(leaf[pageFlagsOffset:], leafPage)
+	binary.NativeEndian.PutUint16(leaf[pageCountOffset:], 1)
+	binary.NativeEndian.PutUint32(leaf[pageHeaderSize+4:], elementSize)
+	binary.NativeEndian.PutUint32(leaf[pageHeaderSize+8:], keySize)
+	binary.NativeEndian.PutUint32(leaf[pageHeaderSize+12:], valueSize)
+	for limit, accepted := range map[int]bool{size: true, size - 1: false} {
+		err := catchPanic(func() error { return new(pageWalker).verifyElements(leaf[:limit:limit], false) })
+		if (err == nil) != accepted {
+			t.Errorf("page size %d: got %v, want accepted = %v", limit, err, accepted)
 		}
 	}
 }
 
-// TestPagesThatDoNotFitAreRefused, and files that are cut or do not say what was written last.
-func TestPagesThatDoNotFitAreRefused(t *testing.T) {
+func TestPages_MarksEachPageOnce(t *testing.T) {
 	t.Parallel()
-	whole := forest(t)
-	if err := verifiedPages(whole); err != nil {
+	walk := pageWalker{seen: make([]bool, 8)}
+	if err := walk.mark(2, 3); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, verifiedPages(fuzz.BeyondItsPage(whole)), "slice bounds")
-	for _, meta := range []int{0, os.Getpagesize()} {
-		b := bytes.Clone(whole)
-		b[meta+16+48] ^= 1
-		wantError(t, verifiedPages(b), "checksum")
-	}
-	wantError(t, verifiedPages(whole[:len(whole)/2]), "should have")
+	wantError(t, walk.mark(4, 1), "page 4 is referenced twice")
+	wantError(t, catchPanic(func() error { return walk.mark(7, 2) }), "out of range")
 }
 
-// FuzzPages: whatever a file holds, it is looked at without harm.
+// TestVerifyPages_RejectsNestedBucket uses a valid bbolt file that no node writes.
+func TestVerifyPages_RejectsNestedBucket(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), logFile)
+	db, err := bbolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = db.Update(func(tx *bbolt.Tx) error {
+		outer, err := tx.CreateBucket([]byte("logs"))
+		if err == nil {
+			_, err = outer.CreateBucket([]byte("inner"))
+		}
+		return err
+	})
+	if err := errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, verifyLogFile(path), "nested bucket")
+}
+
+func TestVerifyPages_RequiresBothMetaChecksums(t *testing.T) {
+	t.Parallel()
+	original := sampleBoltFile(t)
+	if err := verifyPagesSafely(original); err != nil {
+		t.Fatal(err)
+	}
+	for _, meta := range []int{0, os.Getpagesize()} {
+		b := bytes.Clone(original)
+		b[meta+pageHeaderSize+metaChecksumOffset] ^= 1
+		wantError(t, verifyPagesSafely(b), "checksum")
+	}
+}
+
+// FuzzPages bounds the memory that verifyPages uses. The input never reaches bbolt. Do not commit a corpus for it.
 func FuzzPages(f *testing.F) {
-	whole := forest(f)
+	original := sampleBoltFile(f)
 	f.Add(uint32(0), []byte{})
 	f.Fuzz(func(t *testing.T, at uint32, junk []byte) {
-		b := bytes.Clone(whole)
+		b := bytes.Clone(original)
 		copy(b[at%uint32(len(b)):], junk)
-		fuzz.Memory(t, len(b), 4, func() { _ = verifiedPages(b) })
+		fuzz.CheckAllocations(t, len(b), 4, func() { _ = verifyPagesSafely(b) })
 	})
 }

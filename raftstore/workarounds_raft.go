@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"context"
-	"fmt"
 	"reflect"
 	"runtime"
 	"slices"
@@ -11,34 +10,33 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// What this package does because hashicorp/raft does not, each with its upstream reference
-// and what would make it superfluous. No release makes any of it so yet, as of v1.8.0.
+// This file adds features that hashicorp/raft lacks as of v1.7.3. Each workaround names the upstream code,
+// and the upstream change that would make it unnecessary.
 
-// awaitFuture waits for a future of raft, and not beyond raft's end. The field that says
-// so is set here, before anyone waits: raft does it for some futures only.
+// awaitFuture returns the result of a future. It guarantees that no wait outlasts the Store: it uses reflection
+// to set the future's ShutdownCh field to s.stopped, so that Error returns once Raft has shut down.
 //
-// Upstream: https://github.com/hashicorp/raft/issues/498, open. It may go when every future
-// ends with raft.
+// Upstream: Future in future.go. Remove this when Error takes a context.
 func (s *Store) awaitFuture(f raft.Future) error {
 	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct {
-		if stop := v.Elem().FieldByName("ShutdownCh"); stop.IsValid() && stop.CanSet() &&
-			stop.Type() == reflect.TypeOf(s.stopped) {
-			stop.Set(reflect.ValueOf(s.stopped))
+		if shutdownCh := v.Elem().FieldByName("ShutdownCh"); shutdownCh.IsValid() && shutdownCh.CanSet() &&
+			shutdownCh.Type() == reflect.TypeOf(s.stopped) {
+			shutdownCh.Set(reflect.ValueOf(s.stopped))
 		}
 	}
 	return f.Error()
 }
 
-// stop is called on a goroutine of raft with an error that must end this node, and
-// not the process that embeds it. It ends the goroutine: its deferred calls run,
-// raft counts it as finished, and nothing of this node votes or appends again. While
-// Open runs the caller's own goroutine is at stake, and the error is returned.
+// stop handles a fatal storage error on one of Raft's goroutines. The error must stop this node, but not the
+// process that embeds it. stop records the failure and exits the goroutine, so the node never votes or
+// appends again. The goroutine's deferred calls run, so Raft counts it as finished.
 //
-// Upstream: https://github.com/hashicorp/raft/issues/163: raft panics when its storage fails,
-// by intention. It may go when raft returns the error.
+// During Open, the current goroutine belongs to the application, so stop returns the error instead.
+//
+// Upstream: Config in config.go. Remove this when Config has a callback for fatal errors.
 func (g *guard) stop(err error) error {
 	if !g.running.Load() {
 		return err
@@ -48,67 +46,67 @@ func (g *guard) stop(err error) error {
 	return err
 }
 
-// tellFollowers has them apply what is committed. They learn of it with the next
-// entries only, and when there are none raft says so after CommitTimeout: too late
-// for a failover, and a shorter timeout would cost every idle node CPU. So each
-// follower that has the newest committed entry is sent what raft would send it
-// then, an append without entries, which waits for no disk.
+// broadcastCommitIndex sends the commit index to every follower that has the newest committed entry. It uses
+// an empty AppendEntries request, which needs no disk write.
 //
-// Upstream: https://github.com/hashicorp/raft/issues/28: the commit index is sent with
-// entries, and not with heartbeats, by intention. It may go when raft sends it at once.
-func (s *Store) tellFollowers() {
+// Raft sends the commit index only with the next entries, or after CommitTimeout. That is too late for a
+// failover, and a shorter timeout would cost CPU on idle nodes.
+//
+// Upstream: https://github.com/hashicorp/raft/issues/28 explains that heartbeats omit the commit index by
+// design. Remove this when Raft sends the commit index immediately.
+func (s *Store) broadcastCommitIndex() {
 	term, leading := s.Leading()
-	commit := s.disk.durable(s.raft.CommitIndex())
-	// What was committed while this node led is of its term since the Barrier. A
-	// later leader's entries are not: hence the second look.
-	if now, still := s.Leading(); !leading || !still || now != term {
+	commit := s.raft.CommitIndex()
+	// The request claims that the entry at commit has this leader's term. After the Barrier, that holds for as
+	// long as this node leads, so check that it still led when it read the commit index.
+	termAfter, stillLeading := s.Leading()
+	if !leading || !stillLeading || termAfter != term {
 		return
 	}
 	for _, server := range s.servers() {
-		if server.ID == s.id || !s.trans.peers.tell(server.ID, term, commit) {
+		if server.ID == s.id || !s.transport.peers.claimCommitNotice(server.ID, term, commit) {
 			continue
 		}
-		s.await(func() error {
-			return s.trans.AppendEntries(server.ID, server.Address, &raft.AppendEntriesRequest{
-				RPCHeader: s.header(), Term: term,
+		s.goCall(func() error {
+			return s.transport.AppendEntries(server.ID, server.Address, &raft.AppendEntriesRequest{
+				RPCHeader: s.rpcHeader(), Term: term,
 				PrevLogEntry: commit, PrevLogTerm: term, LeaderCommitIndex: commit,
 			}, &raft.AppendEntriesResponse{})
 		})
 	}
 }
 
-// setPace has a leader send a heartbeat every 0.15 to 0.3 of heartbeatTimeout,
-// and not every 0.1 to 0.2 as raft does: that is a third less to be woken for, and
-// each follower still answers at least once, and mostly twice, within the half of
-// heartbeatTimeout after which the leader would step down.
+// setHeartbeatInterval makes a leader send a heartbeat every 0.15 to 0.3 times heartbeatTimeout, instead of
+// Raft's 0.1 to 0.2 times. That saves a third of the wakeups. Each follower still responds at least once, and
+// usually twice, before the leader's lease of heartbeatTimeout/2 expires.
 //
-// Upstream: raft derives the pace from HeartbeatTimeout, in replication.go. It may go when
-// Config has it.
-func (s *Store) setPace(leading bool) {
-	rc := s.raft.ReloadableConfig()
-	rc.HeartbeatTimeout = heartbeatTimeout
+// Upstream: replication.go derives the interval from HeartbeatTimeout. Remove this when Config has a
+// heartbeat interval.
+func (s *Store) setHeartbeatInterval(leading bool) {
+	conf := s.raft.ReloadableConfig()
+	conf.HeartbeatTimeout = heartbeatTimeout
 	if leading {
-		rc.HeartbeatTimeout = heartbeatTimeout * 3 / 2
+		conf.HeartbeatTimeout = heartbeatTimeout * 3 / 2
 	}
-	rc.ElectionTimeout = rc.HeartbeatTimeout // raft wants no less
-	if err := s.raft.ReloadConfig(rc); err != nil {
+	conf.ElectionTimeout = conf.HeartbeatTimeout // Raft requires at least HeartbeatTimeout
+	if err := s.raft.ReloadConfig(conf); err != nil {
 		s.log.Warn("cannot change the Raft heartbeat interval", "error", err)
 	}
 }
 
-// maxAppend is about how many bytes of entries one call takes. A call that
-// fails is repeated from its beginning: what went before it stays.
-const maxAppend = 512 << 10
+// maxAppendBytes is the approximate size limit of the entries in one AppendEntries request. A failed request
+// is resent in full, so small requests lose less progress on a slow network.
+const maxAppendBytes = 512 << 10
 
-// shorten leaves the first entries of a request, as many as one call takes, and returns how
-// many bytes they have. Raft goes on behind the last entry that it finds in the request when it
-// has succeeded.
+// limitBatchSize truncates the entries of a request to maxAppendBytes, and returns their size in bytes. It
+// always keeps the first entry. After a successful response, Raft continues after the last entry that remains
+// in the request.
 //
-// Upstream: Config.MaxAppendEntries counts entries, and not what they weigh. It may go when
-// there is a limit of bytes.
-func shorten(args *raft.AppendEntriesRequest) (size int) {
+// Upstream: Config.MaxAppendEntries limits the number of entries, not their size. Remove this when Config has
+// a limit in bytes.
+func limitBatchSize(args *raft.AppendEntriesRequest) (size int) {
 	for i, e := range args.Entries {
-		if size+len(e.Data) > maxAppend && i > 0 {
+		if size+len(e.Data) > maxAppendBytes && i > 0 {
 			args.Entries = args.Entries[:i]
 			args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.Entries[i-1].Index)
 			break
@@ -118,77 +116,87 @@ func shorten(args *raft.AppendEntriesRequest) (size int) {
 	return size
 }
 
-// inject has this node's raft carry a request out as if another node had sent it: a
-// TimeoutNow makes it campaign, and a request for a vote makes it enter a later term.
+// inject passes a request to the local Raft instance as if a peer had sent it. TimeoutNow makes Raft start an
+// election, and RequestVote makes it enter a later term.
 //
-// Upstream: api.go has no call for either. It may go when a voter can be told to campaign.
+// Upstream: api.go has no method for either. Remove this when a voter can be told to campaign.
 func (s *Store) inject(ctx context.Context, req raft.WithRPCHeader) error {
-	return s.do(ctx, func() error {
-		a, ok := s.trans.ask(raft.RPC{Command: req})
+	return s.runCall(ctx, func() error {
+		resp, ok := s.transport.dispatch(raft.RPC{Command: req})
 		if !ok {
 			return raft.ErrRaftShutdown
 		}
-		return a.Error
+		return resp.Error
 	})
 }
 
-// logIndexes returns the last entry of the log with its term, and where the newest snapshot ends, all
-// of one moment. Raft tells them in text only.
+// abandonElection makes a candidate a follower in the next term. It does nothing in other states. Call it
+// before Raft receives TimeoutNow, which starts no election on a candidate.
 //
-// Upstream: Stats in api.go. It may go when there are calls that return numbers.
+// A candidate that TimeoutNow created stays a candidate until its election times out, even if it already follows
+// the winner. A leadership transfer to that node would block the leader's commits for the whole election timeout.
+//
+// Upstream: timeoutNow and appendEntries in raft.go. Remove this when TimeoutNow restarts a candidate's election.
+func (s *Store) abandonElection(ctx context.Context) error {
+	if s.raft.State() != raft.Candidate {
+		return nil
+	}
+	return s.enterTerm(ctx, s.raft.CurrentTerm()+1)
+}
+
+// logIndexes returns the index and term of the last entry, and the last index of the newest snapshot. It
+// parses them from one call of Stats, because Raft exposes them only as text.
+//
+// Upstream: Stats in api.go. Remove this when Raft has methods that return the numbers.
 func (s *Store) logIndexes() (last, lastTerm, snapshot uint64) {
 	stats := s.raft.Stats()
 	number := func(key string) uint64 {
-		n, _ := strconv.ParseUint(stats[key], 10, 64) // raft has formatted a uint64
+		n, _ := strconv.ParseUint(stats[key], 10, 64) // Raft formats a uint64, so this cannot fail
 		return n
 	}
 	return number("last_log_index"), number("last_log_term"), number("last_snapshot_index")
 }
 
-// vetConfiguration finds out whether raft can read a configuration: it panics otherwise.
+// retryingTransport is the transport that Raft uses. It retries AppendEntries to an unreachable server until
+// the server returns. If Raft saw the failures, it would back off for up to 10 s, even after the server
+// responds to heartbeats again. A restarted node would have no topology during that time.
 //
-// Upstream: DecodeConfiguration in configuration.go. It may go when that returns an error.
-func vetConfiguration(b []byte) error {
-	err := contained(func() error { raft.DecodeConfiguration(b); return nil })
-	if err != nil {
-		return fmt.Errorf("the Raft configuration cannot be read: %w", err)
-	}
-	return nil
-}
-
-// persistent is the transport as raft has it: entries for a server that is away are sent again
-// until it is back. Told of the failures, raft would pause for up to ten seconds, and sleep on when
-// the server answers heartbeats again: so long a node that has returned would have no map.
-//
-// Upstream: https://github.com/hashicorp/raft/pull/494 has bounded the pause for heartbeats alone;
-// findings/raft-follower-returns.sh shows it. It may go when an answered heartbeat ends the pause.
-type persistent struct {
+// Upstream: https://github.com/hashicorp/raft/pull/494 limits the backoff only for heartbeats;
+// findings/raft-follower-returns.sh shows the delay. Remove this when a successful heartbeat ends the
+// backoff.
+type retryingTransport struct {
 	*transport
-	// away reports whether this node leads a term, and has not heard one of its servers for a while.
-	away func(id raft.ServerID, term uint64) bool
+	// shouldRetry reports whether a failed request of the given term to the server should be retried.
+	shouldRetry func(id raft.ServerID, term uint64) bool
 }
 
-// resendWithin bounds the pause between two such tries.
-const resendWithin = 500 * time.Millisecond
+// maxRetryInterval limits the backoff between retries of AppendEntries.
+const maxRetryInterval = 500 * time.Millisecond
 
-func (p persistent) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
+// minRetryInterval is the initial backoff between retries of AppendEntries.
+const minRetryInterval = maxRetryInterval / 32
+
+// AppendEntries implements raft.Transport. It does not retry heartbeats.
+func (t retryingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	for failures := 1; ; failures++ {
-		err := p.transport.AppendEntries(id, addr, args, resp)
-		if err == nil || heartbeat(raft.RPC{Command: args}) || !p.away(id, args.Term) {
+		err := t.transport.AppendEntries(id, addr, args, resp)
+		if err == nil || isHeartbeat(raft.RPC{Command: args}) || !t.shouldRetry(id, args.Term) {
 			return err
 		}
-		if !wakeup.Sleep(p.ctx, wakeup.Backoff(failures, resendWithin/32, resendWithin)) {
+		if !wakeup.Sleep(t.ctx, wakeup.Backoff(failures, minRetryInterval, maxRetryInterval)) {
 			return err
 		}
 	}
 }
 
-// away is of persistent. Who has answered lately may be offered the leadership, which must fail at once.
-func (s *Store) away(id raft.ServerID, term uint64) bool {
-	if led, ok := s.Leading(); !ok || led != term {
+// isUnreachableFollower reports whether this node leads in the given term and the server is a member that has
+// not responded recently. Requests to a responsive server are not retried, because it may be the target of a
+// leadership transfer, which must fail quickly.
+func (s *Store) isUnreachableFollower(id raft.ServerID, term uint64) bool {
+	if leaderTerm, ok := s.Leading(); !ok || leaderTerm != term {
 		return false
 	}
-	p, _ := s.trans.peers.get(id)
-	return !p.answers() && slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return server.ID == id })
+	p, _ := s.transport.peers.get(id)
+	return !p.responsive() && slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return server.ID == id })
 }

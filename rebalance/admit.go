@@ -4,87 +4,90 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// ErrNotSeen: gossip does not see the node alive yet. Registering again a
-// little later helps.
+// ErrNotSeen means that gossip does not report the node as alive yet. The node should retry shortly.
 var ErrNotSeen = errors.New("rebalance: gossip does not see the node alive yet")
 
-// ErrNotOver: who has what the node wants, its own earlier run for instance, is not
-// known to be over yet. Registering again a little later helps.
-var ErrNotOver = errors.New("rebalance: an earlier run is not known to be over yet")
+// ErrPreviousIncarnation means that another process, such as the node's previous incarnation, may still hold
+// the identity or address. The node should retry shortly.
+var ErrPreviousIncarnation = errors.New("rebalance: an earlier incarnation may still be running")
 
-// InUse refuses a registration for as long as another run lives, whose lease tells.
-type InUse struct {
-	// By is that run as it is registered.
-	By *topology.Node
-	// What says what it has that n wants, or lacks, and what to do.
-	What string
+// InUseError is the error for a registration that conflicts with another registered node. The conflict lasts
+// as long as that node renews its lease.
+type InUseError struct {
+	// Holder is the registered node that causes the conflict.
+	Holder *topology.Node
+	// Message describes the conflict and how to fix it.
+	Message string
 }
 
-func (e InUse) Error() string { return e.What }
+// Error returns the description of the conflict.
+func (e InUseError) Error() string { return e.Message }
 
-// Admit says whether the leader may commit the registration of n: nil, or
-// ErrNotSeen, ErrNotOver or InUse, or an error whose text tells the node's operator
-// what is wrong and what to do. Pure.
-func Admit(t *topology.Topology, members []topology.Member, n topology.Node) error {
+// Admit returns nil if the leader may commit the registration of n. It returns [ErrNotSeen] if the node
+// should retry, and an [InUseError] if another node conflicts with it. Any other error is permanent and
+// includes advice for the operator. Admit is pure.
+func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
 	if err := n.Validate(); err != nil {
 		return err
 	}
-	if err := alone(t, n); err != nil {
+	if err := checkSoleIncarnation(t, n); err != nil {
 		return err
 	}
-	if other, err := t.Misfit(&n); err != nil {
-		return InUse{other, err.Error()}
+	if other, err := fsm.CheckStores(t, &n); err != nil {
+		return InUseError{other, err.Error()}
 	}
-	known := indexMembers(members)
+	membersByUUID := indexMembers(members)
 	if old := t.Node(n.ID); old != nil && old.UUID != n.UUID {
-		m, seen := known[old.UUID]
-		lives := old.State == topology.NodeActive ||
-			seen && m.Incarnation >= old.Incarnation && m.State == topology.MemberAlive
-		// Two processes cannot have one address: the old one is gone, with its disk,
-		// and will be down in a moment.
-		gone := old.RaftAddr == n.RaftAddr
+		m, seen := membersByUUID[old.UUID]
+		oldAlive := old.State == topology.NodeActive ||
+			(seen && m.Incarnation >= old.Incarnation && m.State == fsm.MemberAlive)
+		// Two processes cannot listen on one address. The old process must have exited,
+		// and the leader will soon mark it down.
+		sameAddr := old.RaftAddr == n.RaftAddr
 		switch {
-		case lives && gone:
+		case oldAlive && sameAddr:
 			return fmt.Errorf("%w: NodeID %s was at %s before, with another DataDir, and is not known to be down yet",
 				ErrNotSeen, n.ID, n.RaftAddr)
-		case lives:
-			return InUse{old, fmt.Sprintf("NodeID %s is in use by a node at %s (this one is at %s): "+
+		case oldAlive:
+			return InUseError{old, fmt.Sprintf("NodeID %s is in use by a node at %s (this one is at %s): "+
 				"choose another NodeID, or stop that node first",
 				n.ID, old.RaftAddr, n.RaftAddr)}
 		}
 	}
 	for _, other := range t.Nodes {
 		if other.UUID != n.UUID && other.State == topology.NodeActive && other.RaftAddr == n.RaftAddr {
-			return InUse{
-				other, fmt.Sprintf("RaftAddr %s is in use by node %s: give every node an address of its own",
+			return InUseError{
+				other, fmt.Sprintf("RaftAddr %s is in use by node %s: give every node a unique address",
 					n.RaftAddr, other.ID),
 			}
 		}
 	}
-	m, seen := known[n.UUID]
-	if !seen || m.Incarnation != n.Incarnation || m.State == topology.MemberDead || m.State == topology.MemberLeft {
+	m, seen := membersByUUID[n.UUID]
+	if !seen || m.Incarnation != n.Incarnation || m.State == fsm.MemberDead || m.State == fsm.MemberLeft {
 		return ErrNotSeen
 	}
 	return nil
 }
 
-// alone says whether n is the only run of its identity, as far as is committed.
-func alone(t *topology.Topology, n topology.Node) error {
+// checkSoleIncarnation returns an error if the topology records another incarnation of n that is active
+// or newer.
+func checkSoleIncarnation(t *topology.Topology, n topology.Node) error {
 	old := t.NodeByUUID(n.UUID)
 	switch {
 	case old == nil || old.Incarnation == n.Incarnation:
 		return nil
 	case old.State == topology.NodeActive:
-		return InUse{old, fmt.Sprintf("node %s runs at %s, with the identity of this one at %s: "+
-			"one of the two has a copy of the other's DataDir, or was given up while it ran: "+
+		return InUseError{old, fmt.Sprintf("node %s runs at %s, with the identity of this one at %s: "+
+			"one of them uses a copy of the other's DataDir, or is a stale process: "+
 			"stop it, or wipe this DataDir and choose another NodeID to join as a new node",
 			old.ID, old.RaftAddr, n.RaftAddr)}
 	case old.Incarnation > n.Incarnation:
-		return fmt.Errorf("the DataDir of node %s is older than the one with which it ran at %s last: "+
-			"start it with that one, or wipe the whole DataDir to join as a new node",
+		return fmt.Errorf("the DataDir of node %s is older than the one it last used at %s: "+
+			"start it with the newer DataDir, or wipe the whole DataDir to join as a new node",
 			n.ID, old.RaftAddr)
 	}
 	return nil

@@ -1,112 +1,122 @@
 package rebalance
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// slowCopy is when a copy counts as slow: it may hang. It holds up no healing
-	// any more, and while replicas are missing its node is given no further ones.
-	slowCopy = 20 * time.Second
-	// retryCopy is the first pause before a copy that was given up is tried
-	// again; the pauses double until they are retrySeldom.
-	retryCopy   = time.Minute
-	retrySeldom = time.Hour
-	// quickCopy is how long a copy may take that counts as no load, mostQuick how many
-	// such copies are remembered, and quickFor for how long: a cluster fills up meanwhile.
-	quickCopy = time.Second
-	mostQuick = 256
-	quickFor  = 10 * time.Second
+	// slowCopyThreshold is the age at which a copy may be stuck. A slow copy no longer counts against the
+	// limits for healing. While replicas are missing, its target receives no further copies.
+	slowCopyThreshold = 20 * time.Second
+	// copyRetryDelay is the pause before a failed copy starts again. It does not grow, so that a copy
+	// resumes soon after a long outage. The node's hooks back off by up to ten seconds between attempts.
+	copyRetryDelay = 5 * time.Second
+	// fastCopyThreshold is the duration below which a copy counts as negligible load.
+	fastCopyThreshold = time.Second
+	// maxFastCopies caps how far fast copies can raise a limit.
+	maxFastCopies = 256
+	// fastCopyRetention is how long a count of fast copies stays valid. Partitions grow over
+	// time, so old counts do not predict new copies.
+	fastCopyRetention = 10 * time.Second
 )
 
-// limits are how many copies may be under way at a time: in all, and for each node as
-// receiver and as source. Those that nobody has set are as wide as the copies allow: each
-// that was quick makes room for one more in all and for its two nodes, and one that is
-// slow takes back what they had. So the copies under way take about a second together, be
-// they of partitions that are empty or large, and a node whose copies hang has few.
-type limits struct {
-	all, node int
-	quick     map[Incarnation]int // by how many more for a node
+// copyLimits holds the maximum number of concurrent copies, for the cluster and for each node. A
+// node's limit applies separately to the copies that it sends and to those that it receives.
+//
+// Limits that the user has not set adapt like TCP slow start. Each fast copy raises the limits of the
+// cluster, the source and the target by one. A copy that exceeds fastCopyThreshold resets them. Small
+// partitions therefore move with high concurrency, and a node whose copies hang gets only a few.
+type copyLimits struct {
+	cluster, perNode int
+	nodeBonus        map[Incarnation]int // by node: the increase over perNode that its fast copies have earned
 }
 
-// of returns the limit of a node.
-func (l limits) of(n *topology.Node) int { return l.node + l.quick[n.Run()] }
+// forNode returns the limit of a node.
+func (l copyLimits) forNode(n *topology.Node) int { return l.perNode + l.nodeBonus[n.Process()] }
 
-func (in *Input) throttle() limits {
-	s, quick := in.Settings.WithDefaults(), make(map[Incarnation]int)
+// computeCopyLimits derives the current limits from the settings and the recent fast copies.
+func (in *Input) computeCopyLimits() copyLimits {
+	settings := in.Settings.WithDefaults()
+	fastCopies := make(map[Incarnation]int)
 	for f := range in.Memory {
-		if f.Kind == factQuick {
-			quick[f.Incarnation] = int(f.Session) //#nosec G115 -- at most mostQuick
+		if f.Kind == factFastCopies {
+			fastCopies[f.Incarnation] = int(f.Session) //#nosec G115 -- at most maxFastCopies
 		}
 	}
-	l := limits{all: max(1, (len(in.Topology.Partitions)*s.ClusterCopies+99)/100), node: s.NodeCopies}
+	// ClusterCopies is a percentage of the partitions. Round it up.
+	clusterLimit := (len(in.Topology.Partitions)*settings.ClusterCopies + 99) / 100
+	limits := copyLimits{cluster: max(1, clusterLimit), perNode: settings.NodeCopies}
 	if in.Settings.ClusterCopies == 0 {
-		l.all += quick[everybody]
+		limits.cluster += fastCopies[allNodes]
 	}
 	if in.Settings.NodeCopies == 0 {
-		l.quick = quick
+		limits.nodeBonus = fastCopies
 	}
-	return l
+	return limits
 }
 
-// everybody stands for all nodes together where copies are counted.
-var everybody Incarnation
+// allNodes is the key under which the fast copies of the whole cluster are counted.
+var allNodes Incarnation
 
-// quickCopies returns how many copies of each node, and of everybody, have been quick since
-// the last slow one, of the facts before this look, and after it. What has not grown for a
-// while is forgotten.
-func quickCopies(before, after Memory, t *topology.Topology, now time.Duration) map[Incarnation]uint64 {
-	quick := make(map[Incarnation]uint64)
-	var slow []Incarnation
+// countFastCopies returns the number of consecutive fast copies for each node and for allNodes. It finds
+// completed copies by comparing the facts before and after an observation. A count expires if it has not
+// changed for fastCopyRetention.
+func countFastCopies(before, after Memory, t *topology.Topology, now time.Duration) map[Incarnation]uint64 {
+	counts := make(map[Incarnation]uint64)
+	var withSlowCopy []Incarnation
 	for f, since := range before {
 		switch f.Kind {
-		case factQuick:
-			if now-since < quickFor {
-				quick[f.Incarnation] += f.Session
+		case factFastCopies:
+			if now-since < fastCopyRetention {
+				counts[f.Incarnation] += f.Session
 			}
 		case factCopy:
-			who := []Incarnation{everybody, f.Incarnation}
+			involved := []Incarnation{allNodes, f.Incarnation}
 			if f.Partition >= len(t.Partitions) {
 				continue
 			}
 			p := t.Partitions[f.Partition]
 			if source := t.Node(p.Primary); source != nil {
-				who = append(who, source.Run())
+				involved = append(involved, source.Process())
 			}
-			if _, still := after[f]; now-since >= quickCopy {
-				slow = append(slow, who...)
-			} else if !still && copied(p, f.Session) {
-				for _, w := range who {
-					quick[w]++
+			_, inFlight := after[f]
+			if now-since >= fastCopyThreshold {
+				withSlowCopy = append(withSlowCopy, involved...)
+			} else if !inFlight && isCopyComplete(p, f.Session) {
+				for _, key := range involved {
+					counts[key]++
 				}
 			}
 		}
 	}
-	for _, w := range slow {
-		delete(quick, w)
+	for _, key := range withSlowCopy {
+		delete(counts, key)
 	}
-	return quick
+	return counts
 }
 
-// copied reports whether a copy of the session has become in-sync.
-func copied(p *topology.Partition, session uint64) bool {
+// isCopyComplete reports whether the replica with the given session is in sync.
+func isCopyComplete(p *topology.Partition, session uint64) bool {
 	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
 		return r.Session == session && r.State == topology.ReplicaInSync
 	})
 }
 
-// copyFact names the state of a replica that copies, or has given its copy up;
-// false for all others. An offline partition has nobody to copy from.
+// copyFact returns the factCopy of a replica that is being copied, or the factCopyFailed of one whose copy
+// failed. It returns false for any other replica, for a replica on an inactive node, and for a learner
+// without a primary to copy from.
 func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (fact, bool) {
 	kind := factCopy
 	switch {
 	case r.State == topology.ReplicaError:
-		kind = factError
+		kind = factCopyFailed
 	case r.State != topology.ReplicaLearner || p.Primary == "":
 		return fact{}, false
 	}
@@ -114,12 +124,12 @@ func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (
 	if n == nil || n.State != topology.NodeActive {
 		return fact{}, false
 	}
-	return fact{Kind: kind, Incarnation: n.Run(), Partition: p.Index, Session: r.Session}, true
+	return fact{Kind: kind, Incarnation: n.Process(), Partition: p.Index, Session: r.Session}, true
 }
 
-// replicasWith yields the replicas of which a fact of that kind holds, factCopy or factError: the fact,
-// which names the partition, and the NodeID.
-func replicasWith(t *topology.Topology, kind factKind) iter.Seq2[fact, string] {
+// replicasWithFact yields the fact and the node ID of each replica that has a fact of the given kind.
+// The kind must be factCopy or factCopyFailed.
+func replicasWithFact(t *topology.Topology, kind factKind) iter.Seq2[fact, string] {
 	return func(yield func(fact, string) bool) {
 		for _, p := range t.Partitions {
 			for _, r := range p.Replicas {
@@ -131,75 +141,73 @@ func replicasWith(t *topology.Topology, kind factKind) iter.Seq2[fact, string] {
 	}
 }
 
-// failing is the fact that a replica has been in error and not in-sync since.
-func failing(f fact) fact {
-	return fact{Kind: factFailing, Incarnation: f.Incarnation, Partition: f.Partition}
-}
-
-// copies gives up copies that do not end, so that they go elsewhere, and has
-// those that failed tried again, ever more seldom: a full disk is emptied, an
-// outage passes.
-func copies(in *Input, out *Output) []topology.Command {
+// planCopyRecovery fails copies that exceed CopyTimeout, so that the planner can choose another target.
+// It also retries failed copies, oldest first, because causes such as a full disk are often temporary.
+func planCopyRecovery(in *Input, out *Output) []fsm.Command {
 	t := in.Topology
-	var cmds []topology.Command
-	into := make(map[string]int)
-	for f, node := range replicasWith(t, factCopy) {
-		into[node]++
-		if in.due(f, in.Settings.CopyTimeout, out) {
-			cmds = append(cmds, topology.Ack{
+	var cmds []fsm.Command
+	byTarget := make(map[string]int)
+	for f, node := range replicasWithFact(t, factCopy) {
+		byTarget[node]++
+		if in.hasHeldFor(f, in.Settings.CopyTimeout, out) {
+			cmds = append(cmds, fsm.Ack{
 				Partition: f.Partition, Node: node, Incarnation: f.Incarnation.Number, Session: f.Session,
-				Step:   topology.AckFailed,
-				Detail: fmt.Sprintf("the copy has not ended within %v (CopyTimeout)", in.Settings.CopyTimeout),
+				Step:   fsm.AckFailed,
+				Detail: fmt.Sprintf("the copy did not finish within %v (CopyTimeout)", in.Settings.CopyTimeout),
 			})
 		}
 	}
-	for f, node := range replicasWith(t, factError) {
-		if t.Pause != nil || into[node] >= in.limits.of(t.Node(node)) {
-			continue
+	if t.Pause != nil && t.Pause.Reason == topology.PauseOperator {
+		return cmds
+	}
+	type failedCopy struct {
+		age   time.Duration
+		reset fsm.ResetReplica
+	}
+	var due []failedCopy
+	for f, node := range replicasWithFact(t, factCopyFailed) {
+		if in.hasHeldFor(f, copyRetryDelay, out) {
+			due = append(due, failedCopy{in.age(f), fsm.ResetReplica{Partition: f.Partition, Node: node}})
 		}
-		if wait := retryIn(in.age(f), in.age(failing(f))); wait > 0 {
-			out.deadline(wait)
-			continue
+	}
+	slices.SortStableFunc(due, func(a, b failedCopy) int { return cmp.Compare(b.age, a.age) })
+	for _, failed := range due {
+		if node := failed.reset.Node; byTarget[node] < in.limits.forNode(t.Node(node)) {
+			byTarget[node]++
+			cmds = append(cmds, failed.reset)
 		}
-		into[node]++
-		cmds = append(cmds, topology.ResetReplica{Partition: f.Partition, Node: node})
 	}
 	return cmds
 }
 
-// retryIn is the time until a copy is tried again that was given up age ago, and
-// for the first time first ago: as long again as it has been failing.
-func retryIn(age, first time.Duration) time.Duration {
-	return max(retryCopy-age, min(retrySeldom-age, first-2*age))
-}
-
-// slowNodes are the nodes that a copy has been under way to for a while, if any
-// partition is short of replicas: what it lacks goes to others meanwhile.
+// slowNodes returns the targets of slow copies, so that missing replicas are placed on other nodes. It
+// returns nil if no partition is under-replicated.
 func slowNodes(in *Input) map[string]bool {
 	t := in.Topology
-	wanted := min(t.Config.ReplicationFactor, t.Staying())
-	if !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return t.Live(p) < wanted }) {
+	wanted := min(t.Config.ReplicationFactor, t.InServiceCount())
+	if !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return t.ActiveInSync(p) < wanted }) {
 		return nil
 	}
 	slow := make(map[string]bool)
-	for f, node := range replicasWith(t, factCopy) {
-		slow[node] = slow[node] || in.age(f) >= slowCopy
+	for f, node := range replicasWithFact(t, factCopy) {
+		slow[node] = slow[node] || in.age(f) >= slowCopyThreshold
 	}
 	return slow
 }
 
-// budget counts the copies under way: in all, and per node as receiver and as
-// source.
-type budget struct {
-	copying    int
-	into, from map[string]int
+// copyCounts counts the copies in flight: in total, by target node and by source node.
+type copyCounts struct {
+	total              int
+	byTarget, bySource map[string]int
 }
 
-func newBudget() *budget { return &budget{into: make(map[string]int), from: make(map[string]int)} }
+func newCopyCounts() *copyCounts {
+	return &copyCounts{byTarget: make(map[string]int), bySource: make(map[string]int)}
+}
 
-// count notes a copy of the partition to a node.
-func (b *budget) count(p *topology.Partition, to string) {
-	b.copying++
-	b.into[to]++
-	b.from[p.Primary]++
+// add counts a copy of p from its primary to the given node.
+func (c *copyCounts) add(p *topology.Partition, to string) {
+	c.total++
+	c.byTarget[to]++
+	c.bySource[p.Primary]++
 }

@@ -5,324 +5,354 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// missing counts the partitions with fewer live in-sync replicas than wanted.
-func (w *world) missing() int {
+// underReplicated counts the partitions with fewer live in-sync replicas than the replication factor.
+func (sim *simCluster) underReplicated() int {
 	n := 0
-	for _, p := range w.top.Partitions {
-		if w.top.Live(p) < w.top.Config.ReplicationFactor {
+	for _, p := range sim.topo.Partitions {
+		if sim.topo.ActiveInSync(p) < sim.topo.Config.ReplicationFactor {
 			n++
 		}
 	}
 	return n
 }
 
-// work plans and has hooks succeed for so long, but for copies to one node,
-// which hang: every second, and in hours ever more seldom.
-func (w *world) work(d time.Duration, hanging int) {
-	w.t.Helper()
-	for end := w.now + d; w.now < end; w.now += max(time.Second, d/1000) {
+// runFor plans and acknowledges hooks for the simulated duration d. Copies to the node with index
+// hanging never finish; pass -1 for no such node. Time advances in steps of d/1000, or at least a
+// second.
+func (sim *simCluster) runFor(d time.Duration, hanging int) {
+	sim.t.Helper()
+	for end := sim.now + d; sim.now < end; sim.now += max(time.Second, d/1000) {
 		for range 100 {
-			out := w.plan()
+			out := sim.plan()
 			if len(out.Commands) > 0 {
-				w.apply(out.Commands...)
+				sim.apply(out.Commands...)
 				continue
 			}
-			if !w.acksBut(id(hanging)) {
+			acked := sim.ackHooksExcept(nodeID(hanging))
+			if !acked {
 				break
 			}
 		}
 	}
 }
 
-// acksBut acknowledges what every node but one is asked for; false if nothing is.
-func (w *world) acksBut(hanging string) bool {
-	var cmds []topology.Command
-	for i, p := range w.top.Partitions {
+// ackHooksExcept is ackHooks without the copies to one node.
+func (sim *simCluster) ackHooksExcept(hanging string) bool {
+	var cmds []fsm.Command
+	for i, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
-			if n := w.top.Node(r.Node); r.Node != hanging && r.State == topology.ReplicaLearner &&
+			if n := sim.topo.Node(r.Node); r.Node != hanging && r.State == topology.ReplicaLearner &&
 				n.State == topology.NodeActive && p.Primary != "" {
-				cmds = append(cmds, topology.Ack{
+				cmds = append(cmds, fsm.Ack{
 					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
-					Step: topology.AckCopied,
+					Step: fsm.AckCopied,
 				})
 			}
 		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, topology.Ack{
-				Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session,
-				Step: topology.AckRevoked,
+			cmds = append(cmds, fsm.Ack{
+				Partition: i, Node: m.From, Incarnation: sim.topo.Node(m.From).Incarnation, Session: m.Session,
+				Step: fsm.AckRevoked,
 			})
 		}
 	}
 	if len(cmds) > 0 {
-		w.apply(cmds...)
+		sim.apply(cmds...)
 	}
 	return len(cmds) > 0
 }
 
-// TestHangingCopiesHoldUpNoHealing: a node joins, and its copies hang; another
-// one dies for good. What that one held is copied to others all the same, and
-// the partitions that hang follow when their copies are given up.
-func TestHangingCopiesHoldUpNoHealing(t *testing.T) {
+// The copies to a new node hang, and another node fails permanently. The failed node's replicas must
+// still be restored. The partitions with stuck copies heal after CopyTimeout.
+func TestCopy_StuckCopiesDoNotBlockHealing(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 16, 3, 4)
-	w.settle()
-	w.join(4)
-	w.work(10*time.Second, 4)
-	hang := 0
-	for _, p := range w.top.Partitions {
-		if r := p.Replica(id(4)); r != nil && r.State == topology.ReplicaLearner {
-			hang++
+	sim := newSimCluster(t, 16, 3, 4)
+	sim.converge()
+	sim.join(4)
+	sim.runFor(10*time.Second, 4)
+	stuck := 0
+	for _, p := range sim.topo.Partitions {
+		if r := p.Replica(nodeID(4)); r != nil && r.State == topology.ReplicaLearner {
+			stuck++
 		}
 	}
-	if hang == 0 {
-		t.Fatal("nothing is copied to the new node")
+	if stuck == 0 {
+		t.Fatal("no copy to the new node started")
 	}
-	w.mark(3, topology.MemberDead, topology.EvidenceCrash)
-	w.work(2*time.Minute, 4)
-	if n := w.missing(); n > hang {
-		t.Errorf("%d partitions lack a replica while %d copies hang", n, hang)
+	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.runFor(2*time.Minute, 4)
+	if n := sim.underReplicated(); n > stuck {
+		t.Errorf("%d partitions lack a replica while %d copies hang", n, stuck)
 	}
-	w.work(3*time.Hour, 4)
-	if n := w.missing(); n > 0 {
-		t.Errorf("%d partitions lack a replica after the copies were given up", n)
+	sim.runFor(3*time.Hour, 4)
+	if n := sim.underReplicated(); n > 0 {
+		t.Errorf("%d partitions lack a replica after the copies timed out, want 0", n)
 	}
 }
 
-// TestAFailedCopyIsTriedAgain: a copy that was given up is tried after a minute,
-// then ever more seldom, for as long as it fails.
-func TestAFailedCopyIsTriedAgain(t *testing.T) {
+// A failed copy is retried at a steady pace, however long it has been failing.
+func TestCopy_RetriesSteadily(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, 2, 2)
-	var tries []time.Duration
-	for end := 10 * time.Hour; w.now < end; w.now += 10 * time.Second {
+	sim := newSimCluster(t, 1, 2, 2)
+	var attempts []time.Duration
+	for end := time.Hour; sim.now < end; sim.now += time.Second {
 		for range 10 {
-			out := w.plan()
+			out := sim.plan()
 			if len(out.Commands) == 0 {
 				break
 			}
-			w.apply(out.Commands...)
+			sim.apply(out.Commands...)
 		}
-		p := w.top.Partitions[0]
+		p := sim.topo.Partitions[0]
 		for _, r := range p.Replicas {
 			if r.State == topology.ReplicaLearner {
-				tries = append(tries, w.now)
-				w.apply(topology.Ack{
-					Partition: 0, Node: r.Node, Incarnation: 1, Session: r.Session, Step: topology.AckFailed,
+				attempts = append(attempts, sim.now)
+				sim.apply(fsm.Ack{
+					Partition: 0, Node: r.Node, Incarnation: 1, Session: r.Session, Step: fsm.AckFailed,
 					Detail: "the disk is full",
 				})
 			}
 		}
 	}
-	if len(tries) < 10 || len(tries) > 20 || tries[1]-tries[0] > 2*retryCopy {
-		t.Fatalf("%d tries in 10 hours, at %v", len(tries), tries)
+	attempts = append(attempts, sim.now)
+	if len(attempts) < 3 {
+		t.Fatalf("got attempts at %v, want many", attempts)
 	}
-	for i := 2; i < len(tries); i++ {
-		if before, pause := tries[i-1]-tries[i-2], tries[i]-tries[i-1]; pause < before-time.Minute ||
-			pause > retrySeldom+time.Minute {
-			t.Errorf("try %d came %v after the one before, that %v after its own", i, pause, before)
+	for i := 1; i < len(attempts); i++ {
+		delay := attempts[i] - attempts[i-1]
+		if isLast := i == len(attempts)-1; delay > 2*copyRetryDelay || (delay < copyRetryDelay && !isLast) {
+			t.Fatalf("retry %d came after %v, want about %v", i, delay, copyRetryDelay)
 		}
 	}
 }
 
-// TestAMassFailureEnds: what two of five nodes held together is healed as after
-// any other loss where a single copy is left, and everywhere when the pause ends;
-// who was lost stands in the pause.
-func TestAMassFailureEnds(t *testing.T) {
+// Retries that never succeed stay within the node's limit, and do not keep another node from draining.
+func TestCopy_RetriesDoNotBlockDrain(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 64, 3, 5)
-	w.settle()
+	sim := newBalancedCluster(t, 16, 2, 4)
+	sim.join(4)
+	sim.plan()
+	for range 20 {
+		sim.advance(3 * time.Second)
+		sim.failCopies(4)
+		sim.apply(sim.plan().Commands...)
+	}
+	sim.apply(fsm.SetIntent{Node: nodeID(4), Intent: topology.IntentCordon})
+	sim.failCopies(4)
+	sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain})
+	sim.runFor(5*time.Minute, 4)
+	retrying := 0
+	for _, p := range sim.topo.Partitions {
+		if r := p.Replica(nodeID(4)); r != nil && r.State == topology.ReplicaLearner {
+			retrying++
+		}
+	}
+	if limit := sim.topo.EffectiveSettings().NodeCopies; retrying != limit {
+		t.Errorf("%d copies are retrying, want %d", retrying, limit)
+	}
+	if sim.topo.HasReplicas(nodeID(1)) {
+		t.Error("the draining node still holds replicas")
+	}
+}
+
+// Two of five nodes fail. Partitions with one live replica heal during the pause, and the others after
+// it expires. The pause's note names the failed nodes.
+func TestMassFailure_PauseExpires(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 64, 3, 5)
+	sim.converge()
 	for _, i := range []int{3, 4} {
-		w.mark(i, topology.MemberDead, topology.EvidenceCrash)
+		sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
 	}
-	w.work(90*time.Second, -1)
-	pause := w.top.Pause
-	if pause == nil || pause.Reason != topology.PauseMassFailure || pause.Note != "lost at once: node-03, node-04" ||
-		pause.TTL != massPause {
-		t.Fatalf("the pause is %+v", pause)
+	sim.runFor(90*time.Second, -1)
+	pause := sim.topo.Pause
+	if pause == nil || pause.Reason != topology.PauseMassFailure ||
+		pause.Note != "failed nodes: node-03, node-04" || pause.TTL != massFailurePause {
+		t.Fatalf("pause = %+v, want a mass failure pause that names both nodes", pause)
 	}
-	for _, p := range w.top.Partitions {
-		if n := w.top.Live(p); n < 2 {
-			t.Errorf("%s has %d live copies after 90 s", p.ID, n)
+	for _, p := range sim.topo.Partitions {
+		if n := sim.topo.ActiveInSync(p); n < 2 {
+			t.Errorf("%s has %d live replicas after 90 s, want at least 2", p.ID, n)
 		}
 	}
-	if w.missing() == 0 {
-		t.Error("everything was copied at once")
+	if sim.underReplicated() == 0 {
+		t.Error("all partitions healed during the pause")
 	}
-	w.work(massPause, -1)
-	if n := w.missing(); n > 0 || w.top.Pause != nil {
-		t.Errorf("%d partitions lack a replica after the pause: %+v", n, w.top.Pause)
+	sim.runFor(massFailurePause, -1)
+	if n := sim.underReplicated(); n > 0 || sim.topo.Pause != nil {
+		t.Errorf("%d partitions lack a replica after the pause: %+v", n, sim.topo.Pause)
 	}
 }
 
-// TestMachinesReplacedOneByOne: a new node joins, an old one stops for good, and
-// so on, faster than HealAfter. No partition is ever without a live copy if each
-// step waits until none depends on a single one; a single restart copies nothing.
-func TestMachinesReplacedOneByOne(t *testing.T) {
+// Machines are replaced one at a time, faster than HealAfter. No partition loses its last live replica
+// if each step waits until every partition has two.
+func TestHeal_RollingReplacementKeepsLiveReplica(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 32, 3, 3)
-	w.settle()
+	sim := newSimCluster(t, 32, 3, 3)
+	sim.converge()
 	stop := func(i int) {
-		w.apply(topology.FailNode{Node: id(i), UUID: "u-" + id(i), Incarnation: 1, Reason: topology.DownStopped})
-		w.mark(i, topology.MemberLeft, topology.EvidenceNone)
+		sim.apply(fsm.FailNode{Node: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, Reason: topology.DownStopped})
+		sim.setGossipState(i, fsm.MemberLeft, fsm.EvidenceNone)
 	}
-	for i := 1; i < 6; i++ { // node-00 is the leader of these plans
-		w.join(i + 2)
+	for i := 1; i < 6; i++ { // node-00 is the Raft leader and keeps running
+		sim.join(i + 2)
 		for range 30 {
-			w.work(time.Second, -1)
-			if !slices.ContainsFunc(w.top.Partitions, func(p *topology.Partition) bool { return w.top.Live(p) < 2 }) {
+			sim.runFor(time.Second, -1)
+			atRisk := func(p *topology.Partition) bool { return sim.topo.ActiveInSync(p) < 2 }
+			if !slices.ContainsFunc(sim.topo.Partitions, atRisk) {
 				break
 			}
 		}
 		stop(i)
-		for _, p := range w.top.Partitions {
-			if w.top.Live(p) == 0 {
-				t.Fatalf("%s has no live copy after %d replacements in %v", p.ID, i, w.now)
+		for _, p := range sim.topo.Partitions {
+			if sim.topo.ActiveInSync(p) == 0 {
+				t.Fatalf("%s has no live replica after %d replacements in %v", p.ID, i, sim.now)
 			}
 		}
 	}
-	if w.now > time.Minute {
-		t.Errorf("five replacements took %v", w.now)
+	if sim.now > time.Minute {
+		t.Errorf("five replacements took %v, want at most a minute", sim.now)
 	}
 }
 
-// TestEmptyPartitionsTakeFewRounds: thirty nodes that start together share
-// partitions that have nothing to copy in few entries of the log, and no replica is
-// copied twice.
-func TestEmptyPartitionsTakeFewRounds(t *testing.T) {
+// When thirty nodes start together and copies are instant, balancing needs few log entries and copies no
+// replica twice.
+func TestCopyLimits_EmptyPartitionsNeedFewRounds(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 256, 3, 1)
-	w.settle()
+	sim := newSimCluster(t, 256, 3, 1)
+	sim.converge()
 	for i := range 29 {
-		w.join(i + 1)
+		sim.join(i + 1)
 	}
-	w.plan()
-	w.later(2 * time.Second)
-	before := w.index
-	w.settle()
-	w.healthy(t, "thirty nodes")
-	if rounds := w.index - before; rounds > 60 {
-		t.Errorf("%d entries, want at most 60", rounds)
+	sim.plan()
+	sim.advance(2 * time.Second)
+	before := sim.index
+	sim.converge()
+	sim.checkHealthy(t, "thirty nodes")
+	if entries := sim.index - before; entries > 60 {
+		t.Errorf("balancing took %d log entries, want at most 60", entries)
 	}
-	if least := 3*256 - 3*256/30 - 1; w.copies < least || w.copies > least+1 {
-		t.Errorf("%d copies, want the %d replicas that the first node does not keep", w.copies, least)
+	// The first node keeps its share of the 3*256 replicas, rounded down or up. All others are copied.
+	if minCopies := 3*256 - 3*256/30 - 1; sim.copies < minCopies || sim.copies > minCopies+1 {
+		t.Errorf("%d copies, want the %d replicas that the first node does not keep", sim.copies, minCopies)
 	}
 }
 
-// TestQuickCopiesAreForgotten: how quick copies were says nothing of what has been
-// written since, so that the next ones begin as carefully as the first.
-func TestQuickCopiesAreForgotten(t *testing.T) {
+// Partitions grow over time, so the limits return to their defaults after fastCopyRetention.
+func TestCopyLimits_ResetWhenIdle(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		rest time.Duration
-		wide bool
-	}{{time.Second, true}, {quickFor, false}} {
-		w := newWorld(t, 256, 3, 1)
-		w.settle()
+		idle       time.Duration
+		wantRaised bool
+	}{{time.Second, true}, {fastCopyRetention, false}} {
+		sim := newSimCluster(t, 256, 3, 1)
+		sim.converge()
 		for i := range 9 {
-			w.join(i + 1)
+			sim.join(i + 1)
 		}
-		w.plan()
-		w.later(2 * time.Second)
-		w.settle()
-		w.later(tc.rest)
-		in := Input{Topology: w.top, Memory: Observe(w.memory, w.top, w.now)}
-		if n := in.throttle().of(w.top.Node(id(0))); (n > 2) != tc.wide {
-			t.Errorf("%v later: %d copies at a time for a node", tc.rest, n)
+		sim.plan()
+		sim.advance(2 * time.Second)
+		sim.converge()
+		sim.advance(tc.idle)
+		in := Input{Topology: sim.topo, Memory: Observe(sim.memory, sim.topo, sim.now)}
+		if n := in.computeCopyLimits().forNode(sim.topo.Node(nodeID(0))); (n > 2) != tc.wantRaised {
+			t.Errorf("after %v idle: per-node limit = %d, want raised above the default of 2: %v",
+				tc.idle, n, tc.wantRaised)
 		}
 	}
 }
 
-// TestANodesOwnCopiesWidenItsLimit: a node that joins right after others have been filled
-// quickly is given two copies at first, since its own may hang, and more as they succeed.
-func TestANodesOwnCopiesWidenItsLimit(t *testing.T) {
+// A new node starts with a limit of two copies, even if recent copies to other nodes were fast. Only its
+// own fast copies raise the limit.
+func TestCopyLimits_GrowPerNode(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		name string
-		take []time.Duration // how long the copies take that are under way together
-		want []int           // how many those are, and the next ones
+		name      string
+		durations []time.Duration // the duration of the copies in each round
+		want      []int           // the number of concurrent copies in each round
 	}{
-		{"quick ones", []time.Duration{0, 0}, []int{2, 4, 8}},
-		{"a slow one", []time.Duration{0, quickCopy}, []int{2, 4, 2}},
+		{"fast copies", []time.Duration{0, 0}, []int{2, 4, 8}},
+		{"slow copy", []time.Duration{0, fastCopyThreshold}, []int{2, 4, 2}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, 64, 3, 4)
-			w.settle()
-			w.join(4)
-			w.plan()
-			w.later(joinQuiet)
+			sim := newSimCluster(t, 64, 3, 4)
+			sim.converge()
+			sim.join(4)
+			sim.plan()
+			sim.advance(joinQuietPeriod)
 			for i, want := range tc.want {
-				for out := w.plan(); len(out.Commands) > 0; out = w.plan() {
-					w.apply(out.Commands...)
+				for out := sim.plan(); len(out.Commands) > 0; out = sim.plan() {
+					sim.apply(out.Commands...)
 				}
 				got := 0
-				for _, p := range w.top.Partitions {
-					if r := p.Replica(id(4)); r != nil && r.State == topology.ReplicaLearner {
+				for _, p := range sim.topo.Partitions {
+					if r := p.Replica(nodeID(4)); r != nil && r.State == topology.ReplicaLearner {
 						got++
 					}
 				}
 				if got != want {
-					t.Fatalf("look %d: %d copies to the new node, want %d", i, got, want)
+					t.Fatalf("round %d: %d copies to the new node, want %d", i, got, want)
 				}
-				if i < len(tc.take) {
-					w.later(tc.take[i])
-					w.plan()
-					w.acks()
+				if i < len(tc.durations) {
+					sim.advance(tc.durations[i])
+					sim.plan()
+					sim.ackHooks()
 				}
 			}
 		})
 	}
 }
 
-// TestSlowCopiesAreFew: copies that take a second or more leave the limits where
-// they are, however many nodes there are and however quick others have been.
-func TestSlowCopiesAreFew(t *testing.T) {
+// Copies that take a second or more keep the limits at their defaults, even after earlier fast copies.
+func TestCopyLimits_StayLowForSlowCopies(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		name   string
-		quick  int // rounds of copies that take no time, before those that do
-		limits topology.Settings
-		most   int
+		name       string
+		fastRounds int // rounds of instant copies before the slow ones
+		limits     topology.Settings
+		maxCopies  int
 	}{
-		{"from the start", 0, topology.Settings{}, 2},
-		{"after quick ones", 5, topology.Settings{}, 2},
-		{"with a limit that was set, quick ones too", 5, topology.Settings{NodeCopies: 3}, 3},
+		{"slow from the start", 0, topology.Settings{}, 2},
+		{"slow after fast", 5, topology.Settings{}, 2},
+		{"explicit limit also applies to fast copies", 5, topology.Settings{NodeCopies: 3}, 3},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, 256, 3, 1)
-			w.limits = tc.limits
-			w.settle()
+			sim := newSimCluster(t, 256, 3, 1)
+			sim.settings = tc.limits
+			sim.converge()
 			for i := range 9 {
-				w.join(i + 1)
+				sim.join(i + 1)
 			}
-			w.plan()
-			w.later(2 * time.Second)
+			sim.plan()
+			sim.advance(2 * time.Second)
 			for round := range 12 {
-				for out := w.plan(); len(out.Commands) > 0; out = w.plan() {
-					w.apply(out.Commands...)
+				for out := sim.plan(); len(out.Commands) > 0; out = sim.plan() {
+					sim.apply(out.Commands...)
 				}
 				copying := 0
-				for _, p := range w.top.Partitions {
+				for _, p := range sim.topo.Partitions {
 					for _, r := range p.Replicas {
 						if r.State == topology.ReplicaLearner {
 							copying++
 						}
 					}
 				}
-				// The first slow round was begun when all had been quick.
-				if (round > tc.quick || tc.limits.NodeCopies > 0) && copying > tc.most {
-					t.Fatalf("round %d: %d copies from one node at a time, want at most %d", round, copying, tc.most)
+				// The first slow round starts while the limits are still raised.
+				if (round > tc.fastRounds || tc.limits.NodeCopies > 0) && copying > tc.maxCopies {
+					t.Fatalf("round %d: %d copies from one node at a time, want at most %d",
+						round, copying, tc.maxCopies)
 				}
-				if round >= tc.quick {
-					w.later(time.Second)
-					w.plan()
+				if round >= tc.fastRounds {
+					sim.advance(time.Second)
+					sim.plan()
 				}
-				w.acks()
+				sim.ackHooks()
 			}
 		})
 	}

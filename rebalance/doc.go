@@ -1,38 +1,41 @@
-// Package rebalance is internal to ClusterKit, and may change with any release. It decides
-// what the cluster does next.
+// Package rebalance decides which topology changes the Raft leader commits: failover, placement,
+// healing, draining and balancing. It is internal to ClusterKit and may change in any release.
 //
-// [Plan] is the decision: a pure function from what is committed (a topology),
-// what is observed (gossip's members and a few confirmations), and how long it
-// has been so (a [Memory]) to the commands to commit now. It has no clock, so
-// that the same input always gives the same plan.
+// [Plan] makes the decisions. It is a pure function from the committed topology, the observed gossip
+// and lease state, and the age of each observation (a [Memory]) to a list of commands. It reads no
+// clock, so the same input always produces the same plan.
 //
-// [Loop] is the shell around it on the Raft leader: wake, observe, plan,
-// commit, again. It is level-triggered. An event that got lost costs a second,
-// never correctness, and a new leader starts from the topology alone.
+// [Loop] calls Plan on the Raft leader and commits the result. It is a level-triggered reconciliation
+// loop: a lost event delays work until the next poll, and a new leader needs only the topology.
 //
-// The order of work, most urgent first; later kinds wait until earlier ones
-// are done:
+// # Priorities
 //
-//	failover      end the incarnations that died; never throttled
-//	placement     give partitions that have no replicas their first ones
-//	records       flapping marks, announced restarts, pauses, records of nodes
-//	moves         settle or abort what is under way
-//	hand-over     take roles off nodes that drain, restart or flap; no data moves
-//	healing       restore the replica count, scarcest partition first; throttled
-//	drain         empty the nodes that are to go; throttled
-//	balance       even out replicas; throttled, after joins were collected
-//	roles         even out primaries; no data moves
+// Plan handles the most urgent work first:
 //
-// A pause stops what stands below hand-over. A node is over by evidence of a
-// crash, a farewell, a higher incarnation, or by silence: when its lease has
-// ended, whatever gossip says of it.
+//	failover      mark failed incarnations down and promote replicas; never throttled
+//	placement     assign replicas to partitions that have none
+//	housekeeping  update flapping marks, announced restarts, pauses and node records
+//	moves         complete or abort the moves in flight
+//	handover      move primaries off nodes that drain, restart or flap; copies no data
+//	healing       restore the replica count, least replicated partition first; throttled
+//	drain         move replicas off draining nodes; throttled
+//	balance       even out replicas; throttled, and delayed to batch joins
+//	primaries     even out primaries; copies no data
 //
-// A replica whose copy has failed counts for nothing, and its partition is given
-// to another node. It stays in its place: that keeps the planner from trying the
-// same again, until somebody resets it or its node restarts.
+// A pause stops everything below handover. As an exception, a pause after a mass failure still heals
+// partitions that have a single live replica.
 //
-// [Preview] plays a change through, [Manual] checks a move that an operator asks
-// for, both without touching anything.
+// # Failures
 //
-// [Admit] is the other decision: whether a node may register.
+// An incarnation has failed when there is evidence that its process crashed, when it has sent a leave
+// message, or when its lease has expired. A gossip timeout alone never causes a failover.
+//
+// A replica whose copy failed does not count toward the replication factor, and the planner chooses
+// another node. The failed replica stays in the topology until it is reset or its node restarts. This
+// keeps the planner from choosing the same node again.
+//
+// # Other decisions
+//
+// [Preview] simulates a change to the cluster. [ManualMove] validates a move that an operator
+// requests. [Admit] decides whether a node may register. All three are pure.
 package rebalance

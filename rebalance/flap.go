@@ -3,20 +3,22 @@ package rebalance
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Three unannounced ends of a node's activity within a minute mark the node: it leads
-// nothing that another node can lead, until it has been quiet for a while.
+// A node that fails flapThreshold times within flapWindow is marked as flapping (flap damping). It is
+// not made primary while another node is available. The mark is cleared after flapQuietPeriod without a
+// failure.
 const (
-	flapsTooMany = 3
-	flapsWithin  = time.Minute
-	flapsQuiet   = 90 * time.Second
+	flapThreshold   = 3
+	flapWindow      = time.Minute
+	flapQuietPeriod = 90 * time.Second
 )
 
-// noteFlaps adds a fact for each active period that has ended since the last
-// look. A farewell is no flap, nor is the end of a node that had announced its restart.
-func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
+// recordFlaps adds a factFlap to next for each node that has failed since the previous observation, and
+// carries recent flaps over. A graceful stop or an announced restart is not a flap.
+func recordFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 	announced := make(map[Incarnation]bool)
 	for f := range before {
 		if f.Kind == factRestart {
@@ -26,16 +28,18 @@ func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 	for f, since := range before {
 		switch f.Kind {
 		case factFlap:
-			if now-since < flapsQuiet {
+			if now-since < flapQuietPeriod {
 				next[f] = since
 			}
 		case factActive:
-			if _, still := next[f]; still {
+			if _, stillActive := next[f]; stillActive {
 				continue
 			}
 			n := t.NodeByUUID(f.Incarnation.UUID)
-			if n == nil || announced[f.Incarnation] ||
-				n.State == topology.NodeDown && (n.Reason == topology.DownStopped || n.Restart > 0) {
+			if n == nil || announced[f.Incarnation] {
+				continue
+			}
+			if n.State == topology.NodeDown && (n.Reason == topology.DownStopped || n.RestartTTL > 0) {
 				continue
 			}
 			next[fact{Kind: factFlap, Incarnation: Incarnation{UUID: n.UUID}, Session: f.Session}] = now
@@ -43,28 +47,31 @@ func noteFlaps(before, next Memory, t *topology.Topology, now time.Duration) {
 	}
 }
 
-// flaps marks nodes that come and go, and forgives those that have stayed.
-func flaps(in *Input, out *Output) []topology.Command {
-	lately, left := make(map[string]int), make(map[string]time.Duration) // by UUID; left until it has been quiet
+// planFlapMarks marks nodes that fail repeatedly, and clears the marks of nodes that have become stable.
+func planFlapMarks(in *Input, out *Output) []fsm.Command {
+	recentFlaps := make(map[string]int)         // by UUID
+	quietLeft := make(map[string]time.Duration) // remaining quiet period, by UUID
 	for f, since := range in.Memory {
 		uuid, age := f.Incarnation.UUID, in.Now-since
 		switch f.Kind {
 		case factFlap:
-			if age < flapsWithin {
-				lately[uuid]++
+			if age < flapWindow {
+				recentFlaps[uuid]++
 			}
-		case factFlapping: // what made an earlier leader mark the node is not known any more
+		case factFlapping:
+			// A new leader has no record of earlier flaps. It starts the quiet period when it first sees the mark.
 		default:
 			continue
 		}
-		left[uuid] = max(left[uuid], flapsQuiet-age)
+		quietLeft[uuid] = max(quietLeft[uuid], flapQuietPeriod-age)
 	}
-	var cmds []topology.Command
+	var cmds []fsm.Command
 	for _, n := range in.Topology.Nodes {
-		if marked := left[n.UUID] > 0 && (n.Flapping || lately[n.UUID] >= flapsTooMany); marked != n.Flapping {
-			cmds = append(cmds, topology.SetFlapping{Node: n.ID, UUID: n.UUID, Flapping: marked})
-		} else if marked {
-			out.deadline(left[n.UUID])
+		shouldMark := quietLeft[n.UUID] > 0 && (n.Flapping || recentFlaps[n.UUID] >= flapThreshold)
+		if shouldMark != n.Flapping {
+			cmds = append(cmds, fsm.SetFlapping{Node: n.ID, UUID: n.UUID, Flapping: shouldMark})
+		} else if shouldMark {
+			out.replanAfter(quietLeft[n.UUID])
 		}
 	}
 	return cmds

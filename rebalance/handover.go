@@ -3,70 +3,119 @@ package rebalance
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// unreachedFor is how long others cannot deliver to a node before its roles go elsewhere:
-// while a firewall is reloaded nothing moves.
-const unreachedFor = 3 * time.Second
+const (
+	// unreachableGrace is how long a node may be marked as slow or unreachable before its primaries move.
+	// It is short, because a majority of the primaries have already waited for the node before they marked it.
+	unreachableGrace = 500 * time.Millisecond
+	// probationPeriod is how long a node must stay without that mark before balancing returns primaries to it.
+	// A slow node can catch up and fall behind repeatedly, and its roles must not follow.
+	probationPeriod = 10 * time.Second
+)
 
-// lasting returns a node as it is for those who plan roles: it counts as unreached when that
-// lasts. Left is when it will.
-func (in *Input) lasting(n *topology.Node) (as topology.Node, left time.Duration) {
-	as = *n
-	if n.Unreached {
-		left = unreachedFor - in.age(fact{Kind: factUnreached, Incarnation: n.Run()})
-		as.Unreached = left <= 0
-	}
-	return as, left
+func unreachableFact(n *topology.Node) fact {
+	return fact{Kind: factUnreachable, Incarnation: n.Process()}
 }
 
-// handOvers takes primary roles off nodes that are to lead nothing: drained
-// ones, those about to restart, those that come and go, those to which others cannot
-// deliver. A role goes to the in-sync replica that leads the fewest partitions for its
-// weight. It copies nothing, so no limit applies.
-func handOvers(in *Input, out *Output) []topology.Command {
+func probationFact(n *topology.Node) fact { return fact{Kind: factProbation, Incarnation: n.Process()} }
+
+// recordProbation starts the probation of a node whose unreachable mark has just cleared, or continues it.
+// The probation does not end while the node is marked again.
+func recordProbation(previous, next Memory, n *topology.Node, now time.Duration) {
+	_, wasMarked := previous[unreachableFact(n)]
+	since, onProbation := previous[probationFact(n)]
+	switch {
+	case wasMarked && !n.Unreachable:
+		next[probationFact(n)] = now
+	case onProbation && (n.Unreachable || now-since < probationPeriod):
+		next[probationFact(n)] = since
+	}
+}
+
+// onProbation reports whether n was recently marked as unreachable.
+func (in *Input) onProbation(n *topology.Node) bool {
+	_, ok := in.Memory[probationFact(n)]
+	return ok
+}
+
+// debounceUnreachable returns a copy of n in which Unreachable is set only after unreachableGrace has
+// passed. It also returns the remaining grace period. A node on probation gets no grace period.
+func (in *Input) debounceUnreachable(n *topology.Node) (debounced topology.Node, left time.Duration) {
+	debounced = *n
+	if n.Unreachable && !in.onProbation(n) {
+		left = unreachableGrace - in.age(unreachableFact(n))
+		debounced.Unreachable = left <= 0
+	}
+	return debounced, left
+}
+
+// planHandovers moves primaries off nodes that are draining, about to restart, flapping, unreachable or
+// impaired. Each role goes to the in-sync replica with the fewest primaries for its weight. A handover copies
+// no data, so neither the copy limits nor a pause apply.
+func planHandovers(in *Input, out *Output) []fsm.Command {
 	t := in.Topology
-	going := make(map[string]bool)
+	mustHandOver := make(map[string]bool)
 	for _, n := range t.Nodes {
-		as, left := in.lasting(n)
-		out.deadline(left)
-		if n.State == topology.NodeActive && !as.KeepsLeading() {
-			going[n.ID] = true
+		debounced, left := in.debounceUnreachable(n)
+		out.replanAfter(left)
+		if in.onProbation(n) {
+			out.replanAfter(probationPeriod - in.age(probationFact(n)))
+		}
+		if n.State == topology.NodeActive && !debounced.CanStayPrimary() {
+			mustHandOver[n.ID] = true
 		}
 	}
-	if len(going) == 0 {
+	if len(mustHandOver) == 0 {
 		return nil
 	}
-	var cmds []topology.Command
-	next := successors{t: t}
+	var cmds []fsm.Command
+	picker := successorPicker{topo: t}
 	for _, p := range t.Partitions {
-		if going[p.Primary] && p.Move == nil {
-			cmds = append(cmds, next.handOver(p, topology.ReasonDrain)...)
+		switch {
+		case !mustHandOver[p.Primary]:
+		case p.Move == nil:
+			cmds = append(cmds, picker.handOver(p, topology.ReasonDrain)...)
+		case p.Move.Stage == topology.StagePrepare && cannotWait(t.Node(p.Primary)) && picker.pick(p) != nil:
+			// A copy can take hours, and the role cannot move until it ends.
+			cmds = append(cmds, fsm.MoveAbort{Partition: p.Index, Session: p.Move.Session})
 		}
 	}
 	return cmds
 }
 
-// successors chooses who takes primary roles over, so that those of one plan are spread.
-type successors struct {
-	t   *topology.Topology
-	led map[string]int // how many partitions each node will lead; nil until asked for
+// cannotWait reports whether the node is about to stop, or serves its partitions badly right now.
+func cannotWait(n *topology.Node) bool { return n.RestartTTL != 0 || n.Impaired() || n.Unreachable }
+
+// successorPicker chooses new primaries. It counts its earlier choices to spread the roles evenly.
+type successorPicker struct {
+	topo      *topology.Topology
+	primaries map[string]int // planned number of primaries by node ID; computed on first use
 }
 
-// handOver returns the move of the partition's primary role to an in-sync replica; none if
-// no other one may lead.
-func (s *successors) handOver(p *topology.Partition, reason topology.MoveReason) []topology.Command {
-	if s.led == nil {
-		s.led = s.t.Leads()
-	}
-	to := s.t.Candidate(p, s.led, func(r *topology.Replica, n *topology.Node) bool {
-		return r.State == topology.ReplicaInSync && r.Node != p.Primary && n.MayLead()
-	})
+// handOver returns the command that moves the primary role of p to another in-sync replica. It returns
+// nil if no replica is eligible.
+func (s *successorPicker) handOver(p *topology.Partition, reason topology.MoveReason) []fsm.Command {
+	to := s.pick(p)
 	if to == nil {
 		return nil
 	}
-	s.led[p.Primary]--
-	s.led[to.ID]++
-	return []topology.Command{moveRole(p, to.ID, reason)}
+	s.primaries[p.Primary]--
+	s.primaries[to.ID]++
+	return []fsm.Command{primaryMove(p, to.ID, reason)}
+}
+
+// pick returns the best successor of p's primary, or nil if there is none. An impaired primary accepts any
+// in-sync replica that is not impaired. The role cannot bounce back, because no node picks an impaired one.
+func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
+	if s.primaries == nil {
+		s.primaries = s.topo.PrimaryCounts()
+	}
+	impaired := s.topo.Node(p.Primary).Impaired()
+	return s.topo.BestPrimary(p, s.primaries, func(r *topology.Replica, n *topology.Node) bool {
+		suitable := n.CanBecomePrimary() || (impaired && !n.Impaired())
+		return r.State == topology.ReplicaInSync && r.Node != p.Primary && suitable
+	})
 }

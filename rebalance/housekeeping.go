@@ -5,47 +5,48 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// massWindow and massShare say what a mass failure is: more than a third
-	// of the nodes lost within half a minute. Copying what they held would load
-	// the rest, and most often a switch or a power line brings them back.
-	massWindow = 30 * time.Second
-	massShare  = 3
-	// massLeast is the fewest lost nodes, massCluster the smallest cluster: the
-	// loss of one of three is ordinary.
-	massLeast   = 2
-	massCluster = 4
-	// massPause is how long nobody copies what was lost at once, but for
-	// partitions with a single copy left: those heal as after any other loss.
-	massPause = 10 * time.Minute
+	// A mass failure is the loss of more than 1/massFailureDivisor of the nodes within massFailureWindow.
+	// The usual cause is a temporary switch or power outage, so healing pauses instead of overloading the
+	// surviving nodes.
+	massFailureWindow  = 30 * time.Second
+	massFailureDivisor = 3
+	// A mass failure also requires these minimum numbers of lost nodes and of nodes in total. Losing one
+	// node of three is an ordinary failure.
+	massFailureMinLost  = 2
+	massFailureMinNodes = 4
+	// massFailurePause is how long healing pauses. Partitions with a single live replica are exempt.
+	massFailurePause = 10 * time.Minute
 )
 
-// housekeeping returns the commands that move nothing: marks, pauses, records.
-func housekeeping(in *Input, out *Output) []topology.Command {
-	cmds := flaps(in, out)
+// planHousekeeping returns the commands that update flapping marks, settings, intents, pauses, failed
+// copies and node records. None of them starts a move.
+func planHousekeeping(in *Input, out *Output) []fsm.Command {
+	cmds := planFlapMarks(in, out)
 	if in.Adopt != (topology.Settings{}) {
-		cmds = append(cmds, topology.Configure{Settings: in.Adopt})
+		cmds = append(cmds, fsm.Configure{Settings: in.Adopt})
 	}
-	cmds = append(cmds, everybodyLeaves(in)...)
-	cmds = append(cmds, restarts(in, out)...)
-	cmds = append(cmds, pauses(in, out)...)
-	cmds = append(cmds, copies(in, out)...)
-	return append(cmds, removals(in, out)...)
+	cmds = append(cmds, cancelLeavesIfAllLeaving(in)...)
+	cmds = append(cmds, expireRestartAnnouncements(in, out)...)
+	cmds = append(cmds, planPauses(in, out)...)
+	cmds = append(cmds, planCopyRecovery(in, out)...)
+	return append(cmds, planNodeRemovals(in, out)...)
 }
 
-// everybodyLeaves calls the orders to leave off when no other node is left that
-// could take anything over: it is the cluster that is stopped, and a node that
-// joins later would inherit everything.
-func everybodyLeaves(in *Input) []topology.Command {
-	var cmds []topology.Command
+// cancelLeavesIfAllLeaving cancels every leave intent if all nodes are leaving or draining. In that case
+// the whole cluster is shutting down. If the intents stayed, the next node to join would receive every
+// partition.
+func cancelLeavesIfAllLeaving(in *Input) []fsm.Command {
+	var cmds []fsm.Command
 	for _, n := range in.Topology.Nodes {
 		switch n.Intent {
 		case topology.IntentLeave:
-			cmds = append(cmds, topology.SetIntent{Node: n.ID, UUID: n.UUID})
-		case topology.IntentDrain:
+			cmds = append(cmds, fsm.SetIntent{Node: n.ID, UUID: n.UUID})
+		case topology.IntentDrain: // A drain stays in effect.
 		default:
 			return nil
 		}
@@ -53,107 +54,130 @@ func everybodyLeaves(in *Input) []topology.Command {
 	return cmds
 }
 
-// restarts ends announcements that nothing came of.
-func restarts(in *Input, out *Output) []topology.Command {
-	var cmds []topology.Command
+// expireRestartAnnouncements cancels announced restarts that did not happen in time.
+func expireRestartAnnouncements(in *Input, out *Output) []fsm.Command {
+	var cmds []fsm.Command
 	for _, n := range in.Topology.Nodes {
-		if n.State == topology.NodeActive && n.Restart != 0 && in.due(restartFact(n), n.Restart, out) {
-			cmds = append(cmds, topology.ExpectRestart{Node: n.ID, UUID: n.UUID})
+		if n.State == topology.NodeActive && n.RestartTTL != 0 && in.hasHeldFor(restartFact(n), n.RestartTTL, out) {
+			cmds = append(cmds, fsm.ExpectRestart{Node: n.ID, UUID: n.UUID})
 		}
 	}
 	return cmds
 }
 
-// restartFact names an announcement. One that is made anew with another time is
-// another: it counts from the beginning.
+// restartFact returns the fact for a node's announced restart. The announced duration is part of the
+// fact, so announcing a different duration restarts the timer.
 func restartFact(n *topology.Node) fact {
-	//#nosec G115 -- only compared with itself: no bit is lost
-	return fact{Kind: factRestart, Incarnation: n.Run(), Session: uint64(n.Restart)}
+	//#nosec G115 -- the value is only compared for equality, and the conversion loses no bits
+	return fact{Kind: factRestart, Incarnation: n.Process(), Session: uint64(n.RestartTTL)}
 }
 
-// losses counts the nodes that are active or lost, and those that were lost
-// together, a moment ago; lost are all that are lost. A farewell is no loss, nor is
-// what happened before the last pause ended.
-func losses(in *Input) (known int, lost []*topology.Node, lately int) {
+// countLostNodes returns the lost nodes. A node is lost if it crashed or timed out after the last pause
+// ended; a graceful stop does not count. total is the number of active nodes plus lost nodes, and recent
+// is the number of nodes lost within massFailureWindow.
+func countLostNodes(in *Input) (total int, lost []*topology.Node, recent int) {
 	t := in.Topology
-	newest := int64(0)
+	latestFailureMillis := int64(0)
 	for _, n := range t.Nodes {
 		switch {
 		case n.State == topology.NodeActive:
-			known++
-		case (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) && n.StateIndex > t.Resumed:
-			known++
-			lost, newest = append(lost, n), max(newest, n.Since)
+			total++
+		case (n.Reason == topology.DownCrash || n.Reason == topology.DownSilence) && n.StateIndex > t.ResumedAt:
+			total++
+			lost = append(lost, n)
+			latestFailureMillis = max(latestFailureMillis, n.Since)
 		}
 	}
 	for _, n := range lost {
-		// A new leader sees the losses before its time all at once. The recorded
-		// wall times tell those that came one by one, long ago; of what it has seen
-		// itself its own clock is enough, whatever becomes of the wall clock.
+		// To a new leader, all earlier failures have the same age, so it compares their committed wall-clock
+		// times. For failures that it observed itself, it uses only its monotonic clock.
 		age := in.age(downFact(n))
-		seen := age < in.age(fact{Kind: factLeading})
-		if age <= massWindow && (seen || newest-n.Since <= massWindow.Milliseconds()) {
-			lately++
+		observedAsLeader := age < in.age(fact{Kind: factLeading})
+		if age <= massFailureWindow &&
+			(observedAsLeader || latestFailureMillis-n.Since <= massFailureWindow.Milliseconds()) {
+			recent++
 		}
 	}
-	return known, lost, lately
+	return total, lost, recent
 }
 
-// names lists the nodes in a note for people.
-func names(nodes []*topology.Node) string {
-	const most = 3
-	ids := make([]string, 0, most)
-	for _, n := range nodes[:min(len(nodes), most)] {
+// summarizeNodeIDs formats the first few node IDs for display.
+func summarizeNodeIDs(nodes []*topology.Node) string {
+	const maxListed = 3
+	ids := make([]string, 0, maxListed)
+	for _, n := range nodes[:min(len(nodes), maxListed)] {
 		ids = append(ids, n.ID)
 	}
 	out := strings.Join(ids, ", ")
-	if more := len(nodes) - most; more > 0 {
+	if more := len(nodes) - maxListed; more > 0 {
 		out += fmt.Sprintf(" and %d more", more)
 	}
 	return out
 }
 
-// pauses begins a pause after a mass failure, and ends pauses that are over.
-func pauses(in *Input, out *Output) []topology.Command {
-	known, lost, lately := losses(in)
-	switch p := in.Topology.Pause; {
-	case p == nil:
-		if lately >= massLeast && known >= massCluster && lately*massShare > known {
-			return []topology.Command{topology.PauseMoves{Pause: topology.Pause{
-				Reason: topology.PauseMassFailure, Note: "lost at once: " + names(lost), TTL: massPause,
+// planPauses pauses healing after a mass failure. It ends a pause that has expired, and a mass failure
+// pause once enough nodes have returned.
+func planPauses(in *Input, out *Output) []fsm.Command {
+	total, lost, recent := countLostNodes(in)
+	pause := in.Topology.Pause
+	if pause == nil {
+		if recent >= massFailureMinLost && total >= massFailureMinNodes && recent*massFailureDivisor > total {
+			return []fsm.Command{fsm.PauseMoves{Pause: topology.Pause{
+				Reason: topology.PauseMassFailure,
+				Note:   "failed nodes: " + summarizeNodeIDs(lost),
+				TTL:    massFailurePause,
 			}}}
 		}
-	case p.Reason == topology.PauseMassFailure && len(lost)*massShare <= known,
-		p.TTL > 0 && in.due(fact{Kind: factPause, Session: p.Session}, p.TTL, out):
-		return []topology.Command{topology.ResumeMoves{Session: p.Session}}
+		return nil
+	}
+	recovered := pause.Reason == topology.PauseMassFailure && len(lost)*massFailureDivisor <= total
+	if recovered ||
+		(pause.TTL > 0 && in.hasHeldFor(fact{Kind: factPause, Session: pause.Session}, pause.TTL, out)) {
+		return []fsm.Command{fsm.ResumeMoves{Session: pause.Session}}
 	}
 	return nil
 }
 
-// removals removes the records of nodes that are down and hold nothing: at
-// once when they were to leave, otherwise after a day. A node that an operator
-// has cordoned or drained is remembered: it must not come back as one like any
-// other. One that leaves and is still active removes its own record just
-// before it stops: it would register again if the leader did.
-func removals(in *Input, out *Output) []topology.Command {
-	var cmds []topology.Command
+// planNodeRemovals removes the records of nodes that are down and hold no replicas, after recordRetention.
+//
+// An active node that is leaving removes its own record just before it stops. If the leader removed the
+// record, the node would register again.
+func planNodeRemovals(in *Input, out *Output) []fsm.Command {
+	var cmds []fsm.Command
+	retired := in.Topology.RetiredNodes()
 	for _, n := range in.Topology.Nodes {
-		if n.State != topology.NodeDown || n.Intent == topology.IntentCordon || n.Intent == topology.IntentDrain ||
-			in.Topology.Holds(n.ID) {
+		if n.State != topology.NodeDown || (!retired[n.ID] && in.Topology.HasReplicas(n.ID)) {
 			continue
 		}
-		if n.Intent == topology.IntentLeave || in.due(downFact(n), forgetAfter, out) {
-			cmds = append(cmds, topology.RemoveNode{Node: n.ID, UUID: n.UUID})
+		if in.hasHeldFor(downFact(n), recordRetention(in, n, retired[n.ID]), out) {
+			cmds = append(cmds, fsm.RemoveNode{Node: n.ID, UUID: n.UUID})
 		}
 	}
 	return cmds
 }
 
-// healAfter is how long a node that is down keeps its replicas; negative: for
-// ever.
-func healAfter(in *Input, n *topology.Node) time.Duration {
+// recordRetention returns how long after it went down a node without replicas keeps its record. The node
+// can rejoin without the record, so the record stays only while it has an effect.
+func recordRetention(in *Input, n *topology.Node, retired bool) time.Duration {
+	t := in.Topology
+	switch {
+	case n.Intent == topology.IntentLeave:
+		return 0
+	case n.Intent != topology.IntentNone || n.WeightSet:
+		return markedNodeRetention // The operator's decision still applies if the node returns.
+	case !retired || n.Flapping || t.Pause != nil || t.InServiceCount() < t.Config.ReplicationFactor:
+		// The record counts toward the quorum, flap damping, a mass failure or the default MinInSyncReplicas.
+		return downNodeRetention
+	case in.Settings.HealAfter < 0:
+		return max(topology.Settings{}.WithDefaults().HealAfter, n.RestartTTL)
+	}
+	return healDelay(in, n)
+}
+
+// healDelay returns how long a down node keeps its replicas. A negative value means forever.
+func healDelay(in *Input, n *topology.Node) time.Duration {
 	if in.Settings.HealAfter < 0 {
 		return in.Settings.HealAfter
 	}
-	return max(in.Settings.HealAfter, n.Restart)
+	return max(in.Settings.HealAfter, n.RestartTTL)
 }

@@ -3,134 +3,141 @@ package rebalance
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// joinQuiet is how long no further node must have joined before replicas move
-	// to new nodes, so that five nodes cost one round of moves; joinMax bounds the
-	// waiting for that.
-	joinQuiet = 2 * time.Second
-	joinMax   = 10 * time.Second
-	// returnWithin is how long a partition whose in-sync replicas all stopped waits
-	// for a newer copy, once one of them is back.
-	returnWithin = 2 * time.Second
-	// revokeTimeout bounds a primary's hook for giving its role up; the move is
-	// aborted after it.
+	// Replicas move to new nodes only after no node has joined for joinQuietPeriod, so that several joins
+	// cause one round of moves. maxJoinDelay bounds the total wait.
+	joinQuietPeriod = 2 * time.Second
+	maxJoinDelay    = 10 * time.Second
+	// A cluster is forming if all its nodes became active within formationPeriod. It then holds little data,
+	// so needless moves are cheap, and the quiet period is only formingQuietPeriod for each new node. A larger
+	// group of nodes takes longer to start.
+	formationPeriod    = 10 * time.Second
+	formingQuietPeriod = 50 * time.Millisecond
+	// promotionDelay is how long an offline partition waits for an in-sync replica with newer data to
+	// return, before the planner promotes the best replica available.
+	promotionDelay = 2 * time.Second
+	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
 	revokeTimeout = 10 * time.Second
-	// splitTimeout is the same while all partitions are being split: nobody writes meanwhile.
+	// splitTimeout replaces revokeTimeout while partitions are being split. It is short because a split
+	// blocks all writes.
 	splitTimeout = 150 * time.Millisecond
-	// settleTimeout bounds the wait for every node to have applied a move.
+	// settleTimeout bounds the wait for all nodes to apply a move.
 	settleTimeout = 10 * time.Second
-	// forgetAfter is how long a node that is down and holds nothing keeps its record.
-	forgetAfter = 24 * time.Hour
+	// downNodeRetention is how long the record of a down node without replicas is kept if the cluster is
+	// short of nodes, or if the node is flapping.
+	downNodeRetention = 24 * time.Hour
+	// markedNodeRetention replaces it for a node that an operator has cordoned, drained or weighted.
+	markedNodeRetention = 7 * 24 * time.Hour
 )
 
-// Input is all that a plan depends on.
+// Input holds everything that a plan depends on. [Plan] does not modify it.
 type Input struct {
+	// Topology is the latest committed topology.
 	Topology *topology.Topology
-	// Members are what gossip sees.
-	Members []topology.Member
-	// Self is the leader's UUID: a leader never plans its own death.
+	// Members is the gossip membership list.
+	Members []fsm.Member
+	// Self is the leader's UUID. The leader never marks its current incarnation down.
 	Self string
-	// Now is the time on the leader's monotonic clock; only differences count.
+	// Now is the time on the leader's monotonic clock. Only differences are meaningful.
 	Now time.Duration
-	// Memory says since when each fact has held; see Observe.
+	// Memory records when each fact was first observed; see [Observe].
 	Memory Memory
-	// Leases is what the leader knows of the nodes' leases.
+	// Leases is the leader's view of each active node's lease.
 	Leases map[Incarnation]Lease
-	// AtOnce skips the wait for further nodes to join.
-	AtOnce bool
+	// SkipJoinDelay disables the wait for more nodes to join.
+	SkipJoinDelay bool
 	// Applied is a version that every active node is known to have applied.
 	Applied uint64
-	// Settings are those in force. The zero value of a field means its default.
+	// Settings are the effective settings. A zero field selects its default.
 	Settings topology.Settings
-	// Adopt are settings that this node's options make and the cluster's record
-	// lacks: the first leader that has an opinion writes it down.
+	// Adopt, unless zero, holds settings to commit. The loop sets it when the leader's options define a
+	// setting that the topology does not record yet.
 	Adopt topology.Settings
-	// Ideal returns the ideal owner of each partition; nil means ring.Ideal.
-	// It must be a function of its arguments: Loop remembers the last answer,
-	// which takes most of a second to find for the largest clusters.
+	// Ideal returns the ideal owner of each partition; nil selects hashring.IdealOwners. It must be
+	// deterministic. Loop supplies a caching version, because the computation takes most of a second for the
+	// largest clusters.
 	Ideal func(partitions int, nodes []string) ([]string, error)
 
-	limits limits // what Settings and Memory make of them
+	limits copyLimits // derived from Settings and Memory by Plan
 }
 
-// What the planner is told of nodes.
 type (
+	// Incarnation identifies one process lifetime of a node.
 	Incarnation = topology.Incarnation
-	Lease       = topology.Lease
+	// Lease is the state of a node's lease, as the leader sees it.
+	Lease = fsm.Lease
 )
 
-// Output is what a plan asks for.
+// Output is the result of [Plan].
 type Output struct {
-	// Commands are to be committed as one entry; none means that nothing is
-	// to be done now.
-	Commands []topology.Command
-	// Conflicts are the rules that no placement of replicas can keep.
+	// Commands must be committed as one log entry. It is empty if there is nothing to do now.
+	Commands []fsm.Command
+	// Conflicts lists the placement rules that cannot be satisfied.
 	Conflicts []placement.Conflict
-	// Unheard are nodes that gossip has given up and that renew their leases
-	// all the same: only UDP is broken, and nothing is done.
-	Unheard []*topology.Node
-	// Unsettled is true while moves wait for Input.Applied to grow.
-	Unsettled bool
-	// Wait is the time until a deadline can change the plan; 0 when only an
-	// event can.
+	// GossipUnreachable lists nodes that gossip reports dead but that still renew their leases. The likely
+	// cause is blocked UDP traffic, so the planner takes no action.
+	GossipUnreachable []*topology.Node
+	// AwaitingApply is true while moves wait for Input.Applied to advance.
+	AwaitingApply bool
+	// Wait is the time until the next deadline that can change the plan, or 0 if there is none.
 	Wait time.Duration
 }
 
-// deadline notes that the plan may change after d more.
-func (o *Output) deadline(d time.Duration) {
+// replanAfter lowers Wait to d. It ignores a d that is not positive.
+func (o *Output) replanAfter(d time.Duration) {
 	if d > 0 && (o.Wait == 0 || d < o.Wait) {
 		o.Wait = d
 	}
 }
 
-// Memory is the time since which each current fact holds. It lives on the
-// leader only and holds nothing that cannot be learned again: a new leader
-// starts with an empty one, which delays healing and timeouts, and loses nothing.
+// Memory maps each fact that currently holds to the time at which the leader first observed it. It is
+// soft state that exists only on the leader. A new leader starts with an empty Memory, which restarts
+// the timers for healing and timeouts but does not affect safety.
 type Memory map[fact]time.Duration
 
-// factKind says what a fact is about.
+// factKind identifies the condition that a fact describes.
 type factKind uint8
 
 const (
 	// factDown: the incarnation is committed as down.
 	factDown factKind = iota + 1
-	// factNew: the node may hold replicas and holds none.
-	factNew
-	// factStage: a move is in a stage.
+	// factEmptyNode: the node is eligible for replicas but holds none.
+	factEmptyNode
+	// factStage: the move with this Session is in this Stage.
 	factStage
-	// factActive: the incarnation is committed as active; Session is the index
-	// since when.
+	// factActive: the incarnation is committed as active. Session is the log index of its activation.
 	factActive
-	// factFlap: an active period, by its Session, has ended unannounced.
+	// factFlap: the node failed without an announcement. Session is the log index of its last activation.
 	factFlap
 	// factFlapping: the node is marked as flapping.
 	factFlapping
-	// factRestart: a restart is announced and has not begun; Session is the
-	// announced time.
+	// factRestart: the node has announced a restart but is still active. Session is the announced duration.
 	factRestart
-	// factPause: moves are paused; Session is the pause's.
+	// factPause: moves are paused. Session identifies the pause.
 	factPause
-	// factCopy: a replica copies; factError: it has given up; Session is the
-	// replica's.
+	// factCopy: a replica is being copied. Session identifies the replica.
 	factCopy
-	factError
-	// factFailing: a replica has been in error, and not in-sync since.
-	factFailing
-	// factLeading: this memory is kept; it begins with a leadership.
+	// factCopyFailed: the copy of a replica has failed. Session identifies the replica.
+	factCopyFailed
+	// factLeading: this node is the Raft leader. Its age is the duration of the leadership.
 	factLeading
-	// factQuick: as many copies to or from the node as Session says, or of everybody, have
-	// ended within quickCopy, one after the other, and none has taken longer.
-	factQuick
-	// factUnreached: others cannot deliver to the incarnation.
-	factUnreached
+	// factFastCopies: Session is the number of consecutive fast copies to or from the node, or in the whole
+	// cluster for allNodes.
+	factFastCopies
+	// factUnreachable: primaries on other nodes cannot reach the incarnation.
+	factUnreachable
+	// factProbation: the incarnation was recently unreachable. Its age is the time since the mark last cleared.
+	factProbation
 )
 
-// fact is something that has a beginning. Two facts are the same when all
-// fields are.
+// fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
+// makes a new fact with a new start time. The meaning of Session depends on Kind; see the factKind
+// constants.
 type fact struct {
 	Kind        factKind
 	Incarnation Incarnation
@@ -139,81 +146,77 @@ type fact struct {
 	Stage       topology.MoveStage
 }
 
-func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Run()} }
+func downFact(n *topology.Node) fact { return fact{Kind: factDown, Incarnation: n.Process()} }
 
 func activeFact(n *topology.Node) fact {
-	return fact{Kind: factActive, Incarnation: n.Run(), Session: n.StateIndex}
+	return fact{Kind: factActive, Incarnation: n.Process(), Session: n.StateIndex}
 }
 
 func stageFact(p *topology.Partition) fact {
 	return fact{Kind: factStage, Partition: p.Index, Session: p.Move.Session, Stage: p.Move.Stage}
 }
 
-// Observe returns the memory after a look at the cluster: facts that still
-// hold keep their time, new ones begin now, others are forgotten. Pure.
+// Observe returns m updated for the topology t. Facts that still hold keep their start time, new facts
+// start at now, and the others are dropped. Observe is pure and does not modify m.
 func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 	next := make(Memory, len(m))
-	note := func(f fact) {
+	record := func(f fact) {
 		since, ok := m[f]
 		if !ok {
 			since = now
 		}
 		next[f] = since
 	}
-	note(fact{Kind: factLeading})
-	holds := make(map[string]bool, len(t.Nodes))
+	record(fact{Kind: factLeading})
+	holdsReplicas := make(map[string]bool, len(t.Nodes))
 	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
-			holds[r.Node] = true
-			f, ok := copyFact(t, p, r)
-			if !ok {
-				continue
-			}
-			note(f)
-			if _, known := m[failing(f)]; known || f.Kind == factError {
-				note(failing(f))
+			holdsReplicas[r.Node] = true
+			if f, ok := copyFact(t, p, r); ok {
+				record(f)
 			}
 		}
 		if p.Move != nil {
-			note(stageFact(p))
+			record(stageFact(p))
 		}
 	}
 	if t.Pause != nil {
-		note(fact{Kind: factPause, Session: t.Pause.Session})
+		record(fact{Kind: factPause, Session: t.Pause.Session})
 	}
-	quick := quickCopies(m, next, t, now)
-	noteQuick := func(who Incarnation) {
-		if n := quick[who]; n > 0 {
-			note(fact{Kind: factQuick, Incarnation: who, Session: min(n, mostQuick)})
+	fastCopies := countFastCopies(m, next, t, now)
+	recordFastCopies := func(incarnation Incarnation) {
+		if n := fastCopies[incarnation]; n > 0 {
+			record(fact{Kind: factFastCopies, Incarnation: incarnation, Session: min(n, maxFastCopies)})
 		}
 	}
-	noteQuick(everybody)
+	recordFastCopies(allNodes)
 	for _, n := range t.Nodes {
-		who := n.Run()
+		incarnation := n.Process()
 		if n.Flapping {
-			note(fact{Kind: factFlapping, Incarnation: Incarnation{UUID: n.UUID}})
+			record(fact{Kind: factFlapping, Incarnation: Incarnation{UUID: n.UUID}})
 		}
 		if n.State == topology.NodeDown {
-			note(downFact(n))
+			record(downFact(n))
 			continue
 		}
-		note(activeFact(n))
-		noteQuick(who)
-		if n.Unreached {
-			note(fact{Kind: factUnreached, Incarnation: who})
+		record(activeFact(n))
+		recordFastCopies(incarnation)
+		if n.Unreachable {
+			record(unreachableFact(n))
 		}
-		if n.Restart > 0 {
-			note(restartFact(n))
+		recordProbation(m, next, n, now)
+		if n.RestartTTL > 0 {
+			record(restartFact(n))
 		}
-		if !holds[n.ID] && n.Eligible() {
-			note(fact{Kind: factNew, Incarnation: who})
+		if !holdsReplicas[n.ID] && n.Eligible() {
+			record(fact{Kind: factEmptyNode, Incarnation: incarnation})
 		}
 	}
-	noteFlaps(m, next, t, now)
+	recordFlaps(m, next, t, now)
 	return next
 }
 
-// age returns how long a fact has held; 0 when it does not.
+// age returns how long a fact has held, or 0 if it does not hold.
 func (in *Input) age(f fact) time.Duration {
 	if since, ok := in.Memory[f]; ok {
 		return in.Now - since
@@ -221,18 +224,19 @@ func (in *Input) age(f fact) time.Duration {
 	return 0
 }
 
-// due reports whether a fact has held for long enough, and otherwise has the plan made
-// again when it has.
-func (in *Input) due(f fact, after time.Duration, out *Output) bool {
-	left := after - in.age(f)
-	out.deadline(left)
+// hasHeldFor reports whether f has held for the given duration. If not, it records the remaining time in
+// out, so that the loop plans again at that deadline.
+func (in *Input) hasHeldFor(f fact, duration time.Duration, out *Output) bool {
+	left := duration - in.age(f)
+	out.replanAfter(left)
 	return left <= 0
 }
 
-func indexMembers(members []topology.Member) map[string]topology.Member {
-	known := make(map[string]topology.Member, len(members))
+// indexMembers returns the members by UUID.
+func indexMembers(members []fsm.Member) map[string]fsm.Member {
+	byUUID := make(map[string]fsm.Member, len(members))
 	for _, m := range members {
-		known[m.UUID] = m
+		byUUID[m.UUID] = m
 	}
-	return known
+	return byUUID
 }

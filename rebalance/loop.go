@@ -9,80 +9,82 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
-	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/ring/hashring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Store is what the loop needs of the replicated log.
+// Store is the part of the replicated log that the loop uses.
 type Store interface {
-	// Leading reports whether this node leads and has applied everything that
-	// was committed before its term began. The term is 0 otherwise.
+	// Leading reports whether this node is the Raft leader and has applied all entries from earlier terms.
+	// If not, term is 0.
 	Leading() (term uint64, ok bool)
 	// Topology returns the newest applied topology.
 	Topology() *topology.Topology
-	// Commit returns once the entry is applied here; see the errors of raftstore.
-	Commit(ctx context.Context, e topology.Entry) (topology.Result, error)
+	// Commit returns after this node has applied the entry. Package raftstore documents the errors.
+	Commit(ctx context.Context, e fsm.Entry) (fsm.Result, error)
 }
 
 const (
-	// tick is the longest a leader sleeps: every event may be lost.
-	tick = 5 * time.Second
-	// commitTimeout bounds one commit; the outcome is looked at again anyway.
+	// pollInterval is the longest time between two reconciliations, in case a wakeup is lost.
+	pollInterval = 5 * time.Second
+	// commitTimeout bounds one commit. An unknown outcome is harmless, because the next plan starts from the
+	// topology.
 	commitTimeout = 5 * time.Second
-	// settleWithin bounds the question whether all nodes have applied a version.
-	settleWithin = 2 * time.Second
-	// retryAfter is the pause after a commit that failed.
-	retryAfter = 50 * time.Millisecond
+	// confirmTimeout bounds one attempt to confirm that all nodes have applied a version.
+	confirmTimeout = 2 * time.Second
+	// retryInterval is the delay after a failed commit or confirmation.
+	retryInterval = 50 * time.Millisecond
 )
 
-// Loop runs on every node and acts while the node leads.
+// Loop runs [Plan] and commits its commands. It runs on every node but acts only on the Raft leader.
 type Loop struct {
-	c LoopConfig
+	config LoopConfig
 
-	// Run's alone:
-	start  time.Time         // of the clock by which plans are made
-	memory Memory            // of this term
-	said   map[any]time.Time // what was logged in this term, and when
-	owners owners
-	rest   rest
-	asking sync.WaitGroup // see settle
+	// Only the goroutine that calls Run uses these fields.
+	start      time.Time         // origin of Input.Now
+	memory     Memory            // reset in each term
+	lastLogged map[any]time.Time // when each problem was last logged; reset in each term
+	owners     ownerCache
+	plans      planCache
+	background sync.WaitGroup // goroutines started by confirmApplied
 
-	again    chan struct{} // cap 1: a background look has news
-	hurry    atomic.Bool   // plan without waiting for joins
-	applied  atomic.Uint64 // a version that every active node has confirmed
-	settling atomic.Bool   // that is being asked
+	replan        chan struct{} // capacity 1; requests another reconciliation
+	skipJoinDelay atomic.Bool   // sets Input.SkipJoinDelay for the next reconciliation
+	applied       atomic.Uint64 // a version that every active node has confirmed
+	confirming    atomic.Bool   // a confirmation is in flight
 }
 
-// LoopConfig holds what a Loop is made of. All fields but Settings are required.
+// LoopConfig holds the dependencies of a Loop. All fields except Settings are required.
 type LoopConfig struct {
 	Store Store
-	// Members returns what gossip sees.
-	Members func() []topology.Member
-	// Lease returns what this node, as the leader, knows of the lease of a node's
-	// recorded period of activity. What is said to have ended stays so.
+	// Members returns the gossip membership list.
+	Members func() []fsm.Member
+	// Lease returns the leader's view of the lease for the node's current period of activity. Once it
+	// reports a lease as expired, it must keep doing so.
 	Lease func(n *topology.Node) Lease
 	// WaitVersion returns nil once the node at a RaftAddr has applied the version.
 	WaitVersion func(ctx context.Context, addr string, version uint64) error
 	// Self is this node's UUID.
 	Self string
-	// Settings are what this node's options ask for: they fill in what the cluster's record lacks.
+	// Settings come from this node's options. They apply where the topology records no value.
 	Settings topology.Settings
-	// Wake signals that anything may have changed: topology, members or leadership.
+	// Wake signals a possible change of topology, membership or leadership.
 	Wake   <-chan struct{}
 	Logger *slog.Logger
 }
 
-// NewLoop returns a loop; Run runs it.
-func NewLoop(c LoopConfig) *Loop {
-	return &Loop{c: c, again: make(chan struct{}, 1)}
+// NewLoop returns a Loop. Call [Loop.Run] to start it.
+func NewLoop(config LoopConfig) *Loop {
+	return &Loop{config: config, replan: make(chan struct{}, 1)}
 }
 
-// Run observes, plans and commits until ctx ends. It returns nil after
-// everything it started has ended.
+// Run observes, plans and commits until ctx is canceled. It waits for its goroutines to exit and then
+// returns nil.
 func (l *Loop) Run(ctx context.Context) error {
-	defer l.asking.Wait()
+	defer l.background.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var term uint64
@@ -93,164 +95,193 @@ func (l *Loop) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-l.c.Wake:
-		case <-l.again:
+		case <-l.config.Wake:
+		case <-l.replan:
 		case <-timer.C:
 		}
-		current, leading := l.c.Store.Leading()
-		if current != term {
-			// What was observed, said and confirmed under an earlier term counts no more.
-			term, l.memory, l.said = current, nil, make(map[any]time.Time)
+		currentTerm, leading := l.config.Store.Leading()
+		if currentTerm != term {
+			// Observations, log history and confirmations are valid for one term only.
+			term = currentTerm
+			l.memory = nil
+			l.lastLogged = make(map[any]time.Time)
 			l.applied.Store(0)
 		}
 		if leading {
-			timer.Reset(l.round(ctx))
+			timer.Reset(l.reconcile(ctx))
 		} else {
-			timer.Stop() // whoever begins to lead is woken
+			timer.Stop() // Wake fires when this node becomes the leader.
 		}
 	}
 }
 
-// round plans and commits until there is nothing to do, and returns how long
-// to sleep unless something happens.
-func (l *Loop) round(ctx context.Context) time.Duration {
-	hurry := false
+// reconcile plans and commits until there is nothing to do. It returns how long to sleep if no event
+// arrives.
+func (l *Loop) reconcile(ctx context.Context) time.Duration {
+	skipJoinDelay := false
 	for ctx.Err() == nil {
-		hurry = l.hurry.Swap(false) || hurry
-		t, members, now := l.c.Store.Topology(), l.c.Members(), time.Since(l.start)
+		skipJoinDelay = l.skipJoinDelay.Swap(false) || skipJoinDelay
+		t := l.config.Store.Topology()
+		members := l.config.Members()
+		now := time.Since(l.start)
 		l.memory = Observe(l.memory, t, now)
 		in := Input{
-			Topology: t, Members: members, Self: l.c.Self, Now: now, Memory: l.memory, Leases: l.leaseTable(t),
-			AtOnce: hurry, Applied: l.applied.Load(), Settings: t.Settings.Or(l.c.Settings), Ideal: l.owners.ideal,
+			Topology:      t,
+			Members:       members,
+			Self:          l.config.Self,
+			Now:           now,
+			Memory:        l.memory,
+			Leases:        l.activeLeases(t),
+			SkipJoinDelay: skipJoinDelay,
+			Applied:       l.applied.Load(),
+			Settings:      t.Settings.Or(l.config.Settings),
+			Ideal:         l.owners.get,
 		}
 		if in.Settings != t.Settings {
 			in.Adopt = in.Settings
 		}
-		out := l.rest.plan(in)
+		out := l.plans.plan(in)
 		l.logProblems(t, out)
-		if out.Unsettled {
-			l.settle(ctx, t)
+		if out.AwaitingApply {
+			l.confirmApplied(ctx, t)
 		}
 		if len(out.Commands) == 0 {
 			if out.Wait > 0 {
-				return min(tick, out.Wait+time.Millisecond)
+				// The extra millisecond ensures that the deadline has passed when the loop wakes.
+				return min(pollInterval, out.Wait+time.Millisecond)
 			}
-			return tick
+			return pollInterval
 		}
 		if !l.commit(ctx, out.Commands) {
-			if hurry {
-				l.hurry.Store(true)
+			if skipJoinDelay {
+				l.skipJoinDelay.Store(true)
 			}
-			return retryAfter
+			return retryInterval
 		}
-		if l.c.Store.Topology().Version == t.Version {
-			// Every command was stale: something else is on its way.
-			return retryAfter
+		if l.config.Store.Topology().Version == t.Version {
+			// Every command was stale, so a concurrent change must be in flight.
+			return retryInterval
 		}
 	}
-	return tick
+	return pollInterval
 }
 
-func (l *Loop) commit(ctx context.Context, cmds []topology.Command) bool {
+// commit commits cmds as one entry and reports whether it succeeded.
+func (l *Loop) commit(ctx context.Context, cmds []fsm.Command) bool {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	for _, c := range cmds {
 		l.logCommand(c)
 	}
-	if _, err := l.c.Store.Commit(ctx, topology.Entry{At: time.Now().UnixMilli(), Commands: cmds}); err != nil {
-		if !errors.Is(err, context.Canceled) {
-			l.c.Logger.Warn("plan was not committed", "commands", len(cmds), "error", err)
+	if _, err := l.config.Store.Commit(ctx, fsm.Entry{At: time.Now().UnixMilli(), Commands: cmds}); err != nil {
+		// A leadership transfer is routine, and the next leader plans again.
+		var notLeader *fsm.NotLeaderError
+		if !errors.Is(err, context.Canceled) && !errors.As(err, &notLeader) {
+			l.config.Logger.Warn("plan was not committed", "commands", len(cmds), "error", err)
 		}
 		return false
 	}
 	return true
 }
 
-// logCommand logs the commands that somebody may have to act on.
-func (l *Loop) logCommand(c topology.Command) {
+// logCommand logs the commands that may need an operator's attention.
+func (l *Loop) logCommand(c fsm.Command) {
 	switch c := c.(type) {
-	case topology.FailNodes:
+	case fsm.FailNodes:
 		for _, f := range c.Nodes {
-			l.c.Logger.Warn("node is down", "node", f.Node, "incarnation", f.Incarnation, "reason", string(f.Reason))
+			if f.Reason == topology.DownRestarted {
+				continue // the node is already running again
+			}
+			l.config.Logger.Warn("node is down",
+				"node", f.Node, "incarnation", f.Incarnation, "reason", string(f.Reason))
 		}
-	case topology.Ack:
-		l.c.Logger.Warn("a copy is given up and goes elsewhere",
-			"partition", topology.Name(c.Partition), "node", c.Node, "reason", c.Detail)
+	case fsm.Ack:
+		l.config.Logger.Warn("copy timed out; choosing another node",
+			"partition", topology.PartitionID(c.Partition), "node", c.Node, "reason", c.Detail)
 	}
 }
 
-// logProblems logs what is wrong: when it begins, and once in a while until it is over.
+// logProblems logs each problem when it appears, and periodically until it is resolved.
 func (l *Loop) logProblems(t *topology.Topology, out Output) {
-	holds := make(map[any]bool)
-	warn := func(every time.Duration, about any, text string, args ...any) {
-		if holds[about] = true; time.Since(l.said[about]) >= every {
-			l.said[about] = time.Now()
-			l.c.Logger.Warn(text, args...)
+	// The type of a key identifies the kind of problem. Only an unreachable node has a string key: its ID.
+	present := make(map[any]bool)
+	warn := func(interval time.Duration, key any, text string, args ...any) {
+		present[key] = true
+		if time.Since(l.lastLogged[key]) >= interval {
+			l.lastLogged[key] = time.Now()
+			l.config.Logger.Warn(text, args...)
 		}
 	}
 	if p := t.Pause; p != nil && p.Reason == topology.PauseMassFailure {
-		warn(time.Minute, p.Session, "healing is paused: many nodes were lost at once and may be back soon; "+
-			"only partitions with one copy left are copied; POST /rebalance/resume heals at once",
+		warn(time.Minute, p.Session, "healing is paused after a mass failure, except for partitions with "+
+			"one replica left; POST /rebalance/resume to heal now",
 			"note", p.Note, "at_most", p.TTL)
 	}
-	for _, n := range out.Unheard {
-		warn(time.Hour, n.Run(), "gossip reports a node dead that still renews its lease: is UDP blocked?",
+	for _, n := range out.GossipUnreachable {
+		warn(time.Hour, n.Process(), "gossip reports a node as dead, but it renews its lease: is UDP blocked?",
 			"node", n.ID, "gossip_addr", n.GossipAddr)
 	}
-	for _, u := range t.Unreached() {
-		warn(time.Hour, u.Node, "others cannot deliver to a node, and it hands its partitions over if that lasts: "+
-			"open its ports to all nodes", "node", u.Node, "by", u.By)
+	for _, u := range t.UnreachableNodes() {
+		warn(time.Hour, u.Node, "node is slow or unreachable; its primaries will move if this persists: "+
+			"check its load, and open its ports to all nodes", "node", u.Node, "by", u.MissedFrom)
 	}
 	for _, c := range out.Conflicts {
-		// Too few nodes are not worth a line: a cluster that forms has them, and health says so.
+		// Too few nodes are normal while a cluster forms, and the health report already shows them.
 		if c.Kind != placement.TooFewNodes && c.Kind != placement.ReplicasUneven {
-			about := placement.Conflict{Kind: c.Kind, Node: c.Node, Zone: c.Zone} // its numbers change
-			warn(time.Hour, about, "a rule of placement cannot be kept", "reason", c.String())
+			// The key omits the counts, which change between plans.
+			key := placement.Conflict{Kind: c.Kind, Node: c.Node, Zone: c.Zone}
+			warn(time.Hour, key, "placement rule cannot be satisfied", "reason", c.String())
 		}
 	}
-	for about := range l.said {
-		if _, rule := about.(placement.Conflict); rule || holds[about] {
-			continue // rules come and go with every plan
+	for key := range l.lastLogged {
+		if _, isConflict := key.(placement.Conflict); isConflict || present[key] {
+			continue // Not every plan reports conflicts, so keep their log times.
 		}
-		delete(l.said, about)
-		if node, ok := about.(string); ok {
-			l.c.Logger.Info("others deliver to a node again", "node", node)
+		delete(l.lastLogged, key)
+		if node, ok := key.(string); ok {
+			l.config.Logger.Info("node is reachable again", "node", node)
 		}
 	}
 }
 
-func (l *Loop) leaseTable(t *topology.Topology) map[Incarnation]Lease {
+// activeLeases returns the lease of each active node.
+func (l *Loop) activeLeases(t *topology.Topology) map[Incarnation]Lease {
 	out := make(map[Incarnation]Lease, len(t.Nodes))
 	for _, n := range t.Nodes {
 		if n.State == topology.NodeActive {
-			out[n.Run()] = l.c.Lease(n)
+			out[n.Process()] = l.config.Lease(n)
 		}
 	}
 	return out
 }
 
-// Now makes the next plan wait for no further node to join.
-func (l *Loop) Now() {
-	l.hurry.Store(true)
-	wakeup.Signal(l.again)
+// PlanNow triggers a reconciliation that does not wait for more nodes to join. It does not block and is safe
+// for concurrent use.
+func (l *Loop) PlanNow() {
+	l.skipJoinDelay.Store(true)
+	wakeup.Signal(l.replan)
 }
 
-// settle asks every active node, in the background, whether it has applied
-// what is applied here.
-func (l *Loop) settle(ctx context.Context, t *topology.Topology) {
-	if l.applied.Load() >= t.Version || l.settling.Swap(true) {
+// confirmApplied checks in the background that every active node has applied t, and then wakes the loop.
+// At most one check runs at a time.
+func (l *Loop) confirmApplied(ctx context.Context, t *topology.Topology) {
+	if l.applied.Load() >= t.Version {
 		return
 	}
-	l.asking.Go(func() {
-		asked, cancel := context.WithTimeout(ctx, settleWithin)
+	alreadyRunning := l.confirming.Swap(true)
+	if alreadyRunning {
+		return
+	}
+	l.background.Go(func() {
+		confirmCtx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
-		if l.allApplied(asked, t) {
+		if l.allApplied(confirmCtx, t) {
 			l.applied.Store(t.Version)
 		} else {
-			wakeup.Sleep(asked, retryAfter)
+			wakeup.Sleep(confirmCtx, retryInterval)
 		}
-		l.settling.Store(false)
-		wakeup.Signal(l.again)
+		l.confirming.Store(false)
+		wakeup.Signal(l.replan)
 	})
 }
 
@@ -259,11 +290,11 @@ func (l *Loop) allApplied(ctx context.Context, t *topology.Topology) bool {
 	var wg sync.WaitGroup
 	var behind atomic.Bool
 	for _, n := range t.Nodes {
-		if n.State != topology.NodeActive || n.UUID == l.c.Self {
+		if n.State != topology.NodeActive || n.UUID == l.config.Self {
 			continue
 		}
 		wg.Go(func() {
-			if err := l.c.WaitVersion(ctx, n.RaftAddr, t.Version); err != nil {
+			if err := l.config.WaitVersion(ctx, n.RaftAddr, t.Version); err != nil {
 				behind.Store(true)
 			}
 		})
@@ -272,20 +303,23 @@ func (l *Loop) allApplied(ctx context.Context, t *topology.Topology) bool {
 	return !behind.Load()
 }
 
-// owners remembers the ideal owners for the last set of nodes.
-type owners struct {
+// ownerCache caches the ideal owners for the most recent partition count and node list.
+type ownerCache struct {
 	partitions int
 	nodes      []string
-	found      []string
+	owners     []string
 }
 
-func (o *owners) ideal(partitions int, nodes []string) ([]string, error) {
-	if o.partitions == partitions && slices.Equal(o.nodes, nodes) {
-		return o.found, nil
+// get returns the result of hashring.IdealOwners, and recomputes it only if the arguments have changed.
+func (c *ownerCache) get(partitions int, nodes []string) ([]string, error) {
+	if c.partitions == partitions && slices.Equal(c.nodes, nodes) {
+		return c.owners, nil
 	}
-	found, err := ring.Ideal(partitions, nodes)
+	result, err := hashring.IdealOwners(partitions, nodes)
 	if err == nil {
-		o.partitions, o.nodes, o.found = partitions, nodes, found
+		c.partitions = partitions
+		c.nodes = nodes
+		c.owners = result
 	}
-	return found, err
+	return result, err
 }

@@ -13,99 +13,104 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// stage is all that a loop touches: the log, gossip, leases and other nodes,
-// with hooks that succeed at once.
-type stage struct {
-	mu      sync.Mutex
-	top     *topology.Topology
-	term    uint64 // 0 while another node leads
-	entries []topology.Entry
-	refuse  error // what Commit says
-	members []topology.Member
-	leases  map[string]Lease // by UUID
-	behind  bool             // nobody applies anything
-	asked   int              // how often a node was asked for its version
+// loopFixture fakes the dependencies of a Loop: the log, gossip, leases and other nodes. All hooks
+// succeed immediately.
+type loopFixture struct {
+	mu        sync.Mutex
+	topo      *topology.Topology
+	term      uint64 // 0 while another node leads
+	entries   []fsm.Entry
+	commitErr error // if set, Commit fails with this error
+	members   []fsm.Member
+	leases    map[string]Lease // by UUID
+	behind    bool             // if set, WaitVersion blocks until its context is done
+	waitCalls int              // the number of WaitVersion calls
 
 	log  bytes.Buffer
 	wake chan struct{}
 	loop *Loop
 }
 
-func newStage(partitions, nodes int) *stage {
-	s := &stage{top: &topology.Topology{}, term: 1, leases: make(map[string]Lease), wake: make(chan struct{}, 1)}
-	s.apply(topology.Found{
+func newLoopFixture(partitions, nodes int) *loopFixture {
+	fixture := &loopFixture{
+		topo: &topology.Topology{}, term: 1, leases: make(map[string]Lease), wake: make(chan struct{}, 1),
+	}
+	fixture.apply(fsm.Bootstrap{
 		ClusterID: "c", Hash: "xxhash64",
 		Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 2},
 	})
 	for i := range nodes {
-		s.join(i)
+		fixture.join(i)
 	}
-	s.loop = NewLoop(LoopConfig{
-		Store: s, Members: s.Members, Lease: s.Of, WaitVersion: s.WaitVersion, Self: "u-" + id(0), Wake: s.wake,
-		Logger: slog.New(slog.NewTextHandler(&s.log, nil)),
+	fixture.loop = NewLoop(LoopConfig{
+		Store: fixture, Members: fixture.Members, Lease: fixture.Lease, WaitVersion: fixture.WaitVersion,
+		Self: "u-" + nodeID(0), Wake: fixture.wake,
+		Logger: slog.New(slog.NewTextHandler(&fixture.log, nil)),
 	})
-	return s
+	return fixture
 }
 
-func (s *stage) apply(cmds ...topology.Command) {
-	s.top, _ = s.top.Apply(s.top.Version+1, topology.Entry{Commands: cmds})
+func (fixture *loopFixture) apply(cmds ...fsm.Command) {
+	entry := fsm.Entry{At: time.Now().UnixMilli(), Commands: cmds}
+	fixture.topo, _ = fsm.Apply(fixture.topo, fixture.topo.Version+1, entry)
 }
 
-func (s *stage) join(i int) {
-	n := topology.Node{ID: id(i), UUID: "u-" + id(i), Incarnation: 1, Weight: 1}
-	s.members = append(slices.Clone(s.members),
-		topology.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: topology.MemberAlive})
-	s.leases[n.UUID] = Lease{Renewing: true}
-	s.apply(topology.RegisterNode{Node: n})
+func (fixture *loopFixture) join(i int) {
+	n := topology.Node{ID: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, Weight: 1}
+	fixture.members = append(slices.Clone(fixture.members),
+		fsm.Member{NodeID: n.ID, UUID: n.UUID, Incarnation: 1, State: fsm.MemberAlive})
+	fixture.leases[n.UUID] = Lease{Renewing: true}
+	fixture.apply(fsm.RegisterNode{Node: n})
 }
 
-func (s *stage) Leading() (uint64, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.term, s.term > 0
+func (fixture *loopFixture) Leading() (uint64, bool) {
+	fixture.mu.Lock()
+	defer fixture.mu.Unlock()
+	return fixture.term, fixture.term > 0
 }
 
-func (s *stage) Topology() *topology.Topology {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.top
+func (fixture *loopFixture) Topology() *topology.Topology {
+	fixture.mu.Lock()
+	defer fixture.mu.Unlock()
+	return fixture.topo
 }
 
-func (s *stage) Members() []topology.Member {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.members
+func (fixture *loopFixture) Members() []fsm.Member {
+	fixture.mu.Lock()
+	defer fixture.mu.Unlock()
+	return fixture.members
 }
 
-func (s *stage) Of(n *topology.Node) Lease {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.leases[n.UUID]
+func (fixture *loopFixture) Lease(n *topology.Node) Lease {
+	fixture.mu.Lock()
+	defer fixture.mu.Unlock()
+	return fixture.leases[n.UUID]
 }
 
-func (s *stage) Commit(_ context.Context, e topology.Entry) (topology.Result, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.entries = append(s.entries, e)
-	if s.refuse != nil {
-		return topology.Result{}, s.refuse
+func (fixture *loopFixture) Commit(_ context.Context, e fsm.Entry) (fsm.Result, error) {
+	fixture.mu.Lock()
+	defer fixture.mu.Unlock()
+	fixture.entries = append(fixture.entries, e)
+	if fixture.commitErr != nil {
+		return fsm.Result{}, fixture.commitErr
 	}
-	s.top, _ = s.top.Apply(s.top.Version+1, e)
-	d := dryRun{t: s.top, index: s.top.Version}
+	fixture.topo, _ = fsm.Apply(fixture.topo, fixture.topo.Version+1, e)
+	d := dryRun{topo: fixture.topo, index: fixture.topo.Version}
 	d.acknowledgeHooks()
-	s.top = d.t
-	return topology.Result{}, nil
+	fixture.topo = d.topo
+	return fsm.Result{}, nil
 }
 
-func (s *stage) WaitVersion(ctx context.Context, _ string, _ uint64) error {
-	s.mu.Lock()
-	s.asked++
-	behind := s.behind
-	s.mu.Unlock()
+func (fixture *loopFixture) WaitVersion(ctx context.Context, _ string, _ uint64) error {
+	fixture.mu.Lock()
+	fixture.waitCalls++
+	behind := fixture.behind
+	fixture.mu.Unlock()
 	if behind {
 		<-ctx.Done()
 		return ctx.Err()
@@ -113,12 +118,12 @@ func (s *stage) WaitVersion(ctx context.Context, _ string, _ uint64) error {
 	return nil
 }
 
-// run runs the loop in a bubble while f looks.
-func (s *stage) run(t *testing.T, f func()) {
+// run runs the loop for the duration of f. It must be called in a synctest bubble.
+func (fixture *loopFixture) run(t *testing.T, f func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if err := s.loop.Run(ctx); err != nil {
+		if err := fixture.loop.Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})
@@ -128,260 +133,265 @@ func (s *stage) run(t *testing.T, f func()) {
 	wg.Wait()
 }
 
-// with changes the stage and wakes the loop.
-func (s *stage) with(f func()) {
-	s.mu.Lock()
+// update calls f under the lock, wakes the loop and waits until the loop is idle.
+func (fixture *loopFixture) update(f func()) {
+	fixture.mu.Lock()
 	f()
-	s.mu.Unlock()
+	fixture.mu.Unlock()
 	select {
-	case s.wake <- struct{}{}:
+	case fixture.wake <- struct{}{}:
 	default:
 	}
 	synctest.Wait()
 }
 
-// pass lets time pass, and what is due then end.
-func pass(d time.Duration) {
+// advanceClock advances the fake clock and waits until the loop is idle.
+func advanceClock(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (s *stage) held(i int) int { return s.Topology().Loads()[id(i)].Replicas }
+func (fixture *loopFixture) replicaCount(i int) int {
+	return fixture.Topology().Loads()[nodeID(i)].Replicas
+}
 
-func TestLoopPlansUntilNothingIsLeft(t *testing.T) {
+func TestLoop_Converges(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 3)
-		s.run(t, func() {
-			if s.held(0)+s.held(1)+s.held(2) != 16 {
-				t.Errorf("not placed: %+v", s.top.Loads())
+		fixture := newLoopFixture(8, 3)
+		fixture.run(t, func() {
+			if fixture.replicaCount(0)+fixture.replicaCount(1)+fixture.replicaCount(2) != 16 {
+				t.Errorf("loads = %+v, want 16 replicas in total", fixture.topo.Loads())
 			}
-			pass(time.Minute)
-			for _, p := range s.Topology().Partitions {
+			advanceClock(time.Minute)
+			for _, p := range fixture.Topology().Partitions {
 				if p.Primary == "" || p.InSync() != 2 || p.Move != nil {
-					t.Errorf("%+v", p)
+					t.Errorf("got %+v, want a primary, 2 in-sync replicas and no move", p)
 				}
 			}
-			for _, e := range s.entries {
+			for _, e := range fixture.entries {
 				if now := time.Now().UnixMilli(); e.At > now || e.At < now-61_000 {
-					t.Errorf("an entry of %d at %d", e.At, now)
+					t.Errorf("entry timestamp = %d, want within 61 s before %d", e.At, now)
 				}
 			}
 		})
 	})
 }
 
-func TestLoopWaitsForJoinsUnlessToldOtherwise(t *testing.T) {
+func TestLoop_JoinDelayCanBeSkippedOnce(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(32, 2)
-		s.run(t, func() {
-			pass(30 * time.Second)
-			s.with(func() { s.join(2) })
-			pass(1900 * time.Millisecond)
-			if s.held(2) != 0 {
-				t.Fatal("it did not wait for further joins")
+		fixture := newLoopFixture(32, 2)
+		fixture.run(t, func() {
+			advanceClock(30 * time.Second)
+			fixture.update(func() { fixture.join(2) })
+			advanceClock(1900 * time.Millisecond)
+			if fixture.replicaCount(2) != 0 {
+				t.Fatal("replicas moved before the join delay expired")
 			}
-			pass(time.Minute)
-			if held := s.held(2); held < 21 {
-				t.Fatalf("the third holds %d of 64", held)
+			advanceClock(time.Minute)
+			if held := fixture.replicaCount(2); held < 21 {
+				t.Fatalf("the third node holds %d replicas, want at least 21", held)
 			}
-			s.with(func() { s.join(3) })
-			s.loop.Now()
+			fixture.update(func() { fixture.join(3) })
+			fixture.loop.PlanNow()
 			synctest.Wait()
-			if held := s.held(3); held != 16 {
-				t.Errorf("told to plan now, it gave the fourth %d of 64", held)
+			if held := fixture.replicaCount(3); held != 16 {
+				t.Errorf("the fourth node holds %d replicas, want 16 without a delay", held)
 			}
-			s.with(func() { s.join(4) })
-			if s.held(4) != 0 {
-				t.Error("Now counts once")
+			fixture.update(func() { fixture.join(4) })
+			if fixture.replicaCount(4) != 0 {
+				t.Error("the next join also skipped the join delay")
 			}
 		})
 	})
 }
 
-func TestLoopActsOnLeases(t *testing.T) {
+func TestLoop_FailsOverOnLeaseExpiry(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 3)
-		s.run(t, func() {
-			pass(time.Minute)
-			// Gossip gives a node up that renews: once a warning, and nothing else.
-			s.with(func() {
-				s.members = slices.Clone(s.members)
-				s.members[1].State, s.members[1].Evidence = topology.MemberDead, topology.EvidenceSilence
-				s.leases["u-"+id(1)] = Lease{Renewing: true, Left: time.Second}
+		fixture := newLoopFixture(8, 3)
+		fixture.run(t, func() {
+			advanceClock(time.Minute)
+			// Gossip reports a node dead while it renews its lease. The loop only logs one warning.
+			fixture.update(func() {
+				fixture.members = slices.Clone(fixture.members)
+				fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberDead, fsm.EvidenceSilence
+				fixture.leases["u-"+nodeID(1)] = Lease{Renewing: true, Remaining: time.Second}
 			})
-			pass(10 * time.Second)
-			if n := strings.Count(s.log.String(), "is UDP blocked?"); n != 1 || !s.Topology().Active(id(1)) {
-				t.Errorf("%d warnings, active %v", n, s.Topology().Active(id(1)))
+			advanceClock(10 * time.Second)
+			if n := strings.Count(fixture.log.String(), "is UDP blocked?"); n != 1 ||
+				!fixture.Topology().Active(nodeID(1)) {
+				t.Errorf("got %d warnings and active = %v, want 1 warning and an active node",
+					n, fixture.Topology().Active(nodeID(1)))
 			}
-			s.with(func() { s.leases["u-"+id(1)] = Lease{Ended: true} })
-			if s.Topology().Active(id(1)) {
-				t.Error("silent on gossip, its lease over, and still active")
+			fixture.update(func() { fixture.leases["u-"+nodeID(1)] = Lease{Expired: true} })
+			if fixture.Topology().Active(nodeID(1)) {
+				t.Error("the node is still active after its lease expired")
 			}
-			for _, p := range s.Topology().Partitions {
-				if p.Primary == id(1) || p.Primary == "" {
-					t.Errorf("%s is led by %q", p.ID, p.Primary)
+			for _, p := range fixture.Topology().Partitions {
+				if p.Primary == nodeID(1) || p.Primary == "" {
+					t.Errorf("%s has primary %q, want a surviving node", p.ID, p.Primary)
 				}
 			}
 		})
 	})
 }
 
-// TestLoopRemindsOfAPause: who reads the log of the last minute sees why nothing heals.
-func TestLoopRemindsOfAPause(t *testing.T) {
+// The loop logs a mass failure pause every minute, so that recent logs explain why nothing heals.
+func TestLoop_LogsPauseEveryMinute(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 5)
-		s.run(t, func() {
-			pass(time.Minute)
-			s.with(func() {
+		fixture := newLoopFixture(8, 5)
+		fixture.run(t, func() {
+			advanceClock(time.Minute)
+			fixture.update(func() {
 				for i := 3; i < 5; i++ {
-					s.apply(topology.FailNode{
-						Node: id(i), UUID: "u-" + id(i), Incarnation: 1, Reason: topology.DownCrash,
+					fixture.apply(fsm.FailNode{
+						Node: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, Reason: topology.DownCrash,
 					})
 				}
 			})
-			pass(150 * time.Second)
-			if n := strings.Count(s.log.String(), "healing is paused"); n != 3 {
-				t.Errorf("%d reminders in two and a half minutes, want 3", n)
+			advanceClock(150 * time.Second)
+			if n := strings.Count(fixture.log.String(), "healing is paused"); n != 3 {
+				t.Errorf("got %d pause warnings in two and a half minutes, want 3", n)
 			}
 		})
 	})
 }
 
-// TestLoopWarnsOfWhatBeginsAgain: that something was told of within the hour hides no second time.
-func TestLoopWarnsOfWhatBeginsAgain(t *testing.T) {
+// A problem that is resolved and then recurs is logged again, despite the hourly rate limit.
+func TestLoop_LogsRecurringProblem(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 3)
-		s.run(t, func() {
+		fixture := newLoopFixture(8, 3)
+		fixture.run(t, func() {
 			for i := range 4 {
-				s.with(func() {
-					s.members = slices.Clone(s.members)
-					s.members[1].State, s.members[1].Evidence = topology.MemberAlive, ""
+				fixture.update(func() {
+					fixture.members = slices.Clone(fixture.members)
+					fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberAlive, ""
 					if i%2 == 1 {
-						s.members[1].State, s.members[1].Evidence = topology.MemberDead, topology.EvidenceSilence
+						fixture.members[1].State, fixture.members[1].Evidence = fsm.MemberDead, fsm.EvidenceSilence
 					}
 				})
-				pass(10 * time.Second)
+				advanceClock(10 * time.Second)
 			}
-			if n := strings.Count(s.log.String(), "is UDP blocked?"); n != 2 {
-				t.Errorf("%d warnings of two times, want 2", n)
-			}
-		})
-	})
-}
-
-func TestLoopFollowsTheLeader(t *testing.T) {
-	t.Parallel()
-	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 3)
-		s.term = 0
-		s.run(t, func() {
-			pass(time.Minute)
-			if len(s.entries) != 0 {
-				t.Fatalf("another node leads, and it commits %+v", s.entries)
-			}
-			s.with(func() { s.term = 7 })
-			if s.held(0) == 0 {
-				t.Error("it leads, and places nothing")
+			if n := strings.Count(fixture.log.String(), "is UDP blocked?"); n != 2 {
+				t.Errorf("got %d warnings, want 2", n)
 			}
 		})
 	})
 }
 
-// TestLoopForgetsWithTheTerm: what an earlier leadership has seen, counts from
-// the beginning.
-func TestLoopForgetsWithTheTerm(t *testing.T) {
+func TestLoop_ActsOnlyOnLeader(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 4)
-		s.run(t, func() {
-			pass(time.Minute)
-			s.with(func() {
-				s.apply(topology.FailNode{Node: id(1), UUID: "u-" + id(1), Incarnation: 1, Reason: topology.DownCrash})
+		fixture := newLoopFixture(8, 3)
+		fixture.term = 0
+		fixture.run(t, func() {
+			advanceClock(time.Minute)
+			if len(fixture.entries) != 0 {
+				t.Fatalf("a follower committed %+v", fixture.entries)
+			}
+			fixture.update(func() { fixture.term = 7 })
+			if fixture.replicaCount(0) == 0 {
+				t.Error("the new leader placed no replicas")
+			}
+		})
+	})
+}
+
+// A new term resets the loop's memory, so the HealAfter timer restarts.
+func TestLoop_NewTermResetsTimers(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		fixture := newLoopFixture(8, 4)
+		fixture.run(t, func() {
+			advanceClock(time.Minute)
+			fixture.update(func() {
+				fixture.apply(fsm.FailNode{
+					Node: nodeID(1), UUID: "u-" + nodeID(1), Incarnation: 1, Reason: topology.DownCrash,
+				})
 			})
-			pass(50 * time.Second)
-			s.with(func() { s.term++ })
-			holds := func() bool {
-				return slices.ContainsFunc(s.Topology().Partitions, func(p *topology.Partition) bool {
-					return p.Replica(id(1)) != nil
+			advanceClock(50 * time.Second)
+			fixture.update(func() { fixture.term++ })
+			downNodeHasReplicas := func() bool {
+				return slices.ContainsFunc(fixture.Topology().Partitions, func(p *topology.Partition) bool {
+					return p.Replica(nodeID(1)) != nil
 				})
 			}
-			pass(50 * time.Second)
-			if !holds() {
+			advanceClock(50 * time.Second)
+			if !downNodeHasReplicas() {
 				t.Error("healed although the new leader saw the loss 50 s ago")
 			}
-			pass(20 * time.Second)
-			if holds() {
-				t.Error("not healed")
+			advanceClock(20 * time.Second)
+			if downNodeHasReplicas() {
+				t.Error("the partitions did not heal after HealAfter")
 			}
 		})
 	})
 }
 
-func TestLoopTriesAgainWhatWasNotCommitted(t *testing.T) {
+func TestLoop_RetriesFailedCommit(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		s := newStage(8, 3)
-		s.refuse = errors.New("no quorum")
-		s.run(t, func() {
-			pass(time.Second)
-			if n := len(s.entries); n < 10 || n > 25 {
-				t.Errorf("%d attempts in a second, one each 50 ms is meant", n)
+		fixture := newLoopFixture(8, 3)
+		fixture.commitErr = errors.New("no quorum")
+		fixture.run(t, func() {
+			advanceClock(time.Second)
+			if n := len(fixture.entries); n < 10 || n > 25 {
+				t.Errorf("got %d attempts in a second, want one every 50 ms", n)
 			}
-			s.with(func() { s.refuse = nil })
-			pass(100 * time.Millisecond)
-			if s.held(0) == 0 {
-				t.Error("never committed")
+			fixture.update(func() { fixture.commitErr = nil })
+			advanceClock(100 * time.Millisecond)
+			if fixture.replicaCount(0) == 0 {
+				t.Error("the loop placed no replicas after commits began to succeed")
 			}
 		})
 	})
 }
 
-// TestLoopSettlesWhenAllHaveApplied: a move's source keeps its data until every
-// node says that it has applied the change, or for settleTimeout.
-func TestLoopSettlesWhenAllHaveApplied(t *testing.T) {
+// The source of a move keeps its data until every node has applied the move, or until settleTimeout.
+func TestLoop_CompletesMoveAfterAllNodesApply(t *testing.T) {
 	t.Parallel()
 	for _, behind := range []bool{false, true} {
 		t.Run(fmt.Sprintf("behind %v", behind), func(t *testing.T) {
 			t.Parallel()
 			bubble.Test(t, func(t *testing.T) {
-				s := newStage(4, 3)
-				s.run(t, func() {
-					pass(time.Minute)
-					s.with(func() {
-						s.behind = behind
-						p := s.top.Partitions[0]
+				fixture := newLoopFixture(4, 3)
+				fixture.run(t, func() {
+					advanceClock(time.Minute)
+					fixture.update(func() {
+						fixture.behind = behind
+						p := fixture.topo.Partitions[0]
 						to := ""
 						for i := range 3 {
-							if p.Replica(id(i)) == nil {
-								to = id(i)
+							if p.Replica(nodeID(i)) == nil {
+								to = nodeID(i)
 							}
 						}
-						m, err := Manual(s.top, p.ID, "", to)
+						m, err := ManualMove(fixture.topo, p.ID, "", to)
 						if err != nil {
 							t.Fatal(err)
 						}
-						s.apply(m)
-						d := dryRun{t: s.top, index: s.top.Version}
+						fixture.apply(m)
+						d := dryRun{topo: fixture.topo, index: fixture.topo.Version}
 						d.acknowledgeHooks()
 						d.acknowledgeHooks()
-						s.top = d.t
-						if q := s.top.Partitions[0]; q.Move == nil || q.Move.Stage != topology.StageSettle {
-							t.Fatalf("%+v", q)
+						fixture.topo = d.topo
+						if q := fixture.topo.Partitions[0]; q.Move == nil || q.Move.Stage != topology.StageSettle {
+							t.Fatalf("got %+v, want a move in StageSettle", q)
 						}
 					})
-					settled := func() bool { return s.Topology().Partitions[0].Move == nil }
-					pass(9 * time.Second)
-					if settled() == behind || s.asked == 0 {
-						t.Errorf("settled %v after %d questions", settled(), s.asked)
+					settled := func() bool { return fixture.Topology().Partitions[0].Move == nil }
+					advanceClock(9 * time.Second)
+					if settled() == behind || fixture.waitCalls == 0 {
+						t.Errorf("settled = %v after %d WaitVersion calls, want %v after at least one call",
+							settled(), fixture.waitCalls, !behind)
 					}
-					pass(2 * time.Second)
+					advanceClock(2 * time.Second)
 					if !settled() {
-						t.Error("not even after settleTimeout")
+						t.Error("the move did not complete after settleTimeout")
 					}
 				})
 			})

@@ -4,52 +4,56 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Manual returns the move that an operator asks for: the replica of a partition
-// on from goes to to. "" as from means the primary. A target that is an in-sync
-// replica takes over the primary role, and nothing is copied. The error, an
-// ErrInvalid or ErrNotFound, says what is wrong and what would do. Pure.
-func Manual(t *topology.Topology, partition, from, to string) (topology.MoveStart, error) {
+// ManualMove validates an operator's request to move a partition's replica between two nodes, and returns
+// the command that starts the move. An empty from selects the primary. If the target already holds an
+// in-sync replica, only the primary role moves. Errors wrap [topology.ErrInvalid] or
+// [topology.ErrNotFound]. The function is pure.
+func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart, error) {
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partition })
 	if i < 0 {
-		return topology.MoveStart{}, fmt.Errorf("%w: there is no partition %q: there are partition-0 to partition-%d",
+		return fsm.MoveStart{}, fmt.Errorf("%w: there is no partition %q: use partition-0 to partition-%d",
 			topology.ErrNotFound, partition, len(t.Partitions)-1)
 	}
 	p := t.Partitions[i]
 	if from == "" {
 		from = p.Primary
 	}
-	target, held := t.Node(to), p.Replica(to)
+	target, targetReplica := t.Node(to), p.Replica(to)
 	switch {
 	case p.Primary == "":
-		return refuse("%s has no primary: it cannot be moved before it has one", p.ID)
+		return invalidMove("%s has no primary: wait until it has one", p.ID)
 	case p.Move != nil:
-		return refuse("%s is being moved already (%s to %s, %s): wait until that is over",
+		return invalidMove("%s is being moved already (%s to %s, %s): wait until that move finishes",
 			p.ID, p.Move.From, p.Move.To, p.Move.Stage)
 	case p.Replica(from) == nil:
-		return refuse("from: %q holds no replica of %s", from, p.ID)
+		return invalidMove("from: %q holds no replica of %s", from, p.ID)
 	case target == nil:
-		return refuse("to: there is no node %q", to)
+		return invalidMove("to: there is no node %q", to)
 	case from == to:
-		return refuse("to: %q is where it is", to)
+		return invalidMove("to: %q is also the source of the move", to)
+	case target.Impairment == topology.ImpairmentDiskFull:
+		return invalidMove("to: the disk of node %q is full: free some space first", to)
 	case !target.Eligible():
-		return refuse("to: node %q is %s, with intent %q: it takes nothing new", to, target.State, target.Intent)
-	case from == p.Primary && !target.MayLead():
-		return refuse("to: node %q is about to restart, or comes and goes: "+
-			"it leads nothing now, wait until that is over", to)
-	case held == nil:
-		return move(p, from, to, topology.ReasonManual), nil
-	case held.State != topology.ReplicaInSync:
-		return refuse("to: the replica of %s on %q is %s: only an in-sync one can take the primary role",
-			p.ID, to, held.State)
+		return invalidMove("to: node %q is %s, with intent %q: it accepts no new replicas",
+			to, target.State, target.Intent)
+	case from == p.Primary && !target.CanBecomePrimary():
+		return invalidMove("to: node %q is about to restart, flapping, impaired or unreachable: "+
+			"it cannot become primary until it is stable", to)
+	case targetReplica == nil:
+		return replicaMove(p, from, to, topology.ReasonManual), nil
+	case targetReplica.State != topology.ReplicaInSync:
+		return invalidMove("to: the replica of %s on %q is %s: only an in-sync replica can become primary",
+			p.ID, to, targetReplica.State)
 	case from != p.Primary:
-		return refuse("to: %q holds a replica of %s already", to, p.ID)
+		return invalidMove("to: %q holds a replica of %s already", to, p.ID)
 	}
-	return moveRole(p, to, topology.ReasonManual), nil
+	return primaryMove(p, to, topology.ReasonManual), nil
 }
 
-func refuse(format string, args ...any) (topology.MoveStart, error) {
-	return topology.MoveStart{}, fmt.Errorf("%w: %s", topology.ErrInvalid, fmt.Sprintf(format, args...))
+func invalidMove(format string, args ...any) (fsm.MoveStart, error) {
+	return fsm.MoveStart{}, fmt.Errorf("%w: %s", topology.ErrInvalid, fmt.Sprintf(format, args...))
 }

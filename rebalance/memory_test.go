@@ -4,207 +4,218 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// crash kills a node, and has it back a second later.
-func (w *world) crash(i int) {
-	w.mark(i, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	w.later(time.Second)
-	w.join(i)
-	w.settle()
+// crashAndRestart crashes a node and restarts it a second later.
+func (sim *simCluster) crashAndRestart(i int) {
+	sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	sim.advance(time.Second)
+	sim.join(i)
+	sim.converge()
 }
 
-// TestFlaps: what counts, and for how long.
-func TestFlaps(t *testing.T) {
+// Only repeated, unannounced failures of one node within flapWindow mark it as flapping.
+func TestFlapping_Detection(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		name string
-		play func(*world)
-		want bool
+		name   string
+		events func(*simCluster)
+		want   bool
 	}{
-		{"two crashes", func(w *world) { w.crash(1); w.crash(1) }, false},
-		{"three crashes", func(w *world) { w.crash(1); w.crash(1); w.crash(1) }, true},
-		{"three crashes, a minute apart", func(w *world) {
+		{"two crashes", func(sim *simCluster) {
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(1)
+		}, false},
+		{"three crashes", func(sim *simCluster) {
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(1)
+		}, true},
+		{"three crashes, a minute apart", func(sim *simCluster) {
 			for range 3 {
-				w.crash(1)
-				w.later(time.Minute)
+				sim.crashAndRestart(1)
+				sim.advance(time.Minute)
 			}
 		}, false},
-		{"four crashes, some of them close", func(w *world) {
-			w.crash(1)
-			w.later(40 * time.Second)
-			w.crash(1)
-			w.crash(1)
-			w.crash(1)
+		{"four crashes, some of them close", func(sim *simCluster) {
+			sim.crashAndRestart(1)
+			sim.advance(40 * time.Second)
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(1)
 		}, true},
-		{"three restarts that nobody saw end", func(w *world) {
-			w.join(1)
-			w.settle()
-			w.join(1)
-			w.settle()
-			w.join(1)
-			w.settle()
+		{"three restarts without a detected failure", func(sim *simCluster) {
+			sim.join(1)
+			sim.converge()
+			sim.join(1)
+			sim.converge()
+			sim.join(1)
+			sim.converge()
 		}, true},
-		{"three nodes, one crash each", func(w *world) { w.crash(1); w.crash(2); w.crash(3) }, false},
-		{"announced restarts that crash", func(w *world) {
+		{"three nodes, one crash each", func(sim *simCluster) {
+			sim.crashAndRestart(1)
+			sim.crashAndRestart(2)
+			sim.crashAndRestart(3)
+		}, false},
+		{"announced restarts that crash", func(sim *simCluster) {
 			for range 4 {
-				w.apply(topology.ExpectRestart{Node: id(1), TTL: time.Minute})
-				w.settle()
-				w.crash(1)
+				sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: time.Minute})
+				sim.converge()
+				sim.crashAndRestart(1)
 			}
 		}, false},
-		{"announced restarts that nobody saw end", func(w *world) {
+		{"announced restarts without a detected failure", func(sim *simCluster) {
 			for range 4 {
-				w.apply(topology.ExpectRestart{Node: id(1), TTL: time.Minute})
-				w.settle()
-				w.join(1)
-				w.settle()
+				sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: time.Minute})
+				sim.converge()
+				sim.join(1)
+				sim.converge()
 			}
 		}, false},
-		{"farewells", func(w *world) {
+		{"graceful stops", func(sim *simCluster) {
 			for range 4 {
-				w.mark(1, topology.MemberLeft, topology.EvidenceNone)
-				w.settle()
-				w.join(1)
-				w.settle()
+				sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+				sim.converge()
+				sim.join(1)
+				sim.converge()
 			}
 		}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := formed(t, 8, 2, 5)
-			tc.play(w)
-			if got := w.top.Node(id(1)).Flapping; got != tc.want {
-				t.Errorf("flapping %v, want %v; remembered: %v", got, tc.want, w.memory)
+			sim := newBalancedCluster(t, 8, 2, 5)
+			tc.events(sim)
+			if got := sim.topo.Node(nodeID(1)).Flapping; got != tc.want {
+				t.Errorf("Flapping = %v, want %v; memory: %v", got, tc.want, sim.memory)
 			}
 		})
 	}
 }
 
-// TestForgiveness: however often a node went before, a minute and a half without that is enough.
-func TestForgiveness(t *testing.T) {
+// The flapping mark clears after flapQuietPeriod, regardless of the number of earlier crashes.
+func TestFlapping_ClearsAfterQuietPeriod(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		crashes        int
-		before, within time.Duration
+		crashes              int
+		stillMarked, cleared time.Duration // time since the last crash
 	}{
 		{3, 80 * time.Second, 100 * time.Second},
 		{100, 80 * time.Second, 100 * time.Second},
 	} {
-		w := formed(t, 8, 2, 5)
+		sim := newBalancedCluster(t, 8, 2, 5)
 		for range tc.crashes {
-			w.crash(1)
+			sim.crashAndRestart(1)
 		}
-		w.later(tc.before)
-		w.settle()
-		if !w.top.Node(id(1)).Flapping {
-			t.Errorf("%d crashes: forgiven within %s", tc.crashes, tc.before)
+		sim.advance(tc.stillMarked)
+		sim.converge()
+		if !sim.topo.Node(nodeID(1)).Flapping {
+			t.Errorf("%d crashes: mark cleared too early, within %s", tc.crashes, tc.stillMarked)
 		}
-		w.later(tc.within - tc.before)
-		w.settle()
-		if w.top.Node(id(1)).Flapping {
-			t.Errorf("%d crashes: not forgiven within %s", tc.crashes, tc.within)
+		sim.advance(tc.cleared - tc.stillMarked)
+		sim.converge()
+		if sim.topo.Node(nodeID(1)).Flapping {
+			t.Errorf("%d crashes: mark not cleared within %s", tc.crashes, tc.cleared)
 		}
 	}
 }
 
-// TestMemoryIsBoundedAndPure: a node that comes and goes all day fills nothing,
-// and Observe changes nothing that it was given.
-func TestMemoryIsBoundedAndPure(t *testing.T) {
+// Memory stays bounded when a node crashes repeatedly, and Observe does not modify its input.
+func TestObserve_IsBoundedAndPure(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 8, 2, 4)
+	sim := newBalancedCluster(t, 8, 2, 4)
 	for range 200 {
-		before, size := w.memory, len(w.memory)
-		w.crash(1)
+		before, size := sim.memory, len(sim.memory)
+		sim.crashAndRestart(1)
 		if len(before) != size {
-			t.Fatal("Observe has written to its input")
+			t.Fatal("Observe modified its input")
 		}
 	}
 	flaps := 0
-	for f := range w.memory {
+	for f := range sim.memory {
 		if f.Kind == factFlap {
 			flaps++
 		}
 	}
-	const most = int(flapsQuiet / time.Second) // it is back a second after each crash
-	if flaps > most || len(w.memory) > 4*len(w.top.Nodes)+most {
-		t.Errorf("%d flaps, %d facts of %d nodes", flaps, len(w.memory), len(w.top.Nodes))
+	const maxFlaps = int(flapQuietPeriod / time.Second) // the node crashes once per second
+	if flaps > maxFlaps || len(sim.memory) > 4*len(sim.topo.Nodes)+maxFlaps {
+		t.Errorf("memory is not bounded: %d flaps and %d facts for %d nodes",
+			flaps, len(sim.memory), len(sim.topo.Nodes))
 	}
-	w.later(10 * time.Minute)
-	w.settle()
-	for f := range w.memory {
+	sim.advance(10 * time.Minute)
+	sim.converge()
+	for f := range sim.memory {
 		if f.Kind == factFlap {
-			t.Errorf("remembered for ten minutes: %+v", f)
+			t.Errorf("flap still recorded after ten minutes: %+v", f)
 		}
 	}
 }
 
-// TestAnnouncedTimes: an announcement counts from when it was made, made anew
-// from then, and the time away from when the node went.
-func TestAnnouncedTimes(t *testing.T) {
+// A new restart announcement restarts its timer. Once the node is down, the announced time counts from
+// the stop.
+func TestRestart_AnnouncementTimers(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 16, 3, 5)
-	announced := func() bool { return w.top.Node(id(1)).Restart > 0 }
-	w.apply(topology.ExpectRestart{Node: id(1), TTL: time.Minute})
-	w.settle()
-	w.later(50 * time.Second)
-	w.settle()
-	w.apply(topology.ExpectRestart{Node: id(1), TTL: 2 * time.Minute})
-	w.settle()
-	w.later(110 * time.Second)
-	w.settle()
+	sim := newBalancedCluster(t, 16, 3, 5)
+	announced := func() bool { return sim.topo.Node(nodeID(1)).RestartTTL > 0 }
+	sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: time.Minute})
+	sim.converge()
+	sim.advance(50 * time.Second)
+	sim.converge()
+	sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: 2 * time.Minute})
+	sim.converge()
+	sim.advance(110 * time.Second)
+	sim.converge()
 	if !announced() {
-		t.Fatal("the second announcement counts from the first")
+		t.Fatal("the second announcement expired too early")
 	}
-	w.later(11 * time.Second)
-	w.settle()
+	sim.advance(11 * time.Second)
+	sim.converge()
 	if announced() {
-		t.Fatal("the second announcement has no end")
+		t.Fatal("the second announcement did not expire")
 	}
-	// A short time does not shorten HealAfter, and a long one counts from the end.
+	// Healing starts after the announced time or HealAfter, whichever is longer.
 	for _, tc := range []struct{ ttl, kept, healed time.Duration }{
 		{time.Second, 59 * time.Second, 61 * time.Second},
 		{5 * time.Minute, 299 * time.Second, 301 * time.Second},
 	} {
-		w = formed(t, 16, 3, 5)
-		w.apply(topology.ExpectRestart{Node: id(1), TTL: tc.ttl})
-		w.settle()
-		w.mark(1, topology.MemberLeft, topology.EvidenceNone)
-		w.settle()
-		w.later(tc.kept)
-		w.settle()
-		if w.copies != 0 {
+		sim = newBalancedCluster(t, 16, 3, 5)
+		sim.apply(fsm.ExpectRestart{Node: nodeID(1), TTL: tc.ttl})
+		sim.converge()
+		sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.converge()
+		sim.advance(tc.kept)
+		sim.converge()
+		if sim.copies != 0 {
 			t.Errorf("announced for %s: healed after %s", tc.ttl, tc.kept)
 		}
-		w.later(tc.healed - tc.kept)
-		w.settle()
-		if w.copies == 0 {
+		sim.advance(tc.healed - tc.kept)
+		sim.converge()
+		if sim.copies == 0 {
 			t.Errorf("announced for %s: not healed after %s", tc.ttl, tc.healed)
 		}
 	}
 }
 
-// TestOrdersAreNotForgotten: a node that was drained or cordoned and is down
-// for long must not come back as one like any other.
-func TestOrdersAreNotForgotten(t *testing.T) {
+// The record of a cordoned or drained node is kept, so that its intent applies when it returns.
+func TestNodeRemoval_KeepsCordonedAndDrainedNodes(t *testing.T) {
 	t.Parallel()
 	for intent, kept := range map[topology.NodeIntent]bool{
 		topology.IntentNone: false, topology.IntentCordon: true, topology.IntentDrain: true,
 		topology.IntentLeave: false,
 	} {
-		w := formed(t, 8, 2, 5)
-		w.apply(topology.SetIntent{Node: id(1), Intent: intent})
-		w.settle()
-		w.mark(1, topology.MemberLeft, topology.EvidenceNone)
-		w.settle()
-		w.later(2 * time.Minute)
-		w.settle()
-		w.later(25 * time.Hour)
-		w.settle()
-		if got := w.top.Node(id(1)) != nil; got != kept {
-			t.Errorf("intent %q: remembered %v, want %v", intent, got, kept)
+		sim := newBalancedCluster(t, 8, 2, 5)
+		sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: intent})
+		sim.converge()
+		sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone)
+		sim.converge()
+		sim.advance(2 * time.Minute)
+		sim.converge()
+		sim.advance(25 * time.Hour)
+		sim.converge()
+		if got := sim.topo.Node(nodeID(1)) != nil; got != kept {
+			t.Errorf("intent %q: record kept = %v, want %v", intent, got, kept)
 		}
 	}
 }

@@ -4,81 +4,88 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Plan returns the commands to commit now. It is pure, total and
-// deterministic; planning again after its commands were applied, with nothing
-// else changed, comes to rest.
+// Plan returns the commands to commit now. It is pure and deterministic. If nothing else changes,
+// repeatedly applying the commands and planning again converges to an empty plan.
 func Plan(in Input) Output {
-	in.limits, in.Settings = in.throttle(), in.Settings.WithDefaults()
+	in.limits = in.computeCopyLimits() // Must run first: it checks which settings are unset.
+	in.Settings = in.Settings.WithDefaults()
 	var out Output
-	if !in.Topology.Founded() {
+	if !in.Topology.Bootstrapped() {
 		return out
 	}
-	if out.Commands = append(failures(&in, &out), returns(&in, &out)...); len(out.Commands) > 0 {
+	out.Commands = append(planFailover(&in, &out), planPromotions(&in, &out)...)
+	if len(out.Commands) > 0 {
 		return out
 	}
-	if out.Commands = placements(&in); len(out.Commands) > 0 {
+	out.Commands = planInitialPlacement(&in)
+	if len(out.Commands) > 0 {
 		return out
 	}
-	if out.Commands = housekeeping(&in, &out); len(out.Commands) > 0 {
+	out.Commands = planHousekeeping(&in, &out)
+	if len(out.Commands) > 0 {
 		return out
 	}
-	out.Commands = append(underWay(&in, &out), newMoves(&in, &out)...)
+	out.Commands = append(advanceMoves(&in, &out), planNewMoves(&in, &out)...)
 	return out
 }
 
-// heardWithin is when to look again while a silence waits for word of another node: that
-// it has been heard wakes nobody.
-const heardWithin = 20 * time.Millisecond
+// leasePollInterval is how often to plan while a failover waits for another node's lease state. Polling
+// is necessary because a lease renewal does not wake the loop.
+const leasePollInterval = 20 * time.Millisecond
 
-// failures ends the incarnations that died, all in one command: what matters is
-// who was left to serve, and not who was noticed first. A crash that was
-// witnessed and a farewell are acted upon at once. A silence and a restart wait
-// until it is known of every other node whether it lives, which takes no longer
-// than a lease: after a power cut the dead would be promoted otherwise, in the
-// place of those that return.
-func failures(in *Input, out *Output) []topology.Command {
-	var over []topology.FailNode
-	unsure := false
-	known := indexMembers(in.Members)
+// planFailover marks all failed incarnations down in one command. Promotions then depend on which
+// nodes survived, not on the order in which the failures were detected.
+//
+// A confirmed crash or a graceful stop takes effect immediately. A timeout or a restart waits until
+// every other node has either renewed its lease or failed, which takes at most one lease period.
+// Otherwise, after a power failure, the leader could promote dead replicas and remove the returning
+// ones from the in-sync set.
+func planFailover(in *Input, out *Output) []fsm.Command {
+	var failed []fsm.FailNode
+	anyUndecided := false
+	membersByUUID := indexMembers(in.Members)
 	for _, n := range in.Topology.Nodes {
-		m := known[n.UUID]
-		if n.State != topology.NodeActive || n.UUID == in.Self && m.Incarnation <= n.Incarnation {
+		member := membersByUUID[n.UUID]
+		if n.State != topology.NodeActive || (n.UUID == in.Self && member.Incarnation <= n.Incarnation) {
 			continue
 		}
-		reason, dead := verdict(in, n, m, out)
+		reason, dead := detectFailure(in, n, member, out)
 		if dead {
-			over = append(over, topology.FailNode{
+			failed = append(failed, fsm.FailNode{
 				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason,
 			})
 		}
-		unsure = unsure || !dead && !in.Leases[n.Run()].Renewing
+		if !dead && !in.Leases[n.Process()].Renewing {
+			anyUndecided = true
+		}
 	}
-	waits := func(f topology.FailNode) bool {
+	mustWait := func(f fsm.FailNode) bool {
 		return f.Reason == topology.DownSilence || f.Reason == topology.DownRestarted
 	}
-	if unsure && slices.ContainsFunc(over, waits) {
-		over = slices.DeleteFunc(over, waits)
-		out.deadline(heardWithin)
+	if anyUndecided && slices.ContainsFunc(failed, mustWait) {
+		failed = slices.DeleteFunc(failed, mustWait)
+		out.replanAfter(leasePollInterval)
 	}
-	if len(over) == 0 {
+	if len(failed) == 0 {
 		return nil
 	}
-	return []topology.Command{topology.FailNodes{Nodes: over}}
+	return []fsm.Command{fsm.FailNodes{Nodes: failed}}
 }
 
-// returns has partitions served by the newest copy that is back, when others that
-// were in-sync have had their time to return, too.
-func returns(in *Input, out *Output) []topology.Command {
-	var cmds []topology.Command
+// planPromotions promotes a replica of each offline partition whose nodes have begun to return. It waits
+// promotionDelay for other in-sync replicas, which may have newer data.
+func planPromotions(in *Input, out *Output) []fsm.Command {
+	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
 		if p.Primary != "" {
 			continue
 		}
-		if node := fresh(in, p, out); node != "" {
-			cmds = append(cmds, topology.PromoteReplica{Partition: i, Version: p.Version, Node: node})
+		if node := primaryAfterDataLoss(in, p, out); node != "" {
+			cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version, Node: node})
 			continue
 		}
 		for _, r := range p.Replicas {
@@ -86,8 +93,8 @@ func returns(in *Input, out *Output) []topology.Command {
 			if r.State != topology.ReplicaInSync || n.State != topology.NodeActive {
 				continue
 			}
-			if in.due(activeFact(n), returnWithin, out) {
-				cmds = append(cmds, topology.PromoteReplica{Partition: i, Version: p.Version})
+			if in.hasHeldFor(activeFact(n), promotionDelay, out) {
+				cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version})
 				break
 			}
 		}
@@ -95,65 +102,69 @@ func returns(in *Input, out *Output) []topology.Command {
 	return cmds
 }
 
-// fresh returns the node on which an offline partition begins anew, since its data
-// died with the processes that held it; "" when it does not. It is the one that
-// has been copying for longest. A process that was only cut off has its time to
-// return.
-func fresh(in *Input, p *topology.Partition, out *Output) string {
-	best := topology.Replica{}
+// primaryAfterDataLoss handles an offline partition whose in-sync replicas were all on volatile nodes
+// that are down. A volatile node loses its data when it restarts. The function returns the new primary,
+// which is the active volatile node with the oldest replica session, or "" if the data may still exist.
+// It waits promotionDelay, because the down nodes may only be behind a network partition.
+func primaryAfterDataLoss(in *Input, p *topology.Partition, out *Output) string {
+	oldest := topology.Replica{}
 	for _, r := range p.Replicas {
 		n := in.Topology.Node(r.Node)
 		switch {
 		case r.State == topology.ReplicaInSync && (n.State == topology.NodeActive || !n.Volatile):
 			return ""
 		case r.State == topology.ReplicaInSync:
-			if !in.due(downFact(n), returnWithin, out) {
+			if !in.hasHeldFor(downFact(n), promotionDelay, out) {
 				return ""
 			}
-		case n.State == topology.NodeActive && n.Volatile && (best.Node == "" || r.Session < best.Session):
-			best = r
+		case n.State == topology.NodeActive && n.Volatile && (oldest.Node == "" || r.Session < oldest.Session):
+			oldest = r
 		}
 	}
-	return best.Node
+	return oldest.Node
 }
 
-// verdict says whether an active node's incarnation is over. Its farewell and the
-// word of its kernel are final. Nothing else is: the node's lease must have ended,
-// by which time it serves nothing any more, whatever became of it. A higher
-// incarnation proves nothing of this one: its disk may have been copied. A node
-// that gossip does not hear and that renews its lease is left alone: only UDP is
-// broken. One that gossip hears and that has no lease any more is of no use, and is
-// replaced.
-func verdict(in *Input, n *topology.Node, m topology.Member, out *Output) (topology.DownReason, bool) {
-	lease, heard, reason := in.Leases[n.Run()], false, topology.DownSilence
+// detectFailure reports whether an active node's incarnation has failed, and why.
+//
+// A leave message or crash evidence from the node's kernel is conclusive. In every other case the
+// lease must have expired, which guarantees that the node has stopped serving. Even a higher
+// incarnation is not conclusive, because it may run on a copy of the data directory.
+//
+// The lease takes precedence over gossip. A node that renews its lease stays active even if gossip
+// reports it dead. A node whose lease has expired fails even if gossip reports it alive.
+func detectFailure(in *Input, n *topology.Node, member fsm.Member, out *Output) (topology.DownReason, bool) {
+	lease := in.Leases[n.Process()]
+	aliveInGossip := false
+	reason := topology.DownSilence
 	switch {
-	case m.Incarnation != n.Incarnation && m.Gone == n.Incarnation:
+	case member.Incarnation != n.Incarnation && member.LastExited == n.Incarnation:
 		return topology.DownRestarted, true
-	case m.Incarnation > n.Incarnation:
-		heard, reason = true, topology.DownRestarted
-	case m.Incarnation < n.Incarnation: // gossip knows nothing of this incarnation: it may still be on its way
-	case m.State == topology.MemberLeft:
+	case member.Incarnation > n.Incarnation:
+		aliveInGossip = true
+		reason = topology.DownRestarted
+	case member.Incarnation < n.Incarnation: // Gossip has not learned of this incarnation yet.
+	case member.State == fsm.MemberLeft:
 		return topology.DownStopped, true
-	case m.State != topology.MemberDead:
-		heard = true
-	case m.Evidence == topology.EvidenceCrash:
+	case member.State != fsm.MemberDead:
+		aliveInGossip = true
+	case member.Evidence == fsm.EvidenceCrash:
 		return topology.DownCrash, true
 	}
 	switch {
-	case lease.Ended:
+	case lease.Expired:
 		return reason, true
-	case !heard && lease.Renewing:
-		out.Unheard = append(out.Unheard, n)
+	case !aliveInGossip && lease.Renewing:
+		out.GossipUnreachable = append(out.GossipUnreachable, n)
 	case !lease.Renewing:
-		out.deadline(lease.Left)
+		out.replanAfter(lease.Remaining)
 	}
 	return "", false
 }
 
-// underWay settles the moves that every node has applied, and aborts those
-// that have lost their purpose or their time.
-func underWay(in *Input, out *Output) []topology.Command {
-	var cmds []topology.Command
+// advanceMoves completes the moves that every node has applied, and aborts moves that are obsolete or
+// have timed out.
+func advanceMoves(in *Input, out *Output) []fsm.Command {
+	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
 		m := p.Move
 		if m == nil {
@@ -161,51 +172,57 @@ func underWay(in *Input, out *Output) []topology.Command {
 		}
 		switch m.Stage {
 		case topology.StagePrepare:
-			if pointless(in.Topology, p) {
-				cmds = append(cmds, topology.MoveAbort{Partition: i, Session: m.Session})
+			if isMoveObsolete(in.Topology, p) {
+				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
 		case topology.StageRevoke:
-			within := revokeTimeout
-			if m.Splits() {
-				within = splitTimeout
+			timeout := revokeTimeout
+			if m.IsSplit() {
+				timeout = splitTimeout
 			}
-			// A primary that has drained waits for others, whose time it is.
-			if !m.Drained && in.due(stageFact(p), within, out) {
-				cmds = append(cmds, topology.MoveAbort{Partition: i, Session: m.Session})
+			if !m.IsSplit() && in.Topology.Node(m.From).RestartTTL != 0 {
+				continue // The primary is about to stop, so it limits the wait itself. An abort would cancel its hooks.
+			}
+			// During a split, a primary that has finished its writes (Drained) waits for other partitions. The
+			// timeout does not apply to it.
+			if !m.Drained && in.hasHeldFor(stageFact(p), timeout, out) {
+				cmds = append(cmds, fsm.MoveAbort{Partition: i, Session: m.Session})
 			}
 		case topology.StageSettle:
 			from := p.Replica(m.From)
 			if p.Primary == "" {
-				continue // the source may hold the only copy: the topology keeps it
+				continue // The source may hold the only replica, so it must stay.
 			}
-			if from != nil && from.Session <= in.Applied || in.due(stageFact(p), settleTimeout, out) {
-				cmds = append(cmds, topology.MoveSettle{Partition: i, Session: m.Session})
+			appliedEverywhere := from != nil && from.Session <= in.Applied
+			if appliedEverywhere || in.hasHeldFor(stageFact(p), settleTimeout, out) {
+				cmds = append(cmds, fsm.MoveSettle{Partition: i, Session: m.Session})
 			} else {
-				out.Unsettled = true
+				out.AwaitingApply = true
 			}
 		}
 	}
 	return cmds
 }
 
-// pointless reports whether a move that still copies has lost its purpose: the
-// node that was to be replaced came back with its data; the one that was being
-// drained stays after all; the target is to hold nothing itself; or there are
-// enough replicas without it, since the replication factor is lower by now.
-func pointless(t *topology.Topology, p *topology.Partition) bool {
+// isMoveObsolete reports whether a move that is still copying is no longer needed, because:
+//   - its target is now draining or down, or has a full disk,
+//   - it adds a replica, but the partition already has enough,
+//   - it replaces a failed node that has returned, or
+//   - it belongs to a drain that was canceled.
+func isMoveObsolete(t *topology.Topology, p *topology.Partition) bool {
 	m := p.Move
 	from, to := t.Node(m.From), t.Node(m.To)
-	if to != nil && !to.Staying() {
+	if to != nil && (!to.InService() || to.Impairment == topology.ImpairmentDiskFull) {
 		return true
 	}
 	if from == nil {
-		return m.From == "" && t.Live(p) >= t.Config.ReplicationFactor
+		return m.From == "" && t.ActiveInSync(p) >= t.Config.ReplicationFactor
 	}
 	switch m.Reason {
 	case topology.ReasonHeal:
 		return from.State == topology.NodeActive
 	case topology.ReasonDrain:
-		return from.Staying()
+		return from.InService()
 	}
 	return false
 }

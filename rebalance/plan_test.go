@@ -7,219 +7,225 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// world is a cluster on which plans are carried out: members come and go,
-// hooks succeed at once, and time passes when the test says so.
-type world struct {
-	t       testing.TB
-	now     time.Duration
-	wall    time.Duration // how much the leader's wall clock is off
-	index   uint64
-	top     *topology.Topology
-	members map[string]topology.Member
-	memory  Memory
-	limits  topology.Settings
-	copies  int // replicas that nodes had to copy in moves
-	leases  map[Incarnation]Lease
+// simCluster simulates a cluster for the planner, using the real state machine. The test controls
+// membership, leases, hook results and the clock. node-00 is the Raft leader.
+type simCluster struct {
+	t          testing.TB
+	now        time.Duration
+	wallOffset time.Duration // the offset of the leader's wall clock
+	index      uint64
+	topo       *topology.Topology
+	members    map[string]fsm.Member
+	memory     Memory
+	settings   topology.Settings
+	copies     int // the number of replica copies that moves have started
+	leases     map[Incarnation]Lease
 }
 
-func newWorld(t testing.TB, partitions, replicas, nodes int) *world {
-	w := &world{
-		t: t, top: &topology.Topology{}, members: make(map[string]topology.Member),
+func newSimCluster(t testing.TB, partitions, replicas, nodes int) *simCluster {
+	sim := &simCluster{
+		t: t, topo: &topology.Topology{}, members: make(map[string]fsm.Member),
 		leases: make(map[Incarnation]Lease),
 	}
-	w.apply(topology.Found{
+	sim.apply(fsm.Bootstrap{
 		ClusterID: "c", Config: topology.Config{
 			ClusterName: "c", PartitionCount: partitions, ReplicationFactor: replicas,
 		}, Hash: "xxhash64",
 	})
 	for i := range nodes {
-		w.join(i)
+		sim.join(i)
 	}
-	return w
+	return sim
 }
 
-func id(i int) string { return fmt.Sprintf("node-%02d", i) }
+func nodeID(i int) string { return fmt.Sprintf("node-%02d", i) }
 
-func (w *world) apply(cmds ...topology.Command) {
-	w.t.Helper()
+func (sim *simCluster) apply(cmds ...fsm.Command) {
+	sim.t.Helper()
 	for _, c := range cmds {
-		if m, ok := c.(topology.MoveStart); ok && !m.Role && m.To != "" {
-			w.copies++
+		if m, ok := c.(fsm.MoveStart); ok && !m.RoleOnly && m.To != "" {
+			sim.copies++
 		}
 	}
-	w.index++
-	next, _ := w.top.Apply(w.index, topology.Entry{
-		At: 1_800_000_000_000 + (w.now + w.wall).Milliseconds(), Commands: cmds,
+	sim.index++
+	next, _ := fsm.Apply(sim.topo, sim.index, fsm.Entry{
+		At: 1_800_000_000_000 + (sim.now + sim.wallOffset).Milliseconds(), Commands: cmds,
 	})
-	if err := next.Check(); err != nil {
-		w.t.Fatalf("after %+v: %v", cmds, err)
+	if err := fsm.Check(next); err != nil {
+		sim.t.Fatalf("after %+v: %v", cmds, err)
 	}
-	if err := topology.CheckStep(w.top, next); err != nil {
-		w.t.Fatalf("after %+v: %v", cmds, err)
+	if err := fsm.CheckStep(sim.topo, next); err != nil {
+		sim.t.Fatalf("after %+v: %v", cmds, err)
 	}
-	w.top = next
+	sim.topo = next
 }
 
 // join registers the next incarnation of a node.
-func (w *world) join(i int) {
+func (sim *simCluster) join(i int) {
 	n := topology.Node{
-		ID: id(i), UUID: "u-" + id(i), Incarnation: 1, IP: id(i) + ":1", RaftAddr: id(i) + ":2",
-		GossipAddr: id(i) + ":3", Weight: 1,
+		ID: nodeID(i), UUID: "u-" + nodeID(i), Incarnation: 1, IP: nodeID(i) + ":1", RaftAddr: nodeID(i) + ":2",
+		GossipAddr: nodeID(i) + ":3", Weight: 1,
 	}
-	if old := w.top.Node(n.ID); old != nil {
+	if old := sim.topo.Node(n.ID); old != nil {
 		n.Incarnation = old.Incarnation + 1
 	}
-	w.members[n.UUID] = topology.Member{
-		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive,
+	sim.members[n.UUID] = fsm.Member{
+		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: fsm.MemberAlive,
 	}
-	w.leases[n.Run()] = Lease{Renewing: true}
-	w.apply(topology.RegisterNode{Node: n})
+	sim.leases[n.Process()] = Lease{Renewing: true}
+	sim.apply(fsm.RegisterNode{Node: n})
 }
 
-func (w *world) mark(i int, state topology.MemberState, evidence topology.Evidence) {
-	m := w.members["u-"+id(i)]
+// setGossipState sets the state that gossip reports for node i.
+func (sim *simCluster) setGossipState(i int, state fsm.MemberState, evidence fsm.Evidence) {
+	m := sim.members["u-"+nodeID(i)]
 	m.State, m.Evidence = state, evidence
-	w.members["u-"+id(i)] = m
+	sim.members["u-"+nodeID(i)] = m
 }
 
-// restarted has gossip know incarnation 2 of node i, and that gone is over.
-func (w *world) restarted(i int, gone uint64) {
-	m := w.members["u-"+id(i)]
-	m.Incarnation, m.Gone = 2, gone
-	w.members["u-"+id(i)] = m
+// gossipRestart makes gossip report incarnation 2 of node i, with evidence that the incarnation
+// lastExited has exited. Pass 0 for no evidence.
+func (sim *simCluster) gossipRestart(i int, lastExited uint64) {
+	m := sim.members["u-"+nodeID(i)]
+	m.Incarnation, m.LastExited = 2, lastExited
+	sim.members["u-"+nodeID(i)] = m
 }
 
-func (w *world) plan() Output {
-	w.t.Helper()
-	var members []topology.Member
+func (sim *simCluster) plan() Output {
+	sim.t.Helper()
+	var members []fsm.Member
 	for i := range 100 {
-		if m, ok := w.members["u-"+id(i)]; ok {
+		if m, ok := sim.members["u-"+nodeID(i)]; ok {
 			members = append(members, m)
 		}
 	}
-	w.memory = Observe(w.memory, w.top, w.now)
+	sim.memory = Observe(sim.memory, sim.topo, sim.now)
 	in := Input{
-		Topology: w.top, Members: members, Self: "u-" + id(0), Now: w.now, Memory: w.memory, Settings: w.limits,
-		Leases: w.leases, Applied: w.top.Version,
+		Topology: sim.topo, Members: members, Self: "u-" + nodeID(0), Now: sim.now, Memory: sim.memory,
+		Settings: sim.settings, Leases: sim.leases, Applied: sim.topo.Version,
 	}
-	if w.top.Founded() {
-		in.Settings = w.limits.WithDefaults()
-		b := newBoard(&in)
-		b.ideal(&in)
-		if err := legal(&b.problem); err != nil {
-			w.t.Fatal(err)
+	if sim.topo.Bootstrapped() {
+		in.Settings = sim.settings.WithDefaults()
+		model := newPlacementModel(&in)
+		model.setIdealOwners(&in)
+		if err := validateProblem(&model.problem); err != nil {
+			sim.t.Fatal(err)
 		}
-		in.Settings = w.limits
+		in.Settings = sim.settings
 	}
 	return Plan(in)
 }
 
-// settle plans and lets hooks succeed until both are at rest.
-func (w *world) settle() {
-	w.t.Helper()
+// converge plans and acknowledges hooks until there is nothing left to do. It does not advance the
+// clock.
+func (sim *simCluster) converge() {
+	sim.t.Helper()
 	for range 5000 {
-		out := w.plan()
+		out := sim.plan()
 		if len(out.Commands) > 0 {
-			before := w.top.Version
-			w.apply(out.Commands...)
-			if w.top.Version == before {
-				w.t.Fatalf("a plan changed nothing: %+v", out.Commands)
+			before := sim.topo.Version
+			sim.apply(out.Commands...)
+			if sim.topo.Version == before {
+				sim.t.Fatalf("a plan changed nothing: %+v", out.Commands)
 			}
-			w.limitsHold(out.Commands)
+			sim.checkCopyLimits(out.Commands)
 			continue
 		}
-		if !w.acks() {
+		if acked := sim.ackHooks(); !acked {
 			return
 		}
 	}
-	w.t.Fatal("the cluster does not come to rest")
+	sim.t.Fatal("the cluster does not converge")
 }
 
-// acks acknowledges everything that nodes are asked for; false if nothing is.
-func (w *world) acks() bool {
-	var cmds []topology.Command
-	for i, p := range w.top.Partitions {
+// ackHooks acknowledges all pending copy and revoke hooks, and reports whether there were any.
+func (sim *simCluster) ackHooks() bool {
+	var cmds []fsm.Command
+	for i, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
-			n := w.top.Node(r.Node)
+			n := sim.topo.Node(r.Node)
 			if r.State == topology.ReplicaLearner && n.State == topology.NodeActive && p.Primary != "" {
-				cmds = append(cmds, topology.Ack{
+				cmds = append(cmds, fsm.Ack{
 					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
-					Step: topology.AckCopied,
+					Step: fsm.AckCopied,
 				})
 			}
 		}
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, topology.Ack{
-				Partition: i, Node: m.From, Incarnation: w.top.Node(m.From).Incarnation, Session: m.Session,
-				Step: topology.AckRevoked,
+			cmds = append(cmds, fsm.Ack{
+				Partition: i, Node: m.From, Incarnation: sim.topo.Node(m.From).Incarnation, Session: m.Session,
+				Step: fsm.AckRevoked,
 			})
 		}
 	}
 	if len(cmds) == 0 {
 		return false
 	}
-	w.apply(cmds...)
+	sim.apply(cmds...)
 	return true
 }
 
-// limitsHold checks the throttles on the copies that a plan has started: with
-// them, and all others that are under way, no limit is passed. Slow ones hold up no healing.
-func (w *world) limitsHold(plan []topology.Command) {
-	w.t.Helper()
-	in := Input{Topology: w.top, Memory: w.memory, Now: w.now, Settings: w.limits}
-	l := in.throttle()
-	heals := slices.ContainsFunc(plan, func(c topology.Command) bool {
-		m, ok := c.(topology.MoveStart)
+// checkCopyLimits fails if the copies that plan started exceed a limit, together with those already in
+// flight. Slow copies do not count against healing. Retries of failed copies have their own limit.
+func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
+	sim.t.Helper()
+	in := Input{Topology: sim.topo, Memory: sim.memory, Now: sim.now, Settings: sim.settings}
+	limits := in.computeCopyLimits()
+	isHealing := slices.ContainsFunc(plan, func(c fsm.Command) bool {
+		m, ok := c.(fsm.MoveStart)
 		return ok && m.Reason == topology.ReasonHeal
 	})
-	moving, into, from := 0, make(map[string]int), make(map[string]int)
-	for _, p := range w.top.Partitions {
+	total, byTarget, bySource := 0, make(map[string]int), make(map[string]int)
+	for _, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
-			if f, ok := copyFact(w.top, p, r); ok && f.Kind == factCopy && (!heals || in.age(f) < slowCopy) {
-				moving++
-				into[r.Node]++
-				from[p.Primary]++
+			f, ok := copyFact(sim.topo, p, r)
+			if ok && f.Kind == factCopy && !r.CopyFailed() && (!isHealing || in.age(f) < slowCopyThreshold) {
+				total++
+				byTarget[r.Node]++
+				bySource[p.Primary]++
 			}
 		}
 	}
 	for _, c := range plan {
-		m, ok := c.(topology.MoveStart)
-		if !ok || m.Role || m.To == "" {
+		m, ok := c.(fsm.MoveStart)
+		if !ok || m.RoleOnly || m.To == "" {
 			continue
 		}
-		source := w.top.Partitions[m.Partition].Primary
-		if moving > l.all {
-			w.t.Fatalf("%d copies at a time, at most %d", moving, l.all)
+		source := sim.topo.Partitions[m.Partition].Primary
+		if total > limits.cluster {
+			sim.t.Fatalf("got %d concurrent copies, want at most %d", total, limits.cluster)
 		}
-		if most := l.of(w.top.Node(m.To)); into[m.To] > most {
-			w.t.Fatalf("%s receives %d copies at a time, at most %d", m.To, into[m.To], most)
+		if limit := limits.forNode(sim.topo.Node(m.To)); byTarget[m.To] > limit {
+			sim.t.Fatalf("%s receives %d concurrent copies, want at most %d", m.To, byTarget[m.To], limit)
 		}
-		if most := l.of(w.top.Node(source)); from[source] > most {
-			w.t.Fatalf("%s serves %d copies at a time, at most %d", source, from[source], most)
+		if limit := limits.forNode(sim.topo.Node(source)); bySource[source] > limit {
+			sim.t.Fatalf("%s sends %d concurrent copies, want at most %d", source, bySource[source], limit)
 		}
 	}
 }
 
-// later lets time pass.
-func (w *world) later(d time.Duration) { w.now += d }
+// advance advances the simulated clock.
+func (sim *simCluster) advance(d time.Duration) { sim.now += d }
 
-// spread returns the differences in primaries and in-sync replicas over the active nodes.
-func (w *world) spread() (primaries, replicas int) {
-	led, held := make(map[string]int), make(map[string]int)
-	for _, p := range w.top.Partitions {
-		led[p.Primary]++
+// spread returns the difference between the most and the least loaded active node, in primaries and in
+// in-sync replicas.
+func (sim *simCluster) spread() (primaries, replicas int) {
+	primaryCounts, replicaCounts := make(map[string]int), make(map[string]int)
+	for _, p := range sim.topo.Partitions {
+		primaryCounts[p.Primary]++
 		for _, r := range p.Replicas {
 			if r.State == topology.ReplicaInSync {
-				held[r.Node]++
+				replicaCounts[r.Node]++
 			}
 		}
 	}
 	diff := func(m map[string]int) int {
 		lo, hi, first := 0, 0, true
-		for _, n := range w.top.Nodes {
+		for _, n := range sim.topo.Nodes {
 			if n.State != topology.NodeActive {
 				continue
 			}
@@ -230,22 +236,23 @@ func (w *world) spread() (primaries, replicas int) {
 		}
 		return hi - lo
 	}
-	return diff(led), diff(held)
+	return diff(primaryCounts), diff(replicaCounts)
 }
 
-func (w *world) healthy(t testing.TB, when string) {
+// checkHealthy fails unless all partitions are fully replicated, no move is in flight and the load is balanced.
+func (sim *simCluster) checkHealthy(t testing.TB, when string) {
 	t.Helper()
 	active := 0
-	for _, n := range w.top.Nodes {
+	for _, n := range sim.topo.Nodes {
 		if n.State == topology.NodeActive {
 			active++
 		}
 	}
-	want := min(w.top.Config.ReplicationFactor, active)
-	for _, p := range w.top.Partitions {
+	want := min(sim.topo.Config.ReplicationFactor, active)
+	for _, p := range sim.topo.Partitions {
 		live := 0
 		for _, r := range p.Replicas {
-			if r.State == topology.ReplicaInSync && w.top.Active(r.Node) {
+			if r.State == topology.ReplicaInSync && sim.topo.Active(r.Node) {
 				live++
 			}
 		}
@@ -254,377 +261,411 @@ func (w *world) healthy(t testing.TB, when string) {
 				when, p.ID, p.Primary, live, want, p.Move)
 		}
 	}
-	if primaries, replicas := w.spread(); primaries > 1 || replicas > 1 {
+	if primaries, replicas := sim.spread(); primaries > 1 || replicas > 1 {
 		t.Errorf("%s: primaries differ by %d, replicas by %d", when, primaries, replicas)
 	}
 }
 
-func TestAFirstNodeWaitsForNothing(t *testing.T) {
+func TestPlan_InitialPlacementIsImmediate(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 16, 3, 1)
-	out := w.plan()
+	sim := newSimCluster(t, 16, 3, 1)
+	out := sim.plan()
 	if len(out.Commands) != 16 {
-		t.Fatalf("%d commands for 16 partitions", len(out.Commands))
+		t.Fatalf("got %d commands, want 16", len(out.Commands))
 	}
-	w.settle()
-	w.healthy(t, "one node")
+	sim.converge()
+	sim.checkHealthy(t, "one node")
 }
 
-func TestJoinsAreCollectedAndCostTheMinimum(t *testing.T) {
+func TestJoin_BatchedWithMinimalCopies(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 64, 3, 1)
-	w.settle()
-	w.join(1)
-	if out := w.plan(); len(out.Commands) != 0 || out.Wait <= 0 || out.Wait > 2*time.Second {
-		t.Fatalf("a node that just joined: %+v", out)
+	sim := newSimCluster(t, 64, 3, 1)
+	sim.converge()
+	sim.advance(formationPeriod)
+	sim.join(1)
+	if out := sim.plan(); len(out.Commands) != 0 || out.Wait <= 0 || out.Wait > 2*time.Second {
+		t.Fatalf("got %+v right after a join, want only a deadline within 2 s", out)
 	}
-	w.later(1500 * time.Millisecond)
-	w.join(2)
-	w.plan()
-	w.later(time.Second)
-	if out := w.plan(); len(out.Commands) != 0 {
-		t.Fatalf("the second joined a second ago: %+v", out.Commands)
+	sim.advance(1500 * time.Millisecond)
+	sim.join(2)
+	sim.plan()
+	sim.advance(time.Second)
+	if out := sim.plan(); len(out.Commands) != 0 {
+		t.Fatalf("got %+v one second after the second join, want no commands", out.Commands)
 	}
-	w.later(time.Second)
-	w.settle()
-	w.healthy(t, "three nodes")
-	if w.copies != 128 {
-		t.Errorf("%d copies to bring 64 partitions from 1 to 3 replicas, want 128", w.copies)
+	sim.advance(time.Second)
+	sim.converge()
+	sim.checkHealthy(t, "three nodes")
+	if sim.copies != 128 {
+		t.Errorf("%d copies to bring 64 partitions from 1 to 3 replicas, want 128", sim.copies)
 	}
-	w.copies = 0
-	w.join(3)
-	w.plan()
-	w.later(2 * time.Second)
-	w.settle()
-	w.healthy(t, "four nodes")
-	if w.copies != 48 {
-		t.Errorf("%d copies for a fourth node, want its share, 48", w.copies)
+	sim.copies = 0
+	sim.join(3)
+	sim.plan()
+	sim.advance(2 * time.Second)
+	sim.converge()
+	sim.checkHealthy(t, "four nodes")
+	if sim.copies != 48 {
+		t.Errorf("%d copies for a fourth node, want its share, 48", sim.copies)
 	}
 }
 
-func TestACrashFailsOverAtOnceAndHealsLater(t *testing.T) {
+func TestJoin_ShortDelayWhileForming(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 64, 3, 5)
-	w.later(3 * time.Second)
-	w.plan()
-	w.later(3 * time.Second)
-	w.settle()
-	w.healthy(t, "five nodes")
-	w.copies = 0
-	w.mark(2, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	for _, p := range w.top.Partitions {
-		if p.Primary == id(2) || p.Primary == "" {
+	for name, test := range map[string]struct {
+		age         time.Duration
+		joins       int
+		registering bool
+		want        time.Duration
+	}{
+		"four nodes":            {joins: 4, want: 250 * time.Millisecond},
+		"fifty nodes":           {joins: 50, want: joinQuietPeriod},
+		"a node is registering": {joins: 4, registering: true, want: joinQuietPeriod},
+		"an older cluster":      {age: formationPeriod, joins: 4, want: joinQuietPeriod},
+	} {
+		sim := newSimCluster(t, 8, 3, 1)
+		sim.converge()
+		sim.advance(test.age)
+		for i := range test.joins {
+			sim.join(i + 1)
+		}
+		if test.registering {
+			id := nodeID(test.joins + 1)
+			sim.members["u-"+id] = fsm.Member{NodeID: id, UUID: "u-" + id, Incarnation: 1, State: fsm.MemberAlive}
+		}
+		if out := sim.plan(); len(out.Commands) != 0 || out.Wait != test.want {
+			t.Errorf("%s: got %d commands and a wait of %v, want only a wait of %v",
+				name, len(out.Commands), out.Wait, test.want)
+		}
+	}
+}
+
+func TestFailover_ImmediateWithDelayedHealing(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 64, 3, 5)
+	sim.advance(3 * time.Second)
+	sim.plan()
+	sim.advance(3 * time.Second)
+	sim.converge()
+	sim.checkHealthy(t, "five nodes")
+	sim.copies = 0
+	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	for _, p := range sim.topo.Partitions {
+		if p.Primary == nodeID(2) || p.Primary == "" {
 			t.Fatalf("%s is led by %q after the crash", p.ID, p.Primary)
 		}
 	}
-	if w.copies != 0 {
-		t.Fatalf("failover copied %d replicas", w.copies)
+	if sim.copies != 0 {
+		t.Fatalf("failover copied %d replicas", sim.copies)
 	}
 	held := 0
-	for _, p := range w.top.Partitions {
-		if p.Replica(id(2)) != nil {
+	for _, p := range sim.topo.Partitions {
+		if p.Replica(nodeID(2)) != nil {
 			held++
 		}
 	}
-	w.later(59 * time.Second)
-	w.settle()
-	if w.copies != 0 {
-		t.Fatalf("healing began after 59 s: %d copies", w.copies)
+	sim.advance(59 * time.Second)
+	sim.converge()
+	if sim.copies != 0 {
+		t.Fatalf("healing began after 59 s: %d copies", sim.copies)
 	}
-	w.later(2 * time.Second)
-	w.settle()
-	w.healthy(t, "healed")
-	if w.copies != held {
-		t.Errorf("healing copied %d replicas, the dead node held %d", w.copies, held)
-	}
-}
-
-func TestARestartMovesNoReplica(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, 64, 3, 5)
-	w.later(3 * time.Second)
-	w.plan()
-	w.later(3 * time.Second)
-	w.settle()
-	w.copies = 0
-	w.mark(3, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	w.later(30 * time.Second)
-	w.join(3)
-	w.settle()
-	w.healthy(t, "restarted")
-	if w.copies != 0 {
-		t.Errorf("a restart within HealAfter moved %d replicas", w.copies)
+	sim.advance(2 * time.Second)
+	sim.converge()
+	sim.checkHealthy(t, "healed")
+	if sim.copies != held {
+		t.Errorf("healing copied %d replicas, the dead node held %d", sim.copies, held)
 	}
 }
 
-func TestHealingStopsWhenTheNodeReturns(t *testing.T) {
+func TestRestart_MovesNoReplicas(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 8, 3, 4)
-	w.later(3 * time.Second)
-	w.plan()
-	w.later(3 * time.Second)
-	w.settle()
-	w.mark(3, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	w.later(61 * time.Second)
-	out := w.plan()
+	sim := newSimCluster(t, 64, 3, 5)
+	sim.advance(3 * time.Second)
+	sim.plan()
+	sim.advance(3 * time.Second)
+	sim.converge()
+	sim.copies = 0
+	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	sim.advance(30 * time.Second)
+	sim.join(3)
+	sim.converge()
+	sim.checkHealthy(t, "restarted")
+	if sim.copies != 0 {
+		t.Errorf("a restart within HealAfter moved %d replicas", sim.copies)
+	}
+}
+
+func TestHeal_AbortsWhenNodeReturns(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 8, 3, 4)
+	sim.advance(3 * time.Second)
+	sim.plan()
+	sim.advance(3 * time.Second)
+	sim.converge()
+	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	sim.advance(61 * time.Second)
+	out := sim.plan()
 	if len(out.Commands) == 0 {
-		t.Fatal("nothing is healed")
+		t.Fatal("no healing was planned after HealAfter")
 	}
-	w.apply(out.Commands...)
-	w.join(3)
-	out = w.plan()
+	sim.apply(out.Commands...)
+	sim.join(3)
+	out = sim.plan()
 	for _, c := range out.Commands {
-		if _, ok := c.(topology.MoveAbort); ok {
-			w.settle()
-			w.healthy(t, "returned")
+		if _, ok := c.(fsm.MoveAbort); ok {
+			sim.converge()
+			sim.checkHealthy(t, "returned")
 			return
 		}
 	}
-	t.Errorf("no move was given up: %+v", out.Commands)
+	t.Errorf("got %+v, want a MoveAbort", out.Commands)
 }
 
-func TestMoreReplicasThanNodesIsDegradedNotAnError(t *testing.T) {
+func TestPlan_ToleratesFewerNodesThanReplicas(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 16, 3, 3)
-	w.later(3 * time.Second)
-	w.plan()
-	w.later(3 * time.Second)
-	w.settle()
-	w.mark(1, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	w.later(2 * time.Minute)
-	w.settle()
-	w.healthy(t, "two of three")
-	w.mark(2, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	w.healthy(t, "one of three")
+	sim := newSimCluster(t, 16, 3, 3)
+	sim.advance(3 * time.Second)
+	sim.plan()
+	sim.advance(3 * time.Second)
+	sim.converge()
+	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	sim.advance(2 * time.Minute)
+	sim.converge()
+	sim.checkHealthy(t, "two of three")
+	sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	sim.checkHealthy(t, "one of three")
 }
 
-func TestVerdicts(t *testing.T) {
+func TestFailover_Detection(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		name    string
-		play    func(*world)
-		want    string // reason of node-01's death, or ""
-		unheard bool
+		name              string
+		events            func(*simCluster)
+		want              string // the expected DownReason, or "" for no failure
+		gossipUnreachable bool
 	}{
-		{"alive", func(*world) {}, "", false},
-		{"crash", func(w *world) { w.mark(1, topology.MemberDead, topology.EvidenceCrash) }, "crash", false},
-		{"left", func(w *world) { w.mark(1, topology.MemberLeft, topology.EvidenceNone) }, "stopped", false},
-		{"silent on gossip, lease still running", func(w *world) {
-			w.mark(1, topology.MemberDead, topology.EvidenceSilence)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
+		{"alive", func(*simCluster) {}, "", false},
+		{"crash", func(sim *simCluster) { sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash) }, "crash", false},
+		{"left", func(sim *simCluster) { sim.setGossipState(1, fsm.MemberLeft, fsm.EvidenceNone) }, "stopped", false},
+		{"dead in gossip, lease still running", func(sim *simCluster) {
+			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Remaining: time.Second}
 		}, "", false},
-		{"silent on gossip, renewing its lease", func(w *world) {
-			w.mark(1, topology.MemberDead, topology.EvidenceSilence)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Renewing: true, Left: time.Second}
+		{"dead in gossip, renewing its lease", func(sim *simCluster) {
+			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Renewing: true, Remaining: time.Second}
 		}, "", true},
-		{"alive, renewing its lease", func(w *world) {
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Renewing: true, Left: time.Second}
+		{"alive, renewing its lease", func(sim *simCluster) {
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Renewing: true, Remaining: time.Second}
 		}, "", false},
-		{"silent on gossip, lease over", func(w *world) {
-			w.mark(1, topology.MemberDead, topology.EvidenceSilence)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
+		{"dead in gossip, lease expired", func(sim *simCluster) {
+			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Expired: true}
 		}, "silence", false},
-		{"alive to gossip, lease over", func(w *world) {
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
+		{"alive in gossip, lease expired", func(sim *simCluster) {
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Expired: true}
 		}, "silence", false},
-		{"alive to gossip, not renewing yet", func(w *world) {
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
+		{"alive in gossip, not renewing yet", func(sim *simCluster) {
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Remaining: time.Second}
 		}, "", false},
-		{"a higher incarnation, lease still running", func(w *world) {
-			w.restarted(1, 0)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
+		{"a higher incarnation, lease still running", func(sim *simCluster) {
+			sim.gossipRestart(1, 0)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Remaining: time.Second}
 		}, "", false},
-		{"a higher incarnation, renewing its lease", func(w *world) {
-			w.restarted(1, 0)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Renewing: true, Left: time.Second}
+		{"a higher incarnation, renewing its lease", func(sim *simCluster) {
+			sim.gossipRestart(1, 0)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Renewing: true, Remaining: time.Second}
 		}, "", false},
-		{"a higher incarnation, lease over", func(w *world) {
-			w.restarted(1, 0)
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
+		{"a higher incarnation, lease expired", func(sim *simCluster) {
+			sim.gossipRestart(1, 0)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Expired: true}
 		}, "restarted", false},
-		{"a higher incarnation, and the kernel's word on this one", func(w *world) {
-			w.restarted(1, 1)
+		{"a higher incarnation, crash evidence for the registered one", func(sim *simCluster) {
+			sim.gossipRestart(1, 1)
 		}, "restarted", false},
-		{"a higher incarnation, and the kernel's word on another one", func(w *world) {
-			w.restarted(1, 2)
+		{"a higher incarnation, crash evidence for another one", func(sim *simCluster) {
+			sim.gossipRestart(1, 2)
 		}, "", false},
-		{"the leader's own earlier incarnation", func(w *world) {
-			w.restarted(0, 0)
-			w.leases[Incarnation{UUID: "u-" + id(0), Number: 1}] = Lease{Ended: true}
+		{"the leader's own earlier incarnation", func(sim *simCluster) {
+			sim.gossipRestart(0, 0)
+			sim.leases[Incarnation{UUID: "u-" + nodeID(0), Number: 1}] = Lease{Expired: true}
 		}, "restarted", false},
-		{"unknown to gossip", func(w *world) {
-			delete(w.members, "u-"+id(1))
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Left: time.Second}
+		{"unknown to gossip", func(sim *simCluster) {
+			delete(sim.members, "u-"+nodeID(1))
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Remaining: time.Second}
 		}, "", false},
-		{"unknown to gossip, lease over", func(w *world) {
-			delete(w.members, "u-"+id(1))
-			w.leases[Incarnation{UUID: "u-" + id(1), Number: 1}] = Lease{Ended: true}
+		{"unknown to gossip, lease expired", func(sim *simCluster) {
+			delete(sim.members, "u-"+nodeID(1))
+			sim.leases[Incarnation{UUID: "u-" + nodeID(1), Number: 1}] = Lease{Expired: true}
 		}, "silence", false},
-		{"the leader itself", func(w *world) { w.mark(0, topology.MemberDead, topology.EvidenceCrash) }, "", false},
+		{"the leader itself", func(sim *simCluster) {
+			sim.setGossipState(0, fsm.MemberDead, fsm.EvidenceCrash)
+		}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, 4, 2, 3)
-			w.later(3 * time.Second)
-			w.plan()
-			w.later(3 * time.Second)
-			w.settle()
-			tc.play(w)
-			out := w.plan()
+			sim := newSimCluster(t, 4, 2, 3)
+			sim.advance(3 * time.Second)
+			sim.plan()
+			sim.advance(3 * time.Second)
+			sim.converge()
+			tc.events(sim)
+			out := sim.plan()
 			got := ""
 			for _, c := range out.Commands {
-				if f, ok := c.(topology.FailNodes); ok {
+				if f, ok := c.(fsm.FailNodes); ok {
 					got = string(f.Nodes[0].Reason)
 				}
 			}
-			if got != tc.want || (len(out.Unheard) > 0) != tc.unheard {
-				t.Errorf("verdict %q, unheard %d; want %q, %v", got, len(out.Unheard), tc.want, tc.unheard)
+			if got != tc.want || (len(out.GossipUnreachable) > 0) != tc.gossipUnreachable {
+				t.Errorf("got reason %q and %d nodes unreachable by gossip; want %q, %v",
+					got, len(out.GossipUnreachable), tc.want, tc.gossipUnreachable)
 			}
 		})
 	}
 }
 
-// TestPowerCut: all nodes lose power and the leader is the first that is back.
-// Nobody is failed over before it is known who else lives; then all at once, so
-// that whoever returns has kept its standing.
-func TestPowerCut(t *testing.T) {
+// All nodes lose power, and the leader restarts first. Failover waits until the state of every node is
+// known and then marks them down together, so all replicas stay in sync.
+func TestFailover_AfterClusterPowerFailure(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 16, 3, 3)
+	sim := newBalancedCluster(t, 16, 3, 3)
 	for _, i := range []int{0, 1} {
-		m := w.members["u-"+id(i)]
+		m := sim.members["u-"+nodeID(i)]
 		m.Incarnation = 2
-		w.members["u-"+id(i)] = m
+		sim.members["u-"+nodeID(i)] = m
 	}
-	delete(w.members, "u-"+id(2))
-	over := Lease{Ended: true}
-	w.leases = map[Incarnation]Lease{
-		{UUID: "u-" + id(0), Number: 1}: over, {UUID: "u-" + id(1), Number: 1}: over,
-		{UUID: "u-" + id(2), Number: 1}: {Left: time.Second},
+	delete(sim.members, "u-"+nodeID(2))
+	expired := Lease{Expired: true}
+	sim.leases = map[Incarnation]Lease{
+		{UUID: "u-" + nodeID(0), Number: 1}: expired, {UUID: "u-" + nodeID(1), Number: 1}: expired,
+		{UUID: "u-" + nodeID(2), Number: 1}: {Remaining: time.Second},
 	}
-	if out := w.plan(); len(out.Commands) != 0 || out.Wait != heardWithin {
-		t.Fatalf("while the third may live: %+v", out)
+	if out := sim.plan(); len(out.Commands) != 0 || out.Wait != leasePollInterval {
+		t.Fatalf("got %+v while the third lease is valid, want only a deadline", out)
 	}
-	w.leases[Incarnation{UUID: "u-" + id(2), Number: 1}] = over
-	out := w.plan()
+	sim.leases[Incarnation{UUID: "u-" + nodeID(2), Number: 1}] = expired
+	out := sim.plan()
 	if len(out.Commands) != 1 {
-		t.Fatalf("once its lease is over: %+v", out.Commands)
+		t.Fatalf("got %+v after the third lease expired, want one command", out.Commands)
 	}
-	w.apply(out.Commands...)
-	for _, p := range w.top.Partitions {
+	sim.apply(out.Commands...)
+	for _, p := range sim.topo.Partitions {
 		if p.Primary != "" || p.InSync() != 3 {
-			t.Fatalf("%s is led by %q, with %d in-sync replicas", p.ID, p.Primary, p.InSync())
+			t.Fatalf("%s has primary %q and %d in-sync replicas, want no primary and 3", p.ID, p.Primary, p.InSync())
 		}
 	}
-	w.join(1)
-	for _, p := range w.top.Partitions {
-		if p.Primary != id(1) {
-			t.Fatalf("%s is led by %q after the return of %s", p.ID, p.Primary, id(1))
+	sim.join(1)
+	for _, p := range sim.topo.Partitions {
+		if p.Primary != nodeID(1) {
+			t.Fatalf("%s is led by %q after the return of %s", p.ID, p.Primary, nodeID(1))
 		}
 	}
-	w.join(0)
-	w.settle()
-	if got := w.top.Partitions[0].InSync(); got != 2 {
-		t.Errorf("%d in-sync replicas on two nodes", got)
+	sim.join(0)
+	sim.converge()
+	if got := sim.topo.Partitions[0].InSync(); got != 2 {
+		t.Errorf("got %d in-sync replicas, want 2", got)
 	}
 }
 
-// TestVolatile: a partition whose data died with the processes that held it begins
-// anew by itself, and one whose holders may only be cut off has time to be found.
-func TestVolatile(t *testing.T) {
+// A partition whose volatile replicas were all lost restarts automatically. If a holder may only be
+// behind a network partition, the planner first waits for it.
+func TestFailover_VolatileDataLoss(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 8, 2, 2)
-	back := func(i int) {
-		n := *w.top.Node(id(i))
+	sim := newBalancedCluster(t, 8, 2, 2)
+	restartVolatile := func(i int) {
+		n := *sim.topo.Node(nodeID(i))
 		n.Incarnation++
 		n.Volatile = true
-		w.members[n.UUID] = topology.Member{
-			NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: topology.MemberAlive,
+		sim.members[n.UUID] = fsm.Member{
+			NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: fsm.MemberAlive,
 		}
-		w.leases[n.Run()] = Lease{Renewing: true}
-		w.apply(topology.RegisterNode{Node: n})
+		sim.leases[n.Process()] = Lease{Renewing: true}
+		sim.apply(fsm.RegisterNode{Node: n})
 	}
-	back(0)
-	back(1) // before the first has copied anything
-	w.settle()
-	w.healthy(t, "all memory was lost")
-	if got := w.top.Partitions[0].Losses; got != 1 {
-		t.Errorf("%d losses", got)
+	restartVolatile(0)
+	restartVolatile(1) // before the first node has copied anything
+	sim.converge()
+	sim.checkHealthy(t, "all memory was lost")
+	if got := sim.topo.Partitions[0].Losses; got != 1 {
+		t.Errorf("Losses = %d, want 1", got)
 	}
-	// One restarts beside one that is only silent, and has everything.
+	// One node restarts empty. The other has all the data but is unresponsive.
 	for i, reason := range []topology.DownReason{topology.DownCrash, topology.DownSilence} {
-		n := w.top.Node(id(i))
-		w.apply(topology.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason})
+		n := sim.topo.Node(nodeID(i))
+		sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: reason})
 	}
-	w.mark(1, topology.MemberDead, topology.EvidenceSilence)
-	back(0)
-	if out := w.plan(); len(out.Commands) != 0 || out.Wait == 0 {
-		t.Errorf("at once: %+v", out)
+	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
+	restartVolatile(0)
+	if out := sim.plan(); len(out.Commands) != 0 || out.Wait == 0 {
+		t.Errorf("got %+v, want only a deadline", out)
 	}
-	w.later(3 * time.Second)
-	w.settle()
-	for _, p := range w.top.Partitions {
-		if p.Primary != id(0) {
-			t.Errorf("%s is led by %q", p.ID, p.Primary)
+	sim.advance(3 * time.Second)
+	sim.converge()
+	for _, p := range sim.topo.Partitions {
+		if p.Primary != nodeID(0) {
+			t.Errorf("%s has primary %q, want the restarted node", p.ID, p.Primary)
 		}
 	}
 }
 
-// TestRandomHistories plays crashes, returns and joins; after each, the
-// cluster comes to rest, even and whole, and planning again plans nothing.
-func TestRandomHistories(t *testing.T) {
+// After random crashes, restarts and joins, the cluster must converge to a fully replicated and balanced
+// state.
+func TestPlan_ConvergesAfterRandomFailures(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seed, 1))
-			w := newWorld(t, 1+rng.IntN(48), 1+rng.IntN(3), 3)
+			sim := newSimCluster(t, 1+rng.IntN(48), 1+rng.IntN(3), 3)
 			nodes := 3
 			alive := map[int]bool{0: true, 1: true, 2: true}
 			for range 25 {
-				switch i := 1 + rng.IntN(nodes-1); rng.IntN(4) {
+				i := 1 + rng.IntN(nodes-1)
+				switch rng.IntN(4) {
 				case 0:
 					if nodes < 9 {
-						w.join(nodes)
+						sim.join(nodes)
 						alive[nodes] = true
 						nodes++
 					}
 				case 1:
 					if alive[i] && len(alive) > 2 {
-						w.mark(i, topology.MemberDead, topology.EvidenceCrash)
+						sim.setGossipState(i, fsm.MemberDead, fsm.EvidenceCrash)
 						delete(alive, i)
 					}
 				case 2:
 					if !alive[i] {
-						w.join(i)
+						sim.join(i)
 						alive[i] = true
 					}
 				case 3:
-					w.later(time.Duration(rng.IntN(90)) * time.Second)
+					sim.advance(time.Duration(rng.IntN(90)) * time.Second)
 				}
-				for range rng.IntN(6) { // somewhere in the middle of the work
-					if out := w.plan(); len(out.Commands) > 0 {
-						w.apply(out.Commands...)
+				for range rng.IntN(6) { // make partial progress before the next event
+					if out := sim.plan(); len(out.Commands) > 0 {
+						sim.apply(out.Commands...)
 					}
 				}
 			}
 			for i := range nodes {
 				if !alive[i] {
-					w.join(i)
+					sim.join(i)
 				}
 			}
-			w.settle()
-			w.later(3 * time.Second)
-			w.settle()
-			w.later(15 * time.Second)
-			w.settle()
-			w.healthy(t, "in the end")
-			if out := w.plan(); len(out.Commands) != 0 {
-				t.Errorf("at rest, and still plans %+v", out.Commands)
+			sim.converge()
+			sim.advance(3 * time.Second)
+			sim.converge()
+			sim.advance(15 * time.Second)
+			sim.converge()
+			sim.checkHealthy(t, "final state")
+			if out := sim.plan(); len(out.Commands) != 0 {
+				t.Errorf("got %+v after convergence, want no commands", out.Commands)
 			}
 		})
 	}

@@ -5,102 +5,108 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// previewRounds bounds a dry run: with the limits lifted the planner is done
-// after a handful of rounds.
-const previewRounds = 64
+// maxPreviewRounds bounds a dry run. Without copy limits, the planner converges in a few rounds.
+const maxPreviewRounds = 64
 
-// Preview plays a scenario through until the planner has nothing left to do,
-// with every hook succeeding at once and every limit lifted. Nothing but t and
-// s matters, and neither is changed. Pure.
+// Preview simulates the scenario s until the planner has nothing left to do, and returns the moves and
+// the resulting loads. It assumes that every hook succeeds immediately, and ignores pauses and copy
+// limits. It returns an error if the scenario is invalid. Preview is pure and does not modify its
+// arguments.
 func Preview(t *topology.Topology, s topology.Scenario, settings topology.Settings) (topology.Preview, error) {
 	out := topology.Preview{Before: t.Loads()}
 	settings = t.Settings.Or(settings)
-	settings.NodeCopies, settings.ClusterCopies = len(t.Partitions), 100
-	d := &dryRun{t: t, index: t.Version, settings: settings, memory: Memory{}}
+	settings.NodeCopies = len(t.Partitions)
+	settings.ClusterCopies = 100 // percent
+	run := &dryRun{topo: t, index: t.Version, settings: settings, memory: Memory{}}
 	for _, n := range t.Nodes {
 		if n.State != topology.NodeActive {
-			d.memory[downFact(n)] = 0
+			run.memory[downFact(n)] = 0 // The node has been down for all of dryRunTime.
 		}
 	}
-	if err := d.begin(s); err != nil {
+	if err := run.applyScenario(s); err != nil {
 		return out, err
 	}
-	for range previewRounds {
-		before := d.t
-		for _, m := range d.round() {
-			if out.Moves = append(out.Moves, m); m.Role || m.To == "" {
+	for range maxPreviewRounds {
+		before := run.topo
+		for _, m := range run.planAndApply() {
+			out.Moves = append(out.Moves, m)
+			if m.RoleOnly || m.To == "" {
 				out.RoleMoves++
 				continue
 			}
 			out.Copies++
 		}
-		if d.acknowledge(); d.t == before {
-			out.After, out.Violations = d.t.Loads(), d.violations()
+		run.acknowledge()
+		if run.topo == before {
+			out.After = run.topo.Loads()
+			out.Violations = run.violations()
 			return out, nil
 		}
 	}
-	return out, errors.New("rebalance: the planner does not come to rest: " +
+	return out, errors.New("rebalance: the planner does not converge: " +
 		"please report this with the output of GET /cluster")
 }
 
-// dryTime is the time of a dry run: whatever the planner waits for has come.
-const dryTime = 365 * 24 * time.Hour
+// dryRunTime is Input.Now in a dry run. It is late enough that every delay has expired.
+const dryRunTime = 365 * 24 * time.Hour
 
-// dryRun is a topology that nobody else sees.
+// dryRun applies plans to a private topology.
 type dryRun struct {
-	t        *topology.Topology
-	index    uint64
+	topo     *topology.Topology
+	index    uint64 // the simulated Raft log index
 	settings topology.Settings
 	memory   Memory
-	owners   owners
+	owners   ownerCache
 }
 
-func (d *dryRun) apply(cmds ...topology.Command) []topology.Outcome {
+func (d *dryRun) apply(cmds ...fsm.Command) []fsm.Outcome {
 	d.index++
-	var out []topology.Outcome
-	d.t, out = d.t.Apply(d.index, topology.Entry{Commands: cmds})
+	var out []fsm.Outcome
+	d.topo, out = fsm.Apply(d.topo, d.index, fsm.Entry{Commands: cmds})
 	return out
 }
 
-// begin makes the scenario come true.
-func (d *dryRun) begin(s topology.Scenario) error {
-	cmds := []topology.Command{
-		topology.ResumeMoves{},
-		topology.Configure{Settings: topology.Settings{ReplicationFactor: s.ReplicationFactor}},
+// applyScenario validates s and applies its changes.
+func (d *dryRun) applyScenario(s topology.Scenario) error {
+	cmds := []fsm.Command{
+		fsm.ResumeMoves{},
+		fsm.Configure{Settings: topology.Settings{ReplicationFactor: s.ReplicationFactor}},
 	}
 	for _, n := range s.Add {
-		if d.t.Node(n.ID) != nil {
-			return fmt.Errorf("add: there is a node %q already", n.ID)
+		if d.topo.Node(n.ID) != nil {
+			return fmt.Errorf("add: node %q already exists", n.ID)
 		}
 		n.UUID, n.Incarnation = "preview-"+n.ID, 1
-		if len(d.t.Nodes) > 0 {
-			n.Stores = d.t.Nodes[0].Stores // all that have begun are among them
+		if len(d.topo.Nodes) > 0 {
+			n.Stores = d.topo.Nodes[0].Stores // Any registered node has all the enabled stores.
 		}
 		if err := n.Validate(); err != nil {
 			return fmt.Errorf("add: %w", err)
 		}
-		cmds = append(cmds, topology.RegisterNode{Node: n})
+		cmds = append(cmds, fsm.RegisterNode{Node: n})
 	}
 	for _, id := range s.Remove {
-		if d.t.Node(id) == nil {
+		if d.topo.Node(id) == nil {
 			return fmt.Errorf("remove: there is no node %q", id)
 		}
-		cmds = append(cmds, topology.SetIntent{Node: id, Intent: topology.IntentDrain})
+		cmds = append(cmds, fsm.SetIntent{Node: id, Intent: topology.IntentDrain})
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Weights)) {
-		if d.t.Node(id) == nil {
+		if d.topo.Node(id) == nil {
 			return fmt.Errorf("weights: there is no node %q", id)
 		}
-		if w := s.Weights[id]; w < 1 || w > topology.MaxWeight {
-			return fmt.Errorf("weights: %q: %d is out of range: use 1 to %d", id, w, topology.MaxWeight)
+		if weight := s.Weights[id]; weight < 1 || weight > topology.MaxWeight {
+			return fmt.Errorf("weights: %q: %d is out of range: use 1 to %d", id, weight, topology.MaxWeight)
 		}
-		cmds = append(cmds, topology.SetWeight{Node: id, Weight: s.Weights[id]})
+		cmds = append(cmds, fsm.SetWeight{Node: id, Weight: s.Weights[id]})
 	}
 	for _, o := range d.apply(cmds...) {
 		if o.Kind.Err() != nil {
@@ -110,15 +116,15 @@ func (d *dryRun) begin(s topology.Scenario) error {
 	return nil
 }
 
-// round plans once and applies the plan. What the planner would wait for is
-// over; nobody dies.
-func (d *dryRun) round() []topology.PlannedMove {
+// planAndApply runs the planner once, applies its commands and returns the moves that it started.
+func (d *dryRun) planAndApply() []topology.PlannedMove {
 	out := Plan(d.input())
 	var moves []topology.PlannedMove
 	for _, c := range out.Commands {
-		if m, ok := c.(topology.MoveStart); ok {
+		if m, ok := c.(fsm.MoveStart); ok {
 			moves = append(moves, topology.PlannedMove{
-				Partition: topology.Name(m.Partition), From: m.From, To: m.To, Role: m.Role, Reason: m.Reason,
+				Partition: topology.PartitionID(m.Partition), From: m.From, To: m.To,
+				RoleOnly: m.RoleOnly, Reason: m.Reason,
 			})
 		}
 	}
@@ -128,47 +134,49 @@ func (d *dryRun) round() []topology.PlannedMove {
 
 func (d *dryRun) input() Input {
 	return Input{
-		Topology: d.t, Now: dryTime, Memory: d.memory, Settings: d.settings,
-		Applied: d.t.Version, AtOnce: true, Ideal: d.owners.ideal,
+		Topology: d.topo, Now: dryRunTime, Memory: d.memory, Settings: d.settings,
+		Applied: d.topo.Version, SkipJoinDelay: true, Ideal: d.owners.get,
 	}
 }
 
-// acknowledge has every hook succeed, and every node apply what that changes.
+// acknowledge simulates the success of all pending hooks, and completes the moves that wait for nodes to
+// apply them.
 func (d *dryRun) acknowledge() {
 	d.acknowledgeHooks()
-	var cmds []topology.Command
-	for i, p := range d.t.Partitions {
+	var cmds []fsm.Command
+	for i, p := range d.topo.Partitions {
 		if p.Move != nil && p.Move.Stage == topology.StageSettle {
-			cmds = append(cmds, topology.MoveSettle{Partition: i, Session: p.Move.Session})
+			cmds = append(cmds, fsm.MoveSettle{Partition: i, Session: p.Move.Session})
 		}
 	}
 	d.apply(cmds...)
 }
 
-// acknowledgeHooks has every hook succeed that is called now.
+// acknowledgeHooks simulates the success of all pending copy and revoke hooks.
 func (d *dryRun) acknowledgeHooks() {
-	var cmds []topology.Command
-	for f, node := range replicasWith(d.t, factCopy) {
-		cmds = append(cmds, topology.Ack{
+	var cmds []fsm.Command
+	for f, node := range replicasWithFact(d.topo, factCopy) {
+		cmds = append(cmds, fsm.Ack{
 			Partition: f.Partition, Node: node, Incarnation: f.Incarnation.Number, Session: f.Session,
-			Step: topology.AckCopied,
+			Step: fsm.AckCopied,
 		})
 	}
-	for i, p := range d.t.Partitions {
+	for i, p := range d.topo.Partitions {
 		if m := p.Move; m != nil && m.Stage == topology.StageRevoke {
-			cmds = append(cmds, topology.Ack{
-				Partition: i, Node: m.From, Incarnation: d.t.Node(m.From).Incarnation, Session: m.Session,
-				Step: topology.AckRevoked,
+			cmds = append(cmds, fsm.Ack{
+				Partition: i, Node: m.From, Incarnation: d.topo.Node(m.From).Incarnation, Session: m.Session,
+				Step: fsm.AckRevoked,
 			})
 		}
 	}
 	d.apply(cmds...)
 }
 
+// violations describes the unsatisfied placement rules and the partitions that have no primary.
 func (d *dryRun) violations() []string {
 	in := d.input()
-	out := conflicts(&in)
-	for _, p := range d.t.Partitions {
+	out := describeConflicts(&in)
+	for _, p := range d.topo.Partitions {
 		if p.Primary == "" {
 			out = append(out, p.ID+" has no primary")
 		}
@@ -176,25 +184,56 @@ func (d *dryRun) violations() []string {
 	return out
 }
 
-// Conflicts returns the rules that cannot be kept with the nodes as they are, in
-// words: a zone or a node too small for its share, fewer nodes than replicas.
-// Pure; for the largest clusters it takes a tenth of a second.
+// Conflicts describes the placement rules that the current nodes cannot satisfy, such as having fewer
+// nodes than replicas. It is pure, and takes about 0.1 s for the largest clusters.
 func Conflicts(t *topology.Topology) []string {
-	if !t.Founded() {
+	if !t.Bootstrapped() {
 		return nil
 	}
-	return conflicts(&Input{Topology: t})
+	return describeConflicts(&Input{Topology: t})
 }
 
-func conflicts(in *Input) []string {
-	b := newBoard(in)
-	if len(b.nodes) == 0 {
-		return []string{"no node may hold replicas"}
+func describeConflicts(in *Input) []string {
+	model := newPlacementModel(in)
+	if len(model.nodes) == 0 {
+		return []string{"no node may hold replicas: " + shortageAdvice(in.Topology)}
 	}
-	target := placement.Place(b.problem)
+	target := placement.Place(model.problem)
 	out := make([]string, 0, len(target.Conflicts))
 	for _, c := range target.Conflicts {
-		out = append(out, c.String())
+		text := c.String()
+		if c.Kind == placement.TooFewNodes {
+			text += ": " + shortageAdvice(in.Topology)
+		}
+		out = append(out, text)
 	}
 	return out
+}
+
+// shortageAdvice returns advice for a cluster that has fewer usable nodes than replicas.
+// It suggests starting or uncordoning nodes only if some are down or cordoned, and names them.
+func shortageAdvice(t *topology.Topology) string {
+	var down, cordoned []string
+	for _, n := range t.Nodes {
+		if n.Intent == topology.IntentLeave {
+			continue
+		}
+		if n.State != topology.NodeActive {
+			down = append(down, n.ID)
+		}
+		if n.Intent != topology.IntentNone {
+			cordoned = append(cordoned, n.ID)
+		}
+	}
+	var actions []string
+	if len(down) > 0 {
+		actions = append(actions, "start "+strings.Join(down, ", ")+" (down)")
+	}
+	if len(cordoned) > 0 {
+		actions = append(actions, "uncordon "+strings.Join(cordoned, ", "))
+	}
+	if len(actions) == 0 {
+		return "add nodes, or lower the replication factor"
+	}
+	return strings.Join(actions, " and ") + ", or add nodes"
 }

@@ -8,171 +8,201 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestPreviewIsWhatHappens: a dry run names the copies that the planner then
-// makes, and the loads that it ends with, whatever the cluster has been through.
-func TestPreviewIsWhatHappens(t *testing.T) {
+// A dry run predicts the number of copies and the final loads of the real rebalance.
+func TestPreview_MatchesRealRebalance(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		nodes := 3 + rng.IntN(5)
-		w := formed(t, 1+rng.IntN(80), 1+rng.IntN(3), nodes)
-		w.limits.NodeCopies, w.limits.ClusterCopies = len(w.top.Partitions), 100
-		var s topology.Scenario
+		sim := newBalancedCluster(t, 1+rng.IntN(80), 1+rng.IntN(3), nodes)
+		sim.settings.NodeCopies, sim.settings.ClusterCopies = len(sim.topo.Partitions), 100
+		var scenario topology.Scenario
 		switch rng.IntN(4) {
 		case 0:
-			s.Add = []topology.Node{{ID: id(nodes), Weight: 1}}
+			scenario.Add = []topology.Node{{ID: nodeID(nodes), Weight: 1}}
 		case 1:
-			s.Remove = []string{id(rng.IntN(nodes))}
+			scenario.Remove = []string{nodeID(rng.IntN(nodes))}
 		case 2:
-			s.Weights = map[string]int{id(rng.IntN(nodes)): 1 + rng.IntN(4)}
+			scenario.Weights = map[string]int{nodeID(rng.IntN(nodes)): 1 + rng.IntN(4)}
 		default:
-			s.Add = []topology.Node{{ID: id(nodes), Weight: 2}}
-			s.Remove = []string{id(rng.IntN(nodes))}
+			scenario.Add = []topology.Node{{ID: nodeID(nodes), Weight: 2}}
+			scenario.Remove = []string{nodeID(rng.IntN(nodes))}
 		}
 		if rng.IntN(3) == 0 {
-			w.apply(topology.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}) // it looks beyond
+			sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}}) // Preview ignores pauses.
 		}
-		want, err := Preview(w.top, s, w.limits)
+		want, err := Preview(sim.topo, scenario, sim.settings)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.apply(topology.ResumeMoves{})
-		for _, n := range s.Add {
-			w.join(nodes)
-			w.apply(topology.SetWeight{Node: n.ID, Weight: n.Weight})
+		sim.apply(fsm.ResumeMoves{})
+		for _, n := range scenario.Add {
+			sim.join(nodes)
+			sim.apply(fsm.SetWeight{Node: n.ID, Weight: n.Weight})
 		}
-		for _, id := range s.Remove {
-			w.apply(topology.SetIntent{Node: id, Intent: topology.IntentDrain})
+		for _, id := range scenario.Remove {
+			sim.apply(fsm.SetIntent{Node: id, Intent: topology.IntentDrain})
 		}
-		for id, weight := range s.Weights {
-			w.apply(topology.SetWeight{Node: id, Weight: weight})
+		for id, weight := range scenario.Weights {
+			sim.apply(fsm.SetWeight{Node: id, Weight: weight})
 		}
-		w.plan()
-		w.later(10 * time.Second)
-		w.settle()
-		if want.Copies != w.copies {
-			t.Errorf("seed %d: %+v: %d copies foreseen, %d made", seed, s, want.Copies, w.copies)
+		sim.plan()
+		sim.advance(10 * time.Second)
+		sim.converge()
+		if want.Copies != sim.copies {
+			t.Errorf("seed %d: %+v: %d copies predicted, %d made", seed, scenario, want.Copies, sim.copies)
 		}
-		for node, got := range w.top.Loads() {
-			// Which node gets the odd one follows from the order of moves.
-			foreseen := want.After[node]
-			if off := got.Replicas - foreseen.Replicas; off < -1 || off > 1 || got.Weight != foreseen.Weight {
-				t.Errorf("seed %d: %+v: %s holds %+v, foreseen %+v", seed, s, node, got, foreseen)
+		for node, got := range sim.topo.Loads() {
+			// The order of the moves decides which node gets a remainder, so allow a difference of 1.
+			predicted := want.After[node]
+			if diff := got.Replicas - predicted.Replicas; diff < -1 || diff > 1 || got.Weight != predicted.Weight {
+				t.Errorf("seed %d: %+v: %s holds %+v, predicted %+v", seed, scenario, node, got, predicted)
 			}
-			if off := got.Primaries - foreseen.Primaries; off < -1 || off > 1 {
-				t.Errorf("seed %d: %+v: %s leads %+v, foreseen %+v", seed, s, node, got, foreseen)
+			if diff := got.Primaries - predicted.Primaries; diff < -1 || diff > 1 {
+				t.Errorf("seed %d: %+v: %s leads %+v, predicted %+v", seed, scenario, node, got, predicted)
 			}
 		}
 		if want.Copies+want.RoleMoves != len(want.Moves) {
-			t.Errorf("seed %d: %d copies and %d roles are not %d moves",
+			t.Errorf("seed %d: Copies = %d and RoleMoves = %d, want a sum of len(Moves) = %d",
 				seed, want.Copies, want.RoleMoves, len(want.Moves))
 		}
 	}
 }
 
-// TestPreviewOfTrouble: what cannot be kept is said.
-func TestPreviewOfTrouble(t *testing.T) {
+// Preview reports the rules that a scenario violates.
+func TestPreview_ReportsViolations(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 16, 3, 3)
+	sim := newBalancedCluster(t, 16, 3, 3)
 	for _, tc := range []struct {
 		scenario topology.Scenario
 		want     string // a part of a violation
 	}{
-		{topology.Scenario{Remove: []string{id(2)}}, "3 replicas wanted"},
+		{topology.Scenario{Remove: []string{nodeID(2)}}, "3 replicas wanted"},
 		{topology.Scenario{Add: []topology.Node{{ID: "heavy", Weight: 100}}}, `node "heavy" should hold`},
 	} {
-		p, err := Preview(w.top, tc.scenario, topology.Settings{})
+		p, err := Preview(sim.topo, tc.scenario, topology.Settings{})
 		if err != nil || !strings.Contains(fmt.Sprint(p.Violations), tc.want) {
 			t.Errorf("%+v: %v, violations %v, want %q", tc.scenario, err, p.Violations, tc.want)
 		}
 	}
-	if _, err := Preview(w.top, topology.Scenario{Remove: []string{id(0), id(1), id(2)}},
+	if _, err := Preview(sim.topo, topology.Scenario{Remove: []string{nodeID(0), nodeID(1), nodeID(2)}},
 		topology.Settings{}); err == nil || !strings.Contains(err.Error(), "no other node") {
-		t.Errorf("all nodes are removed: %v", err)
+		t.Errorf("removing all nodes: got error %v", err)
 	}
-	if p, err := Preview(w.top, topology.Scenario{}, topology.Settings{}); err != nil ||
+	if p, err := Preview(sim.topo, topology.Scenario{}, topology.Settings{}); err != nil ||
 		len(p.Moves)+len(p.Violations) != 0 || !reflect.DeepEqual(p.Before, p.After) {
-		t.Errorf("nothing changes: %+v, %v", p, err)
+		t.Errorf("empty scenario: got %+v, %v; want no change", p, err)
 	}
 }
 
-// TestPreviewAddsNodeWithStores: a node that is imagined has the program of the others.
-func TestPreviewAddsNodeWithStores(t *testing.T) {
+// A simulated node gets the same stores as the existing nodes, so it can register.
+func TestPreview_AddedNodeInheritsStores(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 8, 2, 3)
-	for _, n := range w.top.Nodes {
-		with := *n
-		with.Stores = []string{"replica"}
-		w.apply(topology.RegisterNode{Node: with})
+	sim := newBalancedCluster(t, 8, 2, 3)
+	for _, n := range sim.topo.Nodes {
+		updated := *n
+		updated.Stores = []string{"replica"}
+		sim.apply(fsm.RegisterNode{Node: updated})
 	}
-	p, err := Preview(w.top, topology.Scenario{Add: []topology.Node{{ID: id(3)}}}, w.limits)
+	p, err := Preview(sim.topo, topology.Scenario{Add: []topology.Node{{ID: nodeID(3)}}}, sim.settings)
 	if err != nil || p.Copies == 0 {
-		t.Errorf("%d copies, %v", p.Copies, err)
+		t.Errorf("got %d copies and error %v, want some copies and no error", p.Copies, err)
 	}
 }
 
-// TestManualMovesArrive: what an operator asks for happens, and a primary's
-// replica takes the role along.
-func TestManualMovesArrive(t *testing.T) {
+// A manual move completes, and the primary role moves with the primary's replica.
+func TestManualMove_Completes(t *testing.T) {
 	t.Parallel()
-	w := formed(t, 8, 2, 4)
-	p := w.top.Partitions[5]
-	free := ""
+	sim := newBalancedCluster(t, 8, 2, 4)
+	p := sim.topo.Partitions[5]
+	nonHolder := ""
 	for i := range 4 {
-		if p.Replica(id(i)) == nil {
-			free = id(i)
+		if p.Replica(nodeID(i)) == nil {
+			nonHolder = nodeID(i)
 		}
 	}
-	m, err := Manual(w.top, p.ID, "", free)
+	m, err := ManualMove(sim.topo, p.ID, "", nonHolder)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.apply(m)
-	if q := w.top.Partitions[5]; q.Move == nil || q.Move.Reason != topology.ReasonManual {
-		t.Fatalf("%+v", q)
+	sim.apply(m)
+	if q := sim.topo.Partitions[5]; q.Move == nil || q.Move.Reason != topology.ReasonManual {
+		t.Fatalf("got %+v, want a manual move in flight", q)
 	}
-	w.acks()
-	w.acks()
-	if q := w.top.Partitions[5]; q.Primary != free || q.Epoch != p.Epoch+1 {
-		t.Errorf("%+v", q)
+	sim.ackHooks()
+	sim.ackHooks()
+	if q := sim.topo.Partitions[5]; q.Primary != nonHolder || q.Epoch != p.Epoch+1 {
+		t.Errorf("got %+v, want the target as primary in the next epoch", q)
 	}
-	if _, err := Manual(w.top, p.ID, "", p.Primary); err == nil ||
+	if _, err := ManualMove(sim.topo, p.ID, "", p.Primary); err == nil ||
 		!strings.Contains(err.Error(), "being moved already") {
-		t.Errorf("while it settles: %v", err)
+		t.Errorf("move during another move: got error %v", err)
 	}
-	w.settle()
-	w.healthy(t, "moved")
-	// Nobody is given a role that would be taken away again at once.
-	p = w.top.Partitions[5]
+	sim.converge()
+	sim.checkHealthy(t, "moved")
+	// A node that is about to restart must not become primary, because it would lose the role immediately.
+	p = sim.topo.Partitions[5]
 	for _, r := range p.Replicas {
 		if r.Node != p.Primary {
-			w.apply(topology.ExpectRestart{Node: r.Node, TTL: time.Minute})
-			if _, err := Manual(w.top, p.ID, "", r.Node); err == nil ||
-				!strings.Contains(err.Error(), "leads nothing") {
-				t.Errorf("to a node that is about to restart: %v", err)
+			sim.apply(fsm.ExpectRestart{Node: r.Node, TTL: time.Minute})
+			if _, err := ManualMove(sim.topo, p.ID, "", r.Node); err == nil ||
+				!strings.Contains(err.Error(), "cannot become primary") {
+				t.Errorf("move to a node that is about to restart: got error %v", err)
 			}
 		}
 	}
-	w.mark(3, topology.MemberDead, topology.EvidenceCrash)
-	w.settle()
-	if _, err := Manual(w.top, p.ID, "", id(3)); err == nil || !strings.Contains(err.Error(), "is down") {
-		t.Errorf("to a node that is down: %v", err)
+	sim.setGossipState(3, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.converge()
+	if _, err := ManualMove(sim.topo, p.ID, "", nodeID(3)); err == nil || !strings.Contains(err.Error(), "is down") {
+		t.Errorf("move to a down node: got error %v", err)
 	}
 }
 
-// TestConflictsAreNamed: a zone too small for what its weight asks for.
-func TestConflictsAreNamed(t *testing.T) {
+func TestConflicts_AdviceFitsTheShortage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 16, 3, 3)
-	w.settle()
-	if got := Conflicts(w.top); len(got) > 0 {
-		t.Errorf("three equal nodes: %q", got)
+	const shortage = "3 replicas wanted, but the nodes allow only "
+	crash := func(sim *simCluster) {
+		sim.setGossipState(2, fsm.MemberDead, fsm.EvidenceCrash)
+		sim.converge()
 	}
-	w.apply(topology.SetWeight{Node: id(1), Weight: 100})
-	if got := Conflicts(w.top); len(got) != 1 || !strings.Contains(got[0], id(1)) {
-		t.Errorf("a node of a hundred times the weight: %q", got)
+	drain := func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) }
+	for _, tc := range []struct {
+		name   string
+		nodes  int
+		faults []func(*simCluster)
+		want   string
+	}{
+		{"small cluster", 2, nil, "2: add nodes, or lower the replication factor"},
+		{"down", 3, []func(*simCluster){crash}, "2: start " + nodeID(2) + " (down), or add nodes"},
+		{"drained", 3, []func(*simCluster){drain}, "2: uncordon " + nodeID(1) + ", or add nodes"},
+		{"both", 3, []func(*simCluster){crash, drain},
+			"1: start " + nodeID(2) + " (down) and uncordon " + nodeID(1) + ", or add nodes"},
+	} {
+		sim := newSimCluster(t, 16, 3, tc.nodes)
+		sim.converge()
+		for _, fault := range tc.faults {
+			fault(sim)
+		}
+		if got := Conflicts(sim.topo); len(got) != 1 || got[0] != shortage+tc.want {
+			t.Errorf("%s: got %q, want %q", tc.name, got, shortage+tc.want)
+		}
+	}
+}
+
+// A node whose weight calls for more than one replica per partition is named in a conflict.
+func TestConflicts_NamesOverweightNode(t *testing.T) {
+	t.Parallel()
+	sim := newSimCluster(t, 16, 3, 3)
+	sim.converge()
+	if got := Conflicts(sim.topo); len(got) > 0 {
+		t.Errorf("three equal nodes: got conflicts %q, want none", got)
+	}
+	sim.apply(fsm.SetWeight{Node: nodeID(1), Weight: 100})
+	if got := Conflicts(sim.topo); len(got) != 1 || !strings.Contains(got[0], nodeID(1)) {
+		t.Errorf("got conflicts %q, want one that names the heavy node", got)
 	}
 }

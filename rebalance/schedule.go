@@ -4,226 +4,241 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// schedule turns the difference between the replicas as they are and as they
-// should be into moves, as many as the limits allow at a time.
-type schedule struct {
+// scheduler turns the difference between the current and the target placement into moves, within the
+// copy limits.
+type scheduler struct {
 	in    *Input
-	t     *topology.Topology
-	board *board
-	wants []want
-	cmds  []topology.Command
+	topo  *topology.Topology
+	model *placementModel
+	diffs []replicaDiff
+	cmds  []fsm.Command
 
-	// all are the copies under way, quick those that healing has to wait for.
-	all, quick *budget
-	staying    int // active nodes that are not on their way out
-	successors successors
+	// allCopies counts the copies in flight. recentCopies excludes slow ones, so that stuck copies cannot
+	// block healing.
+	allCopies, recentCopies *copyCounts
+	inServiceNodes          int // the number of active nodes that are not draining
+	successors              successorPicker
 }
 
-// want is a partition whose replicas are not where they should be.
-type want struct {
+// replicaDiff is the difference between a partition's current and target replicas.
+type replicaDiff struct {
 	*topology.Partition
-	// add are the nodes that should get a replica, and drop those that hold one and
-	// should not; both in node order.
+	// add lists the nodes that should gain a replica, and drop those that should lose one.
 	add, drop []string
 	live      int // in-sync replicas on active nodes
 }
 
-func newSchedule(in *Input, b *board, target [][]int32) *schedule {
-	s := &schedule{
-		in: in, t: in.Topology, board: b, all: newBudget(), quick: newBudget(), staying: in.Topology.Staying(),
-		successors: successors{t: in.Topology},
+func newScheduler(in *Input, model *placementModel, target [][]int32) *scheduler {
+	s := &scheduler{
+		in:             in,
+		topo:           in.Topology,
+		model:          model,
+		allCopies:      newCopyCounts(),
+		recentCopies:   newCopyCounts(),
+		inServiceNodes: in.Topology.InServiceCount(),
+		successors:     successorPicker{topo: in.Topology},
 	}
-	for f, node := range replicasWith(s.t, factCopy) {
-		p := s.t.Partitions[f.Partition]
-		if s.all.count(p, node); in.age(f) < slowCopy {
-			s.quick.count(p, node)
+	for f, node := range replicasWithFact(s.topo, factCopy) {
+		p := s.topo.Partitions[f.Partition]
+		if p.Replica(node).CopyFailed() {
+			continue // Retries have their own limit. They may never succeed, and must not block other work.
+		}
+		s.allCopies.add(p, node)
+		if in.age(f) < slowCopyThreshold {
+			s.recentCopies.add(p, node)
 		}
 	}
-	for i, p := range s.t.Partitions {
-		if w := s.compare(p, target[i]); len(w.add)+len(w.drop) > 0 {
-			s.wants = append(s.wants, w)
+	for i, p := range s.topo.Partitions {
+		if diff := s.diff(p, target[i]); len(diff.add)+len(diff.drop) > 0 {
+			s.diffs = append(s.diffs, diff)
 		}
 	}
 	return s
 }
 
-// fits reports whether the limits allow one more copy beside the counted ones.
-func (s *schedule) fits(b *budget, p *topology.Partition, to string) bool {
-	l := s.in.limits
-	return b.copying < l.all && b.into[to] < l.of(s.t.Node(to)) && b.from[p.Primary] < l.of(s.t.Node(p.Primary))
+// withinLimits reports whether the limits allow one more copy of p to the given node.
+func (s *scheduler) withinLimits(counts *copyCounts, p *topology.Partition, to string) bool {
+	limits := s.in.limits
+	return counts.total < limits.cluster &&
+		counts.byTarget[to] < limits.forNode(s.topo.Node(to)) &&
+		counts.bySource[p.Primary] < limits.forNode(s.topo.Node(p.Primary))
 }
 
-// compare returns what a partition wants. One with a move under way, or without a
-// primary to copy from, wants nothing.
-func (s *schedule) compare(p *topology.Partition, target []int32) want {
-	w := want{Partition: p}
+// diff compares the replicas of p with target. The result is empty if p has a move in flight or no
+// primary to copy from.
+func (s *scheduler) diff(p *topology.Partition, target []int32) replicaDiff {
+	d := replicaDiff{Partition: p}
 	if p.Move != nil || p.Primary == "" {
-		return w
+		return d
 	}
-	for _, k := range target {
-		if n := s.board.nodes[k]; n.State == topology.NodeActive && p.Replica(n.ID) == nil {
-			w.add = append(w.add, n.ID)
+	for _, nodeIndex := range target {
+		if n := s.model.nodes[nodeIndex]; n.State == topology.NodeActive && p.Replica(n.ID) == nil {
+			d.add = append(d.add, n.ID)
 		}
 	}
 	for _, r := range p.Replicas {
-		// A replica in error stays, for people to see and as the memory of what
-		// not to try again, until it is reset or its node goes or restarts.
-		k, ok := s.board.number[r.Node]
-		if ok && slices.Contains(target, k) || r.State == topology.ReplicaError && s.t.Node(r.Node).Staying() {
+		nodeIndex, ok := s.model.index[r.Node]
+		if ok && slices.Contains(target, nodeIndex) {
 			continue
 		}
-		w.drop = append(w.drop, r.Node)
+		// Keep a failed replica, so that operators see it and the planner avoids its node.
+		if r.CopyFailed() && s.topo.Node(r.Node).InService() {
+			continue
+		}
+		d.drop = append(d.drop, r.Node)
 	}
-	slices.Sort(w.add)
-	w.live = s.t.Live(p)
-	return w
+	slices.Sort(d.add)
+	d.live = s.topo.ActiveInSync(p)
+	return d
 }
 
-// heal restores the number of replicas, partitions with the fewest in-sync
-// ones first: a replica on a node that will not come back is replaced, one
-// that is missing is added. It looks at partitions with so many live in-sync
-// replicas at most, and reports whether there was anything to heal, be it that
-// the limits let nothing start now.
-func (s *schedule) heal(most int) bool {
-	needs := slices.DeleteFunc(slices.Clone(s.wants), func(w want) bool {
-		// What balance or a drain would move from one live node to another is
-		// not missing; a second one to be added beside it is.
-		missing := len(w.add) > len(w.drop) || len(w.add) > 0 && s.dead(w.drop) != ""
-		return !missing || w.live > most
+// heal adds missing replicas and replaces those on failed nodes, starting with the least replicated
+// partitions. It skips partitions with more than maxLive live in-sync replicas. It reports whether any
+// partition needs healing, even if the limits allowed no move to start.
+func (s *scheduler) heal(maxLive int) bool {
+	degraded := slices.DeleteFunc(slices.Clone(s.diffs), func(d replicaDiff) bool {
+		// A move between two live nodes is balancing or draining, not healing.
+		missing := len(d.add) > len(d.drop) || (len(d.add) > 0 && s.firstDown(d.drop) != "")
+		return !missing || d.live > maxLive
 	})
-	slices.SortStableFunc(needs, func(a, b want) int { return cmp.Compare(a.live, b.live) })
-	for _, w := range needs {
-		s.start(s.quick, w, s.dead(w.drop), topology.ReasonHeal)
+	slices.SortStableFunc(degraded, func(a, b replicaDiff) int { return cmp.Compare(a.live, b.live) })
+	for _, d := range degraded {
+		s.startCopy(s.recentCopies, d, s.firstDown(d.drop), topology.ReasonHeal)
 	}
-	return len(needs) > 0
+	return len(degraded) > 0
 }
 
-// dead returns the first of the nodes that is down, or "".
-func (s *schedule) dead(ids []string) string {
-	if i := slices.IndexFunc(ids, func(id string) bool { return !s.t.Active(id) }); i >= 0 {
+// firstDown returns the first of the nodes that is down, or "".
+func (s *scheduler) firstDown(ids []string) string {
+	if i := slices.IndexFunc(ids, func(id string) bool { return !s.topo.Active(id) }); i >= 0 {
 		return ids[i]
 	}
 	return ""
 }
 
-// start begins a copy to the first node for which the limits have room.
-func (s *schedule) start(b *budget, w want, from string, reason topology.MoveReason) {
-	for _, to := range w.add {
-		if s.fits(b, w.Partition, to) {
-			s.cmds = append(s.cmds, move(w.Partition, from, to, reason))
-			s.all.count(w.Partition, to)
-			s.quick.count(w.Partition, to)
+// startCopy starts a copy to the first target that the limits allow, if any.
+func (s *scheduler) startCopy(counts *copyCounts, d replicaDiff, from string, reason topology.MoveReason) {
+	for _, to := range d.add {
+		if s.withinLimits(counts, d.Partition, to) {
+			s.cmds = append(s.cmds, replicaMove(d.Partition, from, to, reason))
+			s.allCopies.add(d.Partition, to)
+			s.recentCopies.add(d.Partition, to)
 			return
 		}
 	}
 }
 
-// roles evens out primaries among in-sync replicas, while no copy and no move is under way.
-func (s *schedule) roles() {
-	p := s.board.problem
-	p.Replicas = make([][]int32, len(s.t.Partitions))
-	for i, part := range s.t.Partitions {
-		may := make([]int32, 0, len(part.Replicas))
+// balancePrimaries evens out primaries among in-sync replicas. The caller ensures that no copy or move
+// is in flight.
+func (s *scheduler) balancePrimaries() {
+	problem := s.model.problem
+	problem.Replicas = make([][]int32, len(s.topo.Partitions))
+	for i, part := range s.topo.Partitions {
+		candidates := make([]int32, 0, len(part.Replicas))
 		for _, r := range part.Replicas {
-			k, ok := s.board.number[r.Node]
-			if ok && r.State == topology.ReplicaInSync && (r.Node == part.Primary || s.board.nodes[k].MayLead()) {
-				may = append(may, k)
+			nodeIndex, ok := s.model.index[r.Node]
+			if !ok || r.State != topology.ReplicaInSync {
+				continue
+			}
+			n := s.model.nodes[nodeIndex]
+			if r.Node == part.Primary || (n.CanBecomePrimary() && !s.in.onProbation(n)) {
+				candidates = append(candidates, nodeIndex)
 			}
 		}
-		p.Replicas[i] = may
+		problem.Replicas[i] = candidates
 	}
-	led := placement.Primaries(p)
-	for i, part := range s.t.Partitions {
-		k := led.Primary[i]
-		if part.Primary == "" || k < 0 || k == p.Primary[i] {
+	target := placement.Primaries(problem)
+	for i, part := range s.topo.Partitions {
+		nodeIndex := target.Primary[i]
+		if part.Primary == "" || nodeIndex < 0 || nodeIndex == problem.Primary[i] {
 			continue
 		}
-		if len(s.cmds) == s.in.limits.all {
+		if len(s.cmds) == s.in.limits.cluster {
 			return
 		}
-		s.cmds = append(s.cmds, moveRole(part, s.board.nodes[k].ID, topology.ReasonBalance))
+		s.cmds = append(s.cmds, primaryMove(part, s.model.nodes[nodeIndex].ID, topology.ReasonBalance))
 	}
 }
 
-// drain moves replicas off nodes that are to hold nothing, and lets those go
-// for which there is no other place. It reports whether there is anything to
-// drain.
-func (s *schedule) drain() bool {
-	waiting := false
-	for _, w := range s.wants {
-		k := slices.IndexFunc(w.drop, func(id string) bool { return s.t.Node(id).Draining() })
+// drain moves replicas off draining nodes, or drops them if they have no other target. It reports
+// whether any drain work remains.
+func (s *scheduler) drain() bool {
+	needsCopies := false
+	for _, d := range s.diffs {
+		k := slices.IndexFunc(d.drop, func(id string) bool { return s.topo.Node(id).Draining() })
 		switch {
-		case k < 0:
-		case len(w.add) == 0: // with nowhere to go it is let go, or stays: that blocks nobody else
-			s.shrink(w, w.drop[k:k+1], topology.ReasonDrain)
+		case k < 0: // No replica of this partition has to leave a draining node.
+		case len(d.add) == 0: // No node can take the replica, so do not wait for a copy.
+			s.dropSurplus(d, d.drop[k:k+1], topology.ReasonDrain)
 		default:
-			waiting = true
-			s.start(s.all, w, w.drop[k], topology.ReasonDrain)
+			needsCopies = true
+			s.startCopy(s.allCopies, d, d.drop[k], topology.ReasonDrain)
 		}
 	}
-	return waiting || len(s.cmds) > 0
+	return needsCopies || len(s.cmds) > 0
 }
 
-// balance moves replicas from nodes that hold more than their share to nodes
-// that hold less, and lets superfluous ones go. It reports whether there is
-// anything to balance.
-func (s *schedule) balance() bool {
-	waiting := false
-	for _, w := range s.wants {
+// balance moves replicas from nodes above their share to nodes below it, and drops surplus replicas. It
+// reports whether any balancing remains.
+func (s *scheduler) balance() bool {
+	needsCopies := false
+	for _, d := range s.diffs {
 		switch {
-		case len(w.add) == 0:
-			s.shrink(w, w.drop, topology.ReasonBalance)
-		case len(w.drop) > 0:
-			waiting = true
-			s.start(s.all, w, w.leastMissed(w.drop), topology.ReasonBalance)
+		case len(d.add) == 0:
+			s.dropSurplus(d, d.drop, topology.ReasonBalance)
+		case len(d.drop) > 0:
+			needsCopies = true
+			s.startCopy(s.allCopies, d, d.pickReplicaToDrop(d.drop), topology.ReasonBalance)
 		}
 	}
-	return waiting || len(s.cmds) > 0
+	return needsCopies || len(s.cmds) > 0
 }
 
-// leastMissed returns the source whose going costs least: rather a follower
-// than the primary.
-func (w want) leastMissed(drop []string) string {
-	i := slices.IndexFunc(drop, func(id string) bool { return id != w.Primary })
+// pickReplicaToDrop returns the first node in drop that is not the primary, or else the primary.
+func (d replicaDiff) pickReplicaToDrop(drop []string) string {
+	i := slices.IndexFunc(drop, func(id string) bool { return id != d.Primary })
 	return drop[max(i, 0)]
 }
 
-// shrink lets a replica go that nothing replaces: the partition has more than
-// it should, since a node came back after it was replaced, or there are fewer
-// nodes left than it should have replicas. A primary hands its role over first.
-func (s *schedule) shrink(w want, drop []string, reason topology.MoveReason) {
-	if w.live < s.t.Config.ReplicationFactor {
-		// Those that are away may be back, and have what the others lose meanwhile.
+// dropSurplus removes one replica without replacing it. This happens when a replaced node returns, or
+// when fewer nodes remain than the replication factor. A primary hands over its role first.
+func (s *scheduler) dropSurplus(d replicaDiff, drop []string, reason topology.MoveReason) {
+	if d.live < s.topo.Config.ReplicationFactor {
+		// Keep replicas on down nodes that may return, in case the live replicas lose their data.
 		drop = slices.DeleteFunc(slices.Clone(drop), func(id string) bool {
-			_, expected := s.board.number[id]
-			return expected && !s.t.Active(id)
+			_, mayReturn := s.model.index[id]
+			return mayReturn && !s.topo.Active(id)
 		})
 	}
 	if len(drop) == 0 {
 		return
 	}
-	id := w.leastMissed(drop)
+	id := d.pickReplicaToDrop(drop)
 	switch {
-	case w.Replica(id).State == topology.ReplicaInSync && w.live <= min(s.t.Config.ReplicationFactor, s.staying):
-	case id != w.Primary:
-		s.cmds = append(s.cmds, move(w.Partition, id, "", reason))
+	case d.Replica(id).State == topology.ReplicaInSync &&
+		d.live <= min(s.topo.Config.ReplicationFactor, s.inServiceNodes):
+		// The partition still needs this replica.
+	case id != d.Primary:
+		s.cmds = append(s.cmds, replicaMove(d.Partition, id, "", reason))
 	default:
-		s.cmds = append(s.cmds, s.successors.handOver(w.Partition, reason)...)
+		s.cmds = append(s.cmds, s.successors.handOver(d.Partition, reason)...)
 	}
 }
 
-// move begins to move a replica; see topology.Move for the forms.
-func move(p *topology.Partition, from, to string, reason topology.MoveReason) topology.MoveStart {
-	return topology.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: reason}
+// replicaMove returns the command that starts a replica move. See topology.Move for the meaning of an
+// empty from or to.
+func replicaMove(p *topology.Partition, from, to string, reason topology.MoveReason) fsm.MoveStart {
+	return fsm.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: reason}
 }
 
-// moveRole begins to move the primary role alone.
-func moveRole(p *topology.Partition, to string, reason topology.MoveReason) topology.MoveStart {
-	m := move(p, p.Primary, to, reason)
-	m.Role = true
+// primaryMove returns the command that moves only the primary role.
+func primaryMove(p *topology.Partition, to string, reason topology.MoveReason) fsm.MoveStart {
+	m := replicaMove(p, p.Primary, to, reason)
+	m.RoleOnly = true
 	return m
 }

@@ -1,110 +1,114 @@
 package rebalance
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
-	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/ring/hashring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// board is the cluster as the placement engine sees it: nodes and partitions
-// by number, with every move that is under way taken as done.
-type board struct {
+// placementModel translates the topology into a placement.Problem. It treats every move in flight as
+// complete.
+type placementModel struct {
 	nodes   []*topology.Node
-	number  map[string]int32
+	index   map[string]int32 // node ID to index in nodes
 	problem placement.Problem
 }
 
-// mayKeepReplicas reports whether a node is active and stays, or is down and expected back.
+// mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
 func mayKeepReplicas(in *Input, n *topology.Node) bool {
 	if n.State == topology.NodeActive {
-		return n.Staying()
+		return n.InService()
 	}
-	after := healAfter(in, n)
-	return after < 0 || !n.Draining() && in.age(downFact(n)) < after
+	delay := healDelay(in, n)
+	return delay < 0 || (!n.Draining() && in.age(downFact(n)) < delay)
 }
 
-// newBoard returns the board of the nodes that may keep replicas.
-func newBoard(in *Input) *board {
+// newPlacementModel returns the model for the nodes that may keep replicas.
+func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
-	b := &board{number: make(map[string]int32)}
+	m := &placementModel{index: make(map[string]int32)}
 	slow := slowNodes(in)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
 			continue
 		}
-		away := n.State != topology.NodeActive
-		as, _ := in.lasting(n)
-		b.number[n.ID] = int32(len(b.nodes)) //#nosec G115 -- at most topology.MaxNodes
-		b.nodes = append(b.nodes, n)
-		b.problem.Nodes = append(b.problem.Nodes, placement.Node{
-			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: away || slow[n.ID] || !n.Eligible(),
-			NoPrimary: away || !as.MayLead(),
+		down := n.State != topology.NodeActive
+		debounced, _ := in.debounceUnreachable(n)
+		m.index[n.ID] = int32(len(m.nodes)) //#nosec G115 -- at most topology.MaxNodes
+		m.nodes = append(m.nodes, n)
+		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
+			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !n.Eligible(),
+			NoPrimary: down || !debounced.CanBecomePrimary(),
 		})
 	}
-	b.problem.ReplicationFactor = t.Config.ReplicationFactor
-	b.problem.Replicas = make([][]int32, len(t.Partitions))
-	b.problem.Primary = make([]int32, len(t.Partitions))
+	m.problem.ReplicationFactor = t.Config.ReplicationFactor
+	m.problem.Replicas = make([][]int32, len(t.Partitions))
+	m.problem.Primary = make([]int32, len(t.Partitions))
 	for i, p := range t.Partitions {
-		b.problem.Replicas[i], b.problem.Primary[i] = b.replicas(t, p, in.Settings.HealAfter >= 0 && urgent(t, p)), -1
-		b.bar(p)
-		if k, ok := b.number[p.Primary]; ok {
-			b.problem.Primary[i] = k
+		healNow := in.Settings.HealAfter >= 0 && needsUrgentHealing(t, p)
+		m.problem.Replicas[i] = m.replicas(t, p, healNow)
+		m.problem.Primary[i] = -1
+		m.barFailedNodes(p)
+		if k, ok := m.index[p.Primary]; ok {
+			m.problem.Primary[i] = k
 		}
 	}
-	return b
+	return m
 }
 
-// replicas returns the nodes that will hold the partition once its move is done.
-// Those that are away keep what they have, unless the partition is urgent.
-func (b *board) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
+// replicas returns the nodes that will hold p after its current move. It includes down nodes unless
+// urgent is set.
+func (m *placementModel) replicas(t *topology.Topology, p *topology.Partition, urgent bool) []int32 {
 	out := make([]int32, 0, len(p.Replicas))
 	for _, r := range p.Replicas {
 		if urgent && !t.Active(r.Node) {
 			continue
 		}
-		if !r.TakesWrites() || p.Move != nil && !p.Move.Role && r.Node == p.Move.From {
+		if !r.TakesWrites() || r.CopyFailed() || (p.Move != nil && !p.Move.RoleOnly && r.Node == p.Move.From) {
 			continue
 		}
-		if k, ok := b.number[r.Node]; ok {
+		if k, ok := m.index[r.Node]; ok {
 			out = append(out, k)
 		}
 	}
 	return out
 }
 
-// urgent reports whether a partition lacks two live copies or more, and has a last
-// one: it is healed at once, and not after HealAfter. Machines that are replaced
-// one after the other would take all copies with them otherwise.
-func urgent(t *topology.Topology, p *topology.Partition) bool {
-	live := t.Live(p)
+// needsUrgentHealing reports whether p has one live replica and is missing at least two. Such a
+// partition is healed without waiting for HealAfter. Otherwise a rolling replacement of machines could
+// remove all its replicas.
+func needsUrgentHealing(t *topology.Topology, p *topology.Partition) bool {
+	live := t.ActiveInSync(p)
 	return t.Pause == nil && p.Primary != "" && live == 1 && live <= t.Config.ReplicationFactor-2
 }
 
-// bar keeps a partition from nodes whose copy of it has failed for good.
-func (b *board) bar(p *topology.Partition) {
+// barFailedNodes prevents the solver from placing p on a node where a copy of p has failed.
+func (m *placementModel) barFailedNodes(p *topology.Partition) {
 	for _, r := range p.Replicas {
-		k, ok := b.number[r.Node]
-		if !ok || r.State != topology.ReplicaError {
+		k, ok := m.index[r.Node]
+		if !ok || !r.CopyFailed() {
 			continue
 		}
-		if b.problem.Barred == nil {
-			b.problem.Barred = make([][]int32, len(b.problem.Replicas))
+		if m.problem.Barred == nil {
+			m.problem.Barred = make([][]int32, len(m.problem.Replicas))
 		}
-		b.problem.Barred[p.Index] = append(b.problem.Barred[p.Index], k)
+		m.problem.Barred[p.Index] = append(m.problem.Barred[p.Index], k)
 	}
 }
 
-// ideal fills in the ring's ideal owner of each partition among the active nodes.
-func (b *board) ideal(in *Input) {
-	find := in.Ideal
-	if find == nil {
-		find = ring.Ideal
+// setIdealOwners computes each partition's ideal owner among the eligible nodes.
+func (m *placementModel) setIdealOwners(in *Input) {
+	idealOwners := in.Ideal
+	if idealOwners == nil {
+		idealOwners = hashring.IdealOwners
 	}
 	var ids []string
-	for _, n := range b.nodes {
+	for _, n := range m.nodes {
 		if n.Eligible() {
 			ids = append(ids, n.ID)
 		}
@@ -112,111 +116,142 @@ func (b *board) ideal(in *Input) {
 	if len(ids) == 0 {
 		return
 	}
-	owners, err := find(len(b.problem.Replicas), ids)
+	owners, err := idealOwners(len(m.problem.Replicas), ids)
 	if err != nil {
-		return // it breaks ties only
+		return // Ideal owners only break ties, so planning can continue without them.
 	}
-	b.problem.Ideal = make([]int32, len(owners))
+	m.problem.Ideal = make([]int32, len(owners))
 	for i, id := range owners {
-		b.problem.Ideal[i] = b.number[id]
+		m.problem.Ideal[i] = m.index[id]
 	}
 }
 
-// placements gives partitions without replicas their first ones. A cluster
-// that was just founded waits for nothing: one node takes them all.
-func placements(in *Input) []topology.Command {
+// planInitialPlacement assigns replicas to partitions that have none. It does not wait for more nodes,
+// so the bootstrap node receives all partitions.
+func planInitialPlacement(in *Input) []fsm.Command {
 	t := in.Topology
 	if !slices.ContainsFunc(t.Partitions, t.Placeable) {
 		return nil
 	}
-	b := newBoard(in)
-	if !slices.ContainsFunc(b.nodes, (*topology.Node).Eligible) {
+	model := newPlacementModel(in)
+	if !slices.ContainsFunc(model.nodes, (*topology.Node).Eligible) {
 		return nil
 	}
-	b.ideal(in)
-	placed := placement.Place(b.problem)
-	var cmds []topology.Command
+	model.setIdealOwners(in)
+	placed := placement.Place(model.problem)
+	var cmds []fsm.Command
 	for i, p := range t.Partitions {
 		if !t.Placeable(p) || placed.Primary[i] < 0 {
 			continue
 		}
-		primary := b.nodes[placed.Primary[i]].ID
+		primary := model.nodes[placed.Primary[i]].ID
 		ids := []string{primary}
 		for _, k := range placed.Replicas[i] {
-			if id := b.nodes[k].ID; id != primary {
+			if id := model.nodes[k].ID; id != primary {
 				ids = append(ids, id)
 			}
 		}
-		cmds = append(cmds, topology.Place{Partition: i, Replicas: ids})
+		cmds = append(cmds, fsm.Place{Partition: i, Replicas: ids})
 	}
 	return cmds
 }
 
-// newMoves starts moves toward the target: roles off nodes that are to lead
-// nothing, healing, draining, then the balance of replicas, then that of roles,
-// which follow the replicas. With nothing left to do it ends the rebalance.
-func newMoves(in *Input, out *Output) []topology.Command {
-	cmds := handOvers(in, out)
+// planNewMoves starts moves toward the target placement, in this order: handovers, healing, draining,
+// replica balancing and primary balancing. When nothing is left to do, it marks the rebalance complete.
+func planNewMoves(in *Input, out *Output) []fsm.Command {
+	cmds := planHandovers(in, out)
 	pause := in.Topology.Pause
 	if pause != nil && pause.Reason != topology.PauseMassFailure {
 		return cmds
 	}
-	wait := joining(in)
-	out.deadline(wait)
-	if len(cmds) > 0 ||
-		wait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
+	joinWait := joinDelay(in)
+	out.replanAfter(joinWait)
+	if len(cmds) > 0 {
+		return cmds
+	}
+	// While nodes are joining, only a drain may proceed.
+	if joinWait > 0 && (pause != nil || !slices.ContainsFunc(in.Topology.Nodes, (*topology.Node).Draining)) {
 		return cmds
 	}
 	for _, n := range in.Topology.Nodes {
-		if after := healAfter(in, n); n.State == topology.NodeDown && after > 0 {
-			out.deadline(after - in.age(downFact(n)))
+		if delay := healDelay(in, n); n.State == topology.NodeDown && delay > 0 {
+			out.replanAfter(delay - in.age(downFact(n)))
 		}
 	}
-	b := newBoard(in)
-	if !slices.ContainsFunc(b.nodes, (*topology.Node).Staying) {
+	model := newPlacementModel(in)
+	if !slices.ContainsFunc(model.nodes, (*topology.Node).InService) {
 		return nil
 	}
-	b.ideal(in)
-	target := placement.Replicas(b.problem)
+	model.setIdealOwners(in)
+	target := placement.Replicas(model.problem)
 	out.Conflicts = target.Conflicts
-	s := newSchedule(in, b, target.Replicas)
+	s := newScheduler(in, model, target.Replicas)
 	switch {
-	case pause != nil: // a mass failure: what may be back in a moment is not copied, but a last copy is
+	case pause != nil: // After a mass failure, heal only partitions with a single live replica.
 		s.heal(1)
-	case wait > 0: // what leaves has to be copied in any case, whoever else joins
+	case joinWait > 0: // A drain needs its copies regardless of which nodes join.
 		s.drain()
-	case s.heal(in.Topology.Config.ReplicationFactor) || s.drain() || s.balance():
-	case s.all.copying > 0 || slices.ContainsFunc(in.Topology.Partitions, moving):
-		// Roles wait: one that moves now could have to move again.
 	default:
-		if s.roles(); len(s.cmds) == 0 {
-			return ended(in.Topology)
-		}
+		return s.planByPriority()
 	}
 	return s.cmds
 }
 
-func moving(p *topology.Partition) bool { return p.Move != nil }
+// planByPriority returns the moves for the most urgent kind of work that remains.
+func (s *scheduler) planByPriority() []fsm.Command {
+	pending := s.heal(s.topo.Config.ReplicationFactor)
+	if !pending {
+		pending = s.drain()
+	}
+	if !pending {
+		pending = s.balance()
+	}
+	// Balance primaries only after all replicas are in place, or they might have to move twice.
+	if pending || s.allCopies.total > 0 || slices.ContainsFunc(s.topo.Partitions, hasMove) {
+		return s.cmds
+	}
+	s.balancePrimaries()
+	if len(s.cmds) == 0 {
+		return finishRebalance(s.topo)
+	}
+	return s.cmds
+}
 
-// ended closes the record of a rebalance that has nothing left to do.
-func ended(t *topology.Topology) []topology.Command {
+func hasMove(p *topology.Partition) bool { return p.Move != nil }
+
+// finishRebalance returns the command that marks the current rebalance complete, if there is one.
+func finishRebalance(t *topology.Topology) []fsm.Command {
 	if t.Rebalance == nil || t.Rebalance.Done {
 		return nil
 	}
-	return []topology.Command{topology.EndRebalance{Session: t.Rebalance.Session}}
+	return []fsm.Command{fsm.EndRebalance{Session: t.Rebalance.Session}}
 }
 
-// joining returns how long to wait for further nodes to join before replicas
-// move to new ones; 0 when none is new, the waiting is over, or it is skipped.
-func joining(in *Input) time.Duration {
+// joinDelay returns how much longer to wait for more nodes to join before moving replicas to new nodes.
+// It returns 0 if no node is new, the wait is over, or SkipJoinDelay is set.
+func joinDelay(in *Input) time.Duration {
 	var ages []time.Duration
 	for f := range in.Memory {
-		if f.Kind == factNew {
+		if f.Kind == factEmptyNode {
 			ages = append(ages, in.age(f))
 		}
 	}
-	if len(ages) == 0 || in.AtOnce {
+	if len(ages) == 0 || in.SkipJoinDelay {
 		return 0
 	}
-	return max(0, min(joinQuiet-slices.Min(ages), joinMax-slices.Max(ages)))
+	quietPeriod := joinQuietPeriod
+	if isForming(in) {
+		quietPeriod = min(quietPeriod, time.Duration(len(ages)+1)*formingQuietPeriod)
+	}
+	return max(0, min(quietPeriod-slices.Min(ages), maxJoinDelay-slices.Max(ages)))
+}
+
+// isForming reports whether all nodes became active within formationPeriod, and gossip knows no node that has yet
+// to register. It compares wall-clock times, so a wrong clock can change the number of moves, but nothing else.
+func isForming(in *Input) bool {
+	t := in.Topology
+	bySince := func(a, b *topology.Node) int { return cmp.Compare(a.Since, b.Since) }
+	first, last := slices.MinFunc(t.Nodes, bySince), slices.MaxFunc(t.Nodes, bySince)
+	isRegistering := func(m fsm.Member) bool { return m.State == fsm.MemberAlive && t.NodeByUUID(m.UUID) == nil }
+	return last.Since-first.Since < formationPeriod.Milliseconds() && !slices.ContainsFunc(in.Members, isRegistering)
 }

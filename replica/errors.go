@@ -1,60 +1,201 @@
 package replica
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"slices"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/host"
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// Errors of a Table's methods; test them with errors.Is.
+// Error is an error that keeps its identity when a [Method] returns it to another process. Its text
+// identifies it, so declare it as a constant with the same text in all programs:
+//
+//	const ErrEmpty = replica.Error("the queue is empty")
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// Errors about the outcome of a call. Test for them with errors.Is. They come together with their cause,
+// such as context.DeadlineExceeded, ErrTooFewReplicas or ErrDenied.
 var (
-	// ErrUnavailable: nobody could answer for the key's partition until ctx ended.
-	// Nothing was done.
-	ErrUnavailable = errors.New("replica: nobody answers for the key's partition")
-	// ErrUnknown: ctx has ended before it was known whether the change was carried
-	// out. The same call with the same ID tells.
-	ErrUnknown = errors.New("replica: the outcome of the change is unknown")
-	// ErrTooLate: a call with an ID was first made too long ago to tell whether it was
-	// carried out. Nothing was done now.
-	ErrTooLate = errors.New("replica: the call with this ID is too old to tell whether it was carried out")
-	// ErrReused: the ID was used for another change of the key: see ID. Nothing was done
-	// now.
-	ErrReused = errors.New("replica: another change of the key had the same ID: use a new one for each change")
-	// ErrApart: the keys of a Log's command are of several partitions: see LogOptions.Keys.
-	// Nothing was done.
-	ErrApart = errors.New("replica: the command's keys are not of one partition")
-	// ErrFatal, with ErrUnavailable or ErrUnknown: a change has ended two processes that
-	// applied it, and waits for an operator: the text says what he can do.
-	ErrFatal = errors.New("replica: the key's partition is out of service")
-	// ErrTooFew, with ErrUnavailable or ErrUnknown: fewer copies of the key's partition are
-	// in-sync than MinCopies. The text says how many. Nothing was done now.
-	ErrTooFew = errors.New("replica: the change is refused")
-	// ErrFull, with ErrUnavailable or ErrUnknown: the disk of the key's primary has room only for
-	// changes that remove keys, or elements of Maps. Nothing was done now.
-	ErrFull = errors.New("replica: remove keys, or make room on the disk")
-	// ErrDamaged, with ErrUnavailable or ErrUnknown: the primary cannot use its copy of the key's
-	// partition, and nobody took over until ctx ended. The text says what to do.
-	ErrDamaged = errors.New("replica: the key's partition is in error")
-	// ErrType: a type has something that cannot be stored. The text says what, and what to do.
-	ErrType = errors.New("the type cannot be stored")
-	// ErrNoTable: the nodes' programs declare no table, or log, of the name. Nothing was done.
-	// It comes with ErrUnavailable while only some do: the text names one that does not.
-	ErrNoTable = errors.New("replica: the nodes have no such table: declare it there, by New")
+	// ErrUnavailable means that the call had no effect, and may succeed later.
+	// It is the same value as clusterkit.ErrUnavailable.
+	ErrUnavailable = clusterkit.ErrUnavailable
+	// ErrUnknown means that the write may or may not have taken effect.
+	// It is the same value as clusterkit.ErrUnknown.
+	ErrUnknown = clusterkit.ErrUnknown
+	// ErrInvalid means that an argument or option is invalid. It is the same value as clusterkit.ErrInvalid.
+	ErrInvalid = clusterkit.ErrInvalid
+	// ErrDenied means that the client's role does not allow the call, or that a node has rejected the client's
+	// credentials. It is the same value as clusterkit.ErrDenied and client.ErrDenied.
+	ErrDenied = clusterkit.ErrDenied
 )
 
-// ErrOtherType: the value was written by a program in which a field has another type, or the
-// arguments of a method. Nothing was done. Fields keep their types: one of another type needs a
-// new name.
-const ErrOtherType = Error("replica: a field has another type in the program that wrote it: " +
-	"give a field that changes its type a new name")
+// Errors about values. The call had no effect.
+var (
+	// ErrType means that a type or a value would not come back equal from storage.
+	ErrType = codec.ErrType
+	// ErrTypeMismatch means that this program cannot read or rewrite a stored value without loss,
+	// or that it declares the table with another type or codec than the nodes do.
+	ErrTypeMismatch = codec.ErrTypeMismatch
+)
 
-// ErrTooLarge: a change has more than a mebibyte, or a query or an answer more than two. Nothing
-// was done, unless the text says that it is the answer to a Log's command.
-const ErrTooLarge = Error("replica: the value is too large")
+// Errors that mean that the call had no effect.
+const (
+	// ErrNotFound means that the key does not exist.
+	ErrNotFound = Error("replica: the key does not exist")
+	// ErrConditionFailed means that the condition of IfAbsent or IfRevision does not hold.
+	ErrConditionFailed = Error("replica: the condition does not hold")
+	// ErrTooLarge means that a key, value or request exceeds a limit. The message names it.
+	ErrTooLarge = Error("replica: the request is too large")
+	// ErrUnknownTable means that a node does not declare the table.
+	ErrUnknownTable = Error("replica: unknown table")
+	// ErrUnknownMethod means that the key's primary does not declare the method.
+	ErrUnknownMethod = Error("replica: unknown method")
+	// ErrKeyReused means that a different request has used the idempotency key.
+	ErrKeyReused = Error("replica: the idempotency key belongs to a different request")
+	// ErrDeposed means that the call used the context of a Reconcile function whose node is no longer the primary.
+	ErrDeposed = Error("replica: another node reconciles the key now")
+	// ErrPanicked means that the function of an Update, a Method or a transaction has panicked.
+	ErrPanicked = Error("replica: the function panicked")
+)
 
-// ErrPanicked: a function of the program has panicked. Nothing was done.
-const ErrPanicked = Error("replica: mend the function, which has panicked")
+// ErrAlreadyApplied means that the call has taken effect, and that its result is not available. Either an earlier
+// call with the same idempotency key had a result that was too large to remember (see [WithIdempotencyKey]), or
+// this program cannot decode the result of a [Method] or of such an earlier call.
+const ErrAlreadyApplied = Error("replica: the call has already taken effect, and its result was not kept")
 
-// BusyError, with ErrUnavailable or ErrUnknown: the key's partition had too much to do until ctx
-// ended. Its field After says when to come again. Find it with errors.As.
-type BusyError = host.BusyError
+// Causes of ErrUnavailable and ErrUnknown.
+const (
+	// ErrTooFewReplicas means that the key's partition has fewer in-sync replicas than the cluster setting
+	// MinInSyncReplicas. It still serves reads.
+	ErrTooFewReplicas = Error("replica: too few in-sync replicas")
+	// ErrFull means that a replica has no disk space, or has reached NodeOptions.MemoryBytes.
+	// Reads and deletes still work.
+	ErrFull = Error("replica: the storage is full")
+	// ErrOverloaded means that the primary has shed the request, because one of its queues was full.
+	ErrOverloaded = Error("replica: the primary is overloaded")
+	// ErrTooManyBytes means that the requests and responses of the client, or of all clients together, have
+	// reached their limit on a node; see clusterkit.ClientLimits.
+	ErrTooManyBytes = Error("replica: too many bytes in flight")
+)
+
+// Errors that never leave the package.
+var (
+	// errConflict means that a key has changed since it was read.
+	errConflict = errors.New("conflict with another write")
+	// errCompacted means that a partition's log no longer has the position of a watch.
+	errCompacted = errors.New("the position is no longer in the log")
+	// errSplit means that the number of partitions has changed, so the request must be routed again.
+	errSplit = errors.New("the partitions have been split")
+)
+
+// statusErrors maps the statuses of the protocol to errors. A status without an entry has only a message.
+var statusErrors = map[protocol.Status]error{
+	protocol.StatusOverloaded:             ErrOverloaded,
+	protocol.StatusTooFewReplicas:         ErrTooFewReplicas,
+	protocol.StatusFull:                   ErrFull,
+	protocol.StatusConflict:               errConflict,
+	protocol.StatusConditionFailed:        ErrConditionFailed,
+	protocol.StatusCompacted:              errCompacted,
+	protocol.StatusInvalid:                ErrInvalid,
+	protocol.StatusTooLarge:               ErrTooLarge,
+	protocol.StatusUnknownTable:           ErrUnknownTable,
+	protocol.StatusUnknownMethod:          ErrUnknownMethod,
+	protocol.StatusDuplicateWithoutResult: ErrAlreadyApplied,
+	protocol.StatusKeyReused:              ErrKeyReused,
+	protocol.StatusFenced:                 ErrDeposed,
+	protocol.StatusDenied:                 ErrDenied,
+	protocol.StatusTooManyWatches:         ErrTooManyWatches,
+	protocol.StatusTooManyBytes:           ErrTooManyBytes,
+}
+
+// responseError returns the error that a response reports. It is nil if the call has taken effect,
+// now or earlier.
+func responseError(response *protocol.Response) error {
+	switch response.Status {
+	case protocol.StatusOK, protocol.StatusDuplicate:
+		return nil
+	case protocol.StatusMethodFailed:
+		return &methodError{message: response.Message, identity: string(response.Result)}
+	}
+	return statusError(response.Status, response.Message)
+}
+
+func statusError(status protocol.Status, message string) error {
+	sentinel := statusErrors[status]
+	switch {
+	case sentinel == nil:
+		return errors.New(message)
+	case message == "":
+		return sentinel
+	}
+	return fmt.Errorf("%w: %s", sentinel, message)
+}
+
+// outcomeError returns the error of a call that has given up.
+func outcomeError(mayHaveApplied bool, cause error) error {
+	if mayHaveApplied {
+		return fmt.Errorf("%w: %w", ErrUnknown, cause)
+	}
+	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
+}
+
+// causeOf is context.Cause for the error of a call. It keeps only the text of a cause that would claim an
+// outcome, because an errgroup cancels its context with the error of another call.
+func causeOf(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	_, isConstant := errors.AsType[Error](cause)
+	isOutcome := func(outcome error) bool { return errors.Is(cause, outcome) }
+	outcomes := []error{ErrUnavailable, ErrUnknown, ErrInvalid, ErrDenied, ErrType, ErrTypeMismatch}
+	if cause == ErrDeposed || (!isConstant && !slices.ContainsFunc(outcomes, isOutcome)) {
+		return cause
+	}
+	return fmt.Errorf("%w: %s", ctx.Err(), cause.Error())
+}
+
+// methodError is an error that a method has returned, possibly in another process.
+type methodError struct {
+	message string
+	// identity is the text of the error that this one matches, or "".
+	identity string
+}
+
+func (e *methodError) Error() string { return e.message }
+
+// Unwrap returns the Error or the error about values that the method's error has wrapped.
+func (e *methodError) Unwrap() error {
+	switch e.identity {
+	case "":
+		return nil
+	case ErrType.Error():
+		return ErrType
+	case ErrTypeMismatch.Error():
+		return ErrTypeMismatch
+	}
+	return Error(e.identity)
+}
+
+// errorIdentity returns the value of methodError.identity for a method's error.
+func errorIdentity(err error) string {
+	if constant, ok := errors.AsType[Error](err); ok {
+		return string(constant)
+	}
+	for _, sentinel := range []error{ErrType, ErrTypeMismatch} {
+		if errors.Is(err, sentinel) {
+			return sentinel.Error()
+		}
+	}
+	return ""
+}
+
+// recoverAsError converts a panic to ErrPanicked. Defer it directly.
+func recoverAsError(err *error) {
+	if value := recover(); value != nil {
+		*err = fmt.Errorf("%w: %v", ErrPanicked, value)
+	}
+}

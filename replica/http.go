@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,158 +12,346 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/host"
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 )
 
-// httpWithin bounds a request: those of net/http have no deadline.
-const httpWithin = 10 * time.Second
+// maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
+const maxBodyBytes = 8 << 20
 
-var (
-	errAbsent  = errors.New("there is no such key")
-	errChanged = errors.New("the value is another one by now: read it again")
-)
+var errMethodNotAllowed = errors.New("the method is not allowed")
 
-// ServeHTTP is the table for other languages, on any node, with values in JSON: GET, PUT and
-// DELETE of a key, which is the path.
+// ServeHTTP serves the table with values in JSON, for programs in other languages. The path is the key:
 //
-//	mux.Handle("/sessions/", http.StripPrefix("/sessions/", sessions))
+//	mux.Handle("/carts/", http.StripPrefix("/carts/", carts))
 //
-// An answer to GET has an ETag. PUT and DELETE with it as If-Match are carried out if the value is
-// still the same, and PUT with If-None-Match: * if there is none; otherwise the answer is 412. So
-// others update a value: they read it, and begin anew after 412. Such a PUT keeps fields that this
-// program does not know, as Update does; any other is a Set. With Idempotency-Key, and the
-// Date at which it was asked for first, a change is carried out once (see ID).
+// GET returns the value, with its revision as the ETag. PUT and DELETE honor If-Match, If-None-Match and
+// Idempotency-Key. A PUT works like Update: it keeps the key's TTL setting and the fields that V lacks, and it
+// refuses to erase data that GET does not show. The empty path lists, watches or deletes the keys with a prefix.
+// Status 504 means that the outcome is unknown, and any other error means that the request had no effect.
+// docs/tables-http.md describes the whole interface.
 //
-// 503 says that nothing was done, 504 that this is unknown, after ten seconds at most. Whoever reaches
-// the handler may read and change everything: protect it as the rest of your server.
-func (t *Table[S]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), httpWithin)
-	defer cancel()
-	r = r.WithContext(ctx)
-	var err error
-	switch key := keyOf(r.URL); {
-	case key == "":
-		err = errAbsent
-	case r.Method == http.MethodGet || r.Method == http.MethodHead:
-		err = t.serveGet(w, r, key)
-	case r.Method == http.MethodPut || r.Method == http.MethodDelete:
-		err = t.servePut(w, r, key)
-	default:
-		w.Header().Set("Allow", "GET, HEAD, PUT, DELETE")
-		w.WriteHeader(http.StatusMethodNotAllowed)
-	}
-	if _, busy := errors.AsType[BusyError](err); busy {
-		w.Header().Set("Retry-After", "1") // the least that HTTP can say
-	}
-	if err != nil {
-		http.Error(w, err.Error(), statusOf(err))
-	}
-}
-
-func statusOf(err error) int {
-	for as, status := range map[error]int{
-		errAbsent: http.StatusNotFound, errChanged: http.StatusPreconditionFailed, ErrReused: http.StatusConflict,
-		ErrTooLate:     http.StatusConflict,
-		ErrUnavailable: http.StatusServiceUnavailable, ErrUnknown: http.StatusGatewayTimeout,
-		ErrTooLarge: http.StatusRequestEntityTooLarge,
-	} {
-		if errors.Is(err, as) {
-			return status
-		}
-	}
-	return http.StatusBadRequest
-}
-
-func (t *Table[S]) serveGet(w http.ResponseWriter, r *http.Request, key string) error {
-	s, was, err := t.whole(r.Context(), key)
-	if err != nil {
-		return err
-	}
-	if was.absent {
-		return errAbsent
-	}
-	b, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("ETag", etag(was.seq))
+// The handler does not authenticate, so any client that reaches it can access every key. Wrap it with
+// ClusterKit.Authenticate to require credentials and apply their roles.
+func (t *Table[V]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = w.Write(b) // who has gone needs no answer
-	return nil
+	if err := t.serve(w, r); err != nil {
+		writeError(w, err)
+	}
 }
 
-func (t *Table[S]) servePut(w http.ResponseWriter, r *http.Request, key string) error {
-	var s S // which removes the key
-	if r.Method == http.MethodPut {
-		if err := readJSON(http.MaxBytesReader(w, r.Body, 4*host.MaxChange), &s); err != nil {
-			return err
-		}
+func (t *Table[V]) serve(w http.ResponseWriter, r *http.Request) error {
+	if t.err != nil {
+		return fmt.Errorf("the table is declared incorrectly: %s", t.err.Error()) // The client is not at fault.
 	}
-	match := strings.Join(r.Header.Values("If-Match"), ",")
-	none := strings.Join(r.Header.Values("If-None-Match"), ",")
-	var once []Option
-	if id := r.Header.Get("Idempotency-Key"); id != "" {
-		first, err := http.ParseTime(r.Header.Get("Date"))
-		if err != nil {
-			return fmt.Errorf("send the Date of the first try with Idempotency-Key: %w", err)
-		}
-		body, err := json.Marshal(s) // with the elements of Maps
-		if err != nil {
-			return err
-		}
-		once = append(once, ID(id, first, body, match, none))
+	r = t.router.continueTrace(r)
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
 	}
-	var err error
-	if match == "" && none == "" {
-		err = t.Set(r.Context(), key, s, once...)
-	} else {
-		_, err = t.Update(r.Context(), key, func(old *S, tx *Tx) error {
-			if match != "" && !matches(match, tx) || matches(none, tx) {
-				return errChanged
-			}
-			*old, tx.whole = s, r.Method == http.MethodDelete
-			return nil
-		}, once...)
+	return t.serveKeyOrPrefix(w, r, keyOfPath(r.URL), query)
+}
+
+// serveKeyOrPrefix serves a request for a key, or for the keys with a prefix if key is empty.
+func (t *Table[V]) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	bytes := bodyBytes(r)
+	if key == "" && !query.Has("watch") {
+		bytes = maxListBytes
 	}
+	release, err := reserveBytes(r.Context(), bytes)
 	if err != nil {
 		return err
 	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-// readJSON reads a body that is one value, and nothing else.
-func readJSON(body io.Reader, into any) error {
-	d := json.NewDecoder(body)
-	d.DisallowUnknownFields()
-	err := d.Decode(into)
-	if err == nil {
-		if _, err = d.Token(); errors.Is(err, io.EOF) {
-			return nil
-		}
-		err = cmp.Or(err, errors.New("more follows it"))
+	defer release()
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	switch {
+	case key == "":
+		return t.servePrefix(w, r, query)
+	case isRead && query.Has("watch"):
+		return t.serveWatch(w, r, key, query)
+	case isRead:
+		return t.serveGet(w, r, key, query)
+	case r.Method == http.MethodPut:
+		return t.servePut(w, r, key, query)
+	case r.Method == http.MethodDelete:
+		return t.serveDelete(w, r, key, query)
 	}
-	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return tooLarge(err)
-	}
-	return fmt.Errorf("the body is no value of the table: %w", err)
+	return methodNotAllowed(w, "GET, HEAD, PUT, DELETE")
 }
 
-// matches reports whether there is a value, and a list of entity tags names it (RFC 9110, section 13.1).
-func matches(tags string, tx *Tx) bool {
-	return !tx.was.absent && slices.ContainsFunc(strings.Split(tags, ","), func(tag string) bool {
-		tag = strings.TrimSpace(tag)
-		return tag == "*" || tag == etag(tx.was.seq)
-	})
-}
-
-// keyOf returns the key that a path names. A slash before it is no part of it, unless that is escaped.
-func keyOf(u *url.URL) string {
+// keyOfPath returns the key that a path names. A leading slash is not part of the key unless it is escaped.
+func keyOfPath(u *url.URL) string {
 	if strings.HasPrefix(u.EscapedPath(), "/") {
 		return u.Path[1:]
 	}
 	return u.Path
 }
 
-func etag(seq uint64) string { return strconv.Quote(strconv.FormatUint(seq, 10)) }
+func methodNotAllowed(w http.ResponseWriter, allowed string) error {
+	w.Header().Set("Allow", allowed)
+	return fmt.Errorf("%w: use %s", errMethodNotAllowed, allowed)
+}
+
+// checkParameters refuses unknown and repeated query parameters, so that a typo cannot change a request's meaning.
+func checkParameters(query url.Values, known ...string) error {
+	for name, values := range query {
+		if !slices.Contains(known, name) || len(values) > 1 {
+			return fmt.Errorf("%w: the parameter %q is unknown or repeated: this request accepts %q",
+				ErrInvalid, name, known)
+		}
+		if slices.Contains([]string{"all", "entry", "keys_only", "watch"}, name) && values[0] != "true" {
+			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", ErrInvalid, name, values[0])
+		}
+	}
+	return nil
+}
+
+func (t *Table[V]) serveGet(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query, "entry"); err != nil {
+		return err
+	}
+	entry, err := t.GetEntry(r.Context(), key)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("ETag", entityTag(entry.Revision))
+	if entry.TTL > 0 {
+		w.Header().Set("TTL", formatTTL(entry.TTL))
+	}
+	conditions := preconditionsOf(r)
+	if conditions.match != "" && !matchesTag(conditions.match, entry.Revision) {
+		return fmt.Errorf("%w: the key does not match If-Match", ErrConditionFailed)
+	}
+	if matchesTag(conditions.noneMatch, entry.Revision) {
+		w.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	var body []byte
+	if query.Has("entry") {
+		body, err = json.Marshal(t.entryToJSON(r.Context(), entry, true, nil))
+	} else {
+		body, err = t.codec.ToJSON(entry.Value)
+	}
+	if err != nil {
+		return err
+	}
+	release, err := reserveBytes(r.Context(), int64(len(body)))
+	if err != nil {
+		return err
+	}
+	defer release()
+	writeBody(w, http.StatusOK, body)
+	return nil
+}
+
+func (t *Table[V]) servePut(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query, "ttl"); err != nil {
+		return err
+	}
+	body, err := readBody(w, r)
+	if err != nil {
+		return err
+	}
+	options := idempotencyOptions(r, body)
+	if query.Has("ttl") {
+		options = append(options, withTTLText(query.Get("ttl")))
+	}
+	conditions := preconditionsOf(r)
+	_, err = t.Update(r.Context(), key, func(value *V, tx *Tx) (err error) {
+		if err := conditions.check(tx); err != nil {
+			return err
+		}
+		current := value
+		if !tx.Exists() {
+			current = nil
+		}
+		*value, err = t.codec.FromJSON(body, current)
+		return err
+	}, options...)
+	return finishWrite(w, err)
+}
+
+func (t *Table[V]) serveDelete(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query); err != nil {
+		return err
+	}
+	options := idempotencyOptions(r, nil)
+	conditions := preconditionsOf(r)
+	if conditions == (preconditions{}) {
+		return finishWrite(w, t.Delete(r.Context(), key, options...))
+	}
+	_, err := t.Update(r.Context(), key, func(_ *V, tx *Tx) error {
+		tx.Delete()
+		return conditions.check(tx)
+	}, options...)
+	return finishWrite(w, err)
+}
+
+func finishWrite(w http.ResponseWriter, err error) error {
+	if err != nil && !errors.Is(err, ErrAlreadyApplied) {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// preconditions holds the lists of entity tags in If-Match and If-None-Match (RFC 9110, section 13.1).
+type preconditions struct {
+	match, noneMatch string
+}
+
+func preconditionsOf(r *http.Request) preconditions {
+	p := preconditions{
+		match:     strings.Join(r.Header.Values("If-Match"), ","),
+		noneMatch: strings.ReplaceAll(strings.Join(r.Header.Values("If-None-Match"), ","), `W/"`, `"`),
+	}
+	if p.match == "" && len(r.Header.Values("If-Match")) > 0 {
+		p.match = `""` // An empty list matches nothing. It must not make the request unconditional.
+	}
+	return p
+}
+
+func (p preconditions) check(tx *Tx) error {
+	if p.match != "" && (!tx.exists || !matchesTag(p.match, tx.revision)) {
+		return fmt.Errorf("%w: the key does not match If-Match: read it again", ErrConditionFailed)
+	}
+	if tx.exists && matchesTag(p.noneMatch, tx.revision) {
+		return fmt.Errorf("%w: the key matches If-None-Match", ErrConditionFailed)
+	}
+	return nil
+}
+
+// matchesTag reports whether a list of entity tags names an existing value. Its revision is 0 if it has none yet.
+func matchesTag(tags string, revision uint64) bool {
+	for tag := range strings.SplitSeq(tags, ",") {
+		tag = strings.TrimSpace(tag)
+		if tag == "*" || (revision != 0 && tag == entityTag(revision)) {
+			return true
+		}
+	}
+	return false
+}
+
+func entityTag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
+
+// formatTTL rounds up to milliseconds, so that a key with a TTL never appears to have none.
+func formatTTL(ttl time.Duration) string {
+	if ttl == 0 {
+		return ""
+	}
+	milliseconds := (ttl + time.Millisecond - 1).Milliseconds()
+	return strconv.FormatFloat(float64(milliseconds)/1000, 'f', -1, 64) + "s"
+}
+
+// withTTLText is WithTTL for a duration in a request.
+func withTTLText(text string) WriteOption {
+	ttl, err := time.ParseDuration(text)
+	if err == nil {
+		return WithTTL(ttl)
+	}
+	return func(o *writeOptions) {
+		o.err = errors.Join(o.err, fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", ErrInvalid, text))
+	}
+}
+
+// idempotencyOptions returns the options for the Idempotency-Key header. They tell a repetition of the request
+// from a different request with the same key.
+func idempotencyOptions(r *http.Request, body []byte) []WriteOption {
+	keys := r.Header.Values("Idempotency-Key")
+	if len(keys) == 0 {
+		return nil
+	}
+	hash := xxhash.Sum64String(fmt.Sprintf("%s %q %x", r.Method, preconditionsOf(r), xxhash.Sum64(body)))
+	return []WriteOption{WithIdempotencyKey(keys[0]), func(o *writeOptions) { o.requestHash = hash }}
+}
+
+// bodyBytes returns the most that readBody reads of a request.
+func bodyBytes(r *http.Request) int64 {
+	if r.ContentLength < 0 {
+		return maxBodyBytes
+	}
+	return min(r.ContentLength, maxBodyBytes)
+}
+
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, fmt.Errorf("%w: the body has more than %d bytes", ErrTooLarge, tooLarge.Limit)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: the body is incomplete: %w", ErrInvalid, err)
+	}
+	return body, nil
+}
+
+// writeBody sends a JSON document.
+func writeBody(w http.ResponseWriter, status int, body []byte) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
+	w.WriteHeader(status)
+	_, _ = w.Write(append(body, '\n')) //#nosec G705 -- it is JSON, and an error means that the client has left
+}
+
+func writeJSON(w http.ResponseWriter, status int, document any) error {
+	body, err := json.Marshal(document)
+	if err != nil {
+		return err
+	}
+	writeBody(w, status, body)
+	return nil
+}
+
+// httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
+var httpErrors = []struct {
+	err    error
+	status int
+	code   string
+}{
+	{ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
+	{ErrFull, http.StatusInsufficientStorage, "full"},
+	{ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
+	{ErrDenied, http.StatusForbidden, "denied"},
+	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrNotFound, http.StatusNotFound, "not_found"},
+	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
+	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
+	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
+	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},
+	{ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
+	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
+	{ErrType, http.StatusBadRequest, "invalid_value"},
+	{ErrInvalid, http.StatusBadRequest, "invalid_request"},
+	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
+}
+
+type errorJSON struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+func describeError(err error) (status int, document errorJSON) {
+	for _, known := range httpErrors {
+		if errors.Is(err, known.err) {
+			return known.status, errorJSON{Code: known.code, Message: err.Error()}
+		}
+	}
+	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: err.Error()}
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	status, document := describeError(err)
+	setRetryAfter(w, status)
+	_ = writeJSON(w, status, document) // Two strings always have a JSON form.
+}
+
+func setRetryAfter(w http.ResponseWriter, status int) {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
+}

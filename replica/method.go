@@ -1,164 +1,226 @@
 package replica
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
-	"github.com/skshohagmiah/clusterkit/replica/internal/once"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// Error is one that a method's function returns as a constant: errors.Is finds it on every
-// node, and in programs outside the cluster.
+// maxErrorBytes limits the text of a method's error.
+const maxErrorBytes = 64 << 10
+
+// Call calls a method on a key; see [Method]. It may be called concurrently. The options may be
+// [WithIdempotencyKey] and [ReturnRevision]. Any other option is [ErrInvalid].
 //
-//	const ErrEmpty = replica.Error("the queue is empty")
-type Error string
+// The errors are those of Update, and [ErrUnknownMethod]. The error is [ErrAlreadyApplied] if the method has
+// succeeded and R cannot hold its result. An error of the method keeps the first 64 KiB of its text. Of the
+// errors that it wraps, errors.Is finds only the first [Error], or else [ErrType] or [ErrTypeMismatch].
+type Call[A, R any] func(ctx context.Context, key string, argument A, options ...WriteOption) (R, error)
 
-func (e Error) Error() string { return string(e) }
+// methodFunc runs a method with encoded values. After an error the state is unchanged.
+type methodFunc func(key string, state *keyState, argument []byte) (result []byte, err error)
 
-// failure is what a method's function has returned elsewhere.
-type failure struct {
-	text string
-	as   Error // "" if it was none
+// Method declares a function that changes a value on the key's primary, and returns the Call that runs it.
+// Unlike Update, a call needs one round trip and does not transfer the value. The function has the same
+// contract as that of Update, except that it runs on a goroutine of the primary. It should not block, because
+// only a few methods of a table run at a time.
+//
+// Declare the method before Start, with the same name and types on every node. If the declaration is
+// invalid, Start and the Call return the error. On a table of Dial only the name and the types matter,
+// and f may be nil. The argument and the result use the default codec.
+//
+// A call is not sent to a third node after two nodes have failed to respond to it, in case the method is
+// what crashes them. Its error is then ErrUnknown.
+func Method[V, A, R any](t *Table[V], name string, f func(value *V, tx *Tx, argument A) (R, error)) Call[A, R] {
+	m := &method[V, A, R]{table: t, name: name, f: f}
+	m.err = m.declare()
+	return m.call
 }
 
-func (f failure) Error() string { return f.text }
-
-// Is finds the constant that the function has returned, or wrapped.
-func (f failure) Is(target error) bool { return f.as != "" && target == f.as }
-
-// failed answers that a method's function has returned an error.
-func failed(err error, clock uint64) []byte {
-	as, _ := errors.AsType[Error](err)
-	return append(fields.Append(say(tellFailed, clock), as), err.Error()...)
+type method[V, A, R any] struct {
+	table     *Table[V]
+	name      string
+	f         func(*V, *Tx, A) (R, error)
+	arguments *codec.Typed[A]
+	results   *codec.Typed[R]
+	// err is the error of the declaration.
+	err error
 }
 
-// Call calls a method for the value of a key, from any node and from programs outside the
-// cluster. Errors: those of Table.Update; that of the function, by its text, which
-// errors.Is compares with an Error alone.
-// The same ID with other args is ErrReused. A call whose function fails has changed nothing, and is not
-// remembered: its repeat runs again.
-type Call[C, R any] func(ctx context.Context, key string, args C, o ...Option) (R, error)
-
-// Method gives a function a name, by which it runs where the key's primary is: declare it
-// after the table, on every node and before ck.Start. It is for keys that many change at
-// once: an Update begins anew when another node was first, while calls of a method wait for
-// each other, and go to the replicas together.
-//
-// What another node could not read of C and R, a Map for one, is ErrType, of ck.Start and of calls.
-//
-// A call with which two nodes have died is brought to no third, and its outcome is unknown.
-//
-// F is held to what Table.Update says of its own. A program that calls a method which the
-// primary does not have yet, in the middle of an upgrade, or with a field that it does not know,
-// waits for one that does. On a table
-// of Dial only the name and the types count.
-func Method[S, C, R any](t *Table[S], name string, f func(*S, *Tx, C) (R, error)) Call[C, R] {
-	wrong := errors.Join(unsendable[C](), unsendable[R]())
-	if wrong != nil {
-		wrong = fmt.Errorf("replica: method %s of %s: %w", name, t.name, wrong)
+func (m *method[V, A, R]) declare() error {
+	t := m.table
+	if t.err != nil {
+		return t.err
 	}
-	if c, ok := t.asker.way.(*core); ok {
-		c.mistake(wrong)
-		c.methods.declare(rowOf(t.name, name),
-			func(state string, from source, tx *Tx, args []byte) (_ change, _ []byte, err error) {
-				defer caught(&err) // types may have code of their own
-				l, err := t.prepare(state, from)
-				if err != nil {
-					return change{}, nil, err
-				}
-				return method(t, f, &l, tx, args)
-			})
-	}
-	return func(ctx context.Context, key string, args C, o ...Option) (answer R, err error) {
-		if wrong != nil {
-			return answer, wrong
-		}
-		b, err := t.callMethod(ctx, key, name, args, o)
+	var argumentErr, resultErr error
+	m.arguments, argumentErr = codec.For[A](nil)
+	m.results, resultErr = codec.For[R](nil)
+	err := cmp.Or(validateName("method", m.name), argumentErr, resultErr)
+	describe := func(err error) error {
 		if err == nil {
-			err = reading.Unmarshal(b, &answer)
+			return nil
 		}
-		return answer, err
+		return fmt.Errorf("replica: method %q of table %q: %w", m.name, t.name, err)
 	}
-}
-
-// mistake has ck.Start fail with an error, unless that is nil or comes too late.
-func (c *core) mistake(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err != nil && !c.opened {
-		c.wrong = append(c.wrong, err)
+	if t.store == nil {
+		return describe(err)
 	}
-}
-
-// method runs a function on a value, and returns the change that it makes with its answer.
-func method[S, C, R any](
-	t *Table[S], f func(*S, *Tx, C) (R, error), l *loaded[S], tx *Tx, b []byte,
-) (c change, answer []byte, err error) {
-	var args C
-	if unknown, err := unmarshal(b, &args); err != nil {
-		return c, nil, fmt.Errorf("%w: arguments, read as %T: %w", ErrOtherType, args, err)
-	} else if unknown && !without[C](b) {
-		return c, nil, errOlder
-	}
-	var r R
-	c, err = t.run(l, *tx, func(s *S, tx *Tx) (err error) {
-		r, err = f(s, tx, args)
-		return err
+	return t.store.declare(func() error {
+		switch {
+		case err != nil:
+			return describe(err)
+		case m.f == nil:
+			return describe(fmt.Errorf("%w: the function is nil", ErrInvalid))
+		case t.methods[m.name] != nil:
+			return describe(fmt.Errorf("%w: the method is declared twice", ErrInvalid))
+		}
+		t.methods[m.name] = m.run
+		return nil
 	})
-	if err == nil {
-		answer, err = marshal(r)
-	}
-	return c, answer, err
 }
 
-// callMethod has the primary run a method.
-func (t *Table[S]) callMethod(ctx context.Context, key, name string, args any, o []Option) ([]byte, error) {
-	sent, err := marshal(args)
+func (m *method[V, A, R]) run(key string, state *keyState, encodedArgument []byte) (encodedResult []byte, err error) {
+	argument, err := m.arguments.Decode(encodedArgument)
 	if err != nil {
-		return nil, fmt.Errorf("replica: the arguments of %s: %w", name, err)
+		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
-	asked := func(o *options) { o.asked = append(o.asked, name, args) }
-	call, err := nameOf(t.name, key, append(append([]Option{}, o...), asked))
+	_, err = m.table.modify(key, state, func(value *V, tx *Tx) error {
+		result, err := m.f(value, tx, argument)
+		if err != nil {
+			return err
+		}
+		encodedResult, err = m.results.Encode(result)
+		return cmp.Or(err, checkSize("result", encodedResult))
+	})
 	if err != nil {
 		return nil, err
 	}
-	return t.asker.do(ctx, key, call, func(as once.Call) []byte {
-		m := called{call: as, named: call.ID != "", name: name, args: sent, patience: waitAtMost}
-		if end, ok := ctx.Deadline(); ok {
-			m.patience = max(0, time.Until(end))
-		}
-		return m.appendTo(begin(askMethod, rowOf(t.name, key), len(sent)))
-	})
+	return encodedResult, nil
 }
 
-// errOlder: the caller's program is newer than this one.
-var errOlder = errors.New("the primary does not know all arguments yet")
-
-// called is one call of a method.
-type called struct {
-	call  once.Call
-	named bool
-	name  string
-	args  []byte
-	reply func([]byte)
-	// patience is how long its caller waits from when it came.
-	patience time.Duration
-	came     time.Time
-}
-
-func (m *called) appendTo(b []byte) []byte {
-	b = binary.AppendUvarint(appendCall(b, m.call), flag(m.named))
-	b = binary.AppendUvarint(b, uint64(m.patience)) //#nosec G115 -- not negative
-	return append(fields.Append(b, m.name), m.args...)
-}
-
-func flag(set bool) uint64 {
-	if set {
-		return 1
+func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, options ...WriteOption) (_ R, err error) {
+	ctx, span := m.table.router.startCall(ctx, m.name, m.table.name)
+	defer span.end(&err)
+	var zero R
+	o := collectWriteOptions(options)
+	if err := cmp.Or(m.err, o.err); err != nil {
+		return zero, err
 	}
-	return 0
+	if o.ttl != 0 || o.condition != protocol.Always {
+		return zero, fmt.Errorf("%w: a method call has a TTL or a condition: use Tx in the method instead", ErrInvalid)
+	}
+	encoded, err := m.arguments.Encode(argument)
+	if err != nil {
+		return zero, fmt.Errorf("replica: encode the argument of method %q: %w", m.name, err)
+	}
+	t := m.table
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return zero, err
+	}
+	call := t.router.newCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+m.name, encoded))
+	response, err := t.send(ctx, key, &protocol.Request{
+		Op:     protocol.OpMethod,
+		Keys:   []protocol.Key{t.key(key)},
+		Write:  protocol.Write{Calls: []protocol.Call{call}},
+		Method: protocol.Method{Name: m.name, Argument: encoded, NeedsRevision: o.revisionOut != nil},
+	})
+	if err != nil {
+		return zero, err
+	}
+	o.setRevision(response.Revision)
+	result, err := m.results.Decode(response.Result)
+	if err != nil {
+		return zero, fmt.Errorf("%w: method %q has succeeded: %s", ErrAlreadyApplied, m.name, err.Error())
+	}
+	return result, nil
+}
+
+// startMethod queues a call of a method on this node.
+func (s *store) startMethod(in *incoming) disposition {
+	request := &in.Request
+	key := request.Keys[0]
+	table := s.tables[key.Table]
+	run := table.methods[request.Method.Name]
+	if run == nil {
+		in.refuse(protocol.StatusUnknownMethod, fmt.Sprintf("node %s does not declare method %q of table %q",
+			s.nodeID, request.Method.Name, key.Table))
+		return completed
+	}
+	// A request with wrong routing must not join the round of valid ones.
+	routes := s.router.cluster.routes()
+	target := shard{partition: request.Partition, count: request.PartitionCount}
+	if routes == nil || target != (shard{partition: routes.locate(key.Name), count: routes.partitionCount()}) {
+		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
+		return completed
+	}
+	// The caller may know of an epoch that fences later writes.
+	if routes.version() < request.TopologyVersion {
+		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
+		return completed
+	}
+
+	m := &modification{
+		key:           key,
+		call:          request.Write.Calls[0],
+		routing:       routing{shard: target, topologyVersion: routes.version()},
+		needsRevision: request.Method.NeedsRevision,
+		finish:        in.finishMethod,
+		span:          in.span,
+	}
+	arrived := time.Now()
+	if in.Timeout > 0 {
+		m.deadline = arrived.Add(in.Timeout)
+	}
+	argument := request.Method.Argument
+	m.apply = func(state *keyState) ([]byte, error) {
+		table.methodSlots <- struct{}{}
+		defer func() { <-table.methodSlots }()
+		if in.Timeout > 0 && time.Since(arrived) > in.Timeout/2 {
+			// Load shedding. Otherwise every call in a long queue would finish just after its caller has left.
+			s.methodCalls.finish(m, modificationOutcome{response: protocol.Response{
+				Status: protocol.StatusOverloaded, Message: "the call waited for more than half of its timeout",
+			}})
+			return nil, errSkipped
+		}
+		return run(key.Name, state, argument)
+	}
+	in.method = m
+	if !s.methodCalls.enqueue(m) {
+		in.refuse(protocol.StatusRedirect, "the node has stopped")
+		return completed
+	}
+	return started
+}
+
+func (in *incoming) finishMethod(outcome modificationOutcome) {
+	in.Response = outcome.response
+	in.Response.Call = 0
+	in.Response.Records = nil
+	if err := cmp.Or(outcome.applyErr, outcome.sendErr); err != nil {
+		message := err.Error()
+		in.Response.Status = protocol.StatusMethodFailed
+		in.Response.Message = message[:min(len(message), maxErrorBytes)]
+		in.Response.Result = []byte(errorIdentity(err))
+	}
+	in.Complete()
+}
+
+// sendToEngine is the send function for the rounds of methods. It makes one attempt on this node,
+// and leaves the retries to the callers of the methods.
+func (s *store) sendToEngine(
+	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
+) error {
+	s.router.injectTrace(ctx, request)
+	in := newLocalIncoming(request)
+	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.
+	s.runLocal(ctx, in, response)
+	return nil
 }

@@ -1,65 +1,213 @@
 package replica
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-	"github.com/fxamacker/cbor/v2"
-	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
-	"github.com/skshohagmiah/clusterkit/replica/internal/once"
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// Option is one of a single call.
-type Option func(*options)
+// Limits of a table. Exceeding one is ErrTooLarge.
+const (
+	// MaxKeyBytes is the maximum length of a key: 4 KiB.
+	MaxKeyBytes = protocol.MaxKeyBytes
+	// MaxValueBytes is the maximum encoded size of a value, and of the argument or result of a Method: 1 MiB.
+	MaxValueBytes = protocol.MaxValueBytes
+)
 
-type options struct {
-	id    string
-	made  uint64
-	asked []any
+const (
+	defaultTimeout       = 10 * time.Second
+	defaultLogBytes      = 64 << 20
+	minLogBytes          = 32 << 20
+	maxLogBytes          = 2 << 30
+	defaultRetainBytes   = 32 << 20
+	defaultSlowThreshold = 50 * time.Millisecond
+)
+
+// Codec converts values to and from bytes. Its methods must be safe for concurrent use.
+// A table reads back every value that a custom Codec has encoded before it stores the value.
+type Codec interface {
+	// Name identifies the encoding. It must be the same on all nodes and clients.
+	Name() string
+	// Marshal encodes the value that v points to. The caller owns the result.
+	Marshal(v any) ([]byte, error)
+	// Unmarshal decodes data into the zero value that v points to. It must not retain data.
+	Unmarshal(data []byte, v any) error
 }
 
-// ID has a change of a key carried out once, however often the caller tries and
-// through whichever node: a repeat gets the first answer, which is remembered for ten
-// minutes, and then ErrTooLate. First is when the caller made the change first: the
-// same in each repeat. The answer of an Update is the whole value, and takes room for so long:
-// change large ones by a Method. A change that has failed is not remembered.
+// The built-in codecs. docs/values.md lists what each does with common types.
+var (
+	// CBOR stores values as deterministic CBOR (RFC 8949). It honors cbor and json field tags.
+	CBOR Codec = codec.CBOR
+	// JSON stores values with encoding/json.
+	JSON Codec = codec.JSON
+	// Protobuf stores protobuf messages in their binary form.
+	Protobuf Codec = codec.Protobuf
+)
+
+// Options configure a table. The zero value of a field selects its default. Except for Timeout and
+// OnPossibleLoss, the options must be the same on all nodes. Dial uses only Codec and Timeout, because
+// the nodes apply the others.
+type Options struct {
+	// TTL is how long a key exists after its last write, unless the write sets another TTL. It counts only
+	// time in which the key's partition accepts writes, so an outage does not expire keys.
+	// Default: keys do not expire.
+	TTL time.Duration
+	// Codec encodes the values. By default []byte and string are stored as they are, protobuf messages
+	// use Protobuf, and all other types use CBOR.
+	Codec Codec
+	// Timeout limits a call whose context has no deadline, including its retries. Watches have no timeout.
+	// Default: 10 s.
+	Timeout time.Duration
+	// PrimaryOnly acknowledges a write when the primary has logged it, without waiting for the other
+	// replicas. A failover can then lose the last writes, up to about 1 MiB per partition with the default
+	// NodeOptions.LogBytes. Reads and conditions see those writes, so they are not linearizable across
+	// a failover. Watches see only committed writes.
+	PrimaryOnly bool
+	// OnPossibleLoss is called on the new primary after a failover that may have lost writes of this
+	// PrimaryOnly table. The argument is the partition's index. The function must not block.
+	OnPossibleLoss func(partition int)
+}
+
+func (o *Options) validate() error {
+	if o.TTL < 0 || o.TTL > protocol.MaxTTL {
+		return fmt.Errorf("%w: Options.TTL is %v: use 0 to 100 years", ErrInvalid, o.TTL)
+	}
+	if o.Timeout < 0 {
+		return fmt.Errorf("%w: Options.Timeout is %v: use a positive duration, or 0 for 10 s", ErrInvalid, o.Timeout)
+	}
+	return nil
+}
+
+// NodeOptions configure the resources that all tables of one node share. They may differ between nodes.
+// The zero value of a field selects its default.
+type NodeOptions struct {
+	// CacheBytes is the size of the cache for data on disk. A read that misses the cache reads the disk.
+	// Default: 64 MiB.
+	CacheBytes int64
+	// LogBytes is the size of the replication log on disk, from 32 MiB to 2 GiB. It applies when the log
+	// is created. A larger log allows more writes in flight and slows down a restart. Default: 64 MiB.
+	LogBytes int64
+	// ReserveBytes is disk space that the node holds back and releases when the disk is full, so that it can
+	// still store deletes and compact its files. A negative value means none. Default: 56 MiB.
+	ReserveBytes int64
+	// MemoryBytes is the budget for the data of a Volatile node, including the room to compact it. Near the
+	// budget, writes that add data fail with ErrFull. The minimum is 16 MiB. Default: 1 GiB.
+	MemoryBytes int64
+	// RetainBytes is the memory for recent log entries. A replica or a prefix watch that falls further behind
+	// must copy the data again. The minimum is 1 MiB. Default: 32 MiB.
+	RetainBytes int
+	// SlowReplicaThreshold is how far a replica may lag behind all others before the delay counts against it.
+	// A replica with frequent delays leaves the in-sync set. Raise the threshold if one replica is much
+	// farther away than the others. Default: 50 ms.
+	SlowReplicaThreshold time.Duration
+}
+
+// withDefaults fills in the defaults that package storage does not, and validates the result.
+func (o NodeOptions) withDefaults() (NodeOptions, error) {
+	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
+	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
+	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
+	var errs []error
+	require := func(valid bool, field, advice string) {
+		if !valid {
+			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", ErrInvalid, field, advice))
+		}
+	}
+	require(o.CacheBytes >= 0, "CacheBytes", "a positive size")
+	require(o.LogBytes >= minLogBytes && o.LogBytes <= maxLogBytes, "LogBytes", "32 MiB to 2 GiB")
+	require(o.MemoryBytes == 0 || o.MemoryBytes >= 16<<20, "MemoryBytes", "at least 16 MiB")
+	require(o.RetainBytes >= 1<<20, "RetainBytes", "at least 1 MiB")
+	require(o.SlowReplicaThreshold > 0, "SlowReplicaThreshold", "a positive duration")
+	return o, errors.Join(errs...)
+}
+
+// WriteOption changes one write.
+type WriteOption func(*writeOptions)
+
+type writeOptions struct {
+	// ttl is as in protocol.Mutation.
+	ttl            time.Duration
+	condition      protocol.Condition
+	revision       uint64
+	idempotencyKey string
+	revisionOut    *uint64
+	// requestHash identifies the HTTP request that the call serves, or is 0.
+	requestHash uint64
+	err         error
+}
+
+func collectWriteOptions(options []WriteOption) writeOptions {
+	if len(options) == 0 {
+		return writeOptions{}
+	}
+	var collected writeOptions
+	for _, option := range options {
+		option(&collected)
+	}
+	return collected
+}
+
+func (o *writeOptions) setRevision(revision uint64) {
+	if o.revisionOut != nil {
+		*o.revisionOut = revision
+	}
+}
+
+// ttlSetting converts a TTL of the API, where 0 means none, to one of the protocol.
+func ttlSetting(ttl time.Duration) (time.Duration, error) {
+	if ttl < 0 || ttl > protocol.MaxTTL {
+		return 0, fmt.Errorf("%w: the TTL is %v: use 0 to 100 years", ErrInvalid, ttl)
+	}
+	return cmp.Or(ttl, protocol.NoTTL), nil
+}
+
+// WithTTL gives the key its own TTL in the place of Options.TTL. With 0 the key does not expire.
+func WithTTL(ttl time.Duration) WriteOption {
+	return func(o *writeOptions) {
+		setting, err := ttlSetting(ttl)
+		o.ttl = setting
+		o.err = errors.Join(o.err, err)
+	}
+}
+
+// IfAbsent makes the write fail with ErrConditionFailed if the key exists.
+func IfAbsent() WriteOption {
+	return func(o *writeOptions) { o.condition = protocol.IfAbsent }
+}
+
+// IfRevision makes the write fail with ErrConditionFailed unless the key has the given Entry.Revision.
+// A revision of 0 requires that the key does not exist.
+func IfRevision(revision uint64) WriteOption {
+	return func(o *writeOptions) {
+		o.condition = protocol.IfRevision
+		o.revision = revision
+	}
+}
+
+// WithIdempotencyKey makes a call take effect once, however often the application repeats it and through
+// whichever node. The idempotency key has 1 to 256 bytes, and is scoped to the table key.
 //
-// The same ID with another change of the key is ErrReused. What a Set asks for is its
-// value. Of an Update only its caller knows: two functions cannot be compared, so asked
-// is what the change depends on, such as an amount. Without it every Update of the key
-// with the ID counts as a repeat. For another key an ID is a new one.
-func ID(id string, first time.Time, asked ...any) Option {
-	return func(o *options) {
-		//#nosec G115 -- not negative
-		o.id, o.made, o.asked = id, uint64(max(0, first.UnixMilli())), append(o.asked, asked...)
+// The partition remembers a successful call for ten minutes, and a repetition returns the first result.
+// A Method's encoded result may have up to 4,096 bytes for that, and an Update's up to 4,095. Beyond that
+// the repetition returns ErrAlreadyApplied. A failed call is not remembered.
+// A repetition with another value, option or argument returns ErrKeyReused. The functions of two Updates
+// cannot be compared, so any Update with the same idempotency key counts as a repetition.
+func WithIdempotencyKey(key string) WriteOption {
+	return func(o *writeOptions) {
+		o.idempotencyKey = key
+		if key == "" || len(key) > protocol.MaxIdempotencyKeyBytes {
+			o.err = errors.Join(o.err, fmt.Errorf("%w: the idempotency key has %d bytes: use 1 to %d",
+				ErrInvalid, len(key), protocol.MaxIdempotencyKeyBytes))
+		}
 	}
 }
 
-// nameOf returns how the options name a change of a key in a table or log; the zero Call if
-// they do not.
-func nameOf(table, key string, all []Option) (once.Call, error) {
-	var o options
-	for _, option := range all {
-		option(&o)
-	}
-	if o.id == "" {
-		return once.Call{}, nil
-	}
-	asked := make([]cbor.RawMessage, len(o.asked))
-	for i, v := range o.asked {
-		b, err := marshal(v)
-		if err == nil {
-			b, err = said(b, reflect.TypeOf(v)) // a repeat may come from another version of the program
-		}
-		if err != nil {
-			return once.Call{}, fmt.Errorf("replica: what the change %q of %q in %s depends on: %w",
-				o.id, key, table, err)
-		}
-		asked[i] = b
-	}
-	b, err := writing.Marshal(asked)
-	id := string(fields.Append(nil, rowOf(table, key))) + o.id
-	return once.Call{ID: id, Made: o.made, Sum: xxhash.Sum64(b)}, err
+// ReturnRevision stores the revision of a successful write in *revision. It stores 0 if the call changed
+// nothing, as when it deletes a key that does not exist.
+func ReturnRevision(revision *uint64) WriteOption {
+	return func(o *writeOptions) { o.revisionOut = revision }
 }

@@ -1,337 +1,471 @@
 package replica
 
 import (
-	"container/heap"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/host"
-	"github.com/skshohagmiah/clusterkit/replica/internal/once"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
-
-// ErrDeposed: the call was made with the context of a Reconcile function, and another node
-// may lead its key by now. Nothing was done.
-var ErrDeposed = errors.New("replica: another node reconciles the key by now")
 
 const (
-	// reconcileAtOnce is how many functions of Reconcile run on a node at a time.
-	reconcileAtOnce = 64
-	// Who fails is called again after the first, and then ever later up to the last.
-	againFirst, againLast = 100 * time.Millisecond, 30 * time.Second
-	// leadAgain is how often the lease is looked at, and partitions that this node begins to lead.
-	leadAgain = 50 * time.Millisecond
+	// maxReconcileCalls limits the concurrent calls of one table's function on one node.
+	maxReconcileCalls = 64
+	// maxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
+	maxQueuedKeys = 64 << 10
+	// The pause after a failure grows from minReconcileDelay to maxReconcileDelay.
+	minReconcileDelay = 100 * time.Millisecond
+	maxReconcileDelay = 30 * time.Second
+	// reconcilePollTime is the timeout of one request for changes.
+	reconcilePollTime = time.Minute
+	// reconcileStopTime is how long a stopping node waits for the running calls.
+	reconcileStopTime = 5 * time.Second
 )
 
-// Reconcile has f bring the world in line with the values of a table: it runs on the node
-// that leads a key, after each change of it, when the time has passed that it returned, and
-// again when it has failed. When another node begins to lead, it runs there for all keys. So
-// each value is seen at least once, unless the next one follows at once, and what f does must
-// bear repetition: give others Tx.Seq, or an ID from the value. It runs once at a time per
-// key.
+// Reconcile registers a function that makes the outside world match the values of the table. Call it once
+// per table, before Start, on every node. A second call or a nil f makes Start fail. Reconcile panics after
+// Start and on a table of Dial.
 //
-// It is not called for a key that was removed. To undo something, note that in the value, and
-// remove the key when it is done.
+// The primary of a key calls f with the key's latest committed value:
+//   - after the key has changed;
+//   - after the duration again, if the last call returned a positive one;
+//   - after an error or a panic, with a backoff from 100 ms to 30 s;
+//   - for all keys of a partition, when the node becomes its primary or regains its lease.
 //
-// Ctx ends when another node leads the key, and within 50 ms when one may, since this node's
-// lease has ended; a change that is made with it is ErrDeposed from then on. Call Reconcile after
-// New and before ck.Start, on every node and once for a table.
-func (t *Table[S]) Reconcile(f func(ctx context.Context, key string, s S) (again time.Duration, err error)) {
-	inside, ok := t.asker.way.(interface{ kit() *clusterkit.ClusterKit })
-	if !ok {
-		return // a program outside the cluster leads nothing
+// So f sees every value at least once unless a newer one replaces it first, and f must be idempotent. It is
+// not called for a deleted or expired key. To undo something, record that in the value, and delete the key
+// when the work is done.
+//
+// A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
+// keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.
+//
+// # Fencing
+//
+// The node cancels ctx when it loses the partition or its lease, or when it stops. A write to any table with
+// ctx then fails with [ErrDeposed]. If the error is also [ErrUnknown], a write in flight may have succeeded.
+//
+// A paused or disconnected node notices the loss late, so its call may overlap with one on the new primary.
+// Therefore each write with ctx, or with a context derived from it, carries the partition's epoch. The
+// primary that receives the write refuses it with ErrDeposed if it knows of a later epoch. It knows that
+// at the latest when it handles a request from a node or client that does. This guarantees that a write of
+// an old call never follows a write that a newer call has made to the same partition, and that the
+// reconciled key's own partition accepts none under a new primary. Another partition may accept one
+// until the change reaches its primary. Effects outside of tables are not fenced: pass them Entry.Revision
+// or Tx.Seq.
+//
+// # Values that crash the process
+//
+// A node notes the running calls in its DataDir. If the process dies, those keys become suspects, and each
+// node calls f for one suspect at a time. A call that returns or runs for 10 s clears the suspicion. If the
+// process dies in three such calls in a row, the cluster parks the key: it logs an error, counts the key in
+// the gauge clusterkit_replica_parked_keys, lists it in [Table.Parked], and stops calling f for it. Any
+// write to the key unparks it.
+//
+// A crash of a Volatile node destroys its replicas. Such a node therefore starts no calls while it has the
+// only in-sync replica of a partition, unless the cluster setting MinInSyncReplicas is 1.
+func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (again time.Duration, err error)) {
+	if t.err != nil && !errors.Is(t.err, clusterkit.ErrStarted) {
+		return // Start reports the error.
 	}
-	inside.kit().Attach(new(core)).(*core).duties.declare(t.name,
-		func(ctx context.Context, key string) (again time.Duration, err error) {
-			defer func() {
-				switch p := recover().(type) {
-				case nil:
-				case broke:
-					if err = p.error; errors.Is(err, errConflict) { // f has read of a Map that changed
-						again, err = time.Nanosecond, nil
-					}
-				default:
-					err = fmt.Errorf("it panicked: %v", p)
-				}
-			}()
-			l, err := t.load(ctx, key, once.Call{})
-			if err != nil || l.was.absent {
-				return 0, err
-			}
-			return f(ctx, key, l.s)
-		})
-}
-
-// duties are the keys of this node that are to be reconciled.
-type duties struct {
-	wake chan struct{} // cap 1
-
-	mu     sync.Mutex
-	tables map[string]func(ctx context.Context, key string) (again time.Duration, err error)
-	terms  map[int]*term // by partition
-	queue  byTime
-	// running are the rows for which a function runs, be it of a term that is over.
-	running map[string]bool
-}
-
-// term is a time in which this node leads a partition.
-type term struct {
-	partition int
-	epoch     uint64
-	kit       *clusterkit.ClusterKit
-	ctx       context.Context
-	end       context.CancelFunc
-	duties    map[string]*duty // by row
-}
-
-type termKey struct{}
-
-// duty is a key that is due at some time.
-type duty struct {
-	row     string
-	of      *term
-	at      time.Time
-	place   int // in the queue; -1: not in it
-	changed bool
-	failed  time.Duration // the last pause after a failure
-}
-
-func (d *duties) declare(table string, f func(context.Context, string) (time.Duration, error)) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.tables == nil {
-		d.tables = make(map[string]func(context.Context, string) (time.Duration, error))
-		d.running = make(map[string]bool)
-		d.terms, d.wake = make(map[int]*term), make(chan struct{}, 1)
+	if t.store == nil {
+		panic(fmt.Errorf("%w: call Reconcile on a table of New, before Start", ErrInvalid))
 	}
-	d.tables[table] = f
-}
-
-// changed takes note that a row has changed, on a replica of its partition.
-func (d *duties) changed(partition int, row string) {
-	if d.tables == nil { // which is settled before the node starts
-		return
+	s := t.store
+	r := &reconciler{
+		store: s, table: t.name, suspects: suspectTable(t.name),
+		tasks: make(map[string]*reconcileTask), ready: make(chan struct{}, 1),
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if of := d.terms[partition]; of != nil {
-		d.due(of, row, time.Now())
-	}
-}
-
-// due has a row reconciled at some time, or earlier. The caller holds the lock.
-func (d *duties) due(of *term, row string, at time.Time) {
-	table, _ := split([]byte(row))
-	if d.tables[table] == nil {
-		return
-	}
-	one := of.duties[row]
-	switch {
-	case one == nil:
-		one = &duty{row: row, of: of, at: at}
-		of.duties[row] = one
-		heap.Push(&d.queue, one)
-	case one.place < 0: // it runs
-		one.changed = true
-	case at.Before(one.at):
-		one.at = at
-		heap.Fix(&d.queue, one.place)
-	}
-	wakeup.Signal(d.wake)
-}
-
-// reconcile runs duties until ctx ends.
-func (c *core) reconcile(ctx context.Context) {
-	d := &c.duties
-	if d.tables == nil {
-		return
-	}
-	c.host.Go(c.lead)
-	turns := make(chan struct{}, reconcileAtOnce)
-	for {
-		d.mu.Lock()
-		wait := time.Hour
-		var next *duty
-		if len(d.queue) > 0 {
-			if wait = time.Until(d.queue[0].at); wait <= 0 {
-				next = d.take()
-			}
+	r.call = func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error) {
+		defer recoverAsError(&err)
+		entry, err := t.entry(key, record)
+		if err != nil {
+			return 0, err
 		}
-		d.mu.Unlock()
-		if next != nil {
-			select {
-			case turns <- struct{}{}:
-				c.host.Go(func(context.Context) { defer func() { <-turns }(); c.run(next) })
-			case <-ctx.Done():
-				return
-			}
-			continue
-		}
-		select {
-		case <-d.wake:
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return
-		}
+		return f(ctx, key, entry.Value)
 	}
-}
-
-// take returns the first duty, which runs from now on; nil if that has to wait for one of an earlier
-// term. The caller holds the lock.
-func (d *duties) take() *duty {
-	first := d.queue[0]
-	if d.running[first.row] {
-		first.at = time.Now().Add(leadAgain)
-		heap.Fix(&d.queue, 0)
+	err := s.declare(func() error {
+		if f == nil || s.tables[r.suspects] != nil {
+			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil", ErrInvalid, t.name)
+		}
+		s.tables[r.suspects] = &declaration{name: r.suspects}
+		s.reconcilers = append(s.reconcilers, r)
 		return nil
-	}
-	d.running[first.row] = true
-	return heap.Pop(&d.queue).(*duty)
-}
-
-// wait reports whether a function is to run for a key of a partition, some time.
-func (d *duties) wait(partition int) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.terms[partition] != nil && len(d.terms[partition].duties) > 0
-}
-
-// run calls the function for a key.
-func (c *core) run(one *duty) {
-	d := &c.duties
-	table, key := split([]byte(one.row))
-	again, err := d.tables[table](one.of.ctx, key)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if delete(d.running, one.row); one.of.ctx.Err() != nil {
-		return // another node's, or forgotten already
-	}
-	switch changed := one.changed; {
-	case err != nil:
-		if one.failed == 0 {
-			c.logger.Warn("a value could not be reconciled, and will be tried again",
-				"table", table, "key", key, "error", err)
-		}
-		one.failed = min(max(againFirst, 2*one.failed), againLast)
-		one.at = time.Now().Add(one.failed)
-	case changed:
-		one.at, one.failed = time.Now(), 0
-	case again > 0:
-		one.at, one.failed = time.Now().Add(again), 0
-	default:
-		delete(one.of.duties, one.row)
-		return
-	}
-	one.changed = false
-	heap.Push(&d.queue, one)
-	wakeup.Signal(d.wake)
-}
-
-// lead begins and ends terms until ctx ends.
-func (c *core) lead(ctx context.Context) {
-	for version, pending := uint64(0), false; ctx.Err() == nil; {
-		if now := c.ck.Snapshot(); pending || now.Version != version || c.lapsed() {
-			version, pending = now.Version, c.begins(ctx)
-		}
-		wait, cancel := context.WithTimeout(ctx, leadAgain)
-		_ = c.ck.WaitVersion(wait, version+1) // or it is time to look again
-		cancel()
-	}
-}
-
-// lapsed reports whether there are terms, and no lease: a node that is cut off does not hear that
-// others lead.
-func (c *core) lapsed() bool {
-	c.duties.mu.Lock()
-	defer c.duties.mu.Unlock()
-	for partition := range c.duties.terms { // all have the same lease
-		return !c.ck.IsPrimary(c.ck.Snapshot().Partitions[partition])
-	}
-	return false
-}
-
-// begins takes partitions over that this node leads, and lets others go. It reports whether
-// some are to be looked at again.
-func (c *core) begins(ctx context.Context) (pending bool) {
-	for _, p := range c.ck.Snapshot().Partitions {
-		mine := p.Serving() == c.ck.GetMyNodeID()
-		c.duties.mu.Lock()
-		of := c.duties.terms[p.Index]
-		if of != nil && (!mine || !c.ck.IsPrimary(p) || of.epoch != p.Epoch) {
-			c.duties.end(of)
-			of = nil
-		}
-		c.duties.mu.Unlock()
-		if mine && of == nil {
-			pending = !c.ck.IsPrimary(p) || !c.begin(ctx, p) || pending
-		}
-	}
-	return pending
-}
-
-// begin has all keys of a partition reconciled, if it serves already.
-func (c *core) begin(ctx context.Context, p *clusterkit.Partition) bool {
-	of := &term{partition: p.Index, epoch: p.Epoch, kit: c.ck, duties: make(map[string]*duty)}
-	of.ctx, of.end = context.WithCancel(context.WithValue(ctx, termKey{}, of))
-	err := c.host.Read(p, func(s host.State) { // beside which nothing changes
-		c.duties.mu.Lock()
-		defer c.duties.mu.Unlock()
-		c.duties.terms[p.Index] = of
-		now := time.Now()
-		s.(*rows).all.Scan(func(row string, _ row) bool { c.duties.due(of, row, now); return true })
 	})
-	if err != nil {
-		c.duties.mu.Lock()
-		defer c.duties.mu.Unlock()
-		c.duties.end(of)
+	if errors.Is(err, errDeclaredLate) {
+		panic(err)
 	}
-	return err == nil
 }
 
-// end ends a term. The caller holds the lock.
-func (d *duties) end(of *term) {
-	of.end()
-	if d.terms[of.partition] == of {
-		delete(d.terms, of.partition)
+// reconciler runs the Reconcile function of one table on one node. It holds only the names of the keys
+// that need a call, and reads each value just before the call.
+type reconciler struct {
+	store *store
+	// suspects is the name of the internal table that holds a suspicion for some keys of table.
+	table, suspects string
+	call            func(ctx context.Context, key string, record *protocol.Record) (time.Duration, error)
+	logger          *slog.Logger
+	journal         *callJournal
+	// ready signals that queue has a task, and drained that it has room.
+	ready   chan struct{}
+	drained wakeup.Set
+	// suspended is set while a crash of this node would lose data.
+	suspended atomic.Bool
+
+	mu sync.Mutex
+	// tasks has the keys that are queued, running, waiting for a timer, or parked.
+	tasks  map[string]*reconcileTask
+	queue  []*reconcileTask
+	parked int
+}
+
+// tenure is an uninterrupted period in which this node is the primary of a partition and has its lease.
+type tenure struct {
+	// ctx has the fence. It ends with the cause ErrDeposed.
+	ctx   context.Context
+	shard shard
+	epoch uint64
+	// tasks is the subset of reconciler.tasks that belongs to the tenure. reconciler.mu guards it.
+	tasks map[*reconcileTask]struct{}
+}
+
+type taskState uint8
+
+const (
+	taskWaiting taskState = iota
+	taskQueued
+	taskRunning
+	// taskOutdated is taskRunning after a change of the key.
+	taskOutdated
+	taskParked
+)
+
+// reconcileTask is the state of one key. It outlives its tenure while it runs, so calls never overlap.
+type reconcileTask struct {
+	key      string
+	tenure   *tenure
+	timer    *time.Timer
+	failures int
+	state    taskState
+}
+
+// runReconcilers runs the node's reconcilers until ctx is done. It calls stopStore if one cannot start.
+func (s *store) runReconcilers(ctx context.Context, stopStore func()) error {
+	errs := make([]error, len(s.reconcilers))
+	var running sync.WaitGroup
+	for i, r := range s.reconcilers {
+		running.Go(func() {
+			defer stopStore()
+			errs[i] = r.run(ctx)
+		})
 	}
-	for _, one := range of.duties {
-		if one.place >= 0 {
-			heap.Remove(&d.queue, one.place)
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+// run calls the function for the queued keys until ctx is done.
+func (r *reconciler) run(ctx context.Context) error {
+	if err := r.open(); err != nil {
+		return fmt.Errorf("open the journal of the Reconcile calls of table %q: %w", r.table, err)
+	}
+	defer r.journal.close()
+	r.store.router.spawn(func() { r.followTopology(ctx) })
+	r.store.router.spawn(func() { r.reportSuspects(ctx) })
+
+	// The calls are not tasks of the router, because a function that ignores its context would block Stop.
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, maxReconcileCalls)
+	for range maxReconcileCalls {
+		slots <- struct{}{}
+	}
+	for wakeup.Wait(ctx, slots) {
+		task, owner := r.next(ctx)
+		if task == nil {
+			slots <- struct{}{}
+			break
 		}
+		calls.Go(func() {
+			defer func() { slots <- struct{}{} }()
+			r.runTask(task, owner)
+		})
 	}
-}
 
-// deposed says why a call with the context of a Reconcile function is refused.
-func deposed(ctx context.Context) error {
-	of, ok := ctx.Value(termKey{}).(*term)
-	if ok && (of.ctx.Err() != nil || of.epoch != of.kit.Snapshot().Partitions[of.partition].Epoch) {
-		return ErrDeposed
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileStopTime)
+	defer cancel()
+	for range maxReconcileCalls {
+		if !wakeup.Wait(stopping, slots) {
+			r.logger.Warn("a Reconcile function ignores the cancellation of its context")
+			break
+		}
 	}
 	return nil
 }
 
-// byTime is a heap, the earliest first.
-type byTime []*duty
-
-func (q byTime) Len() int           { return len(q) }
-func (q byTime) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
-func (q byTime) Swap(i, j int)      { q[i], q[j] = q[j], q[i]; q[i].place, q[j].place = i, j }
-
-// Push is for package heap.
-func (q *byTime) Push(x any) {
-	x.(*duty).place = len(*q)
-	*q = append(*q, x.(*duty))
+// followTopology runs lead for each partition whose primary is this node.
+func (r *reconciler) followTopology(ctx context.Context) {
+	node := r.store.node
+	leading := make(map[shard]context.CancelFunc)
+	for version := uint64(0); node.WaitVersion(ctx, version+1) == nil; {
+		t := node.Snapshot()
+		version = t.Version
+		r.suspended.Store(r.store.volatile && r.hasOnlyReplica(t))
+		for target, cancel := range leading {
+			if target.count != len(t.Partitions) || t.Partitions[target.partition].Primary != r.store.nodeID {
+				cancel()
+				delete(leading, target)
+			}
+		}
+		for _, p := range t.Partitions {
+			target := shard{partition: p.Index, count: len(t.Partitions)}
+			if p.Primary == r.store.nodeID && leading[target] == nil {
+				leadCtx, cancel := context.WithCancel(ctx)
+				leading[target] = cancel
+				r.store.router.spawn(func() { r.lead(leadCtx, p, target) })
+			}
+		}
+	}
 }
 
-// Pop is for package heap.
-func (q *byTime) Pop() any {
-	last := len(*q) - 1
-	one := (*q)[last]
-	(*q)[last], one.place = nil, -1
-	*q = (*q)[:last]
-	return one
+// hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
+func (r *reconciler) hasOnlyReplica(t *clusterkit.Topology) bool {
+	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *clusterkit.Partition) bool {
+		return p.Primary == r.store.nodeID && len((*topologyRoutes)(t).inSync(p.Index)) < 2
+	})
+}
+
+// lead runs the tenures of a partition until ctx is done or the partition is split.
+func (r *reconciler) lead(ctx context.Context, p *clusterkit.Partition, target shard) {
+	for {
+		token, owned, err := r.store.node.Acquire(ctx, p)
+		if err != nil {
+			return
+		}
+		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
+		fenced, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), fenceKey{}, fence))
+		owner := &tenure{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
+		var followers sync.WaitGroup
+		followers.Go(func() { r.follow(owner, r.table) })
+		followers.Go(func() { r.follow(owner, r.suspects) })
+		<-owned.Done()
+		cancel(ErrDeposed)
+		followers.Wait()
+		r.dropTasks(owner)
+	}
+}
+
+// follow queues all keys that a table has in the tenure's partition, and then those that change.
+func (r *reconciler) follow(owner *tenure, table string) {
+	scan := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, KeysOnly: true}}
+	request := scan
+	// position is that of the first page of the scan, and then that of the last change.
+	var position replog.Position
+	for r.waitForRoom(owner.ctx) {
+		response, err := r.send(owner, &request)
+		if errors.Is(err, errCompacted) {
+			request = scan
+			continue
+		}
+		if err != nil {
+			wakeup.Sleep(owner.ctx, minReconcileDelay)
+			continue
+		}
+		r.enqueue(owner, response.Records)
+		if request.Range.Start == "" {
+			position = response.Position
+		}
+		if request.Op == protocol.OpScan && response.More {
+			request.Range.Start = startAfter(response.Records)
+			continue
+		}
+		request = protocol.Request{Op: protocol.OpChanges, Range: scan.Range, After: position}
+	}
+}
+
+// send sends a request to the tenure's partition. It fails unless the response is from the tenure's epoch.
+func (r *reconciler) send(owner *tenure, request *protocol.Request) (protocol.Response, error) {
+	ctx, cancel := context.WithTimeout(owner.ctx, reconcilePollTime)
+	defer cancel()
+	var response protocol.Response
+	err := r.store.router.sendToShard(ctx, owner.shard, request, &response)
+	if err := cmp.Or(err, responseError(&response)); err != nil {
+		return response, err
+	}
+	if response.Epoch != owner.epoch {
+		return response, ErrDeposed
+	}
+	return response, nil
+}
+
+// waitForRoom blocks while the queue is full. It reports false if ctx is done.
+func (r *reconciler) waitForRoom(ctx context.Context) bool {
+	drained, unsubscribe := r.drained.Subscribe()
+	defer unsubscribe()
+	for ctx.Err() == nil {
+		r.mu.Lock()
+		hasRoom := len(r.queue) < maxQueuedKeys
+		r.mu.Unlock()
+		if hasRoom {
+			return true
+		}
+		wakeup.Wait(ctx, drained)
+	}
+	return false
+}
+
+// enqueue requests a call for the key of each record.
+func (r *reconciler) enqueue(owner *tenure, records []protocol.Record) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range records {
+		key := records[i].Name
+		task := r.tasks[key]
+		switch {
+		case task == nil:
+			task = &reconcileTask{key: key}
+			r.tasks[key] = task
+		case task.tenure.ctx.Err() == nil && task.tenure.epoch > owner.epoch:
+			continue // The records are from a tenure that is about to end.
+		default:
+			delete(task.tenure.tasks, task)
+		}
+		task.tenure = owner
+		owner.tasks[task] = struct{}{}
+		switch task.state {
+		case taskRunning:
+			task.state = taskOutdated
+		case taskWaiting, taskParked:
+			r.setState(task, taskQueued)
+		}
+	}
+}
+
+// setState stops the task's timer and changes its state. The caller holds r.mu.
+func (r *reconciler) setState(task *reconcileTask, state taskState) {
+	if task.timer != nil {
+		task.timer.Stop()
+		task.timer = nil
+	}
+	if task.state == taskParked {
+		r.parked--
+	}
+	task.state = state
+	switch state {
+	case taskParked:
+		r.parked++
+	case taskQueued:
+		r.queue = append(r.queue, task)
+		wakeup.Signal(r.ready)
+	}
+}
+
+// remove forgets a task that is not in the queue. The caller holds r.mu.
+func (r *reconciler) remove(task *reconcileTask) {
+	r.setState(task, taskWaiting)
+	delete(r.tasks, task.key)
+	delete(task.tenure.tasks, task)
+}
+
+// dropTasks removes the idle tasks of a tenure that has ended. next and finish remove the others.
+func (r *reconciler) dropTasks(owner *tenure) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for task := range owner.tasks {
+		if task.state == taskWaiting || task.state == taskParked {
+			r.remove(task)
+		}
+	}
+}
+
+// next waits for a queued task and marks it as running. It returns nil if ctx is done.
+func (r *reconciler) next(ctx context.Context) (*reconcileTask, *tenure) {
+	for {
+		if task, owner := r.dequeue(); task != nil {
+			return task, owner
+		}
+		if !wakeup.Wait(ctx, r.ready) {
+			return nil, nil
+		}
+	}
+}
+
+func (r *reconciler) dequeue() (*reconcileTask, *tenure) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.queue) > 0 {
+		task := r.queue[0]
+		r.queue[0] = nil
+		r.queue = r.queue[1:]
+		if len(r.queue) == maxQueuedKeys-1 {
+			r.drained.Wake()
+		}
+		if task.tenure.ctx.Err() == nil {
+			task.state = taskRunning
+			return task, task.tenure
+		}
+		r.remove(task)
+	}
+	return nil, nil
+}
+
+var errGoexit = errors.New("the function called runtime.Goexit")
+
+func (r *reconciler) runTask(task *reconcileTask, owner *tenure) {
+	var again time.Duration
+	err := errGoexit
+	defer func() {
+		failures := r.finish(task, again, err)
+		// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
+		if failures > 0 && failures&(failures-1) == 0 {
+			r.logger.Warn("reconciling a key failed", "key", task.key, "failures", failures, "error", err)
+		}
+	}()
+	again, err = r.reconcileKey(owner, task.key)
+}
+
+// finish schedules what follows a call. If the call has failed, it returns the number of failures in a row.
+func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error) (failures int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if task.tenure.ctx.Err() != nil {
+		r.remove(task)
+		return 0
+	}
+	if err != nil && !errors.Is(err, errParked) {
+		failures = task.failures + 1
+		again = wakeup.Backoff(failures, minReconcileDelay, maxReconcileDelay)
+	}
+	task.failures = failures
+	switch {
+	case task.state == taskOutdated:
+		r.setState(task, taskQueued)
+	case errors.Is(err, errParked):
+		r.setState(task, taskParked)
+	case again > 0:
+		r.startTimer(task, again)
+	default:
+		r.remove(task)
+	}
+	return failures
+}
+
+// startTimer queues a task after a delay. The caller holds r.mu.
+func (r *reconciler) startTimer(task *reconcileTask, delay time.Duration) {
+	r.setState(task, taskWaiting)
+	var timer *time.Timer
+	timer = time.AfterFunc(delay, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if task.timer == timer {
+			r.setState(task, taskQueued)
+		}
+	})
+	task.timer = timer
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,167 +15,246 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
-// job is done by whoever leads its key.
-type job struct{ Want, Done int }
+type reconcileFunc = func(ctx context.Context, key string, value int) (time.Duration, error)
 
-// world is what jobs change: how often each was done, by whom, and what runs.
-type world struct {
-	mu      sync.Mutex
-	did     map[string][]int // the wishes, in the order in which they were seen
-	running map[string]context.Context
-	// last is how the function was called last for each key.
-	last map[string]call
+// reconciledBy returns a declaration of one table with a Reconcile function.
+func reconciledBy(f reconcileFunc) func(*clusterkit.ClusterKit) *Table[int] {
+	return func(node *clusterkit.ClusterKit) *Table[int] {
+		table := New[int](node, "jobs", Options{})
+		table.Reconcile(f)
+		return table
+	}
 }
 
-type call struct {
-	ctx  context.Context
-	node string
-	jobs *Table[job]
+// pollUntil fails the test unless the condition holds within a minute.
+func pollUntil(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
 }
 
-// TestReconcile: while nodes are killed and stopped, every value is brought about at least
-// once, by one node at a time, and who was deposed changes nothing.
-func TestReconcile(t *testing.T) {
-	w := &world{did: make(map[string][]int), running: make(map[string]context.Context), last: make(map[string]call)}
-	lab.Run(t, 4, false, func(ck *clusterkit.ClusterKit) *Table[job] {
-		jobs := New[job](ck, "jobs", Options{})
+func setOrFail[V any](t *testing.T, table *Table[V], key string, value V, options ...WriteOption) {
+	t.Helper()
+	if err := table.Set(t.Context(), key, value, options...); err != nil {
+		t.Fatalf("Set(%q): %v", key, err)
+	}
+}
+
+func TestReconcile_HandlesEveryValueThroughCrashes(t *testing.T) {
+	type job struct{ Want, Done int }
+	var attempted sync.Map
+	declare := func(node *clusterkit.ClusterKit) *Table[job] {
+		jobs := New[job](node, "jobs", Options{})
 		jobs.Reconcile(func(ctx context.Context, key string, j job) (time.Duration, error) {
 			if j.Done == j.Want {
 				return 0, nil
 			}
-			w.mu.Lock()
-			if other := w.running[key]; other != nil && other.Err() == nil {
-				t.Errorf("%s runs twice", key)
-			}
-			w.running[key], w.last[key] = ctx, call{ctx, ck.GetMyNodeID(), jobs}
-			w.did[key] = append(w.did[key], j.Want)
-			first := len(w.did[key]) == 1
-			w.mu.Unlock()
 			time.Sleep(20 * time.Millisecond)
-			w.mu.Lock()
-			delete(w.running, key)
-			w.mu.Unlock()
-			if first {
-				return 0, errors.New("the first try fails")
+			if _, retry := attempted.LoadOrStore(key, true); !retry {
+				return 0, errors.New("the first attempt fails")
 			}
-			_, err := jobs.Update(ctx, key, func(now *job, _ *Tx) error { now.Done = j.Want; return nil })
+			_, err := jobs.Update(ctx, key, func(current *job, _ *Tx) error { current.Done = j.Want; return nil })
 			return 0, err
 		})
 		return jobs
-	}, func(l *lab.Lab[*Table[job]]) {
+	}
+	lab.Run(t, 4, false, declare, func(l *lab.Lab[*Table[job]]) {
 		const keys = 40
-		for round := 1; round <= 4; round++ {
+		jobs := l.Running()[4].App
+		for round := 1; round <= 3; round++ {
 			for i := range keys {
-				on := l.Running()[4].App
-				if _, err := on.Update(l.T.Context(), fmt.Sprint(i),
-					func(j *job, _ *Tx) error { j.Want = round; return nil }); err != nil {
-					l.T.Fatal(err)
-				}
-				switch {
-				case i != keys/2:
-				case round < 4:
+				setOrFail(l.T, jobs, fmt.Sprint(i), job{Want: round})
+				if i == keys/2 {
 					l.Crash(round)
-				default:
-					l.Healthy()
 				}
 			}
-			if round < 4 {
-				time.Sleep(time.Second)
-				l.Start(round)
-				l.Healthy()
+			for i := range keys {
+				pollUntil(l.T, fmt.Sprint("job ", i, " is done"), func() bool {
+					j, _ := jobs.Get(l.T.Context(), fmt.Sprint(i))
+					return j.Done == round
+				})
 			}
-		}
-		time.Sleep(5 * time.Second)
-		for i := range keys {
-			key := fmt.Sprint(i)
-			if j, err := l.Running()[1].App.Get(l.T.Context(), key); err != nil || j.Done != 4 {
-				l.T.Errorf("%s is %+v, %v", key, j, err)
-			}
-			w.mu.Lock()
-			if did := w.did[key]; len(did) == 0 || did[len(did)-1] != 4 {
-				l.T.Errorf("%s: %v was brought about, want 4 last", key, did)
-			}
-			w.mu.Unlock()
-		}
-		w.mu.Lock()
-		old := w.last["0"]
-		w.mu.Unlock()
-		p, err := l.Running()[1].Kit.GetPartition("0")
-		if err != nil {
-			l.T.Fatal(err)
-		}
-		for _, r := range p.Replicas {
-			if r.Node != old.node && l.Running()[1].Kit.Admin().MovePartition(l.T.Context(), p.ID, "", r.Node) == nil {
-				break
-			}
-		}
-		time.Sleep(time.Second)
-		set := func(j *job, _ *Tx) error { j.Done = -1; return nil }
-		if _, err := old.jobs.Update(context.WithoutCancel(old.ctx), "0", set); !errors.Is(err, ErrDeposed) {
-			l.T.Errorf("a node that leads the key no more changes it: %v, want ErrDeposed", err)
+			l.Start(round)
+			l.Healthy()
 		}
 	})
 }
 
-// TestReconcileCutOff: a node that is cut off does not hear that another one leads. The context of
-// its function ends all the same, and no key is changed with it any more.
-func TestReconcileCutOff(t *testing.T) {
-	var calls chan call
-	lab.Run(t, 3, true, func(ck *clusterkit.ClusterKit) *Table[job] {
-		if calls == nil {
-			calls = make(chan call, 100)
-		}
-		jobs := New[job](ck, "jobs", Options{})
-		jobs.Reconcile(func(ctx context.Context, _ string, _ job) (time.Duration, error) {
-			calls <- call{ctx, ck.GetMyNodeID(), jobs}
+func TestReconcile_FencesDeposedPrimary(t *testing.T) {
+	type call struct {
+		ctx  context.Context
+		node string
+		jobs *Table[int]
+	}
+	var latest atomic.Pointer[call]
+	declare := func(node *clusterkit.ClusterKit) *Table[int] {
+		jobs := New[int](node, "jobs", Options{})
+		jobs.Reconcile(func(ctx context.Context, _ string, _ int) (time.Duration, error) {
+			latest.Store(&call{ctx, node.GetMyNodeID(), jobs})
 			<-ctx.Done()
 			return 0, nil
 		})
 		return jobs
-	}, func(l *lab.Lab[*Table[job]]) {
-		time.Sleep(10 * time.Second) // roles are shared
-		if err := l.Running()[1].App.Set(l.T.Context(), "k", job{Want: 1}); err != nil {
-			l.T.Fatal(err)
-		}
-		old := <-calls
-		l.Net.Isolate(lab.IP(int(old.node[5] - '0')))
-		next := <-calls
-		if time.Sleep(leadAgain); old.ctx.Err() == nil {
-			l.T.Errorf("the function runs on %s, and goes on on %s", next.node, old.node)
+	}
+	lab.Run(t, 3, true, declare, func(l *lab.Lab[*Table[int]]) {
+		setOrFail(l.T, l.Running()[1].App, "k", 1)
+		pollUntil(l.T, "the function runs", func() bool {
+			return latest.Load() != nil && latest.Load().ctx.Err() == nil
+		})
+		old := latest.Load()
+		l.Net.Isolate(lab.IP(int(old.node[len(old.node)-1] - '0')))
+		pollUntil(l.T, "another node takes over", func() bool { return latest.Load().node != old.node })
+		if cause := context.Cause(old.ctx); !errors.Is(cause, ErrDeposed) {
+			l.T.Errorf("the old context has the cause %v, want ErrDeposed", cause)
 		}
 		l.Net.Heal()
 		l.Healthy()
-		for _, key := range []string{"k", "a", "b", "c"} {
-			if err := old.jobs.Set(context.WithoutCancel(old.ctx), key, job{}); !errors.Is(err, ErrDeposed) {
-				l.T.Errorf("it changes %s: %v, want ErrDeposed", key, err)
+		// A paused process has not seen the cancellation yet.
+		for _, ctx := range []context.Context{old.ctx, context.WithoutCancel(old.ctx)} {
+			for _, key := range strings.Split("kabcdef", "") {
+				_, updateErr := old.jobs.Update(ctx, key, func(n *int, _ *Tx) error { *n = -1; return nil })
+				for name, err := range map[string]error{
+					"Set": old.jobs.Set(ctx, key, -1), "Delete": old.jobs.Delete(ctx, key), "Update": updateErr,
+					"SetMany": old.jobs.SetMany(ctx, map[string]int{key: -1}),
+				} {
+					if !errors.Is(err, ErrDeposed) {
+						l.T.Errorf("%s(%q) with the old context: %v, want ErrDeposed", name, key, err)
+					}
+				}
 			}
 		}
 	})
 }
 
-// TestReconcileOnceAtATime: also when the key's partition has become two, and the function takes its time.
-func TestReconcileOnceAtATime(t *testing.T) {
-	var running sync.Map
-	var runs atomic.Int64
-	lab.Run(t, 1, true, func(ck *clusterkit.ClusterKit) *Table[int] {
-		table := New[int](ck, "table", Options{})
-		table.Reconcile(func(_ context.Context, key string, _ int) (time.Duration, error) {
-			if _, twice := running.LoadOrStore(key, true); twice {
-				t.Errorf("two functions run for %s", key)
+func TestReconcile_CallsDoNotOverlapAcrossSplit(t *testing.T) {
+	var running, calls atomic.Int64
+	declare := reconciledBy(func(context.Context, string, int) (time.Duration, error) {
+		if running.Add(1) > 1 {
+			t.Error("two calls run for one key")
+		}
+		defer running.Add(-1)
+		calls.Add(1)
+		time.Sleep(4 * time.Second)
+		return 0, nil
+	})
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+		node := l.Running()[1]
+		setOrFail(l.T, node.App, "k", 1)
+		pollUntil(l.T, "the function runs", func() bool { return calls.Load() == 1 })
+		if err := node.Kit.Admin().SplitPartitions(l.T.Context(), 12); err != nil {
+			l.T.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if calls.Load() != 2 {
+			l.T.Errorf("got %d calls, want one in each epoch", calls.Load())
+		}
+	})
+}
+
+func TestReconcile_SchedulesRepeatsAndRetries(t *testing.T) {
+	calls := map[string]*atomic.Int64{"once": {}, "again": {}, "error": {}, "panic": {}, "goexit": {}}
+	declare := reconciledBy(func(_ context.Context, key string, _ int) (time.Duration, error) {
+		calls[key].Add(1)
+		switch key {
+		case "again":
+			return time.Second, nil
+		case "error":
+			return 0, errors.New("failed")
+		case "panic":
+			panic("failed")
+		case "goexit":
+			runtime.Goexit()
+		}
+		return 0, nil
+	})
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+		jobs := l.Running()[1].App
+		time.Sleep(2 * reconcilePollTime) // The changes must also arrive after an idle poll.
+		for key := range calls {
+			setOrFail(l.T, jobs, key, 1)
+		}
+		time.Sleep(20500 * time.Millisecond)
+		for key := range calls {
+			if err := jobs.Delete(l.T.Context(), key); err != nil {
+				l.T.Fatal(err)
 			}
-			defer running.Delete(key)
-			runs.Add(1)
-			time.Sleep(2 * time.Second)
+		}
+		time.Sleep(time.Minute)
+		for key, want := range map[string][2]int64{
+			"once": {1, 1}, "again": {21, 21}, "error": {6, 11}, "panic": {6, 11}, "goexit": {6, 11},
+		} {
+			if got := calls[key].Load(); got < want[0] || got > want[1] {
+				l.T.Errorf("key %q got %d calls, want %d to %d", key, got, want[0], want[1])
+			}
+		}
+		r := jobs.store.reconcilers[0]
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(r.tasks) != 0 {
+			l.T.Errorf("%d tasks remain for deleted keys", len(r.tasks))
+		}
+	})
+}
+
+func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
+	var blocked, served atomic.Int64
+	declare := func(node *clusterkit.ClusterKit) [2]*Table[int] {
+		other := New[int](node, "other", Options{})
+		other.Reconcile(func(context.Context, string, int) (time.Duration, error) {
+			served.Add(1)
 			return 0, nil
 		})
-		return table
-	}, func(l *lab.Lab[*Table[int]]) {
-		n := l.Running()[1]
-		is(l.T, "Set", n.App.Set(l.T.Context(), "k", 1), nil)
-		time.Sleep(time.Second)
-		is(l.T, "the split", n.Kit.Admin().SplitPartitions(l.T.Context(), 12), nil)
-		if time.Sleep(5 * time.Second); runs.Load() != 2 {
-			l.T.Errorf("it has run %d times, want once in each epoch", runs.Load())
+		return [2]*Table[int]{other, reconciledBy(func(context.Context, string, int) (time.Duration, error) {
+			blocked.Add(1)
+			time.Sleep(30 * time.Second)
+			return 0, nil
+		})(node)}
+	}
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[[2]*Table[int]]) {
+		tables := l.Running()[1].App
+		for i := range 3 * maxReconcileCalls {
+			setOrFail(l.T, tables[1], fmt.Sprint(i), 1)
 		}
+		setOrFail(l.T, tables[0], "k", 1)
+		time.Sleep(time.Second)
+		if blocked.Load() != maxReconcileCalls || served.Load() != 1 {
+			l.T.Errorf("%d calls block and %d of the other table ran, want %d and 1",
+				blocked.Load(), served.Load(), maxReconcileCalls)
+		}
+		started := time.Now()
+		l.Stop(1)
+		if took := time.Since(started); took > 20*time.Second {
+			l.T.Errorf("Stop took %v", took)
+		}
+	})
+}
+
+func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
+	const keys = maxQueuedKeys + 10_000
+	var calls atomic.Int64
+	var unblocked atomic.Bool
+	declare := reconciledBy(func(ctx context.Context, _ string, _ int) (time.Duration, error) {
+		if !unblocked.Load() {
+			<-ctx.Done()
+			return 0, nil
+		}
+		calls.Add(1)
+		return 0, nil
+	})
+	lab.Run(t, 1, false, declare, func(l *lab.Lab[*Table[int]]) {
+		values := make(map[string]int)
+		for i := range keys {
+			values[fmt.Sprint(i)] = i
+		}
+		if err := l.Running()[1].App.SetMany(l.T.Context(), values); err != nil {
+			l.T.Fatal(err)
+		}
+		l.Stop(1)
+		unblocked.Store(true)
+		l.Start(1)
+		pollUntil(l.T, "every key had its call", func() bool { return calls.Load() == keys })
 	})
 }

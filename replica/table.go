@@ -1,354 +1,349 @@
 package replica
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"reflect"
-	"slices"
-	"sync"
+	"regexp"
+	"runtime"
+	"sync/atomic"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
-	"github.com/skshohagmiah/clusterkit/replica/internal/once"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// Options of a Table. The same on all nodes.
-type Options struct {
-	// Expire removes a key that nobody has changed for so long. 0: never.
-	Expire time.Duration
-	// MinCopies has changes refused, by ErrTooFew, while fewer copies of a key's partition are
-	// in-sync, the primary's included. One that is under way when a copy is lost waits for
-	// another one. To expire is a change: so a key whose time has come cannot be read meanwhile.
-	// The highest of a node's tables holds for all, since they share their logs. Default: 1.
-	MinCopies int
-}
-
-// Table is a map from keys to values of type S that survives its nodes. An absent key
-// has the zero S, and setting that removes it. Its methods may be called concurrently,
-// on any node; each change is on every in-sync replica before it is answered, and on
-// its disk, unless the node is Volatile.
-type Table[S any] struct {
-	asker *asker
-	name  string
-	after uint64 // Options.Expire in milliseconds
-	zero  []byte
-	maps  []place
-	keys  keys
-}
-
-// New declares a table, on every node and before ck.Start. What another node could not
-// read of S, and whatever else is wrong with the table, is an error of ck.Start.
+// Table is a replicated map from string keys to values of type V. Create it with [New] on the nodes,
+// and with [Dial] in other programs. Its methods may be called concurrently. They neither keep nor
+// modify the values that they are given, and the caller owns the values that they return.
 //
-// Tables may come by a rolling restart. Calls of a program's first ones end with ErrNoTable until the
-// last node has them, and from then on a program without tables is refused.
-func New[S any](ck *clusterkit.ClusterKit, name string, o Options) *Table[S] {
-	t, wrong := declare[S](name, o)
-	t.asker = join(ck, name, o, wrong)
+// Every method may fail with [ErrUnavailable], and every write with [ErrUnknown]. A method retries until
+// its context is done, or for Options.Timeout if the context has no deadline.
+type Table[V any] struct {
+	*declaration
+	codec  *codec.Typed[V]
+	router *router
+	// store is nil in a table of Dial.
+	store *store
+	// err is the error of the declaration. Every call returns it.
+	err error
+	// verified is true once a table of Dial is known to match the declaration on the nodes.
+	verified atomic.Bool
+	// verifiedIn holds the ID of the cluster in which that was checked, if the client follows new clusters.
+	verifiedIn atomic.Value
+	// checking is a lock that lets one scan or watch verify the table for all others.
+	checking chan struct{}
+}
+
+// Entry is a key with its value and metadata.
+type Entry[V any] struct {
+	Key   string
+	Value V
+	// Revision identifies the write that produced the value. The revisions of a key only increase, even
+	// after a delete, a loss of data or a restore. They can therefore serve as fencing tokens.
+	Revision uint64
+	// TTL is the time until the key expires, or 0 if it does not.
+	TTL time.Duration
+}
+
+var namePattern = regexp.MustCompile(`^[^\x00-\x1f\x7f]+$`)
+
+func validateName(kind, name string) error {
+	if len(name) > protocol.MaxTableBytes || !namePattern.MatchString(name) {
+		return fmt.Errorf("%w: the %s name is %q: use 1 to %d printable bytes",
+			ErrInvalid, kind, name, protocol.MaxTableBytes)
+	}
+	return nil
+}
+
+// newTable returns a table without a router. Its err is set if the declaration is invalid.
+func newTable[V any](name string, options Options) *Table[V] {
+	t := &Table[V]{declaration: &declaration{name: name, options: options, methods: make(map[string]methodFunc)}}
+	t.checking = make(chan struct{}, 1)
+	t.options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
+	typed, err := codec.For[V](options.Codec)
+	if err := cmp.Or(validateName("table", name), options.validate(), err); err != nil {
+		t.err = fmt.Errorf("replica: table %q: %w", name, err)
+		return t
+	}
+	t.codec = typed
+	t.schema = typed.Schema()
+	t.format = typed
 	return t
 }
 
-// declare returns a table that asks nobody yet, and what is wrong with its type.
-func declare[S any](name string, o Options) (*Table[S], error) {
-	t := &Table[S]{name: name, after: millis(max(0, o.Expire)), maps: mapsOf(reflect.TypeFor[S]())}
-	wrong := unfit[S]()
-	if wrong == nil { // or writing it may panic
-		t.zero, wrong = writing.Marshal(new(S))
+// New declares a table on a node. Call it before Start, with the same name, type and options on every node.
+// The name has 1 to 128 printable bytes.
+//
+// If the declaration is invalid, Start returns the error, and so does every call of the table. That includes
+// [ErrType] if values of V would not come back equal from storage.
+//
+// A rolling restart may add tables. A call fails with [ErrUnknownTable] while its primary lacks the table.
+// A cluster's first tables start to work when every node declares one.
+func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
+	t := newTable[V](name, options)
+	s, err := storeOf(node)
+	if err != nil {
+		t.err = err
+		return t
 	}
-	return t, errors.Join(wrong, errWriting, errReading, errStrict)
-}
-
-// Tx tells the function of an Update where it is.
-type Tx struct {
-	Key string
-	// Seq is higher than in any earlier change of the key that was carried out: an ID, or
-	// a fencing token.
-	Seq uint64
-	// Clock is the time of the key's partition, for all that times out. It runs only while the
-	// partition is served, never jumps ahead, and is not earlier than in any change before. A
-	// failover may take back what has passed since the last one: see docs/replica.md.
-	Clock time.Duration
-
-	after uint64
-	was   read
-	// whole means that the fields of other programs go with the change.
-	whole bool
-}
-
-// Expire removes the key when d of the Clock has passed since the change, unless a later
-// one says otherwise; at once if d is negative. 0: never. Without it Options.Expire holds.
-func (tx *Tx) Expire(d time.Duration) { tx.after = millis(d) }
-
-// Get returns the value of a key: no older than any change that was answered before.
-// It is a copy. Errors: ErrUnavailable with that of ctx; ErrLarge.
-func (t *Table[S]) Get(ctx context.Context, key string) (S, error) {
-	s, _, err := t.whole(ctx, key)
-	return s, err
-}
-
-// View has f look at the value of a key, and changes nothing: for values with a Map, of which it
-// reads what f touches. F runs here, and again when the key has changed meanwhile. Errors: that
-// of f; ErrUnavailable with that of ctx.
-func (t *Table[S]) View(ctx context.Context, key string, f func(*S) error) error {
-	for {
-		l, err := t.load(ctx, key, once.Call{})
-		if err != nil {
-			return err
+	t.store = s
+	t.router = s.router
+	t.methodSlots = make(chan struct{}, max(8, 2*runtime.GOMAXPROCS(0)))
+	t.serveKeys = t.serveNodeAPI
+	t.verified.Store(true)
+	t.err = s.declare(func() error {
+		if s.tables[name] != nil {
+			return fmt.Errorf("%w: table %q is declared twice: share one Table", ErrInvalid, name)
 		}
-		_, err = t.run(&l, Tx{Key: key}, func(s *S, _ *Tx) error { return f(s) })
-		if !errors.Is(err, errConflict) {
-			return err
+		if t.err == nil {
+			s.tables[name] = t.declaration
 		}
-	}
+		return t.err
+	})
+	return t
 }
 
-// Set replaces the value of a key, whatever it was. Errors: those of Update.
-func (t *Table[S]) Set(ctx context.Context, key string, s S, o ...Option) error {
-	c, err := t.run(&loaded[S]{s: s}, Tx{Key: key}, func(*S, *Tx) error { return nil })
-	if err == nil && len(o) > 0 {
-		value := func(o *options) { o.asked = append(o.asked, "set", s, appendElements(nil, c.parts)) }
-		c.call, err = nameOf(t.name, key, append(slices.Clip(o), value))
+// Dial returns a table of the cluster that c is connected to. It does not use the network, and the table is
+// usable until c is closed. The error reports an invalid name, option or type.
+//
+// The table's TTL and PrimaryOnly are those that the nodes declare. The first call compares V and the codec
+// with the nodes' declaration, and fails with [ErrTypeMismatch] if they conflict. Added and removed fields
+// do not conflict. Calls fail with [ErrDenied] if the client lacks the credentials for streams, or if its role
+// does not allow them.
+//
+// If the cluster is redeployed with a new ID, calls fail with client.ErrClusterChanged, together with
+// [ErrUnavailable] or [ErrUnknown]. With client.WithFollowNewCluster, only the calls, scans and transactions
+// that have started in the old cluster do, and watches deliver [EventResync].
+func Dial[V any](c *client.Client, name string, options Options) (*Table[V], error) {
+	t := newTable[V](name, options)
+	if t.err != nil {
+		return nil, t.err
 	}
+	t.router = clientRouter(c)
+	return t, nil
+}
+
+// Name returns the name of the table.
+func (t *Table[V]) Name() string { return t.name }
+
+// Partition returns the index of the partition that holds a key. Unlike ClusterKit.GetPartition, it respects
+// hash tags. It does not block, and fails with clusterkit.ErrNotReady until the topology is known.
+func (t *Table[V]) Partition(key string) (int, error) {
+	if t.err != nil {
+		return 0, t.err
+	}
+	routes := t.router.cluster.routes()
+	if routes == nil {
+		return 0, clusterkit.ErrNotReady
+	}
+	return routes.locate(key), nil
+}
+
+func (t *Table[V]) key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
+
+// begin starts a call that concerns the key or prefix name. It applies the default timeout.
+// The caller must call cancel, even after an error.
+func (t *Table[V]) begin(ctx context.Context, name string) (_ context.Context, cancel context.CancelFunc, _ error) {
+	if t.err != nil {
+		return ctx, func() {}, t.err
+	}
+	ctx, cancel = t.withTimeout(ctx)
+	ctx, err := t.pin(ctx)
+	if err != nil {
+		return ctx, cancel, err
+	}
+	return ctx, cancel, t.verify(ctx, name)
+}
+
+// withTimeout applies the default timeout to a context without a deadline.
+func (t *Table[V]) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, t.options.Timeout)
+}
+
+// verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
+func (t *Table[V]) verify(ctx context.Context, name string) error {
+	if t.isVerified() {
+		return nil
+	}
+	response, err := t.send(ctx, name, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}})
 	if err != nil {
 		return err
 	}
-	c.was, c.anew, c.named = whatever, true, c.call.ID != ""
-	return t.asker.put(ctx, key, &c)
+	if err := t.codec.Compatible(response.Result); err != nil {
+		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
+	}
+	t.verifiedIn.Store(pinnedCluster(ctx))
+	t.verified.Store(true)
+	return nil
 }
 
-// Update has f change the value of a key, and returns the new one. If f returns an
-// error or panics, nothing has changed. F runs here, and again when another node has
-// changed the key meanwhile, or begun to lead it: it must change nothing but the value,
-// and not call the table for the same key.
-//
-// Errors: that of f; ErrUnavailable and ErrUnknown with that of ctx, or with what
-// keeps the partition from taking changes; ErrTooLarge, ErrPanicked, ErrTooLate, ErrReused.
-func (t *Table[S]) Update(ctx context.Context, key string, f func(*S, *Tx) error, o ...Option) (S, error) {
-	var none S
-	unlock, err := t.keys.lock(ctx, key)
+// send sends a request to the primary of a key, and converts the response's status to an error.
+func (t *Table[V]) send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
+	var response protocol.Response
+	if err := t.router.sendByKey(ctx, name, request, &response); err != nil {
+		return response, err
+	}
+	return response, responseError(&response)
+}
+
+// entry decodes a record. The error is ErrNotFound if the record does not exist.
+func (t *Table[V]) entry(key string, record *protocol.Record) (Entry[V], error) {
+	if !record.Exists {
+		return Entry[V]{}, ErrNotFound
+	}
+	value, err := t.codec.Decode(record.Value)
 	if err != nil {
-		return none, fmt.Errorf("%w: another call of this node changes the key: %w", ErrUnavailable, err)
+		return Entry[V]{}, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
 	}
-	defer unlock()
-	call, err := nameOf(t.name, key, o)
+	return Entry[V]{Key: key, Value: value, Revision: record.Revision, TTL: record.Remaining}, nil
+}
+
+// onlyRecord returns the record in a successful response to a request for one key.
+func onlyRecord(response *protocol.Response) (*protocol.Record, error) {
+	if len(response.Records) != 1 {
+		return nil, fmt.Errorf("replica: the response has %d records instead of 1", len(response.Records))
+	}
+	return &response.Records[0], nil
+}
+
+// ReadOption changes one call of Get, GetEntry or GetStale.
+type ReadOption struct{ valueLimit int }
+
+// WithValueLimit makes a read fail with [ErrTooLarge] if the encoded value has more than the given number of bytes.
+// The value then stays on its node. A server can use it to limit how many large values it holds at a time.
+// Zero means no limit, and a negative number is [ErrInvalid].
+func WithValueLimit(bytes int) ReadOption { return ReadOption{valueLimit: bytes} }
+
+// Get returns the value of a key. It reflects every write that was acknowledged before the call.
+// The error is [ErrNotFound] if the key does not exist, or [ErrTypeMismatch] if V cannot hold its value.
+func (t *Table[V]) Get(ctx context.Context, key string, options ...ReadOption) (V, error) {
+	entry, err := t.GetEntry(ctx, key, options...)
+	return entry.Value, err
+}
+
+// GetEntry is like Get, but also returns the key's revision and TTL.
+func (t *Table[V]) GetEntry(ctx context.Context, key string, options ...ReadOption) (Entry[V], error) {
+	return t.read(ctx, key, 0, options)
+}
+
+// GetStale is like Get, but may miss the writes that were acknowledged less than maxAge before the call.
+// It can therefore read any in-sync replica: the node's own if it has one, and otherwise each in turn.
+// It asks the partition's primary about once per maxAge. Two calls may return values out of order.
+func (t *Table[V]) GetStale(ctx context.Context, key string, maxAge time.Duration, options ...ReadOption) (V, error) {
+	entry, err := t.read(ctx, key, maxAge, options)
+	return entry.Value, err
+}
+
+func (t *Table[V]) read(
+	ctx context.Context, key string, maxAge time.Duration, options []ReadOption,
+) (_ Entry[V], err error) {
+	operation := "Get"
+	if maxAge > 0 {
+		operation = "GetStale"
+	}
+	ctx, span := t.router.startCall(ctx, operation, t.name)
+	defer span.end(&err)
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
 	if err != nil {
-		return none, err
+		return Entry[V]{}, err
 	}
-	named := call.ID != ""
-	for {
-		l, err := t.load(ctx, key, call)
-		if err != nil || l.was.repeated {
-			return l.s, err
+	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.key(key)}}
+	for _, option := range options {
+		if option.valueLimit < 0 {
+			return Entry[V]{}, fmt.Errorf("%w: the value limit is negative: use 0 for no limit", ErrInvalid)
 		}
-		//#nosec G115 -- milliseconds since the start
-		tx := Tx{Key: key, Seq: l.was.last + 1, Clock: time.Duration(l.was.clock) * time.Millisecond, was: l.was}
-		c, err := t.run(&l, tx, f)
-		if errors.Is(err, errConflict) {
-			continue // f has read of a Map that changed
-		}
-		if err != nil {
-			return none, err
-		}
-		c.follow(l.was)
-		c.call, c.named = call, named
-		state, err := t.asker.change(ctx, key, &c)
-		if errors.Is(err, errConflict) {
-			continue
-		}
-		if err != nil {
-			return none, err
-		}
-		if !named {
-			return t.decode(c.state)
-		}
-		return t.decode(string(state))
+		request.ValueLimit = min(option.valueLimit, protocol.MaxValueBytes)
 	}
-}
-
-// read is what a key was, or that the call was answered before.
-type read struct {
-	seq, last, clock uint64
-	epoch            uint64 // of the primary that has told the clock
-	repeated, absent bool
-}
-
-// loaded is a value on which a function is to run.
-type loaded[S any] struct {
-	s S
-	// before is the value as it is stored, if that has fields that an S has not.
-	before []byte
-	maps   []*elements // what its Maps were
-	was    read
-}
-
-// load returns a value whose Maps read what is touched.
-func (t *Table[S]) load(ctx context.Context, key string, call once.Call) (l loaded[S], err error) {
-	v, was, err := t.ask(ctx, key, call, alongSome)
-	if err != nil {
-		return l, err
-	}
-	if v.large {
-		v.from = t.elements(ctx, key, was.seq)
-	}
-	if was.repeated {
-		l.s, err = t.decode(v.state)
+	var response protocol.Response
+	if maxAge > 0 {
+		err = t.router.sendStale(ctx, maxAge, &request, &response)
 	} else {
-		l, err = t.prepare(v.state, v.from)
+		err = t.router.sendByKey(ctx, key, &request, &response)
 	}
-	l.was = was
-	return l, err
-}
-
-// prepare returns a value on which a function is to run.
-func (t *Table[S]) prepare(state string, from source) (l loaded[S], err error) {
-	if state != "" {
-		unknown, err := unmarshal([]byte(state), &l.s)
-		if err != nil {
-			return l, t.foreign(err)
-		}
-		if unknown {
-			l.before = []byte(state)
-		}
+	if err := cmp.Or(err, responseError(&response)); err != nil {
+		return Entry[V]{}, err
 	}
-	l.maps = bind(&l.s, t.maps, from)
-	return l, nil
+	record, err := onlyRecord(&response)
+	if err != nil {
+		return Entry[V]{}, err
+	}
+	return t.entry(key, record)
 }
 
-// foreign is the error of a value that was written as another type.
-func (t *Table[S]) foreign(err error) error {
-	var s S
-	return fmt.Errorf("%w: table %s, read as %T: %w", ErrOtherType, t.name, s, err)
+// Set stores a value under a key, and restarts the key's TTL. The zero value is an ordinary value.
+// The error is [ErrConditionFailed], [ErrTooLarge], [ErrType] or [ErrKeyReused] if the write is refused.
+func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) (err error) {
+	ctx, span := t.router.startCall(ctx, "Set", t.name)
+	defer span.end(&err)
+	if t.err != nil {
+		return t.err
+	}
+	encoded, err := t.codec.Encode(value)
+	if err != nil {
+		return fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
+	}
+	return t.write(ctx, protocol.Mutation{Key: t.key(key), Value: encoded}, collectWriteOptions(options))
 }
 
-// whole returns a value with all that its Maps have.
-func (t *Table[S]) whole(ctx context.Context, key string) (s S, was read, err error) {
-	v, was, err := t.ask(ctx, key, once.Call{}, alongAll)
+// Delete removes a key. Deleting a key that does not exist is not an error. Delete works on a full disk.
+// The error is [ErrConditionFailed] or [ErrKeyReused] if the write is refused.
+func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOption) (err error) {
+	ctx, span := t.router.startCall(ctx, "Delete", t.name)
+	defer span.end(&err)
+	return t.write(ctx, protocol.Mutation{Key: t.key(key), Delete: true}, collectWriteOptions(options))
+}
+
+func (t *Table[V]) write(ctx context.Context, mutation protocol.Mutation, options writeOptions) error {
+	if options.err != nil {
+		return options.err
+	}
+	ctx, cancel, err := t.begin(ctx, mutation.Key.Name)
+	defer cancel()
+	if err != nil {
+		return err
+	}
+	mutation.TTL = options.ttl
+	mutation.Condition = options.condition
+	mutation.Revision = options.revision
+	kind := "set"
+	if mutation.Delete {
+		kind = "delete"
+	}
+	call := t.router.newCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
+	response, err := t.send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
+	}})
 	if err == nil {
-		s, err = t.open(v)
+		options.setRevision(response.Revision)
 	}
-	return s, was, err
+	return err
 }
 
-func (t *Table[S]) ask(ctx context.Context, key string, call once.Call, along int) (v value, was read, err error) {
-	request := appendCall(fields.Append([]byte{askRow}, rowOf(t.name, key)), call)
-	b, err := t.asker.ask(ctx, key, binary.AppendUvarint(request, uint64(along))) //#nosec G115 -- not negative
-	if errors.Is(err, errTooOld) {
-		err = ErrTooLate // it may have been carried out by an earlier call
+// fingerprint hashes what a call asks for. It returns 0 if the call has no idempotency key.
+func (o *writeOptions) fingerprint(kind string, argument []byte) uint64 {
+	if o.idempotencyKey == "" {
+		return 0
 	}
-	if err != nil {
-		return v, was, err
-	}
-	r := fields.Reader{B: b}
-	how := r.Uvarint()
-	was = read{repeated: how&1 != 0, epoch: how >> 1, clock: r.Uvarint(), seq: r.Uvarint(), last: r.Uvarint()}
-	if v = readValue(&r); r.Bad {
-		return v, was, errMalformed
-	}
-	was.absent = v.state == ""
-	return v, was, nil
+	b := binary.AppendVarint(append([]byte(kind), 0, byte(o.condition)), int64(o.ttl))
+	b = binary.AppendUvarint(b, o.revision)
+	b = binary.AppendUvarint(b, o.requestHash)
+	return xxhash.Sum64(binary.AppendUvarint(b, xxhash.Sum64(argument)))
 }
 
-// read reads a whole value.
-func (t *Table[S]) read(r *fields.Reader) (s S, err error) {
-	v := readValue(r)
-	if r.Bad {
-		return s, errMalformed
+// roundFingerprint is fingerprint for a call that may share its revision with later calls, unless it asks for it.
+func (o *writeOptions) roundFingerprint(kind string, argument []byte) uint64 {
+	if o.revisionOut != nil {
+		kind = "revision of " + kind
 	}
-	return t.open(v)
-}
-
-func (t *Table[S]) open(v value) (S, error) {
-	s, err := t.decode(v.state)
-	if err == nil && v.large && len(t.maps) > 0 {
-		return s, ErrLarge
-	}
-	bind(&s, t.maps, v.from)
-	return s, err
-}
-
-func (t *Table[S]) decode(state string) (s S, err error) {
-	if state == "" {
-		return s, nil
-	}
-	if err := reading.Unmarshal([]byte(state), &s); err != nil {
-		return s, t.foreign(err)
-	}
-	return s, nil
-}
-
-// run calls f, and returns the change that it makes.
-func (t *Table[S]) run(l *loaded[S], tx Tx, f func(*S, *Tx) error) (c change, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			if b, ok := p.(broke); ok {
-				err = b.error
-				return
-			}
-			err = fmt.Errorf("%w: %v (with %q in %s)", ErrPanicked, p, tx.Key, t.name)
-		}
-	}()
-	tx.after = t.after
-	if err := f(&l.s, &tx); err != nil {
-		return change{}, err
-	}
-	b, err := marshal(&l.s)
-	if err != nil {
-		return change{}, fmt.Errorf("replica: the value of %q in %s: %w", tx.Key, t.name, err)
-	}
-	if l.before != nil && !tx.whole && !(bytes.Equal(b, t.zero) && without[S](l.before)) {
-		if b, err = keep[S](l.before, b); err != nil {
-			return change{}, err
-		}
-	}
-	if bytes.Equal(b, t.zero) {
-		b, tx.after = nil, 0
-	}
-	c = change{key: rowOf(t.name, tx.Key), after: tx.after, state: string(b), anew: tx.was.absent}
-	if c.state != "" {
-		c.parts = changed(&l.s, t.maps, l.maps)
-	}
-	return c, nil
-}
-
-// keys has the calls of one node change a key one after the other, so that only nodes
-// meet.
-type keys struct {
-	mu     sync.Mutex
-	locked map[string]*turn
-}
-
-type turn struct {
-	free chan struct{} // cap 1
-	want int
-}
-
-func (k *keys) lock(ctx context.Context, key string) (unlock func(), err error) {
-	k.mu.Lock()
-	if k.locked == nil {
-		k.locked = make(map[string]*turn)
-	}
-	t := k.locked[key]
-	if t == nil {
-		t = &turn{free: make(chan struct{}, 1)}
-		k.locked[key] = t
-	}
-	t.want++
-	k.mu.Unlock()
-	done := func() {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if t.want--; t.want == 0 {
-			delete(k.locked, key)
-		}
-	}
-	select {
-	case t.free <- struct{}{}:
-		return func() { <-t.free; done() }, nil
-	case <-ctx.Done():
-		done()
-		return nil, ctx.Err()
-	}
+	return o.fingerprint(kind, argument)
 }

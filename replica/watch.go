@@ -2,155 +2,339 @@ package replica
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
-	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/fields"
-	"github.com/skshohagmiah/clusterkit/replica/internal/host"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
+
+// MaxWatches is the number of watches that one node or client can run, on all tables together. A watch of a
+// prefix without a hash tag counts once for each partition.
+const MaxWatches = 200_000
+
+// ErrTooManyWatches means that a watch would exceed [MaxWatches] or a node's clusterkit.ClientLimits.
+// A watch of Dial reports the latter as the cause of ErrUnavailable, and continues when the node has room.
+const ErrTooManyWatches = Error("replica: too many watches")
 
 const (
-	// watchWithin is how long a primary keeps a watcher whose key does not change: it
-	// may be gone.
-	watchWithin = 30 * time.Second
+	// keyPollTimeout is the duration of the long poll for a key. Heartbeats detect a dead connection earlier.
+	keyPollTimeout = 5 * time.Minute
+	// unreachableTimeout is how long the requests of a watch may fail before the consumer gets an error.
+	unreachableTimeout = 4 * time.Second
+	// The pause between two attempts of a watch is longer than that of a call, because there may be many watches.
+	minPollDelay = 20 * time.Millisecond
+	maxPollDelay = time.Second
+	// maxImmediatePolls limits the requests of watches to one partition that do not wait for a change. Without it,
+	// many watches that start or resume together would delay other calls, time out together, and retry forever.
+	maxImmediatePolls = 32
+	// pollQueueTimeout is how long a request that has not failed yet may wait for that limit.
+	pollQueueTimeout = 30 * time.Second
 )
 
-// Watch yields the value of a key, and again after changes: it may skip some, but never
-// the last, and yields a value again that was another one meanwhile. It ends with ctx, and
-// with an error that waiting does not mend, which it yields. ErrLarge does not end it.
-func (t *Table[S]) Watch(ctx context.Context, key string) iter.Seq2[S, error] {
-	return func(yield func(S, error) bool) {
-		for since := uint64(0); ; {
-			request := binary.AppendUvarint(fields.Append([]byte{askWatch}, rowOf(t.name, key)), since)
-			b, err := t.asker.ask(ctx, key, request)
-			if ctx.Err() != nil {
+// errOtherCluster means that the cluster was replaced by a new one while a watch was running.
+var errOtherCluster = errors.New("the cluster has been recreated")
+
+// EventType is the kind of an [Event].
+type EventType uint8
+
+// The types of events. An event that comes with an error has the type 0, unless only its value is unreadable.
+const (
+	// EventPut reports the value of a key.
+	EventPut EventType = iota + 1
+	// EventDelete reports that a key does not exist. The event has no value.
+	EventDelete
+	// EventExpire reports that the TTL of a key has ended. The event has no value.
+	EventExpire
+	// EventSynced ends a listing. The events so far add up to the entries of the prefix.
+	EventSynced
+	// EventResync means that changes were missed. The consumer must drop its state. A new listing follows.
+	EventResync
+)
+
+// String returns "put", "delete", "expire", "synced" or "resync".
+func (t EventType) String() string {
+	if t < EventPut || t > EventResync {
+		return fmt.Sprintf("EventType(%d)", uint8(t))
+	}
+	return [...]string{"put", "delete", "expire", "synced", "resync"}[t-EventPut]
+}
+
+// Event is what a watch delivers.
+type Event[V any] struct {
+	Type EventType
+	// Entry is zero in EventSynced and EventResync.
+	Entry[V]
+	// Cursor is the place after this event. [Table.WatchPrefix] sets it from EventSynced on, until an EventResync.
+	Cursor Cursor
+}
+
+// recordEvent is an event whose value is not decoded.
+type recordEvent struct {
+	kind   EventType
+	record protocol.Record
+	cursor Cursor
+}
+
+func changeEvent(record protocol.Record, cursor Cursor) recordEvent {
+	event := recordEvent{kind: EventDelete, record: record, cursor: cursor}
+	if record.Exists {
+		event.kind = EventPut
+	} else if record.Expired {
+		event.kind = EventExpire
+	}
+	return event
+}
+
+// Watch follows one key. The first event is its current state: EventPut, or EventDelete if it does not exist.
+// Each later event is a newer committed state. Watch may skip states, but never the latest one. It reports an
+// expiry as EventDelete. It repeats EventDelete if the key has existed in between, and may do so after
+// a failover. To get every change, use [Table.WatchPrefix].
+//
+// The caller may continue after two kinds of errors. [ErrUnavailable] repeats every few seconds while the
+// key's primary is unreachable. A value that cannot be decoded comes as an EventPut without a Value.
+// Any other error is the last one: the cause of ctx, clusterkit.ErrStopped, client.ErrClosed,
+// [ErrTooManyWatches], client.ErrClusterChanged, or an error about the table or the key. If the client follows
+// a redeployed cluster, the watch delivers EventResync and then the key's state there, with unrelated revisions.
+//
+// The watch runs while the caller ranges over it. Leaving the loop releases everything.
+func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
+	return t.decodeEvents(ctx, key, t.router.watchKey(ctx, t.key(key)))
+}
+
+// decodeEvents checks the table, and then decodes the events of a watch of the key or prefix name.
+func (t *Table[V]) decodeEvents(
+	ctx context.Context, name string, events iter.Seq2[recordEvent, error],
+) iter.Seq2[Event[V], error] {
+	return func(yield func(Event[V], error) bool) {
+		for {
+			err := t.check(ctx, name, unreachableTimeout)
+			if err == nil {
+				break
+			}
+			if t.err == nil && t.router.watchEnded(ctx) != nil {
+				yield(Event[V]{}, t.router.watchEnded(ctx))
 				return
 			}
-			if errors.Is(err, ErrNoTable) && errors.Is(err, ErrUnavailable) { // not all nodes have tables yet
-				t.asker.rest(ctx, t.asker.way.version(), time.Second)
-				continue
+			isFollowed := t.router.followsNewCluster() && t.router.replacement() == nil
+			if isFollowed && errors.Is(err, client.ErrClusterChanged) {
+				continue // The consumer has got nothing from the old cluster.
 			}
-			r := fields.Reader{B: b}
-			now := r.Uvarint()
-			if now == since && err == nil {
-				continue // the primary has kept this long enough
+			if !yield(Event[V]{}, err) || !errors.Is(err, context.DeadlineExceeded) {
+				return
 			}
-			var s S
-			if err == nil {
-				s, err = t.read(&r)
+		}
+		for raw, err := range events {
+			event := Event[V]{Type: raw.kind, Cursor: raw.cursor}
+			if raw.kind == EventPut {
+				event.Entry, err = t.namedEntry(&raw.record)
+			} else {
+				event.Entry = Entry[V]{Key: raw.record.Name, Revision: raw.record.Revision}
 			}
-			if since = now; !yield(s, err) || err != nil && !errors.Is(err, ErrLarge) {
+			if !yield(event, err) {
 				return
 			}
 		}
 	}
 }
 
-// watchers wait for changes of rows, on the node that leads their partitions.
-type watchers struct {
-	mu  sync.Mutex
-	all map[string][]watcher
-}
-
-type watcher struct {
-	since  uint64
-	epoch  uint64
-	came   time.Time
-	answer func([]byte)
-}
-
-// watch answers when the row has changed since then: at once, or later.
-func (c *core) watch(p *clusterkit.Partition, key string, since uint64, answer func([]byte)) {
-	clock, waits := uint64(0), false
-	var reply []byte
-	err := c.host.Read(p, func(s host.State) {
-		r := s.(*rows)
-		clock = c.clocks.now(p, r.clock)
-		first := uint64(1)
-		if p.Losses > 0 {
-			first = p.Epoch << epochBits
-		}
-		last := max(first, r.last)
-		if waits = !r.changed(key, since) && first <= since && since <= last; !waits { // or what it has seen is lost
-			reply = r.get(key).appendTo(binary.AppendUvarint(say(tellDone, clock), last), alongAll)
+// watchKey is Table.Watch without the decoding.
+func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recordEvent, error] {
+	return func(yield func(recordEvent, error) bool) {
+		if err := r.addWatches(ctx, 1); err != nil {
+			yield(recordEvent{}, err)
 			return
 		}
-		c.watchers.mu.Lock() // beside which nothing is applied: no change is missed
-		defer c.watchers.mu.Unlock()
-		if c.watchers.all == nil {
-			c.watchers.all = make(map[string][]watcher)
-		}
-		c.watchers.all[key] = append(c.watchers.all[key], watcher{since, p.Epoch, time.Now(), answer})
-	})
-	switch {
-	case waits && err != nil: // the version by which it has lost the partition may have passed
-		c.watchers.release(func(row string, w watcher) bool { return row == key })
-	case waits:
-	case err != nil:
-		answer(unable(err))
-	default:
-		answer(reply)
-	}
-}
-
-// tell answers those who wait for a row, and have not seen the change: after a split the other half
-// may apply old ones again, from its log.
-func (w *watchers) tell(key string, last uint64, now row) {
-	w.mu.Lock()
-	var all, rest []watcher
-	for _, one := range w.all[key] {
-		if one.since < last {
-			all = append(all, one)
-		} else {
-			rest = append(rest, one)
-		}
-	}
-	if delete(w.all, key); len(rest) > 0 {
-		w.all[key] = rest
-	}
-	w.mu.Unlock()
-	for _, one := range all {
-		one.answer(now.appendTo(binary.AppendUvarint(say(tellDone, 0), last), alongAll))
-	}
-}
-
-// followWatchers has those ask again whose key has another primary, or epoch, until ctx ends: this
-// node's own callers would not notice.
-func (c *core) followWatchers(ctx context.Context) {
-	for version := uint64(0); c.ck.WaitVersion(ctx, version+1) == nil; wakeup.Sleep(ctx, leadAgain) {
-		version = c.ck.Snapshot().Version
-		c.watchers.release(func(row string, w watcher) bool {
-			_, key := split([]byte(row))
-			p, err := c.ck.GetPartition(key)
-			return err != nil || p.Epoch != w.epoch || p.Primary == ""
-		})
-	}
-}
-
-// release has some ask again, after a pause: a node without a lease releases them at once.
-func (w *watchers) release(which func(row string, w watcher) bool) {
-	var over []watcher
-	w.mu.Lock()
-	for key, all := range w.all {
-		rest := all[:0]
-		for _, one := range all {
-			if which(key, one) {
-				over = append(over, one)
-			} else {
-				rest = append(rest, one)
+		defer r.removeWatches(ctx, 1)
+		// The consumer knows the key at request.Revision in the cluster with the ID known.
+		known := ""
+		request := protocol.Request{Op: protocol.OpWatchKey, Keys: []protocol.Key{key}}
+		for {
+			var response protocol.Response
+			routes, err := r.watchRoutes(ctx)
+			first := err == nil && routes.clusterID() != known
+			if first && known != "" {
+				known = ""
+				if !yield(recordEvent{kind: EventResync}, nil) {
+					return
+				}
+			}
+			if first {
+				request.Revision = 0
+				request.After = replog.Position{}
+			}
+			if err == nil {
+				request.NoWait = first
+				target := shard{partition: routes.locate(key.Name), count: routes.partitionCount()}
+				err = r.poll(ctx, routes.clusterID(), target, &request, &response, keyPollTimeout)
+			}
+			if err == nil {
+				request.After = response.Position
+			}
+			switch {
+			case err == errSplit || err == errOtherCluster:
+			case err != nil:
+				if !yield(recordEvent{}, err) || !isUnreachable(err) {
+					return
+				}
+			case first || len(response.Records) > 0:
+				var record protocol.Record
+				if len(response.Records) > 0 {
+					record = response.Records[0]
+				}
+				record.Name = key.Name
+				known = routes.clusterID()
+				request.Revision = record.Revision
+				if !yield(changeEvent(record, Cursor{}), nil) {
+					return
+				}
 			}
 		}
-		if w.all[key] = rest; len(rest) == 0 {
-			delete(w.all, key)
-		}
 	}
-	w.mu.Unlock()
-	for _, one := range over {
-		one.answer(say(tellElse, 0))
+}
+
+// addWatches counts n more watches, for the router and for the client in ctx. If it succeeds, the caller must
+// call removeWatches later.
+func (r *router) addWatches(ctx context.Context, n int64) error {
+	if r.watches.Add(n) > MaxWatches {
+		r.watches.Add(-n)
+		return fmt.Errorf("%w: the limit is %d: end other watches, or watch a common prefix",
+			ErrTooManyWatches, MaxWatches)
+	}
+	if err := access.FromContext(ctx).Reserve(access.Watches, n); err != nil {
+		r.watches.Add(-n)
+		return fmt.Errorf("%w: %w", ErrTooManyWatches, err)
+	}
+	return nil
+}
+
+func (r *router) removeWatches(ctx context.Context, n int64) {
+	r.watches.Add(-n)
+	access.FromContext(ctx).Release(access.Watches, n)
+}
+
+// unreachableError is an ErrUnavailable after which a watch can continue.
+type unreachableError struct{ error }
+
+func (e unreachableError) Unwrap() error { return e.error }
+
+func isUnreachable(err error) bool {
+	_, ok := errors.AsType[unreachableError](err)
+	return ok
+}
+
+// watchEnded returns the last error of a watch if ctx is done or the router is closed, and otherwise nil.
+func (r *router) watchEnded(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return causeOf(ctx)
+	}
+	if r.ctx.Err() != nil {
+		return r.closedErr
+	}
+	return nil
+}
+
+// watchRoutes is routes with the errors of a watch.
+func (r *router) watchRoutes(ctx context.Context) (routes, error) {
+	if err := r.watchEnded(ctx); err != nil {
+		return nil, err
+	}
+	if r.cluster.routes() != nil {
+		return r.routes(ctx)
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
+	defer cancel()
+	routes, err := r.routes(waitCtx)
+	switch {
+	case err == nil:
+		return routes, nil
+	case r.watchEnded(ctx) != nil:
+		return nil, r.watchEnded(ctx)
+	case waitCtx.Err() != nil:
+		return nil, unreachableError{err}
+	}
+	return nil, err
+}
+
+// poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
+// ask for an immediate response, because only that tells an idle partition from an unreachable one.
+//
+// The error is errSplit, errOtherCluster, errCompacted, an unreachableError, or one that ends the watch.
+func (r *router) poll(
+	ctx context.Context, clusterID string, target shard, request *protocol.Request, response *protocol.Response,
+	timeout time.Duration,
+) error {
+	if request.NoWait {
+		timeout = unreachableTimeout
+	}
+	x := exchange{router: r, target: target, request: request, response: response}
+	var failingSince time.Time
+	for {
+		routes, err := r.watchRoutes(ctx)
+		switch {
+		case err != nil:
+			return err
+		case routes.clusterID() != clusterID:
+			return errOtherCluster
+		case routes.partitionCount() != target.count:
+			return errSplit
+		case x.failures > 0 && time.Since(failingSince) >= unreachableTimeout:
+			return unreachableError{x.giveUp(nil)}
+		}
+		release, err := x.admitPoll(ctx)
+		if err != nil {
+			return err
+		}
+		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
+		next := x.attempt(attemptCtx, routes)
+		cancel()
+		release()
+		switch next {
+		case stepDone:
+			return responseError(response)
+		case stepGiveUp:
+			return x.cause
+		case stepRetry, stepBackOff:
+		}
+		if x.failures == 0 {
+			failingSince = time.Now()
+		}
+		x.failures++
+		request.NoWait = true
+		timeout = unreachableTimeout
+		r.pause(ctx, routes, wakeup.Backoff(x.failures, minPollDelay, maxPollDelay))
+	}
+}
+
+// admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
+func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
+	// Feeds are few, and their subscribers must not wait for the watches that start.
+	if isFeed := len(x.request.Filter.Lengths) > 0; isFeed || !x.request.NoWait {
+		return func() {}, nil
+	}
+	r := x.router
+	semaphore, ok := r.pollSlots.Load(x.target.partition)
+	if !ok {
+		semaphore, _ = r.pollSlots.LoadOrStore(x.target.partition, make(chan struct{}, maxImmediatePolls))
+	}
+	slots := semaphore.(chan struct{})
+	timeout := pollQueueTimeout
+	if x.failures > 0 {
+		timeout = unreachableTimeout
+	}
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
+	case <-ctx.Done():
+		return nil, causeOf(ctx)
+	case <-timer.C:
+		return nil, unreachableError{x.giveUp(errors.New("other watches are waiting for the same partition"))}
 	}
 }

@@ -2,71 +2,292 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"iter"
+	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
-// TestWatchWithoutLease: a watcher on a primary that is cut off pauses between its tries.
-func TestWatchWithoutLease(t *testing.T) {
-	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[int]]) {
-		ctx, cancel := context.WithTimeout(l.T.Context(), watchWithin+5*time.Second)
-		defer cancel()
-		key, table := ledBy(l, 3), l.Running()[3].App
-		var tries atomic.Int64
-		c := table.asker.way.(*core)
-		c.serve = func(request []byte, answer func([]byte)) {
-			if tries.Add(1) == 10_000 { // else virtual time stands still
-				cancel()
-			}
-			c.answer(request, answer)
+// eventReader pulls the events of a watch.
+type eventReader struct {
+	l    notesLab
+	next func() (Event[string], error, bool)
+	stop func()
+}
+
+func (l notesLab) read(events iter.Seq2[Event[string], error]) eventReader {
+	next, stop := iter.Pull2(events)
+	return eventReader{l: l, next: next, stop: stop}
+}
+
+func (r eventReader) want(kind EventType, key, value string) Event[string] {
+	r.l.T.Helper()
+	event, err, _ := r.next()
+	if err != nil || event.Type != kind || event.Key != key || event.Value != value {
+		r.l.T.Fatalf("got %v %q=%q, %v; want %v %q=%q", event.Type, event.Key, event.Value, err, kind, key, value)
+	}
+	return event
+}
+
+func TestWatch_ReportsStateAndChanges(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		ctx := l.T.Context()
+		remote, c := l.dial()
+		defer c.Close()
+		for _, table := range []*Table[string]{l.table(), remote} {
+			key := l.read(table.Watch(ctx, "k"))
+			defer key.stop()
+			key.want(EventDelete, "k", "")
+			l.must(table.Set(ctx, "k", "1"))
+			key.want(EventPut, "k", "1")
+
+			prefix := l.read(table.WatchPrefix(ctx, "k"))
+			defer prefix.stop()
+			prefix.want(EventPut, "k", "1")
+			prefix.want(EventSynced, "", "")
+			l.must(table.Set(ctx, "other", "1"))
+			l.must(table.Delete(ctx, "k"))
+			key.want(EventDelete, "k", "")
+			l.must(table.Set(ctx, "k", "2", WithTTL(time.Second)))
+			key.want(EventPut, "k", "2")
+			key.want(EventDelete, "k", "")
+			prefix.want(EventDelete, "k", "")
+			prefix.want(EventPut, "k", "2")
+			prefix.want(EventExpire, "k", "")
 		}
-		for range table.Watch(ctx, key) {
-			l.Net.Isolate(lab.IP(3))
-		}
-		if tries.Load() >= 10_000 {
-			l.T.Errorf("the watcher has asked %d times within seconds", tries.Load())
-		}
-		l.Net.Heal()
 	})
 }
 
-// TestAnswerToEarlierLife: what a node has asked before it restarted answers none of its calls since.
-func TestAnswerToEarlierLife(t *testing.T) {
-	virtual(t, 3, Options{}, func(l *lab.Lab[*Table[int]]) {
-		ctx, cancel := context.WithTimeout(l.T.Context(), watchWithin/2)
+// A caller that waits for a lock to be released must hear of it, even if it never saw the lock being taken.
+func TestWatch_RepeatsDeleteIfKeyExistedInBetween(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		ctx, cancel := context.WithTimeout(l.T.Context(), 3*keyPollTimeout)
 		defer cancel()
-		key := ledBy(l, 3)
-		var seen atomic.Int64
-		var watchers sync.WaitGroup
-		watch := func(key string) {
-			table := l.Running()[2].App
-			watchers.Go(func() {
-				for n := range table.Watch(ctx, key) {
-					seen.Add(int64(n))
+		table := l.table()
+		key := l.read(table.Watch(ctx, "{k}"))
+		defer key.stop()
+		key.want(EventDelete, "{k}", "")
+		l.must(table.Set(ctx, "{k}", "1"))
+		l.must(table.Delete(ctx, "{k}"))
+		key.want(EventDelete, "{k}", "")
+
+		// Writes to other keys of the partition do not repeat it.
+		l.must(table.Set(ctx, "{k}other", "1"))
+		time.AfterFunc(keyPollTimeout*3/2, func() { l.must(table.Set(ctx, "{k}", "2")) })
+		key.want(EventPut, "{k}", "2")
+	})
+}
+
+// wantUnavailable reads an ErrUnavailable, which must come within the limit.
+func (r eventReader) wantUnavailable(limit time.Duration) error {
+	r.l.T.Helper()
+	started := time.Now()
+	event, err, _ := r.next()
+	if !errors.Is(err, ErrUnavailable) || time.Since(started) > limit {
+		r.l.T.Fatalf("got %v %q, %v after %v; want ErrUnavailable", event.Type, event.Key, err, time.Since(started))
+	}
+	return err
+}
+
+// nextEvent skips the errors of an outage.
+func (r eventReader) nextEvent() Event[string] {
+	r.l.T.Helper()
+	for range 10 {
+		if event, err, _ := r.next(); !errors.Is(err, ErrUnavailable) {
+			r.l.must(err)
+			return event
+		}
+	}
+	r.l.T.Fatal("the watch did not resume")
+	return Event[string]{}
+}
+
+// bothWatches returns a key watch and a prefix watch that have reported that the key "k" is absent.
+func (l notesLab) bothWatches(ctx context.Context, table *Table[string]) []eventReader {
+	key, prefix := l.read(table.Watch(ctx, "k")), l.read(table.WatchPrefix(ctx, "k"))
+	key.want(EventDelete, "k", "")
+	prefix.want(EventSynced, "", "")
+	return []eventReader{key, prefix}
+}
+
+func TestWatch_ReportsOutageAndResumes(t *testing.T) {
+	cuts := map[string]func(l notesLab, node string){
+		"requests":  func(l notesLab, node string) { l.Net.Cut(notesClientIP, node) },
+		"responses": func(l notesLab, node string) { l.Net.Cut(node, notesClientIP) },
+		"both":      func(l notesLab, _ string) { l.Net.Isolate(notesClientIP) },
+	}
+	for name, cut := range cuts {
+		t.Run(name, func(t *testing.T) {
+			runNotes(t, 3, func(l notesLab) {
+				ctx := l.T.Context()
+				remote, c := l.dial()
+				defer c.Close()
+				watches := l.bothWatches(ctx, remote)
+				for node := range l.Running() {
+					cut(l, lab.IP(node))
+				}
+				for _, watch := range watches {
+					defer watch.stop()
+					_ = watch.wantUnavailable(15 * time.Second)
+				}
+				l.must(l.table().Set(ctx, "k", "1"))
+				l.Net.Heal()
+				for _, watch := range watches {
+					if event := watch.nextEvent(); event.Type != EventPut || event.Value != "1" {
+						l.T.Errorf("got %+v, want the write during the outage", event)
+					}
 				}
 			})
-			time.Sleep(100 * time.Millisecond)
+		})
+	}
+}
+
+func TestWatch_ReportsLostQuorum(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		watches := l.bothWatches(l.T.Context(), l.table())
+		l.Net.Isolate(lab.IP(1))
+		for _, watch := range watches {
+			defer watch.stop()
+			_ = watch.wantUnavailable(15 * time.Second)
 		}
-		is(l.T, "pause", l.Running()[1].Kit.Admin().Pause(ctx, time.Hour, ""), nil)
-		watch(key)
-		l.Crash(2)
-		l.Start(2)
-		l.Healthy()
-		for i := 0; ; i++ { // of the same partition
-			p, _ := l.Running()[3].Kit.GetPartition(key)
-			if q, _ := l.Running()[3].Kit.GetPartition(fmt.Sprint("other", i)); p == q {
-				watch(fmt.Sprint("other", i))
-				break
+		l.Net.Heal()
+		l.must(l.Running()[2].App.Set(l.T.Context(), "k", "1"))
+		for _, watch := range watches {
+			if event := watch.nextEvent(); event.Type != EventPut {
+				l.T.Errorf("got %+v, want the put", event)
 			}
 		}
-		is(l.T, "set", l.Running()[3].App.Set(ctx, key, 7), nil)
-		if watchers.Wait(); seen.Load() != 0 {
-			l.T.Errorf("the watcher of another key sees %d", seen.Load())
+	})
+}
+
+func TestWatch_EndsWithContextClientOrNode(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		ctx, cancel := context.WithCancel(l.T.Context())
+		defer cancel()
+		remote, c := l.dial()
+		for _, test := range []struct {
+			ctx   context.Context
+			table *Table[string]
+			end   func()
+			want  error
+		}{
+			{ctx, remote, cancel, context.Canceled},
+			{l.T.Context(), remote, func() { _ = c.Close() }, client.ErrClosed},
+			{l.T.Context(), l.Running()[2].App, func() { l.Stop(2) }, clusterkit.ErrStopped},
+		} {
+			var consumers sync.WaitGroup
+			for _, watch := range l.bothWatches(test.ctx, test.table) {
+				consumers.Go(func() {
+					defer watch.stop()
+					_, err, _ := watch.next()
+					if _, _, more := watch.next(); more || !errors.Is(err, test.want) {
+						l.T.Errorf("got %v and more=%v, want %v as the last error", err, more, test.want)
+					}
+				})
+			}
+			time.Sleep(time.Second)
+			test.end()
+			consumers.Wait()
+			if n := test.table.router.watches.Load(); n != 0 {
+				l.T.Errorf("%d watches are still counted", n)
+			}
+		}
+	})
+}
+
+func TestWatch_NoticesRecreatedCluster(t *testing.T) {
+	runNotes(t, 1, func(l notesLab) {
+		ctx := l.T.Context()
+		remote, c := l.dial()
+		defer c.Close()
+		watches := l.bothWatches(ctx, remote)
+		old := l.read(l.table().WatchPrefix(ctx, "k"))
+		cursor := old.want(EventSynced, "", "").Cursor
+		old.stop()
+		l.Stop(1)
+		l.must(os.RemoveAll(l.Dir(1)))
+		l.Start(1)
+		l.Healthy()
+		l.must(l.table().Set(ctx, "k", "new"))
+
+		// A client stays with its cluster.
+		for _, watch := range watches {
+			defer watch.stop()
+			wantClusterChanged(l.T, "a watch", watch.lastError())
+		}
+		resumed := l.read(l.table().WatchPrefix(ctx, "k", ResumeFrom(cursor)))
+		defer resumed.stop()
+		resumed.want(EventResync, "", "")
+		resumed.want(EventPut, "k", "new")
+		resumed.want(EventSynced, "", "")
+	})
+}
+
+func TestWatch_RefusesMoreThanTheLimit(t *testing.T) {
+	runNotes(t, 1, func(l notesLab) {
+		ctx, table := l.T.Context(), l.table()
+		table.router.watches.Add(MaxWatches - 1)
+		if err := firstScanError(table.WatchPrefix(ctx, "")); !errors.Is(err, ErrTooManyWatches) {
+			l.T.Errorf("watch of all partitions: %v, want ErrTooManyWatches", err)
+		}
+		for range table.Watch(ctx, "a") {
+			if err := firstScanError(table.Watch(ctx, "b")); !errors.Is(err, ErrTooManyWatches) {
+				l.T.Errorf("second watch: %v, want ErrTooManyWatches", err)
+			}
+			break
+		}
+		l.must(firstScanError(table.Watch(ctx, "b")))
+	})
+}
+
+func TestWatch_ManyWatchesDelayNothingAndFreeTheirMemory(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		const watches = 20_000
+		remote, c := l.dial()
+		defer c.Close()
+		round := func(prefix string) {
+			ctx, cancel := context.WithCancel(l.T.Context())
+			var started, consumers sync.WaitGroup
+			started.Add(watches)
+			for i := range watches {
+				consumers.Go(func() {
+					for event := range remote.Watch(ctx, fmt.Sprint(prefix, i)) {
+						if event.Type != 0 {
+							started.Done()
+						}
+					}
+				})
+			}
+			started.Wait()
+			time.Sleep(time.Second)
+			before := l.Net.SentTo(notesClientIP)
+			time.Sleep(10 * time.Second)
+			if received := l.Net.SentTo(notesClientIP) - before; received > watches {
+				l.T.Errorf("the idle client received %d bytes", received)
+			}
+			started.Add(1)
+			began := time.Now()
+			l.must(remote.Set(ctx, prefix+"7", "x"))
+			started.Wait()
+			if elapsed := time.Since(began); elapsed > 50*time.Millisecond {
+				l.T.Errorf("a write and its event took %v", elapsed)
+			}
+			cancel()
+			consumers.Wait()
+			time.Sleep(time.Second) // The cancellations cross the network.
+		}
+		round("a") // The runtime keeps the descriptors of the goroutines.
+		before := liveHeapBytes()
+		round("b")
+		if grown := liveHeapBytes() - before; grown > 100*watches {
+			l.T.Errorf("the heap has grown by %d bytes for each canceled watch", grown/watches)
 		}
 	})
 }

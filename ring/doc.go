@@ -1,17 +1,13 @@
-// Package ring is the arithmetic of ClusterKit: which partition a key belongs
-// to, and which node would ideally lead a partition.
+// Package ring maps keys to partitions. Nodes and clients both use it, so that they agree on the
+// partition of every key.
 //
-//	key ──hash──▶ uint64 ──mod P──▶ partition ──bounded-load ring──▶ ideal owner
+//	key ──hash──▶ uint64 ──mod partition count──▶ partition
 //
-// Everything here is a pure function of its arguments: no state, no clock, no
-// I/O, no goroutine. All of it may be called concurrently.
+// The mapping is a contract with clients in other languages and never changes. [Hash] describes the
+// supported hash functions. The file testdata/vectors.json has test vectors for such clients.
 //
-// The partition of a key is part of the contract with clients in other
-// languages and never changes: it is hash(key) mod the partition count, with
-// the hashes described at [Hash]. Vectors to check such a client against are in
-// testdata/vectors.json.
+// All functions are pure and safe for concurrent use.
 //
-// The ideal owner is advice, not a placement: the ring knows no weights, no
-// zones and nothing of what nodes hold already. The planner asks it only where
-// nothing speaks for another node.
+// The cluster's topology, not this package, records which nodes hold a partition. The rebalancer
+// assigns them with help from the consistent hash ring in the subpackage hashring.
 package ring

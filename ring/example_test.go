@@ -18,10 +18,10 @@ func ExampleLocator_Locate() {
 }
 
 func ExampleLocator_Key() {
-	now, _ := ring.NewLocator(ring.XXHash64, 16)
-	later, _ := ring.NewLocator(ring.XXHash64, 128)
-	key := now.Key(5)
-	fmt.Println(now.Locate(key), later.Locate(key))
+	before, _ := ring.NewLocator(ring.XXHash64, 16)
+	after, _ := ring.NewLocator(ring.XXHash64, 128)
+	key := before.Key(5)
+	fmt.Println(before.Locate(key), after.Locate(key))
 	// Output: 5 5
 }
 
@@ -33,21 +33,4 @@ func ExampleParseHash() {
 	// Output:
 	// fnv1a uint32 <nil>
 	// ring: Hash "crc32" is unknown: use one of xxhash64, fnv1a, md5
-}
-
-func ExampleIdeal() {
-	owners, err := ring.Ideal(4, []string{"node-1", "node-2"})
-	fmt.Println(owners, err)
-	// Output: [node-1 node-2 node-2 node-1] <nil>
-}
-
-func ExampleScore() {
-	best, top := "", uint64(0)
-	for _, node := range []string{"node-1", "node-2", "node-3"} {
-		if s := ring.Score(7, node); s > top {
-			best, top = node, s
-		}
-	}
-	fmt.Println("partition 7 prefers", best)
-	// Output: partition 7 prefers node-2
 }

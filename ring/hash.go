@@ -1,7 +1,7 @@
 package ring
 
 import (
-	"crypto/md5" //#nosec G501 -- one of the hashes that clients know, and no protection
+	"crypto/md5" //#nosec G501 -- MD5 only distributes keys; it has no security role
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -9,18 +9,18 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Hash is the function that turns a key into a number. The zero value is
+// Hash identifies the hash function that is applied to keys. The zero value is
 // [XXHash64], the default.
 type Hash uint8
 
 const (
-	// XXHash64 is XXH64 with seed 0; all 64 bits take part in the modulo.
+	// XXHash64 is XXH64 with seed 0; the modulo uses all 64 bits.
 	XXHash64 Hash = iota
 	// FNV1a is the 32-bit FNV-1a hash.
 	FNV1a
 	// MD5 is the first four bytes of the MD5 sum, read as a big-endian number.
-	// It costs about twenty times as much as XXHash64 and is there for clients
-	// that have nothing else.
+	// It is about twenty times slower than XXHash64. Use it only if a client
+	// supports no other hash.
 	MD5
 )
 
@@ -55,7 +55,7 @@ func (h Hash) String() string {
 	return fmt.Sprintf("Hash(%d)", uint8(h))
 }
 
-// Encoding names how the hash becomes a number: "uint64", "uint32" or
+// Encoding returns how the hash is read as a number: "uint64", "uint32" or
 // "big_endian_uint32". It is empty for an unknown hash.
 func (h Hash) Encoding() string {
 	if int(h) < len(hashes) {
@@ -64,8 +64,9 @@ func (h Hash) Encoding() string {
 	return ""
 }
 
-// Sum returns the hash of the key, below 1<<32 for the 32-bit hashes. It does
-// not allocate. An unknown hash counts as XXHash64; [NewLocator] refuses it.
+// Sum returns the hash of the key. The 32-bit hashes return values below 1<<32.
+// Sum does not allocate, except for MD5 of keys over 256 bytes. It treats an
+// unknown hash as XXHash64; [NewLocator] rejects one.
 func (h Hash) Sum(key string) uint64 {
 	switch h {
 	case FNV1a:
@@ -73,13 +74,10 @@ func (h Hash) Sum(key string) uint64 {
 	case MD5:
 		return uint64(md5Prefix(key))
 	}
-	return XX(key)
+	return xxhash.Sum64String(key)
 }
 
-// XX is the sum of the default, [XXHash64].
-func XX(key string) uint64 { return xxhash.Sum64String(key) }
-
-// fnv1a is hash/fnv's New32a without its interface and its allocation.
+// fnv1a computes the same sum as hash/fnv.New32a, without allocating.
 func fnv1a(key string) uint32 {
 	const (
 		offset = 2166136261
@@ -100,9 +98,9 @@ func md5Prefix(key string) uint32 {
 	var buf [md5StackBytes]byte
 	var sum [md5.Size]byte
 	if len(key) <= len(buf) {
-		sum = md5.Sum(buf[:copy(buf[:], key)]) //#nosec G401 -- it spreads keys, and protects nothing
+		sum = md5.Sum(buf[:copy(buf[:], key)]) //#nosec G401 -- MD5 only distributes keys
 	} else {
-		sum = md5.Sum([]byte(key)) //#nosec G401 -- it spreads keys, and protects nothing
+		sum = md5.Sum([]byte(key)) //#nosec G401 -- MD5 only distributes keys
 	}
 	return binary.BigEndian.Uint32(sum[:4])
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/md5"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"hash/fnv"
 	"math"
 	"math/big"
@@ -27,9 +28,9 @@ type vector struct {
 	Partitions map[string]int `json:"partitions"`
 }
 
-// The vectors were computed by another program in another language: they hold
-// for every client, and may be added to but never changed.
-func TestPublishedVectors(t *testing.T) {
+// An independent program in another language computed the vectors. All clients rely
+// on them, so add new vectors but never change existing ones.
+func TestLocate_MatchesPublishedVectors(t *testing.T) {
 	t.Parallel()
 	raw, err := os.ReadFile("testdata/vectors.json")
 	if err != nil {
@@ -42,7 +43,7 @@ func TestPublishedVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(file.Vectors) < 60 {
-		t.Fatalf("only %d vectors", len(file.Vectors))
+		t.Fatalf("got %d vectors, want at least 60", len(file.Vectors))
 	}
 	for _, v := range file.Vectors {
 		hash, err := ring.ParseHash(v.Algorithm)
@@ -68,8 +69,8 @@ func TestPublishedVectors(t *testing.T) {
 	}
 }
 
-// plain is the definition, spelled out with the standard library.
-func plain(h ring.Hash, key string) uint64 {
+// referenceSum computes the hash with the reference implementations.
+func referenceSum(h ring.Hash, key string) uint64 {
 	switch h {
 	case ring.FNV1a:
 		f := fnv.New32a()
@@ -82,7 +83,7 @@ func plain(h ring.Hash, key string) uint64 {
 	return xxhash.Sum64([]byte(key))
 }
 
-func TestLocateIsHashModuloPartitions(t *testing.T) {
+func TestLocate_IsHashModuloPartitions(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		hash := rapid.SampledFrom(hashes).Draw(t, "hash")
@@ -92,7 +93,7 @@ func TestLocateIsHashModuloPartitions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sum := plain(hash, key)
+		sum := referenceSum(hash, key)
 		if got := hash.Sum(key); got != sum {
 			t.Fatalf("Sum = %d, want %d", got, sum)
 		}
@@ -102,41 +103,43 @@ func TestLocateIsHashModuloPartitions(t *testing.T) {
 	})
 }
 
-// The reduction by multiplication must agree with % at the edges too, where the
+// The reduction by multiplication must also agree with % at the boundaries, where the
 // estimated quotient is one too small.
-func TestReduceAgreesWithModulo(t *testing.T) {
+func TestReduce_AgreesWithModulo(t *testing.T) {
 	t.Parallel()
 	moduli := []int{1, 2, 3, 5, 7, 16, 64, 271, 4096, 65535, 65536, 65537, 1 << 20, math.MaxInt32 - 1, math.MaxInt32}
-	for _, m := range moduli {
-		l, err := ring.NewLocator(ring.XXHash64, m)
+	for _, partitions := range moduli {
+		l, err := ring.NewLocator(ring.XXHash64, partitions)
 		if err != nil {
 			t.Fatal(err)
 		}
-		u := uint64(m)
-		top := math.MaxUint64 / u * u // the largest multiple
+		modulus := uint64(partitions)
+		lastMultiple := math.MaxUint64 / modulus * modulus
 		for _, sum := range []uint64{
-			0, 1, u - 1, u, u + 1, 2*u - 1, top - 1, top, top + u/2, math.MaxUint64 - 1, math.MaxUint64,
+			0, 1, modulus - 1, modulus, modulus + 1, 2*modulus - 1,
+			lastMultiple - 1, lastMultiple, lastMultiple + modulus/2,
+			math.MaxUint64 - 1, math.MaxUint64,
 			1 << 63, 1<<63 - 1,
 		} {
-			if got, want := l.Reduce(sum), int(sum%u); got != want {
-				t.Errorf("%d mod %d = %d, want %d", sum, m, got, want)
+			if got, want := ring.Reduce(&l, sum), int(sum%modulus); got != want {
+				t.Errorf("%d mod %d = %d, want %d", sum, partitions, got, want)
 			}
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		m := rapid.IntRange(1, math.MaxInt32).Draw(t, "modulo")
+		partitions := rapid.IntRange(1, math.MaxInt32).Draw(t, "modulo")
 		sum := rapid.Uint64().Draw(t, "sum")
-		l, err := ring.NewLocator(ring.XXHash64, m)
+		l, err := ring.NewLocator(ring.XXHash64, partitions)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := l.Reduce(sum), int(sum%uint64(m)); got != want {
-			t.Fatalf("%d mod %d = %d, want %d", sum, m, got, want)
+		if got, want := ring.Reduce(&l, sum), int(sum%uint64(partitions)); got != want {
+			t.Fatalf("%d mod %d = %d, want %d", sum, partitions, got, want)
 		}
 	})
 }
 
-func TestKeysSpreadEvenly(t *testing.T) {
+func TestLocate_SpreadsKeysEvenly(t *testing.T) {
 	t.Parallel()
 	const keys, partitions = 64_000, 64
 	for _, hash := range hashes {
@@ -149,7 +152,7 @@ func TestKeysSpreadEvenly(t *testing.T) {
 			count[l.Locate("user:"+strconv.Itoa(k))]++
 		}
 		for p, n := range count {
-			if n < 800 || n > 1200 {
+			if n < 800 || n > 1200 { // within 20% of the mean of 1,000
 				t.Errorf("%s: partition %d holds %d of %d keys, want about %d", hash, p, n, keys, keys/partitions)
 			}
 		}
@@ -160,26 +163,28 @@ func TestParseHash(t *testing.T) {
 	t.Parallel()
 	for _, h := range hashes {
 		if got, err := ring.ParseHash(h.String()); err != nil || got != h {
-			t.Errorf("ParseHash(%q) = %v, %v", h, got, err)
+			t.Errorf("ParseHash(%q) = %v, %v; want %v, nil", h, got, err, h)
 		}
 	}
 	if got, err := ring.ParseHash(""); err != nil || got != ring.XXHash64 {
-		t.Errorf(`ParseHash("") = %v, %v`, got, err)
+		t.Errorf(`ParseHash("") = %v, %v; want xxhash64, nil`, got, err)
 	}
 	_, err := ring.ParseHash("sha1")
 	if want := `ring: Hash "sha1" is unknown: use one of xxhash64, fnv1a, md5`; err == nil || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
 	if got := ring.Hash(9).String(); got != "Hash(9)" {
-		t.Errorf("String of an unknown hash is %q", got)
+		t.Errorf("Hash(9).String() = %q, want Hash(9)", got)
 	}
 	if got := ring.Hash(9).Encoding(); got != "" {
-		t.Errorf("Encoding of an unknown hash is %q", got)
+		t.Errorf("Hash(9).Encoding() = %q, want an empty string", got)
 	}
 }
 
-func TestNewLocatorRefuses(t *testing.T) {
+func TestNewLocator_RejectsInvalidInput(t *testing.T) {
 	t.Parallel()
+	tooMany := math.MaxInt32
+	tooMany++ // On a 32-bit platform this wraps to a negative count.
 	for _, c := range []struct {
 		hash       ring.Hash
 		partitions int
@@ -187,21 +192,22 @@ func TestNewLocatorRefuses(t *testing.T) {
 	}{
 		{ring.XXHash64, 0, "PartitionCount 0"},
 		{ring.MD5, -1, "PartitionCount -1"},
-		{ring.FNV1a, math.MaxInt32 + 1, "PartitionCount 2147483648"},
+		{ring.FNV1a, tooMany, fmt.Sprint("PartitionCount ", tooMany)},
 		{ring.Hash(3), 16, "Hash(3)"},
 	} {
 		if _, err := ring.NewLocator(c.hash, c.partitions); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("NewLocator(%v, %d): error %v, want one that names %s", c.hash, c.partitions, err, c.want)
+			t.Errorf("NewLocator(%v, %d): error %v, want one that contains %s", c.hash, c.partitions, err, c.want)
 		}
 	}
 }
 
-func TestConfigOnTheWire(t *testing.T) {
+func TestConfig_JSONEncoding(t *testing.T) {
 	t.Parallel()
 	for hash, want := range map[ring.Hash]string{
 		ring.XXHash64: `{"algorithm":"xxhash64","encoding":"uint64","seed":0,"modulo":16,"format":"partition-%d"}`,
 		ring.FNV1a:    `{"algorithm":"fnv1a","encoding":"uint32","seed":0,"modulo":16,"format":"partition-%d"}`,
-		ring.MD5:      `{"algorithm":"md5","encoding":"big_endian_uint32","seed":0,"modulo":16,"format":"partition-%d"}`,
+		ring.MD5: `{"algorithm":"md5","encoding":"big_endian_uint32",` +
+			`"seed":0,"modulo":16,"format":"partition-%d"}`,
 	} {
 		l, err := ring.NewLocator(hash, 16)
 		if err != nil {
@@ -212,15 +218,15 @@ func TestConfigOnTheWire(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(got) != want {
-			t.Errorf("%s\nwant %s", got, want)
+			t.Errorf("got %s\nwant %s", got, want)
 		}
 		if l.Hash() != hash || l.Partitions() != 16 {
-			t.Errorf("Hash, Partitions = %v, %d", l.Hash(), l.Partitions())
+			t.Errorf("Hash, Partitions = %v, %d; want %v, 16", l.Hash(), l.Partitions(), hash)
 		}
 	}
 }
 
-func TestLocateDoesNotAllocate(t *testing.T) {
+func TestLocate_DoesNotAllocate(t *testing.T) {
 	for _, hash := range hashes {
 		l, err := ring.NewLocator(hash, 271)
 		if err != nil {
@@ -228,7 +234,7 @@ func TestLocateDoesNotAllocate(t *testing.T) {
 		}
 		for _, key := range []string{"", "user:42", strings.Repeat("k", 256)} {
 			if n := testing.AllocsPerRun(100, func() { sink = l.Locate(key) }); n != 0 {
-				t.Errorf("%s: %v allocations for a key of %d bytes", hash, n, len(key))
+				t.Errorf("%s: %v allocations for a key of %d bytes, want 0", hash, n, len(key))
 			}
 		}
 	}
@@ -244,7 +250,7 @@ func FuzzLocate(f *testing.F) {
 		if err != nil {
 			return
 		}
-		sum := new(big.Int).SetUint64(plain(ring.Hash(hash), key))
+		sum := new(big.Int).SetUint64(referenceSum(ring.Hash(hash), key))
 		want := sum.Mod(sum, big.NewInt(int64(partitions))).Int64()
 		if got := l.Locate(key); int64(got) != want {
 			t.Fatalf("Locate(%q) mod %d = %d, want %d", key, partitions, got, want)
@@ -252,6 +258,7 @@ func FuzzLocate(f *testing.F) {
 	})
 }
 
+// sink keeps the compiler from optimizing away the calls under test.
 var sink int
 
 func BenchmarkLocate(b *testing.B) {

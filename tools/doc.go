@@ -1,3 +1,3 @@
-// Package tools is the module of the project's tools: they are pinned here, so
-// that embedders never see what they need. Run one by go tool -modfile=tools/go.mod.
+// Package tools pins the development tools. It is a separate module, so programs that embed the library
+// do not depend on them. The Makefile builds each tool into bin/ on first use.
 package tools

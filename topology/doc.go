@@ -1,25 +1,34 @@
-// Package topology holds the nouns of ClusterKit and the state machine over
-// them: nodes, partitions, replicas, moves, and the commands that change them.
+// Package topology defines the read-only view of a cluster: its nodes, partitions, replicas and moves. It also defines
+// the JSON documents that describe a cluster to clients, and the errors that every ClusterKit package returns.
 //
-// A [Topology] is an immutable value. [Topology.Apply] takes one committed log
-// entry and returns the next value; it is a pure function, so every node that
-// applies the same entries in the same order holds the same topology. Every
-// command is a compare-and-set: it names the incarnation, version, session or
-// epoch it was decided on, and changes nothing when that is no longer so.
+// A [Topology] is the state that Raft replicates, at one version. It is immutable, and so is everything that it points
+// to. Any number of goroutines may read it without locks, and callers must not modify it. Each committed change
+// produces a new Topology that shares its unchanged nodes and partitions with the previous one.
 //
-// The life of a replica:
+// # Replicas
 //
-//	          move_start                 ack(copied)               move_settle
-//	(absent) ────────────▶ learner ───────────────────▶ in_sync ──▶ leaving ──▶ (absent)
-//	                          ▲                            │  source of a finished move
-//	                          └────── fail_node / register_node ─┘
+// Each partition has one primary and a set of replicas. As in Kafka, an in-sync replica has every acknowledged write,
+// and normally only an in-sync replica can become the primary. A learner is still copying the partition.
 //
-// The life of a move (a planned relocation of one replica, or of the primary role):
+//	         move starts            copy completes            replaced            move settles
+//	(absent) ──────────▶ learner ─────────────────▶ in_sync ──────────▶ leaving ────────────▶ (absent)
+//	                        ▲                          │
+//	                        └──────────────────────────┘
+//	                     node fails or misses a write
 //
-//	prepare ──ack(copied)──▶ revoke ──ack(revoked)──▶ settle ──move_settle──▶ (done)
-//	   │                       (only when the source is the primary)
-//	   └────── move_abort, or the target died: the source stays untouched
+// # Moves
 //
-// The package never does I/O, reads no clock, starts no goroutine, logs
-// nothing, and never lets the order of a map reach a result.
+// A [Move] relocates one replica, or only the primary role. It has up to three stages:
+//
+//	prepare  The target copies the partition.
+//	revoke   The source stops accepting writes. This stage applies only if the source is the primary.
+//	settle   The source keeps its data until every node has applied the change.
+//
+// # Epochs and sessions
+//
+// A partition's epoch is a fencing token: it increases whenever the primary changes. A session identifies one attempt
+// at a copy or a move by the Raft index at which the attempt started. The cluster rejects an acknowledgement from an
+// earlier session.
+//
+// The package performs no I/O, reads no clock and starts no goroutines.
 package topology

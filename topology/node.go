@@ -7,159 +7,159 @@ import (
 	"time"
 )
 
-// NodeState is the committed verdict on a node.
+// NodeState is the committed liveness state of a node.
 type NodeState uint8
 
 const (
-	// NodeActive means that the node's recorded incarnation runs and may hold roles.
+	// NodeActive means that the registered incarnation of the node is running.
 	NodeActive NodeState = iota + 1
-	// NodeDown means that the recorded incarnation is over, or cannot be
-	// reached: it is primary of nothing. Its replicas wait for its return
-	// until healing gives them to other nodes.
+	// NodeDown means that the registered incarnation has exited or cannot be reached. A node that is down is never a
+	// primary. It keeps its replicas until the planner reassigns them to other nodes.
 	NodeDown
-	// NodeUnknown is never committed: see Topology.Unconfirmed.
+	// NodeUnknown appears only in the result of [Topology.Unconfirmed]. It is never committed.
 	NodeUnknown
 )
 
-// String returns the state as the JSON form spells it.
-func (s NodeState) String() string { return spelled("NodeState", s, "active", "down", "unknown") }
+// String returns "active", "down" or "unknown", as in the JSON documents.
+func (s NodeState) String() string { return enumName("NodeState", s, "active", "down", "unknown") }
 
-// spelled returns the name of a value, of which the first is 1; a number for one that this
-// version does not know.
-func spelled[T ~uint8](kind string, v T, names ...string) string {
+// enumName returns the name of v in an enumeration that starts at 1. It formats an unknown value as "typeName(v)".
+func enumName[T ~uint8](typeName string, v T, names ...string) string {
 	if v == 0 || int(v) > len(names) {
-		return fmt.Sprintf("%s(%d)", kind, v)
+		return fmt.Sprintf("%s(%d)", typeName, v)
 	}
 	return names[v-1]
 }
 
-// DownReason says why a node was committed as down.
+// DownReason is the reason why a node was marked as down.
 type DownReason string
 
 const (
-	// DownCrash is a death that the process's kernel has told.
+	// DownCrash means that the process exited and its kernel closed its connections.
 	DownCrash DownReason = "crash"
-	// DownSilence is a node that stopped answering probes: hung, cut off or powered off.
+	// DownSilence means that the node stopped responding to probes. It may be hung, partitioned or powered off.
 	DownSilence DownReason = "silence"
-	// DownStopped is a node that said goodbye and may come back.
+	// DownStopped means that the node shut down gracefully. It may return.
 	DownStopped DownReason = "stopped"
-	// DownRestarted is an incarnation that is over, while a higher one is there.
+	// DownRestarted means that a higher incarnation of the node has replaced the registered one.
 	DownRestarted DownReason = "restarted"
 )
 
-// NodeIntent is what an operator wants of a node.
+// NodeIntent is the maintenance state that an operator has requested for a node.
 type NodeIntent string
 
 const (
-	// IntentNone is a node like any other.
+	// IntentNone means normal operation.
 	IntentNone NodeIntent = ""
-	// IntentCordon keeps what the node has and gives it nothing new.
+	// IntentCordon lets the node keep its replicas and primary roles, but assigns it no new ones.
 	IntentCordon NodeIntent = "cordon"
-	// IntentDrain moves every role and every replica to other nodes.
+	// IntentDrain moves all replicas and primary roles to other nodes.
 	IntentDrain NodeIntent = "drain"
-	// IntentLeave drains the node and then removes its record.
+	// IntentLeave drains the node and then removes it from the cluster.
 	IntentLeave NodeIntent = "leave"
 )
 
-func (i NodeIntent) drains() bool { return i == IntentDrain || i == IntentLeave }
-func (i NodeIntent) valid() bool  { return i == IntentNone || i == IntentCordon || i.drains() }
-
-// Node is one process that embeds ClusterKit. Values inside a Topology are
-// immutable: copy before changing one, Services included.
+// Node is the cluster's record of one process that embeds ClusterKit.
+// A Node inside a Topology is immutable. To change one, copy it, including its maps and slices.
 type Node struct {
-	// ID is the name the operator gave; unique among the nodes of a cluster.
+	// ID is the node ID that the operator configured. It is unique within the cluster.
 	ID string
-	// UUID was made once and is kept in DataDir; it is also the Raft server
-	// ID. A wiped disk comes back with another one.
+	// UUID identifies the node's data directory, and is also its Raft server ID. A node that loses its data
+	// directory returns with a new UUID.
 	UUID string
-	// Incarnation names one start of the node, and no other process: it grows with each
-	// start of its DataDir, and holds 32 random bits, which copies of that do not share.
+	// Incarnation identifies one start of the node, and increases with each start. It includes 32 random bits, so
+	// processes that start from copies of the same data directory have different incarnations.
 	Incarnation uint64
-	// Name is for people.
+	// Name is a human-readable name.
 	Name string
-	// IP is host:port of the node's HTTP address.
+	// IP is the host:port of the node's HTTP server.
 	IP string
-	// RaftAddr is host:port of the cluster port (Raft streams, peer calls, crash links).
+	// RaftAddr is the host:port of the cluster port, which carries Raft traffic and requests between nodes.
 	RaftAddr string
-	// GossipAddr is host:port of memberlist.
+	// GossipAddr is the host:port on which memberlist listens.
 	GossipAddr string
-	// Zone names the failure domain; "" means none.
+	// Zone is the node's failure domain. It may be empty.
 	Zone string
-	// Weight is the node's share of replicas and primaries relative to the others; at least 1.
+	// Weight determines the node's share of replicas and primaries, relative to other nodes. It is at least 1.
 	Weight int
-	// Services maps a service name to the address at which this node offers it.
+	// Services maps the name of each service that the node offers to its address.
 	Services map[string]string
-	// Stores names the replicated stores of the node's program: the tables of package replica are one,
-	// and so is each of its logs. See Topology.Lacking.
+	// Stores names the replicated stores that the node's program declares. In package replica, all tables together
+	// form one store, [TableStore]. See [Topology.NodeWithoutStore].
 	Stores []string `json:",omitempty"`
-	// Begun, in a registration, names those of Stores that had begun by the node's DataDir. It is not kept.
-	Begun []string `json:",omitempty"`
-	// Volatile means that the application's data dies with its process: a new run
-	// holds nothing.
+	// EnabledStores lists the Stores that the node's data directory records as enabled. It is set only in a
+	// registration request, and is always empty in a Topology.
+	EnabledStores []string `json:"Begun,omitempty"`
+	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
 	Volatile bool `json:",omitempty"`
-	// State is the committed verdict, and Reason says why when it is down.
-	State  NodeState
+	// State is the committed liveness state.
+	State NodeState
+	// Reason is the reason why the node is down. It is empty while the node is active.
 	Reason DownReason
 
-	// StateIndex is the Raft index at which State or the incarnation last
-	// changed. It names one period of activity: a lease is granted for it.
+	// StateIndex is the Raft index at which State or Incarnation last changed. A lease is valid for one StateIndex.
 	StateIndex uint64 `json:",omitempty"`
-	// Since is that moment by the wall clock of the leader, in milliseconds of
-	// Unix time: for people and for durations that need no precision.
+	// Since is the time of that change in Unix milliseconds, by the leader's wall clock. Use it only for display and
+	// for approximate durations.
 	Since int64 `json:",omitempty"`
 
-	// Intent is what an operator wants of the node; it outlives restarts.
+	// Intent is the maintenance state that an operator has requested. It persists across restarts.
 	Intent NodeIntent `json:",omitempty"`
-	// WeightSet means that an operator set Weight: a registration keeps it.
+	// WeightSet reports whether an operator has overridden Weight. The override persists across restarts.
 	WeightSet bool `json:",omitempty"`
-	// Restart is for how long the node is expected to be away when it goes;
-	// its next start ends the expectation. 0 means that none is announced.
-	Restart time.Duration `json:",omitempty"`
-	// Flapping means that the node went and came too often lately: it keeps
-	// its replicas and leads nothing that another node can lead.
+	// RestartTTL is the maximum expected downtime of an announced restart, or 0 if no restart is announced. The node's
+	// next start clears it.
+	RestartTTL time.Duration `json:"Restart,omitempty"`
+	// Flapping reports whether the node has recently failed and returned too often. A flapping node keeps its
+	// replicas, but is a primary only where no other node can be.
 	Flapping bool `json:",omitempty"`
-	// Unreached means that the node lives and others cannot deliver to it, see
-	// Topology.Unreached: it leads nothing that another node can lead.
-	Unreached bool `json:",omitempty"`
+	// Unreachable reports whether the node is alive but most primaries cannot replicate to it. Such a node is a
+	// primary only where no other node can be. See [Topology.UnreachableNodes].
+	Unreachable bool `json:"Unreached,omitempty"`
+	// Impairment is the fault that this incarnation has reported about itself. An impaired node keeps its replicas, but
+	// is a primary only where no other node can be. It gets no new replicas while its disk is full.
+	Impairment Impairment `json:",omitempty"`
 }
 
-// Run names the process that the node is.
-func (n *Node) Run() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
-
-// Member returns the node as gossip has it while it is alive.
-func (n *Node) Member() Member {
-	return Member{
-		NodeID: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, State: MemberAlive,
-		GossipAddr: n.GossipAddr, RaftAddr: n.RaftAddr, HTTPAddr: n.IP,
-	}
+// Incarnation identifies one process of one node, from its start to its exit.
+type Incarnation struct {
+	// UUID is the value of Node.UUID.
+	UUID string
+	// Number is the value of Node.Incarnation.
+	Number uint64
 }
 
-// Eligible reports whether the node may be given replicas: it is active, and
-// no operator has cordoned or drained it.
-func (n *Node) Eligible() bool { return n.State == NodeActive && n.Intent == IntentNone }
+// Process returns the identity of the node's registered process.
+func (n *Node) Process() Incarnation { return Incarnation{UUID: n.UUID, Number: n.Incarnation} }
 
-// Draining reports whether an operator wants the node empty: it is drained, or leaves.
-func (n *Node) Draining() bool { return n.Intent.drains() }
-
-// Staying reports whether the node is active and not on its way out.
-func (n *Node) Staying() bool { return n.State == NodeActive && !n.Draining() }
-
-// MayLead reports whether the node should be given primary roles.
-func (n *Node) MayLead() bool { return n.Eligible() && n.KeepsLeading() }
-
-// KeepsLeading reports whether the node should keep the primary roles that it has.
-func (n *Node) KeepsLeading() bool {
-	return n.Staying() && n.Restart == 0 && !n.Flapping && !n.Unreached
+// Eligible reports whether the node can be assigned new replicas: it is active, neither cordoned nor draining, and
+// its disk is not full.
+func (n *Node) Eligible() bool {
+	return n.State == NodeActive && n.Intent == IntentNone && n.Impairment != ImpairmentDiskFull
 }
 
-// Service returns the address of the named service on the node, or "".
+// Draining reports whether the node's intent is IntentDrain or IntentLeave.
+func (n *Node) Draining() bool { return n.Intent == IntentDrain || n.Intent == IntentLeave }
+
+// InService reports whether the node is active and not draining. A cordoned node qualifies.
+func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }
+
+// CanBecomePrimary reports whether the node should be assigned new primary roles.
+func (n *Node) CanBecomePrimary() bool { return n.Eligible() && n.CanStayPrimary() }
+
+// CanStayPrimary reports whether the node should keep its current primary roles.
+func (n *Node) CanStayPrimary() bool {
+	return n.InService() && n.RestartTTL == 0 && !n.Flapping && !n.Unreachable && !n.Impaired()
+}
+
+// Service returns the address of the named service on the node, or "" if the node does not offer it.
 func (n *Node) Service(name string) string { return n.Services[name] }
 
-// SameRecord reports whether a registration of m would change nothing in n. It does not
-// change a weight that an operator has set.
-func (n *Node) SameRecord(m *Node) bool {
-	return n.ID == m.ID && n.UUID == m.UUID && n.Incarnation == m.Incarnation &&
-		n.Name == m.Name && n.IP == m.IP && n.RaftAddr == m.RaftAddr && n.GossipAddr == m.GossipAddr &&
-		n.Zone == m.Zone && (n.WeightSet || n.Weight == m.Weight) &&
-		n.Volatile == m.Volatile && maps.Equal(n.Services, m.Services) && slices.Equal(n.Stores, m.Stores)
+// SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
+// overridden the weight of n.
+func (n *Node) SameRecord(other *Node) bool {
+	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
+		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
+		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
+		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores)
 }

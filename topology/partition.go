@@ -5,65 +5,71 @@ import (
 	"strconv"
 )
 
-// ReplicaState is a node's standing in a partition.
+// ReplicaState is the replication state of one replica.
 type ReplicaState uint8
 
 const (
-	// ReplicaLearner is copying (or, on a node that is down, will have to): it
-	// counts for no quorum and is never promoted.
+	// ReplicaLearner is copying the partition, or will do so when its node returns. A learner does not count toward
+	// the replication factor. Only an unclean promotion can make it the primary.
 	ReplicaLearner ReplicaState = iota + 1
-	// ReplicaInSync holds every acknowledged write and may become primary.
+	// ReplicaInSync has every acknowledged write and can become the primary.
 	ReplicaInSync
-	// ReplicaLeaving was replaced and keeps its data only until every node knows.
+	// ReplicaLeaving has been replaced. It keeps its data until every node has applied the change.
 	ReplicaLeaving
-	// ReplicaError gave its copy up: the hook failed again and again. It holds
-	// nothing that counts, its partition is given to another node, and it
-	// stays to be seen until it is replaced, reset, or its node restarts.
+	// ReplicaError means that the copy failed permanently, because the application's hook failed repeatedly. The
+	// planner assigns the partition to another node. The state lasts until the replica is replaced or reset, or its
+	// node restarts.
 	ReplicaError
 )
 
-// String returns the state as the JSON form spells it.
+// String returns "learner", "in_sync", "leaving" or "error", as in the JSON documents.
 func (s ReplicaState) String() string {
-	return spelled("ReplicaState", s, "learner", "in_sync", "leaving", "error")
+	return enumName("ReplicaState", s, "learner", "in_sync", "leaving", "error")
 }
 
-// Replica is a node's part in a partition.
+// Replica describes one node's replica of a partition.
 type Replica struct {
-	// Node is the NodeID.
+	// Node is the ID of the node that stores the replica.
 	Node string
-	// State says what the replica may do.
+	// State is the replication state.
 	State ReplicaState
-	// Session is the Raft index at which the replica was last told to copy or
-	// to leave; becoming in-sync ends a copy and keeps its session. A copy
-	// belongs to one session: an acknowledgement of an older one changes nothing.
+	// Session is the Raft index at which the replica last started to copy or to leave. It does not change when the
+	// replica becomes in-sync. The cluster rejects an acknowledgement that carries an earlier session.
 	Session uint64
-	// Problem is why the replica is in error, in the hook's words.
+	// Problem is the error that last put the replica into ReplicaError. It stays set while the copy is retried,
+	// until the replica is in-sync.
 	Problem string `json:",omitempty"`
-	// Missed means that the primary has taken the replica out of the in-sync set, since
-	// it did not take a write, and that it has not made up for it.
+	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set. It is
+	// cleared when the replica catches up.
 	Missed bool `json:",omitempty"`
-	// Position is how far the copy reaches, while the replica is back and its
-	// partition waits for the newest one; zero otherwise.
+	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
+	// up-to-date replica.
 	Position Position `json:",omitzero"`
 }
 
-// TakesWrites reports whether the partition's writes must reach the replica, unless its
-// node is down.
+// TakesWrites reports whether the replica is in-sync or a learner. Such a replica must receive every write while its
+// node is active.
 func (r *Replica) TakesWrites() bool { return r.State == ReplicaInSync || r.State == ReplicaLearner }
 
-// Position is how far an application's copy of a partition reaches: the epoch
-// and the sequence of its last write, or any two numbers that grow in this order
-// and are equal on all in-sync replicas at rest.
+// CopyFailed reports whether the replica's copy has failed, and no retry has succeeded yet.
+func (r *Replica) CopyFailed() bool {
+	return r.State == ReplicaError || (r.State == ReplicaLearner && r.Problem != "")
+}
+
+// Position identifies the last write in an application's replica of a partition.
 type Position struct {
-	// Told is false while the application has not said.
-	Told            bool
+	// Known reports whether the application has reported a position.
+	Known bool `json:"Told"`
+	// Epoch and Sequence are usually those of the last write. Any pair of numbers works if it increases in
+	// lexicographic order, and is equal on all in-sync replicas when no write is in flight.
 	Epoch, Sequence uint64
 }
 
-// Compare returns -1, 0 or +1. What nobody has told is the lowest.
+// Compare returns -1 if p is behind q, 0 if they are equal, and +1 if p is ahead of q. An unknown position is behind
+// every known one.
 func (p Position) Compare(q Position) int {
-	if p.Told != q.Told {
-		if q.Told {
+	if p.Known != q.Known {
+		if q.Known {
 			return -1
 		}
 		return 1
@@ -71,125 +77,112 @@ func (p Position) Compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Sequence, q.Sequence))
 }
 
-// MoveStage is how far a move has come.
+// MoveStage is the current stage of a move.
 type MoveStage uint8
 
 const (
-	// StagePrepare waits for the target's copy: it is a learner.
+	// StagePrepare waits for the target, a learner, to copy the partition.
 	StagePrepare MoveStage = iota + 1
-	// StageRevoke waits for the source, which is the primary, to stop accepting
-	// writes; the target is in-sync.
+	// StageRevoke waits for the source, which is the primary, to stop accepting writes. The target is in-sync.
 	StageRevoke
-	// StageSettle waits for every node to have applied the change; the source
-	// is leaving.
+	// StageSettle waits for every node to apply the change. The source is in state ReplicaLeaving.
 	StageSettle
 )
 
-// String returns the stage in lower case.
-func (s MoveStage) String() string { return spelled("MoveStage", s, "prepare", "revoke", "settle") }
+// String returns "prepare", "revoke" or "settle".
+func (s MoveStage) String() string { return enumName("MoveStage", s, "prepare", "revoke", "settle") }
 
-// MoveReason says what a move is for.
+// MoveReason is the reason why a move was started.
 type MoveReason string
 
 const (
-	// ReasonHeal restores the replica count.
+	// ReasonHeal restores the replication factor.
 	ReasonHeal MoveReason = "heal"
-	// ReasonBalance evens out replicas or primaries, after a join, a leave, or
-	// a change of weight or zone.
+	// ReasonBalance evens out replicas or primaries after a node joins, leaves, or changes its weight or zone.
 	ReasonBalance MoveReason = "balance"
-	// ReasonDrain empties a node that an operator wants empty, that is about
-	// to restart, or that comes and goes.
+	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
-	// ReasonManual is a move that an operator asked for.
+	// ReasonManual is a move that an operator requested.
 	ReasonManual MoveReason = "manual"
-	// ReasonSplit is a partition's part in a Split.
+	// ReasonSplit stops writes to a partition so that it can be split. See [Splitting].
 	ReasonSplit MoveReason = "split"
 )
 
-// Move is a planned relocation of one replica, or of the primary role alone.
+// Move is a planned relocation of one replica, or of the primary role. It has one of these forms:
 //
-//	From set, To set    To replaces From (To copies first)
-//	From "",  To set    one replica more
-//	From set, To ""     one replica less
-//	Role                To, already in-sync, takes the primary role from From; both stay
-//	Role, From is To    the partition is to become two: see Split
+//	From and To set         To copies the partition and then replaces From.
+//	only To set             To becomes an additional replica.
+//	only From set           From is removed.
+//	RoleOnly                To, which is in-sync, takes the primary role from From. Both replicas stay.
+//	RoleOnly, From == To    The partition is being split.
 //
-// A From that is in-sync stays after all when, at the end of the move, the
-// partition has no in-sync replica above the replication factor to spare.
+// An in-sync source is kept if removing it would leave fewer in-sync replicas than the replication factor. This
+// happens when another replica fails during the move.
 type Move struct {
 	// Session is the Raft index at which the move started.
 	Session uint64
-	From    string
-	To      string
-	Role    bool
-	Stage   MoveStage
-	Reason  MoveReason
-	// Drained means that the primary has ended its writes, and waits for those of the other
-	// partitions: see Split.
+	// From is the ID of the source node, and To is the ID of the target node.
+	From, To string
+	// RoleOnly reports whether only the primary role moves, without any data.
+	RoleOnly bool `json:"Role"`
+	// Stage is the current stage.
+	Stage MoveStage
+	// Reason is the reason why the move was started.
+	Reason MoveReason
+	// Drained reports, during a split, whether the primary has finished its in-flight writes.
 	Drained bool `json:",omitempty"`
 }
 
-// Partition is one slice of the key space. Values inside a Topology are
-// immutable and shared between versions.
+// Partition is one shard of the key space. A Partition inside a Topology is immutable and shared between versions.
 type Partition struct {
 	// ID is "partition-<Index>".
 	ID string
-	// Index is in [0, PartitionCount).
+	// Index is in the range [0, Config.PartitionCount).
 	Index int
-	// Epoch grows with every change of primary or of its incarnation; it is
-	// the fencing token. 0 means that the partition was never placed.
-	// Invariant: (Index, Epoch) names one (Primary, PrimaryIncarnation) for ever.
+	// Epoch is the partition's fencing token. It increases whenever the primary or the primary's incarnation changes,
+	// so each epoch has exactly one primary process. Epoch is 0 until the partition is first placed.
 	Epoch uint64
-	// Primary is the NodeID of the primary, or "" while the partition is
-	// offline or unplaced.
-	// Invariant: an in-sync replica on an active node, at PrimaryIncarnation.
-	Primary            string
+	// Primary is the ID of the primary's node, or "" while the partition is offline or unplaced. The primary is
+	// always an in-sync replica on an active node.
+	Primary string
+	// PrimaryIncarnation is the Node.Incarnation of the primary, or 0 if there is no primary.
 	PrimaryIncarnation uint64
-	// Replicas are sorted by node and include the primary.
+	// Replicas includes the primary and is sorted by node ID.
 	Replicas []Replica
-	// Move is the one move under way, or nil.
+	// Move is the move in progress, or nil. A partition has at most one move at a time.
 	Move *Move
-	// Lost means that the partition had data, that every replica is gone, and
-	// that an operator has accepted it: it may start anew, empty.
+	// Lost reports whether the partition has lost every replica and an operator has accepted the loss. The planner
+	// may then place it again, empty.
 	Lost bool `json:",omitempty"`
-	// Losses counts how often the partition began with a copy that may lack
-	// acknowledged writes: an empty one, or one that was not in-sync.
+	// Losses counts possible data losses: the times that an empty or out-of-sync replica became the primary of a
+	// partition that already had data.
 	Losses uint64 `json:",omitempty"`
-	// Version is the Raft index of the last change of this partition.
+	// Version is the Raft index of the last change to this partition.
 	Version uint64
 
-	unconfirmed bool // see Topology.Unconfirmed
+	unconfirmed bool // set by Topology.Unconfirmed
 }
 
-// Name returns the ID of the partition with the given index.
-func Name(index int) string { return "partition-" + strconv.Itoa(index) }
+// PartitionID returns the ID of the partition with the given index, such as "partition-3".
+func PartitionID(index int) string { return "partition-" + strconv.Itoa(index) }
 
-// Replica returns the replica on the node, or nil.
-func (p *Partition) Replica(node string) *Replica {
+// Replica returns the partition's replica on the node, or nil if there is none. The result points into p.Replicas.
+func (p *Partition) Replica(nodeID string) *Replica {
 	for i := range p.Replicas {
-		if p.Replicas[i].Node == node {
+		if p.Replicas[i].Node == nodeID {
 			return &p.Replicas[i]
 		}
 	}
 	return nil
 }
 
-// InSync counts the in-sync replicas, those on nodes that are down included.
+// InSync returns the number of in-sync replicas, including those on nodes that are down.
 func (p *Partition) InSync() int {
-	return count(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })
+	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync })
 }
 
-func count[T any](all []T, counts func(T) bool) (n int) {
-	for _, v := range all {
-		if counts(v) {
-			n++
-		}
-	}
-	return n
-}
-
-// Serving returns the node that may serve as primary now: the primary, unless
-// a move has revoked it. "" when there is none.
+// Serving returns the ID of the node that may act as the primary now. It returns "" if the partition has no primary,
+// or if a move has revoked the primary.
 func (p *Partition) Serving() string {
 	if p.Move != nil && p.Move.Stage == StageRevoke {
 		return ""
@@ -197,8 +190,8 @@ func (p *Partition) Serving() string {
 	return p.Primary
 }
 
-// Successor returns the node to which a move hands the primary role over, while
-// nobody serves: it will, in the next epoch. "" when that is not so.
+// Successor returns the ID of the node that will be the primary in the next epoch, if a move has revoked the current
+// primary. Otherwise it returns "".
 func (p *Partition) Successor() string {
 	if p.Move != nil && p.Move.Stage == StageRevoke {
 		return p.Move.To
@@ -206,27 +199,36 @@ func (p *Partition) Successor() string {
 	return ""
 }
 
-// PartitionState summarises a partition for people and monitoring.
+// NeedsPosition reports whether the partition is offline and needs the node to report the Position of its
+// in-sync replica. It assumes that the node is active.
+func (p *Partition) NeedsPosition(nodeID string) bool {
+	if p.Primary != "" {
+		return false
+	}
+	r := p.Replica(nodeID)
+	return r != nil && r.State == ReplicaInSync && !r.Position.Known
+}
+
+// PartitionState summarizes the health of a partition for display and monitoring.
 type PartitionState string
 
 const (
-	// StateUnplaced never had a replica.
+	// StateUnplaced means that the partition has never had a replica.
 	StateUnplaced PartitionState = "unplaced"
-	// StateOffline was placed but has no primary: no in-sync replica is alive,
-	// or every replica was lost with its disk.
+	// StateOffline means that the partition was placed but has no primary. See [Topology.OfflineStatus].
 	StateOffline PartitionState = "offline"
-	// StateMoving has a move under way.
+	// StateMoving means that a move is in progress.
 	StateMoving PartitionState = "moving"
-	// StateDegraded has fewer in-sync replicas than the replication factor.
+	// StateDegraded means that the partition has fewer in-sync replicas than the replication factor.
 	StateDegraded PartitionState = "degraded"
-	// StateHealthy has a primary and the full number of in-sync replicas.
+	// StateHealthy means that the partition has a primary and enough in-sync replicas.
 	StateHealthy PartitionState = "healthy"
-	// StateUnknown is what all partitions are for a node that reaches no quorum:
-	// it knows what was. State returns it only in an Unconfirmed topology.
+	// StateUnknown means that the reporting node cannot reach a quorum, so its topology may be stale.
+	// [Partition.State] returns it only for partitions from [Topology.Unconfirmed].
 	StateUnknown PartitionState = "unknown"
 )
 
-// State summarises the partition for a cluster with the given replication factor.
+// State returns the health of the partition in a cluster with the given replication factor.
 func (p *Partition) State(replicationFactor int) PartitionState {
 	switch {
 	case p.unconfirmed:

@@ -1,143 +1,68 @@
 package topology
 
-import "fmt"
-
-// Scenario is a change that might be made: the question to a dry run.
+// Scenario is a hypothetical change to the cluster. It is the input of a dry run of the planner.
 type Scenario struct {
-	// Add are nodes that would join; only ID, Zone and Weight count.
+	// Add lists the nodes that would join. Only ID, Zone and Weight are used.
 	Add []Node
-	// Remove are the IDs of nodes that would leave.
+	// Remove lists the IDs of the nodes that would leave.
 	Remove []string
-	// Weights are the weights that nodes would have, by ID.
+	// Weights maps node IDs to their new weights.
 	Weights map[string]int
-	// ReplicationFactor is the one that the cluster would have; 0 leaves it as it is.
+	// ReplicationFactor is the new replication factor, or 0 to keep the current one.
 	ReplicationFactor int
 }
 
-// PlannedMove is one move of a dry run; see Move for the forms.
+// PlannedMove is one move in a dry run. Its fields have the same meaning as those of [Move].
 type PlannedMove struct {
-	Partition string
+	Partition string // partition ID
 	From, To  string
-	Role      bool
+	RoleOnly  bool `json:"Role"`
 	Reason    MoveReason
 }
 
-// Preview is the answer of a dry run: what the planner would do until it has
-// nothing left to do, if every copy succeeded.
+// Preview is the result of a dry run. It assumes that every copy succeeds.
 type Preview struct {
+	// Moves lists all moves that the planner would make.
 	Moves []PlannedMove
-	// Copies counts the moves with data, RoleMoves those without.
+	// Copies counts the moves that copy data, and RoleMoves counts those that only transfer the primary role.
 	Copies, RoleMoves int
-	// Before and After are the loads of the nodes that may hold replicas, by ID.
+	// Before and After map the ID of each node that can hold replicas to its load.
 	Before, After map[string]Load
-	// Violations are rules that could not be kept, in prose: too few nodes for
-	// the replication factor, zones against weights.
+	// Violations describes the placement rules that cannot be met. For example, there may be too few nodes for the
+	// replication factor, or the zones may conflict with the weights.
 	Violations []string
 }
 
-// Load is what a node holds.
+// Load is the number of replicas on a node, together with its weight.
 type Load struct {
-	// Replicas counts all its replicas, primaries included; Primaries the
-	// partitions it leads.
-	Replicas  int `json:"replicas"`
+	// Replicas is the number of replicas, including the primaries.
+	Replicas int `json:"replicas"`
+	// Primaries is the number of partitions for which the node is the primary.
 	Primaries int `json:"primaries"`
-	Weight    int `json:"weight"`
+	// Weight is the value of Node.Weight.
+	Weight int `json:"weight"`
 }
 
-// Loads returns what each active node holds, replicas that are leaving or in
-// error not counted.
+// Loads returns the load of each active node, by node ID. It counts only in-sync replicas and learners.
 func (t *Topology) Loads() map[string]Load {
-	out := make(map[string]Load, len(t.Nodes))
+	loads := make(map[string]Load, len(t.Nodes))
 	for _, n := range t.Nodes {
 		if n.State == NodeActive {
-			out[n.ID] = Load{Weight: n.Weight}
+			loads[n.ID] = Load{Weight: n.Weight}
 		}
 	}
 	for _, p := range t.Partitions {
 		for _, r := range p.Replicas {
-			l, ok := out[r.Node]
-			if !ok || !r.TakesWrites() {
+			load, active := loads[r.Node]
+			if !active || !r.TakesWrites() {
 				continue
 			}
-			l.Replicas++
+			load.Replicas++
 			if r.Node == p.Primary {
-				l.Primaries++
+				load.Primaries++
 			}
-			out[r.Node] = l
+			loads[r.Node] = load
 		}
 	}
-	return out
-}
-
-// Safety says whether a node can be stopped.
-type Safety struct {
-	Node string
-	Safe bool
-	// Reasons are what speaks against it, in prose; at most a few dozen.
-	Reasons []string
-}
-
-// maxSafetyReasons bounds the list: nobody reads ten thousand partitions.
-const maxSafetyReasons = 20
-
-// SafeToStop says whether every partition would still have an in-sync replica
-// on an active node, and no move would be cut short, if the node stopped now. A
-// node that has announced its restart counts as away already.
-func (t *Topology) SafeToStop(node string) Safety {
-	return t.safety(node, func(p *Partition, last bool) string {
-		switch {
-		case last:
-			return "has no other in-sync replica"
-		case p.Move != nil && !p.Move.Role && (p.Move.From == node || p.Move.To == node):
-			return "is being moved"
-		}
-		return ""
-	})
-}
-
-// SafeToRestart is SafeToStop for a node that is back soon. What cannot be
-// otherwise is no reason against it: that a partition is to have a single replica.
-func (t *Topology) SafeToRestart(node string) Safety {
-	single := min(t.Config.ReplicationFactor, t.Staying()) < 2
-	return t.safety(node, func(_ *Partition, last bool) string {
-		if last && !single {
-			return "has no other in-sync replica"
-		}
-		return ""
-	})
-}
-
-// safety collects what speaks against the stop of a node, partition by partition.
-// last says that the node has the last in-sync replica that is not away.
-func (t *Topology) safety(node string, against func(p *Partition, last bool) string) Safety {
-	s := Safety{Node: node}
-	if n := t.Node(node); n == nil {
-		s.Reasons = []string{"no such node"}
-		return s
-	} else if n.State != NodeActive {
-		s.Safe = true
-		return s
-	}
-	more := 0
-	for _, p := range t.Partitions {
-		if p.Replica(node) == nil {
-			continue
-		}
-		others := count(p.Replicas, func(r Replica) bool {
-			n := t.Node(r.Node)
-			return r.Node != node && r.State == ReplicaInSync && n.State == NodeActive && n.Restart == 0
-		})
-		switch why := against(p, others == 0 && p.Replica(node).State == ReplicaInSync); {
-		case why == "":
-		case len(s.Reasons) == maxSafetyReasons:
-			more++
-		default:
-			s.Reasons = append(s.Reasons, p.ID+" "+why)
-		}
-	}
-	if more > 0 {
-		s.Reasons = append(s.Reasons, fmt.Sprintf("and %d partitions more", more))
-	}
-	s.Safe = len(s.Reasons) == 0
-	return s
+	return loads
 }

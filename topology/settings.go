@@ -7,55 +7,63 @@ import (
 	"time"
 )
 
-// Settings steer healing, copying and voting, and how many copies there are. They belong to the cluster's
-// record, so that they mean the same whichever node leads. A field that is 0 is
-// not set: see [Settings.WithDefaults].
+// maxVotersLimit is the upper limit of Settings.MaxVoters.
+const maxVotersLimit = 9
+
+// ResetToDefault is the value of Settings.MinInSyncReplicas that removes the setting, so that the default applies.
+const ResetToDefault = -1
+
+// Settings control healing, copying, Raft voters and the replication factor. They are stored in the topology, so they
+// do not depend on which node is the leader. A zero field is unset; see [Settings.WithDefaults].
 type Settings struct {
-	// HealAfter is how long a node may be away before its replicas are given to
-	// other nodes. Default 60 s; negative: never.
+	// HealAfter is how long a node can be down before its replicas are reassigned to other nodes. The default is 60 s.
+	// A negative value disables healing.
 	HealAfter time.Duration `json:",omitempty"`
-	// CopyTimeout is how long the copy of one partition may take before it is
-	// given up and goes elsewhere. Default 2 h.
+	// CopyTimeout is how long the copy of one partition can take before the planner aborts it and picks another node.
+	// The default is 2 h, and the minimum is 1 s.
 	CopyTimeout time.Duration `json:",omitempty"`
-	// NodeCopies is how many copies a node may receive, and how many it may
-	// serve, at a time. Default 2, and more as long as each of the node's takes less
-	// than a second: partitions that are empty or small cost little.
+	// NodeCopies limits the concurrent copies that a node receives, and separately those that it sends. The default
+	// is 2. The planner raises the default while the node's copies take less than a second each, because small
+	// partitions are cheap to copy.
 	NodeCopies int `json:",omitempty"`
-	// ClusterCopies is the percentage of all partitions that may be copying at a
-	// time; at least one may. Default 10, and more likewise.
+	// ClusterCopies is the percentage of all partitions that can be copied concurrently. At least one copy is always
+	// allowed. The default is 10, and the planner raises it in the same way as for NodeCopies.
 	ClusterCopies int `json:",omitempty"`
-	// MaxVoters is the largest number of nodes that vote in Raft; odd, at most 9.
-	// Default 5.
+	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. The default is 5.
 	MaxVoters int `json:",omitempty"`
-	// ReplicationFactor is how many replicas each partition should have. It is
-	// another name for Config.ReplicationFactor, by which Configure changes it:
-	// copies are made, or let go, by ordinary moves. In Topology.Settings it is 0.
+	// ReplicationFactor sets Config.ReplicationFactor. The planner then adds or removes replicas with ordinary moves.
+	// This field is always 0 in Topology.Settings, because the value is stored in Config.
 	ReplicationFactor int `json:",omitempty"`
+	// MinInSyncReplicas is the number of in-sync replicas, including the primary, that a partition needs to accept
+	// writes to tables. It is at most 16. [ResetToDefault] removes the setting. See [Topology.MinInSyncReplicas] for
+	// the default.
+	MinInSyncReplicas int `json:",omitempty"`
 }
 
-// Or returns the settings with those of other where a field is not set.
+// Or returns s with each unset field taken from other.
 func (s Settings) Or(other Settings) Settings {
 	return Settings{
-		HealAfter: cmp.Or(s.HealAfter, other.HealAfter), CopyTimeout: cmp.Or(s.CopyTimeout, other.CopyTimeout),
+		HealAfter:         cmp.Or(s.HealAfter, other.HealAfter),
+		CopyTimeout:       cmp.Or(s.CopyTimeout, other.CopyTimeout),
 		NodeCopies:        cmp.Or(s.NodeCopies, other.NodeCopies),
 		ClusterCopies:     cmp.Or(s.ClusterCopies, other.ClusterCopies),
 		MaxVoters:         cmp.Or(s.MaxVoters, other.MaxVoters),
 		ReplicationFactor: cmp.Or(s.ReplicationFactor, other.ReplicationFactor),
+		MinInSyncReplicas: cmp.Or(s.MinInSyncReplicas, other.MinInSyncReplicas),
 	}
 }
 
-// WithDefaults returns the settings with every field set.
+// WithDefaults returns s with each unset field, except ReplicationFactor and MinInSyncReplicas, set to its default.
 func (s Settings) WithDefaults() Settings {
 	return s.Or(Settings{
 		HealAfter: time.Minute, CopyTimeout: 2 * time.Hour, NodeCopies: 2, ClusterCopies: 10, MaxVoters: 5,
 	})
 }
 
-// Validate checks the fields that are set; the error names each that is wrong,
-// and what it may be.
+// Validate checks the fields that are set. The error names each invalid field and its allowed range.
 func (s Settings) Validate() error {
 	var errs []error
-	if s.CopyTimeout < 0 || s.CopyTimeout > 0 && s.CopyTimeout < time.Second {
+	if s.CopyTimeout < 0 || (s.CopyTimeout > 0 && s.CopyTimeout < time.Second) {
 		errs = append(errs, fmt.Errorf("CopyTimeout %v: use a second or more", s.CopyTimeout))
 	}
 	if s.NodeCopies < 0 {
@@ -64,67 +72,84 @@ func (s Settings) Validate() error {
 	if s.ClusterCopies < 0 || s.ClusterCopies > 100 {
 		errs = append(errs, fmt.Errorf("ClusterCopies %d: use a percentage from 1 to 100", s.ClusterCopies))
 	}
-	if s.MaxVoters < 0 || s.MaxVoters > 9 || s.MaxVoters > 0 && s.MaxVoters%2 == 0 {
+	if s.MaxVoters < 0 || s.MaxVoters > maxVotersLimit || (s.MaxVoters > 0 && s.MaxVoters%2 == 0) {
 		errs = append(errs, fmt.Errorf("MaxVoters %d: use an odd number, at most 9", s.MaxVoters))
 	}
 	if s.ReplicationFactor < 0 || s.ReplicationFactor > MaxReplicationFactor {
 		errs = append(errs, fmt.Errorf("ReplicationFactor %d: use 1 to %d", s.ReplicationFactor, MaxReplicationFactor))
 	}
+	if s.MinInSyncReplicas < ResetToDefault || s.MinInSyncReplicas > MaxReplicationFactor {
+		errs = append(errs, fmt.Errorf("MinInSyncReplicas %d: use 1 to %d, or %d for the default",
+			s.MinInSyncReplicas, MaxReplicationFactor, ResetToDefault))
+	}
 	return errors.Join(errs...)
 }
 
-// InForce returns the settings that hold, every field set.
-func (t *Topology) InForce() Settings {
+// MinInSyncReplicas returns the number of in-sync replicas, including the primary, that a partition needs to accept
+// writes to tables. It is Settings.MinInSyncReplicas, capped at the replication factor. The default is 2 if the
+// replication factor and the number of members are both at least 3, and otherwise 1. Members that are down count.
+func (t *Topology) MinInSyncReplicas() int {
+	switch {
+	case t.Settings.MinInSyncReplicas > 0:
+		return min(t.Settings.MinInSyncReplicas, t.Config.ReplicationFactor)
+	case t.Config.ReplicationFactor >= 3 && len(t.Nodes) >= 3:
+		return 2
+	}
+	return 1
+}
+
+// BelowMinInSync returns the number of partitions that reject writes to tables, because they have fewer than
+// [Topology.MinInSyncReplicas] in-sync replicas on active nodes. It returns 0 for a cluster without tables.
+func (t *Topology) BelowMinInSync() int {
+	if !t.HasTables() {
+		return 0
+	}
+	minimum := t.MinInSyncReplicas()
+	return countFunc(t.Partitions, func(p *Partition) bool { return t.ActiveInSync(p) < minimum })
+}
+
+// EffectiveSettings returns the settings that are in effect, including the defaults and the replication factor.
+func (t *Topology) EffectiveSettings() Settings {
 	s := t.Settings.WithDefaults()
 	s.ReplicationFactor = t.Config.ReplicationFactor
+	s.MinInSyncReplicas = t.MinInSyncReplicas()
 	return s
 }
 
-// Configure changes the settings that it sets, and leaves the others alone.
-type Configure struct{ Settings Settings }
-
-func (c Configure) apply(d *draft) Outcome {
-	if !d.next.Founded() {
-		return conflict("the cluster is not founded")
-	}
-	if err := c.Settings.Validate(); err != nil {
-		return refuse(err.Error())
-	}
-	next := c.Settings.Or(d.next.Settings)
-	factor := cmp.Or(next.ReplicationFactor, d.next.Config.ReplicationFactor)
-	next.ReplicationFactor = 0
-	if next == d.next.Settings && factor == d.next.Config.ReplicationFactor {
-		return unchanged("set already")
-	}
-	if d.next.Settings = next; factor != d.next.Config.ReplicationFactor {
-		d.next.Config.ReplicationFactor = factor
-		for i := range d.next.Partitions {
-			d.partition(i) // a new version: its state is another one, and plans for it are over
-		}
-	}
-	return changed()
-}
-
-// SettingsDocument is Settings in JSON. An absent field is not set.
+// SettingsDocument is the JSON form of [Settings]. Durations are in seconds, and an absent field is unset.
 type SettingsDocument struct {
-	HealAfter     float64 `json:"heal_after_seconds,omitempty"`
-	CopyTimeout   float64 `json:"copy_timeout_seconds,omitempty"`
-	NodeCopies    int     `json:"node_copies,omitempty"`
-	ClusterCopies int     `json:"cluster_copies,omitempty"`
-	MaxVoters     int     `json:"max_voters,omitempty"`
-	// ReplicationFactor is the wanted number of replicas of each partition.
-	ReplicationFactor int `json:"replication_factor,omitempty"`
+	HealAfter         float64 `json:"heal_after_seconds,omitempty"`
+	CopyTimeout       float64 `json:"copy_timeout_seconds,omitempty"`
+	NodeCopies        int     `json:"node_copies,omitempty"`
+	ClusterCopies     int     `json:"cluster_copies,omitempty"`
+	MaxVoters         int     `json:"max_voters,omitempty"`
+	ReplicationFactor int     `json:"replication_factor,omitempty"`
+	MinInSyncReplicas int     `json:"min_in_sync_replicas,omitempty"`
 }
 
-// Document returns the settings as a document.
+// Document returns the JSON form of the settings.
 func (s Settings) Document() SettingsDocument {
-	return SettingsDocument{s.HealAfter.Seconds(), s.CopyTimeout.Seconds(), s.NodeCopies, s.ClusterCopies, s.MaxVoters,
-		s.ReplicationFactor}
+	return SettingsDocument{
+		HealAfter:         s.HealAfter.Seconds(),
+		CopyTimeout:       s.CopyTimeout.Seconds(),
+		NodeCopies:        s.NodeCopies,
+		ClusterCopies:     s.ClusterCopies,
+		MaxVoters:         s.MaxVoters,
+		ReplicationFactor: s.ReplicationFactor,
+		MinInSyncReplicas: s.MinInSyncReplicas,
+	}
 }
 
 // Settings is the inverse of Settings.Document.
 func (d SettingsDocument) Settings() Settings {
 	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
-	return Settings{seconds(d.HealAfter), seconds(d.CopyTimeout), d.NodeCopies, d.ClusterCopies, d.MaxVoters,
-		d.ReplicationFactor}
+	return Settings{
+		HealAfter:         seconds(d.HealAfter),
+		CopyTimeout:       seconds(d.CopyTimeout),
+		NodeCopies:        d.NodeCopies,
+		ClusterCopies:     d.ClusterCopies,
+		MaxVoters:         d.MaxVoters,
+		ReplicationFactor: d.ReplicationFactor,
+		MinInSyncReplicas: d.MinInSyncReplicas,
+	}
 }

@@ -3,180 +3,217 @@ package topology
 import (
 	"slices"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
 )
 
-// MaxPartitions bounds Config.PartitionCount: the largest map the planner and
-// the wire forms are measured for.
+// MaxPartitions is the upper limit of Config.PartitionCount. It is the largest count for which the planner and the
+// encodings are benchmarked.
 const MaxPartitions = 65536
 
-// MaxReplicationFactor bounds Config.ReplicationFactor.
+// MaxReplicationFactor is the upper limit of Config.ReplicationFactor.
 const MaxReplicationFactor = 16
 
-// Config is what a cluster is founded as. Of it, Configure changes ReplicationFactor,
-// and Split PartitionCount.
+// Config is the configuration with which a cluster was bootstrapped. An operator can later change ReplicationFactor,
+// and a split doubles PartitionCount. The other fields never change.
 type Config struct {
-	// ClusterName names the cluster for people; nodes with another name are
-	// refused. Default "clusterkit-cluster".
+	// ClusterName is the human-readable name of the cluster. The cluster rejects a node that is configured with
+	// another name. The default is "clusterkit-cluster".
 	ClusterName string
-	// PartitionCount is the number of partitions, 1 to 65,536. Default 16.
+	// PartitionCount is the number of partitions, from 1 to 65,536. The default is 16.
 	PartitionCount int
-	// ReplicationFactor is the wanted number of replicas of each partition,
-	// 1 to 16. Default 3. With fewer live nodes the cluster is degraded, not
-	// in error.
+	// ReplicationFactor is the desired number of replicas of each partition, from 1 to 16. The default is 3.
+	// A cluster with fewer active nodes keeps working and reports itself as degraded.
 	ReplicationFactor int
-	// AllowUncleanPromotion lets a replica that is not in-sync (a leaving one
-	// before a learner) become primary when every in-sync replica of a
-	// partition is on a node that is down or wiped. Acknowledged writes may be
-	// lost: off by default.
+	// AllowUncleanPromotion lets an out-of-sync replica become the primary when every in-sync replica is down or
+	// has lost its disk. It corresponds to Kafka's unclean leader election, and can lose acknowledged writes.
+	// A leaving replica is preferred over a learner. The default is false.
 	AllowUncleanPromotion bool
+	// Buckets sets Topology.Buckets. It must be PartitionCount times a power of two, and at most 65,536. The default is
+	// [DefaultBuckets]. This field is always 0 in Topology.Config.
+	Buckets int `json:",omitempty"`
 }
 
-// Topology is the whole committed state at one version: an immutable value.
-// Partitions and nodes that a commit did not touch are shared with the version
-// before it, so that comparing pointers finds what changed. Its tags name fields in the log,
-// for ever; the form for everybody is Document.
+// Topology is the committed state of a cluster at one version. It is immutable and safe for concurrent use.
+//
+// Successive versions share the nodes and partitions that did not change, so equal pointers imply equal contents.
+// The JSON tags define the format of Raft snapshots. For the public JSON format, see [Document].
 type Topology struct {
-	// ClusterID was made at random when the cluster was founded; "" before.
+	// ClusterID is a random ID chosen at bootstrap. It is empty until then.
 	ClusterID string `json:"cluster_id"`
-	// Config is what the cluster was founded as, with the present
-	// PartitionCount and ReplicationFactor. Hash names the algorithm that maps keys to partitions.
+	// Config is the cluster's configuration, with the current PartitionCount and ReplicationFactor.
 	Config Config `json:"config"`
-	Hash   string `json:"hash"`
-	// Settings are what operators have changed since, by Configure.
+	// Hash names the algorithm that maps keys to partitions.
+	Hash string `json:"hash"`
+	// InitialPartitions is the partition count at bootstrap. It never changes. In a cluster that was bootstrapped
+	// before this field existed, it is the largest odd divisor of the partition count.
+	InitialPartitions int `json:"initial_partitions,omitempty"`
+	// Buckets is the number of groups in which tables store their keys. It is InitialPartitions times a power of two,
+	// and at least the partition count. It never changes while a node declares [TableStore], so it limits the splits
+	// of a cluster with tables. In a cluster without tables, a split beyond it raises it to the new partition count.
+	Buckets int `json:"buckets,omitempty"`
+	// Settings holds the settings that were set explicitly. See [Topology.EffectiveSettings].
 	Settings Settings `json:"settings,omitzero"`
-	// Version is the Raft index of the last entry that changed anything.
+	// Version is the Raft index of the last entry that changed the topology.
 	Version uint64 `json:"version"`
-	// Nodes are sorted by ID.
+	// Nodes is sorted by ID.
 	Nodes []*Node `json:"nodes"`
-	// Partitions has PartitionCount elements in the order of their index.
+	// BootstrapNode is the last node that registered with options that bootstrap a cluster. It outlives the node's
+	// record. The voters call its address, so that it cannot start a second cluster after it is reinstalled.
+	BootstrapNode NodeAddress `json:"bootstrap_node,omitzero"`
+	// Partitions has Config.PartitionCount elements, ordered by index.
 	Partitions []*Partition `json:"partitions"`
-	// Pause is the pause of healing and balancing, or nil; Resumed is the
-	// index at which the last one ended: failures from before it count for no
-	// new one.
-	Pause   *Pause `json:"pause,omitempty"`
-	Resumed uint64 `json:"resumed,omitempty"`
-	// Splitting is the split of all partitions that is under way, or nil; SplitAt is the
-	// index at which the last one ended. A Partition of an earlier version is another
-	// slice of the key space.
+	// Pause is non-nil while healing and balancing are paused.
+	Pause *Pause `json:"pause,omitempty"`
+	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger
+	// another mass-failure pause.
+	ResumedAt uint64 `json:"resumed,omitempty"`
+	// Splitting is non-nil while a split is in progress.
 	Splitting *Splitting `json:"splitting,omitempty"`
-	SplitAt   uint64     `json:"split_at,omitempty"`
-	// Rebalance is the last period of moves, or nil.
+	// SplitAt is the Raft index at which the last split completed. A Partition from an earlier version covers a
+	// different set of keys than the current partition with the same index.
+	SplitAt uint64 `json:"split_at,omitempty"`
+	// Rebalance is the current or most recent rebalance. It is nil until the first move.
 	Rebalance *Rebalance `json:"rebalance,omitempty"`
-	// Data is the replicated metadata, sorted by key.
+	// Data is the application's custom data, sorted by key.
 	Data []*Datum `json:"data,omitempty"`
 
-	receipts []Receipt // of the last entries, oldest first; never written again
+	privateState //nolint:unused // package opaque uses it through a promoted method
 }
 
-// Founded reports whether the cluster has been founded.
-func (t *Topology) Founded() bool { return t.ClusterID != "" }
+// NodeAddress is the ID of a node and the host:port of its cluster port.
+type NodeAddress struct{ ID, RaftAddr string }
 
-// Node returns the node with the given ID, or nil. O(log n).
+// privateState holds the state machine's receipts, which are not part of the public API.
+type privateState = opaque.Slot //nolint:unused // Topology embeds it
+
+// Bootstrapped reports whether the cluster has been bootstrapped.
+func (t *Topology) Bootstrapped() bool { return t.ClusterID != "" }
+
+// Node returns the node with the given ID, or nil if there is none. It takes O(log n) time.
 func (t *Topology) Node(id string) *Node {
-	if i, ok := t.findNode(id); ok {
-		return t.Nodes[i]
+	i, found := slices.BinarySearchFunc(t.Nodes, id, func(n *Node, id string) int { return strings.Compare(n.ID, id) })
+	if !found {
+		return nil
 	}
-	return nil
+	return t.Nodes[i]
 }
 
-func (t *Topology) findNode(id string) (int, bool) {
-	return slices.BinarySearchFunc(t.Nodes, id, func(n *Node, id string) int { return strings.Compare(n.ID, id) })
-}
-
-// NodeByUUID returns the node with the given UUID, or nil. O(n).
+// NodeByUUID returns the node with the given UUID, or nil if there is none. It takes O(n) time.
 func (t *Topology) NodeByUUID(uuid string) *Node {
-	if i := slices.IndexFunc(t.Nodes, func(n *Node) bool { return n.UUID == uuid }); i >= 0 {
-		return t.Nodes[i]
+	i := slices.IndexFunc(t.Nodes, func(n *Node) bool { return n.UUID == uuid })
+	if i < 0 {
+		return nil
 	}
-	return nil
+	return t.Nodes[i]
 }
 
-// Active reports whether the node exists and is active.
+// Active reports whether the node with the given ID exists and is active.
 func (t *Topology) Active(id string) bool {
 	n := t.Node(id)
 	return n != nil && n.State == NodeActive
 }
 
-// Holds reports whether the node has a replica of any partition.
-func (t *Topology) Holds(node string) bool {
-	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Replica(node) != nil })
+// HasReplicas reports whether the node has a replica of any partition.
+func (t *Topology) HasReplicas(nodeID string) bool {
+	return slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Replica(nodeID) != nil })
 }
 
-// Held counts the partitions that the node leads, and those of which it has a replica in
-// whatever state.
-func (t *Topology) Held(node string) (primaries, replicas int) {
+// ReplicaCounts returns the number of primaries and the number of replicas on the node. The second number includes the
+// primaries, and counts replicas in every state.
+func (t *Topology) ReplicaCounts(nodeID string) (primaries, replicas int) {
 	for _, p := range t.Partitions {
-		if p.Replica(node) != nil {
+		if p.Replica(nodeID) != nil {
 			replicas++
 		}
-		if p.Primary == node {
+		if p.Primary == nodeID {
 			primaries++
 		}
 	}
 	return primaries, replicas
 }
 
-// Staying counts the nodes that are active and not on their way out.
-func (t *Topology) Staying() int {
-	return count(t.Nodes, (*Node).Staying)
+// InServiceCount returns the number of nodes that are active and not draining.
+func (t *Topology) InServiceCount() int {
+	return countFunc(t.Nodes, (*Node).InService)
 }
 
-// Live counts the in-sync replicas of the partition that are on active nodes.
-func (t *Topology) Live(p *Partition) int {
-	return count(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })
+// ActiveInSync returns the number of in-sync replicas of p that are on active nodes.
+func (t *Topology) ActiveInSync(p *Partition) int {
+	return countFunc(p.Replicas, func(r Replica) bool { return r.State == ReplicaInSync && t.Active(r.Node) })
 }
 
-// Sources returns the active nodes that a replica of the partition on the
-// given node can copy from: in-sync ones, the primary first. It is empty when
-// nobody else holds the data.
+// Sources returns the nodes from which the target node can copy p: the other active nodes with an in-sync replica.
+// The primary comes first. The result is empty if there is no such node.
 func (t *Topology) Sources(p *Partition, target string) []*Node {
-	var out []*Node
+	var sources []*Node
 	for _, r := range p.Replicas {
 		if r.State != ReplicaInSync || r.Node == target || !t.Active(r.Node) {
 			continue
 		}
-		at := len(out)
+		i := len(sources)
 		if r.Node == p.Primary {
-			at = 0
+			i = 0
 		}
-		out = slices.Insert(out, at, t.Node(r.Node))
+		sources = slices.Insert(sources, i, t.Node(r.Node))
 	}
-	return out
+	return sources
 }
 
-// Receives reports whether the partition's writes must reach the node.
-func (t *Topology) Receives(p *Partition, node string) bool {
-	r := p.Replica(node)
-	return r != nil && r.TakesWrites() && t.Active(node)
+// ReceivesWrites reports whether writes to p must be replicated to the node. That is the case if the node is active and
+// has an in-sync replica or a learner.
+func (t *Topology) ReceivesWrites(p *Partition, nodeID string) bool {
+	r := p.Replica(nodeID)
+	return r != nil && r.TakesWrites() && t.Active(nodeID)
 }
 
-// Receivers returns the active nodes that the partition's writes must reach beside its primary:
-// replicas that are in-sync, and those that copy.
-func (t *Topology) Receivers(p *Partition) []Node {
-	var out []Node
+// WriteTargets returns the nodes to which the primary of p must replicate its writes: the other active nodes with an
+// in-sync replica or a learner.
+func (t *Topology) WriteTargets(p *Partition) []Node {
+	var targets []Node
 	for _, r := range p.Replicas {
-		if r.Node != p.Primary && t.Receives(p, r.Node) {
-			out = append(out, *t.Node(r.Node))
+		if r.Node != p.Primary && t.ReceivesWrites(p, r.Node) {
+			targets = append(targets, *t.Node(r.Node))
 		}
 	}
-	return out
+	return targets
 }
 
-// Unconfirmed returns what a node that has just started may say of the topology on its
-// disk: who belonged to the cluster and held what, and not who lives. For people and
-// clients alone: nothing is planned or committed by it.
+// Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
+// had data before, an operator must have accepted the loss, or the cluster must allow unclean promotion.
+func (t *Topology) Placeable(p *Partition) bool {
+	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost || t.Config.AllowUncleanPromotion)
+}
+
+// Unconfirmed returns a copy of t in which the state of every node and partition is unknown.
+//
+// A restarted node shows this copy of its stored topology until a quorum confirms the current one. The copy still
+// lists the members and their replicas. It is for display only: do not plan or commit changes based on it.
 func (t *Topology) Unconfirmed() *Topology {
-	out := *t
-	out.Nodes, out.Partitions = slices.Clone(t.Nodes), slices.Clone(t.Partitions)
-	for i, n := range out.Nodes {
-		w := *n
-		w.State, w.Reason = NodeUnknown, ""
-		out.Nodes[i] = &w
+	result := *t
+	result.Nodes = slices.Clone(t.Nodes)
+	for i, n := range result.Nodes {
+		clone := *n
+		clone.State = NodeUnknown
+		clone.Reason = ""
+		result.Nodes[i] = &clone
 	}
-	for i, p := range out.Partitions {
-		w := *p
-		w.unconfirmed = true
-		out.Partitions[i] = &w
+	result.Partitions = slices.Clone(t.Partitions)
+	for i, p := range result.Partitions {
+		clone := *p
+		clone.unconfirmed = true
+		result.Partitions[i] = &clone
 	}
-	return &out
+	return &result
+}
+
+// countFunc returns the number of items for which match returns true.
+func countFunc[T any](items []T, match func(T) bool) int {
+	n := 0
+	for _, item := range items {
+		if match(item) {
+			n++
+		}
+	}
+	return n
 }

@@ -21,15 +21,15 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make fuzz FUZZTIME=60s
-      # What a target failed on: a test for ever, if this module's own code refuses it (see internal/fuzz).
+      # Upload the inputs that made a target fail. Commit one as a regression test only if it
+      # exercises this module's own parsers (see internal/testutil/fuzz).
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: corpora
           path: "**/testdata/fuzz/**"
 
-  # Another thousand histories every night, so that seeds are tried that nobody
-  # has tried yet. A failing one replays by make sim SEED=n.
+  # Runs a thousand new seeds every night. A failing history prints its seed and event trace.
   simulation:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -41,9 +41,10 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: go test -count=1 -timeout 50m -run TestSimulation ./internal/sim -args -first $((1000 * GITHUB_RUN_NUMBER)) -seeds 1000
+      - run: go test -count=1 -timeout 50m -run TestSimulation ./internal/testutil/sim -args -first $((1000 * GITHUB_RUN_NUMBER)) -seeds 1000
 
-  # Ratios within one run, against those that are committed: machines differ.
+  # Compares ratios between systems with the committed baseline, because absolute figures depend on
+  # the machine.
   bench:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
@@ -55,4 +56,4 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make bench-check
+      - run: make bench-peers ARGS='compare -system table,etcd-fast -check bench/results/compare.json'

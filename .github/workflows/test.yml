@@ -26,10 +26,35 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
-      - run: make apart
+      - run: make test-peers
+      - run: make cross
 
-  # The database of vulnerabilities is asked here and not by make test, which
-  # needs no network once the modules are there.
+  # Windows has no make, so this job calls go test itself.
+  laptops:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    env:
+      CGO_ENABLED: 0
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - run: for m in . adapters examples; do (cd "$m" && go test -short -timeout 30m ./...) || exit 1; done
+      - run: go run -C bench . demo
+
+  # govulncheck queries an online vulnerability database. It is a separate job so that make test works
+  # offline once the modules are downloaded.
   govulncheck:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -42,10 +67,10 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: go install golang.org/x/vuln/cmd/govulncheck@v1.9.0
-      - run: for m in . examples bench; do (cd "$m" && govulncheck ./...) || exit 1; done
+      - run: for m in . adapters examples bench; do (cd "$m" && govulncheck ./...) || exit 1; done
 
-  # It takes minutes to build, and is no part of make test either.
-  gosec:
+  # golangci-lint takes minutes to build, so make test does not run it.
+  lint:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
@@ -56,4 +81,4 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make gosec
+      - run: make lint

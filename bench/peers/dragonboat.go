@@ -5,153 +5,139 @@ import (
 	"encoding/gob"
 	"encoding/json"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
 	"github.com/lni/dragonboat/v4/statemachine"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// boat is a node of dragonboat: a Raft group for each shard, and the values in memory.
-type boat struct {
-	host *dragonboat.NodeHost
-	seat seat
+var dragonboatSystems = []cluster.System{
+	dragonboatSystem("dragonboat", 200), // the tick of its examples
+	dragonboatSystem("dragonboat-fast", 20),
 }
 
-// serveDragonboat returns a node whose ticks take so many milliseconds; an election takes ten
-// of them or more.
-func serveDragonboat(tick uint64) func(context.Context) error {
-	return func(ctx context.Context) error {
-		s, err := takeSeat()
-		if err != nil {
-			return err
-		}
+// dragonboatSystem has three nodes, one Raft group per shard, and the values in memory.
+// An election takes at least ten ticks.
+func dragonboatSystem(name string, tickMilliseconds uint64) cluster.System {
+	system := cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true}
+	return librarySystem(system, 3, func(ctx context.Context, node nodeConfig) error {
 		for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
 			logger.GetLogger(name).SetLevel(logger.WARNING)
 		}
 		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-			NodeHostDir: s.Dir, RTTMillisecond: tick, RaftAddress: s.Rafts[s.Number],
+			NodeHostDir: node.Dir, RTTMillisecond: tickMilliseconds, RaftAddress: node.Raft[node.Index],
 		})
 		if err != nil {
 			return err
 		}
 		defer host.Close()
 		members := make(map[uint64]dragonboat.Target)
-		for i, addr := range s.Rafts {
-			members[uint64(i+1)] = addr //#nosec G115 -- a small number
+		for i, addr := range node.Raft {
+			members[dragonboatID(i)] = addr
 		}
-		for shard := range uint64(shards) {
-			if err := host.StartConcurrentReplica(members, false, newValues, config.Config{
-				//#nosec G115 -- a small number
-				ReplicaID: uint64(s.Number + 1), ShardID: shard + 1, ElectionRTT: 10, HeartbeatRTT: 1,
-				CheckQuorum: true, PreVote: true,
-			}); err != nil {
+		for shard := range shardCount {
+			err := host.StartReplica(members, false, newShardState, config.Config{
+				ReplicaID: dragonboatID(node.Index), ShardID: dragonboatID(shard),
+				ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
+			})
+			if err != nil {
 				return err
 			}
 		}
-		b := &boat{host, s}
-		defer b.handOver()
-		return serveFront(ctx, s.Fronts[s.Number], b)
-	}
+		n := dragonboatNode{host}
+		defer n.transferLeadership(dragonboatID(node.Index), dragonboatID((node.Index+1)%len(members)))
+		return serveRPC(ctx, node, n)
+	})
 }
 
-// handOver has the next node lead what this one leads, and waits a moment for it.
-func (b *boat) handOver() {
-	next := uint64((b.seat.Number+1)%len(b.seat.Rafts) + 1) //#nosec G115 -- a small number
-	for began := time.Now(); time.Since(began) < time.Second; time.Sleep(10 * time.Millisecond) {
-		leads := false
-		for shard, leader := range b.leaders() {
-			if leader == b.seat.Number {
+// dragonboatID converts the index of a node or shard to an ID, which starts at 1.
+func dragonboatID(index int) uint64 { return uint64(index + 1) } //#nosec G115 -- a small number
+
+type dragonboatNode struct{ host *dragonboat.NodeHost }
+
+// transferLeadership waits up to a second until this node leads no shard.
+func (n dragonboatNode) transferLeadership(self, successor uint64) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	for leads := true; leads && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		leads = false
+		for shard := range shardCount {
+			if leader, _, _, _ := n.host.GetLeaderID(dragonboatID(shard)); leader == self {
 				leads = true
-				_ = b.host.RequestLeaderTransfer(uint64(shard+1), next) //#nosec G115 -- a small number
+				_ = n.host.RequestLeaderTransfer(dragonboatID(shard), successor) // the loop retries
 			}
 		}
-		if !leads {
-			return
-		}
 	}
 }
 
-func (b *boat) set(ctx context.Context, key, value string) error {
-	command, err := json.Marshal(Pair{key, value})
-	if err != nil {
-		return err
+func (n dragonboatNode) Set(p Pair, _ *struct{}) error {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+	command, err := json.Marshal(p)
+	if err == nil {
+		_, err = n.host.SyncPropose(ctx, n.host.GetNoOPSession(dragonboatID(shardOf(p.Key))), command)
 	}
-	//#nosec G115 -- a small number
-	_, err = b.host.SyncPropose(ctx, b.host.GetNoOPSession(uint64(shardOf(key)+1)), command)
 	return err
 }
 
-func (b *boat) get(ctx context.Context, key string) (string, error) {
-	answer, err := b.host.SyncRead(ctx, uint64(shardOf(key)+1), key) //#nosec G115 -- a small number
-	value, _ := answer.(string)
+func (n dragonboatNode) Get(key string, value *string) (err error) {
+	*value, err = n.read(shardOf(key), key)
+	return err
+}
+
+func (n dragonboatNode) read(shard int, key string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+	result, err := n.host.SyncRead(ctx, dragonboatID(shard), key)
+	value, _ := result.(string)
 	return value, err
 }
 
-func (b *boat) leaders() []int {
-	all := make([]int, shards)
-	for i := range all {
-		id, _, valid, err := b.host.GetLeaderID(uint64(i + 1)) //#nosec G115 -- a small number
-		if all[i] = int(id) - 1; err != nil || !valid {        //#nosec G115 -- a small number
-			all[i] = -1
+func (n dragonboatNode) Leaders(_ struct{}, leaders *[shardCount]int) error {
+	for shard := range leaders {
+		id, _, valid, err := n.host.GetLeaderID(dragonboatID(shard))
+		if err != nil || !valid {
+			return errNoLeader
 		}
+		leaders[shard] = int(id) - 1 //#nosec G115 -- a small number
 	}
-	return all
+	return nil
 }
 
-// settled reads from each shard: this node has then applied all that was committed.
-func (b *boat) settled(ctx context.Context) error {
-	for shard := range uint64(shards) {
-		if _, err := b.host.SyncRead(ctx, shard+1, ""); err != nil {
+// Settled reads from each shard. A read waits until the node has applied all committed entries.
+func (n dragonboatNode) Settled(int, *struct{}) error {
+	for shard := range shardCount {
+		if _, err := n.read(shard, ""); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// values is the state of a shard.
-type values struct {
-	mu  sync.RWMutex
-	all map[string]string
+// shardState is the state machine of a shard. Dragonboat guards it with a read-write lock.
+type shardState map[string]string
+
+func newShardState(_, _ uint64) statemachine.IStateMachine { return shardState{} }
+
+func (s shardState) Update(entry statemachine.Entry) (statemachine.Result, error) {
+	var p Pair
+	err := json.Unmarshal(entry.Cmd, &p)
+	s[p.Key] = p.Value
+	return statemachine.Result{}, err
 }
 
-func newValues(uint64, uint64) statemachine.IConcurrentStateMachine {
-	return &values{all: make(map[string]string)}
+func (s shardState) Lookup(key any) (any, error) { return s[key.(string)], nil }
+
+func (s shardState) SaveSnapshot(w io.Writer, _ statemachine.ISnapshotFileCollection, _ <-chan struct{}) error {
+	return gob.NewEncoder(w).Encode(s)
 }
 
-func (v *values) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, e := range entries {
-		var p Pair
-		if err := json.Unmarshal(e.Cmd, &p); err != nil {
-			return nil, err
-		}
-		v.all[p.Key] = p.Value
-	}
-	return entries, nil
+func (s shardState) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile, _ <-chan struct{}) error {
+	return gob.NewDecoder(r).Decode(&s)
 }
 
-func (v *values) Lookup(key any) (any, error) {
-	v.mu.RLock()
-	defer v.mu.RUnlock()
-	return v.all[key.(string)], nil
-}
-
-func (v *values) PrepareSnapshot() (any, error) { return nil, nil }
-
-func (v *values) SaveSnapshot(_ any, w io.Writer, _ statemachine.ISnapshotFileCollection, _ <-chan struct{}) error {
-	v.mu.RLock()
-	defer v.mu.RUnlock()
-	return gob.NewEncoder(w).Encode(v.all)
-}
-
-func (v *values) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile, _ <-chan struct{}) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return gob.NewDecoder(r).Decode(&v.all)
-}
-
-func (v *values) Close() error { return nil }
+func (shardState) Close() error { return nil }

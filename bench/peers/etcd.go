@@ -1,83 +1,60 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"path/filepath"
+	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/skshohagmiah/clusterkit/lab/procs"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// etcd is three members, and the official client.
+var etcdSystems = []cluster.System{
+	etcdSystem("etcd"),
+	etcdSystem("etcd-fast", "--heartbeat-interval=10", "--election-timeout=100"),
+}
+
+// etcdSystem has three members and uses the official client.
+func etcdSystem(name string, settings ...string) cluster.System {
+	configure := func(n *cluster.Node, all nodeSet) error {
+		var members []string
+		for _, member := range all {
+			members = append(members, member.ID+"=http://"+member.Addr(cluster.Raft))
+		}
+		peerURL, clientURL := "http://"+n.Addr(cluster.Raft), "http://"+n.Addr(cluster.KV)
+		return setServer(n, "etcd", append([]string{
+			"--name", n.ID, "--data-dir", n.DataPath(), "--log-level", "warn",
+			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
+			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
+			"--initial-cluster", strings.Join(members, ","),
+		}, settings...)...)
+	}
+	connect := func(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
+		admin, err := dialEtcd(nodes)
+		return etcd{nodes, admin}, err
+	}
+	start := launcher{3, configure, connect}.start
+	return cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: start}
+}
+
 type etcd struct {
-	group
-	client    *clientv3.Client
-	endpoints []string
+	nodeSet
+	admin etcdClient
 }
 
-// openEtcd starts members with these arguments besides those that each needs.
-func openEtcd(args ...string) func(ctx context.Context, dir string) (store, error) {
-	return func(ctx context.Context, dir string) (store, error) {
-		const members = 3
-		ports, err := procs.FreePorts(2 * members)
-		if err != nil {
-			return nil, err
-		}
-		var initial []string
-		for i := range members {
-			initial = append(initial, fmt.Sprintf("node-%d=http://127.0.0.1:%d", i+1, ports[2*i]))
-		}
-		e := &etcd{}
-		var commands [][]string
-		for i := range members {
-			name, peer, client := fmt.Sprintf("node-%d", i+1), fmt.Sprintf("http://127.0.0.1:%d",
-				ports[2*i]), fmt.Sprintf("http://127.0.0.1:%d", ports[2*i+1])
-			e.endpoints = append(e.endpoints, client)
-			commands = append(commands, append([]string{
-				program("peers/etcd"), "--name", name, "--data-dir", filepath.Join(dir, name, "data"),
-				"--log-level", "warn",
-				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--listen-client-urls", client,
-				"--advertise-client-urls", client,
-				"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
-			}, args...))
-		}
-		if e.group, err = begin(dir, commands); err == nil {
-			e.client, err = clientv3.New(clientv3.Config{Context: ctx, Endpoints: e.endpoints, Logger: zap.NewNop()})
-		}
-		if err != nil {
-			e.kill()
-			return nil, err
-		}
-		return e, nil
-	}
-}
+func (e etcd) NewClient(context.Context) (cluster.Client, error) { return dialEtcd(e.nodeSet) }
 
-func (e *etcd) set(ctx context.Context, key, value string) error {
-	_, err := e.client.Put(ctx, key, value)
-	return err
-}
-
-func (e *etcd) get(ctx context.Context, key string) (string, error) {
-	answer, err := e.client.Get(ctx, key)
-	if err != nil || len(answer.Kvs) == 0 {
-		return "", err
-	}
-	return string(answer.Kvs[0].Value), nil
-}
-
-func (e *etcd) owners(ctx context.Context) (func(string) *procs.Process, error) {
+func (e etcd) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
 	_, leader, err := e.status(ctx)
-	return func(string) *procs.Process { return leader }, err
+	return func(string) *cluster.Node { return leader }, err
 }
 
-func (e *etcd) settled(ctx context.Context) error {
-	return until(ctx, func(ctx context.Context) error {
+func (e etcd) WaitSettled(ctx context.Context) error {
+	return retry(ctx, "etcd to settle", func(ctx context.Context) error {
 		before, _, err := e.status(ctx)
 		if err != nil {
 			return err
@@ -90,27 +67,135 @@ func (e *etcd) settled(ctx context.Context) error {
 	})
 }
 
-// status returns how far the logs of the members reach, and the leader.
-func (e *etcd) status(ctx context.Context) (logs []uint64, leader *procs.Process, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	for i, endpoint := range e.endpoints {
-		s, err := e.client.Status(ctx, endpoint)
+// status returns the commit index of each running member, and the leader.
+func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Node, err error) {
+	for _, n := range cluster.Running(e.nodeSet) {
+		status, err := e.admin.Status(ctx, n.Addr(cluster.KV))
 		if err != nil {
 			return nil, nil, err
 		}
-		if s.Header.MemberId == s.Leader {
-			leader = e.group[i]
+		if status.Header.MemberId == status.Leader {
+			leader = n
 		}
-		logs = append(logs, s.RaftIndex)
+		indexes = append(indexes, status.RaftIndex)
 	}
 	if leader == nil {
-		err = errNoOwner
+		return nil, nil, errNoLeader
 	}
-	return logs, leader, err
+	return indexes, leader, nil
 }
 
-func (e *etcd) close() {
-	_ = e.client.Close() // it says that it was closed
-	e.kill()
+func (e etcd) Close() {
+	_ = e.admin.Close() // the error only repeats that the client is closed
+	e.nodeSet.Close()
+}
+
+type etcdClient struct{ *clientv3.Client }
+
+func dialEtcd(nodes nodeSet) (etcdClient, error) {
+	client, err := clientv3.New(clientv3.Config{Endpoints: cluster.Addrs(nodes, cluster.KV), Logger: zap.NewNop()})
+	return etcdClient{client}, err
+}
+
+func (c etcdClient) Get(ctx context.Context, key string) (string, error) {
+	response, err := c.KV.Get(ctx, key)
+	if err != nil || len(response.Kvs) == 0 {
+		return "", err
+	}
+	return string(response.Kvs[0].Value), nil
+}
+
+func (c etcdClient) Set(ctx context.Context, key, value string) error {
+	_, err := c.Put(ctx, key, value)
+	return err
+}
+
+func (c etcdClient) Delete(ctx context.Context, key string) error {
+	_, err := c.KV.Delete(ctx, key)
+	return err
+}
+
+// SetMany uses one transaction. etcd allows 128 operations in it.
+func (c etcdClient) SetMany(ctx context.Context, values map[string]string) error {
+	var puts []clientv3.Op
+	for key, value := range values {
+		puts = append(puts, clientv3.OpPut(key, value))
+	}
+	_, err := c.Txn(ctx).Then(puts...).Commit()
+	return err
+}
+
+// Scan reads pages of 10,000 keys. etcd counts the rest of the range for every page, so smaller pages are slower.
+func (c etcdClient) Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error {
+	const pageSize = 10_000
+	start, end := cmp.Or(prefix, "\x00"), clientv3.GetPrefixRangeEnd(prefix)
+	for {
+		page, err := c.KV.Get(ctx, start, clientv3.WithRange(end), clientv3.WithLimit(int64(cmp.Or(limit, pageSize))))
+		if err != nil {
+			return err
+		}
+		for _, pair := range page.Kvs {
+			visit(string(pair.Key), string(pair.Value))
+		}
+		if limit > 0 || !page.More {
+			return nil
+		}
+		start = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
+	}
+}
+
+// Transact reads all keys in one request, and commits if their revisions have not changed.
+func (c etcdClient) Transact(ctx context.Context, _ string, keys []string, change func(values []string)) error {
+	var gets []clientv3.Op
+	for _, key := range keys {
+		gets = append(gets, clientv3.OpGet(key))
+	}
+	for {
+		reads, err := c.Txn(ctx).Then(gets...).Commit()
+		if err != nil {
+			return err
+		}
+		before := make([]string, len(keys))
+		unchanged := make([]clientv3.Cmp, len(keys))
+		for i, key := range keys {
+			var revision int64
+			for _, pair := range reads.Responses[i].GetResponseRange().Kvs {
+				before[i], revision = string(pair.Value), pair.ModRevision
+			}
+			unchanged[i] = clientv3.Compare(clientv3.ModRevision(key), "=", revision)
+		}
+		after := slices.Clone(before)
+		change(after)
+		var puts []clientv3.Op
+		for i, key := range keys {
+			if after[i] != before[i] {
+				puts = append(puts, clientv3.OpPut(key, after[i]))
+			}
+		}
+		commit, err := c.Txn(ctx).If(unchanged...).Then(puts...).Commit()
+		if err != nil || commit.Succeeded {
+			return err
+		}
+	}
+}
+
+func (c etcdClient) WatchPrefix(ctx context.Context, prefix string, handle func(cluster.Event)) error {
+	current, err := c.KV.Get(ctx, prefix, clientv3.WithPrefix())
+	if err != nil {
+		return err
+	}
+	for _, pair := range current.Kvs {
+		handle(cluster.Event{Key: string(pair.Key), Value: string(pair.Value)})
+	}
+	responses := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(current.Header.Revision+1))
+	handle(cluster.Event{Kind: cluster.EventSynced})
+	for response := range responses {
+		if err := response.Err(); err != nil {
+			return err
+		}
+		for _, event := range response.Events {
+			handle(cluster.Event{Key: string(event.Kv.Key), Value: string(event.Kv.Value)})
+		}
+	}
+	return cmp.Or(ctx.Err(), errors.New("the client has closed the watch"))
 }

@@ -6,86 +6,113 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/skshohagmiah/clusterkit/lab/procs"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// natsStore is a key-value bucket with three replicas on three servers.
-type natsStore struct {
-	group
-	conn   *nats.Conn
-	stream jetstream.JetStream
-	bucket jetstream.KeyValue
+var natsSystems = []cluster.System{
+	natsSystem("nats", "no disk", ""),
+	natsSystem("nats-sync", "2 of 3 disks", "sync_interval: always"),
 }
 
-const bucketName = "peers"
+const natsConfig = `server_name: %s
+listen: %s
+jetstream { store_dir: %q, %s }
+cluster { name: peers, listen: %s, routes: [nats://%s] }
+`
 
-// openNATS starts servers with this more in their JetStream settings.
-func openNATS(settings string) func(ctx context.Context, dir string) (store, error) {
-	return func(ctx context.Context, dir string) (store, error) {
-		const servers = 3
-		ports, err := procs.FreePorts(2 * servers)
-		if err != nil {
-			return nil, err
-		}
-		var urls, routes []string
-		for i := range servers {
-			urls = append(urls, fmt.Sprintf("nats://127.0.0.1:%d", ports[2*i]))
-			routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", ports[2*i+1]))
-		}
-		var commands [][]string
-		for i := range servers {
-			name := fmt.Sprintf("node-%d", i+1)
-			file := filepath.Join(dir, name+".conf")
-			text := fmt.Sprintf("server_name: %s\nlisten: 127.0.0.1:%d\njetstream { store_dir: "+
-				"%q, %s }\ncluster { name: peers, listen: 127.0.0.1:%d, routes: [%s] }\n",
-				name, ports[2*i], filepath.Join(dir, name, "data"), settings, ports[2*i+1], strings.Join(routes, ", "))
-			//#nosec G703 -- in a temporary folder
-			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-				return nil, err
-			}
-			commands = append(commands, []string{program("peers/nats-server"), "-c", file})
-		}
-		n := &natsStore{}
-		if n.group, err = begin(dir, commands); err == nil {
-			err = n.connect(ctx, urls)
-		}
-		if err != nil {
-			n.close()
-			return nil, err
-		}
-		return n, nil
+// natsSystem has three servers and a JetStream key-value bucket with three replicas.
+func natsSystem(name, durability, settings string) cluster.System {
+	configure := func(n *cluster.Node, all nodeSet) error {
+		routes := strings.Join(cluster.Addrs(all, cluster.Raft), ", nats://")
+		config := fmt.Sprintf(natsConfig,
+			n.ID, n.Addr(cluster.KV), n.DataPath(), settings, n.Addr(cluster.Raft), routes)
+		path := filepath.Join(n.Dir, "nats.conf")
+		return errors.Join(os.WriteFile(path, []byte(config), 0o600), setServer(n, "nats-server", "-c", path))
 	}
+	connect := func(ctx context.Context, nodes nodeSet) (cluster.Deployment, error) {
+		admin, err := dialNATS(ctx, nodes)
+		return natsCluster{nodes, admin}, err
+	}
+	return cluster.System{Name: name, Durability: durability, Start: launcher{3, configure, connect}.start}
 }
 
-// connect makes the bucket. By default the client notices a server that hangs after minutes.
-func (n *natsStore) connect(ctx context.Context, urls []string) (err error) {
-	n.conn, err = nats.Connect(strings.Join(urls, ","), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1),
-		nats.ReconnectWait(50*time.Millisecond), nats.PingInterval(250*time.Millisecond), nats.MaxPingsOutstanding(2))
-	if err != nil {
-		return err
-	}
-	if n.stream, err = jetstream.New(n.conn); err != nil {
-		return err
-	}
-	return until(ctx, func(ctx context.Context) error {
-		n.bucket, err = n.stream.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: 3})
+type natsCluster struct {
+	nodeSet
+	admin natsClient
+}
+
+func (c natsCluster) NewClient(ctx context.Context) (cluster.Client, error) {
+	return dialNATS(ctx, c.nodeSet)
+}
+
+func (c natsCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
+	leader, _, err := c.status(ctx)
+	return func(string) *cluster.Node { return leader }, err
+}
+
+func (c natsCluster) WaitSettled(ctx context.Context) error {
+	return retry(ctx, "NATS to settle", func(ctx context.Context) error {
+		_, followers, err := c.status(ctx)
+		followers = slices.DeleteFunc(followers, func(p *jetstream.PeerInfo) bool { return !p.Current || p.Offline })
+		if err == nil && 1+len(followers) < len(cluster.Running(c.nodeSet)) {
+			return errBehind
+		}
 		return err
 	})
 }
 
-func (n *natsStore) set(ctx context.Context, key, value string) error {
-	_, err := n.bucket.PutString(ctx, key, value)
-	return err
+// status returns the leader and the followers of the bucket's stream.
+func (c natsCluster) status(ctx context.Context) (*cluster.Node, []*jetstream.PeerInfo, error) {
+	stream, err := c.admin.streams.Stream(ctx, "KV_"+c.admin.bucket.Bucket())
+	if err != nil {
+		return nil, nil, err
+	}
+	info := stream.CachedInfo().Cluster
+	for _, n := range c.nodeSet {
+		if n.ID == info.Leader {
+			return n, info.Replicas, nil
+		}
+	}
+	return nil, nil, errNoLeader
 }
 
-func (n *natsStore) get(ctx context.Context, key string) (string, error) {
-	entry, err := n.bucket.Get(ctx, key)
+func (c natsCluster) Close() {
+	c.admin.streams.Conn().Close()
+	c.nodeSet.Close()
+}
+
+type natsClient struct {
+	streams jetstream.JetStream
+	bucket  jetstream.KeyValue
+}
+
+// dialNATS creates the bucket if needed. It shortens the ping interval, because by default the
+// client takes minutes to notice a paused server.
+func dialNATS(ctx context.Context, nodes nodeSet) (c natsClient, err error) {
+	conn, err := nats.Connect(strings.Join(cluster.Addrs(nodes, cluster.KV), ","), nats.MaxReconnects(-1),
+		nats.ReconnectWait(50*time.Millisecond), nats.PingInterval(250*time.Millisecond), nats.MaxPingsOutstanding(2))
+	if err != nil {
+		return c, err
+	}
+	c.streams, err = jetstream.New(conn)
+	if err == nil {
+		c.bucket, err = c.streams.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "bench", Replicas: 3})
+	}
+	if err != nil {
+		conn.Close()
+	}
+	return c, err
+}
+
+func (c natsClient) Get(ctx context.Context, key string) (string, error) {
+	entry, err := c.bucket.Get(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return "", nil
 	}
@@ -95,45 +122,14 @@ func (n *natsStore) get(ctx context.Context, key string) (string, error) {
 	return string(entry.Value()), nil
 }
 
-func (n *natsStore) owners(ctx context.Context) (func(string) *procs.Process, error) {
-	c, err := n.cluster(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range n.group {
-		if p.Name == c.Leader {
-			return func(string) *procs.Process { return p }, nil
-		}
-	}
-	return nil, errNoOwner
+func (c natsClient) Set(ctx context.Context, key, value string) error {
+	_, err := c.bucket.PutString(ctx, key, value)
+	return err
 }
 
-func (n *natsStore) cluster(ctx context.Context) (*jetstream.ClusterInfo, error) {
-	s, err := n.stream.Stream(ctx, "KV_"+bucketName)
-	if err != nil {
-		return nil, err
-	}
-	return s.CachedInfo().Cluster, nil
-}
+func (c natsClient) Delete(ctx context.Context, key string) error { return c.bucket.Delete(ctx, key) }
 
-func (n *natsStore) settled(ctx context.Context) error {
-	return until(ctx, func(ctx context.Context) error {
-		c, err := n.cluster(ctx)
-		if err != nil {
-			return err
-		}
-		for _, r := range c.Replicas {
-			if !r.Current || r.Offline {
-				return errBehind
-			}
-		}
-		return nil
-	})
-}
-
-func (n *natsStore) close() {
-	if n.conn != nil {
-		n.conn.Close()
-	}
-	n.kill()
+func (c natsClient) Close() error {
+	c.streams.Conn().Close()
+	return nil
 }

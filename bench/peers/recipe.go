@@ -3,12 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
-	"net/rpc"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,220 +20,226 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// recipe is what services that shard their state are often made of: memberlist says who is
-// alive, Raft's leader writes that down for all, and a ring of those who are gives each shard
-// an owner, who has every write on its disk and on those of the next two before it answers.
-type recipe struct {
-	seat  seat
-	raft  *raft.Raft
-	list  *memberlist.Memberlist
-	disk  Disk
-	nodes *fronted              // the others
-	alive atomic.Pointer[[]int] // as the log has it
-}
-
-// serveRecipe is such a node, with the defaults of both libraries.
-func serveRecipe(ctx context.Context) error {
-	s, err := takeSeat()
-	if err != nil {
-		return err
-	}
-	r := &recipe{seat: s, nodes: &fronted{addrs: s.Fronts, conns: make(map[string]*rpc.Client)}}
-	r.alive.Store(new([]int))
-	if err := errors.Join(os.MkdirAll(s.Dir, 0o700), r.openRaft(), r.openList()); err != nil {
-		return err
-	}
-	if r.disk.db, err = pebble.Open(filepath.Join(s.Dir, "values"), &pebble.Options{}); err != nil {
-		return err
-	}
-	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var background sync.WaitGroup // ends with the process
-	background.Go(func() { r.follow(serving) })
-	background.Go(func() {
-		<-ctx.Done()
-		r.leave()
-		stop()
-	})
-	return serveFront(serving, s.Fronts[s.Number], r, r.disk)
-}
-
-func (r *recipe) openRaft() error {
-	c := raft.DefaultConfig()
-	c.LocalID, c.LogLevel = raft.ServerID(strconv.Itoa(r.seat.Number)), "WARN"
-	store, err := raftboltdb.NewBoltStore(filepath.Join(r.seat.Dir, "raft.db"))
-	if err != nil {
-		return err
-	}
-	snapshots, err := raft.NewFileSnapshotStore(r.seat.Dir, 1, io.Discard)
-	if err != nil {
-		return err
-	}
-	transport, err := raft.NewTCPTransport(r.seat.Rafts[r.seat.Number], nil, 3, 10*time.Second, os.Stderr)
-	if err != nil {
-		return err
-	}
-	var members raft.Configuration
-	for i, addr := range r.seat.Rafts {
-		members.Servers = append(members.Servers,
-			raft.Server{ID: raft.ServerID(strconv.Itoa(i)), Address: raft.ServerAddress(addr)})
-	}
-	if err := raft.BootstrapCluster(c, store, store, snapshots, transport, members); err != nil &&
-		!errors.Is(err, raft.ErrCantBootstrap) {
-		return err
-	}
-	r.raft, err = raft.NewRaft(c, r, store, store, snapshots, transport)
-	return err
-}
-
-func (r *recipe) openList() (err error) {
-	c := memberlist.DefaultLANConfig()
-	c.Name, c.BindAddr = strconv.Itoa(r.seat.Number), "127.0.0.1"
-	if _, err := fmt.Sscanf(r.seat.Gossips[r.seat.Number], "127.0.0.1:%d", &c.BindPort); err != nil {
-		return err
-	}
-	c.AdvertisePort = c.BindPort
-	if r.list, err = memberlist.Create(c); err != nil {
-		return err
-	}
-	_, err = r.list.Join(r.seat.Gossips)
-	return err
-}
-
-// follow has the log say what memberlist does, while this node leads Raft.
-func (r *recipe) follow(ctx context.Context) {
-	for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
-		var alive []int
-		for _, m := range r.list.Members() {
-			number, _ := strconv.Atoi(m.Name) // openList has named it
-			alive = append(alive, number)
-		}
-		slices.Sort(alive)
-		if r.raft.State() == raft.Leader && !slices.Equal(alive, *r.alive.Load()) {
-			text, _ := json.Marshal(alive)                 // numbers
-			_ = r.raft.Apply(text, 10*time.Second).Error() // is tried again
-		}
-	}
-}
-
-// leave says goodbye, and serves on until others have taken over.
-func (r *recipe) leave() {
-	_ = r.list.Leave(time.Second) // the others will notice
-	for began := time.Now(); time.Since(began) < 3*time.Second && slices.Contains(*r.alive.Load(), r.seat.Number); {
-		time.Sleep(10 * time.Millisecond)
-	}
-	if r.raft.State() == raft.Leader {
-		_ = r.raft.LeadershipTransfer().Error() // an election does it as well
-	}
-	time.Sleep(50 * time.Millisecond) // clients look who leads
-}
-
-// holders returns who has a shard, the owner first.
-func (r *recipe) holders(shard int) []int {
-	rank := func(node int) uint64 {
-		h := fnv.New64a()
-		_, _ = fmt.Fprintf(h, "%d of %d", shard, node) // never fails
-		return h.Sum64()
-	}
-	all := slices.SortedFunc(slices.Values(*r.alive.Load()), func(a, b int) int {
-		return cmp.Compare(rank(a), rank(b))
-	})
-	return all[:min(3, len(all))]
-}
-
-func (r *recipe) leaders() []int {
-	all := make([]int, shards)
-	for i := range all {
-		if all[i] = -1; len(r.holders(i)) > 0 {
-			all[i] = r.holders(i)[0]
-		}
-	}
-	return all
+var recipeSystems = []cluster.System{
+	librarySystem(cluster.System{Name: "memberlist-raft", Durability: "3 disks"}, 5, serveRecipe),
 }
 
 var errNotOwner = errors.New("another node owns the key")
 
-func (r *recipe) set(ctx context.Context, key, value string) error {
-	holders := r.holders(shardOf(key))
-	if len(holders) == 0 || holders[0] != r.seat.Number {
-		return errNotOwner
-	}
-	errs := make([]error, len(holders))
-	var copies sync.WaitGroup
-	for i, node := range holders[1:] {
-		copies.Go(func() { errs[i+1] = r.nodes.ask(ctx, node, "Disk.Put", Pair{key, value}, new(struct{})) })
-	}
-	errs[0] = r.disk.Put(Pair{key, value}, nil)
-	copies.Wait()
-	return errors.Join(errs...)
+// recipe is the common way to build a sharded service, with the defaults of both libraries. The Raft
+// leader logs the nodes that memberlist reports alive. Rendezvous hashing assigns each shard to three
+// of them. The first is the owner, and acknowledges a write when all three have it on disk.
+type recipe struct {
+	nodeConfig
+	membership
+	raft   *raft.Raft
+	gossip *memberlist.Memberlist
+	db     *pebble.DB
+	pool   rpcPool
 }
 
-// get asks the other holders for what is not here: this node may have come back.
-func (r *recipe) get(ctx context.Context, key string) (string, error) {
-	holders := r.holders(shardOf(key))
-	if len(holders) == 0 || holders[0] != r.seat.Number {
-		return "", errNotOwner
+func serveRecipe(ctx context.Context, config nodeConfig) (err error) {
+	r := &recipe{nodeConfig: config, pool: newRPCPool(config.RPC)}
+	r.alive.Store(aliveNodes(""))
+	r.db, err = pebble.Open(filepath.Join(r.Dir, "values"), &pebble.Options{})
+	if err := errors.Join(err, r.startRaft(), r.startGossip()); err != nil {
+		return err
 	}
-	value := new(string)
-	err := r.disk.Get(key, value)
-	for _, node := range holders[1:] {
-		if err == nil && *value == "" {
-			value = new(string)
-			err = r.nodes.ask(ctx, node, "Disk.Get", key, value)
+	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer stop()
+	background.Go(func() { r.logMembership(serving) })
+	context.AfterFunc(ctx, func() {
+		r.leave()
+		stop()
+	})
+	return serveRPC(serving, config, r)
+}
+
+func (r *recipe) startRaft() error {
+	config := raft.DefaultConfig()
+	config.LocalID = raft.ServerID(r.Raft[r.Index])
+	config.LogLevel = "WARN"
+	store, storeErr := raftboltdb.NewBoltStore(filepath.Join(r.Dir, "raft.db"))
+	snapshots, snapshotsErr := raft.NewFileSnapshotStore(r.Dir, 1, io.Discard)
+	transport, err := raft.NewTCPTransport(r.Raft[r.Index], nil, 3, 10*time.Second, os.Stderr)
+	if err := errors.Join(storeErr, snapshotsErr, err); err != nil {
+		return err
+	}
+	var voters raft.Configuration
+	for _, addr := range r.Raft {
+		voters.Servers = append(voters.Servers, raft.Server{ID: raft.ServerID(addr), Address: raft.ServerAddress(addr)})
+	}
+	err = raft.BootstrapCluster(config, store, store, snapshots, transport, voters)
+	if err == nil || errors.Is(err, raft.ErrCantBootstrap) {
+		r.raft, err = raft.NewRaft(config, &r.membership, store, store, snapshots, transport)
+	}
+	return err
+}
+
+func (r *recipe) startGossip() (err error) {
+	addr := netip.MustParseAddrPort(r.Gossip[r.Index])
+	config := memberlist.DefaultLANConfig()
+	config.Name = strconv.Itoa(r.Index)
+	config.BindAddr = addr.Addr().String()
+	config.BindPort = int(addr.Port())
+	config.AdvertisePort = config.BindPort
+	r.gossip, err = memberlist.Create(config)
+	if err == nil {
+		_, err = r.gossip.Join(r.Gossip)
+	}
+	return err
+}
+
+// logMembership copies memberlist's view to the log while this node is the Raft leader.
+func (r *recipe) logMembership(ctx context.Context) {
+	for cluster.Sleep(ctx, 20*time.Millisecond) == nil {
+		var alive []byte
+		for _, member := range r.gossip.Members() {
+			alive = append(alive, member.Name[0]-'0')
+		}
+		slices.Sort(alive)
+		if r.raft.State() == raft.Leader && aliveNodes(alive) != r.nodes() {
+			_ = r.raft.Apply(alive, 10*time.Second).Error() // the loop retries
 		}
 	}
-	return *value, err
 }
 
-func (r *recipe) settled(context.Context) error {
-	if len(*r.alive.Load()) < len(r.seat.Fronts) {
-		return errBehind
+// leave announces the departure, and waits up to 3 s until other nodes have taken over.
+func (r *recipe) leave() {
+	_ = r.gossip.Leave(time.Second) // otherwise the failure detector notices
+	deadline := time.Now().Add(3 * time.Second)
+	for time.Now().Before(deadline) && slices.Contains(r.nodes().indexes(), r.Index) {
+		time.Sleep(10 * time.Millisecond)
 	}
-	return nil
+	if r.raft.State() == raft.Leader {
+		_ = r.raft.LeadershipTransfer().Error() // otherwise an election follows
+	}
+	time.Sleep(50 * time.Millisecond) // clients poll for the new owners
 }
 
-// Disk is the values of a node. The others use it by net/rpc.
-type Disk struct{ db *pebble.DB }
-
-// Put returns when a value is on disk.
-func (d Disk) Put(p Pair, _ *struct{}) error {
-	return d.db.Set([]byte(p.Key), []byte(p.Value), pebble.Sync)
+// replicas returns the nodes that hold a shard, the owner first.
+func (r *recipe) replicas(shard int) []int {
+	rank := func(node int) uint64 {
+		hash := fnv.New64a()
+		_, _ = fmt.Fprintf(hash, "%d of %d", shard, node) // a hash never fails
+		return hash.Sum64()
+	}
+	nodes := r.nodes().indexes()
+	slices.SortFunc(nodes, func(a, b int) int { return cmp.Compare(rank(a), rank(b)) })
+	return nodes[:min(3, len(nodes))]
 }
 
-// Get finds a value, or "".
-func (d Disk) Get(key string, value *string) error {
-	found, closer, err := d.db.Get([]byte(key))
+// followers returns the other replicas of a key. It fails unless this node is the owner.
+func (r *recipe) followers(key string) ([]int, error) {
+	replicas := r.replicas(shardOf(key))
+	if len(replicas) == 0 || replicas[0] != r.Index {
+		return nil, errNotOwner
+	}
+	return replicas[1:], nil
+}
+
+func (r *recipe) Set(p Pair, _ *struct{}) error {
+	followers, err := r.followers(p.Key)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+	errs := make([]error, len(followers))
+	var copies sync.WaitGroup
+	for i, node := range followers {
+		copies.Go(func() { _, errs[i] = call[struct{}](ctx, r.pool, node, "SetLocal", p) })
+	}
+	err = r.SetLocal(p, nil)
+	copies.Wait()
+	return errors.Join(append(errs, err)...)
+}
+
+// Get asks the followers for an absent key, which may have been written while this node was down.
+func (r *recipe) Get(key string, value *string) error {
+	followers, err := r.followers(key)
+	if err != nil {
+		return err
+	}
+	err = r.GetLocal(key, value)
+	for _, node := range followers {
+		if err == nil && *value == "" {
+			ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+			*value, err = call[string](ctx, r.pool, node, "GetLocal", key)
+			cancel()
+		}
+	}
+	return err
+}
+
+func (r *recipe) SetLocal(p Pair, _ *struct{}) error {
+	return r.db.Set([]byte(p.Key), []byte(p.Value), pebble.Sync)
+}
+
+func (r *recipe) GetLocal(key string, value *string) error {
+	stored, closer, err := r.db.Get([]byte(key))
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	*value = string(found)
+	*value = string(stored)
 	return closer.Close()
 }
 
-// Apply is of raft.FSM, as are Snapshot and Restore: the state is who is alive.
-func (r *recipe) Apply(l *raft.Log) any {
-	var alive []int
-	_ = json.Unmarshal(l.Data, &alive) // follow wrote it
-	r.alive.Store(&alive)
+func (r *recipe) Leaders(_ struct{}, leaders *[shardCount]int) error {
+	for shard := range leaders {
+		replicas := r.replicas(shard)
+		if len(replicas) == 0 {
+			return errNoLeader
+		}
+		leaders[shard] = replicas[0]
+	}
 	return nil
 }
 
-func (r *recipe) Snapshot() (raft.FSMSnapshot, error) { return aliveSnapshot(*r.alive.Load()), nil }
-
-func (r *recipe) Restore(in io.ReadCloser) error {
-	var alive []int
-	defer r.alive.Store(&alive)
-	return errors.Join(json.NewDecoder(in).Decode(&alive), in.Close())
+func (r *recipe) Settled(running int, _ *struct{}) error {
+	if len(r.nodes()) != running {
+		return errBehind
+	}
+	return nil
 }
 
-type aliveSnapshot []int
+// membership is the Raft state machine. Each log entry replaces its aliveNodes.
+type membership struct{ alive atomic.Value }
 
-func (s aliveSnapshot) Persist(sink raft.SnapshotSink) error {
-	return errors.Join(json.NewEncoder(sink).Encode(s), sink.Close())
+func (m *membership) nodes() aliveNodes { return m.alive.Load().(aliveNodes) }
+
+func (m *membership) Apply(entry *raft.Log) any { return m.alive.Swap(aliveNodes(entry.Data)) }
+
+func (m *membership) Snapshot() (raft.FSMSnapshot, error) { return m.nodes(), nil }
+
+func (m *membership) Restore(snapshot io.ReadCloser) error {
+	alive, err := io.ReadAll(snapshot)
+	m.alive.Store(aliveNodes(alive))
+	return err
 }
 
-func (aliveSnapshot) Release() {}
+// aliveNodes holds the indexes of the live nodes, one per byte, in ascending order.
+type aliveNodes string
+
+func (a aliveNodes) indexes() (indexes []int) {
+	for _, index := range a {
+		indexes = append(indexes, int(index))
+	}
+	return indexes
+}
+
+func (a aliveNodes) Persist(sink raft.SnapshotSink) error {
+	_, err := io.WriteString(sink, string(a))
+	return errors.Join(err, sink.Close())
+}
+
+func (aliveNodes) Release() {}

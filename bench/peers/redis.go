@@ -4,207 +4,308 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/logging"
+	"github.com/redis/rueidis"
 
-	"github.com/skshohagmiah/clusterkit/lab/procs"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// redisCluster is three masters with two replicas each.
-type redisCluster struct {
-	group
-	addrs  []string
-	each   []*redis.Client // of the nodes
-	client *redis.ClusterClient
-	end    func()
+var redisSystems = []cluster.System{
+	redisSystem("redis", "no disk", false),
+	redisSystem("redis-fast-sync", "1 disk", false,
+		"--cluster-node-timeout", "1000", "--appendonly", "yes", "--appendfsync", "always"),
+	redisSystem("redis-wait", "memory of 3 nodes", true, "--save", ""),
 }
 
-// attempt is how long the client waits for a node before it tries another. By default it
-// clings to one that hangs for 3 s.
-const attempt = 500 * time.Millisecond
+// redisTimeout is the time after which the client gives up on a node.
+const redisTimeout = 500 * time.Millisecond
 
-// openRedis starts nodes with these arguments besides those that each needs.
-func openRedis(args ...string) func(ctx context.Context, dir string) (store, error) {
-	return func(ctx context.Context, dir string) (store, error) {
-		const count, replicas = 9, 2
-		ports, err := procs.FreePorts(2 * count)
-		if err != nil {
-			return nil, err
+// redisSystem is a Redis Cluster of three masters with two replicas each. Its client is rueidis,
+// which pipelines concurrent requests. With wait, a write waits for both replicas.
+func redisSystem(name, durability string, wait bool, settings ...string) cluster.System {
+	configure := func(n *cluster.Node, _ nodeSet) error {
+		host, port, _ := net.SplitHostPort(n.Addr(cluster.KV))
+		err := setServer(n, "redis/redis-server", append([]string{
+			"--bind", host, "--port", port, "--dir", n.DataPath(), "--protected-mode", "no",
+			"--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(n.Ports[cluster.Gossip]),
+		}, settings...)...)
+		if err == nil {
+			n.Setenv("LD_LIBRARY_PATH", filepath.Dir(n.Args[0]))
 		}
-		logging.Disable() // it tells each connection that is refused
-		r := &redisCluster{end: func() {}}
-		var commands [][]string
-		for i := range count {
-			port := strconv.Itoa(ports[2*i])
-			r.addrs = append(r.addrs, "127.0.0.1:"+port)
-			r.each = append(r.each,
-				redis.NewClient(&redis.Options{Addr: r.addrs[i], ReadTimeout: attempt, MaxRetries: -1}))
-			commands = append(commands, append([]string{
-				program("peers/redis/redis-server"), "--bind", "127.0.0.1", "--port", port, "--cluster-port",
-				strconv.Itoa(ports[2*i+1]),
-				"--dir", fmt.Sprintf("%s/node-%d", dir, i+1), "--cluster-enabled", "yes",
-			}, args...))
-		}
-		if r.group, err = begin(dir, commands, libraries()); err == nil {
-			err = r.form(ctx, replicas)
-		}
-		if err != nil {
-			r.close()
-			return nil, err
-		}
-		return r, nil
-	}
-}
-
-// libraries has the programs find those that make has unpacked beside them.
-func libraries() string { return "LD_LIBRARY_PATH=" + program("peers/redis") }
-
-// form joins the nodes, and begins to refresh the client's map: by itself it does so when an
-// answer tells it to, which a node that is dead does not give.
-func (r *redisCluster) form(ctx context.Context, replicas int) error {
-	if err := until(ctx, func(ctx context.Context) error {
-		return r.all(func(c *redis.Client) error { return c.Ping(ctx).Err() })
-	}); err != nil {
 		return err
 	}
-	args := append([]string{"--cluster", "create", "--cluster-yes", "--cluster-replicas", strconv.Itoa(replicas)},
-		r.addrs...)
-	tool := exec.CommandContext(ctx, program("peers/redis/redis-cli"), args...) //#nosec G204 -- unpacked by make
-	tool.Env = append(os.Environ(), libraries())
-	if out, err := tool.CombinedOutput(); err != nil {
-		return fmt.Errorf("redis-cli: %w: %s", err, out)
+	connect := func(ctx context.Context, nodes nodeSet) (cluster.Deployment, error) {
+		return createRedisCluster(context.WithoutCancel(ctx), nodes, wait)
 	}
-	r.client = redis.NewClusterClient(&redis.ClusterOptions{
-		Addrs: r.addrs, DialTimeout: attempt, ReadTimeout: attempt,
-	})
-	ctx, cancel := context.WithCancel(ctx)
-	var refreshing sync.WaitGroup
-	refreshing.Go(func() {
-		for ctx.Err() == nil {
-			r.client.ReloadState(ctx)
-			time.Sleep(200 * time.Millisecond) // it does no more often
-		}
-	})
-	r.end = func() { cancel(); refreshing.Wait(); _ = r.client.Close() }
-	return r.settled(ctx)
+	return cluster.System{Name: name, Durability: durability, Start: launcher{9, configure, connect}.start}
 }
 
-// all calls f with a client of each node.
-func (r *redisCluster) all(f func(*redis.Client) error) error {
-	for _, c := range r.each {
-		if err := f(c); err != nil {
+type redisCluster struct {
+	nodeSet
+	wait   bool
+	direct map[*cluster.Node]rueidis.Client
+	routed rueidis.Client
+}
+
+func createRedisCluster(ctx context.Context, nodes nodeSet, wait bool) (_ cluster.Deployment, err error) {
+	c := redisCluster{nodeSet: nodes, wait: wait, direct: make(map[*cluster.Node]rueidis.Client)}
+	defer func() {
+		if err != nil {
+			c.closeDirect()
+		}
+	}()
+	for _, n := range nodes {
+		client, err := dialRedis(n)
+		if err != nil {
+			return nil, err
+		}
+		c.direct[n] = client
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // the creation cannot be repeated if it is interrupted
+	defer cancel()
+	dir := filepath.Dir(nodes[0].Args[0])
+	args := []string{"--cluster", "create", "--cluster-yes", "--cluster-replicas", "2"}
+	args = append(args, cluster.Addrs(nodes, cluster.KV)...)
+	//#nosec G204 -- a program in bin/peers
+	cli := exec.CommandContext(ctx, filepath.Join(dir, "redis-cli"), args...)
+	cli.Env = append(os.Environ(), "LD_LIBRARY_PATH="+dir)
+	if output, err := cli.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("redis-cli: %w: %s", err, output)
+	}
+	c.routed, err = dialRedis(nodes...)
+	return c, err
+}
+
+// dialRedis returns a client of one node, or a client that routes requests among several.
+func dialRedis(nodes ...*cluster.Node) (rueidis.Client, error) {
+	return rueidis.NewClient(rueidis.ClientOption{
+		InitAddress:       cluster.Addrs(nodes, cluster.KV),
+		ForceSingleClient: len(nodes) == 1,
+		DisableCache:      true,
+		AlwaysPipelining:  true,
+		Dialer:            net.Dialer{Timeout: redisTimeout, KeepAlive: redisTimeout},
+		ConnWriteTimeout:  redisTimeout,
+		// A dead node sends no redirect, so the client has to poll for the new master.
+		ClusterOption: rueidis.ClusterOption{ShardsRefreshInterval: 200 * time.Millisecond},
+	})
+}
+
+// query sends a command to one node and returns its response as text.
+func (c redisCluster) query(ctx context.Context, n *cluster.Node, command ...string) (string, error) {
+	return c.direct[n].Do(ctx, c.direct[n].B().Arbitrary(command...).Build()).ToString()
+}
+
+func (c redisCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
+	ranges, err := c.routed.Do(ctx, c.routed.B().ClusterSlots().Build()).ToArray()
+	var masters [16384]*cluster.Node // by hash slot
+	for _, slots := range ranges {
+		fields, _ := slots.ToArray() // first slot, last slot, master, replicas
+		first, _ := fields[0].AsInt64()
+		last, _ := fields[1].AsInt64()
+		master, _ := fields[2].ToArray() // host, port, ID
+		host, _ := master[0].ToString()
+		port, _ := master[1].AsInt64()
+		index := slices.Index(cluster.Addrs(c.nodeSet, cluster.KV), fmt.Sprintf("%s:%d", host, port))
+		for slot := first; slot <= last && index >= 0; slot++ {
+			masters[slot] = c.nodeSet[index]
+		}
+	}
+	if slices.Contains(masters[:], nil) {
+		return nil, errors.Join(errNoLeader, err)
+	}
+	return func(key string) *cluster.Node {
+		command := c.routed.B().Get().Key(key).Build()
+		return masters[command.Slot()]
+	}, nil
+}
+
+func (c redisCluster) WaitSettled(ctx context.Context) error {
+	return retry(ctx, "Redis to settle", func(ctx context.Context) error {
+		running := cluster.Running(c.nodeSet)
+		masters := 0
+		for _, n := range running {
+			state, stateErr := c.query(ctx, n, "CLUSTER", "INFO")
+			role, roleErr := c.query(ctx, n, "INFO", "replication")
+			if !strings.Contains(state, "cluster_state:ok") || roleErr != nil {
+				return errors.Join(errNoLeader, stateErr, roleErr)
+			}
+			if !strings.Contains(role, "master_link_status:up") {
+				masters++
+			}
+		}
+		if masters != 3 {
+			return errBehind
+		}
+		return nil
+	})
+}
+
+// StopNode lets a replica take over from a master first, as the Redis documentation recommends.
+func (c redisCluster) StopNode(ctx context.Context, n *cluster.Node) error {
+	for _, replica := range cluster.Running(c.nodeSet, n) {
+		if c.checkFollows(ctx, replica, n) != nil {
+			continue
+		}
+		_, err := c.query(ctx, replica, "CLUSTER", "FAILOVER")
+		if err == nil {
+			err = retry(ctx, "the failover", func(ctx context.Context) error { return c.checkFollows(ctx, n, replica) })
+		}
+		return errors.Join(err, n.Stop())
+	}
+	return n.Stop()
+}
+
+func (c redisCluster) checkFollows(ctx context.Context, replica, master *cluster.Node) error {
+	role, err := c.query(ctx, replica, "INFO", "replication")
+	host, port, _ := net.SplitHostPort(master.Addr(cluster.KV))
+	if err == nil && !strings.Contains(role, "master_host:"+host+"\r\nmaster_port:"+port+"\r\n") {
+		return fmt.Errorf("%s does not follow %s", replica.ID, master.ID)
+	}
+	return err
+}
+
+func (c redisCluster) closeDirect() {
+	for _, client := range c.direct {
+		client.Close()
+	}
+}
+
+func (c redisCluster) Close() {
+	c.nodeSet.Close()
+	c.routed.Close()
+	c.closeDirect()
+}
+
+func (c redisCluster) NewClient(ctx context.Context) (cluster.Client, error) {
+	routed, err := dialRedis(c.nodeSet...)
+	if err != nil || !c.wait {
+		return redisClient{routed}, err
+	}
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	client := &waitClient{redisClient: redisClient{routed}, redis: c, stop: stop}
+	client.queues = make(map[*cluster.Node]chan queuedWrite)
+	for _, n := range c.nodeSet {
+		queue := make(chan queuedWrite, 4096)
+		client.queues[n] = queue
+		client.senders.Go(func() { client.sendBatches(ctx, c.direct[n], queue) })
+	}
+	return client, nil
+}
+
+type redisClient struct{ routed rueidis.Client }
+
+func (c redisClient) Get(ctx context.Context, key string) (string, error) {
+	value, err := c.routed.Do(ctx, c.routed.B().Get().Key(key).Build()).ToString()
+	if rueidis.IsRedisNil(err) {
+		return "", nil
+	}
+	return value, err
+}
+
+func (c redisClient) Set(ctx context.Context, key, value string) error {
+	return c.routed.Do(ctx, c.routed.B().Set().Key(key).Value(value).Build()).Error()
+}
+
+func (c redisClient) Delete(ctx context.Context, key string) error {
+	return c.routed.Do(ctx, c.routed.B().Del().Key(key).Build()).Error()
+}
+
+func (c redisClient) Close() error {
+	c.routed.Close()
+	return nil
+}
+
+// waitClient sends the queued writes of each master as one pipeline, followed by one WAIT for both
+// replicas. Writes to a master therefore fail while any of its three nodes is down.
+type waitClient struct {
+	redisClient
+	redis   redisCluster
+	owner   atomic.Pointer[func(string) *cluster.Node] // nil at first and after a failed batch
+	queues  map[*cluster.Node]chan queuedWrite
+	stop    context.CancelFunc
+	senders sync.WaitGroup
+}
+
+type queuedWrite struct {
+	Pair
+	result chan error
+}
+
+func (c *waitClient) Set(ctx context.Context, key, value string) error {
+	owner := c.owner.Load()
+	if owner == nil {
+		current, err := c.redis.Owners(ctx)
+		if err != nil {
+			return err
+		}
+		owner = &current
+		c.owner.Store(owner)
+	}
+	write := queuedWrite{Pair{key, value}, make(chan error, 1)}
+	select {
+	case c.queues[(*owner)(key)] <- write:
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-write.result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (c *waitClient) Delete(ctx context.Context, key string) error { return c.Set(ctx, key, "") }
+
+func (c *waitClient) sendBatches(ctx context.Context, master rueidis.Client, queue chan queuedWrite) {
+	for {
+		var batch []queuedWrite
+		select {
+		case first := <-queue:
+			batch = append(batch, first)
+		case <-ctx.Done():
+			return
+		}
+		for range len(queue) {
+			batch = append(batch, <-queue)
+		}
+		err := sendBatch(ctx, master, batch)
+		if err != nil {
+			c.owner.Store(nil)
+		}
+		for _, write := range batch {
+			write.result <- err
+		}
+	}
+}
+
+func sendBatch(ctx context.Context, master rueidis.Client, batch []queuedWrite) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	var commands rueidis.Commands
+	for _, write := range batch {
+		commands = append(commands, master.B().Set().Key(write.Key).Value(write.Value).Build())
+	}
+	commands = append(commands, master.B().Wait().Numreplicas(2).Timeout(0).Build()) // 0 means no limit
+	for _, response := range master.DoMulti(ctx, commands...) {
+		if err := response.Error(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *redisCluster) set(ctx context.Context, key, value string) error {
-	return r.client.Set(ctx, key, value, 0).Err()
-}
-
-func (r *redisCluster) get(ctx context.Context, key string) (string, error) {
-	value, err := r.client.Get(ctx, key).Result()
-	if errors.Is(err, redis.Nil) {
-		err = nil
-	}
-	return value, err
-}
-
-func (r *redisCluster) owners(ctx context.Context) (func(string) *procs.Process, error) {
-	parts, err := r.client.ClusterShards(ctx).Result()
-	if err != nil {
-		return nil, err
-	}
-	masters := make(map[redis.SlotRange]*procs.Process)
-	for _, part := range parts {
-		for _, n := range part.Nodes {
-			if n.Role == "master" && n.Health == "online" {
-				for _, slots := range part.Slots {
-					masters[slots] = r.group[slices.Index(r.addrs, fmt.Sprintf("127.0.0.1:%d", n.Port))]
-				}
-			}
-		}
-	}
-	return func(key string) *procs.Process {
-		slot := slotOf(key)
-		for slots, master := range masters {
-			if slots.Start <= slot && slot <= slots.End {
-				return master
-			}
-		}
-		return nil
-	}, nil
-}
-
-// slotOf returns the hash slot of a key, by CRC16 as the specification of Redis Cluster has it.
-func slotOf(key string) int64 {
-	var crc uint16
-	for _, b := range []byte(key) {
-		crc ^= uint16(b) << 8
-		for range 8 {
-			carry := crc >> 15
-			crc = crc<<1 ^ 0x1021*carry
-		}
-	}
-	return int64(crc % 16384)
-}
-
-// settled asks each node whether the cluster is well, and each replica whether it follows.
-func (r *redisCluster) settled(ctx context.Context) error {
-	return until(ctx, func(ctx context.Context) error {
-		return r.all(func(c *redis.Client) error {
-			state, err := c.ClusterInfo(ctx).Result()
-			if err != nil {
-				return err
-			}
-			role, err := c.Info(ctx, "replication").Result()
-			if err != nil {
-				return err
-			}
-			follows := strings.Contains(role, "master_link_status:up") || strings.Contains(role, "connected_slaves:2")
-			if !strings.Contains(state, "cluster_state:ok") || !follows {
-				return errBehind
-			}
-			return nil
-		})
-	})
-}
-
-// retire has a replica take over first, as the administration guide says.
-func (r *redisCluster) retire(ctx context.Context, p *procs.Process) error {
-	node := r.each[slices.Index(r.group, p)]
-	masterOf := func(c *redis.Client) (string, error) {
-		info, err := c.Info(ctx, "replication").Result()
-		_, port, _ := strings.Cut(info, "master_port:")
-		port, _, _ = strings.Cut(port, "\r\n")
-		return "127.0.0.1:" + port, err
-	}
-	for _, c := range r.each {
-		if master, err := masterOf(c); err != nil || master != node.Options().Addr {
-			continue
-		}
-		err := errors.Join(c.ClusterFailover(ctx).Err(), until(ctx, func(context.Context) error {
-			if master, err := masterOf(node); err != nil || master != c.Options().Addr {
-				return errBehind
-			}
-			return nil
-		}))
-		return errors.Join(err, p.Stop())
-	}
-	return errNoOwner
-}
-
-func (r *redisCluster) close() {
-	r.end()
-	_ = r.all((*redis.Client).Close)
-	r.kill()
+func (c *waitClient) Close() error {
+	c.stop()
+	c.senders.Wait()
+	return c.redisClient.Close()
 }

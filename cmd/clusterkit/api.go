@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -16,126 +17,179 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bearer"
-	"github.com/skshohagmiah/clusterkit/internal/certs"
-	"github.com/skshohagmiah/clusterkit/internal/local"
-	"github.com/skshohagmiah/clusterkit/internal/plain"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 )
 
 const (
-	dialWithin   = 3 * time.Second
-	answerWithin = 10 * time.Second // a whole answer, for a cluster of any size
-	// operateWithin bounds an operation: the node itself gives up earlier.
-	operateWithin = 15 * time.Second
-	// maxAnswer bounds what is read: several times the largest answer there can be.
-	maxAnswer = 256 << 20
+	dialTimeout     = 3 * time.Second
+	responseTimeout = 10 * time.Second // covers the whole response, for a cluster of any size
+	// operationTimeout limits a POST request. It is longer than the node's own timeout.
+	operationTimeout = 15 * time.Second
+	// maxResponseBytes limits a response body. It is several times the largest valid response.
+	maxResponseBytes = 256 << 20
+	// maxErrorBytes limits the body of an error response.
+	maxErrorBytes = 64 << 10
+	// expectContinueBytes is the body size above which a request uses "Expect: 100-continue".
+	expectContinueBytes = 4 << 10
 )
 
-// address is a node's public HTTP API: HOST:PORT, or a URL where the API has
-// a prefix.
+// address is the address of a node's HTTP API. Users write it as HOST:PORT, or as a URL
+// if the API is served under a path prefix.
 type address struct {
-	base *url.URL
-	bare bool // no scheme was given
+	base          *url.URL
+	schemeOmitted bool // the user wrote HOST:PORT, so --ca selects HTTPS
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (a *address) UnmarshalText(b []byte) error {
+	invalid := fmt.Errorf("invalid address %q: use the HOST:PORT of a node's HTTP API, such as 127.0.0.1:8080", b)
 	text := string(b)
 	if !strings.Contains(text, "://") {
 		if strings.HasPrefix(text, ":") {
 			text = "127.0.0.1" + text
 		}
 		if _, _, err := net.SplitHostPort(text); err != nil {
-			return fmt.Errorf("%q: write HOST:PORT of a node's HTTP API, for example 127.0.0.1:8080", b)
+			return invalid
 		}
-		text, a.bare = "http://"+text, true
+		text = "http://" + text
+		a.schemeOmitted = true
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" ||
-		u.Fragment != "" {
-		return fmt.Errorf("%q: write HOST:PORT of a node's HTTP API, for example 127.0.0.1:8080", b)
+	if err != nil {
+		return invalid
+	}
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if !isHTTP || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
+		return invalid
 	}
 	a.base = u
 	return nil
 }
 
-// api are the flags that every command that asks a node has.
-type api struct {
-	Addr         address `required:"" env:"CLUSTERKIT_ADDR" placeholder:"HOST:PORT" help:"HTTP API of any node."`
-	Token        string  `env:"CLUSTERKIT_TOKEN" placeholder:"TOKEN" help:"The cluster's token. Others on this machine see a command line: the variable, or --token-file, keeps it from them."`
-	TokenFile    string  `env:"CLUSTERKIT_TOKEN_FILE" placeholder:"FILE" help:"File with the cluster's token."`
-	TokenInClear bool    `help:"Show the token also to nodes on other machines that speak plain HTTP: everybody on the way can read it."`
-	secure
+// apiClient is a client of a node's HTTP API. Commands embed it, and its exported fields
+// become their connection flags.
+type apiClient struct {
+	Addr         address `default:"localhost:8080" env:"CLUSTERKIT_ADDR" placeholder:"HOST:PORT" help:"HTTP API address of any node. Default: ${default}."`
+	Token        string  `env:"CLUSTERKIT_TOKEN" placeholder:"TOKEN" help:"Cluster auth token. Other local users can see command lines, so prefer the environment variable or --token-file."`
+	TokenFile    string  `env:"CLUSTERKIT_TOKEN_FILE" placeholder:"FILE" help:"File that contains the cluster auth token."`
+	TokenInClear bool    `help:"Allow sending the token to a remote node over plain HTTP. Anyone on the network path can read it."`
+	tlsFlags
 
-	dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil for the machine's network
+	// clusterID, if set, makes a node of another cluster reject the requests.
+	clusterID string
+
+	dial func(ctx context.Context, network, addr string) (net.Conn, error) // set by tests; nil uses net.Dialer
+	// headerTimeout limits the wait for the header of a response. Default: responseTimeout.
+	headerTimeout time.Duration
 }
 
-// secure are the flags of an API that speaks TLS.
-type secure struct {
-	CA     string `name:"ca" env:"CLUSTERKIT_CA" type:"path" placeholder:"FILE" help:"Speak HTTPS with nodes whose certificates this authority signed (TLS.CA)."`
-	Cert   string `env:"CLUSTERKIT_CERT" type:"path" placeholder:"FILE" help:"Certificate to show, where the API asks for one."`
+// tlsFlags configure HTTPS connections to the API.
+type tlsFlags struct {
+	CA     string `name:"ca" env:"CLUSTERKIT_CA" type:"path" placeholder:"FILE" help:"Use HTTPS, and verify nodes with this CA certificate (TLS.CA)."`
+	Cert   string `env:"CLUSTERKIT_CERT" type:"path" placeholder:"FILE" help:"Client certificate, if the API requires one."`
 	Key    string `name:"key" env:"CLUSTERKIT_KEY" type:"path" placeholder:"FILE" help:"Private key of --cert."`
-	Domain string `default:"clusterkit" help:"What the names of roles end in (TLS.Domain)."`
+	Domain string `default:"clusterkit" help:"DNS suffix of the role names in certificates (TLS.Domain)."`
 }
 
-// config is for nodes that are known by their role, whatever their address is;
-// nil without an authority.
-func (s secure) config() (*tls.Config, error) {
-	if (s.Cert == "") != (s.Key == "") || s.Cert != "" && s.CA == "" {
-		return nil, errors.New("--cert needs --key, and both need --ca")
+// tlsConfig returns a configuration that verifies the node role in the server's certificate
+// instead of its host name. It returns nil if --ca is not set.
+func (f tlsFlags) tlsConfig() (*tls.Config, error) {
+	if (f.Cert == "") != (f.Key == "") || (f.Cert != "" && f.CA == "") {
+		return nil, errors.New("incomplete TLS flags: --cert and --key must be used together, and require --ca")
 	}
-	if s.CA == "" {
+	if f.CA == "" {
 		return nil, nil
 	}
-	return certs.ForClient(s.CA, s.Cert, s.Key, s.Domain)
+	return certs.LoadClientConfig(f.CA, f.Cert, f.Key, f.Domain)
 }
 
-// client bounds everything but the length of a stream. It keeps no
-// connections: a command asks a handful of times.
-func (a api) client() (*http.Client, error) {
-	tlsConfig, err := a.config()
+// newHTTPClient returns a client with timeouts for every phase except reading the body, which
+// may be an event stream. Keep-alives are off, because a command sends only a few requests.
+func (a apiClient) newHTTPClient() (*http.Client, error) {
+	tlsConfig, err := a.tlsConfig()
 	if err != nil {
 		return nil, err
 	}
 	dial := a.dial
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: dialWithin}).DialContext
+		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialWithin,
-			ResponseHeaderTimeout: answerWithin, ExpectContinueTimeout: answerWithin, DisableKeepAlives: true,
+			DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: dialTimeout,
+			ResponseHeaderTimeout: cmp.Or(a.headerTimeout, responseTimeout),
+			ExpectContinueTimeout: responseTimeout, DisableKeepAlives: true,
 		},
-		// A redirect is not an answer of ClusterKit.
+		// The API never redirects, so a redirect comes from some other server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }
 
-// refused is an error that ClusterKit answered with.
-type refused struct {
+// apiError is an error response from the ClusterKit API.
+type apiError struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
+
+	header http.Header // of the response
 }
 
-func (r *refused) Error() string { return plain.Text(r.Message) }
+func (e *apiError) Error() string { return sanitize.Text(e.Message) }
 
-// open sends a GET and returns the answer if it is a good one. The caller
-// closes its body.
-func (a api) open(ctx context.Context, path string, query url.Values, header http.Header) (*http.Response, error) {
-	u := a.Addr.base.JoinPath(path) //#nosec G125 -- the path is a constant of this program
+// isAPIError reports whether err is an error response from a node, rather than a transport error.
+func isAPIError(err error) bool {
+	var apiErr *apiError
+	return errors.As(err, &apiErr)
+}
+
+// hasErrorCode reports whether err is an error response with the given code.
+func hasErrorCode(err error, code string) bool {
+	apiErr, ok := errors.AsType[*apiError](err)
+	return ok && apiErr.Code == code
+}
+
+// openGet sends a GET request and returns the response if its status is 200.
+// The caller must close the response body.
+func (a apiClient) openGet(
+	ctx context.Context, path string, query url.Values, header http.Header,
+) (*http.Response, error) {
+	u := a.Addr.base.JoinPath(path) //#nosec G125 -- callers pass constants and escaped segments
 	u.RawQuery = query.Encode()
 	return a.send(ctx, http.MethodGet, u, nil, header)
 }
 
-// send sends a request and returns the answer if it is a good one.
-func (a api) send(
+// unreachableError means that a request got no response.
+type unreachableError struct {
+	host  string
+	cause error
+}
+
+func (e *unreachableError) Error() string {
+	return fmt.Sprintf("%s cannot be reached: %v: set --addr or CLUSTERKIT_ADDR to the HTTP address of a running node",
+		e.host, e.cause)
+}
+
+func (e *unreachableError) Unwrap() error { return e.cause }
+
+// mayHaveArrived reports whether the request had a connection, so that the node may have run it.
+func (e *unreachableError) mayHaveArrived() bool {
+	opErr, ok := errors.AsType[*net.OpError](e.cause)
+	return !ok || opErr.Op != "dial"
+}
+
+// send sends an authenticated request and returns the response if its status is 200 or 204.
+// The caller must close the response body.
+func (a apiClient) send(
 	ctx context.Context, method string, u *url.URL, body io.Reader, header http.Header,
 ) (*http.Response, error) {
-	client, err := a.client()
+	client, err := a.newHTTPClient()
 	if err != nil {
 		return nil, err
 	}
-	if a.Addr.bare && a.CA != "" {
+	if a.Addr.schemeOmitted && a.CA != "" {
 		u.Scheme = "https"
 	}
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
@@ -145,144 +199,170 @@ func (a api) send(
 	for name, values := range header {
 		req.Header[name] = values
 	}
-	if req.ContentLength > 4<<10 { // a node that asks who this is hangs up, and its answer would be lost in a reset
+	if a.clusterID != "" {
+		req.Header.Set(streams.ClusterHeader, a.clusterID)
+	}
+	if req.ContentLength > expectContinueBytes {
+		// A node that demands authentication closes the connection without reading the body.
+		// With a large body in flight, the resulting TCP reset would discard its response.
 		req.Header.Set("Expect", "100-continue")
 	}
-	token, err := a.token()
+	token, err := a.loadToken()
 	if err != nil {
 		return nil, err
 	}
-	resp, err := bearer.Do(client, req, token, a.TokenInClear)
-	if errors.Is(err, bearer.ErrClear) {
-		if resp, err = a.asOwner(client, req, http.StatusUnauthorized); resp == nil && err == nil {
-			return nil, fmt.Errorf("%s: %w: ask it by HTTPS (--ca), from its own machine, "+
-				"or with --token-in-clear on a network that you trust", u.Host, bearer.ErrClear)
+	resp, err := httpauth.DoWithToken(client, req, token, a.TokenInClear)
+	if errors.Is(err, httpauth.ErrPlaintext) {
+		// The node requires the token, but sending it over plain HTTP is not allowed.
+		resp, err = a.retryAsLocalUser(client, req, http.StatusUnauthorized)
+		if resp == nil && err == nil {
+			return nil, fmt.Errorf("%s: %w: use HTTPS (--ca), run the command on the node's host, "+
+				"or pass --token-in-clear on a trusted network", u.Host, httpauth.ErrPlaintext)
 		}
-	} else if err == nil {
-		if again, failed := a.asOwner(client, req, resp.StatusCode); again != nil || failed != nil {
+	} else if err == nil && !isTokenDenied(resp) && !isFromTable(resp) {
+		retryResp, retryErr := a.retryAsLocalUser(client, req, resp.StatusCode)
+		if retryResp != nil || retryErr != nil {
 			_ = resp.Body.Close()
-			resp, err = again, failed
+			resp, err = retryResp, retryErr
 		}
 	}
 	if err != nil {
-		var at *url.Error
-		if errors.As(err, &at) {
-			err = at.Err // it repeats the address
+		var urlErr *url.Error
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err // avoid printing the address twice
 		}
-		return nil, fmt.Errorf("%s cannot be reached: %w: name the HTTP address of a running node", u.Host, err)
+		return nil, &unreachableError{u.Host, err}
 	}
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNoContent {
 		return resp, nil
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var answer struct {
-		Error *refused `json:"error"`
+	var failure struct {
+		Error *apiError `json:"error"`
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if err == nil && json.Unmarshal(text, &answer) == nil && answer.Error != nil && answer.Error.Code != "" {
-		return nil, fmt.Errorf("%s answers: %w", u.Host, answer.Error)
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBytes))
+	if err == nil && json.Unmarshal(text, &failure) == nil && failure.Error != nil && failure.Error.Code != "" {
+		failure.Error.header = resp.Header
+		return nil, fmt.Errorf("%s returned an error: %w", u.Host, failure.Error)
 	}
-	return nil, a.stranger(u, resp.Status)
+	return nil, a.notAPIError(u, resp.Status)
 }
 
-// asOwner sends a request that was refused again, and proves that this program may read
-// the node's DataDir. nil: it may not, or there was nothing to prove.
-func (a api) asOwner(client *http.Client, req *http.Request, status int) (*http.Response, error) {
+// isTokenDenied reports whether a node knows the token and has denied the request. The user has chosen that token's
+// role, so the command must not continue with the rights of the local user.
+func isTokenDenied(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusForbidden && resp.Request.Header.Get("Authorization") != ""
+}
+
+// isFromTable reports whether a table has produced the response. The node has then accepted the user's token or
+// certificate, and the command must keep that role.
+func isFromTable(resp *http.Response) bool { return valueTypeOf(resp.Header) != "" }
+
+// retryAsLocalUser retries a rejected request with local authentication, in which the process proves
+// that it can read the node's data directory. It returns nil, nil if the status does not call for
+// a retry, or if local authentication fails.
+func (a apiClient) retryAsLocalUser(client *http.Client, req *http.Request, status int) (*http.Response, error) {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusServiceUnavailable:
 	default:
 		return nil, nil
 	}
-	proven := false
-	again := req.Clone(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { proven = true },
+	authenticated := false
+	retry := req.Clone(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { authenticated = true },
 	}))
 	if req.GetBody != nil {
-		again.Body, _ = req.GetBody() // of a buffer: it never fails
+		retry.Body, _ = req.GetBody() // cannot fail for an in-memory body
 	}
-	again.Header.Del("Authorization")
-	transport := local.AsOwner(client.Transport.(*http.Transport))
-	//#nosec G704 -- the operator says which node to ask
-	resp, err := (&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}).Do(again)
-	if err != nil && !proven {
-		return nil, nil // the first answer says what to do
+	retry.Header.Del("Authorization")
+	transport := localauth.NewTransport(client.Transport.(*http.Transport))
+	//#nosec G704 -- the operator chooses the node's address
+	resp, err := (&http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}).Do(retry)
+	if err != nil && !authenticated {
+		return nil, nil // the caller reports the original rejection, which is more helpful
 	}
 	return resp, err
 }
 
-// maxTokenFile bounds a token file: a token has at most 512 characters.
-const maxTokenFile = 4 << 10
+// maxTokenFileBytes limits how much of a token file is read. A token has at most 512 characters.
+const maxTokenFileBytes = 4 << 10
 
-// token returns the cluster's token; "" for none.
-func (a api) token() (string, error) {
+// loadToken returns the token from --token or --token-file, or "" if neither is set.
+func (a apiClient) loadToken() (string, error) {
 	token := a.Token
 	if a.TokenFile != "" && token == "" {
 		f, err := os.Open(a.TokenFile)
 		if err != nil {
-			return "", fmt.Errorf("the token: %w", err)
+			return "", fmt.Errorf("read the token file: %w", err)
 		}
 		defer func() { _ = f.Close() }()
-		b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
+		b, err := io.ReadAll(io.LimitReader(f, maxTokenFileBytes))
 		if err != nil {
-			return "", fmt.Errorf("the token: %w", err)
+			return "", fmt.Errorf("read the token file: %w", err)
 		}
-		if token = strings.TrimSpace(string(b)); token == "" {
-			return "", fmt.Errorf("the token: %s is empty", a.TokenFile)
+		token = strings.TrimSpace(string(b))
+		if token == "" {
+			return "", fmt.Errorf("the token file %s is empty", a.TokenFile)
 		}
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", errors.New("the token has a character that does not fit into a header: copy it whole, on one line")
+		return "", errors.New("the token contains whitespace or characters other than printable ASCII: " +
+			"copy it exactly, on one line")
 	}
 	return token, nil
 }
 
-// stranger is the error for an answer that ClusterKit would not give.
-func (a api) stranger(u *url.URL, what string) error {
-	return fmt.Errorf("%s is no ClusterKit API: %s answers %s: name the HTTP address of a node, "+
-		"with its prefix if it has one", u.Host, u, what)
+// unexpectedJSON describes, for notAPIError, a response body that does not match the API's schema.
+const unexpectedJSON = "unexpected JSON"
+
+// notAPIError returns the error for a response that a ClusterKit node would never send.
+// got describes that response.
+func (a apiClient) notAPIError(u *url.URL, got string) error {
+	return fmt.Errorf("%s is not a ClusterKit API: %s returned %s: use the HTTP address of a node, "+
+		"including its path prefix if it has one", u.Host, u, got)
 }
 
-// get reads one JSON answer.
-func (a api) get(ctx context.Context, path string, query url.Values, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// get sends a GET request and decodes the JSON response into result.
+func (a apiClient) get(ctx context.Context, path string, query url.Values, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	resp, err := a.open(ctx, path, query, nil)
+	resp, err := a.openGet(ctx, path, query, nil)
 	if err != nil {
 		return err
 	}
-	return a.read(resp, into)
+	return a.decodeResponse(resp, result)
 }
 
-// post asks for an operation and reads its answer.
-func (a api) post(ctx context.Context, path string, what, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, operateWithin)
+// post sends request as JSON and decodes the JSON response into result.
+func (a apiClient) post(ctx context.Context, path string, request, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	body, err := json.Marshal(what)
+	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
-	//#nosec G125 -- the path is made of constants; names go into the body
+	//#nosec G125 -- callers pass constants and escaped segments
 	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(path), bytes.NewReader(body),
 		http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return err
 	}
-	return a.read(resp, into)
+	return a.decodeResponse(resp, result)
 }
 
-// read reads one JSON answer and closes it.
-func (a api) read(resp *http.Response, into any) error {
+// decodeResponse decodes a JSON response into result and closes the body.
+func (a apiClient) decodeResponse(resp *http.Response, result any) error {
 	defer func() { _ = resp.Body.Close() }()
 	u := resp.Request.URL
-	if kind := resp.Header.Get("Content-Type"); !strings.HasPrefix(kind, "application/json") {
-		return a.stranger(u, fmt.Sprintf("with %q", kind))
+	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "application/json") {
+		return a.notAPIError(u, fmt.Sprintf("content type %q", contentType))
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return fmt.Errorf("read the answer of %s: %w", u.Host, err)
+		return fmt.Errorf("read response from %s: %w", u.Host, err)
 	}
-	if err := json.Unmarshal(body, into); err != nil {
-		return a.stranger(u, "with JSON of another shape")
+	if err := json.Unmarshal(body, result); err != nil {
+		return a.notAPIError(u, unexpectedJSON)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -13,19 +14,20 @@ import (
 	"testing"
 )
 
-// command runs one command line.
-func command(ctx context.Context, args ...string) (code int, out, errs string) {
-	var o, e bytes.Buffer
-	code = run(ctx, args, &o, &e)
-	return code, o.String(), e.String()
+// runCLI runs one command line in this process, and returns its exit code and output.
+func runCLI(ctx context.Context, args ...string) (code int, out, stderr string) {
+	var outBuf, errBuf bytes.Buffer
+	code = run(ctx, args, &outBuf, &errBuf)
+	return code, outBuf.String(), errBuf.String()
 }
 
-// frozen serves the answers that package http has frozen.
-func frozen(t *testing.T, overrides map[string]http.HandlerFunc) string {
+// startFakeNode starts a server that returns the golden responses of package http, and returns
+// its address. overrides replaces the handlers of individual paths.
+func startFakeNode(t *testing.T, overrides map[string]http.HandlerFunc) string {
 	t.Helper()
 	mux := http.NewServeMux()
 	if overrides["/rebalance"] == nil {
-		mux.HandleFunc("/rebalance", answering(http.StatusOK, "application/json", `{"pause":null}`))
+		mux.HandleFunc("/rebalance", respondWith(http.StatusOK, "application/json", `{"pause":null}`))
 	}
 	for path, h := range overrides {
 		mux.HandleFunc(path, h)
@@ -51,7 +53,8 @@ func frozen(t *testing.T, overrides map[string]http.HandlerFunc) string {
 	return s.Listener.Addr().String()
 }
 
-func answering(status int, contentType, body string) http.HandlerFunc {
+// respondWith returns a handler that always sends the given response.
+func respondWith(status int, contentType, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", contentType)
 		w.WriteHeader(status)
@@ -59,122 +62,189 @@ func answering(status int, contentType, body string) http.HandlerFunc {
 	}
 }
 
-func wantParts(t *testing.T, what, got string, parts ...string) {
+// wantContains fails the test unless got contains every part. what names the output in the message.
+func wantContains(t *testing.T, what, got string, parts ...string) {
 	t.Helper()
 	for _, p := range parts {
 		if !strings.Contains(got, p) {
-			t.Errorf("%s lacks %q:\n%s", what, p, got)
+			t.Errorf("%s does not contain %q:\n%s", what, p, got)
 		}
 	}
 }
 
-func TestStatus(t *testing.T) {
+func TestStatus_PrintsText(t *testing.T) {
 	t.Parallel()
-	code, out, errs := command(t.Context(), "status", "--addr", frozen(t, nil))
-	if code != exitDone || errs != "" {
-		t.Fatalf("exit %d, %s", code, errs)
+	code, out, stderr := runCLI(t.Context(), "status", "--addr", startFakeNode(t, nil))
+	if code != exitOK || stderr != "" {
+		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
 	}
-	wantParts(t, "status", out, "leader      node-1", "primaries   1 to 1 per node (fullest 1.00 of its share)",
+	wantContains(t, "status", out, "leader      node-1", "primaries   1 to 1 per node (max 1.00x fair share)",
 		"replicas    1 to 2", "NODE", "node-2", "nonvoter", "10.0.0.2:8080")
 	for line := range strings.Lines(out) {
 		if len([]rune(strings.TrimSpace(line))) > 80 {
-			t.Errorf("wider than 80: %q", line)
+			t.Errorf("line is wider than 80 columns: %q", line)
 		}
 	}
 }
 
-func TestStatusAsJSON(t *testing.T) {
+func TestStatus_PrintsJSON(t *testing.T) {
 	t.Parallel()
-	code, out, errs := command(t.Context(), "status", "--json", "--addr", frozen(t, nil))
+	code, out, stderr := runCLI(t.Context(), "status", "--json", "--addr", startFakeNode(t, nil))
 	var s statusJSON
-	if err := json.Unmarshal([]byte(out), &s); code != exitDone || err != nil {
-		t.Fatalf("exit %d, %v, %s", code, err, errs)
+	if err := json.Unmarshal([]byte(out), &s); code != exitOK || err != nil {
+		t.Fatalf("got exit %d, JSON error %v, stderr %q; want success", code, err, stderr)
 	}
 	if s.Leader != "node-1" || len(s.Nodes) != 2 || s.Nodes[1].Replicas != 2 || s.PartitionCount == 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want leader node-1, two nodes and a partition count", s)
 	}
 }
 
-func TestStatusWithoutLeader(t *testing.T) {
+func TestStatus_ShowsUnknownStatesWithoutLeader(t *testing.T) {
 	t.Parallel()
-	addr := frozen(t, map[string]http.HandlerFunc{
-		"/consensus/leader": answering(http.StatusServiceUnavailable,
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/consensus/leader": respondWith(http.StatusServiceUnavailable,
 			"application/json", `{"error":{"code":"no_leader","message":"no leader is known"}}`),
-		"/partitions/stats": answering(http.StatusOK, "application/json", `{"states":{"unknown":2}}`),
+		"/partitions/stats": respondWith(http.StatusOK, "application/json", `{"states":{"unknown":2}}`),
 	})
-	code, out, errs := command(t.Context(), "status", "--addr", addr)
-	if code != exitDone {
-		t.Fatalf("exit %d, %s", code, errs)
+	code, out, stderr := runCLI(t.Context(), "status", "--addr", addr)
+	if code != exitOK {
+		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
 	}
-	wantParts(t, "status", out, "none known", "no quorum", "2 unknown", "10.0.0.2:8080  unknown")
+	wantContains(t, "status", out, "none known", "no quorum", "2 unknown", "10.0.0.2:8080  unknown")
 	if strings.Contains(out, "active") {
-		t.Errorf("what was is shown as what is:\n%s", out)
+		t.Errorf("status shows stale node states as current:\n%s", out)
 	}
 }
 
-func TestKey(t *testing.T) {
+func TestStatus_NamesMissingPeersWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	asked := make(chan string, 1)
+	const reason = "no quorum, waiting for node-2"
+	health := respondWith(http.StatusOK, "application/json", `{"checks":[{"name":"leader","detail":"`+reason+`"}]}`)
+	unavailable := func(code string) http.HandlerFunc {
+		return respondWith(http.StatusServiceUnavailable, "application/json",
+			`{"error":{"code":"`+code+`","message":"unavailable"}}`)
+	}
+
+	_, out, _ := runCLI(t.Context(), "status", "--addr", startFakeNode(t, map[string]http.HandlerFunc{
+		"/health/detailed":  health,
+		"/consensus/leader": unavailable("no_leader"),
+		"/partitions/stats": respondWith(http.StatusOK, "application/json", `{"states":{"unknown":2}}`),
+		"/rebalance":        respondWith(http.StatusOK, "application/json", `{"conflicts":["add nodes"]}`),
+	}))
+	wantContains(t, "status after the quorum was lost", out, reason)
+	if strings.Contains(out, "add nodes") {
+		t.Errorf("status gives advice that needs a quorum:\n%s", out)
+	}
+
+	code, _, stderr := runCLI(t.Context(), "status", "--addr", startFakeNode(t, map[string]http.HandlerFunc{
+		"/health/detailed": health, "/cluster": unavailable("not_ready"),
+	}))
+	if code != exitFailed {
+		t.Errorf("exit %d for a node without a topology, want %d", code, exitFailed)
+	}
+	wantContains(t, "status of a node that restarted alone", stderr, reason)
+}
+
+func TestAddr_FlagOverridesEnvironmentOverridesDefault(t *testing.T) {
+	for _, tc := range []struct {
+		env  string
+		args []string
+		want string
+	}{
+		{"", []string{"status"}, "localhost:8080"},
+		{"env:1", []string{"status"}, "env:1"},
+		{"env:1", []string{"status", "--addr", "flag:2"}, "flag:2"},
+	} {
+		t.Setenv("CLUSTERKIT_ADDR", tc.env)
+		if tc.env == "" {
+			if err := os.Unsetenv("CLUSTERKIT_ADDR"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		parser, err := newParser(io.Discard, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parsed, err := parser.Parse(tc.args)
+		if err != nil {
+			t.Fatalf("%+v: %v", tc, err)
+		}
+		if got := parsed.Selected().Target.Interface().(statusCmd).Addr.base.Host; got != tc.want {
+			t.Errorf("env %q, args %v: address = %s, want %s", tc.env, tc.args, got, tc.want)
+		}
+	}
+}
+
+func TestKey_PrintsPartitionAndPrimary(t *testing.T) {
+	t.Parallel()
+	requested := make(chan string, 1)
 	b, err := os.ReadFile(filepath.Join("..", "..", "http", "testdata", "partitions_key_offline.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := frozen(t, map[string]http.HandlerFunc{"/partitions/key": func(w http.ResponseWriter, r *http.Request) {
-		asked <- r.URL.Query().Get("key")
-		answering(http.StatusOK, "application/json", string(b))(w, r)
-	}})
-	code, out, errs := command(t.Context(), "key", "--addr", addr, "user:1 & more")
-	if code != exitDone {
-		t.Fatalf("exit %d, %s", code, errs)
+	lookup := func(w http.ResponseWriter, r *http.Request) {
+		requested <- r.URL.Query().Get("key")
+		respondWith(http.StatusOK, "application/json", string(b))(w, r)
 	}
-	if got := <-asked; got != "user:1 & more" {
-		t.Errorf("asked for %q", got)
+	addr := startFakeNode(t, map[string]http.HandlerFunc{"/partitions/key": lookup})
+	code, out, stderr := runCLI(t.Context(), "key", "--addr", addr, "user:1 & more")
+	if code != exitOK {
+		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
 	}
-	wantParts(t, "key", out, "partition-", "offline", "primary", "none")
+	if got := <-requested; got != "user:1 & more" {
+		t.Errorf("requested key = %q, want it unchanged", got)
+	}
+	wantContains(t, "key", out, "partition-", "offline", "primary", "none")
 
-	code, out, errs = command(t.Context(), "key", "--addr", frozen(t, nil), "user:1")
-	if code != exitDone {
-		t.Fatalf("exit %d, %s", code, errs)
+	code, out, stderr = runCLI(t.Context(), "key", "--addr", startFakeNode(t, nil), "user:1")
+	if code != exitOK {
+		t.Fatalf("got exit %d, stderr %q; want success", code, stderr)
 	}
-	wantParts(t, "key", out, "primary", "node-1 10.0.0.1:8080")
+	wantContains(t, "key", out, "primary", "node-1 10.0.0.1:8080")
 }
 
-func TestTokensAreSent(t *testing.T) {
+func TestToken_SentAfterChallenge(t *testing.T) {
 	t.Parallel()
 	sent := make(chan string, 2)
-	addr := frozen(t, map[string]http.HandlerFunc{"/partitions/key": func(w http.ResponseWriter, r *http.Request) {
+	lookup := func(w http.ResponseWriter, r *http.Request) {
 		sent <- r.Header.Get("Authorization")
-		answering(http.StatusUnauthorized,
+		respondWith(http.StatusUnauthorized,
 			"application/json", `{"error":{"code":"unauthorized","message":"this needs the cluster's token"}}`)(w, r)
-	}})
+	}
+	addr := startFakeNode(t, map[string]http.HandlerFunc{"/partitions/key": lookup})
 	file := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(file, []byte("of-the-file\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("from-file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for flag, want := range map[string]string{
-		"--token=of-the-flag": "Bearer of-the-flag", "--token-file=" + file: "Bearer of-the-file",
+		"--token=from-flag": "Bearer from-flag", "--token-file=" + file: "Bearer from-file",
 	} {
-		code, _, errs := command(t.Context(), "key", "--addr", addr, flag, "k")
-		if first, got := <-sent, <-sent; first != "" || got != want || code != exitFailed {
-			t.Errorf("%s: sent %q, then %q, exit %d", flag, first, got, code)
+		code, _, stderr := runCLI(t.Context(), "key", "--addr", addr, flag, "k")
+		// The client sends the token only after the node has rejected a request without one.
+		first := <-sent
+		second := <-sent
+		if first != "" || second != want || code != exitFailed {
+			t.Errorf("%s: got Authorization %q then %q, exit %d; want none then %q, exit %d",
+				flag, first, second, code, want, exitFailed)
 		}
-		wantParts(t, "the error", errs, "answers: this needs the cluster's token")
+		wantContains(t, "the error", stderr, "returned an error: this needs the cluster's token")
 	}
 	for flag, want := range map[string]string{
 		"--token=a\nb": "one line", "--token-file=" + file + "x": "no such file",
 	} {
-		code, _, errs := command(t.Context(), "key", "--addr", addr, flag, "k")
+		code, _, stderr := runCLI(t.Context(), "key", "--addr", addr, flag, "k")
 		if code != exitFailed {
-			t.Errorf("%q: exit %d", flag, code)
+			t.Errorf("%q: exit %d, want %d", flag, code, exitFailed)
 		}
-		wantParts(t, "the error", errs, "the token", want)
+		wantContains(t, "the error", stderr, "the token", want)
 	}
 }
 
-// TestAnswersOfStrangers asks what is not ClusterKit, or not there.
-func TestAnswersOfStrangers(t *testing.T) {
+// Commands must fail with a clear error if the address is unreachable or is not a working ClusterKit node.
+func TestAPIClient_ReportsUnexpectedResponses(t *testing.T) {
 	t.Parallel()
-	const closed = "127.0.0.1:1" // one that was free a moment ago may be another test's by now
+	const closed = "127.0.0.1:1" // another test could reuse a recently closed ephemeral port
+	const notAPI = "not a ClusterKit API"
 	serve := func(h http.HandlerFunc) string {
 		s := httptest.NewServer(h)
 		t.Cleanup(s.Close)
@@ -184,21 +254,21 @@ func TestAnswersOfStrangers(t *testing.T) {
 		addr string
 		want []string
 	}{
-		"nobody listens": {closed, []string{closed, "cannot be reached", "refused"}},
-		"a web page":     {serve(answering(200, "text/html", "<html>")), []string{"no ClusterKit API", "text/html"}},
-		"not found":      {serve(answering(404, "text/plain", "nope")), []string{"no ClusterKit API", "404"}},
-		"a redirect": {serve(func(w http.ResponseWriter, r *http.Request) {
+		"connection refused": {closed, []string{closed, "cannot be reached", "refused"}},
+		"web page":           {serve(respondWith(200, "text/html", "<html>")), []string{notAPI, "text/html"}},
+		"not found":          {serve(respondWith(404, "text/plain", "nope")), []string{notAPI, "404"}},
+		"redirect": {serve(func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusFound)
-		}), []string{"no ClusterKit API", "302"}},
-		"other JSON": {serve(answering(200, "application/json", `{"hello":"world"}`)),
-			[]string{"no ClusterKit API", "another shape"}},
-		"no JSON": {serve(answering(200, "application/json", `hello`)),
-			[]string{"no ClusterKit API", "another shape"}},
-		"other errors": {serve(answering(500, "application/json", `{"error":"boom"}`)),
-			[]string{"no ClusterKit API", "500"}},
-		"not ready": {serve(answering(503,
+		}), []string{notAPI, "302"}},
+		"unrelated JSON": {serve(respondWith(200, "application/json", `{"hello":"world"}`)),
+			[]string{notAPI, "unexpected JSON"}},
+		"invalid JSON": {serve(respondWith(200, "application/json", `hello`)),
+			[]string{notAPI, "unexpected JSON"}},
+		"unknown error format": {serve(respondWith(500, "application/json", `{"error":"boom"}`)),
+			[]string{notAPI, "500"}},
+		"not ready": {serve(respondWith(503,
 			"application/json", `{"error":{"code":"not_ready","message":"it is joining"}}`)),
-			[]string{"answers: it is joining"}},
+			[]string{"returned an error: it is joining"}},
 	}
 	for name, tt := range tests {
 		for _, args := range [][]string{{"status"}, {"key", "k"}, {"watch"}} {
@@ -206,53 +276,52 @@ func TestAnswersOfStrangers(t *testing.T) {
 				t.Parallel()
 				want := tt.want
 				if args[0] == "watch" && strings.Contains(name, "JSON") {
-					want = []string{"no ClusterKit API", "application/json"} // it wants a stream
+					want = []string{notAPI, "application/json"} // watch expects an event stream
 				}
-				code, out, errs := command(t.Context(), append(args, "--addr", tt.addr)...)
+				code, out, stderr := runCLI(t.Context(), append(args, "--addr", tt.addr)...)
 				if code != exitFailed || out != "" {
-					t.Errorf("exit %d, out %q", code, out)
+					t.Errorf("got exit %d, output %q; want exit %d and no output", code, out, exitFailed)
 				}
-				wantParts(t, "the error", errs, want...)
+				wantContains(t, "the error", stderr, want...)
 			})
 		}
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestUsage_ExitCodesAndMessages(t *testing.T) {
 	t.Parallel()
 	tests := map[string]struct {
 		args []string
 		code int
 		want string
 	}{
-		"nothing":         {nil, exitUsage, "expected one of"},
-		"unknown":         {[]string{"frobnicate"}, exitUsage, "frobnicate"},
-		"no address":      {[]string{"status"}, exitUsage, "--addr"},
+		"no command":      {nil, exitUsage, "expected one of"},
+		"unknown command": {[]string{"frobnicate"}, exitUsage, "frobnicate"},
+		"default address": {[]string{"status", "--help"}, exitOK, "localhost:8080"},
 		"bad address":     {[]string{"status", "--addr", "here"}, exitUsage, "HOST:PORT"},
 		"bad scheme":      {[]string{"status", "--addr", "ftp://here:1"}, exitUsage, "HOST:PORT"},
 		"no key":          {[]string{"key", "--addr", ":1"}, exitUsage, "<key>"},
 		"no DataDir":      {[]string{"recover"}, exitUsage, "--data-dir"},
 		"bad survivor":    {[]string{"recover", "--data-dir", "x", "--keep", "node-1"}, exitUsage, "NODE=RAFT_ADDR"},
 		"empty survivor":  {[]string{"recover", "--data-dir", "x", "--keep", "=a:1"}, exitUsage, "NODE=RAFT_ADDR"},
-		"help":            {[]string{"--help"}, exitDone, "recover"},
-		"help of recover": {[]string{"recover", "--help"}, exitDone, "recover-backup-"},
-		"help of inspect": {[]string{"inspect", "--help"}, exitDone, "highest term"},
+		"help":            {[]string{"--help"}, exitOK, "recover"},
+		"recover help":    {[]string{"recover", "--help"}, exitOK, "recover-backup-"},
+		"inspect help":    {[]string{"inspect", "--help"}, exitOK, "highest term"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			code, out, errs := command(t.Context(), tt.args...)
+			code, out, stderr := runCLI(t.Context(), tt.args...)
 			if code != tt.code {
 				t.Errorf("exit %d, want %d", code, tt.code)
 			}
-			wantParts(t, "what is said", out+errs, tt.want)
+			wantContains(t, "output", out+stderr, tt.want)
 		})
 	}
 }
 
-// TestAnswersArePlainText: a node that was taken over cannot write to the terminal
-// but by what the commands print of it.
-func TestAnswersArePlainText(t *testing.T) {
+// A compromised node must not be able to send escape sequences or forged lines to the terminal.
+func TestOutput_SanitizesControlCharacters(t *testing.T) {
 	t.Parallel()
 	const name = `a\u001b[31m\u009b2J\nnode-9\u202e`
 	for path, body := range map[string]string{
@@ -264,13 +333,14 @@ func TestAnswersArePlainText(t *testing.T) {
 		if path == "an error" {
 			status = http.StatusBadRequest
 		}
-		addr := frozen(t, map[string]http.HandlerFunc{"/partitions/key": answering(status, "application/json", body)})
-		for _, json := range []string{"--json", "--no-json"} {
-			_, out, errs := command(t.Context(), "key", "--addr",
-				addr, strings.Replace(json, "--no-json", "--domain=clusterkit", 1), "k")
-			if text := out + errs; strings.ContainsAny(text, "\x1b\u009b\u202e") ||
-				strings.Contains(text, "\nnode-9") || !strings.Contains(text, "[31m") {
-				t.Errorf("%s, %s: %q", path, json, text)
+		lookup := respondWith(status, "application/json", body)
+		addr := startFakeNode(t, map[string]http.HandlerFunc{"/partitions/key": lookup})
+		for _, format := range []string{"--json", "--output=text"} {
+			_, out, stderr := runCLI(t.Context(), "key", "--addr", addr, format, "k")
+			text := out + stderr
+			unsafe := strings.ContainsAny(text, "\x1b\u009b\u202e") || strings.Contains(text, "\nnode-9")
+			if unsafe || !strings.Contains(text, "[31m") {
+				t.Errorf("%s, %s: got %q, want the name without raw control characters", path, format, text)
 			}
 		}
 	}

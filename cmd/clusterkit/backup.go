@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,43 +10,28 @@ import (
 	"net/url"
 	"os"
 	"reflect"
+	"strings"
 
+	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// kept is what a cluster was told and another one can be told again: nothing of nodes,
-// partitions or votes, which are the other cluster's own.
-type kept struct {
-	ClusterID string                    `json:"cluster_id"`
-	Version   uint64                    `json:"version"` // of the map
-	Settings  topology.SettingsDocument `json:"settings"`
-	Data      map[string][]byte         `json:"data"` // the replicated metadata
-	// Pieces says that some follow: a file without any was cut short.
-	Pieces bool `json:"pieces,omitempty"`
-}
-
-// piece is a part of what the application keeps with its nodes.
-type piece struct {
-	Store string          `json:"store"`
-	Data  json.RawMessage `json:"data"`
-	Next  string          `json:"next,omitempty"`
-}
-
-// backup prints what a cluster was told.
-type backup struct{ api }
+// backupCmd writes a backup to standard output.
+type backupCmd struct{ batchClient }
 
 // Help implements kong.HelpProvider.
-func (*backup) Help() string {
-	return `It holds the settings and the replicated metadata (SetCustomData) as they were at one moment, and each key ` +
-		`of the tables of package replica as it was at some moment meanwhile, for "clusterkit restore". What else ` +
-		`partitions hold is your store's, and is not in it, unless that is a clusterkit.Archive.`
+func (*backupCmd) Help() string {
+	return "The backup contains the cluster settings, a consistent snapshot of the replicated metadata " +
+		"(SetCustomData), and the tables of package replica. Tables are not a point-in-time snapshot: each key " +
+		"has a value that it held during the backup. Data in your own store is included only if the store " +
+		`implements clusterkit.BackupStore. Use "clusterkit restore" to load the backup.`
 }
 
-// backupTries is how often a cluster is read whose metadata changes meanwhile.
-const backupTries = 10
+// maxBackupAttempts limits how often backup rereads metadata that is changing concurrently.
+const maxBackupAttempts = 10
 
-// listed are the keys of the metadata, each with the version that set it last.
-type listed struct {
+// keyListing is the response of GET /data: each metadata key with the version of its last write.
+type keyListing struct {
 	Version uint64 `json:"version"`
 	Keys    []struct {
 		Key     string `json:"key"`
@@ -55,129 +39,216 @@ type listed struct {
 	} `json:"keys"`
 }
 
-// Run implements the command.
-func (c *backup) Run(e *env) error {
-	var k kept
-	var cluster topology.Document
-	if err := errors.Join(c.get(e.ctx, "cluster", nil, &cluster),
-		c.get(e.ctx, "settings", nil, &k.Settings)); err != nil {
+// Run writes the backup. To get a consistent snapshot of the metadata, it lists the key versions
+// before and after reading the values, and retries if they differ.
+func (c *backupCmd) Run(e *env) error {
+	var header backupfile.Header
+	var err error
+	if header.ClusterID, err = c.pinCluster(e.ctx); err != nil {
 		return err
 	}
-	k.ClusterID = cluster.Cluster.ID
-	var before listed
+	if err := c.get(e.ctx, "settings", nil, &header.Settings); err != nil {
+		return err
+	}
+	var before keyListing
 	if err := c.get(e.ctx, "data", nil, &before); err != nil {
 		return err
 	}
-	for range backupTries {
-		k.Version, k.Data = before.Version, make(map[string][]byte, len(before.Keys))
+	for range maxBackupAttempts {
+		header.Version = before.Version
+		header.Data = make(map[string][]byte, len(before.Keys))
+		complete := true
 		for _, key := range before.Keys {
-			value, err := c.value(e.ctx, key.Key)
-			if no, ok := errors.AsType[*refused](err); err != nil && !(ok && no.Code == "not_found") {
+			err := retryRequest(e.ctx, func() (err error) {
+				header.Data[key.Key], err = c.getValue(e.ctx, key.Key, key.Version)
+				return err
+			})
+			if hasErrorCode(err, "not_found") {
+				complete = false
+			} else if err != nil {
 				return err
 			}
-			k.Data[key.Key] = value
 		}
-		var after listed
+		var after keyListing
 		if err := c.get(e.ctx, "data", nil, &after); err != nil {
 			return err
 		}
-		if reflect.DeepEqual(before.Keys, after.Keys) {
-			return c.print(e, k)
+		if complete && reflect.DeepEqual(before.Keys, after.Keys) {
+			return c.printBackup(e, header)
 		}
 		before = after
 	}
-	return errors.New("the metadata changes all the time, and was never read as it was at one moment: " +
-		"try again when less is written")
+	return errors.New("the metadata changed during every attempt to read it: retry when there are fewer writes")
 }
 
-// print prints k, and what the application keeps with its nodes.
-func (c *backup) print(e *env, k kept) error {
-	for from, first := "", true; first || from != ""; first = false {
-		var p piece
-		if err := c.post(e.ctx, "archive/export", map[string]string{"from": from}, &p); err != nil {
+// printBackup prints the backup file, with the chunks of all backup stores.
+func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
+	file, err := backupfile.NewWriter(e.stdout, header)
+	if err != nil {
+		return err
+	}
+	progress := e.startProgress()
+	defer progress.clear()
+	cursor := ""
+	var exported int64
+	for {
+		var page struct {
+			backupfile.Chunk
+			Next string `json:"next"` // empty in the last page
+		}
+		if err := c.post(e.ctx, "archive/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
-		if k.Pieces = p.Store != ""; first {
-			if err := printJSON(e.out, k); err != nil {
+		if page.Store != "" { // A node without backup stores returns one empty page.
+			if err := file.Add(page.Chunk); err != nil {
 				return err
 			}
 		}
-		if from = p.Next; !k.Pieces {
-			return nil
+		if page.Next == "" {
+			return file.Finish()
 		}
-		if err := json.NewEncoder(e.out).Encode(p); err != nil {
-			return err
-		}
+		exported += int64(len(page.Data))
+		progress.update("exported %s", formatBytes(exported))
+		cursor = page.Next
 	}
-	return nil
 }
 
-func (c *backup) value(ctx context.Context, key string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// getValue returns the value of one metadata key. The error has the code not_found unless the node has that version
+// of it. Behind a load balancer, the node may lag behind the one that has listed the keys.
+func (c *backupCmd) getValue(ctx context.Context, key string, version uint64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	resp, err := c.open(ctx, "data", url.Values{"key": {key}}, nil)
+	resp, err := c.openGet(ctx, "data", url.Values{"key": {key}}, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if tag := resp.Header.Get("ETag"); tag != "" && tag != fmt.Sprintf(`"%d"`, version) {
+		return nil, &apiError{Code: "not_found", Message: "the node has another version of the key"}
+	}
 	return io.ReadAll(io.LimitReader(resp.Body, topology.MaxDataValue))
 }
 
-// restore tells a cluster what another one was told.
-type restore struct {
-	api
-	File string `arg:"" type:"existingfile" help:"What \"clusterkit backup\" has printed."`
+// restoreCmd loads a backup into a cluster.
+type restoreCmd struct {
+	batchClient
+	File   string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
+	Legacy bool   `help:"Accept a backup from an earlier build, which has no checksum."`
 }
 
 // Help implements kong.HelpProvider.
-func (*restore) Help() string {
-	return `Keys that are not in the file stay. It may be done again when it has failed.`
+func (*restoreCmd) Help() string {
+	return "The command verifies the whole backup, including its tables and their types, before it writes anything. " +
+		"Keys that are not in the backup are left unchanged. A failed restore is safe to retry."
 }
 
-// Run implements the command.
-func (c *restore) Run(e *env) error {
-	f, err := os.Open(c.File)
+// internalKeyPrefix marks the metadata keys in which package replica describes its own cluster.
+const internalKeyPrefix = "replica/"
+
+// Run verifies the backup. It then restores the settings, the metadata and the application data.
+func (c *restoreCmd) Run(e *env) error {
+	if c.File == "-" {
+		return c.restoreStream(e, e.stdin)
+	}
+	file, err := os.Open(c.File)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // it was only read
-	from := json.NewDecoder(f)
-	var k kept
-	if err := from.Decode(&k); err != nil || k.ClusterID == "" {
-		return fmt.Errorf("%s is no backup of a cluster (%w): take what \"clusterkit backup\" prints", c.File, err)
-	}
-	var d done
-	if err := c.post(e.ctx, "settings", k.Settings, &d); err != nil {
+	defer func() { _ = file.Close() }() // opened read-only
+	info, err := file.Stat()
+	if err != nil {
 		return err
 	}
-	for _, key := range sortedKeys(k.Data) {
-		if err := c.set(e.ctx, key, k.Data[key], &d); err != nil {
-			return fmt.Errorf("key %q: %w", key, err)
-		}
+	if !info.Mode().IsRegular() {
+		return c.restoreStream(e, file)
 	}
-	pieces, whole := 0, !k.Pieces
-	for ; ; pieces++ {
-		var p piece
-		if err := from.Decode(&p); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return fmt.Errorf("%s after %d pieces: %w: it was cut short", c.File, pieces, err)
-		}
-		whole = p.Next == ""
-		if err := c.post(e.ctx, "archive", p, &d); err != nil {
+	return c.restore(e, file)
+}
+
+// restoreStream copies r to a temporary file, because restore reads the backup several times.
+func (c *restoreCmd) restoreStream(e *env, r io.Reader) error {
+	file, err := os.CreateTemp("", "clusterkit-restore-")
+	if err != nil {
+		return err
+	}
+	defer func() {
+		_ = file.Close()
+		_ = os.Remove(file.Name())
+	}()
+	if _, err := io.Copy(file, r); err != nil {
+		return fmt.Errorf("copying the backup to a temporary file: %w", err)
+	}
+	return c.restore(e, file)
+}
+
+func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
+	if _, err := c.pinCluster(e.ctx); err != nil {
+		return err
+	}
+	var (
+		result       operationResult
+		clusterID    string
+		keys, chunks int
+	)
+	restoreHeader := func(header backupfile.Header) error {
+		clusterID = header.ClusterID
+		if err := c.post(e.ctx, "settings", header.Settings, &result); err != nil {
 			return err
 		}
+		for _, key := range sortedKeys(header.Data) {
+			if strings.HasPrefix(key, internalKeyPrefix) {
+				continue
+			}
+			set := func() error { return c.setValue(e.ctx, key, header.Data[key], &result) }
+			if err := retryRequest(e.ctx, set); err != nil {
+				return fmt.Errorf("key %q: %w", key, err)
+			}
+			keys++
+		}
+		return nil
 	}
-	if !whole {
-		return fmt.Errorf("%s ends after %d pieces, and names another: it was cut short", c.File, pieces)
+	progress := e.startProgress()
+	total, err := c.checkTables(e.ctx, file, progress)
+	restoreChunk := func(chunk backupfile.Chunk) error {
+		progress.update("restored %d of %d chunks (%d%%)", chunks, total, 100*chunks/max(total, 1))
+		chunks++
+		return c.post(e.ctx, "archive", chunk, &result)
 	}
-	say(e.out, "Done, with version %d: the settings, %d keys and %d pieces of tables of cluster %s.\n",
-		d.Version, len(k.Data), pieces, k.ClusterID)
+	if err == nil {
+		err = backupfile.Read(file, c.Legacy, restoreHeader, restoreChunk)
+	}
+	progress.clear()
+	if errors.Is(err, backupfile.ErrLegacy) {
+		return fmt.Errorf("%w: if an earlier build wrote it and you trust this copy, add --legacy", err)
+	}
+	if err != nil {
+		return err
+	}
+	safePrintf(e.stdout, "Done (topology version %d). Restored the settings, %d keys and %d table chunks "+
+		"from cluster %s.\n", result.Version, keys, chunks, clusterID)
 	return nil
 }
 
-func (c *restore) set(ctx context.Context, key string, value []byte, into *done) error {
-	ctx, cancel := context.WithTimeout(ctx, operateWithin)
+// checkTables asks the node whether it can restore every table chunk. It writes nothing.
+// It returns the number of chunks in the file.
+func (c *restoreCmd) checkTables(ctx context.Context, file io.ReadSeeker, progress *progressLine) (int, error) {
+	chunks := 0
+	checkChunk := func(chunk backupfile.Chunk) error {
+		progress.update("checked %d chunks", chunks)
+		chunks++
+		if chunk.Store != topology.TableStore {
+			return nil
+		}
+		chunk.Data = fmt.Appendf(nil, `{"check":%s}`, chunk.Data)
+		return c.post(ctx, "archive", chunk, new(operationResult))
+	}
+	err := backupfile.Read(file, c.Legacy, func(backupfile.Header) error { return nil }, checkChunk)
+	return chunks, err
+}
+
+// setValue writes one metadata key.
+func (c *restoreCmd) setValue(ctx context.Context, key string, value []byte, result *operationResult) error {
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 	u := c.Addr.base.JoinPath("data")
 	u.RawQuery = url.Values{"key": {key}}.Encode()
@@ -186,5 +257,5 @@ func (c *restore) set(ctx context.Context, key string, value []byte, into *done)
 	if err != nil {
 		return err
 	}
-	return c.read(resp, into)
+	return c.decodeResponse(resp, result)
 }

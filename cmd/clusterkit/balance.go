@@ -12,88 +12,91 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// simple are operations on the whole cluster that take nothing.
-type simple struct{ asking }
+// rebalanceCmd implements rebalance and resume, which take no arguments.
+type rebalanceCmd struct{ operationFlags }
 
-// Run implements the command.
-func (c *simple) Run(e *env) error {
-	return c.ask(e, map[string]string{"rebalance": "rebalance", "resume": "rebalance/resume"}[e.command], nil)
+// Run posts the request for the selected command.
+func (c *rebalanceCmd) Run(e *env) error {
+	pathByCommand := map[string]string{"rebalance": "rebalance", "resume": "rebalance/resume"}
+	return c.runOperation(e, pathByCommand[e.command], nil)
 }
 
-// pause stops moves for a while.
-type pause struct {
-	asking
-	For    time.Duration `placeholder:"1h" help:"When it ends by itself. Default: never."`
-	Reason string        `help:"For those who wonder."`
+// pauseCmd pauses healing and balancing.
+type pauseCmd struct {
+	operationFlags
+	For    time.Duration `placeholder:"1h" help:"Resume automatically after this long. Default: stay paused."`
+	Reason string        `help:"Note for other operators, shown by \"clusterkit status\"."`
 }
 
-// Run implements the command.
-func (c *pause) Run(e *env) error {
-	return c.ask(e, "rebalance/pause", map[string]string{"ttl": c.For.String(), "reason": c.Reason})
+// Run requests the pause.
+func (c *pauseCmd) Run(e *env) error {
+	return c.runOperation(e, "rebalance/pause", map[string]string{"ttl": c.For.String(), "reason": c.Reason})
 }
 
-// remove forgets a node that is gone.
-type remove struct {
-	asking
-	Node  string `arg:"" help:"The node, which is down."`
-	Force bool   `help:"Remove the replicas that it is known to have as well."`
+// removeCmd removes a permanently failed node from the cluster.
+type removeCmd struct {
+	operationFlags
+	Node  string `arg:"" help:"ID of the node, which must be down."`
+	Force bool   `help:"Remove the node even if it still holds replicas. A partition loses data if the node had its only in-sync replica."`
 }
 
-// Run implements the command.
-func (c *remove) Run(e *env) error {
-	return c.ask(e, at("nodes", c.Node, "remove"), map[string]bool{"force": c.Force})
+// Run requests the removal.
+func (c *removeCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("nodes", c.Node, "remove"), map[string]bool{"force": c.Force})
 }
 
-// weight sets a node's share.
-type weight struct {
-	asking
-	Node   string `arg:"" help:"The node."`
-	Weight int    `arg:"" help:"Its share of replicas and primaries, relative to the others; 0 gives it back to the node's own options."`
+// weightCmd sets a node's placement weight.
+type weightCmd struct {
+	operationFlags
+	Node   string `arg:"" help:"Node ID."`
+	Weight int    `arg:"" help:"Share of replicas and primaries, relative to other nodes. 0 restores the weight from the node's options."`
 }
 
-// Run implements the command.
-func (c *weight) Run(e *env) error {
-	return c.ask(e, at("nodes", c.Node, "weight"), map[string]int{"weight": c.Weight})
+// Run sets the weight.
+func (c *weightCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("nodes", c.Node, "weight"), map[string]int{"weight": c.Weight})
 }
 
-// reset has a replica copy again.
-type reset struct {
-	asking
-	Partition string `arg:"" help:"The partition, such as partition-5."`
-	Node      string `arg:"" help:"The node whose replica is in error."`
+// resetCmd clears the error of a replica, so that it copies its data again.
+type resetCmd struct {
+	operationFlags
+	Partition string `arg:"" help:"Partition ID, such as partition-5."`
+	Node      string `arg:"" help:"ID of the node with the failed replica."`
 }
 
-// Run implements the command.
-func (c *reset) Run(e *env) error {
-	return c.ask(e, at("partitions", c.Partition, "reset"), map[string]string{"node": c.Node})
+// Run requests the reset.
+func (c *resetCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("partitions", c.Partition, "reset"), map[string]string{"node": c.Node})
 }
 
-// move moves a replica of a partition.
-type move struct {
-	asking
-	waiting
-	Partition string `arg:"" help:"The partition, such as partition-5."`
-	To        string `arg:"" help:"The node that gets it. One that has a copy takes the primary's role over."`
-	From      string `placeholder:"NODE" help:"The node that gives it. Default: the primary."`
+// moveCmd moves a replica or the primary role of a partition.
+type moveCmd struct {
+	operationFlags
+	waitFlags
+	Partition string `arg:"" help:"Partition ID, such as partition-5."`
+	To        string `arg:"" help:"Destination node. If it already has a replica, it becomes the primary."`
+	From      string `placeholder:"NODE" help:"Source node. Default: the primary."`
 }
 
-// Run implements the command.
-func (c *move) Run(e *env) error {
-	what := map[string]string{"from": c.From, "to": c.To}
-	return c.ask(e, at("partitions", c.Partition, "move"), what, func() error { return c.moved(e) })
+// Run starts the move and, with --wait, waits for it to complete.
+func (c *moveCmd) Run(e *env) error {
+	request := map[string]string{"from": c.From, "to": c.To}
+	path := escapePath("partitions", c.Partition, "move")
+	return c.runOperation(e, path, request, func() error { return c.waitForMove(e) })
 }
 
-// moved waits until the move is over, and says whether it was given up.
-func (c *move) moved(e *env) error {
+// waitForMove waits until the move is no longer in progress. It returns an error if the
+// destination then has no replica of the partition.
+func (c *moveCmd) waitForMove(e *env) error {
 	if !c.Wait {
 		return nil
 	}
-	err := c.await(e, func(ctx context.Context) (string, error) {
-		var now struct {
+	err := c.waitUntilDone(e, func(ctx context.Context) (string, error) {
+		var rebalance struct {
 			Moves []plannedMove `json:"moves"`
 		}
-		err := c.get(ctx, "rebalance", nil, &now)
-		for _, m := range now.Moves {
+		err := c.get(ctx, "rebalance", nil, &rebalance)
+		for _, m := range rebalance.Moves {
 			if m.Partition == c.Partition {
 				return fmt.Sprintf("%s from %s to %s: %s", m.Partition, m.From, m.To, m.Stage), nil
 			}
@@ -103,65 +106,66 @@ func (c *move) moved(e *env) error {
 	if err != nil {
 		return err
 	}
-	var at topology.Document
-	if err := c.get(e.ctx, "cluster", nil, &at); err != nil {
+	var doc topology.Document
+	if err := c.get(e.ctx, "cluster", nil, &doc); err != nil {
 		return err
 	}
-	p := at.Cluster.PartitionMap.Partitions[c.Partition]
+	p := doc.Cluster.PartitionMap.Partitions[c.Partition]
 	if p.PrimaryNode != c.To && !slices.Contains(p.ReplicaNodes, c.To) {
-		return fmt.Errorf("%s is not on %s: the move was given up; the log of the leader says why", c.Partition, c.To)
+		return fmt.Errorf("the move of %s to %s was aborted: see the leader's log for the reason", c.Partition, c.To)
 	}
 	return nil
 }
 
-// splitting doubles the number of partitions.
-type splitting struct {
-	asking
-	waiting
-	Count int `arg:"" help:"Twice the present number of partitions."`
+// splitCmd doubles the number of partitions.
+type splitCmd struct {
+	operationFlags
+	waitFlags
+	Count int `arg:"" help:"New partition count, which must be twice the current count."`
 }
 
 // Help implements kong.HelpProvider.
-func (*splitting) Help() string {
-	return `Each partition becomes two, where it is: nothing is copied, and writes wait for a moment. ` +
-		`Exit code 1 says what is in the way, such as a copy that is not in-sync; with --wait it is tried again until it is done.`
+func (*splitCmd) Help() string {
+	return "Each partition is split in two on the nodes that hold it. No data is copied, and writes pause briefly. " +
+		"If the split is not possible now, for example because a replica is not in-sync, the command prints " +
+		"the reason and exits with status 1. With --wait, it retries until the split succeeds."
 }
 
-// Run implements the command.
-func (c *splitting) Run(e *env) error {
-	var d done
-	err := c.unhindered(e, func(ctx context.Context) error {
-		return c.post(ctx, "partitions/split", map[string]int{"count": c.Count}, &d)
+// Run requests the split.
+func (c *splitCmd) Run(e *env) error {
+	var result operationResult
+	err := c.retryOnConflict(e, func(ctx context.Context) error {
+		return c.post(ctx, "partitions/split", map[string]int{"count": c.Count}, &result)
 	})
 	if err != nil {
 		return err
 	}
-	return c.say(e, d)
+	return c.printResult(e, result)
 }
 
-// plannedMove is a move of GET /rebalance and POST /rebalance/plan.
+// plannedMove is a move as returned by GET /rebalance and POST /rebalance/plan.
 type plannedMove struct {
 	Partition string `json:"partition"`
 	From      string `json:"from"`
 	To        string `json:"to"`
-	Role      bool   `json:"role"`
+	Role      bool   `json:"role"` // only the primary role moves
 	Stage     string `json:"stage"`
 	Reason    string `json:"reason"`
 }
 
-// plan is a dry run.
-type plan struct {
-	api
-	format
-	Add    []string       `placeholder:"NODE" help:"A node that would join; repeat for each."`
-	Remove []string       `placeholder:"NODE" help:"A node that would leave; repeat for each."`
-	Weight map[string]int `placeholder:"NODE=WEIGHT" help:"A weight that would be set."`
+// planCmd previews a rebalance without changing the cluster.
+type planCmd struct {
+	apiClient
+	outputFlags
+	Add    []string       `placeholder:"NODE" help:"Assume that this node joins. Repeatable."`
+	Remove []string       `placeholder:"NODE" help:"Assume that this node leaves. Repeatable."`
+	Weight map[string]int `placeholder:"NODE=WEIGHT" help:"Assume this node weight. Repeatable."`
 
-	ReplicationFactor int `placeholder:"3" help:"How many replicas each partition would have."`
+	ReplicationFactor int `placeholder:"3" help:"Assume this replication factor."`
 }
 
-// plannedJSON is what the cluster would do.
-type plannedJSON struct {
+// planJSON is the response of POST /rebalance/plan, and the JSON output of plan.
+type planJSON struct {
 	Moves      []plannedMove            `json:"moves"`
 	Copies     int                      `json:"copies"`
 	RoleMoves  int                      `json:"role_moves"`
@@ -170,40 +174,43 @@ type plannedJSON struct {
 	Violations []string                 `json:"violations"`
 }
 
-// Run implements the command.
-func (c *plan) Run(e *env) error {
+// Run requests and prints the plan.
+func (c *planCmd) Run(e *env) error {
 	add := make([]map[string]string, len(c.Add))
 	for i, id := range c.Add {
 		add[i] = map[string]string{"id": id}
 	}
-	var p plannedJSON
-	what := map[string]any{
+	var plan planJSON
+	request := map[string]any{
 		"add": add, "remove": c.Remove, "weights": c.Weight, "replication_factor": c.ReplicationFactor,
 	}
-	if err := c.post(e.ctx, "rebalance/plan", what, &p); err != nil {
+	if err := c.post(e.ctx, "rebalance/plan", request, &plan); err != nil {
 		return err
 	}
-	if c.json() {
-		return printJSON(e.out, p)
+	if c.wantsJSON() {
+		return printJSON(e.stdout, plan)
 	}
-	return printPreview(e.out, p)
+	return printRebalancePlan(e.stdout, plan)
 }
 
-func printPreview(out io.Writer, p plannedJSON) error {
-	say(out, "%d copies, and %d primaries change without one. Nothing was changed.\n\n", p.Copies, p.RoleMoves)
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	say(w, "NODE\tREPLICAS\tPRIMARIES\n")
-	both := maps.Clone(p.Before)
-	maps.Copy(both, p.After)
-	for _, id := range sortedKeys(both) {
-		before, after := p.Before[id], p.After[id]
-		say(w, "%s\t%d → %d\t%d → %d\n", id, before.Replicas, after.Replicas, before.Primaries, after.Primaries)
+// printRebalancePlan prints a summary of the plan, and each node's load before and after it.
+func printRebalancePlan(out io.Writer, plan planJSON) error {
+	safePrintf(out, "The plan copies %d replicas and transfers %d primary roles without copying. "+
+		"Nothing was changed.\n\n", plan.Copies, plan.RoleMoves)
+	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+	safePrintf(w, "NODE\tREPLICAS\tPRIMARIES\n")
+	allNodes := maps.Clone(plan.Before)
+	maps.Copy(allNodes, plan.After)
+	for _, id := range sortedKeys(allNodes) {
+		before, after := plan.Before[id], plan.After[id]
+		safePrintf(w, "%s\t%d → %d\t%d → %d\n",
+			id, before.Replicas, after.Replicas, before.Primaries, after.Primaries)
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	for _, v := range p.Violations {
-		say(out, "%s\n", v)
+	for _, v := range plan.Violations {
+		safePrintf(out, "%s\n", v)
 	}
 	return nil
 }

@@ -9,188 +9,207 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// cert is the command that makes what Options.TLS needs.
-type cert struct {
-	CA     certCA     `cmd:"" help:"Make the authority that signs the certificates of a cluster."`
-	Node   certNode   `cmd:"" help:"Make the certificate of a node."`
-	Client certClient `cmd:"" help:"Make the certificate of a client of the HTTP API. It is no node's."`
+// certCmd groups the commands that create the files for Options.TLS.
+type certCmd struct {
+	CA     certCACmd     `cmd:"" help:"Create the certificate authority (CA) of a cluster."`
+	Node   certNodeCmd   `cmd:"" help:"Issue a node certificate."`
+	Client certClientCmd `cmd:"" help:"Issue a client certificate for the HTTP API. It cannot act as a node."`
 }
 
 // Help implements kong.HelpProvider.
-func (*cert) Help() string {
-	return `How to, on one machine that only you can use:
+func (*certCmd) Help() string {
+	return `Run these commands on a machine that only you can access:
 
     clusterkit cert ca
     clusterkit cert node node-1 --host 10.0.0.1
     clusterkit cert node node-2 --host 10.0.0.2
+    clusterkit cert client billing-1 --role billing
     clusterkit keys generate
 
-Give node-1 ca.pem, node-1.pem and node-1-key.pem (Options.TLS), and every node the gossip key (Options.GossipKeys). ca-key.pem makes nodes: it stays where it is, and no node needs it. Nothing that exists is overwritten.`
+` + "Install ca.pem, node-1.pem and node-1-key.pem on node-1 (Options.TLS), and the gossip key on every node " +
+		"(Options.GossipKeys). Keep ca-key.pem private: it can issue node certificates, and no node needs it. " +
+		"The commands never overwrite existing files."
 }
 
-// certDir is where the files of an authority are.
+// certDir is the directory that holds the CA and the certificates that it issues.
 type certDir struct {
-	Dir string `type:"path" default:"certs" placeholder:"DIR" help:"Directory of ca.pem, ca-key.pem and what they sign. Default: certs."`
+	Dir string `type:"path" default:"certs" placeholder:"DIR" help:"Directory for the CA and the certificates that it issues. Default: certs."`
 }
 
 const (
-	caCert  = "ca.pem"
-	caKey   = "ca-key.pem"
-	oneDay  = 24 * time.Hour
-	maxDays = 36500
+	caCertFile = "ca.pem"
+	caKeyFile  = "ca-key.pem"
+	oneDay     = 24 * time.Hour
+	maxDays    = 36500 // the longest validity period, about 100 years
 )
 
-// write writes a certificate and its key, for the owner alone, and overwrites nothing.
-func (d certDir) write(name string, p certs.Pair) (certFile, keyFile string, err error) {
+// writePair writes a certificate and its key with owner-only permissions. It never overwrites a file.
+func (d certDir) writePair(name string, pair certs.Pair) (certFile, keyFile string, err error) {
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
 		return "", "", err
 	}
 	certFile, keyFile = filepath.Join(d.Dir, name+".pem"), filepath.Join(d.Dir, name+"-key.pem")
 	for _, f := range []string{certFile, keyFile} {
 		if _, err := os.Lstat(f); err == nil {
-			return "", "", fmt.Errorf("%s exists: nothing was written; remove it, or use another --dir", f)
+			return "", "", fmt.Errorf("%s exists, so nothing was written: remove it, or use another --dir", f)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return "", "", err
 		}
 	}
-	if err := create(keyFile, p.Key); err != nil {
+	if err := createFile(keyFile, pair.Key); err != nil {
 		return "", "", err
 	}
-	if err := create(certFile, p.Cert); err != nil {
+	if err := createFile(certFile, pair.Cert); err != nil {
 		return "", "", errors.Join(err, os.Remove(keyFile))
 	}
 	return certFile, keyFile, nil
 }
 
-// create writes a file that does not exist yet; when it fails nothing is left.
-func create(name string, b []byte) error {
-	//#nosec G304 -- whoever runs the command says where to write
+// createFile writes a new file, and fails if it exists. It removes the file if the write fails.
+func createFile(name string, b []byte) error {
+	//#nosec G304 -- the operator chooses the output path
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	err = fsutil.RestrictToOwner(name)
+	if err == nil {
+		_, err = f.Write(b)
+	}
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
 	return nil
 }
 
-// authority reads the authority.
-func (d certDir) authority() (certs.Pair, error) {
-	var p certs.Pair
+// loadCA reads the CA certificate and its key.
+func (d certDir) loadCA() (certs.Pair, error) {
+	var pair certs.Pair
 	var err error
-	if p.Cert, err = os.ReadFile(filepath.Join(d.Dir, caCert)); err == nil {
-		p.Key, err = os.ReadFile(filepath.Join(d.Dir, caKey))
+	pair.Cert, err = os.ReadFile(filepath.Join(d.Dir, caCertFile))
+	if err == nil {
+		pair.Key, err = os.ReadFile(filepath.Join(d.Dir, caKeyFile))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return p, fmt.Errorf("%w: make an authority with `clusterkit cert ca`, or name its directory with --dir", err)
+		return pair, fmt.Errorf("%w: create a CA with `clusterkit cert ca`, or set --dir to its directory", err)
 	}
-	return p, err
+	return pair, err
 }
 
-// lasting is how long a certificate holds.
-func lasting(days int) (time.Duration, error) {
+// validityPeriod validates the value of --days and converts it to a duration.
+func validityPeriod(days int) (time.Duration, error) {
 	if days < 1 || days > maxDays {
-		return 0, fmt.Errorf("--days %d: use 1 to %d", days, maxDays)
+		return 0, fmt.Errorf("--days %d is out of range: use 1 to %d", days, maxDays)
 	}
 	return time.Duration(days) * oneDay, nil
 }
 
-type certCA struct {
+// certCACmd creates a self-signed CA.
+type certCACmd struct {
 	certDir
-	Name string `default:"ClusterKit" help:"Name of the authority, for people."`
-	Days int    `default:"3650" help:"How many days it holds."`
+	Name string `default:"ClusterKit" help:"Display name of the CA."`
+	Days int    `default:"3650" help:"Validity period in days."`
 }
 
-// Run implements the command.
-func (c *certCA) Run(e *env) error {
-	lasts, err := lasting(c.Days)
+// Run creates the CA and prints the paths of its files.
+func (c *certCACmd) Run(e *env) error {
+	validity, err := validityPeriod(c.Days)
 	if err != nil {
 		return err
 	}
-	p, err := certs.NewCA(c.Name, e.now(), lasts)
+	pair, err := certs.NewCA(c.Name, e.now(), validity)
 	if err != nil {
 		return err
 	}
-	cert, key, err := c.write("ca", p)
+	cert, key, err := c.writePair("ca", pair)
 	if err != nil {
 		return err
 	}
-	say(e.out, "%s  the authority, for every node and every client\n%s  makes nodes: keep it here, and to yourself\n",
-		cert, key)
+	safePrintf(e.stdout, "%s  CA certificate: distribute it to every node and client\n", cert)
+	safePrintf(e.stdout, "%s  CA private key: keep it secret\n", key)
 	return nil
 }
 
-// issued are the flags of what an authority signs.
-type issued struct {
+// issueFlags are the flags shared by the commands that issue a certificate.
+type issueFlags struct {
 	certDir
-	Host   []string `placeholder:"HOST" help:"Name or IP address of the HTTP API, for browsers; repeat for each. Nodes need none."`
-	Domain string   `default:"clusterkit" help:"What the names of roles end in (Options.TLS.Domain)."`
-	Days   int      `default:"365" help:"How many days it holds."`
+	Host   []string `placeholder:"HOST" help:"Host name or IP address at which browsers reach the HTTP API. Repeatable. Not needed between nodes."`
+	Domain string   `default:"clusterkit" help:"DNS suffix of the role names in certificates (Options.TLS.Domain)."`
+	Days   int      `default:"365" help:"Validity period in days."`
 }
 
-// sign makes one certificate and says where it is.
-func (i issued) sign(e *env, name string, r certs.Request) error {
-	lasts, err := lasting(i.Days)
+// issue signs one certificate with the CA, writes it, and prints the paths of its files.
+func (f issueFlags) issue(e *env, name string, request certs.Request) error {
+	validity, err := validityPeriod(f.Days)
 	if err != nil {
 		return err
 	}
-	if err := certs.ValidDomain(i.Domain); err != nil {
+	if err := certs.ValidateDomain(f.Domain); err != nil {
 		return fmt.Errorf("--domain %w", err)
 	}
-	ca, err := i.authority()
+	ca, err := f.loadCA()
 	if err != nil {
 		return err
 	}
-	r.Domain, r.Hosts, r.CommonName, r.From, r.For = i.Domain, i.Host, name, e.now(), lasts
-	p, err := ca.Issue(r)
+	request.Domain = f.Domain
+	request.Hosts = f.Host
+	request.CommonName = name
+	request.ValidFrom = e.now()
+	request.ValidFor = validity
+	pair, err := ca.Issue(request)
 	if err != nil {
 		return err
 	}
-	cert, key, err := i.write(name, p)
+	cert, key, err := f.writePair(name, pair)
 	if err != nil {
 		return err
 	}
-	say(e.out, "%s  until %s\n%s\n", cert, e.now().Add(lasts).UTC().Format(time.DateOnly), key)
+	safePrintf(e.stdout, "%s  valid until %s\n%s\n", cert, e.now().Add(validity).UTC().Format(time.DateOnly), key)
 	return nil
 }
 
-type certNode struct {
-	issued
-	NodeID []string `arg:"" optional:"" name:"node-id" help:"NodeID that it is good for; several make one certificate for several nodes."`
-	Any    bool     `help:"Good for any NodeID: who has it may join under every name that is free."`
+// certNodeCmd issues a node certificate.
+type certNodeCmd struct {
+	issueFlags
+	NodeID []string `arg:"" optional:"" name:"node-id" help:"Node ID that the certificate is valid for. List several to share one certificate."`
+	Any    bool     `help:"Make the certificate valid for any node ID. Its holder can join under any unused ID."`
 }
 
-// Run implements the command.
-func (c *certNode) Run(e *env) error {
+// Run issues the certificate. Its files are named after the first node ID.
+func (c *certNodeCmd) Run(e *env) error {
 	if c.Any == (len(c.NodeID) > 0) {
-		return errors.New("name the NodeID that the certificate is for, or say --any")
+		return errors.New("specify either a NodeID or --any, but not both")
 	}
 	name := "node"
 	for _, id := range c.NodeID {
-		if err := (topology.Node{ID: id, UUID: "probe", Incarnation: 1}).Validate(); err != nil {
+		// Validate checks a whole node, so fill the other required fields with placeholders.
+		node := topology.Node{ID: id, UUID: "probe", Incarnation: 1}
+		if err := node.Validate(); err != nil {
 			return err
 		}
 		name = c.NodeID[0]
 	}
-	return c.sign(e, name, certs.Request{Role: certs.Node, NodeIDs: c.NodeID})
+	return c.issue(e, name, certs.Request{Role: certs.Node, NodeIDs: c.NodeID})
 }
 
-type certClient struct {
-	issued
-	Name string `arg:"" help:"Name of the client, for people."`
+// certClientCmd issues a client certificate.
+type certClientCmd struct {
+	issueFlags
+	Name string `arg:"" help:"Display name of the client, also used for its file names."`
+	Role string `placeholder:"ROLE" help:"Role in Options.Roles that the certificate has. Without it, the certificate has the role \"client\", which may read and write all data if the nodes define no roles."`
 }
 
-// Run implements the command.
-func (c *certClient) Run(e *env) error {
+// Run issues the certificate. Its files are named after the client.
+func (c *certClientCmd) Run(e *env) error {
 	if c.Name == "" || strings.ContainsAny(c.Name, `/\`) || strings.HasPrefix(c.Name, ".") {
-		return fmt.Errorf("%q: a client's name is also that of its files: use no slash, and no dot at its beginning",
+		return fmt.Errorf("invalid client name %q: it is used as a file name, so use no slash and no leading dot",
 			c.Name)
 	}
-	return c.sign(e, c.Name, certs.Request{Role: certs.Client})
+	return c.issue(e, c.Name, certs.Request{Role: certs.Client, ClientRole: c.Role})
 }

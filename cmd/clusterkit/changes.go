@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// watchedNode is a node of a topology event.
+// watchedNode is a node in a topology event.
 type watchedNode struct {
 	ID          string `json:"id"`
 	IP          string `json:"ip"`
@@ -21,18 +21,19 @@ type watchedNode struct {
 	RaftAddr    string `json:"raft_addr"`
 }
 
-// since says what is new of a node, "" for nothing that is shown. Pure.
-func (n watchedNode) since(old watchedNode, known bool) string {
+// describeChanges describes how n differs from old, or returns "" if no displayed field changed.
+// If known is false, n is a new node.
+func (n watchedNode) describeChanges(old watchedNode, known bool) string {
 	if !known {
-		return fmt.Sprintf("joined: %s, %s", n.standing(), n.IP)
+		return fmt.Sprintf("joined: %s, %s", n.statusText(), n.IP)
 	}
 	var out []string
-	if a, b := old.standing(), n.standing(); a != b {
-		out = append(out, a+" → "+b)
+	if before, after := old.statusText(), n.statusText(); before != after {
+		out = append(out, before+" → "+after)
 	}
 	switch {
 	case n.UUID != old.UUID:
-		out = append(out, "came back with an empty disk")
+		out = append(out, "rejoined with an empty disk")
 	case n.Incarnation != old.Incarnation:
 		out = append(out, fmt.Sprintf("restarted (incarnation %d)", n.Incarnation))
 	}
@@ -43,14 +44,14 @@ func (n watchedNode) since(old watchedNode, known bool) string {
 	return strings.Join(out, ", ")
 }
 
-func (n watchedNode) standing() string {
+func (n watchedNode) statusText() string {
 	if n.Reason != "" {
 		return n.Status + " (" + n.Reason + ")"
 	}
 	return n.Status
 }
 
-// watchedPartition is a partition of a topology event.
+// watchedPartition is a partition in a topology event.
 type watchedPartition struct {
 	ID       string           `json:"id"`
 	Primary  string           `json:"primary_node"`
@@ -68,30 +69,31 @@ type watchedReplica struct {
 type watchedMove struct {
 	From   string `json:"from"`
 	To     string `json:"to"`
-	Role   bool   `json:"role"`
+	Role   bool   `json:"role"` // only the primary role moves
 	Stage  string `json:"stage"`
 	Reason string `json:"reason"`
 }
 
-// since says what is new of a partition, "" for nothing that is shown. Pure.
-func (p watchedPartition) since(old watchedPartition) string {
+// describeChanges describes how p differs from old, or returns "" if no displayed field changed.
+func (p watchedPartition) describeChanges(old watchedPartition) string {
 	var out []string
 	out = appendChange(out, "state", old.State, p.State)
 	out = appendChange(out, "primary", old.Primary, p.Primary)
 	out = appendChange(out, "epoch", old.Epoch, p.Epoch)
-	out = appendChange(out, "replicas", replicaList(old.Replicas), replicaList(p.Replicas))
+	out = appendChange(out, "replicas", formatReplicas(old.Replicas), formatReplicas(p.Replicas))
 	out = appendChange(out, "move", old.Move.String(), p.Move.String())
 	return strings.Join(out, ", ")
 }
 
-// appendChange adds "what old → new" if the two differ.
-func appendChange[T comparable](out []string, what string, before, after T) []string {
+// appendChange appends "field before → after" to out if the two values differ.
+func appendChange[T comparable](out []string, field string, before, after T) []string {
 	if before == after {
 		return out
 	}
-	return append(out, fmt.Sprintf("%s %s → %s", what, orNone(before), orNone(after)))
+	return append(out, fmt.Sprintf("%s %s → %s", field, orNone(before), orNone(after)))
 }
 
+// orNone formats v, or returns "none" if the result is empty.
 func orNone(v any) string {
 	if s := fmt.Sprint(v); s != "" {
 		return s
@@ -99,8 +101,8 @@ func orNone(v any) string {
 	return "none"
 }
 
-// replicaList is "a b(learner)": in-sync is what needs no word.
-func replicaList(replicas []watchedReplica) string {
+// formatReplicas formats replicas as "a b(learner)". It omits the state of in-sync replicas.
+func formatReplicas(replicas []watchedReplica) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		out[i] = r.Node
@@ -111,44 +113,45 @@ func replicaList(replicas []watchedReplica) string {
 	return strings.Join(out, " ")
 }
 
-// String is "" for no move.
+// String describes the move. It returns "" if m is nil.
 func (m *watchedMove) String() string {
 	if m == nil {
 		return ""
 	}
-	from, to := cmp.Or(m.From, "nobody"), cmp.Or(m.To, "nobody")
-	what := from + " to " + to
+	// A move that only adds a replica has no source. One that only removes a replica has no destination.
+	route := cmp.Or(m.From, "(none)") + " to " + cmp.Or(m.To, "(none)")
 	if m.Role {
-		what = "role of " + what
+		route = "primary role from " + route
 	}
-	return fmt.Sprintf("%s (%s, %s)", what, m.Reason, m.Stage)
+	return fmt.Sprintf("%s (%s, %s)", route, m.Reason, m.Stage)
 }
 
-// countNodes is "3 nodes (2 active, 1 down)". Pure.
-func countNodes(nodes []watchedNode) string {
-	by := make(map[string]int)
+// summarizeNodes returns a summary such as "3 nodes (2 active, 1 down)".
+func summarizeNodes(nodes []watchedNode) string {
+	counts := make(map[string]int)
 	for _, n := range nodes {
-		by[n.Status]++
+		counts[n.Status]++
 	}
-	return fmt.Sprintf("%d nodes%s", len(nodes), parts(by))
+	return fmt.Sprintf("%d nodes%s", len(nodes), formatCounts(counts))
 }
 
-// countPartitions is "16 partitions (16 healthy)". Pure.
-func countPartitions(partitions []watchedPartition) string {
-	by := make(map[string]int)
+// summarizePartitions returns a summary such as "16 partitions (16 healthy)".
+func summarizePartitions(partitions []watchedPartition) string {
+	counts := make(map[string]int)
 	for _, p := range partitions {
-		by[p.State]++
+		counts[p.State]++
 	}
-	return fmt.Sprintf("%d partitions%s", len(partitions), parts(by))
+	return fmt.Sprintf("%d partitions%s", len(partitions), formatCounts(counts))
 }
 
-func parts(by map[string]int) string {
-	if len(by) == 0 {
+// formatCounts returns text such as " (2 active, 1 down)", or "" if counts is empty.
+func formatCounts(counts map[string]int) string {
+	if len(counts) == 0 {
 		return ""
 	}
 	var out []string
-	for _, k := range sortedKeys(by) {
-		out = append(out, fmt.Sprintf("%d %s", by[k], k))
+	for _, k := range sortedKeys(counts) {
+		out = append(out, fmt.Sprintf("%d %s", counts[k], k))
 	}
 	return " (" + strings.Join(out, ", ") + ")"
 }

@@ -1,11 +1,13 @@
-// Command clusterkit looks after a ClusterKit cluster: it shows and changes it, makes its
-// certificates, and repairs the DataDir of a stopped node when Raft's quorum is lost for good.
+// Command clusterkit administers a ClusterKit cluster. It shows and changes the cluster's state
+// and its tables, issues certificates, and recovers a cluster that has permanently lost its Raft quorum.
 //
-// Most commands ask the HTTP API of any node, and can be asked again when their
-// outcome is unknown. inspect and recover read the DataDir of a node that does not
-// run, under the same lock that the node would take.
+// Most commands call the HTTP API of any node, and are safe to retry if their outcome is unknown.
+// The inspect and recover commands instead open the data directory of a stopped node. They take
+// the same file lock as a running node.
 //
-// It exits with 0 when done, 1 when refused or failed, 2 when the command
-// line is wrong. What it answers goes to standard output, what it has to say
-// about that to standard error.
+// The node's address comes from --addr, then from the environment variable
+// CLUSTERKIT_ADDR, and defaults to localhost:8080.
+//
+// The exit status is 0 on success, 1 if the operation failed or was rejected, and 2 for a usage
+// error. Results go to standard output. Progress, warnings and errors go to standard error.
 package main

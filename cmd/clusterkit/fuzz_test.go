@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
-// FuzzAddress: an address is refused with a word on how to write one, or it is
-// one of http or https, and reads the same again.
+// FuzzAddress checks that a rejected address produces an error that shows the expected format,
+// and that an accepted address is an HTTP or HTTPS URL that survives a round trip.
 func FuzzAddress(f *testing.F) {
 	for _, s := range []string{
 		"127.0.0.1:8080", ":8080", "http://h:1/prefix", "https://[::1]:9", "ftp://h", "h", "http://h?x=y", "",
@@ -22,25 +22,26 @@ func FuzzAddress(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		var a, again address
+		var a, reparsed address
 		if err := a.UnmarshalText([]byte(text)); err != nil {
 			if !strings.Contains(err.Error(), "HOST:PORT") {
-				t.Errorf("%q: the error does not say how: %v", text, err)
+				t.Errorf("%q: error %q does not show the expected format", text, err)
 			}
 			return
 		}
 		if u, err := url.Parse(a.base.String()); err != nil || u.Host == "" ||
-			u.Scheme != "http" && u.Scheme != "https" {
+			(u.Scheme != "http" && u.Scheme != "https") {
 			t.Errorf("%q was accepted as %q, %v", text, a.base, err)
 		}
-		if err := again.UnmarshalText([]byte(a.base.String())); err != nil || again.base.String() != a.base.String() {
-			t.Errorf("%q is %q, which is %v, %v", text, a.base, again.base, err)
+		err := reparsed.UnmarshalText([]byte(a.base.String()))
+		if err != nil || reparsed.base.String() != a.base.String() {
+			t.Errorf("%q: round trip = %v, %v; want %v", text, reparsed.base, err, a.base)
 		}
 	})
 }
 
-// FuzzCommandLine parses any command line: it is refused or understood, and
-// nothing is done yet.
+// FuzzCommandLine checks that the parser handles any command line in bounded memory,
+// and that its errors have a message. It does not run the commands.
 func FuzzCommandLine(f *testing.F) {
 	for _, s := range []string{
 		"status --addr 127.0.0.1:1", "key --addr :1 k", "watch", "inspect --data-dir /x --json",
@@ -55,24 +56,24 @@ func FuzzCommandLine(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Help takes memory for every command and flag that there is.
-		fuzz.Memory(t, 4096+len(line), 1000, func() {
+		// The extra 4096 bytes allow for --help, which allocates for every command and flag.
+		fuzz.CheckAllocations(t, 4096+len(line), 1000, func() {
 			out.Reset()
 			defer func() {
 				if p := recover(); p != nil {
-					if _, ok := p.(exit); !ok {
+					if _, ok := p.(exitPanic); !ok {
 						panic(p)
 					}
 				}
 			}()
 			if _, err := parser.Parse(args); err != nil && err.Error() == "" {
-				t.Errorf("%q is refused without a word", args)
+				t.Errorf("%q was rejected with an empty error", args)
 			}
 		})
 	})
 }
 
-// FuzzStream: whatever /events sends is shown, or ends the stream with an error.
+// FuzzStream checks that watch processes any event stream in bounded memory, and then returns an error.
 func FuzzStream(f *testing.F) {
 	f.Add([]byte("id: 4\nevent: topology\ndata: " +
 		"{\"version\":4,\"snapshot\":true,\"cluster\":{\"id\":\"c\",\"name\":\"demo\"}," +
@@ -90,18 +91,18 @@ func FuzzStream(f *testing.F) {
 	f.Add([]byte("data: a\ndata: b\n\n: x\n\nevent:topology\ndata:7\n\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		show := func() error {
-			v := &viewer{out: io.Discard, now: func() time.Time { return time.Time{} }}
-			return readEvents(bytes.NewReader(b), func() {}, v.event)
+			printer := &changePrinter{out: io.Discard, now: func() time.Time { return time.Time{} }}
+			return readEvents(bytes.NewReader(b), func() {}, printer.handleEvent)
 		}
 		if err := show(); err == nil {
-			t.Error("a stream that has ended is no error")
+			t.Error("got nil at the end of the stream, want an error")
 		}
-		fuzz.Memory(t, len(b), 500, func() { _ = show() })
+		fuzz.CheckAllocations(t, len(b), 500, func() { _ = show() })
 	})
 }
 
-// FuzzAnswers: whatever a node answers can be printed.
-func FuzzAnswers(f *testing.F) {
+// FuzzPrintResponses checks that printing any decodable response does not panic.
+func FuzzPrintResponses(f *testing.F) {
 	f.Add([]byte(
 		`{"name":"demo","version":4,"nodes":[{"id":"a","ip":"h:1","status":"down","down_reason":"crash","leader":true}],"partition_states":{"healthy":3},"primaries":{"min":1,"max":2,"imbalance":1.5}}`))
 	f.Add([]byte(

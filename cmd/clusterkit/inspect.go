@@ -1,97 +1,95 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// inspect is the command that reads a DataDir.
-type inspect struct {
-	format
-	DataDir string `required:"" type:"path" placeholder:"DIR" help:"DataDir of the stopped node."`
+// inspectCmd shows the Raft state in the data directory of a stopped node.
+type inspectCmd struct {
+	outputFlags
+	DataDir string `required:"" type:"path" placeholder:"DIR" help:"Data directory of the stopped node."`
 }
 
 // Help implements kong.HelpProvider.
-func (*inspect) Help() string {
-	return `Reads the identity, the log and the snapshots, verifies every checksum, and changes nothing. The node must not run.
+func (*inspectCmd) Help() string {
+	return `Reads the node identity, the Raft log and the snapshots, and verifies every checksum. It changes nothing. The node must be stopped.
 
-To choose the node to recover when Raft's quorum is lost, inspect every survivor and take the one with the highest term of the last entry; among equals, the one with the highest index. If several are equal in both, they hold the same.
+To choose which node to recover after a loss of quorum, inspect every survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index. Nodes with the same term and index have the same log.
 
 Example:
 
     clusterkit inspect --data-dir /var/lib/myservice/clusterkit`
 }
 
-// Run implements the command.
-func (c *inspect) Run(e *env) error {
-	s, err := raftstore.OpenStopped(c.DataDir, "", nil)
+// Run opens the data directory and prints a summary.
+func (c *inspectCmd) Run(e *env) error {
+	store, err := raftstore.OpenStopped(c.DataDir, "", nil)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		err = printJSON(e.out, heldForm(s.Held()))
+	if c.wantsJSON() {
+		err = printJSON(e.stdout, newInspectJSON(store.State()))
 	} else {
-		printHeld(e.out, s.Held())
+		printDataDir(e.stdout, store.State())
 	}
-	return errors.Join(err, s.Close())
+	return errors.Join(err, store.Close())
 }
 
-// printHeld says what a DataDir holds.
-func printHeld(out io.Writer, h raftstore.Held) {
-	t := h.Topology
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	row := func(name, format string, args ...any) { say(w, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
-	row("DataDir", "%s", h.Dir)
-	row("node", "%s (uuid %s)", h.NodeID, h.UUID)
-	row("cluster", "%s (id %s)", t.Config.ClusterName, h.ClusterID)
-	row("last entry", "term %d, index %d", h.LastTerm, h.LastIndex)
-	row("current term", "%d", h.Term)
-	if h.SnapshotIndex > 0 {
-		row("snapshot", "up to index %d", h.SnapshotIndex)
+// printDataDir prints a summary of a data directory as text.
+func printDataDir(out io.Writer, state raftstore.StoredState) {
+	t := state.Topology
+	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+	row := func(name, format string, args ...any) {
+		safePrintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...))
+	}
+	row("DataDir", "%s", state.Dir)
+	row("node", "%s (uuid %s)", state.NodeID, state.UUID)
+	row("cluster", "%s (id %s)", t.Config.ClusterName, state.ClusterID)
+	row("last entry", "term %d, index %d", state.LastTerm, state.LastIndex)
+	row("current term", "%d", state.Term)
+	if state.SnapshotIndex > 0 {
+		row("snapshot", "up to index %d", state.SnapshotIndex)
 	}
 	row("topology", "version %d: %d partitions, replication factor %d",
 		t.Version, len(t.Partitions), t.Config.ReplicationFactor)
-	row("voters", "%s", servers(t, h.Servers, true))
-	if learners := servers(t, h.Servers, false); learners != "" {
-		row("without a vote", "%s", learners)
+	row("voters", "%s", formatServers(t, state.Servers, true))
+	if nonVoters := formatServers(t, state.Servers, false); nonVoters != "" {
+		row("non-voters", "%s", nonVoters)
 	}
 	for i, n := range t.Nodes {
 		name := ""
 		if i == 0 {
 			name = "nodes"
 		}
-		row(name, "%s %s", n.ID, standing(n))
+		row(name, "%s %s", n.ID, formatNodeState(n))
 	}
-	for _, d := range h.Damaged {
-		row("damaged", "%s (passed over: an older snapshot and the log lead to the same state)", d)
+	for _, d := range state.SkippedSnapshots {
+		row("damaged", "%s (skipped: an older snapshot and the log yield the same state)", d)
 	}
-	_ = w.Flush() // standard output is gone: nobody to tell
+	_ = w.Flush() // there is nowhere to report a failed write
 }
 
-// standing is what the topology says of a node.
-func standing(n *topology.Node) string {
+// formatNodeState returns a node's state, followed by the reason if it is down.
+func formatNodeState(n *topology.Node) string {
 	if n.Reason != "" {
 		return fmt.Sprintf("%s (%s)", n.State, n.Reason)
 	}
 	return n.State.String()
 }
 
-// servers lists one kind of the servers of a Raft configuration by node id;
-// those that the topology does not know by UUID.
-func servers(t *topology.Topology, all []raftstore.Server, voters bool) string {
+// formatServers lists the voters of a Raft configuration, or its non-voters if voters is false.
+// It identifies each server by node ID, or by UUID if the server is not in the topology.
+func formatServers(t *topology.Topology, servers []raftstore.Server, voters bool) string {
 	var out []string
-	for _, s := range all {
+	for _, s := range servers {
 		if s.Voter != voters {
 			continue
 		}
@@ -105,8 +103,8 @@ func servers(t *topology.Topology, all []raftstore.Server, voters bool) string {
 	return strings.Join(out, " ")
 }
 
-// heldJSON is what inspect prints for programs.
-type heldJSON struct {
+// inspectJSON is the JSON output of inspect.
+type inspectJSON struct {
 	DataDir         string       `json:"data_dir"`
 	NodeID          string       `json:"node_id"`
 	UUID            string       `json:"uuid"`
@@ -136,41 +134,20 @@ type nodeJSON struct {
 	Reason   string `json:"down_reason,omitempty"`
 }
 
-func heldForm(h raftstore.Held) heldJSON {
-	out := heldJSON{
-		DataDir: h.Dir, NodeID: h.NodeID, UUID: h.UUID, ClusterID: h.ClusterID,
-		ClusterName: h.Topology.Config.ClusterName,
-		LastTerm:    h.LastTerm, LastIndex: h.LastIndex, CurrentTerm: h.Term, SnapshotIndex: h.SnapshotIndex,
-		TopologyVersion: h.Topology.Version, Servers: []serverJSON{}, Nodes: []nodeJSON{},
-		Damaged: append([]string{}, h.Damaged...),
+func newInspectJSON(state raftstore.StoredState) inspectJSON {
+	out := inspectJSON{
+		DataDir: state.Dir, NodeID: state.NodeID, UUID: state.UUID, ClusterID: state.ClusterID,
+		ClusterName: state.Topology.Config.ClusterName,
+		LastTerm:    state.LastTerm, LastIndex: state.LastIndex,
+		CurrentTerm: state.Term, SnapshotIndex: state.SnapshotIndex,
+		TopologyVersion: state.Topology.Version, Servers: []serverJSON{}, Nodes: []nodeJSON{},
+		Damaged: append([]string{}, state.SkippedSnapshots...),
 	}
-	for _, s := range h.Servers {
+	for _, s := range state.Servers {
 		out.Servers = append(out.Servers, serverJSON{s.UUID, s.Address, s.Voter})
 	}
-	for _, n := range h.Topology.Nodes {
+	for _, n := range state.Topology.Nodes {
 		out.Nodes = append(out.Nodes, nodeJSON{n.ID, n.UUID, n.RaftAddr, n.State.String(), string(n.Reason)})
 	}
 	return out
-}
-
-// printJSON prints one value, indented, and what does not print as an escape.
-func printJSON(out io.Writer, v any) error {
-	b, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		return err
-	}
-	text := make([]byte, 0, len(b)+1)
-	for _, r := range string(b) {
-		switch {
-		case r == '\n' || strconv.IsPrint(r):
-			text = utf8.AppendRune(text, r)
-		case r > 0xffff:
-			high, low := utf16.EncodeRune(r)
-			text = fmt.Appendf(text, `\u%04x\u%04x`, high, low)
-		default:
-			text = fmt.Appendf(text, `\u%04x`, r)
-		}
-	}
-	_, err = out.Write(append(text, '\n'))
-	return err
 }

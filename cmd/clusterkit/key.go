@@ -9,14 +9,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// key is the command that locates a key.
-type key struct {
-	api
-	format
-	Key string `arg:"" help:"The key."`
+// keyCmd shows the partition and the nodes that own a key.
+type keyCmd struct {
+	apiClient
+	outputFlags
+	Key string `arg:"" help:"Key to look up."`
 }
 
-// keyJSON is the part of GET /partitions/key that is shown.
+// keyJSON holds the fields of GET /partitions/key that the command prints.
 type keyJSON struct {
 	Key       string `json:"key"`
 	Partition struct {
@@ -28,41 +28,42 @@ type keyJSON struct {
 	Replicas []topology.NodeDocument `json:"replicas"`
 }
 
-// Run implements the command.
-func (c *key) Run(e *env) error {
+// Run looks up the key and prints its location.
+func (c *keyCmd) Run(e *env) error {
 	var k keyJSON
 	if err := c.get(e.ctx, "partitions/key", url.Values{"key": {c.Key}}, &k); err != nil {
 		return err
 	}
 	if k.Partition.ID == "" {
-		return c.stranger(c.Addr.base.JoinPath("partitions/key"), "with JSON of another shape")
+		return c.notAPIError(c.Addr.base.JoinPath("partitions/key"), unexpectedJSON)
 	}
-	if c.json() {
-		return printJSON(e.out, k)
+	if c.wantsJSON() {
+		return printJSON(e.stdout, k)
 	}
-	printKey(e.out, k)
+	printKey(e.stdout, k)
 	return nil
 }
 
 func printKey(out io.Writer, k keyJSON) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	say(w, "key\t%q\npartition\t%s (%s, epoch %d)\n", k.Key, k.Partition.ID, k.Partition.State, k.Epoch)
+	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+	safePrintf(w, "key\t%q\npartition\t%s (%s, epoch %d)\n", k.Key, k.Partition.ID, k.Partition.State, k.Epoch)
 	primary := "none"
 	if k.Primary != nil {
-		primary = place(*k.Primary)
+		primary = formatNode(*k.Primary)
 	}
-	say(w, "primary\t%s\n", primary)
+	safePrintf(w, "primary\t%s\n", primary)
 	for i, r := range k.Replicas {
 		name := ""
 		if i == 0 {
 			name = "replicas"
 		}
-		say(w, "%s\t%s\n", name, place(r))
+		safePrintf(w, "%s\t%s\n", name, formatNode(r))
 	}
-	_ = w.Flush() // standard output is gone: nobody to tell
+	_ = w.Flush() // there is nowhere to report a failed write
 }
 
-func place(n topology.NodeDocument) string {
+// formatNode returns a node's ID and address, followed by its status unless it is active.
+func formatNode(n topology.NodeDocument) string {
 	if n.Status != topology.NodeActive.String() {
 		return fmt.Sprintf("%s %s (%s)", n.ID, n.IP, n.Status)
 	}

@@ -5,17 +5,20 @@ import (
 	"encoding/base64"
 )
 
-// keys are the commands around the keys of gossip.
-type keys struct {
-	Generate keysGenerate `cmd:"" help:"Print a new random key, for GossipKeys."`
+// gossipKeyBytes is the size of an AES-256 key.
+const gossipKeyBytes = 32
+
+// keysCmd groups the commands for gossip encryption keys.
+type keysCmd struct {
+	Generate keysGenerateCmd `cmd:"" help:"Print a new random key for Options.GossipKeys."`
 }
 
-type keysGenerate struct{}
+type keysGenerateCmd struct{}
 
-// Run implements the command.
-func (c *keysGenerate) Run(e *env) error {
-	key := make([]byte, 32)
+// Run prints a random 256-bit key in base64.
+func (c *keysGenerateCmd) Run(e *env) error {
+	key := make([]byte, gossipKeyBytes)
 	_, _ = rand.Read(key) // never fails
-	say(e.out, "%s\n", base64.StdEncoding.EncodeToString(key))
+	safePrintf(e.stdout, "%s\n", base64.StdEncoding.EncodeToString(key))
 	return nil
 }

@@ -11,14 +11,12 @@ import (
 	"time"
 
 	"github.com/alecthomas/kong"
-
-	"github.com/skshohagmiah/clusterkit/internal/plain"
 )
 
-// The exit codes.
+// Exit codes.
 const (
-	exitDone   = 0
-	exitFailed = 1 // refused, or tried and failed
+	exitOK     = 0
+	exitFailed = 1 // the operation failed or was rejected
 	exitUsage  = 2
 )
 
@@ -29,117 +27,112 @@ func main() {
 	os.Exit(code)
 }
 
-// commands is the command line. A command has a Run(*env) error.
-type commands struct {
-	Status   status   `cmd:"" help:"Show the nodes, the leader, and how the partitions are and are spread."`
-	Watch    watch    `cmd:"" help:"Follow the changes of the cluster, one line each."`
-	Key      key      `cmd:"" help:"Show which partition a key belongs to, and who serves it."`
-	Promote  promote  `cmd:"" help:"Have a node serve partitions that wait for others, with the copies that it has."`
-	Settings settings `cmd:"" help:"Show or change the cluster's settings: healing, copies, voters, the replication factor."`
+// cli defines the command line for the kong parser. Each command has a method Run(*env) error.
+type cli struct {
+	Status   statusCmd   `cmd:"" help:"Show the nodes, the leader, and partition health and balance."`
+	Watch    watchCmd    `cmd:"" help:"Stream cluster changes, one per line."`
+	Key      keyCmd      `cmd:"" help:"Show the partition, primary and replicas of a key."`
+	Promote  promoteCmd  `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
+	Settings settingsCmd `cmd:"" help:"Show or change cluster settings, such as the replication factor."`
 
-	Restart  restart  `cmd:"" help:"Ask whether a node may be restarted now, and have it hand over."`
-	Replace  replace  `cmd:"" help:"Have a new node take the place of an old one, which leaves."`
-	Drain    emptying `cmd:"" help:"Move every role and replica of a node to others."`
-	Leave    emptying `cmd:"" help:"Drain a node, take it out of the cluster, and end its process."`
-	Remove   remove   `cmd:"" help:"Take a node that is gone out of the cluster."`
-	Cordon   ofNode   `cmd:"" help:"Let a node keep what it has, and give it nothing new."`
-	Uncordon ofNode   `cmd:"" help:"End a cordon or a drain."`
-	Weight   weight   `cmd:"" help:"Set a node's share of replicas and primaries."`
+	Table tableCmd `cmd:"" help:"List and measure tables, and read, write, scan and watch their keys."`
 
-	Plan      plan      `cmd:"" help:"Show what would move if nodes joined, left or weighed more, or copies were added."`
-	Move      move      `cmd:"" help:"Move a partition from one node to another."`
-	Split     splitting `cmd:"" help:"Make two of each partition, where it is."`
-	Reset     reset     `cmd:"" help:"Have a replica whose copy was given up copy again."`
-	Rebalance simple    `cmd:"" help:"Have the leader plan now."`
-	Pause     pause     `cmd:"" help:"Stop healing and balancing; failover goes on."`
-	Resume    simple    `cmd:"" help:"End a pause."`
-	Post      post      `cmd:"" help:"Ask for any operation of the HTTP API by its path."`
+	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
+	Replace  replaceCmd `cmd:"" help:"Wait for a new node to join, then make an old node leave."`
+	Drain    drainCmd   `cmd:"" help:"Move all primaries and replicas off a node."`
+	Leave    drainCmd   `cmd:"" help:"Drain a node, remove it from the cluster, and shut it down."`
+	Remove   removeCmd  `cmd:"" help:"Remove a permanently failed node from the cluster."`
+	Cordon   nodeCmd    `cmd:"" help:"Stop assigning new replicas to a node. It keeps its current ones."`
+	Uncordon nodeCmd    `cmd:"" help:"Cancel a cordon or a drain."`
+	Weight   weightCmd  `cmd:"" help:"Set a node's share of replicas and primaries."`
 
-	Backup  backup     `cmd:"" help:"Print the cluster's settings and metadata."`
-	Restore restore    `cmd:"" help:"Give a cluster the settings and metadata of another one."`
-	Inspect inspect    `cmd:"" help:"Show what the DataDir of a stopped node holds."`
-	Recover recovering `cmd:"" help:"Make a stopped node the one that decides, when Raft's quorum is lost for good."`
+	Plan      planCmd      `cmd:"" help:"Preview the moves after a change of nodes, weights or replication factor."`
+	Move      moveCmd      `cmd:"" help:"Move a partition from one node to another."`
+	Split     splitCmd     `cmd:"" help:"Split every partition in two, without moving data."`
+	Reset     resetCmd     `cmd:"" help:"Retry the failed data copy of a replica."`
+	Rebalance rebalanceCmd `cmd:"" help:"Start rebalancing now."`
+	Pause     pauseCmd     `cmd:"" help:"Pause healing and balancing. Failover stays active."`
+	Resume    rebalanceCmd `cmd:"" help:"Resume healing and balancing."`
+	Post      postCmd      `cmd:"" help:"Send a POST request to any path of the HTTP API."`
 
-	Keys       keys       `cmd:"" help:"Make keys for gossip."`
-	Cert       cert       `cmd:"" help:"Make certificates for nodes and clients."`
-	Completion completion `cmd:"" help:"Print what has a shell complete command lines."`
+	Backup  backupCmd  `cmd:"" help:"Write a backup of settings, metadata and tables to standard output."`
+	Restore restoreCmd `cmd:"" help:"Restore a backup into a cluster."`
+	Inspect inspectCmd `cmd:"" help:"Show the Raft state in the data directory of a stopped node."`
+	Recover recoverCmd `cmd:"" help:"Recover a cluster that has permanently lost its Raft quorum."`
+
+	Keys       keysCmd       `cmd:"" help:"Generate gossip encryption keys."`
+	Cert       certCmd       `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
+	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
 }
 
-// env is what a command has of the world.
+// env is the environment in which a command runs. Tests replace the streams and the clock.
 type env struct {
-	ctx context.Context
-	in  io.Reader // standard input
-	out io.Writer // the answer
-	err io.Writer // remarks
-	now func() time.Time
+	ctx    context.Context
+	stdin  io.Reader
+	stdout io.Writer // results
+	stderr io.Writer // progress and warnings
+	now    func() time.Time
 
-	command string            // the one that runs, such as drain
-	model   *kong.Application // all of them
+	command string            // name of the selected command, such as "drain"
+	model   *kong.Application // all commands and flags, for shell completion
 }
 
-// exit is how kong leaves: after --help, with the code to exit with.
-type exit int
+// exitPanic carries an exit code from the parser to run. After kong prints help, it calls an
+// exit function that must not return. Ours panics, because os.Exit would terminate tests.
+type exitPanic int
 
-// run parses and runs one command line and returns the code to exit with. It
-// blocks until the command is done or the context ends.
-func run(ctx context.Context, args []string, out, errs io.Writer) (code int) {
+// run parses and runs one command line, and returns the exit code.
+// It blocks until the command finishes or ctx is canceled.
+func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int) {
 	defer func() {
 		if p := recover(); p != nil {
-			e, ok := p.(exit)
+			exitCode, ok := p.(exitPanic)
 			if !ok {
 				panic(p)
 			}
-			code = int(e)
+			code = int(exitCode)
 		}
 	}()
-	parser, err := newParser(out, errs)
+	parser, err := newParser(stdout, stderr)
 	if err != nil {
-		panic(err) // the command line below is wrong, not the one given
+		panic(err) // a bug in the struct tags of cli, not a user error
 	}
 	command, err := parser.Parse(args)
 	if err != nil {
-		say(errs, "clusterkit: %v\nclusterkit --help says more.\n", err)
+		safePrintf(stderr, "clusterkit: %v\nRun \"clusterkit --help\" for usage.\n", err)
 		return exitUsage
 	}
 	e := &env{
-		ctx: ctx, in: os.Stdin, out: out, err: errs, now: time.Now, command: command.Selected().Name,
-		model: parser.Model,
+		ctx: ctx, stdin: os.Stdin, stdout: stdout, stderr: stderr, now: time.Now,
+		command: command.Selected().Name, model: parser.Model,
 	}
 	if err := command.Run(e); err != nil {
-		say(errs, "clusterkit: %v\n", err)
+		safePrintf(stderr, "clusterkit: %v\n", err)
 		return exitFailed
 	}
-	return exitDone
+	return exitOK
 }
 
-// newParser returns what reads a command line. It panics with an exit after
-// --help.
-func newParser(out, errs io.Writer) (*kong.Kong, error) {
-	return kong.New(&commands{},
+// newParser returns the command-line parser. The parser panics with an exitPanic after --help.
+func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
+	return kong.New(&cli{},
 		kong.Name("clusterkit"),
-		kong.Description("Looks after a ClusterKit cluster: shows and changes it, makes its certificates, "+
-			"and repairs the DataDir of a stopped node."),
-		kong.Writers(out, errs),
-		kong.Exit(func(code int) { panic(exit(code)) }),
+		kong.Description("Administer a ClusterKit cluster: show and change its state and its tables, "+
+			"issue certificates, and recover from a lost quorum."),
+		kong.Writers(stdout, stderr),
+		kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
+		kong.KindMapper(reflect.String, kong.MapperFunc(decodeExactString)),
 	)
 }
 
-// say writes what a person reads. Nobody can be told that it cannot be written. What
-// it is given may come from a node that was taken over, or from whoever answers in its
-// place: only the format can begin a line or move the cursor.
-func say(w io.Writer, format string, args ...any) {
-	for i, a := range args {
-		switch a := a.(type) {
-		case error:
-			args[i] = plain.Lines(a.Error()) // several errors have a line each
-		case fmt.Stringer:
-			args[i] = plain.Text(a.String())
-		default:
-			if v := reflect.ValueOf(a); v.Kind() == reflect.String {
-				args[i] = plain.Text(v.String())
-			}
-		}
+// decodeExactString replaces kong's mapper for strings, which changes the bytes that are not UTF-8. A command
+// would then write or delete another key. See findings/kong-replaces-invalid-utf8.sh.
+func decodeExactString(ctx *kong.DecodeContext, target reflect.Value) error {
+	token, err := ctx.Scan.PopValue("string")
+	if err != nil {
+		return err
 	}
-	_, _ = fmt.Fprintf(w, format, args...)
+	target.SetString(fmt.Sprint(token.Value))
+	return nil
 }

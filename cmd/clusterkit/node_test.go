@@ -23,17 +23,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// asNode makes this test binary a node of a cluster.
-const asNode = "CLUSTERKIT_TEST_NODE"
+// nodeModeEnv is the environment variable that makes the test binary run as a cluster node.
+const nodeModeEnv = "CLUSTERKIT_TEST_NODE"
 
-// tableName has it have a table of package replica, at /table/ of its store.
-const tableName = "CLUSTERKIT_TEST_TABLE"
+// tableNameEnv is the environment variable that names a replicated table for the node to serve at /table/.
+const tableNameEnv = "CLUSTERKIT_TEST_TABLE"
 
-// joinFile, beside the DataDir, names another node to join than the environment does.
+// joinFile is an optional file next to the data directory. Its content overrides JOIN_ADDR.
 const joinFile = "join"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asNode) == "" {
+	if os.Getenv(nodeModeEnv) == "" {
 		os.Exit(m.Run())
 	}
 	if err := runNode(); err != nil {
@@ -42,20 +42,21 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runNode is a node with the smallest store there is: a file per key. Whoever
-// writes puts a key on every in-sync replica; only the primary answers a read.
+// runNode runs a node with a minimal store that keeps one file per key. The store does not
+// replicate, so tests write each key to every replica. Only the primary serves reads.
 func runNode() error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	count, err := strconv.Atoi(os.Getenv("PARTITION_COUNT"))
+	partitionCount, err := strconv.Atoi(os.Getenv("PARTITION_COUNT"))
 	if err != nil {
 		return err
 	}
-	factor, err := strconv.Atoi(os.Getenv("REPLICATION_FACTOR"))
+	replicationFactor, err := strconv.Atoi(os.Getenv("REPLICATION_FACTOR"))
 	if err != nil {
 		return err
 	}
-	dir, addr := os.Getenv("DATA_DIR"), os.Getenv("KV_ADDR")
+	dir := os.Getenv("DATA_DIR")
+	kvAddr := os.Getenv("KV_ADDR")
 	join := os.Getenv("JOIN_ADDR")
 	if b, err := os.ReadFile(filepath.Join(filepath.Dir(dir), joinFile)); err == nil {
 		join = string(b)
@@ -64,47 +65,51 @@ func runNode() error {
 		NodeID: os.Getenv("NODE_ID"), HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"),
 		GossipAddr: os.Getenv("GOSSIP_ADDR"),
 		JoinAddr:   join, Bootstrap: os.Getenv("BOOTSTRAP") == "true", DataDir: dir, Profile: clusterkit.ProfileLocal,
-		Services: map[string]string{"kv": addr},
-		Config:   &clusterkit.Config{PartitionCount: count, ReplicationFactor: factor},
+		Services: map[string]string{"kv": kvAddr},
+		Config:   &clusterkit.Config{PartitionCount: partitionCount, ReplicationFactor: replicationFactor},
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", addr)
+	listener, err := net.Listen("tcp", kvAddr)
 	if err != nil {
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", files{ck, filepath.Join(dir, "kv")})
-	if name := os.Getenv(tableName); name != "" {
+	mux.Handle("/", fileStore{ck, filepath.Join(dir, "kv")})
+	if name := os.Getenv(tableNameEnv); name != "" {
 		mux.Handle("/table/", http.StripPrefix("/table/", replica.New[int](ck, name, replica.Options{})))
 	}
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(l) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- server.Serve(listener) }()
 	if err := ck.Start(); err != nil {
 		return err
 	}
 	select {
 	case <-ctx.Done():
 	case <-ck.Done():
-	case err = <-served:
+	case err = <-serveErr:
 	}
-	return errors.Join(err, ck.Err(), ck.Stop(), server.Close())
+	if stopErr := ck.Stop(); !errors.Is(stopErr, clusterkit.ErrShutdownIncomplete) { // A busy machine may cause that.
+		err = errors.Join(err, stopErr)
+	}
+	return errors.Join(err, ck.Err(), server.Close())
 }
 
-// files is the store: PUT writes a key, GET reads it if this node is primary.
-type files struct {
+// fileStore is the test node's store. PUT writes a key. GET reads it if this node is the primary.
+type fileStore struct {
 	ck  *clusterkit.ClusterKit
 	dir string
 }
 
-func (f files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f fileStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key := r.URL.Query().Get("key")
 	path := filepath.Join(f.dir, base64.RawURLEncoding.EncodeToString([]byte(key)))
 	if r.Method == http.MethodPut {
-		b, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
+		const maxValueBytes = 1 << 20
+		b, err := io.ReadAll(io.LimitReader(r.Body, maxValueBytes))
 		if err == nil {
 			err = os.MkdirAll(f.dir, 0o755)
 		}

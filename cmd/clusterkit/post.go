@@ -8,39 +8,38 @@ import (
 	"strings"
 )
 
-// post is the command for the operations that have none of their own.
-type post struct {
-	api
-	Path string `arg:"" placeholder:"PATH" help:"Of the operation, such as nodes/node-3/drain."`
-	Body string `arg:"" optional:"" default:"{}" placeholder:"JSON" help:"What it takes, such as '{\"ttl\":\"2m\"}'."`
+// postCmd calls an API operation that has no dedicated command.
+type postCmd struct {
+	apiClient
+	Path string `arg:"" placeholder:"PATH" help:"API path, such as nodes/node-3/drain."`
+	Body string `arg:"" optional:"" default:"{}" placeholder:"JSON" help:"Request body, such as '{\"ttl\":\"2m\"}'."`
 }
 
 // Help implements kong.HelpProvider.
-func (*post) Help() string {
-	return `Any operation of the HTTP API; /openapi.yaml of a node describes them. On the node's own machine, with an account that can read its DataDir, no token is needed.`
+func (*postCmd) Help() string {
+	return "Every node describes its API at /openapi.yaml. You do not need a token if you run this command " +
+		"on the node's host, as a user who can read its data directory."
 }
 
-// Run implements the command.
-func (c *post) Run(e *env) error {
-	ctx, cancel := context.WithTimeout(e.ctx, operateWithin)
+// Run sends the request and prints the resulting topology version.
+func (c *postCmd) Run(e *env) error {
+	ctx, cancel := context.WithTimeout(e.ctx, operationTimeout)
 	defer cancel()
-	at, err := url.Parse(c.Path)
-	if err != nil || at.Host != "" {
-		return fmt.Errorf("%q: write the path of an operation, such as nodes/node-3/drain", c.Path)
+	target, err := url.Parse(c.Path)
+	if err != nil || target.Host != "" {
+		return fmt.Errorf("invalid path %q: use an API path, such as nodes/node-3/drain", c.Path)
 	}
-	u := c.Addr.base.JoinPath(at.Path) //#nosec G125 -- the operator says which path he wants
-	u.RawQuery = at.RawQuery
+	u := c.Addr.base.JoinPath(target.Path) //#nosec G125 -- the operator chooses the path
+	u.RawQuery = target.RawQuery
 	resp, err := c.send(ctx, http.MethodPost, u, strings.NewReader(c.Body),
 		http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return err
 	}
-	var done struct {
-		Version uint64 `json:"version"`
-	}
-	if err := c.read(resp, &done); err != nil {
+	var result operationResult
+	if err := c.decodeResponse(resp, &result); err != nil {
 		return err
 	}
-	say(e.out, "Done, with version %d.\n", done.Version)
+	safePrintf(e.stdout, "Done (topology version %d).\n", result.Version)
 	return nil
 }

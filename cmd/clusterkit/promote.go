@@ -1,26 +1,27 @@
 package main
 
-// promote is the command for partitions whose complete copies will not return.
-type promote struct {
-	api
-	Node       string   `arg:"" help:"The node whose copies are to count."`
-	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Only these, such as partition-3. Default: all offline ones that it has a copy of."`
+// promoteCmd forces an unclean promotion for partitions whose in-sync replicas are permanently lost.
+type promoteCmd struct {
+	apiClient
+	Node       string   `arg:"" help:"ID of the node to promote."`
+	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node."`
 }
 
 // Help implements kong.HelpProvider.
-func (*promote) Help() string {
-	return `"clusterkit status" shows which nodes offline partitions wait for. Start these with their data if you can: then nothing is lost. What only they knew is lost for good by this command, and they copy from the promoted node when they return.`
+func (*promoteCmd) Help() string {
+	return `"clusterkit status" shows which nodes the offline partitions are waiting for. If possible, restart ` +
+		"those nodes with their data instead, which loses nothing. This command permanently discards the writes " +
+		"that only those nodes have. If they return later, they copy their data from the promoted node."
 }
 
-// Run implements the command.
-func (c *promote) Run(e *env) error {
-	var done struct {
-		Version uint64 `json:"version"`
-	}
-	if err := c.post(e.ctx, "partitions/promote", map[string]any{"node": c.Node, "partitions": c.Partitions},
-		&done); err != nil {
+// Run promotes the node's replicas.
+func (c *promoteCmd) Run(e *env) error {
+	var result operationResult
+	request := map[string]any{"node": c.Node, "partitions": c.Partitions}
+	if err := c.post(e.ctx, "partitions/promote", request, &result); err != nil {
 		return err
 	}
-	say(e.out, "Done, with version %d: clusterkit status shows what still waits.\n", done.Version)
+	safePrintf(e.stdout, "Done (topology version %d). Run \"clusterkit status\" to check for offline partitions.\n",
+		result.Version)
 	return nil
 }

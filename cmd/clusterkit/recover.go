@@ -10,166 +10,185 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// recovering is the command for a quorum that is lost for good.
-type recovering struct {
-	DataDir string     `required:"" type:"path" placeholder:"DIR" help:"DataDir of the stopped node."`
-	Node    string     `placeholder:"NODE" help:"Refuse unless the DataDir is this node's."`
-	Keep    []survivor `placeholder:"NODE=RAFT_ADDR" help:"A survivor that is to vote; repeat for each, this node included. Default: this node alone."`
-	Yes     bool       `help:"Do it. Without it nothing is changed."`
+// recoverCmd rewrites the Raft configuration of a stopped node after a permanent loss of quorum.
+type recoverCmd struct {
+	DataDir string     `required:"" type:"path" placeholder:"DIR" help:"Data directory of the stopped node."`
+	Node    string     `placeholder:"NODE" help:"Fail unless the data directory belongs to this node."`
+	Keep    []survivor `placeholder:"NODE=RAFT_ADDR" help:"Surviving node to keep as a voter. Give it twice at most, and include this node. Default: only this node."`
+	Yes     bool       `help:"Perform the recovery. Without this flag, the command is a dry run."`
 }
 
-// survivor is NODE=RAFT_ADDR.
+// survivor is a value of --keep, written as NODE=RAFT_ADDR.
 type survivor raftstore.Survivor
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *survivor) UnmarshalText(b []byte) error {
 	id, addr, ok := strings.Cut(string(b), "=")
 	if !ok || id == "" || addr == "" {
-		return fmt.Errorf("%q: write NODE=RAFT_ADDR, for example node-3=10.0.0.3:9001", b)
+		return fmt.Errorf("invalid survivor %q: use NODE=RAFT_ADDR, such as node-3=10.0.0.3:9001", b)
 	}
 	s.NodeID, s.Address = id, addr
 	return nil
 }
 
 // Help implements kong.HelpProvider.
-func (*recovering) Help() string {
-	return `For one case only: a majority of Raft's voters is lost for good, so that no leader can be elected and nothing can change any more. While a majority can still come back with its DataDirs, start those nodes instead.
+func (*recoverCmd) Help() string {
+	return `Use this command only if a majority of the Raft voters is permanently lost, so that the cluster cannot elect a leader. If you can restart a majority with their data directories, do that instead.
 
-How to:
+Procedure:
 
- 1. Stop every node that is left, and see to it that the lost ones do not start by themselves.
+ 1. Stop every surviving node. Make sure that no supervisor restarts the lost nodes.
 
- 2. Run "clusterkit inspect --data-dir DIR" on each survivor. The one with the highest term of the last entry knows most; among equals, the one with the highest index. That is the node to recover.
+ 2. Run "clusterkit inspect --data-dir DIR" on each survivor. Choose the node whose last entry has the highest term. If the terms are equal, choose the highest index.
 
- 3. Run "clusterkit recover --data-dir DIR" on it, and read what would be lost. Then run it again with --yes.
+ 3. Run "clusterkit recover --data-dir DIR" on that node, and review what would be lost. Then run the command again with --yes.
 
- 4. Start it. It elects itself at once, and serves every partition that it holds in-sync.
+ 4. Start the node. It elects itself, and serves every partition for which it has an in-sync replica.
 
- 5. Start the other survivors one by one, each once "clusterkit status" shows the one before as active. They join by themselves and get their votes back. A node without its DataDir joins like a new one (JoinAddr).
+ 5. Start the other survivors one at a time. Wait until "clusterkit status" shows each one as active. They rejoin and become voters automatically. A node that lost its data directory joins as a new node, with JoinAddr.
 
-Recover one node only. Two nodes that are recovered apart from each other are two clusters. To have several survivors vote from the start, run recover on each of them, all stopped, with the very same list, for example:
+Recover only one node this way. Two separately recovered nodes form two clusters (split brain). To keep two voters from the start, stop all survivors and run the command on both with the same list, for example:
 
     clusterkit recover --data-dir DIR --keep node-3=10.0.0.3:9001 --keep node-5=10.0.0.5:9001 --yes
 
-Before anything is changed, log, snapshots and identity are copied to DIR/recover-backup-<UTC time>. The change is one new snapshot, which is complete or does not count, and then an empty log. A recovery that was interrupted has either not begun or is completed by running it again. To go back, stop the node, delete raft.db and snapshots in DIR, and copy both from the backup.`
+The command first copies the Raft log, the snapshots and the node identity to DIR/recover-backup-<UTC time>. It then writes one new snapshot atomically, and empties the log. If it is interrupted, run it again. To undo a recovery, stop the node and replace raft.db and snapshots in DIR with the copies in the backup.`
 }
 
-// Run implements the command.
-func (c *recovering) Run(e *env) (err error) {
-	s, err := raftstore.OpenStopped(c.DataDir, c.Node, nil)
+// Run prints the recovery plan and, with --yes, applies it.
+func (c *recoverCmd) Run(e *env) (err error) {
+	store, err := raftstore.OpenStopped(c.DataDir, c.Node, nil)
 	if err != nil {
-		return fmt.Errorf("%w\nNothing was changed. While the quorum is lost, wipe no DataDir", err)
+		return fmt.Errorf("%w\nNothing was changed. Do not delete any data directory while the quorum is lost", err)
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
+	defer func() { err = errors.Join(err, store.Close()) }()
 	keep := make([]raftstore.Survivor, len(c.Keep))
 	for i, k := range c.Keep {
 		keep[i] = raftstore.Survivor(k)
 	}
-	held := s.Held()
-	plan, err := held.Recovery(keep)
+	state := store.State()
+	plan, err := state.PlanRecovery(keep)
 	if err != nil {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
-	printHeld(e.out, held)
-	say(e.out, "\n")
-	printPlan(e.out, held, plan)
+	printDataDir(e.stdout, state)
+	safePrintf(e.stdout, "\n")
+	printRecoveryPlan(e.stdout, state, plan)
 	if !c.Yes {
-		say(e.out, "\nNothing was changed. Run it again with --yes to do it.\n")
+		safePrintf(e.stdout, "\nNothing was changed. Run the command again with --yes to perform the recovery.\n")
 		return nil
 	}
-	backup, err := s.Recover(plan, e.now())
+	backup, err := store.Recover(plan, e.now())
 	if err != nil {
 		return err
 	}
-	say(e.out, "\nDone. What was before is in %s\n", backup)
-	if len(plan.Kept) > 1 {
-		say(e.out, "Run recover with the same list on each of %s before you start any of them.\n", names(plan.Kept))
+	safePrintf(e.stdout, "\nDone. The previous state is saved in %s\n", backup)
+	if len(plan.Survivors) > 1 {
+		safePrintf(e.stdout, "Run recover with the same --keep list on each of %s before you start any of them.\n",
+			joinNodeIDs(plan.Survivors))
 		return nil
 	}
-	say(e.out, "Start %s now; it leads alone until others join.\n", plan.Kept[0].ID)
+	safePrintf(e.stdout, "Start %s now. It is the only voter until other nodes rejoin.\n", plan.Survivors[0].ID)
 	return nil
 }
 
-// printPlan says what a recovery does and what is lost, in plain words.
-func printPlan(out io.Writer, h raftstore.Held, r raftstore.Recovery) {
-	say(out, "The recovery makes these the only voters: %s\n", servers(h.Topology, r.Voters, true))
-	if kept, all := majority(h, r); kept > all/2 {
-		say(out, "\nWARNING: %d of the %d voters are in this list, which is a majority: "+
-			"no recovery is needed.\nStart them together instead.\n", kept, all)
+// printRecoveryPlan prints the new voters and the consequences of the recovery.
+func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstore.RecoveryPlan) {
+	safePrintf(out, "The recovery makes these the only voters: %s\n", formatServers(state.Topology, plan.Voters, true))
+	kept, total := countKeptVoters(state, plan)
+	if kept > total/2 {
+		safePrintf(out, "\nWARNING: %d of the %d voters are in this list, which is a majority: "+
+			"no recovery is needed.\nStart them together instead.\n", kept, total)
 	}
-	say(out, "\nWhat is lost:\n")
-	say(out, "- Every change that was committed after term %d, index %d: this node has not heard of it.\n",
-		h.LastTerm, h.LastIndex)
-	say(out, "  A survivor with a higher term, or the same term and a higher index, should be recovered instead.\n")
-	say(out, "- The other way round, entries that a majority never confirmed count as committed.\n")
-	if len(r.Gone) > 0 {
-		say(out, "- %s: no votes, and no roles until they have joined again. Never start a majority\n", names(r.Gone))
-		say(out, "  of the old voters with their old DataDirs before they have: they would be a second cluster.\n")
+	safePrintf(out, "\nConsequences:\n")
+	safePrintf(out, "- Changes committed after term %d, index %d are lost, because this node never received them.\n",
+		state.LastTerm, state.LastIndex)
+	safePrintf(out, "  If replicas moved or fell behind in those changes, their partitions can lose any of their data,\n")
+	safePrintf(out, "  and OnDataLoss does not report it. Copy the data directory of every node before it rejoins.\n")
+	safePrintf(out, "  If a survivor has a higher term, or the same term and a higher index, recover it instead.\n")
+	safePrintf(out, "- Entries in this node's log that no majority confirmed become committed.\n")
+	if len(plan.Lost) > 0 {
+		safePrintf(out, "- %s: no votes or roles until they rejoin. Until then, do not start a majority\n",
+			joinNodeIDs(plan.Lost))
+		safePrintf(out, "  of the old voters with their old data directories: they would form a second cluster.\n")
 	}
-	printOffline(out, h.Topology, r.Offline)
+	printOffline(out, state.Topology, plan.Offline)
+	printMinInSync(out, state.Topology)
 }
 
-// majority returns how many of the voters are kept, and how many there are.
-func majority(h raftstore.Held, r raftstore.Recovery) (kept, all int) {
-	for _, s := range h.Servers {
+// printMinInSync explains how to let tables accept writes with the replicas that remain.
+func printMinInSync(out io.Writer, t *topology.Topology) {
+	minimum := t.MinInSyncReplicas()
+	if !t.HasTables() || minimum == 1 {
+		return
+	}
+	safePrintf(out, "- Tables reject writes to partitions with fewer than %d in-sync replicas. To accept writes with\n",
+		minimum)
+	safePrintf(out, "  one replica, run \"clusterkit settings --min-in-sync-replicas=1\" after the start.\n")
+	safePrintf(out, "  When the cluster has healed, restore the default with --min-in-sync-replicas=-1.\n")
+}
+
+// countKeptVoters returns how many of the current voters the recovery keeps, and their total number.
+func countKeptVoters(state raftstore.StoredState, plan raftstore.RecoveryPlan) (kept, total int) {
+	for _, s := range state.Servers {
 		if !s.Voter {
 			continue
 		}
-		all++
-		for _, v := range r.Voters {
+		total++
+		for _, v := range plan.Voters {
 			if v.UUID == s.UUID {
 				kept++
 			}
 		}
 	}
-	return kept, all
+	return kept, total
 }
 
-// maxNamed bounds how many partitions of a group are named.
-const maxNamed = 8
+// maxListedPartitions limits how many partition IDs printOffline lists per group.
+const maxListedPartitions = 8
 
-// printOffline says which partitions nobody who is kept can serve, grouped by
-// the nodes that could.
+// printOffline prints the partitions that have no in-sync replica on a kept node.
+// It groups them by the nodes that do have one.
 func printOffline(out io.Writer, t *topology.Topology, offline []*topology.Partition) {
 	if len(offline) == 0 {
-		say(out, "- No partition: each is in-sync on a node that is kept.\n")
+		safePrintf(out, "- No partition goes offline: each has an in-sync replica on a kept node.\n")
 		return
 	}
-	say(out, "- %d of %d partitions are in-sync on no node that is kept. They are offline until the\n",
+	safePrintf(out, "- %d of %d partitions have no in-sync replica on a kept node. They stay offline until the\n",
 		len(offline), len(t.Partitions))
-	say(out, "  node that clusterkit status then names returns with its data, "+
-		"or clusterkit promote takes another copy.\n")
+	safePrintf(out, "  node shown by \"clusterkit status\" returns with its data, or you run \"clusterkit promote\".\n")
 	var order []string
 	groups := make(map[string][]string)
 	for _, p := range offline {
-		var on []string
+		var inSync []string
 		for _, rep := range p.Replicas {
 			if rep.State == topology.ReplicaInSync {
-				on = append(on, rep.Node)
+				inSync = append(inSync, rep.Node)
 			}
 		}
-		where := "in-sync nowhere"
-		if len(on) > 0 {
-			where = "in-sync only on " + strings.Join(on, ", ")
+		label := "no in-sync replica"
+		if len(inSync) > 0 {
+			label = "in-sync only on " + strings.Join(inSync, ", ")
 		}
-		if groups[where] == nil {
-			order = append(order, where)
+		if groups[label] == nil {
+			order = append(order, label)
 		}
-		groups[where] = append(groups[where], p.ID)
+		groups[label] = append(groups[label], p.ID)
 	}
-	for _, where := range order {
-		ids, more := groups[where], ""
-		if len(ids) > maxNamed {
-			ids, more = ids[:maxNamed], fmt.Sprintf(" and %d more", len(ids)-maxNamed)
+	for _, label := range order {
+		ids := groups[label]
+		more := ""
+		if len(ids) > maxListedPartitions {
+			more = fmt.Sprintf(" and %d more", len(ids)-maxListedPartitions)
+			ids = ids[:maxListedPartitions]
 		}
-		say(out, "    %s: %s%s\n", where, strings.Join(ids, " "), more)
+		safePrintf(out, "    %s: %s%s\n", label, strings.Join(ids, " "), more)
 	}
 	if t.Config.AllowUncleanPromotion {
-		say(out, "  This cluster allows unclean promotion: copies that are not in-sync may be made primary.\n")
+		safePrintf(out, "  This cluster allows unclean promotion: a replica that is not in-sync may become primary.\n")
 	}
 }
 
-func names(nodes []*topology.Node) string {
+func joinNodeIDs(nodes []*topology.Node) string {
 	ids := make([]string, len(nodes))
 	for i, n := range nodes {
 		ids[i] = n.ID

@@ -8,27 +8,27 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func TestInspectAndRecoverRefuse(t *testing.T) {
+func TestInspectAndRecover_RejectEmptyDirectory(t *testing.T) {
 	t.Parallel()
 	empty := t.TempDir()
 	for _, args := range [][]string{{"inspect"}, {"recover"}, {"recover", "--yes"}} {
-		code, out, errs := command(t.Context(), append(args, "--data-dir", empty)...)
+		code, out, stderr := runCLI(t.Context(), append(args, "--data-dir", empty)...)
 		if code != exitFailed || out != "" {
-			t.Errorf("%v: exit %d, %s", args, code, out)
+			t.Errorf("%v: got exit %d, %s; want exit %d and no output", args, code, out, exitFailed)
 		}
-		wantParts(t, "the error", errs, "no DataDir", empty)
+		wantContains(t, "the error", stderr, "not a DataDir", empty)
 	}
-	if left, err := os.ReadDir(empty); err != nil || len(left) != 0 {
-		t.Errorf("left in a directory of others: %v, %v", left, err)
+	if entries, err := os.ReadDir(empty); err != nil || len(entries) != 0 {
+		t.Errorf("directory contains %v, %v; want it to stay empty", entries, err)
 	}
 }
 
-func TestPrintOffline(t *testing.T) {
+func TestPrintOffline_GroupsByInSyncNodes(t *testing.T) {
 	t.Parallel()
 	topo := &topology.Topology{Config: topology.Config{AllowUncleanPromotion: true}}
 	for i := range 12 {
 		p := &topology.Partition{
-			ID: topology.Name(i), Index: i, Epoch: 1, Replicas: []topology.Replica{
+			ID: topology.PartitionID(i), Index: i, Epoch: 1, Replicas: []topology.Replica{
 				{Node: "a", State: topology.ReplicaInSync}, {Node: "z", State: topology.ReplicaLearner},
 			},
 		}
@@ -39,6 +39,15 @@ func TestPrintOffline(t *testing.T) {
 	}
 	var out strings.Builder
 	printOffline(&out, topo, topo.Partitions)
-	wantParts(t, "the list", out.String(), "12 of 12 partitions", "in-sync only on a: partition-0",
-		"partition-7 and 3 more\n", "in-sync nowhere: partition-11\n", "unclean promotion")
+	wantContains(t, "the list", out.String(), "12 of 12 partitions", "in-sync only on a: partition-0",
+		"partition-7 and 3 more\n", "no in-sync replica: partition-11\n", "unclean promotion")
+}
+
+func TestPrintMinInSync_ExplainsHowToLowerIt(t *testing.T) {
+	t.Parallel()
+	node := &topology.Node{Stores: []string{topology.TableStore}}
+	topo := &topology.Topology{Config: topology.Config{ReplicationFactor: 3}, Nodes: []*topology.Node{node, node, node}}
+	var out strings.Builder
+	printMinInSync(&out, topo)
+	wantContains(t, "the advice", out.String(), "fewer than 2 in-sync", "settings --min-in-sync-replicas=1")
 }

@@ -9,80 +9,86 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// settings shows the cluster's settings, after it has changed those that are given.
-type settings struct {
-	api
-	format
-	waiting
-	HealAfter     time.Duration `placeholder:"60s" help:"How long a node may be away before its replicas are given to others; -1s: for ever."`
-	CopyTimeout   time.Duration `placeholder:"2h" help:"How long the copy of one partition may take before it goes elsewhere."`
-	NodeCopies    int           `placeholder:"2" help:"Copies that a node may receive, and serve, at a time."`
-	ClusterCopies int           `placeholder:"10" help:"Percentage of the partitions that may be copying at a time."`
-	MaxVoters     int           `placeholder:"5" help:"Most nodes that vote in Raft; odd."`
+// settingsCmd changes the settings given as flags, and then prints all settings.
+type settingsCmd struct {
+	apiClient
+	outputFlags
+	waitFlags
+	HealAfter     time.Duration `placeholder:"60s" help:"How long a node may be down before its replicas are reassigned. -1s disables reassignment."`
+	CopyTimeout   time.Duration `placeholder:"2h" help:"How long copying one partition may take before another node is chosen."`
+	NodeCopies    int           `placeholder:"2" help:"Number of partition copies that a node may receive, and may serve, concurrently."`
+	ClusterCopies int           `placeholder:"10" help:"Percentage of all partitions that may be copied concurrently."`
+	MaxVoters     int           `placeholder:"5" help:"Maximum number of Raft voters. Must be odd."`
 
-	ReplicationFactor int `placeholder:"3" help:"How many replicas each partition should have: copies are made, or let go."`
+	ReplicationFactor int `placeholder:"3" help:"Number of replicas per partition. The cluster adds or removes replicas to match."`
+	MinInSyncReplicas int `placeholder:"2" help:"Number of in-sync replicas that a partition needs to accept writes to tables. -1 restores the default."`
 }
 
-// Run implements the command.
-func (c *settings) Run(e *env) error {
+// Run applies the changes and, with --wait, waits for the resulting moves.
+func (c *settingsCmd) Run(e *env) error {
 	change := topology.Settings{
 		HealAfter: c.HealAfter, CopyTimeout: c.CopyTimeout, NodeCopies: c.NodeCopies, ClusterCopies: c.ClusterCopies,
 		MaxVoters:         c.MaxVoters,
 		ReplicationFactor: c.ReplicationFactor,
+		MinInSyncReplicas: c.MinInSyncReplicas,
 	}
 	if change != (topology.Settings{}) {
-		var done struct{}
-		if err := c.post(e.ctx, "settings", change.Document(), &done); err != nil {
+		var ignored struct{}
+		if err := c.post(e.ctx, "settings", change.Document(), &ignored); err != nil {
 			return err
 		}
 	}
-	if err := c.await(e, c.unmoved); err != nil {
+	if err := c.waitUntilDone(e, c.moveProgress); err != nil {
 		return err
 	}
 	if c.ReplicationFactor != 0 {
-		var is struct {
+		var rebalance struct {
 			Conflicts []string `json:"conflicts"`
 		}
-		if err := c.get(e.ctx, "rebalance", nil, &is); err != nil {
+		if err := c.get(e.ctx, "rebalance", nil, &rebalance); err != nil {
 			return err
 		}
-		for _, cannot := range is.Conflicts {
-			say(e.err, "%s\n", cannot)
+		for _, conflict := range rebalance.Conflicts {
+			safePrintf(e.stderr, "%s\n", conflict)
 		}
 	}
-	var now topology.SettingsDocument
-	if err := c.get(e.ctx, "settings", nil, &now); err != nil {
+	var doc topology.SettingsDocument
+	if err := c.get(e.ctx, "settings", nil, &doc); err != nil {
 		return err
 	}
-	if c.json() {
-		return printJSON(e.out, now)
+	if c.wantsJSON() {
+		return printJSON(e.stdout, doc)
 	}
-	in := now.Settings()
-	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
-	say(w, "heal-after\t%v\ncopy-timeout\t%v\nnode-copies\t%d\ncluster-copies\t%d "+
-		"%%\nmax-voters\t%d\nreplication-factor\t%d\n",
-		in.HealAfter, in.CopyTimeout, in.NodeCopies, in.ClusterCopies, in.MaxVoters, in.ReplicationFactor)
+	settings := doc.Settings()
+	w := tabwriter.NewWriter(e.stdout, 0, 0, columnGap, ' ', 0)
+	safePrintf(w, "heal-after\t%v\n", settings.HealAfter)
+	safePrintf(w, "copy-timeout\t%v\n", settings.CopyTimeout)
+	safePrintf(w, "node-copies\t%d\n", settings.NodeCopies)
+	safePrintf(w, "cluster-copies\t%d %%\n", settings.ClusterCopies)
+	safePrintf(w, "max-voters\t%d\n", settings.MaxVoters)
+	safePrintf(w, "replication-factor\t%d\n", settings.ReplicationFactor)
+	safePrintf(w, "min-in-sync-replicas\t%d\n", settings.MinInSyncReplicas)
 	return w.Flush()
 }
 
-// unmoved says how many moves the planner has left, those under way included. What it
-// would begin is asked for first: a move that begins between the two questions counts.
-func (c *settings) unmoved(ctx context.Context) (string, error) {
-	var next plannedJSON
-	if err := c.post(ctx, "rebalance/plan", struct{}{}, &next); err != nil {
+// moveProgress reports how many moves are planned or in progress. It fetches the planned moves
+// first, so that it does not miss a move that starts between the two requests.
+func (c *settingsCmd) moveProgress(ctx context.Context) (string, error) {
+	var planned planJSON
+	if err := c.post(ctx, "rebalance/plan", struct{}{}, &planned); err != nil {
 		return "", err
 	}
-	var now struct {
+	var current struct {
 		Pause *struct{}     `json:"pause"`
 		Moves []plannedMove `json:"moves"`
 	}
-	err := c.get(ctx, "rebalance", nil, &now)
-	left := len(next.Moves) + len(now.Moves)
+	err := c.get(ctx, "rebalance", nil, &current)
+	remaining := len(planned.Moves) + len(current.Moves)
 	switch {
-	case err != nil || left == 0:
+	case err != nil || remaining == 0:
 		return "", err
-	case now.Pause != nil:
-		return fmt.Sprintf("%d moves are left, and paused: clusterkit resume", left), nil
+	case current.Pause != nil:
+		return fmt.Sprintf("%d moves remain, but rebalancing is paused: run \"clusterkit resume\"", remaining), nil
 	}
-	return fmt.Sprintf("%d moves are left, %d of them under way", left, len(now.Moves)), nil
+	return fmt.Sprintf("%d moves remain, %d of them in progress", remaining, len(current.Moves)), nil
 }

@@ -10,10 +10,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestSettings: what is given is changed, and what holds then is shown.
-func TestSettings(t *testing.T) {
+func TestSettings_AppliesFlagsAndPrintsResult(t *testing.T) {
 	t.Parallel()
-	var now topology.Settings
+	var stored topology.Settings
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if r.Method == http.MethodPost {
@@ -21,22 +20,24 @@ func TestSettings(t *testing.T) {
 			if err := json.NewDecoder(r.Body).Decode(&change); err != nil {
 				t.Error(err)
 			}
-			now = change.Settings().Or(now)
+			stored = change.Settings().Or(stored)
 			_, _ = w.Write([]byte("{}"))
 			return
 		}
-		_ = json.NewEncoder(w).Encode(now.WithDefaults().Document())
+		_ = json.NewEncoder(w).Encode(stored.WithDefaults().Document())
 	}))
 	defer node.Close()
 	addr := strings.TrimPrefix(node.URL, "http://")
 	for _, tc := range [][2]string{
-		{"", "heal-after          1m0s"}, {"--heal-after=10m --max-voters=3", "max-voters          3"},
+		{"", "heal-after            1m0s"}, {"--heal-after=10m --max-voters=3", "max-voters            3"},
+		{"--min-in-sync-replicas=1", "min-in-sync-replicas  1"},
+		{"--min-in-sync-replicas=-1", "min-in-sync-replicas  -1"}, // The fake node echoes the request.
 	} {
 		args, want := tc[0], tc[1]
-		code, out, errs := command(t.Context(),
+		code, out, stderr := runCLI(t.Context(),
 			append([]string{"settings", "--addr", addr}, strings.Fields(args)...)...)
-		if code != exitDone || !strings.Contains(out, want) {
-			t.Errorf("settings %s: %d %s%s, want %q", args, code, out, errs, want)
+		if code != exitOK || !strings.Contains(out, want) {
+			t.Errorf("settings %s: got exit %d, output %s%s; want success and %q", args, code, out, stderr, want)
 		}
 	}
 }

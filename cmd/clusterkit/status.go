@@ -2,45 +2,47 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// mostErrors is how many copies that were given up are listed: thousands fail alike.
-const mostErrors = 5
+// maxListedErrors limits how many failed replicas status lists. Thousands may fail for the same reason.
+const maxListedErrors = 5
 
-// status is the command that shows the cluster.
-type status struct {
-	api
-	format
+// statusCmd shows a summary of the cluster.
+type statusCmd struct {
+	apiClient
+	outputFlags
 }
 
-// statusJSON is what status prints for programs: parts of the HTTP API's answers.
+// statusJSON is the JSON output of status. It combines parts of several API responses.
 type statusJSON struct {
-	ID              string                          `json:"id"`
-	Name            string                          `json:"name"`
-	Version         uint64                          `json:"version"`
-	Leader          string                          `json:"leader_id"` // "" while none is known
-	Nodes           []statusNode                    `json:"nodes"`
-	Partitions      map[topology.PartitionState]int `json:"partition_states"`
-	Primaries       even                            `json:"primaries"`
-	Replicas        even                            `json:"replicas"`
-	Moves           int                             `json:"moves"`
-	PartitionCount  int                             `json:"partition_count"`
-	ReplicationWant int                             `json:"replication_factor"`
-	// Waiting says whom offline partitions wait for.
-	Waiting []statusWaiting `json:"waiting,omitempty"`
-	statusHeld
+	ID                string                          `json:"id"`
+	Name              string                          `json:"name"`
+	Version           uint64                          `json:"version"`
+	Leader            string                          `json:"leader_id"` // "" while none is known
+	Nodes             []statusNode                    `json:"nodes"`
+	Partitions        map[topology.PartitionState]int `json:"partition_states"`
+	Primaries         distribution                    `json:"primaries"`
+	Replicas          distribution                    `json:"replicas"`
+	Moves             int                             `json:"moves"`
+	PartitionCount    int                             `json:"partition_count"`
+	ReplicationFactor int                             `json:"replication_factor"`
+	// Waiting lists the nodes that offline partitions are waiting for.
+	Waiting []offlineGroupJSON `json:"waiting,omitempty"`
+	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
+	NotReady string `json:"not_ready,omitempty"`
+	rebalanceStatus
 }
 
-// statusHeld is what keeps copies from being made: a part of GET /rebalance.
-type statusHeld struct {
+// rebalanceStatus is the part of GET /rebalance that explains why replicas are not being created.
+type rebalanceStatus struct {
 	Pause *struct {
 		Reason string  `json:"reason"`
 		Note   string  `json:"note"`
@@ -54,13 +56,13 @@ type statusHeld struct {
 	Conflicts []string `json:"conflicts,omitempty"`
 }
 
-// statusWaiting is an element of waiting of GET /partitions/stats.
-type statusWaiting struct {
-	topology.Waiting
+// offlineGroupJSON is an element of the "waiting" list in GET /partitions/stats.
+type offlineGroupJSON struct {
+	topology.OfflineGroup
 	Text string `json:"text"`
 }
 
-// statusNode is a node of GET /nodes.
+// statusNode is a node as returned by GET /nodes.
 type statusNode struct {
 	ID        string `json:"id"`
 	IP        string `json:"ip"`
@@ -71,22 +73,22 @@ type statusNode struct {
 	Primaries int    `json:"primaries"`
 	Replicas  int    `json:"replicas"`
 	Learners  int    `json:"learners"`
-	Suffrage  string `json:"suffrage,omitempty"`
+	Suffrage  string `json:"suffrage,omitempty"` // whether the node is a Raft voter
 	Leader    bool   `json:"leader"`
 
-	Marks []string `json:"marks,omitempty"`
+	Marks []string `json:"marks,omitempty"` // labels shown after the status, such as "cordoned"
 }
 
-// even says how even something is over the active nodes.
-type even struct {
+// distribution summarizes how evenly primaries or replicas are spread over the active nodes.
+type distribution struct {
 	Min       int     `json:"min"`
 	Max       int     `json:"max"`
 	Avg       float64 `json:"avg"`
-	Imbalance float64 `json:"imbalance"`
+	Imbalance float64 `json:"imbalance"` // the load of the fullest node, relative to its fair share
 }
 
-// fetch asks for all that status shows. The parts may be a version apart.
-func (c *status) fetch(ctx context.Context) (statusJSON, error) {
+// fetch collects the status with several requests. The responses may reflect different topology versions.
+func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	var cluster topology.Document
 	var nodes struct {
 		Nodes []statusNode `json:"nodes"`
@@ -94,9 +96,9 @@ func (c *status) fetch(ctx context.Context) (statusJSON, error) {
 	var stats struct {
 		States    map[topology.PartitionState]int `json:"states"`
 		Moves     int                             `json:"moves"`
-		Primaries even                            `json:"primaries"`
-		Replicas  even                            `json:"replicas"`
-		Waiting   []statusWaiting                 `json:"waiting"`
+		Primaries distribution                    `json:"primaries"`
+		Replicas  distribution                    `json:"replicas"`
+		Waiting   []offlineGroupJSON              `json:"waiting"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -108,56 +110,92 @@ func (c *status) fetch(ctx context.Context) (statusJSON, error) {
 	if err == nil {
 		err = c.get(ctx, "partitions/stats", nil, &stats)
 	}
-	var held statusHeld
+	var rebalance rebalanceStatus
 	if err == nil {
-		err = c.get(ctx, "rebalance", nil, &held)
+		err = c.get(ctx, "rebalance", nil, &rebalance)
 	}
 	if err != nil {
+		if isAPIError(err) {
+			if reason := c.notReadyReason(ctx); reason != "" {
+				err = fmt.Errorf("%w\n%s", err, reason)
+			}
+		}
 		return statusJSON{}, err
 	}
 	if cluster.Cluster.ID == "" || nodes.Nodes == nil || stats.States == nil {
-		return statusJSON{}, c.stranger(c.Addr.base.JoinPath("cluster"), "with JSON of another shape")
+		return statusJSON{}, c.notAPIError(c.Addr.base.JoinPath("cluster"), unexpectedJSON)
 	}
-	var none *refused
-	if err := c.get(ctx, "consensus/leader", nil, &leader); err != nil &&
-		(!errors.As(err, &none) || none.Code != "no_leader") {
+	err = c.get(ctx, "consensus/leader", nil, &leader)
+	if err != nil && !hasErrorCode(err, "no_leader") {
 		return statusJSON{}, err
 	}
-	if stats.States[topology.StateUnknown] > 0 { // whom the node asked last is no news of them
+	if stats.States[topology.StateUnknown] > 0 {
+		// The queried node's view may be stale, so do not present its node states as current.
 		for i := range nodes.Nodes {
 			n := &nodes.Nodes[i]
-			n.Status, n.Reason, n.Leader = string(topology.StateUnknown), "", false
+			n.Status = string(topology.StateUnknown)
+			n.Reason = ""
+			n.Leader = false
 		}
+		// Waiting and Conflicts advise the operator. Omit them, because they may be outdated
+		// and following the advice requires a quorum.
+		stats.Waiting = nil
+		rebalance.Conflicts = nil
 	}
-	d := cluster.Cluster
+	notReady := ""
+	if leader.ID == "" {
+		notReady = c.notReadyReason(ctx)
+	}
+	doc := cluster.Cluster
 	return statusJSON{
-		ID: d.ID, Name: d.Name, Version: d.Version, Leader: leader.ID, Nodes: nodes.Nodes,
+		ID: doc.ID, Name: doc.Name, Version: doc.Version, Leader: leader.ID, Nodes: nodes.Nodes,
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
-		Waiting: stats.Waiting, statusHeld: held, PartitionCount: d.Config.PartitionCount,
-		ReplicationWant: d.Config.ReplicationFactor,
+		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
+		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady,
 	}, nil
 }
 
-// Run implements the command.
-func (c *status) Run(e *env) error {
+// notReadyReason returns the node's explanation of why it has no cluster or no leader.
+// It returns "" on any failure, because the reason only supplements other output.
+func (c *statusCmd) notReadyReason(ctx context.Context) string {
+	var health struct {
+		Checks []struct {
+			Name   string `json:"name"`
+			Detail string `json:"detail"`
+		} `json:"checks"`
+	}
+	if err := c.get(ctx, "health/detailed", nil, &health); err != nil {
+		return ""
+	}
+	var reasons []string
+	for _, check := range health.Checks {
+		if (check.Name == "member" || check.Name == "leader") && check.Detail != "" {
+			reasons = append(reasons, check.Detail)
+		}
+	}
+	return sanitize.Text(strings.Join(reasons, "; "))
+}
+
+// Run fetches and prints the status.
+func (c *statusCmd) Run(e *env) error {
 	s, err := c.fetch(e.ctx)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		return printJSON(e.out, s)
+	if c.wantsJSON() {
+		return printJSON(e.stdout, s)
 	}
-	printStatus(e.out, s)
+	printStatus(e.stdout, s)
 	return nil
 }
 
-// printStatus prints a cluster in less than 80 columns, but for long names.
+// printStatus prints the status as text. Typical output fits in 80 columns.
 func printStatus(out io.Writer, s statusJSON) {
 	leader := s.Leader
 	if leader == "" {
-		leader = "none known: an election is under way, or no quorum can be reached"
+		leader = "none known: an election is in progress, or there is no quorum"
 	}
-	say(out, "cluster     %s (version %d)\nleader      %s\npartitions  %d:",
+	safePrintf(out, "cluster     %s (version %d)\nleader      %s\npartitions  %d:",
 		s.Name, s.Version, leader, s.PartitionCount)
 	order := []topology.PartitionState{
 		topology.StateHealthy, topology.StateDegraded, topology.StateMoving, topology.StateOffline,
@@ -165,17 +203,21 @@ func printStatus(out io.Writer, s statusJSON) {
 	}
 	for _, state := range order {
 		if n := s.Partitions[state]; n > 0 {
-			say(out, " %d %s", n, state)
+			safePrintf(out, " %d %s", n, state)
 		}
 	}
-	say(out, "; replication factor %d\nprimaries   %s\nreplicas    %s\n", s.ReplicationWant, s.Primaries, s.Replicas)
-	for _, w := range s.Waiting {
-		say(out, "waiting     %s\n", w.Text)
+	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
+	safePrintf(out, "primaries   %s\nreplicas    %s\n", s.Primaries, s.Replicas)
+	if s.NotReady != "" {
+		safePrintf(out, "not ready   %s\n", s.NotReady)
 	}
-	s.statusHeld.print(out)
-	say(out, "\n")
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	say(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS\n")
+	for _, w := range s.Waiting {
+		safePrintf(out, "waiting     %s\n", w.Text)
+	}
+	s.rebalanceStatus.print(out)
+	safePrintf(out, "\n")
+	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
+	safePrintf(w, "NODE\tADDRESS\tSTATUS\tRAFT\tPRIMARIES\tREPLICAS\tLEARNERS\n")
 	for _, n := range s.Nodes {
 		raft := n.Suffrage
 		switch {
@@ -189,43 +231,43 @@ func printStatus(out io.Writer, s statusJSON) {
 			state += " (" + n.Reason + ")"
 		}
 		state = strings.Join(append([]string{state}, n.Marks...), ", ")
-		say(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\n", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
+		safePrintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\n", n.ID, n.IP, state, raft, n.Primaries, n.Replicas, n.Learners)
 	}
-	_ = w.Flush() // standard output is gone: nobody to tell
+	_ = w.Flush() // there is nowhere to report a failed write
 }
 
-func (h statusHeld) print(out io.Writer) {
-	if p := h.Pause; p != nil {
-		who := "by an operator"
+// print prints the pause, the failed replicas and the placement conflicts.
+func (s rebalanceStatus) print(out io.Writer) {
+	if p := s.Pause; p != nil {
+		cause := "by an operator"
 		if p.Reason == string(topology.PauseMassFailure) {
-			who = "since many nodes were lost at once"
+			cause = "because many nodes failed at the same time"
 		}
-		say(out, "paused      healing and balancing, %s", who)
+		safePrintf(out, "paused      healing and balancing, %s", cause)
 		if p.Note != "" {
-			say(out, ": %s", p.Note)
+			safePrintf(out, ": %s", p.Note)
 		}
 		if p.TTL > 0 {
-			say(out, "; for %s", time.Duration(p.TTL*float64(time.Second)))
+			safePrintf(out, "; for %s", time.Duration(p.TTL*float64(time.Second)))
 		}
-		say(out, "\n")
+		safePrintf(out, "\n")
 	}
-	for i, r := range h.InError {
-		if i == mostErrors {
-			say(out, "given up    %d more copies: GET /rebalance\n", len(h.InError)-i)
+	for i, r := range s.InError {
+		if i == maxListedErrors {
+			safePrintf(out, "failed      %d more replicas: see GET /rebalance\n", len(s.InError)-i)
 			break
 		}
-		say(out, "given up    the copy of %s on %s: %s\n", r.Partition, r.Node, r.Problem)
+		safePrintf(out, "failed      copying %s to %s: %s\n", r.Partition, r.Node, r.Problem)
 	}
-	for _, cannot := range h.Conflicts {
-		say(out, "conflict    %s\n", cannot)
+	for _, conflict := range s.Conflicts {
+		safePrintf(out, "conflict    %s\n", conflict)
 	}
 }
 
-// String is "5 to 6 per node", and how far above its fair share by weight the
-// fullest node is.
-func (e even) String() string {
-	if e.Max == 0 {
+// String returns the range per node, and the load of the fullest node relative to its weighted fair share.
+func (d distribution) String() string {
+	if d.Max == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%d to %d per node (fullest %.2f of its share)", e.Min, e.Max, e.Imbalance)
+	return fmt.Sprintf("%d to %d per node (max %.2fx fair share)", d.Min, d.Max, d.Imbalance)
 }

@@ -8,64 +8,81 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 )
 
-// silence is how long a stream may say nothing: three of the heartbeats that
-// the API sends.
-const silence = 45 * time.Second
+// streamIdleTimeout is how long an event stream may be idle before the client closes it.
+// It spans three of the API's heartbeats.
+const streamIdleTimeout = 45 * time.Second
 
-var errSilent = errors.New("nothing was heard for 45s")
+// initialLineBytes is the initial size of the buffer for one line of an event stream.
+const initialLineBytes = 64 << 10
 
-// sse is one server-sent event.
-type sse struct {
+var errStreamIdle = errors.New("no data received for 45s")
+
+// serverEvent is one server-sent event (SSE).
+type serverEvent struct {
 	id, name string
 	data     []byte
 }
 
-// stream opens /events behind the given version, "" for a snapshot, and calls
-// on for every event until the stream ends, which is an error always.
-func (a api) stream(ctx context.Context, from string, on func(sse) error) error {
+// streamEvents opens /events and calls handle for each event. It resumes after lastEventID, or
+// starts with a snapshot if lastEventID is empty. It returns only when the stream fails or
+// is closed, so the error is never nil.
+func (a apiClient) streamEvents(ctx context.Context, lastEventID string, handle func(serverEvent) error) error {
+	return a.streamFrom(ctx, a.Addr.base.JoinPath("events"), lastEventID, func(http.Header) {}, handle)
+}
+
+// streamFrom is like streamEvents for any URL. It calls onOpen with the response's header before the first event.
+func (a apiClient) streamFrom(
+	ctx context.Context, u *url.URL, lastEventID string, onOpen func(http.Header), handle func(serverEvent) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	header := http.Header{"Accept": {"text/event-stream"}}
-	if from != "" {
-		header.Set("Last-Event-ID", from)
+	if lastEventID != "" {
+		header.Set("Last-Event-ID", lastEventID)
 	}
-	resp, err := a.open(ctx, "events", nil, header)
+	resp, err := a.send(ctx, http.MethodGet, u, nil, header)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if kind := resp.Header.Get("Content-Type"); !strings.HasPrefix(kind, "text/event-stream") {
-		return a.stranger(resp.Request.URL, fmt.Sprintf("with %q", kind))
+	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "text/event-stream") {
+		return a.notAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
 	}
-	idle := time.AfterFunc(silence, func() { cancel(errSilent) })
+	onOpen(resp.Header)
+	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
 	defer idle.Stop()
-	err = readEvents(resp.Body, func() { idle.Reset(silence) }, on)
+	err = readEvents(resp.Body, func() { idle.Reset(streamIdleTimeout) }, func(event serverEvent) error {
+		idle.Stop() // a slow reader of standard output does not make the stream idle
+		defer idle.Reset(streamIdleTimeout)
+		return handle(event)
+	})
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
 	return err
 }
 
-// readEvents parses a stream of server-sent events until it ends, which is
-// io.ErrUnexpectedEOF. heard is called for every line.
-func readEvents(r io.Reader, heard func(), on func(sse) error) error {
+// readEvents parses server-sent events from r. It calls onLine for each line, and handle for each
+// complete event. At the end of the input it returns io.ErrUnexpectedEOF.
+func readEvents(r io.Reader, onLine func(), handle func(serverEvent) error) error {
 	lines := bufio.NewScanner(r)
-	lines.Buffer(make([]byte, 0, 64<<10), maxAnswer)
-	var e sse
+	lines.Buffer(make([]byte, 0, initialLineBytes), maxResponseBytes)
+	var e serverEvent
 	for lines.Scan() {
-		heard()
+		onLine()
 		line := lines.Bytes()
 		if len(line) == 0 {
 			if e.data != nil {
-				if err := on(e); err != nil {
+				if err := handle(e); err != nil {
 					return err
 				}
 			}
-			e = sse{}
+			e = serverEvent{}
 			continue
 		}
 		name, value, _ := bytes.Cut(line, []byte(":"))

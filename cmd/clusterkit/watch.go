@@ -8,45 +8,47 @@ import (
 	"time"
 )
 
-// again is the pause before a stream that ended is opened again.
-const again = time.Second
+// reconnectInterval is the delay before watch reopens a closed stream.
+const reconnectInterval = time.Second
 
-// watch is the command that follows /events.
-type watch struct {
-	api
+// watchCmd prints the changes that a node streams from /events.
+type watchCmd struct {
+	apiClient
 }
 
 // Help implements kong.HelpProvider.
-func (*watch) Help() string {
-	return `Follows one node's view until it is interrupted. A change that came and went between two looks at a busy cluster may be left out, the last state never is. When the node goes away, watch tries again every second and tells what has changed meanwhile.`
+func (*watchCmd) Help() string {
+	return "Streams changes as one node sees them, until you interrupt the command. On a busy cluster it may skip " +
+		"short-lived intermediate states, but it always shows the latest state. If the connection is lost, " +
+		"it reconnects every second and then prints what changed in the meantime."
 }
 
-// errFormat is an event of another shape: trying again would not help.
-var errFormat = errors.New("an event has another shape: use the clusterkit of the cluster's version")
+// errEventFormat reports an event that cannot be decoded. Reconnecting would not help.
+var errEventFormat = errors.New("unexpected event format: use a clusterkit command of the same version as the cluster")
 
-// Run implements the command.
-func (c *watch) Run(e *env) error {
-	v := &viewer{out: e.out, now: e.now}
+// Run prints events until it is interrupted. Once it has received an event, it reconnects after failures.
+func (c *watchCmd) Run(e *env) error {
+	printer := &changePrinter{out: e.stdout, now: e.now}
 	for {
-		err := c.stream(e.ctx, v.at, v.event)
+		err := c.streamEvents(e.ctx, printer.lastEventID, printer.handleEvent)
 		switch {
 		case e.ctx.Err() != nil:
-			return nil // interrupted: the way to end it
-		case !v.seen || errors.Is(err, errFormat):
+			return nil // an interrupt is the normal way to stop
+		case !printer.receivedEvent || errors.Is(err, errEventFormat):
 			return err
-		case !v.lost:
-			say(e.err, "the stream of %s ended (%v): trying again every second\n", c.Addr.base.Host, err)
-			v.lost = true
+		case !printer.disconnectReported:
+			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
+			printer.disconnectReported = true
 		}
 		select {
 		case <-e.ctx.Done():
 			return nil
-		case <-time.After(again):
+		case <-time.After(reconnectInterval):
 		}
 	}
 }
 
-// topologyEvent is the data of a topology event, as far as it is shown.
+// topologyEvent holds the fields of a topology event that watch prints.
 type topologyEvent struct {
 	Version  uint64 `json:"version"`
 	Snapshot bool   `json:"snapshot"`
@@ -59,110 +61,112 @@ type topologyEvent struct {
 	Partitions   []watchedPartition `json:"partitions"`
 }
 
-// viewer prints what differs between what it has shown and what it is told.
-type viewer struct {
-	out  io.Writer
-	now  func() time.Time
-	seen bool   // something was shown
-	lost bool   // that the stream ended was said
-	at   string // id of the last event
+// changePrinter tracks the cluster's state, and prints how each event changes it.
+type changePrinter struct {
+	out                io.Writer
+	now                func() time.Time
+	receivedEvent      bool   // at least one event has arrived
+	disconnectReported bool   // the current disconnection has been reported
+	lastEventID        string // where a new stream resumes
 
-	cluster, leader string
-	term            uint64
-	nodes           map[string]watchedNode
-	partitions      map[string]watchedPartition
+	clusterID, leader string
+	term              uint64
+	nodes             map[string]watchedNode
+	partitions        map[string]watchedPartition
 }
 
-// line prints one change with the time and the version, "" where it has none.
-func (v *viewer) line(version uint64, format string, args ...any) {
-	at := "-"
+// printLine prints one change, prefixed by the time and the topology version. Version 0 prints as "-".
+func (p *changePrinter) printLine(version uint64, format string, args ...any) {
+	label := "-"
 	if version != 0 {
-		at = fmt.Sprintf("v%d", version)
+		label = fmt.Sprintf("v%d", version)
 	}
-	say(v.out, "%s %s %s\n", v.now().Format("15:04:05.000"), at, fmt.Sprintf(format, args...))
+	safePrintf(p.out, "%s %s %s\n", p.now().Format("15:04:05.000"), label, fmt.Sprintf(format, args...))
 }
 
-// event shows one event.
-func (v *viewer) event(e sse) error {
-	v.lost = false
+// handleEvent prints one event. It ignores unknown event types.
+func (p *changePrinter) handleEvent(e serverEvent) error {
+	p.disconnectReported = false
 	switch e.name {
 	case "topology":
 		var t topologyEvent
 		if err := json.Unmarshal(e.data, &t); err != nil || t.Version == 0 {
-			return errFormat
+			return errEventFormat
 		}
-		v.topology(t)
-		v.at = e.id
+		p.printTopology(t)
+		p.lastEventID = e.id
 	case "compacted":
-		var c struct {
+		var compacted struct {
 			From    uint64 `json:"from"`
 			Version uint64 `json:"version"`
 		}
-		if err := json.Unmarshal(e.data, &c); err != nil || c.From == 0 {
-			return errFormat
+		if err := json.Unmarshal(e.data, &compacted); err != nil || compacted.From == 0 {
+			return errEventFormat
 		}
-		v.line(c.Version, "the changes since v%d are not known any more: what differs now follows", c.From)
+		p.printLine(compacted.Version, "history since v%d was compacted: showing the net changes", compacted.From)
 	case "leader":
-		var l struct {
+		var leader struct {
 			ID   string `json:"leader_id"`
 			Term uint64 `json:"term"`
 		}
-		if err := json.Unmarshal(e.data, &l); err != nil {
-			return errFormat
+		if err := json.Unmarshal(e.data, &leader); err != nil {
+			return errEventFormat
 		}
-		if v.seen && l.ID == v.leader && l.Term == v.term {
-			return nil // told again on a new stream
+		if p.receivedEvent && leader.ID == p.leader && leader.Term == p.term {
+			return nil // each new stream repeats the current leader
 		}
-		v.leader, v.term = l.ID, l.Term
-		if l.ID == "" {
-			v.line(0, "no leader is known (term %d)", l.Term)
+		p.leader, p.term = leader.ID, leader.Term
+		if leader.ID == "" {
+			p.printLine(0, "no leader is known (term %d)", leader.Term)
 		} else {
-			v.line(0, "%s leads (term %d)", l.ID, l.Term)
+			p.printLine(0, "%s is the leader (term %d)", leader.ID, leader.Term)
 		}
 	}
-	v.seen = true
+	p.receivedEvent = true
 	return nil
 }
 
-// topology shows a snapshot as a whole the first time, and otherwise what it
-// changes.
-func (v *viewer) topology(t topologyEvent) {
-	if v.nodes == nil || v.cluster != t.Cluster.ID {
-		v.cluster = t.Cluster.ID
-		v.nodes, v.partitions = make(map[string]watchedNode), make(map[string]watchedPartition)
-		for _, n := range t.Nodes {
-			v.nodes[n.ID] = n
+// printTopology prints a summary for the first snapshot of a cluster.
+// For later events, it prints one line per changed node or partition.
+func (p *changePrinter) printTopology(event topologyEvent) {
+	if p.nodes == nil || p.clusterID != event.Cluster.ID {
+		p.clusterID = event.Cluster.ID
+		p.nodes = make(map[string]watchedNode)
+		p.partitions = make(map[string]watchedPartition)
+		for _, n := range event.Nodes {
+			p.nodes[n.ID] = n
 		}
-		for _, p := range t.Partitions {
-			v.partitions[p.ID] = p
+		for _, partition := range event.Partitions {
+			p.partitions[partition.ID] = partition
 		}
-		v.line(t.Version, "%s: %s; %s", t.Cluster.Name, countNodes(t.Nodes), countPartitions(t.Partitions))
+		p.printLine(event.Version, "%s: %s; %s",
+			event.Cluster.Name, summarizeNodes(event.Nodes), summarizePartitions(event.Partitions))
 		return
 	}
-	named := make(map[string]bool)
-	for _, n := range t.Nodes {
-		named[n.ID] = true
-		old, known := v.nodes[n.ID]
-		if what := n.since(old, known); what != "" {
-			v.line(t.Version, "%s %s", n.ID, what)
+	listed := make(map[string]bool)
+	for _, n := range event.Nodes {
+		listed[n.ID] = true
+		old, known := p.nodes[n.ID]
+		if changes := n.describeChanges(old, known); changes != "" {
+			p.printLine(event.Version, "%s %s", n.ID, changes)
 		}
-		v.nodes[n.ID] = n
+		p.nodes[n.ID] = n
 	}
-	if t.Snapshot {
-		for _, id := range sortedKeys(v.nodes) {
-			if !named[id] {
-				t.RemovedNodes = append(t.RemovedNodes, id)
+	if event.Snapshot { // a snapshot lists every node, so any other node was removed
+		for _, id := range sortedKeys(p.nodes) {
+			if !listed[id] {
+				event.RemovedNodes = append(event.RemovedNodes, id)
 			}
 		}
 	}
-	for _, id := range t.RemovedNodes {
-		delete(v.nodes, id)
-		v.line(t.Version, "%s removed", id)
+	for _, id := range event.RemovedNodes {
+		delete(p.nodes, id)
+		p.printLine(event.Version, "%s removed", id)
 	}
-	for _, p := range t.Partitions {
-		if what := p.since(v.partitions[p.ID]); what != "" {
-			v.line(t.Version, "%s %s", p.ID, what)
+	for _, partition := range event.Partitions {
+		if changes := partition.describeChanges(p.partitions[partition.ID]); changes != "" {
+			p.printLine(event.Version, "%s %s", partition.ID, changes)
 		}
-		v.partitions[p.ID] = p
+		p.partitions[partition.ID] = partition
 	}
 }

@@ -1,9 +1,9 @@
-# kubectl drain and autoscalers of machines take one pod at a time, and the next when this one
-# is ready again. Rolling updates and kubectl delete do not ask here: preStop is for these.
+# kubectl drain and cluster autoscalers evict one pod at a time, and wait until it is ready again.
+# Rolling updates and kubectl delete ignore this budget; the preStop hook covers them.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: kv}
 spec:
   maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow # a pod that is not ready is no reason to keep its machine
+  unhealthyPodEvictionPolicy: AlwaysAllow # an unready pod must not block draining its machine
   selector: {matchLabels: {app: kv}}

@@ -1,8 +1,8 @@
-# kubectl apply -k deploy/kubernetes, once its Secrets are there: docs/kubernetes.md.
-# A base to build upon: give it your image, and patch what differs.
+# Create the Secrets (see docs/kubernetes.md), then run: kubectl apply -k deploy/kubernetes
+# Use this as a Kustomize base: set your own image, and patch the rest as needed.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml, disruption.yaml, network.yaml]
 images:
-  - name: clusterkit-server-side # of make image; newName is where your registry has yours
+  - name: clusterkit-server-side # built by make image; set newName to the image in your registry
     newTag: latest

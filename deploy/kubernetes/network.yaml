@@ -1,4 +1,5 @@
-# Nodes reach nodes at all ports. Pods of this namespace reach what clients and Prometheus ask.
+# Cluster nodes can reach each other on all ports. Other pods in this namespace can reach only the
+# HTTP and key-value ports, which clients and Prometheus use.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: kv}

@@ -1,16 +1,17 @@
-# The names of the nodes: kv-0.kv-nodes and so on, and kv-nodes for all of them.
+# The headless Service gives each pod a DNS name, such as kv-0.kv-nodes. kv-nodes resolves to all
+# pods.
 apiVersion: v1
 kind: Service
 metadata: {name: kv-nodes}
 spec:
   clusterIP: None
-  # Nodes find each other by name before they are ready. Without this a name resolves only
-  # once its pod is ready: they get over that, too, and are slower.
+  # Nodes look each other up before they are ready. Without this setting, a name resolves only once its
+  # pod is ready. The cluster still forms, but more slowly.
   publishNotReadyAddresses: true
   selector: {app: kv}
   ports: [{name: http, port: 8080}, {name: kv, port: 8180}]
 ---
-# Where clients ask: pods that are ready, any of which takes any request.
+# The Service for clients. It routes to ready pods, and any pod can handle any request.
 apiVersion: v1
 kind: Service
 metadata: {name: kv}

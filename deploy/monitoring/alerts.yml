@@ -1,10 +1,10 @@
-# Rules for Prometheus. What each alert means and what to do stands in docs/alerts.md.
-# The labels are those that Prometheus gives each target: one job is one cluster.
+# Prometheus rules. docs/alerts.md explains each alert and how to respond.
+# The rules use the standard target labels, and assume one job per cluster.
 groups:
   - name: clusterkit
     rules:
-      # The one expression that tells whether writes work: the part of the partitions that a node serves which
-      # has a lease. 1 is all of them, and 0 none: the quorum is lost, or every node.
+      # Write availability: the fraction of partitions whose primary holds a lease. 1 means all partitions,
+      # and 0 means that the quorum is lost.
       - record: job:clusterkit_partitions_served:ratio
         expr: |
           sum by (job) (clusterkit_node_partitions{role="primary"} * on (job, instance) clusterkit_lease_valid)
@@ -15,21 +15,21 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the partitions take writes"
-          description: "The others wait for a quorum, or for a node that has their newest copy. GET /ready and clusterkit status name it."
+          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of partitions accept writes"
+          description: "The other partitions are waiting for a quorum or for an in-sync replica. GET /ready and clusterkit status list the missing nodes."
       - alert: ClusterKitNotScraped
         expr: absent(clusterkit_build_info)
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "no ClusterKit node answers Prometheus"
-          description: "All nodes are gone, or Prometheus does not reach their HTTPAddr."
+          summary: "Prometheus cannot scrape any ClusterKit node"
+          description: "All nodes are down, or Prometheus cannot reach their HTTPAddr."
       - alert: ClusterKitDataLost
         expr: max by (job) (increase(clusterkit_data_losses_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: a partition went on with a copy that may lack acknowledged writes"
-          description: "The events and the nodes' logs say which one, and why."
+          summary: "{{ $labels.job }}: a partition resumed from a replica that may be missing acknowledged writes"
+          description: "The timeline and the node logs name the partition and the reason."
 
       - alert: ClusterKitNodeDown
         expr: max by (job) (clusterkit_members{state="down"}) > 0
@@ -37,68 +37,153 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} nodes are down"
-          description: "Start them again, or have them removed: clusterkit status names them."
+          description: "Restart or remove the nodes. clusterkit status lists them."
+      - alert: ClusterKitNodeImpaired
+        expr: max by (job, node, reason) (clusterkit_node_impaired) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.node }} is impaired ({{ $labels.reason }})"
+          description: "The node has transferred its primary roles. Free disk space, or check the disk."
+      - alert: ClusterKitTooFewInSync
+        expr: max by (job) (clusterkit_partitions_below_min_in_sync) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} partitions reject writes to tables"
+          description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
       - alert: ClusterKitCopiesMissing
         expr: max by (job) (clusterkit_partitions{state="degraded"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} partitions have fewer copies in sync than they should have"
-          description: "Healing takes long, or cannot go on: GET /rebalance says which copies are under way and what holds them up."
+          summary: "{{ $labels.job }}: {{ $value }} partitions are under-replicated"
+          description: "Healing is slow or blocked. GET /rebalance shows the copies in flight and what blocks them."
       - alert: ClusterKitHealingPaused
         expr: max by (job, reason) (clusterkit_rebalance_paused) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: nothing is healed or balanced ({{ $labels.reason }})"
-          description: "After a mass failure that ends by itself after ten minutes; POST /rebalance/resume ends it at once."
+          summary: "{{ $labels.job }}: healing and balancing are paused ({{ $labels.reason }})"
+          description: "A pause after a mass failure expires after ten minutes. POST /rebalance/resume ends any pause immediately."
       - alert: ClusterKitCopyFails
         expr: max by (job) (clusterkit_replicas_in_error) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} copies have failed again and again"
-          description: "They are tried again, ever more seldom. The log of the node that copies has the error."
-      - alert: ClusterKitPartitionOut
-        expr: clusterkit_replica_partitions_out > 0
+          summary: "{{ $labels.job }}: {{ $value }} partition copies have failed repeatedly"
+          description: "The copies are retried with backoff. The error is in the log of the receiving node."
+      - alert: ClusterKitKeysParked
+        expr: clusterkit_replica_parked_keys > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} partitions of {{ $labels.store }} are out of service"
-          description: "Their copy is damaged, or a change ends the process that applies it. The node's log names them, and what to do."
+          summary: "{{ $labels.instance }}: {{ $value }} keys of table {{ $labels.table }} are parked"
+          description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it."
       - alert: ClusterKitCopyHangs
         expr: clusterkit_hook_oldest_seconds > 1800
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: a hook has worked at one partition for {{ $value | humanizeDuration }}"
-          description: "A large copy, or one that hangs: it ends at copy-timeout (clusterkit settings)."
+          summary: "{{ $labels.instance }}: a hook has been working on one partition for {{ $value | humanizeDuration }}"
+          description: "The copy is large or stuck. It is canceled after copy-timeout (see clusterkit settings)."
       - alert: ClusterKitNodeFlaps
         expr: max by (job) (clusterkit_node_intents{intent="flapping"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} nodes come and go"
-          description: "They get no partitions before they have stayed for a while. Look for restarts, for memory that runs out, and for a bad network."
+          summary: "{{ $labels.job }}: {{ $value }} nodes are flapping"
+          description: "The nodes receive no partitions until they are stable. Check for restarts, memory exhaustion and network faults."
       - alert: ClusterKitPlacementConflict
         expr: max by (job) (clusterkit_placement_conflicts) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: replicas cannot be placed as zones and weights ask for"
-          description: "GET /rebalance names the rule: a zone has too few nodes, most likely."
+          summary: "{{ $labels.job }}: replicas cannot be placed as zones and weights require"
+          description: "GET /rebalance names the rule. The usual cause is a zone with too few nodes."
       - alert: ClusterKitConnectionsRefused
         expr: sum by (instance, port, reason) (rate(clusterkit_connections_refused_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanize }} connections a second are refused at {{ $labels.port }} ({{ $labels.reason }})"
-          description: "Somebody without a right to it, or a node or client whose certificate is wrong: the node's log names the address."
-      # A fifth of its life, or of a month where it lives longer: short-lived certificates are renewed often.
+          summary: "{{ $labels.instance }}: {{ $value | humanize }} connections per second are refused at {{ $labels.port }} ({{ $labels.reason }})"
+          description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address."
+      # Fires when a fifth of the longest validity seen in the last 30 days remains. The threshold is
+      # relative, so that frequently renewed, short-lived certificates do not trigger it.
       - alert: ClusterKitCertificateEnds
         expr: clusterkit_certificate_remaining_seconds < 0.2 * max_over_time(clusterkit_certificate_remaining_seconds[30d])
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.file }} ends in {{ $value | humanizeDuration }}"
-          description: "Put a new one in its place: the node reads the file again by itself."
+          summary: "{{ $labels.instance }}: {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the certificate file. The node reloads it automatically."
+
+  - name: clusterkit-tables
+    rules:
+      # The fraction of requests that the cluster could not serve. Invalid and denied requests are the client's fault.
+      - record: job_table:clusterkit_table_errors:ratio_rate5m
+        expr: |
+          sum by (job, table) (rate(clusterkit_table_errors_total{reason!~"invalid|denied"}[5m]))
+            / sum by (job, table) (rate(clusterkit_table_requests_total[5m]))
+      # A page of a scan is large, and get_for_update waits for the functions of other callers.
+      - record: job_table:clusterkit_table_request_duration_seconds:p99_rate5m
+        expr: |
+          histogram_quantile(0.99, sum by (job, table, le) (
+            rate(clusterkit_table_request_duration_seconds_bucket{operation!~"scan|get_for_update"}[5m])))
+
+      - alert: ClusterKitTableErrors
+        expr: job_table:clusterkit_table_errors:ratio_rate5m > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the requests to table {{ $labels.table }} fail"
+          description: "The label reason of clusterkit_table_errors_total gives the cause. GET /tables names slow and full nodes."
+      - alert: ClusterKitTableCallsFail
+        expr: sum by (job, table, outcome) (rate(clusterkit_table_failed_calls_total[2m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: calls of table {{ $labels.table }} give up after their retries ({{ $labels.outcome }})"
+          description: "The application receives errors. Their text names the partition and the cause."
+      - alert: ClusterKitTableSlow
+        expr: job_table:clusterkit_table_request_duration_seconds:p99_rate5m > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the p99 latency of table {{ $labels.table }} is {{ $value | humanizeDuration }}"
+          description: "Check the fsync latency, the replication lag and the hottest partitions."
+      - alert: ClusterKitReplicaLag
+        expr: avg_over_time(clusterkit_replica_lag_seconds[5m]) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: commits wait {{ $value | humanizeDuration }} for a replica"
+          description: "A slow replica cannot leave the in-sync set, or all replicas are slow. GET /tables names slow nodes."
+      - alert: ClusterKitReplicaQueue
+        expr: avg_over_time(clusterkit_replica_queue_bytes[5m]) > 16 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B of writes wait for admission"
+          description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB."
+      - alert: ClusterKitStorageSlow
+        expr: histogram_quantile(0.99, rate(clusterkit_replica_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the p99 fsync latency is {{ $value | humanizeDuration }}"
+          description: "Every write waits for this disk. Check for other users of the disk, and for a limit on its IOPS."
+      - alert: ClusterKitStorageStalls
+        expr: rate(clusterkit_replica_write_stalls_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: writes wait for flushes and compactions"
+          description: "The disk or the CPU does not keep up with the writes. Add nodes, or use faster disks."
+      - alert: ClusterKitStorageFillsUp
+        expr: predict_linear(clusterkit_replica_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the storage will be full within 4 hours"
+          description: "Delete data, add space or add nodes. A full node refuses writes that add data."

@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: one of three nodes dies, and its partitions go to the others
+  - name: one of three nodes dies, and its partitions fail over
     interval: 15s
     input_series:
       - {series: 'clusterkit_node_partitions{job="kv", instance="a", role="primary"}', values: '6x3 8x40'}
@@ -27,8 +27,8 @@ tests:
           - exp_labels: {severity: warning, job: kv}
             exp_annotations:
               summary: "kv: 1 nodes are down"
-              description: "Start them again, or have them removed: clusterkit status names them."
-  - name: the quorum is lost, and the node that is left has no lease
+              description: "Restart or remove the nodes. clusterkit status lists them."
+  - name: the quorum is lost, and the remaining node has no lease
     interval: 15s
     input_series:
       - {series: 'clusterkit_node_partitions{job="kv", instance="a", role="primary"}', values: '6x40'}
@@ -41,9 +41,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kv}
             exp_annotations:
-              summary: "kv: 0% of the partitions take writes"
-              description: "The others wait for a quorum, or for a node that has their newest copy. GET /ready and clusterkit status name it."
-  - name: somebody knocks at the cluster port without a certificate
+              summary: "kv: 0% of partitions accept writes"
+              description: "The other partitions are waiting for a quorum or for an in-sync replica. GET /ready and clusterkit status list the missing nodes."
+  - name: a client connects to the cluster port without a certificate
     interval: 15s
     input_series:
       - {series: 'clusterkit_connections_refused_total{job="kv", instance="a", port="RaftAddr", reason="refused"}', values: '0+30x80'}
@@ -55,9 +55,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, port: RaftAddr, reason: refused}
             exp_annotations:
-              summary: "a: 2 connections a second are refused at RaftAddr (refused)"
-              description: "Somebody without a right to it, or a node or client whose certificate is wrong: the node's log names the address."
-  - name: nobody answers
+              summary: "a: 2 connections per second are refused at RaftAddr (refused)"
+              description: "Handshakes fail (refused), or unauthenticated connections exceed the connection limit (full) or the open-file limit (files). The node's log names the address."
+  - name: no node can be scraped
     interval: 15s
     alert_rule_test:
       - eval_time: 3m
@@ -65,18 +65,38 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "no ClusterKit node answers Prometheus"
-              description: "All nodes are gone, or Prometheus does not reach their HTTPAddr."
-  - name: a change ends the process that applies it
+              summary: "Prometheus cannot scrape any ClusterKit node"
+              description: "All nodes are down, or Prometheus cannot reach their HTTPAddr."
+  - name: a value crashes its Reconcile function
     interval: 15s
     input_series:
-      - {series: 'clusterkit_replica_partitions_out{job="kv", instance="a", store="replica"}', values: '0x3 1x40'}
+      - {series: 'clusterkit_replica_parked_keys{job="kv", instance="a", table="jobs"}', values: '0x3 1x40'}
     alert_rule_test:
-      - {eval_time: 1m, alertname: ClusterKitPartitionOut}
+      - {eval_time: 1m, alertname: ClusterKitKeysParked}
       - eval_time: 3m
-        alertname: ClusterKitPartitionOut
+        alertname: ClusterKitKeysParked
         exp_alerts:
-          - exp_labels: {severity: critical, job: kv, instance: a, store: replica}
+          - exp_labels: {severity: critical, job: kv, instance: a, table: jobs}
             exp_annotations:
-              summary: "a: 1 partitions of replica are out of service"
-              description: "Their copy is damaged, or a change ends the process that applies it. The node's log names them, and what to do."
+              summary: "a: 1 keys of table jobs are parked"
+              description: "Their Reconcile function crashes the process. The node's log names the keys. Write or delete a key to unpark it."
+  - name: a disk is full, and partitions have too few in-sync replicas
+    interval: 15s
+    input_series:
+      - {series: 'clusterkit_node_impaired{job="kv", instance="a", node="n2", reason="disk full"}', values: '1x20'}
+      - {series: 'clusterkit_partitions_below_min_in_sync{job="kv", instance="a"}', values: '4x20'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ClusterKitNodeImpaired
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kv, node: n2, reason: disk full}
+            exp_annotations:
+              summary: "kv: n2 is impaired (disk full)"
+              description: "The node has transferred its primary roles. Free disk space, or check the disk."
+      - eval_time: 2m
+        alertname: ClusterKitTooFewInSync
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kv}
+            exp_annotations:
+              summary: "kv: 4 partitions reject writes to tables"
+              description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."

@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1h
 tests:
-  - name: a certificate of a day is renewed after half of it, and another one is forgotten
+  - name: a one-day certificate is renewed after 12 hours, and another is not renewed
     interval: 1h
     input_series:
       - {series: 'clusterkit_certificate_remaining_seconds{instance="a", file="node.pem"}', values: '86400-3600x12 86400-3600x12'}
@@ -14,5 +14,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b, file: node.pem}
             exp_annotations:
-              summary: "b: node.pem ends in 2h 0m 0s"
-              description: "Put a new one in its place: the node reads the file again by itself."
+              summary: "b: node.pem expires in 2h 0m 0s"
+              description: "Replace the certificate file. The node reloads it automatically."

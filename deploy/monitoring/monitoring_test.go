@@ -1,6 +1,6 @@
-// Package monitoring is a test of what lies beside it: rules and a dashboard for
-// Prometheus and Grafana, which docs/alerts.md explains. It has a real
-// Prometheus judge a cluster whose nodes die; `make monitoring` runs it.
+// Package monitoring tests the Prometheus configuration and alert rules in this directory, which
+// docs/alerts.md describes. The test runs a real Prometheus against a cluster and kills nodes. Run it
+// with `make monitoring`.
 package monitoring
 
 import (
@@ -18,30 +18,31 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/lab/procs"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
 var (
-	node       = flag.String("node", "", "the node program (examples/server-side), as `make monitoring` names it")
-	prometheus = flag.String("prometheus", "", "the program prometheus")
+	node       = flag.String("node", "", "path of the node binary (examples/server-side)")
+	prometheus = flag.String("prometheus", "", "path of the prometheus binary")
 )
 
-// judge is a Prometheus that scrapes a cluster.
-type judge struct {
+// promServer is a Prometheus process that scrapes a cluster.
+type promServer struct {
 	t   *testing.T
 	ctx context.Context
 	url string
 }
 
-// TestARealPrometheus has nothing to complain of in a cluster that is well, and
-// says what is wrong when nodes die, and when their quorum is gone.
-func TestARealPrometheus(t *testing.T) {
+// TestAlerts_FireAndResolve checks that a healthy cluster raises no alert, that alerts appear when a
+// node dies and when the quorum is lost, and that they resolve after recovery. It also checks the metrics of a
+// table under load, and the queries of the dashboard.
+func TestAlerts_FireAndResolve(t *testing.T) {
 	if *node == "" || *prometheus == "" {
 		t.Skip("`make monitoring` runs this: it needs a node program and Prometheus")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	c, err := procs.New(procs.Config{Binary: *node, Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3})
+	c, err := cluster.New(ctx, *node, cluster.Spec{Dir: t.TempDir(), Nodes: 3, Partitions: 16, Replicas: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,30 +50,33 @@ func TestARealPrometheus(t *testing.T) {
 	if err := c.Form(ctx); err != nil {
 		t.Fatal(err)
 	}
-	j := judgeOf(t, ctx, c)
-	j.await("everything to be served", func(served string, alerts []string) bool {
+	prom := startPrometheus(t, ctx, c)
+	prom.await("all partitions to be served", func(served string, alerts []string) bool {
 		return served == "1" && len(alerts) == 0
 	})
+	startLoad(t, ctx, c.Nodes()[0])
+	prom.checkTables()
 
 	for i, want := range []string{"ClusterKitNodeDown", "ClusterKitPartitionsNotServed"} {
-		if err := c.Nodes[2-i].Kill(); err != nil {
+		if err := c.Nodes()[2-i].Kill(); err != nil {
 			t.Fatal(err)
 		}
-		j.await(want, func(_ string, alerts []string) bool { return slices.Contains(alerts, want) })
+		prom.await(want, func(_ string, alerts []string) bool { return slices.Contains(alerts, want) })
 	}
-	for _, n := range c.Nodes[1:] {
+	prom.awaitQuery(`ALERTS{alertname="ClusterKitTableCallsFail", table="kv"}`)
+	for _, n := range c.Nodes()[1:] {
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	j.await("all to be well again", func(served string, alerts []string) bool {
+	prom.await("the alerts to resolve", func(served string, alerts []string) bool {
 		return served == "1" && len(alerts) == 0
 	})
 }
 
-// judgeOf starts Prometheus with the files beside this one, which ask every second
-// for the nodes that there are.
-func judgeOf(t *testing.T, ctx context.Context, c *procs.Cluster) *judge {
+// startPrometheus starts Prometheus with the configuration in this directory, modified to scrape the
+// nodes of c every second.
+func startPrometheus(t *testing.T, ctx context.Context, c *cluster.Cluster) *promServer {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range []string{"prometheus.yml", "alerts.yml"} {
@@ -81,19 +85,19 @@ func judgeOf(t *testing.T, ctx context.Context, c *procs.Cluster) *judge {
 			t.Fatal(err)
 		}
 		text := strings.ReplaceAll(string(b), "_interval: 15s", "_interval: 1s")
-		for i, n := range c.Nodes {
-			text = strings.Replace(text, fmt.Sprintf("10.0.0.%d:8080", i+1), n.HTTP, 1)
+		for i, n := range c.Nodes() {
+			text = strings.Replace(text, fmt.Sprintf("10.0.0.%d:8080", i+1), n.Addr(cluster.HTTP), 1)
 		}
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	spare, err := c.Add() // its HTTP address is free
+	spare, err := c.AddNode(ctx) // never started; Prometheus uses its free HTTP address
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, *prometheus, "--config.file="+filepath.Join(dir, "prometheus.yml"),
-		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+spare.HTTP)
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+spare.Addr(cluster.HTTP))
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -107,45 +111,47 @@ func judgeOf(t *testing.T, ctx context.Context, c *procs.Cluster) *judge {
 		_ = cmd.Wait() // it was killed
 		_ = log.Close()
 		if b, err := os.ReadFile(log.Name()); t.Failed() && err == nil {
-			t.Logf("Prometheus says:\n%s", b)
+			t.Logf("Prometheus log:\n%s", b)
 		}
 	})
-	return &judge{t: t, ctx: ctx, url: "http://" + spare.HTTP}
+	return &promServer{t: t, ctx: ctx, url: "http://" + spare.Addr(cluster.HTTP)}
 }
 
-// await waits until what Prometheus knows is as it should be: the part of the
-// partitions that are served, and the names of alerts that are pending or fire.
-func (j *judge) await(what string, ok func(served string, alerts []string) bool) {
-	j.t.Helper()
+// await polls Prometheus until ok returns true. ok receives the fraction of partitions that are
+// served, and the names of the pending and firing alerts. It omits the alerts about tables, which depend on the
+// speed of the machine and on the last minutes.
+func (prom *promServer) await(what string, ok func(served string, alerts []string) bool) {
+	prom.t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		served, alerts := j.ask("job:clusterkit_partitions_served:ratio",
-			""), strings.Fields(j.ask("ALERTS", "alertname"))
+		served := prom.query("job:clusterkit_partitions_served:ratio", "")
+		alerts := strings.Fields(prom.query(`ALERTS{alertname!~"ClusterKit(Table|Replica|Storage).*"}`, "alertname"))
 		if ok(served, alerts) {
 			return
 		}
 		select {
 		case <-tick.C:
-		case <-j.ctx.Done():
-			j.t.Fatalf("waited in vain for %s: %s of the partitions are served, alerts %v", what, served, alerts)
+		case <-prom.ctx.Done():
+			prom.t.Fatalf("timed out waiting for %s: served ratio %s, alerts %v", what, served, alerts)
 		}
 	}
 }
 
-// ask evaluates an expression, and returns the values of its series, or those of a label.
-func (j *judge) ask(expr, label string) string {
-	req, err := http.NewRequestWithContext(j.ctx, http.MethodGet,
-		j.url+"/api/v1/query?query="+url.QueryEscape(expr), nil)
+// query evaluates a PromQL expression and returns the sample values, separated by spaces. If label is
+// not empty, it returns that label's values instead.
+func (prom *promServer) query(expr, label string) string {
+	req, err := http.NewRequestWithContext(prom.ctx, http.MethodGet,
+		prom.url+"/api/v1/query?query="+url.QueryEscape(expr), nil)
 	if err != nil {
-		j.t.Fatal(err)
+		prom.t.Fatal(err)
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return "" // it starts
+		return "" // Prometheus is still starting
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var answer struct {
+	var response struct {
 		Data struct {
 			Result []struct {
 				Metric map[string]string
@@ -153,13 +159,15 @@ func (j *judge) ask(expr, label string) string {
 			}
 		}
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&response); err != nil {
 		return ""
 	}
 	var out []string
-	for _, r := range answer.Data.Result {
-		if out = append(out, fmt.Sprint(r.Value[1])); label != "" {
-			out[len(out)-1] = r.Metric[label]
+	for _, r := range response.Data.Result {
+		if label != "" {
+			out = append(out, r.Metric[label])
+		} else {
+			out = append(out, fmt.Sprint(r.Value[1]))
 		}
 	}
 	return strings.Join(out, " ")

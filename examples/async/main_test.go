@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -16,9 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/async/client"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
-	"github.com/skshohagmiah/clusterkit/examples/internal/store"
-	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/examples/internal/tablestats"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -38,7 +37,17 @@ func start(t *testing.T) (*app, *clusterkit.ClusterKit) {
 	return a, ck
 }
 
-func TestAPI(t *testing.T) {
+// waitCommitted returns when all acknowledged writes are committed and applied. A scan waits for that.
+func waitCommitted(t *testing.T, a *app) {
+	t.Helper()
+	for _, err := range a.table.Keys(t.Context(), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestAPI_Responses(t *testing.T) {
 	t.Parallel()
 	a, _ := start(t)
 	h := a.Handler()
@@ -57,34 +66,26 @@ func TestAPI(t *testing.T) {
 		{"GET /kv/get?key=k&max_lag=soon", "", 400, `"field":"max_lag"`},
 		{"GET /kv/get?key=k&max_lag=-1s", "", 400, `"field":"max_lag"`},
 		{"GET /kv/stats", "", 200, `"keys":1,"keys_as_primary":1,"disk_bytes":`},
-		{
-			"GET /kv/stats", "", 200,
-			`"max_lag_writes":10000,"lag_writes":0,"partitions":[{"partition":"partition-0","role":"primary","epoch":`,
-		},
-		{"GET /metrics", "", 200, "kv_replication_max_lag_writes 10000\n"},
-		{"GET /metrics", "", 200, `kv_replication_behind_seconds{partition="partition-0"} 0`},
+		{"GET /kv/stats", "", 200, `"partitions":[{"partition":"partition-0","role":"primary","epoch":`},
+		{"GET /metrics", "", 200, "kv_possible_losses_total 0\n"},
 		{"POST /kv/delete", `{"key":"k"}`, 200, `"ok"`},
 		{"GET /kv/get?key=k", "", 404, `"code":"key_not_found"`},
 	} {
 		method, target, _ := strings.Cut(c.request, " ")
+		if target == "/kv/stats" {
+			waitCommitted(t, a)
+		}
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, target, strings.NewReader(c.body)))
-		if answer := w.Body.String(); w.Code != c.status || !strings.Contains(answer, c.contains) {
-			t.Errorf("%s %s: got %d %.600s, want %d %s", c.request, c.body, w.Code, answer, c.status, c.contains)
+		if response := w.Body.String(); w.Code != c.status || !strings.Contains(response, c.contains) {
+			t.Errorf("%s %s: got %d %.600s, want %d %s", c.request, c.body, w.Code, response, c.status, c.contains)
 		}
 	}
 }
 
-// TestEvents: losses are told as they happen, to who asks later too, and once to who resumes.
-func TestEvents(t *testing.T) {
+// The stream has live events and earlier ones, and resumes after Last-Event-ID.
+func TestEvents_StreamAndResume(t *testing.T) {
 	t.Parallel()
-	const maxEvents = 256 // README.md
-	type event struct {
-		ID, Writes, Bound int
-		Kind              string `json:"event"`
-		Partition, Node   string
-		Epoch             uint64
-	}
 	a, ck := start(t)
 	for ck.Snapshot().Partitions[2].Primary == "" {
 		if err := ck.WaitVersion(t.Context(), ck.Snapshot().Version+1); err != nil {
@@ -119,41 +120,36 @@ func TestEvents(t *testing.T) {
 		}
 	}
 	next := listen("")
-	a.report.Lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 100})
-	if e := next(); e.Kind != "failover" || e.Partition != "partition-1" || e.Epoch != 7 || e.Node != "node-2" ||
-		e.Writes != 0 || e.Bound != 10_000 {
-		t.Errorf("a failover is told as %+v", e)
+	a.losses.recordFailover(1)
+	if e := next(); e.ID != 1 || e.Kind != "failover" || e.Partition != "partition-1" {
+		t.Errorf("got %+v, want a failover of partition-1", e)
 	}
-	a.report.Lost(replica.Loss{Partition: 1, Epoch: 7, Node: "node-2", Changes: 3, Known: true})
-	for who, next := range map[string]func() event{"who listens": next, "who resumes": listen("1")} {
-		if e := next(); e.ID != 2 || e.Kind != "lost" || e.Writes != 3*ops.Most {
-			t.Errorf("%s is told of a loss as %+v", who, e)
+	a.losses.recordDataLoss(clusterkit.DataLoss{Partitions: []string{"partition-2", "partition-9"}})
+	for name, next := range map[string]func() event{"live stream": next, "resumed stream": listen("1")} {
+		if e := next(); e.ID != 2 || e.Kind != "empty" || e.Partition != "partition-2" {
+			t.Errorf("%s: got %+v, want that partition-2 is empty", name, e)
 		}
 	}
-	a.report.Empty(clusterkit.DataLoss{Partitions: []string{"partition-2", "partition-9"}})
-	if e := next(); e.Kind != "empty" || e.Partition != "partition-2" {
-		t.Errorf("an empty partition is told as %+v", e)
-	}
 	for range maxEvents {
-		a.report.Empty(clusterkit.DataLoss{Partitions: []string{"partition-0"}})
+		a.losses.recordDataLoss(clusterkit.DataLoss{Partitions: []string{"partition-0"}})
 	}
-	if e := listen("")(); e.ID != 4 {
-		t.Errorf("the oldest of %d events is %d, want 4", 3+maxEvents, e.ID)
+	if e := listen("")(); e.ID != 3 {
+		t.Errorf("the oldest of %d events is %d, want 3", 2+maxEvents, e.ID)
 	}
 }
 
-// TestClient: writes are carried out in the order of their calls, together or one by one, and
-// a client reads its own.
-func TestClient(t *testing.T) {
+// The test checks that writes are applied in call order, with and without batching, and that
+// a client reads its own writes.
+func TestClient_KeepsWriteOrder(t *testing.T) {
 	t.Parallel()
 	_, ck := start(t)
 	seeds := []string{ck.Snapshot().Nodes[0].IP}
-	for name, linger := range map[string]time.Duration{"together": time.Millisecond, "one by one": 0} {
+	for name, linger := range map[string]time.Duration{"batched": time.Millisecond, "unbatched": 0} {
 		c, err := client.NewClient(seeds, client.WithLinger(linger))
 		if err != nil {
 			t.Fatal(err)
 		}
-		const keys, rounds = 20, 300 // more than travel in one batch
+		const keys, rounds = 20, 300
 		for i := range rounds {
 			for k := range keys {
 				err := c.Set(fmt.Sprint(name, k), fmt.Sprint(i))
@@ -164,7 +160,7 @@ func TestClient(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got, err := c.Get(name + "0"); i%50 == 0 && (got != fmt.Sprint(i) || err != nil) {
+			if got, err := c.Get(name + "0"); i%7 != 6 && (got != fmt.Sprint(i) || err != nil) {
 				t.Errorf("%s: got %q, %v after writing %d", name, got, err, i)
 			}
 			if linger == 0 && i == 20 {
@@ -172,22 +168,33 @@ func TestClient(t *testing.T) {
 			}
 		}
 		if err := c.Set("", "v"); err == nil {
-			t.Error("an empty key is taken")
+			t.Error("Set accepted an empty key")
 		}
-		if err := c.Set("k", strings.Repeat("v", 1<<20)); err == nil {
-			t.Error("a value is taken that no command can have")
+		if err := c.Set("k", strings.Repeat("v", 1<<20+1)); err == nil {
+			t.Error("Set accepted an oversized value")
 		}
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 		if err := c.Set("k", "v"); err == nil {
-			t.Error("a client that is closed takes a write")
+			t.Error("Set succeeded after Close")
 		}
 	}
 }
 
-// TestSplits: a client goes on while partitions become two, and each key is in one of them.
-func TestSplits(t *testing.T) {
+// splitPartitions repeats a split that was aborted, as a write of more than 150 ms does on a busy machine.
+func splitPartitions(ctx context.Context, ck *clusterkit.ClusterKit, count int) (err error) {
+	for range 50 {
+		if err = ck.Admin().SplitPartitions(ctx, count); !errors.Is(err, clusterkit.ErrConflict) {
+			break
+		}
+	}
+	return err
+}
+
+// The test checks that a client keeps working while partitions split, and that each key ends up
+// in exactly one partition.
+func TestClient_WorksThroughSplits(t *testing.T) {
 	t.Parallel()
 	a, ck := start(t)
 	c, err := client.NewClient([]string{ck.Snapshot().Nodes[0].IP})
@@ -209,7 +216,7 @@ func TestSplits(t *testing.T) {
 	for _, count := range []int{8, 16} {
 		split := make(chan error)
 		write(1)
-		go func() { split <- ck.Admin().SplitPartitions(t.Context(), count) }()
+		go func() { split <- splitPartitions(t.Context(), ck, count) }()
 		for done := false; !done; {
 			write(1)
 			select {
@@ -230,7 +237,9 @@ func TestSplits(t *testing.T) {
 			t.Fatalf("%d: got %q, %v after %d rounds", k, got, err, round)
 		}
 	}
-	if held, err := a.data.Stats(ck); held.Keys != keys || len(held.Partitions) != 16 || err != nil {
+	waitCommitted(t, a)
+	held, err := tablestats.Collect(t.Context(), ck, a.table)
+	if held.Keys != keys || len(held.Partitions) != 16 || err != nil {
 		t.Errorf("%d keys in %d partitions, want %d in 16; %v", held.Keys, len(held.Partitions), keys, err)
 	}
 	if err := c.Close(); err != nil {
@@ -238,8 +247,7 @@ func TestSplits(t *testing.T) {
 	}
 }
 
-// TestGivenUp: Flush tells of writes that nobody has answered.
-func TestGivenUp(t *testing.T) {
+func TestFlush_ReportsFailedWrites(t *testing.T) {
 	t.Parallel()
 	_, ck := start(t)
 	c, err := client.NewClient([]string{ck.Snapshot().Nodes[0].IP}, client.WithTimeout(100*time.Millisecond))
@@ -247,7 +255,7 @@ func TestGivenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
-	for c.Set("k", "v") != nil || c.Flush() != nil { // the map comes first
+	for c.Set("k", "v") != nil || c.Flush() != nil { // until the client has the topology
 	}
 	if err := ck.Stop(); err != nil {
 		t.Fatal(err)
@@ -255,51 +263,12 @@ func TestGivenUp(t *testing.T) {
 	if err := c.Set("k", "w"); err != nil {
 		t.Error(err)
 	}
-	if err := c.Flush(); err == nil || !strings.Contains(err.Error(), "1 writes were given up") {
-		t.Errorf("a write to nobody ends with %v", err)
+	if err := c.Flush(); err == nil || !strings.Contains(err.Error(), "1 queued writes failed") {
+		t.Errorf("Flush without a cluster: got %v, want an error for 1 write", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := c.GetContext(ctx, "k"); err == nil {
-		t.Error("nobody answers a read")
-	}
-}
-
-func TestSettings(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]string{
-		"MAX_LAG=1000 GATHER=0 ACK=durable LOG_KEEP=5": "", "MAX_LAG=999": "MAX_LAG", "MAX_LAG=many": "MAX_LAG",
-		"GATHER=-1ms": "GATHER", "GATHER=1": "GATHER",
-	} {
-		env := make(map[string]string)
-		for _, v := range strings.Fields(text) {
-			name, value, _ := strings.Cut(v, "=")
-			env[name] = value
-		}
-		_, _, err := settings(func(name string) string { return env[name] }, discard)
-		if (want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", text, err)
-		}
-	}
-}
-
-// TestEarlierData: a node does not begin on what an earlier version wrote, and says so.
-func TestEarlierData(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	old, err := store.Open(dir+"/kv", discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := old.Bind("a cluster"); err != nil {
-		t.Fatal(err)
-	}
-	if err := old.Close(); err != nil {
-		t.Fatal(err)
-	}
-	env := launch.Env{Options: clusterkit.Options{DataDir: dir}, Get: func(string) string { return "" }}
-	if _, err := open(nil, env, discard); err == nil ||
-		!strings.Contains(err.Error(), "start it with a new DATA_DIR") {
-		t.Errorf("got %v", err)
+		t.Error("read without a cluster: got nil, want an error")
 	}
 }

@@ -17,9 +17,8 @@ type instance struct {
 	Zone string `json:"zone,omitempty"`
 }
 
-// services returns the instances of every service, in order of the nodes' ids.
-// Only active nodes count: one that has died is gone from here as soon as the
-// cluster has committed that. Pure.
+// services returns the instances of every service, ordered by node ID. It includes only active
+// nodes, so an instance disappears as soon as the cluster commits its node's failure.
 func services(t *clusterkit.Topology) map[string][]instance {
 	all := map[string][]instance{}
 	for _, n := range t.Nodes {
@@ -33,45 +32,44 @@ func services(t *clusterkit.Topology) map[string][]instance {
 	return all
 }
 
-// change is what a watcher is told.
+// change describes one flag or service in an event of GET /watch.
 type change struct {
 	Kind string `json:"kind"` // flag or service
 	Name string `json:"name"`
-	// Flag is the flag as it is now; null when it was deleted.
+	// Flag is the current flag. It is nil if the flag was deleted.
 	Flag *flags.Record `json:"flag,omitempty"`
-	// Instances are the service's as they are now.
+	// Instances are the current instances of the service.
 	Instances []instance `json:"instances,omitempty"`
-	Gone      bool       `json:"gone,omitempty"` // deleted, or without an instance
+	Gone      bool       `json:"gone,omitempty"` // the flag was deleted, or the service has no instances
 }
 
-// changes returns what differs between two topologies, sorted: flags, then
-// services. Each says how things are now, so that one which was missed or told
-// twice does no harm. Pure.
+// changes returns the differences between two topologies: flags first, then services, each sorted
+// by name. A change carries the full current state, so applying it twice is harmless.
 func changes(before, after *clusterkit.Topology) []change {
 	var all []change
-	had, has := flagsOf(before), flagsOf(after)
-	for _, name := range union(had, has) {
-		old, was := had[name]
-		now, is := has[name]
+	oldFlags, newFlags := flagsOf(before), flagsOf(after)
+	for _, name := range union(oldFlags, newFlags) {
+		old, existed := oldFlags[name]
+		current, exists := newFlags[name]
 		switch {
-		case !is:
+		case !exists:
 			all = append(all, change{Kind: "flag", Name: name, Gone: true})
-		case !was || old.Version != now.Version:
-			all = append(all, change{Kind: "flag", Name: name, Flag: &now})
+		case !existed || old.Version != current.Version:
+			all = append(all, change{Kind: "flag", Name: name, Flag: &current})
 		}
 	}
-	offered, offers := services(before), services(after)
-	for _, name := range union(offered, offers) {
-		if !slices.Equal(offered[name], offers[name]) {
+	oldServices, newServices := services(before), services(after)
+	for _, name := range union(oldServices, newServices) {
+		if !slices.Equal(oldServices[name], newServices[name]) {
 			all = append(all, change{
-				Kind: "service", Name: name, Instances: offers[name], Gone: len(offers[name]) == 0,
+				Kind: "service", Name: name, Instances: newServices[name], Gone: len(newServices[name]) == 0,
 			})
 		}
 	}
 	return all
 }
 
-// flagsOf returns what can be read as flags.
+// flagsOf returns the flags in t by name. It skips values that it cannot decode.
 func flagsOf(t *clusterkit.Topology) map[string]flags.Record {
 	all := map[string]flags.Record{}
 	for _, d := range t.Data {
@@ -85,7 +83,7 @@ func flagsOf(t *clusterkit.Topology) map[string]flags.Record {
 	return all
 }
 
-// union returns the keys of both maps in order, each once.
+// union returns the sorted, distinct keys of both maps.
 func union[V any](a, b map[string]V) []string {
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(keys)

@@ -13,7 +13,7 @@ func node(id string, state topology.NodeState, services map[string]string) *clus
 	return &clusterkit.Node{ID: id, State: state, Services: services}
 }
 
-func TestChanges(t *testing.T) {
+func TestChanges_DiffsFlagsAndServices(t *testing.T) {
 	t.Parallel()
 	up, down := topology.NodeActive, topology.NodeDown
 	billing := map[string]string{"billing": "h:1"}
@@ -24,7 +24,7 @@ func TestChanges(t *testing.T) {
 		before, after clusterkit.Topology
 		want          string
 	}{
-		"nothing": {
+		"no change": {
 			clusterkit.Topology{Nodes: []*clusterkit.Node{node("a", up, billing)}, Version: 1},
 			clusterkit.Topology{Nodes: []*clusterkit.Node{node("a", up, billing)}, Version: 2}, `null`,
 		},
@@ -33,12 +33,12 @@ func TestChanges(t *testing.T) {
 			clusterkit.Topology{Nodes: []*clusterkit.Node{node("a", up, billing), node("b", down, billing)}},
 			`[{"kind":"service","name":"billing","instances":[{"node":"a","addr":"h:1"}]}]`,
 		},
-		"the last one dies": {
+		"the last instance dies": {
 			clusterkit.Topology{Nodes: []*clusterkit.Node{node("a", up, billing)}},
 			clusterkit.Topology{Nodes: []*clusterkit.Node{node("a", down, billing)}},
 			`[{"kind":"service","name":"billing","gone":true}]`,
 		},
-		"flags come, change and go": {
+		"flags are created, updated and deleted": {
 			clusterkit.Topology{Data: []*topology.Datum{
 				flag("flags/a", `{}`, 1), flag("flags/b", `{}`, 2), flag("flags/c", `{}`, 3),
 			}},
@@ -53,7 +53,7 @@ func TestChanges(t *testing.T) {
 	} {
 		got, err := json.Marshal(changes(&c.before, &c.after))
 		if err != nil || string(got) != c.want {
-			t.Errorf("%s: got %s, %v", name, got, err)
+			t.Errorf("%s: got %s, %v; want %s", name, got, err, c.want)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func TestParseServices(t *testing.T) {
 	t.Parallel()
 	s, err := parseServices("billing=10.0.0.5:9090, search=h:1,")
 	if err != nil || len(s) != 2 || s["search"] != "h:1" {
-		t.Errorf("got %v, %v", s, err)
+		t.Errorf("parseServices = %v, %v; want billing and search", s, err)
 	}
 	for _, bad := range []string{"billing", "billing=here", "Billing=h:1", "flags=h:1"} {
 		if _, err := parseServices(bad); err == nil || !strings.Contains(err.Error(), "SERVICES") {
-			t.Errorf("%s: %v", bad, err)
+			t.Errorf("parseServices(%q) error = %v, want one that names SERVICES", bad, err)
 		}
 	}
 }

@@ -16,34 +16,34 @@ import (
 
 const (
 	maxBody = 256 << 10
-	// within bounds a change: a failover of the Raft leader fits into it.
-	within = 5 * time.Second
-	// heartbeat keeps proxies from closing a quiet stream, writeWithin bounds
-	// how long one whose reader hangs is kept.
-	heartbeat   = 15 * time.Second
-	writeWithin = 10 * time.Second
+	// commitTimeout limits a write to the metadata. It is long enough for a Raft election.
+	commitTimeout = 5 * time.Second
+	// heartbeatInterval keeps proxies from closing an idle event stream.
+	heartbeatInterval = 15 * time.Second
+	// streamWriteTimeout limits how long a client that stops reading keeps its event stream.
+	streamWriteTimeout = 10 * time.Second
 )
 
 func (a *app) listFlags(w http.ResponseWriter, _ *http.Request) {
 	all, err := a.flags.All()
 	if err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
-	answer(w, map[string]any{"flags": all, "version": a.cluster.Snapshot().Version})
+	writeOK(w, map[string]any{"flags": all, "version": a.cluster.Snapshot().Version})
 }
 
 func (a *app) getFlag(w http.ResponseWriter, r *http.Request) {
 	f, err := a.flags.Get(r.PathValue("name"))
 	if err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
-	answer(w, f)
+	writeOK(w, f)
 }
 
-// putBody is a flag, and the version that it should have: absent for any, 0
-// for a flag that must not exist yet.
+// putBody is the body of PUT /flags/{name}. If Version is set, the flag must currently have that
+// version. Version 0 means that the flag must not exist.
 type putBody struct {
 	flags.Flag
 	Version *uint64 `json:"version"`
@@ -56,15 +56,15 @@ func (a *app) putFlag(w http.ResponseWriter, r *http.Request) {
 	err := d.Decode(&body)
 	if err == nil {
 		if _, more := d.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("something follows the JSON object")
+			err = errors.New("unexpected data after the JSON object")
 		}
 	}
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "invalid_body",
+		writeError(w, http.StatusBadRequest, "invalid_body",
 			`the body is not {"enabled":true,"percent":25,"users":["ada"],"note":"…","version":7}: `+err.Error())
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), within)
+	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
 	defer cancel()
 	name := r.PathValue("name")
 	if body.Version == nil {
@@ -73,61 +73,61 @@ func (a *app) putFlag(w http.ResponseWriter, r *http.Request) {
 		err = a.flags.CompareAndPut(ctx, name, *body.Version, body.Flag)
 	}
 	if err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
 	a.getFlag(w, r)
 }
 
 func (a *app) deleteFlag(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), within)
+	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
 	defer cancel()
 	if err := a.flags.Delete(ctx, r.PathValue("name")); err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
-	answer(w, map[string]string{"status": "ok"})
+	writeOK(w, map[string]string{"status": "ok"})
 }
 
-func (a *app) askFlag(w http.ResponseWriter, r *http.Request) {
+func (a *app) evaluateFlag(w http.ResponseWriter, r *http.Request) {
 	user := r.URL.Query().Get("user")
 	if user == "" {
-		refuse(w, http.StatusBadRequest, "invalid_parameter", "user is required: GET /flags/{name}/on?user=ada")
+		writeError(w, http.StatusBadRequest, "invalid_parameter", "user is required: GET /flags/{name}/on?user=ada")
 		return
 	}
 	f, err := a.flags.Get(r.PathValue("name"))
 	if err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
 	on, why := f.For(f.Name, user)
-	answer(w, map[string]any{"on": on, "why": why, "version": f.Version})
+	writeOK(w, map[string]any{"on": on, "why": why, "version": f.Version})
 }
 
-func (a *app) takeNumbers(w http.ResponseWriter, r *http.Request) {
+func (a *app) allocateNumbers(w http.ResponseWriter, r *http.Request) {
 	count := uint64(1)
 	if text := r.URL.Query().Get("count"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("count %.40q: use a number from 1 to %d",
-				text, maxBlock))
+			writeError(w, http.StatusBadRequest, "invalid_parameter",
+				fmt.Sprintf("count %.40q: use a number from 1 to %d", text, maxBlock))
 			return
 		}
 		count = n
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), within)
+	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
 	defer cancel()
-	first, err := a.sequences.take(ctx, r.PathValue("name"), count)
+	first, err := a.sequences.allocate(ctx, r.PathValue("name"), count)
 	if err != nil {
-		a.fail(w, err)
+		a.writeFailure(w, err)
 		return
 	}
-	answer(w, map[string]uint64{"first": first, "last": first + count - 1})
+	writeOK(w, map[string]uint64{"first": first, "last": first + count - 1})
 }
 
 func (a *app) listServices(w http.ResponseWriter, _ *http.Request) {
 	t := a.cluster.Snapshot()
-	answer(w, map[string]any{"services": services(t), "version": t.Version})
+	writeOK(w, map[string]any{"services": services(t), "version": t.Version})
 }
 
 func (a *app) getService(w http.ResponseWriter, r *http.Request) {
@@ -135,16 +135,16 @@ func (a *app) getService(w http.ResponseWriter, r *http.Request) {
 	t := a.cluster.Snapshot()
 	all := services(t)[name]
 	if len(all) == 0 {
-		refuse(w, http.StatusNotFound,
-			"not_found", fmt.Sprintf("no node that is up offers %.80q: GET /services lists what there is", name))
+		writeError(w, http.StatusNotFound,
+			"not_found", fmt.Sprintf("no active node offers %.80q: GET /services lists the services", name))
 		return
 	}
-	answer(w, map[string]any{"name": name, "instances": all, "version": t.Version})
+	writeOK(w, map[string]any{"name": name, "instances": all, "version": t.Version})
 }
 
-// watch streams what changes, as server-sent events whose id is the version to
-// resume from. Without one, and after a gap that is too long, the stream begins
-// with everything there is, as an event named reset.
+// watch streams changes as server-sent events. The ID of an event is the version to resume from.
+// If the client sends no version, or its version has been compacted, the stream starts with a
+// "reset" event that carries the full state.
 func (a *app) watch(w http.ResponseWriter, r *http.Request) {
 	text := r.Header.Get("Last-Event-ID")
 	if text == "" {
@@ -154,43 +154,49 @@ func (a *app) watch(w http.ResponseWriter, r *http.Request) {
 	if text != "" {
 		var err error
 		if from, err = strconv.ParseUint(text, 10, 64); err != nil {
-			refuse(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("from %.40q: use the id of an event",
+			writeError(w, http.StatusBadRequest, "invalid_parameter", fmt.Sprintf("from %.40q: use the id of an event",
 				text))
 			return
 		}
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	s := &stream{w: w, out: http.NewResponseController(w)}
-	if s.write([]byte("retry: 1000\n\n")) != nil { // a browser that lost the stream comes back after a second
+	s := &eventStream{w: w, controller: http.NewResponseController(w)}
+	// The retry field makes a browser reconnect after one second.
+	if err := s.write([]byte("retry: 1000\n\n")); err != nil {
 		return
 	}
 	for {
 		if from == 0 {
 			t := a.cluster.Snapshot()
-			if from = t.Version; s.send(from, "reset", changes(&clusterkit.Topology{}, t)) != nil {
+			from = t.Version
+			if err := s.send(from, "reset", changes(&clusterkit.Topology{}, t)); err != nil {
 				return
 			}
 		}
 		var done bool
-		if from, done = s.follow(r.Context(), a.cluster, from); done {
+		from, done = s.sendChanges(r.Context(), a.cluster, from)
+		if done {
 			return
 		}
 	}
 }
 
-// stream is one reader of /watch.
-type stream struct {
-	w   http.ResponseWriter
-	out *http.ResponseController
+// eventStream is the response to one GET /watch.
+type eventStream struct {
+	w          http.ResponseWriter
+	controller *http.ResponseController
 }
 
-// follow sends updates until there is a gap (0, false) or the stream is over;
-// it wakes for a heartbeat (the version, false).
-func (s *stream) follow(ctx context.Context, ck *clusterkit.ClusterKit, from uint64) (uint64, bool) {
-	beat, cancel := context.WithTimeout(ctx, heartbeat)
+// sendChanges sends the changes after version from for one heartbeat interval, and then a
+// heartbeat. It returns the version to continue from, or 0 if the client needs a reset.
+// done reports that the client has disconnected or the node has stopped.
+func (s *eventStream) sendChanges(
+	ctx context.Context, ck *clusterkit.ClusterKit, from uint64,
+) (next uint64, done bool) {
+	heartbeatCtx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
-	for u, err := range ck.Watch(beat, from) {
+	for u, err := range ck.Watch(heartbeatCtx, from) {
 		if errors.Is(err, clusterkit.ErrCompacted) {
 			return 0, false
 		}
@@ -201,13 +207,13 @@ func (s *stream) follow(ctx context.Context, ck *clusterkit.ClusterKit, from uin
 			}
 		}
 	}
-	if ctx.Err() != nil || beat.Err() == nil { // the reader has gone, or the node stops
+	if ctx.Err() != nil || heartbeatCtx.Err() == nil { // the client disconnected, or the node stopped
 		return 0, true
 	}
-	return from, s.write([]byte(": still here\n\n")) != nil
+	return from, s.write([]byte(": heartbeat\n\n")) != nil
 }
 
-func (s *stream) send(version uint64, event string, c []change) error {
+func (s *eventStream) send(version uint64, event string, c []change) error {
 	data, err := json.Marshal(c)
 	if err != nil {
 		return err
@@ -215,43 +221,43 @@ func (s *stream) send(version uint64, event string, c []change) error {
 	return s.write(fmt.Appendf(nil, "id: %d\nevent: %s\ndata: %s\n\n", version, event, data))
 }
 
-func (s *stream) write(p []byte) error {
-	_ = s.out.SetReadDeadline(time.Time{}) // that of the request is over
-	_ = s.out.SetWriteDeadline(time.Now().Add(writeWithin))
+func (s *eventStream) write(p []byte) error {
+	_ = s.controller.SetReadDeadline(time.Time{}) // the stream outlives the server's ReadTimeout
+	_ = s.controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout))
 	if _, err := s.w.Write(p); err != nil {
 		return err
 	}
-	return s.out.Flush()
+	return s.controller.Flush()
 }
 
-// fail answers a request that could not be carried out.
-func (a *app) fail(w http.ResponseWriter, err error) {
+// writeFailure maps err to an HTTP status and writes the error response.
+func (a *app) writeFailure(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, flags.ErrNotFound):
-		refuse(w, http.StatusNotFound, "not_found", err.Error())
+		writeError(w, http.StatusNotFound, "not_found", err.Error())
 	case errors.Is(err, clusterkit.ErrInvalid):
-		refuse(w, http.StatusBadRequest, "invalid", err.Error())
+		writeError(w, http.StatusBadRequest, "invalid", err.Error())
 	case errors.Is(err, clusterkit.ErrConflict):
-		refuse(w, http.StatusConflict, "conflict", err.Error()+": read it again, and decide anew")
+		writeError(w, http.StatusConflict, "conflict", err.Error()+": read the current version and retry")
 	case errors.Is(err, clusterkit.ErrUnavailable), errors.Is(err, clusterkit.ErrNotReady):
 		w.Header().Set("Retry-After", "1")
-		refuse(w, http.StatusServiceUnavailable, "unavailable", err.Error())
+		writeError(w, http.StatusServiceUnavailable, "unavailable", err.Error())
 	case errors.Is(err, clusterkit.ErrUnknown):
-		refuse(w, http.StatusServiceUnavailable, "outcome_unknown", err.Error())
+		writeError(w, http.StatusServiceUnavailable, "outcome_unknown", err.Error())
 	default:
-		a.logger.Error("a request failed", "error", err)
-		refuse(w, http.StatusInternalServerError, "internal", err.Error())
+		a.logger.Error("request failed", "error", err)
+		writeError(w, http.StatusInternalServerError, "internal", err.Error())
 	}
 }
 
-func refuse(w http.ResponseWriter, status int, code, message string) {
-	respond(w, status, map[string]any{"error": map[string]string{"code": code, "message": message}})
+func writeError(w http.ResponseWriter, status int, code, message string) {
+	writeJSON(w, status, map[string]any{"error": map[string]string{"code": code, "message": message}})
 }
 
-func answer(w http.ResponseWriter, v any) { respond(w, http.StatusOK, v) }
+func writeOK(w http.ResponseWriter, v any) { writeJSON(w, http.StatusOK, v) }
 
-func respond(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // a client that is gone needs no answer
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

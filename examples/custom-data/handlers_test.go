@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
 )
 
-// newApp returns the product on a real cluster of one node.
+// newApp starts the application on a real single-node cluster.
 func newApp(t *testing.T) *app {
 	t.Helper()
 	logger := slog.New(slog.DiscardHandler)
@@ -42,16 +42,22 @@ func newApp(t *testing.T) *app {
 			t.Error(err)
 		}
 	})
+	// Start returns after five seconds even if the node is not a member yet.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := ck.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
 	return a.(*app)
 }
 
-func do(h http.Handler, method, target, body string) (status int, answer string) {
+func serveRequest(h http.Handler, method, target, body string) (status int, response string) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-func TestAPI(t *testing.T) {
+func TestAPI_Responses(t *testing.T) {
 	t.Parallel()
 	h := newApp(t).Handler()
 	for _, c := range []struct {
@@ -71,7 +77,7 @@ func TestAPI(t *testing.T) {
 		{"PUT /flags/dark", `{"percent":101}`, 400, "percent 101"},
 		{"PUT /flags/Dark", `{}`, 400, "a-z 0-9"},
 		{"PUT /flags/dark", `{"prozent":1}`, 400, "prozent"},
-		{"PUT /flags/dark", `{} {}`, 400, "something follows"},
+		{"PUT /flags/dark", `{} {}`, 400, "unexpected data"},
 		{"PUT /flags/dark", ``, 400, `"code":"invalid_body"`},
 		{"PUT /flags/dark", `{"note":"` + strings.Repeat("x", maxBody) + `"}`, 400, "too large"},
 		{"DELETE /flags/dark", "", 200, `"ok"`},
@@ -91,23 +97,23 @@ func TestAPI(t *testing.T) {
 		{"DELETE /services/billing", "", 404, "use GET /flags"},
 	} {
 		method, target, _ := strings.Cut(c.request, " ")
-		status, answer := do(h, method, target, c.body)
-		if status != c.status || !strings.Contains(answer, c.contains) || !json.Valid([]byte(answer)) {
-			t.Errorf("%s %.60s: got %d %.300s, want %d %s", c.request, c.body, status, answer, c.status, c.contains)
+		status, response := serveRequest(h, method, target, c.body)
+		if status != c.status || !strings.Contains(response, c.contains) || !json.Valid([]byte(response)) {
+			t.Errorf("%s %.60s: got %d %.300s, want %d %s", c.request, c.body, status, response, c.status, c.contains)
 		}
 	}
 }
 
-// TestWatch: the stream begins with everything, goes on with changes, resumes
-// where a reader left it, and ends with the node.
-func TestWatch(t *testing.T) {
+// The stream starts with the full state, continues with changes, resumes from an event ID,
+// and closes when the node stops.
+func TestWatch_StreamsAndResumes(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	s := httptest.NewServer(a.Handler())
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	events, id := reader(ctx, t, s.URL+"/watch")
+	events, id := openEventStream(ctx, t, s.URL+"/watch")
 	await := func(events <-chan string, want string) {
 		t.Helper()
 		for e := range events {
@@ -129,14 +135,14 @@ func TestWatch(t *testing.T) {
 	from := id()
 	put("two")
 	await(events, `"name":"two"`)
-	again, _ := reader(ctx, t, s.URL+"/watch?from="+from)
-	if e := <-again; !strings.Contains(e, `"name":"two"`) || strings.Contains(e, `"name":"one"`) {
-		t.Errorf("resumed from %s: %s", from, e)
+	resumed, _ := openEventStream(ctx, t, s.URL+"/watch?from="+from)
+	if e := <-resumed; !strings.Contains(e, `"name":"two"`) || strings.Contains(e, `"name":"one"`) {
+		t.Errorf("first event after version %s = %s, want only flag two", from, e)
 	}
-	lost, _ := reader(ctx, t, s.URL+"/watch?from=1")
-	if e := <-lost; !strings.Contains(e, `"name":"one"`) || !strings.Contains(e, `"name":"two"`) ||
+	fromStart, _ := openEventStream(ctx, t, s.URL+"/watch?from=1")
+	if e := <-fromStart; !strings.Contains(e, `"name":"one"`) || !strings.Contains(e, `"name":"two"`) ||
 		!strings.Contains(e, `"billing"`) {
-		t.Errorf("from the beginning: %s", e)
+		t.Errorf("first event after version 1 = %s, want the full state", e)
 	}
 	if err := a.cluster.Stop(); err != nil {
 		t.Error(err)
@@ -145,8 +151,8 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// reader returns the data of a stream's events, and the id of the last one.
-func reader(ctx context.Context, t *testing.T, url string) (<-chan string, func() string) {
+// openEventStream returns the data of each event, and a function that returns the last event ID.
+func openEventStream(ctx context.Context, t *testing.T, url string) (<-chan string, func() string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -177,20 +183,19 @@ func reader(ctx context.Context, t *testing.T, url string) (<-chan string, func(
 	return events, func() string { mu.Lock(); defer mu.Unlock(); return last }
 }
 
-// TestNumbersAreDistinct: many requests at two nodes that see the same cluster,
-// one of them always a step behind.
-func TestNumbersAreDistinct(t *testing.T) {
+// Two allocators share one cluster. One of them reads stale snapshots, which forces conflicts.
+func TestSequences_UniqueUnderConflicts(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
-	behind := &late{Cluster: a.cluster}
+	behind := &staleCluster{Cluster: a.cluster}
 	nodes := []*sequences{newSequences(a.cluster), newSequences(behind)}
 	const requests, count = 60, 3
 	var mu sync.Mutex
 	var all []uint64
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range requests {
-		asking.Go(func() {
-			first, err := nodes[i%2].take(t.Context(), "x", count)
+		wg.Go(func() {
+			first, err := nodes[i%2].allocate(t.Context(), "x", count)
 			if err != nil {
 				t.Error(err)
 			}
@@ -201,37 +206,38 @@ func TestNumbersAreDistinct(t *testing.T) {
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	slices.Sort(all)
 	for i, n := range all {
 		if n != uint64(i+1) {
-			t.Fatalf("the numbers are %v", all)
+			t.Fatalf("got numbers %v, want 1 to %d without gaps or duplicates", all, len(all))
 		}
 	}
 	if len(all) != requests*count || behind.conflicts == 0 {
-		t.Errorf("%d numbers, %d conflicts", len(all), behind.conflicts)
+		t.Errorf("got %d numbers and %d conflicts, want %d and at least 1", len(all), behind.conflicts, requests*count)
 	}
 }
 
-// late sees every other time what it saw the last time.
-type late struct {
+// staleCluster returns the previous snapshot on every second call, and counts conflicts.
+type staleCluster struct {
 	flags.Cluster
 	mu        sync.Mutex
-	old       *clusterkit.Topology
-	turn      int
+	cached    *clusterkit.Topology
+	calls     int
 	conflicts int
 }
 
-func (l *late) Snapshot() *clusterkit.Topology {
+func (l *staleCluster) Snapshot() *clusterkit.Topology {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.turn++; l.turn%2 == 0 || l.old == nil {
-		l.old = l.Cluster.Snapshot()
+	l.calls++
+	if l.calls%2 == 0 || l.cached == nil {
+		l.cached = l.Cluster.Snapshot()
 	}
-	return l.old
+	return l.cached
 }
 
-func (l *late) CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error {
+func (l *staleCluster) CompareAndSetCustomData(ctx context.Context, key string, version uint64, value []byte) error {
 	err := l.Cluster.CompareAndSetCustomData(ctx, key, version, value)
 	if err != nil {
 		l.mu.Lock()

@@ -14,30 +14,29 @@ import (
 
 const (
 	sequencePrefix = "sequences/"
-	// maxBlock bounds how many numbers one request takes.
+	// maxBlock is the most numbers that one request can allocate.
 	maxBlock = 1_000_000
-	// yieldMin and yieldMax bound the pause after another node was faster.
-	yieldMin = time.Millisecond
-	yieldMax = 50 * time.Millisecond
+	// minBackoff and maxBackoff bound the exponential backoff after a conflict.
+	minBackoff = time.Millisecond
+	maxBackoff = 50 * time.Millisecond
 )
 
-// sequences hand out numbers that no two requests get, at whichever nodes they
-// are made. A key of the metadata holds the next number; each step is decided
-// on what was read, and taken by compare-and-set.
+// sequences allocates numbers that are unique across the cluster. One metadata key per sequence
+// holds the next number, and a node advances it with compare-and-set.
 type sequences struct {
 	cluster flags.Cluster
-	// turn (cap 1) lets one request of this node try at a time: they would only
-	// refuse one another.
-	turn chan struct{}
+	// semaphore admits one request at a time. Concurrent requests on one node would only
+	// conflict with each other.
+	semaphore chan struct{}
 }
 
 func newSequences(c flags.Cluster) *sequences {
-	return &sequences{cluster: c, turn: make(chan struct{}, 1)}
+	return &sequences{cluster: c, semaphore: make(chan struct{}, 1)}
 }
 
-// take returns the first of count numbers in a row. After an error that is not
-// a conflict the numbers may be taken, and belong to nobody: a sequence has gaps.
-func (s *sequences) take(ctx context.Context, name string, count uint64) (uint64, error) {
+// allocate reserves count consecutive numbers and returns the first. After an error the numbers
+// may have been reserved but stay unused, so a sequence can have gaps.
+func (s *sequences) allocate(ctx context.Context, name string, count uint64) (uint64, error) {
 	if !flags.ValidName(name) {
 		return 0, fmt.Errorf("%w: name %.80q: use 1 to 64 of a-z 0-9 . _ -", clusterkit.ErrInvalid, name)
 	}
@@ -45,13 +44,13 @@ func (s *sequences) take(ctx context.Context, name string, count uint64) (uint64
 		return 0, fmt.Errorf("%w: count %d: use 1 to %d", clusterkit.ErrInvalid, count, maxBlock)
 	}
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.semaphore <- struct{}{}:
+		defer func() { <-s.semaphore }()
 	case <-ctx.Done():
 		return 0, fmt.Errorf("%w: %w", clusterkit.ErrUnavailable, ctx.Err())
 	}
-	for pause := yieldMin; ; pause = min(2*pause, yieldMax) {
-		next, version, err := s.next(name)
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		next, version, err := s.readNext(name)
 		if err != nil {
 			return 0, err
 		}
@@ -61,23 +60,23 @@ func (s *sequences) take(ctx context.Context, name string, count uint64) (uint64
 			return next, err
 		}
 		select {
-		//#nosec G404 -- jitter is no secret
-		case <-time.After(rand.N(pause)): // until this node has heard of the other's step
+		//#nosec G404 -- jitter does not need to be unpredictable
+		case <-time.After(rand.N(backoff)): // give this node time to apply the conflicting write
 		case <-ctx.Done():
-			return 0, fmt.Errorf("%w: other nodes were faster: %w", clusterkit.ErrUnavailable, ctx.Err())
+			return 0, fmt.Errorf("%w: repeated conflicts with other nodes: %w", clusterkit.ErrUnavailable, ctx.Err())
 		}
 	}
 }
 
-// next returns the next number and the version of the key that says so.
-func (s *sequences) next(name string) (next, version uint64, err error) {
+// readNext returns the next number of a sequence and the version of its key.
+func (s *sequences) readNext(name string) (next, version uint64, err error) {
 	d := s.cluster.Snapshot().Datum(sequencePrefix + name)
 	if d == nil {
 		return 1, 0, nil
 	}
 	next, err = strconv.ParseUint(string(d.Value), 10, 64)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%s holds %.40q, which is no number: delete it", d.Key, d.Value)
+		return 0, 0, fmt.Errorf("%s holds %.40q, which is not a number: delete the key", d.Key, d.Value)
 	}
 	return next, d.Version, nil
 }

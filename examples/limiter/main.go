@@ -1,91 +1,69 @@
-// Command limiter says how often somebody may do something, all nodes together:
+// Command limiter is a cluster-wide rate limiter that uses one leaky bucket per client.
+// By default a client may send a burst of ten requests, and then one per second.
 //
-//	go run . -id node-1 -http 127.0.0.1:8080 -limiter 127.0.0.1:9080 &
-//	go run . -id node-2 -http 127.0.0.1:8081 -limiter 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	curl -i -X POST localhost:9080/ann # 204: ann may, ten times at once and once a second; 429: not now
+//	go build
+//	./limiter -id node-1 -http 127.0.0.1:8080 -limiter 127.0.0.1:9080 &
+//	./limiter -id node-2 -http 127.0.0.1:8081 -limiter 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -i -X POST localhost:9080/ann # 204 if ann is within the limit, otherwise 429
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
-	"log"
 	"math"
 	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// bucket runs dry at a steady rate. Whoever would have it overflow is refused.
-type bucket struct{ Dry time.Duration } // when it will be, by the Clock
+var errBucketFull = errors.New("the bucket is full")
 
+// limiter has one bucket per client. A bucket drains at a constant rate. Each request adds
+// to it, and a request that would overflow it is rejected.
 type limiter struct {
-	buckets *replica.Table[bucket]
-	burst   int
-	every   time.Duration // one more
-}
-
-func declare(ck *clusterkit.ClusterKit, burst int, every time.Duration) limiter {
-	return limiter{replica.New[bucket](ck, "limits", replica.Options{}), burst, every}
+	buckets  *replica.Table[time.Duration] // when each bucket will be empty, measured by Tx.Clock
+	burst    int                           // capacity of a bucket, in requests
+	interval time.Duration                 // time for one request to drain
 }
 
 func main() {
-	id := flag.String("id", "node-1", "name of this node")
-	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
-	listen := flag.String("limiter", "127.0.0.1:9080", "address of the limiter")
-	join := flag.String("join", "", "http address of any member; the first node has none")
-	burst := flag.Int("burst", 10, "how often at once; the same on all nodes")
-	every := flag.Duration("every", time.Second, "and then once in this time")
-	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	l := declare(ck, *burst, *every)
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	pages := http.NewCrossOriginProtection() // no web site uses up what somebody may
-	server := http.Server{Addr: *listen, Handler: pages.Handler(l.routes()), ReadHeaderTimeout: 5 * time.Second}
-	log.Fatal(server.ListenAndServe())
+	burst := flag.Int("burst", 10, "requests allowed in a burst; use the same value on all nodes")
+	every := flag.Duration("every", time.Second, "interval between requests at the sustained rate")
+	serve.Main("limiter", func(ck *clusterkit.ClusterKit) http.Handler { return newHandler(ck, *burst, *every) })
 }
 
-func (l limiter) routes() http.Handler {
-	m := http.NewServeMux()
-	m.HandleFunc("POST /{who}", func(w http.ResponseWriter, r *http.Request) {
-		switch wait, err := l.allow(r.Context(), r.PathValue("who")); {
-		case err != nil:
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		case wait > 0:
-			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
-			http.Error(w, "too often", http.StatusTooManyRequests)
-		default:
-			w.WriteHeader(http.StatusNoContent)
-		}
-	})
-	return m
+// newHandler declares the bucket table. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit, burst int, interval time.Duration) http.Handler {
+	l := limiter{buckets: replica.New[time.Duration](ck, "limits", replica.Options{}), burst: burst, interval: interval}
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /{client}", l.serveRequest)
+	return mux
 }
 
-var errFull = errors.New("the bucket is full")
-
-// allow counts one more, or returns how long to wait for that.
-func (l limiter) allow(ctx context.Context, who string) (wait time.Duration, err error) {
-	_, err = l.buckets.Update(ctx, who, func(b *bucket, tx *replica.Tx) error {
-		dry := max(b.Dry, tx.Clock) + l.every
-		if wait = dry - tx.Clock - time.Duration(l.burst)*l.every; wait > 0 {
-			return errFull // nothing changes
+// serveRequest counts one request of a client, unless the client is over its limit.
+func (l limiter) serveRequest(w http.ResponseWriter, r *http.Request) {
+	var excess time.Duration
+	_, err := l.buckets.Update(r.Context(), r.PathValue("client"), func(emptyAt *time.Duration, tx *replica.Tx) error {
+		level := max(*emptyAt-tx.Clock, 0) + l.interval
+		excess = level - time.Duration(l.burst)*l.interval
+		if excess > 0 {
+			return errBucketFull // an error aborts the update
 		}
-		b.Dry = dry
-		tx.Expire(dry - tx.Clock) // a dry one is as good as none
+		*emptyAt = tx.Clock + level
+		tx.SetTTL(level) // an empty bucket needs no storage
 		return nil
 	})
-	if errors.Is(err, errFull) {
-		return wait, nil
+	switch {
+	case errors.Is(err, errBucketFull):
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(excess.Seconds()))))
+		http.Error(w, "rate limit exceeded", http.StatusTooManyRequests)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	default:
+		w.WriteHeader(http.StatusNoContent)
 	}
-	return 0, err
 }

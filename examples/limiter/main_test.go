@@ -1,7 +1,8 @@
 package main
 
 import (
-	"net/http/httptest"
+	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -9,47 +10,35 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// TestLimiter: two nodes together let as many through as one may have, and go on when time
-// has passed. Others have buckets of their own.
-func TestLimiter(t *testing.T) {
+// All nodes enforce one limit per client, and the bucket drains over time.
+func TestLimiter_SharesLimitAcrossNodes(t *testing.T) {
 	t.Parallel()
-	const burst, every = 5, 500 * time.Millisecond
-	var on [2]limiter
-	first := nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) {
-		on[0] = declare(ck, burst, every)
+	const burst = 5
+	cluster := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+		return newHandler(ck, burst, time.Hour)
 	})
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP},
-		func(ck *clusterkit.ClusterKit) { on[1] = declare(ck, burst, every) })
-	ask := func(node int, who string) int {
-		w := httptest.NewRecorder()
-		on[node].routes().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "POST", "/"+who, nil))
-		if w.Code != 204 && (w.Code != 429 || w.Header().Get("Retry-After") != "1") {
-			t.Errorf("%d %s, Retry-After %q", w.Code, w.Body, w.Header().Get("Retry-After"))
-		}
-		return w.Code
-	}
-	began := time.Now()
-	var all sync.WaitGroup
-	var let atomic.Int64
+	var requests sync.WaitGroup
+	var allowed atomic.Int64
 	for i := range 40 {
-		all.Go(func() {
-			if ask(i%2, "ann") == 204 {
-				let.Add(1)
+		requests.Go(func() {
+			response := nodetest.Send(t, cluster.App(i%3), "POST /ann")
+			retryAfter, _ := strconv.Atoi(response.Header().Get("Retry-After"))
+			if response.Code == 204 {
+				allowed.Add(1)
+			} else if response.Code != 429 || retryAfter < 3500 || retryAfter > 3600 {
+				t.Errorf("got %d with Retry-After %d, want 429 with about an hour", response.Code, retryAfter)
 			}
 		})
 	}
-	all.Wait()
-	if most := burst + int64(time.Since(began)/every) + 1; let.Load() < burst || let.Load() > most {
-		t.Errorf("%d came through, want %d to %d", let.Load(), burst, most)
+	requests.Wait()
+	if allowed.Load() != burst {
+		t.Errorf("%d requests were allowed, want %d", allowed.Load(), burst)
 	}
-	if ask(0, "bob") != 204 {
-		t.Error("ann has used up what bob may")
-	}
-	for ask(1, "ann") != 204 {
-		if time.Since(began) > time.Minute {
-			t.Fatal("ann is never let through again")
-		}
-	}
+	nodetest.Expect(t, cluster.App(0), "POST /bob", 204)
+	cluster.AdvanceTime(time.Hour)
+	nodetest.Expect(t, cluster.App(1), "POST /ann", 204)
+	nodetest.Expect(t, cluster.App(2), "POST /ann", 429)
 }

@@ -1,99 +1,97 @@
-// Command locks is a lock service that survives its nodes, for owners that may die:
+// Command locks is a replicated lock service. Each lock has a time to live (TTL),
+// so the lock of a crashed owner becomes free again.
 //
-//	go run . -id node-1 -http 127.0.0.1:8080 -locks 127.0.0.1:9080 &
-//	go run . -id node-2 -http 127.0.0.1:8081 -locks 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	curl -X POST 'localhost:9080/locks/report?owner=ann&ttl=30s' # waits until it is ann's, and prints a token
-//	curl -X DELETE 'localhost:9081/locks/report?owner=ann'       # any node
+//	go build
+//	./locks -id node-1 -http 127.0.0.1:8080 -locks 127.0.0.1:9080 &
+//	./locks -id node-2 -http 127.0.0.1:8081 -locks 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -X POST 'localhost:9080/locks/report?owner=ann&ttl=30s' # waits for the lock, prints a token
+//	curl -X DELETE 'localhost:9081/locks/report?owner=ann'       # any node can release it
 //
-// An owner who asks again in time keeps the lock. Tokens grow: send yours along with what
-// you do, and have others refuse lower ones than they have seen.
+// An owner renews a lock by acquiring it again before it expires. Each new owner gets a
+// higher fencing token. Send the token with every operation that the lock protects, and
+// make the receiver reject tokens lower than the highest it has seen.
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
-	"log"
 	"net/http"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-type lock struct { // the zero value is free
+var errHeld = errors.New("another owner holds the lock")
+
+// lock is the state of one named lock. A free lock has no key.
+type lock struct {
 	Owner string
-	Token uint64
+	Token uint64 // fencing token
 }
 
-type service struct{ locks *replica.Table[lock] }
+func main() { serve.Main("locks", newHandler) }
 
-func main() {
-	id := flag.String("id", "node-1", "name of this node")
-	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
-	listen := flag.String("locks", "127.0.0.1:9080", "address of the lock service")
-	join := flag.String("join", "", "http address of any member; the first node has none")
-	flag.Parse()
-	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	s := service{replica.New[lock](ck, "locks", replica.Options{})}
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	pages := http.NewCrossOriginProtection() // no web site takes locks by the browser of somebody who reaches this
-	server := http.Server{Addr: *listen, Handler: pages.Handler(s.routes()), ReadHeaderTimeout: 5 * time.Second}
-	log.Fatal(server.ListenAndServe())
-}
-
-func (s service) routes() http.Handler {
-	m := http.NewServeMux()
-	m.HandleFunc("POST /locks/{name}", func(w http.ResponseWriter, r *http.Request) {
+// newHandler declares the lock table. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit) http.Handler {
+	locks := replica.New[lock](ck, "locks", replica.Options{})
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /locks/{name}", func(w http.ResponseWriter, r *http.Request) {
+		owner := r.FormValue("owner")
 		ttl, err := time.ParseDuration(r.FormValue("ttl"))
-		if err != nil || ttl <= 0 || r.FormValue("owner") == "" {
-			http.Error(w, "use owner=ann&ttl=30s", http.StatusBadRequest)
-		} else if token, err := s.acquire(r.Context(), r.PathValue("name"), r.FormValue("owner"), ttl); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		} else {
-			fmt.Fprintln(w, token)
+		if err != nil || ttl <= 0 || owner == "" {
+			http.Error(w, "missing owner or invalid ttl: use owner=ann&ttl=30s", http.StatusBadRequest)
+			return
 		}
-	})
-	m.HandleFunc("DELETE /locks/{name}", func(w http.ResponseWriter, r *http.Request) {
-		if _, err := s.locks.Update(r.Context(), r.PathValue("name"), func(l *lock, _ *replica.Tx) error {
-			if l.Owner == r.FormValue("owner") {
-				*l = lock{}
-			}
-			return nil
-		}); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
-	return m
-}
-
-// acquire waits until the lock is free, or the owner's already.
-func (s service) acquire(ctx context.Context, name, owner string, ttl time.Duration) (uint64, error) {
-	held := errors.New("another owner holds the lock")
-	for _, err := range s.locks.Watch(ctx, name) { // now, and after each change
+		token, err := acquire(r.Context(), locks, r.PathValue("name"), owner, ttl)
 		if err != nil {
-			return 0, err
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
 		}
-		l, err := s.locks.Update(ctx, name, func(l *lock, tx *replica.Tx) error {
-			if l.Owner == "" {
-				*l = lock{owner, tx.Seq}
+		fmt.Fprintln(w, token) //#nosec G705 -- the token is a number
+	})
+	mux.HandleFunc("DELETE /locks/{name}", func(w http.ResponseWriter, r *http.Request) {
+		_, err := locks.Update(r.Context(), r.PathValue("name"), func(l *lock, tx *replica.Tx) error {
+			if tx.Exists() && l.Owner != r.FormValue("owner") {
+				return errHeld // only the owner releases a lock
 			}
-			if tx.Expire(ttl); l.Owner != owner {
-				return held
-			}
+			tx.Delete()
 			return nil
 		})
-		if !errors.Is(err, held) {
-			return l.Token, err
+		if err != nil && !errors.Is(err, errHeld) {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+	return mux
+}
+
+// acquire blocks until owner holds the lock, and returns the fencing token.
+// If owner already holds the lock, acquire renews it.
+func acquire(ctx context.Context, locks *replica.Table[lock], name, owner string, ttl time.Duration) (uint64, error) {
+	for {
+		acquired, err := locks.Update(ctx, name, func(l *lock, tx *replica.Tx) error {
+			if !tx.Exists() {
+				*l = lock{Owner: owner, Token: tx.Seq}
+			}
+			if l.Owner != owner {
+				return errHeld
+			}
+			tx.SetTTL(ttl)
+			return nil
+		})
+		if !errors.Is(err, errHeld) {
+			return acquired.Token, err
+		}
+		// A new watch starts with the current state, so it cannot miss a release after the Update.
+		for event, err := range locks.Watch(ctx, name) {
+			if err != nil {
+				return 0, err
+			}
+			if event.Type == replica.EventDelete || event.Value.Owner == owner {
+				break
+			}
 		}
 	}
-	return 0, ctx.Err()
 }

@@ -1,63 +1,67 @@
 package main
 
 import (
-	"net/http/httptest"
 	"strconv"
-	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// start starts a node on a folder.
-func start(t *testing.T, dir string) (service, *clusterkit.ClusterKit) {
-	var s service
-	ck := nodetest.Start(t, clusterkit.Options{DataDir: dir}, func(ck *clusterkit.ClusterKit) {
-		s = service{replica.New[lock](ck, "locks", replica.Options{})}
-	})
-	return s, ck
-}
-
-// TestLocks: a lock has one owner at a time, each with a higher token, and goes on to the
-// next when it is given back, or when its owner has died. A restart changes nothing.
-func TestLocks(t *testing.T) {
+// A lock passes to the next owner on release or expiry, and it survives a restart.
+func TestLocks_PassOnWithIncreasingTokens(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	s, ck := start(t, dir)
-	do := func(method, query string) uint64 {
-		w := httptest.NewRecorder()
-		s.routes().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, "/locks/report?"+query, nil))
-		token, err := strconv.ParseUint(strings.TrimSpace(w.Body.String()), 10, 64)
-		if w.Code != 200 || method == "POST" && err != nil {
-			t.Errorf("%s %s: %d %s", method, query, w.Code, w.Body)
-		}
+	cluster := replicatest.NewCluster(t, 3, newHandler)
+	lock := func(node int, owner string) uint64 {
+		body := nodetest.Expect(t, cluster.App(node), "POST /locks/report?ttl=1h&owner="+owner, 200)
+		token, _ := strconv.ParseUint(body, 10, 64)
 		return token
 	}
-	ann := do("POST", "owner=ann&ttl=1h")
-	if again := do("POST", "owner=ann&ttl=1h"); again != ann {
-		t.Errorf("ann asks again and has token %d, want %d", again, ann)
+	ann := lock(0, "ann")
+	nodetest.Expect(t, cluster.App(1), "DELETE /locks/report?owner=eve", 200) // has no effect
+	if again := lock(1, "ann"); again != ann {
+		t.Errorf("after a renewal ann has token %d, want %d", again, ann)
 	}
-	bob := make(chan uint64)
-	go func() { bob <- do("POST", "owner=bob&ttl=10ms") }()
-	do("DELETE", "owner=eve")
-	select {
-	case <-bob:
-		t.Error("bob has the lock, and ann holds it")
-	default:
+	waiter := make(chan uint64)
+	go func() { waiter <- lock(2, "bob") }()
+	nodetest.Expect(t, cluster.App(1), "DELETE /locks/report?owner=ann", 200)
+	bob := <-waiter
+
+	go func() { waiter <- lock(0, "eve") }()
+	cluster.AdvanceTime(2 * time.Hour) // bob never releases the lock
+	eve := <-waiter
+	if ann >= bob || bob >= eve {
+		t.Errorf("got tokens %d, %d and %d, want them to increase", ann, bob, eve)
 	}
-	do("DELETE", "owner=ann")
-	second := <-bob
-	third := do("POST", "owner=eve&ttl=1h") // bob never gives it back
-	if ann >= second || second >= third {
-		t.Errorf("the tokens are %d, %d and %d, want rising ones", ann, second, third)
+
+	token := lock(0, "eve")
+	cluster.Restart(0, 1, 2)
+	if again := lock(0, "eve"); again != token {
+		t.Errorf("after a restart eve has token %d, want %d", again, token)
 	}
-	if err := ck.Stop(); err != nil {
-		t.Fatal(err)
+}
+
+func TestLocks_ExcludeConcurrentOwners(t *testing.T) {
+	t.Parallel()
+	cluster := replicatest.NewCluster(t, 3, newHandler)
+	var owners sync.WaitGroup
+	var holders atomic.Int32
+	for i := range 6 {
+		owners.Go(func() {
+			target := "/locks/report?ttl=1h&owner=" + strconv.Itoa(i)
+			for range 10 {
+				nodetest.Expect(t, cluster.App(i%3), "POST "+target, 200)
+				if holders.Add(1) > 1 {
+					t.Error("two owners hold the lock")
+				}
+				nodetest.Expect(t, cluster.App(i%3), "POST "+target, 200) // renews the lock
+				holders.Add(-1)
+				nodetest.Expect(t, cluster.App(i%3), "DELETE "+target, 200)
+			}
+		})
 	}
-	s, _ = start(t, dir)
-	if again := do("POST", "owner=eve&ttl=1h"); again != third {
-		t.Errorf("after a restart eve has token %d, want %d", again, third)
-	}
+	owners.Wait()
 }

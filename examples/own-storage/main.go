@@ -1,4 +1,12 @@
-// A replicated key-value store in memory: any node takes any request.
+// Command own-storage is an in-memory key-value store that does its own storage and
+// replication. ClusterKit tells each node which partitions it owns and when to copy them.
+// Any node accepts any request and forwards it to the key's primary.
+//
+//	go build
+//	./own-storage -id node-1 -http 127.0.0.1:8080 -kv 127.0.0.1:9080 &
+//	./own-storage -id node-2 -http 127.0.0.1:8081 -kv 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -X POST localhost:9080/set/color/blue
+//	curl localhost:9081/get/color
 package main
 
 import (
@@ -14,12 +22,12 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
-	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 )
 
-// record is a value with the stamp of its write, by which the newest one wins.
+// record is a key, its value, and the stamp of the write. The record with the latest stamp wins.
 type record struct {
 	Key, Value string
 	Stamp      clusterkit.Stamp
@@ -32,31 +40,32 @@ type store struct {
 }
 
 func main() {
-	id := flag.String("id", "node-1", "name of this node")
-	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
-	kv := flag.String("kv", "127.0.0.1:9080", "address of the store")
-	join := flag.String("join", "", "http address of any member; the first node has none")
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("kv", "127.0.0.1:9080", "address of the store")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
 	flag.Parse()
+
 	s, err := newStore(clusterkit.Options{
-		NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id,
-		Services: map[string]string{"kv": *kv}, // tells the others where this store listens
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+		Services: map[string]string{"kv": *addr}, // advertise the store's address to other nodes
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	pages := http.NewCrossOriginProtection() // no web site writes by the browser of somebody who reaches this
-	server := http.Server{Addr: *kv, Handler: pages.Handler(s.routes()), ReadHeaderTimeout: 5 * time.Second}
-	go func() { log.Fatal(server.ListenAndServe()) }()
-	if err := s.ck.Start(); err != nil {
+
+	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
+	// Other nodes replicate through the handler, so it must serve for as long as the node runs.
+	if err := serve.Run(s.ck, serve.Config{Addr: *addr, Handler: s.routes(), ServesPeers: true}); err != nil {
 		log.Fatal(err)
 	}
-	<-s.ck.Done()
-	log.Fatal(s.ck.Err())
 }
 
+// newStore creates a store and its node, and registers the hooks. It does not start the node.
 func newStore(o clusterkit.Options) (*store, error) {
 	s := &store{data: make(map[int]map[string]record)}
-	o.Volatile = true // the data dies with the process, and whoever has none must not pass for complete
+	// A restart loses the data, so a restarted node must copy its partitions again.
+	o.Volatile = true
 	ck, err := clusterkit.NewClusterKit(o)
 	if err != nil {
 		return nil, err
@@ -65,7 +74,8 @@ func newStore(o clusterkit.Options) (*store, error) {
 	ck.OnTransition(func(ctx context.Context, t clusterkit.Transition) error {
 		switch t.After {
 		case clusterkit.RoleLearner:
-			return s.copyPartition(ctx, t) // nil makes this replica in-sync, an error is tried again
+			// Returning nil marks this replica in-sync. After an error, ClusterKit calls the hook again.
+			return s.copyPartition(ctx, t)
 		case clusterkit.RoleNone:
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -84,26 +94,32 @@ func (s *store) routes() http.Handler {
 	mux.HandleFunc("POST /replicate", s.replicate)
 	mux.HandleFunc("GET /copy/{partition}/{version}", s.serveCopy)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Who sent the request on may know of a newer topology: see answer.
+		// A forwarded request carries the sender's topology version. Catch up first, or two
+		// nodes could forward the request back and forth.
 		if version, err := strconv.ParseUint(r.Header.Get("Version"), 10, 64); err == nil {
-			_ = s.ck.WaitVersion(r.Context(), version)
+			if err := s.ck.WaitVersion(r.Context(), version); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+				return
+			}
 		}
 		mux.ServeHTTP(w, r)
 	})
 }
 
+// set writes a key on the primary and replicates it before responding.
 func (s *store) set(w http.ResponseWriter, r *http.Request) {
 	key, value := r.PathValue("key"), r.PathValue("value")
-	err := s.ck.Write(r.Context(), key, func(ctx context.Context, o clusterkit.Owned) error {
-		rec := record{key, value, o.Stamp}
+	err := s.ck.Write(r.Context(), key, func(ctx context.Context, o clusterkit.Ownership) error {
+		rec := record{Key: key, Value: value, Stamp: o.Stamp}
 		s.put(rec)
 		return o.Replicate(ctx, func(ctx context.Context, n clusterkit.Node) error {
 			return call(ctx, n, "POST", "/replicate", rec, nil)
 		})
 	})
-	s.answer(w, r, "", err)
+	s.respond(w, r, "", err)
 }
 
+// get reads a key on the primary.
 func (s *store) get(w http.ResponseWriter, r *http.Request) {
 	var rec record
 	err := s.ck.Read(r.Context(), r.PathValue("key"), func(p *clusterkit.Partition) error {
@@ -112,19 +128,23 @@ func (s *store) get(w http.ResponseWriter, r *http.Request) {
 		rec = s.data[p.Index][r.PathValue("key")]
 		return nil
 	})
-	s.answer(w, r, rec.Value, err)
+	s.respond(w, r, rec.Value, err)
 }
 
-// replicate stores what a partition's owner sends.
+// replicate stores a record sent by the partition's primary. Apply rejects a former primary.
 func (s *store) replicate(w http.ResponseWriter, r *http.Request) {
 	var rec record
 	err := json.NewDecoder(r.Body).Decode(&rec)
 	if err == nil {
-		err = s.ck.Apply(r.Context(), rec.Stamp, func() error { s.put(rec); return nil })
+		err = s.ck.ApplyReplicated(r.Context(), rec.Stamp, func() error {
+			s.put(rec)
+			return nil
+		})
 	}
-	s.answer(w, r, "", err)
+	s.respond(w, r, "", err)
 }
 
+// put stores rec unless the store has a later record for the key.
 func (s *store) put(rec record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,10 +158,14 @@ func (s *store) put(rec record) {
 	}
 }
 
-// serveCopy answers copyPartition of another node.
+// serveCopy sends all records of a partition to a node that runs copyPartition.
 func (s *store) serveCopy(w http.ResponseWriter, r *http.Request) {
-	partition, _ := strconv.Atoi(r.PathValue("partition"))
-	version, _ := strconv.ParseUint(r.PathValue("version"), 10, 64)
+	partition, partitionErr := strconv.Atoi(r.PathValue("partition"))
+	version, versionErr := strconv.ParseUint(r.PathValue("version"), 10, 64)
+	if partitionErr != nil || versionErr != nil {
+		http.Error(w, "invalid partition or version: use integers", http.StatusBadRequest)
+		return
+	}
 	var records []record
 	err := s.ck.ServeCopy(r.Context(), partition, version, func() error {
 		s.mu.Lock()
@@ -151,13 +175,14 @@ func (s *store) serveCopy(w http.ResponseWriter, r *http.Request) {
 		}
 		return nil
 	})
-	body, _ := json.Marshal(records)
-	s.answer(w, r, string(body), err)
+	body, _ := json.Marshal(records) // strings and integers always encode
+	s.respond(w, r, string(body), err)
 }
 
+// copyPartition fetches a partition from its primary.
 func (s *store) copyPartition(ctx context.Context, t clusterkit.Transition) error {
 	if t.Primary == nil {
-		return errors.New("nobody to copy from")
+		return errors.New("the partition has no primary to copy from")
 	}
 	var records []record
 	err := call(ctx, *t.Primary, "GET", fmt.Sprintf("/copy/%d/%d", t.Partition, t.Version), nil, &records)
@@ -167,7 +192,7 @@ func (s *store) copyPartition(ctx context.Context, t clusterkit.Transition) erro
 	return err
 }
 
-// splitPartition moves what belongs to the new one of two partitions, while nobody writes.
+// splitPartition moves records into the new child partition. ClusterKit blocks writes until it returns.
 func (s *store) splitPartition(_ context.Context, split clusterkit.Split) error {
 	s.mu.Lock()
 	var moved []record
@@ -185,24 +210,25 @@ func (s *store) splitPartition(_ context.Context, split clusterkit.Split) error 
 	return nil
 }
 
-// answer sends the answer, or the request on to the node that can give it.
-func (s *store) answer(w http.ResponseWriter, r *http.Request, text string, err error) {
-	if not, ok := errors.AsType[*clusterkit.NotPrimaryError](err); ok && not.Primary != nil {
-		r.Header.Set("Version", strconv.FormatUint(not.Version, 10))
-		owner := &url.URL{Scheme: "http", Host: not.Primary.Service("kv")}
-		httputil.NewSingleHostReverseProxy(owner).ServeHTTP(w, r)
+// respond writes text or err. If another node is the primary, it forwards the request there.
+func (s *store) respond(w http.ResponseWriter, r *http.Request, text string, err error) {
+	notPrimary, ok := errors.AsType[*clusterkit.NotPrimaryError](err)
+	if ok && notPrimary.Primary != nil {
+		r.Header.Set("Version", strconv.FormatUint(notPrimary.Version, 10))
+		primary := &url.URL{Scheme: "http", Host: notPrimary.Primary.Service("kv")}
+		httputil.NewSingleHostReverseProxy(primary).ServeHTTP(w, r)
 		return
 	}
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable) // try again
+		http.Error(w, err.Error(), http.StatusServiceUnavailable) // the client should retry
 		return
 	}
-	// Without this a browser may take a value for a page.
+	// Prevent browsers from interpreting a value as HTML.
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	fmt.Fprint(w, text)
 }
 
-// call asks the store of another node.
+// call sends body as JSON to the store on node n. It decodes the response into result unless that is nil.
 func call(ctx context.Context, n clusterkit.Node, method, path string, body, result any) error {
 	data, err := json.Marshal(body)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
-	"github.com/skshohagmiah/clusterkit/internal/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 )
 
 const (
@@ -26,13 +26,13 @@ const (
 	clients    = 8
 )
 
-// lab is the program on hosts of a simulated network, in virtual time.
-type lab struct {
-	network *simnet.Network
-	dir     string
-	stores  []*store
-	ends    map[int]func() // by node
-	http    *http.Client   // as http.DefaultClient, which the program uses
+// simCluster runs the example on a simulated network in virtual time.
+type simCluster struct {
+	network   *simnet.Network
+	dir       string
+	stores    []*store
+	stopFuncs map[int]func() // by node number
+	http      *http.Client   // also installed as http.DefaultClient, which the example uses
 }
 
 type clock struct{ began time.Time }
@@ -41,7 +41,7 @@ func (c clock) Now() time.Duration { return time.Since(c.began) }
 
 func ip(i int) string { return fmt.Sprintf("10.0.0.%d", i) }
 
-func (l *lab) start(t *testing.T, c clock, i int) {
+func (l *simCluster) start(t *testing.T, c clock, i int) {
 	t.Helper()
 	join := ""
 	if i > 1 {
@@ -64,33 +64,33 @@ func (l *lab) start(t *testing.T, c clock, i int) {
 	}
 	server := &http.Server{Handler: s.routes(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(listener) }) // ends with Close
-	l.ends[i] = sync.OnceFunc(func() {
+	serving.Go(func() { _ = server.Serve(listener) }) // returns after Close
+	l.stopFuncs[i] = sync.OnceFunc(func() {
 		_ = s.ck.Stop()
 		_ = server.Close()
 		serving.Wait()
 	})
-	t.Cleanup(l.ends[i])
+	t.Cleanup(l.stopFuncs[i])
 	if err := s.ck.Start(); err != nil {
 		t.Fatal(err)
 	}
 	l.stores = append(l.stores, s)
 }
 
-// restart ends a node's process and starts it again, and waits until it has copied
-// what it is to hold: the data dies with the process.
-func (l *lab) restart(t *testing.T, c clock, i int) {
+// restart stops and starts a node, which loses its in-memory data. It waits until the node has
+// copied its partitions again.
+func (l *simCluster) restart(t *testing.T, c clock, i int) {
 	t.Helper()
-	l.ends[i]()
+	l.stopFuncs[i]()
 	l.start(t, c, i)
 	if err := l.stores[0].ck.WaitVersion(t.Context(), l.stores[len(l.stores)-1].ck.Snapshot().Version); err != nil {
 		t.Fatal(err)
 	}
-	l.await(t, "a restarted node's copies", settled)
+	l.await(t, "the restarted node to catch up", isStable)
 }
 
-// ask has a random node carry a request out, until one does.
-func (l *lab) ask(ctx context.Context, rng *rand.Rand, method, path string) (string, error) {
+// request sends a request to random nodes until one returns status 200 or ctx is done.
+func (l *simCluster) request(ctx context.Context, rng *rand.Rand, method, path string) (string, error) {
 	for {
 		r, err := http.NewRequestWithContext(ctx, method, "http://"+ip(1+rng.IntN(nodes))+":9080"+path, nil)
 		if err != nil {
@@ -100,7 +100,8 @@ func (l *lab) ask(ctx context.Context, rng *rand.Rand, method, path string) (str
 		if err == nil {
 			var body []byte
 			body, err = io.ReadAll(resp.Body)
-			if err = errors.Join(err, resp.Body.Close()); err == nil && resp.StatusCode == http.StatusOK {
+			err = errors.Join(err, resp.Body.Close())
+			if err == nil && resp.StatusCode == http.StatusOK {
 				return string(body), nil
 			}
 		}
@@ -112,19 +113,19 @@ func (l *lab) ask(ctx context.Context, rng *rand.Rand, method, path string) (str
 	}
 }
 
-// client writes to keys of its own, and reads each before it writes it again.
-func (l *lab) client(t *testing.T, ctx context.Context, c int, written map[string]string) {
-	rng := rand.New(rand.NewPCG(uint64(c), 1)) //#nosec G404 -- a test's
+// runClient writes keys that no other client uses. It verifies each key before overwriting it.
+func (l *simCluster) runClient(t *testing.T, ctx context.Context, c int, written map[string]string) {
+	rng := rand.New(rand.NewPCG(uint64(c), 1)) //#nosec G404 -- the test needs a repeatable sequence
 	for n := 1; ctx.Err() == nil; n++ {
 		key := fmt.Sprintf("%d-%d", c, rng.IntN(500))
 		value := fmt.Sprintf("v%d", n)
 		if before, ok := written[key]; ok {
-			if found, err := l.ask(context.WithoutCancel(ctx), rng, http.MethodGet, "/get/"+key); err != nil ||
+			if found, err := l.request(context.WithoutCancel(ctx), rng, http.MethodGet, "/get/"+key); err != nil ||
 				found != before {
-				t.Errorf("%s is %q (%v), and %q was acknowledged", key, found, err, before)
+				t.Errorf("get %s = %q, %v; want the acknowledged value %q", key, found, err, before)
 			}
 		}
-		if _, err := l.ask(context.WithoutCancel(ctx), rng, http.MethodPost, "/set/"+key+"/"+value); err != nil {
+		if _, err := l.request(context.WithoutCancel(ctx), rng, http.MethodPost, "/set/"+key+"/"+value); err != nil {
 			t.Error(err)
 		}
 		written[key] = value
@@ -132,31 +133,32 @@ func (l *lab) client(t *testing.T, ctx context.Context, c int, written map[strin
 	}
 }
 
-// settled reports whether everything is where it is to be.
-func settled(top *clusterkit.Topology) bool {
+// isStable reports whether all nodes have joined, and every partition has a primary, two in-sync
+// replicas and no move in progress.
+func isStable(top *clusterkit.Topology) bool {
 	for _, p := range top.Partitions {
 		if p.Primary == "" || p.Move != nil || p.InSync() < 2 {
 			return false
 		}
 	}
-	return top.Founded() && len(top.Nodes) == nodes
+	return top.Bootstrapped() && len(top.Nodes) == nodes
 }
 
-func (l *lab) await(t *testing.T, what string, ok func(*clusterkit.Topology) bool) {
+func (l *simCluster) await(t *testing.T, what string, ok func(*clusterkit.Topology) bool) {
 	t.Helper()
 	for end := time.Now().Add(5 * time.Minute); !ok(l.stores[0].ck.Snapshot()); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("in vain waits for", what)
+			t.Fatal("timed out waiting for", what)
 		}
 	}
 }
 
-// move has roles and replicas of random partitions moved, and returns how many
-// moves there were.
-func (l *lab) move(t *testing.T, rng *rand.Rand, count int) {
+// movePartitions starts count moves of random partitions to random nodes. It also splits all
+// partitions twice: after a quarter of the moves, and after half.
+func (l *simCluster) movePartitions(t *testing.T, rng *rand.Rand, count int) {
 	ck := l.stores[0].ck
 	for done, split := 0, 0; done < count; {
-		if split < 2 && done > (split+1)*count/4 { // each partition becomes two, as soon as it rests
+		if split < 2 && done > (split+1)*count/4 { // the split is retried while moves conflict with it
 			if err := ck.Admin().SplitPartitions(t.Context(), partitions<<(split+1)); err == nil {
 				split++
 			} else if !errors.Is(err, clusterkit.ErrConflict) {
@@ -172,7 +174,8 @@ func (l *lab) move(t *testing.T, rng *rand.Rand, count int) {
 			time.Sleep(time.Millisecond)
 			continue
 		}
-		switch err := ck.Admin().MovePartition(t.Context(), p.ID, "", to); {
+		err := ck.Admin().MovePartition(t.Context(), p.ID, "", to)
+		switch {
 		case err == nil:
 			done++
 		case !errors.Is(err, clusterkit.ErrConflict):
@@ -182,21 +185,20 @@ func (l *lab) move(t *testing.T, rng *rand.Rand, count int) {
 	}
 }
 
-// TestPlannedMovesLoseNothing: the program of the README, through moves of roles
-// and replicas under load, and then a restart of one node after the other: every value
-// that was acknowledged is found, by every read after it.
+// TestPlannedMovesLoseNothing moves primaries and replicas under load, and then restarts nodes one
+// at a time. Every read must return the last acknowledged value.
 func TestPlannedMovesLoseNothing(t *testing.T) {
 	defer func(before *http.Client) { http.DefaultClient = before }(http.DefaultClient)
 	defer func(before http.RoundTripper) { http.DefaultTransport = before }(http.DefaultTransport)
-	dir, err := os.MkdirTemp("/dev/shm", "clusterkit-own-storage-") // in memory: the disk's time is real
+	dir, err := os.MkdirTemp("/dev/shm", "clusterkit-own-storage-") // tmpfs, because disk I/O takes real time
 	if err != nil {
 		dir = t.TempDir()
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	bubble.Test(t, func(t *testing.T) {
-		// after the nodes have stopped: timers of libraries have a last word
+		// After the nodes stop, let the remaining timers of their libraries fire.
 		t.Cleanup(func() { time.Sleep(time.Minute) })
-		l := &lab{network: simnet.New(1), dir: dir, ends: make(map[int]func())}
+		l := &simCluster{network: simnet.New(1), dir: dir, stopFuncs: make(map[int]func())}
 		l.network.SetDelay(200*time.Microsecond, 200*time.Microsecond)
 		from := l.network.Host("10.0.1.1")
 		transport := &http.Transport{
@@ -212,45 +214,47 @@ func TestPlannedMovesLoseNothing(t *testing.T) {
 		for i := 1; i <= nodes; i++ {
 			l.start(t, c, i)
 		}
-		l.await(t, "the cluster to form", settled)
+		l.await(t, "the cluster to form", isStable)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		written := make([]map[string]string, clients)
 		var load sync.WaitGroup
 		for i := range written {
 			written[i] = make(map[string]string)
-			load.Go(func() { l.client(t, ctx, i, written[i]) })
+			load.Go(func() { l.runClient(t, ctx, i, written[i]) })
 		}
-		epochs := epochsOf(l.stores[0].ck.Snapshot())
-		moves := 2_000 // as many as the README promises
-		if bubble.Watched || testing.Short() {
-			moves = 200 // `make sim` plays them all
+		epochs := sumEpochs(l.stores[0].ck.Snapshot())
+		moves := 2_000 // the full run
+		if bubble.RaceEnabled || testing.Short() {
+			moves = 200 // `make sim` runs all of them
 		}
-		l.move(t, rand.New(rand.NewPCG(1, 1)), moves) //#nosec G404 -- a test's
+		l.movePartitions(t, rand.New(rand.NewPCG(1, 1)), moves) //#nosec G404 -- the test needs a repeatable sequence
 		cancel()
 		load.Wait()
-		l.await(t, "the last moves", settled)
-		for i := 2; i <= nodes; i++ { // without writes, which would have found out who lacks them
+		l.await(t, "the last moves", isStable)
+		for i := 2; i <= nodes; i++ { // no writes run here, because a write could repair a missing key
 			l.restart(t, c, i)
 		}
-		total, rng := 0, rand.New(rand.NewPCG(2, 2)) //#nosec G404 -- a test's
+		total := 0
+		rng := rand.New(rand.NewPCG(2, 2)) //#nosec G404 -- the test needs a repeatable sequence
 		for _, own := range written {
 			for key, value := range own {
 				total++
-				if found, err := l.ask(t.Context(), rng, http.MethodGet, "/get/"+key); err != nil || found != value {
-					t.Errorf("in the end %s is %q (%v), and %q was acknowledged", key, found, err, value)
+				found, err := l.request(t.Context(), rng, http.MethodGet, "/get/"+key)
+				if err != nil || found != value {
+					t.Errorf("final get %s = %q, %v; want the acknowledged value %q", key, found, err, value)
 				}
 			}
 		}
 		top := l.stores[0].ck.Snapshot()
-		t.Logf("%d keys, %d new owners", total, epochsOf(top)-epochs)
-		if owners := epochsOf(top) - epochs; total < 100 || owners < uint64(moves)/4 {
-			t.Errorf("%d keys and %d new owners show little", total, owners)
+		t.Logf("%d keys, %d new owners", total, sumEpochs(top)-epochs)
+		if owners := sumEpochs(top) - epochs; total < 100 || owners < uint64(moves)/4 {
+			t.Errorf("got %d keys and %d primary changes, want at least 100 and %d", total, owners, moves/4)
 		}
 	})
 }
 
-func epochsOf(top *clusterkit.Topology) (sum uint64) {
+func sumEpochs(top *clusterkit.Topology) (sum uint64) {
 	for _, p := range top.Partitions {
 		sum += p.Epoch
 	}

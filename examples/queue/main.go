@@ -1,99 +1,125 @@
-// Command queue gives work to workers that may die: what is not done in time the next one gets.
+// Command queue is a replicated work queue with at-least-once delivery. A worker takes a
+// job for a limited time. If it does not complete the job in time, another worker gets it.
 //
-//	go run . -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
-//	go run . -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	curl -d 'work=write to ann' localhost:9080/mail  # puts a job into the queue mail
-//	curl -X POST 'localhost:9081/mail/take?hold=30s' # any node: "17 write to ann"; 204: nothing is to be done
-//	curl -X DELETE localhost:9080/mail/17            # it is done; 409: too late, somebody else has it
+//	go build
+//	./queue -id node-1 -http 127.0.0.1:8080 -queue 127.0.0.1:9080 &
+//	./queue -id node-2 -http 127.0.0.1:8081 -queue 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	curl -d 'work=write to ann' localhost:9080/mail  # adds a job to the queue "mail"
+//	curl -X POST 'localhost:9081/mail/take?hold=30s' # prints a receipt and the work; 204 if there is no job
+//	curl -X DELETE localhost:9080/mail/RECEIPT       # completes the job; 409 if the hold has expired
 package main
 
 import (
-	"flag"
+	"crypto/rand"
+	"errors"
 	"fmt"
-	"log"
 	"net/http"
-	"slices"
+	"net/url"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-type job struct {
-	Try   uint64 // a new one each time that it is given out
-	Work  string
-	Until time.Duration // somebody has it until then, by the Clock
+var errNoJob = errors.New("no job is available")
+
+// service stores each job under its own key. The name of the queue is the hash tag of all its keys.
+type service struct {
+	ck      *clusterkit.ClusterKit
+	lastIDs *replica.Table[uint64] // queue: the ID of its newest job
+	jobs    *replica.Table[string] // {queue}ID: the work
+	holds   *replica.Table[string] // {queue}receipt: the key of a job; expires with the hold
 }
 
-func main() {
-	id := flag.String("id", "node-1", "name of this node")
-	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
-	listen := flag.String("queue", "127.0.0.1:9080", "address of the queues")
-	join := flag.String("join", "", "http address of any member; the first node has none")
-	flag.Parse()
-	o := clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id}
-	ck, err := clusterkit.NewClusterKit(o)
-	if err != nil {
-		log.Fatal(err)
+func main() { serve.Main("queue", newHandler) }
+
+// newHandler declares the tables. Call it before the node starts.
+func newHandler(ck *clusterkit.ClusterKit) http.Handler {
+	s := service{
+		ck:      ck,
+		lastIDs: replica.New[uint64](ck, "last-ids", replica.Options{}),
+		jobs:    replica.New[string](ck, "jobs", replica.Options{}),
+		holds:   replica.New[string](ck, "holds", replica.Options{}),
 	}
-	queues := replica.New[[]job](ck, "queues", replica.Options{})
-	if err := ck.Start(); err != nil {
-		log.Fatal(err)
-	}
-	pages := http.NewCrossOriginProtection() // no web site takes work by the browser of somebody who reaches this
-	server := http.Server{Addr: *listen, Handler: pages.Handler(routes(queues)), ReadHeaderTimeout: 5 * time.Second}
-	log.Fatal(server.ListenAndServe())
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /{queue}", s.enqueue)
+	mux.HandleFunc("POST /{queue}/take", s.take)
+	mux.HandleFunc("DELETE /{queue}/{receipt}", s.complete)
+	return mux
 }
 
-func routes(queues *replica.Table[[]job]) http.Handler {
-	m := http.NewServeMux()
-	for pattern, change := range map[string]func(*http.Request, *[]job, *replica.Tx) (said string, status int){
-		"POST /{queue}": put, "POST /{queue}/take": take, "DELETE /{queue}/{try}": done,
-	} {
-		m.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			said, status := "", http.StatusOK
-			_, err := queues.Update(r.Context(), r.PathValue("queue"), func(q *[]job, tx *replica.Tx) error {
-				if said, status = change(r, q, tx); status != http.StatusOK {
-					return fmt.Errorf("nothing changes")
-				}
-				return nil
-			})
-			if err != nil && status == http.StatusOK {
-				said, status = err.Error(), http.StatusServiceUnavailable
-			}
-			w.WriteHeader(status)
-			fmt.Fprint(w, said) //#nosec G705 -- a job follows its number: no browser takes that for a page
-		})
+// enqueue appends a job to the queue. The IDs are padded, so that the keys sort by age.
+func (s service) enqueue(w http.ResponseWriter, r *http.Request) {
+	tag := url.PathEscape(r.PathValue("queue")) // a tag must not contain braces
+	id, err := s.lastIDs.Update(r.Context(), tag, func(id *uint64, _ *replica.Tx) error {
+		*id++
+		return nil
+	})
+	if err == nil {
+		err = s.jobs.Set(r.Context(), fmt.Sprintf("{%s}%020d", tag, id), r.FormValue("work"))
 	}
-	return m
+	respond(w, "", err)
 }
 
-func put(r *http.Request, q *[]job, _ *replica.Tx) (string, int) {
-	if len(*q) >= 1000 || len(r.FormValue("work")) > 1000 { // so it stays within a change, also when all are taken
-		return "a queue has room for 1,000 jobs of 1,000 bytes", http.StatusInsufficientStorage
-	}
-	*q = append(*q, job{Work: r.FormValue("work")})
-	return "", http.StatusOK
-}
-
-func take(r *http.Request, q *[]job, tx *replica.Tx) (string, int) {
+// take delivers the oldest job that no worker holds.
+func (s service) take(w http.ResponseWriter, r *http.Request) {
 	hold, err := time.ParseDuration(r.FormValue("hold"))
-	if err != nil {
-		return "use hold=30s", http.StatusBadRequest
+	if err != nil || hold <= 0 {
+		http.Error(w, "invalid hold: use a positive duration, such as hold=30s", http.StatusBadRequest)
+		return
 	}
-	i := slices.IndexFunc(*q, func(j job) bool { return j.Until <= tx.Clock })
-	if i < 0 {
-		return "", http.StatusNoContent
-	}
-	(*q)[i].Try, (*q)[i].Until = tx.Seq, tx.Clock+hold
-	return fmt.Sprint(tx.Seq, " ", (*q)[i].Work), http.StatusOK
+	tag, receipt := url.PathEscape(r.PathValue("queue")), rand.Text()
+	var work string
+	err = replica.Transact(r.Context(), s.ck, tag, func(txn *replica.Txn) error {
+		held := make(map[string]bool)
+		for entry, err := range s.holds.In(txn).Scan("{" + tag + "}") {
+			if err != nil {
+				return err
+			}
+			held[entry.Value] = true
+		}
+		for job, err := range s.jobs.In(txn).Scan("{"+tag+"}", replica.Limit(len(held)+1)) {
+			if err != nil {
+				return err
+			}
+			if !held[job.Key] {
+				work = job.Value
+				return s.holds.In(txn).Set("{"+tag+"}"+receipt, job.Key, replica.WithTTL(hold))
+			}
+		}
+		return errNoJob
+	})
+	respond(w, receipt+" "+work, err)
 }
 
-func done(r *http.Request, q *[]job, _ *replica.Tx) (string, int) {
-	i := slices.IndexFunc(*q, func(j job) bool { return j.Try > 0 && fmt.Sprint(j.Try) == r.PathValue("try") })
-	if i < 0 {
-		return "too late", http.StatusConflict
+// complete removes a job and its hold, unless the hold has expired.
+func (s service) complete(w http.ResponseWriter, r *http.Request) {
+	tag := url.PathEscape(r.PathValue("queue"))
+	holdKey := "{" + tag + "}" + r.PathValue("receipt")
+	err := replica.Transact(r.Context(), s.ck, tag, func(txn *replica.Txn) error {
+		jobKey, err := s.holds.In(txn).Get(holdKey)
+		if err != nil {
+			return err
+		}
+		return errors.Join(s.jobs.In(txn).Delete(jobKey), s.holds.In(txn).Delete(holdKey))
+	})
+	respond(w, "", err)
+}
+
+// respond sends text if err is nil, and otherwise the status code for err.
+func respond(w http.ResponseWriter, text string, err error) {
+	switch {
+	case errors.Is(err, errNoJob):
+		w.WriteHeader(http.StatusNoContent)
+	case errors.Is(err, replica.ErrNotFound):
+		http.Error(w, "unknown receipt: the job is complete or the hold has expired", http.StatusConflict)
+	case errors.Is(err, replica.ErrTooLarge):
+		http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	default:
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		fmt.Fprint(w, text) //#nosec G705 -- the response is plain text
 	}
-	*q = slices.Delete(*q, i, i+1)
-	return "", http.StatusOK
 }

@@ -1,55 +1,63 @@
 package main
 
 import (
-	"net/http/httptest"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
-	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// TestQueue: jobs are given out in their order, each to one worker, and again when that has
-// not done it in time. Then its word counts no more.
-func TestQueue(t *testing.T) {
+// Jobs are delivered in order. After a redelivery, the first worker cannot complete the job.
+func TestQueue_RedeliversAfterHoldExpires(t *testing.T) {
 	t.Parallel()
-	var on [2]*replica.Table[[]job]
-	declare := func(i int) func(*clusterkit.ClusterKit) {
-		return func(ck *clusterkit.ClusterKit) { on[i] = replica.New[[]job](ck, "queues", replica.Options{}) }
-	}
-	first := nodetest.Start(t, clusterkit.Options{}, declare(0))
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP}, declare(1))
-	ask := func(node int, method, path string, status int) (try, work string) {
+	cluster := replicatest.NewCluster(t, 3, newHandler)
+	take := func(hold, want string) (receipt string) {
 		t.Helper()
-		w := httptest.NewRecorder()
-		routes(on[node]).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
-		if w.Code != status && status != 0 {
-			t.Errorf("%s %s: %d %s, want %d", method, path, w.Code, w.Body, status)
+		receipt, work, _ := strings.Cut(nodetest.Expect(t, cluster.App(1), "POST /mail/take?hold="+hold, 200), " ")
+		if work != want {
+			t.Errorf("got job %q, want %q", work, want)
 		}
-		try, work, _ = strings.Cut(w.Body.String(), " ")
-		return try, work
+		return receipt
 	}
-	ask(0, "POST", "/mail?work=a", 200)
-	ask(1, "POST", "/mail?work=b", 200)
-	ask(1, "POST", "/mail?work="+strings.Repeat("c", 1001), 507)
-	slow, a := ask(0, "POST", "/mail/take?hold=100ms", 200)
-	quick, b := ask(1, "POST", "/mail/take?hold=1h", 200)
-	if a != "a" || b != "b" {
-		t.Errorf("the jobs are %q and %q, want a and b", a, b)
+	nodetest.Expect(t, cluster.App(0), "POST /mail?work=a", 200)
+	nodetest.Expect(t, cluster.App(2), "POST /mail?work=b", 200)
+	nodetest.Expect(t, cluster.App(0), "POST /mail/take?hold=soon", 400)
+	nodetest.Expect(t, cluster.App(0), "POST /mail%7D/take?hold=1h", 204) // another queue
+	slow := take("10m", "a")
+	quick := take("1h", "b")
+	nodetest.Expect(t, cluster.App(0), "POST /mail/take?hold=1h", 204)
+	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+quick, 200)
+	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+quick, 409)
+
+	cluster.Kill(2)
+	cluster.AdvanceTime(11 * time.Minute)
+	second := take("1h", "a")
+	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+slow, 409)
+	nodetest.Expect(t, cluster.App(0), "DELETE /mail/"+second, 200)
+	cluster.AdvanceTime(2 * time.Hour)
+	nodetest.Expect(t, cluster.App(0), "POST /mail/take?hold=1h", 204)
+}
+
+func TestQueue_GivesConcurrentWorkersDifferentJobs(t *testing.T) {
+	t.Parallel()
+	cluster := replicatest.NewCluster(t, 3, newHandler)
+	const jobs = 30
+	for i := range jobs {
+		nodetest.Expect(t, cluster.App(0), fmt.Sprint("POST /mail?work=", i), 200)
 	}
-	ask(1, "POST", "/mail/take?hold=soon", 400)
-	ask(1, "DELETE", "/mail/"+quick, 200)
-	ask(1, "DELETE", "/mail/"+quick, 409)
-	next, again := "", ""
-	for end := time.Now().Add(time.Minute); again == "" && time.Now().Before(end); {
-		next, again = ask(1, "POST", "/mail/take?hold=1h", 0)
+	var workers sync.WaitGroup
+	var taken sync.Map
+	for i := range jobs {
+		workers.Go(func() {
+			_, work, _ := strings.Cut(nodetest.Expect(t, cluster.App(i%3), "POST /mail/take?hold=1h", 200), " ")
+			if _, duplicate := taken.LoadOrStore(work, true); duplicate {
+				t.Errorf("two workers hold job %q", work)
+			}
+		})
 	}
-	if again != "a" {
-		t.Fatalf("what the slow worker had is given out as %q", again)
-	}
-	ask(0, "DELETE", "/mail/"+slow, 409)
-	ask(0, "POST", "/mail/take?hold=1h", 204)
-	ask(0, "DELETE", "/mail/"+next, 200)
+	workers.Wait()
 }

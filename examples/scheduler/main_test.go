@@ -3,58 +3,47 @@ package main
 import (
 	"context"
 	"errors"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// TestSchedule: a job runs again and again, each run until it has succeeded, and ends when it
-// is removed.
-func TestSchedule(t *testing.T) {
+func TestSchedule_RepeatsAndRetriesUntilRemoved(t *testing.T) {
 	t.Parallel()
-	runs, tries := make(chan uint64, 100), 0
+	runs := make(chan uint64, 100)
+	tries := 0
 	work := func(_ context.Context, name string, run uint64) error {
 		if name != "report" {
-			t.Errorf("%s runs", name)
+			t.Errorf("job name = %s, want report", name)
 		}
-		if tries++; tries == 2 {
+		tries++
+		if tries == 2 {
 			return errors.New("the first try of the second run fails")
 		}
 		runs <- run
 		return nil
 	}
-	var jobs *replica.Table[job]
-	nodetest.Start(t, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) { jobs = schedule(ck, work) })
-	do := func(method, path string) int {
-		w := httptest.NewRecorder()
-		routes(jobs).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
-		return w.Code
-	}
-	if code := do("PUT", "/jobs/report?every=never"); code != 400 {
-		t.Errorf("a job that is never due: %d", code)
-	}
-	if code := do("PUT", "/jobs/report?every=10ms"); code != 200 {
-		t.Fatal(code)
-	}
+	jobs := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) *replica.Table[job] {
+		return schedule(ck, work)
+	}).App(0)
+	nodetest.Expect(t, routes(jobs), "PUT /jobs/report?every=never", 400)
+	nodetest.Expect(t, routes(jobs), "PUT /jobs/report?every=10ms", 200)
 	last := <-runs
 	for range 4 {
-		if last++; <-runs != last {
-			t.Errorf("another run came than %d", last)
+		last++
+		if got := <-runs; got != last {
+			t.Errorf("got run %d, want %d", got, last)
 		}
 	}
-	if code := do("PUT", "/jobs/report?every=1h"); code != 200 {
-		t.Error(code)
-	}
+	nodetest.Expect(t, routes(jobs), "PUT /jobs/report?every=1h", 200)
 	if j, err := jobs.Get(t.Context(), "report"); err != nil || j.Run <= last {
-		t.Errorf("after run %d the job is set anew, and is %+v, %v", last, j, err)
+		t.Errorf("replaced job = %+v, %v; want Run above %d", j, err, last)
 	}
-	if code := do("DELETE", "/jobs/report"); code != 200 {
-		t.Error(code)
-	}
-	if j, err := jobs.Get(t.Context(), "report"); err != nil || j != (job{}) {
-		t.Errorf("the removed job is %+v, %v", j, err)
+	nodetest.Expect(t, routes(jobs), "DELETE /jobs/report", 200)
+	if j, err := jobs.Get(t.Context(), "report"); !errors.Is(err, replica.ErrNotFound) {
+		t.Errorf("removed job = %+v, %v; want ErrNotFound", j, err)
 	}
 }

@@ -19,35 +19,35 @@ import (
 	"time"
 )
 
-// composed is the cluster of docker-compose.yml under a project of its own.
-type composed struct {
+// composeCluster runs docker-compose.yml under a unique project name.
+type composeCluster struct {
 	t       *testing.T
 	project string
 	image   string
 	compose []string // the command: docker compose, or docker-compose
 	env     []string
 	net     string
-	http    []string // published on this machine, by node
+	http    []string // published host addresses, by node
 	kv      []string
-	asks    http.Client
+	client  http.Client
 }
 
-// TestContainers brings up what docker-compose.yml says, kills a container and
-// cuts another off while clients write, and reads every acknowledged key back.
-func TestContainers(t *testing.T) {
+// The test starts docker-compose.yml. While clients write, it kills one container and disconnects
+// another from the network. It then reads every acknowledged key.
+func TestCompose_SurvivesKillAndPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: no containers")
 	}
 	if out, err := exec.CommandContext(t.Context(), "docker", "version").CombinedOutput(); err != nil {
-		t.Skipf("no Docker Engine answers here, so containers are not tested: %v: %.200s", err, out)
+		t.Skipf("Docker Engine is not available: %v: %.200s", err, out)
 	}
-	c := &composed{
+	c := &composeCluster{
 		t: t, compose: []string{"docker", "compose"}, project: "clusterkit-test-" + strconv.Itoa(os.Getpid()),
-		asks: http.Client{Timeout: 10 * time.Second},
+		client: http.Client{Timeout: 10 * time.Second},
 	}
 	if exec.CommandContext(t.Context(), "docker", "compose", "version").Run() != nil {
-		if c.compose = []string{"docker-compose"}; exec.CommandContext(t.Context(),
-			"docker-compose", "version").Run() != nil {
+		c.compose = []string{"docker-compose"}
+		if exec.CommandContext(t.Context(), "docker-compose", "version").Run() != nil {
 			t.Skip("neither docker compose nor docker-compose is installed, so containers are not tested")
 		}
 	}
@@ -55,23 +55,23 @@ func TestContainers(t *testing.T) {
 	c.build()
 	c.up()
 
-	c.onlyWithToken()
-	c.onlyForClients()
-	w := c.write()
-	c.must("docker", "kill", c.container(2))
+	c.checkAdminNeedsToken()
+	c.checkStreamsNeedToken()
+	w := c.startWriters()
+	c.mustRun("docker", "kill", c.containerID(2))
 	w.more(100)
-	c.must("docker", "start", c.container(2))
-	c.ready(2)
-	c.must("docker", "network", "disconnect", c.project+"_cluster", c.container(3))
+	c.mustRun("docker", "start", c.containerID(2))
+	c.waitReady(2)
+	c.mustRun("docker", "network", "disconnect", c.project+"_cluster", c.containerID(3))
 	w.more(100)
-	c.must("docker", "network", "connect", "--ip", c.net+".13", c.project+"_cluster", c.container(3))
-	c.ready(3)
+	c.mustRun("docker", "network", "connect", "--ip", c.net+".13", c.project+"_cluster", c.containerID(3))
+	c.waitReady(3)
 	w.more(100)
 	c.verify(w.end())
 }
 
 // run runs a command and returns its output.
-func (c *composed) run(ctx context.Context, name string, args ...string) (string, error) {
+func (c *composeCluster) run(ctx context.Context, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), c.env...)
 	out, err := cmd.CombinedOutput()
@@ -81,7 +81,7 @@ func (c *composed) run(ctx context.Context, name string, args ...string) (string
 	return strings.TrimSpace(string(out)), err
 }
 
-func (c *composed) must(name string, args ...string) string {
+func (c *composeCluster) mustRun(name string, args ...string) string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Minute) // a first build is slow
 	defer cancel()
@@ -92,35 +92,35 @@ func (c *composed) must(name string, args ...string) string {
 	return out
 }
 
-// orchestrate runs docker compose on the project.
-func (c *composed) orchestrate(ctx context.Context, args ...string) (string, error) {
+// runCompose runs docker compose on the project.
+func (c *composeCluster) runCompose(ctx context.Context, args ...string) (string, error) {
 	args = append([]string{"-p", c.project, "-f", "docker-compose.yml"}, args...)
 	return c.run(ctx, c.compose[0], append(c.compose[1:len(c.compose):len(c.compose)], args...)...)
 }
 
-func (c *composed) build() {
+func (c *composeCluster) build() {
 	dir := c.t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "data"), 0o755); err != nil {
 		c.t.Fatal(err)
 	}
 	c.env = []string{"CGO_ENABLED=0"}
-	c.must("go", "build", "-o", filepath.Join(dir, "server-side"), ".")
-	c.must("go", "build", "-C", "../..", "-o", filepath.Join(dir, "clusterkit"), "./cmd/clusterkit")
+	c.mustRun("go", "build", "-o", filepath.Join(dir, "server-side"), ".")
+	c.mustRun("go", "build", "-C", "../..", "-o", filepath.Join(dir, "clusterkit"), "./cmd/clusterkit")
 	c.t.Cleanup(func() { _, _ = c.run(context.Background(), "docker", "image", "rm", c.image) }) // if it was built
-	c.must("docker", "build", "-q", "-t", c.image, "-f", "Dockerfile", dir)
+	c.mustRun("docker", "build", "-q", "-t", c.image, "-f", "Dockerfile", dir)
 }
 
-// up starts the project, and has all of it removed at the end.
-func (c *composed) up() {
+// up starts the project and registers its removal as a test cleanup.
+func (c *composeCluster) up() {
 	secrets := filepath.Join(c.t.TempDir(), "secrets")
-	c.must("./secrets.sh", secrets)
+	c.mustRun("./secrets.sh", secrets)
 	c.env = []string{"CLUSTERKIT_IMAGE=" + c.image, "CLUSTERKIT_SECRETS=" + secrets}
 	for i := 1; i <= 5; i++ {
 		for _, kind := range []struct {
 			name  string
 			addrs *[]string
 		}{{"HTTP", &c.http}, {"KV", &c.kv}} {
-			addr := free(c.t)
+			addr := freeAddr(c.t)
 			*kind.addrs = append(*kind.addrs, addr)
 			_, port, _ := strings.Cut(addr, ":")
 			c.env = append(c.env, fmt.Sprintf("CLUSTERKIT_%s_%d=%s", kind.name, i, port))
@@ -132,7 +132,7 @@ func (c *composed) up() {
 		c.net = fmt.Sprintf("10.213.%d", 100+(os.Getpid()+37*try)%150)
 		c.env = append(c.env, "CLUSTERKIT_NET="+c.net)
 		ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Minute)
-		_, err = c.orchestrate(ctx, "up", "-d")
+		_, err = c.runCompose(ctx, "up", "-d")
 		cancel()
 		if err == nil || !strings.Contains(err.Error(), "verlaps") {
 			break
@@ -142,88 +142,86 @@ func (c *composed) up() {
 		c.t.Fatal(err)
 	}
 	for n := 1; n <= 5; n++ {
-		c.ready(n)
-		c.wellAndUnprivileged(n)
+		c.waitReady(n)
+		c.waitHealthyAndUnprivileged(n)
 	}
 }
 
-// down removes the containers, the volumes and the network, and looks whether
-// anything is left.
-func (c *composed) down() {
+// down removes the containers, the volumes and the network, and checks that none remain.
+func (c *composeCluster) down() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	if c.t.Failed() {
-		logs, _ := c.orchestrate(ctx, "logs", "--no-color", "--tail", "40")
-		c.t.Logf("the nodes' last words:\n%s", logs)
+		logs, _ := c.runCompose(ctx, "logs", "--no-color", "--tail", "40")
+		c.t.Logf("node logs:\n%s", logs)
 	}
-	if _, err := c.orchestrate(ctx, "down", "-v", "-t", "1"); err != nil {
+	if _, err := c.runCompose(ctx, "down", "-v", "-t", "1"); err != nil {
 		c.t.Error(err)
 	}
 	filter := "label=com.docker.compose.project=" + c.project
 	for _, list := range [][]string{{"ps", "-a", "-q"}, {"volume", "ls", "-q"}, {"network", "ls", "-q"}} {
 		left, err := c.run(ctx, "docker", append(list, "--filter", filter)...)
 		if err != nil || left != "" {
-			c.t.Errorf("docker %s: %s is left: %v", list[0], left, err)
+			c.t.Errorf("docker %s after cleanup = %q, %v; want nothing", list[0], left, err)
 		}
 	}
 }
 
-// container returns the id of a node's container, which outlives its process.
-func (c *composed) container(n int) string {
+// containerID returns the ID of a node's container, even if it is stopped.
+func (c *composeCluster) containerID(n int) string {
 	c.t.Helper()
-	return c.must("docker", "ps", "-a", "-q",
+	return c.mustRun("docker", "ps", "-a", "-q",
 		"--filter", "label=com.docker.compose.project="+c.project, "--filter",
 		"label=com.docker.compose.service=node-"+strconv.Itoa(n))
 }
 
-// wellAndUnprivileged: the health check of the image passes, and the node runs
-// as nobody in particular.
-func (c *composed) wellAndUnprivileged(n int) {
+// waitHealthyAndUnprivileged waits until the image's health check passes. The container must run
+// as a non-root user on a read-only root file system.
+func (c *composeCluster) waitHealthyAndUnprivileged(n int) {
 	c.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	state := ""
 	for ; state != "healthy true 65532:65532"; <-time.After(200 * time.Millisecond) {
-		state = c.must("docker", "inspect", "-f",
-			"{{.State.Health.Status}} {{.HostConfig.ReadonlyRootfs}} {{.Config.User}}", c.container(n))
+		state = c.mustRun("docker", "inspect", "-f",
+			"{{.State.Health.Status}} {{.HostConfig.ReadonlyRootfs}} {{.Config.User}}", c.containerID(n))
 		if time.Now().After(deadline) {
 			c.t.Fatalf("node-%d: %s", n, state)
 		}
 	}
 }
 
-// onlyWithToken: whoever has no token operates nothing, by a published port too.
-func (c *composed) onlyWithToken() {
+// checkAdminNeedsToken checks that the published port rejects an admin operation without the token.
+func (c *composeCluster) checkAdminNeedsToken() {
 	c.t.Helper()
-	resp, err := c.asks.Post("http://"+c.http[0]+"/nodes/node-2/drain", "application/json", nil)
+	resp, err := c.client.Post("http://"+c.http[0]+"/nodes/node-2/drain", "application/json", nil)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusUnauthorized {
-		c.t.Errorf("an operation without the token: %s", resp.Status)
+		c.t.Errorf("drain without the token: got %s, want 401", resp.Status)
 	}
 }
 
-// onlyForClients: whoever has no token speaks with no node's program past the API, by a
-// published port neither.
-func (c *composed) onlyForClients() {
+// checkStreamsNeedToken checks that the published port rejects a client stream without the token.
+func (c *composeCluster) checkStreamsNeedToken() {
 	c.t.Helper()
-	resp, err := c.asks.Post("http://"+c.http[0]+"/streams", "", nil)
+	resp, err := c.client.Post("http://"+c.http[0]+"/streams", "", nil)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusUnauthorized {
-		c.t.Errorf("a stream without the token: %s", resp.Status)
+		c.t.Errorf("stream without the token: got %s, want 401", resp.Status)
 	}
 }
 
-// ready waits until a node has all that it should have.
-func (c *composed) ready(n int) {
+// waitReady waits until /ready of node n returns status 200.
+func (c *composeCluster) waitReady(n int) {
 	c.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for ; ; <-time.After(50 * time.Millisecond) {
-		resp, err := c.asks.Get("http://" + c.http[n-1] + "/ready")
+		resp, err := c.client.Get("http://" + c.http[n-1] + "/ready")
 		if err == nil {
 			text, _ := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
@@ -238,9 +236,9 @@ func (c *composed) ready(n int) {
 	}
 }
 
-// writers write keys through all nodes, and remember which were acknowledged.
+// composeWriters write keys through all nodes and record the acknowledged ones.
 type writers struct {
-	c    *composed
+	c    *composeCluster
 	stop chan struct{}
 	all  sync.WaitGroup
 
@@ -248,7 +246,7 @@ type writers struct {
 	acked []string
 }
 
-func (c *composed) write() *writers {
+func (c *composeCluster) startWriters() *writers {
 	w := &writers{c: c, stop: make(chan struct{})}
 	for id := range 4 {
 		w.all.Go(func() {
@@ -259,7 +257,7 @@ func (c *composed) write() *writers {
 				default:
 				}
 				key := fmt.Sprintf("writer-%d key-%d", id, i)
-				// A node that is dead or cut off answers nothing, and the next key goes elsewhere.
+				// A write to a dead or disconnected node fails. The next key goes to another node.
 				if c.set((id+i)%len(c.kv), key) == nil {
 					w.mu.Lock()
 					w.acked = append(w.acked, key)
@@ -271,14 +269,14 @@ func (c *composed) write() *writers {
 	return w
 }
 
-// more waits until n more writes were acknowledged.
+// waitForAcks waits until n more writes are acknowledged.
 func (w *writers) more(n int) {
 	w.c.t.Helper()
 	have := func() int { w.mu.Lock(); defer w.mu.Unlock(); return len(w.acked) }
 	deadline := time.Now().Add(time.Minute)
 	for want := have() + n; have() < want; <-time.After(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			w.c.t.Fatalf("of %d writes %d were acknowledged in a minute", n, have()-want+n)
+			w.c.t.Fatalf("got %d acknowledged writes in a minute, want %d", have()-want+n, n)
 		}
 	}
 }
@@ -289,12 +287,12 @@ func (w *writers) end() []string {
 	return w.acked
 }
 
-func (c *composed) set(node int, key string) error {
+func (c *composeCluster) set(node int, key string) error {
 	body, err := json.Marshal(map[string]string{"key": key, "value": "value of " + key})
 	if err != nil {
 		return err
 	}
-	resp, err := c.asks.Post("http://"+c.kv[node]+"/kv/set", "application/json", bytes.NewReader(body))
+	resp, err := c.client.Post("http://"+c.kv[node]+"/kv/set", "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -308,15 +306,15 @@ func (c *composed) set(node int, key string) error {
 	return nil
 }
 
-// verify reads every key, each from another node than the one before.
-func (c *composed) verify(keys []string) {
+// verify reads every key, using the nodes in round-robin order.
+func (c *composeCluster) verify(keys []string) {
 	c.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	lost := 0
 	for i, key := range keys {
 		status, got, err := c.get(i%len(c.kv), key)
 		for (err != nil || status == http.StatusServiceUnavailable) && time.Now().Before(deadline) {
-			<-time.After(20 * time.Millisecond) // a busy machine: it is no answer yet
+			<-time.After(20 * time.Millisecond) // the partition may still be failing over
 			status, got, err = c.get(i%len(c.kv), key)
 		}
 		if want := fmt.Sprintf("{\"key\":%q,\"value\":%q}\n", key, "value of "+key); err != nil || got != want {
@@ -325,13 +323,13 @@ func (c *composed) verify(keys []string) {
 		}
 	}
 	if lost > 0 {
-		c.t.Errorf("%d of %d acknowledged keys are not there", lost, len(keys))
+		c.t.Errorf("%d of %d acknowledged keys are missing", lost, len(keys))
 	}
-	c.t.Logf("%d acknowledged keys, of which %d are there", len(keys), len(keys)-lost)
+	c.t.Logf("%d acknowledged keys, %d found", len(keys), len(keys)-lost)
 }
 
-func (c *composed) get(node int, key string) (status int, body string, err error) {
-	resp, err := c.asks.Get("http://" + c.kv[node] + "/kv/get?key=" + url.QueryEscape(key))
+func (c *composeCluster) get(node int, key string) (status int, body string, err error) {
+	resp, err := c.client.Get("http://" + c.kv[node] + "/kv/get?key=" + url.QueryEscape(key))
 	if err != nil {
 		return 0, "", err
 	}

@@ -1,26 +1,26 @@
-# Five nodes of the server-side example, each with a volume of its own:
+# Five nodes of the server-side example, each with its own volume:
 #
-#   make compose-up      builds the binary and the image, starts the nodes, waits until all are well
-#   make compose-down    removes all of it, the volumes too
+#   make compose-up      builds the image, starts the nodes, and waits until they are healthy
+#   make compose-down    removes the containers, the network and the volumes
 #
-# Any node answers for any key: curl 'localhost:8181/kv/get?key=user:789'
+# Any node serves any key: curl 'localhost:8181/kv/get?key=user:789'
 #
-# The nodes have fixed addresses, because gossip and Raft know each other by
-# address: a container that is connected to the network again must be given its
-# own (docker network connect --ip 10.213.7.13 …). CLUSTERKIT_NET and the ports
-# can be set where these are taken.
+# The nodes have fixed IP addresses, because gossip and Raft reach peers by address.
+# When you reconnect a container, give it the same address again
+# (docker network connect --ip 10.213.7.13 …). If the subnet or the ports are in
+# use, override CLUSTERKIT_NET and the port variables.
 #
-# The cluster port, and the records that nodes send one another at KV_ADDR, travel
-# by mutual TLS, and gossip is encrypted, with what secrets.sh has made in
-# bin/secrets. Operations need its token (nodes.env). The HTTP APIs are plain
-# (TLS_HTTP is not set) and published on loopback only. A node's folder is mounted,
-# not its files: a file that is replaced would stay the old one in the container.
+# The cluster port uses mutual TLS, and gossip is encrypted. secrets.sh generates
+# the certificates and keys in bin/secrets. Admin operations need the token in
+# nodes.env. The HTTP APIs use plain HTTP (TLS_HTTP is unset) and are published on
+# loopback only. Each node mounts a certificate directory, because a container would
+# not see the replacement of an individually mounted file.
 
 x-node: &node
   image: ${CLUSTERKIT_IMAGE:-clusterkit-server-side} # made by make image
   restart: unless-stopped
   env_file: ${CLUSTERKIT_SECRETS:-../../bin/secrets}/nodes.env # GOSSIP_KEYS, AUTH_TOKEN
-  stop_grace_period: 20s # roles are handed over first
+  stop_grace_period: 20s # time to hand over primary roles
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

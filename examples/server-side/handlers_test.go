@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 )
 
-// newAPI returns the API of a real cluster of one node.
+// newAPI starts a real single-node cluster and returns its HTTP handler.
 func newAPI(t *testing.T) http.Handler {
 	t.Helper()
 	o := clusterkit.Options{DataDir: t.TempDir(), Config: &clusterkit.Config{PartitionCount: 4}}
@@ -29,28 +29,28 @@ func newAPI(t *testing.T) http.Handler {
 	return a.Handler()
 }
 
-func do(h http.Handler, method, target, body string) (status int, answer string) {
+func serveRequest(h http.Handler, method, target, body string) (status int, response string) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	h.ServeHTTP(w, r)
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-// TestPrimaries: a cluster of one owns every partition.
-func TestPrimaries(t *testing.T) {
+// The only node of a cluster is the primary of every partition.
+func TestPrimaries_SingleNodeOwnsAll(t *testing.T) {
 	t.Parallel()
 	h := newAPI(t)
 	var c claims
-	status, answer := do(h, http.MethodGet, "/kv/primaries", "")
-	if err := json.Unmarshal([]byte(answer), &c); err != nil || status != http.StatusOK {
-		t.Fatalf("%d %s: %v", status, answer, err)
+	status, response := serveRequest(h, http.MethodGet, "/kv/primaries", "")
+	if err := json.Unmarshal([]byte(response), &c); err != nil || status != http.StatusOK {
+		t.Fatalf("%d %s: %v", status, response, err)
 	}
 	if len(c.Primaries) != 4 || c.Primaries["partition-0"] == 0 || c.Node != "node-1" || c.Version == 0 {
-		t.Errorf("got %+v", c)
+		t.Errorf("got %+v, want node-1 as the primary of 4 partitions", c)
 	}
 }
 
-func TestAPI(t *testing.T) {
+func TestAPI_Responses(t *testing.T) {
 	t.Parallel()
 	h := newAPI(t)
 	long := strings.Repeat("k", 4<<10+1)
@@ -85,7 +85,7 @@ func TestAPI(t *testing.T) {
 		{set, `{"key":"k"}`, 400, `"field":"value"`},
 		{set, `{"key":"k","value":{}}`, 400, `"field":"value"`},
 		{set, `{"key":"k","value":"v","ttl":5}`, 400, `ttl`},
-		{set, `{"key":"k","value":"v"} {}`, 400, `something follows`},
+		{set, `{"key":"k","value":"v"} {}`, 400, `unexpected data`},
 		{set, "{\"key\":\"\xff\",\"value\":\"v\"}", 400, `not UTF-8`},
 		{set, `{"key":"k","value":"` + strings.Repeat("v", (1<<20)) + `"}`, 413, `"code":"body_too_large"`},
 		{del, `{"key":"k","value":"v"}`, 400, `"field":"value"`},
@@ -97,46 +97,47 @@ func TestAPI(t *testing.T) {
 		{"GET /", "", 404, `use POST /kv/set`},
 	} {
 		method, target, _ := strings.Cut(c.request, " ")
-		status, answer := do(h, method, target, c.body)
-		if status != c.status || !strings.Contains(answer, c.contains) {
-			t.Errorf("%.60s %.60s: got %d %.300s, want %d %s", c.request, c.body, status, answer, c.status, c.contains)
+		status, response := serveRequest(h, method, target, c.body)
+		if status != c.status || !strings.Contains(response, c.contains) {
+			t.Errorf("%.60s %.60s: got %d %.300s, want %d %s",
+				c.request, c.body, status, response, c.status, c.contains)
 		}
-		if !json.Valid([]byte(answer)) {
-			t.Errorf("%.60s: the answer is not JSON: %.200s", c.request, answer)
+		if !json.Valid([]byte(response)) {
+			t.Errorf("%.60s: the response is not JSON: %.200s", c.request, response)
 		}
 	}
 }
 
-// TestLargestValue goes through the whole store.
-func TestLargestValue(t *testing.T) {
+// A value just below the body limit can be written and read back.
+func TestAPI_LargestValue(t *testing.T) {
 	t.Parallel()
 	h := newAPI(t)
 	value := strings.Repeat("v", (1<<20)-100)
-	if status, answer := do(h, "POST", "/kv/set", `{"key":"large","value":"`+value+`"}`); status != 200 {
-		t.Fatalf("got %d %.200s", status, answer)
+	if status, response := serveRequest(h, "POST", "/kv/set", `{"key":"large","value":"`+value+`"}`); status != 200 {
+		t.Fatalf("got %d %.200s", status, response)
 	}
-	if status, answer := do(h, "GET", "/kv/get?key=large", ""); status != 200 ||
-		answer != `{"key":"large","value":"`+value+`"}` {
-		t.Errorf("got %d and %d bytes", status, len(answer))
+	if status, response := serveRequest(h, "GET", "/kv/get?key=large", ""); status != 200 ||
+		response != `{"key":"large","value":"`+value+`"}` {
+		t.Errorf("got %d and %d bytes", status, len(response))
 	}
 }
 
-// TestRun starts a node as main does, and stops it as a signal does.
-func TestRun(t *testing.T) {
-	addr := free(t)
+// The test starts a node as main does. Canceling the context stands in for a signal.
+func TestRun_KeepsDataAcrossRestart(t *testing.T) {
+	addr := freeAddr(t)
 	for name, value := range map[string]string{
-		"NODE_ID": "node-1", "WITHDRAW": "0s", "HTTP_ADDR": free(t), "RAFT_ADDR": "127.0.0.1:0",
+		"NODE_ID": "node-1", "WITHDRAW": "0s", "HTTP_ADDR": freeAddr(t), "RAFT_ADDR": "127.0.0.1:0",
 		"GOSSIP_ADDR": "127.0.0.1:0", "KV_ADDR": addr,
 		"DATA_DIR": t.TempDir(), "BOOTSTRAP": "true", "PARTITION_COUNT": "4", "LOG_LEVEL": "error",
 	} {
 		t.Setenv(name, value)
 	}
-	for life := range 2 { // the second one finds what the first one stored
-		ctx, stop := bounded(t)
-		ended := make(chan error, 1)
-		go func() { ended <- launch.Run(ctx, open) }()
-		if life == 0 {
-			post(t, "http://"+addr+"/kv/set", `{"key":"k","value":"v"}`)
+	for run := range 2 { // the second run must find the key that the first one stored
+		ctx, stop := contextWithTestTimeout(t)
+		exited := make(chan error, 1)
+		go func() { exited <- launch.Run(ctx, open) }()
+		if run == 0 {
+			postUntilOK(t, "http://"+addr+"/kv/set", `{"key":"k","value":"v"}`)
 		}
 		for {
 			resp, err := http.Get("http://" + addr + "/kv/get?key=k")
@@ -150,7 +151,7 @@ func TestRun(t *testing.T) {
 			<-time.After(5 * time.Millisecond)
 		}
 		stop()
-		if err := <-ended; err != nil {
+		if err := <-exited; err != nil {
 			t.Error(err)
 		}
 	}

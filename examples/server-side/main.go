@@ -1,113 +1,109 @@
-// Command server-side is a replicated, durable key-value store on ClusterKit.
-// Any node takes any request and has the key's primary answer it; a write is
-// acknowledged when every replica has it on disk. See README.md.
-//
-// Package replica has all copies of a partition carry out the same commands. What a
-// storage engine does with them is in package engine.
+// Command server-side is a replicated, durable key-value store on one replica.Table.
+// Every node accepts requests for every key. A write is acknowledged when all in-sync replicas
+// have it on disk. See README.md.
 package main
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"net/http"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/engine"
-	"github.com/skshohagmiah/clusterkit/examples/internal/front"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
-	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
+	"github.com/skshohagmiah/clusterkit/examples/internal/tablestats"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// within bounds a request: so long it waits for a primary that answers.
-const within = 5 * time.Second
+// requestTimeout limits a request, including its retries during a failover.
+const requestTimeout = 5 * time.Second
 
 func main() { os.Exit(launch.Main("server-side", open)) }
 
-// app is the store on one node: a kvapi.Store.
+// app is the store on one node. It implements launch.App and kvapi.Store.
 type app struct {
 	ck     *clusterkit.ClusterKit
-	data   *engine.Engine
-	log    *replica.Log
+	table  *replica.Table[string]
 	logger *slog.Logger
 }
 
-func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launch.App, error) {
-	data, err := engine.Open(filepath.Join(env.Options.DataDir, "kv"), logger)
-	if err != nil {
-		return nil, err
-	}
-	return &app{ck, data, data.Log(ck, replica.LogOptions{}), logger}, nil
+func open(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Logger) (launch.App, error) {
+	table := replica.New[string](ck, "kv", replica.Options{Timeout: requestTimeout})
+	return &app{ck: ck, table: table, logger: logger}, nil
 }
 
-// Handler routes the API.
+// Handler implements launch.App.
 func (a *app) Handler() http.Handler {
-	m := kvapi.NewMux(a, a.logger)
-	m.Handle("GET /kv/primaries", kvapi.Shared(http.HandlerFunc(a.primaries)))
-	return m
+	mux := kvapi.NewMux(a, a.logger)
+	mux.HandleFunc("GET /kv/primaries", a.servePrimaries)
+	return mux
 }
 
-// Fast answers the API's requests for keys without net/http.
-func (a *app) Fast() front.Fast { return kvapi.NewFast(a, a.logger) }
+// Close implements launch.App. The node closes the table when it stops.
+func (*app) Close() error { return nil }
 
-// Close closes the database.
-func (a *app) Close() error { return a.data.Close() }
-
-// Set is of kvapi.Store.
-func (a *app) Set(ctx context.Context, key string, value []byte) (kvapi.Written, error) {
-	return a.write(ctx, key, ops.AppendSet(nil, key, string(value)))
-}
-
-// Delete is of kvapi.Store.
-func (a *app) Delete(ctx context.Context, key string) (kvapi.Written, error) {
-	return a.write(ctx, key, ops.AppendDelete(nil, key))
-}
-
-func (a *app) write(ctx context.Context, key string, op []byte) (kvapi.Written, error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	if _, err := a.log.Do(ctx, key, op); err != nil {
-		return kvapi.Written{}, engine.Told(err)
+// Set implements kvapi.Store.
+func (a *app) Set(ctx context.Context, key string, value []byte) (kvapi.WriteResponse, error) {
+	if err := a.table.Set(ctx, key, string(value)); err != nil {
+		return kvapi.WriteResponse{}, err
 	}
-	p, err := a.ck.GetPartition(key)
+	return a.writeResponse(key)
+}
+
+// Delete implements kvapi.Store.
+func (a *app) Delete(ctx context.Context, key string) (kvapi.WriteResponse, error) {
+	if err := a.table.Delete(ctx, key); err != nil {
+		return kvapi.WriteResponse{}, err
+	}
+	return a.writeResponse(key)
+}
+
+// writeResponse names the partition of a key and its primary.
+func (a *app) writeResponse(key string) (kvapi.WriteResponse, error) {
+	index, err := a.table.Partition(key)
 	if err != nil {
-		return kvapi.Written{}, err
+		return kvapi.WriteResponse{}, err
 	}
-	return kvapi.Written{Role: "primary", Node: p.Primary, Partition: p.ID}, nil
+	partition := a.ck.Snapshot().Partitions[index]
+	return kvapi.WriteResponse{Role: "primary", Node: partition.Primary, Partition: partition.ID}, nil
 }
 
-// Get is of kvapi.Store.
-func (a *app) Get(ctx context.Context, key string) (value []byte, found bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	return engine.Value(a.log.Read(ctx, key, engine.Query(ctx, key)))
+// Get implements kvapi.Store.
+func (a *app) Get(ctx context.Context, key string) ([]byte, bool, error) {
+	value, err := a.table.Get(ctx, key, replica.WithValueLimit(kvapi.SizeLimit(ctx)))
+	if errors.Is(err, replica.ErrTooLarge) {
+		return nil, false, kvapi.ErrLargeValue
+	}
+	if errors.Is(err, replica.ErrNotFound) {
+		return nil, false, nil
+	}
+	return []byte(value), err == nil, err
 }
 
-// Stats is of kvapi.Store.
-func (a *app) Stats() (any, error) { return a.data.Stats(a.ck) }
+// Stats implements kvapi.Store.
+func (a *app) Stats() (any, error) { return tablestats.Collect(context.Background(), a.ck, a.table) }
 
-// claims are the partitions that a node owns at one moment, with their epochs.
+// claims is the response to GET /kv/primaries.
 type claims struct {
 	Node      string            `json:"node"`
-	Version   uint64            `json:"version"` // of the topology that it has applied
-	Primaries map[string]uint64 `json:"primaries"`
+	Version   uint64            `json:"version"`   // of the node's topology
+	Primaries map[string]uint64 `json:"primaries"` // epochs by partition
 }
 
-// primaries says what this node would take a write for now: who asks all nodes
-// sees whether two of them ever own one partition.
-func (a *app) primaries(w http.ResponseWriter, _ *http.Request) {
-	t := a.ck.Snapshot()
-	c := claims{Node: a.ck.GetMyNodeID(), Version: t.Version, Primaries: make(map[string]uint64)}
-	for _, p := range t.Partitions {
-		if token, err := a.ck.Token(p); err == nil {
-			c.Primaries[p.ID] = token.Epoch
+// servePrimaries lists the partitions for which this node holds a lease. A client that asks
+// all nodes can check that no partition has two primaries.
+func (a *app) servePrimaries(w http.ResponseWriter, _ *http.Request) {
+	snapshot := a.ck.Snapshot()
+	response := claims{Node: a.ck.GetMyNodeID(), Version: snapshot.Version, Primaries: make(map[string]uint64)}
+	for _, partition := range snapshot.Partitions {
+		if token, err := a.ck.Token(partition); err == nil {
+			response.Primaries[partition.ID] = token.Epoch
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(c) // a client that is gone needs no answer
+	_ = json.NewEncoder(w).Encode(response) // It fails only if the client has disconnected.
 }

@@ -3,4 +3,4 @@
 # usage: run.sh [nodes] [operations]
 set -euo pipefail
 cd "$(dirname "$0")/../../bench"
-exec go run ./kvlab run -store server-side -nodes "${1:-6}" -ops "${2:-1000}"
+exec go run . tour -system server-side -nodes "${1:-6}" -keys "${2:-1000}"

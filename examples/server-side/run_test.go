@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// free returns an address that nobody listens at.
-func free(t *testing.T) string {
+// freeAddr returns an unused loopback address.
+func freeAddr(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -23,15 +23,15 @@ func free(t *testing.T) string {
 	return addr
 }
 
-func bounded(t *testing.T) (context.Context, context.CancelFunc) {
+func contextWithTestTimeout(t *testing.T) (context.Context, context.CancelFunc) {
 	t.Helper()
 	return context.WithTimeout(t.Context(), 30*time.Second)
 }
 
-// post sends a body until it is answered well.
-func post(t *testing.T, target, body string) {
+// postUntilOK repeats a POST request until it returns status 200.
+func postUntilOK(t *testing.T, target, body string) {
 	t.Helper()
-	ctx, cancel := bounded(t)
+	ctx, cancel := contextWithTestTimeout(t)
 	defer cancel()
 	for ctx.Err() == nil {
 		resp, err := http.Post(target, "application/json", strings.NewReader(body))
@@ -43,5 +43,5 @@ func post(t *testing.T, target, body string) {
 		}
 		<-time.After(5 * time.Millisecond)
 	}
-	t.Fatalf("%s gives no good answer", target)
+	t.Fatalf("POST %s: timed out waiting for status 200", target)
 }

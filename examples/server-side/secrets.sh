@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Makes what the five nodes of docker-compose.yml prove themselves with, unless it
-# is there: certificates of an authority of their own, a gossip key, a token.
+# Generates the credentials for the five nodes of docker-compose.yml: a CA, node
+# certificates, a gossip key and an auth token. Does nothing if DIR exists.
 # usage: secrets.sh DIR
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
 dir=$1
 [ -e "$dir" ] && exit
 mkdir -p "$(dirname "$dir")"
-new=$(mktemp -d "$dir.XXXXXX") # 0700: its files are its owner's alone, whatever their mode
+new=$(mktemp -d "$dir.XXXXXX") # mode 0700 hides the files from other users, whatever their own mode
 go build -C "$root" -o "$new/clusterkit" ./cmd/clusterkit
 "$new/clusterkit" cert ca --dir "$new" >/dev/null
 for n in 1 2 3 4 5; do
 	"$new/clusterkit" cert node "node-$n" --dir "$new" >/dev/null
-	# A node reads its own folder as another user, which is mounted into its container.
+	# The container mounts this directory and reads it as a different user.
 	mkdir "$new/node-$n"
 	mv "$new/node-$n.pem" "$new/node-$n/node.pem"
 	mv "$new/node-$n-key.pem" "$new/node-$n/node-key.pem"

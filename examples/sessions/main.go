@@ -1,11 +1,13 @@
-// Command sessions keeps the sessions of a web site, which survive its nodes: a browser may
-// be served by another one each time. A session ends half an hour after its last visit.
+// Command sessions stores the login sessions of a web site in a replicated table.
+// Any node can serve any request, and sessions survive the loss of a node.
+// A session expires 30 minutes after its last visit.
 //
-//	go run . -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
-//	go run . -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
-//	go run . -id node-3 -http 127.0.0.1:8082 -site 127.0.0.1:9082 -join 127.0.0.1:8080 &
-//	curl -c jar -X POST 'localhost:9080/login?user=ann' # a real site asks for more
-//	curl -b jar localhost:9081/                         # any node knows ann
+//	go build
+//	./sessions -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
+//	./sessions -id node-2 -http 127.0.0.1:8081 -site 127.0.0.1:9081 -join 127.0.0.1:8080 &
+//	./sessions -id node-3 -http 127.0.0.1:8082 -site 127.0.0.1:9082 -join 127.0.0.1:8080 &
+//	curl -c jar -X POST 'localhost:9080/login?user=ann' # a real site would check a password
+//	curl -b jar localhost:9081/                         # another node finds the session
 //	curl -b jar -X POST localhost:9082/logout
 package main
 
@@ -19,78 +21,86 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
+const (
+	cookieName = "session"
+	sessionTTL = 30 * time.Minute
+)
+
+var errNotLoggedIn = errors.New("not logged in: log in first")
+
+// session is the state of one login.
 type session struct {
 	User   string
 	Visits int
 }
 
 func main() {
-	id := flag.String("id", "node-1", "name of this node")
-	addr := flag.String("http", "127.0.0.1:8080", "address of ClusterKit's own API")
-	listen := flag.String("site", "127.0.0.1:9080", "address of the site")
-	join := flag.String("join", "", "http address of any member; the first node has none")
+	id := flag.String("id", "node-1", "unique ID of this node")
+	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
+	addr := flag.String("site", "127.0.0.1:9080", "address of the web site")
+	join := flag.String("join", "", "-http address of any member; empty for the first node")
 	flag.Parse()
-	o := clusterkit.Options{NodeID: *id, HTTPAddr: *addr, JoinAddr: *join, DataDir: "data-" + *id}
-	ck, err := clusterkit.NewClusterKit(o)
+
+	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: *id, HTTPAddr: *httpAddr, JoinAddr: *join, DataDir: "data-" + *id,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	sessions := replica.New[session](ck, "sessions", replica.Options{Expire: 30 * time.Minute})
-	if err := ck.Start(); err != nil {
+	sessions := replica.New[session](ck, "sessions", replica.Options{TTL: sessionTTL})
+
+	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
+	if err := serve.Run(ck, serve.Config{Addr: *addr, Handler: routes(sessions)}); err != nil {
 		log.Fatal(err)
 	}
-	pages := http.NewCrossOriginProtection() // no other site logs anybody in or out
-	server := http.Server{Addr: *listen, Handler: pages.Handler(routes(sessions)), ReadHeaderTimeout: 5 * time.Second}
-	go func() { log.Fatal(server.ListenAndServe()) }()
-	<-ck.Done()
-	log.Fatal(ck.Err())
 }
 
-var errNobody = errors.New("log in first")
-
 func routes(sessions *replica.Table[session]) http.Handler {
-	m := http.NewServeMux()
-	m.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
 		id := rand.Text()
 		if err := sessions.Set(r.Context(), id, session{User: r.FormValue("user")}); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		//#nosec G124 -- add Secure when the site has TLS
-		c := http.Cookie{Name: "session", Value: id, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
-		http.SetCookie(w, &c)
+		cookie := http.Cookie{Name: cookieName, Value: id, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
+		http.SetCookie(w, &cookie)
 	})
-	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		now, err := sessions.Update(r.Context(), cookie(r), func(s *session, _ *replica.Tx) error {
-			if s.User == "" {
-				return errNobody // and no session begins
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		updated, err := sessions.Update(r.Context(), sessionID(r), func(s *session, tx *replica.Tx) error {
+			if !tx.Exists() {
+				return errNotLoggedIn // an error aborts the update, so no session is created
 			}
 			s.Visits++
 			return nil
 		})
 		switch {
-		case errors.Is(err, errNobody):
+		case errors.Is(err, errNotLoggedIn):
 			http.Error(w, err.Error(), http.StatusUnauthorized)
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		default:
-			fmt.Fprintf(w, "Hello %s, this is visit %d.\n", now.User, now.Visits)
+			fmt.Fprintf(w, "Hello %s, this is visit %d.\n", updated.User, updated.Visits)
 		}
 	})
-	m.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
-		if err := sessions.Set(r.Context(), cookie(r), session{}); err != nil { // the zero value removes it
+	mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
+		if err := sessions.Delete(r.Context(), sessionID(r)); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	return m
+	return mux
 }
 
-func cookie(r *http.Request) string {
-	if c, err := r.Cookie("session"); err == nil {
-		return c.Value
+// sessionID returns the ID in the request's session cookie, or "" if there is none.
+func sessionID(r *http.Request) string {
+	cookie, err := r.Cookie(cookieName)
+	if err != nil {
+		return ""
 	}
-	return ""
+	return cookie.Value
 }

@@ -7,28 +7,24 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
 	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
-// TestSessions: who has logged in at one node is known at the other, until he logs out.
-func TestSessions(t *testing.T) {
+func TestSessions_VisibleOnEveryNodeUntilLogoutOrExpiry(t *testing.T) {
 	t.Parallel()
-	var on []*replica.Table[session]
-	declare := func(ck *clusterkit.ClusterKit) {
-		on = append(on, replica.New[session](ck, "sessions", replica.Options{}))
-	}
-	first := nodetest.Start(t, clusterkit.Options{}, declare)
-	nodetest.Start(t, clusterkit.Options{NodeID: "node-2", JoinAddr: first.Snapshot().Nodes[0].IP}, declare)
+	cluster := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
+		return routes(replica.New[session](ck, "sessions", replica.Options{TTL: sessionTTL}))
+	})
 	var session *http.Cookie
-	ask := func(node int, method, path, want string, status int) {
+	request := func(node int, method, path, want string, status int) {
 		t.Helper()
 		r := httptest.NewRequestWithContext(t.Context(), method, path, nil)
 		if session != nil {
 			r.AddCookie(session)
 		}
 		w := httptest.NewRecorder()
-		routes(on[node]).ServeHTTP(w, r)
+		cluster.App(node).ServeHTTP(w, r)
 		if w.Code != status || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s %s: %d %q, want %d %q", method, path, w.Code, w.Body, status, want)
 		}
@@ -36,10 +32,19 @@ func TestSessions(t *testing.T) {
 			session = cookies[0]
 		}
 	}
-	ask(0, "GET", "/", "log in", http.StatusUnauthorized)
-	ask(0, "POST", "/login?user=ann", "", http.StatusOK)
-	ask(0, "GET", "/", "ann, this is visit 1", http.StatusOK)
-	ask(1, "GET", "/", "ann, this is visit 2", http.StatusOK)
-	ask(1, "POST", "/logout", "", http.StatusOK)
-	ask(0, "GET", "/", "log in", http.StatusUnauthorized)
+	request(0, "GET", "/", "log in", http.StatusUnauthorized)
+	request(0, "POST", "/login?user=ann", "", http.StatusOK)
+	request(0, "GET", "/", "ann, this is visit 1", http.StatusOK)
+	request(1, "GET", "/", "ann, this is visit 2", http.StatusOK)
+	request(1, "POST", "/logout", "", http.StatusOK)
+	request(0, "GET", "/", "log in", http.StatusUnauthorized)
+
+	request(0, "POST", "/login?user=bob", "", http.StatusOK)
+	cluster.Kill(0)
+	for range 2 { // each visit restarts the TTL
+		cluster.AdvanceTime(sessionTTL * 2 / 3)
+		request(1, "GET", "/", "Hello bob", http.StatusOK)
+	}
+	cluster.AdvanceTime(sessionTTL)
+	request(2, "GET", "/", "log in", http.StatusUnauthorized)
 }

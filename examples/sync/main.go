@@ -1,6 +1,6 @@
-// Command sync is a key-value store with one linearizable register per key, on
-// ClusterKit: a read returns what the last completed write wrote, whoever asks
-// which node, through crashes and while replicas move. See README.md.
+// Command sync is a node of a leaderless key-value store built on ClusterKit. Each key is an ABD
+// register: reads and writes go to a quorum of replicas, and stay linearizable through crashes and
+// rebalancing. See README.md.
 package main
 
 import (
@@ -11,11 +11,10 @@ import (
 	"path/filepath"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/front"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 	"github.com/skshohagmiah/clusterkit/examples/internal/launch"
-	"github.com/skshohagmiah/clusterkit/examples/internal/store"
 	"github.com/skshohagmiah/clusterkit/examples/sync/internal/register"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/store"
 )
 
 func main() {
@@ -23,15 +22,15 @@ func main() {
 	os.Exit(launch.Main("sync", p.open, p.prepare))
 }
 
-// program is the store on one node.
+// program is the launch.App of one node.
 type program struct {
 	*register.Node
 	data   *store.Store
 	logger *slog.Logger
 }
 
-// prepare opens the store, whose id the node registers: a node that comes back
-// with another disk is another member.
+// prepare opens the store and publishes its ID. The ID lets other nodes detect that this node has
+// lost its disk.
 func (p *program) prepare(env *launch.Env, logger *slog.Logger) (err error) {
 	p.data, err = store.Open(filepath.Join(env.Options.DataDir, "kv"), logger)
 	if err != nil {
@@ -55,13 +54,10 @@ func (p *program) open(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Log
 	return p, nil
 }
 
-// Handler routes the API.
+// Handler returns the key-value HTTP API.
 func (p *program) Handler() http.Handler { return kvapi.NewMux(p.Node, p.logger) }
 
-// Fast answers the API's requests for keys without net/http.
-func (p *program) Fast() front.Fast { return kvapi.NewFast(p.Node, p.logger) }
-
-// Close ends what is under way.
+// Close stops the node and closes the store.
 func (p *program) Close() error {
 	p.Node.Close()
 	return p.data.Close()

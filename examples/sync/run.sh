@@ -3,4 +3,4 @@
 # usage: run.sh [nodes] [operations]
 set -euo pipefail
 cd "$(dirname "$0")/../../bench"
-exec go run ./kvlab run -store sync -nodes "${1:-10}" -ops "${2:-1000}"
+exec go run . tour -system sync -nodes "${1:-10}" -keys "${2:-1000}"

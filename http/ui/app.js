@@ -1,89 +1,133 @@
-// The dashboard: what /events says, drawn. Nothing is asked of other sites,
-// and of this one only events, nodes, timeline and partitions/key.
+// The ClusterKit dashboard. It renders the /events stream, and also requests /nodes, /timeline and
+// /partitions/key. tables.js adds the load of the tables, and keys.js their data. It loads nothing from
+// other origins.
 
-const $ = id => document.getElementById(id);
-const el = (tag, cls, ...kids) => { const e = document.createElement(tag); if (cls) e.className = cls; e.append(...kids); return e };
-const plural = (n, word) => `${n} ${word}${n === 1 ? "" : "s"}`;
-const natural = new Intl.Collator(undefined, {numeric: true}).compare;
-const indexOf = id => Number(id.slice(id.lastIndexOf("-") + 1));
-const clock = at => new Date(at).toLocaleTimeString([], {hour12: false});
+import {
+  $, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, isRefusal, plural, sum, tokens,
+} from "./common.js";
+import {pollTables, stats} from "./tables.js";
 
-// Colours that carry white text and can be told apart; letters say the same
-// to those who cannot see them. Red is kept for faults.
-const palette = ["#2f6fde", "#b35900", "#0f7f7a", "#7a4fd0", "#3a7d22", "#b8357c", "#4a6785", "#8a5a2b", "#737000", "#9a3fae"];
+const compareNatural = new Intl.Collator(undefined, {numeric: true}).compare;
+const partitionIndex = id => Number(id.slice(id.lastIndexOf("-") + 1));
+const formatTime = at => new Date(at).toLocaleTimeString([], {hour12: false});
+
+// Node colours: distinct from each other, and dark enough for white text. Each node also has a letter,
+// for colour-blind users. Red is reserved for faults.
+const palette = [
+  "#2f6fde", "#b35900", "#0f7f7a", "#7a4fd0", "#3a7d22",
+  "#b8357c", "#4a6785", "#8a5a2b", "#737000", "#9a3fae",
+];
 const maxCells = 4096;
 
-const state = {cluster: null, version: 0, nodes: new Map(), parts: new Map(), leader: null, term: 0, more: new Map(), me: "", slot: new Map(), failover: null, states: {}};
-let chosen = "", dirty = new Set(), redrawAll = true, drawing = false;
+const state = {
+  cluster: null,
+  version: 0,
+  nodes: new Map(), // by node ID, from /events
+  partitions: new Map(), // by partition ID, from /events
+  leader: null, // null before the first leader event, "" while there is no leader
+  term: 0,
+  details: new Map(), // by node ID, from /nodes
+  me: "", // the ID of the node that serves this page
+  slot: new Map(), // by node ID: the index of its colour and letter
+  failover: null, // the latest failover in the timeline
+  states: {}, // the number of partitions in each state
+};
+let selectedID = ""; // the ID of the selected partition
+const dirty = new Set(); // the IDs of the partitions that changed since the last frame
+let redrawAll = true;
+let drawing = false; // a frame is scheduled
 
 function slotOf(id) {
   if (!state.slot.has(id)) state.slot.set(id, state.slot.size);
   return state.slot.get(id);
 }
-const colour = id => { const i = slotOf(id); return palette[i] || `oklch(0.5 0.12 ${(i * 137.5 + 20) % 360})` };
-function letter(id) {
-  let i = slotOf(id), s = "";
-  do { s = String.fromCharCode(65 + i % 26) + s; i = Math.floor(i / 26) - 1 } while (i >= 0);
-  return s;
-}
-const paint = (e, id) => { if (id) e.style.setProperty("--c", colour(id)); else e.style.removeProperty("--c"); return e };
 
-// ---- events in -----------------------------------------------------------
+// colour returns a node's colour. After the palette is used up, hues advance by the golden angle.
+function colour(id) {
+  const slot = slotOf(id);
+  return palette[slot] || `oklch(0.5 0.12 ${(slot * 137.5 + 20) % 360})`;
+}
+
+// letter returns a node's label, counted like spreadsheet columns: A to Z, then AA, AB and so on.
+function letter(id) {
+  let label = "";
+  for (let i = slotOf(id); i >= 0; i = Math.floor(i / 26) - 1) {
+    label = String.fromCharCode(65 + i % 26) + label;
+  }
+  return label;
+}
+
+// setNodeColour gives element the colour of a node, or no colour if id is empty. It returns element.
+function setNodeColour(element, id) {
+  if (id) element.style.setProperty("--c", colour(id));
+  else element.style.removeProperty("--c");
+  return element;
+}
+
+// ---- event handling --------------------------------------------------------
 
 function onTopology(e) {
-  const first = !state.cluster || state.cluster.id !== e.cluster.id;
+  const isNewCluster = !state.cluster || state.cluster.id !== e.cluster.id;
   if (e.snapshot) {
     const ids = new Set(e.nodes.map(n => n.id));
-    for (const id of [...state.nodes.keys()]) if (!ids.has(id)) (e.removed_nodes ??= []).push(id);
-    if (first) { state.parts.clear(); redrawAll = true }
+    for (const id of [...state.nodes.keys()]) {
+      if (!ids.has(id)) state.nodes.delete(id);
+    }
+    if (isNewCluster) {
+      state.partitions.clear();
+      redrawAll = true;
+    }
   }
   for (const id of e.removed_nodes || []) state.nodes.delete(id);
-  for (const n of [...e.nodes].sort((a, b) => natural(a.id, b.id))) {
+  for (const n of [...e.nodes].sort((a, b) => compareNatural(a.id, b.id))) {
     if (state.nodes.get(n.id)?.status !== n.status) redrawAll = true;
     state.nodes.set(n.id, n);
     slotOf(n.id);
   }
   for (const p of e.partitions) {
-    if (!state.parts.has(p.id)) redrawAll = true;
-    state.parts.set(p.id, p);
+    if (!state.partitions.has(p.id)) redrawAll = true;
+    state.partitions.set(p.id, p);
     dirty.add(p.id);
   }
   state.cluster = e.cluster;
   state.version = e.version;
-  askMore();
+  refreshDetails();
   draw();
 }
 
 function onLeader(e) {
   state.leader = e.leader_id;
   state.term = e.term;
-  askMore();
+  refreshDetails();
   draw();
 }
 
-let asking = 0;
-// askMore asks, a moment later, what the topology does not say: who votes, and what has happened.
-function askMore() {
-  asking ||= setTimeout(async () => {
+let refreshTimer = 0;
+// refreshDetails fetches the Raft roles and the timeline, which events do not contain. Calls within 300 ms
+// share one fetch.
+function refreshDetails() {
+  refreshTimer ||= setTimeout(async () => {
     try {
-      const answers = await Promise.all(["nodes", "timeline"].map(path => ask(path, {}, AbortSignal.timeout(patience))));
-      if (answers.every(r => r.ok)) {
-        const [list, happened] = await Promise.all(answers.map(r => r.json()));
-        for (const n of list.nodes) state.more.set(n.id, n);
-        state.me = happened.node;
-        drawTimeline(happened);
+      const fetchWithTimeout = path => apiFetch(path, {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
+      const responses = await Promise.all(["nodes", "timeline"].map(fetchWithTimeout));
+      if (responses.every(response => response.ok)) {
+        const [list, timeline] = await Promise.all(responses.map(response => response.json()));
+        for (const n of list.nodes) state.details.set(n.id, n);
+        state.me = timeline.node;
+        drawTimeline(timeline);
         draw();
       }
-    } catch { /* the stream says that the node is gone */ }
-    asking = 0;
+    } catch { /* checkConnection reports an unreachable node */ }
+    refreshTimer = 0;
   }, 300);
 }
 
 function drawTimeline({since, changes}) {
   state.failover = changes.find(c => c.what.endsWith(" failed over"));
-  $("since").textContent = since ? `since ${clock(since)}` : "";
+  $("since").textContent = since ? `since ${formatTime(since)}` : "";
   $("log").replaceChildren(...changes.map(c => {
-    const time = el("time", "", clock(c.at)), what = el("div", "", el("b", "", c.what), c.why ? `: ${c.why}` : "");
+    const time = el("time", "", formatTime(c.at));
+    const what = el("div", "", el("b", "", c.what), c.why ? `: ${c.why}` : "");
     time.dateTime = c.at;
     time.title = `version ${c.version}`;
     if (c.paths) what.append(el("small", "", c.paths));
@@ -91,106 +135,135 @@ function drawTimeline({since, changes}) {
   }));
 }
 
-// A cluster may ask for its token even for reads: it is kept for this tab alone.
-let token = sessionStorage.getItem("token") || "";
-const ask = (path, headers = {}, signal = null) =>
-  fetch(path, {headers: token ? {...headers, Authorization: "Bearer " + token} : headers, signal});
-
+// A cluster may require its token for reads.
 $("lock").addEventListener("submit", e => {
   e.preventDefault();
-  token = $("token").value.trim();
-  sessionStorage.setItem("token", token);
+  tokens.set("token", $("token").value.trim());
   $("token").value = "";
   $("lock").hidden = true;
-  look();
+  checkConnection();
 });
 
-// follow reads server-sent events until they end. EventSource could not send a token.
-async function follow(body, on) {
+// readEvents parses server-sent events until the stream ends. EventSource cannot send an Authorization
+// header.
+async function readEvents(body, onEvent) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = "", seen = 0; ;) {
+  let buffer = "";
+  let searchFrom = 0; // the buffer has no event separator before this offset
+  for (;;) {
     const {value, done} = await reader.read();
     if (done) return;
-    heard = Date.now();
-    rest += value;
-    for (let end; (end = rest.indexOf("\n\n", seen)) >= 0; seen = 0) {
-      const event = {name: "", data: "", id: ""};
-      for (const line of rest.slice(0, end).split("\n")) {
-        const at = line.indexOf(": ");
-        if (line.startsWith("event: ")) event.name = line.slice(at + 2);
-        if (line.startsWith("data: ")) event.data += line.slice(at + 2);
-        if (line.startsWith("id: ")) event.id = line.slice(at + 2);
-      }
-      rest = rest.slice(end + 2);
-      on(event);
+    lastDataAt = Date.now();
+    buffer += value;
+    let end = buffer.indexOf("\n\n", searchFrom);
+    while (end >= 0) {
+      onEvent(parseEvent(buffer.slice(0, end)));
+      buffer = buffer.slice(end + 2);
+      end = buffer.indexOf("\n\n");
     }
-    seen = Math.max(0, rest.length - 1);
-    look();
+    searchFrom = Math.max(0, buffer.length - 1);
+    checkConnection();
   }
 }
 
-// ---- the present, or since when it is not ----------------------------------
+// parseEvent parses the lines of one server-sent event.
+function parseEvent(text) {
+  const event = {name: "", data: "", id: ""};
+  for (const line of text.split("\n")) {
+    const value = line.slice(line.indexOf(": ") + 2);
+    if (line.startsWith("event: ")) event.name = value;
+    if (line.startsWith("data: ")) event.data += value;
+    if (line.startsWith("id: ")) event.id = value;
+  }
+  return event;
+}
 
-// The node says something every 5 s. When it does not, what is shown is the past, whether
-// the network was cut, the node has gone or this machine slept.
-const patience = 7000;
-let last = "", stream = null, began = 0, tries = 0, heard = 0, present = 0, trouble = "";
+// ---- connection state ---------------------------------------------------
 
-// look is called every second, and when something may have changed. A browser opens six
-// connections to one host: a page that nobody looks at keeps none of them once it shows
-// the cluster, and goes on from the last event when it is seen again.
-function look() {
-  const now = Date.now(), rest = document.hidden && state.cluster;
-  if (rest && !stream) return;
-  if (stream && now - Math.max(heard, began) > patience) {
+// The node sends a heartbeat every 5 s. Without one, the data is stale: the network failed, the node
+// is down, or this machine was suspended.
+const heartbeatTimeoutMs = 7000;
+let lastEventID = ""; // the ID of the last event, from which a new stream resumes
+let stream = null; // the AbortController of the current stream
+let connectStartedAt = 0; // when the current stream was requested
+let attempts = 0; // connection attempts since the stream last worked
+let lastDataAt = 0; // when data last arrived
+let lastLiveAt = 0; // when the displayed data was last known to be current
+let staleReason = ""; // why the data is stale, or ""
+
+// checkConnection reconnects if necessary and updates the connection indicator. It runs every second
+// and after every event. A browser allows only six connections per host, so a hidden tab closes its
+// stream once it has data, and resumes when it becomes visible.
+function checkConnection() {
+  const now = Date.now();
+  const paused = document.hidden && state.cluster;
+  if (paused && !stream) return;
+  if (stream && now - Math.max(lastDataAt, connectStartedAt) > heartbeatTimeoutMs) {
     stream.abort();
     stream = null;
   }
   if (!stream && $("lock").hidden) connect();
-  if (stream && heard >= began && now - heard < patience) {
-    tries = 0;
-    trouble = state.leader === "" ? "this node knows no Raft leader, so that nothing can be committed" : "";
-    if (!trouble) present = heard;
+  if (stream && lastDataAt >= connectStartedAt && now - lastDataAt < heartbeatTimeoutMs) {
+    attempts = 0;
+    staleReason = state.leader === "" ? "this node has no Raft leader, so no change can be committed" : "";
+    if (!staleReason) lastLiveAt = lastDataAt;
   } else if (!$("lock").hidden) {
-    trouble = token ? "this is not its token" : "it asks for its token";
-  } else if (tries > 1 || now - began > 1500) {
-    trouble = "this node does not answer" + (present ? "" : ", or this browser shows it in more than six windows");
+    staleReason = tokens.get("token") ? "the token is invalid" : "the cluster requires a token";
+  } else if (attempts > 1 || now - connectStartedAt > 1500) {
+    staleReason = "this node is not responding";
+    if (!lastLiveAt) staleReason += ", or the dashboard is open in more than six windows";
   }
-  const at = present ? clock(present) : "";
-  if (trouble || present >= began || !present) { // a page that is seen again keeps its word until the node has had time to answer
-    $("link").className = "pill " + (trouble ? "lost" : present ? "live" : "wait");
-    $("link").textContent = trouble ? (at ? `not live since ${at}` : "no answer") : present ? "live" : "connecting…";
+  // A tab that has just become visible keeps its indicator until the node has had time to respond.
+  if (staleReason || lastLiveAt >= connectStartedAt || !lastLiveAt) {
+    drawIndicator();
   }
-  document.body.classList.toggle("past", trouble !== "");
+  document.body.classList.toggle("stale", staleReason !== "");
   drawAlert();
-  if (rest && stream) {
+  if (paused && stream) {
     stream.abort();
     stream = null;
   }
 }
-document.addEventListener("visibilitychange", look);
-addEventListener("online", look);
-setInterval(look, 1000);
-setInterval(askMore, 10000);
+document.addEventListener("visibilitychange", checkConnection);
+addEventListener("online", checkConnection);
+setInterval(checkConnection, 1000);
+setInterval(refreshDetails, 10000);
+
+// drawIndicator shows whether the displayed data is current.
+function drawIndicator() {
+  const indicator = $("link");
+  if (staleReason) {
+    indicator.className = "pill lost";
+    indicator.textContent = lastLiveAt ? `not live since ${formatTime(lastLiveAt)}` : "no response";
+  } else if (lastLiveAt) {
+    indicator.className = "pill live";
+    indicator.textContent = "live";
+  } else {
+    indicator.className = "pill wait";
+    indicator.textContent = "connecting…";
+  }
+}
 
 async function connect() {
-  const own = stream = new AbortController();
-  began = Date.now();
-  tries++;
+  const controller = new AbortController();
+  stream = controller;
+  connectStartedAt = Date.now();
+  attempts++;
   try {
-    const r = await ask("events", last ? {"Last-Event-ID": last} : {}, own.signal);
-    if (r.status === 401 || r.status === 403) {
+    const headers = lastEventID ? {"Last-Event-ID": lastEventID} : {};
+    const response = await apiFetch("events", {headers, signal: controller.signal});
+    if (isRefusal(response)) {
       $("lock").hidden = false;
       $("token").focus();
-    } else if (r.ok) {
-      await follow(r.body, e => {
-        if (e.id) last = e.id;
+    } else if (response.ok) {
+      await readEvents(response.body, e => {
+        if (e.id) lastEventID = e.id;
         if (e.name === "topology") onTopology(JSON.parse(e.data));
         if (e.name === "leader") onLeader(JSON.parse(e.data));
       });
     }
-  } catch { /* the node has gone, or nobody looks */ }
-  if (stream === own) stream = null;
+  } catch { /* the node is unreachable, or the tab was hidden */ }
+  if (stream === controller) stream = null;
 }
 
 // ---- drawing -------------------------------------------------------------
@@ -198,21 +271,32 @@ async function connect() {
 function draw() {
   if (drawing) return;
   drawing = true;
-  // A hidden page gets no frames; it must not fall behind either.
-  (document.hidden ? f => setTimeout(f, 250) : requestAnimationFrame)(() => { drawing = false; drawNow() });
+  const drawFrame = () => {
+    drawing = false;
+    drawNow();
+  };
+  // Browsers do not run animation frames in hidden tabs, so use a timer there.
+  if (document.hidden) setTimeout(drawFrame, 250);
+  else requestAnimationFrame(drawFrame);
 }
 
 function drawNow() {
   if (!state.cluster) return;
-  const load = new Map([...state.nodes.keys()].map(id => [id, {led: 0, held: 0, copying: 0}])), states = {};
-  for (const p of state.parts.values()) {
+  const noReplicas = () => ({primaries: 0, inSync: 0, copying: 0, offline: 0});
+  const replicas = new Map([...state.nodes.keys()].map(id => [id, noReplicas()]));
+  const states = {};
+  for (const p of state.partitions.values()) {
     states[p.state] = (states[p.state] || 0) + 1;
     for (const r of p.replicas) {
-      const l = load.get(r.node);
-      if (!l) continue;
-      if (r.state === "in_sync") l.held++;
-      if (r.state === "learner") l.copying++;
-      if (r.node === p.primary_node) l.led++;
+      const counts = replicas.get(r.node);
+      if (!counts) continue;
+      if (!isActive(r.node)) { // Such a replica is a learner in the topology, but it copies nothing.
+        counts.offline++;
+        continue;
+      }
+      if (r.state === "in_sync") counts.inSync++;
+      if (r.state === "learner") counts.copying++;
+      if (r.node === p.primary_node) counts.primaries++;
     }
   }
   $("name").textContent = state.cluster.name;
@@ -220,148 +304,447 @@ function drawNow() {
   $("version").textContent = state.version;
   $("served").textContent = (state.me ? `seen by ${state.me} · ` : "") + `id ${state.cluster.id.slice(0, 10)}`;
   state.states = states;
-  drawTiles(load, states);
+  drawTiles(replicas, states);
   drawAlert();
-  drawNodes(load);
+  drawNodes(replicas);
   drawGrid();
 }
 
-function tile(what, value, unit, text, cls = "") {
-  return el("li", "", el("div", "what", what), el("div", "value " + cls, value, " ", el("small", "", unit)), el("div", "note", text));
+function tile({title, value, unit = "", note, severity = ""}) {
+  const valueLine = el("div", "value " + severity, value, " ", el("small", "", unit));
+  return el("li", "", el("div", "what", title), valueLine, el("div", "note", note));
 }
-const active = () => [...state.nodes.values()].filter(n => n.status === "active");
 
-function drawTiles(load, states) {
-  const up = active(), weight = up.reduce((s, n) => s + n.weight, 0), total = state.parts.size, well = (states.healthy || 0) + (states.moving || 0);
-  const led = up.map(n => load.get(n.id).led), placed = led.reduce((a, b) => a + b, 0);
-  const worst = placed ? Math.max(...up.map(n => load.get(n.id).led * weight / (placed * n.weight))) : 0;
-  const rest = ["moving", "degraded", "offline", "unplaced"].filter(s => states[s]).map(s => `${states[s]} ${s}`).join(", ");
-  const f = state.failover;
-  $("tiles").replaceChildren(
-    tile("Nodes active", up.length, `of ${state.nodes.size}`, [...new Set(up.map(n => n.zone).filter(Boolean))].sort(natural).slice(0, 6).join(", ") || "no zones", up.length < state.nodes.size ? "warn" : ""),
-    tile("Partitions healthy", states.healthy || 0, `of ${total}`, rest || `${state.cluster.replication_factor} replicas each`, states.offline ? "bad" : well < total ? "warn" : "good"),
-    tile("Raft leader", state.leader || "none", "", state.leader ? `term ${state.term}` : "election, or no quorum", state.leader ? "" : "bad"),
-    tile("Primaries per node", led.length ? (Math.min(...led) === Math.max(...led) ? led[0] : `${Math.min(...led)}–${Math.max(...led)}`) : "–", "", worst ? `fullest node has ${worst.toFixed(2)}× its share` : ""),
-    tile("Last failover", f ? f.partitions : "none", f ? (f.partitions === 1 ? "partition" : "partitions") : "", f ? `${clock(f.at)}, ${f.why}` : ""));
+const activeNodes = () => [...state.nodes.values()].filter(n => n.status === "active");
+const isActive = id => state.nodes.get(id)?.status === "active";
+const hasTables = () => stats.tables.length > 0;
+const activeWeight = () => sum(activeNodes().map(n => n.weight));
+
+function drawTiles(replicas, states) {
+  const loadTiles = hasTables() ? [requestsTile(), dataTile()] : [primariesTile(replicas)];
+  $("tiles").replaceChildren(nodesTile(), partitionsTile(states), ...loadTiles, leaderTile(), failoverTile());
+}
+
+const tablesTotal = field => sum(stats.tables.map(table => table[field]));
+
+function requestsTile() {
+  const errors = tablesTotal("errors_per_second");
+  return tile({
+    title: "Requests",
+    value: formatRate(tablesTotal("requests_per_second")),
+    unit: "per second",
+    note: `${formatRate(tablesTotal("writes_per_second"))} writes, ${errors ? formatRate(errors) : "no"} errors`,
+    severity: errors ? "warn" : "",
+  });
+}
+
+function dataTile() {
+  return tile({
+    title: "Data",
+    value: formatBytes(tablesTotal("bytes")),
+    note: `about ${plural(tablesTotal("keys"), "key")}`,
+  });
+}
+
+function nodesTile() {
+  const active = activeNodes();
+  const zones = [...new Set(active.map(n => n.zone).filter(Boolean))].sort(compareNatural);
+  return tile({
+    title: "Nodes active",
+    value: active.length,
+    unit: `of ${state.nodes.size}`,
+    note: zones.slice(0, 6).join(", ") || "no zones",
+    severity: active.length < state.nodes.size ? "warn" : "",
+  });
+}
+
+// partitionsTile counts the partitions that have a primary. Missing replicas are only a note, because such a
+// partition still serves.
+function partitionsTile(states) {
+  const total = state.partitions.size;
+  const served = total - (states.offline || 0) - (states.unplaced || 0);
+  const labels = {offline: "offline", unplaced: "not placed yet", degraded: "with fewer replicas", moving: "moving"};
+  const notes = Object.entries(labels).filter(([s]) => states[s]).map(([s, label]) => `${states[s]} ${label}`);
+  let severity = "good";
+  if (states.offline) severity = "bad";
+  else if (served < total) severity = "warn";
+  return tile({
+    title: "Partitions served",
+    value: served,
+    unit: `of ${total}`,
+    note: notes.join(", ") || `${plural(state.cluster.replication_factor, "replica")} each`,
+    severity,
+  });
+}
+
+function leaderTile() {
+  const title = "Raft leader";
+  if (!state.leader) return tile({title, value: "none", note: "election, or no quorum", severity: "bad"});
+  return tile({title, value: state.leader, note: `term ${state.term}`});
+}
+
+function primariesTile(replicas) {
+  const title = "Primaries per node";
+  const active = activeNodes();
+  if (!active.length) return tile({title, value: "–", note: ""});
+  const counts = active.map(n => replicas.get(n.id).primaries);
+  const fewest = Math.min(...counts);
+  const most = Math.max(...counts);
+  const total = sum(counts);
+  const totalWeight = activeWeight();
+  // A node's fair share of the primaries is proportional to its weight.
+  const ratioToShare = n => replicas.get(n.id).primaries * totalWeight / (total * n.weight);
+  const imbalance = total ? Math.max(...active.map(ratioToShare)) : 0;
+  return tile({
+    title,
+    value: fewest === most ? most : `${fewest}–${most}`,
+    note: imbalance ? `busiest node has ${imbalance.toFixed(2)}× its share` : "",
+  });
+}
+
+function failoverTile() {
+  const title = "Last failover";
+  const failover = state.failover;
+  if (!failover) return tile({title, value: "none", note: ""});
+  return tile({
+    title,
+    value: failover.partitions,
+    unit: failover.partitions === 1 ? "partition" : "partitions",
+    note: `${formatTime(failover.at)}, ${failover.why}`,
+  });
 }
 
 function drawAlert() {
-  const states = state.states, down = [...state.nodes.values()].filter(n => n.status !== "active").map(n => n.id).sort(natural), say = [];
-  if (trouble) say.push((present ? `This was the cluster at ${clock(present)}: ` : "") + trouble);
-  if (states.offline) say.push(`${plural(states.offline, "partition")} offline: no in-sync replica is alive`);
-  const severe = say.length > 0;
-  if (down.length) say.push(`${down.slice(0, 6).join(", ")}${down.length > 6 ? ` and ${down.length - 6} more` : ""} down`);
-  if (states.degraded) say.push(`${plural(states.degraded, "partition")} with too few in-sync replicas`);
-  const text = say.join(" · ");
+  const {offline, degraded} = state.states;
+  const inactive = [...state.nodes.values()].filter(n => n.status !== "active");
+  const down = inactive.map(n => n.id).sort(compareNatural);
+  const messages = [];
+  if (staleReason) {
+    const prefix = lastLiveAt ? `Showing the cluster as of ${formatTime(lastLiveAt)}: ` : "";
+    messages.push(prefix + staleReason);
+  }
+  if (offline) messages.push(`${plural(offline, "partition")} offline: no in-sync replica is alive`);
+  const severe = messages.length > 0;
+  if (down.length) {
+    const more = down.length > 6 ? ` and ${down.length - 6} more` : "";
+    messages.push(`${down.slice(0, 6).join(", ")}${more} down`);
+  }
+  const troubled = activeNodes().filter(problemOf);
+  for (const node of troubled.slice(0, 3)) messages.push(`${node.id} is ${problemOf(node).condition}`);
+  if (troubled.length > 3) messages.push(`${troubled.length - 3} more nodes are slow or full`);
+  if (degraded) {
+    const wanted = state.cluster.replication_factor;
+    const cause = state.nodes.size < wanted ? `, because the cluster has only ${plural(state.nodes.size, "node")}` : "";
+    messages.push(`${plural(degraded, "partition")} served with fewer than ${wanted} in-sync replicas${cause}`);
+  }
+  const text = messages.join(" · ");
   $("alert").hidden = !text;
   $("alert").className = severe ? "alert" : "alert mild";
   if ($("alert").textContent !== text) $("alert").textContent = text;
 }
 
-function drawNodes(load) {
-  const up = active(), weight = up.reduce((s, n) => s + n.weight, 0);
-  const sum = [...load.values()].reduce((s, l) => s + l.held + l.copying, 0);
-  const most = Math.max(1, ...[...load.values()].map(l => l.held + l.copying), ...up.map(n => sum * n.weight / (weight || 1))) * 1.04;
-  const percent = v => `${100 * v / most}%`;
-  // Behind a proxy, or a port that a container publishes, nobody knows how others are reached.
-  const direct = state.nodes.get(state.me)?.ip === location.host;
-  // Among many nodes those in trouble are not looked for.
-  const first = n => state.nodes.size > 10 && n.status === "active" ? 1 : 0;
-  $("nodes").replaceChildren(...[...state.nodes.values()].sort((a, b) => first(a) - first(b) || natural(a.id, b.id)).map(n => {
-    const l = load.get(n.id), more = state.more.get(n.id);
-    const name = el("td", "", paint(el("span", "badge", letter(n.id)), n.id), el("b", "", n.id));
-    if (n.id === state.me) name.append(el("span", "me", "this node"));
-    const link = el(direct ? "a" : "span", "", n.ip);
-    if (direct) link.href = `${location.protocol}//${n.ip}${location.pathname}`;
-    const raft = n.id === state.leader ? "★ leader" : {voter: "voter", nonvoter: "non-voter"}[more?.suffrage] || "–";
-    const bar = paint(el("div", "load"), n.id);
-    bar.role = "img";
-    bar.ariaLabel = `${l.led} primaries, ${l.held - l.led} other in-sync replicas, ${l.copying} copying`;
-    bar.title = bar.ariaLabel;
-    for (const [cls, v] of [["pri", l.led], ["rep", l.held - l.led], ["cop", l.copying]]) { const s = el("span", cls); s.style.width = percent(v); bar.append(s) }
-    if (n.status === "active" && weight) { const s = el("span", "even"); s.style.left = percent(sum * n.weight / weight); bar.append(s) }
-    const status = n.status === "down" && n.down_reason ? `down (${n.down_reason})` : [n.status, ...more?.marks || []].join(", ");
-    return el("tr", n.status, name, el("td", "", el("span", "state " + n.status, status)), el("td", n.id === state.leader ? "" : "dim", raft),
-      el("td", "dim", link, n.zone ? ` · ${n.zone}` : "", n.weight > 1 ? ` · weight ${n.weight}` : ""),
-      el("td", "num", String(l.led)), el("td", "num", String(l.held) + (l.copying ? ` +${l.copying}` : "")), el("td", "share", bar));
+// markProblems explains the marks of /nodes that mean a fault. They are part of the topology, so they are known
+// even if the node cannot report.
+const markProblems = {
+  "disk full": {condition: "full", reason: "its disk has too little space to accept writes"},
+  "disk stuck": {condition: "stuck", reason: "a write to its disk does not return"},
+  "disk slow": {condition: "slow", reason: "its disk completes writes too slowly"},
+  "slow or unreachable": {condition: "slow", reason: "the primaries cannot replicate to it in time"},
+};
+
+// problemOf returns {condition, reason} for an active node that is slow or full, and otherwise null.
+function problemOf(node) {
+  if (node.status !== "active") return null;
+  const reported = stats.nodes.get(node.id);
+  if (reported && reported.condition !== "ok") return {condition: reported.condition, reason: reported.reason};
+  const mark = state.details.get(node.id)?.marks?.find(m => markProblems[m]);
+  if (mark) return markProblems[mark];
+  if (stats.unreachable.has(node.id)) return {condition: "not reporting", reason: stats.unreachable.get(node.id)};
+  return null;
+}
+
+function drawNodes(replicas) {
+  // In a large cluster, list the nodes that need attention first.
+  const rank = node => state.nodes.size > 10 && node.status === "active" && !problemOf(node) ? 1 : 0;
+  const nodes = [...state.nodes.values()].sort((a, b) => rank(a) - rank(b) || compareNatural(a.id, b.id));
+  const barOf = hasTables() ? requestBars() : replicaBars(replicas);
+  $("nodes").replaceChildren(...nodes.flatMap(node => {
+    const row = nodeRow(node, replicas.get(node.id), node.status === "active" ? barOf(node) : "");
+    const problem = problemOf(node);
+    if (!problem) return [row];
+    row.classList.add("explained");
+    const reason = el("td", "", problem.reason);
+    reason.colSpan = row.children.length;
+    return [row, el("tr", "reason", reason)];
   }));
 }
 
-const cells = new Map();
+// requestBars returns a function that draws the request rate of a node. All its bars use one scale.
+function requestBars() {
+  const highest = Math.max(1, ...[...stats.nodes.values()].map(n => n.requests_per_second));
+  return node => {
+    const rate = stats.nodes.get(node.id)?.requests_per_second;
+    if (rate === undefined) return "";
+    const segment = el("span");
+    segment.style.width = `${100 * rate / highest}%`;
+    return el("div", "rate", setNodeColour(el("div", "bar", segment), node.id), el("span", "num", formatRate(rate)));
+  };
+}
+
+// replicaBars returns a function that draws the replica counts of a node. All its bars use one scale.
+function replicaBars(replicas) {
+  const replicaCounts = [...replicas.values()].map(counts => counts.inSync + counts.copying);
+  const totalReplicas = sum(replicaCounts);
+  const totalWeight = activeWeight();
+  const fairShare = node => totalReplicas * node.weight / (totalWeight || 1);
+  // The scale leaves a 4% margin after the longest bar.
+  const scale = Math.max(1, ...replicaCounts, ...activeNodes().map(fairShare)) * 1.04;
+  return node => replicaBar(node, replicas.get(node.id), totalWeight ? fairShare(node) : null, scale);
+}
+
+// replicaBar returns a bar of a node's replica counts, with a marker at share unless share is null. scale is the
+// number of replicas that fills the bar.
+function replicaBar(node, {primaries, inSync, copying}, share, scale) {
+  const percent = count => `${100 * count / scale}%`;
+  const bar = setNodeColour(el("div", "bar"), node.id);
+  bar.role = "img";
+  bar.ariaLabel = `${primaries} primaries, ${inSync - primaries} other in-sync replicas, ${copying} copying`;
+  bar.title = bar.ariaLabel;
+  const segments = {pri: primaries, rep: inSync - primaries, cop: copying};
+  for (const [className, count] of Object.entries(segments)) {
+    const segment = el("span", className);
+    segment.style.width = percent(count);
+    bar.append(segment);
+  }
+  if (share !== null) {
+    const marker = el("span", "even");
+    marker.style.left = percent(share);
+    bar.append(marker);
+  }
+  return bar;
+}
+
+function nodeRow(node, counts, bar) {
+  const details = state.details.get(node.id);
+  const badge = setNodeColour(el("span", "badge", letter(node.id)), node.id);
+  const name = el("td", "", badge, el("b", "", node.id));
+  if (node.id === state.me) name.append(el("span", "me", "this node"));
+
+  const problem = problemOf(node);
+  const marks = (details?.marks || []).filter(mark => !markProblems[mark]);
+  let status = [problem?.condition || node.status, ...marks].join(", ");
+  if (node.status === "down" && node.down_reason) status = `down (${node.down_reason})`;
+
+  const isLeader = node.id === state.leader;
+  const suffrage = {voter: "voter", nonvoter: "non-voter"}[details?.suffrage] || "–";
+
+  // Link to other nodes only if the browser reached this one at its advertised address. Behind a proxy
+  // or a container port mapping, those addresses may be unreachable.
+  const direct = state.nodes.get(state.me)?.ip === location.host;
+  const address = el(direct ? "a" : "span", "", node.ip);
+  if (direct) address.href = `${location.protocol}//${node.ip}${location.pathname}`;
+  const zone = node.zone ? ` · ${node.zone}` : "";
+  const weight = node.weight > 1 ? ` · weight ${node.weight}` : "";
+
+  return el("tr", node.status,
+    name,
+    el("td", "", el("span", "state " + (problem ? "troubled" : node.status), status)),
+    isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
+    el("td", "dim", address, zone, weight),
+    el("td", "num", String(counts.primaries)),
+    replicasCell(counts),
+    diskCell(stats.nodes.get(node.id)),
+    el("td", "share", bar),
+  );
+}
+
+function replicasCell({inSync, copying, offline}) {
+  if (offline) return el("td", "num", `${offline} offline`);
+  const cell = el("td", "num", String(inSync) + (copying ? ` +${copying}` : ""));
+  cell.title = `${inSync} in sync, ${copying} copying`;
+  return cell;
+}
+
+function diskCell(reported) {
+  const cell = el("td", "num with-tables", reported ? formatBytes(reported.disk_bytes) : "–");
+  if (!reported) return cell;
+  cell.title = [
+    reported.disk_free_bytes >= 0 && `${formatBytes(reported.disk_free_bytes)} free`,
+    `fsync p99 ${formatLatency(reported.fsync_p99_seconds)}`,
+    `replication lag ${formatLatency(reported.replication_lag_seconds)}`,
+  ].filter(Boolean).join("\n");
+  return cell;
+}
+
+// ---- partition grid --------------------------------------------------------
+
+// measures are the figures of /tables that can colour the grid, by the value of their radio button.
+const measures = {
+  requests: {field: "requests_per_second", format: rate => `${formatRate(rate)}/s`},
+  size: {field: "bytes", format: formatBytes},
+};
+const heatLevels = 7; // app.css has a colour for each
+let heat = null; // {field, format, top} while the grid is a heat map
+
+// updateHeat chooses the scale of the heat map. The scale is a square root, so that one hot partition does not
+// hide the differences between the others. An even load has the middle colour.
+function updateHeat() {
+  const measure = hasTables() && measures[$("colouring").elements.colour.value];
+  document.body.classList.toggle("has-heat", Boolean(measure));
+  heat = null;
+  if (!measure) return;
+  const values = [...stats.partitions.values()].map(p => p[measure.field]);
+  const highest = values.reduce((a, b) => Math.max(a, b), 0);
+  heat = {...measure, top: Math.max(highest, 4 * sum(values) / values.length || 0)};
+  $("heat-top").textContent = heat.format(heat.top);
+}
+
+function redrawWithStats() {
+  updateHeat();
+  redrawAll = true;
+  draw();
+}
+$("colouring").addEventListener("change", redrawWithStats);
+
+// describeLoad returns the figures of a partition for people, or "" if there are none.
+function describeLoad(p) {
+  const load = stats.partitions.get(p.id);
+  if (!load) return "";
+  return `${formatRate(load.requests_per_second)} requests/s, ${formatCount(load.keys)} keys, ${formatBytes(load.bytes)}`;
+}
+
+const cells = new Map(); // by partition ID: its button in the grid
+
 function drawGrid() {
-  const grid = $("grid"), ids = [...state.parts.keys()];
+  const grid = $("grid");
+  const ids = [...state.partitions.keys()];
   if (redrawAll && (cells.size === 0 || ids.some(id => !cells.has(id)))) {
     cells.clear();
-    const shown = ids.sort((a, b) => indexOf(a) - indexOf(b)).slice(0, maxCells);
+    const shown = ids.sort((a, b) => partitionIndex(a) - partitionIndex(b)).slice(0, maxCells);
     for (const id of shown) {
-      const c = el("button", "p");
-      c.type = "button"; c.tabIndex = -1; c.dataset.id = id;
-      cells.set(id, c);
+      const cell = el("button", "p");
+      cell.type = "button";
+      cell.tabIndex = -1;
+      cell.dataset.id = id;
+      cells.set(id, cell);
     }
     grid.className = shown.length > 256 ? "tiny" : "";
     grid.replaceChildren(...cells.values());
     if (grid.firstChild) grid.firstChild.tabIndex = 0;
     $("more").hidden = ids.length <= maxCells;
-    $("more").textContent = `The first ${maxCells} of ${ids.length} partitions; /partitions?offset= has all.`;
-    for (const [id, c] of cells) fill(c, state.parts.get(id), false);
+    $("more").textContent =
+      `Showing the first ${maxCells} of ${ids.length} partitions. GET /partitions lists all of them.`;
+    for (const [id, cell] of cells) drawCell(cell, state.partitions.get(id), false);
   } else {
-    for (const id of redrawAll ? ids : dirty) if (cells.has(id)) fill(cells.get(id), state.parts.get(id), dirty.has(id));
+    for (const id of redrawAll ? ids : dirty) {
+      if (cells.has(id)) drawCell(cells.get(id), state.partitions.get(id), dirty.has(id));
+    }
   }
   redrawAll = false;
   dirty.clear();
-  if (chosen) showDetail(state.parts.get(chosen));
+  if (selectedID) showDetail(state.partitions.get(selectedID));
 }
 
-function fill(c, p, flash) {
-  paint(c, p.primary_node);
-  const before = c.dataset.primary;
-  c.dataset.primary = p.primary_node;
-  c.className = "p " + p.state;
-  c.ariaPressed = String(p.id === chosen);
-  const others = p.replicas.filter(r => r.node !== p.primary_node);
-  c.ariaLabel = `${p.id}, ${p.state}, ${p.primary_node ? "primary " + p.primary_node : "no primary"}, ` + (others.length ? "replicas " + others.map(r => `${r.node} ${r.state}`).join(", ") : "no other replica");
-  c.title = `${p.id} · ${p.state} · epoch ${p.epoch}\nprimary ${p.primary_node || "none"}` + others.map(r => `\n${r.node} ${r.state.replace("_", "-")}`).join("");
-  const reps = el("span", "reps", ...others.map(r => paint(el("i", r.state + (state.nodes.get(r.node)?.status === "active" ? "" : " gone")), r.node)));
-  c.replaceChildren(el("span", "no", String(indexOf(p.id)), el("b", "", p.primary_node ? letter(p.primary_node) : "!")), reps);
-  if (flash && before !== undefined && before !== p.primary_node) {
-    c.classList.add("fresh");
-    c.addEventListener("animationend", () => c.classList.remove("fresh"), {once: true});
+const otherReplicas = p => p.replicas.filter(r => r.node !== p.primary_node);
+const replicaLabels = {in_sync: "in sync", learner: "copying"};
+const describeReplica = r => `${r.node} ${isActive(r.node) ? replicaLabels[r.state] || r.state : "offline"}`;
+
+function replicaMarker(replica) {
+  return setNodeColour(el("i", isActive(replica.node) ? replica.state : "gone"), replica.node);
+}
+
+// drawCell draws partition p in its cell. If flash is set, it animates a change of primary.
+function drawCell(cell, p, flash) {
+  setNodeColour(cell, p.primary_node);
+  const previousPrimary = cell.dataset.primary;
+  cell.dataset.primary = p.primary_node;
+  cell.className = "p " + p.state + (cell.classList.contains("fresh") ? " fresh" : "");
+  cell.ariaPressed = String(p.id === selectedID);
+  const others = otherReplicas(p);
+  const primaryLabel = p.primary_node ? "primary " + p.primary_node : "no primary";
+  const replicaList = others.map(describeReplica).join(", ");
+  const replicasLabel = others.length ? "replicas " + replicaList : "no other replica";
+  cell.ariaLabel = `${p.id}, ${p.state}, ${primaryLabel}, ${replicasLabel}. ${describeLoad(p)}`;
+  cell.title = [
+    `${p.id} · ${p.state} · epoch ${p.epoch}`,
+    `primary ${p.primary_node || "none"}`,
+    ...others.map(describeReplica),
+    describeLoad(p),
+  ].join("\n").trim();
+  const primaryLetter = el("b", "", p.primary_node ? letter(p.primary_node) : "!");
+  const label = el("span", "no", String(partitionIndex(p.id)), primaryLetter);
+  if (heat && p.primary_node) {
+    const value = stats.partitions.get(p.id)?.[heat.field] || 0;
+    cell.dataset.heat = value ? Math.max(1, Math.round(Math.sqrt(value / heat.top) * (heatLevels - 1))) : 0;
+    cell.replaceChildren(label, el("span", "figure", heat.format(value)));
+  } else {
+    delete cell.dataset.heat;
+    cell.replaceChildren(label, el("span", "reps", ...others.map(replicaMarker)));
+  }
+  if (flash && previousPrimary !== undefined && previousPrimary !== p.primary_node) {
+    cell.classList.add("fresh");
+    cell.addEventListener("animationend", () => cell.classList.remove("fresh"), {once: true});
   }
 }
 
-// ---- choosing and asking -------------------------------------------------
+// ---- selection and key lookup --------------------------------------------
 
-let asked = 0, lead = "";
-function choose(id, focus, why = "") {
-  const old = cells.get(chosen), c = cells.get(id);
-  if (old) { old.ariaPressed = "false"; old.tabIndex = -1 }
-  chosen = id;
-  lead = why;
-  if (c) { $("grid").firstChild.tabIndex = -1; c.ariaPressed = "true"; c.tabIndex = 0; if (focus) c.focus(); else c.scrollIntoView({block: "nearest"}) }
+let lookupSeq = 0; // incremented by each lookup and click, so that outdated responses are ignored
+let detailPrefix = "";
+function selectPartition(id, focus, prefix = "") {
+  const old = cells.get(selectedID);
+  const cell = cells.get(id);
+  if (old) {
+    old.ariaPressed = "false";
+    old.tabIndex = -1;
+  }
+  selectedID = id;
+  detailPrefix = prefix;
+  if (cell) {
+    $("grid").firstChild.tabIndex = -1;
+    cell.ariaPressed = "true";
+    cell.tabIndex = 0;
+    if (focus) cell.focus();
+    else cell.scrollIntoView({block: "nearest"});
+  }
 }
 
 function showDetail(p) {
   if (!p) return;
-  const b = t => el("b", "", t), parts = [lead, b(p.id), ` is ${p.state}, epoch `, b(String(p.epoch)), ", primary ", b(p.primary_node || "none")];
-  const others = p.replicas.filter(r => r.node !== p.primary_node);
-  if (others.length) parts.push("; ", others.map(r => `${r.node} ${r.state.replace("_", "-")}`).join(", "));
-  if (p.move) parts.push(`; moving ${p.move.from || "–"} → ${p.move.to || "–"} to ${p.move.reason}, at ${p.move.stage}`);
-  parts.push(`; changed at version ${p.version}.`);
+  const bold = text => el("b", "", text);
+  const parts = [detailPrefix, bold(p.id), ` is ${p.state}, epoch `, bold(String(p.epoch))];
+  parts.push(", primary ", bold(p.primary_node || "none"));
+  const others = otherReplicas(p);
+  if (others.length) parts.push("; ", others.map(describeReplica).join(", "));
+  if (p.move) {
+    const {from, to, reason, stage} = p.move;
+    parts.push(`; moving ${from || "–"} → ${to || "–"} (reason: ${reason}, stage: ${stage})`);
+  }
+  parts.push(`; changed at version ${p.version}. `, bold(describeLoad(p)));
   $("detail").replaceChildren(...parts);
 }
 
 $("grid").addEventListener("click", e => {
-  const c = e.target.closest(".p");
-  if (!c) return;
-  asked++;
-  choose(c.dataset.id, true);
-  showDetail(state.parts.get(chosen));
+  const cell = e.target.closest(".p");
+  if (!cell) return;
+  lookupSeq++;
+  selectPartition(cell.dataset.id, true);
+  showDetail(state.partitions.get(selectedID));
 });
 $("grid").addEventListener("keydown", e => {
-  const list = [...cells.values()], i = list.indexOf(document.activeElement);
+  const list = [...cells.values()];
+  const i = list.indexOf(document.activeElement);
   if (i < 0) return;
-  const across = getComputedStyle($("grid")).gridTemplateColumns.split(" ").length;
-  const to = {ArrowRight: i + 1, ArrowLeft: i - 1, ArrowDown: i + across, ArrowUp: i - across, Home: 0, End: list.length - 1}[e.key];
+  const columns = getComputedStyle($("grid")).gridTemplateColumns.split(" ").length;
+  const targetByKey = {
+    ArrowRight: i + 1,
+    ArrowLeft: i - 1,
+    ArrowDown: i + columns,
+    ArrowUp: i - columns,
+    Home: 0,
+    End: list.length - 1,
+  };
+  const to = targetByKey[e.key];
   if (to === undefined || !list[to]) return;
   e.preventDefault();
   list[i].tabIndex = -1;
@@ -370,14 +753,23 @@ $("grid").addEventListener("keydown", e => {
 });
 $("find").addEventListener("submit", async e => {
   e.preventDefault();
-  const key = $("key").value, mine = ++asked; // a later question, or a click, wins
+  const key = $("key").value;
+  const seq = ++lookupSeq; // a later lookup or click supersedes this one
   try {
-    const r = await ask("partitions/key?key=" + encodeURIComponent(key)), d = await r.json();
-    if (asked !== mine) return;
-    if (!r.ok) { choose("", false); $("detail").textContent = d.error.message; return }
-    choose(d.partition.id, false, `Key ${JSON.stringify(key)}: `);
-    showDetail(d.partition);
-  } catch { $("detail").textContent = "This node does not answer." }
+    const response = await apiFetch("partitions/key?key=" + encodeURIComponent(key));
+    const body = await response.json();
+    if (lookupSeq !== seq) return;
+    if (!response.ok) {
+      selectPartition("", false);
+      $("detail").textContent = body.error.message;
+      return;
+    }
+    selectPartition(body.partition.id, false, `Key ${JSON.stringify(key)}: `);
+    showDetail(body.partition);
+  } catch {
+    $("detail").textContent = "This node is not responding.";
+  }
 });
 
-look();
+checkConnection();
+pollTables(redrawWithStats);

@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// A node is dialled at the addresses that it tells. So that none can have the
-// cluster dial where it should not, an address must be that of the connection
-// it was told on, or lie in AllowedCIDRs; and what is dialled is looked at once
-// more when its name is resolved.
-
-// Allowed are the parsed AllowedCIDRs.
+// Allowed holds the parsed AllowedCIDRs and decides which node addresses are acceptable.
+//
+// Nodes dial the addresses that their peers advertise. Without a check, a peer could make them
+// connect to an arbitrary host (server-side request forgery). An advertised address must therefore
+// be in AllowedCIDRs or, if that is empty, equal the source address of the peer's connection.
+// The dialer checks a host name after it has resolved it.
 type Allowed []netip.Prefix
 
 func (a Allowed) contains(ip netip.Addr) bool {
 	return slices.ContainsFunc(a, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// Dialable says why no node can be at an address, or nil.
-func (a Allowed) Dialable(ip netip.Addr) error {
+// CheckDialable returns an error if a node must not dial ip.
+func (a Allowed) CheckDialable(ip netip.Addr) error {
 	ip = ip.Unmap().WithZone("")
 	switch {
 	case a.contains(ip):
@@ -28,36 +28,38 @@ func (a Allowed) Dialable(ip netip.Addr) error {
 	case len(a) > 0:
 		return fmt.Errorf("%s lies outside AllowedCIDRs", ip)
 	case !ip.IsValid(), ip.IsUnspecified(), ip.IsMulticast(), ip.IsLinkLocalUnicast(), ip == broadcast:
-		return fmt.Errorf("%s is no address of a node: unspecified, link-local, multicast and broadcast addresses "+
-			"need AllowedCIDRs", ip)
+		return fmt.Errorf("%s is not a valid node address: unspecified, link-local, multicast and broadcast "+
+			"addresses need AllowedCIDRs", ip)
 	}
 	return nil
 }
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// Told says why an address is not believed from a caller, or nil. own reports
-// whether this machine has an address: a caller on it may have any of them.
-func (a Allowed) Told(ip netip.Addr, source, local netip.Addr, own func(netip.Addr) bool) error {
-	if err := a.Dialable(ip); err != nil {
+// CheckAdvertised returns an error if a peer must not advertise ip. source and local are the two
+// ends of the peer's connection. An invalid source means that the network has no IP addresses.
+// isOwn reports whether an address belongs to this machine. A peer on this machine may advertise
+// any address of this machine.
+func (a Allowed) CheckAdvertised(ip netip.Addr, source, local netip.Addr, isOwn func(netip.Addr) bool) error {
+	if err := a.CheckDialable(ip); err != nil {
 		return err
 	}
 	ip = ip.Unmap()
 	switch {
 	case len(a) > 0, !source.IsValid(), ip == source:
 		return nil
-	case (source == local || source.IsLoopback()) && (ip.IsLoopback() || own(ip)):
+	case (source == local || source.IsLoopback()) && (ip.IsLoopback() || isOwn(ip)):
 		return nil
 	case ip.IsLoopback():
-		return fmt.Errorf("on every other machine that is the machine itself: set RaftAddr (and GossipAddr) to "+
-			"where other nodes reach this one, such as %s", source)
+		return fmt.Errorf("other machines cannot reach a loopback address: set RaftAddr (and GossipAddr) to "+
+			"an address that other nodes can dial, such as %s", source)
 	}
-	return fmt.Errorf("it was told from %s: nodes behind NAT, and with several addresses, need AllowedCIDRs on "+
+	return fmt.Errorf("it was told from %s: for nodes behind NAT or with several addresses, set AllowedCIDRs on "+
 		"every node", source)
 }
 
-// OwnAddress reports whether the machine has an address.
-func OwnAddress(ip netip.Addr) bool {
+// IsOwnAddress reports whether a network interface of this machine has the address.
+func IsOwnAddress(ip netip.Addr) bool {
 	addrs, err := net.InterfaceAddrs()
 	return err == nil && slices.ContainsFunc(addrs, func(a net.Addr) bool {
 		p, err := netip.ParsePrefix(a.String())
@@ -65,32 +67,33 @@ func OwnAddress(ip netip.Addr) bool {
 	})
 }
 
-// Apart says why this node and the members that gossip at seeds can never reach
-// each other, or nil: they are on two machines, by the address of their HTTP API,
-// and one side gives an address that is good on its own machine alone.
-func (s *Config) Apart(httpAddr string, seeds []string) error {
+// CheckMutuallyReachable returns an error if this node and a cluster can never reach each other.
+// That is the case when they are on different machines and one side advertises only loopback addresses.
+// httpAddr is the HTTP address of a member, and seeds are the gossip addresses of the members.
+func (c *Config) CheckMutuallyReachable(httpAddr string, seeds []string) error {
 	remote, err := netip.ParseAddrPort(httpAddr)
-	if err != nil || remote.Addr().IsLoopback() || remote.Addr().IsUnspecified() || OwnAddress(remote.Addr().Unmap()) {
+	if err != nil || remote.Addr().IsLoopback() || remote.Addr().IsUnspecified() ||
+		IsOwnAddress(remote.Addr().Unmap()) {
 		return nil
 	}
-	const remedy = "set RaftAddr to an address of that machine which others can reach, with TLS and GossipKeys, or " +
+	const advice = "set RaftAddr to an address of that machine which others can reach, with TLS and GossipKeys, or " +
 		"Insecure on a network that you trust"
-	if !Exposed(s.RaftAddr) {
+	if !IsExposed(c.RaftAddr) {
 		return fmt.Errorf("RaftAddr %s is a loopback address, and the cluster at %s is on another machine: %s",
-			s.RaftAddr, httpAddr, remedy)
+			c.RaftAddr, httpAddr, advice)
 	}
-	if !slices.ContainsFunc(seeds, Exposed) {
+	if !slices.ContainsFunc(seeds, IsExposed) {
 		return fmt.Errorf("the members at %s have loopback addresses (%s): on their machine, %s", httpAddr, seeds[0],
-			remedy)
+			advice)
 	}
 	return nil
 }
 
-// Gossiped says why an address that gossip tells of a node is not believed, or
-// nil: its cluster port is where it gossips. It must not block, so that names
-// pass, and are looked at when they are dialled.
-func (s *Config) Gossiped(gossip netip.Addr, raftAddr string) error {
-	if err := s.Allowed.Dialable(gossip); err != nil {
+// CheckGossipRecord returns an error if the addresses in a peer's gossip record are not acceptable.
+// Without AllowedCIDRs, the cluster port must have the same IP address as gossip. This check must
+// not block on DNS, so it accepts a host name, which the dialer checks later.
+func (c *Config) CheckGossipRecord(gossip netip.Addr, raftAddr string) error {
+	if err := c.Allowed.CheckDialable(gossip); err != nil {
 		return err
 	}
 	host, _, err := net.SplitHostPort(raftAddr)
@@ -101,30 +104,31 @@ func (s *Config) Gossiped(gossip netip.Addr, raftAddr string) error {
 	if err != nil {
 		return nil
 	}
-	if len(s.Allowed) == 0 && ip.Unmap() != gossip.Unmap() && !(ip.IsLoopback() && gossip.IsLoopback()) {
-		return fmt.Errorf("RaftAddr %s is told from %s: nodes with several addresses need AllowedCIDRs on every node",
-			raftAddr, gossip)
+	sameHost := ip.Unmap() == gossip.Unmap() || (ip.IsLoopback() && gossip.IsLoopback())
+	if len(c.Allowed) == 0 && !sameHost {
+		return fmt.Errorf("RaftAddr %s differs from the gossip address %s: for nodes with several addresses, "+
+			"set AllowedCIDRs on every node", raftAddr, gossip)
 	}
-	return s.Allowed.Dialable(ip)
+	return c.Allowed.CheckDialable(ip)
 }
 
-// setAllowed parses AllowedCIDRs, and finds addresses that others would refuse.
-func (s *Config) setAllowed(bad func(string, ...any)) {
-	for i, text := range s.AllowedCIDRs {
+// setAllowed parses AllowedCIDRs, and checks that other nodes would accept this node's addresses.
+func (c *Config) setAllowed(reject rejectFunc) {
+	for i, text := range c.AllowedCIDRs {
 		p, err := netip.ParsePrefix(text)
 		if err != nil {
-			bad("AllowedCIDRs[%d] %q: use a network such as 10.0.0.0/8", i, text)
+			reject("AllowedCIDRs[%d] %q: use a network such as 10.0.0.0/8", i, text)
 			continue
 		}
-		s.Allowed = append(s.Allowed, p.Masked())
+		c.Allowed = append(c.Allowed, p.Masked())
 	}
-	gossip, _, err := net.SplitHostPort(s.GossipAddr)
-	if err != nil || len(s.Allowed) < len(s.AllowedCIDRs) {
-		return // reported already
+	gossipHost, _, err := net.SplitHostPort(c.GossipAddr)
+	if err != nil || len(c.Allowed) < len(c.AllowedCIDRs) {
+		return // The invalid GossipAddr or CIDR has already been reported.
 	}
-	if ip, err := netip.ParseAddr(gossip); err == nil {
-		if err := s.Gossiped(ip, s.RaftAddr); err != nil {
-			bad("GossipAddr %s: other nodes would not believe it: %w", s.GossipAddr, err)
+	if ip, err := netip.ParseAddr(gossipHost); err == nil {
+		if err := c.CheckGossipRecord(ip, c.RaftAddr); err != nil {
+			reject("GossipAddr %s: other nodes would reject it: %w", c.GossipAddr, err)
 		}
 	}
 }

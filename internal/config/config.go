@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -21,262 +21,289 @@ const (
 	defaultClusterName       = "clusterkit-cluster"
 	defaultPartitionCount    = 16
 	defaultReplicationFactor = 3
+	defaultWeight            = 1
 	defaultDataDir           = "./clusterkit-data"
 
-	// The default cluster port lies this far above the HTTP port (8080 → 9001),
-	// and the default gossip port this far above the cluster port.
+	// The default cluster port is the HTTP port plus raftPortOffset, so 8080 gives 9001.
+	// The default gossip port is the cluster port plus gossipPortOffset.
 	raftPortOffset   = 9001 - 8080
 	gossipPortOffset = 1000
 
-	// maxWithdraw is what Stop may take for it: see package node.
+	// maxPort is the highest TCP or UDP port.
+	maxPort = 65535
+
+	// maxWithdraw is the part of Stop's time limit that Options.Withdraw may use.
 	maxWithdraw = 4500 * time.Millisecond
 )
 
-// Config is what a node is made of: the options with their defaults, and what they say
-// in other words. Nobody changes it.
+// Config is the validated configuration of a node: its options with the defaults filled in, and
+// values parsed from them. It must not be modified after New returns.
 type Config struct {
 	Options
-	// Wanted is Options.Config as it was given, which a cluster that is joined must agree with.
-	// Cluster has the defaults as well, and is what a cluster is founded with.
-	Wanted, Cluster topology.Config
-	// Settings go into the cluster's record, if that has none yet.
+	// Requested is Options.Config without defaults. An existing cluster must match its nonzero fields.
+	Requested topology.Config
+	// Cluster is Options.Config with defaults. The bootstrap node creates the cluster from it.
+	Cluster topology.Config
+	// Settings initialize the cluster-wide settings that are not set yet.
 	Settings topology.Settings
-	// Founders are the InitialMembers in the order of their IDs; the first founds.
-	Founders []Member
-	// Joins are the addresses in JoinAddr.
-	Joins   []string
+	// BootstrapMembers are the parsed InitialMembers, sorted by ID. The first one bootstraps the cluster.
+	BootstrapMembers []Member
+	// JoinAddrs are the addresses in JoinAddr.
+	JoinAddrs []string
+	// Allowed are the parsed AllowedCIDRs.
 	Allowed Allowed
 }
 
-// Member is one of InitialMembers.
+// Member is one entry of InitialMembers: a node ID and the host:port of its HTTP API.
 type Member struct{ ID, Addr string }
 
-// New fills in the defaults and validates. All that is wrong is reported at once, by
-// the names of the fields.
+// rejectFunc records one validation error. The format starts with the name of the invalid field.
+type rejectFunc func(format string, args ...any)
+
+// New fills in the defaults and validates the options. The error lists every invalid field.
+// The Config is usable only if the error is nil.
 func New(o Options) (*Config, error) {
-	s := &Config{Options: o}
+	c := &Config{Options: o}
 	var errs []error
-	bad := func(format string, args ...any) {
+	reject := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("clusterkit: Options."+format, args...))
 	}
-	if err := validNodeID(o.NodeID); err != nil {
-		bad("NodeID: %w", err)
+	if err := validateNodeID(o.NodeID); err != nil {
+		reject("NodeID: %w", err)
 	}
-	s.setAddresses(bad)
-	s.setIdentity(bad)
-	s.setCluster(bad)
-	s.setFounding(bad)
-	s.setAccess(bad)
+	c.setAddresses(reject)
+	c.setBindAddresses(o.GossipAddr == "", reject)
+	c.setIdentity(reject)
+	c.setCluster(reject)
+	c.setBootstrap(reject)
+	c.validateAuth(reject)
 	if o.Withdraw < 0 || o.Withdraw > maxWithdraw {
-		bad("Withdraw %v: use at most %v", o.Withdraw, maxWithdraw)
+		reject("Withdraw %v: use at most %v", o.Withdraw, maxWithdraw)
 	}
-	if o.MinLease != 0 && (o.MinLease < lease.Least || o.MinLease > lease.Longest) {
-		bad("MinLease %v: use %v to %v", o.MinLease, lease.Least, lease.Longest)
+	if o.MinLease != 0 && (o.MinLease < lease.MinDuration || o.MinLease > lease.MaxDuration) {
+		reject("MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)
 	}
-	s.Profile = cmp.Or(o.Profile, ProfileLAN)
-	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, s.Profile) {
-		bad("Profile %q: use local, lan or wan", o.Profile)
+	c.Profile = cmp.Or(o.Profile, ProfileLAN)
+	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, c.Profile) {
+		reject("Profile %q: use local, lan or wan", o.Profile)
 	}
-	s.OnQuorumLoss = cmp.Or(o.OnQuorumLoss, Fence)
-	if s.OnQuorumLoss != Fence && s.OnQuorumLoss != Serve {
-		bad("OnQuorumLoss %q: use fence or serve", o.OnQuorumLoss)
+	c.OnQuorumLoss = cmp.Or(o.OnQuorumLoss, Fence)
+	if c.OnQuorumLoss != Fence && c.OnQuorumLoss != Serve {
+		reject("OnQuorumLoss %q: use fence or serve", o.OnQuorumLoss)
 	}
-	if s.Clock == nil {
-		s.Clock = lease.BootClock()
+	if c.Clock == nil {
+		c.Clock = lease.BootClock()
 	}
-	s.Logger = cmp.Or(s.Logger, slog.Default())
-	s.Settings = topology.Settings{HealAfter: o.HealAfter, MaxVoters: o.MaxVoters}
-	if err := s.Settings.Validate(); err != nil {
-		bad("%w", err)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.Settings = topology.Settings{HealAfter: o.HealAfter, MaxVoters: o.MaxVoters}
+	if err := c.Settings.Validate(); err != nil {
+		reject("%w", err)
 	}
-	s.setSecurity(bad)
-	s.setAllowed(bad)
-	return s, errors.Join(errs...)
+	c.setSecurity(reject)
+	c.setAllowed(reject)
+	return c, errors.Join(errs...)
 }
 
-func (s *Config) setAddresses(bad func(string, ...any)) {
-	if s.HTTPAddr == "" {
-		bad("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
+// setAddresses validates the addresses and derives the default RaftAddr and GossipAddr.
+func (c *Config) setAddresses(reject rejectFunc) {
+	if c.HTTPAddr == "" {
+		reject("HTTPAddr is required: the host:port of the HTTP API, for example \":8080\"")
 		return
 	}
-	httpPort, err := splitPort(s.HTTPAddr)
+	httpPort, err := parsePort(c.HTTPAddr)
 	if err != nil {
-		bad("HTTPAddr %q: %w", s.HTTPAddr, err)
+		reject("HTTPAddr %q: %w", c.HTTPAddr, err)
 		return
 	}
-	if s.RaftAddr == "" {
-		port := above(httpPort, raftPortOffset)
-		if port > 65535 {
-			bad("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", s.HTTPAddr, port)
+	if c.RaftAddr == "" {
+		port := derivePort(httpPort, raftPortOffset)
+		if port > maxPort {
+			reject("RaftAddr is required with HTTPAddr %q: the default port %d does not exist", c.HTTPAddr, port)
 			return
 		}
-		s.RaftAddr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		c.RaftAddr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	}
-	raftPort, err := splitPort(s.RaftAddr)
-	host, _, _ := net.SplitHostPort(s.RaftAddr)
+	raftPort, err := parsePort(c.RaftAddr)
+	host, _, _ := net.SplitHostPort(c.RaftAddr)
 	if err != nil {
-		bad("RaftAddr %q: %w", s.RaftAddr, err)
+		reject("RaftAddr %q: %w", c.RaftAddr, err)
 		return
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		bad("RaftAddr %q: name the address that other nodes reach this one at, for example 10.0.0.5:%d", s.RaftAddr,
-			raftPort)
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
+		reject("RaftAddr %q: no host is specified: use an address that other nodes can dial, such as "+
+			"10.0.0.5:%d, and set RaftBindAddr to listen on all interfaces", c.RaftAddr, raftPort)
 		return
 	}
-	if s.GossipAddr == "" {
-		port := above(raftPort, gossipPortOffset)
-		if port > 65535 {
-			bad("GossipAddr is required with RaftAddr %q: the default port %d does not exist", s.RaftAddr, port)
+	if c.GossipAddr == "" {
+		port := derivePort(raftPort, gossipPortOffset)
+		if port > maxPort {
+			reject("GossipAddr is required with RaftAddr %q: the default port %d does not exist", c.RaftAddr, port)
 			return
 		}
-		s.GossipAddr = net.JoinHostPort(host, strconv.Itoa(port))
+		c.GossipAddr = net.JoinHostPort(host, strconv.Itoa(port))
 	}
-	if _, err := splitPort(s.GossipAddr); err != nil {
-		bad("GossipAddr %q: %w", s.GossipAddr, err)
+	if _, err := parsePort(c.GossipAddr); err != nil {
+		reject("GossipAddr %q: %w", c.GossipAddr, err)
 	}
-	if s.JoinAddr != "" {
-		s.Joins = strings.Split(s.JoinAddr, ",")
+	if c.JoinAddr != "" {
+		c.JoinAddrs = strings.Split(c.JoinAddr, ",")
 	}
-	for _, addr := range s.Joins {
-		if _, err := splitPort(addr); err != nil {
-			bad("JoinAddr %q: %w", addr, err)
+	for _, addr := range c.JoinAddrs {
+		if _, err := parsePort(addr); err != nil {
+			reject("JoinAddr %q: %w", addr, err)
 		}
 	}
 }
 
-// above returns the default port that goes with another; 0 is any, and so is what goes with it.
-func above(port, offset int) int {
+// derivePort returns the default port at an offset from another port. Port 0 lets the operating
+// system choose, so the derived port is then 0 too.
+func derivePort(port, offset int) int {
 	if port == 0 {
 		return 0
 	}
 	return port + offset
 }
 
-func (s *Config) setIdentity(bad func(string, ...any)) {
-	if s.NodeName == "" {
-		s.NodeName = s.NodeID
-		if digits := s.NodeID[len(strings.TrimRight(s.NodeID, "0123456789")):]; digits != "" {
-			s.NodeName = "Server-" + digits
+// setIdentity fills in and validates the fields that go into the node's record.
+func (c *Config) setIdentity(reject rejectFunc) {
+	if c.NodeName == "" {
+		c.NodeName = c.NodeID
+		prefix := strings.TrimRight(c.NodeID, "0123456789")
+		if digits := c.NodeID[len(prefix):]; digits != "" {
+			c.NodeName = "Server-" + digits
 		}
 	}
-	s.Weight = cmp.Or(s.Weight, 1)
-	s.DataDir = cmp.Or(s.DataDir, defaultDataDir)
-	s.Services = maps.Clone(s.Services)
-	if validNodeID(s.NodeID) != nil {
-		return // reported already
+	c.Weight = cmp.Or(c.Weight, defaultWeight)
+	c.DataDir = cmp.Or(c.DataDir, defaultDataDir)
+	c.Services = maps.Clone(c.Services)
+	c.ForwardServices = slices.Clone(c.ForwardServices)
+	for _, name := range c.ForwardServices {
+		if _, ok := c.Services[name]; !ok {
+			reject("ForwardServices has the unknown service %q: use a key of Services", name)
+		}
 	}
-	// Everything that goes into the node's record has one set of bounds.
-	probe := topology.Node{
-		ID: s.NodeID, UUID: "probe", Incarnation: 1, Name: s.NodeName, IP: s.HTTPAddr,
-		RaftAddr: s.RaftAddr, GossipAddr: s.GossipAddr, Zone: s.Zone, Weight: s.Weight, Services: s.Services,
+	if validateNodeID(c.NodeID) != nil {
+		return // New reports the invalid NodeID.
 	}
-	if err := probe.Validate(); err != nil {
-		bad("%w", err)
+	// Validate a sample record, so that the options have the same limits as the topology.
+	record := topology.Node{
+		ID: c.NodeID, UUID: "probe", Incarnation: 1, Name: c.NodeName, IP: c.HTTPAddr,
+		RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, Zone: c.Zone, Weight: c.Weight, Services: c.Services,
+	}
+	if err := record.Validate(); err != nil {
+		reject("%w", err)
 	}
 }
 
-// validNodeID checks a NodeID by the rules for node records.
-func validNodeID(id string) error {
+// validateNodeID checks a node ID against the rules for node records. Validate checks a whole record,
+// so the other required fields get placeholders.
+func validateNodeID(id string) error {
 	return topology.Node{ID: id, UUID: "probe", Incarnation: 1}.Validate()
 }
 
-func (s *Config) setCluster(bad func(string, ...any)) {
-	if s.Config != nil {
-		s.Wanted = *s.Config
-		s.Config = new(s.Wanted) // nobody else's
+// setCluster fills in and validates the parameters of a new cluster.
+func (c *Config) setCluster(reject rejectFunc) {
+	if c.Config != nil {
+		c.Requested = *c.Config
+		c.Config = new(c.Requested) // Copy it, because the caller may change the original.
 	}
-	s.Cluster = s.Wanted
-	s.Cluster.ClusterName = cmp.Or(s.Cluster.ClusterName, defaultClusterName)
-	s.Cluster.PartitionCount = cmp.Or(s.Cluster.PartitionCount, defaultPartitionCount)
-	s.Cluster.ReplicationFactor = cmp.Or(s.Cluster.ReplicationFactor, defaultReplicationFactor)
-	if err := s.Cluster.Validate(); err != nil {
-		bad("Config.%w", err)
+	c.Cluster = c.Requested
+	c.Cluster.ClusterName = cmp.Or(c.Cluster.ClusterName, defaultClusterName)
+	c.Cluster.PartitionCount = cmp.Or(c.Cluster.PartitionCount, defaultPartitionCount)
+	c.Cluster.ReplicationFactor = cmp.Or(c.Cluster.ReplicationFactor, defaultReplicationFactor)
+	if err := c.Cluster.Validate(); err != nil {
+		reject("Config.%w", err)
 	}
-	if _, err := ring.ParseHash(s.Hash); err != nil {
-		bad("Hash: %w", err)
+	if _, err := ring.ParseHash(c.Hash); err != nil {
+		reject("Hash: %w", err)
 	}
 }
 
-func (s *Config) setFounding(bad func(string, ...any)) {
-	if s.NodeID == "node-1" && s.JoinAddr == "" && len(s.InitialMembers) == 0 {
-		s.Bootstrap = true
+// setBootstrap parses InitialMembers and checks that the options do not mix
+// Bootstrap, JoinAddr and InitialMembers.
+func (c *Config) setBootstrap(reject rejectFunc) {
+	if c.NodeID == "node-1" && c.JoinAddr == "" && len(c.InitialMembers) == 0 {
+		c.Bootstrap = true
 	}
-	if s.Bootstrap && s.JoinAddr != "" {
-		bad("Bootstrap and JoinAddr exclude each other: found a cluster, or join one")
+	if c.Bootstrap && c.JoinAddr != "" {
+		reject("Bootstrap and JoinAddr exclude each other: either create a cluster or join one")
 	}
-	for _, text := range s.InitialMembers {
+	for _, text := range c.InitialMembers {
 		id, addr, ok := strings.Cut(text, "=")
-		if _, err := splitPort(addr); !ok || err != nil || validNodeID(id) != nil {
-			bad("InitialMembers %q: use NodeID=host:port, with the member's HTTP address", text)
+		_, err := parsePort(addr)
+		if !ok || err != nil || validateNodeID(id) != nil {
+			reject("InitialMembers %q: use NodeID=host:port, with the member's HTTP address", text)
 			continue
 		}
-		s.Founders = append(s.Founders, Member{ID: id, Addr: addr})
+		c.BootstrapMembers = append(c.BootstrapMembers, Member{ID: id, Addr: addr})
 	}
-	slices.SortFunc(s.Founders, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
-	if len(s.Founders) == 0 {
-		if s.BootstrapExpect != 0 {
-			bad("BootstrapExpect needs InitialMembers: list the members that are expected")
+	slices.SortFunc(c.BootstrapMembers, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
+	if len(c.BootstrapMembers) == 0 {
+		if c.BootstrapExpect != 0 {
+			reject("BootstrapExpect needs InitialMembers: list the members that are expected")
 		}
 		return
 	}
-	if s.Bootstrap || s.JoinAddr != "" {
-		bad("InitialMembers excludes Bootstrap and JoinAddr: the list says who founds the cluster")
+	if c.Bootstrap || c.JoinAddr != "" {
+		reject("InitialMembers excludes Bootstrap and JoinAddr: the list determines the bootstrap node")
 	}
-	s.BootstrapExpect = cmp.Or(s.BootstrapExpect, len(s.Founders)/2+1)
-	if s.BootstrapExpect <= len(s.Founders)/2 || s.BootstrapExpect > len(s.Founders) {
-		bad("BootstrapExpect %d: use more than half of the %d InitialMembers, or two clusters could be founded",
-			s.BootstrapExpect, len(s.Founders))
+	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, len(c.BootstrapMembers)/2+1)
+	if c.BootstrapExpect <= len(c.BootstrapMembers)/2 || c.BootstrapExpect > len(c.BootstrapMembers) {
+		reject("BootstrapExpect %d: use more than half of the %d InitialMembers, or two clusters could form",
+			c.BootstrapExpect, len(c.BootstrapMembers))
 	}
 }
 
-// splitPort returns the port of host:port.
-func splitPort(addr string) (int, error) {
+// parsePort returns the port of host:port.
+func parsePort(addr string) (int, error) {
 	_, text, err := net.SplitHostPort(addr)
 	if err != nil {
 		return 0, errors.New("use host:port, for example 127.0.0.1:8080")
 	}
 	port, err := strconv.Atoi(text)
-	if err != nil || port < 0 || port > 65535 {
+	if err != nil || port < 0 || port > maxPort {
 		return 0, fmt.Errorf("port %q: use a number from 0 to 65535", text)
 	}
 	return port, nil
 }
 
-// Differences lists what the options ask for and a cluster, which fixed it when
-// it was founded, has otherwise.
-func (s *Config) Differences(have topology.Config, hash string) []error {
+// Mismatches compares the options with the parameters of an existing cluster. It returns one
+// error for each option that is set and conflicts with the cluster.
+func (c *Config) Mismatches(cluster topology.Config, hash string) []error {
 	var errs []error
-	note := func(field string, want, have any, remedy string) {
-		errs = append(errs, fmt.Errorf("%s is %v, the cluster's is %v since it was founded: set that, or nothing%s",
-			field, want, have, remedy))
+	addMismatch := func(field string, want, have any, hint string) {
+		errs = append(errs, fmt.Errorf("%s is %v, the cluster's is %v: use that value or leave it unset%s",
+			field, want, have, hint))
 	}
-	want := s.Wanted
-	if want.ClusterName != "" && want.ClusterName != have.ClusterName {
-		note("Config.ClusterName", want.ClusterName, have.ClusterName, "")
+	want := c.Requested
+	if want.ClusterName != "" && want.ClusterName != cluster.ClusterName {
+		addMismatch("Config.ClusterName", want.ClusterName, cluster.ClusterName, "")
 	}
-	if want.PartitionCount != 0 && !have.SplitFrom(want.PartitionCount) {
-		note("Config.PartitionCount", want.PartitionCount, have.PartitionCount, "; clusterkit split doubles it")
+	if want.PartitionCount != 0 && !cluster.IsSplitOf(want.PartitionCount) {
+		addMismatch("Config.PartitionCount", want.PartitionCount, cluster.PartitionCount,
+			"; clusterkit split doubles it")
 	}
-	if s.Hash != "" && s.Hash != hash {
-		note("Hash", s.Hash, hash, "")
+	if c.Hash != "" && c.Hash != hash {
+		addMismatch("Hash", c.Hash, hash, "")
 	}
 	return errs
 }
 
-// Entrances are the HTTP addresses of members that the options name.
-func (s *Config) Entrances() []string {
-	out := slices.Clone(s.Joins)
-	for _, m := range s.Founders {
-		if m.ID != s.NodeID {
-			out = append(out, m.Addr)
+// SeedAddrs returns the HTTP addresses of the other nodes in JoinAddr and InitialMembers.
+func (c *Config) SeedAddrs() []string {
+	addrs := slices.Clone(c.JoinAddrs)
+	for _, m := range c.BootstrapMembers {
+		if m.ID != c.NodeID {
+			addrs = append(addrs, m.Addr)
 		}
 	}
-	return out
+	return addrs
 }
 
-// Names are where this node is asked.
-func (s *Config) Names() []string {
-	names := append(slices.Collect(maps.Values(s.Services)), s.HTTPNames...)
-	names = append(names, s.Joins...)
-	return append(names, s.HTTPAddr, s.RaftAddr, s.GossipAddr)
+// HostNames returns the host names and host:port addresses under which clients may reach this node.
+// The HTTP server allows them in the Host header.
+func (c *Config) HostNames() []string {
+	names := append(slices.Collect(maps.Values(c.Services)), c.HTTPNames...)
+	names = append(names, c.JoinAddrs...)
+	return append(names, c.HTTPAddr, c.HTTPBindAddr, c.RaftAddr, c.GossipAddr)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-func TestDefaults(t *testing.T) {
+func TestNew_FillsInDefaults(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		in   Options
@@ -23,27 +23,27 @@ func TestDefaults(t *testing.T) {
 		{Options{NodeID: "alpha", HTTPAddr: "10.0.0.1:80", RaftAddr: "10.0.0.1:7000", Bootstrap: true, Insecure: true},
 			Options{NodeName: "alpha", RaftAddr: "10.0.0.1:7000", GossipAddr: "10.0.0.1:8000", Bootstrap: true}},
 	} {
-		s, err := New(tc.in)
+		got, err := New(tc.in)
 		if err != nil {
 			t.Fatalf("%+v: %v", tc.in, err)
 		}
-		if s.NodeName != tc.want.NodeName || s.RaftAddr != tc.want.RaftAddr || s.GossipAddr != tc.want.GossipAddr ||
-			s.Bootstrap != tc.want.Bootstrap {
-			t.Errorf("%s: %q %q %q %v", tc.in.NodeID, s.NodeName, s.RaftAddr, s.GossipAddr, s.Bootstrap)
+		if got.NodeName != tc.want.NodeName || got.RaftAddr != tc.want.RaftAddr ||
+			got.GossipAddr != tc.want.GossipAddr || got.Bootstrap != tc.want.Bootstrap {
+			t.Errorf("%s: got %+v, want the name, addresses and Bootstrap of %+v", tc.in.NodeID, got.Options, tc.want)
 		}
-		if s.DataDir != "./clusterkit-data" || s.Weight != 1 || s.Logger == nil || s.Clock == nil {
-			t.Errorf("%s: defaults %+v", tc.in.NodeID, s.Options)
+		if got.DataDir != "./clusterkit-data" || got.Weight != 1 || got.Logger == nil || got.Clock == nil {
+			t.Errorf("%s: got %+v, want the default DataDir, Weight, Logger and Clock", tc.in.NodeID, got.Options)
 		}
-		if s.Cluster.ClusterName != "clusterkit-cluster" || s.Cluster.PartitionCount != 16 ||
-			s.Cluster.ReplicationFactor != 3 {
-			t.Errorf("%s: %+v", tc.in.NodeID, s.Cluster)
+		if got.Cluster.ClusterName != "clusterkit-cluster" || got.Cluster.PartitionCount != 16 ||
+			got.Cluster.ReplicationFactor != 3 {
+			t.Errorf("%s: got %+v, want the default cluster parameters", tc.in.NodeID, got.Cluster)
 		}
 	}
 }
 
-func TestWrongOptionsNameTheField(t *testing.T) {
+func TestNew_ErrorNamesInvalidField(t *testing.T) {
 	t.Parallel()
-	good := Options{NodeID: "node-1", HTTPAddr: ":8080"}
+	valid := Options{NodeID: "node-1", HTTPAddr: ":8080"}
 	for _, tc := range []struct {
 		change func(*Options)
 		want   string
@@ -81,7 +81,7 @@ func TestWrongOptionsNameTheField(t *testing.T) {
 			o.InitialMembers, o.BootstrapExpect = []string{"node-1=a:1", "node-2=b:1", "node-3=c:1"}, 1
 		}, "two clusters"},
 	} {
-		o := good
+		o := valid
 		tc.change(&o)
 		if _, err := New(o); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("got %v, want an error with %q", err, tc.want)
@@ -90,7 +90,7 @@ func TestWrongOptionsNameTheField(t *testing.T) {
 	_, err := New(Options{Weight: -1, MaxVoters: 2})
 	for _, field := range []string{"NodeID", "HTTPAddr", "MaxVoters"} {
 		if err == nil || !strings.Contains(err.Error(), field) {
-			t.Errorf("%v does not name %s as well", err, field)
+			t.Errorf("got %v, want an error that also names %s", err, field)
 		}
 	}
 }

@@ -7,24 +7,32 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/lease"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Options are clusterkit.Options, which says what each field means: the compiler sees to
-// it that they are the same.
+// Options mirrors clusterkit.Options, which documents the fields. Internal packages cannot import
+// the root package, so the root converts between the two types.
 type Options struct {
 	NodeID          string
 	HTTPAddr        string
 	NodeName        string
 	RaftAddr        string
 	GossipAddr      string
+	HTTPBindAddr    string
+	RaftBindAddr    string
+	GossipBindAddr  string
 	JoinAddr        string
 	Bootstrap       bool
 	InitialMembers  []string
 	BootstrapExpect int
 	DataDir         string
 	Services        map[string]string
+	ForwardServices []string
 	Zone            string
 	Weight          int
 	Hash            string
@@ -47,71 +55,67 @@ type Options struct {
 	AuthReads       bool
 	Profiling       bool
 	Logger          *slog.Logger
+	Registerer      prometheus.Registerer
+	TracerProvider  trace.TracerProvider
 	Network         Network
 	Clock           Clock
+
+	Roles             []access.Role
+	ClientLimits      access.Limits
+	TotalClientLimits access.Limits
 }
 
-// QuorumLoss says what becomes of a primary without a lease.
+// QuorumLoss selects how a primary behaves without a lease. See clusterkit.QuorumLoss.
 type QuorumLoss string
 
-// The two ways.
+// The values of QuorumLoss.
 const (
 	Fence QuorumLoss = "fence"
 	Serve QuorumLoss = "serve"
 )
 
-// Profile tunes gossip for a kind of network.
+// Profile selects gossip timeouts for a type of network. See clusterkit.Profile.
 type Profile string
 
-// The profiles.
+// The values of Profile.
 const (
 	ProfileLocal Profile = "local"
 	ProfileLAN   Profile = "lan"
 	ProfileWAN   Profile = "wan"
 )
 
-// Clock is a clock that never goes back; only differences count.
+// Clock is a monotonic clock that measures leases.
 type Clock = lease.Clock
 
-// Network is the network as a node uses it: TCP streams and UDP packets
-// between host:port addresses. Its methods may be called concurrently.
+// Network opens the sockets of a node. Addresses have the form host:port. The methods may be
+// called concurrently.
 type Network interface {
-	// Listen opens a stream listener.
+	// Listen opens a TCP listener.
 	Listen(addr string) (net.Listener, error)
-	// ListenPacket opens a packet socket.
+	// ListenPacket opens a UDP socket.
 	ListenPacket(addr string) (net.PacketConn, error)
-	// DialContext opens a stream. It honours the context's end.
+	// DialContext opens a TCP connection. It must return when ctx is done.
 	DialContext(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TLS secures the cluster port: both ends of every connection show a
-// certificate of one authority that says "node" (node.<Domain>), by TLS 1.3. A
-// certificate that names NodeIDs (<id>.node.<Domain>) is good for these only.
-// `clusterkit cert` makes them. All nodes of a cluster have TLS, or none, but for the
-// rolling restarts that switch it on or off: see Options.Insecure.
+// TLS mirrors clusterkit.TLS, which documents the fields in detail.
 type TLS struct {
-	// CA is a PEM file of the authorities that this node believes. Cert is a PEM
-	// file of its certificate, then those that lead to one of them; Key is one of
-	// the private key. Required. When the files change, new connections use what
-	// is in them; what cannot be used is logged, and leaves what there was.
+	// CA, Cert and Key are the paths of PEM files. All three are required.
 	CA, Cert, Key string
-	// Domain is what the names of roles end in. Clusters that share an authority
-	// have one each. Default "clusterkit".
+	// Domain is the suffix of the names in certificates. Default: "clusterkit".
 	Domain string
-	// HTTP says whether the HTTP API speaks TLS too; the same on all nodes.
-	// Default HTTPPlain.
+	// HTTP selects whether the HTTP API also uses TLS. Default: HTTPPlain.
 	HTTP HTTPSecurity
 }
 
-// HTTPSecurity says how the HTTP API is reached.
+// HTTPSecurity selects the transport security of the HTTP API.
 type HTTPSecurity string
 
 const (
-	// HTTPPlain is HTTP without TLS.
+	// HTTPPlain serves HTTP without TLS.
 	HTTPPlain HTTPSecurity = ""
-	// HTTPS shows the node's certificate, and needs none of clients.
+	// HTTPS serves TLS with the node's certificate. Clients need no certificate.
 	HTTPS HTTPSecurity = "https"
-	// HTTPSMutual also lets in only those who show a certificate of the
-	// authority that says "client" (client.<Domain>) or "node".
+	// HTTPSMutual also requires a client or node certificate from a trusted CA.
 	HTTPSMutual HTTPSecurity = "mutual"
 )

@@ -17,17 +17,19 @@ import (
 
 const testToken = "0123456789abcdef-for-tests"
 
-// TestAClusterWithAToken: nodes join one that reads only for those with the
-// token, operations need it, and so does the client.
-func TestAClusterWithAToken(t *testing.T) {
+// TestAuthToken_RequiredForOperationsAndReads checks that a node can join a cluster that sets
+// AuthReads, and that HTTP operations, reads and the client all need the token.
+func TestAuthToken_RequiredForOperationsAndReads(t *testing.T) {
 	t.Parallel()
 	o := config.Options{NodeID: "node-1", AuthToken: testToken, AuthReads: true}
 	first := start(t, o)
 	o.NodeID, o.JoinAddr = "node-2", first.httpAddr
 	second := start(t, o)
-	await(t, second, "both nodes", func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) })
+	awaitTopology(t, second, "both nodes", func(topo *topology.Topology) bool {
+		return len(topo.Nodes) == 2 && healthy(topo, 2)
+	})
 
-	ask := func(method, path, token string) int {
+	request := func(method, path, token string) int {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+second.httpAddr+path, nil)
 		if err != nil {
@@ -51,12 +53,12 @@ func TestAClusterWithAToken(t *testing.T) {
 		{"POST", "/nodes/node-1/cordon", testToken, 200},
 		{"GET", "/cluster", "", 401}, {"GET", "/cluster", testToken, 200}, {"GET", "/health", "", 200},
 	} {
-		if got := ask(tc.method, tc.path, tc.token); got != tc.want {
+		if got := request(tc.method, tc.path, tc.token); got != tc.want {
 			t.Errorf("%s %s with %q: %d, want %d", tc.method, tc.path, tc.token, got, tc.want)
 		}
 	}
 	if n := second.Topology().Node("node-1"); n.Intent != "cordon" {
-		t.Errorf("intent %q", n.Intent)
+		t.Errorf("intent = %q, want cordon", n.Intent)
 	}
 
 	c, err := client.New([]string{first.httpAddr}, client.WithAuthToken(testToken))
@@ -64,26 +66,26 @@ func TestAClusterWithAToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if m, err := c.Ready(ctx); err != nil || len(m.Nodes) != 2 {
-		t.Errorf("the client's map: %+v, %v", m, err)
+		t.Errorf("Ready with the token = %+v, %v; want two nodes", m, err)
 	}
-	stranger, err := client.New([]string{first.httpAddr})
+	anonymous, err := client.New([]string{first.httpAddr})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stranger.Close()
+	defer anonymous.Close()
 	ctx, cancel = context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if m, err := stranger.Ready(ctx); err == nil {
-		t.Errorf("without the token: %+v", m)
+	if m, err := anonymous.Ready(ctx); err == nil {
+		t.Errorf("Ready without the token = %+v, want an error", m)
 	}
 }
 
-// TestStartSaysWhoMayOperate: silent on loopback and with a token, a warning
-// when everybody may.
-func TestStartSaysWhoMayOperate(t *testing.T) {
+// TestStart_LogsWhoMayOperate checks that a node logs nothing about access when its API is safe, and
+// warns when the API is open or the token travels unencrypted.
+func TestStart_LogsWhoMayOperate(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		change func(*config.Options)
@@ -94,10 +96,10 @@ func TestStartSaysWhoMayOperate(t *testing.T) {
 		{func(o *config.Options) { o.HTTPAddr = ":8080" },
 			"level=INFO msg=\"operations over HTTP need read access to DataDir"},
 		{func(o *config.Options) { o.HTTPAddr, o.Insecure = "10.0.0.5:8080", true },
-			"level=WARN msg=\"anybody who reaches HTTPAddr can operate the cluster"},
+			"level=WARN msg=\"any client that reaches HTTPAddr can operate the cluster"},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = "127.0.0.1:8080", testToken }, ""},
 		{func(o *config.Options) { o.HTTPAddr, o.AuthToken = ":8080", testToken },
-			"level=WARN msg=\"AuthToken crosses the network in clear"},
+			"level=WARN msg=\"AuthToken crosses the network unencrypted"},
 		{func(o *config.Options) {
 			o.HTTPAddr, o.AuthToken, o.TLS = ":8080", testToken, &config.TLS{
 				CA: "ca", Cert: "cert", Key: "key", HTTP: config.HTTPS,
@@ -110,13 +112,13 @@ func TestStartSaysWhoMayOperate(t *testing.T) {
 			NodeID: "node-1", HTTPAddr: "127.0.0.1:1", Logger: slog.New(slog.NewTextHandler(&out, nil)),
 		}
 		tc.change(&o)
-		s, err := newNode(o)
+		node, err := newNode(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.warnOfAccess()
-		if got := out.String(); tc.want == "" && got != "" || !strings.Contains(got, tc.want) ||
-			strings.Contains(got, testToken) {
+		node.logHTTPExposure()
+		got := out.String()
+		if (tc.want == "" && got != "") || !strings.Contains(got, tc.want) || strings.Contains(got, testToken) {
 			t.Errorf("%s: %q, want %q", o.HTTPAddr, got, tc.want)
 		}
 	}

@@ -4,69 +4,112 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
-// acks has the acknowledgements of all nodes committed, on the leader. Those that come
-// while others are under way become one entry when these have ended: every node
-// writes, applies and publishes each entry, and when nodes start together there are
-// hundreds of copies.
-type acks struct {
-	commit  func([]topology.Command) error
-	sending chan struct{} // cap 1, held by who commits
+// ackBatcher implements group commit for acknowledgements on the leader. Acknowledgements that
+// arrive while one batch is in flight form the next batch. This matters when many nodes start
+// together: they acknowledge hundreds of transfers, and every node must store and apply each entry.
+type ackBatcher struct {
+	commit     func([]fsm.Command) (fsm.Result, error)
+	commitLock chan struct{} // a semaphore of size 1, held during a commit
+	// linger, if set, returns how long a batch waits for more acknowledgements.
+	linger func() time.Duration
 
-	mu   sync.Mutex
-	next *ackBatch // gathers; nil when nothing waits
+	mu      sync.Mutex
+	pending *ackBatch // the batch that collects new acknowledgements, or nil
 }
 
-// ackBatch is one entry. err is written before done is closed.
+// ackBatch becomes one log entry.
 type ackBatch struct {
-	commands []topology.Command
+	commands []fsm.Command
 	done     chan struct{}
-	err      error
+	// result and err are set before done is closed.
+	result fsm.Result
+	err    error
 }
 
-func newAcks(commit func([]topology.Command) error) *acks {
-	return &acks{commit: commit, sending: make(chan struct{}, 1)}
+// resultOf returns the result of count commands that start at the given position in the batch.
+func (b *ackBatch) resultOf(first, count int) (fsm.Result, error) {
+	if b.err != nil {
+		return fsm.Result{}, b.err
+	}
+	return fsm.Result{Index: b.result.Index, Outcomes: b.result.Outcomes[first : first+count]}, nil
 }
 
-// onlyAcks reports whether the commands are acknowledgements. To apply one twice does
-// no harm: it names the session that it ends.
-func onlyAcks(cmds []topology.Command) bool {
-	return !slices.ContainsFunc(cmds, func(cmd topology.Command) bool {
-		_, ack := cmd.(topology.Ack)
-		return !ack
+func newAckBatcher(commit func([]fsm.Command) (fsm.Result, error)) *ackBatcher {
+	return &ackBatcher{commit: commit, commitLock: make(chan struct{}, 1)}
+}
+
+// containsOnlyAcks reports whether all commands are acknowledgements: from a hook, or from a primary
+// whose learner has caught up. They need no entry ID for deduplication, because each one names its
+// session and is therefore idempotent.
+func containsOnlyAcks(cmds []fsm.Command) bool {
+	return !slices.ContainsFunc(cmds, func(cmd fsm.Command) bool {
+		switch cmd := cmd.(type) {
+		case fsm.Ack:
+			return false
+		case fsm.MarkReplica:
+			return !cmd.InSync
+		}
+		return true
 	})
 }
 
-// send returns when the acknowledgements are committed, or with ctx; then they may be
-// committed all the same.
-func (s *acks) send(ctx context.Context, cmds []topology.Command) error {
-	s.mu.Lock()
-	if s.next == nil {
-		s.next = &ackBatch{done: make(chan struct{})}
+// send adds the acknowledgements to the pending batch, and returns their outcomes.
+// If ctx is done first, it returns topology.ErrUnknown, because they may still be committed.
+func (b *ackBatcher) send(ctx context.Context, cmds []fsm.Command) (fsm.Result, error) {
+	b.mu.Lock()
+	if b.pending == nil {
+		b.pending = &ackBatch{done: make(chan struct{})}
 	}
-	b := s.next
-	b.commands = append(b.commands, cmds...)
-	s.mu.Unlock()
+	batch := b.pending
+	first := len(batch.commands)
+	batch.commands = append(batch.commands, cmds...)
+	b.mu.Unlock()
+
 	select {
-	case s.sending <- struct{}{}:
-		defer func() { <-s.sending }()
-	case <-b.done:
-		return b.err
+	case b.commitLock <- struct{}{}:
+		defer func() { <-b.commitLock }()
+	case <-batch.done:
+		return batch.resultOf(first, len(cmds))
 	case <-ctx.Done():
-		return ctx.Err()
+		return fsm.Result{}, fsm.OutcomeUnknown.Errorf("the acknowledgement may still be committed: %w", ctx.Err())
 	}
-	s.mu.Lock()
-	mine := s.next == b // otherwise whoever held sending before has committed it
-	if mine {
-		s.next = nil
+
+	select {
+	case <-batch.done: // An earlier holder of commitLock has committed it.
+	default:
+		b.commitPending(ctx)
 	}
-	s.mu.Unlock()
-	if mine {
-		b.err = s.commit(b.commands)
-		close(b.done)
+	return batch.resultOf(first, len(cmds))
+}
+
+// commitPending commits the pending batch. The caller holds commitLock.
+func (b *ackBatcher) commitPending(ctx context.Context) {
+	if b.linger != nil {
+		wakeup.Sleep(ctx, b.linger())
 	}
-	return b.err
+	b.mu.Lock()
+	batch := b.pending
+	b.pending = nil
+	b.mu.Unlock()
+	batch.result, batch.err = b.commit(batch.commands)
+	close(batch.done)
+}
+
+// copyAckLinger returns how long the acknowledgement of a copy waits for others in a cluster of the given size.
+// The cost of a log entry grows with the number of nodes, and no write waits for these acknowledgements.
+func copyAckLinger(nodes int) time.Duration {
+	const freeNodes, perNode, limit = 5, 3 * time.Millisecond, 100 * time.Millisecond
+	return min(time.Duration(max(0, nodes-freeNodes))*perNode, limit)
+}
+
+// isRevocationAck reports whether cmd ends a pause in the writes of a partition.
+func isRevocationAck(cmd fsm.Command) bool {
+	ack, ok := cmd.(fsm.Ack)
+	return ok && ack.Step == fsm.AckRevoked
 }

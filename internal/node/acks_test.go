@@ -4,55 +4,57 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// TestAcknowledgementsGoTogether: the first one waits for nothing, those that come
-// while it is under way are one entry, and each caller hears what became of its own.
-func TestAcknowledgementsGoTogether(t *testing.T) {
+// TestAcks_BatchWhileProposalInFlight checks that the first acknowledgement is proposed immediately,
+// and that those sent while it is in flight share one entry. Each caller gets the result of its own
+// batch.
+func TestAcks_BatchWhileProposalInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var sizes []int
-		late := errors.New("no leader")
-		s := newAcks(func(cmds []topology.Command) error {
+		errNoLeader := errors.New("no leader")
+		batcher := newAckBatcher(func(cmds []fsm.Command) (fsm.Result, error) {
 			sizes = append(sizes, len(cmds))
 			time.Sleep(10 * time.Millisecond)
 			if len(sizes) == 2 {
-				return late
+				return fsm.Result{}, errNoLeader
 			}
-			return nil
+			return namePartitions(cmds), nil
 		})
 		var wg sync.WaitGroup
 		errs := make([]error, 9)
 		for i := range errs {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * time.Millisecond)
-				errs[i] = s.send(t.Context(), []topology.Command{topology.Ack{Partition: i}})
+				_, errs[i] = batcher.send(t.Context(), []fsm.Command{fsm.Ack{Partition: i}})
 			})
 		}
 		wg.Wait()
 		if want := []int{1, 8}; !slices.Equal(sizes, want) {
-			t.Errorf("entries of %v acknowledgements, want %v", sizes, want)
+			t.Errorf("batch sizes = %v, want %v", sizes, want)
 		}
 		for i, err := range errs {
-			if first := i == 0; first != (err == nil) || !first && !errors.Is(err, late) {
-				t.Errorf("acknowledgement %d: %v", i, err)
+			first := i == 0
+			if (first && err != nil) || (!first && !errors.Is(err, errNoLeader)) {
+				t.Errorf("acknowledgement %d: send = %v, want the result of its own batch", i, err)
 			}
 		}
 	})
 }
 
-// TestAnAcknowledgementIsGivenUpAlone: who gives up waiting holds nobody up.
-func TestAnAcknowledgementIsGivenUpAlone(t *testing.T) {
+func TestAcks_CanceledCallerDoesNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newAcks(func([]topology.Command) error { time.Sleep(time.Second); return nil })
+		batcher := newAckBatcher(slowCommit)
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			if err := s.send(t.Context(), []topology.Command{topology.Ack{}}); err != nil {
+			if _, err := batcher.send(t.Context(), []fsm.Command{fsm.Ack{}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -60,13 +62,68 @@ func TestAnAcknowledgementIsGivenUpAlone(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if err := s.send(ctx, []topology.Command{topology.Ack{}}); !errors.Is(err, context.DeadlineExceeded) ||
+		if _, err := batcher.send(ctx, []fsm.Command{fsm.Ack{}}); !errors.Is(err, context.DeadlineExceeded) ||
 			time.Since(began) > 10*time.Millisecond {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("send = %v after %v, want DeadlineExceeded within 10ms", err, time.Since(began))
 		}
-		if err := s.send(t.Context(), []topology.Command{topology.Ack{}}); err != nil {
+		if _, err := batcher.send(t.Context(), []fsm.Command{fsm.Ack{}}); err != nil {
 			t.Error(err)
 		}
 		wg.Wait()
+	})
+}
+
+// namePartitions returns a result in which the reason of each outcome is the partition of its Ack.
+func namePartitions(cmds []fsm.Command) fsm.Result {
+	var result fsm.Result
+	for _, cmd := range cmds {
+		result.Outcomes = append(result.Outcomes, fsm.Outcome{Reason: strconv.Itoa(cmd.(fsm.Ack).Partition)})
+	}
+	return result
+}
+
+func slowCommit(cmds []fsm.Command) (fsm.Result, error) {
+	time.Sleep(time.Second)
+	return namePartitions(cmds), nil
+}
+
+func TestAcks_EachCallerGetsItsOwnOutcomes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		batcher := newAckBatcher(slowCommit)
+		var wg sync.WaitGroup
+		for i := range 5 {
+			wg.Go(func() {
+				cmds := []fsm.Command{fsm.Ack{Partition: 2 * i}, fsm.Ack{Partition: 2*i + 1}}
+				got, err := batcher.send(t.Context(), cmds)
+				if want := namePartitions(cmds); err != nil || !slices.Equal(got.Outcomes, want.Outcomes) {
+					t.Errorf("send = %v, %v, want %v", got, err, want)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
+
+func TestAcks_LingerCollectsOneBatch(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var sizes []int
+		batcher := newAckBatcher(func(cmds []fsm.Command) (fsm.Result, error) {
+			sizes = append(sizes, len(cmds))
+			return namePartitions(cmds), nil
+		})
+		batcher.linger = func() time.Duration { return copyAckLinger(30) }
+		var wg sync.WaitGroup
+		for i := range 5 {
+			wg.Go(func() {
+				time.Sleep(time.Duration(i) * time.Millisecond)
+				if _, err := batcher.send(t.Context(), []fsm.Command{fsm.Ack{Partition: i}}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		if want := []int{5}; !slices.Equal(sizes, want) {
+			t.Errorf("batch sizes = %v, want %v", sizes, want)
+		}
 	})
 }

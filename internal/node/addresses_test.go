@@ -9,62 +9,64 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/dial"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 )
 
-// TestNamesAreLookedAtWhenTheyAreDialled: what a name becomes is known only then.
-func TestNamesAreLookedAtWhenTheyAreDialled(t *testing.T) {
+// TestDial_ChecksResolvedAddress checks that AllowedCIDRs applies to the address that a host name
+// resolves to at dial time.
+func TestDial_ChecksResolvedAddress(t *testing.T) {
 	t.Parallel()
-	names := dial.New(dial.Machine)
+	names := dial.NewResolver(dial.SystemLookup)
 	defer names.Close()
-	s := base{
-		config:  &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}},
-		network: machine{names: names},
-	}
+	host := hostNetwork{names: names}
+	network := peerNetwork(host, &config.Config{Allowed: config.Allowed{netip.MustParsePrefix("10.0.0.0/8")}})
 	began := time.Now()
-	conn, err := s.towardsNodes().DialContext(t.Context(), "localhost:1")
+	conn, err := network.DialContext(t.Context(), "localhost:1")
 	if err == nil {
 		_ = conn.Close()
 	}
 	if err == nil || !strings.Contains(err.Error(), "outside AllowedCIDRs") {
-		t.Errorf("after %v: %v", time.Since(began), err)
+		t.Errorf("dial after %v = %v, want an AllowedCIDRs error", time.Since(began), err)
 	}
-	s.config = &config.Config{}
-	if _, err := s.towardsNodes().DialContext(t.Context(), "169.254.169.254:80"); err == nil ||
+	network = peerNetwork(host, &config.Config{})
+	if _, err := network.DialContext(t.Context(), "169.254.169.254:80"); err == nil ||
 		!strings.Contains(err.Error(), "AllowedCIDRs") {
-		t.Errorf("the address of a cloud's metadata: %v", err)
+		t.Errorf("dial of the cloud metadata address = %v, want an AllowedCIDRs error", err)
 	}
 }
 
-// TestAClosedClusterPortIsNamed: a firewall swallows what the leader sends to a
-// node that joins, which can reach everybody itself.
-func TestAClosedClusterPortIsNamed(t *testing.T) { virtual(t, closedPort) }
+// TestRegister_ReportsUnreachableClusterPort checks that a joining node learns that a firewall drops
+// the leader's connections to it, although its own outgoing connections work.
+func TestRegister_ReportsUnreachableClusterPort(t *testing.T) {
+	simulate(t, testRegisterReportsUnreachableClusterPort)
+}
 
-func closedPort(t *testing.T, l *lab) {
-	o := l.place(config.Options{NodeID: "node-1"})
-	const closed = "10.0.0.2:9001"
-	o.Network = swallows{o.Network, closed}
+func testRegisterReportsUnreachableClusterPort(t *testing.T, sim *simulation) {
+	o := sim.place(config.Options{NodeID: "node-1"})
+	const blockedAddr = "10.0.0.2:9001"
+	o.Network = blackholeNetwork{o.Network, blockedAddr}
 	first := start(t, o)
-	r := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}).member.Load()
-	err := r.registerOnce(t.Context(), new(logAhead))
-	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+closed) {
-		t.Errorf("got %v", err)
+	m := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}).member.Load()
+	r := registration{member: m}
+	err := r.submit(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "node-1 cannot reach this node at its RaftAddr "+blockedAddr) {
+		t.Errorf("registration error = %v, want one that names the unreachable RaftAddr", err)
 	}
 }
 
-// swallows is a network on which nothing arrives at one address.
-type swallows struct {
+// blackholeNetwork drops all connections to one address.
+type blackholeNetwork struct {
 	config.Network
 	addr string
 }
 
-func (s swallows) DialContext(ctx context.Context, addr string) (net.Conn, error) {
-	if addr != s.addr {
-		return s.Network.DialContext(ctx, addr)
+func (n blackholeNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	if addr != n.addr {
+		return n.Network.DialContext(ctx, addr)
 	}
 	select {
 	case <-ctx.Done():
-	case <-time.After(10 * time.Second): // net/http dials on when its caller has gone
+	case <-time.After(10 * time.Second): // net/http keeps dialing after the request is canceled
 	}
 	return nil, context.DeadlineExceeded
 }

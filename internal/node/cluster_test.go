@@ -20,22 +20,24 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// patience bounds waits that end as soon as what they wait for is there.
-const patience = 60 * time.Second
+// waitTimeout bounds waits for a condition. It is generous, because only a failing test reaches it.
+const waitTimeout = 60 * time.Second
 
-// start makes and starts a node on loopback.
+// start creates and starts a node. The node listens on loopback unless o sets other addresses.
 func start(t *testing.T, o config.Options) *Node {
 	t.Helper()
-	c := create(t, o)
-	if err := c.Start(); err != nil {
+	node := create(t, o)
+	if err := node.Start(); err != nil {
 		t.Fatalf("start %s: %v", o.NodeID, err)
 	}
-	return c
+	return node
 }
 
+// create returns an unstarted node with test defaults, and stops it when the test ends.
 func create(t *testing.T, o config.Options) *Node {
 	t.Helper()
 	if o.HTTPAddr == "" {
@@ -46,133 +48,138 @@ func create(t *testing.T, o config.Options) *Node {
 	}
 	o.Profile = config.ProfileLocal
 	o.Logger = slog.New(slog.DiscardHandler)
-	c, err := newNode(o)
+	node, err := newNode(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Stop() })
-	return c
+	t.Cleanup(func() { _ = node.Stop() })
+	return node
 }
 
-// form starts n nodes where they are placed, and waits until they hold their shares.
-func form(t *testing.T, n int, place func(config.Options) config.Options) []*Node {
+// formCluster starts n nodes and waits until the partitions are healthy and balanced. The place
+// function assigns each node's addresses.
+func formCluster(t *testing.T, n int, place func(config.Options) config.Options) []*Node {
 	t.Helper()
 	nodes := []*Node{start(t, place(config.Options{NodeID: "node-1"}))}
 	for i := 2; i <= n; i++ {
 		nodes = append(nodes,
 			start(t, place(config.Options{NodeID: fmt.Sprintf("node-%d", i), JoinAddr: nodes[0].httpAddr})))
 	}
-	for _, c := range nodes {
-		await(t, c, "all partitions to be healthy", func(top *topology.Topology) bool {
-			return len(top.Nodes) == n && healthy(top, min(n, 3)) && even(top)
+	for _, node := range nodes {
+		awaitTopology(t, node, "all partitions to be healthy", func(topo *topology.Topology) bool {
+			return len(topo.Nodes) == n && healthy(topo, min(n, 3)) && primariesBalanced(topo)
 		})
 	}
 	return nodes
 }
 
-// visitor speaks HTTP, with security HTTPS, on the node's network.
-func visitor(to *Node, security *tls.Config) *http.Client {
+// newHTTPClient returns a client on the node's network. It uses the given TLS configuration for HTTPS.
+func newHTTPClient(node *Node, tlsConfig *tls.Config) *http.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return to.network.DialContext(ctx, addr)
+		return node.network.DialContext(ctx, addr)
 	}
 	return &http.Client{
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: security, DisableKeepAlives: true},
-		Timeout:   patience,
+		Transport: &http.Transport{DialContext: dial, TLSClientConfig: tlsConfig, DisableKeepAlives: true},
+		Timeout:   waitTimeout,
 	}
 }
 
-func healthy(top *topology.Topology, replicas int) bool {
-	for _, p := range top.Partitions {
+// healthy reports whether every partition has a primary, no move in flight, and at least the given
+// number of in-sync replicas.
+func healthy(topo *topology.Topology, replicas int) bool {
+	for _, p := range topo.Partitions {
 		if p.Primary == "" || p.Move != nil || p.InSync() < replicas {
 			return false
 		}
 	}
-	return top.Founded()
+	return topo.Bootstrapped()
 }
 
-// even reports whether primaries are spread evenly: no role is to move.
-func even(top *topology.Topology) bool {
-	led := make(map[string]int)
-	for _, n := range top.Nodes {
-		led[n.ID] = 0
+// primariesBalanced reports whether the nodes' primary counts differ by at most one.
+func primariesBalanced(topo *topology.Topology) bool {
+	primaryCount := make(map[string]int)
+	for _, n := range topo.Nodes {
+		primaryCount[n.ID] = 0
 	}
-	for _, p := range top.Partitions {
-		led[p.Primary]++
+	for _, p := range topo.Partitions {
+		primaryCount[p.Primary]++
 	}
-	least, most := len(top.Partitions), 0
-	for _, n := range led {
+	least, most := len(topo.Partitions), 0
+	for _, n := range primaryCount {
 		least, most = min(least, n), max(most, n)
 	}
 	return most-least <= 1
 }
 
-// await waits until the node's topology satisfies the condition.
-func await(t *testing.T, c *Node, what string, ok func(*topology.Topology) bool) {
+// awaitTopology waits until the node's topology satisfies ok.
+func awaitTopology(t *testing.T, node *Node, what string, ok func(*topology.Topology) bool) {
 	t.Helper()
-	changed, cancel := c.published.Subscribe()
+	changed, cancel := node.Subscribe()
 	defer cancel()
-	deadline := time.After(patience)
-	for !ok(c.Topology()) {
+	deadline := time.After(waitTimeout)
+	for !ok(node.Topology()) {
 		select {
 		case <-changed:
 		case <-deadline:
-			top := c.Topology()
-			t.Logf("version %d, paused %+v", top.Version, top.Pause)
-			for _, n := range top.Nodes {
+			topo := node.Topology()
+			t.Logf("version %d, paused %+v", topo.Version, topo.Pause)
+			for _, n := range topo.Nodes {
 				t.Logf("%+v", *n)
 			}
-			for _, p := range top.Partitions {
+			for _, p := range topo.Partitions {
 				t.Logf("%+v", *p)
 			}
-			t.Fatalf("%s waits in vain for %s", c.ID(), what)
+			t.Fatalf("%s timed out waiting for %s", node.ID(), what)
 		}
 	}
 }
 
-func TestThreeNodesAgreeAndFailOver(t *testing.T) { virtual(t, agreeAndFailOver) }
+func TestCluster_AgreesOnPrimariesAndFailsOver(t *testing.T) {
+	simulate(t, testClusterAgreesOnPrimariesAndFailsOver)
+}
 
-func agreeAndFailOver(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testClusterAgreesOnPrimariesAndFailsOver(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	keys := make([]string, 200)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("user:%d", i)
 	}
 	for _, key := range keys {
 		primaries := 0
-		for _, c := range nodes {
-			p, err := c.GetPartition(key)
+		for _, node := range nodes {
+			p, err := node.GetPartition(key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if c.IsPrimary(p) {
+			if node.IsPrimary(p) {
 				primaries++
-				if c.GetPrimary(p).ID != c.ID() || c.IsReplica(p) {
-					t.Errorf("%s is primary of %s and does not know it", c.ID(), p.ID)
+				if node.GetPrimary(p).ID != node.ID() || node.IsReplica(p) {
+					t.Errorf("%s is primary of %s, but GetPrimary or IsReplica disagrees", node.ID(), p.ID)
 				}
-			} else if !c.IsReplica(p) {
-				t.Errorf("%s holds no replica of %s", c.ID(), p.ID)
+			} else if !node.IsReplica(p) {
+				t.Errorf("%s holds no replica of %s", node.ID(), p.ID)
 			}
-			if all, rest := c.GetNodes(p), c.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
-				all[0].ID != c.GetPrimary(p).ID || all[1].ID != rest[0].ID {
+			if all, rest := node.GetNodes(p), node.GetReplicas(p); len(all) != 3 || len(rest) != 2 ||
+				all[0].ID != node.GetPrimary(p).ID || all[1].ID != rest[0].ID {
 				t.Errorf("%s: nodes %v, replicas %v", p.ID, all, rest)
 			}
 		}
 		if primaries != 1 {
-			t.Fatalf("%s has %d primaries", key, primaries)
+			t.Fatalf("%s has %d primaries, want 1", key, primaries)
 		}
 	}
 
-	// A graceful stop is a failover at once, and moves no replica.
+	// A graceful stop fails over immediately and moves no replica.
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range nodes[1:] {
-		await(t, c, "new primaries", func(top *topology.Topology) bool {
-			n := top.Node("node-1")
+	for _, node := range nodes[1:] {
+		awaitTopology(t, node, "new primaries", func(topo *topology.Topology) bool {
+			n := topo.Node("node-1")
 			if n.State != topology.NodeDown {
 				return false
 			}
-			for _, p := range top.Partitions {
+			for _, p := range topo.Partitions {
 				if p.Primary == "node-1" || p.Primary == "" || p.Replica("node-1") == nil {
 					return false
 				}
@@ -182,61 +189,71 @@ func agreeAndFailOver(t *testing.T, l *lab) {
 	}
 }
 
-func TestARestartedNodeComesBackAsItself(t *testing.T) { virtual(t, comeBack) }
+func TestRestart_KeepsIdentity(t *testing.T) {
+	simulate(t, testRestartKeepsIdentity)
+}
 
-func comeBack(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	o := optionsOf(nodes[2])
+func testRestartKeepsIdentity(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	o := restartOptions(nodes[2])
 	uuid := nodes[2].identity.UUID()
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	// Without JoinAddr: the log knows the members.
+	// The node needs no JoinAddr, because its Raft log lists the members.
 	o.JoinAddr, o.Logger = "", nil
-	again := start(t, o)
-	for _, c := range []*Node{nodes[0], nodes[1], again} {
-		await(t, c, "the node to be back", func(top *topology.Topology) bool {
-			n := top.Node("node-3")
-			return n != nil && n.UUID == uuid && n.Incarnation == again.identity.Run() &&
-				n.State == topology.NodeActive && healthy(top, 3)
+	restarted := start(t, o)
+	for _, node := range []*Node{nodes[0], nodes[1], restarted} {
+		awaitTopology(t, node, "the node to be back", func(topo *topology.Topology) bool {
+			n := topo.Node("node-3")
+			return n != nil && n.UUID == uuid && n.Incarnation == restarted.identity.RunID() &&
+				n.State == topology.NodeActive && healthy(topo, 3)
 		})
 	}
 }
 
-// TestWhatIsRememberedIsNotClaimed: after a power cut nodes know the cluster by their
-// disks, and say of nobody that he lives, or leads, before they are members again.
-func TestWhatIsRememberedIsNotClaimed(t *testing.T) {
+// TestRestart_ReportsStoredTopologyAsUnknown checks that a restarted node does not present the node
+// states and primaries stored on its disk as current before it has registered again.
+func TestRestart_ReportsStoredTopologyAsUnknown(t *testing.T) {
 	t.Parallel()
-	c := start(t, config.Options{NodeID: "node-1"})
-	await(t, c, "a primary of everything", func(top *topology.Topology) bool { return healthy(top, 1) })
-	if err := c.Stop(); err != nil {
+	node := start(t, config.Options{NodeID: "node-1"})
+	awaitTopology(t, node, "all partitions to have a primary", func(topo *topology.Topology) bool {
+		return healthy(topo, 1)
+	})
+	if err := node.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	top, run := c.Topology(), c.identity.Run()
-	p := top.Partitions[0]
-	for _, next := range []struct {
-		run   uint64
-		nodes int
-		node  string
-		state topology.PartitionState
-	}{{run + 1, 0, "unknown", topology.StateUnknown}, {run, 1, "active", p.State(top.Config.ReplicationFactor)}} {
-		v, err := newView(top, nil, "node-1", next.run)
+	topo, registered := node.Topology(), node.identity.RunID()
+	p := topo.Partitions[0]
+	for _, tc := range []struct {
+		incarnation uint64
+		wantNodes   int
+		wantStatus  string
+		wantState   topology.PartitionState
+	}{
+		{registered + 1, 0, "unknown", topology.StateUnknown},
+		{registered, 1, "active", p.State(topo.Config.ReplicationFactor)},
+	} {
+		node, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.view.Store(v)
-		if got := c.GetNodes(p); len(got) != next.nodes {
-			t.Errorf("run %d of %d: %s is held by %v", next.run, run, p.ID, got)
+		if err := node.Publish(topo, ownership.Process{Incarnation: tc.incarnation}); err != nil {
+			t.Fatal(err)
 		}
-		shown := public{c}.Topology().Document("").Cluster
-		if n, is := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State; n != next.node ||
-			is != string(next.state) {
-			t.Errorf("run %d of %d: the node is shown as %s, the partition as %s", next.run, run, n, is)
+		if got := node.GetNodes(p); len(got) != tc.wantNodes {
+			t.Errorf("incarnation %d (registered: %d): %s is held by %v", tc.incarnation, registered, p.ID, got)
+		}
+		shown := apiNode{node}.Topology().Document("").Cluster
+		status, state := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State
+		if status != tc.wantStatus || state != string(tc.wantState) {
+			t.Errorf("incarnation %d (registered: %d): node status = %s, partition state = %s",
+				tc.incarnation, registered, status, state)
 		}
 	}
 }
 
-func TestHooksMakeLearnersInSync(t *testing.T) {
+func TestHooks_SuccessfulCopyMarksLearnerInSync(t *testing.T) {
 	t.Parallel()
 	first := start(t, config.Options{NodeID: "node-1"})
 	second := create(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr})
@@ -247,7 +264,7 @@ func TestHooksMakeLearnersInSync(t *testing.T) {
 			return nil
 		}
 		if p := second.Topology().Partitions[tr.Partition]; p.Version < tr.Session {
-			t.Errorf("%s: the hook is ahead of the topology it sees", tr.PartitionID)
+			t.Errorf("%s: the hook ran before its topology version was published", tr.PartitionID)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -257,41 +274,47 @@ func TestHooksMakeLearnersInSync(t *testing.T) {
 		}
 		return nil
 	})
-	var plain []string
+	var changes []string
 	first.OnPartitionChange(func(id string, from, to *topology.Node) {
 		mu.Lock()
 		defer mu.Unlock()
-		plain = append(plain, from.ID+"→"+to.ID)
+		changes = append(changes, from.ID+"→"+to.ID)
 	})
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, second, "two replicas of everything", func(top *topology.Topology) bool {
-		return len(top.Nodes) == 2 && healthy(top, 2)
+	awaitTopology(t, second, "two replicas of every partition", func(topo *topology.Topology) bool {
+		return len(topo.Nodes) == 2 && healthy(topo, 2)
+	})
+	// The topology of node-2 does not show whether the hooks of node-1 have run.
+	awaitCondition(t, "16 calls of OnPartitionChange on node-1", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(changes) >= 16
 	})
 	mu.Lock()
 	defer mu.Unlock()
 	if len(copied) != 16 || copied["partition-3"] != "node-1" {
-		t.Errorf("copied %v", copied)
+		t.Errorf("copy sources = %v, want node-1 for all 16 partitions", copied)
 	}
-	if len(plain) < 16 || plain[0] != "node-1→node-2" {
-		t.Errorf("the other node was told %v", plain)
+	if len(changes) < 16 || changes[0] != "node-1→node-2" {
+		t.Errorf("OnPartitionChange calls on node-1 = %v, want at least 16 from node-1 to node-2", changes)
 	}
 }
 
-func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
+func TestJoin_ErrorNamesCause(t *testing.T) {
 	t.Parallel()
 	first := start(t, config.Options{NodeID: "node-1"})
-	foreign := t.TempDir()
-	o := start(t, config.Options{NodeID: "node-7", Bootstrap: true, DataDir: foreign}) // somebody forgot its JoinAddr
-	if err := o.Stop(); err != nil {
+	foreignDir := t.TempDir()
+	foreignNode := start(t, config.Options{NodeID: "node-7", Bootstrap: true, DataDir: foreignDir})
+	if err := foreignNode.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	readOnly := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(readOnly, nil, 0o600); err != nil {
+	regularFile := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(regularFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	join := first.httpAddr
+	joinAddr := first.httpAddr
 	for _, tc := range []struct {
 		name string
 		o    config.Options
@@ -299,162 +322,172 @@ func TestJoinsThatAreRefusedSayWhy(t *testing.T) {
 	}{
 		{
 			"another name", config.Options{
-				NodeID: "node-2", JoinAddr: join, Config: &topology.Config{ClusterName: "x"},
+				NodeID: "node-2", JoinAddr: joinAddr, Config: &topology.Config{ClusterName: "x"},
 			}, "Config.ClusterName",
 		},
 		{
-			"another partition count", config.Options{NodeID: "node-2", JoinAddr: join,
+			"another partition count", config.Options{NodeID: "node-2", JoinAddr: joinAddr,
 				Config: &topology.Config{PartitionCount: 64}}, "Config.PartitionCount is 64, the cluster's is 16",
 		},
-		{"another hash", config.Options{NodeID: "node-2", JoinAddr: join, Hash: "md5"}, "Hash"},
-		{"neither join nor found", config.Options{NodeID: "node-2"}, "JoinAddr is empty: set JoinAddr"},
-		{"a NodeID in use", config.Options{NodeID: "node-1", JoinAddr: join}, "NodeID node-1 is in use"},
+		{"another hash", config.Options{NodeID: "node-2", JoinAddr: joinAddr, Hash: "md5"}, "Hash"},
+		{"neither JoinAddr nor Bootstrap", config.Options{NodeID: "node-2"}, "JoinAddr is empty: set JoinAddr"},
+		{"a NodeID in use", config.Options{NodeID: "node-1", JoinAddr: joinAddr}, "NodeID node-1 is in use"},
 		{
-			"a DataDir of another cluster", config.Options{NodeID: "node-7", JoinAddr: join, DataDir: foreign},
+			"a DataDir of another cluster", config.Options{NodeID: "node-7", JoinAddr: joinAddr, DataDir: foreignDir},
 			"belongs to cluster",
 		},
 		{
-			"a DataDir of another node", config.Options{NodeID: "node-8", JoinAddr: join, DataDir: foreign},
+			"a DataDir of another node", config.Options{NodeID: "node-8", JoinAddr: joinAddr, DataDir: foreignDir},
 			"belongs to node",
 		},
 		{
-			"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: join, DataDir: first.config.DataDir},
+			"a DataDir in use", config.Options{NodeID: "node-1", JoinAddr: joinAddr, DataDir: first.config.DataDir},
 			"DataDir",
 		},
 		{
-			"a DataDir that cannot be written", config.Options{NodeID: "node-2", JoinAddr: join, DataDir: readOnly},
+			"a DataDir that cannot be written",
+			config.Options{NodeID: "node-2", JoinAddr: joinAddr, DataDir: regularFile},
 			"DataDir",
 		},
-		{"an HTTPAddr in use", config.Options{NodeID: "node-2", JoinAddr: join, HTTPAddr: join}, "HTTPAddr"},
+		{"an HTTPAddr in use", config.Options{NodeID: "node-2", JoinAddr: joinAddr, HTTPAddr: joinAddr}, "HTTPAddr"},
 		{
 			"a RaftAddr in use", config.Options{
-				NodeID: "node-2", JoinAddr: join, RaftAddr: first.member.Load().record.RaftAddr,
+				NodeID: "node-2", JoinAddr: joinAddr, RaftAddr: first.member.Load().record.RaftAddr,
 			}, "RaftAddr",
 		},
 	} {
-		c := create(t, tc.o)
-		err := c.Start()
+		node := create(t, tc.o)
+		err := node.Start()
 		if err == nil || !strings.Contains(err.Error(), tc.want) || strings.Count(err.Error(), "clusterkit: ") > 1 {
-			t.Errorf("%s: %v, want one error of clusterkit, with %q", tc.name, err, tc.want)
+			t.Errorf("%s: Start = %v, want an error with %q and at most one clusterkit prefix", tc.name, err, tc.want)
 		}
 		select {
-		case <-c.Done():
+		case <-node.Done():
 		default:
-			t.Errorf("%s: something still runs", tc.name)
+			t.Errorf("%s: Done is still open after Start failed", tc.name)
 		}
 	}
 	if n := len(first.Topology().Nodes); n != 1 {
-		t.Errorf("the cluster has %d nodes after refusals", n)
+		t.Errorf("the cluster has %d nodes after the refusals, want 1", n)
 	}
 }
 
-func TestAnUnreachableSeedIsTriedForEver(t *testing.T) {
+func TestJoin_RetriesUnreachableSeedForever(t *testing.T) {
 	t.Parallel()
-	virtual(t, func(t *testing.T, l *lab) {
-		c := l.start(t, config.Options{NodeID: "node-2", JoinAddr: "10.0.0.2:8080"}) // the next host's
-		if _, err := c.GetPartition("k"); !errors.Is(err, ErrNotReady) {
-			t.Errorf("GetPartition: %v", err)
+	simulate(t, func(t *testing.T, sim *simulation) {
+		// JoinAddr is the address of the next simulated host, which starts later.
+		node := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: "10.0.0.2:8080"})
+		if _, err := node.GetPartition("k"); !errors.Is(err, ErrNotReady) {
+			t.Errorf("GetPartition = %v, want ErrNotReady", err)
 		}
-		if member := c.Ready()[0]; member.OK ||
+		if member := node.Ready()[0]; member.OK ||
 			!strings.Contains(member.Detail, "not a member yet: JoinAddr 10.0.0.2:8080: ") {
-			t.Errorf("/ready does not say what is missing: %+v", member)
+			t.Errorf("readiness check = %+v, want a failure that names JoinAddr", member)
 		}
 		time.Sleep(time.Hour)
-		if c.Topology().Founded() {
-			t.Error("the node founded a cluster of its own")
+		if node.Topology().Bootstrapped() {
+			t.Error("the node bootstrapped its own cluster")
 		}
-		l.start(t, config.Options{NodeID: "node-1"})
-		await(t, c, "membership", func(top *topology.Topology) bool { return top.Node("node-2") != nil })
+		sim.start(t, config.Options{NodeID: "node-1"})
+		awaitTopology(t, node, "membership", func(topo *topology.Topology) bool { return topo.Node("node-2") != nil })
 	})
 }
 
-// TestALostFounderFoundsNoSecondCluster: node-1 founds by default, and so it does
-// when its disk is gone, unless the others are heard.
-func TestALostFounderFoundsNoSecondCluster(t *testing.T) { virtual(t, founderWithoutItsDisk) }
+// TestBootstrap_RefusedWhenOldClusterIsReachable checks that node-1, which bootstraps by default, does
+// not create a second cluster after losing its disk while the other members contact it.
+func TestBootstrap_RefusedWhenOldClusterIsReachable(t *testing.T) {
+	simulate(t, testBootstrapRefusedWhenOldClusterIsReachable)
+}
 
-func founderWithoutItsDisk(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	lost := nodes[0].member.Load().record
+func testBootstrapRefusedWhenOldClusterIsReachable(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	oldRecord := nodes[0].member.Load().record
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	again := optionsOf(nodes[0])
-	again.DataDir, again.Bootstrap = t.TempDir(), false
-	err := create(t, again).Start()
+	wipedOptions := restartOptions(nodes[0])
+	wipedOptions.DataDir, wipedOptions.Bootstrap = t.TempDir(), false
+	err := create(t, wipedOptions).Start()
 	if !errors.Is(err, ErrRefused) {
-		t.Fatalf("founds again: %v", err)
+		t.Fatalf("Start = %v, want ErrRefused", err)
 	}
-	for _, want := range []string{"DataDir", lost.RaftAddr, "JoinAddr", "Bootstrap"} {
+	for _, want := range []string{"DataDir", oldRecord.RaftAddr, "JoinAddr", "Bootstrap"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q does not name %s", err, want)
 		}
 	}
-	again.JoinAddr = nodes[1].httpAddr
-	start(t, again)
-	await(t, nodes[1], "node-1 as a new node", func(top *topology.Topology) bool {
-		n := top.Node("node-1")
-		return n != nil && n.UUID != lost.UUID && healthy(top, 3)
+	wipedOptions.JoinAddr = nodes[1].httpAddr
+	start(t, wipedOptions)
+	awaitTopology(t, nodes[1], "node-1 as a new node", func(topo *topology.Topology) bool {
+		n := topo.Node("node-1")
+		return n != nil && n.UUID != oldRecord.UUID && healthy(topo, 3)
 	})
 }
 
-// TestAStrangersClusterBindsNothing: who answers at JoinAddr for a moment, and names a
-// cluster that there is not, has a new node wait, and no longer than that.
-func TestAStrangersClusterBindsNothing(t *testing.T) {
+// TestJoin_DoesNotPersistUnconfirmedClusterID checks that a new node can still join the real cluster
+// after an impostor at JoinAddr has reported a cluster that does not exist.
+func TestJoin_DoesNotPersistUnconfirmedClusterID(t *testing.T) {
 	t.Parallel()
 	first := start(t, config.Options{NodeID: "node-1"})
-	stranger := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		have := first.Topology().Config
-		_ = json.NewEncoder(w).Encode(ckhttp.Entrance{
+	impostor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		realConfig := first.Topology().Config
+		_ = json.NewEncoder(w).Encode(ckhttp.JoinInfo{
 			NodeID: "node-1", ClusterID: "invented", GossipAddrs: []string{"127.0.0.1:1"}, Hash: first.Topology().Hash,
 			Config: &topology.ConfigDocument{
-				ClusterName: have.ClusterName, PartitionCount: have.PartitionCount,
-				ReplicationFactor: have.ReplicationFactor,
+				ClusterName: realConfig.ClusterName, PartitionCount: realConfig.PartitionCount,
+				ReplicationFactor: realConfig.ReplicationFactor,
 			},
 		})
 	}))
-	defer stranger.Close()
-	o := config.Options{NodeID: "node-2", DataDir: t.TempDir(), JoinAddr: stranger.Listener.Addr().String()}
+	defer impostor.Close()
+	o := config.Options{NodeID: "node-2", DataDir: t.TempDir(), JoinAddr: impostor.Listener.Addr().String()}
 	misled := start(t, o)
 	if id := misled.identity.ClusterID(); id != "invented" {
-		t.Errorf("it seeks %q, so that this test shows nothing", id)
+		t.Errorf("control failed: cluster ID = %q, want the impostor's", id)
 	}
 	if err := misled.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	o.JoinAddr = first.httpAddr
 	start(t, o)
-	await(t, first, "the node as a member", func(top *topology.Topology) bool { return top.Node("node-2") != nil })
+	awaitTopology(t, first, "the node as a member", func(topo *topology.Topology) bool {
+		return topo.Node("node-2") != nil
+	})
 }
 
-// TestMembersGoBackToTheirOwnCluster: the first node has left and was set up anew,
-// and the others still have it for their JoinAddr.
-func TestMembersGoBackToTheirOwnCluster(t *testing.T) { virtual(t, goBack) }
+// TestRestart_IgnoresJoinAddrOfAnotherCluster checks that a member returns to its own cluster when its
+// JoinAddr now belongs to a new cluster.
+func TestRestart_IgnoresJoinAddrOfAnotherCluster(t *testing.T) {
+	simulate(t, testRestartIgnoresJoinAddrOfAnotherCluster)
+}
 
-func goBack(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	anew := l.start(t, config.Options{NodeID: "node-1"})
-	o := optionsOf(nodes[2])
+func testRestartIgnoresJoinAddrOfAnotherCluster(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	newCluster := sim.start(t, config.Options{NodeID: "node-1"})
+	o := restartOptions(nodes[2])
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	o.JoinAddr = anew.httpAddr
-	again := start(t, o)
-	await(t, again, "its own cluster", func(top *topology.Topology) bool {
-		return healthy(top, 3) && again.member.Load().registered(top)
+	o.JoinAddr = newCluster.httpAddr
+	restarted := start(t, o)
+	awaitTopology(t, restarted, "its own cluster", func(topo *topology.Topology) bool {
+		return healthy(topo, 3) && restarted.member.Load().isRegistered(topo)
 	})
-	if len(anew.Topology().Nodes) != 1 {
-		t.Error("it has joined the new cluster")
+	if len(newCluster.Topology().Nodes) != 1 {
+		t.Error("the node joined the new cluster")
 	}
 }
 
-func TestInitialMembersFoundOneCluster(t *testing.T) { virtual(t, foundTogether) }
+func TestInitialMembers_BootstrapOneCluster(t *testing.T) {
+	simulate(t, testInitialMembersBootstrapOneCluster)
+}
 
-func foundTogether(t *testing.T, l *lab) {
+func testInitialMembersBootstrapOneCluster(t *testing.T, sim *simulation) {
 	members := []string{"m1=10.0.0.1:8080", "m2=10.0.0.2:8080", "m3=10.0.0.3:8080"}
 	nodes := make([]*Node, 3)
 	var wg sync.WaitGroup
 	for i := range nodes {
-		nodes[i] = create(t, l.place(config.Options{NodeID: members[i][:2], InitialMembers: members}))
+		nodes[i] = create(t, sim.place(config.Options{NodeID: members[i][:2], InitialMembers: members}))
 		wg.Go(func() {
 			if err := nodes[i].Start(); err != nil {
 				t.Errorf("%s: %v", nodes[i].ID(), err)
@@ -462,20 +495,22 @@ func foundTogether(t *testing.T, l *lab) {
 		})
 	}
 	wg.Wait()
-	for _, c := range nodes {
-		await(t, c, "all three", func(top *topology.Topology) bool { return len(top.Nodes) == 3 && healthy(top, 3) })
+	for _, node := range nodes {
+		awaitTopology(t, node, "three nodes", func(topo *topology.Topology) bool {
+			return len(topo.Nodes) == 3 && healthy(topo, 3)
+		})
 	}
 	if a, b := nodes[0].Topology().ClusterID, nodes[2].Topology().ClusterID; a != b {
 		t.Errorf("two clusters, %s and %s", a, b)
 	}
 }
 
-func TestHTTPShowsWhatTheNodeKnows(t *testing.T) {
+func TestHTTP_ReportsNodeState(t *testing.T) {
 	t.Parallel()
-	c := start(t, config.Options{NodeID: "node-1", Services: map[string]string{"kv": "127.0.0.1:7000"}})
-	await(t, c, "partitions", func(top *topology.Topology) bool { return healthy(top, 1) })
+	node := start(t, config.Options{NodeID: "node-1", Services: map[string]string{"kv": "127.0.0.1:7000"}})
+	awaitTopology(t, node, "partitions", func(topo *topology.Topology) bool { return healthy(topo, 1) })
 	get := func(path string, into any) int {
-		resp, err := http.Get("http://" + c.httpAddr + path)
+		resp, err := http.Get("http://" + node.httpAddr + path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -485,15 +520,16 @@ func TestHTTPShowsWhatTheNodeKnows(t *testing.T) {
 		}
 		return resp.StatusCode
 	}
-	var d topology.Document
-	if code := get("/cluster", &d); code != 200 || d.Cluster.Nodes[0].Services["kv"] != "127.0.0.1:7000" ||
-		d.HashConfig.Algorithm != "xxhash64" || d.HashConfig.Modulo != 16 {
-		t.Errorf("/cluster: %d %+v", code, d)
+	var doc topology.Document
+	if code := get("/cluster", &doc); code != 200 || doc.Cluster.Nodes[0].Services["kv"] != "127.0.0.1:7000" ||
+		doc.HashConfig.Algorithm != "xxhash64" || doc.HashConfig.Modulo != 16 {
+		t.Errorf("/cluster: %d %+v", code, doc)
 	}
 	var leader map[string]any
 	if code := get("/consensus/leader", &leader); code != 200 || leader["leader_id"] != "node-1" {
 		t.Errorf("/consensus/leader: %d %v", code, leader)
 	}
+	awaitCondition(t, "the node to be ready", func() bool { return isReady(node) })
 	var ready map[string]any
 	if code := get("/ready", &ready); code != 200 {
 		t.Errorf("/ready: %d %v", code, ready)
@@ -504,30 +540,30 @@ func TestHTTPShowsWhatTheNodeKnows(t *testing.T) {
 	}
 }
 
-func TestStartAndStopMayBeCalledInAnyOrder(t *testing.T) {
+func TestStartStop_AnyCallOrder(t *testing.T) {
 	t.Parallel()
-	c := create(t, config.Options{NodeID: "node-1"})
-	if err := c.Stop(); err != nil {
+	node := create(t, config.Options{NodeID: "node-1"})
+	if err := node.Stop(); err != nil {
 		t.Errorf("Stop before Start: %v", err)
 	}
-	if err := c.Start(); !errors.Is(err, ErrStopped) {
-		t.Errorf("Start after Stop: %v", err)
+	if err := node.Start(); !errors.Is(err, ErrStopped) {
+		t.Errorf("Start after Stop = %v, want ErrStopped", err)
 	}
-	d := start(t, config.Options{NodeID: "node-1"})
-	if err := d.Start(); !errors.Is(err, ErrStarted) {
-		t.Errorf("Start twice: %v", err)
+	running := start(t, config.Options{NodeID: "node-1"})
+	if err := running.Start(); !errors.Is(err, ErrStarted) {
+		t.Errorf("second Start = %v, want ErrStarted", err)
 	}
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			if err := d.Stop(); err != nil {
+			if err := running.Stop(); err != nil {
 				t.Errorf("Stop: %v", err)
 			}
 		})
 	}
 	wg.Wait()
-	<-d.Done()
-	if d.Err() != nil {
-		t.Errorf("Err after Stop: %v", d.Err())
+	<-running.Done()
+	if running.Err() != nil {
+		t.Errorf("Err after Stop: %v", running.Err())
 	}
 }

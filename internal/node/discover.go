@@ -5,99 +5,117 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Gossip finds the members of a node that starts: by the addresses that its
-// options and its topology name. But a node that was away knows no topology
-// before a leader talks to it, and everybody may have moved since.
+// discoveryDelay is how long a node lets gossip find a member before it searches for one itself.
+// The delay doubles after each search.
+const discoveryDelay = 300 * time.Millisecond
 
-// seekAfter is the pause before members are looked for: gossip may find some. The
-// next one is twice as long.
-const seekAfter = 300 * time.Millisecond
-
-// logAhead is what the log says of nodes beyond the applied topology: see raftstore.Ahead.
-type logAhead struct {
-	records map[string]*topology.Node // by UUID
-	index   uint64                    // of the log when it was read
-	leaving bool                      // see toldToLeave
-}
-
-// discover looks for members until one is known, or ctx ends.
-func (m *member) discover(ctx context.Context, ahead *logAhead) {
-	for pause := seekAfter; wakeup.Sleep(ctx, pause) && m.anyMember() == ""; pause *= 2 {
-		m.askForSeeds(ctx, ahead)
-	}
-}
-
-// askForSeeds asks everybody who may be a member where it gossips: the Raft servers, at
-// every address that this node's log has for them, and whom the options name.
-// The addresses of nodes that are gone may swallow what is sent to them, so that
-// all are asked at once, and each answer counts at once.
-func (m *member) askForSeeds(ctx context.Context, ahead *logAhead) {
-	ahead.refresh(m.store)
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	var asked sync.WaitGroup
-	defer asked.Wait()
-	for addr := range m.serverAddrs(ahead) {
-		asked.Go(func() {
-			if id, err := m.client.Identity(ctx, addr); err == nil && id.GossipAddr != "" {
-				m.gossip.AddSeeds([]string{id.GossipAddr})
-			}
-		})
-	}
-	for _, addr := range m.config.Entrances() {
-		asked.Go(func() {
-			// Asked of one that has no map either. Gossip itself refuses other clusters.
-			if e, err := m.entrance(ctx, addr); err == nil {
-				m.gossip.AddSeeds(e.GossipAddrs)
-			}
-		})
-	}
+// unappliedRecords caches the node records of log entries that are not applied yet.
+// A restarted node applies no entries until a leader contacts it.
+type unappliedRecords struct {
+	byUUID    map[string]*topology.Node
+	lastIndex uint64 // the log's last index when byUUID was read
 }
 
 // refresh reads the log again if it has changed.
-func (a *logAhead) refresh(store *raftstore.Store) {
-	if last := store.LastIndex(); last != a.index {
-		a.records, a.index = store.Ahead(), last
+func (u *unappliedRecords) refresh(store *raftstore.Store) {
+	if last := store.LastIndex(); last != u.lastIndex {
+		u.byUUID = store.UnappliedNodes()
+		u.lastIndex = last
 	}
 }
 
-// toldToLeave reports whether this node was told to leave, as far as it knows: after a start
-// by its log alone. It remembers that when the others have removed its record.
-func (m *member) toldToLeave(ahead *logAhead) bool {
-	ahead.refresh(m.store)
-	if n, ok := ahead.records[m.record.UUID]; ok {
-		ahead.leaving = n.Intent == topology.IntentLeave && !m.identity.LeftSince(n.Incarnation)
-	} else if n := m.Topology().NodeByUUID(m.record.UUID); n != nil {
-		ahead.leaving = n.Intent == topology.IntentLeave
+// discoverPeers searches for gossip seeds until a live peer is known or ctx is canceled. Gossip
+// alone may find none, because all peers may have changed their addresses while this node was down.
+func (m *member) discoverPeers(ctx context.Context, unapplied *unappliedRecords) {
+	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && m.nextLivePeer() == ""; delay *= 2 {
+		m.requestSeeds(ctx, unapplied)
 	}
-	return ahead.leaving
 }
 
-// serverAddrs returns the addresses at which other Raft servers may be.
-func (m *member) serverAddrs(ahead *logAhead) map[string]bool {
+// requestSeeds requests gossip addresses from the Raft servers and from the nodes in the options.
+// Requests to stale addresses can hang, so they all run concurrently and each response is used immediately.
+func (m *member) requestSeeds(ctx context.Context, unapplied *unappliedRecords) {
+	unapplied.refresh(m.store)
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	for addr := range m.candidateServerAddrs(unapplied) {
+		requests.Go(func() {
+			identity, err := m.client.Identity(ctx, addr)
+			if err == nil && identity.GossipAddr != "" {
+				m.gossip.AddSeeds([]string{identity.GossipAddr})
+			}
+		})
+	}
+	for _, addr := range m.config.SeedAddrs() {
+		requests.Go(func() {
+			// Accept seeds even from a node without a topology. Gossip rejects other clusters itself.
+			if info, err := m.joiner.fetchJoinInfo(ctx, addr); err == nil {
+				m.gossip.AddSeeds(info.GossipAddrs)
+			}
+		})
+	}
+}
+
+// candidateServerAddrs returns the set of addresses at which the other Raft servers may be listening.
+func (m *member) candidateServerAddrs(unapplied *unappliedRecords) map[string]bool {
 	addrs := make(map[string]bool)
 	for _, server := range m.store.Servers() {
 		if server.UUID == m.record.UUID {
 			continue
 		}
-		addrs[m.addressOf(server)] = true
-		if n, ok := ahead.records[server.UUID]; ok {
+		addrs[m.serverAddr(server)] = true
+		if n, ok := unapplied.byUUID[server.UUID]; ok {
 			addrs[n.RaftAddr] = true
 		}
 	}
 	return addrs
 }
 
-// addressOf returns where a Raft server is now, as far as this node knows: the
-// Raft configuration keeps the address that the server first had.
-func (m *member) addressOf(s raftstore.Server) string {
-	if addr, known := m.resolve(s.UUID); known {
+// serverAddr returns the latest known address of a Raft server.
+// The Raft configuration holds only the address that the server had when it was added.
+func (m *member) serverAddr(server raftstore.Server) string {
+	if addr, ok := m.resolveRaftAddr(server.UUID); ok {
 		return addr
 	}
-	return s.Address
+	return server.Address
+}
+
+// resolveRaftAddr returns a node's RaftAddr from gossip if the node is alive, or else from the topology.
+func (m *member) resolveRaftAddr(uuid string) (string, bool) {
+	if peer, ok := m.gossip.Member(uuid); ok && peer.State == fsm.MemberAlive {
+		return peer.RaftAddr, true
+	}
+	if n := m.topology().NodeByUUID(uuid); n != nil {
+		return n.RaftAddr, true
+	}
+	return "", false
+}
+
+// hasMoved reports whether gossip knows the node to be alive at a RaftAddr other than addr.
+func (m *member) hasMoved(uuid, addr string) bool {
+	peer, ok := m.gossip.Member(uuid)
+	return ok && peer.State == fsm.MemberAlive && peer.RaftAddr != addr
+}
+
+// nextLivePeer returns the RaftAddr of a peer that gossip reports as alive, or "" if there is none.
+// Successive calls rotate through the peers.
+func (m *member) nextLivePeer() string {
+	var addrs []string
+	for _, peer := range m.gossip.Members() {
+		if peer.State == fsm.MemberAlive && peer.UUID != m.record.UUID {
+			addrs = append(addrs, peer.RaftAddr)
+		}
+	}
+	if len(addrs) == 0 {
+		return ""
+	}
+	return addrs[m.peerCursor.Add(1)%uint64(len(addrs))]
 }

@@ -1,9 +1,14 @@
-// Package node runs one node: a process in a cluster. It opens the node's addresses,
-// finds the cluster and becomes a member of it (join.go, register.go), keeps every loop
-// of the node running (member.go has the list), takes commands to the leader
-// (propose.go), and publishes what was applied as the view that lookups read (view.go).
+// Package node runs one ClusterKit node. It connects the components (gossip, Raft, leases, hooks,
+// the rebalancer and the HTTP API) and owns their goroutines. Package clusterkit is its public API.
 //
-// A Node begins with what it has by itself, in base; the member that it becomes, once it
-// knows its cluster, shares that and knows nothing of its owner. Package clusterkit is
-// the API in front of it.
+// A [Node] exists from New until Stop, and its state is defined in lifecycle.go. Start uses a joiner
+// (join.go) to find or bootstrap a cluster. The node then creates a member (member.go), which holds
+// everything that needs a cluster ID.
+//
+// The loops in this package collect observations and execute actions. The decisions are made in
+// three packages under internal/control:
+//
+//   - membership decides when to register, leave, shut down and campaign.
+//   - admission decides which proposed commands the leader commits.
+//   - ownership serves lookups, and fences reads and writes.
 package node

@@ -3,15 +3,17 @@ package node
 import (
 	"errors"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 )
 
-// What can become of a node. Package clusterkit says what to do.
+// Sentinel errors. Package clusterkit exports them and documents how to handle each one.
 var (
-	ErrNotReady  = topology.OutcomeUnavailable.Errorf("clusterkit: this node has not learned the topology yet")
+	ErrNotReady  = ownership.ErrNotReady
 	ErrStarted   = errors.New("clusterkit: already started")
-	ErrStopped   = topology.OutcomeUnavailable.Errorf("clusterkit: stopped")
+	ErrStopped   = ownership.ErrStopped
 	ErrRefused   = errors.New("clusterkit: the cluster refuses this node")
-	ErrCompacted = errors.New("clusterkit: the version is not remembered any more: watch from a Snapshot")
+	ErrCompacted = errors.New("clusterkit: the version has been compacted: watch from a Snapshot")
 	ErrLeft      = errors.New("clusterkit: the node has left the cluster")
+
+	ErrShutdownIncomplete = errors.New("clusterkit: the shutdown was cut short")
 )

@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
-// FuzzHTTP sends anything to the API of a real node, from its own machine: it
-// answers with a success or with an error in JSON, keeps a sound topology, and
-// goes on. What it commits stays: one input meets what others have left.
+// FuzzHTTP sends arbitrary loopback requests to a running node. Each response must be a success or a
+// JSON error, the topology must stay valid, and the node must keep running. All inputs share one node,
+// so an input sees the changes of earlier ones.
 func FuzzHTTP(f *testing.F) {
 	for _, s := range []string{
 		"GET /cluster", "GET /cluster?version=1&wait=5ms", "GET /nodes?offset=1&limit=1", "GET /nodes/node-1",
@@ -43,28 +44,28 @@ func FuzzHTTP(f *testing.F) {
 		path, query, _ := strings.Cut(target, "?")
 		f.Add(method, path, query, body)
 	}
-	c, err := newNode(config.Options{
+	node, err := newNode(config.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: fuzz.Dir(f), Profile: config.ProfileLocal,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		f.Fatal(err)
 	}
-	if err := c.Start(); err != nil {
+	if err := node.Start(); err != nil {
 		f.Fatal(err)
 	}
-	f.Cleanup(func() { _ = c.Stop() })
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	f.Cleanup(func() { _ = node.Stop() })
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	if err := c.WaitVersion(ctx, 1); err != nil {
+	if err := node.WaitVersion(ctx, 1); err != nil {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, method, path, query, body string) {
-		within := 20 * time.Millisecond // streams and long polls last as long as they may
+		timeout := 20 * time.Millisecond // streams and long polls run until the deadline
 		if method == http.MethodPost {
-			within = 5 * time.Second
+			timeout = 5 * time.Second
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), within)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		r, err := http.NewRequestWithContext(ctx, method, "http://127.0.0.1", strings.NewReader(body))
 		if err != nil {
@@ -72,10 +73,10 @@ func FuzzHTTP(f *testing.F) {
 		}
 		r.URL.Path, r.URL.RawQuery, r.RequestURI, r.RemoteAddr = path, query, path, "127.0.0.1:9"
 		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set("Authorization", "Bearer "+c.ownToken())
+		r.Header.Set("Authorization", "Bearer "+node.credentials.operatorToken())
 		w := httptest.NewRecorder()
-		c.Handler().ServeHTTP(w, r)
-		var e struct {
+		node.Handler().ServeHTTP(w, r)
+		var errorBody struct {
 			Error *struct{ Code, Message string } `json:"error"`
 			Ready *bool                           `json:"ready"`
 		}
@@ -83,78 +84,81 @@ func FuzzHTTP(f *testing.F) {
 		case w.Code < 200 || w.Code == http.StatusInternalServerError:
 			t.Errorf("%s %q?%q %q: %d %s", method, path, query, body, w.Code, w.Body)
 		case w.Code >= 400:
-			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil ||
-				e.Ready == nil && (e.Error == nil || e.Error.Code == "" || e.Error.Message == "") {
+			if err := json.Unmarshal(w.Body.Bytes(), &errorBody); err != nil ||
+				(errorBody.Ready == nil &&
+					(errorBody.Error == nil || errorBody.Error.Code == "" || errorBody.Error.Message == "")) {
 				t.Errorf("%s %q?%q %q: %d without an error: %s", method, path, query, body, w.Code, w.Body)
 			}
 		}
-		if err := c.Topology().Check(); err != nil {
+		if err := fsm.Check(node.Topology()); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Err(); err != nil {
+		if err := node.Err(); err != nil {
 			t.Fatalf("the node has stopped: %v", err)
 		}
 	})
 }
 
-// answering is a network of one member, whose HTTP API answers with what it was
-// given. It must hang up after each answer, as it is asked to.
-type answering struct {
+// cannedNetwork serves one fixed HTTP response on every connection, and then closes the connection.
+type cannedNetwork struct {
 	config.Network
-	answer string
+	response string
 }
 
-func (a answering) DialContext(context.Context, string) (net.Conn, error) {
-	here, there := net.Pipe()
+func (n cannedNetwork) DialContext(context.Context, string) (net.Conn, error) {
+	clientConn, serverConn := net.Pipe()
 	go func() {
-		defer func() { _ = there.Close() }()
-		if _, err := http.ReadRequest(bufio.NewReader(there)); err == nil {
-			_, _ = io.WriteString(there, a.answer)
+		defer func() { _ = serverConn.Close() }()
+		if _, err := http.ReadRequest(bufio.NewReader(serverConn)); err == nil {
+			_, _ = io.WriteString(serverConn, n.response)
 		}
 	}()
-	return here, nil
+	return clientConn, nil
 }
 
-// FuzzJoin has a member answer anything to a node that joins: either it finds
-// a cluster that can exist and a way into it, or it says in a few words what is wrong.
+// FuzzJoin sends arbitrary responses to a joining node. The node must obtain a valid cluster ID and
+// seed addresses, or return an error of reasonable length.
 func FuzzJoin(f *testing.F) {
-	const ok = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
-	const member = `{"node_id":"node-1","cluster_id":"c-1","gossip_addrs":["10.0.0.1:9"],"config":{"cluster_name":"default","partition_count":16,"replication_factor":3},"hash":"xxhash64"}`
-	f.Add(ok + member)
+	const okHeader = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
+	const validBody = `{"node_id":"node-1","cluster_id":"c-1","gossip_addrs":["10.0.0.1:9"],` +
+		`"config":{"cluster_name":"default","partition_count":16,"replication_factor":3},"hash":"xxhash64"}`
+	f.Add(okHeader + validBody)
 	for old, changed := range map[string]string{
 		"c-1": "../../c", `"c-1"`: `"` + strings.Repeat("c", 300) + `"`, "16": "-1", "xxhash64": "sha1",
 		"default":    strings.Repeat("name", 40),
 		"10.0.0.1:9": "nowhere", `["10.0.0.1:9"]`: "null", `"config"`: `"x"`, "node-1": "",
 	} {
-		f.Add(ok + strings.Replace(member, old, changed, 1))
+		f.Add(okHeader + strings.Replace(validBody, old, changed, 1))
 	}
 	f.Add("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
 	f.Add("HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
 	f.Add("HTTP/1.1 302 Found\r\nLocation: http://10.0.0.3/\r\nContent-Length: 0\r\n\r\n")
 	f.Add("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{}")
 	f.Add("SSH-2.0-x\r\n")
-	f.Fuzz(func(t *testing.T, answer string) {
-		member := answering{answer: answer}
-		c, err := newNode(config.Options{
-			NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: "unused", Network: member,
+	f.Fuzz(func(t *testing.T, response string) {
+		network := cannedNetwork{response: response}
+		node, err := newNode(config.Options{
+			NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: "unused", Network: network,
 			AuthToken: "t0ken-t0ken-t0ken", Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, err := c.join(t.Context(), "127.0.0.1:1")
+		target, err := node.newJoiner().join(t.Context(), "127.0.0.1:1")
 		switch {
 		case err != nil && (len(err.Error()) < 20 || len(err.Error()) > 1000):
 			t.Errorf("the error has %d bytes: %.2000s", len(err.Error()), err)
-		case err == nil && (!printableID(w.clusterID) || len(w.seeds) == 0):
-			t.Errorf("it joins the cluster %q by %q", w.clusterID, w.seeds)
+		case err == nil && (!validClusterID(target.clusterID) || len(target.seeds) == 0):
+			t.Errorf("accepted cluster ID %q with seeds %q", target.clusterID, target.seeds)
 		}
-		fuzz.Memory(t, len(answer), 1000, func() { _, _ = c.join(t.Context(), "127.0.0.1:1") })
+		fuzz.CheckAllocations(t, len(response), 1000, func() {
+			_, _ = node.newJoiner().join(t.Context(), "127.0.0.1:1")
+		})
 	})
 }
 
-// printableID reports whether a file can have this name.
-func printableID(s string) bool {
+// validClusterID reports whether s is safe to use as a file name.
+func validClusterID(s string) bool {
 	return s != "" && len(s) <= 64 &&
 		strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == ""
 }

@@ -4,7 +4,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 )
 
-// newNode makes a node of options, as clusterkit.NewClusterKit does.
+// newNode creates a node from options, as clusterkit.NewClusterKit does.
 func newNode(o config.Options) (*Node, error) {
 	c, err := config.New(o)
 	if err != nil {
@@ -13,9 +13,9 @@ func newNode(o config.Options) (*Node, error) {
 	return New(c), nil
 }
 
-// optionsOf returns the options to start a node again with, at the address that it had.
-func optionsOf(c *Node) config.Options {
-	o := c.config.Options
-	o.HTTPAddr = c.httpAddr
+// restartOptions returns options that restart the node at its previous address.
+func restartOptions(node *Node) config.Options {
+	o := node.config.Options
+	o.HTTPAddr = node.httpAddr
 	return o
 }

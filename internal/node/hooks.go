@@ -1,43 +1,58 @@
 package node
 
 import (
+	"slices"
+	"sync/atomic"
+
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// OnPartitionChange adds a hook of the plain form.
+// OnPartitionChange adds a hook that is called when a partition is assigned to a node.
 func (n *Node) OnPartitionChange(f hooks.ChangeFunc) {
-	n.splitter.keeps()
+	n.splitter.countDataHook()
 	n.hooks.OnPartitionChange(f)
 }
 
-// OnTransition adds a hook.
+// OnTransition adds a hook that is called when this node's role in a partition changes.
 func (n *Node) OnTransition(f hooks.TransitionFunc) {
-	n.splitter.keeps()
+	n.splitter.countDataHook()
 	n.hooks.OnTransition(f)
 }
 
-// Events tells what happens to nodes and to the cluster: see hooks.On.
-func (n *Node) Events() *hooks.Lifecycle { return n.lifecycle }
+// Events returns the dispatcher of node and cluster events.
+func (n *Node) Events() *hooks.Lifecycle { return n.events }
 
-// OnPosition registers a function that says how far this node's copy of a partition reaches.
+// OnPosition sets the function that returns the log position of this node's replica of a partition.
+// The cluster compares positions to choose the most recent replica as the primary.
 func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
-	n.position.Store(&f)
+	n.positions.callback.Store(&f)
 }
 
-// positions returns how far the copies reach that the topology asks this node for.
-func (b *base) positions(t *topology.Topology) map[int]topology.Position {
-	f := b.position.Load()
-	if f == nil {
-		return nil
-	}
-	out := make(map[int]topology.Position)
+// positionSource holds the application's OnPosition callback. It is safe for concurrent use.
+type positionSource struct {
+	callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
+}
+
+// isSet reports whether the application has called OnPosition.
+func (s *positionSource) isSet() bool { return s.callback.Load() != nil }
+
+// isRequested reports whether the callback is set and t requests a position from the node.
+func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
+	return s.isSet() && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.NeedsPosition(nodeID)
+	})
+}
+
+// collect returns the positions that t requests from the node, by partition. The callback must be set.
+func (s *positionSource) collect(t *topology.Topology, nodeID string) map[int]topology.Position {
+	callback := *s.callback.Load()
+	positions := make(map[int]topology.Position)
 	for i, p := range t.Partitions {
-		if p.Asks(b.config.NodeID) {
-			at := topology.Position{Told: true}
-			at.Epoch, at.Sequence = (*f)(i)
-			out[i] = at
+		if p.NeedsPosition(nodeID) {
+			epoch, sequence := callback(i)
+			positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
 		}
 	}
-	return out
+	return positions
 }

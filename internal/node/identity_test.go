@@ -12,130 +12,137 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestOneIdentityIsOneProcess starts a copy of a node's DataDir beside the node: a
-// machine made of another's disk, or one that was given up while it ran. The later
-// one is refused by name, and the first goes on undisturbed.
-func TestOneIdentityIsOneProcess(t *testing.T) {
+// TestIdentity_ClonedDataDirIsRefused checks that a process started from a copy of a running node's
+// DataDir is refused with an error that names the original. The original must be unaffected.
+func TestIdentity_ClonedDataDirIsRefused(t *testing.T) {
 	for _, tc := range []struct {
-		name           string
-		original, copy int // how often each has been started since the copy was made, with this time
+		name            string
+		original, clone int // number of starts since the copy was made, including the last
 	}{
-		{"as often started", 1, 1},
-		{"the copy more often", 1, 2},
-		{"the original more often", 2, 1},
+		{"same number of starts", 1, 1},
+		{"copy started more often", 1, 2},
+		{"original started more often", 2, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			virtual(t, func(t *testing.T, l *lab) { twice(t, l, tc.original, tc.copy) })
+			simulate(t, func(t *testing.T, sim *simulation) { testClonedDataDir(t, sim, tc.original, tc.clone) })
 		})
 	}
 }
 
-func twice(t *testing.T, l *lab, original, copied int) {
-	nodes := l.cluster(t, 3)
-	o := optionsOf(nodes[2])
+func testClonedDataDir(t *testing.T, sim *simulation, originalStarts, cloneStarts int) {
+	nodes := sim.cluster(t, 3)
+	o := restartOptions(nodes[2])
 	o.JoinAddr, o.Logger = nodes[0].httpAddr, nil
 	if err := nodes[2].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	other := o
-	other.DataDir = t.TempDir()
-	if err := os.CopyFS(other.DataDir, os.DirFS(o.DataDir)); err != nil {
+	clone := o
+	clone.DataDir = t.TempDir()
+	if err := os.CopyFS(clone.DataDir, os.DirFS(o.DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	for range original - 1 {
+	for range originalStarts - 1 {
 		if err := start(t, o).Stop(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range copied - 1 { // where nobody hears it
-		alone := l.place(other)
-		l.network.Isolate(host(t, create(t, alone)))
-		if err := start(t, alone).Stop(); err != nil {
+	for range cloneStarts - 1 { // isolated, so that the cluster does not see these starts
+		isolated := sim.place(clone)
+		sim.network.Isolate(hostIP(t, create(t, isolated)))
+		if err := start(t, isolated).Stop(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	nodes[2] = start(t, o)
-	whole := func(top *topology.Topology) bool { return top.Active("node-3") && healthy(top, 3) && even(top) }
-	await(t, nodes[0], "the node to be back", whole)
-	time.Sleep(time.Minute) // nothing is under way any more
+	recovered := func(topo *topology.Topology) bool {
+		return topo.Active("node-3") && healthy(topo, 3) && primariesBalanced(topo)
+	}
+	awaitTopology(t, nodes[0], "the node to be back", recovered)
+	time.Sleep(time.Minute) // lets all moves finish
 	before := nodes[0].Topology()
 
-	c := create(t, l.place(other))
+	node := create(t, sim.place(clone))
 	began := time.Now()
-	err := c.Start()
+	err := node.Start()
 	if err == nil {
-		<-c.Done()
-		err = c.Err()
+		<-node.Done()
+		err = node.Err()
 	}
-	at := nodes[2].config.RaftAddr
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), at) || time.Since(began) > 8*time.Second {
-		t.Errorf("the copy ended after %v with %v; want one that names %s", time.Since(began), err, at)
+	originalAddr := nodes[2].config.RaftAddr
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), originalAddr) ||
+		time.Since(began) > 8*time.Second {
+		t.Errorf("the clone stopped after %v with %v; want ErrRefused that names %s",
+			time.Since(began), err, originalAddr)
 	}
 	time.Sleep(10 * time.Second)
-	if now := nodes[0].Topology(); now.Version != before.Version || nodes[2].Err() != nil {
-		t.Errorf("the first was disturbed: version %d after %d, %v", now.Version, before.Version, nodes[2].Err())
+	if after := nodes[0].Topology(); after.Version != before.Version || nodes[2].Err() != nil {
+		t.Errorf("the original was affected: version %d, want %d; Err = %v",
+			after.Version, before.Version, nodes[2].Err())
 	}
 }
 
-// TestExchangedAddresses: an address belongs to whoever answers there with its
-// identity. Nodes that come back at each other's find their places.
-func TestExchangedAddresses(t *testing.T) {
+// TestIdentity_NodesSwapAddresses checks that the cluster recovers when nodes restart at each other's
+// addresses. Nodes are identified by UUID, not by address.
+func TestIdentity_NodesSwapAddresses(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		who  []int // each comes back where the next one was
+		name    string
+		indexes []int // each node restarts at the address of the next
 	}{{"all", []int{0, 1, 2}}, {"two", []int{1, 2}}} {
 		t.Run(tc.name, func(t *testing.T) {
-			virtual(t, func(t *testing.T, l *lab) { exchange(t, l, tc.who) })
+			simulate(t, func(t *testing.T, sim *simulation) { testSwappedAddresses(t, sim, tc.indexes) })
 		})
 	}
 }
 
-func exchange(t *testing.T, l *lab, who []int) {
-	nodes := l.cluster(t, 3)
-	var were []config.Options
-	for _, i := range who {
-		were = append(were, optionsOf(nodes[i]))
-		l.network.Host(host(t, nodes[i])).Crash()
-		_ = nodes[i].Stop() // it cannot take its leave
+func testSwappedAddresses(t *testing.T, sim *simulation, indexes []int) {
+	nodes := sim.cluster(t, 3)
+	var previous []config.Options
+	for _, i := range indexes {
+		previous = append(previous, restartOptions(nodes[i]))
+		sim.network.Host(hostIP(t, nodes[i])).Crash()
+		_ = nodes[i].Stop() // the host has crashed, so peers see no graceful stop
 	}
 	began := time.Now()
-	ended := make(chan error, len(who))
-	for k, i := range who {
-		o, at := were[k], were[(k+1)%len(who)]
-		o.HTTPAddr, o.RaftAddr, o.GossipAddr, o.Network = at.HTTPAddr, at.RaftAddr, at.GossipAddr, at.Network
+	startErrs := make(chan error, len(indexes))
+	for k, i := range indexes {
+		o, next := previous[k], previous[(k+1)%len(indexes)]
+		o.HTTPAddr, o.RaftAddr, o.GossipAddr, o.Network = next.HTTPAddr, next.RaftAddr, next.GossipAddr, next.Network
 		o.JoinAddr, o.Bootstrap, o.Logger = "", false, nil
 		nodes[i] = create(t, o)
-		go func() { ended <- nodes[i].Start() }()
+		go func() { startErrs <- nodes[i].Start() }()
 	}
-	for range who {
-		if err := <-ended; err != nil {
+	for range indexes {
+		if err := <-startErrs; err != nil {
 			t.Fatal(err)
 		}
 	}
-	l.found(t, nodes)
+	sim.awaitRecovered(t, nodes)
 	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("whole after %v", took)
+		t.Errorf("recovery took %v, want at most 10s", took)
 	}
-	for _, c := range nodes {
-		if n := c.Topology().Node(c.ID()); n.State != topology.NodeActive || c.Err() != nil {
-			t.Errorf("%s: %+v, %v", c.ID(), n, c.Err())
+	for _, node := range nodes {
+		if n := node.Topology().Node(node.ID()); n.State != topology.NodeActive || node.Err() != nil {
+			t.Errorf("%s: record = %+v, Err = %v; want an active node without an error",
+				node.ID(), n, node.Err())
 		}
 	}
 }
 
-// TestAFounderWithoutItsDisk: after a power cut the others have no map yet, and
-// belong to a cluster all the same. The founder, whose disk is lost, founds none.
-func TestAFounderWithoutItsDisk(t *testing.T) {
-	virtual(t, func(t *testing.T, l *lab) {
+// TestInitialMembers_WipedBootstrapNodeRejoinsAfterCrash checks that no second cluster appears after a
+// power failure in which the bootstrap node loses its disk.
+func TestInitialMembers_WipedBootstrapNodeRejoinsAfterCrash(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
 		members := []string{"node-1=10.0.0.1:8080", "node-2=10.0.0.2:8080", "node-3=10.0.0.3:8080"}
 		nodes := make([]*Node, 3)
-		var were [3]config.Options
+		var previous [3]config.Options
 		for i := range nodes {
-			were[i] = l.place(config.Options{NodeID: members[i][:6], InitialMembers: members, DataDir: t.TempDir()})
+			previous[i] = sim.place(config.Options{
+				NodeID: members[i][:6], InitialMembers: members, DataDir: t.TempDir(),
+			})
 		}
-		begin := func() {
+		startCluster := func() {
 			var starting sync.WaitGroup
-			for i, o := range were {
+			for i, o := range previous {
 				nodes[i] = create(t, o)
 				starting.Go(func() {
 					if err := nodes[i].Start(); err != nil {
@@ -144,19 +151,19 @@ func TestAFounderWithoutItsDisk(t *testing.T) {
 				})
 			}
 			starting.Wait()
-			l.found(t, nodes)
+			sim.awaitRecovered(t, nodes)
 		}
-		begin()
+		startCluster()
 		id := nodes[1].Topology().ClusterID
-		for _, c := range nodes {
-			l.network.Host(host(t, c)).Crash()
-			_ = c.Stop() // it cannot take its leave
+		for _, node := range nodes {
+			sim.network.Host(hostIP(t, node)).Crash()
+			_ = node.Stop() // the host has crashed, so peers see no graceful stop
 		}
-		were[0].DataDir = t.TempDir()
-		begin()
-		for _, c := range nodes {
-			if now := c.Topology().ClusterID; now != id {
-				t.Errorf("%s is in cluster %s after %s", c.ID(), now, id)
+		previous[0].DataDir = t.TempDir()
+		startCluster()
+		for _, node := range nodes {
+			if now := node.Topology().ClusterID; now != id {
+				t.Errorf("%s is in cluster %s, want %s", node.ID(), now, id)
 			}
 		}
 	})

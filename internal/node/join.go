@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -16,308 +17,366 @@ import (
 	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// A node must know its ClusterID before it opens its cluster port: the ID
-// tells streams and gossip of other clusters apart. It comes, in this order,
-// from DataDir, from founding, or from a member that the node joins.
-
 const (
-	// askTimeout bounds one question to a member.
-	askTimeout = 2 * time.Second
-	// maxAnswer bounds what a member may answer: where ten thousand nodes gossip.
-	maxAnswer = 4 << 20
-	// maxSeed is the longest gossip address that is tried: a DNS name and a port.
-	maxSeed = 255 + 6
-	// joinBackoffMin and joinBackoffMax bound the pause between attempts to
-	// find a cluster; attempts never end.
+	// joinRequestTimeout limits one request for join information.
+	joinRequestTimeout = 2 * time.Second
+	// maxJoinResponseBytes limits a join response. It fits the gossip addresses of ten thousand nodes.
+	maxJoinResponseBytes = 4 << 20
+	// maxSeedLength is the length of the longest valid gossip address: a DNS name and a port.
+	maxSeedLength = 255 + 6
+	// joinBackoffMin and joinBackoffMax bound the delay between join attempts.
 	joinBackoffMin = 100 * time.Millisecond
 	joinBackoffMax = 5 * time.Second
-	// foundListen is how long a founder listens for members of another cluster:
-	// its voters ask every 0.5 s for nodes that are not there.
-	foundListen = 700 * time.Millisecond
 )
 
-// joinTarget is how a node enters its cluster.
+var (
+	// errSeedHasNoCluster means that the contacted node does not belong to a cluster.
+	errSeedHasNoCluster = errors.New("it belongs to no cluster yet (is it this node itself, or one that is still " +
+		"joining?)")
+	// errSeedUnavailable means that a proxy responded. The node behind it may or may not have a cluster.
+	errSeedUnavailable = errors.New("the node is unavailable (a proxy or load balancer responded for it)")
+	// errSeedHasNoTopology means that the contacted node has a cluster, but has not applied a topology.
+	errSeedHasNoTopology = errors.New("it belongs to a cluster that has no leader yet")
+	// errCannotJoin means that the node has no cluster to join and cannot bootstrap one.
+	errCannotJoin = errors.New("clusterkit: this node can neither join nor bootstrap a cluster")
+)
+
+// isPermanentJoinError reports whether it is pointless to retry findCluster after err.
+func isPermanentJoinError(err error) bool {
+	return errors.Is(err, ErrRefused) || (errors.Is(err, errCannotJoin) && !isAwaitingAddress(err))
+}
+
+// joiner determines which cluster a node belongs to. A node needs the cluster ID before it opens its
+// cluster port, because streams and gossip use the ID to reject other clusters.
+type joiner struct {
+	config      *config.Config
+	network     config.Network
+	credentials *credentials
+	identity    *raftstore.Identity
+	logger      *slog.Logger
+
+	// calledWithoutRecall is true once another cluster has called without saying which node it expects.
+	calledWithoutRecall bool
+}
+
+// joinTarget is the cluster that a node is about to join or bootstrap.
 type joinTarget struct {
 	clusterID string
-	// bootstrap is true when this node founds the cluster.
+	// bootstrap is true if this node creates the cluster.
 	bootstrap bool
-	// seeds are gossip addresses of members, to begin with.
+	// seeds are the gossip addresses of known members.
 	seeds []string
-	// wrongCluster says that JoinAddr is a member of another cluster than DataDir. It
-	// refuses a node whose own cluster has nobody else; others go back to theirs.
-	wrongCluster error
+	// clusterMismatch is set if JoinAddr and DataDir belong to different clusters. It is fatal only
+	// if the cluster in DataDir has no other members. Otherwise the node rejoins that cluster.
+	clusterMismatch error
 }
 
-// errNoCluster is a member's answer that it belongs to no cluster yet.
-var errNoCluster = errors.New("it belongs to no cluster yet (is it this node itself, or one that still joins?)")
-
-// errNotAvailable is a proxy's answer: the node behind it may or may not have a cluster.
-var errNotAvailable = errors.New("the node is unavailable (a proxy or load balancer answered for it)")
-
-// errNoMap is a member's answer that it belongs to a cluster, and has no map of it yet.
-var errNoMap = errors.New("it belongs to a cluster that has no leader yet")
-
-// errNoSeeds is final: neither DataDir nor the options name a cluster, or none can be founded.
-var errNoSeeds = errors.New("clusterkit: this node can neither join nor found a cluster")
-
-// enter finds this node's way into its cluster, asking once. An error that
-// wraps ErrRefused or errNoSeeds is final; after any other it helps to ask again.
-func (b *base) enter(ctx context.Context) (joinTarget, error) {
-	c := b.config
-	if err := b.checkOwnNames(); err != nil {
+// findCluster makes one attempt to find the node's cluster. It uses the cluster ID in DataDir if
+// there is one. Otherwise it bootstraps a cluster or contacts a member, as the options specify.
+func (j *joiner) findCluster(ctx context.Context) (joinTarget, error) {
+	if err := j.checkOwnAddresses(); err != nil {
 		return joinTarget{}, err
 	}
-	if id := b.identity.ClusterID(); id != "" {
-		// A founder that crashed between choosing the ID and its first log
-		// entry founds again, under the same ID.
-		target := joinTarget{clusterID: id, bootstrap: c.Bootstrap || b.isFounder()}
-		if c.JoinAddr != "" {
-			switch e, _, err := b.ask(ctx, c.Joins); {
-			case err != nil: // the log knows the members, and so will gossip
-			case e.ClusterID != id:
-				target.wrongCluster = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
-					"correct one of them, or wipe the whole DataDir to join as a new node",
-					ErrRefused, c.DataDir, id, c.JoinAddr, e.ClusterID)
-			default:
-				target.seeds = e.GossipAddrs
-			}
-		}
-		return target, nil
+	if clusterID := j.identity.ClusterID(); clusterID != "" {
+		return j.rejoin(ctx, clusterID), nil
 	}
 	switch {
-	case c.Bootstrap:
-		return b.enterFirst(ctx)
-	case len(c.Founders) > 0:
-		return b.enterInitial(ctx)
-	case c.JoinAddr == "":
-		return joinTarget{}, fmt.Errorf("%w: DataDir %s knows no cluster, and JoinAddr is empty: set JoinAddr to "+
-			"the HTTP address of a member, or Bootstrap on the first node of a new cluster",
-			errNoSeeds, c.DataDir)
+	case j.config.Bootstrap:
+		target, err := j.prepareBootstrap(ctx)
+		if errors.Is(err, errRecalled) {
+			return joinTarget{}, fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+		return target, err
+	case len(j.config.BootstrapMembers) > 0:
+		return j.joinInitialMembers(ctx)
+	case j.config.JoinAddr == "":
+		return joinTarget{}, fmt.Errorf("%w: DataDir %s belongs to no cluster, and JoinAddr is empty: set JoinAddr "+
+			"to the HTTP address of a member, or Bootstrap on the first node of a new cluster",
+			errCannotJoin, j.config.DataDir)
 	}
-	return b.join(ctx, c.Joins...)
+	return j.join(ctx, j.config.JoinAddrs...)
 }
 
-// enterFirst founds a cluster, unless nodes of another one call this node: then
-// it was a member of theirs and has lost its DataDir, and a second cluster would
-// own every partition once more.
-func (b *base) enterFirst(ctx context.Context) (joinTarget, error) {
-	c := b.config
-	target := joinTarget{clusterID: rand.Text(), bootstrap: true}
-	if _, number, _ := net.SplitHostPort(c.RaftAddr); number == "0" {
-		return target, nil // nobody can know the port before it is opened
-	}
-	port, err := b.listen(target.clusterID, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return joinTarget{}, fmt.Errorf("%w: %w", errNoSeeds, err)
-	}
-	listening, cancel := context.WithTimeout(ctx, foundListen)
-	ran := make(chan error, 1)
-	go func() { ran <- port.Run(listening) }()
-	defer func() { cancel(); <-ran }()
-	select {
-	case from := <-port.Foreign():
-		return joinTarget{}, fmt.Errorf("%w: %s", ErrRefused, b.secondCluster(from))
-	case <-listening.Done():
-		return target, ctx.Err() // a node that is stopped has not listened long enough
-	}
-}
-
-// secondCluster says what is wrong when a node that founds, or has just founded, is
-// called by members of another cluster.
-func (b *base) secondCluster(from string) string {
-	remedy := "set JoinAddr to the HTTP address of one of its members, instead of Bootstrap (the default of " +
-		"node-1), to join it as a new node"
-	if len(b.config.Founders) > 0 {
-		remedy = "it joins as a new node as soon as another one of InitialMembers answers"
-	}
-	return fmt.Sprintf("DataDir %s is empty, and the cluster of the node at %s knows this node by its RaftAddr %s: "+
-		"%s; to found another cluster, stop that one first or choose another RaftAddr",
-		b.config.DataDir, from, b.config.RaftAddr, remedy)
-}
-
-// isFounder reports whether this node founds the cluster of InitialMembers.
-func (b *base) isFounder() bool {
-	return len(b.config.Founders) > 0 && b.config.Founders[0].ID == b.config.NodeID
-}
-
-// enterInitial joins the cluster of InitialMembers if any of them belongs to
-// one, and founds it if this node is the one to do so.
-func (b *base) enterInitial(ctx context.Context) (joinTarget, error) {
-	fresh := 1 // this node
-	var errs []error
-	for _, m := range b.config.Founders {
-		if m.ID == b.config.NodeID {
+// checkOwnAddresses returns an error if RaftAddr or GossipAddr is not an address of this machine yet.
+// An advertised address with a bind address may belong to any host.
+func (j *joiner) checkOwnAddresses() error {
+	for _, option := range []struct{ name, addr string }{
+		{"RaftAddr", cmp.Or(j.config.RaftBindAddr, j.config.RaftAddr)},
+		{"GossipAddr", cmp.Or(j.config.GossipBindAddr, j.config.GossipAddr)},
+	} {
+		host, _, _ := net.SplitHostPort(option.addr)
+		if host == "" {
 			continue
 		}
-		target, err := b.join(ctx, m.Addr)
-		if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, errNoMap) {
+		l, err := j.network.Listen(net.JoinHostPort(host, "0"))
+		if err == nil {
+			_ = l.Close()
+		} else if isAwaitingAddress(err) {
+			return fmt.Errorf("%s %s: %w (waiting for it to become an address of this machine; "+
+				"behind NAT, set RaftBindAddr and GossipBindAddr)",
+				option.name, option.addr, err)
+		}
+	}
+	if host, ok := j.network.(hostNetwork); ok && j.config.GossipBindAddr != "" {
+		if _, err := host.resolveListenAddr(j.config.GossipAddr); err != nil {
+			return fmt.Errorf("GossipAddr %s: %w (waiting for it to resolve)", j.config.GossipAddr, err)
+		}
+	}
+	return nil
+}
+
+// rejoin returns the target of a node whose DataDir already belongs to a cluster.
+func (j *joiner) rejoin(ctx context.Context, clusterID string) joinTarget {
+	// A bootstrap node may have crashed after it stored the ID but before it wrote the first log
+	// entry. It then bootstraps again with the same ID.
+	target := joinTarget{clusterID: clusterID, bootstrap: j.mayBootstrap()}
+	if j.config.JoinAddr == "" {
+		return target
+	}
+	info, _, err := j.queryMembers(ctx, j.config.JoinAddrs)
+	switch {
+	case err != nil: // The node can find the members through its Raft log instead.
+	case info.ClusterID != clusterID:
+		target.clusterMismatch = fmt.Errorf("%w: DataDir %s belongs to cluster %s, JoinAddr %s to cluster %s: "+
+			"correct one of them, or wipe the whole DataDir to join as a new node",
+			ErrRefused, j.config.DataDir, clusterID, j.config.JoinAddr, info.ClusterID)
+	default:
+		target.seeds = info.GossipAddrs
+	}
+	return target
+}
+
+// prepareBootstrap chooses the ID of a new cluster. To prevent a split brain, it first listens on
+// the cluster port. It returns errRecalled if this node was a member of a cluster that still exists.
+func (j *joiner) prepareBootstrap(ctx context.Context) (joinTarget, error) {
+	target := joinTarget{clusterID: rand.Text(), bootstrap: true}
+	if _, portNumber, _ := net.SplitHostPort(j.config.RaftAddr); portNumber == "0" {
+		return target, nil // No cluster can know an ephemeral port in advance.
+	}
+	if err := j.listenForRecalls(ctx, target.clusterID); err != nil {
+		return joinTarget{}, err
+	}
+	return target, nil
+}
+
+// mayBootstrap reports whether the options make this node bootstrap a cluster if its DataDir is empty.
+func (j *joiner) mayBootstrap() bool { return j.config.Bootstrap || j.isFirstInitialMember() }
+
+// isFirstInitialMember reports whether this node is the one in InitialMembers that bootstraps the cluster.
+func (j *joiner) isFirstInitialMember() bool {
+	return len(j.config.BootstrapMembers) > 0 && j.config.BootstrapMembers[0].ID == j.config.NodeID
+}
+
+// joinInitialMembers joins the cluster of any node in InitialMembers. If none has a cluster, the
+// first node bootstraps one, provided that BootstrapExpect nodes have confirmed that they have none.
+func (j *joiner) joinInitialMembers(ctx context.Context) (joinTarget, error) {
+	withoutCluster := 1 // this node
+	var errs []error
+	for _, other := range j.config.BootstrapMembers {
+		if other.ID == j.config.NodeID {
+			continue
+		}
+		target, err := j.join(ctx, other.Addr)
+		if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, errSeedHasNoTopology) {
 			return target, err
 		}
-		if errors.Is(err, errNoCluster) {
-			fresh++
+		if errors.Is(err, errSeedHasNoCluster) {
+			withoutCluster++
 		}
 		errs = append(errs, err)
 	}
-	if !b.isFounder() {
-		return joinTarget{}, fmt.Errorf("waiting for %s to found the cluster: %w", b.config.Founders[0].ID,
+	if !j.isFirstInitialMember() {
+		return joinTarget{}, fmt.Errorf("waiting for %s to bootstrap the cluster: %w", j.config.BootstrapMembers[0].ID,
 			errors.Join(errs...))
 	}
-	if fresh < b.config.BootstrapExpect {
-		return joinTarget{}, fmt.Errorf("%d of the %d expected InitialMembers are reachable: %w", fresh,
-			b.config.BootstrapExpect, errors.Join(errs...))
+	if withoutCluster < j.config.BootstrapExpect {
+		return joinTarget{}, fmt.Errorf("%d of the %d expected InitialMembers are reachable: %w", withoutCluster,
+			j.config.BootstrapExpect, errors.Join(errs...))
 	}
-	target, err := b.enterFirst(ctx)
-	if errors.Is(err, ErrRefused) {
-		// The others belong to a cluster, and will say so when they can be asked.
-		return joinTarget{}, errors.New(b.secondCluster("another member"))
-	}
-	return target, err
+	return j.prepareBootstrap(ctx) // If it is recalled, the node joins once a member responds.
 }
 
-// join asks the members at HTTP addresses for their cluster and checks that
-// this node may belong to it.
-func (b *base) join(ctx context.Context, addrs ...string) (joinTarget, error) {
-	e, addr, err := b.ask(ctx, addrs)
+// join fetches the join information from the members at the given HTTP addresses,
+// and checks that this node's options are compatible with their cluster.
+func (j *joiner) join(ctx context.Context, addrs ...string) (joinTarget, error) {
+	info, from, err := j.queryMembers(ctx, addrs)
 	if err != nil {
 		return joinTarget{}, fmt.Errorf("JoinAddr %s: %w", strings.Join(addrs, ","), err)
 	}
-	differences := b.config.Differences(configOf(e), e.Hash)
-	if _, err := ring.ParseHash(e.Hash); err != nil {
-		differences = append(differences, fmt.Errorf("this node's version is too old: %w", err))
+	mismatches := j.config.Mismatches(clusterConfig(info), info.Hash)
+	if _, err := ring.ParseHash(info.Hash); err != nil {
+		mismatches = append(mismatches, fmt.Errorf("this node's version is too old: %w", err))
 	}
-	if err := errors.Join(differences...); err != nil {
-		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, addr)
+	if err := errors.Join(mismatches...); err != nil {
+		name := j.config.Requested.ClusterName
+		if name != "" && name != info.Config.ClusterName && slices.ContainsFunc(addrs, dependsOnDNS) {
+			// A stale DNS record can point to an address that another cluster has taken over.
+			return joinTarget{}, fmt.Errorf("%w (the cluster at %s; waiting in case DNS is stale)", err, from)
+		}
+		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, from)
 	}
-	if err := b.config.Apart(addr, e.GossipAddrs); err != nil {
+	if err := j.config.CheckMutuallyReachable(from, info.GossipAddrs); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	return joinTarget{clusterID: e.ClusterID, seeds: e.GossipAddrs}, nil
+	return joinTarget{clusterID: info.ClusterID, seeds: info.GossipAddrs}, nil
 }
 
-// ask asks members for the way into their cluster. Of all addresses that their names
-// have, this node's own among them, the first with a cluster counts, and is returned.
-func (b *base) ask(ctx context.Context, members []string) (e ckhttp.Entrance, from string, err error) {
+// queryMembers concurrently queries every address that the given names resolve to, which may include
+// this node's own. It returns the first usable response and its source, or the most significant error.
+func (j *joiner) queryMembers(ctx context.Context, members []string) (info ckhttp.JoinInfo, from string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var queries sync.WaitGroup
+	defer queries.Wait()
 	defer cancel()
-	type answer struct {
-		e    ckhttp.Entrance
+	type response struct {
+		info ckhttp.JoinInfo
 		from string
 		err  error
 	}
-	addrs := slices.Concat(atOnce(members, func(addr string) []string { return b.behind(ctx, addr) })...)
-	answers := make(chan answer, len(addrs))
-	for _, one := range addrs {
-		asking.Go(func() {
-			e, err := b.askOne(ctx, one)
-			answers <- answer{e, one, err}
+	addrs := slices.Concat(mapConcurrently(members, func(addr string) []string { return j.expandAddr(ctx, addr) })...)
+	responses := make(chan response, len(addrs))
+	for _, addr := range addrs {
+		queries.Go(func() {
+			info, err := j.queryMember(ctx, addr)
+			responses <- response{info, addr, err}
 		})
 	}
-	// Who says nothing may have a cluster; who cannot be dialled may be another
-	// address of one that has answered.
-	weight := func(err error) int {
-		switch {
-		case errors.Is(err, errNoMap), errors.Is(err, errNotAvailable):
-			return 2
-		case errors.Is(err, errNoCluster):
-			return 1
-		}
-		return 0
-	}
 	for range addrs {
-		a := <-answers
-		if a.err == nil {
-			return a.e, a.from, nil
+		r := <-responses
+		if r.err == nil {
+			return r.info, r.from, nil
 		}
-		if err == nil || weight(a.err) > weight(err) {
-			err = a.err
+		if err == nil || joinErrorPriority(r.err) > joinErrorPriority(err) {
+			err = r.err
 		}
 	}
-	return e, "", err
+	return ckhttp.JoinInfo{}, "", err
 }
 
-// askOne returns an answer by which a node can join.
-func (b *base) askOne(ctx context.Context, addr string) (ckhttp.Entrance, error) {
-	e, err := b.entrance(ctx, addr)
+// joinErrorPriority ranks the errors of queryMember. A sign that a cluster may exist ranks highest,
+// because it must prevent a bootstrap. A dial error ranks lowest, because a node can have
+// several addresses and may have responded at another one.
+func joinErrorPriority(err error) int {
+	switch {
+	case errors.Is(err, errSeedHasNoTopology), errors.Is(err, errSeedUnavailable):
+		return 2
+	case errors.Is(err, errSeedHasNoCluster):
+		return 1
+	}
+	return 0
+}
+
+// expandAddr returns one address for each IP address of the host in addr. If the lookup fails or
+// finds only one IP address, it returns addr unchanged, and the dialer resolves the host.
+func (j *joiner) expandAddr(ctx context.Context, addr string) []string {
+	host, port, err := net.SplitHostPort(addr)
+	hostResolver, canResolve := j.network.(resolver)
+	if err != nil || !canResolve || host == "" || net.ParseIP(host) != nil {
+		return []string{addr}
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	ips, err := hostResolver.LookupHost(ctx, host)
+	if err != nil || len(ips) < 2 {
+		return []string{addr}
+	}
+	addrs := make([]string, len(ips))
+	for i, ip := range ips {
+		addrs[i] = net.JoinHostPort(ip.String(), port)
+	}
+	return addrs
+}
+
+// queryMember fetches the join information from one address, and checks that it is complete and valid.
+func (j *joiner) queryMember(ctx context.Context, addr string) (ckhttp.JoinInfo, error) {
+	info, err := j.fetchJoinInfo(ctx, addr)
 	switch {
 	case err != nil:
-		return e, err
-	case e.ClusterID == "":
-		return e, errNoCluster
-	case e.Config == nil || len(e.GossipAddrs) == 0:
-		return e, errNoMap
+		return info, err
+	case info.ClusterID == "":
+		return info, errSeedHasNoCluster
+	case info.Config == nil || len(info.GossipAddrs) == 0:
+		return info, errSeedHasNoTopology
 	}
-	// What is kept in DataDir for good must be what a cluster can be founded as.
-	if err := (topology.Found{ClusterID: e.ClusterID, Config: configOf(e), Hash: e.Hash}).Validate(); err != nil {
-		return e, fmt.Errorf("GET /entrance: %w: is this a ClusterKit HTTP address?", err)
+	// The node stores the cluster ID permanently, so apply the same validation as for a bootstrap.
+	bootstrap := fsm.Bootstrap{ClusterID: info.ClusterID, Config: clusterConfig(info), Hash: info.Hash}
+	if err := bootstrap.Validate(); err != nil {
+		return info, fmt.Errorf("GET /entrance: %w: is this a ClusterKit HTTP address?", err)
 	}
-	return e, nil
+	return info, nil
 }
 
-func configOf(e ckhttp.Entrance) topology.Config {
-	return topology.Config{ClusterName: e.Config.ClusterName, PartitionCount: e.Config.PartitionCount,
-		ReplicationFactor: e.Config.ReplicationFactor}
+// clusterConfig extracts the cluster's configuration from join information.
+func clusterConfig(info ckhttp.JoinInfo) topology.Config {
+	return topology.Config{
+		ClusterName:       info.Config.ClusterName,
+		PartitionCount:    info.Config.PartitionCount,
+		ReplicationFactor: info.Config.ReplicationFactor,
+	}
 }
 
-// entrance asks one address for the way into its cluster. This node shows its
-// certificate, and no token: it cannot know yet who answers. Where nodes have
-// certificates, nobody else is believed. No redirect is followed: the address is
-// the operator's, and no other is dialled.
-func (b *base) entrance(ctx context.Context, addr string) (e ckhttp.Entrance, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// fetchJoinInfo sends GET /entrance to addr. A node with certificates uses mutual TLS. The request
+// carries no bearer token, because the server may be untrusted. It follows no redirects, so that
+// the node dials only addresses that the operator configured.
+func (j *joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.JoinInfo, err error) {
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
 	if host, port, err := net.SplitHostPort(addr); err == nil && host == "" {
 		addr = net.JoinHostPort("127.0.0.1", port)
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return b.network.DialContext(ctx, addr)
+			return j.network.DialContext(ctx, addr)
 		},
 		DisableKeepAlives: true,
 	}
 	scheme := "http://"
-	if store := b.certs.Load(); store != nil {
-		scheme, transport.TLSClientConfig = "https://", store.Client()
+	if store := j.credentials.certs.Load(); store != nil {
+		scheme = "https://"
+		transport.TLSClientConfig = store.ClientConfig()
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+"/entrance", nil)
 	if err != nil {
-		return e, err
+		return info, err
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return e, fmt.Errorf("%w (is it the HTTPAddr of a member that runs, and have both certificates of one "+
-			"authority, or none?)", err)
+		return info, fmt.Errorf("%w (check that this is the HTTPAddr of a running member, and that both nodes have "+
+			"certificates from the same CA, or none)", err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxJoinResponseBytes))
 	switch {
 	case err != nil:
-		return e, err
+		return info, err
 	case resp.StatusCode == http.StatusServiceUnavailable:
-		return e, errNotAvailable
+		return info, errSeedUnavailable
 	case resp.StatusCode != http.StatusOK:
-		return e, fmt.Errorf("GET /entrance answered %d: is this the HTTPAddr of a member?", resp.StatusCode)
+		return info, fmt.Errorf("GET /entrance returned %d: is this the HTTPAddr of a member?", resp.StatusCode)
 	}
-	if err := json.Unmarshal(body, &e); err != nil {
-		return e, fmt.Errorf("GET /entrance: %w: is this the HTTPAddr of a member?", err)
+	if err := json.Unmarshal(body, &info); err != nil {
+		return info, fmt.Errorf("GET /entrance: %w: is this the HTTPAddr of a member?", err)
 	}
-	if e.NodeID == "" {
-		return e, errNotAvailable
+	if info.NodeID == "" {
+		return info, errSeedUnavailable
 	}
-	e.GossipAddrs = slices.DeleteFunc(e.GossipAddrs, func(a string) bool {
-		_, _, err := net.SplitHostPort(a)
-		return err != nil || len(a) > maxSeed
+	info.GossipAddrs = slices.DeleteFunc(info.GossipAddrs, func(seed string) bool {
+		_, _, err := net.SplitHostPort(seed)
+		return err != nil || len(seed) > maxSeedLength
 	})
-	return e, nil
+	return info, nil
 }
 
-// backOff pauses after so many failures in a row, and reports whether ctx still runs.
+// backOff sleeps for a delay that grows with the number of consecutive failures.
+// It returns false if ctx is canceled first.
 func backOff(ctx context.Context, failures int) bool {
 	return wakeup.Sleep(ctx, wakeup.Backoff(failures, joinBackoffMin, joinBackoffMax))
 }

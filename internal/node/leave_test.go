@@ -11,195 +11,215 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestTwoOfThreeLeaveAtOnce: whoever is left has a quorum, also when the leader is
-// among those that go.
-func TestTwoOfThreeLeaveAtOnce(t *testing.T) { virtual(t, twoLeave) }
+// TestLeave_TwoOfThreeConcurrently checks that the remaining node has a quorum, even if the leader is
+// one of the nodes that leave.
+func TestLeave_TwoOfThreeConcurrently(t *testing.T) {
+	simulate(t, testLeaveTwoOfThreeConcurrently)
+}
 
-func twoLeave(t *testing.T, l *lab) {
-	for stays := range 3 {
-		nodes := l.cluster(t, 3)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+func testLeaveTwoOfThreeConcurrently(t *testing.T, sim *simulation) {
+	for remainingIndex := range 3 {
+		nodes := sim.cluster(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		var leaving sync.WaitGroup
-		for i, c := range nodes {
-			if i != stays {
+		for i, node := range nodes {
+			if i != remainingIndex {
 				leaving.Go(func() {
-					if err := c.Leave(ctx); err != nil {
-						t.Errorf("%s: %v", c.ID(), err)
+					if err := node.Leave(ctx); err != nil {
+						t.Errorf("%s: %v", node.ID(), err)
 					}
 				})
 			}
 		}
 		leaving.Wait()
-		last := nodes[stays]
-		if err := last.Operate(ctx, topology.PutData{Key: "k", Value: []byte("v")}); err != nil {
-			t.Errorf("%s is left and cannot commit: %v", last.ID(), err)
+		remaining := nodes[remainingIndex]
+		if err := remaining.Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
+			t.Errorf("the remaining node %s cannot commit: %v", remaining.ID(), err)
 		}
-		if voters := last.member.Load().store.Voters(); len(voters) != 1 {
-			t.Errorf("%d voters are left of one node", len(voters))
+		if voters := remaining.member.Load().store.Voters(); len(voters) != 1 {
+			t.Errorf("got %d voters, want 1", len(voters))
 		}
 		cancel()
 	}
 }
 
-// TestWhoHasLeftStaysOut when its supervisor starts it again, and says how it
-// joins again; then it does.
-func TestWhoHasLeftStaysOut(t *testing.T) { virtual(t, staysOut) }
+// TestLeave_MarkerPreventsRestart checks that a node that has left refuses to start and names its
+// marker file, and that it joins again once the file is removed.
+func TestLeave_MarkerPreventsRestart(t *testing.T) {
+	simulate(t, testLeaveMarkerPreventsRestart)
+}
 
-func staysOut(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func testLeaveMarkerPreventsRestart(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	o := optionsOf(nodes[2])
+	o := restartOptions(nodes[2])
 	o.JoinAddr = nodes[0].httpAddr
 	if err := nodes[2].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	again := create(t, o)
-	err := again.Start()
-	file := filepath.Join(o.DataDir, "left")
-	if !errors.Is(err, ErrLeft) || !strings.Contains(err.Error(), file) {
-		t.Fatalf("started again: %v", err)
+	restarted := create(t, o)
+	err := restarted.Start()
+	markerFile := filepath.Join(o.DataDir, "left")
+	if !errors.Is(err, ErrLeft) || !strings.Contains(err.Error(), markerFile) {
+		t.Fatalf("Start after Leave = %v, want ErrLeft that names the marker file", err)
 	}
-	if err := os.Remove(file); err != nil {
+	if err := os.Remove(markerFile); err != nil {
 		t.Fatal(err)
 	}
 	start(t, o)
-	await(t, nodes[0], "three nodes", func(top *topology.Topology) bool {
-		return len(top.Nodes) == 3 && healthy(top, 3)
+	awaitTopology(t, nodes[0], "three nodes", func(topo *topology.Topology) bool {
+		return len(topo.Nodes) == 3 && healthy(topo, 3)
 	})
 }
 
-// TestWhoEndsWhileItLeavesStaysOut: the others take its record away meanwhile, and it
-// knows of the order by its log alone.
-func TestWhoEndsWhileItLeavesStaysOut(t *testing.T) { virtual(t, endsWhileLeaving) }
+// TestLeave_InterruptedLeaveCompletesAfterRestart checks that a node that stopped while leaving does
+// not rejoin. The cluster has removed its record, so only its own Raft log shows that it was leaving.
+func TestLeave_InterruptedLeaveCompletesAfterRestart(t *testing.T) {
+	simulate(t, testLeaveInterruptedLeaveCompletesAfterRestart)
+}
 
-func endsWhileLeaving(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	o := optionsOf(nodes[2])
+func testLeaveInterruptedLeaveCompletesAfterRestart(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	o := restartOptions(nodes[2])
 	o.JoinAddr = nodes[0].httpAddr
 	if err := nodes[0].Operate(t.Context(),
-		topology.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
+		fsm.SetIntent{Node: "node-3", Intent: topology.IntentLeave}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, nodes[2], "node-3 to be empty", func(top *topology.Topology) bool { return !top.Holds("node-3") })
+	awaitTopology(t, nodes[2], "node-3 to be empty", func(topo *topology.Topology) bool {
+		return !topo.HasReplicas("node-3")
+	})
 	if err := nodes[2].Stop(); err != nil || errors.Is(nodes[2].Err(), ErrLeft) {
-		t.Fatalf("it was to end before it has left: %v, %v", err, nodes[2].Err())
+		t.Fatalf("Stop = %v, Err = %v; want the node to stop before it has left", err, nodes[2].Err())
 	}
-	await(t, nodes[0], "its record to be gone", func(top *topology.Topology) bool { return top.Node("node-3") == nil })
-	again := create(t, o)
-	if err := again.Start(); err == nil {
+	awaitTopology(t, nodes[0], "node-3 to be removed", func(topo *topology.Topology) bool {
+		return topo.Node("node-3") == nil
+	})
+	restarted := create(t, o)
+	if err := restarted.Start(); err == nil {
 		select {
-		case <-again.Done():
-		case <-time.After(patience):
+		case <-restarted.Done():
+		case <-time.After(waitTimeout):
 		}
 	}
-	if err := again.Err(); !errors.Is(err, ErrLeft) {
-		t.Errorf("started again it ends with %v, and the cluster has %d nodes", err, len(nodes[0].Topology().Nodes))
+	if err := restarted.Err(); !errors.Is(err, ErrLeft) {
+		t.Errorf("Err after restart = %v, want ErrLeft; the cluster has %d nodes", err, len(nodes[0].Topology().Nodes))
 	}
 }
 
-// TestAllLeaveAtOnce: that is a cluster which is stopped. It is one again when the
-// nodes are started again, and who joins then is a node like the others.
-func TestAllLeaveAtOnce(t *testing.T) { virtual(t, allLeave) }
+// TestLeave_AllNodesConcurrently checks that Leave fails when every node calls it. The cluster must be
+// able to restart and to accept a new node afterwards.
+func TestLeave_AllNodesConcurrently(t *testing.T) {
+	simulate(t, testLeaveAllNodesConcurrently)
+}
 
-func allLeave(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testLeaveAllNodesConcurrently(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	var leaving sync.WaitGroup
-	for _, c := range nodes {
+	for _, node := range nodes {
 		leaving.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
-			if err := c.Leave(ctx); err == nil || errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("%s is not told that nobody leaves: %v", c.ID(), err)
+			if err := node.Leave(ctx); err == nil || errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: Leave = %v, want a refusal", node.ID(), err)
 			}
-			_ = c.Stop()
+			_ = node.Stop()
 		})
 	}
 	leaving.Wait()
-	var again sync.WaitGroup
-	first := nodes[0].httpAddr
-	for i, c := range nodes {
-		o := optionsOf(c)
+	var restarted sync.WaitGroup
+	joinAddr := nodes[0].httpAddr
+	for i, node := range nodes {
+		o := restartOptions(node)
 		if i > 0 {
-			o.JoinAddr = first
+			o.JoinAddr = joinAddr
 		}
 		nodes[i] = create(t, o)
-		again.Go(func() {
+		restarted.Go(func() {
 			if err := nodes[i].Start(); err != nil {
-				t.Errorf("%s does not start again: %v", o.NodeID, err)
+				t.Errorf("restart %s: %v", o.NodeID, err)
 			}
 		})
 	}
-	again.Wait()
-	l.start(t, config.Options{NodeID: "node-4", JoinAddr: first})
-	await(t, nodes[0], "four nodes with their shares", func(top *topology.Topology) bool {
-		return len(top.Nodes) == 4 && healthy(top, 3) && even(top) && top.Loads()["node-1"].Replicas > 0
+	restarted.Wait()
+	sim.start(t, config.Options{NodeID: "node-4", JoinAddr: joinAddr})
+	awaitTopology(t, nodes[0], "four nodes with balanced partitions", func(topo *topology.Topology) bool {
+		return len(topo.Nodes) == 4 && healthy(topo, 3) && primariesBalanced(topo) &&
+			topo.Loads()["node-1"].Replicas > 0
 	})
 }
 
-// TestRemovedWhileCutOff: a node that the cluster has forgotten finds out when it
-// can ask again, and is a member again.
-func TestRemovedWhileCutOff(t *testing.T) { virtual(t, removedWhileCutOff) }
+// TestRemove_PartitionedNodeRejoins checks that a node that was removed during a network partition
+// registers again when the partition heals.
+func TestRemove_PartitionedNodeRejoins(t *testing.T) {
+	simulate(t, testRemovePartitionedNodeRejoins)
+}
 
-func removedWhileCutOff(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 4)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func testRemovePartitionedNodeRejoins(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 4)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	l.network.Isolate("10.0.0.4")
-	await(t, nodes[0], "node-4 to be down", func(top *topology.Topology) bool { return !top.Active("node-4") })
-	if err := nodes[0].Operate(ctx, topology.RemoveNode{Node: "node-4", Force: true}); err != nil {
+	sim.network.Isolate("10.0.0.4")
+	awaitTopology(t, nodes[0], "node-4 to be down", func(topo *topology.Topology) bool {
+		return !topo.Active("node-4")
+	})
+	if err := nodes[0].Operate(ctx, fsm.RemoveNode{Node: "node-4", Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(10 * time.Second)
-	l.network.Heal()
-	await(t, nodes[0], "node-4 to be back", func(top *topology.Topology) bool {
-		return top.Active("node-4") && healthy(top, 3)
+	time.Sleep(10 * time.Second) // the network partition continues after the removal
+	sim.network.Heal()
+	awaitTopology(t, nodes[0], "node-4 to be back", func(topo *topology.Topology) bool {
+		return topo.Active("node-4") && healthy(topo, 3)
 	})
-	await(t, nodes[3], "a map of today", func(top *topology.Topology) bool {
-		return top.Version >= nodes[0].Topology().Version
+	awaitTopology(t, nodes[3], "the current topology", func(topo *topology.Topology) bool {
+		return topo.Version >= nodes[0].Topology().Version
 	})
-	if err := nodes[3].Operate(ctx, topology.PutData{Key: "k", Value: []byte("v")}); err != nil {
+	if err := nodes[3].Operate(ctx, fsm.PutData{Key: "k", Value: []byte("v")}); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestOneRestartAtATime: of two nodes of three that announce their restart in the
-// same moment one is told to wait, whomever they ask, until the other is back.
-func TestOneRestartAtATime(t *testing.T) { virtual(t, oneRestart) }
+// TestAnnounceRestart_OneNodeAtATime checks that only one of two concurrent announcements succeeds,
+// and that the other node may restart once the first is back.
+func TestAnnounceRestart_OneNodeAtATime(t *testing.T) {
+	simulate(t, testAnnounceRestartOneNodeAtATime)
+}
 
-func oneRestart(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func testAnnounceRestartOneNodeAtATime(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var errs [2]error
-	var asking sync.WaitGroup
-	for i, c := range nodes[:2] {
-		asking.Go(func() { errs[i] = c.AnnounceRestart(ctx, time.Minute) })
+	var requests sync.WaitGroup
+	for i, node := range nodes[:2] {
+		requests.Go(func() { errs[i] = node.AnnounceRestart(ctx, time.Minute) })
 	}
-	asking.Wait()
+	requests.Wait()
 	if (errs[0] == nil) == (errs[1] == nil) || !errors.Is(errors.Join(errs[:]...), topology.ErrConflict) {
-		t.Fatalf("both are told the same: %v", errs)
+		t.Fatalf("AnnounceRestart errors = %v, want one nil and one ErrConflict", errs)
 	}
-	may, waits := nodes[0], nodes[1]
+	allowed, refused := nodes[0], nodes[1]
 	if errs[0] != nil {
-		may, waits = waits, may
+		allowed, refused = refused, allowed
 	}
-	if s := nodes[2].SafeToStop(waits.ID()); s.Safe {
-		t.Error("the second is said to be safe to stop")
+	if s := nodes[2].SafeToStop(refused.ID()); s.Safe {
+		t.Error("SafeToStop reports the second node as safe")
 	}
-	o := optionsOf(may)
-	if err := may.Stop(); err != nil {
+	o := restartOptions(allowed)
+	if err := allowed.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	start(t, o)
-	await(t, waits, "the first to be back", func(top *topology.Topology) bool {
-		n := top.Node(o.NodeID)
-		return n.State == topology.NodeActive && n.Restart == 0 && healthy(top, 3)
+	awaitTopology(t, refused, "the restarted node to be back", func(topo *topology.Topology) bool {
+		n := topo.Node(o.NodeID)
+		return n.State == topology.NodeActive && n.RestartTTL == 0 && healthy(topo, 3)
 	})
-	if err := waits.AnnounceRestart(ctx, time.Minute); err != nil {
-		t.Errorf("the second has waited, and is told: %v", err)
+	if err := refused.AnnounceRestart(ctx, time.Minute); err != nil {
+		t.Errorf("AnnounceRestart after the first node returned: %v", err)
 	}
 }

@@ -9,140 +9,142 @@ import (
 	"time"
 )
 
-// closableHandler passes records on to Options.Logger until the node has ended:
-// memberlist and raft leave goroutines behind that speak a moment longer, and a
-// logger may end with the node (that of a test does). It leaves out what is repeated.
-type closableHandler struct {
-	slog.Handler
-	gate *gate
-	with string // what WithAttrs and WithGroup were given
+const (
+	// minRepeatInterval is how long duplicates of a log line are suppressed. While duplicates keep
+	// arriving, the interval doubles up to maxRepeatInterval, so that a lasting fault cannot fill the disk.
+	minRepeatInterval = time.Minute
+	maxRepeatInterval = time.Hour
+	// maxTrackedLines limits how many distinct lines a logFilter remembers.
+	maxTrackedLines = 1000
+)
+
+// logFilter rate-limits duplicate log lines, and drops all lines after the node has stopped.
+// Some goroutines of memberlist and Raft log briefly after that, when Options.Logger may no longer be
+// usable, as in a finished test. A logger shares its filter with all loggers derived from it.
+type logFilter struct {
+	mu       sync.Mutex
+	closed   bool
+	inFlight sync.WaitGroup // calls into the underlying handler
+	lines    map[string]*lineHistory
 }
 
-// gate is what a logger and all its descendants share.
-type gate struct {
-	mu     sync.Mutex
-	closed bool
-	inside sync.WaitGroup
-	lines  map[string]*repeat // that were written lately
+// lineHistory tracks the duplicates of one log line.
+type lineHistory struct {
+	lastWritten time.Time
+	interval    time.Duration // how long after lastWritten duplicates are suppressed
+	suppressed  int           // duplicates since lastWritten
 }
 
-// newClosable returns a logger that writes to l until its gate is closed.
-func newClosable(l *slog.Logger) (*slog.Logger, *gate) {
-	g := &gate{}
-	return slog.New(closableHandler{l.Handler(), g, ""}), g
+// newFilteredLogger returns a logger that writes to l through a new filter.
+func newFilteredLogger(l *slog.Logger) (*slog.Logger, *logFilter) {
+	filter := &logFilter{}
+	return slog.New(filteredHandler{Handler: l.Handler(), filter: filter}), filter
 }
 
-// enter reports whether the gate is open; then inside.Done must follow.
-func (g *gate) enter() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
+// beginCall returns false if the filter is closed. Otherwise the caller must call inFlight.Done.
+func (f *logFilter) beginCall() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closed {
 		return false
 	}
-	g.inside.Add(1)
+	f.inFlight.Add(1)
 	return true
 }
 
-// close returns when nothing is inside any more. It may be called more than once.
-func (g *gate) close() {
-	g.mu.Lock()
-	g.closed = true
-	g.mu.Unlock()
-	g.inside.Wait()
+// close blocks further calls into the underlying handler, and waits for those in flight. It is idempotent.
+func (f *logFilter) close() {
+	f.mu.Lock()
+	f.closed = true
+	f.mu.Unlock()
+	f.inFlight.Wait()
+}
+
+// allow reports whether to write a line now. If so, it also returns how many duplicates it has suppressed.
+func (f *logFilter) allow(key string, now time.Time) (suppressed int, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	line := f.lines[key]
+	switch {
+	case line == nil:
+		if f.lines == nil || len(f.lines) == maxTrackedLines {
+			f.lines = make(map[string]*lineHistory)
+		}
+		f.lines[key] = &lineHistory{lastWritten: now, interval: minRepeatInterval}
+		return 0, true
+	case now.Sub(line.lastWritten) < line.interval:
+		line.suppressed++
+		return 0, false
+	case line.suppressed == 0:
+		line.interval = minRepeatInterval // The line had stopped repeating.
+	default:
+		line.interval = min(2*line.interval, maxRepeatInterval)
+	}
+	suppressed = line.suppressed
+	line.suppressed = 0
+	line.lastWritten = now
+	return suppressed, true
+}
+
+// filteredHandler is a slog.Handler that applies a logFilter.
+type filteredHandler struct {
+	slog.Handler
+	filter *logFilter
+	scope  string // the arguments of WithAttrs and WithGroup, as text
 }
 
 // Enabled implements slog.Handler.
-func (h closableHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	if !h.gate.enter() {
+func (h filteredHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	if !h.filter.beginCall() {
 		return false
 	}
-	defer h.gate.inside.Done()
+	defer h.filter.inFlight.Done()
 	return h.Handler.Enabled(ctx, level)
 }
 
-// Handle implements slog.Handler.
-func (h closableHandler) Handle(ctx context.Context, r slog.Record) error {
-	if !h.gate.enter() {
+// Handle implements slog.Handler. It does not rate-limit debug records.
+func (h filteredHandler) Handle(ctx context.Context, r slog.Record) error {
+	if !h.filter.beginCall() {
 		return nil
 	}
-	defer h.gate.inside.Done()
+	defer h.filter.inFlight.Done()
 	if r.Level >= slog.LevelInfo {
-		left, ok := h.gate.admit(lineOf(h.with, r), time.Now())
+		suppressed, ok := h.filter.allow(duplicateKey(h.scope, r), time.Now())
 		if !ok {
 			return nil
 		}
-		if left > 0 {
+		if suppressed > 0 {
 			r = r.Clone()
-			r.AddAttrs(slog.Int("repeated", left))
+			r.AddAttrs(slog.Int("repeated", suppressed))
 		}
 	}
 	return h.Handler.Handle(ctx, r)
 }
 
 // WithAttrs implements slog.Handler.
-func (h closableHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return closableHandler{h.Handler.WithAttrs(attrs), h.gate, h.with + slog.GroupValue(attrs...).String()}
+func (h filteredHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return filteredHandler{h.Handler.WithAttrs(attrs), h.filter, h.scope + slog.GroupValue(attrs...).String()}
 }
 
 // WithGroup implements slog.Handler.
-func (h closableHandler) WithGroup(name string) slog.Handler {
-	return closableHandler{h.Handler.WithGroup(name), h.gate, h.with + name}
+func (h filteredHandler) WithGroup(name string) slog.Handler {
+	return filteredHandler{h.Handler.WithGroup(name), h.filter, h.scope + name}
 }
 
-const (
-	// repeatPause is how long a line is not written again. It doubles for as long as the
-	// line keeps coming, up to repeatLongest: what is wrong for a night fills no disk.
-	repeatPause   = time.Minute
-	repeatLongest = time.Hour
-	// maxRepeats bounds the lines that are remembered.
-	maxRepeats = 1000
-)
+// ephemeralPort matches a port from 30000 up. Such a port is usually the source port of a
+// connection, which differs each time.
+var ephemeralPort = regexp.MustCompile(`:[3-6][0-9]{4}\b`)
 
-// repeat is a line that was written lately: the same line comes once, and then with the number of
-// those that were left out.
-type repeat struct {
-	written time.Time
-	pause   time.Duration // until it is written again
-	left    int           // out since then
-}
-
-// admit reports whether a line is to be written, and how many like it were left out.
-func (g *gate) admit(line string, now time.Time) (left int, ok bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	l := g.lines[line]
-	switch {
-	case l == nil:
-		if g.lines == nil || len(g.lines) == maxRepeats {
-			g.lines = make(map[string]*repeat)
-		}
-		g.lines[line] = &repeat{written: now, pause: repeatPause}
-		return 0, true
-	case now.Sub(l.written) < l.pause:
-		l.left++
-		return 0, false
-	case l.left == 0:
-		l.pause = repeatPause // it had stopped
-	default:
-		l.pause = min(2*l.pause, repeatLongest)
-	}
-	left, l.left, l.written = l.left, 0, now
-	return left, true
-}
-
-// callersPort is one that a connection comes from: another one each time.
-var callersPort = regexp.MustCompile(`:[3-6][0-9]{4}\b`)
-
-// lineOf returns what makes a record the same as another one: all but times,
-// durations, and the ports that connections come from.
-func lineOf(with string, r slog.Record) string {
-	var b strings.Builder
-	b.WriteString(with + r.Level.String() + r.Message)
+// duplicateKey returns a key that is equal for records that differ only in times, durations and
+// ephemeral ports.
+func duplicateKey(scope string, r slog.Record) string {
+	var key strings.Builder
+	key.WriteString(scope + r.Level.String() + r.Message)
 	r.Attrs(func(a slog.Attr) bool {
 		if kind := a.Value.Kind(); kind != slog.KindDuration && kind != slog.KindTime {
-			b.WriteString(" " + a.String())
+			key.WriteString(" " + a.String())
 		}
 		return true
 	})
-	return callersPort.ReplaceAllString(b.String(), "")
+	return ephemeralPort.ReplaceAllString(key.String(), "")
 }

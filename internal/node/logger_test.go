@@ -10,92 +10,93 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
-// slow is a handler that takes its time.
-type slow struct {
+// blockingHandler blocks in Handle until release is closed.
+type blockingHandler struct {
 	slog.Handler
 	release chan struct{}
 }
 
-func (s slow) Handle(ctx context.Context, r slog.Record) error {
-	<-s.release
-	return s.Handler.Handle(ctx, r)
+func (h blockingHandler) Handle(ctx context.Context, r slog.Record) error {
+	<-h.release
+	return h.Handler.Handle(ctx, r)
 }
 
-// TestNothingIsLoggedAfterTheEnd: a record that is being written is waited for,
-// and none follows, by whichever descendant of the logger.
-func TestNothingIsLoggedAfterTheEnd(t *testing.T) {
+// TestLogger_SilentAfterClose checks that close waits for a record that is being written, and that
+// neither the logger nor a logger derived from it writes afterwards.
+func TestLogger_SilentAfterClose(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var said bytes.Buffer
+		var output bytes.Buffer
 		release := make(chan struct{})
-		logger, gate := newClosable(slog.New(slow{slog.NewTextHandler(&said, nil), release}))
+		logger, filter := newFilteredLogger(slog.New(blockingHandler{slog.NewTextHandler(&output, nil), release}))
 		go logger.Info("first")
 		synctest.Wait()
-		ended := make(chan struct{})
-		go func() { defer close(ended); gate.close() }()
+		closed := make(chan struct{})
+		go func() { defer close(closed); filter.close() }()
 		synctest.Wait()
 		select {
-		case <-ended:
-			t.Error("closed while a record was written")
+		case <-closed:
+			t.Error("close returned while a record was being written")
 		default:
 		}
 		logger.Info("second")
 		close(release)
-		<-ended
+		<-closed
 		logger.Info("third")
 		logger.With("a", 1).WithGroup("g").Error("fourth")
 		if logger.Enabled(t.Context(), slog.LevelError) {
-			t.Error("enabled")
+			t.Error("Enabled = true after close")
 		}
-		if got := said.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, "msg=first") {
-			t.Errorf("said %q", got)
+		if got := output.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, "msg=first") {
+			t.Errorf("output = %q, want only the first record", got)
 		}
-		gate.close()
+		filter.close()
 	})
 }
 
-// TestTheSameLineComesOnce, and then as a count, ever more seldom; once it has stopped
-// it is news again.
-func TestTheSameLineComesOnce(t *testing.T) {
+// TestLogger_SuppressesRepeatedLines checks that a repeated line is summarized with a count at growing
+// intervals, and is logged normally again after a long pause.
+func TestLogger_SuppressesRepeatedLines(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var said bytes.Buffer
-		logger, _ := newClosable(slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelDebug})))
-		lines := func() int { return strings.Count(said.String(), "\n") }
-		dead := logger.With("peer", "node-3")
+		var output bytes.Buffer
+		handler := slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelDebug})
+		logger, _ := newFilteredLogger(slog.New(handler))
+		lines := func() int { return strings.Count(output.String(), "\n") }
+		peerLogger := logger.With("peer", "node-3")
 		for i := range 10 * 60 { // ten minutes
-			dead.Warn("no answer", "from", fmt.Sprintf("10.0.0.1:%d", 40000+i), "after", time.Duration(i))
+			peerLogger.Warn("no answer", "from", fmt.Sprintf("10.0.0.1:%d", 40000+i), "after", time.Duration(i))
 			time.Sleep(time.Second)
 		}
-		if got := said.String(); lines() != 4 || !strings.Contains(got, "repeated=59") ||
+		if got := output.String(); lines() != 4 || !strings.Contains(got, "repeated=59") ||
 			!strings.Contains(got, "repeated=119") {
-			t.Errorf("ten minutes of one line: %s", got)
+			t.Errorf("want 4 lines with repeat counts, got: %s", got)
 		}
-		said.Reset()
+		output.Reset()
 		logger.With("peer", "node-2").Warn("no answer")
 		logger.Debug("detail")
 		logger.Debug("detail")
 		if lines() != 3 {
-			t.Errorf("another peer, and details: %s", &said)
+			t.Errorf("want 3 lines for another peer and two debug records, got: %s", &output)
 		}
 		time.Sleep(2 * time.Hour)
-		said.Reset()
+		output.Reset()
 		logger.With("peer", "node-2").Warn("no answer")
-		if got := said.String(); lines() != 1 || strings.Contains(got, "repeated") {
-			t.Errorf("much later: %s", got)
+		if got := output.String(); lines() != 1 || strings.Contains(got, "repeated") {
+			t.Errorf("want 1 line without a repeat count, got: %s", got)
 		}
 	})
 }
 
-// TestTheLoggerIsTheUsers: what it is told arrives as it was told.
-func TestTheLoggerIsTheUsers(t *testing.T) {
+func TestLogger_PreservesLevelAndAttributes(t *testing.T) {
 	t.Parallel()
-	var said bytes.Buffer
-	logger, _ := newClosable(slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	var output bytes.Buffer
+	logger, _ := newFilteredLogger(slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	logger.Info("less")
 	logger.With("a", 1).WithGroup("g").Warn("more", "b", 2)
-	if got := said.String(); strings.Contains(got, "less") || !strings.Contains(got, "level=WARN msg=more a=1 g.b=2") {
-		t.Errorf("said %q", got)
+	got := output.String()
+	if strings.Contains(got, "less") || !strings.Contains(got, "level=WARN msg=more a=1 g.b=2") {
+		t.Errorf("output = %q, want only the warning with its attributes", got)
 	}
 }

@@ -9,22 +9,24 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// looking returns a node that has applied a topology of three nodes.
-func looking(tb testing.TB, partitions int) *Node {
+// nodeWithTopology returns an unstarted node that has applied a topology of three nodes.
+func nodeWithTopology(tb testing.TB, partitions int) *Node {
 	tb.Helper()
-	top := &topology.Topology{}
-	apply := func(index uint64, cmds ...topology.Command) {
-		top, _ = top.Apply(index, topology.Entry{Commands: cmds})
+	topo := &topology.Topology{}
+	apply := func(index uint64, cmds ...fsm.Command) {
+		topo, _ = fsm.Apply(topo, index, fsm.Entry{Commands: cmds})
 	}
-	apply(1, topology.Found{
+	apply(1, fsm.Bootstrap{
 		ClusterID: "c", Config: topology.Config{ClusterName: "c", PartitionCount: partitions, ReplicationFactor: 3},
 		Hash: "xxhash64",
 	})
 	for i := 1; i <= 3; i++ {
-		apply(uint64(i+1), topology.RegisterNode{
+		apply(uint64(i+1), fsm.RegisterNode{
 			Node: topology.Node{
 				ID: fmt.Sprintf("node-%d", i), UUID: fmt.Sprint(i), Incarnation: 1, IP: "a:1",
 				RaftAddr: fmt.Sprintf("a:%d", i), GossipAddr: "a:3",
@@ -32,38 +34,36 @@ func looking(tb testing.TB, partitions int) *Node {
 		})
 	}
 	for i := range partitions {
-		apply(uint64(i+5), topology.Place{
+		apply(uint64(i+5), fsm.Place{
 			Partition: i, Replicas: []string{
 				fmt.Sprintf("node-%d", i%3+1), fmt.Sprintf("node-%d", (i+1)%3+1), fmt.Sprintf("node-%d", (i+2)%3+1),
 			},
 		})
 	}
-	c, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
+	node, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
 	if err != nil {
 		tb.Fatal(err)
 	}
-	v, err := newView(top, nil, "node-1", 1)
-	if err != nil {
+	if err := node.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
 		tb.Fatal(err)
 	}
-	c.view.Store(v)
-	return c
+	return node
 }
 
-func TestLookupsDoNotAllocate(t *testing.T) {
-	c := looking(t, 64)
-	p, err := c.GetPartition("user:123")
+func TestLookup_DoesNotAllocate(t *testing.T) {
+	node := nodeWithTopology(t, 64)
+	p, err := node.GetPartition("user:123")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.GetNodes(p) // the memo of this version
+	node.GetNodes(p) // fills the cache for this topology version
 	for name, f := range map[string]func(){
-		"GetPartition": func() { _, _ = c.GetPartition("user:123") },
-		"GetPrimary":   func() { c.GetPrimary(p) },
-		"GetReplicas":  func() { c.GetReplicas(p) },
-		"GetNodes":     func() { c.GetNodes(p) },
-		"IsPrimary":    func() { c.IsPrimary(p) },
-		"IsReplica":    func() { c.IsReplica(p) },
+		"GetPartition": func() { _, _ = node.GetPartition("user:123") },
+		"GetPrimary":   func() { node.GetPrimary(p) },
+		"GetReplicas":  func() { node.GetReplicas(p) },
+		"GetNodes":     func() { node.GetNodes(p) },
+		"IsPrimary":    func() { node.IsPrimary(p) },
+		"IsReplica":    func() { node.IsReplica(p) },
 	} {
 		if n := testing.AllocsPerRun(100, f); n != 0 {
 			t.Errorf("%s allocates %v times", name, n)
@@ -71,84 +71,90 @@ func TestLookupsDoNotAllocate(t *testing.T) {
 	}
 }
 
-func TestLookupsOfNothing(t *testing.T) {
+func TestLookup_UnknownPartition(t *testing.T) {
 	t.Parallel()
-	c, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
+	node, err := newNode(config.Options{NodeID: "node-1", HTTPAddr: ":0"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range []*topology.Partition{nil, {Index: 3}, {Index: -1}} {
-		if c.GetPrimary(p) != nil || c.GetReplicas(p) != nil || c.GetNodes(p) != nil || c.IsPrimary(p) ||
-			c.IsReplica(p) {
-			t.Errorf("%+v: found something in nothing", p)
+		if node.GetPrimary(p) != nil || node.GetReplicas(p) != nil || node.GetNodes(p) != nil || node.IsPrimary(p) ||
+			node.IsReplica(p) {
+			t.Errorf("%+v: a lookup returned a result without a topology", p)
 		}
 	}
 }
 
-// TestARevokedPrimaryIsNone: a move that takes the role away fences at once.
-func TestARevokedPrimaryIsNone(t *testing.T) {
+func TestIsPrimary_FalseOnceRoleMoveStarts(t *testing.T) {
 	t.Parallel()
-	c := looking(t, 3)
-	prev := c.view.Load()
-	top := prev.topology
-	p := top.Partitions[0]
-	top, _ = top.Apply(100, topology.Entry{Commands: []topology.Command{
-		topology.Ack{
+	node := nodeWithTopology(t, 3)
+	topo := node.Topology()
+	p := topo.Partitions[0]
+	topo, _ = fsm.Apply(topo, 100, fsm.Entry{Commands: []fsm.Command{
+		fsm.Ack{
 			Partition: 0, Node: "node-2", Incarnation: 1, Session: p.Replica("node-2").Session,
-			Step: topology.AckCopied,
+			Step: fsm.AckCopied,
 		},
 	}})
-	if !c.IsPrimary(p) {
+	if !node.IsPrimary(p) {
 		t.Fatal("node-1 should lead partition-0")
 	}
-	top, out := top.Apply(101, topology.Entry{Commands: []topology.Command{
-		topology.MoveStart{Partition: 0, Version: 100, From: "node-1", To: "node-2", Role: true},
+	topo, out := fsm.Apply(topo, 101, fsm.Entry{Commands: []fsm.Command{
+		fsm.MoveStart{Partition: 0, Version: 100, From: "node-1", To: "node-2", RoleOnly: true},
 	}})
 	if !out[0].Changed() {
 		t.Fatal(out[0].Reason)
 	}
-	v, err := newView(top, prev, "node-1", 1)
-	if err != nil {
+	other := topo.Partitions[1]
+	wasPrimary, wasReplica := node.IsPrimary(other), node.IsReplica(other)
+	if err := node.Publish(topo, ownership.Process{Incarnation: 1}); err != nil {
 		t.Fatal(err)
 	}
-	c.view.Store(v)
-	if c.IsPrimary(p) || c.IsReplica(p) {
-		t.Error("a revoked primary still takes itself for one")
+	if node.IsPrimary(p) || node.IsReplica(p) {
+		t.Error("the node still reports a role after its primary role was revoked")
 	}
-	if v.roles[1] != prev.roles[1] {
+	if node.IsPrimary(other) != wasPrimary || node.IsReplica(other) != wasReplica {
 		t.Error("another partition changed")
 	}
 }
 
-// benchmarkOwned asks a running node that owns what it is asked for: its lease
-// is looked at in every call.
-func benchmarkOwned(b *testing.B) {
-	c, err := newNode(config.Options{
-		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: b.TempDir(),
+// startOwner starts a single node and waits until it owns the key. Every IsPrimary call for that
+// key then checks a real lease.
+func startOwner(tb testing.TB, key string) (owned func() bool) {
+	tb.Helper()
+	n, err := newNode(config.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", DataDir: tb.TempDir(),
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
-		b.Fatal(err)
+		tb.Fatal(err)
 	}
-	if err := c.Start(); err != nil {
-		b.Fatal(err)
+	if err := n.Start(); err != nil {
+		tb.Fatal(err)
 	}
-	defer func() { _ = c.Stop() }()
-	key := "user:1234567890a"
-	owned := func() bool {
-		p, _ := c.GetPartition(key)
-		return c.IsPrimary(p)
+	tb.Cleanup(func() { _ = n.Stop() })
+	owned = func() bool {
+		p, _ := n.GetPartition(key)
+		return n.IsPrimary(p)
 	}
-	// The lease goes by the clock until the processor's counter is measured.
-	for began := time.Now(); time.Since(began) < 5*time.Second; {
-		round := time.Now()
-		for range 1000 {
-			owned()
-		}
-		if time.Since(round) < 40*time.Microsecond {
-			break
+	for deadline := time.Now().Add(30 * time.Second); !owned(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			tb.Fatal("the only node does not own the partition")
 		}
 	}
+	return owned
+}
+
+func TestIsPrimary_DoesNotAllocateWithLease(t *testing.T) {
+	owned := startOwner(t, "user:123")
+	// AllocsPerRun rounds down, so the node's background allocations do not count.
+	if n := testing.AllocsPerRun(100_000, func() { owned() }); n != 0 {
+		t.Errorf("GetPartition and IsPrimary allocate %v times", n)
+	}
+}
+
+func benchmarkOwned(b *testing.B) {
+	owned := startOwner(b, "user:1234567890a")
 	b.ReportAllocs()
 	for b.Loop() {
 		if !owned() {
@@ -159,26 +165,26 @@ func benchmarkOwned(b *testing.B) {
 
 func BenchmarkLookup(b *testing.B) {
 	for _, partitions := range []int{16, 64, 4096} {
-		c := looking(b, partitions)
+		node := nodeWithTopology(b, partitions)
 		key := "user:1234567890a" // 16 bytes
 		b.Run(fmt.Sprintf("GetPartition/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				_, _ = c.GetPartition(key)
+				_, _ = node.GetPartition(key)
 			}
 		})
 		b.Run(fmt.Sprintf("GetPartition+IsPrimary/%d", partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				p, _ := c.GetPartition(key)
-				c.IsPrimary(p)
+				p, _ := node.GetPartition(key)
+				node.IsPrimary(p)
 			}
 		})
 		b.Run(fmt.Sprintf("GetReplicas/%d", partitions), func(b *testing.B) {
-			p, _ := c.GetPartition(key)
+			p, _ := node.GetPartition(key)
 			b.ReportAllocs()
 			for b.Loop() {
-				c.GetReplicas(p)
+				node.GetReplicas(p)
 			}
 		})
 	}

@@ -9,42 +9,44 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestMarkCopied: the primary makes one copy in-sync, and no other that the node has begun since.
-func TestMarkCopied(t *testing.T) {
+// TestMark_RequiresCurrentSession checks that the primary can mark a replica in sync only for the
+// replica's current copy session.
+func TestMark_RequiresCurrentSession(t *testing.T) {
 	t.Parallel()
-	virtual(t, func(t *testing.T, l *lab) {
-		nodes := l.cluster(t, 2)
-		copying := make(chan uint64, 100)
+	simulate(t, func(t *testing.T, sim *simulation) {
+		nodes := sim.cluster(t, 2)
+		copySessions := make(chan uint64, 100)
 		nodes[1].OnTransition(func(ctx context.Context, tr hooks.Transition) error {
 			if tr.After == topology.RoleLearner {
-				copying <- tr.Session
-				<-ctx.Done() // the primary knows better when it is done
+				copySessions <- tr.Session
+				<-ctx.Done() // never finishes, so only Mark can complete the copy
 			}
 			return ctx.Err()
 		})
-		var led *topology.Partition
+		var owned *topology.Partition
 		for _, p := range nodes[0].Topology().Partitions {
 			if nodes[0].IsPrimary(p) {
-				led = p
+				owned = p
 			}
 		}
-		token, err := nodes[0].Token(led)
+		token, err := nodes[0].Token(owned)
 		if err != nil {
 			t.Fatal(err)
 		}
-		other := nodes[1].ID()
-		if err := nodes[0].Mark(t.Context(), token, other, 0, false); err != nil {
+		replicaID := nodes[1].ID()
+		// Mark the replica as out of sync, which starts a new copy session.
+		if err := nodes[0].Mark(t.Context(), token, replicaID, 0, false); err != nil {
 			t.Fatal(err)
 		}
-		session := <-copying
-		if err := nodes[0].Mark(t.Context(), token, other, session-1, true); !errors.Is(err, topology.ErrConflict) {
-			t.Errorf("an earlier copy: %v, want ErrConflict", err)
+		session := <-copySessions
+		if err := nodes[0].Mark(t.Context(), token, replicaID, session-1, true); !errors.Is(err, topology.ErrConflict) {
+			t.Errorf("Mark with an earlier session = %v, want ErrConflict", err)
 		}
-		if err := nodes[0].Mark(t.Context(), token, other, session, true); err != nil {
+		if err := nodes[0].Mark(t.Context(), token, replicaID, session, true); err != nil {
 			t.Error(err)
 		}
-		if r := nodes[0].Topology().Partitions[led.Index].Replica(other); r.State != topology.ReplicaInSync {
-			t.Errorf("the copy is %v, want in-sync", r.State)
+		if r := nodes[0].Topology().Partitions[owned.Index].Replica(replicaID); r.State != topology.ReplicaInSync {
+			t.Errorf("replica state = %v, want in-sync", r.State)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -12,25 +11,36 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/dial"
-	"github.com/skshohagmiah/clusterkit/internal/quick"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 )
 
-// listenWithin bounds the look-up of a name that this node listens at.
-const listenWithin = 2 * time.Second
+// listenLookupTimeout limits the DNS lookup of a listen address.
+const listenLookupTimeout = 2 * time.Second
 
-// machine is the network of the machine.
-type machine struct {
-	// names look names up, and know them when DNS is gone. Required.
-	names *dial.Names
-	// control may refuse an address when a name has become one; nil refuses none.
+// hostNetwork is the operating system's network. A node uses it unless Options.Network is set.
+type hostNetwork struct {
+	// names resolves host names, and serves cached results while DNS is unavailable. It is required.
+	names *dial.Resolver
+	// control can reject a resolved address before it is dialed. It is optional.
 	control func(network, addr string, c syscall.RawConn) error
 }
 
-var _ config.Network = machine{}
+// resolver is implemented by a Network that can resolve host names.
+type resolver interface {
+	// LookupHost returns all addresses of a host.
+	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
+}
 
-func (m machine) Listen(addr string) (net.Listener, error) {
-	addr, err := m.here(addr)
+var (
+	_ config.Network = hostNetwork{}
+	_ resolver       = hostNetwork{}
+)
+
+// Listen implements config.Network.
+func (h hostNetwork) Listen(addr string) (net.Listener, error) {
+	addr, err := h.resolveListenAddr(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -38,113 +48,91 @@ func (m machine) Listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return quick.Listener(l), nil
+	return rawconn.WrapListener(l), nil
 }
 
-func (m machine) ListenPacket(addr string) (net.PacketConn, error) {
-	addr, err := m.here(addr)
+// ListenPacket implements config.Network.
+func (h hostNetwork) ListenPacket(addr string) (net.PacketConn, error) {
+	addr, err := h.resolveListenAddr(addr)
 	if err != nil {
 		return nil, err
 	}
-	c, err := net.ListenPacket("udp", addr)
+	return net.ListenPacket("udp", addr)
+}
+
+// DialContext implements config.Network.
+func (h hostNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	dialer := net.Dialer{Control: h.control}
+	conn, err := h.names.Dial(ctx, dialer.DialContext, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	return quick.PacketConn(c), nil
+	return rawconn.Wrap(conn), nil
 }
 
-// here makes a name that is listened at an address: that of IPv4, as Go does, if
-// there is one.
-func (m machine) here(addr string) (string, error) {
+// LookupHost implements resolver. The result may come from the cache.
+func (h hostNetwork) LookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
+	ips, _, err := h.names.Resolve(ctx, host)
+	return ips, err
+}
+
+// resolveListenAddr replaces the host name in addr with an IP address. Like net.Listen, it prefers IPv4.
+func (h hostNetwork) resolveListenAddr(addr string) (string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" {
 		return addr, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), listenWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), listenLookupTimeout)
 	defer cancel()
-	ips, _, err := m.names.Resolve(ctx, host)
+	ips, _, err := h.names.Resolve(ctx, host)
 	if err != nil {
-		why := "DNS does not know the name"
-		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-			why = "DNS does not answer"
+		reason := "DNS does not know the name"
+		if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+			reason = "DNS lookup timed out"
 		}
-		return "", &net.DNSError{UnwrapErr: err, Err: why, Name: host, IsTemporary: true}
+		return "", &net.DNSError{UnwrapErr: err, Err: reason, Name: host, IsTemporary: true}
 	}
-	at := ips[max(0, slices.IndexFunc(ips, netip.Addr.Is4))]
-	return net.JoinHostPort(at.String(), port), nil
+	ip := ips[0]
+	if i := slices.IndexFunc(ips, netip.Addr.Is4); i >= 0 {
+		ip = ips[i]
+	}
+	return net.JoinHostPort(ip.String(), port), nil
 }
 
-// mayAppear reports whether an address at which this node could not listen is a
-// name that DNS does not know now, or puts where the node was before: waiting
-// mends that.
-func mayAppear(addr string, err error) bool {
+// peerNetwork returns the network for dialing addresses that other nodes advertise. It checks each
+// resolved IP address against the allowed ranges at dial time, which prevents DNS rebinding.
+// A custom network is returned unchanged.
+func peerNetwork(network config.Network, c *config.Config) config.Network {
+	host, ok := network.(hostNetwork)
+	if !ok {
+		return network
+	}
+	host.control = func(_, addr string, _ syscall.RawConn) error {
+		addrPort, err := netip.ParseAddrPort(addr)
+		if err != nil {
+			return err
+		}
+		return c.Allowed.CheckDialable(addrPort.Addr())
+	}
+	return host
+}
+
+// dependsOnDNS reports whether the host in addr is a name whose address can change.
+func dependsOnDNS(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	_, unknown := errors.AsType[*net.DNSError](err)
-	return host != "" && net.ParseIP(host) == nil && (unknown || errors.Is(err, syscall.EADDRNOTAVAIL))
+	_, err := netip.ParseAddr(host)
+	return err != nil && host != "" && host != "localhost"
 }
 
-// checkOwnNames says which name of this node's own is not at this machine yet, or nil.
-func (b *base) checkOwnNames() error {
-	c := b.config
-	for _, a := range []struct{ field, addr string }{{"RaftAddr", c.RaftAddr}, {"GossipAddr", c.GossipAddr}} {
-		host, _, _ := net.SplitHostPort(a.addr)
-		if net.ParseIP(host) != nil {
-			continue
-		}
-		l, err := b.network.Listen(net.JoinHostPort(host, "0"))
-		if err == nil {
-			_ = l.Close()
-		} else if mayAppear(a.addr, err) {
-			return fmt.Errorf("%s %s: %w (waiting for it to name an address of this machine)", a.field, a.addr, err)
-		}
-	}
-	return nil
+// isAwaitingAddress reports whether waiting could fix an error from opening a socket. The host name may
+// be unknown or point to the node's previous host, or the network interface may not have its address yet.
+func isAwaitingAddress(err error) bool {
+	_, unresolved := errors.AsType[*net.DNSError](err)
+	return unresolved || errors.Is(err, netutil.ErrAddrUnavailable)
 }
 
-func (m machine) DialContext(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{Control: m.control}
-	c, err := m.names.Dial(ctx, d.DialContext, "tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	return quick.Conn(c), nil
-}
-
-// resolver is implemented by a Network that knows the addresses of names.
-type resolver interface {
-	// LookupHost returns all addresses of a name.
-	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
-}
-
-// LookupHost returns what DNS says, or said last.
-func (m machine) LookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
-	ips, _, err := m.names.Resolve(ctx, host)
-	return ips, err
-}
-
-// behind returns the addresses behind host:port, if a name has several, and
-// otherwise host:port itself: to dial a single one is the network's business.
-func (b *base) behind(ctx context.Context, addr string) []string {
-	host, port, err := net.SplitHostPort(addr)
-	names, ok := b.network.(resolver)
-	if err != nil || !ok || host == "" || net.ParseIP(host) != nil {
-		return []string{addr}
-	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	ips, err := names.LookupHost(ctx, host)
-	if err != nil || len(ips) < 2 {
-		return []string{addr}
-	}
-	out := make([]string, len(ips))
-	for i, ip := range ips {
-		out[i] = net.JoinHostPort(ip.String(), port)
-	}
-	return out
-}
-
-// atOnce calls f for all items at the same time, and returns the results in their order.
-func atOnce[T, R any](items []T, f func(T) R) []R {
+// mapConcurrently calls f for all items concurrently, and returns the results in the order of items.
+func mapConcurrently[T, R any](items []T, f func(T) R) []R {
 	results := make([]R, len(items))
 	var calls sync.WaitGroup
 	for i, item := range items {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,112 +12,122 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/dial"
-	"github.com/skshohagmiah/clusterkit/internal/history"
-	"github.com/skshohagmiah/clusterkit/internal/inflight"
-	"github.com/skshohagmiah/clusterkit/internal/local"
-	"github.com/skshohagmiah/clusterkit/internal/streams"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// startWait is how long Start waits for the node to be a member. A node that
-// cannot reach its cluster goes on trying after Start has returned.
-const startWait = 5 * time.Second
+// startTimeout is how long Start waits for the node to become a member. A node that cannot reach
+// its cluster keeps trying after Start returns.
+const startTimeout = 5 * time.Second
 
-// base is what a node has before it knows its cluster. The member that it becomes
-// shares it.
-type base struct {
-	config   *config.Config
-	httpAddr string // where others reach the HTTP API, once it is open
-	logger   *slog.Logger
-	logGate  *gate // of logger
-	network  config.Network
-	names    *dial.Names
+type (
+	// Owned describes this node's ownership of a partition during one write.
+	Owned = ownership.Owned
+	// Token is the fencing token of a partition's primary.
+	Token = ownership.Token
+)
 
-	view      atomic.Pointer[view]
-	published wakeup.Set // woken after view, and when the lease begins or ends
+// Node is one process in one cluster. Its methods are safe for concurrent use, including from hooks.
+// Package clusterkit documents their guarantees.
+type Node struct {
+	// Manager provides lookups, reads, writes and fencing tokens. It is embedded by value so that a
+	// lookup follows no extra pointer.
+	ownership.Manager
+
+	config      *config.Config
+	logger      *slog.Logger
+	logFilter   *logFilter
+	network     config.Network
+	names       *dial.Resolver // resolves and caches host names
+	credentials credentials
+
+	handler       *ckhttp.Handler
+	httpAddr      string           // the advertised address, once the HTTP listener is open
+	peerStreams   streams.Mux      // application streams from other nodes
+	clientStreams streams.Mux      // application streams from programs outside the cluster
+	tunnels       *tunnel.Listener // the connections that other nodes forward to the HTTP API
+
 	history   history.History
-	writes    inflight.Writes // of this node as owner
 	hooks     *hooks.Dispatcher
-	position  atomic.Pointer[func(partition int) (epoch, sequence uint64)] // of OnPosition; nil: nobody tells
+	events    *hooks.Lifecycle
+	positions positionSource
 	splitter  splitter
 
-	// Start opens these. Requests may come before, by a Handler that the application has mounted.
-	identity *raftstore.Identity         // under Node.mu until then
-	certs    atomic.Pointer[certs.Store] // stays nil without TLS
-	door     atomic.Pointer[local.Door]  // of DataDir
-	begun    []string                    // the stores that DataDir has
+	lifecycle lifecycle
+	stop      stopSignals
+	readiness readiness
+	member    atomic.Pointer[member] // nil until the node has found its cluster
 
-	ctx    context.Context // ends with Stop, or when the node fails
+	mu           sync.Mutex
+	identity     *raftstore.Identity // set once by Start, under mu
+	stores       []Store             // guarded by mu
+	storesOnDisk []string            // the names of the stores that have data in DataDir
+
+	ctx    context.Context // canceled when the node terminates
 	cancel context.CancelCauseFunc
+	tasks  sync.WaitGroup
+	done   chan struct{} // closed when all tasks have returned
 }
 
-// Node is one process in one cluster. New makes it, Start joins it to its cluster, Stop
-// ends it. Its methods may be called concurrently, from hooks as well; what they promise
-// package clusterkit says, which has them under the same names.
-type Node struct {
-	base
-	handler   *ckhttp.Handler
-	member    atomic.Pointer[member] // nil until the node knows its cluster
-	lifecycle *hooks.Lifecycle
-	streams   streams.Switch
-	clients   streams.Switch // of programs outside the cluster
-	reach     reach
-
-	mu      sync.Mutex
-	started bool
-	stopped bool
-	stores  []store
-
-	stranded  atomic.Bool            // see watchStranded
-	joinError atomic.Pointer[string] // why the cluster was not found when the node looked last
-	settled   atomic.Bool            // see unsettled
-
-	tasks sync.WaitGroup
-	done  chan struct{} // closed when every task has ended
-}
-
-// New returns a node that has not started. It touches neither network nor disk.
+// New returns a node that has not started. It uses neither the network nor the disk.
 func New(c *config.Config) *Node {
-	n := &Node{done: make(chan struct{})}
-	n.config, n.httpAddr = c, c.HTTPAddr
-	n.logger, n.logGate = newClosable(c.Logger)
-	n.names = dial.New(dial.Machine)
-	if n.network = c.Network; n.network == nil {
-		n.network = machine{names: n.names}
+	n := &Node{
+		config:      c,
+		network:     c.Network,
+		names:       dial.NewResolver(dial.SystemLookup),
+		credentials: credentials{config: c, policy: access.NewPolicy(c.Roles, c.ClientLimits, c.TotalClientLimits)},
+		httpAddr:    c.HTTPAddr,
+		tunnels:     tunnel.NewListener(),
+		done:        make(chan struct{}),
 	}
+	if n.network == nil {
+		n.network = hostNetwork{names: n.names}
+	}
+	n.logger, n.logFilter = newFilteredLogger(c.Logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
+	n.stop.init(n.ctx)
+	n.Manager.Init(n.ctx, ownership.Config{
+		NodeID: c.NodeID,
+		Commit: n.Operate,
+		// These goroutines are not tasks, because Stop must not wait for an application callback.
+		Go:     func(f func()) { go f() },
+		Logger: n.logger,
+	})
 	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
 	n.handler = ckhttp.New(ckhttp.Config{
-		Node: public{n}, Access: n.access(), Names: c.Names(), Profiles: c.Profiling,
-		Insecure: c.Unprotected() != nil, Logger: n.logger, Started: time.Now(),
+		Node: apiNode{n}, Access: n.credentials.httpAccess(), Names: c.HostNames(), Profiles: c.Profiling,
+		ForwardServices: c.ForwardServices,
+		Insecure:        c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
-	n.lifecycle = hooks.NewLifecycle(n, n.logger)
+	n.events = hooks.NewLifecycle(n, n.logger)
 	return n
 }
 
-// Start opens the node's addresses and lets it enter its cluster.
+// Start opens the node's ports and joins or bootstraps its cluster. If Start fails, it has released
+// everything that it opened. It returns ErrStarted or ErrStopped unless the node is new.
 func (n *Node) Start() error {
-	n.mu.Lock()
-	switch {
-	case n.stopped:
-		n.mu.Unlock()
+	previous := n.lifecycle.apply(eventStart)
+	if previous.wasStopCalled() {
 		return ErrStopped
-	case n.started:
-		n.mu.Unlock()
+	}
+	if previous != stateNew {
 		return ErrStarted
 	}
-	n.started = true
-	n.mu.Unlock()
-	n.tasks.Add(1) // so that no task is added to a group that is waited for
-	go n.awaitEnd()
+	n.tasks.Add(1) // Startup counts as a task, so that cleanUp cannot finish while startup adds tasks.
+	go n.cleanUp()
+	n.startTask("stop", n.stopOnRequest)
 	err := n.start()
 	if err != nil {
-		n.end(err)
+		n.terminate(err)
 	}
 	n.tasks.Done()
 	if err != nil {
@@ -128,8 +136,185 @@ func (n *Node) Start() error {
 	return err
 }
 
-// awaitEnd closes done when the node was told to end and everything has ended.
-func (n *Node) awaitEnd() {
+// start performs the steps of Start.
+func (n *Node) start() error {
+	if err := rawconn.CheckSwitches(); err != nil {
+		return fmt.Errorf("clusterkit: %w", err)
+	}
+	if err := n.registerMetrics(); err != nil {
+		return err
+	}
+	n.warnIfInsecure()
+	if err := n.credentials.openCerts(n.logger); err != nil {
+		return err
+	}
+	if err := n.loadIdentity(); err != nil {
+		return err
+	}
+	// A store may free its reserve of disk space when it opens. Some file systems need that to overwrite a file.
+	if err := n.openStores(); err != nil {
+		return err
+	}
+	if err := n.identity.BeginRun(); err != nil {
+		return fmt.Errorf("clusterkit: %w", err)
+	}
+	if err := n.credentials.openLocalAuth(); err != nil {
+		return err
+	}
+	if store := n.credentials.certs.Load(); store != nil {
+		n.startTask("certificates", store.Run)
+	}
+	if err := n.serveHTTP(); err != nil {
+		return err
+	}
+	n.logStarted()
+	n.logBindAddresses()
+	if len(n.config.BootstrapMembers) > 0 {
+		n.startTask("isolation", n.watchIsolation)
+	}
+
+	j := n.newJoiner()
+	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
+		if permanent {
+			return err
+		}
+		n.recordJoinFailure(err, 0)
+		n.startTask("join", func(ctx context.Context) error { return n.retryJoin(ctx, j) })
+	}
+	return n.awaitMembership()
+}
+
+// loadIdentity locks DataDir and loads the node's identity from it.
+func (n *Node) loadIdentity() error {
+	identity, err := raftstore.ReadIdentity(n.config.DataDir, n.config.NodeID)
+	if err != nil {
+		return fmt.Errorf("clusterkit: %w", err)
+	}
+	if reason := identity.LeaveReason(); reason != "" {
+		return errors.Join(fmt.Errorf("%w, and cannot rejoin: %s", ErrLeft, reason), identity.Close())
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.identity = identity
+	return nil
+}
+
+// newJoiner returns a joiner that uses the node's network, credentials and identity.
+func (n *Node) newJoiner() *joiner {
+	return &joiner{
+		config: n.config, network: n.network, credentials: &n.credentials, identity: n.identity, logger: n.logger,
+	}
+}
+
+// joinCluster makes one attempt to find the cluster and start the member.
+// It reports whether an error is permanent, which means that waiting cannot fix it.
+func (n *Node) joinCluster(ctx context.Context, j *joiner) (permanent bool, err error) {
+	target, err := j.findCluster(ctx)
+	if err != nil {
+		return isPermanentJoinError(err), err
+	}
+	err = n.startMember(j, target)
+	return err != nil && !isAwaitingAddress(err), err
+}
+
+// retryJoin looks for the cluster with exponential backoff, until it succeeds or fails permanently.
+// An unreachable cluster never makes the node bootstrap a cluster of its own.
+func (n *Node) retryJoin(ctx context.Context, j *joiner) error {
+	started := time.Now()
+	for failures := 1; backOff(ctx, failures); failures++ {
+		permanent, err := n.joinCluster(ctx, j)
+		if err == nil || permanent {
+			return err
+		}
+		n.recordJoinFailure(err, time.Since(started))
+	}
+	return nil
+}
+
+// recordJoinFailure logs a failed join and saves the error for Ready. Early failures are logged at
+// debug level, because nodes that start together must wait for the bootstrap node.
+func (n *Node) recordJoinFailure(err error, waited time.Duration) {
+	if n.ctx.Err() != nil {
+		return // The attempt failed because the node was stopped.
+	}
+	message := err.Error()
+	n.readiness.joinError.Store(&message)
+	level := slog.LevelWarn
+	if waited < membership.JoinWarningDelay {
+		level = slog.LevelDebug
+	}
+	n.logger.Log(n.ctx, level, "cannot join the cluster yet, retrying", "error", err)
+}
+
+// awaitMembership waits until the node is registered and holds a lease. It returns nil after
+// startTimeout, because an unreachable cluster must not keep a service from starting.
+func (n *Node) awaitMembership() error {
+	ctx, cancel := context.WithTimeout(n.ctx, startTimeout)
+	defer cancel()
+	err := n.WaitUntil(ctx, func() (bool, error) {
+		m := n.member.Load()
+		if m == nil || n.lifecycle.state() == stateJoining {
+			return false, nil
+		}
+		t := n.Topology()
+		return m.isRegistered(t) && allPartitionsPlaced(t) && n.HasRequiredLease(), nil
+	})
+	if err == nil {
+		return nil
+	}
+	if n.ctx.Err() == nil {
+		// If the cause is a missing quorum, logQuorum reports it.
+		if m := n.member.Load(); m == nil || m.quorumWait().needed == 0 {
+			n.logger.Warn("node has not joined yet, still retrying", "waited", startTimeout.String(),
+				"checks", describeFailures(n.readinessChecks()))
+		}
+		return nil
+	}
+	cause := context.Cause(n.ctx)
+	m := n.member.Load()
+	if errors.Is(cause, ErrStopped) && m != nil && membership.WasRegistered(n.Topology(), &m.record) {
+		return nil // The node did join, and one of its hooks has already called Stop.
+	}
+	return cause
+}
+
+// allPartitionsPlaced reports whether every partition has had a primary.
+// In a new cluster, that takes one more commit after the first registration.
+func allPartitionsPlaced(t *topology.Topology) bool {
+	return t.Bootstrapped() &&
+		!slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Epoch == 0 })
+}
+
+// startTask runs f in a goroutine. Once its context is canceled, f must release its resources and
+// return promptly. If f returns an error before that, the node terminates.
+func (n *Node) startTask(name string, f func(context.Context) error) {
+	n.tasks.Go(func() {
+		err := f(n.ctx)
+		if err == nil || n.ctx.Err() != nil {
+			return
+		}
+		if errors.Is(err, ErrLeft) {
+			n.logger.Info("node left the cluster as requested")
+		} else {
+			n.logger.Error("fatal error, the node shuts down", "task", name, "error", err)
+		}
+		n.terminate(err)
+	})
+}
+
+// terminate cancels all tasks. It releases the lease first: when the cluster port closes, the peers
+// treat this process as dead and promote new primaries, although the application may still be running.
+func (n *Node) terminate(cause error) {
+	if m := n.member.Load(); m != nil {
+		m.leases.Release()
+	}
+	firstCause := n.lifecycle.terminate(cause)
+	n.cancel(firstCause)
+}
+
+// cleanUp waits until the node has terminated and all tasks have returned.
+// It then releases the remaining resources and closes done.
+func (n *Node) cleanUp() {
 	<-n.ctx.Done()
 	n.tasks.Wait()
 	if n.identity != nil {
@@ -138,201 +323,16 @@ func (n *Node) awaitEnd() {
 		}
 	}
 	n.names.Close()
-	n.logGate.close()
+	if n.Err() == nil {
+		n.logger.Info("node stopped", "node", n.config.NodeID)
+	}
+	n.logFilter.close()
 	close(n.done)
 }
 
-func (n *Node) start() error {
-	n.warnInsecure()
-	if err := n.openCerts(); err != nil {
-		return err
-	}
-	id, err := raftstore.LoadIdentity(n.config.DataDir, n.config.NodeID)
-	if err != nil {
-		return fmt.Errorf("clusterkit: %w", err)
-	}
-	if why := id.Left(); why != "" {
-		return errors.Join(fmt.Errorf("%w, and stays out: %s", ErrLeft, why), id.Close())
-	}
-	n.mu.Lock()
-	n.identity = id
-	n.mu.Unlock()
-	door, err := local.Open(n.config.DataDir)
-	if err != nil {
-		return fmt.Errorf("clusterkit: the token for operators: %w", err)
-	}
-	n.door.Store(door)
-	if err := n.openStores(); err != nil {
-		return err
-	}
-	if store := n.certs.Load(); store != nil {
-		n.task("certificates", store.Run)
-	}
-	if err := n.serveHTTP(); err != nil {
-		return err
-	}
-	if len(n.config.Founders) > 0 {
-		n.task("stranded", n.watchStranded)
-	}
-	target, err := n.enter(n.ctx)
-	switch {
-	case errors.Is(err, ErrRefused) || errors.Is(err, errNoSeeds):
-		return err
-	case err != nil:
-		n.joinFailed(err)
-		n.task("enter", n.keepEntering)
-	default:
-		if err := n.launch(target); err != nil {
-			return err
-		}
-	}
-	return n.awaitMembership()
-}
-
-// keepEntering tries for ever to find the cluster, with backoff and jitter. It never
-// founds one of its own.
-func (n *Node) keepEntering(ctx context.Context) error {
-	for failures := 1; backOff(ctx, failures); failures++ {
-		target, err := n.enter(ctx)
-		switch {
-		case err == nil:
-			return n.launch(target)
-		case errors.Is(err, ErrRefused) || errors.Is(err, errNoSeeds):
-			return err
-		}
-		n.joinFailed(err)
-	}
-	return nil
-}
-
-// joinFailed takes note of why the cluster was not found: for Ready, and for the log.
-func (n *Node) joinFailed(err error) {
-	if n.ctx.Err() != nil {
-		return // it was stopped
-	}
-	why := err.Error()
-	n.joinError.Store(&why)
-	n.logger.Warn("cannot enter the cluster yet, and will go on trying", "error", err)
-}
-
-// awaitMembership waits until the node is registered and leased, but not long: a cluster
-// that cannot be reached must not keep a service from starting.
-func (n *Node) awaitMembership() error {
-	ctx, cancel := context.WithTimeout(n.ctx, startWait)
-	defer cancel()
-	err := n.until(ctx, func() (bool, error) {
-		m, t := n.member.Load(), n.Topology()
-		return m != nil && m.registered(t) && placed(t) && n.view.Load().leased(), nil
-	})
-	if err == nil {
-		return nil
-	}
-	if n.ctx.Err() == nil {
-		n.logger.Warn("not a member yet: the node goes on trying", "waited", startWait.String())
-		return nil
-	}
-	err = context.Cause(n.ctx)
-	if m := n.member.Load(); errors.Is(err, ErrStopped) && m != nil && m.entered(n.Topology()) {
-		return nil // a hook has stopped the node already: it was called since the node was a member
-	}
-	return err
-}
-
-// placed reports whether every partition has had a primary: in a cluster that
-// was just founded that takes one commit more.
-func placed(t *topology.Topology) bool {
-	return t.Founded() && !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Epoch == 0 })
-}
-
-// serveHTTP opens HTTPAddr and serves the API.
-func (n *Node) serveHTTP() error {
-	addr := n.httpAddr
-	opened := addr
-	l, err := n.network.Listen(addr)
-	switch {
-	case err == nil:
-		opened = l.Addr().String()
-	case !mayAppear(addr, err):
-		return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w (is another process using it? choose another "+
-			"HTTPAddr)", addr, err)
-	default:
-		n.logger.Warn("HTTPAddr does not resolve to an address of this machine yet, retrying",
-			"http_addr", addr, "error", err)
-	}
-	n.warnOfAccess()
-	n.httpAddr = n.advertisedHTTP(opened)
-	server := ckhttp.NewServer(served{n.handler}, n.logger)
-	inner := server.ConnContext
-	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
-		return certs.Context(inner(ctx, conn), conn)
-	}
-	n.task("http", func(ctx context.Context) error {
-		for failures := 1; l == nil; failures++ {
-			if !backOff(ctx, failures) {
-				return nil
-			}
-			if l, err = n.network.Listen(addr); err != nil && !mayAppear(addr, err) {
-				return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w", addr, err)
-			}
-		}
-		defer n.clients.Close()
-		stop := context.AfterFunc(ctx, func() { _ = server.Close() })
-		defer stop()
-		defer func() { _ = server.Close() }() // what is open still, when the listener failed
-		listener := n.secureHTTP(n.door.Load().Listener(ckhttp.Listener(l, n.logger)))
-		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("clusterkit: serve HTTPAddr %s: %w", n.httpAddr, err)
-		}
-		return nil
-	})
-	return nil
-}
-
-// advertisedHTTP returns the address under which others reach the HTTP API:
-// the host that was given, or that of the cluster port when HTTPAddr names
-// none, and the port that was opened.
-func (n *Node) advertisedHTTP(opened string) string {
-	host, _, _ := net.SplitHostPort(n.httpAddr) // validated
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host, _, _ = net.SplitHostPort(n.config.RaftAddr)
-	}
-	_, port, _ := net.SplitHostPort(opened)
-	return net.JoinHostPort(host, port)
-}
-
-// task runs f, which must return soon after its context ends and leave
-// nothing behind. An error ends the node.
-func (n *Node) task(name string, f func(context.Context) error) {
-	n.tasks.Go(func() {
-		if err := f(n.ctx); err != nil && n.ctx.Err() == nil {
-			if errors.Is(err, ErrLeft) {
-				n.logger.Info("the node has left its cluster, as it was told to")
-			} else {
-				n.logger.Error("fatal error, the node shuts down", "task", name, "error", err)
-			}
-			n.end(err)
-		}
-	})
-}
-
-// end ends the node. Its lease goes first: when the cluster port closes the
-// others take this process for dead, and others for primaries, while it may
-// still answer its application.
-func (n *Node) end(cause error) {
-	if m := n.member.Load(); m != nil {
-		m.leases.Release()
-	}
-	n.cancel(cause)
-}
-
-// Done is closed when the node has ended.
+// Done returns a channel that is closed when the node has terminated and released its resources.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns why the node ended by itself, ErrLeft when it has left its
-// cluster; nil while it runs and after Stop.
-func (n *Node) Err() error {
-	if err := context.Cause(n.ctx); n.ctx.Err() != nil && !errors.Is(err, ErrStopped) {
-		return err
-	}
-	return nil
-}
+// Err returns why the node terminated itself, such as ErrLeft after it has left the cluster.
+// It returns nil if the node is running, or if Stop terminated it.
+func (n *Node) Err() error { return n.lifecycle.err() }

@@ -9,19 +9,21 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/rebalance"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// operateTimeout bounds an operation whose caller set no deadline.
+// operateTimeout limits an operation whose context has no deadline.
 const operateTimeout = 10 * time.Second
 
-// Operate has commands committed, and applied on this node. It returns the error of
-// the first that was not carried out; to ask for what is so already is none. Without commands
-// it makes the leader plan at once, without waiting for further nodes to join.
-func (n *Node) Operate(ctx context.Context, cmds ...topology.Command) error {
+// Operate commits the commands as one entry, and waits until this node has applied it. It returns
+// the error of the first rejected command. A command that changes nothing is not an error.
+// Without commands, Operate makes the leader plan immediately instead of waiting for more nodes to join.
+func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	for _, cmd := range cmds {
-		if put, ok := cmd.(topology.PutData); ok { // one that is too large would reach no leader
+		// Validate data here, because an oversized value could not even be sent to the leader.
+		if put, ok := cmd.(fsm.PutData); ok {
 			if err := topology.ValidateDatum(put.Key, put.Value); err != nil {
 				return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 			}
@@ -33,122 +35,117 @@ func (n *Node) Operate(ctx context.Context, cmds ...topology.Command) error {
 	}
 	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
 	defer cancel()
-	res, err := m.propose(ctx, cmds...)
-	if err = cmp.Or(err, res.Err()); err != nil || !res.Changed() {
+	result, err := m.propose(ctx, cmds...)
+	if err := cmp.Or(err, result.Err()); err != nil || !result.Changed() {
 		return err
 	}
-	if err := n.WaitVersion(ctx, res.Index); err != nil {
+	if err := n.WaitVersion(ctx, result.Index); err != nil {
 		return fmt.Errorf("clusterkit: the operation was committed, but this node has not applied it yet: %w", err)
 	}
 	return nil
 }
 
-func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+// withDefaultTimeout adds a timeout to ctx unless it already has a deadline.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, d)
+	return context.WithTimeout(ctx, timeout)
 }
 
-// DrainProgress is how far a drain has come.
+// DrainProgress describes what remains on a draining node.
 type DrainProgress struct {
-	// Primaries and Replicas are what the node still leads and holds.
+	// Primaries counts the partitions that the node still leads, and Replicas those that it still holds.
 	Primaries, Replicas int
 }
 
-// Drain moves every role and every replica of the node to others, roles first, and returns
-// when it holds nothing.
+// Drain moves a node's primary roles and then its replicas to other nodes, and waits until it is empty.
+// If progress is not nil, Drain calls it whenever the counts change.
 func (n *Node) Drain(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
-	if err := n.Operate(ctx, topology.SetIntent{Node: nodeID, Intent: topology.IntentDrain}); err != nil {
+	if err := n.Operate(ctx, fsm.SetIntent{Node: nodeID, Intent: topology.IntentDrain}); err != nil {
 		return err
 	}
-	return n.awaitEmpty(ctx, nodeID, progress)
+	return n.awaitDrained(ctx, nodeID, progress)
 }
 
-// awaitEmpty waits until a node holds nothing.
-func (n *Node) awaitEmpty(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
-	last := DrainProgress{-1, -1}
-	return n.await(ctx, func(t *topology.Topology) (bool, error) {
-		node := t.Node(nodeID)
-		if node == nil {
+// awaitDrained waits until a node holds no replicas or has been removed.
+// It returns topology.ErrConflict if the drain is canceled.
+func (n *Node) awaitDrained(ctx context.Context, nodeID string, progress func(DrainProgress)) error {
+	last := DrainProgress{Primaries: -1, Replicas: -1} // impossible counts, so that the first ones are reported
+	return n.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
+		record := t.Node(nodeID)
+		if record == nil {
 			return true, nil
 		}
-		if !node.Draining() {
-			return false, fmt.Errorf("%w: the drain of %s was called off", topology.ErrConflict, nodeID)
+		if !record.Draining() {
+			return false, fmt.Errorf("%w: the drain of %s was canceled", topology.ErrConflict, nodeID)
 		}
-		var now DrainProgress
-		now.Primaries, now.Replicas = t.Held(nodeID)
-		if now != last && progress != nil {
-			progress(now)
+		var current DrainProgress
+		current.Primaries, current.Replicas = t.ReplicaCounts(nodeID)
+		if current != last && progress != nil {
+			progress(current)
 		}
-		last = now
-		return now.Replicas == 0, nil
+		last = current
+		return current.Replicas == 0, nil
 	}, func() string {
-		return fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain goes on", nodeID,
+		return fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain continues", nodeID,
 			last.Primaries, last.Replicas)
 	})
 }
 
-// await waits until a topology satisfies done; left says what is missing.
-func (n *Node) await(ctx context.Context, done func(*topology.Topology) (bool, error), left func() string) error {
-	err := n.until(ctx, func() (bool, error) { return done(n.Topology()) })
+// awaitTopology waits until a published topology satisfies condition.
+// If ctx is done first, the error includes the text from describePending.
+func (n *Node) awaitTopology(
+	ctx context.Context, condition func(*topology.Topology) (bool, error), describePending func() string,
+) error {
+	err := n.WaitUntil(ctx, func() (bool, error) { return condition(n.Topology()) })
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return fmt.Errorf("clusterkit: %s: %w", left(), err)
+		return fmt.Errorf("clusterkit: %s: %w", describePending(), err)
 	}
 	return err
 }
 
-// led counts the partitions that the node leads and another one could lead.
-func led(t *topology.Topology, node string) int {
-	count := 0
-	for _, p := range t.Partitions {
-		if p.Primary == node && slices.ContainsFunc(t.Sources(p, node), (*topology.Node).MayLead) {
-			count++
-		}
-	}
-	return count
-}
-
-// MovePartition moves a replica of a partition from one node to another.
+// MovePartition starts to move a replica of a partition from one node to another.
 func (n *Node) MovePartition(ctx context.Context, partitionID, from, to string) error {
 	t := n.Topology()
-	if !t.Founded() {
+	if !t.Bootstrapped() {
 		return ErrNotReady
 	}
-	move, err := rebalance.Manual(t, partitionID, from, to)
+	move, err := rebalance.ManualMove(t, partitionID, from, to)
 	if err != nil {
 		return err
 	}
 	return n.Operate(ctx, move)
 }
 
-// ResetReplica lets a replica in error (see Replica.Problem) copy again.
+// ResetReplica clears the error of a failed replica, so that it copies the partition again.
 func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) error {
 	t := n.Topology()
-	if !t.Founded() {
+	if !t.Bootstrapped() {
 		return ErrNotReady
 	}
 	i := slices.IndexFunc(t.Partitions, func(p *topology.Partition) bool { return p.ID == partitionID })
 	if i < 0 {
 		return fmt.Errorf("%w: there is no partition %q", topology.ErrNotFound, partitionID)
 	}
-	return n.Operate(ctx, topology.ResetReplica{Partition: i, Node: nodeID})
+	return n.Operate(ctx, fsm.ResetReplica{Partition: i, Node: nodeID})
 }
 
-// PromoteReplica has a node serve offline partitions with the copies that it has, whatever
-// they lack.
+// PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
+// writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
+// replica on the node or no replica at all.
 func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
-	var cmds []topology.Command
+	var cmds []fsm.Command
 	t := n.Topology()
 	for _, p := range t.Partitions {
-		_, offline := t.Waits(p)
-		mine := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
-		if mine && len(partitionIDs) == 0 || slices.Contains(partitionIDs, p.ID) {
-			cmds = append(cmds, topology.PromoteReplica{Partition: p.Index, Node: nodeID})
+		_, offline := t.OfflineStatus(p)
+		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
+		if (promotable && len(partitionIDs) == 0) || slices.Contains(partitionIDs, p.ID) {
+			cmds = append(cmds, fsm.PromoteReplica{Partition: p.Index, Node: nodeID})
 		}
 	}
 	switch {
-	case !t.Founded():
+	case !t.Bootstrapped():
 		return ErrNotReady
 	case t.Node(nodeID) == nil:
 		return fmt.Errorf("%w: there is no node %q", topology.ErrNotFound, nodeID)
@@ -156,21 +153,21 @@ func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 		return fmt.Errorf("%w: %d of the partitions %s do not exist, or are named twice", topology.ErrInvalid,
 			len(partitionIDs)-len(cmds), strings.Join(partitionIDs, ", "))
 	case len(cmds) == 0:
-		return fmt.Errorf("%w: no partition is offline of which %s has a copy", topology.ErrConflict, nodeID)
+		return fmt.Errorf("%w: no offline partition has a replica on %s", topology.ErrConflict, nodeID)
 	}
 	return n.Operate(ctx, cmds...)
 }
 
-// Preview is a dry run: what the planner would do after the change, until it has
-// nothing left to do.
+// Preview simulates a change, and returns everything that the planner would do in response.
+// It commits nothing.
 func (n *Node) Preview(change topology.Scenario) (topology.Preview, error) {
 	t := n.Topology()
-	if !t.Founded() {
+	if !t.Bootstrapped() {
 		return topology.Preview{}, ErrNotReady
 	}
-	p, err := rebalance.Preview(t, change, n.config.Settings)
+	preview, err := rebalance.Preview(t, change, n.config.Settings)
 	if err != nil {
 		return topology.Preview{}, fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 	}
-	return p, nil
+	return preview, nil
 }

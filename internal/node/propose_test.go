@@ -4,30 +4,32 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestTheLeaderAloneDecides: what another node says of a proposal is no outcome.
-func TestTheLeaderAloneDecides(t *testing.T) {
+// TestPropose_TrustsOnlyLeaderResponse checks that a result from any node but the leader counts as an
+// unknown outcome.
+func TestPropose_TrustsOnlyLeaderResponse(t *testing.T) {
 	t.Parallel()
 	const leader, other = "10.0.0.1:9001", "10.0.0.2:9001"
-	refused := topology.OutcomeConflict.Errorf("no")
-	for _, c := range []struct {
-		what         string
-		answer       error
+	refused := fsm.OutcomeConflict.Errorf("no")
+	for _, tc := range []struct {
+		name         string
+		response     error
 		from, leader string
-		counts       bool
+		accepted     bool
 	}{
-		{"the leader's", nil, leader, leader, true},
-		{"the leader's refusal", refused, leader, leader, true},
-		{"another node's", nil, other, leader, false},
-		{"another node's refusal", refused, other, leader, false},
-		{"who leads", &topology.NotLeaderError{Leader: leader}, other, leader, true},
+		{"success from the leader", nil, leader, leader, true},
+		{"refusal from the leader", refused, leader, leader, true},
+		{"success from another node", nil, other, leader, false},
+		{"refusal from another node", refused, other, leader, false},
+		{"redirect to the leader", &fsm.NotLeaderError{Leader: leader}, other, leader, true},
 		{"a joining node knows no leader", nil, other, "", true},
 	} {
-		err := checkAnswerer(c.answer, c.from, c.leader)
-		if (err == nil) != c.counts || err != nil && !errors.Is(err, topology.ErrUnknown) {
-			t.Errorf("%s: %v", c.what, err)
+		err := checkResponder(tc.response, tc.from, tc.leader)
+		if (err == nil) != tc.accepted || (err != nil && !errors.Is(err, topology.ErrUnknown)) {
+			t.Errorf("%s: checkResponder = %v, want accepted = %v", tc.name, err, tc.accepted)
 		}
 	}
 }

@@ -4,14 +4,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestWhatReadinessWaitsFor: with two copies of each partition and one machine lost, a
-// new node waits until there are two again; those that are back after a power cut do not.
-func TestWhatReadinessWaitsFor(t *testing.T) {
+// TestReady_NewNodeWaitsForReplicas checks that a new node is not ready until every partition has
+// enough live replicas. A node that restarts with its data does not wait for that.
+func TestReady_NewNodeWaitsForReplicas(t *testing.T) {
 	t.Parallel()
-	top := &topology.Topology{
+	topo := &topology.Topology{
 		Config: topology.Config{PartitionCount: 1, ReplicationFactor: 2},
 		Nodes: []*topology.Node{
 			{ID: "back", State: topology.NodeActive}, {ID: "lost", State: topology.NodeDown},
@@ -21,35 +22,36 @@ func TestWhatReadinessWaitsFor(t *testing.T) {
 			{Node: "back", State: topology.ReplicaInSync}, {Node: "lost", State: topology.ReplicaInSync},
 		}}},
 	}
-	if why := unsettled(top, "back", false); why != "" {
-		t.Errorf("a node that is back with its data waits: %s", why)
+	if reason := pendingReplicaWork(topo, "back", false); reason != "" {
+		t.Errorf("a restarted node with its data is not ready: %s", reason)
 	}
-	if unsettled(top, "new", true) == "" {
+	if pendingReplicaWork(topo, "new", true) == "" {
 		t.Error("a new node is ready while a partition has a single live copy")
 	}
-	top.Partitions[0].Replicas = append(top.Partitions[0].Replicas,
+	topo.Partitions[0].Replicas = append(topo.Partitions[0].Replicas,
 		topology.Replica{Node: "new", State: topology.ReplicaLearner})
-	if unsettled(top, "new", false) == "" {
+	if pendingReplicaWork(topo, "new", false) == "" {
 		t.Error("a node is ready while it copies")
 	}
-	top.Partitions[0].Replicas[2].State = topology.ReplicaInSync
-	if why := unsettled(top, "new", true); why != "" {
-		t.Errorf("two live copies are there, and the new node waits: %s", why)
+	topo.Partitions[0].Replicas[2].State = topology.ReplicaInSync
+	if reason := pendingReplicaWork(topo, "new", true); reason != "" {
+		t.Errorf("the new node is not ready despite two live replicas: %s", reason)
 	}
 }
 
-// TestAWeightOfAnOperatorLeavesANodeReady: its record differs from its options then, and is its own all the same.
-func TestAWeightOfAnOperatorLeavesANodeReady(t *testing.T) {
-	virtual(t, func(t *testing.T, l *lab) {
-		n := l.cluster(t, 3)[1]
-		if err := n.Operate(t.Context(), topology.SetWeight{Node: n.ID(), Weight: 2}); err != nil {
+// TestReady_UnaffectedByWeightOverride checks that a node stays ready, and does not register again,
+// when an operator sets a weight that differs from its options.
+func TestReady_UnaffectedByWeightOverride(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		n := sim.cluster(t, 3)[1]
+		if err := n.Operate(t.Context(), fsm.SetWeight{Node: n.ID(), Weight: 2}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Second) // roles move
+		time.Sleep(10 * time.Second) // lets the rebalance finish
 		before := n.Consensus().LastLogIndex
 		time.Sleep(10 * time.Second)
 		if grown := n.Consensus().LastLogIndex - before; grown != 0 {
-			t.Errorf("the log of a cluster at rest has grown by %d entries", grown)
+			t.Errorf("the Raft log of an idle cluster grew by %d entries", grown)
 		}
 		for _, check := range n.Ready() {
 			if !check.OK {
@@ -59,14 +61,15 @@ func TestAWeightOfAnOperatorLeavesANodeReady(t *testing.T) {
 	})
 }
 
-// TestANewNodeIsReadyWhenTheQuorumCanSpareOne: or replacing the next machine would end the quorum for good.
-func TestANewNodeIsReadyWhenTheQuorumCanSpareOne(t *testing.T) {
+// TestReady_NewNodeWaitsForFaultTolerantQuorum checks that a new node is not ready until the quorum
+// can survive another failure. Otherwise replacing the next machine could lose the quorum permanently.
+func TestReady_NewNodeWaitsForFaultTolerantQuorum(t *testing.T) {
 	t.Parallel()
-	top := &topology.Topology{Nodes: []*topology.Node{{ID: "lost", UUID: "lost", State: topology.NodeDown}}}
+	topo := &topology.Topology{Nodes: []*topology.Node{{ID: "lost", UUID: "lost", State: topology.NodeDown}}}
 	for _, id := range []string{"new", "x", "y", "z"} {
-		top.Nodes = append(top.Nodes, &topology.Node{ID: id, UUID: id, State: topology.NodeActive})
+		topo.Nodes = append(topo.Nodes, &topology.Node{ID: id, UUID: id, State: topology.NodeActive})
 	}
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		voters []string
 		waits  bool
 	}{
@@ -76,12 +79,12 @@ func TestANewNodeIsReadyWhenTheQuorumCanSpareOne(t *testing.T) {
 		{[]string{"x", "y", "new"}, false},
 		{[]string{"x", "y", "z"}, false},
 	} {
-		if got := lacksVote(top, "new", c.voters); got != c.waits {
-			t.Errorf("voters %v: waits is %v", c.voters, got)
+		if got := mustWaitForVote(topo, "new", tc.voters); got != tc.waits {
+			t.Errorf("voters %v: waits = %v, want %v", tc.voters, got, tc.waits)
 		}
 	}
-	top.Settings.MaxVoters = 1
-	if lacksVote(top, "new", []string{"x"}) {
-		t.Error("it waits for a vote that it will never get")
+	topo.Settings.MaxVoters = 1
+	if mustWaitForVote(topo, "new", []string{"x"}) {
+		t.Error("the node waits to become a voter although MaxVoters is 1")
 	}
 }

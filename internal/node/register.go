@@ -8,169 +8,203 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// registerAgain is the pause before a registration that failed is tried again.
-const registerAgain = 200 * time.Millisecond
+const (
+	// membershipRetryInterval is the least time between registration attempts, or steps of a departure.
+	membershipRetryInterval = 200 * time.Millisecond
+	// leaseCheckInterval is how often a registered node checks that it still receives a lease.
+	leaseCheckInterval = 5 * time.Second
+)
 
-// registered reports whether the topology holds this node's record as it is
-// now: active, at this incarnation.
-func (m *member) registered(t *topology.Topology) bool {
-	n := t.Node(m.record.ID)
-	return n != nil && n.State == topology.NodeActive && n.SameRecord(&m.record)
-}
+// maintainMembership executes the decisions of a membership.Departure and a membership.Registrar.
+// It returns ErrLeft when the node has left the cluster, and ErrRefused if the cluster rejects it.
+func (m *member) maintainMembership(ctx context.Context) error {
+	changed, unsubscribe := m.ownership.Subscribe()
+	defer unsubscribe()
+	leaseCheck := time.NewTicker(leaseCheckInterval)
+	defer leaseCheck.Stop()
+	logIgnoredOptionsOnce := sync.OnceFunc(func() { m.logIgnoredOptions(ctx) })
+	departure := membership.Departure{WithdrawDelay: m.config.Withdraw}
+	reg := registration{member: m, started: time.Now()}
 
-// entered reports whether this run of the node was ever registered.
-func (m *member) entered(t *topology.Topology) bool {
-	n := t.Node(m.record.ID)
-	return n != nil && n.UUID == m.record.UUID && n.Incarnation == m.record.Incarnation
-}
-
-// register keeps this node's record in the topology. It is level-triggered:
-// whenever the committed record is not this node's own, active one, the node
-// asks the leader to commit it. So a node comes back by itself after it was
-// given up wrongly. Nobody tells a node that was removed while it was cut off:
-// one that nobody gives a lease registers again from time to time. A refusal is
-// final and ends the node; so does leaving, when an operator wants the node gone.
-func (m *member) register(ctx context.Context) error {
-	changed, cancel := m.published.Subscribe()
-	defer cancel()
-	began := time.Now()
-	since := began // when the node was registered last
-	ask, forgotten := time.NewTicker(forgottenAfter), false
-	defer ask.Stop()
-	compare := sync.OnceFunc(func() { m.logIgnoredOptions(m.Topology()) })
-	var ahead logAhead
-	var order leaveOrder
-	for {
-		t := m.Topology()
-		own, empty := t.Node(m.record.ID), m.leaving(t)
-		if own == nil && !order.empty.IsZero() {
-			return m.hasLeft() // somebody else has removed the record
-		}
-		switch settled := order.settled(own, empty, m.config.Withdraw); {
-		case empty:
-			if settled && m.left(ctx) {
-				return m.hasLeft()
+	for ctx.Err() == nil {
+		t := m.topology()
+		now := time.Since(reg.started)
+		if action := departure.Next(m.observeDeparture(t, now)); action != membership.DepartureStay {
+			if left := m.executeDeparture(ctx, action); left {
+				m.markDataDirAsLeft()
+				return ErrLeft
 			}
-		case !m.registered(t) || forgotten:
-			asked := time.Now()
-			err := m.registerOnce(ctx, &ahead)
-			forgotten = false
-			switch {
-			case ctx.Err() != nil:
-				return nil
-			case errors.Is(err, ErrLeft):
-				return m.hasLeft()
-			case errors.Is(err, topology.ErrInvalid),
-				errors.Is(err, topology.ErrConflict) && asked.Sub(began) > registerTry:
-				// Whoever renews a lease for as long beside this process lives. An answer that
-				// took long may be of a time when an earlier run had just ended.
-				return fmt.Errorf("%w: %w", ErrRefused, err)
-			case err != nil && time.Since(since) > joinWithin:
-				// A join takes a moment: until others have heard of the node by gossip.
-				m.logger.Warn("cannot register yet", "error", err)
-			}
-		default: // a member
-			compare()
-			if !m.tellPositions(ctx, t) && ctx.Err() == nil {
-				continue
-			}
-			since = time.Now()
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-changed:
-			case <-ask.C:
-				forgotten = m.leases.Remaining() <= 0
-			}
+			wakeup.Sleep(ctx, membershipRetryInterval)
 			continue
 		}
-		if !wakeup.Sleep(ctx, registerAgain) {
-			return nil
+
+		action := reg.registrar.Next(membership.RegistrationObservation{
+			Now:                now,
+			Registered:         m.isRegistered(t),
+			PositionsRequested: m.positions.isRequested(t, m.record.ID),
+		})
+		switch action {
+		case membership.RegistrationSubmit:
+			retryAt := time.Now().Add(membershipRetryInterval)
+			if err := reg.attempt(ctx); err != nil {
+				return err
+			}
+			// Offline partitions may be waiting for the log positions of a node that has just registered.
+			if !m.isRegistered(m.topology()) {
+				wakeup.Sleep(ctx, time.Until(retryAt))
+			}
+		case membership.RegistrationReportPositions:
+			m.reportPositions(ctx, t)
+		case membership.RegistrationIdle:
+			logIgnoredOptionsOnce()
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-leaseCheck.C:
+				reg.registrar.HandleLeaseCheck(m.leases.Remaining() > 0)
+			}
 		}
 	}
+	return nil
 }
 
-// tellPositions says how far this node's copies reach of the partitions that
-// wait for that, and reports whether there was nothing left to say.
-func (m *member) tellPositions(ctx context.Context, t *topology.Topology) bool {
-	positions := m.positions(t)
-	if len(positions) == 0 {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, registerTry)
-	defer cancel()
-	out, err := m.propose(ctx, topology.TellPositions{Node: m.record.ID, Incarnation: m.record.Incarnation,
-		Positions: positions})
-	if err != nil || !out.Changed() || m.WaitVersion(ctx, out.Index) != nil {
-		wakeup.Sleep(ctx, proposePause) // this node's view is behind, or there is no leader
-	}
-	return false
+// registration holds the state that a node keeps between registration attempts.
+type registration struct {
+	member    *member
+	registrar membership.Registrar
+	started   time.Time // the origin of the registrar's clock
+	unapplied unappliedRecords
+	// leaveRequested is true if the node's last known record had a leave request.
+	// It keeps its value after the record is removed.
+	leaveRequested bool
 }
 
-// joinWithin is how long a registration may fail before that is worth a word.
-const joinWithin = 3 * time.Second
+// attempt tries once to register the node. It returns an error only if the node must terminate.
+func (r *registration) attempt(ctx context.Context) error {
+	m := r.member
+	started := time.Since(r.started)
+	err := r.submit(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
+	if errors.Is(err, ErrLeft) {
+		m.markDataDirAsLeft()
+		return ErrLeft
+	}
+	verdict := r.registrar.HandleAttempt(membership.Attempt{
+		Started:    started,
+		Finished:   time.Since(r.started),
+		Err:        err,
+		QuorumLost: err != nil && m.quorumWait().needed > 0,
+	})
+	switch verdict {
+	case membership.AttemptRefused:
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	case membership.AttemptWarn:
+		m.logger.Warn("cannot register yet", "error", err)
+		m.registrationError.Store(new(err.Error()))
+	case membership.AttemptContinue:
+		m.registrationError.Store(nil)
+	}
+	return nil
+}
 
-// forgottenAfter is how often a node without a lease asks whether the cluster
-// still knows it.
-const forgottenAfter = 5 * time.Second
-
-// registerTry bounds one registration, so that one which got lost is sent again.
-const registerTry = 2 * time.Second
-
-// registerOnce registers this node, and looks for members as long as it knows none.
-func (m *member) registerOnce(ctx context.Context, ahead *logAhead) error {
-	if m.hookContext.Err() != nil {
-		<-ctx.Done() // this run shuts down, and its record must not come back after that
+// submit proposes the node's record. If no peer is known, it searches for peers at the same time.
+func (r *registration) submit(ctx context.Context) error {
+	m := r.member
+	if m.hooksCtx.Err() != nil {
+		// The node is shutting down. Registering now would undo its report that it is down.
+		<-ctx.Done()
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, registerTry)
-	leaving := m.toldToLeave(ahead)
-	var seeking sync.WaitGroup
-	seeking.Go(func() { m.discover(ctx, ahead) })
+	// A node with a stalled log cannot hold a lease. It would fail again immediately, and count as flapping.
+	if err := m.store.StorageErr(); err != nil {
+		return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	r.refreshLeaveRequest()
+	var discovery sync.WaitGroup
+	discovery.Go(func() { m.discoverPeers(ctx, &r.unapplied) })
 	defer func() {
 		cancel()
-		seeking.Wait()
+		discovery.Wait()
 	}()
-	res, err := m.propose(ctx, topology.RegisterNode{
-		Node: m.record, Tells: m.position.Load() != nil, Leaving: leaving,
+
+	result, err := m.propose(ctx, fsm.RegisterNode{
+		Node: m.record, ReportsPositions: m.positions.isSet(), Leaving: r.leaveRequested,
+		Bootstraps: m.joiner.mayBootstrap(),
 	})
-	if leaving && errors.Is(cmp.Or(err, res.Err()), topology.ErrNotFound) {
-		return ErrLeft // and the record is gone: it must not join anew
+	if r.leaveRequested && errors.Is(cmp.Or(err, result.Err()), topology.ErrNotFound) {
+		return ErrLeft // The cluster has removed the record, so the node must not join as a new one.
 	}
-	if err == nil && res.Err() == nil { // until the log brings it, another one would be an entry for nothing
-		_ = m.until(ctx, func() (bool, error) {
-			t := m.Topology()
-			return m.registered(t) || t.Version >= res.Index, nil
+	if err == nil && result.Err() != nil {
+		// The leader admitted the record, so the obstacle is the current state, such as a full cluster.
+		// Do not wrap the error, because its kind would make it final.
+		return fmt.Errorf("the cluster cannot take this node now: %v", result.Err())
+	}
+	if err == nil {
+		// Wait for the entry to be applied here. Another attempt before that would be redundant.
+		_ = m.ownership.WaitUntil(ctx, func() (bool, error) {
+			t := m.topology()
+			return m.isRegistered(t) || t.Version >= result.Index, nil
 		})
 	}
-	if unheard := m.gossip.Unheard(); err != nil && unheard != nil && m.anyMember() == "" {
+	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && m.nextLivePeer() == "" {
 		return fmt.Errorf("%w: and gossip reaches no member from GossipAddr %s: open the members' GossipAddr to all "+
 			"nodes, by UDP and by TCP, and compare GossipKeys: %w",
-			err, m.record.GossipAddr, unheard)
+			err, m.record.GossipAddr, gossipErr)
 	}
 	return err
 }
 
-// logIgnoredOptions logs, once a start, which options have no effect, since the cluster's
-// own record has something else.
-func (b *base) logIgnoredOptions(t *topology.Topology) {
-	for _, err := range b.config.Differences(t.Config, t.Hash) {
-		b.logger.Warn("an option has no effect", "reason", err)
+// refreshLeaveRequest updates leaveRequested from the node's latest record.
+// After a restart, that record may exist only in unapplied log entries.
+func (r *registration) refreshLeaveRequest() {
+	m := r.member
+	r.unapplied.refresh(m.store)
+	if n, ok := r.unapplied.byUUID[m.record.UUID]; ok {
+		r.leaveRequested = n.Intent == topology.IntentLeave && !m.identity.LeftSince(n.Incarnation)
+	} else if n := m.topology().NodeByUUID(m.record.UUID); n != nil {
+		r.leaveRequested = n.Intent == topology.IntentLeave
 	}
-	wanted := b.config.Wanted
-	if count := wanted.PartitionCount; count != 0 && count != t.Config.PartitionCount && t.Config.SplitFrom(count) {
-		b.logger.Warn("an option has no effect: the cluster's partitions were split since it was founded",
-			"asked_for", count, "cluster", t.Config.PartitionCount)
+}
+
+// reportPositions proposes the log positions that t requests from this node.
+func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
+	positions := m.positions.collect(t, m.record.ID)
+	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	defer cancel()
+	result, err := m.propose(ctx, fsm.ReportPositions{
+		Node: m.record.ID, Incarnation: m.record.Incarnation, Positions: positions,
+	})
+	if err == nil && result.Changed() {
+		err = m.WaitVersion(ctx, result.Index)
 	}
-	mine, have := b.config.Settings, t.Settings
-	mine.ReplicationFactor, have.ReplicationFactor = wanted.ReplicationFactor, t.Config.ReplicationFactor
-	if mine.Or(have) != have.Or(mine) {
-		b.logger.Warn("an option has no effect: the cluster's own settings count, which clusterkit settings and "+
-			"Configure change",
-			"asked_for", fmt.Sprintf("%+v", mine), "cluster", fmt.Sprintf("%+v", t.InForce()))
+	if err != nil || !result.Changed() {
+		// Either t is stale or there is no leader. Pause so that the caller does not spin.
+		wakeup.Sleep(ctx, proposeRetryInterval)
+	}
+}
+
+// logIgnoredOptions warns about each option that has no effect because the cluster has decided otherwise.
+func (m *member) logIgnoredOptions(ctx context.Context) {
+	leader := config.Leader{IsSelf: m.isLeader()}
+	if _, addr := m.store.Leader(); m.config.MinLease != 0 && !leader.IsSelf && addr != "" {
+		ctx, cancel := context.WithTimeout(ctx, reachabilityTimeout)
+		defer cancel()
+		if identity, err := m.client.Identity(ctx, addr); err == nil {
+			leader.MinLease = identity.MinLease
+		}
+	}
+	for _, ignored := range m.config.IgnoredOptions(m.topology(), leader) {
+		m.logger.Warn("an option has no effect", "option", ignored.Name, "asked_for", ignored.Requested,
+			"cluster", ignored.Effective, "reason", ignored.Reason)
 	}
 }

@@ -3,90 +3,62 @@ package node
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/admission"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// AnnounceRestart announces that this node is about to restart and will be away for at most
-// ttl.
+// AnnounceRestart announces that this node will be down for at most ttl, and waits until other nodes
+// have taken over its primary roles. A zero ttl withdraws the announcement. AnnounceRestart returns
+// topology.ErrConflict if the cluster cannot spare the node now.
 func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
 	id := n.config.NodeID
-	if err := n.Operate(ctx, topology.ExpectRestart{Node: id, TTL: ttl}); err != nil || ttl == 0 {
+	if err := n.Operate(ctx, fsm.ExpectRestart{Node: id, TTL: ttl}); err != nil || ttl == 0 {
 		return err
 	}
-	left := 0
-	return n.await(ctx, func(t *topology.Topology) (bool, error) {
-		left = led(t, id)
-		return left == 0, nil
-	}, func() string { return fmt.Sprintf("this node still leads %d partitions", left) })
+	remaining := 0
+	return n.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
+		remaining = membership.CountTransferablePrimaries(t, id)
+		return remaining == 0, nil
+	}, func() string { return fmt.Sprintf("this node still leads %d partitions", remaining) })
 }
 
-// approveRestart decides, on the leader, whether the cluster can do without the node for a
-// while; ErrConflict says why not. Otherwise decided must be called when the
-// announcement is committed, or has failed: one is decided on at a time, each by what
-// the one before has changed.
-func (m *member) approveRestart(ctx context.Context, a topology.ExpectRestart) (decided func(), err error) {
+// approveRestart checks a restart announcement on the leader. On success it holds restartLock, and
+// the caller must call unlock once the commit has finished or failed. Each check thus sees the
+// previous announcement, and two nodes cannot both use the same spare replica or vote.
+func (m *member) approveRestart(ctx context.Context, cmd fsm.ExpectRestart) (unlock func(), err error) {
 	select {
-	case m.deciding <- struct{}{}:
-		decided = func() { <-m.deciding }
+	case m.restartLock <- struct{}{}:
 	case <-ctx.Done():
-		return nil, topology.OutcomeUnavailable.Errorf("another restart is being decided on: %w", ctx.Err())
+		return nil, fsm.OutcomeUnavailable.Errorf("another restart is awaiting approval: %w", ctx.Err())
 	}
-	t := m.store.Topology()
-	if n := t.Node(a.Node); a.Anyway || n == nil || n.Restart != 0 {
-		return decided, nil
+	unlock = func() { <-m.restartLock }
+	if err := admission.CheckRestart(m.store.Topology(), m.store.Voters(), cmd); err != nil {
+		unlock()
+		return nil, err
 	}
-	s := t.SafeToRestart(a.Node)
-	// Of an even number one gives its vote up before it goes.
-	voters, left, votes := m.votersWithout(t, a.Node)
-	if votes && voters > 1 && left < (voters+1)/2 {
-		s.Reasons = append(s.Reasons, noQuorum(left, voters))
-	}
-	if len(s.Reasons) == 0 {
-		return decided, nil
-	}
-	decided()
-	return nil, topology.OutcomeConflict.Errorf("%s", strings.Join(s.Reasons, "; "))
+	return unlock, nil
 }
 
-// votersWithout counts the Raft voters, and those that are left without the node
-// and without those that are away or about to restart. votes tells whether it is one.
-func (m *member) votersWithout(t *topology.Topology, node string) (voters, left int, votes bool) {
-	for _, uuid := range m.store.Voters() {
-		voters++
-		switch n := t.NodeByUUID(uuid); {
-		case n == nil || n.State != topology.NodeActive:
-		case n.ID == node:
-			votes = true
-		case n.Restart == 0:
-			left++
-		}
-	}
-	return voters, left, votes
-}
-
-func noQuorum(left, voters int) string {
-	return fmt.Sprintf("%d of %d Raft voters would be left: no quorum", left, voters)
-}
-
-// SafeToStop says whether the cluster keeps every partition, and its Raft quorum, when the
-// node stops now, beside those that have announced a restart.
-func (n *Node) SafeToStop(nodeID string) topology.Safety {
+// SafeToStop reports whether the cluster would keep all partitions and its Raft quorum if the given
+// node stopped now. It treats nodes that have announced a restart as already stopped.
+func (n *Node) SafeToStop(nodeID string) topology.StopCheck {
 	t := n.Topology()
-	s := t.SafeToStop(nodeID)
+	check := t.SafeToStop(nodeID)
 	m := n.member.Load()
 	if m == nil || t.Node(nodeID) == nil {
-		return s
+		return check
 	}
-	if !n.inTouch() {
-		s.Safe = false
-		s.Reasons = append(s.Reasons, "this node reaches no quorum: it cannot say who else runs")
+	if !n.hasLease() {
+		check.Safe = false
+		check.Reasons = append(check.Reasons, "this node reaches no quorum: its view of the other nodes may be stale")
 	}
-	if voters, left, votes := m.votersWithout(t, nodeID); votes && voters > 1 && left < voters/2+1 {
-		s.Safe = false
-		s.Reasons = append(s.Reasons, noQuorum(left, voters))
+	if risk := admission.StopQuorumRisk(t, m.store.Voters(), nodeID); risk != "" {
+		check.Safe = false
+		check.Reasons = append(check.Reasons, risk)
 	}
-	return s
+	return check
 }

@@ -12,48 +12,53 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func gossipKey(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
-// TestKeysComeAndGoByRestarts of one node after the other: while some nodes have the
-// next ring and others the one before, no write fails, and only the node that restarts is failed over.
-func TestKeysComeAndGoByRestarts(t *testing.T) { virtual(t, keysByRestarts) }
+// TestRollingRestart_RotatesGossipKeys checks that gossip keys can be added, rotated and removed one
+// node at a time.
+func TestRollingRestart_RotatesGossipKeys(t *testing.T) {
+	simulate(t, testRollingRestartRotatesGossipKeys)
+}
 
-func keysByRestarts(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
-	a, b := gossipKey(1), gossipKey(2)
-	for _, ring := range [][][]byte{{a}, {a, b}, {b, a}, {b}, nil} {
-		roll(t, nodes, fmt.Sprintf("%d keys", len(ring)), func(o *config.Options) { o.GossipKeys = ring })
+func testRollingRestartRotatesGossipKeys(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	oldKey, newKey := gossipKey(1), gossipKey(2)
+	for _, keys := range [][][]byte{{oldKey}, {oldKey, newKey}, {newKey, oldKey}, {newKey}, nil} {
+		rollingRestart(t, nodes, fmt.Sprintf("%d keys", len(keys)), func(o *config.Options) { o.GossipKeys = keys })
 	}
 }
 
-// TestCertificatesComeAndGoByRestarts: with Insecure beside them nodes speak to those
-// that have none as well. In between, another authority takes the place of the first.
-func TestCertificatesComeAndGoByRestarts(t *testing.T) { virtual(t, certificatesByRestarts) }
+// TestRollingRestart_RotatesCertificates checks that TLS can be enabled, moved to another CA and
+// disabled one node at a time. With Insecure set, a node with TLS also accepts peers without it.
+func TestRollingRestart_RotatesCertificates(t *testing.T) {
+	simulate(t, testRollingRestartRotatesCertificates)
+}
 
-func certificatesByRestarts(t *testing.T, l *lab) {
-	nodes, a, b := l.cluster(t, 3), newPKI(t), newPKI(t)
-	both := slices.Concat(a.ca.Cert, b.ca.Cert)
+func testRollingRestartRotatesCertificates(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
+	oldPKI, newerPKI := newPKI(t), newPKI(t)
+	bothCAs := slices.Concat(oldPKI.ca.Cert, newerPKI.ca.Cert)
 	for _, step := range []struct {
 		what     string
 		issuer   *pki
 		trusted  []byte
 		insecure bool
 	}{
-		{"TLS beside plain streams", a, a.ca.Cert, true},
-		{"TLS alone", a, a.ca.Cert, false},
-		{"two authorities", a, both, false},
-		{"certificates of the second", b, both, false},
-		{"the second authority alone", b, b.ca.Cert, false},
-		{"plain streams beside TLS", b, b.ca.Cert, true},
+		{"TLS enabled, plaintext allowed", oldPKI, oldPKI.ca.Cert, true},
+		{"TLS only", oldPKI, oldPKI.ca.Cert, false},
+		{"both CAs trusted", oldPKI, bothCAs, false},
+		{"certificates from the second CA", newerPKI, bothCAs, false},
+		{"only the second CA trusted", newerPKI, newerPKI.ca.Cert, false},
+		{"plaintext allowed again", newerPKI, newerPKI.ca.Cert, true},
 		{"no TLS", nil, nil, true},
 	} {
-		roll(t, nodes, step.what, func(o *config.Options) {
+		rollingRestart(t, nodes, step.what, func(o *config.Options) {
 			o.TLS, o.Insecure, o.GossipKeys = nil, step.insecure, nil
 			if p := step.issuer; p != nil {
 				o.TLS, o.GossipKeys = p.files(p.issue(certs.Node, o.NodeID)), [][]byte{gossipKey(1)}
@@ -65,21 +70,21 @@ func certificatesByRestarts(t *testing.T, l *lab) {
 	}
 }
 
-// keepWriting writes many keys through one node until stop is called. A write is forwarded to
-// the owner that a node names, and is never tried again after any other error.
-func keepWriting(t *testing.T, what string, through *Node, byID *sync.Map) (stop func()) {
+// keepWriting writes keys through one node until stop is called. It follows redirects to the primary.
+// Any other error fails the test.
+func keepWriting(t *testing.T, what string, entryNode *Node, byID *sync.Map) (stop func()) {
 	write := func(key string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // less than a failover by lease
 		defer cancel()
-		for n := through; ; {
+		for n := entryNode; ; {
 			err := n.Write(ctx, key, func(context.Context, Owned) error { return nil })
-			not, ok := errors.AsType[*topology.NotPrimaryError](err)
-			if !ok || not.Primary == nil || ctx.Err() != nil {
+			redirect, ok := errors.AsType[*topology.NotPrimaryError](err)
+			if !ok || redirect.Primary == nil || ctx.Err() != nil {
 				return err
 			}
-			owner, _ := byID.Load(not.Primary.ID)
+			owner, _ := byID.Load(redirect.Primary.ID)
 			n = owner.(*Node)
-			if err := n.WaitVersion(ctx, not.Version); err != nil {
+			if err := n.WaitVersion(ctx, redirect.Version); err != nil {
 				return err
 			}
 		}
@@ -97,25 +102,25 @@ func keepWriting(t *testing.T, what string, through *Node, byID *sync.Map) (stop
 	return func() { cancel(); writing.Wait() }
 }
 
-// roll restarts all nodes, one after the other, with other options. No write fails,
-// and no node is down but the one that restarts.
-func roll(t *testing.T, nodes []*Node, what string, change func(*config.Options)) {
+// rollingRestart restarts the nodes one at a time with changed options. It checks that no write fails
+// and that only the restarting node is marked down.
+func rollingRestart(t *testing.T, nodes []*Node, what string, change func(*config.Options)) {
 	t.Helper()
 	var byID sync.Map
 	for _, n := range nodes {
 		byID.Store(n.ID(), n)
 	}
-	for i, c := range nodes {
-		o := optionsOf(c)
+	for i, node := range nodes {
+		o := restartOptions(node)
 		change(&o)
 		began := time.Now()
-		witness := nodes[(i+1)%len(nodes)]
+		observer := nodes[(i+1)%len(nodes)]
 		before := make(map[string]uint64)
-		for _, n := range witness.Topology().Nodes {
+		for _, n := range observer.Topology().Nodes {
 			before[n.ID] = n.StateIndex
 		}
-		stop := keepWriting(t, what+", restart of "+o.NodeID, witness, &byID)
-		if err := c.Stop(); err != nil {
+		stop := keepWriting(t, what+", restart of "+o.NodeID, observer, &byID)
+		if err := node.Stop(); err != nil {
 			t.Fatal(err)
 		}
 		nodes[i] = create(t, o)
@@ -123,15 +128,15 @@ func roll(t *testing.T, nodes []*Node, what string, change func(*config.Options)
 		if err := nodes[i].Start(); err != nil {
 			t.Fatal(err)
 		}
-		for _, c := range nodes {
-			await(t, c, o.NodeID+" to be back with "+what, func(top *topology.Topology) bool {
-				return top.Node(o.NodeID).State == topology.NodeActive &&
-					top.Node(o.NodeID).StateIndex != before[o.NodeID] && healthy(top, 3)
+		for _, node := range nodes {
+			awaitTopology(t, node, o.NodeID+" to be back with "+what, func(topo *topology.Topology) bool {
+				return topo.Node(o.NodeID).State == topology.NodeActive &&
+					topo.Node(o.NodeID).StateIndex != before[o.NodeID] && healthy(topo, 3)
 			})
 		}
-		time.Sleep(12 * time.Second) // operators take their time, and nodes that miss others look for them
+		time.Sleep(12 * time.Second) // long enough for nodes to probe missing peers
 		stop()
-		for _, n := range witness.Topology().Nodes {
+		for _, n := range observer.Topology().Nodes {
 			if n.ID != o.NodeID && n.StateIndex != before[n.ID] {
 				t.Errorf("%s: %s was failed over while %s restarted", what, n.ID, o.NodeID)
 			}

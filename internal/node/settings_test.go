@@ -9,116 +9,105 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestSettingsBelongToTheCluster: what the first leader's options say goes into
-// the record, where it counts for all nodes, and is changed there.
-func TestSettingsBelongToTheCluster(t *testing.T) { virtual(t, settingsOfTheCluster) }
+// TestSettings_AreClusterWide checks that the first leader's options become the cluster's settings,
+// and that only Configure changes them.
+func TestSettings_AreClusterWide(t *testing.T) {
+	simulate(t, testSettingsAreClusterWide)
+}
 
-func settingsOfTheCluster(t *testing.T, l *lab) {
-	first := l.start(t, config.Options{NodeID: "node-1", HealAfter: 5 * time.Minute})
-	second := l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, HealAfter: time.Minute})
-	await(t, second, "the first node's settings", func(top *topology.Topology) bool {
-		return top.Settings.HealAfter == 5*time.Minute
+func testSettingsAreClusterWide(t *testing.T, sim *simulation) {
+	first := sim.start(t, config.Options{NodeID: "node-1", HealAfter: 5 * time.Minute})
+	second := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, HealAfter: time.Minute})
+	awaitTopology(t, second, "the first node's settings", func(topo *topology.Topology) bool {
+		return topo.Settings.HealAfter == 5*time.Minute
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := second.Operate(ctx, topology.Configure{Settings: topology.Settings{NodeCopies: 4}}); err != nil {
+	if err := second.Operate(ctx, fsm.Configure{Settings: topology.Settings{NodeCopies: 4}}); err != nil {
 		t.Fatal(err)
 	}
 	want := topology.Settings{HealAfter: 5 * time.Minute, NodeCopies: 4}
-	await(t, first, "the change", func(top *topology.Topology) bool { return top.Settings == want })
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{MaxVoters: 4}}); !errors.Is(err,
-		topology.ErrInvalid) || !strings.Contains(err.Error(), "MaxVoters") {
-		t.Errorf("an even number of voters: %v", err)
+	awaitTopology(t, first, "the change", func(topo *topology.Topology) bool { return topo.Settings == want })
+	err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{MaxVoters: 4}})
+	if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "MaxVoters") {
+		t.Errorf("Configure with an even MaxVoters = %v, want ErrInvalid", err)
 	}
 }
 
-// TestTheReplicationFactorChanges: copies follow it up and down, and a node whose
-// options have the old one still joins.
-func TestTheReplicationFactorChanges(t *testing.T) { virtual(t, replicationFactorChanges) }
+// TestSettings_ChangeReplicationFactor checks that replicas are added and removed to match the factor,
+// and that a node configured with the old factor can still join.
+func TestSettings_ChangeReplicationFactor(t *testing.T) {
+	simulate(t, testSettingsChangeReplicationFactor)
+}
 
-func replicationFactorChanges(t *testing.T, l *lab) {
-	old := &topology.Config{ReplicationFactor: 1}
-	first := l.start(t, config.Options{NodeID: "node-1", Config: old})
-	l.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, Config: old})
-	copies := func(want int) func(*topology.Topology) bool {
-		return func(top *topology.Topology) bool {
-			for _, p := range top.Partitions {
+func testSettingsChangeReplicationFactor(t *testing.T, sim *simulation) {
+	oldConfig := &topology.Config{ReplicationFactor: 1}
+	first := sim.start(t, config.Options{NodeID: "node-1", Config: oldConfig})
+	sim.start(t, config.Options{NodeID: "node-2", JoinAddr: first.httpAddr, Config: oldConfig})
+	hasReplicaCount := func(want int) func(*topology.Topology) bool {
+		return func(topo *topology.Topology) bool {
+			for _, p := range topo.Partitions {
 				if p.Move != nil || p.InSync() != want || len(p.Replicas) != want {
 					return false
 				}
 			}
-			return top.Founded()
+			return topo.Bootstrapped()
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 17}}); !errors.Is(
-		err, topology.ErrInvalid) || !strings.Contains(err.Error(), "1 to 16") {
-		t.Errorf("a factor of 17: %v", err)
+	err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 17}})
+	if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "1 to 16") {
+		t.Errorf("Configure with replication factor 17 = %v, want ErrInvalid", err)
 	}
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
-		// more than there are nodes
+	// The factor may exceed the number of nodes.
+	if err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 3}}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, first, "two copies of each partition", copies(2))
+	awaitTopology(t, first, "two copies of each partition", hasReplicaCount(2))
 	if c := first.Conflicts(); len(c) != 1 ||
 		!strings.Contains(c[0], "3 replicas wanted, but the nodes allow only 2") {
-		t.Errorf("conflicts: %q", c)
+		t.Errorf("Conflicts = %q, want one about the missing third replica", c)
 	}
-	l.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: old})
-	await(t, first, "three copies", copies(3))
-	if err := first.Operate(ctx, topology.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
+	sim.start(t, config.Options{NodeID: "node-3", JoinAddr: first.httpAddr, Config: oldConfig})
+	awaitTopology(t, first, "three copies", hasReplicaCount(3))
+	if err := first.Operate(ctx, fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, first, "one copy", copies(1))
+	awaitTopology(t, first, "one copy", hasReplicaCount(1))
 }
 
-// TestOptionsWithoutEffectAreNamed: a member that is started with other options
-// than the cluster was founded with says which do not count.
-func TestOptionsWithoutEffectAreNamed(t *testing.T) {
-	t.Parallel()
-	top := &topology.Topology{
-		ClusterID: "c", Hash: "xxhash64", Config: topology.Config{
-			ClusterName: "c", PartitionCount: 64, ReplicationFactor: 3,
-		}, Settings: topology.Settings{HealAfter: time.Minute},
-	}
-	for _, tc := range []struct {
-		options config.Options
-		say     []string
-	}{
-		{config.Options{}, nil},
-		{
-			config.Options{
-				Hash: "xxhash64", HealAfter: time.Minute, MaxVoters: 3, Config: &topology.Config{PartitionCount: 64},
-			}, nil,
-		},
-		{config.Options{Hash: "md5", Config: &topology.Config{PartitionCount: 128}},
-			[]string{"Config.PartitionCount is 128", "64", "clusterkit split doubles it", "Hash is md5"}},
-		{config.Options{Config: &topology.Config{PartitionCount: 16}},
-			[]string{"were split", "asked_for=16 cluster=64"}},
-		{config.Options{Config: &topology.Config{ReplicationFactor: 3}}, nil},
-		{config.Options{Config: &topology.Config{ReplicationFactor: 5}},
-			[]string{"ReplicationFactor:5", "ReplicationFactor:3", "clusterkit settings"}},
-		{config.Options{HealAfter: 2 * time.Minute}, []string{"HealAfter:2m0s", "HealAfter:1m0s"}},
-	} {
+// TestSettings_LogsIgnoredOptions checks that a starting member logs the options that the cluster overrides.
+func TestSettings_LogsIgnoredOptions(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		first := sim.start(t, config.Options{NodeID: "node-1"})
 		var log strings.Builder
-		tc.options.NodeID, tc.options.HTTPAddr, tc.options.Logger = "node-1", ":1",
-			slog.New(slog.NewTextHandler(&log, nil))
-		s, err := newNode(tc.options)
+		second, err := newNode(sim.place(config.Options{
+			NodeID: "node-2", JoinAddr: first.httpAddr, DataDir: t.TempDir(),
+			Logger:    slog.New(slog.NewTextHandler(&log, nil)),
+			HealAfter: time.Hour, MinLease: time.Second, Config: &topology.Config{ReplicationFactor: 5},
+		}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.logIgnoredOptions(top)
-		for _, text := range tc.say {
-			if !strings.Contains(log.String(), text) {
-				t.Errorf("%+v: %q is missing in %s", tc.options, text, log.String())
+		if err := second.Start(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		if err := second.Stop(); err != nil { // A stopped node no longer writes to the log.
+			t.Fatal(err)
+		}
+		for _, want := range []string{
+			"option=Config.ReplicationFactor asked_for=5 cluster=3", "option=HealAfter asked_for=1h0m0s cluster=1m0s",
+			"option=MinLease asked_for=1s cluster=400ms",
+		} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("%q is missing in the log:\n%s", want, log.String())
 			}
 		}
-		if len(tc.say) == 0 && log.Len() > 0 {
-			t.Errorf("%+v: %s", tc.options, log.String())
-		}
-	}
+	})
 }

@@ -6,68 +6,68 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
-	"github.com/skshohagmiah/clusterkit/internal/peer"
+	"github.com/skshohagmiah/clusterkit/internal/control/admission"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// splitAtOnce is how many partitions an application splits at a time.
-	splitAtOnce = 64
-	// canSplitTimeout bounds the question whether a node can split its data.
-	canSplitTimeout = time.Second
-	// slowSplit is how long a split may take without a word in the log: writes wait for it.
-	slowSplit = 250 * time.Millisecond
+	// maxConcurrentSplits is how many partitions the application splits concurrently.
+	maxConcurrentSplits = 64
+	// splitVoteTimeout limits how long the leader waits for the nodes to report whether they can split.
+	splitVoteTimeout = time.Second
+	// slowSplitThreshold is the duration above which a split is logged. Writes wait during a split.
+	slowSplitThreshold = 250 * time.Millisecond
 )
 
-// splitter has the application split its data when partitions become two. Until it has, this
-// node does not publish the topology which says so: nobody here writes to the halves, and
-// what others send for them waits, as for any version that is not applied yet.
+// splitter calls the application's OnSplit hooks when the partition count doubles. The node
+// publishes the new topology only after the hooks have returned. Until then it does not write to the
+// child partitions, and replicated writes for them wait for the new version.
 type splitter struct {
-	mu    sync.Mutex
-	split []func(context.Context, hooks.Split) error
-	// keepers counts the hooks by which data comes and goes: each needs one that splits it.
-	keepers int
-	// count is the number of partitions by which the data lies; 0 before that is known.
-	count int
-	busy  atomic.Bool
+	mu         sync.Mutex
+	splitHooks []func(context.Context, hooks.Split) error
+	// dataHooks counts the OnTransition and OnPartitionChange hooks. Each needs an OnSplit hook.
+	dataHooks int
+	// partitionCount is the number of partitions that the local data is divided into, or 0 if it is not known yet.
+	partitionCount int
+	// splitting is true during a split. It is atomic because a split holds mu for a long time.
+	splitting atomic.Bool
 }
 
-// OnSplit adds a hook that splits data.
+// OnSplit adds a hook that splits the data of one partition.
 func (n *Node) OnSplit(f func(context.Context, hooks.Split) error) {
 	n.splitter.mu.Lock()
 	defer n.splitter.mu.Unlock()
-	n.splitter.split = append(n.splitter.split, f)
+	n.splitter.splitHooks = append(n.splitter.splitHooks, f)
 }
 
-// keeps takes note of a hook by which data comes and goes.
-func (h *splitter) keeps() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.keepers++
+// countDataHook records that the application has added a hook that moves data.
+func (s *splitter) countDataHook() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dataHooks++
 }
 
-// splits reports whether this node's application can split all of its data. A yes is
-// remembered on disk with the present number of partitions: whatever becomes of this process,
-// the next one knows what is to be split.
-func (m *member) splits() bool {
-	h := &m.splitter
-	if h.busy.Load() {
-		return true // it does
+// prepareForSplit reports whether the application can split all of its data. Before it returns true,
+// it stores the current partition count, so that the node can finish the split after a crash.
+func (m *member) prepareForSplit() bool {
+	s := m.splitter
+	if s.splitting.Load() {
+		return true
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.split) < h.keepers || h.count == 0 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.splitHooks) < s.dataHooks || s.partitionCount == 0 {
 		return false
 	}
 	if !m.config.Volatile {
-		if err := m.identity.SetPartitions(h.count); err != nil {
+		if err := m.identity.SetPartitions(s.partitionCount); err != nil {
 			m.logger.Warn("partitions cannot be split", "error", err)
 			return false
 		}
@@ -75,135 +75,116 @@ func (m *member) splits() bool {
 	return true
 }
 
-// splitData has the application's data lie by as many partitions as there are. An error ends the
-// node, and others take over.
+// splitData splits the local data until it matches the partition count of t.
+// An error terminates the node, and its partitions fail over.
 func (m *member) splitData(ctx context.Context, t *topology.Topology) error {
-	h := &m.splitter
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.count == 0 {
+	s := m.splitter
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.partitionCount == 0 {
 		if !m.config.Volatile {
-			h.count = m.identity.Partitions()
+			s.partitionCount = m.identity.Partitions()
 		}
-		h.count = cmp.Or(h.count, len(t.Partitions))
+		s.partitionCount = cmp.Or(s.partitionCount, len(t.Partitions))
 	}
-	h.busy.Store(h.count < len(t.Partitions))
-	defer h.busy.Store(false)
-	for ; h.count < len(t.Partitions); h.count *= 2 {
-		m.news.Wake() // whoever leads the cluster goes on meanwhile
-		began := time.Now()
-		if err := h.run(ctx, t.Hash); err != nil {
-			return fmt.Errorf("split the data of %d partitions: %w", h.count, err)
+	s.splitting.Store(s.partitionCount < len(t.Partitions))
+	defer s.splitting.Store(false)
+	for s.partitionCount < len(t.Partitions) {
+		m.clusterChanged.Wake() // If this node is the leader, its loops must not wait for the hooks.
+		started := time.Now()
+		if err := s.splitAllLocked(ctx, t.Hash); err != nil {
+			return fmt.Errorf("split the data of %d partitions: %w", s.partitionCount, err)
 		}
+		doubled := 2 * s.partitionCount
 		if !m.config.Volatile {
-			if err := m.identity.SetPartitions(2 * h.count); err != nil {
+			if err := m.identity.SetPartitions(doubled); err != nil {
 				return err
 			}
 		}
-		if took := time.Since(began); took > slowSplit {
+		s.partitionCount = doubled
+		if took := time.Since(started); took > slowSplitThreshold {
 			m.logger.Warn("the application was slow to split its data, and writes had to wait",
-				"partitions", 2*h.count,
-				"took", took.Round(time.Millisecond))
+				"partitions", doubled, "took", took.Round(time.Millisecond))
 		}
 	}
 	return nil
 }
 
-// run calls the hooks for all partitions. The caller holds the lock.
-func (h *splitter) run(ctx context.Context, hash string) error {
-	if len(h.split) < h.keepers {
+// splitAllLocked calls the hooks for every partition. The caller holds s.mu.
+func (s *splitter) splitAllLocked(ctx context.Context, hashName string) error {
+	if len(s.splitHooks) < s.dataHooks {
 		return errors.New("this program needs an OnSplit for each OnTransition and OnPartitionChange: " +
-			"the one before it had them")
+			"the program that agreed to the split had them")
 	}
-	if len(h.split) == 0 {
+	if len(s.splitHooks) == 0 {
 		return nil
 	}
-	by, err := ring.ParseHash(hash)
+	hash, err := ring.ParseHash(hashName)
 	if err != nil {
 		return err
 	}
-	locator, err := ring.NewLocator(by, 2*h.count)
+	locator, err := ring.NewLocator(hash, 2*s.partitionCount)
 	if err != nil {
 		return err
 	}
 	var calls sync.WaitGroup
-	turns, errs := make(chan struct{}, splitAtOnce), make([]error, h.count)
-	for i := range h.count {
-		turns <- struct{}{}
+	slots := make(chan struct{}, maxConcurrentSplits)
+	errs := make([]error, s.partitionCount)
+	for i := range s.partitionCount {
+		slots <- struct{}{}
 		calls.Go(func() {
-			defer func() { <-turns }()
-			errs[i] = h.one(ctx, hooks.Split{From: i, Into: i + h.count, Locate: locator.Locate})
+			defer func() { <-slots }()
+			errs[i] = s.splitPartition(ctx, hooks.Split{From: i, Into: i + s.partitionCount, Locate: locator.Locate})
 		})
 	}
 	calls.Wait()
 	return errors.Join(errs...)
 }
 
-// one calls the hooks for a partition.
-func (h *splitter) one(ctx context.Context, s hooks.Split) (err error) {
+// splitPartition calls the hooks for one partition, and converts a panic to an error.
+func (s *splitter) splitPartition(ctx context.Context, split hooks.Split) (err error) {
 	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%s: the function of OnSplit panicked: %v", topology.Name(s.From), p)
+		if value := recover(); value != nil {
+			err = fmt.Errorf("%s: the OnSplit hook panicked: %v", topology.PartitionID(split.From), value)
 		}
 	}()
-	for _, f := range h.split {
-		if err := f(ctx, s); err != nil {
-			return fmt.Errorf("%s: %w", topology.Name(s.From), err)
+	for _, hook := range s.splitHooks {
+		if err := hook(ctx, split); err != nil {
+			return fmt.Errorf("%s: %w", topology.PartitionID(split.From), err)
 		}
 	}
 	return nil
 }
 
-// canSplit returns the incarnations of the active nodes, if all can split their data. ErrConflict
-// names those that cannot.
-func (m *member) canSplit(ctx context.Context) (map[string]uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, canSplitTimeout)
+// collectSplitVotes asks all active nodes, including this one, whether they can split their data.
+func (m *member) collectSplitVotes(ctx context.Context) []admission.SplitVote {
+	ctx, cancel := context.WithTimeout(ctx, splitVoteTimeout)
 	defer cancel()
-	type answer struct {
-		peer.Identity
-		err error
-	}
 	active := slices.DeleteFunc(slices.Clone(m.store.Topology().Nodes), func(n *topology.Node) bool {
 		return n.State != topology.NodeActive
 	})
-	answers := atOnce(active, func(n *topology.Node) answer {
+	return mapConcurrently(active, func(n *topology.Node) admission.SplitVote {
 		if n.UUID == m.record.UUID {
-			return answer{m.Identity(), nil}
+			return admission.SplitVote{NodeID: n.ID, Incarnation: m.record.Incarnation, CanSplit: m.prepareForSplit()}
 		}
-		id, err := m.client.Identity(ctx, n.RaftAddr)
-		return answer{id, err}
+		response, err := m.client.Identity(ctx, n.RaftAddr)
+		return admission.SplitVote{NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Err: err}
 	})
-	var not []string
-	able := make(map[string]uint64)
-	for i, a := range answers {
-		switch id := active[i].ID; {
-		case a.err != nil:
-			not = append(not, fmt.Sprintf("%s does not answer (%v)", id, a.err))
-		case !a.Splits:
-			not = append(not, id+" keeps data that its program cannot split: it needs an OnSplit for each "+
-				"OnTransition and OnPartitionChange, and this version of ClusterKit")
-		default:
-			able[id] = a.Incarnation
-		}
-	}
-	if len(not) > 0 {
-		return nil, topology.OutcomeConflict.Errorf("%s", strings.Join(not, "; "))
-	}
-	return able, nil
 }
 
-// SplitPartitions makes two of each partition, and returns when that is so.
+// SplitPartitions raises the partition count to count by splitting every partition, and waits for
+// the split to finish. It returns topology.ErrConflict if the split is refused or aborted.
 func (n *Node) SplitPartitions(ctx context.Context, count int) error {
 	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
 	defer cancel()
-	if err := n.Operate(ctx, topology.Split{Count: count}); err != nil {
+	if err := n.Operate(ctx, fsm.Split{Count: count}); err != nil {
 		return err
 	}
-	return n.await(ctx, func(t *topology.Topology) (bool, error) {
+	return n.awaitTopology(ctx, func(t *topology.Topology) (bool, error) {
 		if t.Splitting == nil && len(t.Partitions) < count {
-			return false, topology.OutcomeConflict.Errorf("the split was called off, and nothing has changed: " +
+			return false, fsm.OutcomeConflict.Errorf("the split was aborted, and nothing has changed: " +
 				"a write took too long, or a node was lost; try again")
 		}
 		return t.Splitting == nil, nil
-	}, func() string { return "writes that are under way hold the split up" })
+	}, func() string { return "in-flight writes are blocking the split" })
 }

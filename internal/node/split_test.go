@@ -13,130 +13,137 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestSplitAsksEveryNode: whose program keeps data and cannot split it is named, and nothing
-// changes.
-func TestSplitAsksEveryNode(t *testing.T) { virtual(t, splitAsks) }
+// TestSplit_RequiresSupportOnEveryNode checks that a split fails and changes nothing if a node stores
+// data but has no split hook. The error names that node.
+func TestSplit_RequiresSupportOnEveryNode(t *testing.T) {
+	simulate(t, testSplitRequiresSupportOnEveryNode)
+}
 
-func splitAsks(t *testing.T, l *lab) {
-	first := l.start(t, config.Options{NodeID: "node-1"})
-	second := create(t, l.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}))
+func testSplitRequiresSupportOnEveryNode(t *testing.T, sim *simulation) {
+	first := sim.start(t, config.Options{NodeID: "node-1"})
+	second := create(t, sim.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr}))
 	second.OnTransition(func(context.Context, hooks.Transition) error { return nil })
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	whole := func(top *topology.Topology) bool { return len(top.Nodes) == 2 && healthy(top, 2) }
-	await(t, first, "two copies", whole)
+	replicated := func(topo *topology.Topology) bool { return len(topo.Nodes) == 2 && healthy(topo, 2) }
+	awaitTopology(t, first, "two copies", replicated)
 	for range 2 {
 		err := first.SplitPartitions(t.Context(), 32)
 		if !errors.Is(err, topology.ErrConflict) ||
 			!strings.Contains(err.Error(), "node-2 keeps data that its program cannot split") ||
 			strings.Contains(err.Error(), "node-1") || len(first.Topology().Partitions) != 16 {
-			t.Fatalf("split: %v", err)
+			t.Fatalf("SplitPartitions = %v, want ErrConflict that names only node-2, and no split", err)
 		}
 	}
-	second.OnSplit(func(context.Context, hooks.Split) error { // as the next version of the program does
+	second.OnSplit(func(context.Context, hooks.Split) error { // simulates an upgraded application
 		time.Sleep(time.Second)
 		return nil
 	})
 	if err := first.SplitPartitions(t.Context(), 32); err != nil || len(first.Topology().Partitions) != 32 {
-		t.Errorf("%d partitions: %v", len(first.Topology().Partitions), err)
+		t.Errorf("after SplitPartitions: %d partitions, %v; want 32", len(first.Topology().Partitions), err)
 	}
 	if err := first.SplitPartitions(t.Context(), 32); err != nil {
-		t.Errorf("asked twice, while a node splits its data: %v", err)
+		t.Errorf("repeating the request during the split: %v", err)
 	}
 	if err := first.SplitPartitions(t.Context(), 48); !errors.Is(err, topology.ErrInvalid) ||
 		!strings.Contains(err.Error(), "32 partitions becomes two") {
-		t.Errorf("48 of 32: %v", err)
+		t.Errorf("splitting 32 partitions into 48 = %v, want ErrInvalid", err)
 	}
 }
 
-// TestSplitWaitsForData: nobody owns a half before the data is split there, and what was looked up
-// before says nothing of who owns its key.
-func TestSplitWaitsForData(t *testing.T) { virtual(t, splitWaits) }
+// TestSplit_BlocksWritesUntilDataIsSplit checks that a child partition has no owner until the split
+// hook returns, and that the split invalidates earlier lookups and tokens.
+func TestSplit_BlocksWritesUntilDataIsSplit(t *testing.T) {
+	simulate(t, testSplitBlocksWritesUntilDataIsSplit)
+}
 
-func splitWaits(t *testing.T, l *lab) {
-	c := create(t, l.place(config.Options{NodeID: "node-1"}))
+func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
+	node := create(t, sim.place(config.Options{NodeID: "node-1"}))
 	release := make(chan struct{})
 	var once sync.Once
-	c.OnSplit(func(_ context.Context, s hooks.Split) error {
+	node.OnSplit(func(_ context.Context, s hooks.Split) error {
 		if s.Locate("k") != s.From && s.Locate("k") != s.Into {
 			return nil
 		}
-		if top := c.Topology(); len(top.Partitions) != 16 {
-			t.Errorf("%d partitions are shown before the data is split", len(top.Partitions))
+		if topo := node.Topology(); len(topo.Partitions) != 16 {
+			t.Errorf("%d partitions are shown before the data is split", len(topo.Partitions))
 		}
 		once.Do(func() { <-release })
 		return nil
 	})
-	if err := c.Start(); err != nil {
+	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p, err := c.GetPartition("k")
-	if err != nil || !c.IsPrimary(p) {
-		t.Fatalf("%+v, %v", p, err)
+	p, err := node.GetPartition("k")
+	if err != nil || !node.IsPrimary(p) {
+		t.Fatalf("GetPartition = %+v, %v; want a partition that the node leads", p, err)
 	}
-	token, err := c.Acquire(t.Context(), p)
+	token, err := node.Acquire(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var splitting sync.WaitGroup
 	splitting.Go(func() {
-		if err := c.SplitPartitions(t.Context(), 32); err != nil {
+		if err := node.SplitPartitions(t.Context(), 32); err != nil {
 			t.Error(err)
 		}
 	})
 	time.Sleep(time.Second)
-	if c.IsPrimary(p) {
-		t.Error("a partition whose data is being split is written to")
+	if node.IsPrimary(p) {
+		t.Error("IsPrimary = true while the data is being split")
 	}
 	time.AfterFunc(time.Second, func() { close(release) })
 	began := time.Now()
-	err = c.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
-		if now, _ := c.GetPartition("k"); o.Stamp.Partition != now.Index || o.Stamp.Epoch <= p.Epoch {
+	err = node.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
+		if now, _ := node.GetPartition("k"); o.Stamp.Partition != now.Index || o.Stamp.Epoch <= p.Epoch {
 			t.Errorf("written to %+v, and the key belongs to %+v", o.Stamp, now)
 		}
 		return nil
 	})
 	if waited := time.Since(began); err != nil || waited < time.Second {
-		t.Errorf("a write to a half, after %v: %v", waited, err)
+		t.Errorf("write to a child partition = %v after %v, want nil after at least 1s", err, waited)
 	}
 	splitting.Wait()
-	if c.IsPrimary(p) || token.Context().Err() == nil {
-		t.Error("what was looked up before the split counts still")
+	if node.IsPrimary(p) || token.Context().Err() == nil {
+		t.Error("a lookup or token from before the split is still valid")
 	}
-	if _, err := c.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
-		t.Errorf("the partition of before: %v", err)
+	if _, err := node.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
+		t.Errorf("Acquire with a partition from before the split = %v, want ErrConflict", err)
 	}
 }
 
-// TestASlowWriteCallsASplitOff: the others wait no longer than a moment.
-func TestASlowWriteCallsASplitOff(t *testing.T) { virtual(t, slowWriteOfASplit) }
+// TestSplit_AbortedBySlowWrite checks that a write in flight aborts a split quickly, so that other
+// writes are not blocked for long.
+func TestSplit_AbortedBySlowWrite(t *testing.T) {
+	simulate(t, testSplitAbortedBySlowWrite)
+}
 
-func slowWriteOfASplit(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testSplitAbortedBySlowWrite(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, other, _ := ownerOf(t, nodes, "k")
-	release := hold(t, owner, "k")
+	release := startBlockedWrite(t, owner, "k")
 	began := time.Now()
 	err := other.SplitPartitions(t.Context(), 32)
 	if took := time.Since(began); !errors.Is(err, topology.ErrConflict) ||
-		!strings.Contains(err.Error(), "called off") || took > 250*time.Millisecond {
-		t.Errorf("after %v: %v", took, err)
+		!strings.Contains(err.Error(), "aborted") || took > 250*time.Millisecond {
+		t.Errorf("SplitPartitions = %v after %v, want an abort within 250ms", err, took)
 	}
-	for _, c := range nodes {
-		if err := c.WaitVersion(t.Context(), other.Topology().Version); err != nil {
+	for _, node := range nodes {
+		if err := node.WaitVersion(t.Context(), other.Topology().Version); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, key := range []string{"a", "b", "c", "d"} {
-		o, _, _ := ownerOf(t, nodes, key)
-		if err := o.Write(t.Context(), key, func(context.Context, Owned) error { return nil }); err != nil {
+		primary, _, _ := ownerOf(t, nodes, key)
+		if err := primary.Write(t.Context(), key, func(context.Context, Owned) error { return nil }); err != nil {
 			t.Errorf("a write to %s: %v", key, err)
 		}
 	}
 	if err := release(); err != nil {
-		t.Errorf("the write that was in the way: %v", err)
+		t.Errorf("the write that aborted the split: %v", err)
 	}
 	if err := other.SplitPartitions(t.Context(), 32); err != nil {
-		t.Errorf("without the write: %v", err)
+		t.Errorf("split after the write finished: %v", err)
 	}
 }

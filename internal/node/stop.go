@@ -4,176 +4,302 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// A stop has a budget, and each of its phases has a share of it, so that it ends
-// in time whoever is silent: the cluster, the disk, or the application's hooks, which
-// have hooks.StopWithin.
+// The caller limits the handover. Each later step of a shutdown has its own timeout, so that Stop returns
+// in time even if the cluster, the disk or a hook does not respond. Package hooks defines the timeout for hooks.
 const (
-	// stopWithin is all of it.
-	stopWithin = 9500 * time.Millisecond
-	// announceWithin: the cluster hears that this node is about to go.
-	announceWithin = 1500 * time.Millisecond
-	// handOverWithin: others take over its roles, the leadership and its vote,
-	// while it still serves.
-	handOverWithin = 3 * time.Second
-	// leaveWithin: the cluster hears that it is gone. Gossip is told after that,
-	// for half a second.
-	leaveWithin = 1500 * time.Millisecond
+	// stopTimeout limits a call of Stop.
+	stopTimeout = 9500 * time.Millisecond
+	// stopHandoverTimeout is the time that Stop allows for the announcement and the handover.
+	stopHandoverTimeout = 4500 * time.Millisecond
+	// announceTimeout limits one attempt to announce that this node is about to stop.
+	announceTimeout = 1500 * time.Millisecond
+	// reportDownTimeout limits the report that this node is down. Leaving gossip takes up to 500 ms more.
+	reportDownTimeout = 1500 * time.Millisecond
 )
 
-// Stop leaves the cluster gracefully for a while.
-func (n *Node) Stop() error {
-	n.mu.Lock()
-	first := !n.stopped
-	n.stopped = true
-	started := n.started
-	n.mu.Unlock()
-	if !started {
-		if first {
-			n.cancel(ErrStopped)
-			close(n.done)
-		}
+// handoverPollInterval is how often a stopping node checks whether its handover is complete.
+const handoverPollInterval = 10 * time.Millisecond
+
+// stopSignals connects the callers of Stop and Shutdown to the task that stops the node.
+type stopSignals struct {
+	requested chan struct{} // closed by the first caller
+	// handoverCtx is canceled when the time of any caller is up, or when the node terminates.
+	handoverCtx context.Context
+	cutHandover context.CancelFunc
+
+	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
+	handoverEnded chan struct{}                  // closed after report is set
+}
+
+// init prepares the signals of a node with the given lifetime.
+func (s *stopSignals) init(lifetime context.Context) {
+	s.requested = make(chan struct{})
+	s.handoverEnded = make(chan struct{})
+	s.handoverCtx, s.cutHandover = context.WithCancel(lifetime)
+}
+
+// handoverReport is the result of a handover.
+type handoverReport struct {
+	// announced is false if the cluster did not respond, so that the handover never began.
+	announced bool
+	// unreleased lists the partitions that fail over although their hooks and writes have not finished.
+	unreleased []string
+}
+
+// err returns an ErrShutdownIncomplete that names the unreleased partitions, or nil if there are none.
+func (r *handoverReport) err() error {
+	if r == nil || len(r.unreleased) == 0 {
 		return nil
 	}
-	late := time.NewTimer(stopWithin)
-	defer late.Stop()
-	if first {
-		if m := n.member.Load(); m != nil && n.ctx.Err() == nil {
-			m.shutdown(n.ctx)
-		}
-		n.end(ErrStopped)
+	const maxListed = 8
+	list := strings.Join(r.unreleased[:min(len(r.unreleased), maxListed)], ", ")
+	if len(r.unreleased) > maxListed {
+		list += ", ..."
+	}
+	advice := "call Shutdown with a later deadline, or check the hooks and the quorum"
+	if !r.announced {
+		advice = "the cluster did not confirm the stop in time"
+	}
+	return fmt.Errorf("%w: %d partitions fail over before their handover hooks and writes have finished (%s): %s",
+		ErrShutdownIncomplete, len(r.unreleased), list, advice)
+}
+
+// Stop shuts the node down gracefully. The node remains in the topology and can rejoin later.
+// Stop returns within stopTimeout, and may be called more than once.
+func (n *Node) Stop() error {
+	n.requestStop()
+	defer time.AfterFunc(stopHandoverTimeout, n.stop.cutHandover).Stop()
+	deadline := time.NewTimer(stopTimeout)
+	defer deadline.Stop()
+	select {
+	case <-n.done:
+	case <-deadline.C:
+		return fmt.Errorf("clusterkit: the node did not stop within %v: its disk may be hung; exit the process",
+			stopTimeout)
+	}
+	if err := n.failure(); err != nil {
+		return err
+	}
+	if report := n.stop.report.Load(); report != nil && report.announced && n.hooks.HasTransitionHooks() {
+		return report.err()
+	}
+	return nil
+}
+
+// Shutdown is like Stop, but the handover may last until ctx is done. In that case Shutdown returns
+// immediately, and the node finishes stopping in the background.
+func (n *Node) Shutdown(ctx context.Context) error {
+	n.requestStop()
+	if !n.awaitDone(ctx) {
+		n.stop.cutHandover()
+		wakeup.Wait(n.ctx, n.stop.handoverEnded)
+		return errors.Join(n.stop.report.Load().err(),
+			fmt.Errorf("%w: the node is still stopping: %w", ErrShutdownIncomplete, ctx.Err()))
+	}
+	if err := n.failure(); err != nil {
+		return err
+	}
+	var hooksErr error
+	if running := n.hooks.Stats().Running; running > 0 {
+		hooksErr = fmt.Errorf("%w: the hooks of %d partitions are still running: return from a hook when its "+
+			"context is canceled", ErrShutdownIncomplete, running)
+	}
+	return errors.Join(n.stop.report.Load().err(), hooksErr)
+}
+
+// awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
+func (n *Node) awaitDone(ctx context.Context) bool {
+	select {
+	case <-n.done:
+	case <-ctx.Done():
 	}
 	select {
 	case <-n.done:
-	case <-late.C:
-		return fmt.Errorf("clusterkit: the node has not ended within %v: does its disk hang? End the process",
-			stopWithin)
+		return true
+	default:
+		return false
 	}
+}
+
+// failure returns the error that terminated the node, unless the node has left its cluster as requested.
+func (n *Node) failure() error {
 	if err := n.Err(); !errors.Is(err, ErrLeft) {
 		return err
 	}
 	return nil
 }
 
-// stopping reports whether Stop was called.
-func (n *Node) stopping() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.stopped
-}
-
-// shutdown lets the cluster go on without this node at once.
-func (m *member) shutdown(ctx context.Context) {
-	withdrawn := time.NewTimer(m.config.Withdraw)
-	defer withdrawn.Stop()
-	others := !alone(m.Topology(), m.record.ID)
-	if others && m.announce(ctx) {
-		m.handOver(ctx)
-	}
-	select {
-	case <-withdrawn.C: // load balancers had the time to notice
-	case <-ctx.Done():
-	}
-	if others {
-		m.leases.Release()
-	}
-	m.stopHooks()
-	<-m.hooksDone // within hooks.StopWithin
-	if !alone(m.Topology(), m.record.ID) {
-		m.leases.Release() // others may have come meanwhile
-		m.leaveCluster(ctx)
-		m.gossip.Leave()
+// requestStop begins the shutdown, unless it has already begun.
+func (n *Node) requestStop() {
+	switch previous := n.lifecycle.apply(eventStop); {
+	case previous == stateNew:
+		n.cancel(ErrStopped)
+		close(n.done)
+	case previous.isRunning():
+		close(n.stop.requested)
 	}
 }
 
-// announce tells the cluster that this node is about to go, and reports whether
-// anybody has heard.
-func (m *member) announce(ctx context.Context) bool {
-	n := m.Topology().Node(m.record.ID)
-	if n == nil || n.Restart != 0 {
-		return n != nil
+// stopOnRequest waits for requestStop, shuts the member down, and terminates the node.
+func (n *Node) stopOnRequest(ctx context.Context) error {
+	if !wakeup.Wait(ctx, n.stop.requested) {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, announceWithin)
-	defer cancel()
-	_, err := m.propose(ctx, topology.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: stopWithin,
-		Anyway: true})
-	if err != nil {
-		m.logger.Warn("stopping without a hand-over: the cluster does not answer", "error", err)
+	if m := n.member.Load(); m != nil && ctx.Err() == nil {
+		m.shutDown(ctx, &n.stop)
 	}
-	return err == nil
+	n.terminate(ErrStopped)
+	return nil
 }
 
-// handOverEvery is how often a node that stops looks whether it is still needed.
-const handOverEvery = 10 * time.Millisecond
-
-// handOver waits until others have taken over what they can, and says what ends
-// with this node.
-func (m *member) handOver(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
-	defer cancel()
-	for m.needed() && wakeup.Sleep(ctx, handOverEvery) {
-	}
-	if last, _ := lastCopies(m.Topology(), m.record.ID); last != 0 {
-		m.logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
-			"partitions", last)
-	}
-}
-
-// lastCopies counts the partitions of which the node has the only in-sync replica
-// on an active node, and those among them that another node is copying.
-func lastCopies(t *topology.Topology, node string) (last, copying int) {
-	for _, p := range t.Partitions {
-		if p.Primary != node || len(t.Sources(p, node)) > 0 {
-			continue
-		}
-		last++
-		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.State == topology.ReplicaLearner && t.Node(r.Node).MayLead()
-		}) {
-			copying++
+// shutDown executes the steps of a membership.Shutdown. Afterwards the cluster can continue without
+// waiting for a failure detector.
+func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
+	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
+	defer withdrawTimer.Stop()
+	handover := membership.NewHandover(m.topology(), &m.record)
+	var shutdown membership.Shutdown
+	var observation membership.ShutdownObservation
+	for {
+		observation.HasPeers = membership.HasActivePeers(m.topology(), m.record.ID)
+		switch shutdown.Next(observation) {
+		case membership.ShutdownAnnounce:
+			observation.Announced = m.announceStop(signals.handoverCtx)
+		case membership.ShutdownHandOver:
+			m.awaitHandover(signals.handoverCtx, handover)
+		case membership.ShutdownAwaitWithdrawal:
+			signals.report.Store(m.concludeHandover(handover, observation.Announced))
+			close(signals.handoverEnded)
+			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
+		case membership.ShutdownReleaseLease:
+			m.leases.Release()
+		case membership.ShutdownStopHooks:
+			m.cancelHooks()
+			<-m.hooksDone // The dispatcher abandons hooks that do not return in time.
+		case membership.ShutdownReportDown:
+			m.reportDown(ctx)
+			m.gossip.Leave()
+		case membership.ShutdownDone:
+			return
 		}
 	}
-	return last, copying
 }
 
-// needed reports whether this node has anything that another one could take.
-func (m *member) needed() bool {
-	t := m.Topology()
-	n := t.Node(m.record.ID)
-	if n == nil || n.Restart == 0 {
-		return n != nil // the announcement is still to be applied here
-	}
-	if _, copying := lastCopies(t, m.record.ID); copying != 0 || led(t, m.record.ID) != 0 {
-		return true
-	}
-	voters := m.store.Voters()
-	if !slices.Contains(voters, m.record.UUID) {
+// announceStop commits an announcement that this node is about to stop, unless one exists already.
+// It retries while the node has a lease, and reports whether the cluster has the announcement.
+func (m *member) announceStop(ctx context.Context) bool {
+	record := m.topology().Node(m.record.ID)
+	if record == nil {
 		return false
 	}
-	_, leading := m.store.Leading()
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		votes := slices.Contains(voters, n.UUID)
-		return n.ID != m.record.ID && n.Staying() && n.Restart == 0 && (leading || !votes)
-	})
-}
-
-// leaveCluster hands the leadership over and has this node committed as down, so that
-// its primaries fail over.
-func (m *member) leaveCluster(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
-	defer cancel()
-	if _, leading := m.store.Leading(); leading {
-		if err := m.store.TransferLeadership(ctx); err != nil {
-			m.logger.Warn("leadership was not handed over", "error", err)
+	if record.RestartTTL != 0 {
+		return true
+	}
+	for {
+		err := m.proposeAnnouncement(ctx)
+		if err == nil {
+			return true
+		}
+		if m.leases.Remaining() <= 0 || !wakeup.Sleep(ctx, membershipRetryInterval) {
+			m.logger.Warn("stopping without a handover: the cluster does not respond", "error", err)
+			return false
 		}
 	}
-	_, err := m.propose(ctx, topology.FailNode{
+}
+
+// proposeAnnouncement makes one attempt to commit or renew the announcement. It never shortens an existing
+// one. The leader restarts its timer only when the duration changes, so a renewal adds a millisecond.
+func (m *member) proposeAnnouncement(ctx context.Context) error {
+	ttl := stopTimeout
+	if record := m.topology().Node(m.record.ID); record != nil {
+		ttl = max(ttl, record.RestartTTL+time.Millisecond)
+	}
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	_, err := m.propose(ctx, fsm.ExpectRestart{Node: m.record.ID, UUID: m.record.UUID, TTL: ttl, Force: true})
+	return err
+}
+
+// awaitHandover waits until other nodes have taken over this node's roles, or ctx is done.
+// It then warns about partitions that will go offline.
+func (m *member) awaitHandover(ctx context.Context, handover *membership.Handover) {
+	started := time.Now()
+	for {
+		t := m.topology()
+		action := handover.Next(membership.HandoverObservation{
+			Now: time.Since(started), Topology: t, HasLease: m.leases.Remaining() > 0,
+			NeedsHandover: membership.NeedsHandover(t, &m.record, m.store.Voters(), m.isLeader()),
+		})
+		if action == membership.HandoverRenew {
+			_ = m.proposeAnnouncement(ctx) // The announcement outlasts two failed renewals.
+		}
+		if action == membership.HandoverEnd || !wakeup.Sleep(ctx, handoverPollInterval) {
+			break
+		}
+	}
+	if count, _ := membership.CountSoleReplicas(m.topology(), m.record.ID); count != 0 {
+		m.logger.Warn("this node has the only copy of some partitions: they are offline until it is back",
+			"partitions", count)
+	}
+}
+
+// concludeHandover returns the report of a handover that has ended, and logs an incomplete one.
+func (m *member) concludeHandover(handover *membership.Handover, announced bool) *handoverReport {
+	t := m.topology() // Read it first. A partition is released before the topology shows its new primary.
+	report := &handoverReport{announced: announced, unreleased: handover.Unreleased(t, m.releases.snapshot())}
+	if err := report.err(); err != nil && announced {
+		m.logger.Warn("the handover was cut short", "error", err)
+	}
+	return report
+}
+
+// releaseLog holds the latest release of each primary role. It is safe for concurrent use.
+type releaseLog struct {
+	mu          sync.Mutex
+	byPartition map[int]membership.Release
+}
+
+// record notes that the hooks and writes of p have finished for the move with the given session.
+func (l *releaseLog) record(p *topology.Partition, session uint64) {
+	if p.Move == nil || p.Move.Session != session {
+		return // The move is over, and p may already have the epoch of its successor.
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byPartition == nil {
+		l.byPartition = make(map[int]membership.Release)
+	}
+	l.byPartition[p.Index] = membership.Release{Epoch: p.Epoch, Session: session}
+}
+
+// snapshot returns a copy of the releases, by partition.
+func (l *releaseLog) snapshot() map[int]membership.Release {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return maps.Clone(l.byPartition)
+}
+
+// reportDown gives up the Raft leadership and commits this node as down, so that its remaining
+// primary roles fail over immediately.
+func (m *member) reportDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, reportDownTimeout)
+	defer cancel()
+	if m.isLeader() {
+		m.transferLeadership(ctx)
+	}
+	_, err := m.propose(ctx, fsm.FailNode{
 		Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation, Reason: topology.DownStopped,
 	})
 	if err != nil {

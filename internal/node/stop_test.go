@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,99 +12,200 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestStopFromHooks: a hook may call back what ends its own node, and whoever
-// calls Stop meanwhile or afterwards returns as well.
-func TestStopFromHooks(t *testing.T) {
+// TestStop_FromHook checks that a hook can stop, drain or remove its own node without deadlock, and
+// that a later Stop returns too.
+func TestStop_FromHook(t *testing.T) {
 	calls := map[string]func(context.Context, *Node) error{
-		"Stop":          func(_ context.Context, c *Node) error { return c.Stop() },
-		"Leave":         func(ctx context.Context, c *Node) error { return c.Leave(ctx) },
-		"Drain":         func(ctx context.Context, c *Node) error { return c.Drain(ctx, c.ID(), nil) },
-		"RestartIntent": func(ctx context.Context, c *Node) error { return c.AnnounceRestart(ctx, time.Minute) },
+		"Stop":          func(_ context.Context, node *Node) error { return node.Stop() },
+		"Leave":         func(ctx context.Context, node *Node) error { return node.Leave(ctx) },
+		"Drain":         func(ctx context.Context, node *Node) error { return node.Drain(ctx, node.ID(), nil) },
+		"RestartIntent": func(ctx context.Context, node *Node) error { return node.AnnounceRestart(ctx, time.Minute) },
 	}
 	for name, call := range calls {
 		for _, kind := range []string{"transition", "lifecycle"} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				virtual(t, func(t *testing.T, l *lab) { stopFromHook(t, l, kind, call) })
+				simulate(t, func(t *testing.T, sim *simulation) { stopFromHook(t, sim, kind, call) })
 			})
 		}
 	}
 }
 
-func stopFromHook(t *testing.T, l *lab, kind string, call func(context.Context, *Node) error) {
-	nodes := l.cluster(t, 2)
-	c := create(t, l.place(config.Options{NodeID: "node-3", JoinAddr: nodes[0].httpAddr}))
-	began, returned := make(chan struct{}), make(chan struct{})
+func stopFromHook(t *testing.T, sim *simulation, kind string, call func(context.Context, *Node) error) {
+	nodes := sim.cluster(t, 2)
+	node := create(t, sim.place(config.Options{NodeID: "node-3", JoinAddr: nodes[0].httpAddr}))
+	entered, returned := make(chan struct{}), make(chan struct{})
 	var called atomic.Bool
 	hook := func() {
 		if called.Swap(true) {
-			<-returned // the application does one thing at a time
+			<-returned // simulates an application that serializes its hooks
 			return
 		}
-		close(began)
-		if err := call(context.Background(), c); err != nil {
+		close(entered)
+		if err := call(context.Background(), node); err != nil {
 			t.Logf("refused: %v", err)
 		}
 		close(returned)
 	}
 	if kind == "transition" {
-		c.OnTransition(func(context.Context, hooks.Transition) error { hook(); return nil })
+		node.OnTransition(func(context.Context, hooks.Transition) error { hook(); return nil })
 	} else {
-		hooks.On(c.lifecycle, func(hooks.RebalanceStart) { hook() })
+		hooks.On(node.Events(), func(hooks.RebalanceStart) { hook() })
 	}
-	if err := c.Start(); err != nil && !errors.Is(err, ErrLeft) { // its hook may have ended it by now
+	if err := node.Start(); err != nil && !errors.Is(err, ErrLeft) { // the hook may already have called Leave
 		t.Errorf("start: %v", err)
 	}
-	<-began
+	<-entered
 	select {
 	case <-returned:
 	case <-time.After(10 * time.Second):
 		t.Error("the call does not return")
 	}
-	endsInTime(t, c)
+	stopAndCheckDuration(t, node)
 	<-returned
 }
 
-// endsInTime stops a node.
-func endsInTime(t *testing.T, c *Node) {
+// stopAndCheckDuration stops the node, and fails the test if that takes ten seconds or more.
+func stopAndCheckDuration(t *testing.T, node *Node) {
 	t.Helper()
 	began := time.Now()
-	err := c.Stop()
+	err := node.Stop()
 	if took := time.Since(began); took >= 10*time.Second {
-		t.Errorf("%s took %v to stop: %v", c.ID(), took, err)
+		t.Errorf("%s took %v to stop: %v", node.ID(), took, err)
 	}
-	<-c.Done()
+	<-node.Done()
 }
 
-// TestStopTakesLessThanTenSeconds, whoever is silent: the other nodes, the
-// network, or hooks that never return.
-func TestStopTakesLessThanTenSeconds(t *testing.T) {
-	trouble := map[string]func(l *lab){
-		"none":      func(*lab) {},
-		"cut off":   func(l *lab) { l.network.Isolate("10.0.0.3") },
-		"no quorum": func(l *lab) { l.network.Isolate("10.0.0.1"); l.network.Isolate("10.0.0.2") },
-		"loss":      func(l *lab) { l.network.SetLoss(0.5) },
-		"delay":     func(l *lab) { l.network.SetDelay(300*time.Millisecond, 300*time.Millisecond) },
+// TestStop_TakesLessThanTenSeconds checks that Stop is bounded despite network faults and hooks that
+// never return.
+func TestStop_TakesLessThanTenSeconds(t *testing.T) {
+	faults := map[string]func(sim *simulation){
+		"none":      func(*simulation) {},
+		"isolated":  func(sim *simulation) { sim.network.Isolate("10.0.0.3") },
+		"no quorum": func(sim *simulation) { sim.network.Isolate("10.0.0.1"); sim.network.Isolate("10.0.0.2") },
+		"loss":      func(sim *simulation) { sim.network.SetLoss(0.5) },
+		"delay":     func(sim *simulation) { sim.network.SetDelay(300*time.Millisecond, 300*time.Millisecond) },
 	}
-	for name, begin := range trouble {
+	for name, inject := range faults {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, func(t *testing.T, l *lab) {
-				nodes := l.cluster(t, 3)
-				for _, c := range nodes {
+			simulate(t, func(t *testing.T, sim *simulation) {
+				nodes := sim.cluster(t, 3)
+				for _, node := range nodes {
 					release := make(chan struct{})
 					t.Cleanup(func() { close(release) })
-					c.OnTransition(func(context.Context, hooks.Transition) error { <-release; return nil })
+					node.OnTransition(func(context.Context, hooks.Transition) error { <-release; return nil })
 				}
-				begin(l)
+				inject(sim)
 				time.Sleep(time.Second)
 				var stops sync.WaitGroup
-				for _, c := range nodes {
-					stops.Go(func() { endsInTime(t, c) })
+				for _, node := range nodes {
+					stops.Go(func() { stopAndCheckDuration(t, node) })
 					time.Sleep(2 * time.Second)
 				}
 				stops.Wait()
 			})
 		})
 	}
+}
+
+// flushingNode is a node whose hook takes a fixed time to flush a partition when the primary role is revoked.
+type flushingNode struct {
+	*Node
+	primaries         int // the number of primary roles before the node stops
+	flushed, canceled atomic.Int32
+}
+
+// newFlushingNode forms a cluster of three nodes, and adds the hook to the last one.
+func newFlushingNode(t *testing.T, sim *simulation, partitions int, flush time.Duration) *flushingNode {
+	nodes := formCluster(t, 3, func(o config.Options) config.Options {
+		o.Config = &topology.Config{PartitionCount: partitions}
+		return sim.place(o)
+	})
+	f := &flushingNode{Node: nodes[2]}
+	f.primaries, _ = f.Topology().ReplicaCounts(f.ID())
+	f.OnTransition(func(ctx context.Context, transition hooks.Transition) error {
+		if transition.After != topology.RoleRevoked {
+			return nil
+		}
+		select {
+		case <-time.After(flush):
+			f.flushed.Add(1)
+			return nil
+		case <-ctx.Done():
+			f.canceled.Add(1)
+			return ctx.Err()
+		}
+	})
+	return f
+}
+
+// TestShutdown_WaitsForSlowHooks checks that a handover outlasts the timeouts of Stop, of a move and of the
+// node's announcement, even if the hooks have to queue.
+func TestShutdown_WaitsForSlowHooks(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		node := newFlushingNode(t, sim, 64, 12*time.Second)
+		if err := node.Shutdown(t.Context()); err != nil {
+			t.Errorf("Shutdown = %v, want nil", err)
+		}
+		flushed, canceled := int(node.flushed.Load()), node.canceled.Load()
+		if flushed != node.primaries || canceled > 0 {
+			t.Errorf("%d of %d partitions were flushed, and %d flushes were canceled",
+				flushed, node.primaries, canceled)
+		}
+	})
+}
+
+// TestShutdown_ReportsUnflushedPartitions checks that each way to cut a handover short is reported.
+func TestShutdown_ReportsUnflushedPartitions(t *testing.T) {
+	for name, stop := range map[string]func(*testing.T, *simulation, *Node) error{
+		"Stop": func(_ *testing.T, _ *simulation, node *Node) error { return node.Stop() },
+		"deadline": func(t *testing.T, _ *simulation, node *Node) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			err := node.Shutdown(ctx)
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Shutdown = %v, want it to wait until the deadline", err)
+			}
+			return err
+		},
+		"concurrent Stop": func(t *testing.T, _ *simulation, node *Node) error {
+			time.AfterFunc(time.Second, func() { _ = node.Stop() })
+			return node.Shutdown(t.Context())
+		},
+		"network partition": func(t *testing.T, sim *simulation, node *Node) error {
+			time.AfterFunc(time.Second, func() { sim.network.Isolate("10.0.0.3") })
+			return node.Shutdown(t.Context())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, sim *simulation) {
+				node := newFlushingNode(t, sim, 16, time.Hour)
+				err := stop(t, sim, node.Node)
+				want := fmt.Sprintf("%d partitions fail over", node.primaries)
+				if !errors.Is(err, ErrShutdownIncomplete) || !strings.Contains(err.Error(), want) {
+					t.Errorf("got %v, want ErrShutdownIncomplete with %q", err, want)
+				}
+				<-node.Done()
+			})
+		})
+	}
+}
+
+// TestShutdown_WholeCluster checks that Shutdown needs no deadline when no node remains to take over.
+func TestShutdown_WholeCluster(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		var stops sync.WaitGroup
+		for _, node := range sim.cluster(t, 3) {
+			stops.Go(func() {
+				if err := node.Shutdown(ctx); errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("%s: %v", node.ID(), err)
+				}
+			})
+		}
+		stops.Wait()
+	})
 }

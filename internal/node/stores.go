@@ -6,150 +6,223 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// store is what the application keeps in DataDir.
-type store struct {
-	self any
-	open func(config.Options) error
-	run  func(context.Context) error
+// maxStoreNameBytes is the maximum length of a store's name in bytes.
+const maxStoreNameBytes = 128
+
+// legacyLogPrefix starts the store name of a replica.Log, which only the first table engine had.
+const legacyLogPrefix = "log-"
+
+// Store describes application data that opens and closes together with the node.
+// Package clusterkit documents the functions in its Store interface and the optional interfaces.
+type Store struct {
+	// Name identifies the store in backups.
+	Name string
+	// Value is the result of LookupStore. The node does not use it otherwise.
+	Value any
+
+	// Open and Run are required.
+	Open func(config.Options) error
+	Run  func(context.Context) error
+
+	// Export and Import are nil if backups do not include the store.
+	Export func(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
+	Import func(ctx context.Context, chunk json.RawMessage) error
+	// Collect is nil if the store has no metrics.
+	Collect func(chan<- prometheus.Metric)
+	// TableReport is nil unless the store holds the tables of package replica.
+	TableReport func(context.Context) (topology.TableReport, error)
+	// ReplicatedNames is nil if the store has no data sets that every node must have.
+	ReplicatedNames func() []string
+	// ServeKeys is nil unless the store holds the node's tables. See the method of that name in package http.
+	ServeKeys func(w http.ResponseWriter, r *http.Request, table string) error
+	// FinishCopy, if set, is called repeatedly once all hooks have succeeded for the session of a local learner.
+	// If it returns true, the store marks the learner as in-sync later, and the node does not. It must not block.
+	FinishCopy func(partition int, session uint64) bool
 }
 
-// Attach has a store live with the node, and returns the one of its type that does.
-func (n *Node) Attach(self any, open func(config.Options) error, run func(context.Context) error) any {
+// RegisterStore adds a store that Start opens. It fails if the name is invalid or taken, or if
+// the node has started or stopped.
+func (n *Node) RegisterStore(store Store) error {
+	// A backup cursor has the form "name/cursor", so a name cannot contain a slash.
+	if store.Name == "" || len(store.Name) > maxStoreNameBytes || strings.Contains(store.Name, "/") {
+		return fmt.Errorf("%w: store name %q: use 1 to %d bytes and no slash",
+			topology.ErrInvalid, store.Name, maxStoreNameBytes)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, s := range n.stores {
-		if reflect.TypeOf(s.self) == reflect.TypeOf(self) {
-			return s.self
-		}
+	current := n.lifecycle.state()
+	switch {
+	case current.wasStopCalled():
+		return fmt.Errorf("%w: cannot register store %q", ErrStopped, store.Name)
+	case current != stateNew:
+		return fmt.Errorf("%w: cannot register store %q: call RegisterStore before Start", ErrStarted, store.Name)
+	case indexOfStore(n.stores, store.Name) >= 0:
+		return fmt.Errorf("%w: store %q is already registered: use another name", topology.ErrConflict, store.Name)
 	}
-	if !n.started {
-		n.stores = append(n.stores, store{self, open, run})
-	}
-	return self
+	n.stores = append(n.stores, store)
+	return nil
 }
 
-func (n *Node) attached() []store {
+// LookupStore returns the Value of the named store, or nil if there is no such store.
+func (n *Node) LookupStore(name string) any {
+	stores := n.registeredStores()
+	if i := indexOfStore(stores, name); i >= 0 {
+		return stores[i].Value
+	}
+	return nil
+}
+
+// indexOfStore returns the index of the named store, or -1.
+func indexOfStore(stores []Store, name string) int {
+	return slices.IndexFunc(stores, func(store Store) bool { return store.Name == name })
+}
+
+// registeredStores returns the stores in the order of their registration. The caller must not
+// modify the result.
+func (n *Node) registeredStores() []Store {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stores
 }
 
-// Gauges sends how the stores are that say so: package replica's.
-func (n *Node) Gauges(send func(name, help, store string, value float64)) {
-	for _, s := range n.attached() {
-		if g, ok := s.self.(interface {
-			Gauges(send func(name, help, store string, value float64))
-		}); ok {
-			g.Gauges(send)
+// Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.
+func (n *Node) Tables(ctx context.Context) (topology.TableReport, error) {
+	for _, store := range n.registeredStores() {
+		if store.TableReport != nil {
+			return store.TableReport(ctx)
 		}
 	}
+	return topology.NewTableReport(), nil
 }
 
-// replicated returns the names of the stores that every node must have: package replica's.
-func (n *Node) replicated() (names []string) {
-	for _, s := range n.attached() {
-		if r, ok := s.self.(interface{ Stores() []string }); ok {
-			names = append(names, r.Stores()...)
+// ServeKeys passes an authorized HTTP request to the store that holds the tables.
+func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
+	for _, store := range n.registeredStores() {
+		if store.ServeKeys != nil {
+			return store.ServeKeys(w, r, table)
+		}
+	}
+	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
+}
+
+// replicatedStoreNames returns the sorted names of the data sets that every node must have.
+func (n *Node) replicatedStoreNames() []string {
+	var names []string
+	for _, store := range n.registeredStores() {
+		if store.ReplicatedNames != nil {
+			names = append(names, store.ReplicatedNames()...)
 		}
 	}
 	slices.Sort(names)
 	return names
 }
 
-// readBegun finds the stores that have begun: each leaves a file of its name. It is an error if the program
-// lacks one, whose copies would fall behind, and pass for in-sync when it is back.
-func (n *Node) readBegun() error {
-	marks, err := os.ReadDir(filepath.Join(n.config.DataDir, "stores"))
+// readStoreMarkers finds the replicated data sets that DataDir holds. Each one creates a marker
+// file when the cluster enables it. The program must declare all of them. Otherwise the local
+// replicas would miss writes while the cluster still counts them as in-sync.
+func (n *Node) readStoreMarkers() error {
+	markers, err := os.ReadDir(filepath.Join(n.config.DataDir, "stores"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	for _, mark := range marks {
-		if name := mark.Name(); !slices.Contains(n.replicated(), name) {
+	declared := n.replicatedStoreNames()
+	for _, marker := range markers {
+		name := marker.Name()
+		switch {
+		case slices.Contains(declared, name):
+			n.storesOnDisk = append(n.storesOnDisk, name)
+		case strings.HasPrefix(name, legacyLogPrefix):
+			return fmt.Errorf("clusterkit: DataDir %s has the replica.Log %q of the first table engine, and nothing "+
+				"was changed: with the old program, copy the Log's data to a table, remove the Log, and run "+
+				"\"clusterkit backup\"; then start a new cluster with empty DataDirs, and run "+
+				"\"clusterkit restore --legacy\"", n.config.DataDir, strings.TrimPrefix(name, legacyLogPrefix))
+		default:
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
-				"or its log before Start; to give it up, stop all nodes and delete %[2]s and stores/%[2]s in each "+
+				"or register it before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
 				"DataDir", n.config.DataDir, name)
 		}
-		n.begun = append(n.begun, mark.Name())
 	}
 	return nil
 }
 
-// openStores opens what was attached, and has it run. DataDir must be this process's.
+// openStores opens and starts the registered stores. The caller must have locked DataDir.
 func (n *Node) openStores() error {
-	if err := n.readBegun(); err != nil {
+	if err := n.readStoreMarkers(); err != nil {
 		return err
 	}
-	for _, s := range n.attached() {
-		o := n.config.Options
-		o.Logger = n.logger
-		if err := s.open(o); err != nil {
-			return fmt.Errorf("clusterkit: open what is attached to the node: %w", err)
+	options := n.config.Options
+	options.Logger = n.logger
+	for _, store := range n.registeredStores() {
+		if err := store.Open(options); err != nil {
+			return fmt.Errorf("clusterkit: open store %q: %w", store.Name, err)
 		}
-		n.task(fmt.Sprintf("%T", s.self), s.run)
+		n.startTask(store.Name, store.Run)
 	}
 	return nil
 }
 
-// archive is an attached store whose data belongs into a backup.
-type archive interface {
-	Export(ctx context.Context, from string) (piece json.RawMessage, next string, err error)
-	Import(ctx context.Context, piece json.RawMessage) error
+// backupStores returns the stores that backups include. They are sorted by name, so that all
+// nodes export them in the same order.
+func (n *Node) backupStores() []Store {
+	stores := slices.Clone(n.registeredStores())
+	stores = slices.DeleteFunc(stores, func(store Store) bool { return store.Export == nil })
+	slices.SortFunc(stores, func(a, b Store) int { return strings.Compare(a.Name, b.Name) })
+	return stores
 }
 
-// archives returns the attached ones by the names of their types, which are the same on all nodes.
-func (n *Node) archives() map[string]archive {
-	all := make(map[string]archive)
-	for _, s := range n.attached() {
-		if a, ok := s.self.(archive); ok {
-			all[strings.TrimPrefix(fmt.Sprintf("%T", s.self), "*")] = a
+// Export returns the chunk of a backup that starts at cursor. The cursor is "" for the first
+// chunk. Otherwise it is the name of a store, a slash, and that store's own cursor.
+func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, error) {
+	name, storeCursor, _ := strings.Cut(cursor, "/")
+	stores := n.backupStores()
+	if name == "" {
+		if len(stores) == 0 {
+			return ckhttp.BackupChunk{}, nil
 		}
+		name = stores[0].Name
 	}
-	return all
-}
-
-// Export returns the piece of a backup that begins somewhere: one store follows the other.
-func (n *Node) Export(ctx context.Context, from string) (ckhttp.Piece, error) {
-	name, from, _ := strings.Cut(from, "/")
-	all := n.archives()
-	names := slices.Sorted(maps.Keys(all))
-	i := slices.IndexFunc(names, func(one string) bool { return name == "" || one == name })
+	i := indexOfStore(stores, name)
 	if i < 0 {
-		return ckhttp.Piece{}, unarchived(name)
+		return ckhttp.BackupChunk{}, noBackupStoreError(name)
 	}
-	data, next, err := all[names[i]].Export(ctx, from)
-	p := ckhttp.Piece{Store: names[i], Data: data}
+	data, next, err := stores[i].Export(ctx, storeCursor)
+	chunk := ckhttp.BackupChunk{Store: name, Data: data}
 	switch {
 	case next != "":
-		p.Next = p.Store + "/" + next
-	case i+1 < len(names):
-		p.Next = names[i+1] + "/"
+		chunk.Next = name + "/" + next
+	case i+1 < len(stores):
+		chunk.Next = stores[i+1].Name + "/"
 	}
-	return p, err
+	return chunk, err
 }
 
-// Import puts a piece of a backup back.
-func (n *Node) Import(ctx context.Context, p ckhttp.Piece) error {
-	if a, ok := n.archives()[p.Store]; ok {
-		return a.Import(ctx, p.Data)
+// Import restores one chunk of a backup.
+func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
+	if chunk.Store == "" {
+		return nil // Export returns such a chunk on a node without backup stores.
 	}
-	return unarchived(p.Store)
+	stores := n.backupStores()
+	i := indexOfStore(stores, chunk.Store)
+	if i < 0 {
+		return noBackupStoreError(chunk.Store)
+	}
+	return stores[i].Import(ctx, chunk.Data)
 }
 
-func unarchived(name string) error {
-	if name == "" {
-		return nil
-	}
-	return fmt.Errorf("%w: the program of this node keeps no %s: ask one that does", topology.ErrNotFound, name)
+func noBackupStoreError(name string) error {
+	return fmt.Errorf("%w: this node has no backup store %q: use a node whose program registers it",
+		topology.ErrNotFound, name)
 }

@@ -5,73 +5,86 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/skshohagmiah/clusterkit/internal/peer"
-	"github.com/skshohagmiah/clusterkit/internal/streams"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// ListenStream accepts the streams that nodes open by DialStream for a protocol.
+// ListenStream returns a listener for the streams that other nodes open with DialStream.
+// It returns topology.ErrConflict if the protocol already has a listener.
 func (n *Node) ListenStream(protocol string) (net.Listener, error) {
-	return listen(&n.streams, protocol)
+	return listenForProtocol(&n.peerStreams, protocol)
 }
 
-// ListenClients accepts those that programs outside the cluster open at HTTPAddr.
+// ListenClients is like ListenStream for the streams that programs outside the cluster open at HTTPAddr.
 func (n *Node) ListenClients(protocol string) (net.Listener, error) {
-	return listen(&n.clients, protocol)
+	return listenForProtocol(&n.clientStreams, protocol)
 }
 
-// Take greets one of them: who speaks was asked by the HTTP API.
-func (n *Node) Take(conn net.Conn) {
-	n.clients.Take(n.ctx, conn, n.config.NodeID, func(net.Conn, string) error { return nil })
+// AcceptStream performs the stream handshake on a client's connection, and passes it to the protocol's
+// listener. The connection must carry its authenticated client; see access.OfConn.
+func (n *Node) AcceptStream(conn net.Conn) {
+	if access.OfConn(conn) == nil {
+		_ = conn.Close() // Without a client, the stream would have the rights of a node.
+		return
+	}
+	n.clientStreams.ServeConn(n.ctx, conn, n.config.NodeID, func(net.Conn, string) error { return nil })
 }
 
-func listen(from *streams.Switch, protocol string) (net.Listener, error) {
-	if err := checkProtocol(protocol); err != nil {
+// listenForProtocol registers a listener with a stream multiplexer.
+func listenForProtocol(mux *streams.Mux, protocol string) (net.Listener, error) {
+	if err := validateProtocol(protocol); err != nil {
 		return nil, err
 	}
-	l, ok := from.Listen(protocol)
+	l, ok := mux.Listen(protocol)
 	if !ok {
-		return nil, fmt.Errorf("%w: this node listens for streams of %q already: Close that listener first",
+		return nil, fmt.Errorf("%w: this node already listens for streams of %q: Close that listener first",
 			topology.ErrConflict, protocol)
 	}
 	return l, nil
 }
 
-// DialStream opens a stream to a node whose program listens for the protocol.
+// DialStream opens a stream to a node that has called ListenStream for the protocol.
 func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*streams.Stream, error) {
-	if err := checkProtocol(protocol); err != nil {
+	if err := validateProtocol(protocol); err != nil {
 		return nil, err
 	}
-	v, m := n.view.Load(), n.member.Load()
-	if v == nil || m == nil {
+	t := n.Topology()
+	m := n.member.Load()
+	if !t.Bootstrapped() || m == nil {
 		return nil, ErrNotReady
 	}
-	to := v.topology.Node(nodeID)
-	if to == nil {
-		return nil, fmt.Errorf("%w: there is no node %q: see Snapshot for those there are", topology.ErrNotFound,
-			nodeID)
+	target := t.Node(nodeID)
+	if target == nil {
+		return nil, fmt.Errorf("%w: there is no node %q: Snapshot lists the nodes", topology.ErrNotFound, nodeID)
 	}
-	addr, _ := m.resolve(to.UUID) // known: the node is registered
-	ctx, cancel := context.WithTimeout(ctx, streams.Within)
+	addr, _ := m.resolveRaftAddr(target.UUID) // A registered node always has an address.
+	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
 	defer cancel()
 	conn, err := m.port.Dial(ctx, peer.App, addr)
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: %w", protocol, nodeID, err)
 	}
-	if err := m.port.Far(conn).SpeaksFor(nodeID); err != nil {
+	if err := m.port.RemoteCaller(conn).Authorize(nodeID); err != nil {
 		_ = conn.Close()
-		// Not wrapped: gossip has led astray, and another try may find the node.
+		// Do not wrap err, which is a permanent error. The address from gossip may be stale,
+		// so a retry can succeed.
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: at %s %v", protocol, nodeID, addr, err)
 	}
-	s, err := streams.Greet(ctx, conn, protocol, m.record.ID, nodeID)
+	stream, err := streams.Open(ctx, conn, protocol, m.record.ID, nodeID)
 	if err != nil {
 		return nil, fmt.Errorf("clusterkit: stream of %q to %s: %w", protocol, nodeID, err)
 	}
-	return s, nil
+	return stream, nil
 }
 
-func checkProtocol(name string) error {
-	if len(name) == 0 || len(name) > 64 {
+// maxProtocolBytes is the maximum length of a protocol name.
+const maxProtocolBytes = 64
+
+// validateProtocol checks the length of a protocol name.
+func validateProtocol(name string) error {
+	if len(name) == 0 || len(name) > maxProtocolBytes {
 		return fmt.Errorf("%w: the protocol %q has %d bytes: use 1 to 64", topology.ErrInvalid, name, len(name))
 	}
 	return nil

@@ -10,27 +10,26 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/peer"
-	"github.com/skshohagmiah/clusterkit/internal/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// TestStreams: nodes speak HTTP to each other over the cluster port, and know who asks.
-func TestStreams(t *testing.T) {
+func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {
 	t.Parallel()
-	virtual(t, func(t *testing.T, l *lab) {
-		nodes := l.cluster(t, 3)
+	simulate(t, func(t *testing.T, sim *simulation) {
+		nodes := sim.cluster(t, 3)
 		listener, err := nodes[1].ListenStream("api")
 		if err != nil {
 			t.Fatal(err)
 		}
-		type who struct{}
+		type callerKey struct{}
 		server := &http.Server{
 			ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-				return context.WithValue(ctx, who{}, c.(*streams.Stream).NodeID())
+				return context.WithValue(ctx, callerKey{}, c.(*streams.Stream).NodeID())
 			},
 			Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.WriteString(w, "hello "+r.Context().Value(who{}).(string))
+				_, _ = io.WriteString(w, "hello "+r.Context().Value(callerKey{}).(string))
 			}),
 		}
 		served := make(chan error)
@@ -45,7 +44,7 @@ func TestStreams(t *testing.T) {
 		}
 		body, err := io.ReadAll(resp.Body)
 		if want := "hello " + nodes[2].ID(); string(body) != want || err != nil {
-			t.Errorf("%q, %v, want %q", body, err, want)
+			t.Errorf("response body = %q, %v; want %q", body, err, want)
 		}
 		_ = resp.Body.Close()
 		transport.CloseIdleConnections()
@@ -53,29 +52,31 @@ func TestStreams(t *testing.T) {
 		if _, err := nodes[1].ListenStream("api"); !errors.Is(err, topology.ErrConflict) {
 			t.Errorf("a second listener: %v, want ErrConflict", err)
 		}
-		if _, err := nodes[0].DialStream(t.Context(), "nobody", "api"); !errors.Is(err, topology.ErrInvalid) {
-			t.Errorf("a node that is none: %v, want ErrInvalid", err)
+		if _, err := nodes[0].DialStream(t.Context(), "unknown", "api"); !errors.Is(err, topology.ErrInvalid) {
+			t.Errorf("DialStream to an unknown node = %v, want ErrInvalid", err)
 		}
 		if _, err := nodes[0].DialStream(t.Context(), nodes[2].ID(), "api"); err == nil ||
 			!strings.Contains(err.Error(), "does not listen") {
-			t.Errorf("a node that does not listen: %v", err)
+			t.Errorf("DialStream to a node with no listener = %v, want a refusal", err)
 		}
 		if err := nodes[1].Stop(); err != nil {
 			t.Error(err)
 		}
 		if err := <-served; !errors.Is(err, net.ErrClosed) {
-			t.Errorf("the node has stopped, and its server says %v, want net.ErrClosed", err)
+			t.Errorf("Serve after Stop = %v, want net.ErrClosed", err)
 		}
 		_ = server.Close()
 	})
 }
 
-// TestStreamsProveWhoSpeaks: a certificate for one NodeID opens no stream in the
-// name of another.
-func TestStreamsProveWhoSpeaks(t *testing.T) { virtual(t, proveWhoSpeaks) }
+// TestStreams_RejectImpersonation checks that a node cannot open a stream under another NodeID than
+// the one in its certificate.
+func TestStreams_RejectImpersonation(t *testing.T) {
+	simulate(t, testStreamsRejectImpersonation)
+}
 
-func proveWhoSpeaks(t *testing.T, l *lab) {
-	_, nodes := l.secured(t, 2, config.HTTPSMutual)
+func testStreamsRejectImpersonation(t *testing.T, sim *simulation) {
+	_, nodes := sim.startTLSCluster(t, 2, config.HTTPSMutual)
 	listener, err := nodes[1].ListenStream("x")
 	if err != nil {
 		t.Fatal(err)
@@ -87,14 +88,14 @@ func proveWhoSpeaks(t *testing.T, l *lab) {
 			_ = conn.Close()
 		}
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	conn, err := nodes[0].member.Load().port.Dial(ctx, peer.App, nodes[1].member.Load().record.RaftAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := streams.Greet(ctx, conn, "x", "node-2", "node-2"); !errors.Is(err, streams.ErrNotTaken) {
-		t.Errorf("node-1 says that it is node-2: %v, want ErrNotTaken", err)
+	if _, err := streams.Open(ctx, conn, "x", "node-2", "node-2"); !errors.Is(err, streams.ErrRejected) {
+		t.Errorf("node-1 claiming to be node-2: %v, want ErrRejected", err)
 	}
 	s, err := nodes[0].DialStream(ctx, "node-2", "x")
 	if err != nil {

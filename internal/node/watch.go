@@ -5,81 +5,47 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/skshohagmiah/clusterkit/internal/history"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// remembered is how many topologies are kept for who watches.
-const remembered = 1024
+// historyLength is how many published topologies a node keeps for watchers.
+const historyLength = 1024
 
-// Topology returns the topology that this node has applied last.
-func (b *base) Topology() *topology.Topology {
-	if v := b.view.Load(); v != nil {
-		return v.topology
-	}
-	return &topology.Topology{}
-}
-
-// History has the topologies that are remembered.
+// History returns the recently published topologies.
 func (n *Node) History() *history.History { return &n.history }
 
-// Subscribe returns a channel that is woken after each change of the topology or of this
-// node's lease, and the function that ends the subscription.
-func (b *base) Subscribe() (<-chan struct{}, func()) { return b.published.Subscribe() }
-
-// until returns nil when done, which is asked again after each change of the topology or of
-// this node's lease; otherwise done's error, that of ctx, or ErrStopped.
-func (b *base) until(ctx context.Context, done func() (bool, error)) error {
-	published, cancel := b.published.Subscribe()
-	defer cancel()
-	for {
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-		select {
-		case <-published:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-b.ctx.Done():
-			return ErrStopped
-		}
-	}
-}
-
-// WaitVersion returns nil once this node has applied the given version of the topology.
-func (b *base) WaitVersion(ctx context.Context, version uint64) error {
-	return b.until(ctx, func() (bool, error) {
-		t := b.Topology()
-		return t.Founded() && t.Version >= version, nil
-	})
-}
-
-// Watch returns the updates after a version.
-func (n *Node) Watch(ctx context.Context, from uint64) iter.Seq2[topology.Update, error] {
+// Watch yields the topology updates that follow fromVersion. Version 0 is an empty topology.
+// One update can span several versions. Watch yields ErrCompacted if fromVersion is no longer in the
+// history. The sequence ends without an error when ctx is done or the node stops.
+func (n *Node) Watch(ctx context.Context, fromVersion uint64) iter.Seq2[topology.Update, error] {
 	return func(yield func(topology.Update, error) bool) {
-		var seen, now *topology.Topology
-		news := func() (bool, error) {
-			now = n.Topology()
-			if seen == nil && now.Founded() {
-				if seen = n.history.Recall(from); from == 0 {
-					seen = &topology.Topology{} // what was before all
+		var before, after *topology.Topology // before is nil until the starting version is found
+		hasUpdate := func() (bool, error) {
+			after = n.Topology()
+			if before == nil && after.Bootstrapped() {
+				if fromVersion == 0 {
+					before = &topology.Topology{}
+				} else {
+					before = n.history.Get(fromVersion)
 				}
-				if seen == nil && from < now.Version {
+				if before == nil && fromVersion < after.Version {
 					return false, ErrCompacted
 				}
 			}
-			return seen != nil && now.Version > seen.Version, nil
+			return before != nil && after.Version > before.Version, nil
 		}
 		for {
-			err := n.until(ctx, news)
-			if errors.Is(err, ErrCompacted) {
-				yield(topology.Update{}, err)
-			}
-			if err != nil ||
-				!yield(topology.Update{Before: seen, After: now, Changes: topology.Diff(seen, now)}, nil) {
+			if err := n.WaitUntil(ctx, hasUpdate); err != nil {
+				if errors.Is(err, ErrCompacted) {
+					yield(topology.Update{}, err)
+				}
 				return
 			}
-			seen = now
+			if !yield(topology.Update{Before: before, After: after, Changes: topology.Diff(before, after)}, nil) {
+				return
+			}
+			before = after
 		}
 	}
 }

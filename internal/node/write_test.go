@@ -9,170 +9,183 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// ownerOf returns the owner of the key, and another node.
+// ownerOf returns the primary of the key, another node, and the key's partition.
 func ownerOf(t *testing.T, nodes []*Node, key string) (owner, other *Node, p *topology.Partition) {
 	t.Helper()
-	for _, c := range nodes {
-		q, err := c.GetPartition(key)
+	for _, node := range nodes {
+		partition, err := node.GetPartition(key)
 		switch {
 		case err != nil:
 			t.Fatal(err)
-		case c.IsPrimary(q):
-			owner, p = c, q
+		case node.IsPrimary(partition):
+			owner, p = node, partition
 		default:
-			other = c
+			other = node
 		}
 	}
 	if owner == nil {
-		t.Fatal("nobody owns " + key)
+		t.Fatal("no node owns " + key)
 	}
 	return owner, other, p
 }
 
-// hold begins a write that goes on until release is called.
-func hold(t *testing.T, c *Node, key string) (release func() error) {
+// startBlockedWrite starts a write that stays in flight until release is called.
+func startBlockedWrite(t *testing.T, node *Node, key string) (release func() error) {
 	t.Helper()
-	released, ended := make(chan struct{}), make(chan error, 1)
+	released, result := make(chan struct{}), make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		ended <- c.Write(t.Context(), key, func(context.Context, Owned) error { <-released; return nil })
+		result <- node.Write(t.Context(), key, func(context.Context, Owned) error { <-released; return nil })
 	})
 	synctest.Wait()
-	return func() error { close(released); writing.Wait(); return <-ended }
+	return func() error { close(released); writing.Wait(); return <-result }
 }
 
-// TestAMoveWaitsForWrites: nobody else owns a partition while a write of its
-// owner is under way, and what comes next is told where to go.
-func TestAMoveWaitsForWrites(t *testing.T) { virtual(t, moveWaits) }
+// TestWrite_DelaysHandover checks that a partition gets no new primary while a write is in flight, and
+// that the old primary redirects new writes.
+func TestWrite_DelaysHandover(t *testing.T) {
+	simulate(t, testWriteDelaysHandover)
+}
 
-func moveWaits(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testWriteDelaysHandover(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
-	release := hold(t, owner, "k")
+	release := startBlockedWrite(t, owner, "k")
 	if err := owner.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
 	if now := other.Topology().Partitions[p.Index]; now.Epoch != p.Epoch || other.IsPrimary(now) {
-		t.Errorf("the partition was handed over while a write is under way: %+v", now)
+		t.Errorf("the partition was handed over with a write in flight: %+v", now)
 	}
 	if owner.IsPrimary(p) || owner.GetPrimary(p) != nil {
-		t.Error("a primary that hands over is to be asked still")
+		t.Error("the old primary is still reported as primary during the handover")
 	}
-	for _, handed := range []bool{false, true} { // what comes meanwhile waits at the next owner
+	for _, handedOver := range []bool{false, true} { // during the handover, writes wait at the new primary
 		err := owner.Write(t.Context(), "k", func(context.Context, Owned) error { t.Error("two owners"); return nil })
-		not, ok := errors.AsType[*topology.NotPrimaryError](err)
-		if !ok || !errors.Is(err, topology.ErrNotPrimary) || not.Primary == nil || not.Primary.ID != other.ID() {
-			t.Fatalf("the old owner, handed over %v, says %v", handed, err)
+		redirect, ok := errors.AsType[*topology.NotPrimaryError](err)
+		if !ok || !errors.Is(err, topology.ErrNotPrimary) ||
+			redirect.Primary == nil || redirect.Primary.ID != other.ID() {
+			t.Fatalf("Write on the old primary (handed over: %v) = %v, want a redirect", handedOver, err)
 		}
-		if err := other.WaitVersion(t.Context(), not.Version); err != nil {
+		if err := other.WaitVersion(t.Context(), redirect.Version); err != nil {
 			t.Fatal(err)
 		}
-		if !handed {
+		if !handedOver {
 			time.AfterFunc(time.Second, func() {
 				if err := release(); err != nil {
-					t.Errorf("the write that the move has waited for: %v", err)
+					t.Errorf("the write that delayed the handover: %v", err)
 				}
 			})
 		}
 		if err := other.Write(t.Context(), "k", func(context.Context, Owned) error { return nil }); err != nil {
-			t.Errorf("the new owner, which knows as much: %v", err)
+			t.Errorf("Write on the new primary: %v", err)
 		}
 	}
 }
 
-// TestAWriteThatHangsIsGivenUp: a move does not wait for ever, and then the
-// write does not succeed.
-func TestAWriteThatHangsIsGivenUp(t *testing.T) { virtual(t, hangingWrite) }
+// TestWrite_UnknownOutcomeAfterHandoverTimeout checks that a move does not wait forever for a blocked
+// write, and that the write then does not report success.
+func TestWrite_UnknownOutcomeAfterHandoverTimeout(t *testing.T) {
+	simulate(t, testWriteUnknownOutcomeAfterHandoverTimeout)
+}
 
-func hangingWrite(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 2)
+func testWriteUnknownOutcomeAfterHandoverTimeout(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 2)
 	owner, other, p := ownerOf(t, nodes, "k")
-	release := hold(t, owner, "k")
+	release := startBlockedWrite(t, owner, "k")
 	if err := owner.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
-	await(t, other, "the new owner", func(top *topology.Topology) bool {
-		return top.Partitions[p.Index].Epoch > p.Epoch
+	awaitTopology(t, other, "the new owner", func(topo *topology.Topology) bool {
+		return topo.Partitions[p.Index].Epoch > p.Epoch
 	})
 	if err := release(); !errors.Is(err, topology.ErrUnknown) {
-		t.Errorf("a write that had another owner beside it: %v", err)
+		t.Errorf("Write that outlasted the handover = %v, want ErrUnknown", err)
 	}
 }
 
-// TestAReplicaThatDoesNotAnswer is taken out of the in-sync set before the write
-// is acknowledged, and copies anew.
-func TestAReplicaThatDoesNotAnswer(t *testing.T) { virtual(t, silentReplica) }
+// TestReplicate_EvictsUnresponsiveReplica checks that an unresponsive replica leaves the in-sync set
+// before the write is acknowledged, and then copies the partition again.
+func TestReplicate_EvictsUnresponsiveReplica(t *testing.T) {
+	simulate(t, testReplicateEvictsUnresponsiveReplica)
+}
 
-func silentReplica(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testReplicateEvictsUnresponsiveReplica(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, _, p := ownerOf(t, nodes, "k")
-	var silent string
+	var unresponsiveID string
 	began := time.Now()
 	err := owner.Write(t.Context(), "k", func(ctx context.Context, o Owned) error {
-		silent = o.Replicas[0].ID
+		unresponsiveID = o.Replicas[0].ID
 		return o.Replicate(ctx, func(ctx context.Context, n topology.Node) error {
-			if n.ID == silent {
+			if n.ID == unresponsiveID {
 				<-ctx.Done()
 				return ctx.Err()
 			}
 			return nil
 		})
 	})
-	if err != nil || time.Since(began) < replicaWait {
-		t.Errorf("acknowledged after %v: %v", time.Since(began), err)
+	if err != nil || time.Since(began) < ownership.ReplicaTimeout {
+		t.Errorf("Write = %v after %v, want nil after at least ReplicaTimeout", err, time.Since(began))
 	}
-	before, after := p.Replica(silent), owner.Topology().Partitions[p.Index].Replica(silent)
+	before, after := p.Replica(unresponsiveID), owner.Topology().Partitions[p.Index].Replica(unresponsiveID)
 	if after.Session == before.Session {
-		t.Errorf("the write was acknowledged, and %s can become primary without it: %+v", silent, after)
+		t.Errorf("the write was acknowledged, and %s can become primary without it: %+v", unresponsiveID, after)
 	}
-	await(t, owner, "the replica to have copied again", func(top *topology.Topology) bool { return healthy(top, 3) })
+	awaitTopology(t, owner, "the replica to have copied again", func(topo *topology.Topology) bool {
+		return healthy(topo, 3)
+	})
 }
 
-// TestWithoutALeaseNobodyForwardsToHimself: a node that is cut off knows of no
-// other owner, and says that nobody can be asked.
-func TestWithoutALeaseNobodyForwardsToHimself(t *testing.T) { virtual(t, cutOff) }
+// TestWrite_NoSelfRedirectWithoutLease checks that an isolated primary reports that no primary is
+// available once its lease expires.
+func TestWrite_NoSelfRedirectWithoutLease(t *testing.T) {
+	simulate(t, testWriteNoSelfRedirectWithoutLease)
+}
 
-func cutOff(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testWriteNoSelfRedirectWithoutLease(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, _, p := ownerOf(t, nodes, "k")
-	ended := make(chan error, 1)
+	result := make(chan error, 1)
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		ended <- owner.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error { <-ctx.Done(); return nil })
+		result <- owner.Write(t.Context(), "k", func(ctx context.Context, _ Owned) error { <-ctx.Done(); return nil })
 	})
 	synctest.Wait()
 	host, _, _ := net.SplitHostPort(owner.httpAddr)
-	l.network.Isolate(host)
-	writing.Wait() // its context ends with the lease
-	if err := <-ended; !errors.Is(err, topology.ErrUnknown) {
-		t.Errorf("a write whose owner lost its lease: %v", err)
+	sim.network.Isolate(host)
+	writing.Wait() // the write's context is canceled when the lease expires
+	if err := <-result; !errors.Is(err, topology.ErrUnknown) {
+		t.Errorf("Write that outlasted the lease = %v, want ErrUnknown", err)
 	}
 	if n := owner.GetPrimary(p); n != nil {
-		t.Errorf("without a lease, %s is to be asked", n.ID)
+		t.Errorf("GetPrimary without a lease = %s, want nil", n.ID)
 	}
 	err := owner.Write(t.Context(), "k", func(context.Context, Owned) error {
 		t.Error("written without a lease")
 		return nil
 	})
-	if not, ok := errors.AsType[*topology.NotPrimaryError](err); !ok || not.Primary != nil {
-		t.Errorf("without a lease, Write says %v", err)
+	if redirect, ok := errors.AsType[*topology.NotPrimaryError](err); !ok || redirect.Primary != nil {
+		t.Errorf("Write without a lease = %v, want NotPrimaryError with no primary", err)
 	}
 	err = owner.Read(t.Context(), "k", func(*topology.Partition) error { t.Error("read without a lease"); return nil })
 	if !errors.Is(err, topology.ErrNotPrimary) {
-		t.Errorf("without a lease, Read says %v", err)
+		t.Errorf("Read without a lease = %v, want ErrNotPrimary", err)
 	}
-	l.network.Heal()
+	sim.network.Heal()
 }
 
-// TestApplyKnowsWhoMayWrite: replicas take writes of the owner of now.
-func TestApplyKnowsWhoMayWrite(t *testing.T) { virtual(t, applies) }
+func TestApply_AcceptsOnlyCurrentPrimary(t *testing.T) {
+	simulate(t, testApplyAcceptsOnlyCurrentPrimary)
+}
 
-func applies(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testApplyAcceptsOnlyCurrentPrimary(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
 	var stamp topology.Stamp
 	if err := owner.Write(t.Context(), "k", func(_ context.Context, o Owned) error {
@@ -187,53 +200,59 @@ func applies(t *testing.T, l *lab) {
 		t.Errorf("a replica refuses its owner's write: %v", err)
 	}
 	if err := owner.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrConflict) {
-		t.Errorf("the owner applies what it has sent: %v", err)
+		t.Errorf("Apply on the primary = %v, want ErrConflict", err)
 	}
-	if err := other.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store); !errors.Is(err,
-		topology.ErrInvalid) {
-		t.Errorf("a partition that is none: %v", err)
+	err := other.Apply(t.Context(), topology.Stamp{Partition: 1 << 20}, store)
+	if !errors.Is(err, topology.ErrInvalid) {
+		t.Errorf("Apply to an unknown partition = %v, want ErrInvalid", err)
 	}
 	if err := other.MovePartition(t.Context(), p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range nodes {
-		await(t, c, "the new owner", func(top *topology.Topology) bool {
-			return top.Partitions[p.Index].Epoch > stamp.Epoch
+	for _, node := range nodes {
+		awaitTopology(t, node, "the new owner", func(topo *topology.Topology) bool {
+			return topo.Partitions[p.Index].Epoch > stamp.Epoch
 		})
-		if err := c.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
-			t.Errorf("%s takes a write of an owner that was replaced: %v", c.ID(), err)
+		if err := node.Apply(t.Context(), stamp, store); !errors.Is(err, topology.ErrNotPrimary) {
+			t.Errorf("%s: Apply with an old epoch = %v, want ErrNotPrimary", node.ID(), err)
 		}
 	}
 	if stored != 1 {
-		t.Errorf("stored %d times", stored)
+		t.Errorf("stored %d times, want 1", stored)
 	}
 	if next := (topology.Stamp{Epoch: stamp.Epoch + 1}); !next.After(stamp) || stamp.After(next) ||
 		stamp.After(stamp) {
-		t.Error("epochs come before sequence numbers")
+		t.Error("Stamp.After must compare epochs before sequence numbers")
 	}
 }
 
-// TestACopyHasWhatItsReaderIsNotSent: the owner serves it, when the writes that
-// began before it have ended.
-func TestACopyHasWhatItsReaderIsNotSent(t *testing.T) { virtual(t, serveCopy) }
+// TestServeCopy_WaitsForWritesInFlight checks that only the primary serves a copy, and only after
+// earlier writes have finished. Those writes are not replicated to the learner, so the copy must
+// include them.
+func TestServeCopy_WaitsForWritesInFlight(t *testing.T) {
+	simulate(t, testServeCopyWaitsForWritesInFlight)
+}
 
-func serveCopy(t *testing.T, l *lab) {
-	nodes := l.cluster(t, 3)
+func testServeCopyWaitsForWritesInFlight(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 3)
 	owner, other, p := ownerOf(t, nodes, "k")
-	if err := other.ServeCopy(t.Context(), p.Index, p.Version,
-		func() error { t.Error("a replica's copy"); return nil }); !errors.Is(err, topology.ErrNotPrimary) {
-		t.Errorf("a replica serves a copy: %v", err)
+	err := other.ServeCopy(t.Context(), p.Index, p.Version, func() error {
+		t.Error("the copy function ran on a replica")
+		return nil
+	})
+	if !errors.Is(err, topology.ErrNotPrimary) {
+		t.Errorf("ServeCopy on a replica = %v, want ErrNotPrimary", err)
 	}
 	if err := owner.ServeCopy(t.Context(), -1, 0, func() error { return nil }); !errors.Is(err, topology.ErrInvalid) {
-		t.Errorf("a partition that is none: %v", err)
+		t.Errorf("ServeCopy of an unknown partition = %v, want ErrInvalid", err)
 	}
-	release := hold(t, owner, "k")
+	release := startBlockedWrite(t, owner, "k")
 	written, served := false, make(chan error, 1)
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		served <- owner.ServeCopy(t.Context(), p.Index, p.Version, func() error {
 			if !written {
-				t.Error("the copy lacks a write that was under way")
+				t.Error("the copy started before a write in flight finished")
 			}
 			return nil
 		})

@@ -1,9 +1,10 @@
-// Package attack is internal to ClusterKit, and may change with any release. It plays what
-// docs/security.md says that somebody can do at worst: real nodes on hosts of their own, and
-// beside them hosts of people who have nothing, a gossip key, a certificate, or an account on
-// a node's machine. It has tests alone, one file per rule, and `make attack` runs them; each
-// asks for harmless things, and fails when they are granted.
+// Package attack tests the threat model in docs/security.md against real node processes. It contains
+// only tests, and `make attack` runs them.
 //
-// A test begins with secured or open, which form a cluster, takes a host by
-// stranger, and speaks from there by Host.Dial.
+// Each node runs in its own network namespace. The attacker is another host on the same network, or
+// another OS user on a node's machine. A test attempts a harmless action that the attacker must not be
+// allowed to perform, and fails if the action succeeds.
+//
+// A typical test calls startSecureCluster, adds a host with attackerHost, and connects from that host
+// with Host.Dial.
 package attack

@@ -1,3 +1,5 @@
+//go:build linux
+
 package attack
 
 import (
@@ -11,37 +13,39 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/internal/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// TestAJoinerTellsItsTokenToNobody: somebody else answers at JoinAddr, in the clear
-// and by TLS, and wants the token. A node that joins shows none, and where nodes have
-// certificates it believes nothing he says; it joins when the member is there.
-func TestAJoinerTellsItsTokenToNobody(t *testing.T) {
-	for name, s := range map[string]*scene{
-		"with certificates": prepare(t, 2, "AUTH_READS=true"),
-		"without":           bare(t, 2, "INSECURE=true", "AUTH_READS=true", "AUTH_TOKEN="+token),
+// An impostor listens at JoinAddr, over both plain HTTP and TLS, and demands authentication. The
+// joining node must not send its token, and must not store a cluster ID. It must join normally once
+// JoinAddr points to a real member.
+func TestJoin_DoesNotSendTokenToImpostor(t *testing.T) {
+	for name, s := range map[string]*testCluster{
+		"with certificates":    newSecureCluster(t, 2, "AUTH_READS=true"),
+		"without certificates": newCluster(t, 2, "INSECURE=true", "AUTH_READS=true", "AUTH_TOKEN="+adminToken),
 	} {
-		his := s.impostor()
-		first, joiner := s.Nodes[0], s.Nodes[1]
-		joiner.Setenv("JOIN_ADDR", his.addr)
+		fake := s.startImpostor()
+		first, joiner := s.Nodes()[0], s.Nodes()[1]
+		joiner.Setenv("JOIN_ADDR", fake.addr)
 		must(t, joiner.Start())
-		for range 3 { // it does not give up
+		for range 3 { // the node keeps retrying
 			select {
-			case <-his.dialled:
+			case <-fake.connClosed:
 			case <-s.ctx.Done():
-				t.Fatalf("%s: nobody asks him", name)
+				t.Fatalf("%s: timed out waiting for the node to dial the impostor", name)
 			}
 		}
 		must(t, joiner.Kill())
-		if heard := his.told(); strings.Contains(heard, token) || strings.Contains(heard, "Authorization") {
-			t.Errorf("%s: he was told %q", name, heard)
+		headers := fake.receivedHeaders()
+		if strings.Contains(headers, adminToken) || strings.Contains(headers, "Authorization") {
+			t.Errorf("%s: the impostor received credentials: %q", name, headers)
 		}
 		if b, err := os.ReadFile(filepath.Join(joiner.Dir, "data", "identity.json")); err != nil ||
 			strings.Contains(string(b), "cluster_id") {
-			t.Errorf("%s: the node's identity is %s, %v", name, b, err)
+			t.Errorf("%s: identity.json = %s, %v; want no cluster ID", name, b, err)
 		}
-		joiner.Setenv("JOIN_ADDR", first.HTTP)
+		joiner.Setenv("JOIN_ADDR", first.Addr(cluster.HTTP))
 		must(t, s.Form(s.ctx))
 		s.Close()
 	}
@@ -54,37 +58,37 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// impostor answers at an HTTP address, in the clear and by TLS, as a node by an
-// authority of his own.
+// impostor is an HTTP server that poses as a node. It accepts plain HTTP and TLS, with a certificate
+// from its own CA. It records the request headers and responds with 401.
 type impostor struct {
-	addr    string
-	dialled chan struct{} // one element per connection, as far as there is room
+	addr       string
+	connClosed chan struct{} // receives one value per closed connection, unless it is full
 
-	mu    sync.Mutex
-	heard strings.Builder
+	mu      sync.Mutex
+	headers strings.Builder
 }
 
-// impostor is one on a host of his own, for as long as the test runs.
-func (s *scene) impostor() *impostor {
+// startImpostor runs an impostor on a new host until the test finishes.
+func (s *testCluster) startImpostor() *impostor {
 	s.t.Helper()
-	h := s.stranger()
+	h := s.attackerHost()
 	l, err := h.Listen(s.ctx, "tcp", fmt.Sprint(h.Addr(), ":8080"))
 	must(s.t, err)
-	his := authority(s.t)
-	ca, cert, key := his.issue(certs.Node, "node-1")
+	attackerCA := newTestCA(s.t)
+	ca, cert, key := attackerCA.issue(certs.Node, "node-1")
 	store, err := certs.Open(certs.Config{
 		CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	must(s.t, err)
-	i := &impostor{addr: l.Addr().String(), dialled: make(chan struct{}, 100)}
+	i := &impostor{addr: l.Addr().String(), connClosed: make(chan struct{}, 100)}
 	server := &http.Server{Handler: i, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			if state != http.StateClosed {
 				return
 			}
 			select {
-			case i.dialled <- struct{}{}:
+			case i.connClosed <- struct{}{}:
 			default:
 			}
 		}}
@@ -97,12 +101,12 @@ func (s *scene) impostor() *impostor {
 func (i *impostor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	_ = r.Header.Write(&i.heard)
+	_ = r.Header.Write(&i.headers)
 	w.WriteHeader(http.StatusUnauthorized)
 }
 
-func (i *impostor) told() string {
+func (i *impostor) receivedHeaders() string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.heard.String()
+	return i.headers.String()
 }

@@ -2,46 +2,48 @@ package placement
 
 import "slices"
 
-// readBarred lowers what is wanted of partitions that are barred from so many nodes that too few
-// are left, and lets their zones hold more where the bars leave too little room.
-func (s *solver) readBarred() {
-	s.bars = make([]int64, len(s.Nodes))
+// applyBarred adjusts the problem for barred nodes. It lowers the replica count of a partition that has
+// too few allowed nodes, and raises its zone cap if the allowed nodes are in too few zones.
+func (s *solver) applyBarred() {
+	s.barredCount = make([]int64, len(s.Nodes))
 	if s.Barred == nil {
 		return
 	}
 	s.zoneCaps = slices.Repeat([]int32{s.zoneCap}, len(s.Barred))
-	few := Conflict{Kind: TooFewNodes, Got: s.ReplicationFactor}
-	crowded := Conflict{Kind: ZonesTooSmall, Want: int(s.zoneCap), Got: int(s.zoneCap)}
+	tooFewNodes := Conflict{Kind: TooFewNodes, Got: s.ReplicationFactor}
+	zonesTooSmall := Conflict{Kind: ZonesTooSmall, Want: int(s.zoneCap), Got: int(s.zoneCap)}
 	perZone := make([]int32, len(s.zones))
-	for p, given := range s.Barred {
-		if len(given) == 0 {
+	for p, inputNodes := range s.Barred {
+		if len(inputNodes) == 0 {
 			continue
 		}
-		for _, g := range given {
-			s.bars[s.rank[g]]++
+		for _, inputIdx := range inputNodes {
+			s.barredCount[s.rank[inputIdx]]++
 		}
-		room := s.roomPerZone(int32(p), perZone)
-		if s.want[p] > room {
-			if int(room) < few.Got {
-				few.Want, few.Got = int(s.want[p]), int(room)
+		allowed := s.countAllowedNodes(int32(p), perZone)
+		if s.want[p] > allowed {
+			if int(allowed) < tooFewNodes.Got {
+				tooFewNodes.Want = int(s.want[p])
+				tooFewNodes.Got = int(allowed)
 			}
-			s.want[p] = room
+			s.want[p] = allowed
 		}
-		s.zoneCaps[p] = s.leastCap(perZone, s.zoneCap, s.want[p])
-		crowded.Got = max(crowded.Got, int(s.zoneCaps[p]))
+		s.zoneCaps[p] = s.smallestZoneCap(perZone, s.zoneCap, s.want[p])
+		zonesTooSmall.Got = max(zonesTooSmall.Got, int(s.zoneCaps[p]))
 	}
-	if few.Want > 0 {
-		s.conflicts = append(s.conflicts, few)
+	if tooFewNodes.Want > 0 {
+		s.conflicts = append(s.conflicts, tooFewNodes)
 	}
-	if crowded.Got > crowded.Want {
-		s.conflicts = append(s.conflicts, crowded)
+	if zonesTooSmall.Got > zonesTooSmall.Want {
+		s.conflicts = append(s.conflicts, zonesTooSmall)
 	}
 }
 
-// roomPerZone counts the nodes that may hold p, in all and by zone.
-func (s *solver) roomPerZone(p int32, perZone []int32) (total int32) {
+// countAllowedNodes returns the number of nodes that may hold p, and stores the count for each zone in
+// perZone.
+func (s *solver) countAllowedNodes(p int32, perZone []int32) (total int32) {
 	clear(perZone)
-	for n := range small(len(s.receive)) {
+	for n := range toInt32(len(s.canReceive)) {
 		if s.mayHold(p, n) {
 			perZone[s.zone[n]]++
 			total++

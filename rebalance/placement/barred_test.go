@@ -12,9 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
-// bar draws nodes that each partition must not get, among those that do not
-// hold it.
-func bar(t *rapid.T, p placement.Problem) placement.Problem {
+// withRandomBars bars each partition from a random subset of the nodes that do not hold it.
+func withRandomBars(t *rapid.T, p placement.Problem) placement.Problem {
 	p.Barred = make([][]int32, len(p.Replicas))
 	for i, row := range p.Replicas {
 		for n := range int32(len(p.Nodes)) {
@@ -26,8 +25,8 @@ func bar(t *rapid.T, p placement.Problem) placement.Problem {
 	return p
 }
 
-// checkBarred fails on a replica on a node that is barred, and on fewer
-// replicas than there is room for.
+// checkBarred fails if a replica is on a barred node, or a partition has fewer replicas than its allowed
+// nodes permit.
 func checkBarred(t tester, p placement.Problem, got placement.Placement) {
 	t.Helper()
 	for i, row := range got.Replicas {
@@ -37,34 +36,33 @@ func checkBarred(t tester, p placement.Problem, got placement.Placement) {
 			}
 		}
 		if want := min(p.ReplicationFactor, len(p.Nodes)-len(p.Barred[i])); len(row) != want {
-			t.Fatalf("partition %d has %d replicas, there is room for %d", i, len(row), want)
+			t.Fatalf("partition %d has %d replicas, want %d", i, len(row), want)
 		}
 	}
 }
 
-// The loads reached are taken as the rule: no placement reaches them with
-// fewer copies.
-func TestBarredCopiesAreFewestByBruteForce(t *testing.T) {
+// No placement with the same final loads needs fewer copies.
+func TestBarred_MinimalCopiesByBruteForce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		p := bar(t, tiny(t, 1))
+		p := withRandomBars(t, drawSmallProblem(t, 1))
 		got := place(t, p)
 		checkBarred(t, p, got)
 		load, _ := loads(len(p.Nodes), got)
-		if want := bruteCopies(p, load, load, len(p.Nodes)); got.Copies != want {
-			t.Fatalf("%d copies, the fewest are %d: %+v\n%+v", got.Copies, want, p, got)
+		if want := bruteForceCopies(p, load, load, len(p.Nodes)); got.Copies != want {
+			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
 		}
 	})
 }
 
-// As far as the bars allow it the nodes are as even as without them.
-func TestBarsDoNotDisturbTheBalance(t *testing.T) {
+// Barring a few nodes leaves the loads as balanced as they are without bars.
+func TestBarred_KeepsBalance(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		s := cluster(t, 16+rng.IntN(200), 5+rng.IntN(20), 1+rng.IntN(3), 1+rng.IntN(3))
+		s := newTestCluster(t, 16+rng.IntN(200), 5+rng.IntN(20), 1+rng.IntN(3), 1+rng.IntN(3))
 		if rng.IntN(2) == 0 {
-			s = s.settle(t).join(placement.Node{Key: "joiner", Zone: s.Nodes[0].Zone, Weight: 1})
+			s = s.solved(t).join(placement.Node{Key: "joiner", Zone: s.Nodes[0].Zone, Weight: 1})
 		}
 		s.Ideal = nil
 		s.Barred = make([][]int32, len(s.Replicas))
@@ -76,37 +74,38 @@ func TestBarsDoNotDisturbTheBalance(t *testing.T) {
 		got := place(t, s.Problem)
 		checkBarred(t, s.Problem, got)
 		held, _ := loads(len(s.Nodes), got)
-		free := s.Problem
-		free.Barred = nil
-		without, _ := loads(len(s.Nodes), place(t, free)) // zones of unequal size cannot be even
-		if spread(held) > max(1, spread(without)) {
-			t.Errorf("seed %d: replicas differ by %d: %v; without bars: %v", seed, spread(held), held, without)
+		unbarred := s.Problem
+		unbarred.Barred = nil
+		// Zones of unequal size make the loads uneven even without bars, so compare with that placement.
+		unbarredLoads, _ := loads(len(s.Nodes), place(t, unbarred))
+		if spread(held) > max(1, spread(unbarredLoads)) {
+			t.Errorf("seed %d: replicas differ by %d: %v; without bars: %v",
+				seed, spread(held), held, unbarredLoads)
 		}
-		again := s.after(got)
+		again := s.withPlacement(got)
 		if next := place(t, again.Problem); next.Copies != 0 {
-			t.Errorf("seed %d: planned again it copies %d", seed, next.Copies)
+			t.Errorf("seed %d: second run made %d copies, want 0", seed, next.Copies)
 		}
 	}
 }
 
-// A node that every partition is barred from has no share, and the others
-// carry it evenly.
-func TestANodeBarredFromEverythingHasNoShare(t *testing.T) {
+// A node that is barred from every partition has a target load of zero, so it causes no copies and no conflicts.
+func TestBarred_FullyBarredNodeHasNoShare(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 60, 4, 1, 3).settle(t).join(placement.Node{Key: "full", Weight: 1})
+	s := newTestCluster(t, 60, 4, 1, 3).solved(t).join(placement.Node{Key: "full", Weight: 1})
 	s.Ideal, s.Barred = nil, make([][]int32, 60)
 	for i := range s.Barred {
 		s.Barred[i] = []int32{4}
 	}
 	got := place(t, s.Problem)
 	if got.Copies != 0 || len(got.Conflicts) != 0 {
-		t.Errorf("%d copies, conflicts %v", got.Copies, got.Conflicts)
+		t.Errorf("got %d copies and conflicts %v, want none", got.Copies, got.Conflicts)
 	}
 }
 
-// A zone's cap yields where a bar leaves nowhere else: two replicas in a zone
-// are better than a missing one. Planned again, it stays so.
-func TestABarOutranksAZone(t *testing.T) {
+// The zone cap is raised when bars leave no other node: two replicas in one zone are better than a
+// missing replica. A second run keeps that placement.
+func TestBarred_RaisesZoneCap(t *testing.T) {
 	t.Parallel()
 	p := placement.Problem{
 		ReplicationFactor: 3,
@@ -118,20 +117,20 @@ func TestABarOutranksAZone(t *testing.T) {
 	}
 	got := place(t, p)
 	if !slices.Equal(got.Replicas[0], []int32{0, 2, 1}) || got.Copies != 1 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("got %+v, want partition 0 on [0 2 1] with 1 copy", got)
 	}
 	if len(got.Conflicts) == 0 || !strings.Contains(fmt.Sprint(got.Conflicts), "zone") {
-		t.Errorf("nothing is said of the zone: %v", got.Conflicts)
+		t.Errorf("conflicts = %v, want a zone conflict", got.Conflicts)
 	}
 	p.Replicas = got.Replicas
 	if again := place(t, p); again.Copies != 0 || !slices.Equal(again.Replicas[0], got.Replicas[0]) {
-		t.Errorf("planned again: %+v", again)
+		t.Errorf("second run changed the placement: %+v", again)
 	}
 }
 
-func TestTooManyBarsAreOneConflict(t *testing.T) {
+func TestBarred_ReportsTooFewNodesOnce(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 50, 3, 1, 3)
+	s := newTestCluster(t, 50, 3, 1, 3)
 	s.Barred = make([][]int32, 50)
 	for i := range s.Barred {
 		s.Barred[i] = []int32{int32(i % 3)}

@@ -1,46 +1,53 @@
-// Package placement is internal to ClusterKit, and may change with any release. It decides
-// which nodes hold which partitions, and which of them lead: the sticky planner. It knows
-// partitions and nodes only as small integers.
+// Package placement assigns replicas and primaries to nodes while moving as little data as possible.
+// It is internal to ClusterKit and may change in any release.
 //
-// Everything is a pure function of the [Problem]: no clock, no randomness, no
-// map order, no I/O, no goroutine. Nodes are told apart by their keys alone, so
-// the order in which they are listed changes nothing. All of it may be called
-// concurrently on problems that nobody writes to.
+// Every result is a pure function of the [Problem], which identifies nodes and partitions by index.
+// Ties are broken by node key, so the order of the nodes does not matter. All functions are safe for
+// concurrent use as long as the caller does not modify the Problem.
 //
-// # Which result
+// # Rules
 //
-// Each node has a share, by weight, of all the replicas; it may end with its
-// share rounded down or up. A partition never has two replicas on a node, none on
-// a node it is barred from, and no more than ceil(RF/zones) in a zone, unless bars
-// leave nowhere else. Among all placements that keep these rules
-// the planner looks for one with the fewest copies, a copy being a replica on a
-// node that did not hold it; [Primaries] does the same for the leading roles and
-// the fewest changes of primary.
+// Each node has a share of all replicas in proportion to its weight. Its quota is that share, rounded
+// down or up. A partition has at most one replica on a node, and none on a barred node. It has at most
+// ceil(ReplicationFactor/zones) replicas in a zone, unless the other zones have too few allowed nodes.
 //
-// # How
+// Among the placements that satisfy these rules, [Replicas] looks for one with the fewest copies. A
+// copy is a replica on a node that did not hold it before. [Primaries] likewise looks for the fewest
+// changes of primary.
 //
-//  1. share: weights become a range of loads per node, by water-filling, since a
-//     node and a zone can each take only so much of every partition.
-//  2. keep: every replica that breaks no rule stays.
-//  3. fill: missing replicas, the partitions that miss most first, go to the
-//     ring's ideal owner if it is below its range's top, else to the relatively
-//     emptiest node that fits.
-//  4. shed and pull: replicas go from nodes above their range, then to nodes
-//     below it. A primary is the last to be moved.
-//  5. chain: where no single replica fits, a chain of moves, each making room
-//     for the one before (an augmenting path), found by a shortest-path search.
-//  6. level: what cannot come into its range comes as near to it as it can.
+// A rule that cannot be satisfied, for example with fewer nodes than replicas, is not an error. The
+// solver returns its best placement and lists the rule in [Placement].Conflicts.
 //
-// Who leads is the same question with one place for each partition, on one of its
-// replicas, and the same solver answers it.
+// # Algorithm
 //
-// Every copy of steps 3 and 4 is a path of cost one in the same network, and
-// step 5 takes the shortest path first, so the whole is successive shortest
-// paths, and the result a minimum, except that zone caps couple the moves of one
-// partition (there a chain that trips over itself is given up), and that the
-// search has a limit on its work.
+// The solver assigns slots to nodes. To place replicas, a partition has one slot per replica. To choose
+// primaries, it has a single slot that must go to one of its replicas. The steps are:
 //
-// A rule that cannot be kept (fewer nodes than replicas, a zone too small for
-// its weight) is not an error: the planner does the best it can and says so in
-// [Placement].Conflicts.
+//  1. computeQuotas converts weights to quotas, respecting the capacity of each node and zone.
+//  2. trim removes the replicas that violate a rule. All others stay.
+//  3. fill assigns missing slots, starting with the partitions that miss the most. It prefers the
+//     ideal owner, and otherwise takes the least loaded node that fits.
+//  4. shed moves slots off nodes above their quota, and pull moves slots to nodes below it. Both move
+//     primaries last.
+//  5. augment applies a sequence of moves (an augmenting path) where no single move fits.
+//  6. reduceImbalance moves the remaining nodes as close to their quota as possible.
+//
+// This is a minimum-cost flow problem. Each copy in steps 3 and 4 is an augmenting path of cost one,
+// and step 5 applies the cheapest path first. The result is therefore minimal, with two exceptions.
+// Zone caps make the moves of one partition depend on each other, and the solver discards a path whose
+// moves conflict. The search also has a work budget.
+//
+// # Sources
+//
+//   - Steps 3 to 5 are the successive shortest path algorithm: Ahuja, Magnanti and Orlin, "Network
+//     Flows" (1993), section 9.7. The path search is the FIFO label-correcting form of Bellman-Ford,
+//     from section 5.4 of the same book.
+//   - Quotas are weighted max-min fair shares, computed by water-filling: Bertsekas and Gallager,
+//     "Data Networks" (2nd edition, 1992), section 6.5.2.
+//   - Ideal owners come from Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded
+//     Loads" (SODA 2018).
+//   - Ties are broken by rendezvous hashing: Thaler and Ravishankar, "Using Name-Based Mappings to
+//     Increase Hit Rates" (IEEE/ACM Transactions on Networking, 1998).
+//
+// Kafka's sticky assignor (KIP-54) has the same goal: balance first, then the fewest moves.
 package placement

@@ -6,7 +6,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
-// Two nodes hold four partitions; a third joins.
+// Two nodes hold six partitions, and a third node joins.
 func ExamplePlace() {
 	got := placement.Place(placement.Problem{
 		ReplicationFactor: 2,
@@ -31,7 +31,7 @@ func ExamplePlace() {
 	// copies: 4 changes of primary: 2
 }
 
-// A replica that led has gone: the others take the role over, evenly.
+// Two partitions have lost their primary. The node without primaries takes both.
 func ExamplePrimaries() {
 	got := placement.Primaries(placement.Problem{
 		ReplicationFactor: 3,
@@ -50,5 +50,5 @@ func ExampleReplicas_degraded() {
 		Replicas:          make([][]int32, 2),
 	})
 	fmt.Println(len(got.Replicas[0]), got.Conflicts)
-	// Output: 2 [3 replicas wanted, but the nodes allow only 2: add nodes or uncordon some]
+	// Output: 2 [3 replicas wanted, but the nodes allow only 2]
 }

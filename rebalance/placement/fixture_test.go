@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
-	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/ring/hashring"
 )
 
 // tester is the part of *testing.T, *testing.B and *rapid.T the fixtures use.
@@ -18,12 +18,12 @@ type tester interface {
 
 var _ tester = (*testing.T)(nil)
 
-// state is a Problem with the changes a cluster goes through. Changes return a
-// new state and leave the old one alone.
-type state struct{ placement.Problem }
+// testCluster is a Problem with methods that simulate cluster changes. Each method returns a modified
+// copy.
+type testCluster struct{ placement.Problem }
 
-// node returns a plain node; its zone follows from the length of its name.
-func node(key string, zones int) placement.Node {
+// newNode returns a node of weight 1. With several zones, the length of the key selects the zone.
+func newNode(key string, zones int) placement.Node {
 	zone := ""
 	if zones > 1 {
 		zone = fmt.Sprintf("zone-%d", len(key)%zones)
@@ -31,22 +31,22 @@ func node(key string, zones int) placement.Node {
 	return placement.Node{Key: key, Zone: zone, Weight: 1}
 }
 
-// cluster returns a fresh state of equal nodes spread over the zones.
-func cluster(t tester, partitions, nodes, zones, rf int) state {
+// newTestCluster returns a cluster of equal nodes, spread over the zones, with no replicas placed.
+func newTestCluster(t tester, partitions, nodes, zones, rf int) testCluster {
 	t.Helper()
-	s := state{placement.Problem{ReplicationFactor: rf, Replicas: make([][]int32, partitions)}}
+	s := testCluster{placement.Problem{ReplicationFactor: rf, Replicas: make([][]int32, partitions)}}
 	for i := range nodes {
-		n := node(fmt.Sprintf("node-%d", i+1), 1)
+		n := newNode(fmt.Sprintf("node-%d", i+1), 1)
 		if zones > 1 {
 			n.Zone = fmt.Sprintf("zone-%d", i%zones)
 		}
 		s.Nodes = append(s.Nodes, n)
 	}
-	s.Ideal = ideal(t, partitions, s.Nodes)
+	s.Ideal = idealOwners(t, partitions, s.Nodes)
 	return s
 }
 
-func ideal(t tester, partitions int, nodes []placement.Node) []int32 {
+func idealOwners(t tester, partitions int, nodes []placement.Node) []int32 {
 	t.Helper()
 	members := make([]string, len(nodes))
 	index := map[string]int32{}
@@ -54,7 +54,7 @@ func ideal(t tester, partitions int, nodes []placement.Node) []int32 {
 		members[i] = n.Key
 		index[n.Key] = int32(i)
 	}
-	owners, err := ring.Ideal(partitions, members)
+	owners, err := hashring.IdealOwners(partitions, members)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,13 +65,13 @@ func ideal(t tester, partitions int, nodes []placement.Node) []int32 {
 	return out
 }
 
-// settle plans and carries out the plan.
-func (s state) settle(t tester) state {
+// solved returns the cluster with the solver's placement applied.
+func (s testCluster) solved(t tester) testCluster {
 	t.Helper()
-	return s.after(place(t, s.Problem))
+	return s.withPlacement(place(t, s.Problem))
 }
 
-func (s state) after(p placement.Placement) state {
+func (s testCluster) withPlacement(p placement.Placement) testCluster {
 	s.Replicas, s.Primary = p.Replicas, p.Primary
 	return s
 }
@@ -82,16 +82,16 @@ func place(t tester, p placement.Problem) placement.Placement {
 	return got
 }
 
-func (s state) join(n placement.Node) state {
+func (s testCluster) join(n placement.Node) testCluster {
 	s.Nodes = append(slices.Clone(s.Nodes), n)
 	return s
 }
 
-// leave takes a node away; where it led, nobody leads now.
-func (s state) leave(gone int) state {
+// leave removes a node. Its partitions are left without a primary.
+func (s testCluster) leave(removed int) testCluster {
 	order := make([]int, 0, len(s.Nodes)-1)
 	for i := range s.Nodes {
-		if i != gone {
+		if i != removed {
 			order = append(order, i)
 		}
 	}
@@ -99,7 +99,7 @@ func (s state) leave(gone int) state {
 }
 
 // reweigh gives the nodes weights from 1 to 4.
-func (s state) reweigh() state {
+func (s testCluster) reweigh() testCluster {
 	s.Nodes = slices.Clone(s.Nodes)
 	for i := range s.Nodes {
 		s.Nodes[i].Weight = 1 + i*7%4
@@ -107,8 +107,8 @@ func (s state) reweigh() state {
 	return s
 }
 
-// rezone spreads the nodes over other zones than before.
-func (s state) rezone(zones int) state {
+// rezone assigns the nodes to new zones.
+func (s testCluster) rezone(zones int) testCluster {
 	s.Nodes = slices.Clone(s.Nodes)
 	for i := range s.Nodes {
 		s.Nodes[i].Zone = fmt.Sprintf("hall-%d", i/2%zones)
@@ -116,8 +116,8 @@ func (s state) rezone(zones int) state {
 	return s
 }
 
-// loseThird takes every third node away.
-func (s state) loseThird() state {
+// loseThird removes every third node.
+func (s testCluster) loseThird() testCluster {
 	var order []int
 	for i := range s.Nodes {
 		if i%3 != 0 {
@@ -127,14 +127,14 @@ func (s state) loseThird() state {
 	return s.reorder(order)
 }
 
-// factor changes the replication factor.
-func (s state) factor(rf int) state {
+// withReplicationFactor changes the replication factor.
+func (s testCluster) withReplicationFactor(rf int) testCluster {
 	s.ReplicationFactor = rf
 	return s
 }
 
-// reorder lists the nodes in the given order, without those it does not name.
-func (s state) reorder(order []int) state {
+// reorder lists the nodes in the given order and removes the nodes that order omits.
+func (s testCluster) reorder(order []int) testCluster {
 	index := make([]int32, len(s.Nodes))
 	for i := range index {
 		index[i] = -1
@@ -189,10 +189,9 @@ func loads(nodes int, p placement.Placement) (replicas, primaries []int) {
 
 func spread(load []int) int { return slices.Max(load) - slices.Min(load) }
 
-// checkLegal fails on what no plan may do: two replicas on a node, more in a
-// zone than allowed, fewer than possible, a primary that holds nothing, wrong
-// counts.
-func checkLegal(t tester, p placement.Problem, got placement.Placement) {
+// checkValid fails if got has two replicas on one node, exceeds a zone cap, has too few replicas, has a
+// primary that is not a replica, or reports wrong counts.
+func checkValid(t tester, p placement.Problem, got placement.Placement) {
 	t.Helper()
 	zones := map[string]int{}
 	for _, n := range p.Nodes {
@@ -208,7 +207,7 @@ func checkLegal(t tester, p placement.Problem, got placement.Placement) {
 		if len(row) != want {
 			t.Fatalf("partition %d has %d replicas, want %d", i, len(row), want)
 		}
-		in := map[string]int{}
+		perZone := map[string]int{}
 		seen := map[int32]bool{}
 		for _, n := range row {
 			if seen[n] {
@@ -216,18 +215,19 @@ func checkLegal(t tester, p placement.Problem, got placement.Placement) {
 			}
 			seen[n] = true
 			z := p.Nodes[n].Zone
-			if in[z]++; z != "" && in[z] > limit {
-				t.Fatalf("partition %d has %d replicas in zone %q, limit %d", i, in[z], z, limit)
+			perZone[z]++
+			if z != "" && perZone[z] > limit {
+				t.Fatalf("partition %d has %d replicas in zone %q, limit %d", i, perZone[z], z, limit)
 			}
 			if !slices.Contains(p.Replicas[i], n) {
 				copies++
 			}
 		}
-		leader := got.Primary[i]
-		if len(row) > 0 && !seen[leader] {
-			t.Fatalf("partition %d is led by %d, which holds no replica of it", i, leader)
+		primary := got.Primary[i]
+		if len(row) > 0 && !seen[primary] {
+			t.Fatalf("partition %d is led by %d, which holds no replica of it", i, primary)
 		}
-		if p.Primary != nil && p.Primary[i] >= 0 && p.Primary[i] != leader {
+		if p.Primary != nil && p.Primary[i] >= 0 && p.Primary[i] != primary {
 			moves++
 		}
 	}
@@ -236,8 +236,8 @@ func checkLegal(t tester, p placement.Problem, got placement.Placement) {
 	}
 }
 
-// zoneLimit is the smallest cap from ceil(rf/zones) up that leaves room for rf;
-// it binds zones, and not the nodes without one.
+// zoneLimit returns the smallest zone cap, starting at ceil(rf/zones), that allows rf replicas. The cap
+// does not apply to nodes without a zone.
 func zoneLimit(zones map[string]int, rf int) int {
 	named := len(zones)
 	if zones[""] > 0 {
@@ -247,38 +247,38 @@ func zoneLimit(zones map[string]int, rf int) int {
 		return rf
 	}
 	for limit := (rf + named - 1) / named; ; limit++ {
-		room := 0
+		capacity := 0
 		for z, n := range zones {
 			if z != "" {
 				n = min(n, limit)
 			}
-			room += n
+			capacity += n
 		}
-		if room >= rf {
+		if capacity >= rf {
 			return limit
 		}
 	}
 }
 
-// fewestCopies is the least any plan could copy: what nodes below the range of
-// the load lack, and what is left when no node keeps more than the range's top.
-func fewestCopies(p placement.Problem, lo, hi []int) int {
+// copiesLowerBound returns a lower bound on the copies of any plan. It is the larger of the replicas
+// needed to bring every node up to lo, and the replicas left unplaced if no node keeps more than hi.
+func copiesLowerBound(p placement.Problem, lo, hi []int) int {
 	held := make([]int, len(p.Nodes))
 	for _, row := range p.Replicas {
 		for _, n := range row {
 			held[n]++
 		}
 	}
-	lack, rest := 0, len(p.Replicas)*min(p.ReplicationFactor, len(p.Nodes))
+	shortfall, unplaced := 0, len(p.Replicas)*min(p.ReplicationFactor, len(p.Nodes))
 	for n, h := range held {
-		lack += max(0, lo[n]-h)
-		rest -= min(h, hi[n])
+		shortfall += max(0, lo[n]-h)
+		unplaced -= min(h, hi[n])
 	}
-	return max(lack, rest)
+	return max(shortfall, unplaced)
 }
 
-// even returns the range of loads of equal nodes without zones.
-func even(p placement.Problem) (lo, hi []int) {
+// evenQuotas returns the minimum and maximum loads for equal nodes without zones.
+func evenQuotas(p placement.Problem) (lo, hi []int) {
 	n := len(p.Nodes)
 	total := len(p.Replicas) * min(p.ReplicationFactor, n)
 	for range n {

@@ -4,152 +4,147 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/ring/hashring"
 )
 
-// Node is one node that may hold replicas. A node that must not keep what it
-// holds (dead, draining) is left out of the Problem.
+// Node is a node that may hold replicas. To move all replicas off a dead or draining node, omit it from
+// the Problem.
 type Node struct {
-	// Key names the node for good. It breaks ties, so that the order of nodes
-	// does not matter. Keys are unique and not empty.
+	// Key is the node's stable identifier. It must be unique and not empty. The solver breaks ties by key,
+	// so the order of the nodes does not matter.
 	Key string
-	// Zone is the failure domain. What a node without one holds counts for no
-	// zone: it may stand or fall with any.
+	// Zone is the failure domain. Nodes with an empty Zone are exempt from zone caps.
 	Zone string
-	// Weight is the node's part of the load relative to the others, at least 1.
+	// Weight is the node's relative capacity. It must be at least 1.
 	Weight int
-	// Cordoned nodes keep what they hold, up to their share, and receive no new
-	// replicas.
+	// Cordoned nodes keep their replicas, up to their share, but receive no new ones.
 	Cordoned bool
-	// NoPrimary nodes keep what they lead, up to their share, and become primary
-	// of nothing else, unless a partition has no other candidate.
+	// NoPrimary nodes keep their primary roles, up to their share. They become the primary of another
+	// partition only if it has no other candidate.
 	NoPrimary bool
 }
 
-// Problem is what the planner works on. It is read and never written. Its indexes name
-// nodes that there are, each holder once, and no holder is barred. A node's number has 16
-// bits, and the sum of the weights times the number of replicas 62: package topology allows
-// for less.
+// Problem is the solver's input. The solver neither modifies nor validates it.
+//
+// Node indexes must be valid. A partition must not list a node twice, or as both a holder and barred.
+// A node index must fit in 16 bits. The product of the total weight and the total number of replicas
+// must fit in 62 bits. Any cluster within the limits of package topology meets both conditions.
 type Problem struct {
 	// ReplicationFactor is how many replicas each partition should have, at
 	// least 1.
 	ReplicationFactor int
 	// Nodes are the nodes that may hold replicas.
 	Nodes []Node
-	// Replicas lists, for each partition, the nodes (as indexes into Nodes) that
-	// hold a replica now. For Primaries: that may lead now, the in-sync ones; it
-	// prefers the earlier ones among equals.
+	// Replicas lists the current holders of each partition, as indexes into Nodes. For [Primaries] it lists
+	// the candidates, which are the in-sync replicas.
 	Replicas [][]int32
-	// Primary is, for each partition, the node that leads it now, or -1. Nil
-	// means that nobody leads anything.
+	// Primary is the current primary of each partition, or -1. Nil means that no partition has one.
 	Primary []int32
 	// Barred lists, for each partition, nodes that do not hold it and must not
 	// get it. Nil means that there are none.
 	Barred [][]int32
-	// Ideal is, for each partition, the ring's ideal owner, or -1. It breaks
-	// ties where a replica or a primary is missing. Nil means no preference.
+	// Ideal is the node that the consistent hash ring prefers for each partition, or -1. The solver tries
+	// that node first when it assigns a missing replica or primary. Nil means no preference.
 	Ideal []int32
 }
 
-// Placement is the planner's answer. It belongs to the caller.
+// Placement is the solver's result. The caller owns it.
 type Placement struct {
-	// Replicas lists the nodes of each partition: those that stay in the order
-	// given, then the new ones.
+	// Replicas lists the nodes of each partition: first the retained ones in their input order, then the new
+	// ones.
 	Replicas [][]int32
-	// Primary is the leading node of each partition, or -1 if it has no
-	// candidate.
+	// Primary is the primary of each partition, or -1 if it has no candidate.
 	Primary []int32
 	// Copies counts the replicas on nodes that did not hold them.
 	Copies int
-	// PrimaryMoves counts the partitions that had a primary and get another.
+	// PrimaryMoves counts the partitions whose existing primary is replaced.
 	PrimaryMoves int
-	// Conflicts are the rules that could not be kept, in a fixed order.
+	// Conflicts lists the rules that could not be satisfied, in a deterministic order.
 	Conflicts []Conflict
 }
 
-// Place returns the state in which the cluster should end up: the replicas as
-// [Replicas] says, led as [Primaries] says once all of them are in sync.
+// Place returns the target state of the cluster. It calls [Replicas], and then calls [Primaries] as if
+// all the resulting replicas were in sync.
 func Place(p Problem) Placement {
 	placed := Replicas(p)
 	p.Replicas = placed.Replicas
-	led := Primaries(p)
-	placed.Primary, placed.PrimaryMoves = led.Primary, led.PrimaryMoves
-	placed.Conflicts = append(placed.Conflicts, led.Conflicts...)
+	primaries := Primaries(p)
+	placed.Primary, placed.PrimaryMoves = primaries.Primary, primaries.PrimaryMoves
+	placed.Conflicts = append(placed.Conflicts, primaries.Conflicts...)
 	return placed
 }
 
-// Replicas returns where the replicas should be, whoever leads; the Placement
-// has no Primary. Of equally good replicas it takes away one that does not lead.
+// Replicas returns the target nodes of each partition and leaves Placement.Primary nil. When it must
+// remove a replica, it prefers one that is not the primary.
 func Replicas(p Problem) Placement {
-	s := newReplicas(newCluster(p))
-	s.plan()
-	return s.replicas()
+	s := newReplicaSolver(newCluster(p))
+	s.solve()
+	return s.replicaResult()
 }
 
-// Primaries returns who should lead, among the replicas as they are: no data
-// moves. The Placement has no Replicas. A partition whose Primary is -1 or not
-// among its replicas gets one first; roles are then evened out by weight with
-// the fewest changes. Where the replicas do not allow an even split, it is as
-// even as they allow.
+// Primaries chooses each partition's primary among its current replicas and leaves Placement.Replicas
+// nil. It first assigns a primary where the current one is -1 or not a replica. It then balances the
+// roles by weight, as far as the replicas allow, with the fewest changes.
 func Primaries(p Problem) Placement {
-	s := newRoles(newCluster(p))
-	s.plan()
-	return s.primaries()
+	s := newPrimarySolver(newCluster(p))
+	s.solve()
+	return s.primaryResult()
 }
 
-// cluster is a Problem with its nodes renumbered by zone and key, the
-// numbers all decisions use. A zone is a range of numbers.
+// cluster is a Problem whose nodes are sorted by zone and key. The solver identifies a node by its rank
+// in that order, which makes the result independent of the input order.
 type cluster struct {
 	Problem
-	given  []int32 // the node's index in Problem.Nodes
-	rank   []int32 // the inverse of given
-	score  []ring.Scorer
-	weight []int64
-	zone   []int32
-	zones  []string
+	inputIndex []int32           // by rank: the index in Problem.Nodes
+	rank       []int32           // the inverse of inputIndex
+	score      []hashring.Scorer // by rank
+	weight     []int64           // by rank
+	zone       []int32           // by rank: an index into zones
+	zones      []string          // sorted zone names
 }
 
 func newCluster(p Problem) *cluster {
 	n := len(p.Nodes)
 	c := &cluster{
-		Problem: p,
-		given:   make([]int32, n),
-		rank:    make([]int32, n),
-		score:   make([]ring.Scorer, n),
-		weight:  make([]int64, n),
-		zone:    make([]int32, n),
+		Problem:    p,
+		inputIndex: make([]int32, n),
+		rank:       make([]int32, n),
+		score:      make([]hashring.Scorer, n),
+		weight:     make([]int64, n),
+		zone:       make([]int32, n),
 	}
-	for i := range c.given {
-		c.given[i] = int32(i)
+	for i := range c.inputIndex {
+		c.inputIndex[i] = int32(i)
 	}
-	slices.SortFunc(c.given, func(a, b int32) int {
+	slices.SortFunc(c.inputIndex, func(a, b int32) int {
 		x, y := &p.Nodes[a], &p.Nodes[b]
 		return cmp.Or(cmp.Compare(x.Zone, y.Zone), cmp.Compare(x.Key, y.Key))
 	})
-	for i, g := range c.given {
-		node := &p.Nodes[g]
+	for i, inputIdx := range c.inputIndex {
+		node := &p.Nodes[inputIdx]
 		if len(c.zones) == 0 || c.zones[len(c.zones)-1] != node.Zone {
 			c.zones = append(c.zones, node.Zone)
 		}
 		z := len(c.zones) - 1
-		c.zone[i] = small(z)
-		c.rank[g] = int32(i)
-		c.score[i] = ring.NewScorer(node.Key)
+		c.zone[i] = toInt32(z)
+		c.rank[inputIdx] = int32(i)
+		c.score[i] = hashring.NewScorer(node.Key)
 		c.weight[i] = int64(node.Weight)
 	}
 	return c
 }
 
-// node returns the given node with the number n.
-func (c *cluster) node(n int32) *Node { return &c.Nodes[c.given[n]] }
+// node returns the node with rank n.
+func (c *cluster) node(n int32) *Node { return &c.Nodes[c.inputIndex[n]] }
 
-// number returns the number of the given node at[p], or -1.
-func (c *cluster) number(at []int32, p int32) int32 {
-	if at == nil || at[p] < 0 {
+// rankForPartition looks up partition p in byPartition, which is Problem.Primary or Problem.Ideal. It
+// returns the rank of the node listed there, or -1 if there is none.
+func (c *cluster) rankForPartition(byPartition []int32, p int32) int32 {
+	if byPartition == nil || byPartition[p] < 0 {
 		return -1
 	}
-	return c.rank[at[p]]
+	return c.rank[byPartition[p]]
 }
 
-// small narrows a count or an index of nodes, partitions or replicas.
-func small[N int | int64](n N) int32 { return int32(n) } //#nosec G115 -- see Problem
+// toInt32 converts a count or an index of nodes, partitions or replicas.
+func toInt32[N int | int64](n N) int32 { return int32(n) } //#nosec G115 -- see Problem

@@ -12,14 +12,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
-func TestFreshPlacementIsEven(t *testing.T) {
+func TestPlace_InitialPlacementIsBalanced(t *testing.T) {
 	t.Parallel()
 	for _, partitions := range []int{1, 16, 64, 271, 1024} {
 		for nodes := 1; nodes <= 30; nodes++ {
 			for _, rf := range []int{1, 2, 3, 5} {
-				s := cluster(t, partitions, nodes, 1, rf)
+				s := newTestCluster(t, partitions, nodes, 1, rf)
 				got := place(t, s.Problem)
-				checkLegal(t, s.Problem, got)
+				checkValid(t, s.Problem, got)
 				replicas, primaries := loads(nodes, got)
 				if spread(replicas) > 1 || spread(primaries) > 1 {
 					t.Fatalf("P=%d N=%d RF=%d: replicas %v, primaries %v", partitions, nodes, rf, replicas, primaries)
@@ -32,30 +32,29 @@ func TestFreshPlacementIsEven(t *testing.T) {
 	}
 }
 
-func TestFreshPlacementFollowsTheRing(t *testing.T) {
+func TestPlace_InitialPlacementPrefersIdealOwners(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 1024, 8, 1, 3)
+	s := newTestCluster(t, 1024, 8, 1, 3)
 	got := place(t, s.Problem)
-	follow := 0
+	onIdealOwner := 0
 	for p, n := range got.Primary {
 		if n == s.Ideal[p] {
-			follow++
+			onIdealOwner++
 		}
 	}
-	if follow < 1000 {
-		t.Fatalf("only %d of 1024 partitions are led by their ideal owner", follow)
+	if onIdealOwner < 1000 {
+		t.Fatalf("only %d of 1024 partitions are led by their ideal owner", onIdealOwner)
 	}
 }
 
-// churn runs random joins and leaves and returns the copies made and the least
-// possible.
-func churn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
+// runChurn applies random joins and leaves. It returns the number of copies made and their lower bound.
+func runChurn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 0))
-	s := cluster(t, 1024, 9, zones, 3).settle(t)
+	s := newTestCluster(t, 1024, 9, zones, 3).solved(t)
 	for step := range steps {
-		if n := len(s.Nodes); n <= 6 || n < 24 && rng.IntN(2) == 0 {
-			n := node(fmt.Sprintf("late-%d", step), 1)
+		if n := len(s.Nodes); n <= 6 || (n < 24 && rng.IntN(2) == 0) {
+			n := newNode(fmt.Sprintf("late-%d", step), 1)
 			if zones > 1 {
 				n.Zone = fmt.Sprintf("zone-%d", rng.IntN(zones))
 			}
@@ -64,83 +63,84 @@ func churn(t *testing.T, seed uint64, zones, steps int) (copies, bound int) {
 			s = s.leave(rng.IntN(n))
 		}
 		got := place(t, s.Problem)
-		checkLegal(t, s.Problem, got)
+		checkValid(t, s.Problem, got)
 		replicas, primaries := loads(len(s.Nodes), got)
-		lo, hi := even(s.Problem)
+		lo, hi := evenQuotas(s.Problem)
 		if len(got.Conflicts) > 0 || zones > 1 {
-			// The zones bind: the loads reached are the targets.
+			// Zones constrain the loads, so use the final loads as the targets.
 			lo, hi = replicas, replicas
 		} else if spread(replicas) > 1 {
-			t.Fatalf("step %d: replicas %v", step, replicas)
+			t.Fatalf("step %d: replicas = %v, want a difference of at most 1", step, replicas)
 		}
 		if spread(primaries) > 1 {
-			t.Fatalf("step %d: primaries %v, conflicts %v", step, primaries, got.Conflicts)
+			t.Fatalf("step %d: primaries = %v, want a difference of at most 1; conflicts: %v",
+				step, primaries, got.Conflicts)
 		}
-		least := fewestCopies(s.Problem, lo, hi)
+		minCopies := copiesLowerBound(s.Problem, lo, hi)
 		copies += got.Copies
-		bound += least
-		if zones == 1 && got.Copies != least {
-			t.Fatalf("step %d: %d copies, bound %d", step, got.Copies, least)
+		bound += minCopies
+		if zones == 1 && got.Copies != minCopies {
+			t.Fatalf("step %d: got %d copies, want %d", step, got.Copies, minCopies)
 		}
-		s = s.after(got)
+		s = s.withPlacement(got)
 		again := place(t, s.Problem)
 		if again.Copies != 0 || again.PrimaryMoves != 0 {
-			t.Fatalf("step %d: planned again: %d copies, %d changes of primary",
+			t.Fatalf("step %d: second run made %d copies and %d changes of primary, want none",
 				step, again.Copies, again.PrimaryMoves)
 		}
 	}
 	return copies, bound
 }
 
-func TestChurnMovesTheMinimum(t *testing.T) {
+func TestPlace_MinimalCopiesUnderChurn(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2) {
-		copies, bound := churn(t, seed, 1, 300)
+		copies, bound := runChurn(t, seed, 1, 300)
 		t.Logf("seed %d: %d copies, bound %d", seed, copies, bound)
 	}
 }
 
-func TestChurnWithZonesMovesTheMinimum(t *testing.T) {
+func TestZones_MinimalCopiesUnderChurn(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2) {
-		copies, bound := churn(t, seed, 3, 300)
+		copies, bound := runChurn(t, seed, 3, 300)
 		t.Logf("seed %d: %d copies, bound %d", seed, copies, bound)
 		if copies*100 > bound*101 {
-			t.Errorf("seed %d: %d copies, over 1.01 of the bound %d", seed, copies, bound)
+			t.Errorf("seed %d: got %d copies, want at most 1.01 times the lower bound %d", seed, copies, bound)
 		}
 	}
 }
 
-// A change of weight copies what the lighter nodes lack and no more.
-func TestWeightChangeMovesTheMinimum(t *testing.T) {
+// After a weight change, the only copies are the replicas that nodes gain.
+func TestWeights_MinimalCopiesAfterChange(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(7, 7))
-	s := cluster(t, 1024, 12, 1, 3).settle(t)
+	s := newTestCluster(t, 1024, 12, 1, 3).solved(t)
 	for step := range 150 {
 		s.Nodes = slices.Clone(s.Nodes)
 		s.Nodes[rng.IntN(len(s.Nodes))].Weight = 1 + rng.IntN(4)
 		before, _ := loads(len(s.Nodes), placement.Placement{Replicas: s.Replicas})
 		got := place(t, s.Problem)
-		checkLegal(t, s.Problem, got)
+		checkValid(t, s.Problem, got)
 		after, primaries := loads(len(s.Nodes), got)
 		if len(got.Conflicts) > 0 {
-			t.Fatalf("step %d: %v", step, got.Conflicts)
+			t.Fatalf("step %d: conflicts = %v, want none", step, got.Conflicts)
 		}
-		withinShare(t, s.Nodes, 1024*3, after)
-		withinShare(t, s.Nodes, 1024, primaries)
+		checkWithinShare(t, s.Nodes, 1024*3, after)
+		checkWithinShare(t, s.Nodes, 1024, primaries)
 		gained := 0
 		for n := range after {
 			gained += max(0, after[n]-before[n])
 		}
 		if got.Copies != gained {
-			t.Fatalf("step %d: %d copies for %d gained", step, got.Copies, gained)
+			t.Fatalf("step %d: got %d copies, want %d", step, got.Copies, gained)
 		}
-		s = s.after(got)
+		s = s.withPlacement(got)
 	}
 }
 
-// withinShare fails if a load is not the node's exact share, rounded.
-func withinShare(t tester, nodes []placement.Node, total int, load []int) {
+// checkWithinShare fails unless each load is the node's weighted share, rounded down or up.
+func checkWithinShare(t tester, nodes []placement.Node, total int, load []int) {
 	t.Helper()
 	sum := 0
 	for _, n := range nodes {
@@ -155,9 +155,9 @@ func withinShare(t tester, nodes []placement.Node, total int, load []int) {
 	}
 }
 
-func TestJoinMovesOnlyToTheJoiner(t *testing.T) {
+func TestPlace_JoinCopiesOnlyToNewNode(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 1024, 10, 1, 3).settle(t).join(node("joiner", 1))
+	s := newTestCluster(t, 1024, 10, 1, 3).solved(t).join(newNode("joiner", 1))
 	got := place(t, s.Problem)
 	replicas, primaries := loads(11, got)
 	if got.Copies != replicas[10] || got.Copies != 1024*3/11 {
@@ -168,39 +168,40 @@ func TestJoinMovesOnlyToTheJoiner(t *testing.T) {
 	}
 }
 
-// When a node dies, what it led and held must not land on a few others.
-func TestDeathSpreadsOverAllPeers(t *testing.T) {
+// The primaries of a failed node must spread over all other nodes, and healing must copy only its
+// replicas.
+func TestPlace_FailoverSpreadsOverAllNodes(t *testing.T) {
 	t.Parallel()
 	const nodes = 10
-	s := cluster(t, 1024, nodes, 1, 3).settle(t)
+	s := newTestCluster(t, 1024, nodes, 1, 3).solved(t)
 	for dead := range nodes {
-		left := s.leave(dead)
-		_, before := loads(nodes-1, placement.Placement{Primary: left.Primary})
-		got := placement.Primaries(left.Problem)
+		survivors := s.leave(dead)
+		_, before := loads(nodes-1, placement.Placement{Primary: survivors.Primary})
+		got := placement.Primaries(survivors.Problem)
 		_, after := loads(nodes-1, got)
-		heirs := 0
+		gainers := 0
 		for n := range after {
 			if after[n] > before[n] {
-				heirs++
+				gainers++
 			}
 		}
-		if heirs != nodes-1 || spread(after) > 1 || got.PrimaryMoves != 0 {
-			t.Errorf("after the death of %d: %d of %d peers inherit, primaries %v, %d others changed",
-				dead, heirs, nodes-1, after, got.PrimaryMoves)
+		if gainers != nodes-1 || spread(after) > 1 || got.PrimaryMoves != 0 {
+			t.Errorf("node %d failed: %d of %d peers gained primaries, loads are %v, and %d other primaries moved",
+				dead, gainers, nodes-1, after, got.PrimaryMoves)
 		}
-		healed := place(t, left.Problem)
+		healed := place(t, survivors.Problem)
 		held, _ := loads(nodes, placement.Placement{Replicas: s.Replicas})
 		if healed.Copies != held[dead] {
-			t.Errorf("healing %d copies %d replicas, it held %d", dead, healed.Copies, held[dead])
+			t.Errorf("healing after the loss of node %d made %d copies, want %d", dead, healed.Copies, held[dead])
 		}
 	}
 }
 
 // Every pair of nodes shares partitions, so that every peer can take over.
-func TestReplicasAreMixedWell(t *testing.T) {
+func TestPlace_AllNodePairsSharePartitions(t *testing.T) {
 	t.Parallel()
 	const nodes = 20
-	got := place(t, cluster(t, 1024, nodes, 1, 3).Problem)
+	got := place(t, newTestCluster(t, 1024, nodes, 1, 3).Problem)
 	var together [nodes][nodes]int
 	for _, row := range got.Replicas {
 		for _, a := range row {
@@ -218,8 +219,8 @@ func TestReplicasAreMixedWell(t *testing.T) {
 	}
 }
 
-// messy draws a larger problem in any state, with zones, weights and flags.
-func messy(t *rapid.T) placement.Problem {
+// drawProblem draws an arbitrary problem with zones, weights, and Cordoned and NoPrimary flags.
+func drawProblem(t *rapid.T) placement.Problem {
 	nodes := rapid.IntRange(1, 14).Draw(t, "nodes")
 	partitions := rapid.IntRange(1, 60).Draw(t, "partitions")
 	p := placement.Problem{
@@ -229,21 +230,21 @@ func messy(t *rapid.T) placement.Problem {
 		Ideal:             make([]int32, partitions),
 	}
 	zones := rapid.IntRange(1, 4).Draw(t, "zones")
-	heaviest := rapid.SampledFrom([]int{1, 4, 1000}).Draw(t, "heaviest")
+	maxWeight := rapid.SampledFrom([]int{1, 4, 1000}).Draw(t, "heaviest")
 	flags := rapid.Bool().Draw(t, "flags")
 	rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 	for i := range nodes {
 		p.Nodes = append(p.Nodes, placement.Node{
 			Key:       fmt.Sprintf("n%d", i),
 			Zone:      []string{"", "z1", "z2", "z3"}[rng.IntN(zones)],
-			Weight:    1 + rng.IntN(heaviest),
+			Weight:    1 + rng.IntN(maxWeight),
 			Cordoned:  flags && rng.IntN(4) == 0,
 			NoPrimary: flags && rng.IntN(4) == 0,
 		})
 	}
-	most := min(nodes, rapid.IntRange(0, 6).Draw(t, "most"))
+	maxHolders := min(nodes, rapid.IntRange(0, 6).Draw(t, "most"))
 	for i := range p.Replicas {
-		for _, n := range rng.Perm(nodes)[:rng.IntN(most+1)] {
+		for _, n := range rng.Perm(nodes)[:rng.IntN(maxHolders+1)] {
 			p.Replicas[i] = append(p.Replicas[i], int32(n))
 		}
 		p.Primary[i] = int32(rng.IntN(nodes+1) - 1)
@@ -252,33 +253,33 @@ func messy(t *rapid.T) placement.Problem {
 	return p
 }
 
-func TestAnyProblemIsSolvedLegally(t *testing.T) {
+func TestPlace_ResultIsValid(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		p := messy(t)
-		checkMessy(t, p, place(t, p))
+		p := drawProblem(t)
+		checkValidWithCordons(t, p, place(t, p))
 	})
 }
 
-// checkMessy is checkLegal for nodes that may be cordoned.
-func checkMessy(t tester, p placement.Problem, got placement.Placement) {
+// checkValidWithCordons is checkValid for problems that may have cordoned nodes.
+func checkValidWithCordons(t tester, p placement.Problem, got placement.Placement) {
 	t.Helper()
 	if !slices.ContainsFunc(p.Nodes, func(n placement.Node) bool { return n.Cordoned }) {
-		checkLegal(t, p, got)
+		checkValid(t, p, got)
 		return
 	}
 	for i, row := range got.Replicas {
-		room := 0
+		allowedNodes := 0
 		for n, node := range p.Nodes {
 			held := slices.Contains(p.Replicas[i], int32(n))
 			if !node.Cordoned || held {
-				room++
+				allowedNodes++
 			}
 			if node.Cordoned && !held && slices.Contains(row, int32(n)) {
 				t.Fatalf("partition %d is new on %s, which is cordoned", i, node.Key)
 			}
 		}
-		if want := min(p.ReplicationFactor, room); len(row) != want {
+		if want := min(p.ReplicationFactor, allowedNodes); len(row) != want {
 			t.Fatalf("partition %d has %d replicas, want %d", i, len(row), want)
 		}
 		if sorted := slices.Compact(slices.Sorted(slices.Values(row))); len(sorted) != len(row) {
@@ -290,11 +291,11 @@ func checkMessy(t tester, p placement.Problem, got placement.Placement) {
 	}
 }
 
-func TestPlanningTheResultAgainChangesNothing(t *testing.T) {
+func TestPlace_IsIdempotent(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		p := messy(t)
-		s := state{p}.settle(t)
+		p := drawProblem(t)
+		s := testCluster{p}.solved(t)
 		again := place(t, s.Problem)
 		if again.Copies != 0 || again.PrimaryMoves != 0 ||
 			!slices.EqualFunc(again.Replicas, s.Replicas, slices.Equal) {
@@ -304,44 +305,44 @@ func TestPlanningTheResultAgainChangesNothing(t *testing.T) {
 	})
 }
 
-func TestOrderOfNodesIsIrrelevant(t *testing.T) {
+func TestPlace_IndependentOfNodeOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		p := messy(t)
+		p := drawProblem(t)
 		order := make([]int, len(p.Nodes))
 		for i := range order {
 			order[i] = i
 		}
 		order = rapid.Permutation(order).Draw(t, "order")
-		q := state{p}.reorder(order).Problem
-		if a, b := byKey(p, place(t, p)), byKey(q, place(t, q)); a != b {
+		q := testCluster{p}.reorder(order).Problem
+		if a, b := formatByKey(p, place(t, p)), formatByKey(q, place(t, q)); a != b {
 			t.Fatalf("the order of nodes changed the plan:\n%s\n%s", a, b)
 		}
 	})
 }
 
-// byKey spells a placement with the keys of its nodes.
-func byKey(p placement.Problem, got placement.Placement) string {
+// formatByKey formats a placement with node keys instead of indexes.
+func formatByKey(p placement.Problem, got placement.Placement) string {
 	var b strings.Builder
 	for i, row := range got.Replicas {
 		keys := make([]string, len(row))
 		for k, n := range row {
 			keys[k] = p.Nodes[n].Key
 		}
-		leader := "nobody"
+		primary := "none"
 		if n := got.Primary[i]; n >= 0 {
-			leader = p.Nodes[n].Key
+			primary = p.Nodes[n].Key
 		}
-		fmt.Fprintln(&b, i, leader, keys)
+		fmt.Fprintln(&b, i, primary, keys)
 	}
 	fmt.Fprintln(&b, got.Copies, got.PrimaryMoves, got.Conflicts)
 	return b.String()
 }
 
-func TestInputIsNotWritten(t *testing.T) {
+func TestPlace_DoesNotModifyInput(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		p := messy(t)
+		p := drawProblem(t)
 		before := fmt.Sprintf("%+v", p)
 		place(t, p)
 		if after := fmt.Sprintf("%+v", p); after != before {

@@ -8,35 +8,35 @@ import (
 	"github.com/skshohagmiah/clusterkit/rebalance/placement"
 )
 
-func TestWeightsAreFollowed(t *testing.T) {
+func TestWeights_LoadsAreProportional(t *testing.T) {
 	t.Parallel()
 	for _, weights := range [][]int{{1, 2, 3, 4, 5}, {1, 1, 1, 3}, {100, 101, 99, 300, 1}, {7, 7, 7, 7, 7, 1}} {
-		s := cluster(t, 271, len(weights), 1, 2)
+		s := newTestCluster(t, 271, len(weights), 1, 2)
 		for i, w := range weights {
 			s.Nodes[i].Weight = w
 		}
 		got := place(t, s.Problem)
-		checkLegal(t, s.Problem, got)
+		checkValid(t, s.Problem, got)
 		replicas, primaries := loads(len(weights), got)
 		for _, c := range got.Conflicts {
-			t.Errorf("weights %v: %v", weights, c)
+			t.Errorf("weights %v: unexpected conflict: %v", weights, c)
 		}
-		withinShare(t, s.Nodes, 271*2, replicas)
-		withinShare(t, s.Nodes, 271, primaries)
+		checkWithinShare(t, s.Nodes, 271*2, replicas)
+		checkWithinShare(t, s.Nodes, 271, primaries)
 	}
 }
 
 // A node heavier than all the others together holds every partition once; the
 // others share the rest.
-func TestNodeHeavierThanOneReplicaOfEach(t *testing.T) {
+func TestWeights_CappedAtOneReplicaPerPartition(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 120, 4, 1, 2)
+	s := newTestCluster(t, 120, 4, 1, 2)
 	s.Nodes[0].Weight = 100
 	got := place(t, s.Problem)
-	checkLegal(t, s.Problem, got)
+	checkValid(t, s.Problem, got)
 	replicas, _ := loads(4, got)
 	if !slices.Equal(replicas, []int{120, 40, 40, 40}) {
-		t.Errorf("replicas %v", replicas)
+		t.Errorf("replicas = %v, want [120 40 40 40]", replicas)
 	}
 	want := placement.Conflict{Kind: placement.NodeOutweighed, Node: "node-1", Want: 234, Got: 120}
 	if !slices.Contains(got.Conflicts, want) {
@@ -44,7 +44,7 @@ func TestNodeHeavierThanOneReplicaOfEach(t *testing.T) {
 	}
 }
 
-func TestZoneConflicts(t *testing.T) {
+func TestZones_ReportsConflicts(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
@@ -65,12 +65,12 @@ func TestZoneConflicts(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := cluster(t, 100, len(c.zones), 1, c.rf)
+			s := newTestCluster(t, 100, len(c.zones), 1, c.rf)
 			for i := range c.zones {
 				s.Nodes[i].Zone = c.zones[i : i+1]
 			}
 			got := place(t, s.Problem)
-			checkLegal(t, s.Problem, got)
+			checkValid(t, s.Problem, got)
 			replicas, _ := loads(len(c.zones), got)
 			if !slices.Equal(got.Conflicts, c.want) || !slices.Equal(replicas, c.loads) {
 				t.Errorf("replicas %v, want %v; conflicts %v, want %v", replicas, c.loads, got.Conflicts, c.want)
@@ -79,79 +79,78 @@ func TestZoneConflicts(t *testing.T) {
 	}
 }
 
-// A partition with all replicas in one zone moves as many as it must when the
-// nodes get zones, and keeps the others.
-func TestZonesAppear(t *testing.T) {
+// When nodes are assigned to zones, only the replicas that violate the zone cap move.
+func TestZones_AssignedToAllNodes(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 300, 6, 1, 3).settle(t).rezone(3)
+	s := newTestCluster(t, 300, 6, 1, 3).solved(t).rezone(3)
 	got := place(t, s.Problem)
-	checkLegal(t, s.Problem, got)
-	least := 0
+	checkValid(t, s.Problem, got)
+	minCopies := 0
 	for _, row := range s.Replicas {
-		in := map[string]int{}
+		perZone := map[string]int{}
 		for _, n := range row {
-			in[s.Nodes[n].Zone]++
+			perZone[s.Nodes[n].Zone]++
 		}
-		least += 3 - len(in)
+		minCopies += 3 - len(perZone)
 	}
-	if got.Copies != least {
-		t.Errorf("%d copies, the zones need %d", got.Copies, least)
+	if got.Copies != minCopies {
+		t.Errorf("got %d copies, want %d", got.Copies, minCopies)
 	}
 }
 
-// Nodes get their zones one after the other: no node gets more than its share
-// on the way, and nothing is copied before two nodes share a zone. Who has no
-// zone yet is none that the others must match.
-func TestZonesAppearNodeByNode(t *testing.T) {
+// When nodes are assigned to zones one at a time, the loads stay balanced at every step. Nothing is
+// copied until two nodes share a zone, because nodes without a zone do not form one.
+func TestZones_AssignedNodeByNode(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 64, 6, 1, 2).settle(t)
+	s := newTestCluster(t, 64, 6, 1, 2).solved(t)
 	for n := range s.Nodes {
 		s.Nodes = slices.Clone(s.Nodes)
 		s.Nodes[n].Zone = fmt.Sprint("zone-", n%3)
 		got := place(t, s.Problem)
-		checkLegal(t, s.Problem, got)
-		if replicas, _ := loads(len(s.Nodes), got); spread(replicas) > 1 || n < 3 && got.Copies > 0 {
+		checkValid(t, s.Problem, got)
+		if replicas, _ := loads(len(s.Nodes), got); spread(replicas) > 1 || (n < 3 && got.Copies > 0) {
 			t.Errorf("with zones on %d of 6 nodes: %d copies, replicas by node %v", n+1, got.Copies, replicas)
 		}
-		s = s.after(got)
+		s = s.withPlacement(got)
 	}
 }
 
-func TestCordonedNodeReceivesNothing(t *testing.T) {
+func TestCordon_NodeReceivesNoReplicas(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 256, 8, 1, 3).settle(t)
+	s := newTestCluster(t, 256, 8, 1, 3).solved(t)
 	s.Nodes = slices.Clone(s.Nodes)
 	s.Nodes[2].Cordoned = true
 	if got := place(t, s.Problem); got.Copies != 0 {
-		t.Errorf("cordoning alone copies %d replicas", got.Copies)
+		t.Errorf("cordoning made %d copies, want 0", got.Copies)
 	}
 	before, _ := loads(8, placement.Placement{Replicas: s.Replicas})
-	left := s.leave(5)
-	got := place(t, left.Problem)
-	checkMessy(t, left.Problem, got)
+	survivors := s.leave(5)
+	got := place(t, survivors.Problem)
+	checkValidWithCordons(t, survivors.Problem, got)
 	after, _ := loads(7, got)
 	if after[2] != before[2] || got.Copies != before[5] {
 		t.Errorf("the cordoned node held %d and holds %d; %d copies, want %d",
 			before[2], after[2], got.Copies, before[5])
 	}
 	if rest := slices.Delete(slices.Clone(after), 2, 3); spread(rest) > 1 {
-		t.Errorf("replicas %v", after)
+		t.Errorf("replicas = %v, want the uncordoned nodes to differ by at most 1", after)
 	}
 }
 
-func TestCordonedJoinerStaysEmpty(t *testing.T) {
+func TestCordon_NewNodeStaysEmpty(t *testing.T) {
 	t.Parallel()
-	n := node("joiner", 1)
+	n := newNode("joiner", 1)
 	n.Cordoned = true
-	got := place(t, cluster(t, 64, 4, 1, 2).settle(t).join(n).Problem)
+	got := place(t, newTestCluster(t, 64, 4, 1, 2).solved(t).join(n).Problem)
 	if got.Copies != 0 || got.PrimaryMoves != 0 || len(got.Conflicts) > 0 {
-		t.Errorf("%d copies, %d changes of primary, %v", got.Copies, got.PrimaryMoves, got.Conflicts)
+		t.Errorf("got %d copies, %d changes of primary and conflicts %v, want none",
+			got.Copies, got.PrimaryMoves, got.Conflicts)
 	}
 }
 
-func TestNoPrimaryNodeIsNotAppointed(t *testing.T) {
+func TestPrimaries_AvoidsNoPrimaryNodes(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 128, 5, 1, 3)
+	s := newTestCluster(t, 128, 5, 1, 3)
 	s.Nodes[1].NoPrimary = true
 	got := place(t, s.Problem)
 	_, primaries := loads(5, got)
@@ -159,14 +158,14 @@ func TestNoPrimaryNodeIsNotAppointed(t *testing.T) {
 		t.Errorf("a node marked NoPrimary leads %d partitions", primaries[1])
 	}
 	if rest := slices.Delete(slices.Clone(primaries), 1, 2); spread(rest) > 1 {
-		t.Errorf("primaries %v", primaries)
+		t.Errorf("primaries = %v, want the other nodes to differ by at most 1", primaries)
 	}
-	// It keeps what it led before, and leads where nobody else can.
-	s = cluster(t, 128, 5, 1, 3).settle(t)
+	// The node keeps its existing primaries, and becomes primary if there is no other candidate.
+	s = newTestCluster(t, 128, 5, 1, 3).solved(t)
 	s.Nodes = slices.Clone(s.Nodes)
 	s.Nodes[1].NoPrimary = true
 	if got := place(t, s.Problem); got.PrimaryMoves != 0 {
-		t.Errorf("the mark alone changes %d primaries", got.PrimaryMoves)
+		t.Errorf("setting NoPrimary changed %d primaries, want 0", got.PrimaryMoves)
 	}
 	alone := placement.Problem{
 		ReplicationFactor: 1,
@@ -174,20 +173,19 @@ func TestNoPrimaryNodeIsNotAppointed(t *testing.T) {
 		Replicas:          make([][]int32, 4),
 	}
 	if got := place(t, alone); slices.Contains(got.Primary, -1) {
-		t.Errorf("primaries %v, although one node is there", got.Primary)
+		t.Errorf("primaries = %v, want the only node to lead every partition", got.Primary)
 	}
 }
 
-// Learners are no candidates: a joiner without in-sync replicas leads nothing,
-// and roles move to it only as its replicas come in sync.
-func TestPrimariesAmongInSyncReplicas(t *testing.T) {
+// Only in-sync replicas are candidates. A new node receives primary roles only as its replicas catch up.
+func TestPrimaries_OnlyInSyncReplicas(t *testing.T) {
 	t.Parallel()
-	s := cluster(t, 200, 4, 1, 3).settle(t).join(node("joiner", 1))
+	s := newTestCluster(t, 200, 4, 1, 3).solved(t).join(newNode("joiner", 1))
 	got := placement.Primaries(s.Problem)
 	if got.PrimaryMoves != 0 || slices.Contains(got.Primary, 4) || len(got.Conflicts) > 0 {
-		t.Errorf("%d changes of primary, %v", got.PrimaryMoves, got.Conflicts)
+		t.Errorf("got %d changes of primary and conflicts %v, want none", got.PrimaryMoves, got.Conflicts)
 	}
-	// Ten replicas are in sync: it can lead those ten.
+	// With ten in-sync replicas, the new node can lead those ten partitions.
 	s.Replicas = slices.Clone(s.Replicas)
 	for p := range 10 {
 		s.Replicas[p] = append(slices.Clone(s.Replicas[p]), 4)
@@ -198,7 +196,7 @@ func TestPrimariesAmongInSyncReplicas(t *testing.T) {
 	}
 }
 
-func TestPartitionWithoutCandidateHasNoPrimary(t *testing.T) {
+func TestPrimaries_NoneWithoutCandidate(t *testing.T) {
 	t.Parallel()
 	got := placement.Primaries(placement.Problem{
 		ReplicationFactor: 2,
@@ -211,14 +209,14 @@ func TestPartitionWithoutCandidateHasNoPrimary(t *testing.T) {
 	}
 }
 
-// Roles that cannot be split evenly are split as evenly as they can be.
-func TestPrimariesUneven(t *testing.T) {
+// If the replicas do not allow equal primary counts, the solver gets as close as they allow.
+func TestPrimaries_BestEffortBalance(t *testing.T) {
 	t.Parallel()
 	p := placement.Problem{ReplicationFactor: 2, Nodes: make([]placement.Node, 4)}
 	for i := range p.Nodes {
 		p.Nodes[i] = placement.Node{Key: fmt.Sprint("n", i), Weight: 1}
 	}
-	for range 12 { // twelve on nodes 0 and 1 only, led by 0
+	for range 12 { // twelve partitions on nodes 0 and 1, all with node 0 as primary
 		p.Replicas = append(p.Replicas, []int32{0, 1})
 		p.Primary = append(p.Primary, 0)
 	}
@@ -232,10 +230,10 @@ func TestPrimariesUneven(t *testing.T) {
 	}
 }
 
-func TestNothingToDo(t *testing.T) {
+func TestPlace_EmptyProblem(t *testing.T) {
 	t.Parallel()
 	if got := place(t, placement.Problem{ReplicationFactor: 3}); len(got.Replicas) != 0 || got.Copies != 0 {
-		t.Errorf("nothing placed is %+v", got)
+		t.Errorf("without partitions: got %+v, want an empty placement", got)
 	}
 	got := place(t, placement.Problem{ReplicationFactor: 3, Replicas: make([][]int32, 4)})
 	if want := (placement.Conflict{Kind: placement.TooFewNodes, Want: 3}); !slices.Equal(got.Conflicts,
@@ -243,32 +241,32 @@ func TestNothingToDo(t *testing.T) {
 		t.Errorf("without nodes: conflicts %v, want %v", got.Conflicts, want)
 	}
 	if !slices.Equal(got.Primary, []int32{-1, -1, -1, -1}) {
-		t.Errorf("without nodes: primaries %v", got.Primary)
+		t.Errorf("without nodes: primaries = %v, want all -1", got.Primary)
 	}
 }
 
-func TestConflictsExplainThemselves(t *testing.T) {
+func TestConflict_String(t *testing.T) {
 	t.Parallel()
 	for kind, want := range map[placement.ConflictKind]string{
-		placement.TooFewNodes: "too_few_nodes: 5 replicas wanted, but the nodes allow only 4: " +
-			"add nodes or uncordon some",
+		placement.TooFewNodes: "too_few_nodes: 5 replicas wanted, but the nodes allow only 4",
 		placement.ZonesTooSmall: "zones_too_small: zones are too small for 5 replicas of a partition each: " +
 			"up to 4 share a zone",
-		placement.ZoneOutweighed:      `zone_outweighed: zone "z" should hold 5 replicas by weight, its cap allows 4`,
-		placement.NodeOutweighed:      `node_outweighed: node "n" should hold 5 replicas by weight, one per partition makes 4`,
+		placement.ZoneOutweighed: `zone_outweighed: zone "z" should hold 5 replicas by weight, its cap allows 4`,
+		placement.NodeOutweighed: `node_outweighed: node "n" should hold 5 replicas by weight, ` +
+			"one per partition allows 4",
 		placement.ReplicasUneven:      `replicas_uneven: node "n" should hold 5 replicas, it holds 4`,
 		placement.PrimariesUneven:     `primaries_uneven: node "n" should lead 5 partitions, it leads 4`,
 		placement.ConflictKind("new"): "new: new",
 	} {
 		c := placement.Conflict{Kind: kind, Node: "n", Zone: "z", Want: 5, Got: 4}
 		if got := fmt.Sprintf("%v: %v", c.Kind, c); got != want {
-			t.Errorf("%s\nwant %s", got, want)
+			t.Errorf("got %s\nwant %s", got, want)
 		}
 	}
 }
 
-// FuzzPlace builds a problem from bytes: whatever it is, the answer is legal
-// and planning it again changes nothing.
+// FuzzPlace builds a problem from bytes. The placement must be valid, and a second run must change
+// nothing.
 func FuzzPlace(f *testing.F) {
 	f.Add([]byte{3, 4, 16, 1, 2, 3, 4, 5, 6, 7, 8, 9})
 	f.Add([]byte{2, 7, 40, 0xff, 0x81, 0x42, 3, 200, 100, 7, 7, 7, 0, 0, 1})
@@ -302,10 +300,10 @@ func FuzzPlace(f *testing.F) {
 			}
 		}
 		got := place(t, p)
-		checkMessy(t, p, got)
-		again := place(t, state{p}.after(got).Problem)
+		checkValidWithCordons(t, p, got)
+		again := place(t, testCluster{p}.withPlacement(got).Problem)
 		if again.Copies != 0 || again.PrimaryMoves != 0 {
-			t.Fatalf("planned again: %d copies, %d changes of primary", again.Copies, again.PrimaryMoves)
+			t.Fatalf("second run made %d copies and %d changes of primary, want none", again.Copies, again.PrimaryMoves)
 		}
 	})
 }

@@ -5,33 +5,37 @@ import (
 	"slices"
 )
 
-// holders returns who has a place of p now; valid until the next change of p.
+// holders returns the nodes that currently have a slot of p. The slice is valid until p changes.
 func (s *solver) holders(p int32) []int32 {
 	return s.held[p*s.stride:][:s.count[p]]
 }
 
-// holdersBefore returns where a place of p costs nothing.
+// holdersBefore returns the nodes on which a slot of p has zero cost. These are normally its holders
+// before the plan.
 func (s *solver) holdersBefore(p int32) []int32 {
-	return s.before[s.off[p]:s.off[p+1]]
+	return s.before[s.beforeOffset[p]:s.beforeOffset[p+1]]
 }
 
 func (s *solver) holds(p, n int32) bool { return slices.Contains(s.holders(p), n) }
 
-// heldBefore reports whether n had p before the plan, so that it need not copy.
+// heldBefore reports whether n held p before the plan and therefore needs no copy.
 func (s *solver) heldBefore(p, n int32) bool { return slices.Contains(s.holdersBefore(p), n) }
 
-// mayHold reports whether n may have p, as far as zones and other places go.
+// mayHold reports whether n is an allowed node for p. It ignores zones, loads and the other slots of p.
 func (s *solver) mayHold(p, n int32) bool {
-	if s.may != nil {
-		return slices.Contains(s.may[p], n)
+	if s.allowed != nil {
+		return slices.Contains(s.allowed[p], n)
 	}
-	return (s.receive[n] || s.heldBefore(p, n)) && (s.Barred == nil || !slices.Contains(s.Barred[p], s.given[n]))
+	if !s.canReceive[n] && !s.heldBefore(p, n) {
+		return false
+	}
+	return s.Barred == nil || !slices.Contains(s.Barred[p], s.inputIndex[n])
 }
 
-// inZone counts the places of p in a zone, without the one on node except.
-func (s *solver) inZone(p, zone, except int32) int32 {
+// countInZone counts the slots of p in a zone, excluding the slot on node except.
+func (s *solver) countInZone(p, zone, except int32) int32 {
 	count := int32(0)
-	if !s.zoned(zone) {
+	if !s.isNamedZone(zone) {
 		return count
 	}
 	for _, h := range s.holders(p) {
@@ -42,57 +46,60 @@ func (s *solver) inZone(p, zone, except int32) int32 {
 	return count
 }
 
-// fits reports whether n may have p once from (or nobody, if -1) does not. It
-// does not look at loads.
+// fits reports whether a slot of p may move to n from node from, which is -1 for an unassigned slot. It
+// ignores loads.
 func (s *solver) fits(p, n, from int32) bool {
-	return !s.holds(p, n) && s.mayHold(p, n) && s.roomIn(s.zone[n], p, from)
+	return !s.holds(p, n) && s.mayHold(p, n) && s.zoneHasCapacity(s.zone[n], p, from)
 }
 
-// roomIn reports whether a zone may have a place of p more once from does not.
-func (s *solver) roomIn(zone, p, from int32) bool {
+// zoneHasCapacity reports whether the zone can take another slot of p after node from releases its slot.
+func (s *solver) zoneHasCapacity(zone, p, from int32) bool {
 	limit := s.zoneCapOf(p)
-	return limit >= s.stride || s.inZone(p, zone, from) < limit
+	return limit >= s.stride || s.countInZone(p, zone, from) < limit
 }
 
+// add assigns an unassigned slot of p to n.
 func (s *solver) add(p, n int32) {
 	s.held[p*s.stride+s.count[p]] = n
 	s.count[p]++
 	s.missing--
-	s.at[n] = append(s.at[n], p)
+	s.partitionsOn[n] = append(s.partitionsOn[n], p)
 	s.load[n]++
 	s.changed = true
-	s.rekey(n)
+	s.updateSortKey(n)
 }
 
+// remove takes the slot of p from n and leaves it unassigned.
 func (s *solver) remove(p, n int32) {
 	row := s.holders(p)
 	row[slices.Index(row, n)] = row[len(row)-1]
 	s.count[p]--
 	s.missing++
 	s.load[n]--
-	s.rekey(n)
+	s.updateSortKey(n)
 }
 
+// move reassigns a slot of p from one node to another.
 func (s *solver) move(p, from, to int32) {
 	row := s.holders(p)
 	row[slices.Index(row, from)] = to
-	s.at[to] = append(s.at[to], p)
+	s.partitionsOn[to] = append(s.partitionsOn[to], p)
 	s.load[from]--
 	s.load[to]++
 	s.changed = true
-	s.rekey(from)
-	s.rekey(to)
+	s.updateSortKey(from)
+	s.updateSortKey(to)
 }
 
-// each calls f for the partitions that n has until f returns false. It starts
-// at a place that depends on the node and its load, so that the same partitions
-// are not always the first to go. f may move p away.
-func (s *solver) each(n int32, f func(p int32) bool) {
-	list := s.at[n]
+// forEachPartition calls f for each partition on n until f returns false. The starting offset depends on
+// the node and its load, so that the same partitions do not always move first. f may move p off the
+// node.
+func (s *solver) forEachPartition(n int32, f func(p int32) bool) {
+	list := s.partitionsOn[n]
 	if len(list) == 0 {
 		return
 	}
-	start := int(s.tie(n) % uint64(len(list))) //#nosec G115 -- less than len(list)
+	start := int(s.tieBreak(n) % uint64(len(list))) //#nosec G115 -- less than len(list)
 	for i := range list {
 		k := start + i
 		if k >= len(list) {
@@ -104,66 +111,75 @@ func (s *solver) each(n int32, f func(p int32) bool) {
 	}
 }
 
-// tie breaks ties between nodes at their present loads. The load takes part so
-// that nodes do not follow each other in the same order every time, which would
-// give each node the same few companions in all its partitions.
-func (s *solver) tie(n int32) uint64 { return s.score[n].Score(int(s.load[n])) }
+// tieBreak returns a pseudo-random score for n. The score depends on the load, so that the order of the
+// nodes varies. With a fixed order, each node would share all its partitions with the same few peers.
+func (s *solver) tieBreak(n int32) uint64 { return s.score[n].Score(int(s.load[n])) }
 
-// absent is the key of a node that is not in the order.
-const absent = math.MaxUint64
+// noSortKey is the sort key of a node that cannot receive another slot.
+const noSortKey = math.MaxUint64
 
-// rekey puts n where its load belongs in the order. From the top bit down: not
-// below its range, the load relative to its share, a tie break, the number.
-func (s *solver) rekey(n int32) {
-	key, q := uint64(absent), &s.quota[n]
-	if s.load[n] < q.hi && (s.may != nil || s.receive[n]) {
-		const levelBits = 31
-		level := uint64(float64(s.load[n]+1) / q.share * (1 << 16))
-		//#nosec G115 -- a node has a number from 0
-		key = min(level, 1<<levelBits-1)<<32 | s.tie(n)&0xffff<<16 | uint64(n)
+// sortKeyRankMask extracts the node's rank from a sort key.
+const sortKeyRankMask = 0xffff
+
+// updateSortKey recomputes the sort key of n and repositions n in its zone's order. The node with the
+// lowest key receives the next slot. The key has these fields:
+//
+//	bit  63     set if the node has reached its minimum load
+//	bits 32-62  load after one more slot, relative to the node's share, in fixed point
+//	bits 16-31  tie-break
+//	bits 0-15   the node's rank
+func (s *solver) updateSortKey(n int32) {
+	key, q := uint64(noSortKey), &s.quota[n]
+	if s.load[n] < q.hi && (s.allowed != nil || s.canReceive[n]) {
+		const (
+			levelBits  = 31
+			levelScale = 1 << 16 // the fixed-point representation of 1
+		)
+		level := uint64(float64(s.load[n]+1) / q.share * levelScale)
+		//#nosec G115 -- a rank is not negative
+		key = min(level, 1<<levelBits-1)<<32 | s.tieBreak(n)&0xffff<<16 | uint64(n)
 		if s.load[n] >= q.lo {
 			key |= 1 << 63
 		}
 	}
-	old := s.key[n]
-	s.key[n] = key
-	if s.may != nil || old == key {
-		return // few nodes are asked for: see best
+	old := s.sortKey[n]
+	s.sortKey[n] = key
+	if s.allowed != nil || old == key {
+		return // With explicit candidates, leastLoaded does not use the order.
 	}
 	order := &s.order[s.zone[n]]
-	if old != absent {
+	if old != noSortKey {
 		i, _ := slices.BinarySearch(*order, old)
 		*order = slices.Delete(*order, i, i+1)
 	}
-	if key != absent {
+	if key != noSortKey {
 		i, _ := slices.BinarySearch(*order, key)
 		*order = slices.Insert(*order, i, key)
 	}
 }
 
-// best returns the relatively emptiest node, below the top of its range, on
-// which p fits in place of from (or nobody, if -1). It returns -1 if there is
-// none.
-func (s *solver) best(p, from int32) int32 {
-	best, least := int32(-1), uint64(absent)
-	if s.may != nil {
-		for _, n := range s.may[p] {
-			if s.key[n] < least && s.fits(p, n, from) {
-				best, least = n, s.key[n]
+// leastLoaded returns the node with the lowest relative load that is below its maximum and can take p
+// from node from (-1 for an unassigned slot). It returns -1 if there is none.
+func (s *solver) leastLoaded(p, from int32) int32 {
+	best, bestKey := int32(-1), uint64(noSortKey)
+	if s.allowed != nil {
+		for _, n := range s.allowed[p] {
+			if s.sortKey[n] < bestKey && s.fits(p, n, from) {
+				best, bestKey = n, s.sortKey[n]
 			}
 		}
 		return best
 	}
 	for z, order := range s.order {
-		if !s.roomIn(small(z), p, from) {
+		if !s.zoneHasCapacity(toInt32(z), p, from) {
 			continue
 		}
 		for _, key := range order {
-			if key >= least {
+			if key >= bestKey {
 				break
 			}
-			if n := int32(key & 0xffff); s.fits(p, n, from) {
-				best, least = n, key
+			if n := int32(key & sortKeyRankMask); s.fits(p, n, from) {
+				best, bestKey = n, key
 				break
 			}
 		}

@@ -5,76 +5,75 @@ import (
 	"slices"
 )
 
-// solver gives partitions their places on nodes, each node within its quota, and
-// changes as little as possible. Both questions are put to it: which nodes hold a
-// partition, and which of these leads it, which is one place on one of few nodes.
+// solver assigns the slots of partitions to nodes, keeping each node within its quota with as few
+// changes as possible. A slot is a replica or a primary role; see the package documentation. Throughout,
+// p is a partition index and n is a node rank.
 type solver struct {
 	*cluster
-	want   []int32        // places each partition should have
-	may    [][]int32      // nodes that each partition may be on; nil: see mayHold
-	quotas func() []quota // by node, for the places as they are
-	quota  []quota
-	uneven ConflictKind
+	want            []int32        // by partition: the number of slots to assign
+	allowed         [][]int32      // by partition: the allowed nodes; nil when placing replicas
+	calculateQuotas func() []quota // computes the quotas for the current assignment
+	quota           []quota        // by node
+	unevenKind      ConflictKind   // reported for a node that misses its quota
 
-	receive  []bool  // not cordoned
-	bars     []int64 // how many partitions each node must not get
-	zoneCap  int32   // places of one partition in a zone
-	zoneCaps []int32 // the same by partition, where bars may raise it; or nil
+	canReceive  []bool  // by node: not cordoned
+	barredCount []int64 // by node: the number of partitions that it is barred from
+	zoneCap     int32   // the maximum number of slots of one partition in one zone
+	zoneCaps    []int32 // by partition: overrides zoneCap; nil without barred nodes
 
-	// A place costs nothing where the partition was before the plan:
-	// on before[off[p]:off[p+1]].
-	off, before []int32
-	stride      int32   // room for places per partition
-	held        []int32 // the places now: those of p are held[p*stride:][:count[p]]
-	count       []int32
-	missing     int32   // places that are wanted in all, and are not there
-	load        []int32 // places on each node
-	// at lists the partitions of each node; entries whose place has gone are
-	// skipped, not removed.
-	at    [][]int32
-	leads []int32 // kept for the next pullFrom
+	// A slot of p has zero cost on the nodes before[beforeOffset[p]:beforeOffset[p+1]].
+	beforeOffset, before []int32
+	stride               int32   // the capacity of each partition's row in held
+	held                 []int32 // the current holders of p are held[p*stride:][:count[p]]
+	count                []int32 // by partition: the number of assigned slots
+	missing              int32   // the total number of unassigned slots
+	load                 []int32 // by node: the number of slots
+	// partitionsOn lists the partitions of each node. Entries are never removed, so readers must skip stale
+	// ones.
+	partitionsOn      [][]int32
+	deferredPrimaries []int32 // scratch space for pullFrom
 
-	// order has, for each zone, the keys of the nodes that may receive, the
-	// relatively emptiest first; key is what each node has there, or absent.
-	order [][]uint64
-	key   []uint64
+	// order holds, for each zone, the sorted keys of the nodes that can receive a slot. sortKey holds each
+	// node's current key. See updateSortKey.
+	order   [][]uint64
+	sortKey []uint64
 
-	free      bool // some places can be changed at no cost
-	changed   bool // a place was given to another node in this round
-	conflicts []Conflict
+	hasFreeMoves bool // some slots can be reassigned at zero cost
+	changed      bool // a slot was assigned or moved in this round
+	conflicts    []Conflict
 }
 
 func newSolver(c *cluster) *solver {
 	nodes, partitions := len(c.Nodes), len(c.Replicas)
 	return &solver{
-		cluster: c,
-		want:    make([]int32, partitions),
-		off:     make([]int32, partitions+1),
-		count:   make([]int32, partitions),
-		load:    make([]int32, nodes),
-		at:      make([][]int32, nodes),
-		order:   make([][]uint64, len(c.zones)),
-		key:     slices.Repeat([]uint64{absent}, nodes),
+		cluster:      c,
+		want:         make([]int32, partitions),
+		beforeOffset: make([]int32, partitions+1),
+		count:        make([]int32, partitions),
+		load:         make([]int32, nodes),
+		partitionsOn: make([][]int32, nodes),
+		order:        make([][]uint64, len(c.zones)),
+		sortKey:      slices.Repeat([]uint64{noSortKey}, nodes),
 	}
 }
 
-// rounds limits how often the steps are repeated. More than one that changes
-// anything is rare: it takes a rule that cannot be kept, or a cordoned node that
-// ended with less than it could have kept.
-const rounds = 8
+// maxRounds limits how often solve repeats its steps. A second round rarely changes anything. It does so
+// only if a rule cannot be satisfied or a cordoned node has lost slots.
+const maxRounds = 8
 
-// plan runs the steps that doc.go lists.
-func (s *solver) plan() {
-	s.quota = s.quotas()
+// solve runs the steps listed in the package documentation.
+func (s *solver) solve() {
+	s.quota = s.calculateQuotas()
 	for p, w := range s.want {
 		s.missing += w - s.count[p]
 	}
 	s.indexHolders()
 	s.trim()
-	for range rounds {
+	for range maxRounds {
 		s.changed = false
-		s.even()
-		if !s.retarget() && !s.changed {
+		s.balance()
+		quotasChanged := s.refreshQuotas()
+		if !quotasChanged && !s.changed {
 			break
 		}
 	}
@@ -82,92 +81,88 @@ func (s *solver) plan() {
 		want := min(max(s.load[n], q.lo), q.hi)
 		if s.load[n] != want {
 			s.conflicts = append(s.conflicts,
-				Conflict{Kind: s.uneven, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
+				Conflict{Kind: s.unevenKind, Node: s.node(int32(n)).Key, Want: int(want), Got: int(s.load[n])})
 		}
 	}
 }
 
-// even fills what is missing and brings every node into its range, as far as
-// possible.
-func (s *solver) even() {
+// balance assigns the missing slots and brings every node within its quota, as far as possible.
+func (s *solver) balance() {
 	s.fill()
-	if s.free {
-		s.chain(s.overfull(), 0)
+	if s.hasFreeMoves {
+		s.augment(s.overloadGoal(), 0)
 	}
 	s.shed()
-	s.chain(s.overfull(), anyCost)
+	s.augment(s.overloadGoal(), anyCost)
 	s.overfill()
-	if s.changed || s.free {
-		// Some of the copies may as well go to the nodes that still lack some,
-		// and some of the trimmed replicas may as well stay.
-		s.chain(s.underfull(), 0)
+	if s.changed || s.hasFreeMoves {
+		// Try zero-cost fixes first: redirect planned copies to underloaded nodes, or restore trimmed replicas.
+		s.augment(s.underloadGoal(), 0)
 	}
 	s.pull()
-	s.chain(s.underfull(), anyCost)
-	s.level()
+	s.augment(s.underloadGoal(), anyCost)
+	s.reduceImbalance()
 }
 
-// retarget computes the quotas for the places as they are now, and reports
-// whether they are others than before: a cordoned node's follows from what it
-// has. Without it a plan of the result would move places again.
-func (s *solver) retarget() bool {
-	now := s.quotas()
-	if slices.Equal(now, s.quota) {
+// refreshQuotas recomputes the quotas and reports whether they changed. A cordoned node's quota depends
+// on its current load. Without this step, solving the result again could move more slots.
+func (s *solver) refreshQuotas() bool {
+	current := s.calculateQuotas()
+	if slices.Equal(current, s.quota) {
 		return false
 	}
-	s.quota = now
+	s.quota = current
 	for n := range s.load {
-		s.rekey(int32(n))
+		s.updateSortKey(int32(n))
 	}
 	return true
 }
 
-// indexHolders builds the lists of partitions per node, with room for what each
-// node may receive, and the order of loads.
+// indexHolders builds partitionsOn and the sort keys. It reserves capacity for the slots that each node
+// may receive.
 func (s *solver) indexHolders() {
-	room := 0
+	capacity := 0
 	for n, q := range s.quota {
-		room += int(max(q.hi, s.load[n]))
+		capacity += int(max(q.hi, s.load[n]))
 	}
-	flat := make([]int32, room)
+	flat := make([]int32, capacity)
 	for n, q := range s.quota {
 		size := max(q.hi, s.load[n])
-		s.at[n] = flat[:0:size]
+		s.partitionsOn[n] = flat[:0:size]
 		flat = flat[size:]
 	}
-	for p := range small(len(s.want)) {
+	for p := range toInt32(len(s.want)) {
 		for _, n := range s.holders(p) {
-			s.at[n] = append(s.at[n], p)
+			s.partitionsOn[n] = append(s.partitionsOn[n], p)
 		}
 	}
 	for n := range s.load {
-		s.rekey(int32(n))
+		s.updateSortKey(int32(n))
 	}
 }
 
-// trim takes away the replicas that break a rule: too many in a zone, too many
-// in all.
+// trim removes the replicas that exceed a zone cap or the partition's replica count.
 func (s *solver) trim() {
-	for p := range small(len(s.want)) {
+	for p := range toInt32(len(s.want)) {
 		limit := s.zoneCapOf(p)
 		for i := int32(0); limit < s.count[p] && i < s.count[p]; {
-			if z := s.zone[s.holders(p)[i]]; s.inZone(p, z, -1) > limit {
-				s.drop(p, z)
+			if z := s.zone[s.holders(p)[i]]; s.countInZone(p, z, -1) > limit {
+				s.dropReplica(p, z)
 				i = 0
 				continue
 			}
 			i++
 		}
 		for s.count[p] > s.want[p] {
-			s.drop(p, -1)
+			s.dropReplica(p, -1)
 		}
 	}
 }
 
-// drop takes away the replica of p that is missed least: not the primary, and
-// on the node furthest above its range. With a zone >= 0 it chooses there.
-func (s *solver) drop(p, zone int32) {
-	primary := s.number(s.Primary, p)
+// dropReplica removes the replica of p on the node that is furthest above its quota, and avoids the
+// primary. If zone is not negative, it considers only that zone.
+func (s *solver) dropReplica(p, zone int32) {
+	primary := s.rankForPartition(s.Primary, p)
 	worst := int32(-1)
 	for _, n := range s.holders(p) {
 		if zone >= 0 && s.zone[n] != zone {
@@ -188,5 +183,5 @@ func (s *solver) drop(p, zone int32) {
 		}
 	}
 	s.remove(p, worst)
-	s.free = true // another might better have gone
+	s.hasFreeMoves = true // A later step may drop a different replica instead, at zero cost.
 }

@@ -5,21 +5,21 @@ import (
 	"slices"
 )
 
-// fill gives each partition the places it misses while a node below the top of
-// its range fits.
+// fill assigns missing slots to nodes below their maximum, starting with the partitions that miss the
+// most.
 func (s *solver) fill() {
-	most := int32(0)
+	maxMissing := int32(0)
 	for p, w := range s.want {
-		most = max(most, w-s.count[p])
+		maxMissing = max(maxMissing, w-s.count[p])
 	}
-	for missing := most; missing > 0; missing-- {
-		for p := range small(len(s.want)) {
+	for missing := maxMissing; missing > 0; missing-- {
+		for p := range toInt32(len(s.want)) {
 			if s.want[p]-s.count[p] < missing {
 				continue
 			}
-			n := s.number(s.Ideal, p)
+			n := s.rankForPartition(s.Ideal, p)
 			if n < 0 || s.load[n] >= s.quota[n].hi || !s.fits(p, n, -1) {
-				n = s.best(p, -1)
+				n = s.leastLoaded(p, -1)
 			}
 			if n >= 0 {
 				s.add(p, n)
@@ -28,16 +28,17 @@ func (s *solver) fill() {
 	}
 }
 
-// shed moves places from nodes above their range to the emptiest that fit.
+// shed moves slots from nodes above their maximum to the least loaded nodes that fit. It moves primaries
+// last.
 func (s *solver) shed() {
-	for n := range small(len(s.load)) {
-		for _, primaries := range []bool{false, true} {
-			s.each(n, func(p int32) bool {
+	for n := range toInt32(len(s.load)) {
+		for _, includePrimaries := range []bool{false, true} {
+			s.forEachPartition(n, func(p int32) bool {
 				if s.load[n] <= s.quota[n].hi {
 					return false
 				}
-				if primaries || s.number(s.Primary, p) != n {
-					if to := s.best(p, n); to >= 0 {
+				if includePrimaries || s.rankForPartition(s.Primary, p) != n {
+					if to := s.leastLoaded(p, n); to >= 0 {
 						s.move(p, n, to)
 					}
 				}
@@ -47,76 +48,77 @@ func (s *solver) shed() {
 	}
 }
 
-// pull moves places to nodes below their range from those that can spare one,
-// the relatively fullest first.
+// pull moves slots to nodes below their minimum. It takes them from nodes above their minimum, highest
+// relative load first.
 func (s *solver) pull() {
-	var underloaded, overloaded []int32
-	for n := range small(len(s.load)) {
+	var underloaded, donors []int32
+	for n := range toInt32(len(s.load)) {
 		switch {
 		case s.load[n] < s.quota[n].lo:
 			underloaded = append(underloaded, n)
 		case s.load[n] > s.quota[n].lo:
-			overloaded = append(overloaded, n)
+			donors = append(donors, n)
 		}
 	}
 	if len(underloaded) == 0 {
 		return
 	}
-	slices.SortFunc(overloaded, func(a, b int32) int {
+	slices.SortFunc(donors, func(a, b int32) int {
 		x, y := float64(s.load[a])/s.quota[a].share, float64(s.load[b])/s.quota[b].share
-		return cmp.Or(cmp.Compare(y, x), cmp.Compare(s.tie(a), s.tie(b)))
+		return cmp.Or(cmp.Compare(y, x), cmp.Compare(s.tieBreak(a), s.tieBreak(b)))
 	})
 	open := s.openZones()
 	for _, to := range underloaded {
-		for _, from := range overloaded {
+		for _, from := range donors {
 			if s.load[to] >= s.quota[to].lo {
 				break
 			}
-			across := s.zone[from] != s.zone[to]
-			if across && !open[s.zone[to]] {
+			crossZone := s.zone[from] != s.zone[to]
+			if crossZone && !open[s.zone[to]] {
 				continue
 			}
-			if s.pullFrom(from, to) && across {
-				open[s.zone[from]] = true // there is room where it was
+			moved := s.pullFrom(from, to)
+			if moved && crossZone {
+				open[s.zone[from]] = true // The move freed capacity in the source zone.
 			}
 		}
 	}
 }
 
-// openZones tells in which zones a partition may have one place more.
+// openZones reports, for each zone, whether it can take another slot of any partition.
 func (s *solver) openZones() []bool {
 	open := make([]bool, len(s.zones))
-	for z := range small(len(open)) {
-		for p := int32(0); p < small(len(s.want)) && !open[z]; p++ {
-			open[z] = s.roomIn(z, p, -1)
+	for z := range toInt32(len(open)) {
+		for p := int32(0); p < toInt32(len(s.want)) && !open[z]; p++ {
+			open[z] = s.zoneHasCapacity(z, p, -1)
 		}
 	}
 	return open
 }
 
-// pullFrom moves what one node can spare and the other needs, those that it leads
-// last, and reports whether it moved any.
+// pullFrom moves slots between two nodes until one of them reaches its minimum. It moves primaries last,
+// and reports whether it moved anything.
 func (s *solver) pullFrom(from, to int32) (moved bool) {
-	enough := func() bool { return s.load[from] <= s.quota[from].lo || s.load[to] >= s.quota[to].lo }
-	s.leads = s.leads[:0]
-	s.each(from, func(p int32) bool {
+	reachedMinimum := func() bool { return s.load[from] <= s.quota[from].lo || s.load[to] >= s.quota[to].lo }
+	s.deferredPrimaries = s.deferredPrimaries[:0]
+	s.forEachPartition(from, func(p int32) bool {
 		switch {
-		case enough():
+		case reachedMinimum():
 			return false
 		case !s.fits(p, to, from):
-		case s.number(s.Primary, p) == from:
-			s.leads = append(s.leads, p)
+		case s.rankForPartition(s.Primary, p) == from:
+			s.deferredPrimaries = append(s.deferredPrimaries, p)
 		default:
 			s.move(p, from, to)
 			moved = true
 		}
 		return true
 	})
-	for _, p := range s.leads {
-		if enough() {
+	for _, p := range s.deferredPrimaries {
+		if reachedMinimum() {
 			break
 		}
-		if s.holds(p, from) { // it may be listed twice
+		if s.holds(p, from) { // partitionsOn may list p twice.
 			s.move(p, from, to)
 			moved = true
 		}
@@ -124,13 +126,13 @@ func (s *solver) pullFrom(from, to int32) (moved bool) {
 	return moved
 }
 
-// overfill gives places that fit on no node within its range to the relatively
-// emptiest: a full node is better than a missing replica, or than no primary.
+// overfill assigns the remaining slots to the least loaded nodes, ignoring quotas. An overloaded node is
+// better than a missing replica or primary.
 func (s *solver) overfill() {
-	for p := range small(len(s.want)) {
+	for p := range toInt32(len(s.want)) {
 		for s.count[p] < s.want[p] {
 			best, lowest := int32(-1), 0.0
-			for n := range small(len(s.load)) {
+			for n := range toInt32(len(s.load)) {
 				if !s.fits(p, n, -1) {
 					continue
 				}

@@ -1,28 +1,27 @@
 package placement
 
-// zoned reports whether the number z is that of a zone, and not of the nodes
-// without one.
-func (c *cluster) zoned(z int32) bool { return c.zones[z] != "" }
+// isNamedZone reports whether z is a real zone rather than the group of nodes without a zone.
+func (c *cluster) isNamedZone(z int32) bool { return c.zones[z] != "" }
 
-// leastCap returns the lowest cap per zone, from least on, under which so many nodes in each zone
-// have room for the replicas that are wanted.
-func (s *solver) leastCap(perZone []int32, least, wanted int32) int32 {
-	for ; least < s.stride; least++ {
-		room := int32(0)
+// smallestZoneCap returns the smallest zone cap, starting at zoneCap, that allows the wanted number of
+// replicas. perZone holds the number of available nodes in each zone.
+func (s *solver) smallestZoneCap(perZone []int32, zoneCap, wanted int32) int32 {
+	for ; zoneCap < s.stride; zoneCap++ {
+		capacity := int32(0)
 		for z, n := range perZone {
-			if s.zoned(small(z)) {
-				n = min(n, least)
+			if s.isNamedZone(toInt32(z)) {
+				n = min(n, zoneCap)
 			}
-			room += n
+			capacity += n
 		}
-		if room >= wanted {
+		if capacity >= wanted {
 			break
 		}
 	}
-	return least
+	return zoneCap
 }
 
-// zoneCapOf is how many replicas of p a zone may hold.
+// zoneCapOf returns how many replicas of p one zone may hold.
 func (s *solver) zoneCapOf(p int32) int32 {
 	if s.zoneCaps == nil {
 		return s.zoneCap
@@ -30,10 +29,10 @@ func (s *solver) zoneCapOf(p int32) int32 {
 	return s.zoneCaps[p]
 }
 
-// zoneLimit is how many replicas a zone may hold.
+// zoneLimit returns how many replicas the zone may hold over all partitions.
 func (s *solver) zoneLimit(z int32) int64 {
-	if !s.zoned(z) {
-		return s.total()
+	if !s.isNamedZone(z) {
+		return s.totalSlots()
 	}
 	return int64(len(s.want)) * int64(s.zoneCap)
 }

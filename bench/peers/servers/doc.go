@@ -1,2 +1,2 @@
-// Package servers holds the versions of the programs that bench-peers compares: see go.mod.
+// Package servers pins the versions of the server programs that "make bench-peers" builds; see go.mod.
 package servers

@@ -1,60 +1,47 @@
-// Package client is the client of the async example. Writes of one partition are collected
-// and sent together, those of all partitions at the same time; reads may come from any copy.
+// Package client is a Go client for the async example. It queues writes and sends them in batches.
+// Reads can use any in-sync replica.
 //
 //	c, err := client.NewClient([]string{"127.0.0.1:8080"})
 //	defer c.Close()
-//	err = c.Set("user:1", "Ada")      // queued, in order with other writes of its partition
-//	err = c.Flush()                   // nil: all writes so far are acknowledged
-//	value, err := c.Get("user:1")     // sees this client's own writes
+//	err = c.Set("user:1", "Ada")  // queues the write
+//	err = c.Flush()               // returns nil if all earlier writes are acknowledged
+//	value, err := c.Get("user:1") // sees this client's earlier writes
 //
-// With WithLinger(0) every write is a request of its own, and returns when it
-// is acknowledged.
+// With WithLinger(0), each write is a separate request and returns when it is acknowledged.
 package client
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 
 	sdk "github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// Errors of a Client.
+// Errors returned by a Client.
 var (
-	// ErrNotFound: the key is not stored.
-	ErrNotFound = errors.New("client: the key is not stored")
-	// ErrUnavailable: nothing was done, since no node that may answered in time.
+	// ErrNotFound means that the key does not exist.
+	ErrNotFound = replica.ErrNotFound
+	// ErrUnavailable means that no primary responded and nothing was changed.
 	ErrUnavailable = replica.ErrUnavailable
-	// ErrUnknown: the write may be stored or not. To write the same again is another
-	// write, which is safe where nobody else writes the key.
+	// ErrUnknown means that the write may or may not have been applied. A retry is a new
+	// write, which is safe only if no other client writes the key.
 	ErrUnknown = replica.ErrUnknown
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client is closed.
 	ErrClosed = sdk.ErrClosed
 )
 
-// Client is safe for concurrent use.
+// Client reads and writes keys in a cluster. It is safe for concurrent use.
 type Client struct {
-	o       options
+	options options
 	cluster *sdk.Client
-	log     *replica.Log
-	queues  sync.Map     // *queue by partition, of as many as there were at first
-	first   atomic.Int64 // how many that is
-	tasks   sync.WaitGroup
-
-	mu      sync.Mutex
-	closed  bool
-	lingers chan struct{} // closed when queues that have begun are sent; nil if there are none
-	failed  int           // writes since the last Flush
-	why     error         // of the first of those
+	table   *replica.Table[string]
+	queue   *queue
 }
 
-// NewClient returns a client of the cluster that the seeds belong to: host:port
-// of the cluster API (HTTP_ADDR) of any nodes. It does not wait for them: the
-// first operation does.
+// NewClient returns a client for the cluster of the seeds. A seed is the HTTP_ADDR (host:port) of
+// any node. NewClient does not wait for a connection; the first operation does.
 func NewClient(seeds []string, opts ...Option) (*Client, error) {
 	o := defaults()
 	for _, opt := range opts {
@@ -63,99 +50,82 @@ func NewClient(seeds []string, opts ...Option) (*Client, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	c, err := sdk.New(seeds, o.cluster...)
+	cluster, err := sdk.New(seeds, o.cluster...)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{o: o, cluster: c, log: replica.DialLog(c, "kv")}, nil
+	table, err := replica.Dial[string](cluster, "kv", replica.Options{Timeout: o.timeout})
+	if err != nil {
+		return nil, errors.Join(err, cluster.Close())
+	}
+	return &Client{options: o, cluster: cluster, table: table, queue: &queue{table: table, linger: o.linger}}, nil
 }
 
-// Close sends what is queued, waits for it as Flush does, and returns when
-// nothing of the client runs any more.
+// Close rejects new writes, flushes the queued ones and closes the connections.
 func (c *Client) Close() error {
-	err := c.Flush()
-	c.mu.Lock()
-	c.closed = true
-	c.mu.Unlock()
-	c.cluster.Close()
-	c.tasks.Wait()
-	return err
+	c.queue.close()
+	return errors.Join(c.Flush(), c.cluster.Close())
 }
 
-// Set stores a value. With linger, the default, it returns when the write is
-// queued: writes to one partition are carried out in the order of their calls,
-// what becomes of them is what Flush and Close return, and Set waits only while
-// too much is queued. Without, it returns when the write is acknowledged.
-func (c *Client) Set(key, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), c.o.timeout)
-	defer cancel()
-	return c.SetContext(ctx, key, value)
-}
+// Set stores a value. By default it returns when the write is queued, and blocks only while the queue
+// is full. Writes to one key are applied in call order, and Flush and Close report their errors.
+// With WithLinger(0), Set returns when the write is acknowledged.
+func (c *Client) Set(key, value string) error { return c.SetContext(context.Background(), key, value) }
 
-// Get returns the value of a key, after the writes to its partition that this
-// client has queued. Errors: ErrNotFound, ErrUnavailable.
-func (c *Client) Get(key string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), c.o.timeout)
-	defer cancel()
-	return c.GetContext(ctx, key)
-}
+// Get returns the value of a key. It first waits for this client's queued writes to the key.
+// It can return ErrNotFound or ErrUnavailable.
+func (c *Client) Get(key string) (string, error) { return c.GetContext(context.Background(), key) }
 
-// Delete removes a key; one that is not stored is no error. See Set.
-func (c *Client) Delete(key string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), c.o.timeout)
-	defer cancel()
-	return c.DeleteContext(ctx, key)
-}
+// Delete removes a key. It is queued like Set. Deleting a key that does not exist is not an error.
+func (c *Client) Delete(key string) error { return c.DeleteContext(context.Background(), key) }
 
-// SetContext is Set that tries until ctx ends.
+// Flush waits until all earlier writes are acknowledged or have failed. It returns an error if a
+// queued write has failed since the last Flush.
+func (c *Client) Flush() error { return c.FlushContext(context.Background()) }
+
+// SetContext is like Set, but returns when ctx is done.
 func (c *Client) SetContext(ctx context.Context, key, value string) error {
-	return c.write(ctx, key, ops.AppendSet(nil, key, value))
+	if err := checkSizes(key, value); err != nil {
+		return err
+	}
+	if c.options.linger == 0 {
+		return c.table.Set(ctx, key, value)
+	}
+	return c.queue.add(ctx, key, write{value: value})
 }
 
-// DeleteContext is Delete that tries until ctx ends.
+// DeleteContext is like Delete, but returns when ctx is done.
 func (c *Client) DeleteContext(ctx context.Context, key string) error {
-	return c.write(ctx, key, ops.AppendDelete(nil, key))
-}
-
-func (c *Client) write(ctx context.Context, key string, op []byte) error {
-	switch {
-	case len(key) == 0 || len(key) > ops.MaxKey:
-		return fmt.Errorf("client: the key has %d bytes: use 1 to %d", len(key), ops.MaxKey)
-	case len(op) > maxBatch:
-		return fmt.Errorf("client: key and value have %d bytes: use at most %d", len(op), maxBatch)
-	case c.o.linger > 0:
-		return c.queue(ctx, key, op)
+	if err := checkSizes(key, ""); err != nil {
+		return err
 	}
-	return c.do(ctx, key, op)
-}
-
-// do has operations on keys of one partition carried out together.
-func (c *Client) do(ctx context.Context, key string, run []byte) error {
-	refusal, err := c.log.Do(ctx, key, run)
-	if err == nil && len(refusal) > 0 {
-		err = errors.New("client: " + string(refusal))
+	if c.options.linger == 0 {
+		return c.table.Delete(ctx, key)
 	}
-	return err
+	return c.queue.add(ctx, key, write{delete: true})
 }
 
-// GetContext is Get that tries until ctx ends.
+// GetContext is like Get, but returns when ctx is done.
 func (c *Client) GetContext(ctx context.Context, key string) (string, error) {
-	if err := c.written(ctx, key); err != nil {
+	if err := c.queue.waitForKey(ctx, key); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	var answer []byte
-	var err error
-	if c.o.maxLag > 0 {
-		answer, err = c.log.ReadNear(ctx, key, ops.Query(key), c.o.maxLag)
-	} else {
-		answer, err = c.log.Read(ctx, key, ops.Query(key))
+	if c.options.maxLag > 0 {
+		return c.table.GetStale(ctx, key, c.options.maxLag)
 	}
-	if err != nil {
-		return "", err
+	return c.table.Get(ctx, key)
+}
+
+// FlushContext is like Flush, but returns ErrUnknown when ctx is done.
+func (c *Client) FlushContext(ctx context.Context) error { return c.queue.flush(ctx) }
+
+// checkSizes rejects a write before it is queued.
+func checkSizes(key, value string) error {
+	if key == "" || len(key) > replica.MaxKeyBytes {
+		return fmt.Errorf("client: the key has %d bytes: use 1 to %d", len(key), replica.MaxKeyBytes)
 	}
-	value, found, _ := ops.Value(answer)
-	if !found {
-		return "", fmt.Errorf("%w: %.80q", ErrNotFound, key)
+	if len(value) > replica.MaxValueBytes {
+		return fmt.Errorf("client: the value has %d bytes: use at most %d", len(value), replica.MaxValueBytes)
 	}
-	return string(value), nil
+	return nil
 }

@@ -18,20 +18,19 @@ type options struct {
 
 func defaults() options { return options{linger: time.Millisecond, timeout: 10 * time.Second} }
 
-// WithLinger says how long a write may wait for others that travel with it.
-// Default 1 ms. 0: every write is a request of its own.
+// WithLinger sets how long a write waits to be batched with others.
+// With 0, each write is a separate request. Default: 1 ms.
 func WithLinger(d time.Duration) Option { return func(o *options) { o.linger = d } }
 
-// WithTimeout bounds a write, a read, and every call without a context of its
-// own. Default 10 s.
+// WithTimeout limits each batch, and each request whose context has no deadline. Default: 10 s.
 func WithTimeout(d time.Duration) Option { return func(o *options) { o.timeout = d } }
 
-// WithMaxLag lets any copy answer reads that had all writes at most d ago. Default 0: the
-// primary answers.
+// WithMaxLag allows reads from any replica that was up to date at most d ago.
+// By default, reads go to the primary.
 func WithMaxLag(d time.Duration) Option { return func(o *options) { o.maxLag = d } }
 
-// WithCluster says what the client shows to the nodes, which let in who has a client's
-// certificate, the token, or the account that they run with.
+// WithCluster passes options to package client, such as credentials. A node accepts a client
+// certificate, the auth token, or a local client that runs as the same OS user.
 func WithCluster(opts ...sdk.Option) Option {
 	return func(o *options) { o.cluster = append(o.cluster, opts...) }
 }

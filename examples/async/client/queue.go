@@ -1,226 +1,176 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
+// A batch is full when it reaches one of these limits.
 const (
-	// maxBatch is how many bytes travel together: a command of a replica.Log has no more.
-	maxBatch = 1 << 20
-	// maxWaiting is how many batches may wait for one partition.
-	maxWaiting = 10
+	maxBatchKeys  = 4096
+	maxBatchBytes = 4 << 20
 )
 
-// queue is the writes to one partition. One batch is under way at a time, so that they stay in
-// order. A partition that becomes two keeps one queue.
+// queue collects writes in one batch while it sends the previous one. Only one batch is in flight
+// at a time, which keeps the writes to each key in order.
 type queue struct {
-	mu      sync.Mutex
-	waiting []*batch // of which the last takes more
-	last    *batch   // the newest, which may be under way, or done
-	sending bool
+	table  *replica.Table[string]
+	linger time.Duration
+
+	mu       sync.Mutex
+	open     *batch // accepts writes; nil if there are none
+	inFlight *batch // nil if there is none
+	closed   bool
+	failed   int   // number of writes that have failed since the last flush
+	firstErr error // of those writes
 }
 
-// batch is writes that travel together.
+// batch holds the last write to each of its keys.
 type batch struct {
-	run  []byte
-	n    int
-	done chan struct{} // closed when all are acknowledged, or given up
+	writes map[string]write
+	bytes  int
+	sent   chan struct{} // closed when the batch stops accepting writes
+	done   chan struct{} // closed when every write is acknowledged or has failed
 }
 
-func (c *Client) queue(ctx context.Context, key string, op []byte) error {
-	if _, err := c.cluster.Ready(ctx); err != nil {
-		return fmt.Errorf("%w: %w", ErrUnavailable, err)
-	}
-	i := c.queueOf(key)
-	of, ok := c.queues.Load(i)
-	if !ok {
-		of, _ = c.queues.LoadOrStore(i, new(queue))
-	}
-	q := of.(*queue)
+type write struct {
+	value  string
+	delete bool
+}
+
+// add queues a write. It blocks while the open batch is full.
+func (q *queue) add(ctx context.Context, key string, w write) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for len(q.waiting) == maxWaiting {
-		first := q.waiting[0]
+	for q.open != nil && (len(q.open.writes) >= maxBatchKeys || q.open.bytes >= maxBatchBytes) {
+		sent := q.open.sent
 		q.mu.Unlock()
-		err := first.wait(ctx)
+		err := wait(ctx, sent)
 		q.mu.Lock()
 		if err != nil {
 			return fmt.Errorf("%w: the queue is full: %w", ErrUnavailable, err)
 		}
 	}
-	if !q.sending {
-		if !c.start(q) {
-			return ErrClosed
-		}
-		q.sending = true
+	if q.closed {
+		return ErrClosed
 	}
-	if len(q.waiting) == 0 || q.last.n == ops.Most || len(q.last.run)+len(op) > maxBatch {
-		q.last = &batch{done: make(chan struct{})}
-		q.waiting = append(q.waiting, q.last)
+	if q.open == nil {
+		b := &batch{writes: make(map[string]write), sent: make(chan struct{}), done: make(chan struct{})}
+		previous := q.inFlight
+		q.open = b
+		time.AfterFunc(q.linger, func() { q.send(b, previous) })
 	}
-	q.last.run = append(q.last.run, op...)
-	q.last.n++
+	q.open.writes[key] = w
+	q.open.bytes += len(key) + len(w.value)
 	return nil
 }
 
-// queueOf returns the queue of a key, once there is a map.
-func (c *Client) queueOf(key string) int {
-	c.first.CompareAndSwap(0, int64(len(c.cluster.Map().Partitions)))
-	return c.cluster.Map().Locate(key).Index % int(c.first.Load())
+// send applies the open batch b after the previous batch, which may be nil.
+func (q *queue) send(b, previous *batch) {
+	if previous != nil {
+		<-previous.done
+	}
+	q.mu.Lock()
+	q.open, q.inFlight = nil, b
+	q.mu.Unlock()
+	close(b.sent)
+
+	values := make(map[string]string, len(b.writes))
+	var deletes sync.WaitGroup
+	for key, w := range b.writes {
+		if w.delete {
+			deletes.Go(func() { q.recordFailure(1, q.table.Delete(context.Background(), key)) })
+		} else {
+			values[key] = w.value
+		}
+	}
+	if len(values) > 0 {
+		q.recordFailure(len(values), q.table.SetMany(context.Background(), values))
+	}
+	deletes.Wait()
+
+	q.mu.Lock()
+	q.inFlight = nil
+	q.mu.Unlock()
+	close(b.done)
 }
 
-// start has a queue sent, unless the client is closed: together with those that others start
-// meanwhile.
-func (c *Client) start(q *queue) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return false
+// recordFailure keeps the error of a call with count writes for the next flush. It ignores nil.
+func (q *queue) recordFailure(count int, err error) {
+	if err == nil {
+		return
 	}
-	if c.lingers == nil {
-		c.lingers = make(chan struct{})
-		time.AfterFunc(c.o.linger, func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			close(c.lingers)
-			c.lingers = nil
-		})
+	if keyErrors, ok := errors.AsType[replica.KeyErrors](err); ok {
+		count = len(keyErrors)
 	}
-	lingered := c.lingers
-	c.tasks.Go(func() {
-		<-lingered
-		c.send(q)
-	})
-	return true
-}
-
-// send sends what waits, and what comes meanwhile.
-func (c *Client) send(q *queue) {
-	for b := q.next(); b != nil; b = q.next() {
-		ctx, cancel := context.WithTimeout(context.Background(), c.o.timeout)
-		c.sort(ctx, b.run)
-		cancel()
-		close(b.done)
-	}
-}
-
-// sort has a run of operations carried out, those of each partition together. It returns when all
-// are acknowledged, or given up.
-func (c *Client) sort(ctx context.Context, run []byte) {
-	m := c.cluster.Map()
-	runs := make(map[int][]byte)
-	if len(m.Partitions) == int(c.first.Load()) {
-		runs[0], run = run, nil // all are of one
-	}
-	for rest := run; len(rest) > 0; {
-		o, after, _ := ops.Next(rest) // as this client has written them
-		p := m.Locate(string(o.Key)).Index
-		runs[p] = append(runs[p], rest[:len(rest)-len(after)]...)
-		rest = after
-	}
-	var sending sync.WaitGroup
-	for _, run := range runs {
-		sending.Go(func() {
-			o, _, _ := ops.Next(run)
-			err := c.do(ctx, string(o.Key), run)
-			if errors.Is(err, replica.ErrApart) { // the partition has become two
-				if _, err = c.cluster.WaitVersion(ctx, m.Version+1); err == nil {
-					c.sort(ctx, run)
-				}
-			}
-			if err != nil {
-				c.gaveUp(run, err)
-			}
-		})
-	}
-	sending.Wait()
-}
-
-func (c *Client) gaveUp(run []byte, err error) {
-	n, _ := ops.Count(run)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.failed += n; c.why == nil {
-		c.why = err
-	}
-}
-
-// next returns the batch to send next; nil when there is none, and send is to end.
-func (q *queue) next() *batch {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.sending = len(q.waiting) > 0; !q.sending {
+	q.failed += count
+	if q.firstErr == nil {
+		q.firstErr = err
+	}
+}
+
+// waitForKey waits until the queued writes to a key are acknowledged or have failed.
+func (q *queue) waitForKey(ctx context.Context, key string) error {
+	q.mu.Lock()
+	last := cmp.Or(q.open.containing(key), q.inFlight.containing(key))
+	q.mu.Unlock()
+	if last == nil {
 		return nil
 	}
-	b := q.waiting[0]
-	q.waiting = q.waiting[1:]
+	return wait(ctx, last.done)
+}
+
+// containing returns b if it writes the key, and otherwise nil. The receiver may be nil.
+func (b *batch) containing(key string) *batch {
+	if b == nil {
+		return nil
+	}
+	if _, ok := b.writes[key]; !ok {
+		return nil
+	}
 	return b
 }
 
-func (b *batch) wait(ctx context.Context) error {
+// flush waits for all queued writes, and reports the failures since the last flush.
+func (q *queue) flush(ctx context.Context) error {
+	q.mu.Lock()
+	last := cmp.Or(q.open, q.inFlight)
+	q.mu.Unlock()
+	if last != nil {
+		if err := wait(ctx, last.done); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnknown, err)
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	failed, err := q.failed, q.firstErr
+	q.failed, q.firstErr = 0, nil
+	if failed > 0 {
+		return fmt.Errorf("client: %d queued writes failed; the first error: %w", failed, err)
+	}
+	return nil
+}
+
+// close makes add fail from now on.
+func (q *queue) close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+}
+
+func wait(ctx context.Context, event <-chan struct{}) error {
 	select {
-	case <-b.done:
+	case <-event:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// flushed waits until what was queued before has ended.
-func (q *queue) flushed(ctx context.Context) error {
-	q.mu.Lock()
-	last := q.last
-	q.mu.Unlock()
-	if last == nil {
-		return nil // the first write is about to be queued
-	}
-	return last.wait(ctx)
-}
-
-// written waits for the writes to a key's partition.
-func (c *Client) written(ctx context.Context, key string) error {
-	if c.o.linger == 0 {
-		return nil
-	}
-	if _, err := c.cluster.Ready(ctx); err != nil {
-		return err
-	}
-	if q, ok := c.queues.Load(c.queueOf(key)); ok {
-		return q.(*queue).flushed(ctx)
-	}
-	return nil
-}
-
-// Flush returns when all writes that were queued before are acknowledged or given up: nil if
-// none was given up since the last Flush. It does nothing without linger.
-func (c *Client) Flush() error {
-	// A full queue has a batch more under way, and each ends within the timeout.
-	ctx, cancel := context.WithTimeout(context.Background(), (maxWaiting+1)*c.o.timeout)
-	defer cancel()
-	return c.FlushContext(ctx)
-}
-
-// FlushContext is Flush that waits until ctx ends.
-func (c *Client) FlushContext(ctx context.Context) (err error) {
-	c.queues.Range(func(_, q any) bool {
-		err = q.(*queue).flushed(ctx)
-		return err == nil
-	})
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrUnknown, err)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	failed, why := c.failed, c.why
-	if c.failed, c.why = 0, nil; failed > 0 {
-		return fmt.Errorf("client: %d writes were given up, the first since: %w", failed, why)
-	}
-	return nil
 }

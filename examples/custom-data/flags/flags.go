@@ -1,10 +1,10 @@
 // Package flags keeps feature flags in a cluster's replicated metadata. Every
-// node has all of them in memory, so that asking costs no network:
+// node has all flags in memory, so evaluating a flag needs no network request:
 //
 //	flags := flags.New(ck)
 //	if flags.On("new-checkout", user) { … }
 //
-// A change is made at any node and is seen by all of them within milliseconds.
+// Any node can change a flag. The other nodes normally see the change within milliseconds.
 package flags
 
 import (
@@ -20,39 +20,39 @@ import (
 	"github.com/skshohagmiah/clusterkit/ring"
 )
 
-// Prefix is that of the flags' keys in the replicated metadata.
+// Prefix is the key prefix of flags in the replicated metadata.
 const Prefix = "flags/"
 
 const (
 	maxName  = 64
 	maxUsers = 1000
-	// buckets is how finely users are divided: a rollout of one percent is one
-	// of them.
+	// buckets is the number of groups that users are hashed into: one per percent.
 	buckets = 100
 )
 
-// Flag says for whom something is on.
+// Flag defines the users for whom a feature is on.
 type Flag struct {
-	// Enabled is the switch: off means off for everybody.
+	// Enabled is the main switch. If it is false, the flag is off for all users.
 	Enabled bool `json:"enabled"`
-	// Percent of the users have it. Who has it at 10 percent has it at 20 too.
+	// Percent is the share of users who get the feature, from 0 to 100.
+	// Raising it never turns the feature off for a user.
 	Percent int `json:"percent"`
-	// Users have it in any case.
+	// Users lists up to 1,000 users who get the feature regardless of Percent.
 	Users []string `json:"users,omitempty"`
-	// Note is for people.
+	// Note is a free-form description. It does not affect evaluation.
 	Note string `json:"note,omitempty"`
 }
 
-// Record is a flag as it is stored.
+// Record is a stored flag with its name and version.
 type Record struct {
 	Name string `json:"name"`
-	// Version changes with every change of the flag: see Flags.CompareAndPut.
+	// Version increases with every write to the flag. See Flags.CompareAndPut.
 	Version uint64 `json:"version"`
 	Flag
 }
 
-// For reports whether the flag is on for a user, and why. Pure: the same on
-// every node, and for a user the same every time.
+// For reports whether the flag with the given name is on for a user, and why.
+// The result is deterministic, so all nodes agree.
 func (f *Flag) For(name, user string) (on bool, why string) {
 	if !f.Enabled {
 		return false, "the flag is switched off"
@@ -67,8 +67,8 @@ func (f *Flag) For(name, user string) (on bool, why string) {
 	return false, fmt.Sprintf("the user is in bucket %d of %d, and only %d%% are on", b, buckets, f.Percent)
 }
 
-// bucket divides users, differently for each flag: otherwise it would always
-// be the same ones who try what is new.
+// bucket hashes a user into a bucket. The hash includes the flag's name, so that
+// each rollout starts with different users.
 func bucket(name, user string) int {
 	return int(ring.XXHash64.Sum(name+"\x00"+user) % buckets)
 }
@@ -81,17 +81,17 @@ func (f *Flag) Validate(name string) error {
 	case f.Percent < 0 || f.Percent > 100:
 		return fmt.Errorf("percent %d: use 0 to 100", f.Percent)
 	case len(f.Users) > maxUsers:
-		return fmt.Errorf("users lists %d: list at most %d, and use percent for more", len(f.Users), maxUsers)
+		return fmt.Errorf("users has %d entries, limit %d: use percent for larger groups", len(f.Users), maxUsers)
 	}
 	return nil
 }
 
-// ValidName reports whether a flag or a sequence may have the name.
+// ValidName reports whether name is valid for a flag or a sequence: 1 to 64 of a-z 0-9 . _ -.
 func ValidName(name string) bool {
 	return name != "" && len(name) <= maxName && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._-") == ""
 }
 
-// Cluster is what flags need of a node. *clusterkit.ClusterKit is one.
+// Cluster is the part of *clusterkit.ClusterKit that this package uses.
 type Cluster interface {
 	Snapshot() *clusterkit.Topology
 	SetCustomData(ctx context.Context, key string, value []byte) error
@@ -101,15 +101,14 @@ type Cluster interface {
 
 var _ Cluster = (*clusterkit.ClusterKit)(nil)
 
-// Flags are the flags of a cluster, as one node sees them. Its methods may be
-// called concurrently.
+// Flags reads and writes a cluster's flags through one node. It is safe for concurrent use.
 type Flags struct{ cluster Cluster }
 
 // New returns the flags of the cluster that the node belongs to.
 func New(c Cluster) *Flags { return &Flags{cluster: c} }
 
-// On reports whether the flag is on for a user; one that does not exist is
-// off. It reads this node's memory: no network, no lock.
+// On reports whether the flag is on for a user. A flag that does not exist is off.
+// On reads this node's memory and takes no lock.
 func (f *Flags) On(name, user string) bool {
 	r, err := f.Get(name)
 	if err != nil {
@@ -119,11 +118,11 @@ func (f *Flags) On(name, user string) bool {
 	return on
 }
 
-// ErrNotFound: there is no such flag.
-var ErrNotFound = errors.New("flags: there is no such flag")
+// ErrNotFound reports that the flag does not exist.
+var ErrNotFound = errors.New("flags: flag not found")
 
-// Get returns a flag. Errors: ErrNotFound, or that something else stored what
-// is no flag under its key.
+// Get returns a flag. It returns ErrNotFound if the flag does not exist, and another error if
+// the stored value is not a valid flag.
 func (f *Flags) Get(name string) (Record, error) {
 	d := f.cluster.Snapshot().Datum(Prefix + name)
 	if d == nil {
@@ -148,18 +147,18 @@ func (f *Flags) All() ([]Record, error) {
 	return all, nil
 }
 
-// Decode reads a flag from a datum of the replicated metadata.
+// Decode decodes a flag from an entry of the replicated metadata.
 func Decode(key string, value []byte, version uint64) (Record, error) {
 	r := Record{Name: strings.TrimPrefix(key, Prefix), Version: version}
 	d := json.NewDecoder(bytes.NewReader(value))
 	if err := d.Decode(&r.Flag); err != nil {
-		return Record{}, fmt.Errorf("flags: %s is no flag: %w: delete it, or put it anew", key, err)
+		return Record{}, fmt.Errorf("flags: %s is not a valid flag: %w: delete or overwrite it", key, err)
 	}
 	return r, nil
 }
 
-// Put sets a flag, whatever it was. It returns when the change is committed
-// and seen by this node; see ClusterKit.SetCustomData for the errors.
+// Put creates or overwrites a flag. It returns after the write is committed and visible on
+// this node. See ClusterKit.SetCustomData for the errors.
 func (f *Flags) Put(ctx context.Context, name string, flag Flag) error {
 	value, err := encode(name, flag)
 	if err != nil {
@@ -168,9 +167,9 @@ func (f *Flags) Put(ctx context.Context, name string, flag Flag) error {
 	return f.cluster.SetCustomData(ctx, Prefix+name, value)
 }
 
-// CompareAndPut is Put for a flag that still has the version that was read; 0
-// is for one that must not exist yet. clusterkit.ErrConflict: somebody was
-// faster, and nothing was changed.
+// CompareAndPut is like Put, but writes only if the flag currently has the given version.
+// Version 0 means that the flag must not exist. If the versions differ, CompareAndPut changes
+// nothing and returns clusterkit.ErrConflict.
 func (f *Flags) CompareAndPut(ctx context.Context, name string, version uint64, flag Flag) error {
 	value, err := encode(name, flag)
 	if err != nil {
@@ -186,7 +185,7 @@ func encode(name string, flag Flag) ([]byte, error) {
 	return json.Marshal(flag)
 }
 
-// Delete removes a flag; one that does not exist is no error.
+// Delete removes a flag. Deleting a flag that does not exist is not an error.
 func (f *Flags) Delete(ctx context.Context, name string) error {
 	return f.cluster.DeleteCustomData(ctx, Prefix+name)
 }

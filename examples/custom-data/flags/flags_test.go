@@ -9,48 +9,48 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/custom-data/flags"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 )
 
-// memory is a cluster of one node, without the node.
-type memory struct {
+// fakeCluster implements flags.Cluster by applying commands directly to a topology.
+type fakeCluster struct {
 	t     *clusterkit.Topology
 	index uint64
 }
 
-func newMemory() *memory {
-	return &memory{t: &clusterkit.Topology{ClusterID: "c", Version: 1}, index: 1}
+func newFakeCluster() *fakeCluster {
+	return &fakeCluster{t: &clusterkit.Topology{ClusterID: "c", Version: 1}, index: 1}
 }
 
-func (m *memory) Snapshot() *clusterkit.Topology { return m.t }
+func (m *fakeCluster) Snapshot() *clusterkit.Topology { return m.t }
 
-func (m *memory) commit(cmd topology.Command) {
+func (m *fakeCluster) commit(cmd fsm.Command) {
 	m.index++
-	m.t, _ = m.t.Apply(m.index, topology.Entry{Commands: []topology.Command{cmd}})
+	m.t, _ = fsm.Apply(m.t, m.index, fsm.Entry{Commands: []fsm.Command{cmd}})
 }
 
-func (m *memory) SetCustomData(_ context.Context, key string, value []byte) error {
-	m.commit(topology.PutData{Key: key, Value: value})
+func (m *fakeCluster) SetCustomData(_ context.Context, key string, value []byte) error {
+	m.commit(fsm.PutData{Key: key, Value: value})
 	return nil
 }
 
-func (m *memory) CompareAndSetCustomData(_ context.Context, key string, version uint64, value []byte) error {
+func (m *fakeCluster) CompareAndSetCustomData(_ context.Context, key string, version uint64, value []byte) error {
 	before := m.t.Version
-	m.commit(topology.PutData{Key: key, Value: value, If: &version})
+	m.commit(fsm.PutData{Key: key, Value: value, IfVersion: &version})
 	if m.t.Version == before {
 		return clusterkit.ErrConflict
 	}
 	return nil
 }
 
-func (m *memory) DeleteCustomData(_ context.Context, key string) error {
-	m.commit(topology.DeleteData{Key: key})
+func (m *fakeCluster) DeleteCustomData(_ context.Context, key string) error {
+	m.commit(fsm.DeleteData{Key: key})
 	return nil
 }
 
-// TestRollout: the share of the users is about what it says, a user who has a
-// flag keeps it when the share grows, and each flag divides them anew.
-func TestRollout(t *testing.T) {
+// The share of users with a flag is close to Percent. A user keeps the flag when Percent grows.
+// Two flags select their users independently.
+func TestFor_PercentageRollout(t *testing.T) {
 	t.Parallel()
 	const users = 5000
 	both := 0
@@ -71,75 +71,75 @@ func TestRollout(t *testing.T) {
 			}
 		}
 		if share := float64(on) / users * 100; share < float64(percent)-2 || share > float64(percent)+2 {
-			t.Errorf("%d%% of the users are %.1f%%", percent, share)
+			t.Errorf("the flag is on for %.1f%% of users, want about %d%%", share, percent)
 		}
 	}
 	if both < users/4-users/50 || both > users/4+users/50 {
-		t.Errorf("%d of %d users have two flags of one half each: they are divided alike", both, users)
+		t.Errorf("%d of %d users have both 50%% flags, want about a quarter", both, users)
 	}
 	if on, _ := (&flags.Flag{Percent: 100, Users: []string{"ada"}}).For("a", "ada"); on {
-		t.Error("a flag that is off is on")
+		t.Error("a disabled flag is on, want off")
 	}
 	if on, _ := (&flags.Flag{Enabled: true, Users: []string{"ada"}}).For("a", "ada"); !on {
-		t.Error("a listed user does not have it")
+		t.Error("the flag is off for a listed user, want on")
 	}
 }
 
-func TestFlags(t *testing.T) {
+func TestFlags_CreateUpdateDelete(t *testing.T) {
 	t.Parallel()
-	m := newMemory()
+	m := newFakeCluster()
 	f := flags.New(m)
 	ctx := t.Context()
 	if f.On("a", "ada") {
 		t.Error("a flag that does not exist is on")
 	}
 	if _, err := f.Get("a"); !errors.Is(err, flags.ErrNotFound) {
-		t.Errorf("got %v", err)
+		t.Errorf("Get of a missing flag: got %v, want ErrNotFound", err)
 	}
 	if err := f.CompareAndPut(ctx, "a", 0, flags.Flag{Enabled: true, Percent: 100}); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.CompareAndPut(ctx, "a", 0, flags.Flag{}); !errors.Is(err, clusterkit.ErrConflict) {
-		t.Errorf("created twice: %v", err)
+		t.Errorf("second create: got %v, want ErrConflict", err)
 	}
 	r, err := f.Get("a")
 	if err != nil || !f.On("a", "ada") {
-		t.Errorf("got %+v, %v", r, err)
+		t.Errorf("Get = %+v, %v; want a flag that is on", r, err)
 	}
 	if err := f.CompareAndPut(ctx, "a", r.Version, flags.Flag{Enabled: true, Percent: 5}); err != nil {
 		t.Error(err)
 	}
 	if err := f.CompareAndPut(ctx, "a", r.Version, flags.Flag{}); !errors.Is(err, clusterkit.ErrConflict) {
-		t.Errorf("an old version: %v", err)
+		t.Errorf("write with a stale version: got %v, want ErrConflict", err)
 	}
 	if err := f.Put(ctx, "b", flags.Flag{}); err != nil {
 		t.Error(err)
 	}
 	if all, err := f.All(); err != nil || len(all) != 2 || all[0].Name != "a" || all[0].Percent != 5 ||
 		all[1].Name != "b" {
-		t.Errorf("got %+v, %v", all, err)
+		t.Errorf("All = %+v, %v; want a at 5%% and b", all, err)
 	}
 	if err := f.Delete(ctx, "a"); err != nil || f.On("a", "ada") {
-		t.Errorf("deleted: %v", err)
+		t.Errorf("Delete: got error %v, want nil and the flag off", err)
 	}
 	if err := m.SetCustomData(ctx, flags.Prefix+"bad", []byte("[]")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.All(); err == nil || !strings.Contains(err.Error(), "flags/bad") {
-		t.Errorf("what is no flag: %v", err)
+		t.Errorf("All with an invalid value: got %v, want an error that names the key", err)
 	}
 }
 
-func TestRefuses(t *testing.T) {
+func TestPut_RejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
-	f := flags.New(newMemory())
+	f := flags.New(newFakeCluster())
 	for want, put := range map[string]func() error{
 		"name":    func() error { return f.Put(t.Context(), "No Such Name", flags.Flag{}) },
 		"percent": func() error { return f.Put(t.Context(), "a", flags.Flag{Percent: 101}) },
 		"users":   func() error { return f.Put(t.Context(), "a", flags.Flag{Users: make([]string, 1001)}) },
 	} {
 		if err := put(); !errors.Is(err, clusterkit.ErrInvalid) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", want, err)
+			t.Errorf("got %v, want ErrInvalid that names %s", err, want)
 		}
 	}
 }

@@ -9,80 +9,93 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit"
 )
 
 const (
 	maxBody = 1 << 20
 	maxKey  = 4 << 10
-	// copies are what there is of a value when it is sent: as it was read, as text, and as JSON while
-	// that is made and after it.
-	copies = 4
+	// tableName is the table whose grants apply to the store, even if the store uses no table.
+	tableName = "kv"
 )
 
 // api is the HTTP API of one node.
 type api struct {
 	store  Store
 	logger *slog.Logger
+
+	uploads   slots // request bodies larger than LargeValue
+	downloads slots // values larger than LargeValue
+	scans     slots // calls of Store.Stats, which reads every key
 }
 
-// NewMux routes the API to a store. More routes may be added to the mux, which
-// answers everything else with what there is.
+// NewMux returns a mux that serves the API from store. The caller may add more routes.
+// Unknown paths get a 404 response that lists the endpoints.
 func NewMux(store Store, logger *slog.Logger) *http.ServeMux {
-	a := &api{store: store, logger: logger}
+	a := &api{
+		store: store, logger: logger,
+		uploads: make(slots, transferSlots), downloads: make(slots, transferSlots), scans: make(slots, 1),
+	}
 	m := http.NewServeMux()
-	m.HandleFunc("/kv/set", only(http.MethodPost, a.set))
-	m.HandleFunc("/kv/delete", only(http.MethodPost, a.delete))
-	m.HandleFunc("/kv/get", only(http.MethodGet, a.get))
-	m.Handle("/kv/stats", Shared(only(http.MethodGet, a.stats)))
+	m.HandleFunc("/kv/set", requireMethod(http.MethodPost, a.set))
+	m.HandleFunc("/kv/delete", requireMethod(http.MethodPost, a.delete))
+	m.HandleFunc("/kv/get", requireMethod(http.MethodGet, a.get))
+	m.HandleFunc("/kv/stats", requireMethod(http.MethodGet, a.stats))
 	m.HandleFunc("/kv/internal/", func(w http.ResponseWriter, _ *http.Request) {
-		problem{
-			http.StatusForbidden, "forbidden", "", "what nodes say to each other is not for others",
-		}.answer().send(w)
+		apiError{
+			http.StatusForbidden, "forbidden", "", "internal endpoints are not available to clients",
+		}.response().send(w)
 	})
 	m.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		problem{
+		apiError{
 			http.StatusNotFound, "not_found", "",
 			"use POST /kv/set, GET /kv/get?key=, POST /kv/delete or GET /kv/stats",
-		}.answer().send(w)
+		}.response().send(w)
 	})
 	return m
 }
 
-// only refuses every other method.
-func only(method string, h http.HandlerFunc) http.HandlerFunc {
+// requireMethod wraps h and rejects all other methods with status 405.
+func requireMethod(method string, h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != method {
 			w.Header().Set("Allow", method)
-			problem{http.StatusMethodNotAllowed, "method_not_allowed", "", "use " + method}.answer().send(w)
+			apiError{http.StatusMethodNotAllowed, "method_not_allowed", "", "use " + method}.response().send(w)
 			return
 		}
 		h(w, r)
 	}
 }
 
-// answer is a response of the API, however it is sent.
-type answer struct {
+// response is an encoded response of the API.
+type response struct {
 	status int
 	body   []byte // JSON
 	retry  bool   // the client may try again after a second
-	done   func() // to be called when it is sent; nil for most
 }
 
-func (a answer) send(w http.ResponseWriter) {
-	if a.done != nil {
-		defer a.done()
-	}
+func (a response) send(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(a.body)))
 	if a.retry {
 		w.Header().Set("Retry-After", retryAfter)
 	}
 	w.WriteHeader(a.status)
-	_, _ = w.Write(a.body) // a client that is gone needs no answer
+	for chunk := range slices.Chunk(a.body, LargeValue) {
+		if len(a.body) > LargeValue {
+			// A client that stops reading must release its slot. Without support for deadlines,
+			// the server's WriteTimeout still applies.
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(chunkTimeout))
+		}
+		if _, err := w.Write(chunk); err != nil {
+			return // the client has disconnected or stalled
+		}
+	}
 }
 
 const (
@@ -90,82 +103,82 @@ const (
 	retryAfter  = "1"
 )
 
-// problem is an error as the API tells it.
-type problem struct {
+// apiError is an error response before encoding.
+type apiError struct {
 	status  int
 	code    string
-	field   string // that is wrong, if one is
+	field   string // the invalid request field, if any
 	message string
 }
 
-func (p problem) answer() answer {
+func (p apiError) response() response {
 	e := map[string]string{"code": p.code, "message": p.message}
 	if p.field != "" {
 		e["field"] = p.field
 	}
-	return encode(p.status, map[string]any{"error": e})
+	return jsonResponse(p.status, map[string]any{"error": e})
 }
 
-// Refuse answers that a parameter of a request is wrong, for a store that has
-// parameters of its own.
-func Refuse(w http.ResponseWriter, field, message string) {
-	problem{http.StatusBadRequest, "invalid_parameter", field, message}.answer().send(w)
+// RejectParameter writes a 400 response for an invalid request parameter.
+// Stores that add their own parameters use it.
+func RejectParameter(w http.ResponseWriter, field, message string) {
+	apiError{http.StatusBadRequest, "invalid_parameter", field, message}.response().send(w)
 }
 
-// encode answers with any value as JSON.
-func encode(status int, v any) answer {
+// jsonResponse returns a response whose body is v encoded as JSON.
+func jsonResponse(status int, v any) response {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
-		return answer{status: http.StatusInternalServerError, body: []byte(`{"error":{"code":"internal"}}` + "\n")}
+		return response{status: http.StatusInternalServerError, body: []byte(`{"error":{"code":"internal"}}` + "\n")}
 	}
-	return answer{status: status, body: b.Bytes()}
+	return response{status: status, body: b.Bytes()}
 }
 
-// body is that of a write.
-type body struct {
+// writeRequest is the body of a set or a delete.
+type writeRequest struct {
 	Key   *string `json:"key"`
 	Value *string `json:"value"`
 }
 
-// decodeBody returns the body of a write, or what is wrong with it.
-func decodeBody(b []byte, wantValue bool) (req body, bad *problem) {
+// decodeBody decodes and validates the body of a set (wantValue) or a delete.
+func decodeBody(b []byte, wantValue bool) (req writeRequest, bad *apiError) {
 	if !utf8.Valid(b) {
-		// The decoder would replace what is not UTF-8, and store another key.
-		return req, invalid("", "the body is not UTF-8: encode binary data, for example as base64")
+		// The JSON decoder would replace the invalid bytes, and so change the key or value.
+		return req, invalidBody("", "the body is not UTF-8: encode binary data, for example as base64")
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	err := d.Decode(&req)
-	wrong, mistyped := errors.AsType[*json.UnmarshalTypeError](err)
+	typeErr, mistyped := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
-	case mistyped && wrong.Field != "":
-		return req, invalid(wrong.Field, fmt.Sprintf("the field %s must be a string, not a %s",
-			wrong.Field, wrong.Value))
+	case mistyped && typeErr.Field != "":
+		return req, invalidBody(typeErr.Field, fmt.Sprintf("the field %s must be a string, not a %s",
+			typeErr.Field, typeErr.Value))
 	case errors.Is(err, io.EOF):
-		return req, invalid("", `the body is empty: send {"key":"…","value":"…"}`)
+		return req, invalidBody("", `the body is empty: send {"key":"…","value":"…"}`)
 	case err != nil:
-		return req, invalid("", `the body is not {"key":"…","value":"…"}: `+err.Error())
+		return req, invalidBody("", `the body is not {"key":"…","value":"…"}: `+err.Error())
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return req, invalid("", "something follows the JSON object")
+		return req, invalidBody("", "unexpected data after the JSON object")
 	}
 	switch {
 	case req.Key == nil:
-		return req, invalid("key", "the field key is required")
+		return req, invalidBody("key", "the field key is required")
 	case !validKey(*req.Key):
-		return req, invalid("key", keyRule)
+		return req, invalidBody("key", keyRule)
 	case wantValue && req.Value == nil:
-		return req, invalid("value", "the field value is required")
+		return req, invalidBody("value", "the field value is required")
 	case !wantValue && req.Value != nil:
-		return req, invalid("value", "a deletion has no field value")
+		return req, invalidBody("value", "the field value is not allowed in a delete")
 	}
 	return req, nil
 }
 
-func invalid(field, message string) *problem {
-	return &problem{http.StatusBadRequest, "invalid_body", field, message}
+func invalidBody(field, message string) *apiError {
+	return &apiError{http.StatusBadRequest, "invalid_body", field, message}
 }
 
 var keyRule = fmt.Sprintf("key must have 1 to %d bytes", maxKey)
@@ -176,130 +189,136 @@ func (a *api) set(w http.ResponseWriter, r *http.Request) { a.write(w, r, true) 
 
 func (a *api) delete(w http.ResponseWriter, r *http.Request) { a.write(w, r, false) }
 
+// write handles a set or a delete. It reads more than LargeValue bytes only with an upload slot.
 func (a *api) write(w http.ResponseWriter, r *http.Request, set bool) {
-	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	var large *http.MaxBytesError
+	limited := http.MaxBytesReader(w, r.Body, maxBody)
+	var b bytes.Buffer
+	_, err := b.ReadFrom(io.LimitReader(limited, LargeValue+1))
+	if err == nil && b.Len() > LargeValue {
+		release, busy := a.uploads.acquire(r)
+		if busy != nil {
+			a.errorResponse(busy).send(w)
+			return
+		}
+		defer release()
+		_, err = b.ReadFrom(limited)
+	}
+	_, exceeded := errors.AsType[*http.MaxBytesError](err)
 	switch {
-	case errors.As(err, &large):
-		tooLarge.answer().send(w)
+	case exceeded:
+		tooLarge.response().send(w)
 	case err != nil:
-		invalid("", "the body ended early: "+err.Error()).answer().send(w)
+		invalidBody("", "cannot read the body: "+err.Error()).response().send(w)
 	default:
-		a.doWrite(r.Context(), strangers.From(r), b, set).send(w)
+		a.doWrite(storeContext(r), b.Bytes(), set).send(w)
 	}
 }
 
-var tooLarge = problem{
+// storeContext returns the context for a call of the Store. The call completes even if the
+// client disconnects; the Store applies its own timeout.
+func storeContext(r *http.Request) context.Context { return context.WithoutCancel(r.Context()) }
+
+var tooLarge = apiError{
 	http.StatusRequestEntityTooLarge, "body_too_large", "", fmt.Sprintf("the body is larger than %d bytes", maxBody),
 }
 
-// doWrite carries out a write of a body for a connection, see doGet. Large ones of
-// strangers have as few places as their answers: each is sent to every replica.
-func (a *api) doWrite(ctx context.Context, from *strangers.Conn, b []byte, set bool) answer {
-	if len(b) > strangers.Large {
-		done, ok := from.Carry(copies * len(b))
-		if !ok {
-			return a.failed(ErrBusy)
-		}
-		defer done()
-	}
+// doWrite decodes the request body b and applies it to the store.
+func (a *api) doWrite(ctx context.Context, b []byte, set bool) response {
 	in, bad := decodeBody(b, set)
 	if bad != nil {
-		return bad.answer()
+		return bad.response()
 	}
-	var done Written
+	if err := clusterkit.CheckAccess(ctx, tableName, *in.Key, true); err != nil {
+		return a.errorResponse(err)
+	}
+	var result WriteResponse
 	var err error
 	if set {
-		done, err = a.store.Set(ctx, *in.Key, []byte(*in.Value))
+		result, err = a.store.Set(ctx, *in.Key, []byte(*in.Value))
 	} else {
-		done, err = a.store.Delete(ctx, *in.Key)
+		result, err = a.store.Delete(ctx, *in.Key)
 	}
 	if err != nil {
-		return a.failed(err)
+		return a.errorResponse(err)
 	}
-	done.Status = "ok"
-	return encode(http.StatusOK, done)
+	result.Status = "ok"
+	return jsonResponse(http.StatusOK, result)
 }
 
+// get handles a read. It fetches and sends a large value only with a download slot.
 func (a *api) get(w http.ResponseWriter, r *http.Request) {
-	a.doGet(r.Context(), strangers.From(r), r.URL.Query().Get("key")).send(w)
-}
-
-// doGet carries out a read for a connection, which is nil when it is nobody's. A stranger
-// has a large value when there is a place for it, see strangers.Conn.Carry.
-func (a *api) doGet(ctx context.Context, from *strangers.Conn, key string) answer {
+	key := r.URL.Query().Get("key")
 	switch {
 	case !validKey(key):
-		return problem{http.StatusBadRequest, "invalid_parameter", "key", keyRule + ": GET /kv/get?key=…"}.answer()
+		RejectParameter(w, "key", keyRule+": GET /kv/get?key=…")
+		return
 	case !utf8.ValidString(key):
-		return problem{http.StatusBadRequest, "invalid_parameter", "key", "key is not UTF-8"}.answer()
-	}
-	var got answer
-	value, found, done, err := a.read(ctx, from, key)
-	switch {
-	case err != nil:
-		got = a.failed(err)
-	case !found:
-		got = problem{http.StatusNotFound, "key_not_found", "key", "the key is not stored"}.answer()
-	default:
-		got = encode(http.StatusOK, struct {
-			Key   string `json:"key"`
-			Value string `json:"value"`
-		}{key, string(value)})
-	}
-	got.done = done
-	return got
-}
-
-// read returns the value of a key, and what is to be called when it is sent, or nil.
-func (a *api) read(
-	ctx context.Context, from *strangers.Conn, key string,
-) (value []byte, found bool, done func(), err error) {
-	if from.IsKnown() {
-		value, found, err = a.store.Get(ctx, key)
-		return value, found, nil, err
-	}
-	value, found, err = a.store.Get(Brief(ctx), key)
-	size := len(value)
-	if long, ok := errors.AsType[TooLong](err); ok {
-		size = int(long)
-	}
-	if size <= strangers.Large {
-		return value, found, nil, err
-	}
-	value = nil // who waits keeps nothing
-	done, ok := from.Carry(copies * size)
-	if !ok {
-		return nil, false, nil, ErrBusy
-	}
-	value, found, err = a.store.Get(ctx, key)
-	return value, found, done, err
-}
-
-func (a *api) stats(w http.ResponseWriter, _ *http.Request) {
-	s, err := a.store.Stats()
-	if err != nil {
-		a.failed(err).send(w)
+		RejectParameter(w, "key", "key is not UTF-8")
 		return
 	}
-	encode(http.StatusOK, s).send(w)
+
+	ctx := storeContext(r)
+	if err := clusterkit.CheckAccess(ctx, tableName, key, false); err != nil {
+		a.errorResponse(err).send(w)
+		return
+	}
+	value, found, err := a.store.Get(WithSizeLimit(ctx), key)
+	if errors.Is(err, ErrLargeValue) || len(value) > LargeValue {
+		release, busy := a.downloads.acquire(r)
+		if busy != nil {
+			a.errorResponse(busy).send(w)
+			return
+		}
+		defer release()
+		value, found, err = a.store.Get(ctx, key)
+	}
+	switch {
+	case err != nil:
+		a.errorResponse(err).send(w)
+	case !found:
+		apiError{http.StatusNotFound, "key_not_found", "key", "the key is not stored"}.response().send(w)
+	default:
+		jsonResponse(http.StatusOK, map[string]string{"key": key, "value": string(value)}).send(w)
+	}
 }
 
-// failed answers a request that was valid and could not be carried out.
-func (a *api) failed(err error) answer {
+func (a *api) stats(w http.ResponseWriter, r *http.Request) {
+	if err := clusterkit.CheckAccess(r.Context(), tableName, "", false); err != nil {
+		a.errorResponse(err).send(w)
+		return
+	}
+	release, err := a.scans.acquire(r)
+	if err != nil {
+		a.errorResponse(err).send(w)
+		return
+	}
+	defer release()
+	s, err := a.store.Stats()
+	if err != nil {
+		a.errorResponse(err).send(w)
+		return
+	}
+	jsonResponse(http.StatusOK, s).send(w)
+}
+
+// errorResponse maps an error from the store or from a limiter to a response.
+func (a *api) errorResponse(err error) response {
 	code := ""
 	switch {
-	case errors.Is(err, ErrUnknown):
+	case errors.Is(err, clusterkit.ErrDenied):
+		return apiError{http.StatusForbidden, "denied", "", err.Error()}.response()
+	case errors.Is(err, ErrUnknown), errors.Is(err, clusterkit.ErrUnknown):
 		code = CodeUnknown
-	case errors.Is(err, ErrUnavailable):
+	case errors.Is(err, ErrUnavailable), errors.Is(err, clusterkit.ErrUnavailable),
+		errors.Is(err, clusterkit.ErrNotReady):
 		code = "unavailable"
 	case errors.Is(err, ErrBusy):
 		code = "busy"
 	default:
-		a.logger.Error("a request failed", "error", err)
-		return problem{http.StatusInternalServerError, "internal", "", err.Error()}.answer()
+		a.logger.Error("request failed", "error", err)
+		return apiError{http.StatusInternalServerError, "internal", "", err.Error()}.response()
 	}
-	again := problem{http.StatusServiceUnavailable, code, "", err.Error()}.answer()
-	again.retry = true
-	return again
+	resp := apiError{http.StatusServiceUnavailable, code, "", err.Error()}.response()
+	resp.retry = true
+	return resp
 }

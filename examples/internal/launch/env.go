@@ -3,6 +3,7 @@ package launch
 import (
 	"cmp"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,28 +17,35 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 )
 
-// Env is what the environment variables say.
+// Env is a node's configuration, read from environment variables.
 type Env struct {
-	// Options are ClusterKit's.
+	// Options configures ClusterKit.
 	Options clusterkit.Options
-	// KVAddr is where the store listens, for clients and for other nodes.
-	// Default: the host of HTTP_ADDR, and its port plus 2000. Without certificates it is
-	// on loopback, unless INSECURE is set.
+	// KVAddr is the address that the store's HTTP API listens on. It defaults to the host of
+	// HTTP_BIND_ADDR or HTTP_ADDR, and its port plus 2000. Without certificates it must be a loopback
+	// address, unless INSECURE is set.
 	KVAddr string
-	// KVAdvertise is where others reach it: KV_ADVERTISE, or else what KVAddr says,
-	// at the host of RAFT_ADDR when that names none.
+	// KVAdvertise is the address at which clients reach the store: KV_ADVERTISE, or KVAddr by
+	// default. If KVAddr is a wildcard address, the host comes from RAFT_ADDR.
 	KVAdvertise string
-	// Level is the least level that is logged.
+	// Level is the minimum log level.
 	Level slog.Level
-	// Get returns any variable, "" when it is not set: an example may have some of its own.
+	// Get returns an environment variable, or "" if it is unset. Examples use it for their own settings.
 	Get func(name string) string
 }
 
-// ReadEnv reads the environment. The error names every variable that is wrong.
+// ReadEnv reads the configuration through lookup. The error names every invalid variable.
 func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	var errs []error
-	get := func(name string) string { v, _ := lookup(name); return v }
-	secret := func(name string) string { v, err := readSecret(get, name); errs = append(errs, err); return v }
+	get := func(name string) string {
+		v, _ := lookup(name)
+		return v
+	}
+	secret := func(name string) string {
+		v, err := readSecret(get, name)
+		errs = append(errs, err)
+		return v
+	}
 	number := func(name string) int {
 		v := get(name)
 		if v == "" {
@@ -49,7 +57,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		}
 		return n
 	}
-	truth := func(name string) bool {
+	boolean := func(name string) bool {
 		v := get(name)
 		if v == "" {
 			return false
@@ -65,7 +73,9 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		NodeID: get("NODE_ID"), NodeName: get("NODE_NAME"), HTTPAddr: get("HTTP_ADDR"), RaftAddr: get("RAFT_ADDR"),
 		GossipAddr: get("GOSSIP_ADDR"), JoinAddr: get("JOIN_ADDR"), DataDir: get("DATA_DIR"), Zone: get("ZONE"),
 		Weight: number("WEIGHT"), Hash: get("HASH"), AuthToken: secret("AUTH_TOKEN"),
-		OnQuorumLoss: clusterkit.QuorumLoss(get("ON_QUORUM_LOSS")),
+		HTTPBindAddr: get("HTTP_BIND_ADDR"), RaftBindAddr: get("RAFT_BIND_ADDR"),
+		GossipBindAddr: get("GOSSIP_BIND_ADDR"),
+		OnQuorumLoss:   clusterkit.QuorumLoss(get("ON_QUORUM_LOSS")),
 		Config: &clusterkit.Config{
 			PartitionCount: number("PARTITION_COUNT"), ReplicationFactor: number("REPLICATION_FACTOR"),
 		},
@@ -75,7 +85,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 			errs = append(errs, fmt.Errorf("%s is required", name))
 		}
 	}
-	errs = append(errs, e.setKV()...)
+	errs = append(errs, e.resolveKVAddrs()...)
 	e.Options.DataDir = cmp.Or(e.Options.DataDir, filepath.Join("clusterkit-data", e.Options.NodeID))
 	if v := get("INITIAL_MEMBERS"); v != "" {
 		e.Options.InitialMembers = strings.Split(v, ",")
@@ -86,13 +96,29 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	if v := get("HTTP_NAMES"); v != "" {
 		e.Options.HTTPNames = strings.Split(v, ",")
 	}
-	e.Options.Bootstrap = truth("BOOTSTRAP")
-	e.Options.Insecure = truth("INSECURE")
-	e.Options.AuthReads = truth("AUTH_READS")
-	e.Options.Profiling = truth("PROFILING")
+	if v := get("ALLOWED_CIDRS"); v != "" {
+		e.Options.AllowedCIDRs = strings.Split(v, ",")
+	}
+	if v := get("FORWARD_SERVICES"); v != "" {
+		e.Options.ForwardServices = strings.Split(v, ",")
+	}
+	e.Options.Bootstrap = boolean("BOOTSTRAP")
+	e.Options.Insecure = boolean("INSECURE")
+	e.Options.AuthReads = boolean("AUTH_READS")
+	e.Options.Profiling = boolean("PROFILING")
 	e.Options.TLS = tlsFiles(get)
-	if e.Options.GossipKeys, err = gossipKeys(secret("GOSSIP_KEYS")); err != nil {
+	if e.Options.GossipKeys, err = parseGossipKeys(secret("GOSSIP_KEYS")); err != nil {
 		errs = append(errs, err)
+	}
+	if err := parseJSON(secret("ROLES"), &e.Options.Roles); err != nil {
+		errs = append(errs, fmt.Errorf("ROLES: %w: use a JSON array of roles, as in docs/security.md", err))
+	}
+	for name, limits := range map[string]*clusterkit.ClientLimits{
+		"CLIENT_LIMITS": &e.Options.ClientLimits, "TOTAL_CLIENT_LIMITS": &e.Options.TotalClientLimits,
+	} {
+		if err := parseJSON(get(name), limits); err != nil {
+			errs = append(errs, fmt.Errorf(`%s: %w: use JSON such as {"connections":100}`, name, err))
+		}
 	}
 	if v := get("LOG_LEVEL"); v != "" {
 		if err := e.Level.UnmarshalText([]byte(v)); err != nil {
@@ -100,29 +126,32 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		}
 	}
 	if e.Options.TLS == nil && !e.Options.Insecure {
-		errs = append(errs, e.stayHere())
+		errs = append(errs, e.restrictToLoopback())
 	}
 	return e, errors.Join(errs...)
 }
 
-// stayHere has a node without certificates listen on loopback, where its addresses name
-// no host, and says what is wrong with a store that other machines reach, or nil.
-func (e *Env) stayHere() error {
-	for _, addr := range []*string{&e.Options.HTTPAddr, &e.KVAddr} {
+// restrictToLoopback protects a node without certificates. It binds addresses that have no host
+// to 127.0.0.1, and returns an error if other machines could still reach the store.
+func (e *Env) restrictToLoopback() error {
+	for _, addr := range []*string{&e.Options.HTTPAddr, &e.Options.HTTPBindAddr, &e.KVAddr} {
 		if host, port, err := net.SplitHostPort(*addr); err == nil && host == "" {
 			*addr = net.JoinHostPort("127.0.0.1", port)
 		}
 	}
 	host, _, err := net.SplitHostPort(e.KVAddr)
-	if ip := net.ParseIP(host); err != nil || host == "localhost" || ip != nil && ip.IsLoopback() {
-		return nil // what is wrong was said already
+	if err != nil {
+		return nil // resolveKVAddrs has already reported the invalid address
 	}
-	return fmt.Errorf("KV_ADDR %s: whoever reaches it reads and writes every key: "+
-		"use 127.0.0.1, or set TLS_CA, TLS_CERT and TLS_KEY, or INSECURE=true on a network that you trust", e.KVAddr)
+	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return nil
+	}
+	return fmt.Errorf("KV_ADDR %s is not a loopback address, so any client could read and write every key: "+
+		"use 127.0.0.1, or set TLS_CA, TLS_CERT and TLS_KEY, or INSECURE=true on a trusted network", e.KVAddr)
 }
 
-// readSecret reads a variable, or the file that NAME_FILE names: others see a process's
-// environment more easily than a file.
+// readSecret returns the variable name, or the contents of the file that name_FILE points to.
+// A file is safer, because the environment of a process leaks more easily.
 func readSecret(get func(string) string, name string) (string, error) {
 	path := get(name + "_FILE")
 	if path == "" {
@@ -131,7 +160,7 @@ func readSecret(get func(string) string, name string) (string, error) {
 	if get(name) != "" {
 		return "", fmt.Errorf("%s and %s_FILE are both set: use one", name, name)
 	}
-	b, err := os.ReadFile(path) //#nosec G304 -- whoever runs the node says which file
+	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses the file
 	if err != nil {
 		return "", fmt.Errorf("%s_FILE: %w", name, err)
 	}
@@ -142,7 +171,7 @@ func readSecret(get func(string) string, name string) (string, error) {
 	return secret, nil
 }
 
-// tlsFiles returns what TLS_CA, TLS_CERT and TLS_KEY say, nil when none is set.
+// tlsFiles returns the TLS options, or nil if TLS_CA, TLS_CERT and TLS_KEY are all unset.
 func tlsFiles(get func(string) string) *clusterkit.TLS {
 	if get("TLS_CA") == "" && get("TLS_CERT") == "" && get("TLS_KEY") == "" {
 		return nil
@@ -153,8 +182,22 @@ func tlsFiles(get func(string) string) *clusterkit.TLS {
 	}
 }
 
-// gossipKeys decodes keys in base64, separated by commas. The error repeats none.
-func gossipKeys(text string) (keys [][]byte, err error) {
+// parseJSON decodes text into v, unless text is empty. It rejects unknown fields, because a misspelled
+// prefix would grant a whole table.
+func parseJSON(text string, v any) error {
+	if text == "" {
+		return nil
+	}
+	if !json.Valid([]byte(text)) {
+		return errors.New("the value is not valid JSON") // The decoder's error could quote a token.
+	}
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(v)
+}
+
+// parseGossipKeys decodes comma-separated base64 keys. The error never includes a key.
+func parseGossipKeys(text string) (keys [][]byte, err error) {
 	if text == "" {
 		return nil, nil
 	}
@@ -169,45 +212,46 @@ func gossipKeys(text string) (keys [][]byte, err error) {
 	return keys, nil
 }
 
-// setKV fills in the store's addresses, and returns what is wrong with them.
-func (e *Env) setKV() (errs []error) {
+// resolveKVAddrs sets the defaults of KVAddr and KVAdvertise, and validates both.
+func (e *Env) resolveKVAddrs() (errs []error) {
 	if e.KVAddr == "" {
-		e.KVAddr = defaultKV(e.Options.HTTPAddr)
+		e.KVAddr = defaultKVAddr(cmp.Or(e.Options.HTTPBindAddr, e.Options.HTTPAddr))
 	}
 	if e.KVAddr != "" {
-		if err := validAddr(e.KVAddr); err != nil {
+		if err := validateAddr(e.KVAddr); err != nil {
 			errs = append(errs, fmt.Errorf("KV_ADDR %q: %w", e.KVAddr, err))
 		}
 	}
-	if e.KVAdvertise = e.Get("KV_ADVERTISE"); e.KVAdvertise == "" {
+	e.KVAdvertise = e.Get("KV_ADVERTISE")
+	if e.KVAdvertise == "" {
 		e.KVAdvertise = Advertise(e.KVAddr)
-		// Where others reach the node they reach its store.
+		// If KVAddr is a wildcard address, advertise the host that peers use for Raft.
 		host, port, _ := net.SplitHostPort(e.KVAdvertise)
 		if raft, _, err := net.SplitHostPort(e.Options.RaftAddr); err == nil && host == "127.0.0.1" &&
 			e.KVAdvertise != e.KVAddr {
 			e.KVAdvertise = net.JoinHostPort(raft, port)
 		}
-	} else if err := validAddr(e.KVAdvertise); err != nil {
+	} else if err := validateAddr(e.KVAdvertise); err != nil {
 		errs = append(errs, fmt.Errorf("KV_ADVERTISE %q: %w", e.KVAdvertise, err))
 	}
 	return errs
 }
 
-// kvOffset is how far above the HTTP port the store's is by default: 10080 for 8080.
-const kvOffset = 2000
+// kvPortOffset is added to the HTTP port to get the store's default port: 10080 for 8080.
+const kvPortOffset = 2000
 
-// defaultKV returns the address of the store beside an HTTP address, "" when
-// there is none: what is wrong with that is said elsewhere.
-func defaultKV(httpAddr string) string {
+// defaultKVAddr derives the store's address from httpAddr. It returns "" if httpAddr is invalid,
+// which ClusterKit reports later.
+func defaultKVAddr(httpAddr string) string {
 	host, text, err := net.SplitHostPort(httpAddr)
-	port, notNumber := strconv.Atoi(text)
-	if err != nil || notNumber != nil || port < 1 {
+	port, portErr := strconv.Atoi(text)
+	if err != nil || portErr != nil || port < 1 {
 		return ""
 	}
-	return net.JoinHostPort(host, strconv.Itoa(port+kvOffset))
+	return net.JoinHostPort(host, strconv.Itoa(port+kvPortOffset))
 }
 
-func validAddr(addr string) error {
+func validateAddr(addr string) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return errors.New("use host:port or :port, for example :8180")
@@ -218,11 +262,14 @@ func validAddr(addr string) error {
 	return nil
 }
 
-// Advertise returns the address at which other nodes reach a listening
-// address. One that names no host is taken to be for this machine only.
+// Advertise converts a listen address to an address that can be dialed.
+// It replaces an empty or wildcard host with 127.0.0.1.
 func Advertise(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
+	if err != nil {
+		return addr
+	}
+	if host != "" && !net.ParseIP(host).IsUnspecified() {
 		return addr
 	}
 	return net.JoinHostPort("127.0.0.1", port)

@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/certs"
-	"github.com/skshohagmiah/clusterkit/internal/certstest"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 )
 
-func TestEnvironment(t *testing.T) {
+func TestReadEnv_ParsesAndValidates(t *testing.T) {
 	t.Parallel()
 	env := func(pairs ...string) func(string) (string, bool) {
 		return func(name string) (string, bool) {
@@ -59,13 +59,22 @@ func TestEnvironment(t *testing.T) {
 		}
 	}
 	if err != nil && strings.Contains(err.Error(), "s3cret") {
-		t.Errorf("the error repeats a secret: %v", err)
+		t.Errorf("the error leaks a secret: %v", err)
 	}
 	e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:1", "KV_ADDR=:2", "INITIAL_MEMBERS=n=10.0.0.1:1,m=10.0.0.2:1"))
 	if got := e.Options.InitialMembers; err != nil || len(got) != 2 || got[1] != "m=10.0.0.2:1" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080")); err != nil || e.KVAddr != "127.0.0.1:10080" ||
+	e, err = ReadEnv(env("NODE_ID=n", "INSECURE=true", "HTTP_ADDR=192.0.2.7:80", "HTTP_BIND_ADDR=:8080",
+		"RAFT_ADDR=192.0.2.7:7001", "RAFT_BIND_ADDR=:9001", "GOSSIP_BIND_ADDR=:7946",
+		"ALLOWED_CIDRS=192.0.2.0/24,10.0.0.0/8", "FORWARD_SERVICES=kv"))
+	if o := e.Options; err != nil || o.HTTPBindAddr != ":8080" || o.RaftBindAddr != ":9001" ||
+		o.GossipBindAddr != ":7946" || len(o.AllowedCIDRs) != 2 || len(o.ForwardServices) != 1 ||
+		e.KVAddr != ":10080" || e.KVAdvertise != "192.0.2.7:10080" {
+		t.Errorf("behind NAT: got %+v, %v", e, err)
+	}
+	e, err = ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080"))
+	if err != nil || e.KVAddr != "127.0.0.1:10080" ||
 		e.KVAdvertise != e.KVAddr || e.Options.HTTPAddr != "127.0.0.1:8080" {
 		t.Errorf("without certificates HTTP_ADDR is %s, KV_ADDR %s, KV_ADVERTISE %s: %v",
 			e.Options.HTTPAddr, e.KVAddr, e.KVAdvertise, err)
@@ -74,7 +83,7 @@ func TestEnvironment(t *testing.T) {
 		"0.0.0.0:8180": true, "10.0.0.5:8180": true, "db-1:8180": true, "localhost:8180": false, "[::1]:8180": false,
 	} {
 		if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080", "KV_ADDR="+addr)); (err != nil) != refused ||
-			refused && !strings.Contains(err.Error(), "TLS_CERT") {
+			(refused && !strings.Contains(err.Error(), "TLS_CERT")) {
 			t.Errorf("KV_ADDR %s without certificates: %v", addr, err)
 		}
 		if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:8080", "KV_ADDR="+addr, "INSECURE=true")); err != nil {
@@ -83,18 +92,18 @@ func TestEnvironment(t *testing.T) {
 	}
 	if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:65000")); err == nil ||
 		!strings.Contains(err.Error(), "KV_ADDR") {
-		t.Errorf("no port 67000: %v", err)
+		t.Errorf("default KV port above 65535: got %v, want an error that names KV_ADDR", err)
 	}
 	if _, err := ReadEnv(env("NODE_ID=n", "HTTP_ADDR=:1", "KV_ADDR=:0")); err == nil {
-		t.Error("a port that other nodes cannot know was accepted")
+		t.Error("KV_ADDR with port 0: got nil, want an error")
 	}
 }
 
-// TestSecretsComeFromFiles, trimmed, and never from two places.
-func TestSecretsComeFromFiles(t *testing.T) {
+// ReadEnv trims secrets from files, and rejects a secret that is set both directly and by file.
+func TestReadEnv_SecretFiles(t *testing.T) {
 	t.Parallel()
-	token, keys, empty := filepath.Join(t.TempDir(), "token"), filepath.Join(t.TempDir(),
-		"keys"), filepath.Join(t.TempDir(), "empty")
+	dir := t.TempDir()
+	token, keys, empty := filepath.Join(dir, "token"), filepath.Join(dir, "keys"), filepath.Join(dir, "empty")
 	for path, text := range map[string]string{
 		token: "0123456789abcdef\n", keys: "MDEyMzQ1Njc4OWFiY2RlZg==\n", empty: "\n",
 	} {
@@ -116,7 +125,7 @@ func TestSecretsComeFromFiles(t *testing.T) {
 		"is empty": {"AUTH_TOKEN_FILE": empty}, "no such file": {"GOSSIP_KEYS_FILE": empty + "x"},
 	} {
 		if _, err := read(env); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
 }
@@ -137,7 +146,7 @@ func TestHealthcheck(t *testing.T) {
 	status := http.StatusOK
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
-			t.Errorf("asked for %s", r.URL.Path)
+			t.Errorf("request path = %s, want /health", r.URL.Path)
 		}
 		w.WriteHeader(status)
 	}))
@@ -148,7 +157,7 @@ func TestHealthcheck(t *testing.T) {
 	}
 	status = http.StatusServiceUnavailable
 	if err := Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "503") {
-		t.Errorf("a node that is not well: %v", err)
+		t.Errorf("unhealthy node: got %v, want an error with status 503", err)
 	}
 	t.Setenv("HTTP_ADDR", "")
 	if err := Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "HTTP_ADDR") {
@@ -156,11 +165,10 @@ func TestHealthcheck(t *testing.T) {
 	}
 }
 
-// TestHealthcheckOverTLS: with the node's own certificate, believed by its
-// authority alone.
-func TestHealthcheckOverTLS(t *testing.T) {
+// Healthcheck presents the node's certificate and trusts only the configured CA.
+func TestHealthcheck_TLS(t *testing.T) {
 	files := certstest.New(t, "node-1")
-	ca, cert, key := files.Of("node-1")
+	ca, cert, key := files.Paths("node-1")
 	node, err := certs.Open(certs.Config{
 		CA: ca, Cert: cert, Key: key, Domain: certs.DefaultDomain, NodeID: "node-1",
 		Logger: slog.New(slog.DiscardHandler),
@@ -168,12 +176,12 @@ func TestHealthcheckOverTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	otherCA, otherCert, otherKey := certstest.New(t, "node-1").Of("node-1")
+	otherCA, otherCert, otherKey := certstest.New(t, "node-1").Paths("node-1")
 	for _, kind := range []string{"https", "mutual"} {
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 		addr := s.Listener.Addr().String()
-		s.Listener = tls.NewListener(s.Listener, node.HTTPServer(kind == "mutual"))
+		s.Listener = tls.NewListener(s.Listener, node.HTTPServerConfig(kind == "mutual"))
 		s.Start()
 		t.Cleanup(s.Close)
 		t.Setenv("HTTP_ADDR", addr)
@@ -181,20 +189,40 @@ func TestHealthcheckOverTLS(t *testing.T) {
 			name, http, ca, cert, key string
 			want                      string // in the error; "" for none
 		}{
-			{"as it should be", kind, ca, cert, key, ""},
-			{"in the clear", "", ca, cert, key, "400"},
-			{"with another authority", kind, otherCA, cert, key, "unknown authority"},
-			{"with a stranger's certificate", kind, ca, otherCert, otherKey, "certificate"},
-			{"without files", kind, "nowhere.pem", cert, key, "nowhere.pem"},
+			{"valid credentials", kind, ca, cert, key, ""},
+			{"plain HTTP", "", ca, cert, key, "400"},
+			{"wrong CA", kind, otherCA, cert, key, "unknown authority"},
+			{"certificate from another CA", kind, ca, otherCert, otherKey, "certificate"},
+			{"missing CA file", kind, "nowhere.pem", cert, key, "nowhere.pem"},
 		} {
 			t.Setenv("TLS_HTTP", c.http)
 			t.Setenv("TLS_CA", c.ca)
 			t.Setenv("TLS_CERT", c.cert)
 			t.Setenv("TLS_KEY", c.key)
 			err := Healthcheck(t.Context())
-			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-				t.Errorf("TLS_HTTP=%s, asked %s: got %v, want %q", kind, c.name, err, c.want)
+			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+				t.Errorf("TLS_HTTP=%s, %s: got %v, want %q", kind, c.name, err, c.want)
 			}
+		}
+	}
+}
+
+func TestReadEnv_Roles(t *testing.T) {
+	t.Parallel()
+	read := func(roles string) (Env, error) {
+		values := map[string]string{
+			"NODE_ID": "node-1", "HTTP_ADDR": ":8080", "ROLES": roles, "CLIENT_LIMITS": `{"watches":5}`,
+		}
+		return ReadEnv(func(name string) (string, bool) { return values[name], values[name] != "" })
+	}
+	e, err := read(`[{"name":"app","grants":[{"table":"kv","prefix":"a/","write":true}]}]`)
+	want := clusterkit.Grant{Table: "kv", Prefix: "a/", Write: true}
+	if o := e.Options; err != nil || o.Roles[0].Grants[0] != want || o.ClientLimits.Watches != 5 {
+		t.Errorf("got %+v, %v", o, err)
+	}
+	for _, roles := range []string{`[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`, `[] []`, `{}`} {
+		if _, err := read(roles); err == nil || !strings.Contains(err.Error(), "ROLES") {
+			t.Errorf("%s: got %v, want an error that names ROLES", roles, err)
 		}
 	}
 }

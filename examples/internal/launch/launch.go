@@ -1,11 +1,13 @@
-// Package launch runs an example store as a process: it reads the environment,
-// starts ClusterKit and the store in the right order, stops them in the right
-// order, and checks the health of a running node for a container.
+// Package launch runs an example store as a process. It reads the configuration from the
+// environment, and starts and stops ClusterKit and the store in the required order.
+// It also provides the health check for containers.
 package launch
 
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -15,61 +17,58 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/examples/internal/front"
-	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/internal/certs"
-	"github.com/skshohagmiah/clusterkit/internal/plain"
-	"github.com/skshohagmiah/clusterkit/internal/quick"
-	"github.com/skshohagmiah/clusterkit/internal/strangers"
+	"github.com/skshohagmiah/clusterkit/examples/internal/serve"
 )
 
 // Service is the service under which a node registers its KV address.
 const Service = "kv"
 
 const (
-	// requestsWithin bounds what requests under way may take when the node leads nothing any more.
-	requestsWithin = 2 * time.Second
-	// requestsEnd is how long the node serves on when no request comes in any more: those under
-	// way need it.
-	requestsEnd = 300 * time.Millisecond
-	// closeWithin bounds the closing of the store.
-	closeWithin = 5 * time.Second
-	// maxConns bounds the connections of those who have shown no certificate, and 16 KiB for
-	// each what they have brought.
-	maxConns = 2048
-	// healthWithin bounds a health check.
-	healthWithin = 2 * time.Second
+	// drainTimeout limits two steps of a shutdown: the wait for a primary role to start
+	// moving, and the wait for requests in flight.
+	drainTimeout = 2 * time.Second
+	// drainGrace is how long ClusterKit keeps running after the HTTP server stops accepting
+	// requests, so that requests in flight can complete.
+	drainGrace = 300 * time.Millisecond
+	// closeTimeout limits App.Close.
+	closeTimeout = 5 * time.Second
+	// healthTimeout limits a health check.
+	healthTimeout = 2 * time.Second
+)
+
+// Limits of the HTTP server at KV_ADDR. A handler that streams events extends its own deadlines.
+const (
+	readHeaderTimeout = 5 * time.Second
+	readTimeout       = 30 * time.Second
+	writeTimeout      = 30 * time.Second
+	idleTimeout       = time.Minute
+	maxHeaderBytes    = 16 << 10 // fits a 4 KiB key in which every byte is escaped
 )
 
 // App is a store on one node.
 type App interface {
-	// Handler serves the KV address from before ClusterKit starts until others have taken
-	// over from a node that stops.
+	// Handler returns the handler for KV_ADDR. It receives requests from before ClusterKit starts
+	// until other nodes have taken over during a shutdown. A request's context may carry a role,
+	// so a handler must pass it to a table or to clusterkit.CheckAccess.
 	Handler() http.Handler
-	// Close is called when nothing is served any more.
+	// Close is called after the HTTP server has shut down.
 	Close() error
-}
-
-// FastApp is an App that answers some requests without net/http, as its Handler
-// would.
-type FastApp interface {
-	App
-	Fast() front.Fast
 }
 
 // OpenFunc opens the store and registers its hooks; ClusterKit starts after it.
 type OpenFunc func(ck *clusterkit.ClusterKit, env Env, logger *slog.Logger) (App, error)
 
-// PrepareFunc is called before ClusterKit is made, and may change what the
-// environment says: add services, for example.
+// PrepareFunc may modify env before ClusterKit is created, for example to add services.
 type PrepareFunc func(env *Env, logger *slog.Logger) error
 
 // Main runs a node until SIGINT or SIGTERM and returns the exit code. With
-// -healthcheck it asks the node of this environment whether it is well instead.
+// -healthcheck it checks the health of a running node instead.
 func Main(name string, open OpenFunc, prepare ...PrepareFunc) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -79,17 +78,28 @@ func Main(name string, open OpenFunc, prepare ...PrepareFunc) int {
 		run = Healthcheck
 	case len(os.Args) > 1:
 		fmt.Fprintf(os.Stderr, "%s: unknown argument %q: a node is configured by environment variables, "+
-			"see README.md; -healthcheck asks a running one\n", name, os.Args[1])
+			"see README.md; -healthcheck checks a running node\n", name, os.Args[1])
 		return 2
 	}
 	if err := run(ctx); err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %s\n", name, plain.Lines(err.Error())) // some of it may be another node's words
+		fmt.Fprintf(os.Stderr, "%s: %s\n", name, printable(err.Error()))
 		return 1
 	}
 	return 0
 }
 
-// Run serves until ctx ends or the node does.
+// printable replaces the control characters in text, except for newlines. An error may quote
+// another node, which must not be able to send escape sequences to the terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r == '\n' || unicode.IsPrint(r) {
+			return r
+		}
+		return unicode.ReplacementChar
+	}, text)
+}
+
+// Run serves until ctx is done or the node stops.
 func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 	env, err := ReadEnv(os.LookupEnv)
 	if err != nil {
@@ -104,83 +114,98 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 		}
 	}
 	withdraw := env.Options.Withdraw
-	env.Options.Withdraw += requestsEnd
+	env.Options.Withdraw += drainGrace
 	ck, err := clusterkit.NewClusterKit(env.Options)
 	if err != nil {
 		return err
 	}
 	listener, err := listen(ctx, env.KVAddr, logger)
 	if err != nil {
-		return fmt.Errorf("KV_ADDR %s: %w (is another process using it? choose another KV_ADDR)", env.KVAddr, err)
-	}
-	guarded := strangers.New("KV_ADDR", maxConns, logger).Listener(quick.Listener(listener))
-	if t := env.Options.TLS; t != nil {
-		files, err := certs.Open(certs.Config{
-			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: cmp.Or(t.Domain, certs.DefaultDomain),
-			NodeID: env.Options.NodeID, Logger: logger,
-		})
-		if err != nil {
-			return errors.Join(fmt.Errorf("KV_ADDR %s: %w", env.KVAddr, err), listener.Close())
+		if ctx.Err() != nil {
+			return nil // a signal interrupted the wait for DNS
 		}
-		guarded = files.Listener(guarded, t.HTTP == clusterkit.HTTPPlain, t.HTTP == clusterkit.HTTPSMutual)
+		return fmt.Errorf("KV_ADDR %s: %w (is another process using it? choose another KV_ADDR)", env.KVAddr, err)
 	}
 	app, err := open(ck, env, logger)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	var fast front.Fast
-	if f, ok := app.(FastApp); ok {
-		fast = f.Fast()
+	handler := app.Handler()
+	if len(env.Options.Roles) > 0 {
+		handler = ck.Authenticate(handler) // Otherwise a client could escape its role by sending no credentials.
 	}
-	server := front.New(app.Handler(), fast, kvapi.FastLimits, logger,
-		append(env.Options.HTTPNames, env.KVAdvertise, env.KVAddr)...)
+	server := &http.Server{
+		Addr:              env.KVAddr,
+		Handler:           handler,
+		ReadHeaderTimeout: readHeaderTimeout,
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
+	}
+	serve.CloseUnusedOnShutdown(server)
 	served := make(chan error, 1)
-	go func() { served <- server.Serve(guarded) }()
+	go func() { served <- ck.Serve(server, listener) }()
 
 	if err := ck.Start(); err != nil {
-		return errors.Join(err, shut(server), closeApp(app))
+		return errors.Join(err, shutdownServer(server), closeApp(app))
 	}
-	logger.Info("serving", "node", ck.GetMyNodeID(), "kv", env.KVAddr, "http", env.Options.HTTPAddr)
+	go logWhenReady(ctx, ck, logger, env.KVAddr)
 	select {
 	case <-ctx.Done():
 	case <-ck.Done():
 	case err = <-served:
 	}
 	stopped := make(chan error, 1)
-	go func() { stopped <- ck.Stop() }()
-	relieved(ck, withdraw)
-	return errors.Join(err, shut(server), <-stopped, closeApp(app))
+	go func() { stopped <- serve.Shutdown(ck) }()
+	waitForHandover(ck, withdraw)
+	return errors.Join(err, shutdownServer(server), <-stopped, closeApp(app))
 }
 
-// relieved returns when this node, which stops, is to take no request more: others have taken
-// over, partition by partition, and balancers had the time to notice. Requests under way need the
-// node until they end, for which it has requestsEnd.
-func relieved(ck *clusterkit.ClusterKit, withdraw time.Duration) {
-	noticed := time.After(withdraw)
-	ctx, cancel := context.WithTimeout(context.Background(), requestsWithin)
-	defer cancel()
-	leads := func(p *clusterkit.Partition) bool { return p.Primary == ck.GetMyNodeID() }
-	for t := ck.Snapshot(); slices.ContainsFunc(t.Partitions, leads); t = ck.Snapshot() {
-		if ck.WaitVersion(ctx, t.Version+1) != nil {
+// logWhenReady logs when the node becomes ready. It returns early if ctx is done or the node
+// stops. The store serves in the meantime, because its peers may need it to copy data.
+func logWhenReady(ctx context.Context, ck *clusterkit.ClusterKit, logger *slog.Logger, addr string) {
+	if err := serve.WaitReady(ctx, ck, logger); err == nil {
+		logger.Info("ready for requests", "addr", addr)
+	}
+}
+
+// waitForHandover blocks until a stopping node can stop accepting requests. It waits until other
+// nodes have taken over its primary roles, or until none of them has moved for drainTimeout. It also waits
+// until the withdraw period has passed, so that load balancers notice the failing readiness check.
+func waitForHandover(ck *clusterkit.ClusterKit, withdraw time.Duration) {
+	withdrawn := time.After(withdraw)
+	isPrimary := func(p *clusterkit.Partition) bool { return p.Primary == ck.GetMyNodeID() }
+	isMoving := func(p *clusterkit.Partition) bool { return isPrimary(p) && p.Move != nil }
+	for t := ck.Snapshot(); slices.ContainsFunc(t.Partitions, isPrimary); t = ck.Snapshot() {
+		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+		err := ck.WaitVersion(ctx, t.Version+1)
+		cancel()
+		stillMoving := errors.Is(err, context.DeadlineExceeded) && slices.ContainsFunc(t.Partitions, isMoving)
+		if err != nil && !stillMoving {
 			break
 		}
 	}
 	select {
-	case <-noticed:
+	case <-withdrawn:
 	case <-ck.Done():
 	}
 }
 
-// listen listens at an address, and waits for DNS where that is a name.
+// listen listens on addr. While addr is not an address of this machine, for example because DNS is
+// stale, it retries every second until ctx is done.
 func listen(ctx context.Context, addr string, logger *slog.Logger) (net.Listener, error) {
 	var config net.ListenConfig
-	for said := false; ; said = true {
+	for logged := false; ; logged = true {
 		l, err := config.Listen(ctx, "tcp", addr)
-		if _, unknown := errors.AsType[*net.DNSError](err); !unknown || ctx.Err() != nil {
+		_, isDNSError := errors.AsType[*net.DNSError](err)
+		mayChange := isDNSError || errors.Is(err, syscall.EADDRNOTAVAIL)
+		if !mayChange || ctx.Err() != nil {
 			return l, err
 		}
-		if !said {
-			logger.Warn("KV_ADDR is a name that DNS does not know, and is waited for", "kv", addr, "error", err)
+		if !logged {
+			logger.Warn("KV_ADDR is not an address of this machine yet; retrying", "kv", addr, "error", err)
 		}
 		select {
 		case <-time.After(time.Second):
@@ -189,22 +214,22 @@ func listen(ctx context.Context, addr string, logger *slog.Logger) (net.Listener
 	}
 }
 
-// closeApp closes the store, but does not wait for a disk that hangs: the
-// process must end all the same, and say why.
+// closeApp closes the store with a timeout, so that the process exits with an error even if
+// the disk hangs.
 func closeApp(app App) error {
 	closed := make(chan error, 1)
 	go func() { closed <- app.Close() }()
 	select {
 	case err := <-closed:
 		return err
-	case <-time.After(closeWithin):
-		return fmt.Errorf("the store was not closed within %v: does its disk hang?", closeWithin)
+	case <-time.After(closeTimeout):
+		return fmt.Errorf("closing the store timed out after %v: check the disk", closeTimeout)
 	}
 }
 
-// shut lets requests under way end, but not for long: then they are cut off.
-func shut(server *front.Server) error {
-	ctx, cancel := context.WithTimeout(context.Background(), requestsWithin)
+// shutdownServer waits up to drainTimeout for requests in flight, then closes their connections.
+func shutdownServer(server *http.Server) error {
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	if server.Shutdown(ctx) != nil {
 		return server.Close()
@@ -212,37 +237,62 @@ func shut(server *front.Server) error {
 	return nil
 }
 
-// Healthcheck asks the node at HTTP_ADDR, on this machine, for GET /health: by
-// HTTPS where TLS_HTTP is set, with the node's own certificate.
+// Healthcheck sends GET /health to the local node at HTTP_BIND_ADDR or HTTP_ADDR, and returns an error
+// unless the status is 200. If TLS_HTTP is set, it uses HTTPS and presents the node's own certificate.
 func Healthcheck(ctx context.Context) error {
-	addr := os.Getenv("HTTP_ADDR")
+	addr := cmp.Or(os.Getenv("HTTP_BIND_ADDR"), os.Getenv("HTTP_ADDR"))
 	if addr == "" {
-		return errors.New("HTTP_ADDR is required: the address of the node to ask")
+		return errors.New("HTTP_ADDR is required: set it to the address of the node to check")
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthWithin)
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	scheme, transport := "http", &http.Transport{DisableKeepAlives: true}
 	if t := tlsFiles(os.Getenv); t != nil && t.HTTP != clusterkit.HTTPPlain {
 		var err error
 		scheme = "https"
-		transport.TLSClientConfig, err = certs.ForClient(t.CA, t.Cert, t.Key, cmp.Or(t.Domain, certs.DefaultDomain))
+		transport.TLSClientConfig, err = clientTLS(t)
 		if err != nil {
 			return fmt.Errorf("TLS_HTTP %s: %w", t.HTTP, err)
 		}
 	}
-	//#nosec G704 -- whoever runs the node says where it is
+	//#nosec G704 -- the operator chooses the address
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+Advertise(addr)+"/health", nil)
 	if err != nil {
 		return fmt.Errorf("HTTP_ADDR %q: %w", addr, err)
 	}
 	resp, err := (&http.Client{Transport: transport}).Do(req) //#nosec G704 -- as above
 	if err != nil {
-		return fmt.Errorf("no node answers at HTTP_ADDR %s: %w", addr, err)
+		return fmt.Errorf("no response from HTTP_ADDR %s: %w", addr, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200)) // only for the message
-		return fmt.Errorf("%s answers %s: %s", req.URL, resp.Status, text)
+		return fmt.Errorf("%s returned %s: %s", req.URL, resp.Status, text)
 	}
 	return nil
+}
+
+// clientTLS returns a configuration that presents the certificate in files, if there is one,
+// and accepts only nodes of the cluster. Every node's certificate has the name node.<Domain>.
+func clientTLS(files *clusterkit.TLS) (*tls.Config, error) {
+	authorities, err := os.ReadFile(files.CA)
+	if err != nil {
+		return nil, fmt.Errorf("TLS_CA: %w", err)
+	}
+	config := &tls.Config{
+		MinVersion: tls.VersionTLS13,
+		RootCAs:    x509.NewCertPool(),
+		ServerName: "node." + cmp.Or(files.Domain, "clusterkit"),
+	}
+	if !config.RootCAs.AppendCertsFromPEM(authorities) {
+		return nil, fmt.Errorf("TLS_CA %s contains no PEM certificate", files.CA)
+	}
+	if files.Cert != "" {
+		pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+		if err != nil {
+			return nil, fmt.Errorf("TLS_CERT and TLS_KEY: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
 }

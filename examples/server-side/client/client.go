@@ -1,7 +1,6 @@
-// Package client is a client of the server-side example that goes to the
-// primary of each key itself, over one kept stream per node on which what
-// is asked at the same time travels together. Plain HTTP to any node does the
-// same, at more cost.
+// Package client is a Go client for the server-side example. It sends each request directly to
+// the key's primary. It keeps one stream per node and batches concurrent requests on it.
+// The HTTP API of any node offers the same operations, but is slower.
 //
 //	c, err := client.NewClient([]string{"127.0.0.1:8080"})
 //	defer c.Close()
@@ -12,97 +11,72 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	sdk "github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/examples/internal/ops"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// within bounds an operation without a context of its own.
-const within = 10 * time.Second
-
-// Errors of a Client.
+// Errors returned by a Client.
 var (
-	// ErrNotFound: the key is not stored.
-	ErrNotFound = errors.New("client: the key is not stored")
-	// ErrUnavailable: nothing was done, since no primary answered.
+	// ErrNotFound means that the key does not exist.
+	ErrNotFound = replica.ErrNotFound
+	// ErrUnavailable means that no primary responded and nothing was changed.
 	ErrUnavailable = replica.ErrUnavailable
-	// ErrUnknown: the write may be stored or not. To write the same again is another
-	// write, which is safe where nobody else writes the key.
+	// ErrUnknown means that the write may or may not have been applied. A retry is a new
+	// write, which is safe only if no other client writes the key.
 	ErrUnknown = replica.ErrUnknown
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client is closed.
 	ErrClosed = sdk.ErrClosed
 )
 
-// Client is safe for concurrent use.
+// Client reads and writes keys in a cluster. It is safe for concurrent use.
 type Client struct {
 	cluster *sdk.Client
-	log     *replica.Log
+	table   *replica.Table[string]
 }
 
-// NewClient returns a client of the cluster that the seeds belong to: host:port
-// of the cluster API (HTTP_ADDR) of any nodes. It does not wait for them: the
-// first operation does. The options say what it shows to the nodes, which let in who
-// has a client's certificate, the token, or the account that they run with.
+// NewClient returns a client for the cluster of the seeds. A seed is the HTTP_ADDR (host:port) of
+// any node. NewClient does not wait for a connection; the first operation does.
+// The options supply credentials. A node accepts a client certificate, the auth token, or a
+// local client that runs as the same OS user.
 func NewClient(seeds []string, opts ...sdk.Option) (*Client, error) {
 	c, err := sdk.New(seeds, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{cluster: c, log: replica.DialLog(c, "kv")}, nil
-}
-
-// Close ends what is under way, which fails, and returns when nothing of the
-// client runs any more.
-func (c *Client) Close() error {
-	c.cluster.Close()
-	return nil
-}
-
-// Set stores a value; nil means that every in-sync replica has it on disk.
-func (c *Client) Set(key, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
-	return c.SetContext(ctx, key, value)
-}
-
-// Get returns the value of a key. Errors: ErrNotFound, ErrUnavailable.
-func (c *Client) Get(key string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
-	return c.GetContext(ctx, key)
-}
-
-// Delete removes a key; one that is not stored is no error.
-func (c *Client) Delete(key string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
-	return c.DeleteContext(ctx, key)
-}
-
-// SetContext is Set that tries until ctx ends.
-func (c *Client) SetContext(ctx context.Context, key, value string) error {
-	_, err := c.log.Do(ctx, key, ops.AppendSet(nil, key, value))
-	return err
-}
-
-// GetContext is Get that tries until ctx ends.
-func (c *Client) GetContext(ctx context.Context, key string) (string, error) {
-	answer, err := c.log.Read(ctx, key, ops.Query(key))
+	table, err := replica.Dial[string](c, "kv", replica.Options{})
 	if err != nil {
-		return "", err
+		return nil, errors.Join(err, c.Close())
 	}
-	value, found, _ := ops.Value(answer)
-	if !found {
-		return "", fmt.Errorf("%w: %.80q", ErrNotFound, key)
-	}
-	return string(value), nil
+	return &Client{cluster: c, table: table}, nil
 }
 
-// DeleteContext is Delete that tries until ctx ends.
+// Close fails the operations in flight and waits for the client's goroutines to exit.
+func (c *Client) Close() error {
+	return c.cluster.Close()
+}
+
+// Set stores a value. It returns nil when every in-sync replica has the value on disk.
+// Like Get and Delete, it retries for up to 10 seconds.
+func (c *Client) Set(key, value string) error { return c.SetContext(context.Background(), key, value) }
+
+// Get returns the value of a key. It can return ErrNotFound or ErrUnavailable.
+func (c *Client) Get(key string) (string, error) { return c.GetContext(context.Background(), key) }
+
+// Delete removes a key. Deleting a key that does not exist is not an error.
+func (c *Client) Delete(key string) error { return c.DeleteContext(context.Background(), key) }
+
+// SetContext is like Set, but uses the deadline of ctx if it has one.
+func (c *Client) SetContext(ctx context.Context, key, value string) error {
+	return c.table.Set(ctx, key, value)
+}
+
+// GetContext is like Get, but uses the deadline of ctx if it has one.
+func (c *Client) GetContext(ctx context.Context, key string) (string, error) {
+	return c.table.Get(ctx, key)
+}
+
+// DeleteContext is like Delete, but uses the deadline of ctx if it has one.
 func (c *Client) DeleteContext(ctx context.Context, key string) error {
-	_, err := c.log.Do(ctx, key, ops.AppendDelete(nil, key))
-	return err
+	return c.table.Delete(ctx, key)
 }

@@ -1,5 +1,5 @@
-// Package client is the client of the sync example: it asks the replicas of a
-// key itself, a quorum of them, so that no node stands between it and the data.
+// Package client is the Go client of the sync example. It runs the ABD quorum protocol itself
+// and talks directly to the replicas of each key.
 //
 //	c, err := client.NewClient([]string{"127.0.0.1:8080"})
 //	defer c.Close()
@@ -20,81 +20,87 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/sync/internal/register"
 )
 
-// within bounds an operation without a context of its own.
-const within = 10 * time.Second
+// defaultTimeout limits the operations that take no context.
+const defaultTimeout = 10 * time.Second
 
-// Errors of a Client.
+// Errors that a Client returns. Test for them with errors.Is.
 var (
-	// ErrNotFound: the key is not stored.
-	ErrNotFound = errors.New("client: the key is not stored")
-	// ErrUnavailable: nothing was done, since no quorum of the key's replicas answered.
+	// ErrNotFound means that the key does not exist.
+	ErrNotFound = errors.New("client: key not found")
+	// ErrUnavailable means that no quorum of the key's replicas responded. The operation had no
+	// effect.
 	ErrUnavailable = kvapi.ErrUnavailable
-	// ErrUnknown: the write may be stored or not, or be stored later. To write the
-	// same again is another write, which is safe where nobody else writes the key.
+	// ErrUnknown means that the write may have taken effect, or may do so later. A retry is a
+	// separate write, which is safe if no other client writes the key.
 	ErrUnknown = kvapi.ErrUnknown
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client was closed.
 	ErrClosed = sdk.ErrClosed
 )
 
-// Client is safe for concurrent use.
+// Client reads and writes keys. It is safe for concurrent use.
 type Client struct {
 	topology    *sdk.Client
-	peers       register.Peers
+	peers       *register.Peers
 	coordinator *register.Coordinator
-	configs     *configs
+	configs     *configCache
 }
 
-// NewClient returns a client of the cluster that the seeds belong to: host:port
-// of the cluster API (HTTP_ADDR) of any nodes. It does not wait for them: the
-// first operation does. The options say what it shows to the nodes, which let in who
-// has a client's certificate, the token, or the account that they run with.
+// NewClient returns a client for a cluster. Each seed is the host:port of a node's cluster API
+// (HTTP_ADDR). NewClient does not wait for a connection; the first operation does. Pass
+// credentials in opts. Nodes accept a client certificate, the token, or a local process that runs
+// as the node's OS user.
 func NewClient(seeds []string, opts ...sdk.Option) (*Client, error) {
-	m, err := sdk.New(seeds, append(opts, sdk.WithService(register.StoreService))...)
+	topology, err := sdk.New(seeds, append(opts, sdk.WithService(register.StoreService))...)
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{topology: m, peers: register.NewPeers(m.DialStream)}
-	c.configs = &configs{c: c, of: make(map[int]register.Config)}
+	if topology.FollowsNewCluster() {
+		err := errors.New("client: WithFollowNewCluster is not supported, because the client caches the replicas " +
+			"of each partition: create a new client after ErrClusterChanged")
+		return nil, errors.Join(err, topology.Close())
+	}
+	c := &Client{topology: topology, peers: register.NewPeers(topology.DialStream)}
+	c.configs = &configCache{client: c, byPartition: make(map[int]register.Config)}
 	c.coordinator = register.NewCoordinator(c.configs, c.peers)
 	return c, nil
 }
 
-// Close ends what is under way, which fails, and returns when nothing of the
-// client runs any more.
+// Close closes all connections and waits for the client's goroutines. Operations in flight fail.
 func (c *Client) Close() error {
-	c.topology.Close()
+	err := c.topology.Close()
 	c.peers.Close()
-	return nil
+	return err
 }
 
-// Set stores a value; nil means that a quorum of the key's replicas has it on disk.
+// Set stores a value. It returns nil when the value is durable on a quorum of the key's replicas.
+// After ten seconds it returns ErrUnavailable or ErrUnknown.
 func (c *Client) Set(key, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
 	defer cancel()
 	return c.SetContext(ctx, key, value)
 }
 
-// Get returns the value that the last completed write left. Errors: ErrNotFound,
-// ErrUnavailable.
+// Get returns the value of a key, or ErrNotFound. The read is linearizable. After ten seconds it
+// returns ErrUnavailable.
 func (c *Client) Get(key string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
 	defer cancel()
 	return c.GetContext(ctx, key)
 }
 
-// Delete removes a key; one that is not stored is no error.
+// Delete removes a key. Deleting a missing key is not an error. Otherwise it behaves like Set.
 func (c *Client) Delete(key string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+	ctx, cancel := context.WithTimeout(context.Background(), defaultTimeout)
 	defer cancel()
 	return c.DeleteContext(ctx, key)
 }
 
-// SetContext is Set that tries until ctx ends.
+// SetContext is like Set, but retries until ctx is done.
 func (c *Client) SetContext(ctx context.Context, key, value string) error {
 	return c.write(ctx, key, []byte(value), false)
 }
 
-// DeleteContext is Delete that tries until ctx ends.
+// DeleteContext is like Delete, but retries until ctx is done.
 func (c *Client) DeleteContext(ctx context.Context, key string) error {
 	return c.write(ctx, key, nil, true)
 }
@@ -104,10 +110,18 @@ func (c *Client) write(ctx context.Context, key string, value []byte, deleted bo
 	if err != nil {
 		return err
 	}
-	return c.coordinator.Write(ctx, partition, key, value, deleted)
+	return c.explain(c.coordinator.Write(ctx, partition, key, value, deleted))
 }
 
-// GetContext is Get that tries until ctx ends.
+// explain adds sdk.ErrClusterChanged to the error of an operation if the cluster has been redeployed.
+func (c *Client) explain(err error) error {
+	if changed := c.topology.Err(); err != nil && changed != nil {
+		return fmt.Errorf("%w: %w", err, changed)
+	}
+	return err
+}
+
+// GetContext is like Get, but retries until ctx is done.
 func (c *Client) GetContext(ctx context.Context, key string) (string, error) {
 	return c.get(ctx, key, c.coordinator.Read)
 }
@@ -122,23 +136,22 @@ func (c *Client) get(
 	value, found, err := read(ctx, partition, key)
 	switch {
 	case err != nil:
-		return "", err
+		return "", c.explain(err)
 	case !found:
 		return "", fmt.Errorf("%w: %.80q", ErrNotFound, key)
 	}
 	return string(value), nil
 }
 
-// GetAny returns the value that one replica has: half the work of Get, and
-// perhaps an old value.
+// GetAny is like GetContext, but reads from a single replica. It may return a stale value.
 func (c *Client) GetAny(ctx context.Context, key string) (string, error) {
 	return c.get(ctx, key, c.coordinator.ReadOne)
 }
 
-// partition waits for the map, if there is none yet.
+// partition returns the index of a key's partition. It waits for the first topology if necessary.
 func (c *Client) partition(ctx context.Context, key string) (int, error) {
-	m := c.topology.Map()
-	if m == nil {
+	m := c.topology.Routes()
+	if m == nil || c.topology.Err() != nil {
 		var err error
 		if m, err = c.topology.Ready(ctx); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -147,46 +160,47 @@ func (c *Client) partition(ctx context.Context, key string) (int, error) {
 	return m.Locate(key).Index, nil
 }
 
-// configs is what the client knows of the partitions' members.
-type configs struct {
-	c    *Client
-	turn atomic.Uint64
+// configCache holds the newest Config that the client has seen for each partition.
+type configCache struct {
+	client   *Client
+	nextNode atomic.Uint64
 
-	mu sync.RWMutex
-	of map[int]register.Config
+	mu          sync.RWMutex
+	byPartition map[int]register.Config
 }
 
-// Config implements register.Configs.
-func (k *configs) Config(partition int) register.Config {
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-	return k.of[partition]
+// Config implements register.ConfigCache.
+func (cc *configCache) Config(partition int) register.Config {
+	cc.mu.RLock()
+	defer cc.mu.RUnlock()
+	return cc.byPartition[partition]
 }
 
-// Learn implements register.Configs.
-func (k *configs) Learn(partition int, c register.Config) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if c.Number > k.of[partition].Number {
-		k.of[partition] = c
+// Learn implements register.ConfigCache.
+func (cc *configCache) Learn(partition int, c register.Config) {
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	if c.Number > cc.byPartition[partition].Number {
+		cc.byPartition[partition] = c
 	}
 }
 
-// Refresh asks one node after the other what it knows: each call the next one,
-// since the last may have been behind.
-func (k *configs) Refresh(ctx context.Context, partition int) {
-	m := k.c.topology.Map()
+// Refresh fetches the Config from the first node that responds. Each call starts at a different
+// node, because the previous one may have been stale.
+func (cc *configCache) Refresh(ctx context.Context, partition int) {
+	m := cc.client.topology.Routes()
 	if m == nil || len(m.Nodes) == 0 {
 		return
 	}
-	k.c.topology.Refresh()
+	cc.client.topology.Refresh()
 	for range m.Nodes {
-		n := m.Nodes[k.turn.Add(1)%uint64(len(m.Nodes))]
+		n := m.Nodes[cc.nextNode.Add(1)%uint64(len(m.Nodes))]
 		if !n.Active {
 			continue
 		}
-		if c, ok := register.AskConfig(ctx, k.c.peers, register.Member{Node: n.ID, Store: n.Addr}, partition); ok {
-			k.Learn(partition, c)
+		member := register.Member{Node: n.ID, Store: n.Addr}
+		if c, err := register.FetchConfig(ctx, cc.client.peers, member, partition); err == nil {
+			cc.Learn(partition, c)
 			return
 		}
 	}

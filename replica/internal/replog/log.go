@@ -3,143 +3,132 @@ package replog
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
-// Place names an entry, and all before it: two logs that have an entry at the same
-// Place are equal up to there. The zero Place is before the first entry.
-type Place struct{ Epoch, Index uint64 }
+// EntryOverhead is the number of bytes that an entry is charged in addition to its data. It covers
+// the entry's size in memory, and exceeds the size of its header on disk and on the network.
+const EntryOverhead = 64
 
-// Entry is one change, numbered by the primary of an epoch. Neither may be written to
-// once it is in a log.
+// Position identifies an entry. Two logs that contain the same position are equal up to it.
+// The zero Position precedes the first entry.
+type Position struct {
+	Epoch, Index uint64
+}
+
+// Compare orders positions by epoch and then by index. It returns -1, 0 or +1.
+func (p Position) Compare(other Position) int {
+	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.Index, other.Index))
+}
+
+// Entry is one element of a log. It is immutable.
 type Entry struct {
-	Place
-	// Change is empty for the mark with which an epoch begins, and only there.
-	Change []byte
+	Position
+	// Data is empty for an epoch mark, and only for that.
+	Data []byte
 }
 
-// Log is a replica's copy of a partition's log, from a base on: what came before is in
-// a snapshot. The zero Log is empty. Not safe for concurrent use, but slices that it
-// has returned stay as they are.
+// Log holds the entries that follow a base position. The zero Log is empty. A Log is not safe for
+// concurrent use, but it never modifies a slice that it has returned.
 type Log struct {
-	base    Place
-	entries []Entry // from base.Index+1 on, without gaps
+	base    Position
+	entries []Entry
+	// offsets[i] is the total size of the entries up to entries[i], counted from an arbitrary origin.
+	// baseOffset is the same for the base.
+	offsets    []int64
+	baseOffset int64
 }
 
-// NewLog returns a log that goes on from a snapshot as of base. It owns entries, which
-// must follow base and each other without gaps.
-func NewLog(base Place, entries []Entry) Log { return Log{base: base, entries: entries} }
+// NewLog returns an empty log whose next entry follows base.
+func NewLog(base Position) Log { return Log{base: base} }
 
-// Base returns the place that the log goes on from.
-func (l *Log) Base() Place { return l.base }
+// Base returns the position before the first entry.
+func (l *Log) Base() Position { return l.base }
 
-// Last returns the place of the newest entry, or the base.
-func (l *Log) Last() Place {
-	if len(l.entries) == 0 {
-		return l.base
-	}
-	return l.entries[len(l.entries)-1].Place
+// Last returns the position of the last entry, or the base if the log is empty.
+func (l *Log) Last() Position {
+	return l.At(l.base.Index + uint64(len(l.entries)))
 }
 
-// at returns the place of the entry with an index from the base's to the last.
-func (l *Log) at(index uint64) Place {
+// At returns the position with the given index, which must be between the base and the last entry.
+func (l *Log) At(index uint64) Position {
 	if index == l.base.Index {
 		return l.base
 	}
-	return l.entries[index-l.base.Index-1].Place
+	return l.entries[index-l.base.Index-1].Position
 }
 
-// has reports whether the log has an entry at a place, or goes on from there.
-func (l *Log) has(p Place) bool {
-	return p.Index >= l.base.Index && p.Index <= l.Last().Index && l.at(p.Index) == p
+// Has reports whether p is the position of an entry or of the base.
+func (l *Log) Has(p Position) bool {
+	return l.base.Index <= p.Index && p.Index <= l.Last().Index && l.At(p.Index) == p
 }
 
-// near returns the last place in the log where one could be that has p: neither its
-// epoch nor its index is higher. That is the base if there is no other.
-func (l *Log) near(p Place) Place {
-	n, _ := slices.BinarySearchFunc(l.entries, p, func(e Entry, p Place) int {
-		if e.Epoch <= p.Epoch && e.Index <= p.Index {
-			return -1
-		}
-		return 1
-	})
-	if n == 0 {
-		return l.base
+func (l *Log) offset(index uint64) int64 {
+	if index == l.base.Index {
+		return l.baseOffset
 	}
-	return l.entries[n-1].Place
+	return l.offsets[index-l.base.Index-1]
 }
 
-// after returns the entries with higher indexes than a place in the log, up to about
-// so many bytes of changes, but one at least.
-func (l *Log) after(index uint64, size int) []Entry {
-	from := l.entries[index-l.base.Index:]
-	for n := range from {
-		if size -= len(from[n].Change); size < 0 && n > 0 {
-			return from[:n:n]
-		}
-	}
-	return slices.Clip(from)
+// Bytes returns the size of the entries with indexes in (after, through], including EntryOverhead.
+// Both indexes must be between the base and the last entry.
+func (l *Log) Bytes(after, through uint64) int {
+	return int(l.offset(through) - l.offset(after))
 }
 
-// Entries returns all that the log holds: those after the base. They are not to be
-// changed.
-func (l *Log) Entries() []Entry { return slices.Clip(l.entries) }
-
-// missing returns the entries from the first on that the log does not have.
-func (l *Log) missing(es []Entry) []Entry {
-	for len(es) > 0 && l.has(es[0].Place) {
-		es = es[1:]
+// Entries returns the entries with indexes in (after, through], or as many of them as fit in maxBytes.
+// It returns at least one entry if there is any. The caller must not modify the result.
+func (l *Log) Entries(after, through uint64, maxBytes int) []Entry {
+	if after >= through {
+		return nil
 	}
-	return es
+	first := after - l.base.Index
+	end := through - l.base.Index
+	start := l.offset(after)
+	offsets := l.offsets[first:end]
+	fitting := sort.Search(len(offsets), func(i int) bool { return offsets[i]-start > int64(maxBytes) })
+	return slices.Clip(l.entries[first:end][:max(fitting, 1)])
 }
 
-// Extend takes over entries that follow each other. What the log has in their place,
-// and after it, goes, unless it is the same. It is false if there would be a gap.
-func (l *Log) Extend(es []Entry) bool {
-	es = l.missing(es)
-	if len(es) == 0 {
-		return true
+// Replace removes the entries after prev and appends the given ones, whose indexes must follow prev
+// without gaps. If the log does not contain prev, it restarts there.
+func (l *Log) Replace(prev Position, entries []Entry) {
+	switch {
+	case !l.Has(prev):
+		*l = NewLog(prev)
+	case prev.Index < l.Last().Index:
+		// Clipping makes the next append allocate, because callers may still read the removed entries.
+		kept := prev.Index - l.base.Index
+		l.entries = slices.Clip(l.entries[:kept])
+		l.offsets = l.offsets[:kept]
 	}
-	if es[0].Index <= l.base.Index || es[0].Index > l.Last().Index+1 {
-		return false
+	offset := l.offset(prev.Index)
+	for _, entry := range entries {
+		offset += int64(len(entry.Data) + EntryOverhead)
+		l.entries = append(l.entries, entry)
+		l.offsets = append(l.offsets, offset)
 	}
-	if es[0].Index <= l.Last().Index {
-		l.cut(es[0].Index - 1)
-	}
-	l.entries = append(l.entries, es...)
-	return true
 }
 
-// Restart has the log go on from a place: entries up to there go, and all do if the
-// log does not have it.
-func (l *Log) Restart(base Place) {
-	if l.has(base) {
-		l.trim(base.Index)
-		return
-	}
-	*l = Log{base: base}
-}
-
-// cut removes the entries with higher indexes.
-func (l *Log) cut(index uint64) {
-	// What follows is appended elsewhere, for somebody may still read these.
-	l.entries = slices.Clip(l.entries[:index-l.base.Index])
-}
-
-// trim removes the entries up to an index, which a snapshot has.
-func (l *Log) trim(index uint64) {
-	index = min(index, l.Last().Index)
+// Trim removes the entries up to and including index, which must not exceed the last index.
+// It copies the remaining entries, so that the garbage collector can free the removed data.
+func (l *Log) Trim(index uint64) {
 	if index <= l.base.Index {
 		return
 	}
-	n := index - l.base.Index
-	l.base = l.at(index)
-	l.entries = l.entries[n:]
-	if uint64(len(l.entries)) < n { // else the changes that went stay in memory
-		l.entries = slices.Clone(l.entries)
+	removed := index - l.base.Index
+	*l = Log{
+		base:       l.At(index),
+		baseOffset: l.offset(index),
+		entries:    slices.Clone(l.entries[removed:]),
+		offsets:    slices.Clone(l.offsets[removed:]),
 	}
 }
 
-// Compare returns -1, 0 or +1: the newer of two ends of logs is the higher one.
-func (p Place) Compare(other Place) int {
-	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.Index, other.Index))
+// Clone returns an independent copy of the log. The entries share their data.
+func (l *Log) Clone() Log {
+	clone := *l
+	clone.entries = slices.Clone(l.entries)
+	clone.offsets = slices.Clone(l.offsets)
+	return clone
 }

@@ -1,324 +1,193 @@
 package replog
 
-import (
-	"errors"
-	"fmt"
-	"math"
-	"slices"
-)
+import "slices"
 
-// Errors of Propose. Nothing was done.
-var (
-	// ErrNotPrimary: this node does not lead the partition, or hands it over.
-	ErrNotPrimary = errors.New("replog: not the primary")
-	// ErrTooFew: fewer replicas count than the View asks for.
-	ErrTooFew = errors.New("too few copies")
-)
-
-// ErrDiverged is a broken promise: another log differs from this one where entries
-// were committed. The replica must not go on.
-var ErrDiverged = errors.New("replog: a committed entry differs")
-
-// window is how many entries a learner may lack when commits begin to wait for it.
-const window = 256
-
-// View is what the topology says of a partition, as of one version.
+// View is what one version of the topology says about a partition.
 type View struct {
-	// Epoch is that of Primary, a node's ID or "" while nobody leads.
-	Epoch   uint64
-	Primary string
-	// Revoked has the primary propose nothing more: another one is to follow.
-	Revoked bool
-	// Session names this node's copy.
+	// Epoch is the epoch of the partition's primary.
+	Epoch uint64
+	// Primary reports whether this node is that primary.
+	Primary bool
+	// Session identifies this node's replica. With 0, the replica ignores all messages.
 	Session uint64
-	// Others are the copies on other nodes that are in-sync or learn.
-	Others []Member
-	// MinCopies is how many copies must be in-sync, with the primary's, for changes to
-	// be taken. 0 means 1.
-	MinCopies int
-	// Lag is how many changes the primary may apply before the others have them: what
-	// it has answered alone is lost if it dies. It is the same in all views.
-	Lag uint64
+	// Members are the in-sync replicas and the learners on other nodes.
+	Members []Member
+	// MinInSync is the number of in-sync replicas, including the primary, that a commit needs.
+	MinInSync int
 }
 
-// Member is a copy of the partition on another node.
+// Member is a replica on another node.
 type Member struct {
 	Node string
-	// Session names the copy: one that begins anew has a higher one.
+	// Session increases whenever the replica restarts as a learner.
 	Session uint64
 	InSync  bool
 }
 
-// Append is what a primary sends to one replica.
-type Append struct {
-	// Epoch is the primary's, Session the receiver's.
-	Epoch, Session uint64
-	// Prev is the place before the first of Entries.
-	Prev    Place
-	Entries []Entry
-	// Commit is the index of the last committed entry.
-	Commit uint64
-	// Ask asks for an answer even if nothing is new.
-	Ask bool
-}
-
-// Standing is a replica's answer: how far its log goes.
-type Standing struct {
-	// Epoch is the highest that the replica has heard of, Session its copy's.
-	Epoch, Session uint64
-	// Stored is the last place that its disk has.
-	Stored Place
-	// Refused means that the log has no entry at Prev, or another one where entries
-	// were applied. Near is where it may go on, and Applied the last that the state has.
-	Refused       bool
-	Near, Applied Place
-	// Renew asks for a snapshot instead.
-	Renew bool
-	// Fatal is the entry with which the node's process before has ended; zero for none.
-	Fatal Place
-}
-
-// Replica is one node's copy of a partition's log, and what it knows of the others
-// while it leads. Not safe for concurrent use; nothing blocks.
+// Replica is one node's copy of a partition's log. On the primary it also tracks the followers.
+// A Replica is not safe for concurrent use.
 type Replica struct {
-	node  string
-	view  View
-	epoch uint64 // the highest heard of, from the topology or from a primary
+	log  Log
+	view View
+	// epoch is the highest epoch seen in a view or in an Append.
+	epoch uint64
 
-	log     Log
-	written uint64 // up to here Unwritten has handed entries out
-	cuts    uint64 // how often some were replaced
-	stored  uint64 // up to here the disk has the log
-	commit  uint64 // up to here entries are committed, as far as is known here
-	alone   uint64 // up to here the state may have them all the same: see View.Lag
+	// The indexes satisfy base <= stored <= written <= last and base <= commit <= last.
+	written uint64 // last entry on disk or in the write in flight
+	stored  uint64 // last entry on disk
+	commit  uint64 // last entry known to be committed
+	// verified is the last index at which a follower's log is known to match the log of this epoch's primary.
+	verified uint64
 
-	applied   uint64 // see Applied
-	proven    uint64 // see Proven
-	ended     Place  // see Standing
-	renew     bool   // a snapshot is to replace the state, whatever the log has
-	mark      uint64 // index of the own epoch's mark; 0 while another leads
-	followers []follower
+	// mark is the index of the epoch mark while this node is the primary, and otherwise 0.
+	mark      uint64
+	followers []*Follower
 }
 
-// follower is what a primary knows of another copy.
-type follower struct {
-	Member
-	counts bool   // commits wait for it
-	match  uint64 // its disk has the log up to here
-	next   uint64 // of the entry that is sent next
-	told   uint64 // the commit that was sent last
-	greet  bool   // an Append is due even if it carries nothing
-}
-
-// New returns the replica on a node, whose disk has the log. It takes part once
-// SetView has brought a view that names this life's copy.
-func New(node string, log Log) *Replica {
+// New returns a replica whose log is on disk and is committed up to the index commit.
+// The replica ignores all messages until SetView is called.
+func New(log Log, commit uint64) *Replica {
 	last := log.Last().Index
-	return &Replica{
-		node: node, log: log, written: last, stored: last, commit: log.base.Index, alone: log.base.Index,
-		applied: math.MaxUint64,
-	}
+	return &Replica{log: log, written: last, stored: last, commit: commit}
 }
 
-// SetView takes over what the topology says. Views come in the order of their
-// versions.
-func (r *Replica) SetView(v View) {
-	r.view = v
-	r.raise(v.Epoch)
-	if v.Primary != r.node || v.Epoch < r.epoch {
-		r.mark, r.followers = 0, nil
+// Log returns the replica's log. The caller must not modify it.
+func (r *Replica) Log() *Log { return &r.log }
+
+// Epoch returns the highest epoch that the replica has seen.
+func (r *Replica) Epoch() uint64 { return r.epoch }
+
+// Session returns the session of the last view, or 0.
+func (r *Replica) Session() uint64 { return r.view.Session }
+
+// Commit returns the index of the last entry that is known to be committed.
+func (r *Replica) Commit() uint64 { return r.commit }
+
+// Stored returns the index of the last entry on this node's disk.
+func (r *Replica) Stored() uint64 { return r.stored }
+
+// IsPrimary reports whether this node is the primary of the highest epoch that it has seen.
+func (r *Replica) IsPrimary() bool { return r.mark != 0 }
+
+// Mark returns the index of the primary's epoch mark, or 0 on a follower.
+func (r *Replica) Mark() uint64 { return r.mark }
+
+// InSync returns the number of in-sync replicas, including the primary. Call it only on the primary.
+func (r *Replica) InSync() int {
+	count := 1
+	for _, f := range r.followers {
+		if f.InSync {
+			count++
+		}
+	}
+	return count
+}
+
+// SetView applies a topology change. Views must arrive in the order of their versions.
+func (r *Replica) SetView(view View) {
+	r.view = view
+	r.observeEpoch(view.Epoch)
+	if !view.Primary || view.Epoch < r.epoch {
+		r.stepDown()
 		return
 	}
-	r.renew = false // its state is the one that counts
-	before := r.followers
-	r.followers = make([]follower, len(v.Others))
-	for i, m := range v.Others {
-		f := follower{next: r.log.Last().Index + 1, greet: true}
-		if k := slices.IndexFunc(before, func(f follower) bool {
-			return f.Node == m.Node && f.Session == m.Session
-		}); k >= 0 {
-			f = before[k]
+
+	previous := r.followers
+	r.followers = make([]*Follower, len(view.Members))
+	for i, member := range view.Members {
+		f := &Follower{}
+		f.restartAt(r.log.Last().Index)
+		same := func(old *Follower) bool { return old.Node == member.Node && old.Session == member.Session }
+		if k := slices.IndexFunc(previous, same); k >= 0 {
+			f = previous[k]
 		}
-		f.Member, f.counts = m, f.counts || m.InSync
+		f.Member = member
+		f.Required = f.Required || member.InSync
 		r.followers[i] = f
 	}
 	if r.mark == 0 {
-		r.mark = r.append(nil).Index
+		r.mark = r.Propose(nil).Index
 	}
-	r.advance()
+	r.advanceCommit()
 }
 
-// raise takes note of an epoch: whoever led a lower one leads no more.
-func (r *Replica) raise(epoch uint64) {
+// observeEpoch records an epoch. The primary of a lower epoch steps down.
+func (r *Replica) observeEpoch(epoch uint64) {
 	if epoch > r.epoch {
-		r.epoch, r.mark, r.followers = epoch, 0, nil
+		r.epoch = epoch
+		r.verified = 0
+		r.stepDown()
 	}
 }
 
-func (r *Replica) append(change []byte) Place {
-	p := Place{r.epoch, r.log.Last().Index + 1}
-	r.log.entries = append(r.log.entries, Entry{p, change})
-	return p
+func (r *Replica) stepDown() {
+	r.mark = 0
+	r.followers = nil
 }
 
-// Propose numbers a change, which must not be empty and belongs to the log from now
-// on. It is committed, and may be answered, when Commit has reached its index while
-// Leads returns the same epoch; if that ends before, its outcome is unknown.
-func (r *Replica) Propose(change []byte) (Place, error) {
-	if r.mark == 0 || r.view.Revoked {
-		return Place{}, ErrNotPrimary
-	}
-	if r.copies() < r.view.MinCopies {
-		return Place{}, fmt.Errorf("%w: in-sync are %d, and MinCopies is %d", ErrTooFew, r.copies(), r.view.MinCopies)
-	}
-	return r.append(change), nil
+// Propose appends an entry and returns its position. Call it only on the primary. The log takes
+// ownership of data, which must not be empty. If the epoch ends before the entry is committed,
+// a later primary may either commit or discard it.
+func (r *Replica) Propose(data []byte) Position {
+	last := r.log.Last()
+	entry := Entry{Position: Position{Epoch: r.epoch, Index: last.Index + 1}, Data: data}
+	r.log.Replace(last, []Entry{entry})
+	return entry.Position
 }
 
-// copies counts the primary and the in-sync replicas.
-func (r *Replica) copies() int {
-	n := 1
-	for i := range r.followers {
-		if r.followers[i].InSync {
-			n++
-		}
-	}
-	return n
+// Written returns the index of the last entry that is on disk or is being written.
+func (r *Replica) Written() uint64 { return r.written }
+
+// MarkWritten records that the caller has started to write the entries up to index. On disk they
+// replace everything after the previous value of Written. Only one write may be in flight.
+func (r *Replica) MarkWritten(index uint64) { r.written = index }
+
+// MarkStored records that the write in flight is durable. Entries that were truncated in the
+// meantime do not count.
+func (r *Replica) MarkStored() {
+	r.stored = r.written
+	r.advanceCommit()
 }
 
-// Leads returns the epoch that this node leads, or 0.
-func (r *Replica) Leads() uint64 {
-	if r.mark == 0 {
-		return 0
-	}
-	return r.epoch
-}
-
-// Serves reports whether everything that was ever committed is up to Commit. A read is
-// linearizable if that was applied, and the node's lease is valid after the read.
-func (r *Replica) Serves() bool { return r.mark != 0 && r.commit >= r.mark }
-
-// Opened reports whether a state that is applied up to an index has everything that was committed
-// before this node's epoch.
-func (r *Replica) Opened(applied uint64) bool { return r.Serves() && applied >= r.mark }
-
-// Applied has a primary tell of no commit beyond an index, which its state has: others do not apply
-// what has not returned here. Until it is called, all commits are told.
-func (r *Replica) Applied(index uint64) { r.applied, r.proven = index, max(r.proven, index) }
-
-// Proven returns the index up to which entries are known to have been applied, here or by a primary.
-// It is below Commit on a copy that leads, or has led.
-func (r *Replica) Proven() uint64 { return max(r.proven, r.log.base.Index) }
-
-// public is the commit that others are told.
-func (r *Replica) public() uint64 { return min(r.commit, r.applied) }
-
-// Drained reports whether nothing that was proposed is under way: a revoked primary
-// hands over then.
-func (r *Replica) Drained() bool { return r.Serves() && r.commit == r.log.Last().Index }
-
-// Commit returns the index up to which every replica that counts has the entries. It
-// never falls.
-func (r *Replica) Commit() uint64 { return r.commit }
-
-// Ripe returns the place up to which entries may be applied. That is Commit, but for a
-// primary with a Lag, and a copy that is one no more: Restore may take it back there.
-func (r *Replica) Ripe() Place { return r.log.at(max(r.commit, r.alone)) }
-
-// ToApply returns entries that may be applied after an index that is in the log, up to
-// about so many bytes of changes.
-func (r *Replica) ToApply(after uint64, size int) []Entry {
-	ripe := r.Ripe().Index
-	if after >= ripe {
-		return nil
-	}
-	es := r.log.after(after, size)
-	return es[:min(uint64(len(es)), ripe-after)]
-}
-
-// Doubtful reports whether the last primary took over entries of another one, and has not told
-// this replica that they are committed. It tells that when it has applied them.
-func (r *Replica) Doubtful() bool {
-	es := r.log.entries[max(min(r.commit, r.proven), r.log.base.Index)-r.log.base.Index:]
-	return len(es) > 0 && es[0].Epoch != es[len(es)-1].Epoch
-}
-
-// Has reports whether the log has an entry at a place, or goes on from there.
-func (r *Replica) Has(p Place) bool { return r.log.has(p) }
-
-// Last returns the place of the newest entry.
-func (r *Replica) Last() Place { return r.log.Last() }
-
-// PlaceOf returns the place of an entry that the log has, or of its base.
-func (r *Replica) PlaceOf(index uint64) Place { return r.log.at(index) }
-
-// Session names this copy, as of the last view.
-func (r *Replica) Session() uint64 { return r.view.Session }
-
-// Base returns the place that the log goes on from.
-func (r *Replica) Base() Place { return r.log.Base() }
-
-// Log returns the log as it is now.
-func (r *Replica) Log() Log { return Log{base: r.log.base, entries: r.log.Entries()} }
-
-// Batch is what goes to disk in one step, in the order in which Unwritten returned
-// them: an entry whose index is not higher than that of the one before replaces it and
-// all that follow.
-type Batch struct {
-	Entries []Entry
-	cuts    uint64
-}
-
-// Unwritten returns the entries that are to be written to disk: once, unless others
-// were replaced meanwhile. Tell Stored when they are there.
-func (r *Replica) Unwritten() Batch {
-	b := Batch{cuts: r.cuts}
-	if last := r.log.Last().Index; r.written < last {
-		b.Entries = slices.Clip(r.log.entries[r.written-r.log.base.Index:])
-		r.written = last
-	}
-	return b
-}
-
-// Stored takes note that a batch is on disk, and all before it.
-func (r *Replica) Stored(b Batch) {
-	// After a cut, what was under way is written again: a batch of before may be
-	// followed on disk by entries that have no place in this log.
-	if n := len(b.Entries); n > 0 && b.cuts == r.cuts {
-		r.stored = max(r.stored, b.Entries[n-1].Index)
-		r.advance()
-	}
-}
-
-// advance commits what every replica that counts has on disk.
-func (r *Replica) advance() {
-	if r.mark == 0 {
+// advanceCommit commits the entries that the primary and all required followers have on disk.
+func (r *Replica) advanceCommit() {
+	if !r.IsPrimary() {
 		return
 	}
-	reach := r.stored
-	for i := range r.followers {
-		if f := &r.followers[i]; f.counts {
-			reach = min(reach, f.match)
+	durable := r.stored
+	for _, f := range r.followers {
+		if f.Required {
+			durable = min(durable, f.Match)
 		}
 	}
-	enough := r.copies() >= r.view.MinCopies
-	if !enough {
-		reach = min(reach, r.mark) // changes wait; the epoch may open, and be read from
+	if r.InSync() < r.view.MinInSync {
+		// Committing the mark lets the partition serve reads.
+		durable = min(durable, r.mark)
 	}
-	r.commit = max(r.commit, reach)
-	if enough && r.Serves() {
-		r.alone = max(r.alone, min(r.stored, r.commit+r.view.Lag))
-	}
+	r.commit = max(r.commit, durable)
 }
 
-// Trim forgets entries up to an index that a snapshot has, as far as they are
-// committed and on disk. Replicas that lack them must copy a snapshot.
-func (r *Replica) Trim(index uint64) { r.log.trim(min(index, r.commit, r.stored)) }
+// Trim discards the entries up to index, as far as they are committed and stored.
+// A follower that lacks them needs a snapshot.
+func (r *Replica) Trim(index uint64) { r.log.Trim(min(index, r.commit, r.stored)) }
 
-// Half returns a replica with the same log, for the partition that takes over a part of this
-// one's keys. Its disk must have the log before a View names it. Nobody may have proposed
-// anything that is not committed.
-func (r *Replica) Half() *Replica {
-	half := New(r.node, NewLog(r.log.base, slices.Clone(r.log.entries)))
-	half.epoch, half.commit, half.alone, half.proven = r.epoch, r.commit, r.alone, r.proven
-	return half
+// AcceptsSnapshot reports whether a snapshot may replace the state of the replica with the given
+// session. The snapshot's position must be in the epoch of the primary that sent it. The rule
+// guarantees that the replica loses no entry that it has acknowledged to this primary.
+func (r *Replica) AcceptsSnapshot(session uint64, position Position) bool {
+	return session == r.view.Session && position.Epoch == r.epoch && !r.IsPrimary() &&
+		position.Compare(r.log.Last()) > 0
 }
+
+// Restore restarts the log at the position of a snapshot that has been installed. The caller must
+// deliver no views or messages between AcceptsSnapshot and Restore.
+func (r *Replica) Restore(position Position) {
+	r.log = NewLog(position)
+	r.written = position.Index
+	r.stored = position.Index
+	r.commit = position.Index
+	r.verified = position.Index
+}
+
+// CommitAll declares the whole log committed. The caller must know that from the topology.
+func (r *Replica) CommitAll() { r.commit = r.log.Last().Index }

@@ -8,9 +8,8 @@ import (
 	"slices"
 )
 
-// Member is a replica of a partition: a node together with the store that it
-// has. A node whose disk was lost comes back with another store, and is another
-// member.
+// Member identifies a replica by its node ID and its store ID. A node that lost its disk restarts
+// with a new store ID, and is therefore a different member.
 type Member struct {
 	Node  string `json:"node"`
 	Store string `json:"store"`
@@ -20,35 +19,34 @@ func (m Member) compare(o Member) int {
 	return cmp.Or(cmp.Compare(m.Node, o.Node), cmp.Compare(m.Store, o.Store))
 }
 
-// Config says by whose answers a partition's quorums are counted. The Configs
-// of a partition follow one another by their numbers, each committed by
-// ClusterKit on the one before. Immutable.
+// Config lists the members that form a partition's quorums. Each Config is committed to
+// ClusterKit's metadata by a compare-and-set on its predecessor. A Config is immutable.
 type Config struct {
-	// Number grows by one with every change. 0: the partition has no replicas yet.
+	// Number increases by one with every change. Zero means that the partition has no members yet.
 	Number uint64 `json:"number"`
-	// Old are the members that hold every completed write.
+	// Old are the current members. A majority of them holds every completed write.
 	Old []Member `json:"old"`
-	// New, if there are any, are the members that are to take their place.
+	// New are the members that will replace Old. It is empty unless a change is in progress.
 	New []Member `json:"new,omitempty"`
 }
 
-// Joint reports whether the members are changing.
+// Joint reports whether a membership change is in progress.
 func (c *Config) Joint() bool { return len(c.New) > 0 }
 
-// Has reports whether the member takes part.
+// Has reports whether m is an old or a new member.
 func (c *Config) Has(m Member) bool { return slices.Contains(c.Old, m) || slices.Contains(c.New, m) }
 
-// Members returns all that take part, sorted.
+// Members returns the old and new members, sorted and without duplicates.
 func (c *Config) Members() []Member {
 	all := slices.Concat(c.Old, c.New)
 	slices.SortFunc(all, Member.compare)
 	return slices.Compact(all)
 }
 
-// Quorum reports whether the members for which answered is true are enough: a
-// majority of the old ones, and a majority of the new ones if there are any.
-func (c *Config) Quorum(answered func(Member) bool) bool {
-	return majority(c.Old, answered) && (!c.Joint() || majority(c.New, answered))
+// Quorum reports whether the members that responded include a majority of Old and, during a
+// change, a majority of New.
+func (c *Config) Quorum(responded func(Member) bool) bool {
+	return majority(c.Old, responded) && (!c.Joint() || majority(c.New, responded))
 }
 
 func majority(set []Member, in func(Member) bool) bool {
@@ -61,9 +59,9 @@ func majority(set []Member, in func(Member) bool) bool {
 	return n > len(set)/2
 }
 
-// Next returns the Config that follows when want, sorted, are to be the members,
-// and false when nothing is to be done yet. synced tells which members hold all
-// that a quorum of Old held when this Config began.
+// Next returns the next Config on the way to the members in want, which must be sorted. It returns
+// false if no step is needed or possible yet. synced reports whether a member has completed its
+// state transfer in c.
 func (c *Config) Next(want []Member, synced func(Member) bool) (Config, bool) {
 	next := Config{Number: c.Number + 1, Old: c.Old}
 	switch {
@@ -76,7 +74,8 @@ func (c *Config) Next(want []Member, synced func(Member) bool) (Config, bool) {
 			return Config{}, false
 		}
 		next.New = want
-	case slices.Equal(c.Old, want): // all as before: what completed meanwhile is at a majority of Old, too
+	case slices.Equal(c.Old, want):
+		// Abort the change. Every write that completed during it also reached a majority of Old.
 	case !slices.Equal(c.New, want):
 		next.New = want
 	case majority(c.New, synced):
@@ -87,28 +86,37 @@ func (c *Config) Next(want []Member, synced func(Member) bool) (Config, bool) {
 	return next, true
 }
 
-// follows reports whether a member that was synced in c is so in next as well.
-func (c *Config) follows(next *Config) bool {
+// isJointPhaseOf reports whether c is the joint Config that directly leads to next. A member that is synced in c
+// is then also synced in next.
+func (c *Config) isJointPhaseOf(next *Config) bool {
 	return next.Number == c.Number+1 && c.Joint() && !next.Joint() && slices.Equal(c.New, next.Old)
 }
 
-// Encode returns the form in which a Config is committed, and travels.
+// Encode returns the JSON form that is stored in ClusterKit's metadata.
 func (c *Config) Encode() []byte {
 	b, err := json.Marshal(c)
 	if err != nil {
-		panic(err) // strings and a number
+		panic(err) // a Config contains only strings and a number
 	}
 	return b
 }
 
-// DecodeConfig reads what Encode returned.
+// DecodeConfig parses the output of Encode. It rejects a Config without a number or members.
 func DecodeConfig(b []byte) (Config, error) {
 	var c Config
 	if err := json.Unmarshal(b, &c); err != nil {
-		return Config{}, fmt.Errorf("register: %w", err)
+		return Config{}, fmt.Errorf("register: decode config: %w", err)
 	}
-	if c.Number == 0 || len(c.Old) == 0 {
-		return Config{}, errors.New("register: a config without a number or without members")
+	if err := c.validate(); err != nil {
+		return Config{}, err
 	}
 	return c, nil
+}
+
+// validate checks a Config that came from another process.
+func (c *Config) validate() error {
+	if c.Number == 0 || len(c.Old) == 0 {
+		return errors.New("register: config has no number or no members")
+	}
+	return nil
 }

@@ -1,33 +1,32 @@
-// Package register keeps a linearizable register per key on the replicas of a
-// partition: a read returns what the last completed write wrote, whichever
-// client asks which node, and no leader is needed to answer.
+// Package register keeps one linearizable register per key on the replicas of a partition.
+// Reads and writes need a quorum of the replicas, but no leader.
 //
-//	Coordinator ──get──▶ Replica, a quorum of them     newest record
-//	Coordinator ──put──▶ Replica, a quorum of them     on disk at a quorum
-//	Next        ──▶ which Config follows, when the replicas change
-//	Replica.Sync ◀──digests, records── a quorum of the members before
-//	Node             all of it in a process, on ClusterKit
+// The protocol is the multi-writer ABD register (Attiya, Bar-Noy and Dolev, "Sharing memory
+// robustly in message-passing systems", 1995; Lynch and Shvartsman, 1997). Membership changes
+// use joint quorums, as in RAMBO (Gilbert, Lynch and Shvartsman, 2010).
 //
-// It is the multi-writer register of Attiya, Bar-Noy and Dolev (Sharing memory
-// robustly in message-passing systems, 1995; Lynch and Shvartsman 1997 for many
-// writers), with quorums that change as in RAMBO (Gilbert, Lynch, Shvartsman
-// 2010). Eight rules make it right, and for each there is a test that leaves it
-// out and is caught (TestEveryRuleIsNeeded):
+//   - [Coordinator] runs reads and writes, in a client or in a node.
+//   - [Replica] stores records, serves requests and copies state from other members.
+//   - [Config] lists the members of a partition. [Config.Next] decides each membership change.
+//   - [Peers] carries requests with net/rpc over ClusterKit streams.
+//   - [Node] connects these parts to ClusterKit.
 //
-//  1. A write asks a quorum for the newest version, and takes the next one,
-//     with a writer's number that no other writer has.
-//  2. A read that finds a quorum in disagreement writes the newest record to a
-//     quorum before it returns it.
-//  3. Every request carries the number of the Config that it counts its quorum
-//     by, and a replica that has adopted a later one refuses it.
-//  4. While the members change, a quorum is a majority of those before and a
-//     majority of those to come.
-//  5. A new member copies from a quorum of the members before, all of which have
-//     adopted the change.
-//  6. A replica that has lost its disk is another member: it copies from a
-//     quorum before it counts.
-//  7. A write that is tried again keeps its version.
-//  8. A deletion is a record like any other, and stays.
+// Linearizability depends on the following rules. TestLinearizability_NeedsEveryRule disables
+// each in turn and expects the checker to find a violation.
 //
-// There is no compare-and-set and no increment: they need consensus.
+//  1. A write first queries a quorum for the highest version, and uses the next one.
+//     A unique writer ID breaks ties.
+//  2. A read queries a quorum.
+//  3. If the quorum disagrees, the read writes the newest record back to a quorum before it
+//     returns (read repair).
+//  4. Every request carries a Config number. A replica that has adopted a later Config rejects
+//     the request (fencing).
+//  5. During a membership change, a quorum is a majority of the old members and a majority of
+//     the new members (joint quorum).
+//  6. A new member copies from a majority of the old members, all of which have adopted the change.
+//  7. A node that lost its disk is a new member.
+//  8. A retried write keeps its version.
+//  9. A delete writes a tombstone, which is never removed.
+//
+// The package offers no compare-and-set and no increment, because those need consensus.
 package register

@@ -1,135 +1,108 @@
 package register
 
 import (
-	"encoding/binary"
 	"errors"
+	"fmt"
+	"math"
+	"time"
 
-	"github.com/skshohagmiah/clusterkit/examples/internal/store"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/store"
 )
 
-// Kinds of requests. All name a partition and the number of a Config.
+// Op is the operation that a Request asks for.
+type Op uint8
+
+// The operations. Clients may send OpGet, OpPut and OpConfig; the others are for nodes only.
 const (
-	kindGet    byte = iota + 1 // the record of a key
-	kindPut                    // a record to keep, if it is newer
-	kindDigest                 // a page of keys and versions
-	kindFetch                  // the records of some keys
-	kindSynced                 // whether the member has synced in this Config
-	kindConfig                 // the newest Config: any number will do
-	kindBrief                  // kindGet, for a brief read: see kvapi.Brief
+	OpGet    Op = iota + 1 // return the record of Request.Key
+	OpPut                  // store Request.Record, unless the replica has a newer one
+	OpConfig               // return the newest Config, whatever Request.ConfigNumber is
+	OpDigest               // return a page of records without values, with keys above Request.Key
+	OpFetch                // return the records of Request.Keys, or of a prefix of them
+	OpSynced               // report whether the state transfer for this Config is complete
 )
 
-// clientKinds are those that a Coordinator outside the cluster sends; members
-// ask the others of each other, for copies of everything.
-var clientKinds = []byte{kindGet, kindPut, kindConfig}
+// Request is a message to a replica. It must not be modified after it is sent.
+type Request struct {
+	Op        Op
+	Partition int
+	// ConfigNumber is the number of the Config in which the sender counts its quorum.
+	ConfigNumber uint64
 
-// Kinds of answers.
+	Key    string       // OpGet, OpDigest
+	Brief  bool         // OpGet: respond with StatusTooLong instead of a large value
+	Record store.Record // OpPut
+	Keys   []string     // OpFetch
+}
+
+// Status is the outcome of a Request.
+type Status uint8
+
+// The statuses of a Response.
 const (
-	answerOK       byte = iota + 1
-	answerAbsent        // there is no such record, or the member has not synced
-	answerStale         // the number is not the newest: the body is the Config that is
-	answerNotReady      // not yet, or not any more, a member that may answer
-	answerBusy          // too much under way: nothing was done
-	answerFailed        // for the reason in the body
-	answerLong          // to a brief read: the record has as many bytes as the body says
+	StatusOK          Status = iota + 1
+	StatusNotFound           // the key has no record
+	StatusStaleConfig        // the replica has adopted a later Config; see Response.Config
+	StatusNotReady           // the replica is not a member, lags behind, or is still copying
+	StatusBusy               // too many requests are in pendingWrite; the replica did nothing
+	StatusTooLong            // the value is too large for a size-limited read; see Response.ValueSize
+	StatusFailed             // see Response.Error
 )
 
-var errMalformed = errors.New("register: a malformed message")
-
-// request is a decoded request.
-type request struct {
-	kind      byte
-	partition int
-	number    uint64
-	key       string       // get; digest: the keys above it
-	record    store.Record // put
-	keys      []string     // fetch
-}
-
-// head begins a request.
-func head(partition int, number uint64, room int) []byte {
-	b := make([]byte, 0, room+2*binary.MaxVarintLen64)
-	b = binary.AppendUvarint(b, uint64(partition)) //#nosec G115 -- a partition is below topology.MaxPartitions
-	return binary.AppendUvarint(b, number)
-}
-
-func encodeGet(partition int, number uint64, key string) []byte {
-	return append(head(partition, number, len(key)), key...)
-}
-
-func encodePut(number uint64, r *store.Record) []byte {
-	return store.AppendRecord(head(r.Partition, number, len(r.Key)+len(r.Value)+48), r)
-}
-
-func encodeFetch(partition int, number uint64, keys []string) []byte {
-	b := head(partition, number, 64*len(keys))
-	for _, key := range keys {
-		b = binary.AppendUvarint(b, uint64(len(key)))
-		b = append(b, key...)
+// String returns the status in words, for error messages.
+func (s Status) String() string {
+	names := map[Status]string{
+		StatusOK: "ok", StatusNotFound: "not found", StatusStaleConfig: "stale config", StatusNotReady: "not ready",
+		StatusBusy: "busy", StatusTooLong: "value too long", StatusFailed: "failed",
 	}
-	return b
+	if name, ok := names[s]; ok {
+		return name
+	}
+	return fmt.Sprintf("status %d", uint8(s))
 }
 
-// decodeRequest reads any request. The record's value is a part of b.
-func decodeRequest(kind byte, b []byte) (r request, err error) {
-	r.kind = kind
-	partition, n := binary.Uvarint(b)
-	if n <= 0 || partition >= 1<<31 {
-		return r, errMalformed
-	}
-	b = b[n:]
-	r.partition = int(partition)
-	if r.number, n = binary.Uvarint(b); n <= 0 {
-		return r, errMalformed
-	}
-	b = b[n:]
-	switch kind {
-	case kindGet, kindBrief, kindDigest:
-		r.key = string(b)
-	case kindPut:
-		r.record, b, err = store.DecodeRecord(b)
-		if err == nil && (len(b) > 0 || r.record.Partition != r.partition) {
-			err = errMalformed
-		}
-	case kindFetch:
-		r.keys, err = decodeKeys(b)
-	case kindSynced, kindConfig:
-	default:
-		err = errMalformed
-	}
-	return r, err
+// Response is a replica's reply to a Request.
+type Response struct {
+	Status Status
+
+	Record    store.Record   // OpGet
+	Records   []store.Record // OpDigest, OpFetch
+	Config    Config         // OpConfig, StatusStaleConfig
+	ValueSize int            // StatusTooLong, in bytes
+	Error     string         // StatusFailed
 }
 
-func decodeKeys(b []byte) (keys []string, err error) {
-	for len(b) > 0 {
-		size, n := binary.Uvarint(b)
-		if n <= 0 || size > uint64(len(b)-n) { //#nosec G115 -- n is at most len(b)
-			return nil, errMalformed
-		}
-		b = b[n:]
-		keys = append(keys, string(b[:size]))
-		b = b[size:]
+var errMalformed = errors.New("register: malformed message")
+
+// failure returns the Response that reports err.
+func failure(err error) Response { return Response{Status: StatusFailed, Error: err.Error()} }
+
+// validate returns an error if no correct sender could have sent the request at the given time.
+func (q *Request) validate(now time.Time) error {
+	if q.Op < OpGet || q.Op > OpSynced {
+		return fmt.Errorf("%w: unknown operation %d", errMalformed, q.Op)
 	}
-	return keys, nil
+	if q.Partition < 0 || q.Partition >= math.MaxInt32 {
+		return fmt.Errorf("%w: partition %d is out of range", errMalformed, q.Partition)
+	}
+	if q.Op != OpPut {
+		return nil
+	}
+	// A version counts the writes to its key, and no key has had one write per microsecond since
+	// 1970. This limit stops a client from exhausting the counter and blocking all later writes.
+	if q.Record.Version.Epoch > uint64(now.UnixMicro()) { //#nosec G115 -- the time is after 1970
+		return fmt.Errorf("register: version %v is ahead of this node's clock", q.Record.Version)
+	}
+	return validateRecord(&q.Record, q.Partition)
 }
 
-func encodeRecords(records []store.Record) []byte {
-	var b []byte
-	for i := range records {
-		b = store.AppendRecord(b, &records[i])
+// validateRecord checks a record that arrived in a message about the given partition.
+func validateRecord(r *store.Record, partition int) error {
+	if r.Partition != partition {
+		return fmt.Errorf("%w: record of partition %d, want %d", errMalformed, r.Partition, partition)
 	}
-	return b
-}
-
-func decodeRecords(partition int, b []byte) (records []store.Record, err error) {
-	for len(b) > 0 {
-		var r store.Record
-		if r, b, err = store.DecodeRecord(b); err != nil {
-			return nil, err
-		}
-		if r.Partition != partition {
-			return nil, errMalformed
-		}
-		records = append(records, r)
+	if r.Deleted && len(r.Value) > 0 {
+		return fmt.Errorf("%w: tombstone with a value", errMalformed)
 	}
-	return records, nil
+	return nil
 }

@@ -12,24 +12,21 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
-	"github.com/skshohagmiah/clusterkit/examples/internal/store"
-	"github.com/skshohagmiah/clusterkit/examples/sync/internal/wire"
-	"github.com/skshohagmiah/clusterkit/internal/wakeup"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/store"
 )
 
 const (
-	// StoreService is the service under which a node registers its store's id,
-	// so that every node can tell which Member it is.
+	// StoreService is the ClusterKit service name under which a node publishes its store ID.
 	StoreService = "kv-store"
-	// opWithin bounds an operation whose caller set no deadline.
-	opWithin = 5 * time.Second
-	// syncAgain is the pause after something that failed.
-	syncAgain = 20 * time.Millisecond
-	// copiers bounds the partitions that are copied at once.
-	copiers = 4
+	// operationTimeout limits a read or write that a node coordinates.
+	operationTimeout = 5 * time.Second
+	// retryInterval is the pause after a failed adoption or state transfer.
+	retryInterval = 20 * time.Millisecond
+	// maxTransfers limits the partitions that are copied concurrently.
+	maxTransfers = 4
 )
 
-// Cluster is what the package needs of ClusterKit.
+// Cluster is the part of the ClusterKit API that a Node uses.
 type Cluster interface {
 	GetPartition(key string) (*clusterkit.Partition, error)
 	GetMyNodeID() string
@@ -43,7 +40,8 @@ type Cluster interface {
 
 var _ Cluster = (*clusterkit.ClusterKit)(nil)
 
-// Node is one node of the store. It is safe for concurrent use.
+// Node is one node of the store. It serves its replica, coordinates requests from the HTTP API,
+// and drives membership changes. It is safe for concurrent use.
 type Node struct {
 	cluster     Cluster
 	data        *store.Store
@@ -52,30 +50,31 @@ type Node struct {
 	cancel      context.CancelFunc
 	tasks       sync.WaitGroup
 	replica     *Replica
-	peers       Peers
+	peers       *Peers
 	coordinator *Coordinator
 	adopted     atomic.Uint64 // the topology version that was adopted last
 }
 
-// disk is the Cells of a store.
-type disk struct{ *store.Store }
+// pebbleStorage adapts a store.Store to Storage.
+type pebbleStorage struct{ *store.Store }
 
-func (d disk) Apply(r store.Record) (Waiter, error) { return d.Store.Apply(r) }
+// Apply implements Storage.
+func (s pebbleStorage) Apply(r store.Record) (Waiter, error) { return s.Store.Apply(r) }
 
-// NewNode returns a node that follows its cluster until Close. Call it, and register its
-// Transition, before the cluster starts.
+// NewNode starts a Node, which runs until Close. Call NewNode and register Node.Transition before
+// the cluster starts. The caller keeps ownership of data.
 func NewNode(cluster Cluster, data *store.Store, logger *slog.Logger) (*Node, error) {
 	id, err := data.ID()
 	if err != nil {
 		return nil, err
 	}
 	n := &Node{cluster: cluster, data: data, logger: logger}
-	n.replica = NewReplica(Member{Node: cluster.GetMyNodeID(), Store: id}, disk{data})
-	nodes, err := cluster.ListenStream(protocolOf(id))
+	n.replica = NewReplica(Member{Node: cluster.GetMyNodeID(), Store: id}, pebbleStorage{data})
+	nodes, err := cluster.ListenStream(streamProtocol(id))
 	if err != nil {
 		return nil, err
 	}
-	clients, err := cluster.ListenClients(protocolOf(id))
+	clients, err := cluster.ListenClients(streamProtocol(id))
 	if err != nil {
 		return nil, err
 	}
@@ -85,67 +84,55 @@ func NewNode(cluster Cluster, data *store.Store, logger *slog.Logger) (*Node, er
 	n.peers = NewPeers(func(ctx context.Context, node, protocol string) (net.Conn, error) {
 		return cluster.DialStream(ctx, node, protocol)
 	})
-	n.coordinator = NewCoordinator(nodeConfigs{n}, direct{n})
-	n.tasks.Go(n.follow)
-	n.tasks.Go(n.drive)
-	n.tasks.Go(n.tend)
+	n.peers.local = n.replica
+	n.coordinator = NewCoordinator(nodeConfigs{n}, n.peers)
+	n.tasks.Go(n.adoptLoop)
+	n.tasks.Go(n.reconfigureLoop)
+	n.tasks.Go(n.transferLoop)
 	return n, nil
 }
 
-// Close ends what is under way and returns when nothing of the node runs any
-// more. Stop the cluster before.
+// Close cancels the work in progress and waits for the node's goroutines. Stop the cluster first.
 func (n *Node) Close() {
 	n.cancel()
+	n.replica.Close()
 	n.peers.Close()
 	n.tasks.Wait()
-	n.replica.Close()
 }
 
-// serve answers the streams of a listener.
-func (n *Node) serve(l net.Listener, handle wire.Handler) {
+// serve accepts streams from l and serves RPCs on them until the node is closed.
+func (n *Node) serve(l net.Listener, handle service) {
 	defer context.AfterFunc(n.ctx, func() { _ = l.Close() })()
 	for {
 		stream, err := l.Accept()
 		if err != nil {
 			return
 		}
-		n.tasks.Go(func() { wire.Serve(n.ctx, stream, handle) })
+		n.tasks.Go(func() { serveConn(n.ctx, stream, handle) })
 	}
 }
 
-// direct is the Transport of a node: its own replica needs no network.
-type direct struct{ n *Node }
-
-func (d direct) Ask(to Member, kind byte, body []byte, answers chan<- Answer) {
-	if to != d.n.replica.self {
-		d.n.peers.Ask(to, kind, body, answers)
-		return
-	}
-	d.n.replica.Handle(kind, body, func(kind byte, body []byte) {
-		answers <- Answer{From: to, Kind: kind, Body: body}
-	})
-}
-
-// nodeConfigs is what a node knows of the Configs: its own topology.
+// nodeConfigs is a node's ConfigCache. It returns the Configs that the local replica has adopted.
 type nodeConfigs struct{ n *Node }
 
+// Config implements ConfigCache.
 func (c nodeConfigs) Config(partition int) Config { return c.n.replica.Config(partition) }
 
-// Learn does nothing: what another node says is not in this node's log yet.
+// Learn does nothing, because a node takes Configs only from its own topology.
 func (c nodeConfigs) Learn(int, Config) {}
 
-// Refresh waits for a newer topology, but not for long: what was missing may
-// have been an answer.
+// Refresh waits for a newer topology. It waits only briefly, because the round may have failed for
+// another reason.
 func (c nodeConfigs) Refresh(ctx context.Context, _ int) {
-	ctx, cancel := context.WithTimeout(ctx, syncAgain)
+	ctx, cancel := context.WithTimeout(ctx, retryInterval)
 	defer cancel()
-	_ = c.n.cluster.WaitVersion(ctx, c.n.adopted.Load()+1) // tries again at any rate
+	_ = c.n.cluster.WaitVersion(ctx, c.n.adopted.Load()+1) // the caller retries after a timeout, too
 }
 
-// configKey is where ClusterKit keeps a partition's Config.
+// configKey returns the custom data key that holds a partition's Config.
 func configKey(partition int) string { return "register/" + strconv.Itoa(partition) }
 
-// configOf returns a partition's Config and the version to change it by.
+// configOf returns a partition's Config and its version for compare-and-set.
 func configOf(t *clusterkit.Topology, partition int) (Config, uint64, error) {
 	d := t.Datum(configKey(partition))
 	if d == nil {
@@ -155,15 +142,14 @@ func configOf(t *clusterkit.Topology, partition int) (Config, uint64, error) {
 	return c, d.Version, err
 }
 
-// follow adopts what every new topology says.
-func (n *Node) follow() {
+// adoptLoop passes the Configs of every new topology to the replica.
+func (n *Node) adoptLoop() {
 	seen := make(map[int]uint64)
 	for n.cluster.WaitVersion(n.ctx, n.adopted.Load()+1) == nil {
 		t := n.cluster.Snapshot()
 		if err := n.adopt(t, seen); err != nil {
-			n.logger.Error("the members of the partitions were not followed: this node answers nothing newer",
-				"error", err)
-			if !wakeup.Sleep(n.ctx, syncAgain) {
+			n.logger.Error("failed to adopt partition configs", "error", err)
+			if !sleep(n.ctx, retryInterval) {
 				return
 			}
 			continue
@@ -172,7 +158,8 @@ func (n *Node) follow() {
 	}
 }
 
-// adopt takes over the Configs that have changed; seen has the version of each.
+// adopt passes the changed Configs to the replica. seen holds the last version seen for each
+// partition.
 func (n *Node) adopt(t *clusterkit.Topology, seen map[int]uint64) error {
 	changed := make(map[int]Config)
 	for i := range t.Partitions {
@@ -194,15 +181,15 @@ func (n *Node) adopt(t *clusterkit.Topology, seen map[int]uint64) error {
 	return n.replica.Adopt(changed)
 }
 
-// Transition is the node's clusterkit.TransitionFunc. A learner is in sync when
-// it is a member and has copied, which tend sees to. No other role matters: who
-// answers is for the Config to say, and it follows ClusterKit's replicas.
+// Transition is the node's clusterkit.TransitionFunc. For a learner it blocks until transferLoop
+// has copied the partition. Other roles need no work, because the Config decides which members
+// serve requests.
 func (n *Node) Transition(ctx context.Context, t clusterkit.Transition) error {
 	if t.After != clusterkit.RoleLearner {
 		return nil
 	}
 	for {
-		changed := n.replica.news()
+		changed := n.replica.changed()
 		if n.replica.Synced(t.Partition) {
 			return nil
 		}
@@ -216,34 +203,34 @@ func (n *Node) Transition(ctx context.Context, t clusterkit.Transition) error {
 	}
 }
 
-// tend copies what this node is a member of and has not copied, and removes
-// what it is no member of any more.
-func (n *Node) tend() {
+// transferLoop copies the partitions that this node has joined, and deletes those that it has
+// left.
+func (n *Node) transferLoop() {
 	for n.ctx.Err() == nil {
-		changed := n.replica.news()
-		copying, gone := n.replica.chores()
-		limit := make(chan struct{}, copiers)
+		changed := n.replica.changed()
+		toCopy, toDrop := n.replica.pendingWork()
+		limit := make(chan struct{}, maxTransfers)
 		var failed atomic.Bool
 		var work sync.WaitGroup
-		for _, i := range copying {
+		for _, i := range toCopy {
 			limit <- struct{}{}
 			work.Go(func() {
 				defer func() { <-limit }()
-				if err := n.replica.Sync(n.ctx, direct{n}, i); err != nil {
+				if err := n.replica.Sync(n.ctx, n.peers, i); err != nil {
 					failed.Store(true)
-					n.logger.Debug("a copy is tried again", "partition", i, "error", err)
+					n.logger.Debug("state transfer failed, retrying", "partition", i, "error", err)
 				}
 			})
 		}
-		for _, i := range gone {
-			if err := n.replica.Forget(i); err != nil {
+		for _, i := range toDrop {
+			if err := n.replica.Drop(i); err != nil {
 				failed.Store(true)
-				n.logger.Warn("a partition was not removed", "partition", i, "error", err)
+				n.logger.Warn("failed to drop partition", "partition", i, "error", err)
 			}
 		}
 		work.Wait()
 		if failed.Load() {
-			wakeup.Sleep(n.ctx, syncAgain)
+			sleep(n.ctx, retryInterval)
 			continue
 		}
 		select {
@@ -253,22 +240,22 @@ func (n *Node) tend() {
 	}
 }
 
-// Stats is what GET /kv/stats answers.
+// Stats is the response of GET /kv/stats.
 type Stats struct {
-	// Member is the id of this node's store.
+	// Member is the ID of this node's store.
 	Member string `json:"member"`
-	// Keys and Tombstones count what this node holds, of all its partitions.
+	// Keys and Tombstones count the records in all partitions of this node.
 	Keys       int `json:"keys"`
 	Tombstones int `json:"tombstones"`
-	// Partitions counts those that this node is a member of; Changing those of
-	// them whose members change, Copying those that it has not copied yet.
+	// Partitions counts the partitions that have this node as a member. Of those, Changing have a
+	// membership change in progress, and Copying have an incomplete state transfer.
 	Partitions int    `json:"partitions"`
 	Changing   int    `json:"changing"`
 	Copying    int    `json:"copying"`
 	DiskBytes  uint64 `json:"disk_bytes"`
 }
 
-// Stats counts what the node holds, by reading through it.
+// Stats implements kvapi.Store. It returns a Stats value, and scans all local records to do so.
 func (n *Node) Stats() (any, error) {
 	s := Stats{Member: n.replica.self.Store, DiskBytes: n.data.DiskBytes()}
 	for i := range n.cluster.Snapshot().Partitions {
@@ -287,39 +274,40 @@ func (n *Node) Stats() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.Keys, s.Tombstones = s.Keys+keys, s.Tombstones+tombstones
+		s.Keys += keys
+		s.Tombstones += tombstones
 	}
 	return s, nil
 }
 
-// Set, Get and Delete carry out what any client asks of this node.
-func (n *Node) Set(ctx context.Context, key string, value []byte) (kvapi.Written, error) {
+// Set implements kvapi.Store. The node acts as the coordinator; see Coordinator.Write.
+func (n *Node) Set(ctx context.Context, key string, value []byte) (kvapi.WriteResponse, error) {
 	return n.write(ctx, key, value, false)
 }
 
-// Delete removes a key.
-func (n *Node) Delete(ctx context.Context, key string) (kvapi.Written, error) {
+// Delete implements kvapi.Store. It writes a tombstone; see Coordinator.Write.
+func (n *Node) Delete(ctx context.Context, key string) (kvapi.WriteResponse, error) {
 	return n.write(ctx, key, nil, true)
 }
 
-func (n *Node) write(ctx context.Context, key string, value []byte, deleted bool) (kvapi.Written, error) {
+func (n *Node) write(ctx context.Context, key string, value []byte, deleted bool) (kvapi.WriteResponse, error) {
 	p, err := n.cluster.GetPartition(key)
 	if err != nil {
-		return kvapi.Written{}, fmt.Errorf("%w: %w", kvapi.ErrUnavailable, err)
+		return kvapi.WriteResponse{}, fmt.Errorf("%w: %w", kvapi.ErrUnavailable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, opWithin)
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 	err = n.coordinator.Write(ctx, p.Index, key, value, deleted)
-	return kvapi.Written{Role: "coordinator", Node: n.cluster.GetMyNodeID(), Partition: p.ID}, err
+	return kvapi.WriteResponse{Role: "coordinator", Node: n.cluster.GetMyNodeID(), Partition: p.ID}, err
 }
 
-// Get returns a key's value.
+// Get implements kvapi.Store. The read is linearizable; see Coordinator.Read.
 func (n *Node) Get(ctx context.Context, key string) ([]byte, bool, error) {
 	p, err := n.cluster.GetPartition(key)
 	if err != nil {
 		return nil, false, fmt.Errorf("%w: %w", kvapi.ErrUnavailable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, opWithin)
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 	return n.coordinator.Read(ctx, p.Index, key)
 }

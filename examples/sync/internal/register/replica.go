@@ -3,225 +3,208 @@ package register
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/examples/internal/store"
+	"github.com/skshohagmiah/clusterkit/examples/sync/internal/store"
 )
 
 const (
-	// behindWait bounds how long a request waits for this node to learn of the
-	// Config that it names.
-	behindWait = time.Second
-	// maxBehind bounds the requests that wait so, and those that wait for a disk.
-	maxBehind = 4096
-	// digestKeys is how many keys a page of a digest has.
+	// configWaitTimeout limits how long a request waits for this replica to adopt its Config.
+	configWaitTimeout = time.Second
+	// maxRequests limits the requests that a replica handles concurrently.
+	maxRequests = 4096
+	// digestKeys is the number of keys in one OpDigest response.
 	digestKeys = 1024
-	// fetchBytes ends an answer to a fetch: the other side asks for the rest.
+	// fetchBytes is the size at which an OpFetch response is cut off. The receiver then requests
+	// the remaining keys.
 	fetchBytes = 1 << 20
 )
 
-// Cells is where a Replica keeps its records.
-type Cells interface {
-	// Get returns the record of a key, a tombstone included.
+// Storage holds a Replica's records. Implementations must be safe for concurrent use.
+type Storage interface {
+	// Get returns the record of a key, which may be a tombstone, and whether there is one.
 	Get(partition int, key string) (store.Record, bool, error)
-	// Apply makes a record visible, unless it is not newer than what is there, and
-	// returns what to wait for until it is on disk.
+	// Apply makes a record visible if it is newer than the stored one. The Waiter returns when
+	// everything that was visible at that point is durable.
 	Apply(store.Record) (Waiter, error)
-	// Page returns up to limit records, without values, with keys above after.
+	// Page returns up to limit records in key order, without their values. It returns only keys
+	// that are greater than the key given as after.
 	Page(partition int, after string, limit int) ([]store.Record, error)
-	// Sync returns when everything visible is on disk.
+	// Sync returns when every visible record is durable.
 	Sync() error
-	// SetNotes keeps numbers by partition, and returns when they are on disk.
-	SetNotes(notes map[int]uint64) error
-	Note(partition int) (uint64, error)
-	// Drop removes a partition.
+	// SetPartitionMeta durably stores one number per partition. The Replica stores Config numbers.
+	SetPartitionMeta(minNumbers map[int]uint64) error
+	// PartitionMeta returns the number that SetPartitionMeta stored for a partition, or zero.
+	PartitionMeta(partition int) (uint64, error)
+	// Drop deletes all records of a partition.
 	Drop(partition int) error
 }
 
-// Waiter is called once, and returns when what it stands for is on disk.
+// Waiter waits for a write to become durable. Wait must be called exactly once.
 type Waiter interface{ Wait() error }
 
-// Replica is one member's part in all partitions. It is safe for concurrent use.
+// Replica is the server side of the ABD protocol, for all partitions of one member. It is safe for
+// concurrent use.
 type Replica struct {
-	self  Member
-	cells Cells
-	rules rules
+	self     Member
+	storage  Storage
+	disabled disabledReplicaRules
 
-	flights flights
-	behind  chan struct{} // one element per request that waits
-	tasks   sync.WaitGroup
+	applyMu sync.Mutex // held while a write is registered and applied
+	pending pendingWrites
+	slots   chan struct{} // semaphore with one element per request in flight
 	ctx     context.Context
 	cancel  context.CancelFunc
 
-	mu     sync.Mutex
-	parts  map[int]*part
-	change chan struct{} // closed when a part's config or synced changes
+	mu         sync.Mutex
+	partitions map[int]*partitionState
+	change     chan struct{} // closed and replaced when a partition adopts a Config or completes a state transfer
 }
 
-// rules leaves one of the package's rules out, for the test that it is needed.
-type rules struct {
-	noFence, oneSource bool
+// disabledReplicaRules turns protocol rules off, for the tests that show that each rule is needed.
+type disabledReplicaRules struct {
+	noFencing, oneSource bool
 }
 
-// part is one partition.
-type part struct {
-	// mu is held shared while a request is looked at and its records become
-	// visible, and alone while a Config is adopted: after it, nothing of an
-	// earlier number becomes visible any more.
+// partitionState is a replica's view of one partition.
+type partitionState struct {
+	// mu is read-locked while a request is admitted and applied, and write-locked while a Config
+	// is adopted. No write under an older Config becomes visible after an adoption.
 	mu sync.RWMutex
-	// floor is a number that this member has answered under, perhaps in an
-	// earlier life: it answers under no lower one.
-	floor  uint64
-	config Config
-	synced uint64 // the number of the Config that the member has synced in
-	empty  bool   // nothing is stored, as far as is known
+	// minNumber is the highest Config number that this member has adopted, including before a
+	// restart. The member serves no requests under a lower number.
+	minNumber uint64
+	config    Config
+	synced    uint64 // number of the Config in which the last state transfer completed
+	empty     bool   // true if the partition is known to have no stored records
 }
 
-// NewReplica returns the replica of a member. Close it.
-func NewReplica(self Member, cells Cells) *Replica {
+// NewReplica returns the Replica of member self. The caller must Close it.
+func NewReplica(self Member, storage Storage) *Replica {
 	r := &Replica{
-		self: self, cells: cells, parts: make(map[int]*part), change: make(chan struct{}),
-		flights: flights{of: make(map[cellKey]*flight)}, behind: make(chan struct{}, maxBehind),
+		self:       self,
+		storage:    storage,
+		pending:    pendingWrites{latest: make(map[recordKey]*pendingWrite)},
+		slots:      make(chan struct{}, maxRequests),
+		partitions: make(map[int]*partitionState),
+		change:     make(chan struct{}),
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// Close ends what waits, and returns when nothing of the replica runs any more.
-func (r *Replica) Close() {
-	r.mu.Lock()
-	r.cancel()
-	r.mu.Unlock()
-	r.tasks.Wait()
-}
+// Close wakes the requests that are waiting for a Config. It does not wait for them: the caller
+// must wait for its calls to Handle before it closes the storage.
+func (r *Replica) Close() { r.cancel() }
 
-// spawn runs f on a goroutine that Close waits for; false when there are too
-// many, or after Close.
-func (r *Replica) spawn(f func()) bool {
-	select {
-	case r.behind <- struct{}{}:
-	default:
-		return false
-	}
+// partition returns the state of partition i, and loads it on first use.
+func (r *Replica) partition(i int) (*partitionState, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ctx.Err() != nil {
-		<-r.behind
-		return false
-	}
-	r.tasks.Go(func() {
-		defer func() { <-r.behind }()
-		f()
-	})
-	return true
-}
-
-// part returns a partition.
-func (r *Replica) part(i int) (*part, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	p, ok := r.parts[i]
+	p, ok := r.partitions[i]
 	if !ok {
-		floor, err := r.cells.Note(i)
+		minNumber, err := r.storage.PartitionMeta(i)
 		if err != nil {
 			return nil, err
 		}
-		p = &part{floor: floor}
-		r.parts[i] = p
+		p = &partitionState{minNumber: minNumber}
+		r.partitions[i] = p
 	}
 	return p, nil
 }
 
-// Adopt takes over the Configs that are newer than what the replica has. From
-// then on it refuses requests of lower numbers, in a next life as well.
+// Adopt installs the Configs, keyed by partition, that are newer than the replica's own. From then
+// on the replica rejects requests with lower numbers, even after a restart.
 func (r *Replica) Adopt(configs map[int]Config) error {
-	notes := make(map[int]uint64)
+	minNumbers := make(map[int]uint64)
 	for i, c := range configs {
-		p, err := r.part(i)
+		p, err := r.partition(i)
 		if err != nil {
 			return err
 		}
 		p.mu.RLock()
-		concerns := c.Has(r.self) || p.config.Has(r.self)
-		if concerns && c.Number > p.floor {
-			notes[i] = c.Number
+		involved := c.Has(r.self) || p.config.Has(r.self)
+		if involved && c.Number > p.minNumber {
+			minNumbers[i] = c.Number
 		}
 		p.mu.RUnlock()
 	}
-	if len(notes) > 0 {
-		// Before the first answer under a number, so that no later life goes
-		// back behind it.
-		if err := r.cells.SetNotes(notes); err != nil {
+	if len(minNumbers) > 0 {
+		// Persist the numbers before serving under them, so that fencing survives a restart.
+		if err := r.storage.SetPartitionMeta(minNumbers); err != nil {
 			return err
 		}
 	}
 	for i, c := range configs {
-		p, err := r.part(i)
+		p, err := r.partition(i)
 		if err != nil {
 			return err
 		}
 		p.adopt(c, r.self)
 	}
-	r.announce()
+	r.notifyChanged()
 	return nil
 }
 
-// announce wakes who waits for news.
-func (r *Replica) announce() {
+// notifyChanged wakes the goroutines that wait on changed.
+func (r *Replica) notifyChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(r.change)
 	r.change = make(chan struct{})
 }
 
-// news returns a channel that is closed when a Config is adopted next, or a
-// partition has been copied. Take it before looking.
-func (r *Replica) news() <-chan struct{} {
+// changed returns a channel that is closed at the next adoption or completed state transfer. Call
+// it before reading the state, so that no change is missed.
+func (r *Replica) changed() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.change
 }
 
-// chores returns the partitions to copy, and those to remove.
-func (r *Replica) chores() (copying, gone []int) {
+// pendingWork returns the partitions that need a state transfer, and those whose records can be
+// deleted.
+func (r *Replica) pendingWork() (toCopy, toDrop []int) {
 	r.mu.Lock()
-	parts := maps.Clone(r.parts)
+	partitions := maps.Clone(r.partitions)
 	r.mu.Unlock()
-	for _, i := range slices.Sorted(maps.Keys(parts)) {
-		p := parts[i]
+	for _, i := range slices.Sorted(maps.Keys(partitions)) {
+		p := partitions[i]
 		p.mu.RLock()
-		switch member := p.config.Has(r.self); {
+		member := p.config.Has(r.self)
+		switch {
 		case member && p.synced != p.config.Number:
-			copying = append(copying, i)
+			toCopy = append(toCopy, i)
 		case !member && p.config.Number > 0 && !p.empty:
-			gone = append(gone, i)
+			toDrop = append(toDrop, i)
 		}
 		p.mu.RUnlock()
 	}
-	return copying, gone
+	return toCopy, toDrop
 }
 
-func (p *part) adopt(c Config, self Member) {
+func (p *partitionState) adopt(c Config, self Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.Number <= p.config.Number {
 		return
 	}
-	switch {
-	case p.synced == p.config.Number && p.config.follows(&c), c.Number == 1 && c.Has(self):
-		p.synced = c.Number // it holds all that there is
+	alreadyCopied := p.synced == p.config.Number && p.config.isJointPhaseOf(&c)
+	nothingToCopy := c.Number == 1 && c.Has(self)
+	if alreadyCopied || nothingToCopy {
+		p.synced = c.Number
 	}
-	p.config, p.floor = c, max(p.floor, c.Number)
+	p.config = c
+	p.minNumber = max(p.minNumber, c.Number)
 	p.empty = p.empty && !c.Has(self)
 }
 
-// Config returns what the replica has adopted last.
+// Config returns the Config that the replica adopted last. Its Number is zero if there is none.
 func (r *Replica) Config(partition int) Config {
-	p, err := r.part(partition)
+	p, err := r.partition(partition)
 	if err != nil {
 		return Config{}
 	}
@@ -230,54 +213,36 @@ func (r *Replica) Config(partition int) Config {
 	return p.config
 }
 
-// verdict says whether a request may be answered: answerOK, answerStale,
-// answerNotReady, or 0 when this node must learn of a newer Config first. The
-// caller holds p.mu.
-func (r *Replica) verdict(p *part, number uint64) byte {
-	switch {
-	case p.config.Number < p.floor || p.config.Number == 0:
-		return 0
-	case r.rules.noFence && p.config.Has(r.self):
-		return answerOK
-	case number > p.config.Number:
-		return 0
-	case number < p.config.Number:
-		return answerStale
-	case !p.config.Has(r.self):
-		return answerNotReady
-	}
-	return answerOK
+// hasAdopted reports whether the replica has adopted the Config with the given number or a later
+// one. That Config must also be at least as new as any that the replica adopted before it restarted.
+// The caller holds p.mu.
+func (p *partitionState) hasAdopted(number uint64) bool {
+	return p.config.Number >= max(number, p.minNumber, 1)
 }
 
-// plausible says why no write can have come to a record's version, or nil. A version
-// counts the writes of its key, and no key has had one in each microsecond since 1970.
-// So a client that makes a version up leaves room for the next write.
-func plausible(q *request) error {
-	if q.kind == kindPut && q.record.Version.Epoch > uint64(time.Now().UnixMicro()) { //#nosec G115 -- after 1970
-		return fmt.Errorf("register: version %v is ahead of this node's clock", q.record.Version)
-	}
-	return nil
-}
-
-// await returns when a Config of the partition above the number is adopted, or after a while.
-func (r *Replica) await(p *part, number uint64) {
-	ctx, cancel := context.WithTimeout(r.ctx, behindWait)
-	defer cancel()
+// awaitConfig waits until p.hasAdopted(number), for at most configWaitTimeout.
+func (r *Replica) awaitConfig(p *partitionState, number uint64) {
+	var timeout <-chan time.Time
 	for {
-		changed := r.news()
+		changed := r.changed()
 		p.mu.RLock()
-		learned := p.config.Number > number && p.config.Number >= p.floor
+		adopted := p.hasAdopted(number)
 		p.mu.RUnlock()
-		if learned {
+		if adopted {
 			return
+		}
+		if timeout == nil {
+			timeout = time.After(configWaitTimeout)
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done():
+		case <-timeout:
+			return
+		case <-r.ctx.Done():
 			return
 		}
 	}
 }
 
-// errNotSynced is a copy that must be tried again.
-var errNotSynced = errors.New("register: too few members answer, or the members are changing")
+// errNotSynced means that a state transfer must be retried.
+var errNotSynced = errors.New("register: state transfer incomplete: no quorum, or the config changed")

@@ -2,7 +2,6 @@ package register
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,82 +10,96 @@ import (
 	"github.com/skshohagmiah/clusterkit/examples/internal/kvapi"
 )
 
-// round asks members and returns the answers of a quorum, all under the same
-// Config. A read asks just a quorum at first, a write all.
-func (c *Coordinator) round(
-	ctx context.Context, config *Config, partition int, kind byte, body []byte,
-) ([]Answer, error) {
+// round sends a request to the members of one Config and returns the results of a quorum.
+// A put goes to all members. A get goes to a quorum first, and to the other members only after
+// a failure or hedgeDelay (a hedged request).
+func (c *Coordinator) round(ctx context.Context, config *Config, q *Request) ([]Result, error) {
+	isQuorum := config.Quorum
+	if c.disabled.readAny && q.Op == OpGet {
+		isQuorum = func(in func(Member) bool) bool { return slices.ContainsFunc(config.Members(), in) }
+	}
 	members := config.Members()
-	first := len(members)
-	if kind != kindPut {
-		begin := int(c.turn.Add(1)) % len(members) // so that the work is spread
-		members = slices.Concat(members[begin:], members[:begin])
-		for first = 1; !config.Quorum(func(m Member) bool { return slices.Contains(members[:first], m) }); first++ {
+	initial := len(members)
+	if q.Op == OpGet {
+		start := int(c.rotation.Add(1) % uint32(len(members))) //#nosec G115 -- a Config has few members
+		members = slices.Concat(members[start:], members[:start])
+		initial = shortestQuorum(members, isQuorum)
+	}
+
+	results := make(chan Result, len(members))
+	sent := 0
+	sendUpTo := func(n int) {
+		for ; sent < n; sent++ {
+			c.transport.Send(members[sent], q, results)
 		}
 	}
-	if c.shortcuts.readAny && kind != kindPut {
-		first = 1
+	sendUpTo(initial)
+	hedge := time.NewTimer(hedgeDelay)
+	defer hedge.Stop()
+	timeout := time.NewTimer(roundTimeout)
+	defer timeout.Stop()
+
+	var accepted []Result
+	responded := func(m Member) bool {
+		return slices.ContainsFunc(accepted, func(r Result) bool { return r.From == m })
 	}
-	answers := make(chan Answer, len(members))
-	asked := 0
-	ask := func(n int) {
-		for ; asked < n; asked++ {
-			c.transport.Ask(members[asked], kind, body, answers)
-		}
-	}
-	ask(first)
-	patience := time.NewTimer(hedgeAfter)
-	defer patience.Stop()
-	deadline := time.NewTimer(roundWait)
-	defer deadline.Stop()
-	var good []Answer
-	answered := func(m Member) bool {
-		return slices.ContainsFunc(good, func(a Answer) bool { return a.From == m })
-	}
-	var failure error
+	var lastErr error
 	for received := 0; received < len(members); {
 		select {
-		case a := <-answers:
+		case result := <-results:
 			received++
-			if err := c.judge(a, partition); err != nil {
-				if _, long := errors.AsType[kvapi.TooLong](err); long {
-					return nil, err
-				}
-				failure = err
-				ask(len(members))
+			err := c.accept(&result, q.Partition)
+			if isTooLong(err) {
+				return nil, err
+			}
+			if err != nil {
+				lastErr = err
+				sendUpTo(len(members))
 				continue
 			}
-			good = append(good, a)
-			if c.shortcuts.readAny && kind != kindPut || config.Quorum(answered) {
-				return good, nil
+			accepted = append(accepted, result)
+			if isQuorum(responded) {
+				return accepted, nil
 			}
-		case <-patience.C:
-			ask(len(members))
-		case <-deadline.C:
+		case <-hedge.C:
+			sendUpTo(len(members))
+		case <-timeout.C:
 			return nil, fmt.Errorf("%w: %w", errNoQuorum, context.DeadlineExceeded)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	return nil, fmt.Errorf("%w: %w", errNoQuorum, failure)
+	return nil, fmt.Errorf("%w: %w", errNoQuorum, lastErr)
 }
 
-// judge says why an answer does not count, or nil.
-func (c *Coordinator) judge(a Answer, partition int) error {
-	switch {
-	case a.Err != nil:
-		return a.Err
-	case a.Kind == answerStale:
-		config, err := DecodeConfig(a.Body)
-		if err == nil {
-			c.configs.Learn(partition, config)
+// shortestQuorum returns the length of the shortest prefix of members that is a quorum.
+func shortestQuorum(members []Member, isQuorum func(in func(Member) bool) bool) int {
+	for n := 1; n < len(members); n++ {
+		if isQuorum(func(m Member) bool { return slices.Contains(members[:n], m) }) {
+			return n
 		}
-		return fmt.Errorf("register: %s has adopted config %d: %w", a.From.Node, config.Number, err)
-	case a.Kind == answerLong:
-		size, _ := binary.Uvarint(a.Body)
-		return kvapi.TooLong(size) //#nosec G115 -- of a value
-	case a.Kind != answerOK && a.Kind != answerAbsent:
-		return fmt.Errorf("register: %s: answer %d %.100s", a.From.Node, a.Kind, a.Body)
 	}
-	return nil
+	return len(members)
+}
+
+// accept returns nil if a result counts toward the quorum. If the result carries a newer Config,
+// accept records it for the next round.
+func (c *Coordinator) accept(result *Result, partition int) error {
+	switch result.Status {
+	case StatusNotFound:
+		return nil
+	case StatusTooLong:
+		return kvapi.TooLong(result.ValueSize)
+	case StatusStaleConfig:
+		if result.Config.validate() == nil {
+			c.configs.Learn(partition, result.Config)
+		}
+	}
+	return result.check()
+}
+
+// isTooLong reports whether a size-limited read found a large value. A retry would find it again.
+func isTooLong(err error) bool {
+	_, ok := errors.AsType[kvapi.TooLong](err)
+	return ok
 }

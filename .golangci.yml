@@ -1,0 +1,253 @@
+# Run with "make lint". tools/go.mod pins the version of golangci-lint.
+# All modules share this file, and paths are relative to it.
+version: "2"
+
+run:
+  relative-path-mode: cfg
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+  uniq-by-line: false
+
+formatters:
+  enable:
+    - gofmt
+
+linters:
+  default: none
+  enable:
+    - depguard
+    - forbidigo
+    - gosec
+    - govet
+    - ineffassign
+    - lll
+    - nolintlint
+    - revive
+    - staticcheck
+    - unused
+
+  settings:
+    # The import rules. ARCHITECTURE.md shows the layers.
+    # A package path matches as a prefix, unless it ends in "$".
+    depguard:
+      rules:
+        pure:
+          list-mode: lax
+          files:
+            - ${base-path}/{topology,internal/control/fsm,ring,rebalance/placement}/**
+            - ${base-path}/internal/control/{admission,membership}/**
+            - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
+            - "!$test"
+          allow:
+            - github.com/skshohagmiah/clusterkit/internal/control/fsm
+            - github.com/skshohagmiah/clusterkit/internal/util/textcheck
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/wire
+            - github.com/skshohagmiah/clusterkit/ring
+            - github.com/skshohagmiah/clusterkit/topology
+          deny:
+            - {pkg: context, desc: &pure "a pure package has no I/O, randomness, logging or concurrency"}
+            - {pkg: crypto/rand, desc: *pure}
+            - {pkg: golang.org/x/sys, desc: *pure}
+            - {pkg: log, desc: *pure}
+            - {pkg: math/rand, desc: *pure}
+            - {pkg: net, desc: *pure}
+            - {pkg: os, desc: *pure}
+            - {pkg: sync, desc: *pure}
+            - {pkg: syscall, desc: *pure}
+            - {pkg: github.com/skshohagmiah/clusterkit, desc: a pure package imports only pure packages}
+
+        components:
+          files:
+            - ${base-path}/{gossip,hooks,http,raftstore,rebalance,internal/control/lease,internal/transport/peer}/**
+            - "!$test"
+          deny:
+            - pkg: github.com/skshohagmiah/clusterkit$
+              desc: &component components are independent of each other and of the layers above; connect them in internal/node
+            - {pkg: github.com/skshohagmiah/clusterkit/gossip$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/hooks$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/http$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/config$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/control/lease$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/control/ownership$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/transport/peer$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/raftstore$, desc: *component}
+            - {pkg: github.com/skshohagmiah/clusterkit/rebalance$, desc: *component}
+
+        # One package wraps each third-party library. Benchmarks use such libraries to build other systems.
+        raft-owner:
+          files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/raftstore/**"]
+          deny:
+            - {pkg: github.com/hashicorp/go-hclog, desc: &raft only raftstore imports Raft and its storage}
+            - {pkg: github.com/hashicorp/go-msgpack, desc: *raft}
+            - {pkg: github.com/hashicorp/raft, desc: *raft}
+            - {pkg: go.etcd.io/bbolt, desc: *raft}
+        memberlist-owner:
+          files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/gossip/**"]
+          deny:
+            - {pkg: github.com/hashicorp/memberlist, desc: only gossip imports memberlist}
+        pebble-owner:
+          files: [$all, "!$test", "!${base-path}/{bench,examples}/**", "!${base-path}/replica/internal/storage/**"]
+          deny:
+            - {pkg: github.com/cockroachdb/pebble, desc: only replica/internal/storage imports pebble}
+        consistent-owner:
+          files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/ring/hashring/**"]
+          deny:
+            - {pkg: github.com/buraksezer/consistent, desc: only ring/hashring imports the consistent hash library}
+        prometheus-owner:
+          files: [$all, "!$test", "!${base-path}/{bench,examples}/**", "!${base-path}/http/**"]
+          allow: [github.com/prometheus/client_golang/prometheus$] # Its types are part of the public API.
+          list-mode: lax
+          deny:
+            - {pkg: github.com/prometheus/client_golang, desc: only http serves Prometheus metrics}
+        opentelemetry-api:
+          files: [$all, "!$test", "!${base-path}/{bench,examples}/**"]
+          deny:
+            - {pkg: go.opentelemetry.io/otel/sdk, desc: the application chooses the SDK}
+            - {pkg: go.opentelemetry.io/otel$, desc: tracing is off unless an option sets a provider}
+
+        no-test-support:
+          files:
+            - $all
+            - "!$test"
+            - "!${base-path}/{bench,examples,lab}/**"
+            - "!${base-path}/internal/testutil/**"
+            - "!${base-path}/replica/{internal/lab,replicatest}/**"
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/testutil, desc: &support the library does not import test support}
+            - {pkg: github.com/skshohagmiah/clusterkit/lab, desc: *support}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/internal/lab, desc: *support}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica/replicatest, desc: *support}
+            - {pkg: testing, desc: *support}
+
+        no-debug-handlers:
+          files: [$all, "!$test", "!${base-path}/{bench,examples}/**"]
+          deny:
+            - {pkg: expvar, desc: &debug it registers handlers on the default mux of the program that embeds the library}
+            - {pkg: net/http/pprof, desc: *debug}
+
+        examples:
+          list-mode: lax
+          files:
+            - ${base-path}/examples/**
+            - "!$test"
+          allow:
+            - github.com/skshohagmiah/clusterkit/client
+            - github.com/skshohagmiah/clusterkit/examples
+            - github.com/skshohagmiah/clusterkit/replica
+            - github.com/skshohagmiah/clusterkit/ring
+            - github.com/skshohagmiah/clusterkit/topology
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/, desc: examples import only the public API so that users can copy them}
+
+        harness:
+          files: ["${base-path}/{bench,lab}/**", "!$test"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/internal, desc: the harness tests the library from outside}
+
+    # Each message starts with the name of its rule. The exclusions below use that name to set the rule's scope.
+    forbidigo:
+      analyze-types: true
+      exclude-godoc-examples: false
+      forbid:
+        - pattern: ^time\.(Time|Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTicker|NewTimer)$
+          msg: "pure-clock: a pure package has no clock; pass it a time.Duration"
+        - pattern: ^time\.(Date|Parse|ParseInLocation|Unix|UnixMicro|UnixMilli)$
+          msg: "wall-clock: the result has no monotonic reading, and the wall clock can jump"
+        - pattern: ^time\.Time\.(AddDate|In|Local|UTC|Unix|UnixMicro|UnixMilli|UnixNano|Weekday|YearDay)$
+          msg: "wall-clock: the result has no monotonic reading, and the wall clock can jump"
+        - pattern: ^(topology|fsm)\.\w+\.(At|Began|Ended|Since)$
+          msg: "wall-timestamp: this is the wall time of another node; display it, but base no decision on it"
+        - pattern: ^http\.(DefaultServeMux|Handle|HandleFunc|ListenAndServe|ListenAndServeTLS|Serve|ServeTLS)$
+          pkg: ^net/http$
+          msg: "default-server: use an http.Server with timeouts and its own mux"
+        - pattern: ^(os\.Rename|syscall\.(EADDRINUSE|EADDRNOTAVAIL|ECONNREFUSED|ECONNRESET|EMFILE))$
+          msg: "portable: this behaves differently on Windows; use package fsutil or netutil"
+        - pattern: ^synctest\.Test$
+          msg: "synctest: use bubble.Test, which also works under the race detector"
+
+    gosec:
+      config:
+        global:
+          nosec-require-justification: true
+          nosec-require-rules: true
+
+    lll:
+      line-length: 120
+      tab-width: 4
+
+    nolintlint:
+      require-explanation: true
+      require-specific: true
+
+    revive:
+      rules:
+        - name: exported
+          arguments: [disable-stuttering-check]
+
+    staticcheck:
+      # The defaults of the staticcheck command.
+      checks: [all, -QF*, -SA9003, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+
+  exclusions:
+    rules:
+      - linters: [gosec]
+        path: _test\.go$
+      # Raw strings, struct tags and the output of examples cannot be wrapped.
+      - linters: [lll]
+        source: "`|// Output:"
+      - linters: [lll]
+        path: ^cmd/clusterkit/(inspect|recover|watch_test)\.go # Multi-line help text and expected output.
+
+      # The scope of each forbidigo rule.
+      - linters: [forbidigo]
+        text: "(pure-clock|wall-clock|wall-timestamp|default-server):"
+        path: _test\.go$|^(bench|examples)/
+      - linters: [forbidigo]
+        text: "pure-clock:"
+        path-except: ^(topology|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
+      - linters: [forbidigo]
+        text: "wall-(clock|timestamp):"
+        path: ^(cmd|lab|internal/testutil)/ # No node runs this code.
+      - linters: [forbidigo]
+        text: "portable:"
+        path: _(test|linux|unix)\.go$|^(bench|examples|lab|internal/testutil)/
+      - linters: [forbidigo]
+        text: "synctest:"
+        path: ^internal/testutil/bubble/
+
+      # The rest lists every use of the wall clock in a node. Say in a new entry why a clock jump does no harm.
+
+      # time.Unix makes a deadline that is always in the past.
+      - linters: [forbidigo]
+        text: "`time.Unix` .*wall-clock:"
+        path: ^internal/(auth/localauth/handshake|transport/peer/port|transport/streams/streams)\.go
+      # Timestamps for display, in directory names and in error messages.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^(http/status|internal/auth/certs/issue|internal/node/peer_handler|raftstore/(backup|recover)|rebalance/loop)\.go
+      # A difference between the wall clock and the monotonic clock reveals a suspended machine.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^internal/control/lease/
+      # A request ID contains its creation time. A node refuses a request whose stored response may have expired.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^replica/(clock|options)\.go
+      # These files store, encode or display committed timestamps.
+      - linters: [forbidigo]
+        text: "wall-timestamp:"
+        path: ^(topology/|internal/control/fsm/|(hooks/events|http/nodes|internal/node/peer_handler)\.go)
+      # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
+      - linters: [forbidigo]
+        text: "wall-timestamp:"
+        path: ^rebalance/housekeeping\.go
+      # The planner decides whether the cluster is still forming. An error here only changes how long it waits for more nodes.
+      - linters: [forbidigo]
+        text: "wall-timestamp:"
+        path: ^rebalance/target\.go

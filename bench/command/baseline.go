@@ -1,0 +1,140 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/report"
+)
+
+const rootModule = "github.com/skshohagmiah/clusterkit"
+
+// comparison runs a subcommand on an earlier commit and on the current sources.
+type comparison struct {
+	commit string
+	rounds int
+	args   []string // the subcommand and its flags
+}
+
+func (c comparison) run(ctx context.Context, env *Env) error {
+	root, rootErr := cluster.Root()
+	current, executableErr := os.Executable()
+	if err := errors.Join(rootErr, executableErr); err != nil {
+		return err
+	}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return errors.New("this binary has no build information: build it with go build")
+	}
+	env.Logf("building the harness on commit %s", c.commit)
+	baseline, err := buildBaseline(ctx, root, c.commit, strings.TrimPrefix(info.Path, rootModule))
+	if err != nil {
+		return err
+	}
+	return c.alternate(ctx, env, baseline, current)
+}
+
+// buildBaseline exports a commit to root/bin/baseline, replaces its lab and bench directories with
+// the current ones, and builds the main package in mainDir. It returns the path of the binary.
+func buildBaseline(ctx context.Context, root, commit, mainDir string) (string, error) {
+	hash, err := runTool(ctx, root, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
+	if err != nil {
+		return "", fmt.Errorf("unknown commit %q: check the name, or fetch the history: %w", commit, err)
+	}
+	dir := filepath.Join(root, "bin", "baseline", hash[:12])
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "bin"), 0o750)); err != nil {
+		return "", err
+	}
+	archive := filepath.Join(dir, "bin", "source.tar")
+	binary := filepath.Join(dir, "bin", "bench")
+	steps := [][]string{
+		{"git", "archive", "--output", archive, hash},
+		{"tar", "-x", "-f", archive, "-C", dir, "--anchored", "--exclude=lab", "--exclude=bench"},
+		{"cp", "-R", "lab", "bench", dir},
+		{"ln", "-s", filepath.Join(root, "bin", "peers"), filepath.Join(dir, "bin")}, // the peers' servers
+	}
+	overrides, _ := os.ReadDir(filepath.Join(root, "bench", "baseline")) // the directory is optional
+	for _, override := range overrides {
+		if strings.HasPrefix(hash, override.Name()) {
+			steps = append(steps, []string{"cp", "-R", "bench/baseline/" + override.Name() + "/.", dir})
+		}
+	}
+	// -mod=mod adds the dependencies that only the commit has. Without -trimpath, cluster.Root
+	// returns the exported tree, so the node programs are built there too.
+	steps = append(steps, []string{
+		"go", "build", "-C", filepath.Join(dir, mainDir), "-o", binary,
+		"-mod=mod", "-trimpath=false", "-buildvcs=false",
+	})
+	for _, step := range steps {
+		if _, err := runTool(ctx, root, step...); err != nil {
+			return "", fmt.Errorf("build the harness on commit %s: %w", commit, err)
+		}
+	}
+	return binary, nil
+}
+
+// runTool runs a program in a directory and returns its standard output without surrounding space.
+func runTool(ctx context.Context, dir string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...) //#nosec G204 -- git, go and file tools
+	cmd.Dir = dir
+	output, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return "", fmt.Errorf("%s: %s", args[0], strings.TrimSpace(string(exit.Stderr)))
+	}
+	return strings.TrimSpace(string(output)), err
+}
+
+// alternate runs both binaries once per round. It reverses their order after each round, so that a
+// drift in the machine's speed affects both alike.
+func (c comparison) alternate(ctx context.Context, env *Env, baseline, current string) error {
+	env.Report.Baseline = report.New("commit " + c.commit)
+	sides := []struct {
+		name, binary string
+		results      *report.Report
+	}{{"baseline", baseline, env.Report.Baseline}, {"current", current, env.Report}}
+	for round := range c.rounds {
+		for _, side := range sides {
+			env.Logf("round %d of %d: %s", round+1, c.rounds, side.name)
+			results, err := c.runOnce(ctx, env, side.binary)
+			if err != nil {
+				return fmt.Errorf("%s: %w", side.name, err)
+			}
+			side.results.Merge(results)
+		}
+		slices.Reverse(sides)
+	}
+	if err := env.Report.Baseline.Err(); err != nil {
+		env.Report.Note("The baseline missed targets or failed checks:\n%v", err)
+	}
+	if len(env.Report.Series) > 0 && len(env.Report.Baseline.Series) == 0 {
+		return errors.New("the baseline measured nothing")
+	}
+	return nil
+}
+
+// runOnce returns the results of one run. The results, and not the exit status, say what has failed.
+func (c comparison) runOnce(ctx context.Context, env *Env, binary string) (*report.Report, error) {
+	dir, err := env.TempDir("round")
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(dir, "results.json")
+	//#nosec G204 -- a build of this program
+	cmd := exec.CommandContext(ctx, binary, slices.Concat(c.args, []string{"-o", path})...)
+	cmd.Stderr = os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets it remove its files
+	runErr := cmd.Run()
+	results, err := report.Load(path)
+	if err != nil {
+		return nil, errors.Join(runErr, err)
+	}
+	return results, ctx.Err()
+}

@@ -1,0 +1,136 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/report"
+)
+
+func TestProgram_ExitStatusAndOutput(t *testing.T) {
+	measure := Command{Name: "measure", Setup: func(flags Flags) Run {
+		value := flags.Float64("value", 1, "")
+		flags.AtLeast("value", -1)
+		return func(_ context.Context, env *Env) error {
+			env.Report.Add("system", report.Metric{Name: "latency"}.AtMost(2), *value)
+			if *value < 0 {
+				return errors.New("negative value")
+			}
+			return nil
+		}
+	}}
+	path := filepath.Join(t.TempDir(), "result.json")
+	for args, want := range map[string]struct {
+		status int
+		output string
+	}{
+		"":                         {exitUsage, "Usage"},
+		"-help":                    {0, "measure"},
+		"-rounds 2 measure":        {exitUsage, "Usage"},
+		"-baseline absent measure": {exitFailed, "unknown commit"},
+		"other":                    {exitUsage, "use one of measure"},
+		"measure extra":            {exitUsage, "unexpected argument"},
+		"measure -o " + path:       {0, "| met"},
+		"measure -value 3":         {exitFailed, "MISSED"},
+		"measure -value -1":        {exitFailed, "negative value"},
+	} {
+		var output strings.Builder
+		p := program{commands: []Command{measure}, stdout: &output, stderr: &output}
+		status := p.run(t.Context(), strings.Fields(args))
+		if status != want.status || !strings.Contains(output.String(), want.output) {
+			t.Errorf("%q: status %d, want %v; output:\n%s", args, status, want, &output)
+		}
+	}
+	if saved, err := report.Load(path); err != nil || saved.Find("system", "latency") == nil {
+		t.Errorf("saved %v, %v", saved, err)
+	}
+}
+
+func TestFlags_Validate(t *testing.T) {
+	measure := Command{Name: "measure", Setup: func(flags Flags) Run {
+		flags.Int("count", 3, "")
+		flags.Int("optional", 0, "")
+		flags.Int("nodes", 5, "")
+		flags.AtLeast("nodes", 3)
+		flags.Float64("rate", 0, "")
+		flags.Duration("duration", time.Second, "")
+		var colors, extras []string
+		List(flags, &colors, "colors", "red", "", []string{"red", "blue"}, strings.Clone)
+		List(flags, &extras, "extras", "red", "", []string{"red"}, strings.Clone)
+		flags.AtLeast("extras", 0)
+		return func(_ context.Context, env *Env) error {
+			env.Report.Note("chose %v %v", colors, extras)
+			return nil
+		}
+	}}
+	for args, want := range map[string]string{
+		"-optional 0 -nodes 3":      "chose [red] [red]",
+		"-colors blue,red -extras=": "chose [blue red] []",
+		"-count 0":                  "-count is 0: use 1 or more",
+		"-optional -1":              "-optional is -1: use 0 or more",
+		"-nodes 2":                  "-nodes is 2: use 3 or more",
+		"-rate -0.5":                "-rate is -0.5",
+		"-duration 0":               "-duration is 0s",
+		"-colors red,green":         "use one of red, blue",
+		"-colors=":                  "use one of red, blue",
+	} {
+		var output strings.Builder
+		p := program{commands: []Command{measure}, stdout: &output, stderr: &output}
+		status := p.run(t.Context(), strings.Fields("measure "+args))
+		if (status == 0) != strings.HasPrefix(want, "chose") || !strings.Contains(output.String(), want) {
+			t.Errorf("%q: status %d, want %q in the output:\n%s", args, status, want, &output)
+		}
+	}
+}
+
+// idleDeployment has one node, which never starts.
+type idleDeployment struct {
+	cluster.Deployment
+	node *cluster.Node
+}
+
+func (d idleDeployment) Nodes() []*cluster.Node { return []*cluster.Node{d.node} }
+func (d idleDeployment) Close()                 {}
+
+func TestProgram_KeepsDataOnlyAfterFailedCheck(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	failure := errors.New("failure")
+	for name, test := range map[string]struct {
+		startErr, checkErr, runErr error
+		latency                    float64
+		wantLogs, wantData         bool
+	}{
+		"success":       {},
+		"missed target": {latency: 3, wantLogs: true},
+		"error":         {runErr: failure, wantLogs: true},
+		"failed start":  {startErr: failure, wantLogs: true},
+		"failed check":  {checkErr: failure, wantLogs: true, wantData: true},
+	} {
+		var node cluster.Node
+		system := cluster.System{Name: "idle"}
+		system.Start = func(_ context.Context, spec cluster.Spec) (cluster.Deployment, error) {
+			node.Dir = filepath.Join(spec.Dir, "node-1")
+			return idleDeployment{node: &node}, errors.Join(os.MkdirAll(node.DataPath(), 0o700), test.startErr)
+		}
+		run := func(ctx context.Context, env *Env) error {
+			return env.With(ctx, system, cluster.Spec{}, func(_ context.Context, trial *Trial) error {
+				trial.AddLimited("latency", "ms", 2, test.latency)
+				trial.Check("safety", test.checkErr)
+				return test.runErr
+			})
+		}
+		env := &Env{Report: report.New(name), Logf: t.Logf}
+		_ = program{stdout: t.Output()}.execute(t.Context(), run, env, "") // another test covers the error
+		_, logsErr := os.Stat(node.Dir)
+		_, dataErr := os.Stat(node.DataPath())
+		if (logsErr == nil) != test.wantLogs || (dataErr == nil) != test.wantData {
+			t.Errorf("%s: logs kept: %t, data kept: %t", name, logsErr == nil, dataErr == nil)
+		}
+	}
+}

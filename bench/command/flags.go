@@ -1,0 +1,125 @@
+package command
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+)
+
+// Flags holds the flags of a subcommand, and validates them before the subcommand runs. A number
+// or duration must be positive and a list must not be empty, unless that is the flag's default or
+// AtLeast sets another limit.
+type Flags struct {
+	*flag.FlagSet
+	systems  []cluster.System
+	minimums map[string]int
+}
+
+// AtLeast sets the smallest value of a numeric flag. A minimum of 0 also lets a list be empty.
+func (f Flags) AtLeast(name string, minimum int) { f.minimums[name] = minimum }
+
+func (f Flags) minimum(name string) int {
+	if minimum, ok := f.minimums[name]; ok {
+		return minimum
+	}
+	switch f.Lookup(name).DefValue {
+	case "", "0", "0s":
+		return 0
+	}
+	return 1
+}
+
+func (f Flags) checkRanges() (err error) {
+	f.Visit(func(given *flag.Flag) {
+		getter, ok := given.Value.(flag.Getter)
+		if !ok {
+			return
+		}
+		switch value := getter.Get().(type) {
+		case int:
+			err = errors.Join(err, checkRange(given.Name, value, f.minimum(given.Name)))
+		case float64:
+			err = errors.Join(err, checkRange(given.Name, value, f.minimum(given.Name)))
+		case time.Duration:
+			err = errors.Join(err, checkRange(given.Name, value, f.minimum(given.Name)))
+		}
+	})
+	return err
+}
+
+func checkRange[T int | float64 | time.Duration](name string, value T, minimum int) error {
+	if value < T(minimum) {
+		return fmt.Errorf("-%s is %v: use %v or more", name, value, T(minimum))
+	}
+	return nil
+}
+
+// Systems declares the flag -system, which takes comma-separated names.
+func (f Flags) Systems(chosen *[]cluster.System, defaults string) {
+	List(f, chosen, "system", defaults, "systems", f.systems, systemName)
+}
+
+// System declares the flag -system, which takes one name.
+func (f Flags) System(chosen *cluster.System, fallback, usage string) {
+	One(f, chosen, "system", fallback, usage, f.systems, systemName)
+}
+
+func systemName(s cluster.System) string { return s.Name }
+
+// One declares a flag that selects one of the options by name. The help text lists the names.
+func One[T any](f Flags, chosen *T, name, fallback, usage string, options []T, nameOf func(T) string) {
+	f.declare(name, fallback, usage+": "+names(options, nameOf), func(value string) (err error) {
+		*chosen, err = choose(name, value, options, nameOf)
+		return err
+	})
+}
+
+// List is like One, but the flag takes comma-separated names.
+func List[T any](f Flags, chosen *[]T, name, defaults, usage string, options []T, nameOf func(T) string) {
+	f.declare(name, defaults, "comma-separated "+usage+": "+names(options, nameOf), func(value string) error {
+		*chosen = nil
+		if value == "" && f.minimum(name) == 0 {
+			return nil
+		}
+		for element := range strings.SplitSeq(value, ",") {
+			option, err := choose("name", element, options, nameOf)
+			if err != nil {
+				return err
+			}
+			*chosen = append(*chosen, option)
+		}
+		return nil
+	})
+}
+
+// declare panics if the default is invalid.
+func (f Flags) declare(name, fallback, usage string, set func(string) error) {
+	f.Func(name, usage, set)
+	f.Lookup(name).DefValue = fallback
+	if err := set(fallback); err != nil && fallback != "" {
+		panic(err)
+	}
+}
+
+// choose returns the option with the given name. Its error names the kind and lists the options.
+func choose[T any](kind, name string, options []T, nameOf func(T) string) (T, error) {
+	for _, option := range options {
+		if nameOf(option) == name {
+			return option, nil
+		}
+	}
+	var none T
+	return none, fmt.Errorf("unknown %s %q: use one of %s", kind, name, names(options, nameOf))
+}
+
+func names[T any](options []T, nameOf func(T) string) string {
+	var all []string
+	for _, option := range options {
+		all = append(all, nameOf(option))
+	}
+	return strings.Join(all, ", ")
+}

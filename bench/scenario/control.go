@@ -1,0 +1,54 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/report"
+)
+
+const (
+	// controlTimeout limits the waits of one trial of a control-plane scenario.
+	controlTimeout = 2 * time.Minute
+	// quietPeriod lets a new cluster close the connections that it used while it formed.
+	quietPeriod = 10 * time.Second
+)
+
+// withControlCluster measures the subject of the control-plane scenarios: five nodes of
+// examples/server-side, with enough voters to survive a failure.
+func withControlCluster(ctx context.Context, env *command.Env, measure command.Measure) error {
+	return env.With(ctx, system.ServerSide, cluster.Spec{}, func(ctx context.Context, t *command.Trial) error {
+		voting, cancel := context.WithTimeout(ctx, controlTimeout)
+		defer cancel()
+		if err := t.Cluster.WaitVoters(voting, 3); err != nil {
+			return err
+		}
+		return measure(ctx, t)
+	})
+}
+
+// addPercentile reports a percentile of a series of examples/server-side, with an upper limit.
+func addPercentile(env *command.Env, metric string, percent, limit float64) {
+	series := env.Report.Find(system.ServerSide.Name, metric)
+	summary := report.Metric{Name: fmt.Sprintf("%s, p%v", metric, percent), Unit: series.Unit}
+	env.Report.Add(series.System, summary.AtMost(limit), series.Percentile(percent))
+}
+
+// controlCommand returns a subcommand that calls measure through withControlCluster. The subcommand
+// has one flag, which declare defines.
+func controlCommand[T any](
+	name, summary string, declare func(command.Flags) *T, measure func(context.Context, *command.Trial, T) error,
+) command.Command {
+	return command.Command{Name: name, Summary: summary, Setup: func(flags command.Flags) command.Run {
+		value := declare(flags)
+		return func(ctx context.Context, env *command.Env) error {
+			return withControlCluster(ctx, env, func(ctx context.Context, t *command.Trial) error {
+				return measure(ctx, t, *value)
+			})
+		}
+	}}
+}

@@ -1,0 +1,194 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/bench/command"
+	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/fault"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
+)
+
+type scaleOptions struct {
+	sizes           string
+	together, kills int
+	idle            time.Duration
+}
+
+var scaleCommand = command.Command{
+	Name:    "scale",
+	Summary: "formation, idle cost, join and failover in clusters of 10, 30 and 100 plain nodes",
+	Setup: func(flags command.Flags) command.Run {
+		var o scaleOptions
+		flags.StringVar(&o.sizes, "nodes", "10,30,100", "comma-separated cluster sizes")
+		flags.IntVar(&o.together, "together", 2*runtime.NumCPU(), "nodes that start at the same time")
+		flags.IntVar(&o.kills, "kills", 10, "nodes to kill in each cluster, starting with the leader")
+		flags.DurationVar(&o.idle, "idle", 15*time.Second, "length of the idle measurement")
+		return func(ctx context.Context, env *command.Env) error {
+			for size := range strings.SplitSeq(o.sizes, ",") {
+				nodes, err := strconv.Atoi(size)
+				if err != nil || nodes < 3 {
+					return fmt.Errorf("-nodes contains %q: use numbers of 3 or more", size)
+				}
+				if err := o.measureSize(ctx, env, nodes); err != nil {
+					return fmt.Errorf("%d nodes: %w", nodes, err)
+				}
+			}
+			return nil
+		}
+	},
+}
+
+// scaleRun measures one cluster size.
+type scaleRun struct {
+	scaleOptions
+	*command.Trial
+	nodes int
+}
+
+func (o scaleOptions) measureSize(ctx context.Context, env *command.Env, nodes int) error {
+	ctx, cancel := context.WithTimeout(ctx, o.idle+time.Duration(o.kills+3)*controlTimeout)
+	defer cancel()
+	start := time.Now()
+	// With more than one thread each, a hundred processes would all search every core for work.
+	spec := cluster.Spec{Nodes: 3, Partitions: 256, Env: map[string]string{"GOMAXPROCS": "1"}}
+	return env.With(ctx, system.Plain, spec, func(ctx context.Context, t *command.Trial) error {
+		t.System.Name = fmt.Sprintf("%d nodes", nodes) // each size has its own rows in the report
+		return (&scaleRun{o, t, nodes}).measure(ctx, start)
+	})
+}
+
+func (r *scaleRun) measure(ctx context.Context, start time.Time) error {
+	formed, growErr := r.grow(ctx, r.nodes)
+	usage, usageErr := cluster.ReadUsage(r.Nodes())
+	if err := cmp.Or(growErr, usageErr); err != nil {
+		return err
+	}
+	r.AddCost("formation", "s", formed.Sub(start).Seconds())
+	r.AddCost("formation CPU per node", "s", usage.CPU.Seconds()/float64(r.nodes))
+	if err := r.measureIdle(ctx); err != nil {
+		return err
+	}
+	start = time.Now()
+	joined, err := r.grow(ctx, r.nodes+1)
+	if err != nil {
+		return err
+	}
+	r.AddCost("join", "s", joined.Sub(start).Seconds())
+	return r.measureFailovers(ctx)
+}
+
+// grow starts nodes in batches up to the given size, and returns when the cluster became settled.
+func (r *scaleRun) grow(ctx context.Context, size int) (time.Time, error) {
+	c := r.Cluster
+	for count := len(c.Nodes()) + 1; count <= size; count++ {
+		_, err := c.StartNode(ctx)
+		if err == nil && count%r.together == 0 {
+			_, err = waitPlain(ctx, c.Nodes()[:1], func(s system.PlainStatus) bool { return s.Active == count })
+		}
+		if err != nil {
+			return time.Time{}, err
+		}
+	}
+	return r.waitSettled(ctx)
+}
+
+// waitSettled returns the time at which the last node saw a settled topology that includes all nodes.
+func (r *scaleRun) waitSettled(ctx context.Context) (time.Time, error) {
+	nodes := r.Nodes()
+	settled := func(s system.PlainStatus) bool { return s.Settled && s.Active == len(nodes) }
+	statuses, err := waitPlain(ctx, nodes, settled)
+	return slices.MaxFunc(statuses, func(a, b system.PlainStatus) int { return a.Since.Compare(b.Since) }).Since, err
+}
+
+// waitPlain polls one node after another until its status satisfies the condition.
+func waitPlain(
+	ctx context.Context, nodes []*cluster.Node, condition func(system.PlainStatus) bool,
+) (statuses []system.PlainStatus, err error) {
+	statuses = make([]system.PlainStatus, len(nodes))
+	return statuses, workload.ForEach(ctx, 1, len(nodes), func(ctx context.Context, i int) error {
+		return cluster.Poll(ctx, "the status of "+nodes[i].ID, func() error {
+			err := nodes[i].Do(ctx, http.MethodGet, cluster.KV, "/", nil, &statuses[i])
+			if err == nil && !condition(statuses[i]) {
+				return fmt.Errorf("it is %+v", statuses[i])
+			}
+			return err
+		})
+	})
+}
+
+func (r *scaleRun) measureIdle(ctx context.Context) error {
+	// Gossip keeps spreading the joins for about a second per node.
+	quiet := max(quietPeriod, time.Duration(r.nodes)*time.Second)
+	r.Logf("waiting %v, then measuring the idle nodes for %v", quiet, r.idle)
+	r.Cluster.CloseIdleConnections()
+	if err := cluster.Sleep(ctx, quiet); err != nil {
+		return err
+	}
+	before, beforeErr := loopbackBytes()
+	cpu, memory, err := cluster.MeasureCosts(r.Nodes(), func() error { return cluster.Sleep(ctx, r.idle) })
+	after, afterErr := loopbackBytes()
+	if err := errors.Join(beforeErr, err, afterErr); err != nil {
+		return err
+	}
+	r.AddCost("idle CPU", "% of a core", cpu...)
+	r.AddCost("idle memory", "MB", memory...)
+	r.AddCost("idle traffic per node", "bytes/s", (after-before)/r.idle.Seconds()/float64(r.nodes))
+	return nil
+}
+
+// loopbackBytes returns the bytes that all programs have sent over loopback, including headers.
+func loopbackBytes() (float64, error) {
+	text, err := os.ReadFile("/sys/class/net/lo/statistics/tx_bytes")
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseFloat(strings.TrimSpace(string(text)), 64)
+}
+
+// measureFailovers kills the leader and then followers. Each survivor contributes one sample per kill.
+func (r *scaleRun) measureFailovers(ctx context.Context) error {
+	c := r.Cluster
+	kills := min(r.kills, r.nodes)
+	for i := range kills {
+		victim, err := c.Leader(ctx)
+		if err != nil {
+			return err
+		}
+		metric := "failover of the leader"
+		if i > 0 {
+			metric = "failover of a follower"
+			victim = c.Running(victim)[i*r.nodes/kills]
+		}
+		r.Logf("killing %s", victim.ID)
+		start := time.Now()
+		heal, err := r.Inject(ctx, fault.Kill, victim)
+		if err != nil {
+			return err
+		}
+		statuses, err := waitPlain(ctx, c.Running(), func(s system.PlainStatus) bool {
+			return s.Replaced[victim.ID].After(start)
+		})
+		if err := errors.Join(err, heal(ctx)); err != nil {
+			return err
+		}
+		for _, s := range statuses {
+			r.AddDuration(metric, s.Replaced[victim.ID].Sub(start))
+		}
+		if _, err := r.waitSettled(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,101 @@
+package scenario
+
+import (
+	"maps"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+)
+
+// runStoreCommand builds the harness and runs one command line.
+func runStoreCommand(t *testing.T, args string) (output string, err error) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	program, err := cluster.Build(t.Context(), "bench")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), program, strings.Fields(args)...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func TestStoreCommands_Pass(t *testing.T) {
+	for args, want := range map[string]string{
+		"tour -system sync -nodes 4 -keys 150":                                   "150 keys read back: 0 missing",
+		"tour -system server-side -nodes 4 -keys 150":                            "150 keys read back: 0 missing",
+		"tour -system async -nodes 4 -keys 150":                                  "reported failovers allow",
+		"jepsen -histories 3 -broken 0 -duration 4s -fault mixed":                "linearizability",
+		"jepsen -system sync -histories 1 -broken 0 -duration 4s -fault wipe":    "linearizability",
+		"jepsen -histories 0 -broken 8 -duration 6s -fault pause,partition,kill": "stale reads are caught",
+		"loss -rounds 3 -duration 3s":                                            "every loss was reported",
+		"demo -limit 200":                                                        "restarted, and none of the",
+	} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			if output, err := runStoreCommand(t, args); err != nil || !strings.Contains(output, want) {
+				t.Errorf("got error %v, want success and %q:\n%s", err, want, output)
+			}
+		})
+	}
+}
+
+func TestStoreCommands_RejectBadArguments(t *testing.T) {
+	for args, want := range map[string]string{
+		"jepsen -fault meteor":   "use one of none, kill",
+		"jepsen -clusters 17":    "1 to 16 -clusters",
+		"jepsen -system async":   "use bench loss",
+		"loss -rounds 0":         "1 or more",
+		"tour -system paper":     `unknown system "paper"`,
+		"tour -nodes 1":          "use 2 or more",
+		"demo -nodes 3":          "use 5 or more",
+		"faults -only stop,typo": `unknown name "typo"`,
+		"run -margin 5s":         "less than half",
+	} {
+		if output, err := runStoreCommand(t, args); err == nil || !strings.Contains(output, want) {
+			t.Errorf("%s: got error %v, want a failure and %q:\n%s", args, err, want, output)
+		}
+	}
+}
+
+func TestJepsenPlan_FavorsTable(t *testing.T) {
+	batches, err := (&jepsen{histories: 200, broken: 8, clusters: 3}).plan()
+	got := make(map[string]int)
+	for _, batch := range batches {
+		got[batch.system.Name] += batch.end - batch.first
+	}
+	want := map[string]int{"table": 150, "server-side": 25, "sync": 25, "sync-broken": 8}
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
+func TestLoss_AllowsOnlyReportedLosses(t *testing.T) {
+	l := &loss{allowed: make(map[string]int)}
+	err := l.readLog(`
+level=WARN msg="writes may be lost" event=failover partition=partition-1 epoch=2
+level=WARN msg="writes may be lost" event=empty partition=partition-1 epoch=2
+level=WARN msg="something else" event=failover partition=partition-2`)
+	if err != nil || l.failovers != 1 {
+		t.Fatalf("got %d failovers and error %v, want one failover", l.failovers, err)
+	}
+	for _, c := range []struct {
+		partition string
+		missing   int
+		allowed   bool
+	}{{"partition-1", maxLostWrites, true}, {"partition-1", maxLostWrites + 1, false}, {"partition-2", 1, false}} {
+		l.missing = map[string]int{c.partition: c.missing}
+		if err := l.err(); (err == nil) != c.allowed {
+			t.Errorf("%+v: got error %v", c, err)
+		}
+	}
+	if l.readLog(`msg="writes may be lost" event=failover epoch=2`) == nil {
+		t.Error("an event without a partition was accepted")
+	}
+}

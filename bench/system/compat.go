@@ -1,0 +1,109 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/replica"
+)
+
+// This file wraps the calls that differ in earlier commits. bench/baseline has its replacements.
+
+func withInsecureToken() client.Option { return client.WithInsecureToken() }
+
+func withForwarding() (client.Option, error) { return client.WithForwarding(client.ForwardAlways), nil }
+
+func closeClient(c *client.Client) error { return c.Close() }
+
+func (c tableClient) Get(ctx context.Context, key string) (string, error) {
+	value, err := c.table.Get(ctx, key)
+	if errors.Is(err, replica.ErrNotFound) {
+		return "", nil
+	}
+	return value, err
+}
+
+func (c tableClient) Delete(ctx context.Context, key string) error {
+	return markNotApplied(c.table.Delete(ctx, key))
+}
+
+func (c tableClient) SetMany(ctx context.Context, values map[string]string) error {
+	return c.table.SetMany(ctx, values)
+}
+
+func (c tableClient) SetWithTTL(ctx context.Context, key, value string, ttl time.Duration) error {
+	return markNotApplied(c.table.Set(ctx, key, value, replica.WithTTL(ttl)))
+}
+
+func (c tableClient) Watch(ctx context.Context, key string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for event, err := range c.table.Watch(ctx, key) {
+			if !yield(event.Value, err) {
+				return
+			}
+		}
+	}
+}
+
+func (c tableClient) Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error {
+	var options []replica.ScanOption
+	if limit > 0 {
+		options = append(options, replica.Limit(limit))
+	}
+	for entry, err := range c.table.Scan(ctx, prefix, options...) {
+		if err != nil {
+			return err
+		}
+		visit(entry.Key, entry.Value)
+	}
+	return nil
+}
+
+func (c tableClient) Transact(ctx context.Context, tag string, keys []string, change func(values []string)) error {
+	return markNotApplied(replica.Transact(ctx, c.connection, tag, func(txn *replica.Txn) error {
+		table := c.table.In(txn)
+		stored, err := table.GetMany(keys...)
+		if err != nil {
+			return err
+		}
+		values := make([]string, len(keys))
+		for i, key := range keys {
+			values[i] = stored[key]
+		}
+		change(values)
+		for i, key := range keys {
+			if values[i] != stored[key] {
+				err = errors.Join(err, table.Set(key, values[i]))
+			}
+		}
+		return err
+	}))
+}
+
+func (c tableClient) WatchPrefix(ctx context.Context, prefix string, handle func(cluster.Event)) error {
+	for event, err := range c.table.WatchPrefix(ctx, prefix) {
+		switch {
+		case errors.Is(err, replica.ErrUnavailable): // the watch continues
+		case err != nil:
+			return err
+		case event.Type == replica.EventSynced:
+			handle(cluster.Event{Kind: cluster.EventSynced})
+		case event.Type == replica.EventResync:
+			handle(cluster.Event{Kind: cluster.EventResync})
+		default:
+			handle(cluster.Event{Kind: cluster.EventPut, Key: event.Key, Value: event.Value})
+		}
+	}
+	return errors.New("the watch has ended without an error")
+}
+
+// jepsen uses these features only if the client has them all, so the compiler must check that it does.
+var _ interface {
+	cluster.Transactor
+	cluster.Scanner
+	cluster.PrefixWatcher
+} = tableClient{}

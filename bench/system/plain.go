@@ -1,0 +1,96 @@
+package system
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Plain is the library without a store. Its nodes serve a PlainStatus at the root of their KV port.
+var Plain = embedded(cluster.System{Name: "plain", Durability: "stores no data", Serve: servePlain},
+	func(context.Context, *cluster.Cluster) (cluster.Client, error) {
+		return nil, errors.New("system plain stores no data: choose another system")
+	})
+
+// PlainStatus summarizes the topology of a Plain node. The node records the times itself, because
+// polling a hundred nodes often enough would overload the machine.
+type PlainStatus struct {
+	// Active is the number of active nodes.
+	Active int
+	// Settled is true if all partitions have their replicas, none is moving, and the load is balanced.
+	Settled bool
+	// Since is the time at which Active or Settled last changed.
+	Since time.Time
+	// Replaced maps a node ID to the time at which that node last lost its final primary.
+	Replaced map[string]time.Time
+}
+
+func servePlain(ctx context.Context) error {
+	var tracker sync.WaitGroup
+	defer tracker.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return serve(ctx, clusterkit.Options{}, func(ck *clusterkit.ClusterKit) http.Handler {
+		ck.OnTransition(func(context.Context, clusterkit.Transition) error { return nil })
+		var status atomic.Pointer[PlainStatus]
+		tracker.Go(func() { trackStatus(ctx, ck, &status) })
+		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(status.Load()) // the client retries
+		})
+	})
+}
+
+// trackStatus publishes a new status after each change of the topology.
+func trackStatus(ctx context.Context, ck *clusterkit.ClusterKit, published *atomic.Pointer[PlainStatus]) {
+	previous := &topology.Topology{}
+	status := PlainStatus{Replaced: make(map[string]time.Time)}
+	for ck.WaitVersion(ctx, previous.Version+1) == nil {
+		current := ck.Snapshot()
+		now := time.Now()
+		next := PlainStatus{len(current.Loads()), isSettled(current), status.Since, maps.Clone(status.Replaced)}
+		if next.Active != status.Active || next.Settled != status.Settled {
+			next.Since = now
+		}
+		remaining := primaryIDs(current)
+		for id := range primaryIDs(previous) {
+			if !remaining[id] {
+				next.Replaced[id] = now
+			}
+		}
+		published.Store(&next)
+		previous, status = current, next
+	}
+}
+
+func primaryIDs(t *topology.Topology) map[string]bool {
+	ids := make(map[string]bool)
+	for _, p := range t.Partitions {
+		ids[p.Primary] = true
+	}
+	return ids
+}
+
+func isSettled(t *topology.Topology) bool {
+	for _, p := range t.Partitions {
+		if p.Move != nil || p.InSync() < min(t.Config.ReplicationFactor, len(t.Nodes)) {
+			return false
+		}
+	}
+	var primaries, copies []int
+	for _, load := range t.Loads() {
+		primaries = append(primaries, load.Primaries)
+		copies = append(copies, load.Replicas)
+	}
+	even := func(counts []int) bool { return len(counts) > 0 && slices.Max(counts)-slices.Min(counts) <= 1 }
+	return even(primaries) && even(copies)
+}

@@ -1,0 +1,172 @@
+package system
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/client"
+	asyncclient "github.com/skshohagmiah/clusterkit/examples/async/client"
+	serverside "github.com/skshohagmiah/clusterkit/examples/server-side/client"
+	syncclient "github.com/skshohagmiah/clusterkit/examples/sync/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/lab/workload"
+)
+
+const securedKeys = 40
+
+// newSecuredCluster prepares nodes that have certificates.
+func newSecuredCluster(t *testing.T, s cluster.System, nodes int) (context.Context, *cluster.Cluster, certstest.Files) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	program, err := cluster.Build(t.Context(), s.Programs[0])
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	files := certstest.New(t, "node-1", "node-2", "node-3")
+	spec := cluster.Spec{Dir: t.TempDir(), Nodes: nodes, Partitions: 8, Replicas: nodes}
+	spec.Prepare = func(n *cluster.Node) error {
+		ca, cert, key := files.Paths(n.ID)
+		n.Setenv("TLS_CA", ca)
+		n.Setenv("TLS_CERT", cert)
+		n.Setenv("TLS_KEY", key)
+		return nil
+	}
+	c, err := cluster.New(ctx, program, spec)
+	must(t, err)
+	t.Cleanup(func() {
+		c.Close()
+		for _, n := range c.Nodes() {
+			if t.Failed() {
+				t.Logf("%s logged:\n%s", n.ID, n.Output())
+			}
+		}
+	})
+	return ctx, c, files
+}
+
+// dialWithCertificate returns a client that authenticates with a client certificate.
+func dialWithCertificate(t *testing.T, s cluster.System, c *cluster.Cluster, files certstest.Files) cluster.Client {
+	t.Helper()
+	ca, cert, key := files.Paths("ops")
+	option := client.WithCertificates(ca, cert, key, "")
+	result := exampleClient{errNotFound: errors.ErrUnsupported} // an absent key remains an error
+	var err error
+	switch s.Name {
+	case Sync.Name:
+		result.contextClient, err = syncclient.NewClient(seeds(c), option)
+	case Async.Name:
+		result.contextClient, err = asyncclient.NewClient(seeds(c),
+			asyncclient.WithLinger(0), asyncclient.WithCluster(option))
+	default:
+		result.contextClient, err = serverside.NewClient(seeds(c), option)
+	}
+	must(t, err)
+	t.Cleanup(func() { _ = result.Close() })
+	return result
+}
+
+// fetch returns status 0 and the error's text if there is no response.
+func fetch(url string, config *tls.Config) (status int, body string) {
+	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+	resp, err := (&http.Client{Timeout: 10 * time.Second, Transport: transport}).Get(url)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer func() { _ = resp.Body.Close() }()
+	content, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(content)
+}
+
+func TestExamples_ReplicateWithCertificatesAndProtectInternalPaths(t *testing.T) {
+	for _, s := range []cluster.System{Sync, Async, ServerSide} {
+		t.Run(s.Name, func(t *testing.T) {
+			ctx, c, files := newSecuredCluster(t, s, 3)
+			must(t, c.Form(ctx))
+			store := dialWithCertificate(t, s, c, files)
+			must(t, workload.Fill(ctx, store, "key-", securedKeys, 0))
+			for _, n := range c.Nodes() {
+				for path, want := range map[string]int{
+					"/kv/get?key=key-0":                       http.StatusOK,
+					"/kv/internal/stream":                     http.StatusForbidden,
+					"/kv/internal/register":                   http.StatusForbidden,
+					"/kv/internal/copy?partition=0&version=1": http.StatusForbidden,
+				} {
+					if status, body := fetch(n.URL(cluster.KV, path), nil); status != want {
+						t.Errorf("%s %s: got %d %s, want %d", n.ID, path, status, body, want)
+					}
+				}
+			}
+			if s.Name == Async.Name {
+				waitForReplicas(ctx, t, c)
+				return
+			}
+			must(t, c.Nodes()[1].Kill())
+			for i := range securedKeys {
+				if value, err := store.Get(ctx, fmt.Sprint("key-", i)); err != nil || value != fmt.Sprint(i) {
+					t.Errorf("key %d without node-2: got %q, %v", i, value, err)
+				}
+			}
+		})
+	}
+}
+
+// waitForReplicas waits until every node of the async example serves every key from its own copy.
+func waitForReplicas(ctx context.Context, t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes() {
+		for i := range securedKeys {
+			path := fmt.Sprintf("/kv/get?key=key-%d&max_lag=1m", i)
+			read := func() error { return n.Do(ctx, http.MethodGet, cluster.KV, path, nil, nil) }
+			must(t, cluster.Poll(ctx, path, read))
+		}
+	}
+}
+
+func TestServerSide_MutualTLSCoversStoreAndHealthCheck(t *testing.T) {
+	ctx, c, files := newSecuredCluster(t, ServerSide, 1)
+	n := c.Nodes()[0]
+	n.Setenv("TLS_HTTP", "mutual")
+	must(t, n.Start())
+	healthCheck := func(security string) error {
+		ca, cert, key := files.Paths(n.ID)
+		cmd := exec.CommandContext(ctx, n.Args[0], "-healthcheck")
+		cmd.Env = append(os.Environ(), "HTTP_ADDR="+n.Addr(cluster.HTTP),
+			"TLS_CA="+ca, "TLS_CERT="+cert, "TLS_KEY="+key, "TLS_HTTP="+security)
+		return cmd.Run()
+	}
+	must(t, cluster.Poll(ctx, "the health check", func() error { return healthCheck("mutual") }))
+	if healthCheck("") == nil {
+		t.Error("a health check without TLS succeeded")
+	}
+	must(t, dialWithCertificate(t, ServerSide, c, files).Set(ctx, "key", "value"))
+
+	ca, cert, key := files.Paths("ops")
+	config, err := certs.LoadClientConfig(ca, cert, key, certs.DefaultDomain)
+	must(t, err)
+	target := n.Addr(cluster.KV) + "/kv/get?key=key"
+	status, body := fetch("https://"+target, config)
+	if status != http.StatusOK || body != `{"key":"key","value":"value"}`+"\n" {
+		t.Errorf("with a certificate: got %d %s", status, body)
+	}
+	config.Certificates = nil
+	if status, body := fetch("https://"+target, config); status != 0 {
+		t.Errorf("without a certificate: got %d %s", status, body)
+	}
+	status, body = fetch("http://"+target, nil)
+	if status != http.StatusBadRequest || !strings.Contains(body, "HTTPS") {
+		t.Errorf("without TLS: got %d %s", status, body)
+	}
+}

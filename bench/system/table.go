@@ -1,0 +1,84 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
+	"github.com/skshohagmiah/clusterkit/replica"
+)
+
+const tableName = "bench"
+
+// These systems store keys in a replica.Table, and use replica.Dial as their client.
+var (
+	// Table has the default options.
+	Table = tableSystem("table", "3 disks", clusterkit.Options{})
+	// TableVolatile keeps the table in memory.
+	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true})
+	// TableShortLease fails over sooner.
+	TableShortLease = tableSystem("table-short-lease", "3 disks", clusterkit.Options{MinLease: 60 * time.Millisecond})
+)
+
+func tableSystem(name, durability string, options clusterkit.Options) cluster.System {
+	declare := func(ck *clusterkit.ClusterKit) http.Handler {
+		replica.New[string](ck, tableName, replica.Options{})
+		return nil
+	}
+	return embedded(cluster.System{
+		Name:         name,
+		Durability:   durability,
+		Linearizable: true,
+		Serve:        func(ctx context.Context) error { return serve(ctx, options, declare) },
+	}, dialTable)
+}
+
+type tableClient struct {
+	connection *client.Client
+	table      *replica.Table[string]
+}
+
+func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
+	return dialNamedTable(c, tableName)
+}
+
+// DialExampleTable returns a client of the table that examples/server-side and examples/async declare.
+func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialNamedTable(c, "kv") }
+
+// DialForwarded returns a client of a table system that connects only to the first node, which forwards for it.
+// The error is errors.ErrUnsupported in a commit without forwarding.
+func DialForwarded(c *cluster.Cluster) (cluster.Client, error) {
+	forwarding, err := withForwarding()
+	if err != nil {
+		return nil, err
+	}
+	return dialTableAt(seeds(c)[:1], tableName, append(clientOptions(c), forwarding))
+}
+
+func dialNamedTable(c *cluster.Cluster, name string) (cluster.Client, error) {
+	return dialTableAt(seeds(c), name, clientOptions(c))
+}
+
+func dialTableAt(addrs []string, name string, options []client.Option) (cluster.Client, error) {
+	connection, err := client.New(addrs, options...)
+	if err != nil {
+		return nil, err
+	}
+	table, err := replica.Dial[string](connection, name, replica.Options{})
+	if err != nil {
+		return nil, errors.Join(err, closeClient(connection))
+	}
+	return tableClient{connection, table}, nil
+}
+
+func (c tableClient) Set(ctx context.Context, key, value string) error {
+	return markNotApplied(c.table.Set(ctx, key, value))
+}
+
+func (c tableClient) Close() error {
+	return closeClient(c.connection)
+}

@@ -1,0 +1,369 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+)
+
+const (
+	// directHeadStart is how long a direct connection may take before the client also tries forwarding.
+	// It is the Connection Attempt Delay of Happy Eyeballs (RFC 8305).
+	directHeadStart = 250 * time.Millisecond
+	// headStartInterval is how often direct connections to a node get that head start while they keep losing.
+	headStartInterval = 30 * time.Second
+	// verifyTimeout limits the check of an advertised address.
+	verifyTimeout = 3 * time.Second
+	// minTunnelAttempts is how often the client tries to open a tunnel, even with a single seed. A load
+	// balancer sends each attempt to another node.
+	minTunnelAttempts = 3
+)
+
+// Forwarding selects whether a client connects to a node's advertised addresses, or asks the node at a seed
+// address to forward the connection. docs/networking.md has the details.
+type Forwarding uint8
+
+const (
+	// ForwardAuto connects directly if the node responds at its advertised address. It uses forwarding if that
+	// address is unreachable, belongs to something else, or takes 250 ms longer than forwarding does.
+	ForwardAuto Forwarding = iota
+	// ForwardAlways connects only to the seeds.
+	ForwardAlways
+	// ForwardNever connects directly, and does not check what listens at an advertised address.
+	ForwardNever
+)
+
+// WithForwarding selects how the client reaches the nodes. Default: ForwardAuto.
+func WithForwarding(f Forwarding) Option { return func(o *options) { o.forwarding = f } }
+
+// errWrongNode means that an advertised address leads to a node with another NodeID or cluster ID.
+var errWrongNode = errors.New("the address belongs to another node or another cluster")
+
+// dialFunc opens a connection in one particular way. It returns promptly when ctx is done.
+type dialFunc func(ctx context.Context) (net.Conn, error)
+
+// DialContext connects to Target.Addr or Node.HTTP, directly or through a seed; see [Forwarding]. It dials any
+// other address directly, as well as one that several active nodes share. Client.HTTP uses it. Pass it to the
+// clients of other protocols, such as gRPC. The caller must close the connection.
+//
+// A forwarded connection cannot be half-closed. The error is a *net.OpError.
+func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	routes := c.Routes()
+	nodes := routes.nodesAt(addr)
+	if len(nodes) != 1 {
+		return c.dialTCP(ctx, network, addr)
+	}
+	conn, err := c.dialNode(ctx, routes, nodes[0], addr)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Addr: netutil.TCPAddr(addr), Err: err}
+	}
+	return conn, nil
+}
+
+// dialNode connects to addr, which is the address of the node's HTTP API or of its service.
+func (c *Client) dialNode(ctx context.Context, routes *Routes, node *Node, addr string) (net.Conn, error) {
+	direct := func(ctx context.Context) (net.Conn, error) { return c.dialTCP(ctx, "tcp", addr) }
+	if addr == node.HTTP {
+		return c.connect(ctx, routes, node, direct, c.tunnelDialer(routes, node))
+	}
+	conn, err := c.connect(ctx, routes, node, direct, func(ctx context.Context) (net.Conn, error) {
+		path := tunnel.Path + "?service=" + url.QueryEscape(c.opts.service)
+		return c.upgradeInTunnel(ctx, routes, node, path, tunnel.Upgrade)
+	})
+	// A firewall may open the service and hide the API. Without forwarding, the service's address is the only
+	// option, although the client cannot check it.
+	if unreachable, ok := errors.AsType[*unreachableError](err); ok && unreachable.isOnlyUnverified() {
+		if conn, directErr := direct(ctx); directErr == nil {
+			return conn, nil
+		}
+	}
+	return conn, err
+}
+
+// connect opens a connection to a node with one of two functions, according to the forwarding mode.
+func (c *Client) connect(
+	ctx context.Context, routes *Routes, node *Node, direct, forwarded dialFunc,
+) (net.Conn, error) {
+	if !c.beginRequest() {
+		return nil, ErrClosed
+	}
+	defer c.tasks.Done()
+	ctx, cancel := c.dialScope(ctx)
+	defer cancel()
+	switch {
+	case c.opts.forwarding == ForwardAlways:
+		return forwarded(ctx)
+	case !c.verifiesAddresses(routes):
+		return direct(ctx)
+	}
+
+	verified := false
+	verifyAndDial := func(ctx context.Context) (net.Conn, error) {
+		if err := c.verify(ctx, routes, node); err != nil {
+			return nil, err
+		}
+		verified = true
+		return direct(ctx)
+	}
+	headStart := c.headStartFor(node)
+	conn, winner, errs := hedge(ctx, headStart, verifyAndDial, forwarded)
+	c.recordPath(node, winner == 1, headStart)
+	switch {
+	case conn != nil:
+		return conn, nil
+	case errs[1] == nil: // The direct failure was permanent.
+		return nil, errs[0]
+	}
+	return nil, &unreachableError{
+		direct: errs[0], forwarded: errs[1], verified: verified, needsForwarding: !c.reachedDirectly.Load(),
+	}
+}
+
+// dialScope limits a dial to streams.HandshakeTimeout and to the lifetime of the client.
+func (c *Client) dialScope(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
+	stopWatchingClose := context.AfterFunc(c.ctx, cancel)
+	return ctx, func() {
+		stopWatchingClose()
+		cancel()
+	}
+}
+
+// unreachableError means that both a direct and a forwarded connection have failed.
+type unreachableError struct {
+	direct, forwarded error
+	// verified is true if the node responded at its advertised address.
+	verified bool
+	// needsForwarding is true if no node has ever responded at its advertised address.
+	needsForwarding bool
+}
+
+func (e *unreachableError) Error() string {
+	return fmt.Sprintf("%v; forwarding failed too: %v", e.direct, e.forwarded)
+}
+
+// Unwrap omits the error of forwarding if the client does not depend on it. An ErrDenied from a seed would
+// otherwise turn the crash of a node into a permanent failure.
+func (e *unreachableError) Unwrap() []error {
+	if e.needsForwarding {
+		return []error{e.direct, e.forwarded}
+	}
+	return []error{e.direct}
+}
+
+// isOnlyUnverified reports whether the node's API did not respond, and the cluster refuses to forward.
+func (e *unreachableError) isOnlyUnverified() bool {
+	return !e.verified && !errors.Is(e.direct, errWrongNode) && isPermanent(e.forwarded)
+}
+
+// verifiesAddresses reports whether the client checks an advertised address before it uses it.
+func (c *Client) verifiesAddresses(routes *Routes) bool {
+	return c.opts.forwarding == ForwardAuto && routes.canForward
+}
+
+// verify returns an error unless the node responds at its advertised HTTP address. It sends no token, because
+// the address may belong to anything on the client's network.
+func (c *Client) verify(ctx context.Context, routes *Routes, node *Node) error {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	query := url.Values{"cluster": {routes.ClusterID}, "node": {node.ID}}
+	path := tunnel.IdentityPath + "?" + query.Encode()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(node.HTTP, path), nil)
+	if err != nil {
+		return err
+	}
+	req.Close = true
+	resp, err := c.plain.Do(req)
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		return fmt.Errorf("%s: %w", node.HTTP, urlErr.Err)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	var body struct {
+		Match *bool
+		Error struct{ Code string }
+	}
+	_ = json.NewDecoder(io.LimitReader(resp.Body, maxErrorBytes)).Decode(&body) // Another server may send anything.
+	switch {
+	case resp.StatusCode == http.StatusNotFound && body.Error.Code == "not_found" && hasNodeHeaders(resp.Header):
+		// During a rolling upgrade, a node may lack the endpoint.
+	case body.Match == nil:
+		return fmt.Errorf("%s is not the API of %s: GET %s returned %d",
+			node.HTTP, node.ID, tunnel.IdentityPath, resp.StatusCode)
+	case !*body.Match:
+		return fmt.Errorf("%s: %w", node.HTTP, errWrongNode)
+	}
+	c.reachedDirectly.Store(true)
+	return nil
+}
+
+// hasNodeHeaders reports whether a response has the headers that a node sets on every response of its API.
+// Any server can send them, so they only prevent accidents.
+func hasNodeHeaders(header http.Header) bool {
+	return header.Get("X-Content-Type-Options") == "nosniff" &&
+		header.Get("X-Frame-Options") == "DENY" &&
+		header.Get("Referrer-Policy") == "no-referrer" &&
+		header.Get("Content-Security-Policy") == "default-src 'none'; frame-ancestors 'none'"
+}
+
+// dialVerified dials the HTTP address of a node directly, after it has checked the address.
+func (c *Client) dialVerified(ctx context.Context, network, addr string) (net.Conn, error) {
+	routes := c.Routes()
+	if nodes := routes.nodesAt(addr); len(nodes) > 0 && c.verifiesAddresses(routes) {
+		ctx, cancel := c.dialScope(ctx)
+		defer cancel()
+		if err := c.verify(ctx, routes, nodes[0]); err != nil {
+			return nil, err
+		}
+	}
+	return c.dialTCP(ctx, network, addr)
+}
+
+// dialTunneled opens a tunnel to a node that advertises the HTTP address.
+func (c *Client) dialTunneled(ctx context.Context, _, addr string) (net.Conn, error) {
+	routes := c.Routes()
+	nodes := routes.nodesAt(addr)
+	if len(nodes) == 0 {
+		return nil, errors.New("no node has that address any longer")
+	}
+	return c.tunnelDialer(routes, nodes[0])(ctx)
+}
+
+// headStartFor returns the head start of the next direct connection to a node.
+func (c *Client) headStartFor(node *Node) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if since, ok := c.forwardedSince[node.ID]; ok && c.now()-since < headStartInterval {
+		return 0
+	}
+	return directHeadStart
+}
+
+// recordPath records whether a connection to a node was forwarded.
+func (c *Client) recordPath(node *Node, forwarded bool, headStart time.Duration) {
+	c.mu.Lock()
+	_, wasForwarded := c.forwardedSince[node.ID]
+	if !forwarded {
+		delete(c.forwardedSince, node.ID)
+	} else if headStart > 0 {
+		c.forwardedSince[node.ID] = c.now()
+	}
+	c.mu.Unlock()
+	if forwarded && !wasForwarded {
+		c.opts.logger.Info("connecting to a node through a seed", "node", node.ID, "advertised", node.HTTP)
+	}
+}
+
+// tunnelDialer returns a function that opens a tunnel to a node's HTTP API. It starts with the seed that worked
+// last, and tries the next one if a seed fails or is slow.
+func (c *Client) tunnelDialer(routes *Routes, node *Node) dialFunc {
+	return func(ctx context.Context) (net.Conn, error) {
+		if !c.beginRequest() {
+			return nil, ErrClosed
+		}
+		defer c.tasks.Done()
+		ctx, cancel := c.dialScope(ctx)
+		defer cancel()
+		first := int(c.firstSeed.Load())
+		attempts := make([]dialFunc, max(len(c.seeds), minTunnelAttempts))
+		for i := range attempts {
+			seed := c.seeds[(first+i)%len(c.seeds)]
+			attempts[i] = func(ctx context.Context) (net.Conn, error) { return c.openTunnel(ctx, seed, routes, node) }
+		}
+		conn, winner, errs := hedge(ctx, hedgeDelay, attempts...)
+		if conn == nil {
+			c.firstSeed.Store(int64((first + 1) % len(c.seeds)))
+			return nil, errs[max(slices.IndexFunc(errs, isPermanent), 0)]
+		}
+		c.firstSeed.Store(int64((first + winner) % len(c.seeds)))
+		return conn, nil
+	}
+}
+
+// openTunnel asks the node at a seed address for a tunnel.
+func (c *Client) openTunnel(ctx context.Context, seed string, routes *Routes, node *Node) (conn net.Conn, err error) {
+	endpoint := c.url(seed, tunnel.Path+"?node="+url.QueryEscape(node.ID))
+	parsed, err := url.Parse(endpoint)
+	switch {
+	case err != nil:
+	case c.opts.token != "" && !c.opts.insecureToken && !httpauth.IsConfidential(parsed):
+		// The client sends its token through any tunnel, so the connection to the seed must protect it.
+		err = deniedError(errPlaintextToken)
+	default:
+		conn, err = c.upgrade(ctx, c.plain, endpoint, tunnel.Upgrade, routes.ClusterID)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("through %s: %w", seed, err)
+	}
+	return conn, nil
+}
+
+// upgradeInTunnel opens a tunnel to a node, and upgrades that connection to another protocol.
+func (c *Client) upgradeInTunnel(
+	ctx context.Context, routes *Routes, node *Node, path, protocol string,
+) (net.Conn, error) {
+	// Nodes in different containers may advertise the same address, so the shared pool could select another node.
+	dial := c.tunnelDialer(routes, node)
+	api := c.newAPIClient(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }, true)
+	defer api.CloseIdleConnections()
+	conn, err := c.upgrade(ctx, api, c.url(node.HTTP, path), protocol, routes.ClusterID)
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		return nil, urlErr.Err
+	}
+	return conn, err
+}
+
+// hedge returns the first connection that one of the attempts opens, and the index of that attempt. It starts
+// them in order, each when the previous one has failed or has taken longer than delay. After a permanent error it
+// starts no further attempt. If all fail, the index is -1, and errs has the error of each attempt that started.
+func hedge(ctx context.Context, delay time.Duration, attempts ...dialFunc) (_ net.Conn, winner int, errs []error) {
+	ctx, cancelAll := context.WithCancel(ctx)
+	defer cancelAll()
+	starting, stopStarting := context.WithCancel(ctx)
+	defer stopStarting()
+	conns := make([]net.Conn, len(attempts))
+	errs = make([]error, len(attempts))
+	var running sync.WaitGroup
+	for i, attempt := range attempts {
+		headStart, startNext := context.WithTimeout(starting, delay)
+		running.Go(func() {
+			defer startNext()
+			conns[i], errs[i] = attempt(ctx)
+			if errs[i] == nil {
+				cancelAll()
+			} else if isPermanent(errs[i]) {
+				stopStarting()
+			}
+		})
+		<-headStart.Done()
+		if starting.Err() != nil {
+			break
+		}
+	}
+	running.Wait()
+	winner = slices.IndexFunc(conns, func(conn net.Conn) bool { return conn != nil })
+	if winner < 0 {
+		return nil, winner, errs
+	}
+	for _, conn := range conns[winner+1:] {
+		if conn != nil {
+			_ = conn.Close()
+		}
+	}
+	return conns[winner], winner, nil
+}

@@ -1,0 +1,63 @@
+package client
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// goldenTopology returns the server's golden response for GET /cluster.
+func goldenTopology(t testing.TB) []byte {
+	t.Helper()
+	b, err := os.ReadFile("../topology/testdata/cluster.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func TestParseRoutes_AcceptsServerResponse(t *testing.T) {
+	t.Parallel()
+	routes, err := parseRoutes(goldenTopology(t), "kv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(routes.Partitions) != 6 || len(routes.Nodes) != 4 || routes.Partitions[0].Primary.ID != "node-1" ||
+		routes.Partitions[0].Primary.Addr != "127.0.0.1:7000" {
+		t.Errorf("got %+v, want 6 partitions, 4 nodes and node-1 as the first primary", routes)
+	}
+	for i := range routes.Partitions {
+		for _, r := range routes.Partitions[i].Replicas {
+			if !r.Active || r == routes.Partitions[i].Primary {
+				t.Errorf("%s: got replica %+v, want an active node other than the primary",
+					routes.Partitions[i].ID, r)
+			}
+		}
+	}
+}
+
+// A client that guessed how to route could send a write to the wrong partition.
+func TestNewRoutes_RejectsUnsupportedTopology(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*topology.Document){
+		"unknown hash":       func(d *topology.Document) { d.HashConfig.Algorithm = "crc32" },
+		"no hash":            func(d *topology.Document) { d.HashConfig.Algorithm = "" },
+		"unknown encoding":   func(d *topology.Document) { d.HashConfig.Encoding = "little_endian" },
+		"nonzero seed":       func(d *topology.Document) { d.HashConfig.Seed = 7 },
+		"unknown ID format":  func(d *topology.Document) { d.HashConfig.Format = "shard-%d" },
+		"too few partitions": func(d *topology.Document) { d.HashConfig.Modulo = 7 },
+		"no partitions":      func(d *topology.Document) { d.HashConfig.Modulo = 0 },
+		"no cluster":         func(d *topology.Document) { d.Cluster.ID = "" },
+	} {
+		var d topology.Document
+		if err := json.Unmarshal(goldenTopology(t), &d); err != nil {
+			t.Fatal(err)
+		}
+		change(&d)
+		if routes, err := newRoutes(&d, ""); err == nil {
+			t.Errorf("%s: got %+v, want an error", name, routes)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// backupNode is a fake node with two metadata keys and two chunks. It records all writes.
+type backupNode struct {
+	addr   string
+	mu     sync.Mutex
+	writes []string
+}
+
+func startBackupNode(t *testing.T) *backupNode {
+	t.Helper()
+	n := &backupNode{}
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		key := r.URL.Query().Get("key")
+		response := "{}"
+		switch {
+		case r.URL.Path == "/archive/export" && bytes.Contains(body, []byte("second")):
+			response = `{"store":"fake","data":"two"}`
+		case r.URL.Path == "/archive/export":
+			response = `{"store":"fake","data":"one","next":"fake/second"}`
+		case r.Method == http.MethodPost:
+			var chunk struct{ Store, Data json.RawMessage }
+			_ = json.Unmarshal(body, &chunk) // Other requests leave the chunk empty.
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
+		case r.URL.Path == "/data" && key == "":
+			response = `{"keys":[{"key":"flag"},{"key":"replica/tables"}]}`
+		}
+		respondWith(http.StatusOK, "application/json", response)(w, r)
+	}
+	n.addr = startFakeNode(t, map[string]http.HandlerFunc{
+		"/settings": serve, "/data": serve, "/archive": serve, "/archive/export": serve,
+	})
+	return n
+}
+
+func (n *backupNode) wantWrites(t *testing.T, want ...string) {
+	t.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Equal(n.writes, want) {
+		t.Errorf("got the writes %q, want %q", n.writes, want)
+	}
+	n.writes = nil
+}
+
+func (n *backupNode) restore(t *testing.T, content string, flags ...string) (code int, stderr string) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	code, _, stderr = runCLI(t.Context(), append([]string{"restore", file, "--addr", n.addr}, flags...)...)
+	return code, stderr
+}
+
+func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
+	if code != exitOK {
+		t.Fatalf("backup: exit %d, %s", code, stderr)
+	}
+	for content, writes := range map[string][]string{
+		strings.Replace(backup, `"two"`, `"too"`, 1): nil,
+
+		backup: {"/settings ", "/data flag", `/archive "fake""one"`, `/archive "fake""two"`},
+	} {
+		if code, stderr := n.restore(t, content); (code == exitOK) != (writes != nil) {
+			t.Errorf("restore from a file: exit %d, %s", code, stderr)
+		}
+		n.wantWrites(t, writes...)
+
+		command := restoreCmd{File: "-"}
+		command.Addr.base = &url.URL{Scheme: "http", Host: n.addr}
+		err := command.Run(&env{now: fixedNow, ctx: t.Context(), stdin: strings.NewReader(content), stdout: io.Discard})
+		if (err == nil) != (writes != nil) {
+			t.Errorf("restore from standard input: got error %v", err)
+		}
+		n.wantWrites(t, writes...)
+	}
+}
+
+func TestRestore_NeedsFlagForLegacyFile(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	const file = `{"cluster_id":"c","data":{"replica/restored":"MQ=="},"pieces":true}
+{"store":"replica.core","data":{"seq":1}}`
+	_, stderr := n.restore(t, file)
+	wantContains(t, "the error", stderr, "--legacy")
+	n.wantWrites(t)
+	if code, stderr := n.restore(t, file, "--legacy"); code != exitOK {
+		t.Errorf("exit %d, %s", code, stderr)
+	}
+	n.wantWrites(t, `/archive "replica"{"check":{"legacy":{"seq":1}}}`,
+		"/settings ", `/archive "replica"{"legacy":{"seq":1}}`)
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
+)
+
+// startBalancer starts a proxy in front of a node. intercept returns true if it has handled the request instead.
+func startBalancer(t *testing.T, node string, intercept func(http.ResponseWriter, *http.Request) bool) string {
+	t.Helper()
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !intercept(w, r) {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func TestBackup_WorksThroughBalancerWithDeadNode(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	_, want, _ := runCLI(t.Context(), "backup", "--addr", n.addr)
+	var requests atomic.Int64
+	n.addr = startBalancer(t, n.addr, func(_ http.ResponseWriter, r *http.Request) bool {
+		if requests.Add(1)%2 == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		if r.URL.Path != "/cluster" && r.Header.Get(streams.ClusterHeader) == "" {
+			t.Errorf("%s does not name the cluster", r.URL.Path)
+		}
+		return false
+	})
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
+	if code != 0 || backup != want {
+		t.Fatalf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
+	}
+	if code, stderr := n.restore(t, backup); code != 0 {
+		t.Errorf("restore exited with %d: %s", code, stderr)
+	}
+}
+
+func TestBackup_IgnoresValueFromStaleNode(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	_, want, _ := runCLI(t.Context(), "backup", "--addr", n.addr)
+	var reads atomic.Int64
+	addr := startBalancer(t, n.addr, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Get("key") != "flag" {
+			return false
+		}
+		switch reads.Add(1) {
+		case 1:
+			respondWith(http.StatusNotFound, "application/json", `{"error":{"code":"not_found"}}`)(w, r)
+		case 2:
+			w.Header().Set("ETag", `"7"`)
+			respondWith(http.StatusOK, "text/plain", "another version")(w, r)
+		default:
+			return false
+		}
+		return true
+	})
+	if code, backup, stderr := runCLI(t.Context(), "backup", "--addr", addr); code != 0 || backup != want {
+		t.Errorf("backup exited with %d and %q, and printed %q, want %q", code, stderr, backup, want)
+	}
+}

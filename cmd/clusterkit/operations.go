@@ -1,0 +1,242 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// pollInterval is how often a waiting command checks the progress of its operation.
+	pollInterval = 500 * time.Millisecond
+	// pollFailureTimeout is how long polling may keep failing before the command fails.
+	// It is long enough for the polled node to restart.
+	pollFailureTimeout = 30 * time.Second
+)
+
+// operationFlags are the flags shared by commands that change the cluster.
+type operationFlags struct {
+	apiClient
+	outputFlags
+}
+
+// escapePath escapes each segment and joins the segments into a URL path.
+func escapePath(segments ...string) string {
+	for i, segment := range segments {
+		segments[i] = url.PathEscape(segment)
+	}
+	return strings.Join(segments, "/")
+}
+
+// operationResult is the response to a successful operation.
+type operationResult struct {
+	Version uint64 `json:"version"` // the node's topology version after the operation
+}
+
+// runOperation posts body to path, calls each wait function in order, and prints the result.
+func (c *operationFlags) runOperation(e *env, path string, body any, waits ...func() error) error {
+	var result operationResult
+	if err := c.post(e.ctx, path, body, &result); err != nil {
+		return err
+	}
+	for _, wait := range waits {
+		if err := wait(); err != nil {
+			return err
+		}
+	}
+	return c.printResult(e, result)
+}
+
+func (c *operationFlags) printResult(e *env, result operationResult) error {
+	if c.wantsJSON() {
+		return printJSON(e.stdout, result)
+	}
+	safePrintf(e.stdout, "Done (topology version %d).\n", result.Version)
+	return nil
+}
+
+// waitFlags are the flags of commands that can wait for their operation to complete.
+type waitFlags struct {
+	Wait    bool          `help:"Wait for the operation to complete, and report its progress."`
+	Timeout time.Duration `placeholder:"10m" help:"Stop waiting after this long and exit with status 1. The operation is not canceled. Default: no timeout."`
+}
+
+// progressFunc describes the work that remains. It returns "" once the operation is complete.
+type progressFunc func(context.Context) (string, error)
+
+// waitUntilDone polls progress until the operation is complete, and prints each new description
+// to standard error. It tolerates errors for pollFailureTimeout. Without --wait it does nothing.
+func (w waitFlags) waitUntilDone(e *env, progress progressFunc) error {
+	if !w.Wait {
+		return nil
+	}
+	ctx := e.ctx
+	if w.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, w.Timeout)
+		defer cancel()
+	}
+	lastMessage := ""
+	lastSuccess := e.now()
+	for {
+		message, err := progress(ctx)
+		switch {
+		case err == nil && message == "":
+			return nil
+		case err == nil:
+			lastSuccess = e.now()
+		case e.now().Sub(lastSuccess) > pollFailureTimeout:
+			return err
+		default:
+			message = err.Error()
+		}
+		if message != lastMessage && ctx.Err() == nil {
+			safePrintf(e.stderr, "%s  %s\n", e.now().Format(time.TimeOnly), message)
+			lastMessage = message
+		}
+		if !wakeup.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("stopped waiting (%w): an operation that has started continues", ctx.Err())
+		}
+	}
+}
+
+// retryOnConflict calls request. With --wait, it retries for as long as the node responds with
+// a conflict, which means that the cluster's current state does not allow the operation.
+func (w waitFlags) retryOnConflict(e *env, request func(context.Context) error) error {
+	err := request(e.ctx)
+	if !hasErrorCode(err, "conflict") || !w.Wait {
+		return err
+	}
+	return w.waitUntilDone(e, func(ctx context.Context) (string, error) {
+		err := request(ctx)
+		if hasErrorCode(err, "conflict") {
+			return err.Error(), nil
+		}
+		return "", err
+	})
+}
+
+// nodeCmd implements cordon and uncordon, whose only argument is a node ID.
+// The name of the command is also the last segment of its API path.
+type nodeCmd struct {
+	operationFlags
+	Node string `arg:"" help:"Node ID, such as node-3."`
+}
+
+// Run posts the selected operation for the node.
+func (c *nodeCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("nodes", c.Node, e.command), nil)
+}
+
+// drainCmd implements drain and leave, which both move all replicas off a node.
+type drainCmd struct {
+	nodeCmd
+	waitFlags
+}
+
+// Run starts the drain and, with --wait, waits for it to complete.
+func (c *drainCmd) Run(e *env) error {
+	return c.runOperation(e, escapePath("nodes", c.Node, e.command), nil, func() error {
+		return c.waitUntilDone(e, c.drainProgress(c.Node, e.command == "leave"))
+	})
+}
+
+// drainProgress returns a function that reports how many replicas the node still holds.
+// If the node is leaving, the operation is complete only once the node is no longer a member.
+func (c *operationFlags) drainProgress(node string, leaving bool) progressFunc {
+	lastReplicaCount := -1 // unknown until the first response
+	return func(ctx context.Context) (string, error) {
+		var drain struct {
+			Primaries int  `json:"primaries_left"`
+			Replicas  int  `json:"replicas_left"`
+			Done      bool `json:"done"`
+		}
+		err := c.get(ctx, escapePath("nodes", node, "drain"), nil, &drain)
+		if leaving && err != nil {
+			removed := hasErrorCode(err, "not_found")
+			// If --addr is the leaving node itself, it stops responding once it has left.
+			exited := !isAPIError(err) && lastReplicaCount == 0
+			if removed || exited {
+				return "", nil
+			}
+		}
+		if err != nil || (drain.Done && !leaving) {
+			return "", err
+		}
+		lastReplicaCount = drain.Replicas
+		return fmt.Sprintf("%s has %d replicas, %d of them primaries", node, drain.Replicas, drain.Primaries), nil
+	}
+}
+
+// replaceCmd replaces one node with another.
+type replaceCmd struct {
+	operationFlags
+	Old     string        `arg:"" help:"ID of the node to replace."`
+	New     string        `arg:"" help:"ID of the new node. Start it with JoinAddr, before or after you run this command."`
+	Timeout time.Duration `placeholder:"1h" help:"Stop waiting after this long and exit with status 1. Default: no timeout."`
+}
+
+// Run waits until the new node is active, and then makes the old node leave.
+func (c *replaceCmd) Run(e *env) error {
+	w := waitFlags{Wait: true, Timeout: c.Timeout}
+	err := w.waitUntilDone(e, func(ctx context.Context) (string, error) {
+		var node statusNode
+		err := c.get(ctx, escapePath("nodes", c.New), nil, &node)
+		if hasErrorCode(err, "not_found") {
+			return c.New + " has not joined yet", nil
+		}
+		if err != nil || node.Status == topology.NodeActive.String() {
+			return "", err
+		}
+		return c.New + " is " + node.Status, nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.runOperation(e, escapePath("nodes", c.Old, "leave"), nil, func() error {
+		return w.waitUntilDone(e, c.drainProgress(c.Old, true))
+	})
+}
+
+// restartCmd prepares a node for a restart, if the cluster can tolerate one.
+type restartCmd struct {
+	operationFlags
+	waitFlags
+	Node string        `arg:"" optional:"" help:"Node ID. Default: the node at --addr."`
+	TTL  time.Duration `name:"ttl" default:"2m" help:"How long the node may be down before its replicas are reassigned. 0s cancels a prepared restart."`
+}
+
+// Help implements kong.HelpProvider.
+func (*restartCmd) Help() string {
+	return "This command does not restart the process. Exit status 0 means that you can restart it now: " +
+		"the node has handed over its primary roles, and the cluster rejects other restarts that would be " +
+		"unsafe at the same time. Otherwise the command prints the reason and exits with status 1. " +
+		"With --wait, it retries until the restart is safe."
+}
+
+// Run announces the restart of the node to the cluster.
+func (c *restartCmd) Run(e *env) error {
+	if c.Node == "" {
+		var health struct {
+			NodeID string `json:"node_id"`
+		}
+		if err := c.get(e.ctx, "health", nil, &health); err != nil {
+			return err
+		}
+		c.Node = health.NodeID
+	}
+	var result operationResult
+	err := c.retryOnConflict(e, func(ctx context.Context) error {
+		body := map[string]string{"ttl": c.TTL.String()}
+		return c.post(ctx, escapePath("nodes", c.Node, "restart-intent"), body, &result)
+	})
+	if err != nil {
+		return err
+	}
+	return c.printResult(e, result)
+}

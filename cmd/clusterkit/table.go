@@ -1,0 +1,300 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// tableTimeout limits one request to a table. It is longer than the node's write timeout, so that the node's
+	// own error arrives first.
+	tableTimeout = 35 * time.Second
+	// scanPageKeys is the largest page that a node returns.
+	scanPageKeys = 1000
+	// deletePageKeys is small enough for several progress reports per second.
+	deletePageKeys = 4096
+)
+
+// tableCmd groups the commands for the tables of package replica.
+type tableCmd struct {
+	List   tableListCmd   `cmd:"" help:"List the tables with their size, request rate and latency."`
+	Get    tableGetCmd    `cmd:"" help:"Print the value of a key."`
+	Put    tablePutCmd    `cmd:"" help:"Write the value of a key."`
+	Delete tableDeleteCmd `cmd:"" help:"Delete a key, or all keys with a prefix."`
+	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
+	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
+	Top    tableTopCmd    `cmd:"" help:"Show the busiest tables, nodes and partitions, and keep refreshing."`
+}
+
+// tableClient is a client of one table's keys on a node's HTTP API. The commands that access data embed it.
+type tableClient struct {
+	apiClient
+	outputFlags
+	Table string `arg:"" help:"Name of the table."`
+}
+
+// keysURL returns the URL of the table's keys.
+func (c *tableClient) keysURL(query url.Values) *url.URL {
+	// Escaping the dots keeps a table named ".." from being a path operation.
+	name := strings.ReplaceAll(url.PathEscape(c.Table), ".", "%2E")
+	u := c.Addr.base.JoinPath("tables", name, "keys") //#nosec G125 -- the name is escaped
+	u.RawQuery = query.Encode()
+	return u
+}
+
+// call sends one request, and decodes the response into result unless that is nil. It returns the type of the
+// table's values if the node has reported it, even after an error.
+func (c *tableClient) call(
+	ctx context.Context, method string, query url.Values, body []byte, header http.Header, result any,
+) (valueType, error) {
+	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
+	defer cancel()
+	api := c.apiClient
+	api.headerTimeout = tableTimeout
+	resp, err := api.send(ctx, method, c.keysURL(query), bytes.NewReader(body), header)
+	if apiErr, ok := errors.AsType[*apiError](err); ok {
+		return valueTypeOf(apiErr.header), err
+	}
+	if err != nil {
+		return "", err
+	}
+	if valueTypeOf(resp.Header) == "" {
+		_ = resp.Body.Close() // the body is of no use
+		return "", c.notAPIError(resp.Request.URL, "no Value-Type header")
+	}
+	if result == nil {
+		return valueTypeOf(resp.Header), resp.Body.Close()
+	}
+	return valueTypeOf(resp.Header), c.decodeResponse(resp, result)
+}
+
+// getEntry reads one key. It returns a nil entry if the table exists but the key does not.
+func (c *tableClient) getEntry(ctx context.Context, key string) (*tableEntry, valueType, error) {
+	var entry tableEntry
+	kind, err := c.call(ctx, http.MethodGet, url.Values{"key": {key}, "entry": {"true"}}, nil, nil, &entry)
+	if kind != "" && hasErrorCode(err, "not_found") {
+		return nil, kind, nil
+	}
+	if err != nil {
+		return nil, kind, err
+	}
+	return &entry, kind, nil
+}
+
+// explainWriteError adds a warning to an error after which a write may have taken effect.
+func explainWriteError(err error) error {
+	unreachable, ok := errors.AsType[*unreachableError](err)
+	if hasErrorCode(err, "unknown_outcome") || (ok && unreachable.mayHaveArrived()) {
+		return fmt.Errorf("%w\nThe write may or may not have taken effect: read the key to find out", err)
+	}
+	return err
+}
+
+// tableGetCmd prints one value.
+type tableGetCmd struct {
+	tableClient
+	Name string `arg:"" name:"key" help:"Key to read."`
+	Raw  bool   `help:"Print the exact bytes of a string or []byte value, for a file or a pipe."`
+}
+
+// Help implements kong.HelpProvider.
+func (*tableGetCmd) Help() string {
+	return "A string is printed as text, binary data as a hex dump, and any other value as JSON, whatever its " +
+		"codec. With -o json, the output also has the revision and the TTL. The exit status is 1 if the key does " +
+		"not exist."
+}
+
+// Validate implements kong.Validatable.
+func (c *tableGetCmd) Validate() error {
+	if c.Raw && c.wantsJSON() {
+		return errors.New("--raw and -o json conflict: use one of them")
+	}
+	return nil
+}
+
+// Run prints the value.
+func (c *tableGetCmd) Run(e *env) error {
+	entry, kind, err := c.getEntry(e.ctx, c.Name)
+	switch {
+	case err != nil:
+		return err
+	case entry == nil:
+		return fmt.Errorf("table %q has no key %q", c.Table, c.Name)
+	case c.wantsJSON():
+		return printJSON(e.stdout, entry)
+	case c.Raw && !isTerminal(e.stdout): // A terminal would interpret the escape sequences in a value.
+		return entry.writeRaw(e.stdout, kind)
+	}
+	return entry.printValue(e.stdout, kind)
+}
+
+// tableScanCmd prints the entries of a table.
+type tableScanCmd struct {
+	tableClient
+	Prefix   string `help:"Print only the keys with this prefix."`
+	Limit    uint   `placeholder:"N" help:"Stop after N keys. Default: no limit."`
+	KeysOnly bool   `help:"Do not fetch the values."`
+}
+
+// Help implements kong.HelpProvider.
+func (*tableScanCmd) Help() string {
+	return "Each line has a key, a tab and the value. With -o json, each line is a JSON object. A scan is not a " +
+		"snapshot: a key that exists during the whole scan appears exactly once."
+}
+
+// Run prints one page after another.
+func (c *tableScanCmd) Run(e *env) error {
+	progress := e.startProgress()
+	defer progress.clear()
+	query := url.Values{"prefix": {c.Prefix}}
+	if c.KeysOnly {
+		query.Set("keys_only", "true")
+	}
+	var printed uint
+	for {
+		pageKeys := uint(scanPageKeys)
+		if c.Limit > 0 {
+			pageKeys = min(pageKeys, c.Limit-printed)
+		}
+		query.Set("limit", fmt.Sprint(pageKeys))
+		var page struct {
+			Entries []tableEntry `json:"entries"`
+			Cursor  string       `json:"cursor"`
+		}
+		kind, err := c.call(e.ctx, http.MethodGet, query, nil, nil, &page)
+		if err != nil {
+			return err
+		}
+		if err := c.printPage(e, page.Entries, kind); err != nil {
+			return err
+		}
+		printed += uint(len(page.Entries))
+		if page.Cursor == "" || (c.Limit > 0 && printed >= c.Limit) {
+			return nil
+		}
+		if !isTerminal(e.stdout) { // Otherwise the entries show the progress.
+			progress.update("scanned %s", formatKeyCount(int(printed))) //#nosec G115 -- far below 2^63
+		}
+		query.Set("cursor", page.Cursor)
+	}
+}
+
+func (c *tableScanCmd) printPage(e *env, entries []tableEntry, kind valueType) error {
+	var out bytes.Buffer
+	for _, entry := range entries {
+		switch {
+		case c.wantsJSON():
+			if err := printJSONLine(&out, entry); err != nil {
+				return err
+			}
+		case c.KeysOnly:
+			safePrintf(&out, "%s\n", entry.formatKey())
+		default:
+			safePrintf(&out, "%s\t%s\n", entry.formatKey(), entry.formatValue(kind))
+		}
+	}
+	_, err := out.WriteTo(e.stdout)
+	return err
+}
+
+// tableDeleteCmd deletes one key or many.
+type tableDeleteCmd struct {
+	tableClient
+	Name       string `arg:"" name:"key" optional:"" help:"Key to delete."`
+	Prefix     string `help:"Delete all keys with this prefix."`
+	All        bool   `help:"Delete all keys of the table."`
+	IfRevision uint64 `placeholder:"REVISION" help:"Delete the key only if it has this revision."`
+}
+
+// Help implements kong.HelpProvider.
+func (*tableDeleteCmd) Help() string {
+	return "Deleting a key that does not exist is not an error. Deleting many keys is not atomic: a key that is " +
+		`written during the command may remain. To preview the keys, run "clusterkit table scan --keys-only".`
+}
+
+// Validate implements kong.Validatable. An empty key or prefix is refused, so that an unset shell variable
+// cannot clear a table.
+func (c *tableDeleteCmd) Validate() error {
+	selectors := 0
+	for _, given := range []bool{c.Name != "", c.Prefix != "", c.All} {
+		if given {
+			selectors++
+		}
+	}
+	if selectors != 1 {
+		return errors.New("give exactly one of a key, a --prefix that is not empty, and --all")
+	}
+	if c.IfRevision != 0 && c.Name == "" {
+		return errors.New("--if-revision applies to one key: remove --prefix and --all")
+	}
+	return nil
+}
+
+// Run deletes the keys.
+func (c *tableDeleteCmd) Run(e *env) error {
+	if c.Name == "" {
+		return c.deleteMany(e)
+	}
+	header := http.Header{}
+	if c.IfRevision != 0 {
+		header.Set("If-Match", entityTag(c.IfRevision))
+	}
+	if _, err := c.call(e.ctx, http.MethodDelete, url.Values{"key": {c.Name}}, nil, header, nil); err != nil {
+		return explainWriteError(err)
+	}
+	if c.wantsJSON() {
+		return printJSON(e.stdout, map[string]string{"table": c.Table, "key": c.Name})
+	}
+	safePrintf(e.stdout, "Deleted %q.\n", c.Name)
+	return nil
+}
+
+func (c *tableDeleteCmd) deleteMany(e *env) error {
+	deleted, err := c.deletePages(e)
+	if err != nil {
+		return fmt.Errorf("%w\nDeleted at least %s before that. It is safe to repeat the command",
+			err, formatKeyCount(deleted))
+	}
+	if c.wantsJSON() {
+		return printJSON(e.stdout, map[string]any{"table": c.Table, "prefix": c.Prefix, "deleted": deleted})
+	}
+	safePrintf(e.stdout, "Deleted %s.\n", formatKeyCount(deleted))
+	return nil
+}
+
+// deletePages deletes one page after another, and returns the number of keys that are known to be deleted.
+func (c *tableDeleteCmd) deletePages(e *env) (deleted int, err error) {
+	progress := e.startProgress()
+	defer progress.clear()
+	query := url.Values{"limit": {strconv.Itoa(deletePageKeys)}}
+	if c.All {
+		query.Set("all", "true")
+	} else {
+		query.Set("prefix", c.Prefix)
+	}
+	for {
+		var page struct {
+			Deleted int    `json:"deleted"`
+			Cursor  string `json:"cursor"`
+		}
+		if _, err := c.call(e.ctx, http.MethodDelete, query, nil, nil, &page); err != nil {
+			return deleted, err
+		}
+		deleted += page.Deleted
+		if page.Cursor == "" {
+			return deleted, nil
+		}
+		progress.update("deleted %s", formatKeyCount(deleted))
+		query.Set("cursor", page.Cursor)
+	}
+}
+
+// entityTag returns the ETag of a revision.
+func entityTag(revision uint64) string { return fmt.Sprintf(`"%d"`, revision) }

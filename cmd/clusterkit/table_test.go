@@ -1,0 +1,291 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+type testUser struct {
+	Name   string  `json:"name"`
+	Visits uint64  `json:"visits"`
+	Score  float64 `json:"score,omitempty"`
+	Hash   string  `json:"-" cbor:"hash"`
+}
+
+// tableNode is a real node with a table of each kind of value.
+type tableNode struct {
+	t     *testing.T
+	ctx   context.Context
+	addr  string
+	users *replica.Table[testUser]
+	notes *replica.Table[string]
+	files *replica.Table[[]byte]
+}
+
+func startTableNode(t *testing.T) *tableNode {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	n := &tableNode{t: t, ctx: ctx}
+	options := clusterkit.Options{NodeID: "node-1", Config: &clusterkit.Config{PartitionCount: 4, ReplicationFactor: 1}}
+	ck := startNode(t, options, func(ck *clusterkit.ClusterKit) {
+		tableOptions := replica.Options{Timeout: 30 * time.Second}
+		n.users = replica.New[testUser](ck, "users", tableOptions)
+		n.notes = replica.New[string](ck, "team/notes.v1", tableOptions)
+		n.files = replica.New[[]byte](ck, "files", tableOptions)
+	})
+	n.addr = ck.Snapshot().Node("node-1").IP
+	n.must(ck.WaitReady(ctx))
+	return n
+}
+
+func (n *tableNode) must(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// run runs "clusterkit table" with the arguments in line, and checks its exit code and a part of its output.
+func (n *tableNode) run(wantCode int, want, line string) (stdout string) {
+	n.t.Helper()
+	args := slices.Concat([]string{"table"}, strings.Fields(line), []string{"--addr", n.addr})
+	code, stdout, stderr := runCLI(n.ctx, args...)
+	if code != wantCode || !strings.Contains(stdout+stderr, want) {
+		n.t.Errorf("%s: got exit %d and %.500q, want exit %d and %q", line, code, stdout+stderr, wantCode, want)
+	}
+	if strings.ContainsAny(stdout+stderr, "\x1b\u009b") && !strings.Contains(line, "--raw") {
+		n.t.Errorf("%s: the output has an escape sequence: %q", line, stdout+stderr)
+	}
+	return stdout
+}
+
+func TestTable_CommandsOnRealNode(t *testing.T) {
+	t.Parallel()
+	n := startTableNode(t)
+	checkPut(n)
+	checkValueTypes(n)
+	checkScanAndDelete(n)
+	checkWatch(n)
+}
+
+func checkPut(n *tableNode) {
+	n.run(exitOK, `Stored "ann"`, `put users ann {"name":"Ann","visits":18446744073709551615} --ttl 1h`)
+	n.run(exitFailed, "unknown field", `put users new {"nmae":"Ann"}`)
+	n.run(exitFailed, "cannot unmarshal", `put users new {"name":7}`)
+	n.run(exitFailed, "needs a JSON value", `put users new Ann`)
+	n.run(exitFailed, `has no key "new"`, "get users new")
+	n.run(exitFailed, "does not declare", "get nothing ann")
+	n.run(exitFailed, "omits .visits", `put users ann {"name":"Anne"}`)
+	n.run(exitFailed, "omits .name, .visits", `put users ann null`)
+	n.run(exitFailed, "exists", `put users ann {} --if-absent`)
+	n.run(exitFailed, "does not have revision 1", `put users ann {} --replace --if-revision 1`)
+	n.run(exitUsage, "give the value", `put users ann`)
+	n.run(exitOK, `"visits": 18446744073709551615`, "get users ann")
+	n.run(exitOK, "", `put users ann {"name":"Anne"} --replace`)
+	n.run(exitOK, "", `put users ann {"name":"Annie"}`) // Zero visits are no data.
+	var entry tableEntry
+	n.must(json.Unmarshal([]byte(n.run(exitOK, "Annie", "get users ann -o json")), &entry))
+	if entry.TTL == "" {
+		n.t.Error("put has removed the TTL")
+	}
+	n.run(exitFailed, "does not match", "delete users ann --if-revision 1")
+	n.run(exitOK, "Deleted", fmt.Sprint("delete users ann --if-revision ", entry.Revision))
+
+	n.must(n.users.Set(n.ctx, "bob", testUser{Name: "Bob", Hash: "secret"}))
+	n.run(exitFailed, "would erase data", `put users bob {"name":"Rob"} --replace`)
+	n.must(n.users.Set(n.ctx, "nan", testUser{Score: math.NaN()}))
+	n.run(exitOK, `"score": NaN`, "get users nan")
+}
+
+func checkValueTypes(n *tableNode) {
+	n.run(exitOK, "", "put team/notes.v1 a/../b 123")
+	if got, err := n.notes.Get(n.ctx, "a/../b"); got != "123" {
+		n.t.Errorf("got %q, %v, want the text 123", got, err)
+	}
+	n.must(n.notes.Set(n.ctx, "b\x1b\xff", "\x1b[31m\u009bred\n\xfe"))
+	n.run(exitOK, "a/../b\t123\n"+`"b\x1b\xff"`+"\t"+`"\x1b[31m\u009bred\n\xfe"`+"\n", "scan team/notes.v1")
+	n.run(exitOK, "key_base64", "scan team/notes.v1 -o json")
+	n.run(exitOK, `\x1b[31m`, "get team/notes.v1 b\x1b\xff")
+
+	code, _, stderr := runCLI(n.ctx, "table", "put", "files", "empty", "", "--addr", n.addr)
+	if code != exitOK {
+		n.t.Errorf("put of an empty value: got exit %d, %s", code, stderr)
+	}
+	n.run(exitOK, "empty\t\"\"\n", "scan files")
+	n.run(exitOK, "", "delete files empty")
+
+	const binary = "\x00\x1b\xff\n"
+	file := filepath.Join(n.t.TempDir(), "value")
+	n.must(os.WriteFile(file, []byte(binary), 0o600))
+	n.run(exitFailed, "not UTF-8", "put team/notes.v1 c --file "+file)
+	n.run(exitOK, "", "put files logo --file "+file)
+	n.run(exitOK, "00 1b ff 0a", "get files logo")
+	n.run(exitOK, "logo\t0x001bff0a\n", "scan files")
+	if got := n.run(exitOK, "", "get files logo --raw"); got != binary {
+		n.t.Errorf("got the raw value %q, want %q", got, binary)
+	}
+}
+
+func checkScanAndDelete(n *tableNode) {
+	const keys = deletePageKeys + 1
+	values := make(map[string][]byte)
+	for i := range keys {
+		values[fmt.Sprintf("many/%05d", i)] = []byte("text")
+	}
+	n.must(n.files.SetMany(n.ctx, values))
+	listed := n.run(exitOK, "", "scan files --prefix many/ --keys-only")
+	if got := strings.Fields(listed); !slices.Equal(got, sortedKeys(values)) {
+		n.t.Errorf("got %d keys, want all %d in order", len(got), keys)
+	}
+	if got := strings.Count(n.run(exitOK, "", "scan files --limit 1001 -o json"), "\n"); got != 1001 {
+		n.t.Errorf("got %d lines, want 1001", got)
+	}
+	n.run(exitUsage, "exactly one", "delete files --prefix=")
+	n.run(exitUsage, "exactly one", "delete files logo --all")
+	n.run(exitOK, "Deleted 4,097 keys.", "delete files --prefix many/")
+	n.run(exitOK, `"deleted": 1,`, "delete files --all -o json")
+}
+
+// lineWriter passes each write to a function.
+type lineWriter func(string)
+
+func (w lineWriter) Write(p []byte) (int, error) {
+	w(string(p))
+	return len(p), nil
+}
+
+func checkWatch(n *tableNode) {
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
+	var lines []string
+	stdout := lineWriter(func(line string) {
+		lines = append(lines, strings.Join(strings.Fields(line)[1:], " "))
+		switch len(lines) {
+		case 2:
+			n.must(n.notes.Delete(ctx, "a/../b"))
+		case 3:
+			cancel()
+		}
+	})
+	var stderr bytes.Buffer
+	code := run(ctx, []string{"table", "watch", "team/notes.v1", "--prefix", "a", "--addr", n.addr}, stdout, &stderr)
+	if want := []string{"put a/../b 123", "synced", "delete a/../b"}; code != exitOK || !slices.Equal(lines, want) {
+		n.t.Errorf("watch: got exit %d, %q and %q, want %q", code, lines, &stderr, want)
+	}
+}
+
+// startFakeTable returns the address of a fake node that serves the keys of the table "t".
+func startFakeTable(t *testing.T, serve http.HandlerFunc) string {
+	return startFakeNode(t, map[string]http.HandlerFunc{"/tables/t/keys": serve})
+}
+
+func TestTableWatch_ResumesAndEndsOnPermanentErrors(t *testing.T) {
+	t.Parallel()
+	addr := startFakeTable(t, func(w http.ResponseWriter, r *http.Request) {
+		events := "event: resync\ndata: {}\nid:\n\nevent: put\ndata: {\"key\":\"old\",\"revision\":\"1\"}\n\n" +
+			"event: synced\ndata: {}\nid: first\n\n"
+		if r.Header.Get("Last-Event-ID") == "first" {
+			events = "event: expire\ndata: {\"key\":\"old\",\"revision\":\"2\"}\nid: second\n\n" +
+				"event: failure\ndata: {\"code\":\"denied\",\"message\":\"no longer allowed\"}\n\n"
+		}
+		respondWith(http.StatusOK, "text/event-stream", events)(w, r)
+	})
+	code, out, stderr := runCLI(t.Context(), "table", "watch", "t", "--changes-only", "-o", "json", "--addr", addr)
+	want := `{"event":"synced"}` + "\n" + `{"event":"expire","key":"old","revision":"2"}` + "\n"
+	if code != exitFailed || out != want {
+		t.Errorf("got exit %d and %q, want exit 1 and %q", code, out, want)
+	}
+	wantContains(t, "stderr", stderr, "lost the connection", "no longer allowed")
+}
+
+// A field that another client sets between the read and the write of put must not be erased.
+func TestTablePut_ChecksAgainAfterAConcurrentWrite(t *testing.T) {
+	t.Parallel()
+	var changed atomic.Bool
+	addr := startFakeTable(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Value-Type", "json")
+		status, body := http.StatusOK, `{"key":"k","value":{"a":1},"revision":"1"}`
+		switch {
+		case r.Method == http.MethodPut && r.Header.Get("If-Match") == `"1"`:
+			changed.Store(true)
+			status, body = http.StatusPreconditionFailed, `{"error":{"code":"condition_failed"}}`
+		case changed.Load():
+			body = `{"key":"k","value":{"a":1,"b":[{"c":2}]},"revision":"2"}`
+		}
+		respondWith(status, "application/json", body)(w, r)
+	})
+	_, _, stderr := runCLI(t.Context(), "table", "put", "t", "k", `{"a":2}`, "--addr", addr)
+	wantContains(t, "stderr", stderr, "omits .b,")
+	_, _, stderr = runCLI(t.Context(), "table", "put", "t", "k", `{"a":2,"b":[{}]}`, "--addr", addr)
+	wantContains(t, "stderr", stderr, "omits .b[0].c,")
+}
+
+func TestTableListAndTop_ShowTheReport(t *testing.T) {
+	t.Parallel()
+	report, err := json.Marshal(topology.TableReport{
+		WindowSeconds: 10,
+		Tables: []topology.TableStats{
+			{Name: "idle\x1b[2J", Codec: "raw"},
+			{Name: "users", Codec: "cbor", TTLSeconds: 90, Keys: 1200, Bytes: 96 << 10, RequestsPerSecond: 1950.5,
+				ReadsPerSecond: 1900, WritesPerSecond: 50.5, P99Seconds: 0.0021},
+		},
+		Partitions: []topology.PartitionStats{
+			{ID: "partition-0"}, {ID: "partition-1", Primary: "a", RequestsPerSecond: 8},
+		},
+		Nodes: []topology.NodeStats{
+			{ID: "a", DiskFreeBytes: -1, Condition: topology.ConditionFull, Reason: "the disk has no space"},
+		},
+		Unreachable: []topology.MissingNode{{ID: "b", Error: "the node is down"}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &tableNode{t: t, ctx: t.Context(), addr: startFakeNode(t, map[string]http.HandlerFunc{
+		"/tables": respondWith(http.StatusOK, "application/json", string(report)),
+	})}
+	compact := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	wantContains(t, "list", compact(n.run(exitOK, "do not include b", "list")),
+		"users cbor 1m30s 1,200 96.0 KiB 1,951 2.10 ms")
+	wantContains(t, "top", compact(n.run(exitOK, "", "top")), "WATCHERS users 1,900 51 0 2.10 ms",
+		"full: the disk has no space", "missing: the node is down", "REQUESTS/S partition-1 a 0 0 B 8.0 ###")
+	n.run(exitOK, `"keys": 1200`, "list -o json")
+	if got := strings.Count(n.run(exitOK, "", "top -o json -n 2 --interval 1ms"), "\n"); got != 2 {
+		t.Errorf("got %d reports, want 2", got)
+	}
+}
+
+func TestProgressLine_IsSilentAtFirstAndThenLimited(t *testing.T) {
+	t.Parallel()
+	for terminal, want := range map[bool]string{
+		false: "step 2 in 1s\n",
+		true:  "\rstep 2 in 1s\rstep 3 in 2s\r            \r",
+	} {
+		var out bytes.Buffer
+		now := fixedNow()
+		progress := (&env{stderr: &out, now: func() time.Time { return now }}).startProgress()
+		progress.terminal = terminal
+		for step := range 4 {
+			progress.update("step %d", step)
+			now = now.Add(500 * time.Millisecond)
+		}
+		progress.clear()
+		if out.String() != want {
+			t.Errorf("terminal %t: got %q, want %q", terminal, &out, want)
+		}
+	}
+}

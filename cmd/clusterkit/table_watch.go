@@ -1,0 +1,151 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// maxCursorBytes is the longest cursor that fits in the headers of a request. A cursor grows with the number of
+// partitions.
+const maxCursorBytes = 12 << 10
+
+// tableWatchCmd streams the changes of a key or of a prefix.
+type tableWatchCmd struct {
+	tableClient
+	Name        string `arg:"" name:"key" optional:"" help:"Key to watch. Default: all keys."`
+	Prefix      string `help:"Watch the keys with this prefix."`
+	ChangesOnly bool   `help:"Do not print the current entries first."`
+}
+
+// Help implements kong.HelpProvider.
+func (*tableWatchCmd) Help() string {
+	return "Prints the current entries and then each change, until you interrupt the command. With -o json, each " +
+		"line is a JSON object. The watch continues through failovers, and reconnects if the node goes away. " +
+		`A prefix watch never misses a change silently: if it cannot resume, it prints "resync" and lists the ` +
+		"entries again. A watch of one key may skip states, but never the latest one."
+}
+
+// Validate implements kong.Validatable.
+func (c *tableWatchCmd) Validate() error {
+	if c.Name != "" && c.Prefix != "" {
+		return errors.New("a key and --prefix conflict: use one of them")
+	}
+	return nil
+}
+
+// Run prints events until it is interrupted. Once it has received an event, it reconnects after failures.
+func (c *tableWatchCmd) Run(e *env) error {
+	query := url.Values{"watch": {"true"}, "prefix": {c.Prefix}}
+	if c.Name != "" {
+		query = url.Values{"watch": {"true"}, "key": {c.Name}}
+	}
+	printer := &entryPrinter{tableWatchCmd: c, env: e}
+	for {
+		err := c.streamFrom(e.ctx, c.keysURL(query), printer.cursor, printer.handleHeader, printer.handleEvent)
+		switch {
+		case e.ctx.Err() != nil:
+			return nil // an interrupt is the normal way to stop
+		case printer.err != nil:
+			return printer.err
+		case !printer.receivedEvent || (isAPIError(err) && !isTemporary(err)):
+			return err
+		case !printer.disconnectReported:
+			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
+			printer.disconnectReported = true
+		}
+		select {
+		case <-e.ctx.Done():
+			return nil
+		case <-time.After(reconnectInterval):
+		}
+	}
+}
+
+// isTemporary reports whether a node has returned an error that waiting can fix.
+func isTemporary(err error) bool {
+	return hasErrorCode(err, "unavailable") || hasErrorCode(err, "overloaded") ||
+		hasErrorCode(err, "not_ready") || hasErrorCode(err, "too_many_streams")
+}
+
+// entryPrinter prints the events of a table watch, and keeps its state across connections.
+type entryPrinter struct {
+	*tableWatchCmd
+	env                *env
+	kind               valueType
+	cursor             string // where a new stream resumes
+	receivedEvent      bool   // at least one event has arrived
+	listed             bool   // the first listing is complete
+	disconnectReported bool   // the current disconnection has been reported
+	err                error  // an error that reconnecting would not fix
+}
+
+func (p *entryPrinter) handleHeader(header http.Header) { p.kind = valueTypeOf(header) }
+
+func (p *entryPrinter) handleEvent(event serverEvent) error {
+	p.err = p.apply(event)
+	p.receivedEvent = true
+	p.disconnectReported = false
+	return p.err
+}
+
+// apply prints one event and advances the cursor. It ignores unknown event types.
+func (p *entryPrinter) apply(event serverEvent) error {
+	if event.id != "" || event.name == "resync" {
+		p.cursor = event.id
+	}
+	if len(p.cursor) > maxCursorBytes {
+		p.cursor = "" // A new stream starts with a resync instead.
+	}
+	visible := p.listed || !p.ChangesOnly
+	switch event.name {
+	case "put", "delete", "expire":
+		p.listed = p.listed || p.Name != "" // The listing of one key is its first event.
+		var entry tableEntry
+		if err := json.Unmarshal(event.data, &entry); err != nil {
+			return errEventFormat
+		}
+		if visible {
+			return p.printEvent(event, &entry)
+		}
+	case "resync":
+		if visible && p.receivedEvent { // Every prefix watch starts with a resync.
+			return p.printEvent(event, nil)
+		}
+	case "synced":
+		p.listed = true
+		return p.printEvent(event, nil)
+	case "failure":
+		failure := new(apiError)
+		if err := json.Unmarshal(event.data, failure); err != nil {
+			return errEventFormat
+		}
+		if !isTemporary(failure) {
+			return failure
+		}
+		safePrintf(p.env.stderr, "the watch is delayed: %v\n", failure)
+	}
+	return nil
+}
+
+// printEvent prints one line. entry is nil for an event without a key.
+func (p *entryPrinter) printEvent(event serverEvent, entry *tableEntry) error {
+	if p.wantsJSON() {
+		return printJSONLine(p.env.stdout, struct {
+			Event string `json:"event"`
+			*tableEntry
+		}{event.name, entry})
+	}
+	at := p.env.now().Format("15:04:05.000")
+	switch {
+	case entry == nil:
+		safePrintf(p.env.stdout, "%s %s\n", at, event.name)
+	case event.name == "put":
+		safePrintf(p.env.stdout, "%s %-6s %s\t%s\n", at, event.name, entry.formatKey(), entry.formatValue(p.kind))
+	default:
+		safePrintf(p.env.stdout, "%s %-6s %s\n", at, event.name, entry.formatKey())
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+// Package serve runs a ClusterKit node and an application's HTTP server as one process.
+// It uses only the public API, so you can copy it into your own program.
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+)
+
+const (
+	// readHeaderTimeout limits how long a client may take to send its request headers.
+	readHeaderTimeout = 5 * time.Second
+	// drainTimeout is how long a shutdown lets requests in flight run before it cancels them.
+	drainTimeout = 3 * time.Second
+	// cancelTimeout is how long canceled requests have to respond before their connections close.
+	cancelTimeout = time.Second
+	// handoverTimeout is how long a stopping node may take to hand over its partitions. With the other
+	// steps, it fits into the 30 s that Kubernetes allows by default.
+	handoverTimeout = 15 * time.Second
+	// progressInterval is how often WaitReady logs the failing readiness checks.
+	progressInterval = 10 * time.Second
+)
+
+// Config describes the application's HTTP server.
+type Config struct {
+	// Addr is the host:port to listen on.
+	Addr string
+	// Handler serves the requests. Cross-origin browser requests that could change state
+	// are rejected before they reach it.
+	Handler http.Handler
+	// ServesPeers reports that other nodes replicate or copy data through Handler. The
+	// server then stays up until the node has handed its partitions over and stopped.
+	ServesPeers bool
+}
+
+// Run starts the HTTP server and ck, and serves until the process receives SIGINT or
+// SIGTERM, or the node stops. It then drains the server and stops the node. A second
+// signal terminates the process immediately.
+//
+// Run returns nil after a signal, even if the node was not ready yet, and after the node
+// has left its cluster. Otherwise it returns the error of the server or the node.
+// Declare tables and register hooks before calling Run.
+func Run(ck *clusterkit.ClusterKit, config Config) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop) // restore the default action for a second signal
+
+	listener, err := net.Listen("tcp", config.Addr)
+	if err != nil {
+		return fmt.Errorf("%w; choose another address", err)
+	}
+	return run(ctx, ck, listener, config)
+}
+
+// run serves on listener until ctx is done, the server fails, or the node stops.
+func run(ctx context.Context, ck *clusterkit.ClusterKit, listener net.Listener, config Config) error {
+	logger := slog.With("addr", listener.Addr().String())
+	requestCtx, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelRequests()
+	server := &http.Server{
+		Handler:           http.NewCrossOriginProtection().Handler(config.Handler),
+		ReadHeaderTimeout: readHeaderTimeout,
+		BaseContext:       func(net.Listener) context.Context { return requestCtx },
+	}
+	CloseUnusedOnShutdown(server)
+
+	// The server does not wait for readiness. Peers may need it before this node is ready,
+	// and a node without a quorum should respond with 503 instead of refusing connections.
+	var tasks sync.WaitGroup
+	exited := make(chan error, 2)
+	tasks.Go(func() { exited <- server.Serve(listener) })
+	tasks.Go(func() { exited <- runNode(ctx, ck, logger) })
+	logger.Info("listening")
+
+	var runErr error
+	select {
+	case <-ctx.Done():
+	case runErr = <-exited:
+	}
+
+	logger.Info("shutting down")
+	var stopErr error
+	if config.ServesPeers {
+		stopErr = Shutdown(ck)
+		drain(server, cancelRequests)
+	} else {
+		drain(server, cancelRequests) // requests in flight still need the node
+		stopErr = Shutdown(ck)
+	}
+	if err := cmp.Or(runErr, stopErr); err != nil {
+		return err
+	}
+	tasks.Wait()
+	logger.Info("shutdown complete")
+	return nil
+}
+
+// Shutdown stops ck gracefully and waits until it has stopped. It returns an error only if the node has
+// failed. A handover that was cut short is logged, because the other nodes take over regardless.
+func Shutdown(ck *clusterkit.ClusterKit) error {
+	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
+	defer cancel()
+	if err := ck.Shutdown(ctx); errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+		slog.Warn("the shutdown was not graceful", "error", err)
+	}
+	// After the deadline, the node still has to close its ports and files. Stop waits for that.
+	if err := ck.Stop(); !errors.Is(err, clusterkit.ErrShutdownIncomplete) {
+		return err
+	}
+	return nil
+}
+
+// runNode starts ck and blocks until it stops. It returns the error of Start;
+// Stop reports any later failure.
+func runNode(ctx context.Context, ck *clusterkit.ClusterKit, logger *slog.Logger) error {
+	if err := ck.Start(); err != nil {
+		return err
+	}
+	if err := WaitReady(ctx, ck, logger); err == nil {
+		logger.Info("ready for requests")
+	}
+	<-ck.Done()
+	return nil
+}
+
+// WaitReady calls ck.WaitReady and logs the failing checks every ten seconds. It has no
+// timeout of its own: a node that restarts without a quorum must keep running, because
+// its peers need its vote when they return.
+func WaitReady(ctx context.Context, ck *clusterkit.ClusterKit, logger *slog.Logger) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, progressInterval)
+		err := ck.WaitReady(attempt)
+		cancel()
+		timedOut := errors.Is(err, context.DeadlineExceeded) && ck.Err() == nil
+		if !timedOut || ctx.Err() != nil {
+			return err
+		}
+		logger.Info("waiting for the node to become ready", "reason", err)
+	}
+}
+
+// drain closes the listener and waits for the requests in flight. After drainTimeout it
+// cancels those that remain, such as requests that wait for a lock.
+func drain(server *http.Server, cancelRequests context.CancelFunc) {
+	timer := time.AfterFunc(drainTimeout, cancelRequests)
+	defer timer.Stop()
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout+cancelTimeout)
+	defer cancel()
+	if err := server.Shutdown(ctx); err != nil {
+		slog.Warn("closing connections that are still active", "error", err)
+		_ = server.Close() // Shutdown has already closed the listener
+	}
+}

@@ -1,0 +1,197 @@
+package hooks_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// TestAbandon_DeliversErrorRole checks that the dispatcher delivers and retries a transition to RoleError
+// like any other transition, and that a reset or a restart begins a new copy.
+func TestAbandon_DeliversErrorRole(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		config := cluster.config("b", 1)
+		config.AbandonAfterAttempts = 2
+		config.AbandonAfter = time.Millisecond
+		var calls callRecorder
+		d := hooks.New(config)
+		hook := func(_ context.Context, tr hooks.Transition) error {
+			calls.add(tr)
+			if tr.After == topology.RoleLearner || tr.Attempt == 1 {
+				return errors.New("disk full")
+			}
+			return nil
+		}
+		d.OnTransition(hook)
+		stop := startDispatcher(t, d)
+		advance(time.Minute)
+		cluster.commit(fsm.ResetReplica{Partition: 0, Node: "b"})
+		advance(time.Minute)
+		stop()
+		cluster.register("b", secondIncarnation)
+		d = hooks.New(cluster.config("b", secondIncarnation))
+		d.OnTransition(hook)
+		defer startDispatcher(t, d)()
+		advance(time.Millisecond)
+		expectEqual(t, "calls", calls.summaries(), []string{
+			"0 none→learner #1", "0 none→learner #2", "0 learner→error #1", "0 learner→error #2",
+			"0 error→learner #1", "0 error→learner #2", "0 learner→error #1", "0 learner→error #2",
+			"0 →learner #1 resumed",
+		})
+	})
+}
+
+// TestAbandon_IgnoresFailuresWithoutSource checks that failures do not count while the partition has
+// no replica to copy from.
+func TestAbandon_IgnoresFailuresWithoutSource(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		d := hooks.New(cluster.config("b", 1))
+		var calls atomic.Int64
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			calls.Add(1)
+			return errors.New("connection refused")
+		})
+		defer startDispatcher(t, d)()
+		state := func() topology.ReplicaState { return cluster.Topology().Partitions[0].Replica("b").State }
+		advance(50 * time.Second)
+		cluster.commit(fsm.FailNode{Node: "a", UUID: "u-a", Incarnation: 1, Reason: topology.DownCrash})
+		advance(time.Hour)
+		if n := calls.Load(); state() != topology.ReplicaLearner || n < 100 {
+			t.Fatalf("state = %s after %d calls without a source, want learner after at least 100", state(), n)
+		}
+		cluster.register("a", secondIncarnation)
+		advance(50 * time.Second)
+		if state() != topology.ReplicaLearner {
+			t.Errorf("state = %s 50s after the source returned, want learner", state())
+		}
+		advance(2 * time.Minute)
+		if state() != topology.ReplicaError || d.Stats().Abandoned != 1 {
+			t.Errorf("state = %s, stats = %+v; want error and 1 abandoned copy", state(), d.Stats())
+		}
+	})
+}
+
+func TestAbandon_SlowCopyGetsAllAttempts(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		d := hooks.New(cluster.config("b", 1))
+		var calls atomic.Int64
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			if tr.After == topology.RoleLearner {
+				calls.Add(1)
+				time.Sleep(time.Hour)
+			}
+			return errors.New("connection lost at the end of the copy")
+		})
+		defer startDispatcher(t, d)()
+		advance(9*time.Hour + 30*time.Minute)
+		if cluster.replicaStates()[topology.ReplicaError] != 0 {
+			t.Errorf("the copy was abandoned after %d calls, want 10", calls.Load())
+		}
+		advance(2 * time.Hour)
+		if cluster.replicaStates()[topology.ReplicaError] != 1 || calls.Load() != 10 {
+			t.Errorf("states = %v after %d calls, want 1 error after 10", cluster.replicaStates(), calls.Load())
+		}
+	})
+}
+
+// TestAbandon_AppliesOnlyToCopies checks that other roles are retried indefinitely, because no other
+// node can do their work.
+func TestAbandon_AppliesOnlyToCopies(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster(t, 1, "a", "b")
+		cluster.commit(fsm.Place{Partition: 0, Replicas: []string{"a", "b"}})
+		cluster.commit(fsm.Ack{
+			Partition: 0, Node: "b", Incarnation: 1, Session: cluster.Topology().Partitions[0].Replica("b").Session,
+			Step: fsm.AckCopied,
+		})
+		d := hooks.New(cluster.config("a", 1))
+		var fixed atomic.Bool
+		var last atomic.Value
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			last.Store(tr.After)
+			if fixed.Load() {
+				return nil
+			}
+			return errors.New("hook failure")
+		})
+		defer startDispatcher(t, d)()
+		advance(time.Hour)
+		cluster.commit(fsm.MoveStart{
+			Partition: 0, Version: cluster.Topology().Partitions[0].Version, From: "a", To: "b", RoleOnly: true,
+			Reason: topology.ReasonManual,
+		})
+		advance(time.Hour)
+		if s := d.Stats(); last.Load() != topology.RoleRevoked || s.Abandoned != 0 || s.Oldest != 7200 ||
+			s.Retries < 500 || s.Waiting != 1 {
+			t.Errorf("last role = %v, stats = %+v; want the role revoked still retrying after 2h", last.Load(), s)
+		}
+		fixed.Store(true)
+		advance(time.Minute)
+		if s := d.Stats(); cluster.Topology().Partitions[0].Primary != "b" || s.Oldest != 0 || s.Waiting != 0 {
+			t.Errorf("stats = %+v, want b as primary and nothing pending", s)
+		}
+	})
+}
+
+// TestDispatcher_BackoffReleasesSlot checks that partitions that wait to retry do not block the
+// others, even with a single worker slot.
+func TestDispatcher_BackoffReleasesSlot(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		const partitions = 50
+		cluster := newFakeCluster(t, partitions, "a", "b")
+		for i := range partitions {
+			cluster.commit(fsm.Place{Partition: i, Replicas: []string{"a", "b"}})
+		}
+		config := cluster.config("b", 1)
+		config.Parallel = 1
+		d := hooks.New(config)
+		d.OnTransition(func(_ context.Context, tr hooks.Transition) error {
+			if tr.Partition%10 != 0 && tr.After == topology.RoleLearner {
+				panic("a bug")
+			}
+			return nil
+		})
+		defer startDispatcher(t, d)()
+		advance(10 * time.Second)
+		if got := cluster.replicaStates()[topology.ReplicaInSync]; got != partitions/10 {
+			t.Errorf("%d in-sync, want %d", got, partitions/10)
+		}
+		advance(5 * time.Minute)
+		got := cluster.replicaStates()[topology.ReplicaError]
+		if got != partitions*9/10 || d.Stats().Abandoned != partitions*9/10 {
+			t.Errorf("%d replicas in error, stats = %+v; want every failing copy abandoned", got, d.Stats())
+		}
+		for _, p := range cluster.Topology().Partitions {
+			if r := p.Replica("b"); r.State == topology.ReplicaError && r.Problem != "hooks: panic: a bug" {
+				t.Errorf("%s: Problem = %q, want the first line of the panic", p.ID, r.Problem)
+			}
+		}
+	})
+}
+
+// replicaStates counts node b's replicas by state.
+func (cluster *fakeCluster) replicaStates() map[topology.ReplicaState]int {
+	out := make(map[topology.ReplicaState]int)
+	for _, p := range cluster.Topology().Partitions {
+		out[p.Replica("b").State]++
+	}
+	return out
+}

@@ -1,0 +1,60 @@
+package http
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+)
+
+// BackupService exports and imports the application data that the nodes store, for backup and restore.
+type BackupService interface {
+	// Export returns the chunk that starts at the cursor from. The first chunk has the cursor "".
+	Export(ctx context.Context, from string) (BackupChunk, error)
+	// Import restores one chunk.
+	Import(context.Context, BackupChunk) error
+}
+
+// BackupChunk is one chunk of a backup.
+type BackupChunk struct {
+	// Store identifies the store that owns the data. It is "" if the application has no store.
+	Store string `json:"store"`
+	// Data is in a format that the store defines.
+	Data json.RawMessage `json:"data,omitempty"`
+	// Next is the cursor of the next chunk, or "" if this chunk is the last.
+	Next string `json:"next,omitempty"`
+}
+
+// maxBackupChunkBytes limits the request body of the export and import endpoints.
+const maxBackupChunkBytes = 8 << 20
+
+// exportBackup serves POST /archive/export. It uses POST because a cursor can contain a whole key,
+// which may be too long for a URL. Each request counts as one chunk toward the client's byte limit.
+func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
+	client := access.FromContext(r.Context())
+	if err := client.Reserve(access.Bytes, maxBackupChunkBytes); err != nil {
+		return codeOverloaded.errorf("too many bytes: %v", err)
+	}
+	defer client.Release(access.Bytes, maxBackupChunkBytes)
+	var in struct {
+		From string `json:"from"`
+	}
+	if err := decodeJSON(w, r, &in, maxBackupChunkBytes); err != nil {
+		return err
+	}
+	chunk, err := h.node.Export(r.Context(), in.From)
+	if err != nil {
+		return err
+	}
+	return writeOK(w, chunk)
+}
+
+// importBackup serves POST /archive.
+func (h *Handler) importBackup(w http.ResponseWriter, r *http.Request) error {
+	var chunk BackupChunk
+	if err := decodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
+		return err
+	}
+	return h.writeOperationResult(w, h.node.Import(r.Context(), chunk))
+}

@@ -1,0 +1,127 @@
+package http
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/history"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Node is the handler's view of the node that it serves. Its methods are called concurrently. They
+// must not block, except for Tables and those of Forwarder, Operator and BackupService.
+type Node interface {
+	// Topology returns the latest applied topology, never nil.
+	Topology() *topology.Topology
+	// Subscribe returns a channel of capacity 1 that is signaled after each topology change, and a
+	// function that cancels the subscription.
+	Subscribe() (<-chan struct{}, func())
+	// History returns the recent topologies that the node retains.
+	History() *history.History
+	// GetPartition returns the partition of a key. It fails if the node has no topology yet.
+	GetPartition(key string) (*topology.Partition, error)
+	// Encoding names the way in which a key's hash is converted to an integer. GET /cluster reports it.
+	Encoding() string
+	// ID returns the NodeID.
+	ID() string
+	// Consensus returns the node's Raft status.
+	Consensus() fsm.RaftStatus
+	// Ready returns the readiness checks. The node is ready if there is at least one and all are OK.
+	Ready() []Check
+	// Hooks returns the hook statistics.
+	Hooks() fsm.HookStats
+	// GossipAddr returns this process's gossip address as host:port, or "" before gossip starts.
+	GossipAddr() string
+	// ClusterID returns the cluster that the node's DataDir belongs to, or "" if there is none. The ID is
+	// available before the node has a topology.
+	ClusterID() string
+	// Lease returns the state of the node's lease.
+	Lease() Lease
+	// Certificates returns the time until each of the node's certificates expires, by file name.
+	Certificates() map[string]time.Duration
+	// CollectStores sends the metrics of the stores that are registered with the node.
+	CollectStores(chan<- prometheus.Metric)
+	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
+	// bounded time. The caller must not modify the result.
+	Tables(context.Context) (topology.TableReport, error)
+	// Conflicts describes the placement rules that cannot be satisfied.
+	Conflicts() []string
+	// IsNodeRequest reports whether the request presented a node certificate. Without TLS nodes cannot be
+	// identified, so it returns true.
+	IsNodeRequest(*http.Request) bool
+	// AcceptStream takes ownership of an authorized connection, performs the stream handshake and passes the
+	// stream to the application. access.OfConn returns the connection's client.
+	AcceptStream(net.Conn)
+	// ServeKeys serves an authorized request for the keys of a table, and blocks until the response is complete.
+	// It returns topology.ErrNotFound, without a response, if the node does not declare the table.
+	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
+	Forwarder
+	Operator
+	BackupService
+}
+
+// Operator executes the operations of the POST endpoints, on any node. A method that changes the
+// cluster returns once the change is committed and applied on this node. The methods are called
+// concurrently. The errors of package topology map to HTTP statuses; any other error results in status
+// 500.
+type Operator interface {
+	// Operate commits cmds. Without commands, it makes the leader run the rebalance planner immediately.
+	Operate(ctx context.Context, cmds ...fsm.Command) error
+	// SplitPartitions splits every partition in two. count must be twice the current partition count.
+	SplitPartitions(ctx context.Context, count int) error
+	// MovePartition starts moving a replica. An empty from selects the primary.
+	MovePartition(ctx context.Context, partition, from, to string) error
+	// ResetReplica retries the data copy of a replica that is in the error state.
+	ResetReplica(ctx context.Context, partition, node string) error
+	// PromoteReplica makes node the primary of offline partitions, even though its data may be stale.
+	// Without partitions, it promotes every offline partition that the node has a replica of.
+	PromoteReplica(ctx context.Context, node string, partitions ...string) error
+	// Preview returns the moves that a scenario would cause, without changing the cluster.
+	Preview(topology.Scenario) (topology.Preview, error)
+	// SafeToStop reports whether the node can stop without a loss of quorum or of a partition.
+	SafeToStop(node string) topology.StopCheck
+}
+
+// Check is one readiness check. If it fails, Detail gives the reason.
+type Check struct {
+	Name   string `json:"name"`
+	OK     bool   `json:"ok"`
+	Detail string `json:"detail,omitempty"`
+}
+
+// Lease is the state of a node's time-limited permission to act as primary.
+type Lease struct {
+	Valid bool `json:"valid"`
+	// Remaining is the time until the lease expires, in seconds.
+	Remaining float64 `json:"remaining_seconds"`
+}
+
+// Config configures a Handler. Node and Started are required.
+type Config struct {
+	Node Node
+	// Access configures authorization. Default: any client may read, and only the owner of the node's
+	// DataDir may run operations.
+	Access Access
+	// Names lists the host names under which clients reach this node, with or without a port. Requests
+	// with any other Host header are rejected, to prevent DNS rebinding. Health probes and HTTPS requests
+	// are exempt. IP addresses, localhost and the machine's host name are always allowed.
+	Names []string
+	// ForwardServices names the services that POST /forward connects clients to. Other services need
+	// the permission to operate.
+	ForwardServices []string
+	// Profiles serves Go runtime profiles to operators under /debug/pprof/. Default: false.
+	Profiles bool
+	// Insecure is true if Options.Insecure leaves the cluster port or gossip unprotected. The handler only
+	// exports it as a metric.
+	Insecure bool
+	// Logger receives panics in endpoints. Default: they are not logged.
+	Logger *slog.Logger
+	// Started is the time at which the node was created.
+	Started time.Time
+}

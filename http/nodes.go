@@ -1,0 +1,211 @@
+package http
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// millisPerSecond converts the topology's timestamps, which are Unix milliseconds, to seconds.
+const millisPerSecond = 1000
+
+// nodeStatusJSON is the response to GET /nodes/{id}.
+type nodeStatusJSON struct {
+	nodeRecord
+	Intent         string  `json:"intent"`     // "", cordon, drain or leave
+	WeightSet      bool    `json:"weight_set"` // an operator has overridden the weight
+	RestartSeconds float64 `json:"restart_seconds"`
+	Flapping       bool    `json:"flapping"`
+	SinceUnix      float64 `json:"since_unix_seconds"` // time of the last status change; 0 if unknown
+	Primaries      int     `json:"primaries"`
+	Replicas       int     `json:"replicas"`
+}
+
+// nodeEndpoint returns an endpoint that responds with describe's result for the node named in the
+// path.
+func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node) any) endpoint {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		t, err := h.bootstrappedTopology()
+		if err != nil {
+			return err
+		}
+		n := t.Node(r.PathValue("id"))
+		if n == nil {
+			return codeNotFound.errorf("node %s not found: GET /nodes lists all nodes", quoted(r.PathValue("id")))
+		}
+		return writeOK(w, describe(t, n))
+	}
+}
+
+func describeNode(t *topology.Topology, n *topology.Node) any {
+	primaries, replicas := t.ReplicaCounts(n.ID)
+	return nodeStatusJSON{
+		nodeRecord: newNodeRecord(n), Intent: string(n.Intent), WeightSet: n.WeightSet,
+		RestartSeconds: n.RestartTTL.Seconds(), Flapping: n.Flapping, SinceUnix: float64(n.Since) / millisPerSecond,
+		Primaries: primaries, Replicas: replicas,
+	}
+}
+
+// drainProgress returns the response to GET /nodes/{id}/drain.
+func drainProgress(t *topology.Topology, n *topology.Node) any {
+	primaries, replicas := t.ReplicaCounts(n.ID)
+	return map[string]any{
+		"node": n.ID, "intent": string(n.Intent), "primaries_left": primaries, "replicas_left": replicas,
+		"done": replicas == 0 && !n.InService(),
+	}
+}
+
+func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {
+	s := h.node.SafeToStop(n.ID)
+	return map[string]any{"node": n.ID, "safe": s.Safe, "reasons": orEmpty(s.Reasons)}
+}
+
+// orEmpty returns a non-nil copy of list, so that an empty list encodes as [] instead of null.
+func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
+
+// plannedMoveJSON is a partition move that is planned or in flight.
+type plannedMoveJSON struct {
+	Partition string `json:"partition"`
+	From      string `json:"from"`
+	To        string `json:"to"`
+	Role      bool   `json:"role"` // only the primary role moves; no data is copied
+	Stage     string `json:"stage"`
+	Reason    string `json:"reason"`
+}
+
+// effectiveSettings returns the response to GET /settings: the cluster settings currently in effect.
+func effectiveSettings(t *topology.Topology) topology.SettingsDocument {
+	return t.EffectiveSettings().Document()
+}
+
+// rebalanceJSON is the response to GET /rebalance.
+type rebalanceJSON struct {
+	Version uint64 `json:"version"`
+	// Pause is null unless rebalancing is paused. Rebalance is the latest run, or null before the first.
+	Pause     *pauseJSON        `json:"pause"`
+	Rebalance *rebalanceRunJSON `json:"rebalance"`
+	Moves     []plannedMoveJSON `json:"moves"`
+	// InError lists the replicas whose data copy has failed, and has not succeeded since.
+	InError []replicaErrorJSON `json:"replicas_in_error"`
+	// Conflicts describes the placement rules that cannot be satisfied.
+	Conflicts []string `json:"conflicts"`
+}
+
+type pauseJSON struct {
+	Reason     string  `json:"reason"` // operator or mass_failure
+	Note       string  `json:"note"`
+	TTLSeconds float64 `json:"ttl_seconds"` // 0 if the pause does not expire
+}
+
+type rebalanceRunJSON struct {
+	Trigger   string  `json:"trigger"`
+	Done      bool    `json:"done"`
+	Moves     int     `json:"moves"`
+	Copies    int     `json:"copies"`
+	Aborted   int     `json:"aborted"`
+	BeganUnix float64 `json:"began_unix_seconds"`
+	EndedUnix float64 `json:"ended_unix_seconds"` // 0 until the run ends
+}
+
+type replicaErrorJSON struct {
+	Partition string `json:"partition"`
+	Node      string `json:"node"`
+	Problem   string `json:"problem"`
+}
+
+// describeRebalance returns the response to GET /rebalance.
+func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
+	out := rebalanceJSON{
+		Version: t.Version, Moves: []plannedMoveJSON{}, InError: []replicaErrorJSON{},
+		Conflicts: orEmpty(h.node.Conflicts()),
+	}
+	if p := t.Pause; p != nil {
+		out.Pause = &pauseJSON{string(p.Reason), p.Note, p.TTL.Seconds()}
+	}
+	if run := t.Rebalance; run != nil {
+		out.Rebalance = &rebalanceRunJSON{
+			string(run.Trigger), run.Done, run.Moves, run.Copies, run.Aborted,
+			float64(run.Began) / millisPerSecond, float64(run.Ended) / millisPerSecond,
+		}
+	}
+	for _, p := range t.Partitions {
+		if m := p.Move; m != nil {
+			move := plannedMoveJSON{p.ID, m.From, m.To, m.RoleOnly, m.Stage.String(), string(m.Reason)}
+			out.Moves = append(out.Moves, move)
+		}
+		for _, r := range p.Replicas {
+			if r.CopyFailed() {
+				out.InError = append(out.InError, replicaErrorJSON{p.ID, r.Node, r.Problem})
+			}
+		}
+	}
+	return out
+}
+
+// serveData serves GET /data. It returns the custom data value for the key parameter, or lists all
+// keys if the parameter is absent.
+func (h *Handler) serveData(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
+	if !r.URL.Query().Has("key") {
+		type key struct {
+			Key     string `json:"key"`
+			Bytes   int    `json:"bytes"`
+			Version uint64 `json:"version"`
+		}
+		keys := make([]key, len(t.Data))
+		for i, datum := range t.Data {
+			keys[i] = key{datum.Key, len(datum.Value), datum.Version}
+		}
+		return writeOK(w, map[string]any{"version": t.Version, "keys": keys, "count": len(keys)})
+	}
+	name := r.URL.Query().Get("key")
+	datum := t.Datum(name)
+	if datum == nil {
+		return codeNotFound.errorf("custom data key %s not found", quoted(name))
+	}
+	if !checkNotModified(w, r, strconv.Quote(strconv.FormatUint(datum.Version, 10))) {
+		writeBody(w, http.StatusOK, "application/octet-stream", datum.Value)
+	}
+	return nil
+}
+
+// servePlan serves POST /rebalance/plan, a dry run that changes nothing. It uses POST because the
+// scenario is sent in the body.
+func (h *Handler) servePlan(w http.ResponseWriter, r *http.Request) error {
+	var in struct {
+		Add []struct {
+			ID     string `json:"id"`
+			Zone   string `json:"zone"`
+			Weight int    `json:"weight"`
+		} `json:"add"`
+		Remove  []string       `json:"remove"`
+		Weights map[string]int `json:"weights"`
+		Factor  int            `json:"replication_factor"`
+	}
+	if err := decodeJSON(w, r, &in, maxJSON); err != nil {
+		return err
+	}
+	scenario := topology.Scenario{Remove: in.Remove, Weights: in.Weights, ReplicationFactor: in.Factor}
+	for _, n := range in.Add {
+		scenario.Add = append(scenario.Add, topology.Node{ID: n.ID, Zone: n.Zone, Weight: n.Weight})
+	}
+	preview, err := h.node.Preview(scenario)
+	if err != nil {
+		return err
+	}
+	moves := make([]plannedMoveJSON, len(preview.Moves))
+	for i, m := range preview.Moves {
+		moves[i] = plannedMoveJSON{
+			Partition: m.Partition, From: m.From, To: m.To, Role: m.RoleOnly,
+			Stage: "planned", Reason: string(m.Reason),
+		}
+	}
+	return writeOK(w, map[string]any{
+		"moves": moves, "copies": preview.Copies, "role_moves": preview.RoleMoves,
+		"before": preview.Before, "after": preview.After, "violations": orEmpty(preview.Violations),
+	})
+}

@@ -1,0 +1,180 @@
+//go:build unix
+
+package http
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// shows returns a JavaScript condition that is true when an element displays a text.
+func shows(selector, text string) string {
+	return fmt.Sprintf(`document.querySelector(%q).innerText.replace(/\s+/g, " ").includes(%q)`, selector, text)
+}
+
+// A cluster with fewer nodes than replicas serves everything, and a dead node copies nothing.
+func TestPage_DegradedButServed(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 16)
+	f.commit(crashNode2)
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL + "/")
+	page.await(isLive + ` && location.pathname === "/ui"`)
+	page.await(shows("#tiles", "Partitions served 16 of 16 16 with fewer replicas"))
+	page.await(shows("#nodes tr.down", "16 offline"))
+	page.await(`!document.querySelector("tr.down .bar, #grid .learner") && !/\bload\b/.test(document.body.innerText)`)
+	page.await(`!document.querySelector("#grid .p").title.includes("copying")`)
+}
+
+// shopNode is a node of a cluster with three tables, a hot partition, a slow node and a dead node.
+type shopNode struct {
+	*fakeNode
+	reports atomic.Int64
+}
+
+func newShopNode() *shopNode {
+	f := newPlacedCluster(6, 48)
+	f.commit(fsm.FailNode{Node: "node-5", UUID: "u-node-5", Incarnation: 1, Reason: topology.DownCrash})
+	f.keys = serveShopKeys
+	return &shopNode{fakeNode: f}
+}
+
+func (n *shopNode) Tables(context.Context) (topology.TableReport, error) {
+	wave := 1 + 0.2*math.Sin(float64(n.reports.Add(1))/3)
+	table := func(name, codec string, keys, bytes int64, reads, writes, p99 float64) topology.TableStats {
+		return topology.TableStats{
+			Name: name, Codec: codec, Keys: keys, Bytes: bytes, P99Seconds: p99,
+			RequestsPerSecond: (reads + writes) * wave, ReadsPerSecond: reads * wave, WritesPerSecond: writes * wave,
+		}
+	}
+	report := topology.NewTableReport()
+	report.WindowSeconds = 10
+	report.Tables = []topology.TableStats{
+		table("carts", "cbor", 184_210, 61<<20, 5200, 1340, 0.0031),
+		table("orders", "protobuf", 2_418_977, 1630<<20, 910, 215, 0.0048),
+		table("sessions", "raw", 96_402, 23<<20, 8400, 620, 0.0012),
+	}
+	report.Tables[2].TTLSeconds = 1800
+	rates := make(map[string]float64)
+	for i, p := range n.Topology().Partitions {
+		rate := float64(120+i*i*37%290) * wave
+		if hot, ok := map[int]float64{21: 2900, 38: 1500}[i]; ok {
+			rate = hot * wave
+		}
+		rates[p.Primary] += rate
+		report.Partitions = append(report.Partitions, topology.PartitionStats{
+			ID: p.ID, Index: i, Primary: p.Primary, RequestsPerSecond: rate, Keys: 56_000, Bytes: int64(33+i%6) << 20,
+		})
+	}
+	for i, id := range slices.Sorted(maps.Keys(rates)) {
+		report.Nodes = append(report.Nodes, topology.NodeStats{
+			ID: id, RequestsPerSecond: rates[id], DiskBytes: int64(590+17*i) << 20, Condition: topology.ConditionOK,
+		})
+	}
+	report.Nodes[2].Condition = topology.ConditionSlow
+	report.Nodes[2].Reason = "fsync takes 340 ms at the 99th percentile"
+	report.Unreachable = []topology.MissingNode{{ID: "node-5", Error: "the node is down"}}
+	return report, nil
+}
+
+func serveShopKeys(w http.ResponseWriter, r *http.Request, table string) {
+	w.Header().Set("Value-Type", map[string]string{"carts": "json", "orders": "json", "sessions": "bytes"}[table])
+	entries := []string{`{"key":"<b>bold</b>\u202e","value":"AAH/","revision":"7"}`}
+	cursor := ""
+	switch {
+	case table == "orders":
+		entries = []string{`{"key":"large","value":{"id":18446744073709551615},"revision":"7"}`}
+	case table == "carts" && r.URL.Query().Get("cursor") == "":
+		entries = nil
+		cursor = "next"
+		for i, name := range strings.Fields("ada alan barbara donald edsger frances grace john ken leslie") {
+			entries = append(entries, fmt.Sprintf(`{"key":"{acme}/%s","revision":"%d","value":`+
+				`{"items":[{"sku":"tea-%d","count":%d}],"total_cents":%d}}`,
+				name, 4294967301+int64(i)*53, 100+i*7, 1+i%3, 450+i*315))
+		}
+	}
+	_, _ = fmt.Fprintf(w, `{"entries":[%s],"cursor":%q}`, strings.Join(entries, ","), cursor)
+}
+
+// openShop opens the dashboard of a shopNode whose token is "secret".
+func openShop(t *testing.T) tab {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, New(Config{
+		Node: newShopNode(), Started: time.Now(), Access: Access{Authorize: BearerTokens("secret")},
+	}))
+	page := browser.open(pageURL)
+	page.await(isLive + " && " + shows("#tables", "carts cbor 184,210 61.0 MiB"))
+	return page
+}
+
+// browse clicks the name of a table.
+func (page tab) browse(table string) {
+	page.eval(fmt.Sprintf(`[...document.querySelectorAll("#tables button")].find(b => b.innerText === %q).click()`, table))
+}
+
+// unlock enters a token in the key browser.
+func (page tab) unlock(token string) {
+	page.await(`!document.getElementById("keys-lock").hidden`)
+	page.eval(fmt.Sprintf(`document.getElementById("keys-token").value = %q;
+		document.getElementById("keys-lock").requestSubmit()`, token))
+}
+
+func TestPage_KeyBrowser(t *testing.T) {
+	page := openShop(t)
+	page.browse("carts")
+	page.await(shows("#keys-status", "requires a token"))
+	page.unlock("wrong")
+	page.await(shows("#keys-status", "invalid token") + ` && !document.querySelector("#keys li") && ` + isLive)
+	page.unlock("secret")
+	page.await(shows("#keys-status", "The first 10 keys") + " && " + shows("#entry", `"sku": "tea-100"`))
+	page.eval(`document.getElementById("keys-more").click()`)
+	page.await(shows("#keys-status", "11 keys") + ` && document.getElementById("keys-more").hidden`)
+	page.browse("orders")
+	page.await(shows("#entry", "18446744073709551615"))
+	page.browse("sessions")
+	page.await(shows("#entry", `<b>bold</b>\u202e`) + " && " + shows("#entry", "00 01 ff"))
+	page.eval(`document.getElementById("keys-forget").click()`)
+	page.await(`!document.querySelector("#keys li, #entry *") && !sessionStorage.getItem("dataToken")`)
+}
+
+// TestPage_Tables also writes the screenshot for the documentation.
+func TestPage_Tables(t *testing.T) {
+	page := openShop(t)
+	page.await(shows("#tables", "3.10 ms") + " && " + shows("#alert", "node-5 down · node-3 is slow"))
+	page.await(shows("#nodes .reason", "fsync takes 340 ms"))
+	const hottest = `[...document.querySelectorAll('#grid [data-heat="6"]')].map(cell => cell.dataset.id).join()`
+	page.await(hottest + ` === "partition-21"`)
+	page.eval(`document.querySelector('[value="size"]').click()`)
+	page.await(hottest + ` === "" && ` + shows("#grid .p", "33.0 MiB"))
+	page.eval(`document.querySelector('[value="primary"]').click()`)
+	page.await(`!document.querySelector("#grid [data-heat]")`)
+	page.eval(`document.querySelector('[value="requests"]').click()`)
+
+	page.browse("carts")
+	page.unlock("secret")
+	page.await(shows("#entry", "tea-100"))
+	page.eval(`document.querySelector('[data-id="partition-21"]').click(); scrollTo(0, 0)`)
+	// A tab that becomes visible polls immediately. That fills the charts without a minute of waiting.
+	page.eval(`document.body.hidden = true`) // Painting each step would be slow.
+	page.await(`document.dispatchEvent(new Event("visibilitychange")) &&
+		document.querySelector(".chart").children.length === 30`)
+	page.eval(`document.body.hidden = false`)
+	page.checkFits()
+	page.saveScreenshot(*screenshot)
+
+	page.call(page.session, "Emulation.setDeviceMetricsOverride", map[string]any{
+		"width": 400, "height": 800, "deviceScaleFactor": 1, "mobile": false,
+	}, nil)
+	page.checkFits()
+}

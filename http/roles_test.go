@@ -1,0 +1,139 @@
+package http
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+)
+
+// rolePolicy returns roles whose tokens equal their names.
+func rolePolicy(extra ...access.Role) *access.Policy {
+	all := []access.Grant{{Table: access.Any, Write: true}}
+	roles := append([]access.Role{
+		{Name: "tenant", Grants: []access.Grant{{Table: "carts", Prefix: "a/", Write: true}}},
+		{Name: "backup", Grants: []access.Grant{{Table: access.Any}}},
+		{Name: "writer", Grants: all, Streams: []string{access.Any}},
+		{Name: "ops", Operate: true},
+		{Name: "admin", Operate: true, Grants: all},
+	}, extra...)
+	for i := range roles {
+		roles[i].Tokens = []string{roles[i].Name}
+	}
+	return access.NewPolicy(roles, access.Limits{}, access.Limits{})
+}
+
+// certificateInHeader stands in for TLS.
+func certificateInHeader(r *http.Request) (access.Identity, bool) {
+	role := r.Header.Get("Test-Certificate")
+	return access.Identity{Role: role}, role != ""
+}
+
+func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
+	t.Parallel()
+	o := &recordingOperator{}
+	acceptAll := func(*http.Request) error { return nil }
+	h := newHandlerWithAccess(o, Access{Policy: rolePolicy(), Certificate: certificateInHeader, Authorize: acceptAll})
+	_, posts := listEndpoints(h)
+	for _, credential := range [][]string{{"Authorization", "Bearer writer"}, {"Test-Certificate", "writer"}} {
+		for _, path := range posts {
+			if path == "/streams" || path == "/forward" || path == "/archive/export" {
+				continue
+			}
+			wantError(t, path, post(h, path, `{}`, credential...), http.StatusForbidden, codeDenied)
+		}
+		wantError(t, "profile", get(h, "/debug/pprof/heap", credential...), http.StatusForbidden, codeDenied)
+	}
+	wantError(t, "forward to a service", post(h, "/forward?service=kv", "", "Authorization", "Bearer writer",
+		"Upgrade", tunnel.Upgrade), http.StatusForbidden, codeDenied)
+	if o.lastCall != "" {
+		t.Errorf("a request reached the operator: %q", o.lastCall)
+	}
+}
+
+func TestRoles_Permissions(t *testing.T) {
+	t.Parallel()
+	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: rolePolicy(), ProtectReads: true})
+	for line, allowed := range map[string]string{
+		"GET /cluster":         "tenant backup writer ops admin",
+		"GET /data":            "backup writer ops admin",
+		"POST /rebalance":      "ops admin",
+		"POST /archive/export": "backup writer admin",
+		"POST /archive":        "admin",
+	} {
+		method, path, _ := strings.Cut(line, " ")
+		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {
+			want := http.StatusForbidden
+			if role == "unknown" {
+				want = http.StatusUnauthorized
+			} else if strings.Contains(allowed, role) {
+				want = http.StatusOK
+			}
+			w := do(h, method, path, `{}`, "Authorization", "Bearer "+role, "Content-Type", "application/json")
+			if w.Code != want {
+				t.Errorf("%s as %s: got %d %.200s, want %d", line, role, w.Code, w.Body, want)
+			}
+		}
+	}
+}
+
+func TestAuthenticate_ChoosesTheRole(t *testing.T) {
+	t.Parallel()
+	noRoles := access.NewPolicy(nil, access.Limits{}, access.Limits{})
+	for _, tc := range []struct {
+		policy             *access.Policy
+		certificate, token string
+		status             int
+		want               string // the role, or a part of the error
+	}{
+		{rolePolicy(), "", "", 401, "token"},
+		{rolePolicy(), "", "tenant", 200, "tenant"},
+		{rolePolicy(), "", testToken, 200, access.OperatorRole},
+		{rolePolicy(), "tenant", testToken, 200, "tenant"},
+		{rolePolicy(), "retired", testToken, 403, "does not define the role"},
+		{rolePolicy(), "client", "", 401, "--role ROLE"},
+		{rolePolicy(), "client", "tenant", 200, "tenant"},
+		{rolePolicy(), "client", testToken, 200, access.OperatorRole},
+		{rolePolicy(access.Role{Name: "client"}), "client", "", 200, "client"},
+		{rolePolicy(), access.NodeRole, "", 200, access.NodeRole},
+		{noRoles, "client", "wrong", 200, "client"},
+		{noRoles, "tenant", "", 403, "does not define the role"},
+	} {
+		a := Access{Policy: tc.policy, Certificate: certificateInHeader, Authorize: BearerTokens(testToken)}
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+		r.Header.Set("Test-Certificate", tc.certificate)
+		if tc.token != "" {
+			r.Header.Set("Authorization", "Bearer "+tc.token)
+		}
+		w := httptest.NewRecorder()
+		a.Authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = w.Write([]byte(access.FromContext(r.Context()).Identity().Role))
+		})).ServeHTTP(w, r)
+		if w.Code != tc.status || !strings.Contains(w.Body.String(), tc.want) {
+			t.Errorf("certificate %q and token %q: got %d %s, want %d with %q",
+				tc.certificate, tc.token, w.Code, w.Body, tc.status, tc.want)
+		}
+	}
+}
+
+func TestExport_CountsTowardByteLimit(t *testing.T) {
+	t.Parallel()
+	policy := rolePolicy()
+	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: policy, Certificate: certificateInHeader})
+	client, err := policy.Client(access.Identity{Role: "backup"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := post(h, "/archive/export", `{}`, "Test-Certificate", "backup")
+	if held := client.Used(access.Bytes); w.Code != http.StatusOK || held != 0 {
+		t.Errorf("got status %d and %d held bytes, want 200 and none", w.Code, held)
+	}
+	const otherRequests = 255 << 20
+	client.Charge(access.Bytes, otherRequests)
+	defer client.Release(access.Bytes, otherRequests)
+	wantError(t, "export", post(h, "/archive/export", `{}`, "Test-Certificate", "backup"),
+		http.StatusTooManyRequests, codeOverloaded)
+}

@@ -1,0 +1,115 @@
+// The list of tables. This module polls /tables, which also reports the load of partitions and nodes.
+
+import {$, apiFetch, el, formatBytes, formatCount, formatLatency, formatRate, isRefusal} from "./common.js";
+import {browse, setTableNames} from "./keys.js";
+
+const pollIntervalMs = 2000;
+const pollTimeoutMs = 7000;
+const historyLength = 30; // the number of rates in a table's chart
+
+// stats is the latest report. Its maps are empty in a cluster without tables.
+export const stats = {
+  tables: [],
+  partitions: new Map(), // by partition ID
+  nodes: new Map(), // by node ID
+  unreachable: new Map(), // by node ID: why the node did not report
+};
+
+const rows = new Map(); // by table name. Rows are reused, so that a refresh does not take the focus away.
+
+// pollTables keeps stats current while the tab is visible, and calls onReport after each change.
+export function pollTables(onReport) {
+  let polling = false;
+  const poll = async () => {
+    if (polling || document.hidden || !$("lock").hidden) return;
+    polling = true;
+    const problem = await fetchReport();
+    polling = false;
+    document.body.classList.toggle("stale-stats", problem !== "");
+    if (problem) $("tables-note").textContent = `not current: ${problem}`;
+    else onReport();
+  };
+  setInterval(poll, pollIntervalMs);
+  document.addEventListener("visibilitychange", poll);
+  poll();
+}
+
+// fetchReport updates stats and the list of tables. It returns the reason for a failure, or "".
+async function fetchReport() {
+  let report;
+  try {
+    const response = await apiFetch("tables", {signal: AbortSignal.timeout(pollTimeoutMs)});
+    if (isRefusal(response)) return "the node requires a token";
+    report = await response.json();
+    if (!response.ok) return report.error.message;
+  } catch {
+    return "this node is not responding";
+  }
+  stats.tables = report.tables;
+  stats.partitions = new Map(report.partitions.map(p => [p.id, p]));
+  stats.nodes = new Map(report.nodes.map(n => [n.id, n]));
+  stats.unreachable = new Map(report.unreachable.map(n => [n.id, n.error]));
+  drawTables(report.window_seconds);
+  return "";
+}
+
+function drawTables(windowSeconds) {
+  const names = stats.tables.map(t => t.name);
+  document.body.classList.toggle("has-tables", names.length > 0);
+  $("tables-note").textContent = `last ${Math.round(windowSeconds)} s`;
+  if (names.length !== rows.size || names.some(name => !rows.has(name))) {
+    const kept = names.map(name => [name, rows.get(name) || newRow(name)]);
+    rows.clear();
+    for (const [name, row] of kept) rows.set(name, row);
+    $("tables").replaceChildren(...[...rows.values()].map(row => row.element));
+    setTableNames(names);
+  }
+  for (const table of stats.tables) drawRow(rows.get(table.name), table);
+}
+
+function newRow(name) {
+  const button = el("button", "name", name);
+  button.type = "button";
+  button.title = "Browse the keys";
+  button.addEventListener("click", () => browse(name));
+  const traits = el("span", "dim traits");
+  return {element: el("tr", "", el("td", "", button, " ", traits)), traits, history: []};
+}
+
+function drawRow(row, table) {
+  row.history = [...row.history, table.requests_per_second].slice(-historyLength);
+  row.traits.textContent = [
+    table.codec,
+    table.ttl_seconds > 0 && `TTL ${formatTTL(table.ttl_seconds)}`,
+    table.primary_only && "primary only",
+  ].filter(Boolean).join(" · ");
+  while (row.element.children.length > 1) row.element.lastChild.remove();
+  row.element.append(
+    el("td", "num", formatCount(table.keys)),
+    el("td", "num", formatBytes(table.bytes)),
+    el("td", "num", formatRate(table.reads_per_second)),
+    el("td", "num", formatRate(table.writes_per_second)),
+    el("td", table.errors_per_second > 0 ? "num bad" : "num dim", formatRate(table.errors_per_second)),
+    el("td", "num", formatLatency(table.p99_seconds)),
+    el("td", "", chart(row.history)),
+  );
+}
+
+function formatTTL(seconds) {
+  const [length, unit] = [[86400, "d"], [3600, "h"], [60, "min"]].find(([n]) => seconds % n === 0) || [1, "s"];
+  return `${seconds / length} ${unit}`;
+}
+
+// chart returns a bar chart of recent request rates, with the latest on the right.
+function chart(rates) {
+  const highest = Math.max(...rates);
+  const element = el("div", "chart", ...rates.map(rate => {
+    const bar = el("i");
+    bar.style.height = `${highest ? 100 * rate / highest : 0}%`;
+    return bar;
+  }));
+  element.role = "img";
+  element.ariaLabel = `${formatRate(Math.min(...rates))} to ${formatRate(highest)} requests per second`;
+  element.title = element.ariaLabel;
+  return element;
+}

@@ -1,0 +1,107 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"net"
+	"testing"
+	"time"
+)
+
+// An established connection fails in both directions once the CA of its peer is removed.
+func TestListener_ClosesConnectionWhenCAIsRemoved(t *testing.T) {
+	t.Parallel()
+	dir, old, next := t.TempDir(), newTestCA(t), newTestCA(t)
+	store := openStore(t, writeNodeFiles(t, dir, old.Cert, issue(t, old, Request{Role: Node})))
+	raw, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := store.Listener(raw, false, true)
+	defer func() { _ = l.Close() }()
+	pair := issue(t, old, Request{Role: Client})
+	clientCert, err := tls.X509KeyPair(pair.Cert, pair.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(old.Cert)
+	accepted := make(chan net.Conn, 1)
+	serverReads := make(chan error)
+	go func() {
+		c, err := l.Accept()
+		accepted <- c
+		for err == nil {
+			_, err = c.Read(make([]byte, 1))
+			serverReads <- err
+		}
+	}()
+	c, err := tls.Dial("tcp", raw.Addr().String(),
+		&tls.Config{RootCAs: roots, ServerName: Node.Name(DefaultDomain), Certificates: []tls.Certificate{clientCert}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close() }()
+	sendByte := func() error {
+		t.Helper()
+		if _, err := c.Write([]byte{1}); err != nil {
+			t.Fatal(err)
+		}
+		return <-serverReads
+	}
+	if err := sendByte(); err != nil {
+		t.Fatal(err)
+	}
+	writeNodeFiles(t, dir, append(append([]byte(nil), old.Cert...), next.Cert...), issue(t, next, Request{Role: Node}))
+	store.reloadIfChanged()
+	for start := time.Now(); time.Since(start) < trustCheckInterval+time.Second; time.Sleep(trustCheckInterval / 10) {
+		if err := sendByte(); err != nil {
+			t.Fatalf("while both CAs are trusted: %v", err)
+		}
+	}
+	writeNodeFiles(t, dir, next.Cert, issue(t, next, Request{Role: Node}))
+	if err := <-serverReads; err == nil { // the client is idle
+		t.Error("a read from the untrusted client succeeded")
+	}
+	serverSide := <-accepted
+	defer func() { _ = serverSide.Close() }()
+	if _, err := serverSide.Write([]byte{1}); err == nil {
+		t.Error("a write to the untrusted client succeeded")
+	}
+}
+
+func TestTrustedUntil_ReturnsEarliestExpiry(t *testing.T) {
+	t.Parallel()
+	now := time.Now().Truncate(time.Second)
+	for _, tc := range []struct {
+		name                     string
+		caLifetime, certLifetime time.Duration // both start an hour ago
+		want                     time.Duration // from the same start; 0 means an error
+	}{
+		{"certificate expires first", 3 * time.Hour, 2 * time.Hour, 2 * time.Hour},
+		{"certificate has expired", 3 * time.Hour, time.Minute, 0},
+		{"CA has expired", time.Minute, time.Minute, 0},
+	} {
+		start := now.Add(-time.Hour)
+		ca, err := NewCA("test", start, tc.caLifetime)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pair, err := ca.Issue(Request{Role: Node, Domain: DefaultDomain, ValidFrom: start, ValidFor: tc.certLifetime})
+		if err != nil {
+			t.Fatal(err)
+		}
+		block, _ := pem.Decode(pair.Cert)
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(ca.Cert)
+		until, err := trustedUntil([]*x509.Certificate{cert}, roots)
+		if (err == nil) != (tc.want > 0) || (err == nil && !until.Equal(start.Add(tc.want))) {
+			t.Errorf("%s: got %v, %v; want %v after %v", tc.name, until, err, tc.want, start)
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package httpauth
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+)
+
+// Errors that [Guard.Check] returns.
+var (
+	// ErrUnknownHost means that the Host header is not a name of this node. Respond with status 421.
+	ErrUnknownHost = errors.New("the Host header is not a known name of this node")
+	// ErrCrossOrigin means that a browser sent a state-changing request from another origin. Respond with status 403.
+	ErrCrossOrigin = errors.New("cross-origin browser request rejected")
+)
+
+// Guard rejects DNS rebinding and cross-site request forgery. It is safe for concurrent use.
+type Guard struct {
+	hosts       map[string]bool
+	crossOrigin *http.CrossOriginProtection
+}
+
+// NewGuard returns a Guard that allows the hosts in addrs, each with or without a port.
+// It always allows localhost, the machine's host name, and IP addresses.
+func NewGuard(addrs ...string) *Guard {
+	g := &Guard{hosts: map[string]bool{"localhost": true}, crossOrigin: http.NewCrossOriginProtection()}
+	if name, err := os.Hostname(); err == nil {
+		addrs = append(addrs, name)
+	}
+	for _, a := range addrs {
+		if name := normalizeHost(a); name != "" {
+			g.hosts[name] = true
+		}
+	}
+	return g
+}
+
+// AllowsHost reports whether a Host header, with or without a port, is safe from DNS rebinding.
+// Besides the configured names and IP addresses, it allows two cases. An empty header comes from an
+// HTTP/1.0 client, never from a browser. A name without a dot, such as a container or service name,
+// belongs to the local network, so a public site cannot use it.
+func (g *Guard) AllowsHost(hostHeader string) bool {
+	name := normalizeHost(hostHeader)
+	if g.hosts[name] || !strings.ContainsAny(name, ".:") {
+		return true
+	}
+	_, err := netip.ParseAddr(name)
+	return err == nil
+}
+
+// Check returns an error if r has an unknown Host header or is a state-changing cross-origin request.
+// It skips the Host check if encrypted is set, because the browser has then verified the name
+// against the server certificate.
+func (g *Guard) Check(r *http.Request, encrypted bool) error {
+	if !encrypted && !g.AllowsHost(r.Host) {
+		return fmt.Errorf("%w: %.100q", ErrUnknownHost, r.Host)
+	}
+	if g.crossOrigin.Check(r) != nil {
+		return ErrCrossOrigin
+	}
+	return nil
+}
+
+// normalizeHost returns the host of addr in lowercase, without port, brackets or trailing dot.
+func normalizeHost(addr string) string {
+	if h, _, err := net.SplitHostPort(addr); err == nil {
+		addr = h
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(addr, "[]"), "."))
+}

@@ -1,0 +1,219 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Apply applies the entry that was committed at the given Raft index. It returns the next topology and the outcome of
+// each command, and does not modify t. It returns t itself if nothing changes and the entry has no ID.
+//
+// Apply deduplicates entries by ID. If the ID is among the last 256 that were applied, the entry has no effect, and
+// [FindReceipt] returns its original result. The checks in the commands are not enough for that: a retried FailNode
+// would succeed again if the same incarnation had registered again in between.
+//
+// Apply copies the slice of partition pointers at most once, plus each node and partition that the commands change.
+func Apply(t *topology.Topology, index uint64, e Entry) (*topology.Topology, []Outcome) {
+	outcomes := make([]Outcome, len(e.Commands))
+	if receipt, ok := FindReceipt(t, e.ID); ok && e.ID != "" {
+		reason := fmt.Sprintf("the entry was already applied at index %d", receipt.Index)
+		for i := range outcomes {
+			outcomes[i] = Outcome{Kind: receipt.Failed, Reason: reason}
+		}
+		return t, outcomes
+	}
+
+	d := newDraft(t, index, e.At)
+	receipt := Receipt{ID: e.ID, Index: index}
+	for i, c := range e.Commands {
+		outcome := c.apply(d)
+		outcomes[i] = outcome
+		if receipt.Failed == "" && outcome.Kind.Err() != nil {
+			receipt.Failed = outcome.Kind
+		}
+		if !outcome.Changed() {
+			continue
+		}
+		receipt.Changed = true
+		// An Ack cannot block a split. Skipping the check avoids a scan of all partitions for each Ack.
+		_, isAck := c.(Ack)
+		if d.next.Splitting != nil && !isAck {
+			d.abortSplitIfBlocked()
+		}
+	}
+	if !receipt.Changed && e.ID == "" {
+		return t, outcomes
+	}
+	if receipt.Changed {
+		d.clearUnreachableIfCaughtUp()
+		d.completeEnabledStores()
+		d.next.Version = index
+	}
+	if e.ID != "" {
+		appendReceipt(&d.next, receipt)
+	}
+	return d.finish(), outcomes
+}
+
+// draft is the next topology while an entry is being applied. It uses copy-on-write, so the published topology that
+// it started from never changes.
+type draft struct {
+	index     uint64             // Raft index of the entry
+	timestamp int64              // Entry.At
+	base      *topology.Topology // the previous version; read-only
+	next      topology.Topology
+
+	nodesCloned         bool           // whether next.Nodes is a private slice
+	partitionsCloned    bool           // whether next.Partitions is a private slice
+	cachedPrimaryCounts map[string]int // nil until primaryCounts is first called
+}
+
+func newDraft(t *topology.Topology, index uint64, timestamp int64) *draft {
+	return &draft{index: index, timestamp: timestamp, base: t, next: *t}
+}
+
+// finish returns the new topology. It returns a copy, because a pointer into the draft would keep d.base reachable,
+// and with it every earlier version.
+func (d *draft) finish() *topology.Topology {
+	next := d.next
+	return &next
+}
+
+// lookupPartition returns partition i for reading. It returns false if i is out of range.
+func (d *draft) lookupPartition(i int) (*topology.Partition, bool) {
+	if i < 0 || i >= len(d.next.Partitions) {
+		return nil, false
+	}
+	return d.next.Partitions[i], true
+}
+
+// mutablePartition returns a private copy of partition i, and sets its version to the index of the entry.
+func (d *draft) mutablePartition(i int) *topology.Partition {
+	if !d.partitionsCloned {
+		d.next.Partitions = slices.Clone(d.next.Partitions)
+		d.partitionsCloned = true
+	}
+	if i < len(d.base.Partitions) && d.next.Partitions[i] == d.base.Partitions[i] {
+		clone := *d.next.Partitions[i]
+		clone.Replicas = slices.Clone(clone.Replicas)
+		if clone.Move != nil {
+			move := *clone.Move
+			clone.Move = &move
+		}
+		d.next.Partitions[i] = &clone
+	}
+	p := d.next.Partitions[i]
+	p.Version = d.index
+	return p
+}
+
+// mutableNode replaces n with a shallow copy, and returns the copy.
+func (d *draft) mutableNode(n *topology.Node) *topology.Node {
+	clone := *n
+	d.putNode(&clone)
+	return &clone
+}
+
+// putNode inserts n, or replaces the node with the same ID.
+func (d *draft) putNode(n *topology.Node) {
+	d.cloneNodes()
+	i, found := slices.BinarySearchFunc(d.next.Nodes, n.ID, func(other *topology.Node, id string) int {
+		return strings.Compare(other.ID, id)
+	})
+	if found {
+		d.next.Nodes[i] = n
+	} else {
+		d.next.Nodes = slices.Insert(d.next.Nodes, i, n)
+	}
+}
+
+// cloneNodes makes d.next.Nodes safe to modify.
+func (d *draft) cloneNodes() {
+	if !d.nodesCloned {
+		d.next.Nodes = slices.Clone(d.next.Nodes)
+		d.nodesCloned = true
+	}
+}
+
+func (c Bootstrap) apply(d *draft) Outcome {
+	if d.next.Bootstrapped() {
+		return unchanged("the cluster is already bootstrapped")
+	}
+	if err := c.Validate(); err != nil {
+		return invalid(err.Error())
+	}
+	d.next.ClusterID = c.ClusterID
+	d.next.Config = c.Config
+	d.next.Config.Buckets = 0
+	d.next.InitialPartitions = c.Config.PartitionCount
+	d.next.Buckets = c.Config.Buckets
+	if c.Config.Buckets == 0 {
+		deriveBuckets(&d.next)
+	}
+	d.next.Hash = c.Hash
+	d.next.Partitions = make([]*topology.Partition, c.Config.PartitionCount)
+	for i := range d.next.Partitions {
+		d.next.Partitions[i] = &topology.Partition{ID: topology.PartitionID(i), Index: i, Version: d.index}
+	}
+	return changed()
+}
+
+func (c Place) apply(d *draft) Outcome {
+	p, ok := d.lookupPartition(c.Partition)
+	if !ok {
+		return notFound("partition")
+	}
+	if len(p.Replicas) != 0 {
+		return unchanged("the partition is already placed")
+	}
+	if !d.next.Placeable(p) {
+		return invalid("every replica is lost: accept the loss with AllowUncleanPromotion, or RemoveNode with Force")
+	}
+	if len(c.Replicas) == 0 || len(c.Replicas) > topology.MaxReplicationFactor {
+		return invalid("invalid number of replicas: use 1 to 16")
+	}
+	for i, id := range c.Replicas {
+		if !d.next.Active(id) {
+			return conflict("node " + id + " is not active")
+		}
+		if slices.Contains(c.Replicas[:i], id) {
+			return invalid("node " + id + " is listed twice")
+		}
+	}
+
+	p = d.mutablePartition(c.Partition)
+	p.Lost = false
+	if p.Epoch > 0 { // The partition was placed before, and now restarts empty.
+		p.Losses++
+	}
+	for i, id := range c.Replicas {
+		state := topology.ReplicaLearner
+		if i == 0 {
+			state = topology.ReplicaInSync
+		}
+		addReplica(p, topology.Replica{Node: id, State: state, Session: d.index})
+	}
+	d.setPrimary(p, c.Replicas[0])
+	return changed()
+}
+
+// addReplica inserts r into p.Replicas in sorted order.
+func addReplica(p *topology.Partition, r topology.Replica) {
+	i, _ := slices.BinarySearchFunc(p.Replicas, r.Node, func(other topology.Replica, id string) int {
+		return strings.Compare(other.Node, id)
+	})
+	p.Replicas = slices.Insert(p.Replicas, i, r)
+}
+
+// removeReplica removes the node's replica from p, if there is one.
+func removeReplica(p *topology.Partition, nodeID string) {
+	p.Replicas = slices.DeleteFunc(p.Replicas, func(r topology.Replica) bool { return r.Node == nodeID })
+}
+
+// resetToLearner makes r copy the partition from scratch in a new session.
+func resetToLearner(r *topology.Replica, session uint64) {
+	*r = topology.Replica{Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem}
+}

@@ -1,0 +1,310 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func (c MoveStart) apply(d *draft) Outcome {
+	p, ok := d.lookupPartition(c.Partition)
+	switch {
+	case !ok:
+		return notFound("partition")
+	case p.Version != c.Version:
+		return conflict("the partition changed since the plan")
+	case p.Move != nil:
+		return conflict("a move is in progress")
+	case c.From == "" && c.To == "":
+		return invalid("neither source nor target given")
+	case p.Primary == "":
+		// The target would have no replica to copy from, and an empty learner could win an unclean promotion.
+		return conflict("the partition is offline or unplaced")
+	case !textcheck.IsPrintable(string(c.Reason), maxReasonBytes):
+		return invalid("Reason: use at most 32 printable bytes")
+	}
+	if outcome := c.checkSourceAndTarget(d, p); !outcome.Changed() {
+		return outcome
+	}
+
+	p = d.mutablePartition(c.Partition)
+	p.Move = &topology.Move{
+		Session: d.index, From: c.From, To: c.To, RoleOnly: c.RoleOnly, Stage: topology.StagePrepare, Reason: c.Reason,
+	}
+	copiesData := !c.RoleOnly && c.To != ""
+	d.recordMoveStarted(c.Reason, copiesData)
+	switch {
+	case c.RoleOnly:
+		p.Move.Stage = topology.StageRevoke
+	case c.To == "":
+		d.releaseSource(p)
+	default:
+		addReplica(p, topology.Replica{Node: c.To, State: topology.ReplicaLearner, Session: d.index})
+	}
+	return changed()
+}
+
+// checkSourceAndTarget returns changed() if the move is allowed, and otherwise the outcome that rejects it.
+func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome {
+	source, target := p.Replica(c.From), p.Replica(c.To)
+	switch {
+	case c.RoleOnly && p.Primary != c.From:
+		return conflict("the source is not the primary")
+	case c.RoleOnly && (c.To == c.From || target == nil || target.State != topology.ReplicaInSync):
+		return conflict("the target is not an in-sync replica")
+	case !c.RoleOnly && c.From != "" && source == nil:
+		return invalid("the source holds no replica")
+	case c.To == "" && p.Primary == c.From:
+		return invalid("the primary cannot be removed: move its role first")
+	case c.To == "" && source.State == topology.ReplicaInSync && p.InSync() <= d.minInSync():
+		return invalid("too few in-sync replicas would remain: add one first")
+	case c.To == "":
+		return changed()
+	case !c.RoleOnly && c.Reason == topology.ReasonManual && c.From == "":
+		return invalid("From is empty: name the replica to move")
+	case !c.RoleOnly && target != nil:
+		return invalid("the target already holds a replica")
+	case !d.next.Active(c.To):
+		return conflict("the target is not active")
+	}
+	return changed()
+}
+
+func (c MoveSettle) apply(d *draft) Outcome {
+	p, ok := d.lookupPartition(c.Partition)
+	switch {
+	case !ok:
+		return notFound("partition")
+	case p.Move == nil || p.Move.Session != c.Session:
+		return conflict(reasonStaleMove)
+	case p.Move.Stage != topology.StageSettle:
+		return conflict("the move is in stage " + p.Move.Stage.String())
+	case p.Primary == "":
+		// The target failed while it was the only in-sync replica. The source may have the only remaining data.
+		return conflict("the partition is offline")
+	}
+	p = d.mutablePartition(c.Partition)
+	removeReplica(p, p.Move.From)
+	p.Move = nil
+	return changed()
+}
+
+func (c MoveAbort) apply(d *draft) Outcome {
+	p, ok := d.lookupPartition(c.Partition)
+	switch {
+	case !ok:
+		return notFound("partition")
+	case p.Move == nil || p.Move.Session != c.Session:
+		return conflict(reasonStaleMove)
+	case p.Move.Stage == topology.StageSettle:
+		return conflict("the move is settling and cannot be aborted")
+	}
+	p = d.mutablePartition(c.Partition)
+	move := p.Move
+	p.Move = nil
+	d.recordMoveAborted()
+	if move.Stage == topology.StageRevoke && !move.IsSplit() {
+		// The source may have stopped accepting writes already. A new epoch makes it resume.
+		d.setPrimary(p, move.From)
+	}
+	// An in-sync target is kept if the partition lost another replica during the move.
+	targetIsSpare := move.Stage == topology.StagePrepare || p.InSync() > d.next.Config.ReplicationFactor
+	if targetIsSpare && !move.RoleOnly {
+		removeReplica(p, move.To)
+	}
+	return changed()
+}
+
+func (c Ack) apply(d *draft) Outcome {
+	p, ok := d.lookupPartition(c.Partition)
+	if !ok {
+		return notFound("partition")
+	}
+	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
+		return conflict(reasonInactiveIncarnation)
+	}
+	r := p.Replica(c.Node)
+	switch {
+	case c.Step == AckRevoked:
+		return c.applyRevoked(d, p)
+	case c.Step != AckCopied && c.Step != AckFailed:
+		return invalid("unknown step " + string(c.Step))
+	case r == nil || r.State != topology.ReplicaLearner || r.Session != c.Session:
+		return conflict("the node has no learner with this session")
+	case c.Step == AckFailed:
+		return c.applyFailed(d)
+	case p.Primary == "":
+		// The learner's source has failed. The last in-sync replica may have acknowledged more writes after the copy.
+		return conflict("the partition is offline")
+	}
+	d.markInSync(c.Partition, c.Node)
+	return changed()
+}
+
+// markInSync makes the node's learner in-sync. If the learner is the target of a move, the move advances.
+func (d *draft) markInSync(partition int, nodeID string) {
+	p := d.mutablePartition(partition)
+	r := p.Replica(nodeID)
+	r.State = topology.ReplicaInSync
+	r.Missed = false
+	r.Problem = ""
+	if !isCopyTarget(p, nodeID) {
+		return
+	}
+	switch p.Move.From {
+	case "":
+		p.Move = nil
+	case p.Primary:
+		p.Move.Stage = topology.StageRevoke
+	default:
+		d.releaseSource(p)
+	}
+}
+
+// isCopyTarget reports whether p has a move that waits for the node to finish copying.
+func isCopyTarget(p *topology.Partition, nodeID string) bool {
+	return p.Move != nil && p.Move.To == nodeID && p.Move.Stage == topology.StagePrepare
+}
+
+// applyFailed marks the learner as failed. If the learner is the target of a move, the move is aborted.
+func (c Ack) applyFailed(d *draft) Outcome {
+	if !textcheck.IsPrintable(c.Detail, maxNoteBytes) {
+		return invalid("Detail: use at most 256 printable bytes")
+	}
+	p := d.mutablePartition(c.Partition)
+	r := p.Replica(c.Node)
+	r.State = topology.ReplicaError
+	r.Problem = c.Detail
+	if isCopyTarget(p, c.Node) {
+		p.Move = nil
+		d.recordMoveAborted()
+	}
+	return changed()
+}
+
+// applyRevoked transfers the primary role to the move's target, now that the old primary has stopped writing.
+func (c Ack) applyRevoked(d *draft, p *topology.Partition) Outcome {
+	move := p.Move
+	if move == nil || move.Stage != topology.StageRevoke || move.Session != c.Session || move.From != c.Node {
+		return conflict(reasonStaleMove)
+	}
+	if move.IsSplit() {
+		return d.markDrained(c.Partition)
+	}
+	p = d.mutablePartition(c.Partition)
+	d.setPrimary(p, move.To)
+	if move.RoleOnly {
+		p.Move = nil
+		return changed()
+	}
+	d.releaseSource(p)
+	return changed()
+}
+
+// releaseSource retires the source of p's move. Normally the source starts leaving, and the move enters StageSettle.
+func (d *draft) releaseSource(p *topology.Partition) {
+	move := p.Move
+	source := p.Replica(move.From)
+	switch {
+	case source == nil || !d.next.Active(move.From):
+		// A source that is down serves no requests, so there is no reason to wait.
+		removeReplica(p, move.From)
+		p.Move = nil
+	case source.State == topology.ReplicaInSync && p.InSync() <= d.minInSync():
+		// Another replica was lost during the move, so the partition still needs the source.
+		p.Move = nil
+	default:
+		source.Problem = ""
+		source.State = topology.ReplicaLeaving
+		source.Session = d.index
+		move.Stage = topology.StageSettle
+	}
+}
+
+// minInSync returns the number of in-sync replicas that a planned move must preserve. It is the replication factor,
+// limited to the number of nodes in service, and at least 1.
+func (d *draft) minInSync() int {
+	return max(1, min(d.next.Config.ReplicationFactor, d.next.InServiceCount()))
+}
+
+// cancelMoveIfInvalid removes p's move if the requirements of its stage no longer hold. Callers use it after a
+// replica has failed, been removed, or been promoted.
+func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
+	move := p.Move
+	if move == nil || moveViolation(&d.next, p) == "" {
+		return
+	}
+	p.Move = nil
+	if move.Stage == topology.StageSettle {
+		// The move has effectively finished, so it does not count as aborted.
+		source := p.Replica(move.From)
+		if source != nil && source.State == topology.ReplicaLeaving {
+			removeReplica(p, move.From)
+		}
+		return
+	}
+	d.recordMoveAborted()
+
+	// Find the node whose replica the partition no longer needs, if any.
+	var unneededNode string
+	switch {
+	case move.Stage == topology.StagePrepare:
+		if !d.next.Active(move.To) {
+			unneededNode = move.To
+		}
+	case p.Primary == move.From:
+		// The target failed in StageRevoke. The source may have stopped accepting writes. A new epoch makes it resume.
+		d.setPrimary(p, move.From)
+		unneededNode = move.To
+	default:
+		// The source failed in StageRevoke, and failover has already replaced it.
+		unneededNode = move.From
+	}
+	r := p.Replica(unneededNode)
+	if !move.RoleOnly && r != nil && r.State == topology.ReplicaLearner {
+		removeReplica(p, unneededNode)
+	}
+}
+
+func (c EndRebalance) apply(d *draft) Outcome {
+	r := d.next.Rebalance
+	if r == nil || r.Done || r.Session != c.Session {
+		return conflict("no rebalance with this session is in progress")
+	}
+	if slices.ContainsFunc(d.next.Partitions, func(p *topology.Partition) bool { return p.Move != nil }) {
+		return conflict("a move is in progress")
+	}
+	r = d.mutableRebalance()
+	r.Done = true
+	r.Ended = d.timestamp
+	return changed()
+}
+
+// mutableRebalance returns a private copy of d.next.Rebalance, which must not be nil.
+func (d *draft) mutableRebalance() *topology.Rebalance {
+	if d.next.Rebalance == d.base.Rebalance {
+		clone := *d.base.Rebalance
+		d.next.Rebalance = &clone
+	}
+	return d.next.Rebalance
+}
+
+// recordMoveStarted counts a move in the current rebalance. It starts a rebalance if none is in progress.
+func (d *draft) recordMoveStarted(reason topology.MoveReason, copiesData bool) {
+	if d.next.Rebalance == nil || d.next.Rebalance.Done {
+		d.next.Rebalance = &topology.Rebalance{Session: d.index, Trigger: reason, Began: d.timestamp}
+	}
+	r := d.mutableRebalance()
+	r.Moves++
+	if copiesData {
+		r.Copies++
+	}
+}
+
+// recordMoveAborted counts an aborted move in the current rebalance, if one is in progress.
+func (d *draft) recordMoveAborted() {
+	if d.next.Rebalance != nil && !d.next.Rebalance.Done {
+		d.mutableRebalance().Aborted++
+	}
+}

@@ -1,0 +1,282 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func (c RegisterNode) apply(d *draft) Outcome {
+	if !d.next.Bootstrapped() {
+		return conflict(reasonNotBootstrapped)
+	}
+	if err := c.Node.Validate(); err != nil {
+		return invalid(err.Error())
+	}
+	if _, err := CheckStores(&d.next, &c.Node); err != nil {
+		return invalid(err.Error())
+	}
+	n := d.newNodeRecord(c.Node)
+	if other := d.next.NodeByUUID(n.UUID); other != nil && other.ID != n.ID {
+		return invalid("uuid belongs to node " + other.ID)
+	}
+
+	old := d.next.Node(n.ID)
+	sameDataDir := old != nil && old.UUID == n.UUID
+	if sameDataDir {
+		inheritOverrides(n, old)
+	}
+	switch {
+	case c.Leaving && !sameDataDir:
+		return notFound("node")
+	case old == nil: // a new node
+		if len(d.next.Nodes) >= topology.MaxNodes {
+			return invalid("the cluster is full")
+		}
+	case !sameDataDir: // a known ID with a new data directory
+		if old.State != topology.NodeDown {
+			return invalid("node id " + n.ID + " is in use at " + old.RaftAddr)
+		}
+		d.removeAllReplicas(old.ID, false)
+	case n.Incarnation < old.Incarnation:
+		return conflict("a higher incarnation is registered")
+	case n.Incarnation == old.Incarnation && old.State == topology.NodeActive:
+		return d.updateNodeRecord(n, old)
+	case old.State == topology.NodeActive:
+		// The node restarted before its failure was detected. Fail over first, so that no epoch spans two incarnations.
+		d.failNodes([]FailNode{{Node: old.ID, Reason: topology.DownRestarted}})
+	}
+	// A volatile process leaves no data behind, and ignores the data of an earlier process.
+	lostData := sameDataDir && (old.Volatile || n.Volatile) && n.Incarnation > old.Incarnation
+	d.putNode(n)
+	if c.Bootstraps {
+		d.next.BootstrapNode = topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr}
+	}
+	d.addStoresToAllNodes(c.Node.EnabledStores)
+	d.reactivateReplicas(n.ID, c.ReportsPositions, lostData)
+	return changed()
+}
+
+// newNodeRecord returns the record to store for a registration. It resets the fields that a node cannot set itself.
+func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
+	n.Weight = max(n.Weight, 1)
+	n.Services = maps.Clone(n.Services)
+	n.Stores = slices.Clone(n.Stores)
+	n.EnabledStores = nil
+	n.State = topology.NodeActive
+	n.Reason = ""
+	n.StateIndex = d.index
+	n.Since = d.timestamp
+	n.Intent = topology.IntentNone
+	n.WeightSet = false
+	n.RestartTTL = 0
+	n.Flapping = false
+	n.Unreachable = false
+	n.Impairment = topology.ImpairmentNone
+	return &n
+}
+
+// inheritOverrides copies the decisions of operators and the leader that persist across restarts from old to n.
+func inheritOverrides(n, old *topology.Node) {
+	n.Intent = old.Intent
+	n.Flapping = old.Flapping
+	// A stuck disk can cost a node its lease. The process is still impaired when it registers again.
+	if n.Incarnation == old.Incarnation {
+		n.Impairment = old.Impairment
+	}
+	if old.WeightSet {
+		n.WeightSet = true
+		n.Weight = old.Weight
+	}
+}
+
+// updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
+func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
+	if old.SameRecord(n) {
+		return unchanged("already registered")
+	}
+	n.StateIndex = old.StateIndex
+	n.Since = old.Since
+	n.RestartTTL = old.RestartTTL
+	n.Unreachable = old.Unreachable
+	d.putNode(n)
+	return changed()
+}
+
+// reactivateReplicas updates the replicas of a node that has just registered, and tries to bring their offline
+// partitions online. An in-sync replica stays in-sync unless the node has lost its data. Every other replica starts
+// a new session.
+func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData bool) {
+	for i, p := range d.next.Partitions {
+		if p.Replica(nodeID) == nil {
+			continue
+		}
+		p = d.mutablePartition(i)
+		r := p.Replica(nodeID)
+		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
+		switch {
+		case r.State == topology.ReplicaInSync && !lostData:
+			r.Position = topology.Position{}
+		case r.State == topology.ReplicaInSync, r.State == topology.ReplicaError:
+			resetToLearner(r, d.index)
+		default:
+			r.Session = d.index
+			r.Missed = false
+		}
+		if p.Primary == "" {
+			// After a loss of data, the planner promotes only volatile nodes.
+			becameDurable := lostData && !d.next.Node(nodeID).Volatile
+			d.tryBringOnline(p, onlineOptions{
+				skipWait:     !reportsPositions,
+				allowUnclean: d.next.Config.AllowUncleanPromotion || (becameDurable && hadLastCopy),
+			})
+			d.cancelMoveIfInvalid(p)
+		}
+	}
+}
+
+// isActiveIncarnation reports whether the node is active with the given incarnation.
+func (d *draft) isActiveIncarnation(nodeID string, incarnation uint64) bool {
+	n := d.next.Node(nodeID)
+	return n != nil && n.State == topology.NodeActive && n.Incarnation == incarnation
+}
+
+func (c ReportPositions) apply(d *draft) Outcome {
+	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
+		return conflict(reasonInactiveIncarnation)
+	}
+	outcome := conflict("no partition waits for the node's positions")
+	for _, i := range slices.Sorted(maps.Keys(c.Positions)) {
+		p, ok := d.lookupPartition(i)
+		if !ok || !p.NeedsPosition(c.Node) {
+			continue
+		}
+		position := c.Positions[i]
+		position.Known = true
+		p = d.mutablePartition(i)
+		p.Replica(c.Node).Position = position
+		d.tryBringOnline(p, onlineOptions{})
+		d.cancelMoveIfInvalid(p)
+		outcome = changed()
+	}
+	return outcome
+}
+
+func (c ReportImpairment) apply(d *draft) Outcome {
+	n := d.next.Node(c.Node)
+	switch {
+	case !c.Impairment.Valid():
+		return invalid(`Impairment: use "", "disk full", "disk slow" or "disk stuck"`)
+	case n == nil || n.Incarnation != c.Incarnation:
+		return conflict("the incarnation is not registered")
+	case n.Impairment == c.Impairment:
+		return unchanged("the node already has this impairment")
+	}
+	d.mutableNode(n).Impairment = c.Impairment
+	return changed()
+}
+
+func (c FailNode) apply(d *draft) Outcome { return FailNodes{Nodes: []FailNode{c}}.apply(d) }
+
+// check returns changed() if the command can be applied, and otherwise the outcome that rejects it.
+func (c FailNode) check(d *draft) Outcome {
+	n := d.next.Node(c.Node)
+	switch {
+	case n == nil:
+		return notFound("node")
+	case n.UUID != c.UUID || n.Incarnation != c.Incarnation:
+		return conflict("another incarnation is registered")
+	case n.State == topology.NodeDown:
+		return unchanged("already down")
+	case !textcheck.IsPrintable(string(c.Reason), maxReasonBytes):
+		return invalid("Reason: use at most 32 printable bytes")
+	}
+	return changed()
+}
+
+func (c FailNodes) apply(d *draft) Outcome {
+	var accepted []FailNode
+	lastRejection := conflict("the list of nodes is empty")
+	for _, failure := range c.Nodes {
+		outcome := failure.check(d)
+		if outcome.Changed() {
+			accepted = append(accepted, failure)
+		} else {
+			lastRejection = outcome
+		}
+	}
+	if len(accepted) == 0 {
+		return lastRejection
+	}
+	d.failNodes(accepted)
+	return changed()
+}
+
+// failNodes marks active nodes as down and fails over their partitions.
+func (d *draft) failNodes(failures []FailNode) {
+	failed := make(map[string]bool, len(failures))
+	for _, failure := range failures {
+		n := d.mutableNode(d.next.Node(failure.Node))
+		n.State = topology.NodeDown
+		n.Reason = failure.Reason
+		n.StateIndex = d.index
+		n.Since = d.timestamp
+		failed[failure.Node] = true
+	}
+	for i, p := range d.next.Partitions {
+		if !slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool { return failed[r.Node] }) {
+			continue
+		}
+		p = d.mutablePartition(i)
+		wasOffline := p.Primary == ""
+		if failed[p.Primary] {
+			d.clearPrimary(p)
+		}
+		for k, r := range p.Replicas {
+			// A new session invalidates acknowledgements in flight. demoteDownReplicas handles in-sync replicas.
+			if failed[r.Node] && r.State != topology.ReplicaInSync {
+				p.Replicas[k].Session = d.index
+			}
+		}
+		switch {
+		case wasOffline:
+			// Another failure cannot bring the partition online.
+		case p.Primary == "":
+			allowUnclean := d.next.Config.AllowUncleanPromotion && !d.hasRestartingInSyncReplica(p)
+			d.electPrimary(p, allowUnclean)
+		default:
+			d.demoteDownReplicas(p)
+		}
+		d.cancelMoveIfInvalid(p)
+	}
+}
+
+// hasRestartingInSyncReplica reports whether p has an in-sync replica on a node that has restarted. That node is
+// about to register, so an unclean promotion is unnecessary.
+func (d *draft) hasRestartingInSyncReplica(p *topology.Partition) bool {
+	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync && d.next.Node(r.Node).Reason == topology.DownRestarted
+	})
+}
+
+// removeAllReplicas removes every replica of a node whose data is gone. lossAccepted reports whether an operator has
+// accepted that acknowledged writes may be lost.
+func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
+	for i, p := range d.next.Partitions {
+		if p.Replica(nodeID) == nil {
+			continue
+		}
+		p = d.mutablePartition(i)
+		removeReplica(p, nodeID)
+		if p.Primary == "" {
+			allowUnclean := (lossAccepted && p.InSync() == 0) || d.next.Config.AllowUncleanPromotion
+			d.tryBringOnline(p, onlineOptions{allowUnclean: allowUnclean})
+		}
+		d.cancelMoveIfInvalid(p)
+		if lossAccepted && len(p.Replicas) == 0 {
+			p.Lost = true
+		}
+	}
+}

@@ -1,0 +1,28 @@
+package fsm
+
+import "github.com/skshohagmiah/clusterkit/topology"
+
+// deriveBuckets sets InitialPartitions and Buckets in a topology from a log or snapshot that does not record them.
+//
+// One node may replay the log from the bootstrap, while another restores a snapshot from after a split. Both must
+// reach the same values. The values therefore depend on the odd factor of the partition count, which splits preserve.
+func deriveBuckets(t *topology.Topology) {
+	odd := t.Config.PartitionCount
+	for odd > 0 && odd%2 == 0 {
+		odd /= 2
+	}
+	t.InitialPartitions = odd
+	t.Buckets = max(topology.DefaultBuckets(odd), t.Config.PartitionCount)
+}
+
+// checkBuckets verifies that splits lead from InitialPartitions to the partition count, and from there to Buckets.
+func checkBuckets(t *topology.Topology, report reportFunc) {
+	config := t.Config
+	config.Buckets = t.Buckets
+	validInitial := t.InitialPartitions > 0 && config.IsSplitOf(t.InitialPartitions)
+	validBuckets := t.Buckets > 0 && config.Validate() == nil && t.Config.Buckets == 0
+	if !validInitial || !validBuckets {
+		report("%d partitions do not fit %d initial partitions and %d buckets",
+			t.Config.PartitionCount, t.InitialPartitions, t.Buckets)
+	}
+}

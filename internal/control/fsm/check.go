@@ -1,0 +1,277 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Check verifies the invariants of a topology, and returns the violations joined into one error. DecodeSnapshot calls
+// it on every snapshot, and tests call it after every commit.
+func Check(t *topology.Topology) error {
+	if !t.Bootstrapped() {
+		if len(t.Nodes) != 0 || len(t.Partitions) != 0 {
+			return errors.New("topology: holds nodes or partitions but was never bootstrapped")
+		}
+		return nil
+	}
+	// A corrupt snapshot can contain anything, so first verify the structure that the other checks rely on.
+	if err := checkShape(t); err != nil {
+		return fmt.Errorf("topology: %w", err)
+	}
+	var errs []error
+	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	checkNodes(t, report)
+	checkData(t, report)
+	checkSplit(t, report)
+	checkBuckets(t, report)
+	if p := t.Pause; p != nil && (p.Session == 0 || p.Session > t.Version || p.TTL < 0) {
+		report("a pause has session %d and TTL %s", p.Session, p.TTL)
+	}
+	if r := t.Rebalance; r != nil && (r.Session == 0 || r.Session > t.Version) {
+		report("a rebalance has session %d", r.Session)
+	}
+	for i, p := range t.Partitions {
+		if len(errs) >= maxViolations {
+			break
+		}
+		if p == nil || p.Index != i || p.ID != topology.PartitionID(i) {
+			report("partition %d is missing or misnamed", i)
+			continue
+		}
+		checkPartition(t, p, func(format string, args ...any) { report(p.ID+": "+format, args...) })
+	}
+	return errors.Join(errs...)
+}
+
+// maxViolations is the number of violations after which Check stops examining partitions, to keep the error readable.
+const maxViolations = 100
+
+// reportFunc records one violated invariant. Its arguments are those of fmt.Errorf.
+type reportFunc func(format string, args ...any)
+
+// checkShape verifies the configuration and the lengths of the slices, and that no node is nil.
+func checkShape(t *topology.Topology) error {
+	if err := t.Settings.Validate(); err != nil {
+		return fmt.Errorf("settings: %w", err)
+	}
+	if err := t.Config.Validate(); err != nil {
+		return err
+	}
+	switch {
+	case !textcheck.IsID(t.ClusterID) || !textcheck.IsPrintable(t.Hash, textcheck.MaxIDBytes):
+		return fmt.Errorf("ClusterID %.80q or Hash %.80q is malformed", t.ClusterID, t.Hash)
+	case len(t.Partitions) != t.Config.PartitionCount:
+		return fmt.Errorf("%d partitions, configured %d", len(t.Partitions), t.Config.PartitionCount)
+	case t.Settings.MinInSyncReplicas < 0:
+		return fmt.Errorf("settings: MinInSyncReplicas is %d", t.Settings.MinInSyncReplicas)
+	case len(t.Nodes) > topology.MaxNodes:
+		return fmt.Errorf("%d nodes, at most %d", len(t.Nodes), topology.MaxNodes)
+	case len(receiptsOf(t)) > maxReceipts:
+		return fmt.Errorf("%d receipts, at most %d", len(receiptsOf(t)), maxReceipts)
+	}
+	if i := slices.Index(t.Nodes, nil); i >= 0 {
+		return fmt.Errorf("node %d is missing", i)
+	}
+	return nil
+}
+
+func checkNodes(t *topology.Topology, report reportFunc) {
+	uuids := make(map[string]string, len(t.Nodes))
+	for i, n := range t.Nodes {
+		if i > 0 && t.Nodes[i-1].ID >= n.ID {
+			report("nodes are not sorted at %s", n.ID)
+		}
+		if other, ok := uuids[n.UUID]; ok {
+			report("nodes %s and %s share a uuid", other, n.ID)
+		}
+		uuids[n.UUID] = n.ID
+		if err := n.Validate(); err != nil {
+			report("%w", err)
+		}
+		if n.Weight < 1 {
+			report("node %s has weight %d", n.ID, n.Weight)
+		}
+		if !isValidIntent(n.Intent) || n.RestartTTL < 0 || n.StateIndex > t.Version {
+			report("node %s has intent %.80q, restart %s, state index %d", n.ID, n.Intent, n.RestartTTL, n.StateIndex)
+		}
+		if !n.Impairment.Valid() {
+			report("node %s has impairment %.80q", n.ID, n.Impairment)
+		}
+		if n.State != topology.NodeActive && n.State != topology.NodeDown {
+			report("node %s has %s", n.ID, n.State)
+		}
+	}
+}
+
+func checkPartition(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	for i, r := range p.Replicas {
+		if i > 0 && p.Replicas[i-1].Node >= r.Node {
+			report("replicas are not sorted at %s", r.Node)
+		}
+		if t.Node(r.Node) == nil {
+			report("replica on unknown node %s", r.Node)
+		}
+		if r.Session > t.Version || r.State < topology.ReplicaLearner || r.State > topology.ReplicaError {
+			report("replica on %s has %s, session %d", r.Node, r.State, r.Session)
+		}
+		if r.Position != (topology.Position{}) && (p.Primary != "" || r.State != topology.ReplicaInSync) {
+			report("%s has a position, but is not an in-sync replica of an offline partition", r.Node)
+		}
+		if r.Missed && r.State == topology.ReplicaInSync {
+			report("%s is in-sync, but has missed a write", r.Node)
+		}
+		isSettlingSource := p.Move != nil && p.Move.Stage == topology.StageSettle && p.Move.From == r.Node
+		if r.State == topology.ReplicaLeaving && !isSettlingSource {
+			report("%s is leaving without a move in the settle stage", r.Node)
+		}
+	}
+	if p.Lost && len(p.Replicas) != 0 {
+		report("marked as lost, but has replicas")
+	}
+	if p.Epoch == 0 && len(p.Replicas) != 0 {
+		report("replicas without an epoch")
+	}
+	if p.Version > t.Version {
+		report("version %d is above the topology's %d", p.Version, t.Version)
+	}
+	checkPrimary(t, p, report)
+	checkMove(t, p, report)
+}
+
+func checkPrimary(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	if p.Primary == "" {
+		if p.PrimaryIncarnation != 0 {
+			report("an incarnation without a primary")
+			return
+		}
+		checkOffline(t, p, report)
+		return
+	}
+	for _, r := range p.Replicas {
+		if r.State == topology.ReplicaInSync && !t.Active(r.Node) {
+			report("%s is in-sync but down, although the partition has a primary", r.Node)
+		}
+	}
+	n, r := t.Node(p.Primary), p.Replica(p.Primary)
+	if r == nil || r.State != topology.ReplicaInSync {
+		report("the primary is not an in-sync replica")
+	}
+	if n == nil || n.State != topology.NodeActive || n.Incarnation != p.PrimaryIncarnation {
+		report("the primary's incarnation is not active")
+	}
+	if p.Epoch == 0 {
+		report("a primary without an epoch")
+	}
+}
+
+// checkOffline verifies that a partition without a primary has a reason to stay offline.
+func checkOffline(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	promotable := ""
+	for _, r := range p.Replicas {
+		if r.State != topology.ReplicaInSync {
+			continue
+		}
+		awaitsPosition := !r.Position.Known && p.InSync() > 1
+		if !t.Active(r.Node) || awaitsPosition {
+			return // The partition waits for this replica.
+		}
+		promotable = r.Node
+	}
+	if promotable != "" {
+		report("offline, although %s is in-sync and active and no replica is awaited", promotable)
+	}
+}
+
+func checkMove(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	move := p.Move
+	if move == nil {
+		return
+	}
+	if move.Session == 0 || move.Session > t.Version {
+		report("a move has session %d", move.Session)
+	}
+	if move.RoleOnly && move.Stage != topology.StageRevoke {
+		report("a role-only move is in stage %s", move.Stage)
+	}
+	if violation := moveViolation(t, p); violation != "" {
+		report("a move %s", violation)
+	}
+}
+
+// moveViolation returns the requirement of its current stage that p's move violates, or "" if the move is valid.
+func moveViolation(t *topology.Topology, p *topology.Partition) string {
+	move := p.Move
+	target, source := p.Replica(move.To), p.Replica(move.From)
+	switch move.Stage {
+	case topology.StagePrepare:
+		if target == nil || target.State != topology.ReplicaLearner || !t.Active(move.To) {
+			return "is in the prepare stage, but its target is not an active learner"
+		}
+		if move.From != "" && source == nil {
+			return "has a source that holds no replica"
+		}
+	case topology.StageRevoke:
+		if target == nil || target.State != topology.ReplicaInSync || !t.Active(move.To) {
+			return "is in the revoke stage, but its target is not in-sync and active"
+		}
+		if p.Primary != move.From {
+			return "is in the revoke stage, but its source is not the primary"
+		}
+	case topology.StageSettle:
+		if source == nil || source.State != topology.ReplicaLeaving || !t.Active(move.From) {
+			return "is in the settle stage, but its source is not active and leaving"
+		}
+	default:
+		return "has " + move.Stage.String()
+	}
+	return ""
+}
+
+// CheckStep verifies the invariants between a topology and a later version of it. Both must pass Check. Versions and
+// epochs never decrease, and each epoch has only one primary process. The configuration changes only in its
+// replication factor, and in its partition count through splits.
+func CheckStep(before, after *topology.Topology) error {
+	if after.Version < before.Version {
+		return fmt.Errorf("topology: version went back from %d to %d", before.Version, after.Version)
+	}
+	if before.Bootstrapped() && !isAllowedConfigChange(before, after) {
+		return errors.New("topology: identity or configuration changed")
+	}
+	var errs []error
+	for _, change := range topology.Diff(before, after) {
+		prev, next := change.Before, change.After
+		switch {
+		case prev == nil: // a new partition
+		case next.Epoch < prev.Epoch:
+			errs = append(errs, fmt.Errorf("%s: epoch went back from %d to %d", prev.ID, prev.Epoch, next.Epoch))
+		case next.Epoch == prev.Epoch && next.Primary != "" && prev.Primary != "" &&
+			(next.Primary != prev.Primary || next.PrimaryIncarnation != prev.PrimaryIncarnation):
+			errs = append(errs, fmt.Errorf("%s: epoch %d has two primaries, %s and %s",
+				prev.ID, prev.Epoch, prev.Primary, next.Primary))
+		case next.Epoch == prev.Epoch && prev.Primary == "" && next.Primary != "":
+			errs = append(errs, fmt.Errorf("%s: came online without a new epoch", prev.ID))
+		case next.Version <= prev.Version:
+			errs = append(errs, fmt.Errorf("%s: changed without a new version (%d)", prev.ID, next.Version))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// isAllowedConfigChange reports whether the cluster's identity and configuration are the same in both topologies,
+// except for the replication factor and for partitions and buckets that were added by splits.
+func isAllowedConfigChange(before, after *topology.Topology) bool {
+	buckets := max(before.Buckets, after.Config.PartitionCount)
+	if after.InitialPartitions != before.InitialPartitions || after.Buckets != buckets {
+		return false
+	}
+	config := after.Config
+	if after.SplitAt > before.SplitAt && config.IsSplitOf(before.Config.PartitionCount) {
+		config.PartitionCount = before.Config.PartitionCount
+	}
+	config.ReplicationFactor = before.Config.ReplicationFactor
+	return before.ClusterID == after.ClusterID && before.Config == config && before.Hash == after.Hash
+}

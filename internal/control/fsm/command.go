@@ -1,0 +1,171 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Limits on the text in an entry, in bytes.
+const (
+	maxReasonBytes  = 32
+	maxEntryIDBytes = 128
+	maxNoteBytes    = 256
+)
+
+// Entry is the content of one Raft log entry. Its commands are applied in order. It is not a transaction: each
+// command succeeds or fails independently.
+type Entry struct {
+	// ID is an optional idempotency key of at most 128 printable bytes. If the outcome of a commit is unknown, the
+	// caller can pass the ID to FindReceipt, or safely retry the entry.
+	ID string
+	// At is the time at which the leader proposed the entry, in Unix milliseconds by its wall clock, or 0 if unknown.
+	// It is mainly for display. Its only other use is that a new leader checks whether earlier failures were close
+	// enough in time to be a mass failure.
+	At int64
+	// Commands are the changes to apply.
+	Commands []Command
+}
+
+// Command is one change to the topology. Only this package implements it; see commandsByKind for the list.
+//
+// The JSON encoding of each command is stored in the Raft log, so its field names must never change.
+type Command interface {
+	// apply changes the draft, or leaves it untouched and returns the reason.
+	apply(*draft) Outcome
+}
+
+// Bootstrap creates the cluster, with unplaced partitions and no nodes. It has no effect on an existing cluster.
+//
+// The proposer resolves the default of Config.Buckets. A value of 0 marks an entry that is older than that field.
+type Bootstrap struct {
+	ClusterID string
+	Config    topology.Config
+	Hash      string // name of the algorithm that maps keys to partitions
+}
+
+// Validate checks every field. The error names the first invalid field and its allowed values.
+func (c Bootstrap) Validate() error {
+	switch {
+	case !textcheck.IsID(c.ClusterID):
+		return fmt.Errorf("ClusterID %.80q: use 1 to %d of A-Z a-z 0-9 . _ -", c.ClusterID, textcheck.MaxIDBytes)
+	case !textcheck.IsPrintable(c.Hash, textcheck.MaxIDBytes):
+		return fmt.Errorf("hash function %.80q: use at most %d printable bytes", c.Hash, textcheck.MaxIDBytes)
+	}
+	return c.Config.Validate()
+}
+
+// RegisterNode marks an incarnation of a node as active, or updates the record of the active incarnation.
+//
+// A higher incarnation replaces the registered one, whose partitions first fail over as with FailNode. A known ID
+// with a new UUID means that the node lost its data directory. That is accepted only if the old node is down, and it
+// removes the old node's replicas.
+type RegisterNode struct {
+	// Node must pass Node.Validate. A Weight of 0 is stored as 1.
+	Node topology.Node
+	// ReportsPositions is true if the application can report the Position of its replicas. If so, an offline
+	// partition waits for the positions of all its in-sync replicas, or for PromoteReplica, and promotes the most
+	// advanced one. Otherwise it promotes the first in-sync replica that returns.
+	ReportsPositions bool `json:"Tells,omitempty"`
+	// Leaving reports whether the node was leaving the cluster when it last ran. If its record has been removed
+	// since then, the command fails, so the node does not join again by accident.
+	Leaving bool `json:",omitempty"`
+	// Bootstraps is true if the node would bootstrap a cluster with an empty DataDir. The node then becomes
+	// Topology.BootstrapNode.
+	Bootstraps bool `json:",omitempty"`
+}
+
+// ReportPositions reports the positions of a returning node's in-sync replicas. It affects only the offline partitions
+// that wait for this node's position.
+type ReportPositions struct {
+	Node        string
+	Incarnation uint64
+	Positions   map[int]topology.Position // by partition index
+}
+
+// ReportImpairment sets Node.Impairment of the registered incarnation. The planner then moves the node's primary roles.
+type ReportImpairment struct {
+	Node        string
+	Incarnation uint64
+	Impairment  topology.Impairment
+}
+
+// FailNode marks one incarnation of a node as down, and fails over its partitions without moving data. Each partition
+// promotes the in-sync replica whose node has the fewest primaries relative to its weight. A partition without
+// another in-sync replica goes offline until the node returns.
+type FailNode struct {
+	Node        string
+	UUID        string
+	Incarnation uint64
+	Reason      topology.DownReason
+}
+
+// FailNodes marks several nodes as down atomically, for example after a power failure.
+//
+// If all in-sync replicas of a partition fail together, they all stay in-sync, and any of them can bring the partition
+// back. A sequence of FailNode commands would instead promote one failed node after another, and leave only the last
+// one in-sync.
+type FailNodes struct {
+	Nodes []FailNode
+}
+
+// Place assigns replicas to a partition that has none; see Topology.Placeable. The first replica immediately becomes
+// the primary, because there is no data to copy. The others become learners.
+type Place struct {
+	Partition int
+	Replicas  []string // node IDs
+}
+
+// MoveStart starts a move; topology.Move describes the forms. It fails if the partition is offline, or if it would
+// leave too few in-sync replicas.
+type MoveStart struct {
+	Partition int
+	Version   uint64 // the Partition.Version on which the plan is based
+	From, To  string
+	RoleOnly  bool `json:"Role"`
+	Reason    topology.MoveReason
+}
+
+// MoveSettle completes a move after every node has applied it. The source may then delete its data. The command
+// fails while the partition is offline.
+type MoveSettle struct {
+	Partition int
+	Session   uint64
+}
+
+// MoveAbort cancels a move, and the source keeps its replica. A revoked source resumes as the primary in a new epoch.
+// An in-sync target is kept only if the partition needs it to meet the replication factor.
+type MoveAbort struct {
+	Partition int
+	Session   uint64
+}
+
+// AckStep is the step whose result an Ack reports.
+type AckStep string
+
+const (
+	// AckCopied means that the learner has copied the partition.
+	AckCopied AckStep = "copied"
+	// AckRevoked means that the revoked primary has stopped accepting writes and has finished those in flight.
+	AckRevoked AckStep = "revoked"
+	// AckFailed means that the learner's hook has failed permanently. Detail gives the cause.
+	AckFailed AckStep = "failed"
+)
+
+// Ack reports the result of a node's hook for one step of a copy or a move.
+type Ack struct {
+	Partition   int
+	Node        string
+	Incarnation uint64
+	// Session is the move's session for AckRevoked, and the replica's session otherwise.
+	Session uint64
+	Step    AckStep
+	// Detail is the hook's error message for AckFailed. It has at most 256 printable bytes.
+	Detail string `json:",omitempty"`
+}
+
+// EndRebalance marks the current rebalance as done. The planner proposes it when it has no more moves to make.
+type EndRebalance struct {
+	Session uint64
+}

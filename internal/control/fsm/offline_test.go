@@ -1,0 +1,45 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestOfflinePartitions_ReportAwaitedNodes(t *testing.T) {
+	t.Parallel()
+	s := &script{t: t, topo: &topology.Topology{}}
+	for _, line := range []string{
+		"bootstrap partitions=3", "register a b c", "place 0 a b", "place 1 a b", "place 2 c", "ack 0 b copied",
+	} {
+		s.run(line)
+	}
+	if offline := s.topo.OfflinePartitions(); len(offline) != 0 {
+		t.Fatalf("all nodes active: got %v, want no offline partitions", offline)
+	}
+	s.run("fail-together a c")
+	offline := s.topo.OfflinePartitions()
+	if len(offline) != 2 {
+		t.Fatalf("got %v, want 2 groups", offline)
+	}
+	for i, want := range []string{
+		"partition-1 waits for a: start it with its data; to accept data loss, promote b",
+		"partition-2 waits for c: start it with its data; to accept data loss, promote any node",
+	} {
+		if got := offline[i].String(); !strings.HasPrefix(got, want) {
+			t.Errorf("got %s, want prefix %s", got, want)
+		}
+	}
+	// After c loses its disk, the partition stops waiting for c, and an operator can promote a node.
+	s.run("register c uuid=new")
+	if offline, _ := s.topo.OfflineStatus(s.topo.Partitions[2]); len(offline.AwaitedNodes) != 0 ||
+		!strings.Contains(offline.String(), "every in-sync replica is lost") {
+		t.Errorf("got %v, want a report that every in-sync replica is lost", offline)
+	}
+	s.run("promote 2 c")
+	s.run("promote 1 b")
+	if offline := s.topo.OfflinePartitions(); len(offline) != 0 {
+		t.Errorf("after promotion: got %v, want no offline partitions", offline)
+	}
+}

@@ -1,0 +1,41 @@
+package fsm
+
+// RaftStatus is a node's view of Raft, for display and monitoring.
+type RaftStatus struct {
+	// State is "leader", "follower", "candidate", "shutdown" or "starting".
+	State string `json:"state"`
+	Term  uint64 `json:"term"`
+	// LeaderUUID and LeaderAddr identify the leader. They are empty while no leader is known.
+	LeaderUUID string `json:"-"`
+	LeaderAddr string `json:"leader_raft_addr"`
+	// Normally LastLogIndex >= CommitIndex >= AppliedIndex. The values are not read atomically, so a sample can
+	// violate this order.
+	LastLogIndex  uint64 `json:"last_log_index"`
+	CommitIndex   uint64 `json:"commit_index"`
+	AppliedIndex  uint64 `json:"applied_index"`
+	SnapshotIndex uint64 `json:"snapshot_index"`
+	// LastContact is the number of seconds since the last message from the leader. It is 0 on the leader, and
+	// negative if the node has never had contact with a leader.
+	LastContact float64 `json:"last_contact_seconds"`
+	// Voters and NonVoters list the UUIDs in the latest Raft configuration, which may not be committed yet.
+	Voters    []string `json:"-"`
+	NonVoters []string `json:"-"`
+}
+
+// HookStats describes the calls to the application's hooks. The counters start at 0 when the node starts.
+type HookStats struct {
+	Calls    uint64 `json:"calls"`
+	Failures uint64 `json:"failures"` // includes panics
+	Panics   uint64 `json:"panics"`
+	// Running is the number of hooks that are running now.
+	Running int `json:"running"`
+	// Waiting is the number of partitions with an undelivered assignment. They wait for a free slot or for a retry.
+	Waiting int `json:"waiting"`
+	// Retries counts the calls that repeat an earlier call for the same assignment.
+	Retries uint64 `json:"retries"`
+	// Abandoned counts the copies that failed permanently.
+	Abandoned uint64 `json:"given_up"`
+	// Oldest is the age in seconds of the oldest undelivered assignment, or 0 if there is none. An assignment is
+	// undelivered until its hook returns.
+	Oldest float64 `json:"oldest_seconds"`
+}

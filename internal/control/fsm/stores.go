@@ -1,0 +1,95 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// enabledStores returns the stores that every node declares. Topology.NodeWithoutStore explains the rule.
+func enabledStores(t *topology.Topology) []string {
+	var declared []string
+	for _, n := range t.Nodes {
+		for _, store := range n.Stores {
+			if !slices.Contains(declared, store) {
+				declared = append(declared, store)
+			}
+		}
+	}
+	return slices.DeleteFunc(declared, func(store string) bool { return t.NodeWithoutStore(store) != nil })
+}
+
+// CheckStores checks whether the stores of n allow it to register. If they do not, it returns a conflicting node and
+// an error. There are two kinds of conflict:
+//
+//   - The data directory of n has an enabled store that another active node does not declare.
+//   - The cluster has an enabled store that n does not declare. An existing member is exempt while all other nodes
+//     are down. That is how an operator removes a store.
+func CheckStores(t *topology.Topology, n *topology.Node) (*topology.Node, error) {
+	isActivePeer := func(other *topology.Node) bool {
+		return other.UUID != n.UUID && other.State == topology.NodeActive
+	}
+	for _, store := range n.EnabledStores {
+		for _, other := range t.Nodes {
+			if isActivePeer(other) && !slices.Contains(other.Stores, store) {
+				return other, fmt.Errorf("node %s has the store %q, which node %s does not declare: "+
+					"stop node %[3]s, and declare the same tables and stores on both nodes", n.ID, store, other.ID)
+			}
+		}
+	}
+	isMember := t.NodeByUUID(n.UUID) != nil
+	peerIndex := slices.IndexFunc(t.Nodes, isActivePeer)
+	if isMember && peerIndex < 0 {
+		return nil, nil
+	}
+	for _, store := range enabledStores(t) {
+		if !slices.Contains(n.Stores, store) {
+			return t.Nodes[max(0, peerIndex)], fmt.Errorf("the cluster has the store %q, which node %s does not "+
+				"declare: declare the same tables and stores as the other nodes, or stop all nodes to remove the store",
+				store, n.ID)
+		}
+	}
+	return nil, nil
+}
+
+// addStoresToAllNodes enables stores by adding them to every node record.
+//
+// A registering node serves the stores that its data directory records as enabled, even if the other nodes' records
+// predate Node.Stores. After this call, new nodes also treat those stores as enabled, and no node can register without
+// them.
+func (d *draft) addStoresToAllNodes(stores []string) {
+	for _, store := range stores {
+		for _, n := range d.next.Nodes {
+			if !slices.Contains(n.Stores, store) {
+				d.mutableNode(n).Stores = append(slices.Clip(n.Stores), store)
+			}
+		}
+	}
+}
+
+// completeEnabledStores finishes enabling the stores that the entry has enabled.
+//
+// It adds them to the records of retired nodes, so that they stay enabled if such a node stops being retired. It also
+// gives every learner a new session. Acknowledgements in flight must be rejected, because they do not cover the new
+// stores.
+func (d *draft) completeEnabledStores() {
+	isDown := func(n *topology.Node) bool { return n.State == topology.NodeDown }
+	if !d.nodesCloned && !slices.ContainsFunc(d.next.Nodes, isDown) {
+		return // No node record changed, and no node can have retired.
+	}
+	stores := slices.DeleteFunc(enabledStores(&d.next), func(store string) bool {
+		return d.base.NodeWithoutStore(store) == nil
+	})
+	if len(stores) == 0 {
+		return
+	}
+	d.addStoresToAllNodes(stores)
+	for i, p := range d.next.Partitions {
+		for k, r := range p.Replicas {
+			if r.State == topology.ReplicaLearner {
+				d.mutablePartition(i).Replicas[k].Session = d.index
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+// Package history retains the most recent topologies of a cluster, so that a node can send a client
+// only the changes since the version that the client has.
+package history
+
+import (
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// History holds recent topologies in version order. It stores the newest one in full, and the older
+// ones as reverse deltas. The zero value is empty. It is safe for concurrent use.
+type History struct {
+	mu     sync.Mutex
+	newest Entry
+	deltas []delta // oldest first
+}
+
+// Entry is a topology and the time at which this process received it.
+type Entry struct {
+	Topology   *topology.Topology
+	ReceivedAt time.Time
+}
+
+// delta is an older topology, stored without the partitions that it shares with its successor.
+type delta struct {
+	Entry                            // Topology.Partitions is nil
+	partitions []*topology.Partition // the partitions that differ from the successor's
+	complete   bool                  // partitions holds all partitions, because the partition count changed
+}
+
+// restore rebuilds the full topology from the delta and its successor.
+func (d delta) restore(next Entry) Entry {
+	t := *d.Topology
+	if d.complete {
+		t.Partitions = d.partitions
+	} else {
+		t.Partitions = slices.Clone(next.Topology.Partitions)
+		for _, old := range d.partitions {
+			t.Partitions[old.Index] = old
+		}
+	}
+	return Entry{&t, d.ReceivedAt}
+}
+
+// Add adds t as the newest topology, and drops the oldest ones beyond limit, which must be at least 2.
+// It ignores t unless its version is the highest so far. A topology of another cluster resets the history.
+func (h *History) Add(t *topology.Topology, limit int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch last := h.newest; {
+	case last.Topology == nil || last.Topology.ClusterID != t.ClusterID:
+		h.deltas = nil
+	case last.Topology.Version >= t.Version:
+		return
+	default:
+		// Keep at most limit-2 deltas, which leaves room for the new delta and for t.
+		if n := len(h.deltas); n+1 >= limit {
+			h.deltas = slices.Delete(h.deltas, 0, n+2-limit)
+		}
+		h.deltas = append(h.deltas, newDelta(last, t))
+	}
+	h.newest = Entry{fsm.WithoutReceipts(t), time.Now()}
+}
+
+// newDelta returns last as a delta against its successor.
+func newDelta(last Entry, next *topology.Topology) delta {
+	stripped := *last.Topology
+	stripped.Partitions = nil
+	d := delta{Entry: Entry{&stripped, last.ReceivedAt}}
+	if len(last.Topology.Partitions) != len(next.Partitions) {
+		d.partitions = last.Topology.Partitions
+		d.complete = true
+		return d
+	}
+	for i, old := range last.Topology.Partitions {
+		if next.Partitions[i] != old {
+			d.partitions = append(d.partitions, old)
+		}
+	}
+	return d
+}
+
+// Entries yields the topologies that were retained at the time of the call, newest first.
+func (h *History) Entries() iter.Seq[Entry] {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	current := h.newest
+	deltas := slices.Clone(h.deltas)
+	return func(yield func(Entry) bool) {
+		if current.Topology == nil || !yield(current) {
+			return
+		}
+		for _, d := range slices.Backward(deltas) {
+			current = d.restore(current)
+			if !yield(current) {
+				return
+			}
+		}
+	}
+}
+
+// Get returns the topology with the given version, or nil if it is not retained.
+func (h *History) Get(version uint64) *topology.Topology {
+	for entry := range h.Entries() {
+		if entry.Topology.Version == version {
+			return entry.Topology
+		}
+		if entry.Topology.Version < version {
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+// Package lease grants each node a time-bounded right to act as a primary. A node without a valid lease
+// must not act as one. A node that is partitioned, paused or suspended loses its lease by its own
+// clock, before another node takes over its partitions.
+//
+// # Terms
+//
+//   - The holder is the node that has the lease. Every active node is a holder, including the Raft
+//     leader.
+//   - A registration is the Raft index at which a node last became active. A lease is valid for one
+//     registration.
+//   - D is the lease duration. The leader chooses it from response times, between 0.4 s and 1.5 s by
+//     default (duration.go).
+//   - The expiry bound of D is 1.01·D + min(D/4, 100 ms). It allows for a holder's clock that runs 1 %
+//     slower than the leader's, and for the delay between a lease check and the action that depends on
+//     it.
+//
+// # Protocol
+//
+// The leader starts a round every D/2. It sends each active node a ping that announces D. The node
+// replies with a pong that carries its current Raft term and a lease request. A round is confirmed when
+// a quorum of voters has acknowledged it, or a later round, in the leader's term. The following rules
+// apply:
+//
+//   - Quorum. The leader grants a lease only for a confirmed round that the holder has acknowledged.
+//   - Start time. A lease lasts at most D from the start of its round. The holder does not know that
+//     time, so it counts from when it sent the request. To compensate, the leader subtracts 102 % of
+//     the time between the start of the round and the arrival of the request. The holder's clock keeps
+//     running during a suspend.
+//   - Expiry. The leader waits for the expiry bound, counted from the start of the lease's round. Only
+//     then does it report the lease as ended (State.Expired).
+//   - Leader change. A new leader waits for the expiry bound of the maximum D, counted from its
+//     election. It may wait less once a quorum of voters has reported when the leases of earlier terms
+//     expire (record.go). A voter that has restarted reports the expiry bound of the maximum D, counted
+//     from its start. It does so before it has registered, so the election overlaps the wait.
+//   - Longer leases. The leader grants a longer D only after a quorum has confirmed a round that
+//     announced it.
+//   - Finality. After the leader has reported a lease as ended, it grants that node no lease until the
+//     node registers again.
+//   - Registration. A holder uses a lease only while its own applied topology shows the same
+//     registration. A node that missed its own failover therefore never combines a new lease with a
+//     stale topology.
+//
+// # Safety
+//
+// Invariant: when a leader reports a node's lease as ended, the node has stopped using it. This covers
+// every lease granted for the same registration in the leader's term or an earlier one. A deposed
+// leader knows nothing about later terms, but it cannot commit a failover either. A leader reassigns a
+// failed node's partitions only after that report, or on proof that the process has exited (see package
+// gossip). A partition therefore never has two primaries.
+//
+// Let a lease be granted in term T for a round that started at time s. The holder stops using it no
+// later than D after s on its own clock, which is within the expiry bound. The leader of T waits that
+// long. Now consider the leader of a later term. The quorum that confirmed the round shares a voter
+// with the quorum that elected the later leader. That voter acknowledged the round before it voted, so
+// the election happened after s. The full wait therefore outlasts the lease. The shorter wait does too:
+// the quorum that reports to the new leader also contains a voter that acknowledged the round, and that
+// voter recorded D at s or later. If that voter has restarted since, its new process started after s.
+//
+// The model checker in explore_test.go runs the production logic through every order of events in a
+// small cluster, within fixed bounds.
+//
+// # Availability
+//
+// These mechanisms avoid needless failovers. Safety does not depend on them.
+//
+//   - A new leader gives each node one second to respond. The previous leader gets no such grace
+//     period, because its silence is the usual reason for the election.
+//   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
+//   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that
+//     lasts, the node transfers its Raft leadership.
+//   - The leader replaces a stream that carries no pong for 3/4 of D. A node that receives no ping for
+//     that long dials the leader (reverse_dial.go), so a firewall that rejects inbound connections at
+//     one end costs no lease. A voter then also considers the leader silent, and a majority of such
+//     voters replaces it.
+//   - Some pings and their pongs are padded to a full packet. A path that drops only large packets (an
+//     MTU black hole) cannot carry application data, so it must not keep a lease alive.
+//   - If a pong is missing after D/8, the leader starts another round. For a distant node the rounds
+//     then overlap. After packet loss, the extra segment makes TCP retransmit early instead of after
+//     200 ms. A holder keeps its lease as long as two round trips plus the interval between rounds take
+//     less than D.
+//
+// A holder may lose its lease when the cluster loses its quorum, or when an election outlasts the
+// lease.
+package lease

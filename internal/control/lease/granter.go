@@ -1,0 +1,408 @@
+package lease
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Incarnation identifies one run of a node's process.
+type Incarnation = topology.Incarnation
+
+// Node is an active node in the leader's applied topology.
+type Node struct {
+	Incarnation
+	// Registration is the Raft index at which the node last became active.
+	Registration uint64
+	// Addr is the host:port of the node's cluster port.
+	Addr string
+}
+
+// grant is the leader's positive response to a lease request.
+type grant struct {
+	To           Incarnation
+	Request      uint64
+	Registration uint64
+	// Duration is how long the lease lasts, counted from when the holder sent the request.
+	Duration time.Duration
+}
+
+// voterState is the leader's view of the voter set and of its own voter.
+type voterState struct {
+	// Voters are the UUIDs of the voters in the newest configuration.
+	Voters []string
+	// Since is when this node first observed the current voter set. It is never before the node
+	// started.
+	Since time.Duration
+	// Self is the leader's UUID.
+	Self string
+	// OwnTerm is the leader's Raft term. It must be read after the latest round started.
+	OwnTerm uint64
+	// PriorRemaining is how long leases of earlier terms may still last, according to the leader's record.
+	PriorRemaining time.Duration
+}
+
+// expiryBound returns the time after which a lease of duration d has certainly expired. It adds 1 % for
+// clock drift. It also adds d/4, at most 100 ms, for the delay between a lease check and the action
+// that depends on it.
+func expiryBound(d time.Duration) time.Duration { return d + d/100 + min(d/4, 100*time.Millisecond) }
+
+// granter decides which leases to grant and when they have ended, for one leader term. It does no I/O
+// and reads no clock. All times are on the leader's clock.
+type granter struct {
+	term          uint64
+	duration      time.Duration // duration of the leases granted now; see SetDuration
+	announced     time.Duration // duration that pings announce
+	announcedFrom uint64        // first round that carries the announced duration
+
+	roundStarts [keptRounds]time.Duration // start times of recent rounds, indexed by round modulo keptRounds
+	quorumRTT   time.Duration             // how long the last confirmed round took to reach a quorum
+	maxLatency  time.Duration             // see TakeMaxLatency
+
+	round       uint64            // the latest round started
+	ackedRounds map[string]uint64 // by voter UUID: the latest round acknowledged in this term
+	confirmed   uint64            // the latest round that a quorum has acknowledged
+	deposed     bool              // a higher term was seen
+	holders     map[Incarnation]*holderState
+	waiting     []Incarnation // nodes that have requested a lease and await a grant
+
+	initialized bool                     // SetNodes has been called
+	reports     map[string]time.Duration // by voter UUID: when leases of earlier terms expire; nil once applied
+}
+
+// keptRounds is the number of recent rounds whose start time the granter remembers. Several rounds are
+// in flight when responses are slow.
+const keptRounds = 16
+
+// holderState is the leader's state for one node's lease.
+type holderState struct {
+	registration uint64
+	lastRequest  request                   // the most recent request
+	ackedRound   uint64                    // the latest round that the node acknowledged
+	grantedRound uint64                    // the latest round for which it was granted a lease
+	waiting      bool                      // the node is in granter.waiting
+	expiry       time.Duration             // earliest time at which this term's lease may be reported as ended
+	priorExpiry  time.Duration             // when any lease from an earlier term has certainly expired
+	connected    bool                      // a stream to the node has been opened
+	connectedAt  time.Duration             // when a stream to the node was last opened
+	ended        bool                      // the lease was reported as ended, so no more are granted
+	rtts         [rttSamples]time.Duration // recent round-trip times, newest first
+}
+
+// rttSamples is the number of consecutive slow responses after which a node counts as distant.
+const rttSamples = 4
+
+// request is a node's lease request. The zero value means no request.
+type request struct {
+	number  uint64
+	arrived time.Duration
+}
+
+// grantDuration returns how long the holder may count from sending the request, so that the lease
+// expires no later than d after roundStart. It relies on the request being sent before it arrived. It
+// subtracts 102 % of the delay, which covers a drift of 1 % on each clock.
+func (r request) grantDuration(roundStart, d time.Duration) time.Duration {
+	return d - max(0, r.arrived-roundStart)/50*51 // 51/50 is 102 %
+}
+
+// newGranter returns the granter for a new leader term, with leases of duration d. The caller must call
+// SetNodes next, which starts the wait for leases of earlier terms.
+func newGranter(term uint64, d time.Duration) *granter {
+	return &granter{
+		term:        term,
+		duration:    d,
+		announced:   d,
+		holders:     make(map[Incarnation]*holderState),
+		reports:     make(map[string]time.Duration),
+		ackedRounds: make(map[string]uint64),
+	}
+}
+
+// SetDuration changes the lease duration to d, which must not exceed MaxDuration. A decrease applies
+// immediately. An increase applies once a quorum has confirmed a round that announced it, so that the
+// voters' records cover the longer leases.
+func (g *granter) SetDuration(d time.Duration) {
+	if d != g.announced {
+		g.announced = d
+		g.announcedFrom = g.round + 1
+		g.duration = min(g.duration, d)
+	}
+}
+
+// SetNodes sets the active nodes, and drops the state of all others.
+//
+// The nodes of the first call may hold leases from earlier terms. They also get gracePeriod to respond,
+// except for previousLeader, which has either failed or transferred its leadership. In later calls, a
+// node with a new registration starts with fresh state and gets the expiry bound of MaxDuration to
+// request a lease.
+func (g *granter) SetNodes(nodes []Node, previousLeader string, now time.Duration) {
+	active := make(map[Incarnation]*holderState, len(nodes))
+	for _, n := range nodes {
+		h := g.holders[n.Incarnation]
+		if h == nil || h.registration != n.Registration {
+			h = &holderState{registration: n.Registration, expiry: now + expiryBound(MaxDuration)}
+			if !g.initialized {
+				h.expiry = now + gracePeriod
+				h.priorExpiry = now + expiryBound(MaxDuration)
+			}
+			if !g.initialized && n.UUID == previousLeader {
+				h.expiry = now
+			}
+		}
+		active[n.Incarnation] = h
+	}
+	for id := range g.holders {
+		if active[id] == nil {
+			delete(g.ackedRounds, id.UUID) // keeps the map from growing with departed nodes
+		}
+	}
+	g.holders = active
+	g.initialized = true
+	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
+		return active[id] == nil || !active[id].waiting
+	})
+}
+
+// gracePeriod is how long a new leader waits for a node's first request, even if the node certainly
+// holds no lease.
+const gracePeriod = MaxDuration * 2 / 3
+
+// RecordConnect records that a stream handshake with a node completed, and how long it took. The first
+// connection extends the node's deadline by that time plus one retry interval, so that a distant node
+// can complete its first round.
+func (g *granter) RecordConnect(id Incarnation, took, now time.Duration) {
+	h := g.holders[id]
+	if h == nil {
+		return
+	}
+	if !h.connected && !h.ended {
+		h.expiry = max(h.expiry, now+min(took, MaxDuration)+MaxDuration/retriesPerLease)
+	}
+	h.connected = true
+	h.connectedAt = now // the leader pings the node now, so its round-trip time counts from here
+}
+
+// StartRound starts a round. It returns the round's number and the lease duration to announce. Earlier
+// rounds stay in flight.
+func (g *granter) StartRound(now time.Duration) (round uint64, announced time.Duration) {
+	g.round++
+	g.roundStarts[g.round%keptRounds] = now
+	return g.round, g.announced
+}
+
+// roundStart returns when a round started. For a round that is no longer kept, it returns the start of
+// the oldest kept round.
+func (g *granter) roundStart(round uint64) time.Duration {
+	oldestKept := g.round - min(g.round, keptRounds-1)
+	return g.roundStarts[max(round, oldestKept)%keptRounds]
+}
+
+// HandlePong records a node's response to a round. term is the node's Raft term, and number identifies
+// its lease request. priorRemaining is how long leases of earlier terms may still last, according to
+// the node's record.
+func (g *granter) HandlePong(from Incarnation, term, round, number uint64, priorRemaining, now time.Duration) {
+	g.HandleReport(from.UUID, term, priorRemaining, now)
+	// A pong also acknowledges every earlier round, because the node was still in this term after those
+	// rounds started.
+	if term == g.term && round <= g.round && round > g.ackedRounds[from.UUID] {
+		g.ackedRounds[from.UUID] = round
+	}
+	if h := g.holders[from]; h != nil && !h.ended && number > h.lastRequest.number {
+		// The ping was sent when the round started, or when the stream opened if that was later.
+		g.maxLatency = max(g.maxLatency, h.estimateLatency(now-max(h.connectedAt, g.roundStart(round))))
+		h.ackedRound = max(h.ackedRound, min(round, g.round))
+	}
+	g.HandleRequest(from, number, now)
+}
+
+// HandleReport records that a node is in the given Raft term, and that leases of earlier terms may last
+// for priorRemaining according to its record. The report may come from any incarnation of the node. It
+// acknowledges no round and requests no lease.
+func (g *granter) HandleReport(uuid string, term uint64, priorRemaining, now time.Duration) {
+	switch {
+	case term > g.term:
+		g.deposed = true
+	case term == g.term:
+		g.recordReport(uuid, priorRemaining, now)
+	}
+}
+
+// recordReport records when leases of earlier terms expire, according to a voter that is in this term.
+// The voter cannot confirm more such leases, because its term never decreases. Every report is
+// therefore a valid bound, and the earliest one is kept.
+func (g *granter) recordReport(voter string, priorRemaining, now time.Duration) {
+	until := now + priorRemaining
+	previous, ok := g.reports[voter]
+	if g.reports != nil && (!ok || until < previous) {
+		g.reports[voter] = until
+	}
+}
+
+// boundPriorLeases shortens the wait for leases of earlier terms once a quorum of voters has reported.
+// For each such lease, at least one of those voters confirmed its round and recorded its duration.
+//
+// After a change of the voter set, the quorum may not overlap with an earlier leader's. The wait
+// therefore never ends before the expiry bound of MaxDuration after that change.
+func (g *granter) boundPriorLeases(voters voterState) {
+	if g.reports == nil {
+		return // already applied
+	}
+	reported := 0
+	latestExpiry := voters.Since + expiryBound(MaxDuration)
+	for _, v := range voters.Voters {
+		if at, ok := g.reports[v]; ok {
+			reported++
+			latestExpiry = max(latestExpiry, at)
+		}
+	}
+	if reported <= len(voters.Voters)/2 {
+		return
+	}
+	g.reports = nil
+	for _, h := range g.holders {
+		h.priorExpiry = min(h.priorExpiry, latestExpiry)
+	}
+}
+
+// HandleRequest records a lease request. The leader calls it directly for its own request, before it
+// starts a round. A request shows that the node is alive, so the node gets another expiry bound in
+// which to obtain a grant. The first request replaces the initial deadline from SetNodes.
+func (g *granter) HandleRequest(from Incarnation, number uint64, now time.Duration) {
+	if h := g.holders[from]; h != nil && number > h.lastRequest.number {
+		if h.lastRequest.number == 0 {
+			h.expiry = 0 // discard the initial deadline
+		}
+		h.lastRequest = request{number, now}
+		h.expiry = max(h.expiry, now+expiryBound(g.duration))
+		if !h.waiting && !h.ended {
+			h.waiting = true
+			g.waiting = append(g.waiting, from)
+		}
+	}
+}
+
+// estimateLatency records a round-trip time and returns how long the node may be expected to stay
+// silent. After an isolated slow response, from CPU load or packet loss, the estimate is that one round
+// trip. If all recent responses were slow, the node is distant, and the estimate is two round trips.
+func (h *holderState) estimateLatency(rtt time.Duration) time.Duration {
+	if h.rtts == ([rttSamples]time.Duration{}) {
+		// The first sample fills the whole history.
+		for i := range h.rtts {
+			h.rtts[i] = rtt
+		}
+	}
+	copy(h.rtts[1:], h.rtts[:])
+	h.rtts[0] = rtt
+	return max(rtt, 2*slices.Min(h.rtts[:]))
+}
+
+// TakeMaxLatency returns the highest latency estimate since the previous call, or 0 if there was none.
+func (g *granter) TakeMaxLatency() time.Duration {
+	latency := g.maxLatency
+	g.maxLatency = 0
+	return latency
+}
+
+// Confirm updates the confirmed round. It returns a grant for each waiting node that has acknowledged a
+// confirmed round, sorted by UUID. A deposed leader grants nothing. now must not be earlier than the
+// time at which voters.PriorRemaining was read.
+//
+// A lease runs from the start of its round, but the holder counts from its request. See grantDuration.
+func (g *granter) Confirm(voters voterState, now time.Duration) []grant {
+	g.HandleReport(voters.Self, voters.OwnTerm, voters.PriorRemaining, now)
+	g.boundPriorLeases(voters)
+	if g.deposed {
+		return nil
+	}
+	if confirmed := g.quorumRound(voters); confirmed > g.confirmed {
+		g.confirmed = confirmed
+		g.quorumRTT = now - g.roundStart(confirmed)
+		if confirmed >= g.announcedFrom {
+			g.duration = g.announced
+		}
+	}
+	var grants []grant
+	// Grant what is possible. The callback returns true for a node that no longer waits.
+	g.waiting = slices.DeleteFunc(g.waiting, func(id Incarnation) bool {
+		h := g.holders[id]
+		if h.ended {
+			return true
+		}
+		if id.UUID == voters.Self {
+			h.ackedRound = g.round
+		}
+		round := min(h.ackedRound, g.confirmed)
+		startedAt := g.roundStart(round)
+		duration := h.lastRequest.grantDuration(startedAt, g.duration)
+		if round <= h.grantedRound || g.round-round >= keptRounds || duration <= 0 {
+			return false // no newly confirmed round, or the round is too old: keep waiting
+		}
+		h.grantedRound = round
+		h.waiting = round < h.ackedRound // a later round that it acknowledged may still be confirmed
+		h.expiry = max(h.expiry, startedAt+expiryBound(g.duration))
+		grants = append(grants, grant{
+			To: id, Request: h.lastRequest.number, Registration: h.registration, Duration: duration,
+		})
+		return !h.waiting
+	})
+	slices.SortFunc(grants, func(a, b grant) int { return strings.Compare(a.To.UUID, b.To.UUID) })
+	return grants
+}
+
+// quorumRound returns the latest round that a quorum of voters has acknowledged. The leader's own voter
+// acknowledges the latest round, because its term was read after that round started.
+func (g *granter) quorumRound(voters voterState) uint64 {
+	acked := make([]uint64, 0, typicalMaxVoters)
+	for _, v := range voters.Voters {
+		if v == voters.Self && voters.OwnTerm == g.term {
+			acked = append(acked, g.round)
+		} else {
+			acked = append(acked, g.ackedRounds[v])
+		}
+	}
+	if len(acked) == 0 {
+		return 0
+	}
+	slices.Sort(acked)
+	// A majority of the voters has acknowledged the lower median or a later round.
+	return acked[(len(acked)-1)/2]
+}
+
+// typicalMaxVoters is the number of voters that quorumRound handles without allocating. It is not a
+// limit.
+const typicalMaxVoters = 16
+
+// State is the leader's view of one node's lease.
+type State = fsm.Lease
+
+// State returns the state of a node's lease for the registration in n. If the lease has certainly
+// expired, State marks it as ended, which is final for that registration. For an unknown registration,
+// it assumes that a lease of the maximum duration has just started.
+func (g *granter) State(n Node, now time.Duration) State {
+	h := g.holders[n.Incarnation]
+	if h == nil || h.registration != n.Registration {
+		return State{Remaining: expiryBound(MaxDuration)}
+	}
+	endsAt := max(h.expiry, h.priorExpiry)
+	if now >= endsAt {
+		h.ended = true
+	}
+	// A node counts as renewing if its last request arrived within 3/4 of the lease duration.
+	return State{
+		Expired: h.ended, Remaining: max(0, endsAt-now),
+		Renewing: !h.ended && h.lastRequest.number != 0 && now-h.lastRequest.arrived <= g.duration*3/4,
+	}
+}
+
+// extendAll ensures that no running lease is reported as ended before the given time. This is always
+// safe, because it only makes the leader wait longer.
+func (g *granter) extendAll(until time.Duration) {
+	for _, h := range g.holders {
+		if !h.ended {
+			h.expiry = max(h.expiry, until)
+		}
+	}
+}

@@ -1,0 +1,433 @@
+package lease
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+)
+
+// All nodes get a lease soon after an election, and keep it. A partitioned node loses its lease by its
+// own clock before the leader reports it as ended. The node gets no new lease until it registers again.
+func TestLeases_PartitionedHolderExpiresFirst(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 4, 3)
+		cluster.nodes[3].clockRatePercent.Store(99) // worst case: the holder's clock is slow
+		cluster.run()
+		cluster.consistently(200*time.Millisecond, "no leases without a leader", func() bool {
+			_, leading := cluster.nodes[0].State(cluster.member(3))
+			return !cluster.nodes[0].hasLease() && !cluster.nodes[3].hasLease() && !leading
+		})
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		cluster.consistently(10*time.Second, "all nodes keep their leases", cluster.allValid)
+
+		cluster.net.Isolate("10.0.0.4")
+		ended := func() bool {
+			s, leading := cluster.nodes[0].State(cluster.member(3))
+			if !leading {
+				t.Fatal("State reports that node 0 is not the leader")
+			}
+			return s.Expired
+		}
+		cluster.eventually(2*testDuration, "the lease ends at the holder", func() bool {
+			if ended() && cluster.nodes[3].hasLease() {
+				t.Fatal("lease reported as ended while its holder considers it valid")
+			}
+			return !cluster.nodes[3].hasLease()
+		})
+		if cluster.nodes[3].Remaining() != 0 {
+			t.Errorf("Remaining = %v after expiry, want 0", cluster.nodes[3].Remaining())
+		}
+		cluster.eventually(300*time.Millisecond, "the leader reports the lease as ended", ended)
+		cluster.consistently(3*time.Second, "the other nodes keep their leases",
+			func() bool {
+				return cluster.nodes[0].hasLease() && cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease()
+			})
+
+		cluster.net.Heal()
+		cluster.consistently(3*time.Second, "no lease for the old registration",
+			func() bool { return !cluster.nodes[3].hasLease() && ended() })
+		cluster.register(3, newRegistration)
+		cluster.eventually(time.Second, "the new registration gets a lease", cluster.allValid)
+		if s, _ := cluster.nodes[0].State(cluster.member(3)); s.Expired || !s.Renewing {
+			t.Errorf("new registration: state = %+v, want renewing", s)
+		}
+	})
+}
+
+// Each host in turn rejects inbound traffic to its cluster port for about a second, starting at various
+// points in a round. No node loses its lease or considers the leader silent.
+func TestLeases_SurviveFirewallReload(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 4, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		for offset := time.Duration(0); offset < testDuration/roundsPerLease; offset += 10 * time.Millisecond {
+			time.Sleep(offset)
+			for i := range cluster.nodes {
+				cluster.net.Reject(fmt.Sprintf("10.0.0.%d", i+1))
+				cluster.consistently(1050*time.Millisecond, "valid leases and no leader silence", func() bool {
+					return cluster.allValid() && !cluster.nodes[1].LeaderSilent(1) && !cluster.nodes[2].LeaderSilent(1)
+				})
+			}
+			cluster.net.Reject()
+		}
+	})
+}
+
+// While all nodes respond, even with jitter, runLeader wakes once per round. Those wakeups are most of
+// an idle leader's CPU cost.
+func TestLeader_WakesOncePerRound(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 5, 5)
+		cluster.net.SetDelay(100*time.Microsecond, 3*time.Millisecond)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(200*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		const rounds = 30
+		before := cluster.nodes[0].wakeups.Load()
+		cluster.consistently(rounds*testDuration/roundsPerLease, "all nodes keep their leases", cluster.allValid)
+		if n := cluster.nodes[0].wakeups.Load() - before; n < rounds-2 || n > rounds+2 {
+			t.Errorf("in %d rounds runLeader woke %d times, want once per round", rounds, n)
+		}
+	})
+}
+
+// A node that cannot serve, for example because its disk hangs, loses its lease although it responds to
+// pings. It gets a new lease after it recovers and registers again.
+func TestLeases_UnhealthyNodeLosesLease(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 4, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		cluster.nodes[3].unhealthy.Store(true)
+		cluster.eventually(2*MaxDuration, "the leader reports the lease as ended", func() bool {
+			s, _ := cluster.nodes[0].State(cluster.member(3))
+			if s.Expired && cluster.nodes[3].hasLease() {
+				t.Fatal("lease reported as ended while its holder considers it valid")
+			}
+			return s.Expired
+		})
+		cluster.consistently(2*testDuration, "the other nodes keep their leases", func() bool {
+			return cluster.nodes[0].hasLease() && cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease()
+		})
+		cluster.nodes[3].unhealthy.Store(false)
+		cluster.register(3, newRegistration)
+		cluster.eventually(time.Second, "a lease for the new registration", cluster.allValid)
+	})
+}
+
+// Rounds are confirmed even when the round-trip time exceeds the retry interval.
+func TestLeases_SurviveHighLatency(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for delay, jitter := range map[time.Duration]time.Duration{
+		5 * ms: ms, 30 * ms: 7 * ms, 100 * ms: 25 * ms, 200 * ms: 20 * ms,
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			cluster := newTestCluster(t, 5, 3)
+			cluster.net.SetDelay(delay, jitter)
+			cluster.run()
+			cluster.elect(0, 1)
+			took := cluster.eventually(20*delay, "all nodes hold a lease", cluster.allValid)
+			t.Logf("one way %v: first leases after %v", delay, took)
+			cluster.consistently(10*time.Second, "all nodes keep their leases", cluster.allValid)
+			cluster.net.Isolate("10.0.0.5")
+			cluster.consistently(10*time.Second, "the reachable nodes keep their leases", func() bool {
+				return !slices.ContainsFunc(cluster.nodes[:4], func(node *testNode) bool { return !node.hasLease() })
+			})
+		})
+	}
+}
+
+// The round-trip time suddenly exceeds the round interval, or even the lease duration. No lease ends
+// permanently. The duration grows to match, and shrinks again when the latency drops.
+func TestLeases_AdaptToLatencyChange(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for delay, maxOutage := range map[time.Duration]time.Duration{30 * ms: 0, 60 * ms: 0, 200 * ms: 2000 * ms} {
+		for quarter := range 4 { // quarters of the round interval
+			bubble.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 5, 5)
+				cluster.run()
+				cluster.elect(0, 1)
+				cluster.eventually(100*ms, "all nodes hold a lease", cluster.allValid)
+				time.Sleep(3*time.Second + time.Duration(quarter)*testDuration/roundsPerLease/4)
+				cluster.net.SetDelay(delay, 0)
+				if maxOutage > 0 {
+					time.Sleep(testDuration)
+					cluster.eventually(maxOutage-testDuration, "all nodes hold a lease again", cluster.allValid)
+				}
+				cluster.consistently(5*time.Second, "all nodes keep their leases", cluster.allValid)
+				cluster.net.SetDelay(100*time.Microsecond, 0)
+				cluster.consistently(time.Second, "leases stay valid after the latency drops", cluster.allValid)
+				time.Sleep(3 * shrinkDelay)
+				cluster.nodes[0].leader.mu.Lock()
+				defer cluster.nodes[0].leader.mu.Unlock()
+				if d := cluster.nodes[0].leader.tuner.duration; d != testDuration {
+					t.Errorf("lease duration = %v, want the default", d)
+				}
+			})
+		}
+	}
+}
+
+// Leases stay valid across leader changes, and the new leader reports none as ended.
+func TestLeases_SurviveLeaderChange(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 5, 5)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		for term := uint64(2); term < 8; term++ {
+			leader := int(term) % 5
+			cluster.elect(leader, term)
+			cluster.consistently(700*time.Millisecond, "all nodes keep their leases", func() bool {
+				for i := range cluster.nodes {
+					if s, leading := cluster.nodes[leader].State(cluster.member(i)); leading && s.Expired {
+						t.Fatalf("leader of term %d reported node %d's lease as ended", term, i)
+					}
+				}
+				return cluster.allValid()
+			})
+		}
+	})
+}
+
+// A partitioned leader cannot renew its own lease, even though it is still in its old term. After the
+// partition heals, it learns that it was deposed.
+func TestLeader_DeposedGrantsNothing(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		cluster.net.Isolate("10.0.0.1")
+		cluster.eventually(testDuration, "the leader has no lease", func() bool { return !cluster.nodes[0].hasLease() })
+		// A quorum elects another leader without the old leader's knowledge.
+		for _, node := range cluster.nodes[1:] {
+			node.term.Store(2)
+		}
+		cluster.nodes[2].isLeader.Store(true)
+		cluster.wakeAll()
+		cluster.eventually(100*time.Millisecond, "the others have leases",
+			func() bool { return cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease() })
+		cluster.net.Heal()
+		cluster.consistently(5*time.Second, "the old leader does not disturb the new leases", func() bool {
+			return cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease()
+		})
+		cluster.nodes[0].leader.mu.Lock()
+		defer cluster.nodes[0].leader.mu.Unlock()
+		if cluster.nodes[0].leader.granter == nil || !cluster.nodes[0].leader.granter.deposed {
+			t.Error("old leader is not marked as deposed")
+		}
+	})
+}
+
+// A leader that loses its quorum but is not replaced loses its lease. It regains the lease soon after
+// the quorum returns, without registering again.
+func TestLeader_RegainsLeaseWithQuorum(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		cluster.net.Isolate("10.0.0.1")
+		cluster.eventually(testDuration, "the leader has no lease", func() bool { return !cluster.nodes[0].hasLease() })
+		cluster.consistently(2*testDuration, "the leader's lease is neither renewed nor ended", func() bool {
+			leaderState, _ := cluster.nodes[0].State(cluster.member(0))
+			return !cluster.nodes[0].hasLease() && !leaderState.Expired && !leaderState.Renewing
+		})
+		cluster.net.Heal()
+		cluster.eventually(2*time.Second, "the leader has a lease again", func() bool {
+			return cluster.nodes[0].hasLease()
+		})
+		cluster.eventually(testDuration, "the other nodes regain their leases", cluster.allValid)
+	})
+}
+
+// A lease becomes invalid immediately when the node applies another registration or calls Release.
+func TestLeases_InvalidAfterRegistrationOrRelease(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		before := cluster.nodes[1].changes.Load()
+		cluster.nodes[1].registration.Store(9)
+		if cluster.nodes[1].hasLease() {
+			t.Fatal("lease is valid for another registration")
+		}
+		cluster.wakeAll()
+		cluster.eventually(10*time.Millisecond, "Changed is called",
+			func() bool { return cluster.nodes[1].changes.Load() > before })
+		cluster.consistently(time.Second, "no lease until the leader applies the new registration",
+			func() bool { return !cluster.nodes[1].hasLease() })
+		cluster.register(1, 9)
+		cluster.eventually(time.Second, "the new registration gets a lease", cluster.allValid)
+
+		before = cluster.nodes[2].changes.Load()
+		cluster.nodes[2].Release()
+		if cluster.nodes[2].hasLease() || cluster.nodes[2].Remaining() != 0 ||
+			cluster.nodes[2].changes.Load() != before+1 {
+			t.Error("after Release: want no lease and one call of Changed")
+		}
+		cluster.consistently(3*time.Second, "no new lease after Release", func() bool {
+			return !cluster.nodes[2].hasLease()
+		})
+		if s, _ := cluster.nodes[0].State(cluster.member(2)); !s.Expired || s.Renewing {
+			t.Errorf("leader's state = %+v, want ended", s)
+		}
+	})
+}
+
+// Config.Changed is called without locks held, so it may call methods of Leases.
+func TestLeases_ChangedIsCalledWithoutLocks(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		var ended atomic.Bool
+		leader := cluster.nodes[0]
+		leader.changed = func() {
+			if s, ok := leader.State(cluster.member(2)); ok && s.Expired {
+				ended.Store(true)
+			}
+		}
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		cluster.net.Isolate("10.0.0.3")
+		cluster.eventually(2*MaxDuration, "Changed observes the ended lease", ended.Load)
+	})
+}
+
+// blackholeConn silently discards writes while dropping is set, like a connection to a host that has
+// lost power.
+type blackholeConn struct {
+	net.Conn
+	dropping *atomic.Bool
+}
+
+func (c blackholeConn) Write(b []byte) (int, error) {
+	if c.dropping.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+// A stream that stops delivering data without closing is replaced before any lease expires.
+func TestLeader_ReplacesIdleStreams(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		var mu sync.Mutex
+		var dropFlags []*atomic.Bool
+		cluster.nodes[0].wrap = func(c net.Conn) net.Conn {
+			mu.Lock()
+			defer mu.Unlock()
+			dropFlags = append(dropFlags, new(atomic.Bool))
+			return blackholeConn{c, dropFlags[len(dropFlags)-1]}
+		}
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		mu.Lock()
+		for _, dropping := range dropFlags {
+			dropping.Store(true)
+		}
+		mu.Unlock()
+		cluster.consistently(10*time.Second, "all nodes keep their leases", cluster.allValid)
+		if n := cluster.nodes[0].dials.Load() + cluster.nodes[1].dials.Load() + cluster.nodes[2].dials.Load(); n != 6 {
+			t.Errorf("got %d dials, want 6: 2 initial dials, 2 reverse dials and 2 redials", n)
+		}
+	})
+}
+
+// A node that receives only small packets must lose its lease, because application data cannot reach
+// it.
+func TestLeases_MTUBlackHoleEndsLease(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 4, 3)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		const pathMTU = 1300 // the network drops larger writes
+		cluster.net.SetMTU("10.0.0.4", pathMTU)
+		cluster.eventually(3*MaxDuration, "the affected node's lease ends", func() bool {
+			s, _ := cluster.nodes[0].State(cluster.member(3))
+			return s.Expired && !cluster.nodes[3].hasLease()
+		})
+		cluster.consistently(5*time.Second, "the other nodes keep their leases",
+			func() bool {
+				return cluster.nodes[0].hasLease() && cluster.nodes[1].hasLease() && cluster.nodes[2].hasLease()
+			})
+		cluster.net.Heal()
+		cluster.register(3, newRegistration)
+		cluster.eventually(5*time.Second, "a lease for the new registration", cluster.allValid)
+
+		// If the leader's own path is affected, it reports no other node's lease as ended.
+		cluster.net.SetMTU("10.0.0.1", pathMTU)
+		cluster.consistently(5*MaxDuration, "no other node's lease ends", func() bool {
+			for i := 1; i < 4; i++ {
+				if s, _ := cluster.nodes[0].State(cluster.member(i)); s.Expired {
+					return false
+				}
+			}
+			return true
+		})
+		if cluster.nodes[0].SinceQuorumConfirmed() < testDuration {
+			t.Errorf("time since the last confirmed round = %v, want at least one lease duration",
+				cluster.nodes[0].SinceQuorumConfirmed())
+		}
+	})
+}
+
+// A node authenticates the leader as a voter, and the leader ignores a node that fails authentication.
+func TestLeases_AuthenticateBothEnds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 2)
+		authChecks := make(map[string]int)
+		var mu sync.Mutex
+		for _, node := range cluster.nodes {
+			node.config.AuthorizePeer = func(_ net.Conn, uuids ...string) error {
+				mu.Lock()
+				defer mu.Unlock()
+				authChecks[strings.Join(uuids, " ")]++
+				if slices.Equal(uuids, []string{"b"}) {
+					return errors.New("wrong identity")
+				}
+				return nil
+			}
+		}
+		cluster.run()
+		cluster.elect(0, 2)
+		time.Sleep(3 * testDuration)
+		mu.Lock()
+		defer mu.Unlock()
+		if authChecks["a b"] == 0 || authChecks["b"] == 0 || authChecks["c"] == 0 {
+			t.Errorf("authentication checks = %v, want the voters, b and c", authChecks)
+		}
+		if cluster.nodes[1].hasLease() || cluster.nodes[2].hasLease() { // no quorum without b
+			t.Error("lease granted without an authenticated quorum")
+		}
+	})
+}

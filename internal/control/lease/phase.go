@@ -1,0 +1,81 @@
+package lease
+
+import (
+	"context"
+	"time"
+)
+
+// confirmRounds returns the grants that the latest pongs allow. A leader that regains its quorum may
+// itself have been partitioned, so it gives every node gracePeriod to respond. The caller holds
+// l.leader.mu.
+func (l *Leases) confirmRounds(voters voterState) []grant {
+	g, now := l.leader.granter, l.config.Clock.Now()
+	previouslyConfirmed := g.confirmed
+	grants := g.Confirm(voters, now)
+	if g.confirmed > previouslyConfirmed {
+		if previouslyConfirmed > 0 && l.leader.phase(now) == quorumLost {
+			g.extendAll(now + gracePeriod)
+		}
+		l.leader.confirmedAt = now
+	}
+	return grants
+}
+
+// phase is the state of the granting side. Every phase returns to following when the node loses its
+// leadership.
+//
+//	following ──elected──▶ starting ──first round confirmed──▶ granting ◀──▶ quorumLost
+type phase int
+
+const (
+	// following means that this node is not the leader and has no state for other nodes' leases.
+	following phase = iota
+	// starting means that no round of this term is confirmed yet. Leases can still end. After a
+	// cluster-wide power failure, restarted voters cannot confirm a round until they register again,
+	// which requires their old leases to end.
+	starting
+	// granting means that a quorum confirmed a round within the last lease duration.
+	granting
+	// quorumLost means that no quorum confirmed a round within the last lease duration. This node may be
+	// the partitioned one, so it reports no lease as ended.
+	quorumLost
+)
+
+// phase returns the phase at time now. The caller holds l.mu.
+func (l *leader) phase(now time.Duration) phase {
+	switch {
+	case l.granter == nil:
+		return following
+	case l.granter.confirmed == 0:
+		return starting
+	case now-l.confirmedAt > l.granter.duration:
+		return quorumLost
+	}
+	return granting
+}
+
+// SinceQuorumConfirmed returns the time since a quorum last confirmed a round, or since this node's
+// term began. It returns 0 if this node is not the leader. It can grow while Raft is healthy, on a path
+// that delivers small heartbeats but drops large packets.
+func (l *Leases) SinceQuorumConfirmed() time.Duration {
+	now := l.config.Clock.Now()
+	l.leader.mu.Lock()
+	defer l.leader.mu.Unlock()
+	if l.leader.phase(now) == following {
+		return 0
+	}
+	return now - l.leader.confirmedAt
+}
+
+// detectMTUBlackHole retries a handshake without padding after a padded one timed out. If the retry
+// succeeds, it logs a warning and returns true.
+func (l *Leases) detectMTUBlackHole(ctx context.Context, n Node, timeout time.Duration) bool {
+	conn, err := l.dialNode(ctx, n, timeout, false)
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	l.config.Logger.Warn("node has no lease because its network path drops full-size packets; "+
+		"check the MTU of any tunnel on the path", "raft_addr", n.Addr)
+	return true
+}

@@ -1,0 +1,109 @@
+package lease
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// Normally the leader dials each node. If it cannot connect, for example while the node's firewall
+// reloads, the node dials the leader instead. The leader uses this reverse stream until its own dial
+// succeeds.
+
+// silenceTimeout returns how long a lease stream may be idle when leases last d. After that time the
+// node dials the leader, and the leader replaces the stream.
+func silenceTimeout(d time.Duration) time.Duration { return d * 3 / 4 }
+
+// LeaderSilent reports whether the leader of term has pinged this node and then stopped for the silence
+// timeout, while this node is still in that term. It returns false on an unregistered node, because the
+// leader does not ping nodes that it considers down.
+func (l *Leases) LeaderSilent(term uint64) bool {
+	if l.config.Topology.Registration() == 0 {
+		return false
+	}
+	l.mu.Lock()
+	timeout := silenceTimeout(l.duration)
+	silent := l.record.term == term && l.config.Clock.Now()-l.lastPing >= timeout
+	l.mu.Unlock()
+	return silent && l.config.Consensus.Term() == term
+}
+
+// watchLeader reports the expiry of this node's lease, and dials the leader whenever pings stop. Each
+// ping resets its timer. It returns when ctx is canceled.
+func (l *Leases) watchLeader(ctx context.Context, tasks *sync.WaitGroup) {
+	var dialing atomic.Bool // allows one dial at a time, because a dial to a hung leader blocks
+	for wakeup.Wait(ctx, l.silenceTimer.C) {
+		l.expire()
+		wait := l.timeUntilSilent()
+		if wait <= 0 {
+			l.config.OnLeaderSilent()
+			if dialing.CompareAndSwap(false, true) {
+				tasks.Go(func() {
+					conn, ok := l.dialLeader(ctx)
+					dialing.Store(false)
+					if ok {
+						l.serveStream(ctx, conn)
+					}
+				})
+			}
+			wait = redialInterval
+		}
+		if left := l.Remaining(); left > 0 {
+			wait = min(wait, left+time.Millisecond) // wake just after the lease expires, to report that
+		}
+		l.silenceTimer.Reset(wait)
+	}
+}
+
+// timeUntilSilent returns the time left until the silence timeout. It is negative after the timeout.
+func (l *Leases) timeUntilSilent() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastPing + silenceTimeout(l.duration) - l.config.Clock.Now()
+}
+
+// dialLeader opens a reverse stream to the leader and identifies this node on it. It returns false if
+// the dial fails, if no other node is known to lead, or if this node is unregistered.
+func (l *Leases) dialLeader(ctx context.Context) (net.Conn, bool) {
+	leader, _ := l.config.Consensus.Leader()
+	nodes := l.config.Topology.Nodes()
+	i := slices.IndexFunc(nodes, func(n Node) bool { return n.UUID == leader })
+	if i < 0 || leader == l.config.Self.UUID || l.config.Topology.Registration() == 0 {
+		return nil, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := l.config.Streams.Dial(ctx, nodes[i].Addr)
+	if err != nil {
+		return nil, false
+	}
+	_ = conn.SetWriteDeadline(time.Now().Add(dialTimeout))
+	if _, err := conn.Write(frame{kind: frameReverseDial, node: l.config.Self}.append(nil)); err != nil {
+		_ = conn.Close()
+		return nil, false
+	}
+	return conn, true
+}
+
+// acceptReverseStream serves a stream that a node dialed. It does so only if this node is the leader
+// and its own stream to that node is missing or has been idle for 5/8 of the lease duration. That
+// threshold lies between the normal interval of pongs (1/2) and the node's silence timeout (3/4).
+func (l *Leases) acceptReverseStream(ctx context.Context, conn net.Conn, id Incarnation) {
+	l.leader.mu.Lock()
+	nodeLink := l.leader.links[id]
+	maxIdle := l.leader.tuner.duration * 5 / 8
+	needed := nodeLink != nil && (nodeLink.conn == nil || l.config.Clock.Now()-nodeLink.lastPong > maxIdle)
+	l.leader.mu.Unlock()
+	if !needed {
+		return
+	}
+	began := l.config.Clock.Now()
+	if l.handshake(conn, nodeLink.node, dialTimeout, true) == nil {
+		l.readPongs(ctx, nodeLink, conn, l.config.Clock.Now()-began)
+	}
+}

@@ -1,0 +1,117 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// errRestarted means that another incarnation of the node has responded to a hello.
+var errRestarted = errors.New("lease: the node has restarted")
+
+// reconcileLinks starts a link for each node that has none. It stops the links of nodes that are no
+// longer active or have a new address. The caller holds l.leader.mu.
+func (l *Leases) reconcileLinks(ctx context.Context, tasks *sync.WaitGroup, nodes []Node) {
+	want := make(map[Incarnation]Node, len(nodes))
+	for _, n := range nodes {
+		if n.Incarnation != l.config.Self {
+			want[n.Incarnation] = n
+		}
+	}
+	for id, nodeLink := range l.leader.links {
+		if n, ok := want[id]; !ok || n.Addr != nodeLink.node.Addr {
+			nodeLink.cancel()
+			delete(l.leader.links, id)
+		}
+	}
+	for id, n := range want {
+		if l.leader.links[id] != nil {
+			continue
+		}
+		linkCtx, cancel := context.WithCancel(ctx)
+		nodeLink := &link{node: n, cancel: cancel}
+		l.leader.links[id] = nodeLink
+		tasks.Go(func() { l.maintainLink(linkCtx, nodeLink) })
+	}
+}
+
+// maintainLink keeps a stream to a node open until ctx is canceled. It keeps dialing even while a
+// reverse stream is in use, because the leader's own firewall may be the next to reject connections.
+func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
+	dialLimit := dialTimeout
+	warnedMTU := false
+	for ctx.Err() == nil {
+		began := l.config.Clock.Now()
+		conn, err := l.dialNode(ctx, nodeLink.node, dialLimit, true)
+		if err == nil {
+			dialLimit = dialTimeout
+			warnedMTU = false
+			opened := l.config.Clock.Now()
+			l.readPongs(ctx, nodeLink, conn, opened-began)
+			if l.config.Clock.Now()-opened >= redialInterval {
+				continue // the stream was not short-lived, so redial immediately
+			}
+		} else if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+			dialLimit = min(2*dialLimit, maxDialTimeout)
+			if !warnedMTU && ctx.Err() == nil {
+				warnedMTU = l.detectMTUBlackHole(ctx, nodeLink.node, dialLimit)
+			}
+		}
+		wakeup.Sleep(ctx, redialInterval)
+	}
+}
+
+// dialNode opens a stream to n and performs the handshake, with or without padding.
+func (l *Leases) dialNode(ctx context.Context, n Node, timeout time.Duration, padded bool) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := l.config.Streams.Dial(ctx, n.Addr)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.handshake(conn, n, timeout, padded); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// handshake exchanges hellos and verifies that the remote end is the expected incarnation of n. If
+// another incarnation responds, it records the report and returns errRestarted.
+func (l *Leases) handshake(conn net.Conn, n Node, timeout time.Duration, padded bool) error {
+	_ = conn.SetDeadline(time.Now().Add(timeout))
+	if _, err := conn.Write(frame{kind: frameHello, node: n.Incarnation, padded: padded}.append(nil)); err != nil {
+		return err
+	}
+	in := newFrameReader(conn)
+	reply, err := in.next()
+	if err != nil {
+		return err
+	}
+	if err := l.config.AuthorizePeer(conn, n.UUID); err != nil {
+		return err
+	}
+	if reply.kind == frameReport {
+		l.handleReport(n.UUID, reply)
+		return errRestarted
+	}
+	if reply.kind != frameHello || reply.node != n.Incarnation {
+		return errMalformedFrame
+	}
+	return conn.SetDeadline(time.Time{})
+}
+
+// handleReport records the report of a node that has restarted. It wakes runLeader, because the report
+// may shorten the wait for leases of earlier terms.
+func (l *Leases) handleReport(uuid string, report frame) {
+	l.leader.mu.Lock()
+	defer l.leader.mu.Unlock()
+	if g := l.leader.granter; g != nil {
+		g.HandleReport(uuid, report.term, report.duration, l.config.Clock.Now())
+		wakeup.Signal(l.leader.wake)
+	}
+}

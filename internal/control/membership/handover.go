@@ -1,0 +1,123 @@
+package membership
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// HandoverStallTimeout is how long a stopping node waits for something that does not depend on the
+	// application: a lost lease, or the transfer of the Raft leadership and its vote.
+	HandoverStallTimeout = 3 * time.Second
+	// announcementRenewalInterval is how often a stopping node renews its announcement, which would
+	// otherwise expire during a long handover.
+	announcementRenewalInterval = 3 * time.Second
+)
+
+// HandoverAction is the result of Handover.Next.
+type HandoverAction uint8
+
+const (
+	// HandoverWait means that the node pauses and then calls Next again.
+	HandoverWait HandoverAction = iota
+	// HandoverRenew means that the node announces its stop again, and then calls Next again.
+	HandoverRenew
+	// HandoverEnd means that waiting longer is pointless.
+	HandoverEnd
+)
+
+// HandoverObservation is the input of Handover.Next.
+type HandoverObservation struct {
+	// Now is the time since the node announced its stop.
+	Now      time.Duration
+	Topology *topology.Topology
+	// HasLease is true if a quorum has recently confirmed the node.
+	HasLease bool
+	// NeedsHandover is the result of the function NeedsHandover.
+	NeedsHandover bool
+}
+
+// Release records that a primary's hooks and writes have finished for a move of its role.
+type Release struct {
+	// Epoch is the epoch of the primary, and Session that of the move.
+	Epoch, Session uint64
+}
+
+// Handover decides how long a stopping node waits, and finds the primary roles that it lost without
+// releasing them. It sets no limit on the time that the application needs. Create it with NewHandover.
+type Handover struct {
+	self *topology.Node
+	// epochs has the epoch of each partition whose primary role the node has had to hand over.
+	epochs map[int]uint64
+
+	lastPartitionWork, lastLease, lastAnnouncement time.Duration
+}
+
+// NewHandover returns the Handover of the node with the record self, which begins to stop at topology t.
+func NewHandover(t *topology.Topology, self *topology.Node) *Handover {
+	h := &Handover{self: self, epochs: make(map[int]uint64)}
+	h.recordPending(t)
+	return h
+}
+
+// Next returns the action to take now.
+func (h *Handover) Next(o HandoverObservation) HandoverAction {
+	pending := h.recordPending(o.Topology)
+	if _, beingCopied := CountSoleReplicas(o.Topology, h.self.ID); pending+beingCopied > 0 {
+		h.lastPartitionWork = o.Now
+	}
+	if o.HasLease {
+		h.lastLease = o.Now
+	}
+	switch {
+	case pending == 0 && !o.NeedsHandover:
+		return HandoverEnd
+	case o.Now-min(h.lastPartitionWork, h.lastLease) >= HandoverStallTimeout:
+		return HandoverEnd
+	case o.Now-h.lastAnnouncement >= announcementRenewalInterval:
+		h.lastAnnouncement = o.Now
+		return HandoverRenew
+	}
+	return HandoverWait
+}
+
+// recordPending records and counts the primary roles that the node has yet to hand over.
+func (h *Handover) recordPending(t *topology.Topology) (pending int) {
+	if !IsRegistered(t, h.self) {
+		return 0 // The roles in t belong to an earlier process.
+	}
+	for _, p := range t.Partitions {
+		if h.isPending(t, p) {
+			h.epochs[p.Index] = p.Epoch
+			pending++
+		}
+	}
+	return pending
+}
+
+// isPending reports whether the node is the primary of p, and the role is moving or could move.
+func (h *Handover) isPending(t *topology.Topology, p *topology.Partition) bool {
+	if p.Primary != h.self.ID {
+		return false
+	}
+	isRevoked := p.Move != nil && p.Move.Stage == topology.StageRevoke
+	return isRevoked || isTransferable(t, p)
+}
+
+// Unreleased returns the IDs of the partitions that have failed over, or are about to, although the node
+// has not released them. releases has the latest Release of each partition.
+func (h *Handover) Unreleased(t *topology.Topology, releases map[int]Release) []string {
+	var ids []string
+	for _, index := range slices.Sorted(maps.Keys(h.epochs)) {
+		p, release := t.Partitions[index], releases[index]
+		failedOver := p.Primary != h.self.ID && release.Epoch != h.epochs[index]
+		willFailOver := h.isPending(t, p) && (p.Move == nil || p.Move.Session != release.Session)
+		if failedOver || willFailOver {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,70 @@
+package ownership
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Token is a fencing token. It identifies one period in which one node owns a partition. No other
+// node, and no other incarnation of this node, ever receives the same PartitionID and Epoch.
+type Token struct {
+	// PartitionID is the partition's name, such as "partition-7".
+	PartitionID string
+	// Partition is the partition's index.
+	Partition int
+	// Epoch increases each time the partition gets a new primary.
+	Epoch uint64
+
+	ctx context.Context
+}
+
+// Context returns a context that is canceled when the node loses the partition.
+// For a token that did not come from Acquire, it returns context.Background().
+func (t Token) Context() context.Context {
+	if t.ctx == nil {
+		return context.Background()
+	}
+	return t.ctx
+}
+
+// Token returns the fencing token of a partition that this node owns now. Otherwise it returns
+// topology.ErrNotPrimary. It does not block.
+func (m *Manager) Token(p *topology.Partition) (Token, error) {
+	v := m.viewContaining(p)
+	if v == nil || v.predatesSplit(p) || !v.owns(p.Index) {
+		return Token{}, topology.ErrNotPrimary
+	}
+	current := v.topology.Partitions[p.Index]
+	return Token{PartitionID: current.ID, Partition: current.Index, Epoch: current.Epoch}, nil
+}
+
+// Acquire waits until this node owns the partition, and returns its fencing token. The token's
+// context derives from ctx. Acquire returns topology.ErrConflict if the partition has been split.
+func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, error) {
+	var token Token
+	err := m.WaitUntil(ctx, func() (bool, error) {
+		if v := m.viewContaining(p); v != nil && v.predatesSplit(p) {
+			return false, fsm.OutcomeConflict.Errorf("%s was split: look the key up again", p.ID)
+		}
+		var notPrimary error
+		token, notPrimary = m.Token(p)
+		return notPrimary == nil, nil
+	})
+	if err != nil {
+		return Token{}, fmt.Errorf("clusterkit: acquire: %w", err)
+	}
+
+	ownedCtx, cancel := context.WithCancelCause(ctx)
+	token.ctx = ownedCtx
+	m.config.Go(func() {
+		err := m.WaitUntil(ownedCtx, func() (bool, error) {
+			return !m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
+		})
+		cancel(cmp.Or(err, error(topology.ErrNotPrimary)))
+	})
+	return token, nil
+}

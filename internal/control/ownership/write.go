@@ -1,0 +1,193 @@
+package ownership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// primaryWaitTimeout limits how long Read and Write wait for a partition that has no primary.
+	primaryWaitTimeout = 5 * time.Second
+	// drainTimeout limits how long a planned move waits for the old primary's in-flight writes.
+	drainTimeout = 3 * time.Second
+)
+
+// Write calls write while this node owns the key's partition. Writes of one key run one at a time.
+// Write returns nil only if write succeeded and no other node could own the partition during the
+// call. It returns a *topology.NotPrimaryError if it did not call write because this node is not
+// the primary, and topology.ErrUnknown if the node lost the partition during the call.
+func (m *Manager) Write(ctx context.Context, key string, write func(context.Context, Owned) error) error {
+	for {
+		p, err := m.awaitOwnership(ctx, key)
+		if err != nil {
+			return err
+		}
+		started, err := m.tryWrite(ctx, p.Index, key, write)
+		if started || err != nil {
+			return err
+		}
+	}
+}
+
+// tryWrite waits for earlier writes of the key and then calls write. It returns false and no error
+// if the node lost the partition, or a split moved the key, during that wait.
+func (m *Manager) tryWrite(
+	ctx context.Context, partition int, key string, write func(context.Context, Owned) error,
+) (started bool, err error) {
+	writeCtx, inFlight, err := m.writes.Begin(ctx, partition, key)
+	if err != nil {
+		return false, fmt.Errorf("clusterkit: another write of the key is in flight: %w", err)
+	}
+	finished := false
+	defer func() {
+		if !finished { // The write did not start, or it panicked.
+			m.writes.End(inFlight)
+		}
+	}()
+
+	// The write is now registered, so any later handover waits for it. Check ownership again to
+	// catch a handover that began before the registration.
+	before := m.view.Load()
+	if !before.owns(partition) || before.locator.Locate(key) != partition {
+		return false, nil
+	}
+	p := before.topology.Partitions[partition]
+	err = write(writeCtx, Owned{
+		Stamp:     topology.Stamp{Partition: p.Index, Epoch: p.Epoch, Sequence: inFlight.Sequence, Version: p.Version},
+		Replicas:  before.partitionNodes(p.Index)[1:], // The first node is the primary.
+		manager:   m,
+		partition: p,
+	})
+
+	after := m.view.Load()
+	stillPrimary := after.mayFinishWrites(partition) && after.topology.Partitions[partition].Epoch == p.Epoch
+	finished = true
+	abandoned := !m.writes.End(inFlight) // DrainWrites timed out and let a handover proceed.
+	if err == nil && (!stillPrimary || abandoned) {
+		err = fmt.Errorf("%w: this node lost %s during the write: retry the write", topology.ErrUnknown, p.ID)
+	}
+	return true, err
+}
+
+// Read calls read while this node owns the key's partition. If ownership changes during the call,
+// Read discards the result and starts over, so it may call read more than once.
+func (m *Manager) Read(ctx context.Context, key string, read func(*topology.Partition) error) error {
+	for {
+		p, err := m.awaitOwnership(ctx, key)
+		if err != nil {
+			return err
+		}
+		err = read(p)
+		if m.view.Load().ownsInEpoch(p.Index, p.Epoch) {
+			return err
+		}
+	}
+}
+
+// Apply calls store for a write that a primary replicated to this node. The stamp's epoch acts as
+// a fencing token: Apply returns topology.ErrNotPrimary if the partition has a newer epoch.
+// It returns topology.ErrConflict if this node is not a replica of the partition.
+func (m *Manager) Apply(ctx context.Context, stamp topology.Stamp, store func() error) error {
+	if err := m.WaitVersion(ctx, stamp.Version); err != nil {
+		return err
+	}
+	v := m.view.Load()
+	if stamp.Partition < 0 || stamp.Partition >= len(v.roles) {
+		return fmt.Errorf("%w: the stamp names partition %d of %d: send the Stamp that Write provides",
+			topology.ErrInvalid, stamp.Partition, len(v.roles))
+	}
+	p := v.topology.Partitions[stamp.Partition]
+	if p.Epoch != stamp.Epoch {
+		return fmt.Errorf("%w: epoch %d of %s is over", topology.ErrNotPrimary, stamp.Epoch, p.ID)
+	}
+	if v.roles[stamp.Partition] != roleReplica {
+		return fmt.Errorf("%w: this node is not a replica of %s", topology.ErrConflict, p.ID)
+	}
+	return store()
+}
+
+// ServeCopy calls read on the primary to take a snapshot for a learner. The version is that of the
+// topology in which the learner was added. Every write is then either visible to read or
+// replicated to the learner.
+func (m *Manager) ServeCopy(ctx context.Context, partition int, version uint64, read func() error) error {
+	if err := m.WaitVersion(ctx, version); err != nil {
+		return err
+	}
+	v := m.view.Load()
+	if partition < 0 || partition >= len(v.roles) {
+		return fmt.Errorf("%w: there is no partition %d: pass Transition.Partition", topology.ErrInvalid, partition)
+	}
+	if !v.owns(partition) {
+		return v.notPrimaryError(partition)
+	}
+	if err := m.unreachable.admitSnapshot(v.topology, v.topology.Partitions[partition]); err != nil {
+		return err
+	}
+	// The snapshot must include the writes in flight. Those that began before this version are not
+	// sent to the learner, and later ones may have reached it before it was ready.
+	if err := m.writes.Wait(ctx, partition); err != nil {
+		return fmt.Errorf("clusterkit: in-flight writes are blocking the snapshot: %w", err)
+	}
+	return read()
+}
+
+// awaitOwnership returns the key's partition if this node owns it, and a *topology.NotPrimaryError
+// if another node does. While no node owns it, awaitOwnership waits for up to primaryWaitTimeout.
+func (m *Manager) awaitOwnership(ctx context.Context, key string) (*topology.Partition, error) {
+	v := m.view.Load()
+	if v == nil {
+		return nil, ErrNotReady
+	}
+	p := v.partitionOf(key)
+	if v.owns(p.Index) {
+		return p, nil
+	}
+
+	waitCtx, cancel := context.WithTimeout(ctx, primaryWaitTimeout)
+	defer cancel()
+	var redirect *topology.NotPrimaryError
+	err := m.WaitUntil(waitCtx, func() (bool, error) {
+		v := m.view.Load()
+		p = v.partitionOf(key)
+		redirect = v.notPrimaryError(p.Index)
+		return v.owns(p.Index) || redirect.Primary != nil, nil
+	})
+	waitTimedOut := ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case err == nil && redirect.Primary == nil:
+		return p, nil
+	case err == nil || waitTimedOut:
+		return nil, redirect
+	}
+	return nil, errors.Join(redirect, err)
+}
+
+// DrainWrites waits for a partition's in-flight writes before a planned handover. After
+// drainTimeout it cancels and abandons the remaining writes, so that none of them can succeed.
+func (m *Manager) DrainWrites(ctx context.Context, partition int) {
+	drainCtx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	if err := m.writes.Wait(drainCtx, partition); err == nil || ctx.Err() != nil {
+		return // The writes have finished, or the move was canceled.
+	}
+	abandoned := m.writes.Abandon(partition, topology.ErrNotPrimary)
+	if abandoned > 0 {
+		m.config.Logger.Warn("move continues without waiting for writes: "+
+			"write callbacks should return when their context is canceled",
+			"partition", topology.PartitionID(partition), "writes", abandoned)
+	}
+}
+
+// CancelLostWrites cancels the in-flight writes of each partition that this node loses.
+// It runs until ctx is canceled or the node stops.
+func (m *Manager) CancelLostWrites(ctx context.Context) error {
+	lost := func(partition int) bool { return !m.view.Load().mayFinishWrites(partition) }
+	return m.WaitUntil(ctx, func() (bool, error) {
+		m.writes.Cancel(topology.ErrNotPrimary, lost)
+		return false, nil
+	})
+}

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// TestCopy_ResumesAfterOutage checks that health shows failed copies throughout an outage of the application's
+// storage, and that they succeed within 15 s of its end. With four nodes, no partition lacks a replica.
+func TestCopy_ResumesAfterOutage(t *testing.T) {
+	for _, size := range []int{3, 4} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			simulate(t, func(t *testing.T, sim *simulation) { testCopyResumesAfterOutage(t, sim, size) })
+		})
+	}
+}
+
+func testCopyResumesAfterOutage(t *testing.T, sim *simulation, size int) {
+	first := sim.cluster(t, size-1)[0]
+	outageEnd := time.Now().Add(150 * time.Second)
+	node := create(t, sim.place(config.Options{NodeID: "new", JoinAddr: first.httpAddr}))
+	node.OnTransition(func(_ context.Context, transition hooks.Transition) error {
+		if transition.After == topology.RoleLearner && time.Now().Before(outageEnd) {
+			return errors.New("the storage is unavailable")
+		}
+		return nil
+	})
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(90 * time.Second) // The node abandons a copy after a minute.
+	for ; time.Now().Before(outageEnd); time.Sleep(time.Second) {
+		if health := first.Health(); health.Status != hooks.Degraded || health.ReplicasInError == 0 {
+			t.Fatalf("health %v before the end of the outage: %+v", time.Until(outageEnd), health)
+		}
+	}
+	time.Sleep(15 * time.Second)
+	if health := first.Health(); health.Status != hooks.Healthy {
+		t.Errorf("health 15 s after the outage: %+v", health)
+	}
+}

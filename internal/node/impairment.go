@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// yieldTimeout limits the wait for a leadership transfer, which continues in the background. On a stuck disk
+	// the transfer never reports its end, because the old leader cannot store the new term.
+	yieldTimeout = 150 * time.Millisecond
+	// yieldRetryInterval is the delay between the attempts of an impaired leader to transfer the leadership.
+	yieldRetryInterval = time.Second
+	// reportAttemptTimeout limits the first attempt to commit an impairment. This node may still be the leader,
+	// and its own log write may never return.
+	reportAttemptTimeout = 250 * time.Millisecond
+)
+
+// ReportImpairment commits the impairment of this process. A leader transfers the leadership first, because its
+// Raft log is on the impaired disk. Unlike Operate, it does not wait until this node has applied the entry.
+func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairment) error {
+	if !impairment.Valid() {
+		return fmt.Errorf("%w: impairment %.80q: use one of the Impairment constants", topology.ErrInvalid, impairment)
+	}
+	m := n.member.Load()
+	if m == nil {
+		return ErrNotReady
+	}
+	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
+	defer cancel()
+	m.store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
+	if impairment != topology.ImpairmentNone {
+		m.yieldLeadership(ctx)
+	}
+	report := fsm.ReportImpairment{Node: m.record.ID, Incarnation: m.record.Incarnation, Impairment: impairment}
+	result, err := m.proposeWithin(ctx, reportAttemptTimeout, report)
+	if err != nil {
+		return err
+	}
+	return result.Err()
+}
+
+// yieldLeadership transfers the Raft leadership to a voter that is not impaired, if this node has it.
+func (m *member) yieldLeadership(ctx context.Context) {
+	if !m.isLeader() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
+	defer cancel()
+	if err := m.store.TransferToUnimpaired(ctx); err != nil {
+		m.logger.Debug("impaired leader has not transferred the leadership yet", "error", err)
+	}
+}
+
+// avoidImpairedLeadership transfers the leadership whenever this node has it while it is impaired. The node may win
+// a later election, or another voter may recover.
+func (m *member) avoidImpairedLeadership(ctx context.Context) error {
+	changed, unsubscribe := m.clusterChanged.Subscribe()
+	defer unsubscribe()
+	for ctx.Err() == nil {
+		self := m.store.Topology().Node(m.record.ID)
+		if self != nil && self.Process() == m.record.Process() && self.Impaired() && m.isLeader() {
+			m.yieldLeadership(ctx)
+			wakeup.Sleep(ctx, yieldRetryInterval)
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// logImpairments logs each node whose impairment differs between two topologies.
+func (m *member) logImpairments(before, after *topology.Topology) {
+	for _, n := range after.Nodes {
+		previous := topology.ImpairmentNone
+		if old := before.Node(n.ID); old != nil {
+			previous = old.Impairment
+		}
+		switch n.Impairment {
+		case previous:
+		case topology.ImpairmentNone:
+			m.logger.Info("node is no longer impaired", "node", n.ID, "version", after.Version)
+		default:
+			m.logger.Warn("node is impaired", "node", n.ID, "reason", string(n.Impairment), "version", after.Version)
+		}
+	}
+}

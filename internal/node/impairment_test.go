@@ -1,0 +1,185 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestReportImpairment_TransfersRolesAndLeadership(t *testing.T) {
+	for name, leader := range map[string]bool{"follower": false, "leader": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, sim *simulation) { testReportImpairment(t, sim, leader) })
+		})
+	}
+}
+
+func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
+	nodes := sim.cluster(t, 3)
+	victim, observer := pickVictim(t, nodes, leader)
+	if got, want := victim.Incarnation(), observer.Topology().Node(victim.ID()).Incarnation; got != want {
+		t.Errorf("Incarnation = %d, want %d", got, want)
+	}
+	if err := victim.ReportImpairment(t.Context(), "tired"); !errors.Is(err, topology.ErrInvalid) {
+		t.Errorf("unknown impairment: got %v, want ErrInvalid", err)
+	}
+
+	started := time.Now()
+	report(t, victim, topology.ImpairmentDiskStuck)
+	if victim.member.Load().isLeader() {
+		t.Error("the impaired node is still the Raft leader")
+	}
+	awaitTopology(t, observer, "the roles to move", func(topo *topology.Topology) bool {
+		return topo.PrimaryCounts()[victim.ID()] == 0 && healthy(topo, 3)
+	})
+	if took := time.Since(started); took > 500*time.Millisecond {
+		t.Errorf("the transfer took %v", took)
+	}
+	want := []topology.ImpairedNode{{Node: victim.ID(), Reason: topology.ImpairmentDiskStuck}}
+	if health := observer.Health(); health.Status != hooks.Degraded || !slices.Equal(health.Impaired, want) {
+		t.Errorf("Health = %+v, want degraded with %v", health, want)
+	}
+
+	// With every node impaired, neither the roles nor the leadership have a better place.
+	for _, n := range nodes {
+		report(t, n, topology.ImpairmentDiskSlow)
+	}
+	time.Sleep(time.Second) // The moves that the earlier reports started finish.
+	version, term := observer.Topology().Version, observer.Consensus().Term
+	time.Sleep(time.Minute)
+	if observer.Topology().Version != version || observer.Consensus().Term != term {
+		t.Error("the topology or the term changes while all nodes are impaired")
+	}
+
+	recovered := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return !n.member.Load().isLeader() })]
+	report(t, recovered, topology.ImpairmentNone)
+	awaitCondition(t, "the recovered node to take over", func() bool {
+		topo := recovered.Topology()
+		return recovered.member.Load().isLeader() && topo.PrimaryCounts()[recovered.ID()] == len(topo.Partitions)
+	})
+}
+
+// A node whose Raft log is stuck cannot apply a handover. It must fail over quickly instead, stay down without
+// flapping, and return when the disk recovers.
+func TestReportImpairment_StuckRaftLogFailsOver(t *testing.T) {
+	for name, tc := range map[string]struct{ leader, writing bool }{
+		"idle follower": {}, "writing follower": {writing: true},
+		"idle leader": {leader: true}, "writing leader": {leader: true, writing: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, sim *simulation) { testStuckRaftLog(t, sim, tc.leader, tc.writing) })
+		})
+	}
+}
+
+func testStuckRaftLog(t *testing.T, sim *simulation, leader, writing bool) {
+	victim, observer := pickVictim(t, sim.cluster(t, 3), leader)
+	time.Sleep(30 * time.Second) // In a cluster that has just started, a new leader waits for the longest lease.
+	stuck, repair := context.WithCancel(t.Context())
+	defer repair()
+	victim.member.Load().store.StallWrites(stuck.Done())
+	if writing {
+		go func() { _ = observer.Operate(t.Context(), fsm.PutData{Key: "k", Value: []byte("v")}) }()
+		time.Sleep(20 * time.Millisecond) // The entry reaches the victim's log.
+	}
+
+	started := time.Now()
+	report(t, victim, topology.ImpairmentDiskStuck)
+	awaitTopology(t, observer, "the roles to move", func(topo *topology.Topology) bool {
+		return topo.PrimaryCounts()[victim.ID()] == 0 && healthy(topo, 2)
+	})
+	if took := time.Since(started); took > 800*time.Millisecond {
+		t.Errorf("the failover took %v", took)
+	}
+	time.Sleep(15 * time.Second)
+	if observer.Topology().Node(victim.ID()).Flapping {
+		t.Error("the node registers repeatedly while its log is stuck")
+	}
+
+	repair()
+	report(t, victim, topology.ImpairmentNone)
+	awaitTopology(t, observer, "the node to return", func(topo *topology.Topology) bool {
+		return healthy(topo, 3) && primariesBalanced(topo)
+	})
+}
+
+// pickVictim waits until all nodes vote. It returns the leader or a follower, and another node.
+func pickVictim(t *testing.T, nodes []*Node, leader bool) (victim, observer *Node) {
+	t.Helper()
+	awaitCondition(t, "all nodes to vote", func() bool { return len(nodes[0].Consensus().Voters) == len(nodes) })
+	i := slices.IndexFunc(nodes, func(n *Node) bool { return n.member.Load().isLeader() == leader })
+	return nodes[i], nodes[(i+1)%len(nodes)]
+}
+
+func report(t *testing.T, n *Node, impairment topology.Impairment) {
+	t.Helper()
+	if err := n.ReportImpairment(t.Context(), impairment); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awaitCondition polls until ok returns true.
+func awaitCondition(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timeout while waiting for %s", what)
+		}
+	}
+}
+
+// A store frees its reserve of disk space in Open. On a full disk, any earlier write would fail the start.
+func TestStart_WritesNothingBeforeStoresOpen(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		options := sim.place(config.Options{NodeID: "node-1", DataDir: t.TempDir()})
+		if err := start(t, options).Stop(); err != nil {
+			t.Fatal(err)
+		}
+		before := readFiles(t, options.DataDir)
+		node := create(t, options)
+		err := node.RegisterStore(Store{
+			Name: "reserve",
+			Open: func(config.Options) error {
+				if !maps.EqualFunc(before, readFiles(t, options.DataDir), bytes.Equal) {
+					t.Error("the node wrote to its DataDir before it opened the store")
+				}
+				return nil
+			},
+			Run: func(context.Context) error { return nil },
+		})
+		if err := errors.Join(err, node.Start()); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// readFiles returns the contents of the regular files in dir, by name.
+func readFiles(t *testing.T, dir string) map[string][]byte {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := make(map[string][]byte)
+	for _, entry := range entries {
+		if !entry.Type().IsRegular() {
+			continue
+		}
+		files[entry.Name()], err = os.ReadFile(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return files
+}

@@ -1,0 +1,187 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// lifecyclePollInterval is how often the lifecycle log checks a condition that it waits for.
+	lifecyclePollInterval = 100 * time.Millisecond
+	// quorumWarningDelay is how long a quorum must be unreachable before the node warns.
+	// Nodes that start together find each other sooner.
+	quorumWarningDelay = 2 * time.Second
+)
+
+// logStarted logs the node's addresses. The HTTP listener must be open, so that its port is known.
+func (n *Node) logStarted() {
+	scheme := "http://"
+	if n.config.TLS != nil && n.config.TLS.HTTP != config.HTTPPlain {
+		scheme = "https://"
+	}
+	n.logger.Info("node started", "node", n.config.NodeID, "http", n.httpAddr, "raft", n.config.RaftAddr,
+		"gossip", n.config.GossipAddr, "data_dir", n.config.DataDir, "dashboard", scheme+n.httpAddr+"/ui")
+}
+
+// logJoined logs that the node is a member of t. Only the first call logs.
+func (m *member) logJoined(t *topology.Topology) {
+	m.joinedLogged.Do(func() {
+		m.logger.Info("node joined the cluster", "node", m.record.ID, "cluster", t.Config.ClusterName,
+			"nodes", len(t.Nodes))
+	})
+}
+
+// logReady logs that the node is ready. Only the first call logs.
+func (m *member) logReady() {
+	m.readyLogged.Do(func() {
+		m.logJoined(m.topology()) // Make sure that the join is logged first.
+		m.logger.Info("node is ready", "node", m.record.ID)
+	})
+}
+
+// pollReadiness calls Ready, so that the node logs "node is ready" even if no probe calls it.
+//
+// Once Ready has passed, it never checks the node's replicas again. A node that has just registered
+// has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
+// before pollReadiness calls Ready.
+func (n *Node) pollReadiness(ctx context.Context) error {
+	passedBefore := false
+	for !n.readiness.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
+		passed := allPass(n.readinessChecks())
+		if passed && passedBefore {
+			n.Ready()
+		}
+		passedBefore = passed
+	}
+	return nil
+}
+
+// logMembership logs when this node joins, and from then on when a peer goes down or returns,
+// and when the impairment of a node changes.
+func (m *member) logMembership(ctx context.Context) error {
+	published, unsubscribe := m.ownership.Subscribe()
+	defer unsubscribe()
+	var previous *topology.Topology // the last topology examined; nil until the node has joined
+	for {
+		t := m.topology()
+		switch {
+		case previous != nil:
+			for _, event := range peerEvents(previous, t, m.record.ID) {
+				m.logger.LogAttrs(ctx, slog.LevelInfo, event.message, event.attrs()...)
+			}
+			m.logImpairments(previous, t)
+			previous = t
+		case m.isRegistered(t):
+			m.logJoined(t)
+			previous = t
+		}
+		select {
+		case <-published:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// The messages of peer events.
+const (
+	peerJoined   = "peer joined"
+	peerDown     = "peer is down"
+	peerReturned = "peer returned"
+)
+
+// peerEvent is a change in the state of another node.
+type peerEvent struct {
+	message string
+	peer    *topology.Node
+	reason  topology.DownReason // empty unless the peer went down for a known reason
+}
+
+// attrs returns the log attributes of the event. The version distinguishes a peer's
+// second failure from its first, which the logger would otherwise drop as a repetition.
+func (e peerEvent) attrs() []slog.Attr {
+	attrs := []slog.Attr{slog.String("peer", e.peer.ID), slog.String("http", e.peer.IP)}
+	if e.reason != "" {
+		attrs = append(attrs, slog.String("reason", string(e.reason)))
+	}
+	return append(attrs, slog.Uint64("version", e.peer.StateIndex))
+}
+
+// peerEvents returns what happened to the nodes other than self between two topologies.
+// The topologies need not be consecutive, so one peer can have two events.
+func peerEvents(before, after *topology.Topology, self string) []peerEvent {
+	if slices.Equal(before.Nodes, after.Nodes) {
+		return nil
+	}
+	var events []peerEvent
+	for _, peer := range after.Nodes {
+		old := before.Node(peer.ID)
+		if peer.ID == self || (old != nil && old.StateIndex == peer.StateIndex) {
+			continue
+		}
+		active := peer.State == topology.NodeActive
+		switch {
+		case old == nil:
+			events = append(events, peerEvent{message: peerJoined, peer: peer})
+		case old.State != topology.NodeActive:
+			if !active && old.Process() == peer.Process() {
+				continue // The same process is still down.
+			}
+			events = append(events, peerEvent{message: peerReturned, peer: peer})
+		case active: // The peer went down and returned between the two topologies.
+			down := peerEvent{message: peerDown, peer: peer}
+			if old.Process() != peer.Process() {
+				down.reason = topology.DownRestarted
+			}
+			events = append(events, down, peerEvent{message: peerReturned, peer: peer})
+		}
+		if !active {
+			events = append(events, peerEvent{message: peerDown, peer: peer, reason: peer.Reason})
+		}
+	}
+	return events
+}
+
+// logQuorum warns when the node waits for peers to form a quorum, and logs when the wait is over.
+func (m *member) logQuorum(ctx context.Context) error {
+	changed, unsubscribe := m.clusterChanged.Subscribe()
+	defer unsubscribe()
+	var (
+		waitingSince time.Time // zero while the node does not wait
+		warnedAbout  []string  // the peers in the last warning of this outage
+	)
+	for {
+		var poll <-chan time.Time
+		if wait := m.quorumWait(); wait.needed > 0 {
+			if waitingSince.IsZero() {
+				waitingSince = time.Now()
+			}
+			if time.Since(waitingSince) < quorumWarningDelay {
+				poll = time.After(lifecyclePollInterval)
+			} else if !slices.Equal(wait.peers, warnedAbout) {
+				warnedAbout = wait.peers
+				m.logger.Warn("no quorum, waiting for peers: start them, or check the network",
+					"peers", strings.Join(wait.peers, ","), "needed", wait.needed, "term", m.store.Term())
+			}
+		} else {
+			waitingSince = time.Time{}
+		}
+		if leader, _ := m.store.Leader(); leader != "" && warnedAbout != nil {
+			warnedAbout = nil
+			m.logger.Info("quorum restored", "term", m.store.Term())
+		}
+		select {
+		case <-changed:
+		case <-poll:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

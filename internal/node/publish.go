@@ -1,0 +1,105 @@
+package node
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// publishTopologies passes each topology that Raft applies on to lookups, watchers and gossip.
+// If several topologies arrive together, it publishes only the latest.
+func (n *Node) publishTopologies(ctx context.Context, m *member) error {
+	applied, unsubscribe := m.store.Subscribe()
+	defer unsubscribe()
+	var gossipPeers peerList
+	for {
+		if t := m.store.Topology(); t.Bootstrapped() {
+			if err := n.publishTopology(ctx, m, t); err != nil {
+				return err
+			}
+			gossipPeers = m.updateGossipPeers(t, gossipPeers)
+		}
+		m.clusterChanged.Wake()
+		select {
+		case <-applied:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// publishTopology makes t the node's current topology, unless it already is.
+func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topology) error {
+	previous := n.Topology()
+	if previous == t {
+		return nil
+	}
+	if err := m.splitData(ctx, t); err != nil {
+		return err
+	}
+	process := ownership.Process{Incarnation: m.record.Incarnation}
+	if n.config.OnQuorumLoss == config.Serve {
+		process.TrustStoredTopology = true
+	} else {
+		process.Leases = m.leases
+	}
+	// Update the history first, because a caller that sees t may immediately watch from its version.
+	n.history.Add(t, historyLength)
+	if err := n.Publish(t, process); err != nil {
+		return err
+	}
+	n.lifecycle.apply(topologyEvent(t, &m.record))
+	if previous.Bootstrapped() {
+		m.logDataLoss(previous, t)
+	}
+	n.NotifySubscribers()
+	return nil
+}
+
+// logDataLoss logs each partition that this node now serves from a replica that may be missing
+// acknowledged writes.
+func (m *member) logDataLoss(before, after *topology.Topology) {
+	for _, p := range topology.Losses(before, after) {
+		if p.Primary == m.record.ID {
+			m.logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
+				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
+		}
+	}
+}
+
+// peerList is what gossip needs to know about the topology and the Raft configuration.
+type peerList struct {
+	nodes  []*topology.Node
+	leader string
+	voters []string
+}
+
+// updateGossipPeers passes the current peer list to gossip and returns it. It skips the update if
+// the list equals previous, which is common because most commits change only partitions.
+func (m *member) updateGossipPeers(t *topology.Topology, previous peerList) peerList {
+	leader, _ := m.store.Leader()
+	voters := m.store.Voters()
+	nodes := t.Nodes
+	if retired := t.RetiredNodes(); len(retired) > 0 { // A retired node contacts the cluster when it returns.
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *topology.Node) bool { return retired[n.ID] })
+	}
+	if leader == previous.leader && slices.Equal(voters, previous.voters) && slices.Equal(nodes, previous.nodes) {
+		return previous
+	}
+	peers := make([]gossip.Peer, len(nodes))
+	for i, n := range nodes {
+		peers[i] = gossip.Peer{
+			UUID: n.UUID, Incarnation: n.Incarnation, RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr,
+			Active: n.State == topology.NodeActive,
+		}
+		host, _, _ := net.SplitHostPort(n.RaftAddr)
+		m.names.Prefetch(host)
+	}
+	m.gossip.SetPeers(peers, leader, voters)
+	return peerList{nodes: nodes, leader: leader, voters: voters}
+}

@@ -1,0 +1,191 @@
+package node
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// readiness holds the inputs of Ready other than the lifecycle state and the topology.
+type readiness struct {
+	isolated  atomic.Bool            // set by watchIsolation
+	joinError atomic.Pointer[string] // the error of the latest failed join attempt
+	wasReady  atomic.Bool            // true once all checks have passed
+}
+
+// Ready returns the checks behind GET /ready. The node can serve requests if all of them pass.
+func (n *Node) Ready() []ckhttp.Check {
+	if n.readiness.isolated.Load() {
+		detail := "no other node in InitialMembers can be reached: they may be waiting until this node is ready"
+		if m := n.member.Load(); m != nil {
+			if wait := m.quorumWait(); wait.needed > 0 {
+				detail += "; " + wait.String()
+			}
+		}
+		return []ckhttp.Check{{Name: "member", OK: true, Detail: detail}}
+	}
+	checks := n.readinessChecks()
+	if allPass(checks) {
+		n.member.Load().logReady()
+		n.readiness.wasReady.Store(true)
+	}
+	return checks
+}
+
+// allPass reports whether every check passes.
+func allPass(checks []ckhttp.Check) bool {
+	return !slices.ContainsFunc(checks, func(c ckhttp.Check) bool { return !c.OK })
+}
+
+// readinessChecks evaluates the checks of Ready without side effects.
+func (n *Node) readinessChecks() []ckhttp.Check {
+	// Read the state first. The topology is then at least as recent as the one that caused the state.
+	current := n.lifecycle.state()
+	t := n.Topology()
+	m := n.member.Load()
+	serving := t.Bootstrapped() && (n.hasLease() || n.config.OnQuorumLoss == config.Serve)
+	return []ckhttp.Check{
+		n.memberCheck(current, m), leaderCheck(m, serving), n.replicasCheck(m, t), servedCheck(t, serving),
+	}
+}
+
+// memberCheck passes only in stateMember. The member m is nil until the node has found its cluster.
+func (n *Node) memberCheck(current state, m *member) ckhttp.Check {
+	check := ckhttp.Check{Name: "member"}
+	switch current {
+	case stateMember:
+		check.OK = true
+	case stateNew, stateJoining:
+		check.Detail = n.describeJoining(m)
+	case stateLeaving:
+		check.Detail = "the node is drained and is leaving the cluster"
+	case stateStopping, stateStopped:
+		check.Detail = "the node is stopping"
+	case stateExited:
+		check.Detail = "the node has terminated"
+	}
+	return check
+}
+
+// describeJoining explains why the node is not a member yet.
+func (n *Node) describeJoining(m *member) string {
+	detail := "the node is not a member yet"
+	lastError := n.readiness.joinError.Load()
+	if m != nil {
+		lastError = m.registrationError.Load()
+		if m.identity.Incarnation() > 1 {
+			detail = "the node has not rejoined its cluster yet"
+		}
+	}
+	if lastError != nil {
+		detail += ": " + *lastError
+	}
+	return detail
+}
+
+// leaderCheck passes while the node knows a leader and may serve. Without a quorum it names the missing voters.
+func leaderCheck(m *member, serving bool) ckhttp.Check {
+	check := ckhttp.Check{Name: "leader", Detail: "no Raft leader is known"}
+	if m == nil {
+		return check
+	}
+	leader, _ := m.store.Leader()
+	wait := m.quorumWait()
+	switch {
+	case wait.needed > 0:
+		check.Detail = wait.String()
+	case leader == "": // Keep the default detail.
+	case !serving:
+		check.Detail = "no quorum has confirmed a lease for this node: it serves nothing"
+	default:
+		check.OK = true
+		check.Detail = ""
+	}
+	return check
+}
+
+// replicasCheck passes when the node's replicas are in-sync. Once the node has been ready, the check
+// always passes, so that a later rebalance does not take the node out of service.
+func (n *Node) replicasCheck(m *member, t *topology.Topology) ckhttp.Check {
+	check := ckhttp.Check{Name: "replicas_in_sync"}
+	switch {
+	case n.readiness.wasReady.Load(): // The check passes.
+	case !t.Bootstrapped():
+		check.Detail = "the node has not loaded the partition map yet"
+	default:
+		isNewNode := m != nil && m.identity.Incarnation() == 1
+		check.Detail = pendingReplicaWork(t, n.config.NodeID, isNewNode)
+		if check.Detail == "" && isNewNode && mustWaitForVote(t, n.config.NodeID, m.store.Consensus().Voters) {
+			check.Detail = "the node has no vote yet, and the quorum cannot survive the loss of another voter"
+		}
+	}
+	check.OK = check.Detail == ""
+	return check
+}
+
+// servedCheck fails while this node may serve no partition. Offline partitions appear in the
+// detail but do not fail the check. Otherwise nodes that start in sequence would wait for each other.
+func servedCheck(t *topology.Topology, serving bool) ckhttp.Check {
+	check := ckhttp.Check{Name: "partitions_served", OK: serving}
+	if !serving {
+		check.Detail = "the node serves no partitions until a quorum confirms it"
+		return check
+	}
+	var offline []string
+	for _, group := range t.OfflinePartitions() {
+		offline = append(offline, group.String())
+	}
+	check.Detail = strings.Join(offline, "\n")
+	return check
+}
+
+// pendingReplicaWork describes what a starting node waits for before it is ready, or returns "".
+//
+// Every node waits for its own replicas. A node with a new DataDir also waits until no partition
+// depends on a single live replica, so that a rolling replacement of machines cannot destroy the last
+// one. A restarted node skips that wait. Otherwise all nodes would wait for each other after a
+// power failure.
+func pendingReplicaWork(t *topology.Topology, nodeID string, isNewNode bool) string {
+	eligibleNodes := 0
+	for _, n := range t.Nodes {
+		if n.Eligible() {
+			eligibleNodes++
+		}
+	}
+	waitForRepair := isNewNode && t.Pause == nil && t.Settings.HealAfter >= 0
+	minLiveReplicas := min(2, t.Config.ReplicationFactor, eligibleNodes)
+	for _, p := range t.Partitions {
+		local := p.Replica(nodeID)
+		switch {
+		case p.Primary == "" && local != nil && local.State == topology.ReplicaInSync:
+			return p.ID + " is about to be served by its newest copy"
+		case p.Primary == "": // The partition waits for other nodes, which must not block this one.
+		case local != nil && local.State == topology.ReplicaLearner && !local.CopyFailed():
+			return p.ID + " is still copying"
+		case waitForRepair && t.ActiveInSync(p) < minLiveReplicas:
+			return p.ID + " has a single live copy"
+		}
+	}
+	return ""
+}
+
+// mustWaitForVote reports whether the node is not a voter while the loss of one more voter would
+// break the quorum. A rolling replacement of machines must not continue until the node has a vote.
+func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool {
+	liveVoters := 0
+	for _, uuid := range voters {
+		n := t.NodeByUUID(uuid)
+		switch {
+		case n == nil:
+		case n.ID == nodeID:
+			return false
+		case n.State == topology.NodeActive:
+			liveVoters++
+		}
+	}
+	return t.EffectiveSettings().MaxVoters > 1 && liveVoters-1 <= len(voters)/2
+}

@@ -1,0 +1,205 @@
+package node
+
+// This file keeps a node with an empty DataDir from bootstrapping a second cluster. The voters of a
+// cluster recall their missing members, and a bootstrap node listens for recalls before it bootstraps.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// recallInterval is how often a voter recalls each missing member. It also limits one recall.
+	recallInterval = 500 * time.Millisecond
+	// bootstrapListenPeriod is how long a node listens for an existing cluster before it bootstraps
+	// a new one. It must exceed recallInterval.
+	bootstrapListenPeriod = 700 * time.Millisecond
+	// recallWait is how much longer the node listens after the first call from another cluster, to
+	// learn which members that cluster expects at this address.
+	recallWait = 3 * recallInterval
+	// suspiciousListenPeriod replaces bootstrapListenPeriod once a cluster has called without a recall.
+	// Such a cluster has no leader, so its nodes may be restarting.
+	suspiciousListenPeriod = 15 * time.Second
+)
+
+// errRecalled means that an existing cluster expects this node at its address.
+var errRecalled = errors.New("this node would start a second cluster")
+
+// recallMissingMembers sends the recalls while this node is a voter.
+func (m *member) recallMissingMembers(ctx context.Context) error {
+	changed, unsubscribe := m.clusterChanged.Subscribe()
+	defer unsubscribe()
+	for ctx.Err() == nil {
+		due := m.dueRecalls()
+		if len(due) == 0 {
+			wakeup.Wait(ctx, changed)
+			continue
+		}
+		round, cancel := context.WithTimeout(ctx, recallInterval)
+		var recalls sync.WaitGroup
+		for _, recall := range due {
+			// An error is the normal result, because usually no process has the address.
+			recalls.Go(func() { _ = m.port.Recall(round, recall.addr, recall.member) })
+		}
+		<-round.Done()
+		cancel()
+		recalls.Wait()
+	}
+	return nil
+}
+
+// recall is a call to the address of a missing member. The zero tag means that the member's name is unknown.
+type recall struct {
+	addr   string
+	member peer.MemberTag
+}
+
+// dueRecalls returns the recalls that this node must send.
+func (m *member) dueRecalls() []recall {
+	if !m.store.IsVoter() {
+		return nil
+	}
+	t := m.store.Topology()
+	var due []recall
+	for _, member := range m.missingMembers() {
+		due = append(due, recall{member.RaftAddr, peer.NewMemberTag(t.Config.ClusterName, member.ID)})
+	}
+	// A restarted voter applies its log only when there is a leader. Until then it knows only Raft's addresses.
+	for _, server := range m.store.Servers() {
+		if server.UUID != m.record.UUID && t.NodeByUUID(server.UUID) == nil && !m.isAlive(server.UUID) {
+			due = append(due, recall{addr: server.Address})
+		}
+	}
+	return due
+}
+
+// isAlive reports whether gossip considers a node to be running.
+func (m *member) isAlive(uuid string) bool {
+	gossiped, _ := m.gossip.Member(uuid)
+	return gossiped.State == fsm.MemberAlive
+}
+
+// missingMembers returns the nodes of the topology that a voter recalls.
+func (m *member) missingMembers() []topology.NodeAddress {
+	return membership.RecallTargets(m.store.Topology(), membership.RecallObservation{
+		IsAlive: m.isAlive,
+		IsRaftServer: func(uuid string) bool {
+			return slices.ContainsFunc(m.store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
+		},
+	})
+}
+
+// listenForRecalls listens on the cluster port, and returns nil if the node may bootstrap the cluster with
+// the given ID. It returns errRecalled if a cluster expects this node. A cluster that expects only other
+// nodes is no obstacle, because addresses are reused.
+func (j *joiner) listenForRecalls(ctx context.Context, clusterID string) error {
+	port, err := j.credentials.listenClusterPort(j.network, clusterID, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return fmt.Errorf("%w: %w", errCannotJoin, err)
+	}
+	portCtx, closePort := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer closePort()
+	running.Go(func() { _ = port.Run(portCtx) }) // A failure recurs when the node opens the port again.
+
+	timer := time.NewTimer(bootstrapListenPeriod)
+	defer timer.Stop()
+	if j.calledWithoutRecall {
+		timer.Reset(suspiciousListenPeriod)
+	}
+	bestCalls := make(map[peer.ClusterTag]peer.OtherClusterCall) // a recall if there was one, or else any call
+	for {
+		select {
+		case call := <-port.OtherClusterCalls():
+			if call.Recalled == j.memberTag() {
+				return fmt.Errorf("%w: %s", errRecalled, j.describeExistingCluster(call.From))
+			}
+			if len(bestCalls) == 0 {
+				timer.Reset(recallWait)
+			}
+			if !bestCalls[call.Cluster].IsRecall() {
+				bestCalls[call.Cluster] = call
+			}
+		case <-timer.C:
+			return j.checkCallers(bestCalls)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// checkCallers returns a retryable error if a cluster has called without saying which node it expects.
+func (j *joiner) checkCallers(bestCalls map[peer.ClusterTag]peer.OtherClusterCall) error {
+	for _, call := range bestCalls {
+		if !call.IsRecall() {
+			j.calledWithoutRecall = true
+			return fmt.Errorf("DataDir %s is empty, and the cluster of the node at %s expects a member "+
+				"at RaftAddr %s: waiting until it has a leader and names that member; "+
+				"to bootstrap a separate cluster now, choose another RaftAddr",
+				j.config.DataDir, call.From, j.config.RaftAddr)
+		}
+	}
+	for _, call := range bestCalls {
+		j.logger.Warn("bootstrapping at the address of another cluster's missing node: "+
+			`run "clusterkit remove NODE --force" in that cluster to stop its calls`,
+			"raft_addr", j.config.RaftAddr, "from", call.From)
+	}
+	return nil
+}
+
+// memberTag returns the tag by which a cluster recalls a node with these options.
+func (j *joiner) memberTag() peer.MemberTag {
+	return peer.NewMemberTag(j.config.Cluster.ClusterName, j.config.NodeID)
+}
+
+// describeExistingCluster explains that an existing cluster has recalled this bootstrap node,
+// and how to fix that.
+func (j *joiner) describeExistingCluster(from string) string {
+	advice := "to join it as a new node, set JoinAddr to the HTTP address of one of its members, instead of " +
+		"Bootstrap (the default of node-1)"
+	if len(j.config.BootstrapMembers) > 0 {
+		advice = "it joins as a new node as soon as another node in InitialMembers responds"
+	}
+	return fmt.Sprintf("DataDir %s is empty, and the cluster of the node at %s knows node %s at RaftAddr %s: %s; "+
+		"to bootstrap a separate cluster, choose another Config.ClusterName, NodeID or RaftAddr, or run "+
+		`"clusterkit remove %[3]s --force" in the existing cluster (twice if it still lists the node)`,
+		j.config.DataDir, from, j.config.NodeID, j.config.RaftAddr, advice)
+}
+
+// yieldToExistingCluster terminates a node that has just bootstrapped a cluster, is still alone in it,
+// and is recalled by another cluster. The node was a member of that cluster and has lost its DataDir.
+// If it kept running, both clusters would own every partition (split brain).
+func (m *member) yieldToExistingCluster(ctx context.Context) error {
+	for {
+		var call peer.OtherClusterCall
+		select {
+		case call = <-m.port.OtherClusterCalls():
+		case <-ctx.Done():
+			return nil
+		}
+		if call.Recalled != m.joiner.memberTag() {
+			continue
+		}
+		if m.identity.Incarnation() > 1 || len(m.topology().Nodes) > 1 {
+			m.logger.Error("another cluster with the same name expects this node: there may be two clusters "+
+				"where there should be one", "from", call.From)
+			return nil
+		}
+		reason := "this node has bootstrapped a second cluster: first wipe its DataDir, which belongs to that " +
+			"cluster. At startup: " + m.joiner.describeExistingCluster(call.From)
+		return errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), m.identity.MarkLeft(reason))
+	}
+}

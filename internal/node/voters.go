@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// voterReconcileInterval is how often an otherwise idle leader checks the Raft configuration.
+	voterReconcileInterval = time.Second
+	// unconfirmedLeaderTimeout is how long a leader keeps the leadership while no quorum confirms
+	// its lease rounds. Raft itself replaces a leader whose heartbeats fail. This timeout handles a
+	// leader whose heartbeats arrive while its other traffic is lost.
+	unconfirmedLeaderTimeout = 2 * lease.MaxDuration
+	// crashReportTimeout limits the delivery of a crash report. A later report would be stale.
+	crashReportTimeout = time.Second
+	// voterCrashReportDelay is how long a witness waits before it reports the crash of a voter.
+	// It covers one election and one commit.
+	voterCrashReportDelay = 100 * time.Millisecond
+)
+
+// reconcileVoters keeps the Raft configuration consistent with the topology while this node is the leader.
+func (m *member) reconcileVoters(ctx context.Context) error {
+	changed, unsubscribe := m.clusterChanged.Subscribe()
+	defer unsubscribe()
+	timer := time.NewTimer(voterReconcileInterval)
+	defer timer.Stop()
+	for {
+		if m.isLeader() {
+			timer.Reset(voterReconcileInterval)
+			if err := m.store.ReconcileVoters(ctx, m.liveness()); err != nil && ctx.Err() == nil {
+				m.logger.Debug("voters not reconciled", "error", err)
+			}
+			m.stepDownIfUnconfirmed(ctx)
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// liveness returns a snapshot of which nodes are alive. A node is alive if it renews its lease, or
+// if gossip reports it as alive.
+func (m *member) liveness() func(uuid string) bool {
+	alive := make(map[string]bool)
+	for _, n := range m.store.Topology().Nodes {
+		peer, _ := m.gossip.Member(n.UUID)
+		alive[n.UUID] = m.leases.StateOf(n).Renewing || peer.State == fsm.MemberAlive
+	}
+	return func(uuid string) bool { return alive[uuid] }
+}
+
+// stepDownIfUnconfirmed transfers the leadership if no quorum has confirmed this leader for
+// unconfirmedLeaderTimeout. Such a leader cannot grant leases.
+func (m *member) stepDownIfUnconfirmed(ctx context.Context) {
+	unconfirmedFor := m.leases.SinceQuorumConfirmed()
+	if unconfirmedFor < unconfirmedLeaderTimeout {
+		return
+	}
+	m.logger.Warn("no quorum confirms this leader, transferring leadership: "+
+		"check the network and the MTU between it and the voters", "since", unconfirmedFor.Round(time.Millisecond))
+	ctx, cancel := context.WithTimeout(ctx, membership.HandoverStallTimeout)
+	defer cancel()
+	m.transferLeadership(ctx)
+}
+
+// transferLeadership hands the Raft leadership to another voter, and logs a failure.
+func (m *member) transferLeadership(ctx context.Context) {
+	if err := m.store.TransferLeadership(ctx); err != nil {
+		m.logger.Warn("leadership was not handed over", "error", err)
+	}
+}
+
+// reportCrashToVoters sends a crash that this node witnessed to all voters, because any of them may
+// be the next leader. Voters detect each other's crashes directly, so a voter's crash is reported
+// only if they seem to have missed it. Reports from all witnesses would take CPU from the failover.
+func (m *member) reportCrashToVoters(ctx context.Context, crash fsm.CrashReport) {
+	if slices.Contains(m.store.Voters(), crash.UUID) {
+		wakeup.Sleep(ctx, voterCrashReportDelay)
+		if n := m.topology().NodeByUUID(crash.UUID); n != nil && n.State != topology.NodeActive {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, crashReportTimeout)
+	defer cancel()
+	var reports sync.WaitGroup
+	for _, server := range m.store.Servers() {
+		if server.UUID == m.record.UUID || server.UUID == crash.UUID || !server.Voter {
+			continue
+		}
+		reports.Go(func() {
+			_ = m.client.Crash(ctx, m.serverAddr(server), crash) // Other witnesses also report the crash.
+		})
+	}
+	reports.Wait()
+}

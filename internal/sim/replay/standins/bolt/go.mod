@@ -1,3 +1,0 @@
-module github.com/boltdb/bolt
-
-go 1.26.0

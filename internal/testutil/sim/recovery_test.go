@@ -1,0 +1,99 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// withFiveNodes runs test on a settled cluster of five nodes with the given MinLease.
+func withFiveNodes(t *testing.T, lease time.Duration, test func(w *World) error) {
+	dir := ramDir(t)
+	bubble.Test(t, func(t *testing.T) {
+		w := New(dir, 1, 10, 3, newLogger())
+		w.minLease = lease
+		var err error
+		for i := range 5 {
+			err = errors.Join(err, w.Start(i+1))
+		}
+		err = errors.Join(err, w.Await(time.Minute, "settled", w.Settled))
+		if err == nil {
+			time.Sleep(5 * time.Second) // virtual time for all nodes to become voters and learn the leases
+			err = test(w)
+		}
+		if err := errors.Join(err, w.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestRestart_CatchesUpAfterLongDowntime checks that a restarted node has the current topology within
+// a second, however long it was down.
+func TestRestart_CatchesUpAfterLongDowntime(t *testing.T) {
+	withFiveNodes(t, 0, func(w *World) error {
+		for i, downtime := range []time.Duration{25 * time.Second, 40 * time.Second, 55 * time.Second} {
+			if err := w.Crash(i + 2); err != nil {
+				return err
+			}
+			w.WaitCrashed()
+			time.Sleep(downtime)
+			before, began := w.Topology(1).Version, time.Now()
+			caughtUp := func(t *topology.Topology) bool { return t.Version > before && t.Active(NodeID(i+2)) }
+			err := errors.Join(w.Start(i+2), w.Await(time.Second, "active again", caughtUp))
+			if took := time.Since(began); took > time.Second {
+				return fmt.Errorf("catching up after %v of downtime took %v, want at most 1s", downtime, took)
+			}
+			if err := errors.Join(err, w.Await(time.Minute, "settled", w.Settled)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// TestRestart_AllNodesServeOnceRegistered checks that after a restart of all nodes, no timer delays the
+// choice of the primaries.
+func TestRestart_AllNodesServeOnceRegistered(t *testing.T) {
+	withFiveNodes(t, 0, func(w *World) error {
+		nodes := w.Running()
+		for _, i := range nodes {
+			if err := w.Crash(i); err != nil {
+				return err
+			}
+		}
+		w.WaitCrashed()
+		// Start returns when the node has registered.
+		return errors.Join(startTogether(w, nodes), w.Await(100*time.Millisecond, "served", w.AllServed))
+	})
+}
+
+// startTogether starts the nodes concurrently.
+func startTogether(w *World, nodes []int) error {
+	errs := make([]error, len(nodes))
+	var starts sync.WaitGroup
+	for k, i := range nodes {
+		starts.Go(func() { errs[k] = w.Start(i) })
+	}
+	starts.Wait()
+	return errors.Join(errs...)
+}
+
+// TestMinLease_ShortLeaseSpeedsUpFailover checks that an isolated node is replaced as soon as a short
+// lease expires. The world's ownership check verifies that the node stopped serving first.
+func TestMinLease_ShortLeaseSpeedsUpFailover(t *testing.T) {
+	// Node 1 is the Raft leader, so its failover also includes an election.
+	for isolated, timeout := range map[int]time.Duration{3: 100 * time.Millisecond, 1: 200 * time.Millisecond} {
+		withFiveNodes(t, 60*time.Millisecond, func(w *World) error {
+			w.Net.Isolate(nodeIP(isolated))
+			defer w.Net.Heal()
+			return w.Await(timeout, "failed over from "+NodeID(isolated), func(*topology.Topology) bool {
+				return failedOver(w.Topology(2), NodeID(isolated))
+			})
+		})
+	}
+}

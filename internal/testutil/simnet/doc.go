@@ -1,0 +1,15 @@
+// Package simnet is an in-memory network for simulating a cluster in a
+// testing/synctest bubble, in virtual time.
+//
+//	n := simnet.New(seed)
+//	h := n.Host("10.0.0.1") // has Listen, ListenPacket and DialContext
+//
+// Streams behave as TCP does for a process. Data arrives in order after a delay, buffers are bounded,
+// and packet loss appears as retransmission delay. The peer reads EOF after Close or Crash. It gets a
+// connection reset instead if the crashed process had unread data, or if SetLinger(0) preceded Close.
+//
+// Packets behave like UDP: they can be delayed, reordered and dropped.
+//
+// Cut creates a one-way network partition between two hosts. Packets sent across it are dropped.
+// Stream data is retransmitted, and arrives after Heal.
+package simnet

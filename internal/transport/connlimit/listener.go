@@ -1,0 +1,198 @@
+// Package connlimit limits the unauthenticated connections of a listener.
+//
+// A listener at its limit still accepts every new connection. To make space, it evicts the
+// longest-idle unauthenticated connection of the source address that uses the most capacity. A flood
+// therefore cannot lock out a cluster member. An authenticated connection does not count
+// toward the limit and is never evicted.
+package connlimit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// connBytes estimates the memory of an idle connection: its goroutine and its buffers.
+	connBytes = 16 << 10
+	// fileLimitDivisor limits a listener to one eighth of the open-file limit. A node has up to four
+	// listeners, so half of the files remain for storage and authenticated connections.
+	fileLimitDivisor = 8
+	// minConns is the connection limit under a very low open-file limit.
+	minConns = 4
+	// logInterval is the minimum time between two warnings of a listener.
+	logInterval = 10 * time.Second
+	// minBackoff and maxBackoff bound the pause after a failed accept, as in net/http.
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = time.Second
+)
+
+// Listener is a net.Listener that limits its unauthenticated connections. It is safe for concurrent use.
+type Listener struct {
+	net.Listener
+	name      string
+	maxConns  int
+	fileLimit func() int
+	logger    *slog.Logger
+	warnings  rate.Sometimes
+	ctx       context.Context // canceled by Close
+	cancel    context.CancelFunc
+	clock     atomic.Uint64 // logical time; advances with every accept, read and write
+
+	mu      sync.Mutex
+	conns   []*Conn // the open, unauthenticated connections
+	bytes   int     // the sum of Conn.bytes over conns
+	sources map[netip.Addr]*source
+}
+
+// source is the usage of one remote host.
+type source struct {
+	addr  netip.Addr
+	bytes int
+}
+
+// NewListener wraps inner and takes ownership of it. The listener keeps at most maxConns
+// unauthenticated connections, and at most an eighth of the process's open-file limit.
+// The name identifies the port in logs and in [Refusals], for example "RaftAddr".
+func NewListener(inner net.Listener, name string, maxConns int, logger *slog.Logger) *Listener {
+	for _, reason := range []string{reasonRefused, reasonFull, reasonFiles} {
+		addRefusals(name, reason, 0) // Prometheus needs a zero sample to compute the first rate
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Listener{
+		Listener: inner, name: name, maxConns: maxConns, fileLimit: fileLimit, logger: logger,
+		warnings: rate.Sometimes{Interval: logInterval},
+		ctx:      ctx, cancel: cancel, sources: make(map[netip.Addr]*source),
+	}
+}
+
+// Accept returns the next connection, which is a *[Conn]. It retries after every error until
+// the listener is closed, and then returns net.ErrClosed.
+func (l *Listener) Accept() (net.Conn, error) {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		conn, err := l.Listener.Accept()
+		if err == nil {
+			return l.add(conn), nil
+		}
+		if l.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+			return nil, net.ErrClosed
+		}
+		l.warn("cannot accept connections, retrying", "error", err)
+		if errors.Is(err, netutil.ErrTooManySockets) || errors.Is(err, syscall.ENFILE) {
+			l.evictAbove(0, reasonFiles) // free a file descriptor for the next attempt
+		}
+		wakeup.Sleep(l.ctx, backoff)
+	}
+}
+
+// Close closes the listener. Accepted connections stay open.
+func (l *Listener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
+
+// add starts to track an accepted connection.
+func (l *Listener) add(conn net.Conn) *Conn {
+	c := &Conn{Conn: conn, listener: l}
+	c.lastActive.Store(l.clock.Add(1))
+	addr := sourceAddr(conn.RemoteAddr())
+
+	l.mu.Lock()
+	if l.sources[addr] == nil {
+		l.sources[addr] = &source{addr: addr}
+	}
+	c.source = l.sources[addr]
+	l.conns = append(l.conns, c)
+	l.chargeLocked(c, connBytes)
+	l.mu.Unlock()
+
+	l.enforceLimit()
+	return c
+}
+
+// chargeLocked adds bytes, which may be negative, to the usage of c, of its source and of the listener.
+func (l *Listener) chargeLocked(c *Conn, bytes int) {
+	c.bytes += bytes
+	c.source.bytes += bytes
+	l.bytes += bytes
+}
+
+// removeLocked stops tracking c. It does nothing if c is not tracked.
+func (l *Listener) removeLocked(c *Conn) {
+	if c.bytes == 0 {
+		return
+	}
+	i := slices.Index(l.conns, c)
+	l.conns = slices.Delete(l.conns, i, i+1)
+	l.chargeLocked(c, -c.bytes)
+	if c.source.bytes == 0 {
+		delete(l.sources, c.source.addr)
+	}
+}
+
+// enforceLimit evicts connections until the rest fit. It reads the open-file limit on every
+// call, because an operator can change the limit of a running process.
+func (l *Listener) enforceLimit() {
+	limit := min(l.maxConns, max(l.fileLimit()/fileLimitDivisor, minConns))
+	reason, cause := reasonFull, "the connection limit is reached"
+	if limit < l.maxConns {
+		reason, cause = reasonFiles, "too many open files: raise the limit of this process (ulimit -n)"
+	}
+	for {
+		victim := l.evictAbove(limit*connBytes, reason)
+		if victim == nil {
+			return
+		}
+		l.warn("too many unauthenticated connections: closing those that have been idle longest",
+			"limit", limit, "top_source", victim.source.addr, "reason", cause)
+	}
+}
+
+// evictAbove closes and returns one connection if usage exceeds maxBytes. Otherwise it returns nil.
+func (l *Listener) evictAbove(maxBytes int, reason string) *Conn {
+	l.mu.Lock()
+	if l.bytes <= maxBytes {
+		l.mu.Unlock()
+		return nil
+	}
+	victim := slices.MinFunc(l.conns, evictionOrder)
+	l.removeLocked(victim)
+	l.mu.Unlock()
+
+	_ = victim.Conn.Close() // the goroutine that serves it gets an error
+	addRefusals(l.name, reason, 1)
+	return victim
+}
+
+// evictionOrder sorts by the usage of the source, highest first, and then by last activity, oldest first.
+func evictionOrder(a, b *Conn) int {
+	return cmp.Or(cmp.Compare(b.source.bytes, a.source.bytes), cmp.Compare(a.lastActive.Load(), b.lastActive.Load()))
+}
+
+// warn logs at most one warning per logInterval, so that a flood cannot fill the disk.
+func (l *Listener) warn(msg string, attrs ...any) {
+	l.warnings.Do(func() { l.logger.With("at", l.name).Warn(msg, attrs...) })
+}
+
+// sourceAddr identifies a remote host by its IPv4 address or its IPv6 /64 prefix.
+// All connections without an IP address share the zero value.
+func sourceAddr(remote net.Addr) netip.Addr {
+	addr := netutil.AddrPort(remote).Addr()
+	if addr.Is6() {
+		return netip.PrefixFrom(addr, 64).Masked().Addr()
+	}
+	return addr
+}

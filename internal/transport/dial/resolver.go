@@ -1,0 +1,167 @@
+// Package dial connects to cluster members by host name without depending on DNS being available.
+// It caches the last addresses of each host, and uses them when a lookup fails or is slow.
+package dial
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	// staleFallbackDelay is how long a caller waits for a lookup before it uses the cached addresses.
+	staleFallbackDelay = 25 * time.Millisecond
+	// lookupTimeout limits a lookup. A lookup outlives the dial that started it, so that a slow
+	// response still updates the cache.
+	lookupTimeout = 10 * time.Second
+	// maxCachedHosts limits the size of the cache. A full cache evicts an arbitrary entry.
+	maxCachedHosts = 4096
+)
+
+// Lookup returns the addresses of a host in order of preference.
+type Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+
+// SystemLookup is the Lookup that uses the system's resolver.
+func SystemLookup(ctx context.Context, host string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+}
+
+// Resolver resolves and dials host names, and caches their addresses. The owner must call Close.
+// It is safe for concurrent use.
+type Resolver struct {
+	lookup Lookup
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+
+	mu      sync.Mutex
+	cache   map[string][]netip.Addr // the result of the last successful lookup, by host
+	pending map[string]*pendingLookup
+	lookups sync.WaitGroup
+}
+
+// pendingLookup is a lookup in flight. All callers that need the same host share it.
+type pendingLookup struct {
+	began time.Time
+	done  chan struct{} // closed after addrs and err are set
+	addrs []netip.Addr
+	err   error
+}
+
+// NewResolver returns a resolver with an empty cache that resolves hosts with lookup.
+func NewResolver(lookup Lookup) *Resolver {
+	r := &Resolver{lookup: lookup, cache: make(map[string][]netip.Addr), pending: make(map[string]*pendingLookup)}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// Close cancels all lookups and waits for them. Later lookups fail with net.ErrClosed.
+func (r *Resolver) Close() {
+	r.mu.Lock()
+	r.cancel() // under the lock, so that no lookup starts afterwards
+	r.mu.Unlock()
+	r.lookups.Wait()
+}
+
+// Resolve returns the addresses of host, which may be an IP address. If the lookup fails or takes more
+// than 25 ms, Resolve returns the cached addresses and fresh is false. Without cached addresses, it waits
+// for the lookup and returns its error, or that of ctx. The caller must not modify addrs.
+func (r *Resolver) Resolve(ctx context.Context, host string) (addrs []netip.Addr, fresh bool, err error) {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return []netip.Addr{ip}, true, nil
+	}
+	lookup, cached := r.startLookup(host)
+	var fallback <-chan time.Time
+	if len(cached) > 0 {
+		t := time.NewTimer(time.Until(lookup.fallbackTime(ctx)))
+		defer t.Stop()
+		fallback = t.C
+	}
+	select {
+	case <-lookup.done:
+		if lookup.err == nil {
+			return lookup.addrs, true, nil
+		}
+		err = lookup.err
+	case <-fallback:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if len(cached) > 0 {
+		return cached, false, nil
+	}
+	return nil, false, err
+}
+
+// Prefetch starts a background lookup of host unless it is cached, so that its addresses are
+// available during a later DNS outage.
+func (r *Resolver) Prefetch(host string) {
+	if _, err := netip.ParseAddr(host); err == nil || host == "" {
+		return
+	}
+	r.mu.Lock()
+	_, known := r.cache[host]
+	r.mu.Unlock()
+	if !known {
+		r.startLookup(host)
+	}
+}
+
+// startLookup starts a lookup of host or joins the one in flight. It also returns the cached addresses.
+func (r *Resolver) startLookup(host string) (*pendingLookup, []netip.Addr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	cached := r.cache[host]
+	if lookup := r.pending[host]; lookup != nil {
+		return lookup, cached
+	}
+	lookup := &pendingLookup{began: time.Now(), done: make(chan struct{})}
+	if r.ctx.Err() != nil {
+		lookup.err = net.ErrClosed
+		close(lookup.done)
+		return lookup, cached
+	}
+	r.pending[host] = lookup
+	r.lookups.Go(func() {
+		ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
+		defer cancel()
+		addrs, err := r.lookup(ctx, host)
+		if err == nil && len(addrs) == 0 {
+			err = &net.DNSError{Err: "no address", Name: host, IsNotFound: true}
+		}
+		r.finishLookup(host, lookup, addrs, err)
+	})
+	return lookup, cached
+}
+
+// finishLookup caches a successful result and wakes the callers that wait for the lookup.
+func (r *Resolver) finishLookup(host string, lookup *pendingLookup, addrs []netip.Addr, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.pending, host)
+	if err == nil {
+		for _, a := range addrs {
+			lookup.addrs = append(lookup.addrs, a.Unmap())
+		}
+		if _, known := r.cache[host]; !known && len(r.cache) >= maxCachedHosts {
+			for other := range r.cache {
+				delete(r.cache, other)
+				break
+			}
+		}
+		r.cache[host] = lookup.addrs
+	}
+	lookup.err = err
+	close(lookup.done)
+}
+
+// fallbackTime returns when a caller stops waiting for the lookup and uses the cached addresses.
+// The wait takes at most a quarter of the time that remains in ctx.
+func (l *pendingLookup) fallbackTime(ctx context.Context) time.Time {
+	wait := staleFallbackDelay
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/4)
+	}
+	return l.began.Add(wait)
+}

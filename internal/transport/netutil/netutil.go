@@ -1,0 +1,112 @@
+// Package netutil wraps and unwraps network connections, and sets socket options on them.
+// A wrapper exposes the connection that it wraps through a NetConn method, as tls.Conn does.
+package netutil
+
+import (
+	"iter"
+	"net"
+	"net/netip"
+)
+
+// Layers yields conn and then each connection that it wraps, from the outermost to the innermost.
+func Layers(conn net.Conn) iter.Seq[net.Conn] {
+	return func(yield func(net.Conn) bool) {
+		for yield(conn) {
+			wrapper, ok := conn.(interface{ NetConn() net.Conn })
+			if !ok {
+				return
+			}
+			conn = wrapper.NetConn()
+		}
+	}
+}
+
+// Find returns the outermost connection of type C among conn and the connections that it wraps.
+func Find[C net.Conn](conn net.Conn) (found C, ok bool) {
+	for c := range Layers(conn) {
+		if match, ok := c.(C); ok {
+			return match, true
+		}
+	}
+	return found, false
+}
+
+// WrapListener returns a listener that applies wrap to each connection that l accepts.
+func WrapListener(l net.Listener, wrap func(net.Conn) net.Conn) net.Listener {
+	return &listener{l, wrap}
+}
+
+type listener struct {
+	net.Listener
+	wrap func(net.Conn) net.Conn
+}
+
+// Accept implements net.Listener.
+func (l *listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return l.wrap(conn), nil
+}
+
+// AddrPort converts a to a netip.AddrPort, and unmaps an IPv4-mapped IPv6 address. The result is
+// invalid if a has no IP address, as with a Unix socket.
+func AddrPort(a net.Addr) netip.AddrPort {
+	if a == nil {
+		return netip.AddrPort{}
+	}
+	parsed, _ := netip.ParseAddrPort(a.String())
+	return netip.AddrPortFrom(parsed.Addr().Unmap(), parsed.Port())
+}
+
+// TCPAddr is a net.Addr for a host:port that need not be resolved.
+type TCPAddr string
+
+// Network returns "tcp".
+func (TCPAddr) Network() string { return "tcp" }
+
+// String returns the host:port.
+func (a TCPAddr) String() string { return string(a) }
+
+// TLSHandshakeByte is the first byte that a TLS client sends: the record type "handshake" (RFC 8446, section 5.1).
+const TLSHandshakeByte = 0x16
+
+// WithPrefix returns a connection whose reads return prefix first and then continue with conn. Use it to
+// put back bytes that were read to detect the protocol. The connection takes ownership of prefix.
+func WithPrefix(conn net.Conn, prefix []byte) net.Conn {
+	return &prefixConn{Conn: conn, prefix: prefix}
+}
+
+type prefixConn struct {
+	net.Conn
+	prefix []byte
+}
+
+// NetConn returns the wrapped connection.
+func (c *prefixConn) NetConn() net.Conn { return c.Conn }
+
+// Read implements net.Conn.
+func (c *prefixConn) Read(b []byte) (int, error) {
+	if len(c.prefix) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.prefix)
+	c.prefix = c.prefix[n:]
+	if len(c.prefix) == 0 {
+		c.prefix = nil // release the buffer
+	}
+	return n, nil
+}
+
+// Reset aborts conn with a TCP reset on the underlying socket. An orderly close is not always safe:
+// on a crash-detection connection, the peer takes EOF or a TLS close_notify to mean that this process exited.
+func Reset(conn net.Conn) {
+	for c := range Layers(conn) {
+		if socket, ok := c.(interface{ SetLinger(sec int) error }); ok {
+			_ = socket.SetLinger(0)
+			_ = c.Close()
+		}
+	}
+	_ = conn.Close()
+}

@@ -1,0 +1,22 @@
+// Package peer implements the cluster port, the TCP port on which nodes talk to each other. It
+// multiplexes six kinds of streams. Each stream is one connection, and starts with a preamble of a
+// kind byte and a 16-byte cluster tag.
+//
+//	kind  stream               consumer
+//	'R'   Raft                 raftstore
+//	'C'   RPCs over HTTP/1.1   Server
+//	'L'   crash link           gossip
+//	'l'   lease protocol       internal/control/lease
+//	'A'   application data     internal/transport/streams
+//	'T'   a forwarded client   internal/transport/tunnel
+//
+// A consumer accepts its kind through Port.Streams. The tag is derived from the ClusterID, so the port
+// closes a stream from another cluster before any consumer reads it.
+// A sixth kind, 'M', has no consumer. It names the node that the caller expects; see Port.Recall.
+//
+// With Config.Security, mutual TLS authenticates the peer and encrypts the whole stream, including the
+// preamble. With or without TLS, Limits bounds the resources that a client can hold.
+//
+// The RPCs (see Handler) propose a Raft entry, report a crash, wait for a topology version, and fetch a
+// node's identity. This package only transports them; the Handler makes all decisions.
+package peer

@@ -1,0 +1,71 @@
+package peer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+)
+
+// Identity is how a node identifies itself on the cluster port.
+type Identity struct {
+	NodeID      string `json:"node_id"`
+	UUID        string `json:"uuid"`
+	Incarnation uint64 `json:"incarnation"`
+	// GossipAddr is the host:port of the node's gossip port.
+	GossipAddr string `json:"gossip_addr"`
+	// Splits reports whether the node can split its data when a partition splits.
+	Splits bool `json:"splits,omitempty"`
+	// MinLease is the base duration of the leases that the node grants while it is the leader.
+	MinLease time.Duration `json:"min_lease,omitempty"`
+}
+
+// Handler serves RPCs from other nodes. Its methods are called concurrently. Their ctx is canceled when
+// the caller disconnects.
+type Handler interface {
+	// Propose commits the entry if this node is the leader. It returns the errors of package topology,
+	// which reach the caller with their kind and text. ErrInvalid and ErrConflict must not be retried.
+	Propose(ctx context.Context, e fsm.Entry) (fsm.Result, error)
+	// Crash records another node's crash report.
+	Crash(ctx context.Context, c fsm.CrashReport) error
+	// WaitVersion blocks until this node has applied the topology version or ctx is done.
+	WaitVersion(ctx context.Context, version uint64) error
+	// Identity returns this node's identity.
+	Identity() Identity
+}
+
+// wireError is the body of an error response. It preserves the error's kind for errors.Is, and its
+// message for the operator of the calling node.
+type wireError struct {
+	Kind    fsm.OutcomeKind `json:"kind"` // "" if the error is not one of package topology
+	Message string          `json:"message"`
+	Leader  string          `json:"leader,omitempty"`
+}
+
+func encodeError(err error) wireError {
+	kind, known := fsm.KindOf(err)
+	if !known && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
+		kind = fsm.OutcomeUnknown
+	}
+	w := wireError{Kind: kind, Message: err.Error()}
+	if notLeader, ok := errors.AsType[*fsm.NotLeaderError](err); ok {
+		w.Leader = notLeader.Leader
+	}
+	return w
+}
+
+func decodeError(body []byte) error {
+	var w wireError
+	if err := json.Unmarshal(body, &w); err != nil {
+		return fsm.OutcomeUnknown.Errorf("cannot decode error response: %w", err)
+	}
+	switch {
+	case w.Leader != "":
+		return &fsm.NotLeaderError{Leader: w.Leader}
+	case w.Kind.Err() != nil:
+		return w.Kind.Errorf("%s", w.Message)
+	}
+	return errors.New(w.Message)
+}

@@ -1,0 +1,257 @@
+package streams
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+)
+
+const (
+	// backlog is how many streams of one protocol may wait for Accept.
+	backlog = 64
+	// HandshakeTimeout is the time limit for the handshake.
+	HandshakeTimeout = 5 * time.Second
+	// Path is the HTTP endpoint at which programs outside the cluster request a stream.
+	Path = "/streams"
+	// Upgrade is the value of the Upgrade header in that request.
+	Upgrade = "clusterkit-stream"
+	// ClusterHeader is an optional header of any request. The node refuses the request unless it belongs to
+	// the cluster with this ID.
+	ClusterHeader = "Clusterkit-Cluster-Id"
+)
+
+// The status codes of the handshake. The values are part of the wire format.
+const (
+	statusAccepted         byte = 1
+	statusNoListener       byte = 2 // no listener is registered for the protocol
+	statusBacklogFull      byte = 3 // too many streams are waiting for Accept
+	statusWrongNode        byte = 4 // the acceptor is not the target node
+	statusIdentityMismatch byte = 5 // the dialer's credentials do not match its source NodeID
+	statusDenied           byte = 6 // the role of a client does not include the protocol
+)
+
+// ErrRejected means that the remote node was reached but rejected the stream. It is wrapped together
+// with the reason.
+var ErrRejected = errors.New("the node rejected the stream")
+
+// ErrNoListener is the rejection reason when the remote program does not listen for the protocol.
+var ErrNoListener = errors.New("its program does not listen for the protocol, or not yet")
+
+var rejectionErrors = map[byte]error{
+	statusNoListener:       ErrNoListener,
+	statusBacklogFull:      errors.New("its accept backlog is full"),
+	statusWrongNode:        errors.New("another node now has its address"),
+	statusIdentityMismatch: errors.New("this node's certificate is for another NodeID"),
+	statusDenied: fmt.Errorf("%w: the client's role may not use the protocol: "+
+		"add Grants for tables, or Streams for other protocols", access.ErrDenied),
+}
+
+// Stream is a connection between two nodes.
+type Stream struct {
+	net.Conn
+	node string
+}
+
+// NodeID returns the ID of the remote node.
+func (s *Stream) NodeID() string { return s.node }
+
+// NetConn returns the wrapped connection.
+func (s *Stream) NetConn() net.Conn { return s.Conn }
+
+// Open runs the dialer's side of the handshake on conn. from and to are the NodeIDs of the dialer and
+// the target. It blocks until the remote application accepts the stream. On failure it closes conn and
+// returns a rejection, a network error, or the cause of ctx.
+func Open(ctx context.Context, conn net.Conn, protocol, from, to string) (*Stream, error) {
+	status := make([]byte, 1)
+	err := withContext(ctx, conn, func() error {
+		var b []byte
+		for _, s := range []string{protocol, from, to} {
+			b = append(append(b, byte(len(s))), s...) //#nosec G115 -- protocols and NodeIDs are short
+		}
+		if _, err := conn.Write(b); err != nil {
+			return err
+		}
+		_, err := io.ReadFull(conn, status)
+		return err
+	})
+	if err == nil && status[0] != statusAccepted {
+		err = fmt.Errorf("%w: %w", ErrRejected, cmp.Or(rejectionErrors[status[0]], errors.ErrUnsupported))
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return &Stream{conn, to}, nil
+}
+
+// withContext calls f and interrupts its I/O on conn when ctx is done.
+func withContext(ctx context.Context, conn net.Conn, f func() error) error {
+	// A deadline in the past interrupts blocked I/O.
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	err := f()
+	if !stop() {
+		return context.Cause(ctx) // conn is unusable even if f succeeded: its deadline is being set
+	}
+	return err
+}
+
+// Mux dispatches incoming streams to the listener for their protocol. The zero value is ready
+// to use. It is safe for concurrent use.
+type Mux struct {
+	mu        sync.Mutex
+	listeners map[string]*listener
+}
+
+// Listen registers and returns the listener for a protocol. It returns false if the protocol already
+// has one. Listen may be called before Run. Closing the listener frees the protocol name.
+func (m *Mux) Listen(protocol string) (net.Listener, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.listeners[protocol] != nil {
+		return nil, false
+	}
+	if m.listeners == nil {
+		m.listeners = make(map[string]*listener)
+	}
+	l := &listener{protocol: protocol, conns: make(chan *Stream, backlog)}
+	l.unregister = sync.OnceFunc(func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.listeners, protocol)
+		close(l.conns) // safe: enqueue sends under the lock, and only to registered listeners
+	})
+	m.listeners[protocol] = l
+	return l, true
+}
+
+// Run accepts connections from source and runs the handshake on each. When ctx is done or source fails,
+// it closes all protocol listeners and returns. self is the ID of this node. verifyIdentity returns an
+// error if conn is not authorized to act as the given node.
+func (m *Mux) Run(
+	ctx context.Context, source net.Listener, self string, verifyIdentity func(conn net.Conn, nodeID string) error,
+) error {
+	var handshakes sync.WaitGroup
+	defer handshakes.Wait()
+	defer m.Close()
+	defer context.AfterFunc(ctx, func() { _ = source.Close() })()
+	for {
+		conn, err := source.Accept()
+		if err != nil {
+			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+				return nil
+			}
+			return err
+		}
+		handshakes.Go(func() { m.ServeConn(ctx, conn, self, verifyIdentity) })
+	}
+}
+
+// ServeConn runs the acceptor's side of the handshake on one connection, with the same parameters as Run.
+// It returns once the stream is queued for Accept, or has been rejected and closed.
+func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyIdentity func(net.Conn, string) error) {
+	ctx, cancel := context.WithTimeout(ctx, HandshakeTimeout)
+	defer cancel()
+	err := withContext(ctx, conn, func() error {
+		var fields [3]string
+		for i := range fields {
+			length := make([]byte, 1)
+			if _, err := io.ReadFull(conn, length); err != nil {
+				return err
+			}
+			b := make([]byte, length[0])
+			if _, err := io.ReadFull(conn, b); err != nil {
+				return err
+			}
+			fields[i] = string(b)
+		}
+		protocol, from, to := fields[0], fields[1], fields[2]
+		switch {
+		case to != self:
+			return reject(conn, statusWrongNode)
+		case verifyIdentity(conn, from) != nil:
+			return reject(conn, statusIdentityMismatch)
+		case !access.OfConn(conn).CanOpen(protocol):
+			return reject(conn, statusDenied)
+		}
+		return m.enqueue(protocol, &Stream{conn, from})
+	})
+	if err != nil {
+		_ = conn.Close()
+	}
+}
+
+// reject sends a rejection status to the dialer. It always returns an error that wraps ErrRejected.
+func reject(conn net.Conn, status byte) error {
+	_, err := conn.Write([]byte{status})
+	return errors.Join(ErrRejected, err)
+}
+
+// enqueue queues a stream for the listener of its protocol. Accept sends the status later.
+func (m *Mux) enqueue(protocol string, stream *Stream) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l := m.listeners[protocol]
+	if l == nil {
+		return reject(stream, statusNoListener)
+	}
+	select {
+	case l.conns <- stream:
+		return nil
+	default:
+		return reject(stream, statusBacklogFull)
+	}
+}
+
+// Close closes all listeners.
+func (m *Mux) Close() {
+	m.mu.Lock()
+	all := slices.Collect(maps.Values(m.listeners))
+	m.mu.Unlock()
+	for _, l := range all {
+		_ = l.Close()
+	}
+}
+
+type listener struct {
+	protocol   string
+	conns      chan *Stream // streams waiting for Accept
+	unregister func()       // removes the listener and closes conns; idempotent
+}
+
+// Accept returns the next Stream.
+func (l *listener) Accept() (net.Conn, error) {
+	for c := range l.conns {
+		if _, err := c.Write([]byte{statusAccepted}); err == nil {
+			return c, nil
+		}
+		_ = c.Close() // the dialer has disconnected or timed out
+	}
+	return nil, net.ErrClosed
+}
+
+// Close rejects the queued streams. Accepted streams stay open.
+func (l *listener) Close() error {
+	l.unregister()
+	for c := range l.conns {
+		_ = reject(c, statusNoListener)
+		_ = c.Close()
+	}
+	return nil
+}
+
+// Addr returns the protocol name, because the listener has no network address of its own.
+func (l *listener) Addr() net.Addr { return protocolAddr(l.protocol) }
+
+type protocolAddr string
+
+func (protocolAddr) Network() string  { return "clusterkit" }
+func (a protocolAddr) String() string { return string(a) }

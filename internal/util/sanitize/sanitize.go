@@ -1,0 +1,44 @@
+// Package sanitize escapes untrusted text for display in a terminal, so that the text cannot move
+// the cursor, change colors or forge a line of output.
+package sanitize
+
+import (
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// Text replaces the non-printable characters in s with Go escape sequences. These include control
+// characters, line breaks, tabs, bidirectional overrides and invalid UTF-8. Text does not allocate
+// for ordinary printable input.
+func Text(s string) string {
+	clean := true
+	for _, r := range s {
+		clean = clean && r != utf8.RuneError && strconv.IsPrint(r)
+	}
+	if clean {
+		return s
+	}
+	var b strings.Builder
+	for len(s) > 0 {
+		r, size := utf8.DecodeRuneInString(s)
+		// RuneError with size 1 is an invalid byte. With a larger size, it is a real U+FFFD in the input.
+		if part := s[:size]; strconv.IsPrint(r) && (r != utf8.RuneError || size > 1) {
+			b.WriteString(part)
+		} else {
+			quoted := strconv.Quote(part)
+			b.WriteString(quoted[1 : len(quoted)-1]) // without the surrounding quotes
+		}
+		s = s[size:]
+	}
+	return b.String()
+}
+
+// Lines is like Text but keeps newlines. Use it for multi-line messages that embed untrusted text.
+func Lines(s string) string {
+	lines := strings.Split(s, "\n")
+	for i := range lines {
+		lines[i] = Text(lines[i])
+	}
+	return strings.Join(lines, "\n")
+}

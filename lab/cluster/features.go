@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"iter"
+	"time"
+)
+
+// The interfaces in this file are optional features of a Client.
+
+// BatchWriter stores many keys in one call, which need not be atomic.
+type BatchWriter interface {
+	SetMany(ctx context.Context, values map[string]string) error
+}
+
+// Expirer stores keys that expire.
+type Expirer interface {
+	SetWithTTL(ctx context.Context, key, value string, ttl time.Duration) error
+}
+
+// KeyWatcher watches single keys.
+type KeyWatcher interface {
+	// Watch yields the value of a key, and again after changes, until ctx ends.
+	Watch(ctx context.Context, key string) iter.Seq2[string, error]
+}
+
+// Scanner lists keys.
+type Scanner interface {
+	// Scan calls visit for the keys with the prefix, in key order. A limit of 0 means all keys.
+	Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error
+}
+
+// Transactor changes several keys atomically.
+type Transactor interface {
+	// Transact reads the keys, which must contain the hash tag, and passes their values to change.
+	// An absent key has the value "". It then stores the values that change has replaced.
+	// It may call change more than once, and only the last call counts.
+	Transact(ctx context.Context, tag string, keys []string, change func(values []string)) error
+}
+
+// PrefixWatcher watches all keys with a prefix.
+type PrefixWatcher interface {
+	// WatchPrefix calls handle for the current keys, then with EventSynced, and then for every write.
+	// It returns when ctx ends or the watch fails permanently.
+	WatchPrefix(ctx context.Context, prefix string, handle func(Event)) error
+}
+
+// Event is a notification of a PrefixWatcher. Only EventPut has a key and a value.
+type Event struct {
+	Kind       EventKind
+	Key, Value string
+}
+
+// EventKind says what an Event reports.
+type EventKind int
+
+const (
+	// EventPut reports a current key or a write. The value "" reports a removal.
+	EventPut EventKind = iota
+	// EventSynced follows the current keys.
+	EventSynced
+	// EventResync means that the watch has missed writes, and starts again with the current keys.
+	EventResync
+)

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// Usage holds the resources that a set of nodes uses in total. Sizes are in bytes. CPU,
+// PeakResident and Written count from the latest start of each node.
+type Usage struct {
+	CPU                    time.Duration
+	Resident, PeakResident float64
+	// Written counts writes to block devices. It stays 0 on tmpfs.
+	Written float64
+	// Stored is the apparent size of the files in the data directories.
+	Stored float64
+}
+
+// ReadUsage returns the usage of the nodes, which must all be running.
+func ReadUsage(nodes []*Node) (Usage, error) {
+	var total Usage
+	for _, n := range nodes {
+		cpu, cpuErr := n.cpuTime()
+		resident, residentErr := procField(n.PID(), "status", "VmRSS")
+		peak, peakErr := procField(n.PID(), "status", "VmHWM")
+		written, writtenErr := procField(n.PID(), "io", "write_bytes")
+		if err := errors.Join(cpuErr, residentErr, peakErr, writtenErr); err != nil {
+			return Usage{}, fmt.Errorf("usage of %s: %w", n.ID, err)
+		}
+		total.CPU += cpu
+		total.Resident += 1024 * resident
+		total.PeakResident += 1024 * peak
+		total.Written += written
+		total.Stored += directorySize(n.DataPath())
+	}
+	return total, nil
+}
+
+// MeasureCosts returns each node's CPU use while wait runs, in percent of a core, and its resident
+// memory afterwards, in units of 1,000,000 bytes.
+func MeasureCosts(nodes []*Node, wait func() error) (cpu, memory []float64, err error) {
+	before := make([]time.Duration, len(nodes))
+	for i, n := range nodes {
+		if before[i], err = n.cpuTime(); err != nil {
+			return nil, nil, err
+		}
+	}
+	start := time.Now()
+	err = wait()
+	elapsed := time.Since(start)
+	for i, n := range nodes {
+		after, cpuErr := n.cpuTime()
+		resident, memoryErr := procField(n.PID(), "status", "VmRSS")
+		cpu = append(cpu, 100*(after-before[i]).Seconds()/elapsed.Seconds())
+		memory = append(memory, 1024*resident/1e6)
+		err = errors.Join(err, cpuErr, memoryErr)
+	}
+	return cpu, memory, err
+}
+
+// Goroutines scrapes the metrics of a ClusterKit node and returns its number of goroutines.
+func (n *Node) Goroutines(ctx context.Context) (count float64, err error) {
+	var metrics []byte
+	if err := n.Get(ctx, "/metrics", &metrics); err != nil {
+		return 0, err
+	}
+	_, value, _ := strings.Cut(string(metrics), "\nclusterkit_goroutines ")
+	if _, err := fmt.Sscan(value, &count); err != nil {
+		return 0, fmt.Errorf("read clusterkit_goroutines of %s: %w", n.ID, err)
+	}
+	return count, nil
+}
+
+// cpuTime reads the scheduler's counters, because /proc/PID/stat has a resolution of only 10 ms.
+func (p *Process) cpuTime() (total time.Duration, err error) {
+	threads, err := p.ThreadFiles("schedstat")
+	for _, counters := range threads {
+		var used time.Duration
+		if _, err := fmt.Sscan(counters, &used); err != nil {
+			return 0, fmt.Errorf("schedstat of process %d: %w", p.PID(), err)
+		}
+		total += used
+	}
+	return total, err
+}
+
+// procField returns the number that follows "name:" in a file of /proc/PID.
+func procField(pid int, file, name string) (float64, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
+	var value float64
+	_, err = fmt.Sscan(rest, &value)
+	return value, err
+}
+
+// directorySize ignores errors, because a running node removes files during the walk.
+func directorySize(dir string) float64 {
+	var size int64
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode().IsRegular() {
+			size += info.Size()
+		}
+		return nil
+	})
+	return float64(size)
+}

@@ -1,0 +1,214 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// watchInterval is the resolution of times measured with a Watcher. An unchanged topology costs
+// the node only a 304 response.
+const watchInterval = 2 * time.Millisecond
+
+var active = topology.NodeActive.String()
+
+// Views maps each observed node to its latest topology, which is nil before its first response.
+// The predicates on Views are false if it is empty or a topology is missing.
+type Views map[*Node]*topology.Document
+
+// All reports whether every topology satisfies the condition.
+func (v Views) All(condition func(*topology.Document) bool) bool {
+	for _, doc := range v {
+		if doc == nil || !condition(doc) {
+			return false
+		}
+	}
+	return len(v) > 0
+}
+
+// AllPartitions reports whether every partition of every topology satisfies the condition.
+func (v Views) AllPartitions(condition func(topology.PartitionDocument) bool) bool {
+	return v.All(func(doc *topology.Document) bool {
+		for _, p := range doc.Cluster.PartitionMap.Partitions {
+			if !condition(p) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// Agree reports whether all nodes have the same version, in which all of them are active.
+func (v Views) Agree() bool {
+	return v.All(func(doc *topology.Document) bool {
+		for n, other := range v {
+			if other == nil || other.Cluster.Version != doc.Cluster.Version || Status(doc, n.ID) != active {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// Healthy reports whether every partition is healthy.
+func (v Views) Healthy() bool {
+	return v.AllPartitions(func(p topology.PartitionDocument) bool { return p.State == string(topology.StateHealthy) })
+}
+
+// Settled reports whether the nodes agree on a healthy, balanced topology.
+func (v Views) Settled() bool { return v.Agree() && v.Healthy() && v.All(Balanced) }
+
+// Replaced reports whether every partition has a primary other than the given nodes.
+func (v Views) Replaced(nodes ...*Node) bool {
+	return v.AllPartitions(func(p topology.PartitionDocument) bool {
+		return p.PrimaryNode != "" && !slices.ContainsFunc(nodes, func(n *Node) bool { return n.ID == p.PrimaryNode })
+	})
+}
+
+// NoMoves reports whether no partition is moving or has learners.
+func (v Views) NoMoves() bool {
+	return v.AllPartitions(func(p topology.PartitionDocument) bool {
+		return p.State != string(topology.StateMoving) && len(p.Learners) == 0
+	})
+}
+
+// Status returns a node's status in a topology, or "" if it is not a member.
+func Status(doc *topology.Document, id string) string {
+	for _, n := range doc.Cluster.Nodes {
+		if n.ID == id {
+			return n.Status
+		}
+	}
+	return ""
+}
+
+// Loads returns the numbers of primaries and of in-sync copies by node ID. Every active node has an entry.
+func Loads(doc *topology.Document) (primaries, copies map[string]int) {
+	primaries = make(map[string]int)
+	for _, n := range doc.Cluster.Nodes {
+		if n.Status == active {
+			primaries[n.ID] = 0
+		}
+	}
+	copies = maps.Clone(primaries)
+	for _, p := range doc.Cluster.PartitionMap.Partitions {
+		primaries[p.PrimaryNode]++
+		copies[p.PrimaryNode]++
+		for _, id := range p.ReplicaNodes {
+			copies[id]++
+		}
+	}
+	return primaries, copies
+}
+
+// Balanced reports whether the Loads of any two nodes differ by at most one.
+func Balanced(doc *topology.Document) bool {
+	even := func(load map[string]int) bool {
+		counts := slices.Collect(maps.Values(load))
+		return len(counts) > 0 && slices.Max(counts)-slices.Min(counts) <= 1
+	}
+	primaries, copies := Loads(doc)
+	return even(primaries) && even(copies)
+}
+
+// Holders returns the sorted IDs of the nodes that hold each partition, including learners.
+func Holders(doc *topology.Document) map[string][]string {
+	holders := make(map[string][]string)
+	for id, p := range doc.Cluster.PartitionMap.Partitions {
+		holders[id] = slices.Concat(p.ReplicaNodes, p.Learners)
+		if p.PrimaryNode != "" {
+			holders[id] = append(holders[id], p.PrimaryNode)
+		}
+		slices.Sort(holders[id])
+	}
+	return holders
+}
+
+// Watcher polls the topologies of a fixed set of nodes. Start it before a fault to time the reaction.
+type Watcher struct {
+	cancel  context.CancelFunc
+	pollers sync.WaitGroup
+	changed chan struct{}
+
+	mu    sync.Mutex
+	views Views
+}
+
+// Watch starts polling the nodes. The caller must stop the watcher.
+func Watch(ctx context.Context, nodes []*Node) *Watcher {
+	ctx, cancel := context.WithCancel(ctx)
+	w := &Watcher{cancel: cancel, changed: make(chan struct{}, 1), views: make(Views)}
+	for _, n := range nodes {
+		w.views[n] = nil
+	}
+	for _, n := range nodes {
+		w.pollers.Go(func() { w.poll(ctx, n) })
+	}
+	return w
+}
+
+// Stop ends the polling.
+func (w *Watcher) Stop() {
+	w.cancel()
+	w.pollers.Wait()
+}
+
+func (w *Watcher) poll(ctx context.Context, n *Node) {
+	header := http.Header{}
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
+	for ; ctx.Err() == nil; <-ticker.C {
+		var doc topology.Document
+		request, cancel := context.WithTimeout(ctx, time.Second)
+		responseHeader, err := n.do(request, http.MethodGet, HTTP, "/cluster", header.Clone(), nil, &doc)
+		cancel()
+		if err != nil {
+			continue // unchanged or unreachable
+		}
+		header.Set("If-None-Match", responseHeader.Get("ETag"))
+		w.mu.Lock()
+		w.views[n] = &doc
+		w.mu.Unlock()
+		select {
+		case w.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Wait waits until the views of the nodes that are still running satisfy the condition.
+// The description appears in the error. Only one goroutine may wait at a time.
+func (w *Watcher) Wait(ctx context.Context, description string, condition func(Views) bool) error {
+	for {
+		w.mu.Lock()
+		views := maps.Clone(w.views)
+		w.mu.Unlock()
+		maps.DeleteFunc(views, func(n *Node, _ *topology.Document) bool { return !n.Running() })
+		if condition(views) {
+			return nil
+		}
+		select {
+		case <-w.changed:
+		case <-ctx.Done():
+			return fmt.Errorf("waiting for %s: %w", description, ctx.Err())
+		}
+	}
+}
+
+// Wait watches the running nodes until their views satisfy the condition.
+func (c *Cluster) Wait(ctx context.Context, description string, condition func(Views) bool) error {
+	w := Watch(ctx, c.Running())
+	defer w.Stop()
+	return w.Wait(ctx, description, condition)
+}
+
+// WaitSettled waits until the views of the running nodes are Settled.
+func (c *Cluster) WaitSettled(ctx context.Context) error {
+	return c.Wait(ctx, "the cluster to settle", Views.Settled)
+}

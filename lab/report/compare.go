@@ -1,0 +1,71 @@
+package report
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Compare returns a table of the series that both reports have, with the ratio of their medians.
+func Compare(baseline, current *Report) Table {
+	table := Table{{"system", "metric", "unit", "baseline", "current", "current/baseline"}}
+	for _, now := range current.Series {
+		before := baseline.Find(now.System, now.Name)
+		if before == nil {
+			continue
+		}
+		ratio := "–"
+		if before.Median() != 0 {
+			ratio = fmt.Sprintf("%.2f", now.Median()/before.Median())
+		}
+		table = append(table, []string{now.System, now.Name, now.Unit, before.Summary(), now.Summary(), ratio})
+	}
+	return table
+}
+
+// minimumNoise is the factor by which two runs may differ without any change. The largest factor
+// observed was 1.32.
+const minimumNoise = 1.5
+
+// Regressions compares two runs that may come from different machines. It divides each sample by
+// the corresponding sample of the reference system, and returns an error for each series whose
+// ratios have become worse by more than noise. Noise is the square of the wider of the two ranges,
+// and at least 1.5. It is also an error if nothing can be compared.
+func Regressions(baseline, current *Report, reference string) error {
+	var errs []error
+	compared := false
+	for _, s := range current.Series {
+		before, now := baseline.ratios(s, reference), current.ratios(s, reference)
+		if s.System == reference || len(before) == 0 || len(now) == 0 {
+			continue
+		}
+		compared = true
+		gap := slices.Min(now) / slices.Max(before)
+		if s.HigherIsBetter {
+			gap = slices.Min(before) / slices.Max(now)
+		}
+		spread := max(slices.Max(before)/slices.Min(before), slices.Max(now)/slices.Min(now))
+		if gap > max(minimumNoise, spread*spread) {
+			errs = append(errs, fmt.Errorf("%s: %s is %.2f times worse relative to %s",
+				s.System, s.Name, gap, reference))
+		}
+	}
+	if !compared {
+		return fmt.Errorf("the runs have no metric in common with the reference system %q", reference)
+	}
+	return errors.Join(errs...)
+}
+
+func (r *Report) ratios(like Series, reference string) []float64 {
+	series, base := r.Find(like.System, like.Name), r.Find(reference, like.Name)
+	if series == nil || base == nil {
+		return nil
+	}
+	var ratios []float64
+	for i := range min(len(series.Samples), len(base.Samples)) {
+		if series.Samples[i] > 0 && base.Samples[i] > 0 {
+			ratios = append(ratios, series.Samples[i]/base.Samples[i])
+		}
+	}
+	return ratios
+}

@@ -1,0 +1,217 @@
+// Package report is internal to ClusterKit, and may change with any release. It collects the
+// results of a benchmark, stores them as JSON, renders them as tables, and compares two runs.
+package report
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Metric describes a measured quantity.
+type Metric struct {
+	Name           string `json:"metric"`
+	Unit           string `json:"unit,omitempty"`
+	HigherIsBetter bool   `json:"higher_is_better,omitempty"`
+	// Target, if set, is the worst acceptable median.
+	Target *float64 `json:"target,omitempty"`
+}
+
+// AtMost returns the metric with an upper limit on its median.
+func (m Metric) AtMost(limit float64) Metric {
+	m.HigherIsBetter = false
+	m.Target = &limit
+	return m
+}
+
+// AtLeast returns the metric with a lower limit on its median.
+func (m Metric) AtLeast(limit float64) Metric {
+	m.HigherIsBetter = true
+	m.Target = &limit
+	return m
+}
+
+// Series holds the samples of one metric of one system. It has at least one sample.
+type Series struct {
+	System string `json:"system"`
+	Metric
+	Samples []float64 `json:"samples"`
+}
+
+// Median returns the median of the samples.
+func (s Series) Median() float64 {
+	sorted := slices.Sorted(slices.Values(s.Samples))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+// Mean returns the arithmetic mean of the values.
+func Mean(values []float64) float64 {
+	var sum float64
+	for _, value := range values {
+		sum += value
+	}
+	return sum / float64(len(values))
+}
+
+// Percentile returns the nearest-rank percentile of the samples. Percentile(100) is the maximum.
+func (s Series) Percentile(percent float64) float64 {
+	rank := int(math.Ceil(percent * float64(len(s.Samples)) / 100))
+	return slices.Sorted(slices.Values(s.Samples))[min(max(rank, 1), len(s.Samples))-1]
+}
+
+// Missed reports whether the median is worse than the target.
+func (s Series) Missed() bool {
+	if s.Target == nil {
+		return false
+	}
+	if s.HigherIsBetter {
+		return s.Median() < *s.Target
+	}
+	return s.Median() > *s.Target
+}
+
+// Check is the outcome of a pass-or-fail test.
+type Check struct {
+	System string `json:"system"`
+	Name   string `json:"check"`
+	// Error is empty if the check passed.
+	Error string `json:"error,omitempty"`
+}
+
+// Report is the result of a run. Add, AddDuration, Check and Note may be called concurrently.
+// Use the fields and the other methods only when no such call is in progress.
+type Report struct {
+	Command string    `json:"command"`
+	Date    time.Time `json:"date"`
+	Machine string    `json:"machine"`
+	Series  []Series  `json:"series,omitempty"`
+	Checks  []Check   `json:"checks,omitempty"`
+	Notes   []string  `json:"notes,omitempty"`
+	// Baseline, if set, holds the results of the same command on an earlier commit. Err ignores it.
+	Baseline *Report `json:"baseline,omitempty"`
+
+	mu sync.Mutex
+}
+
+// New returns an empty report for a run that starts now on this machine.
+func New(command string) *Report {
+	cpuInfo, _ := os.ReadFile("/proc/cpuinfo") // the description is optional
+	_, model, _ := strings.Cut(string(cpuInfo), "model name\t: ")
+	model, _, _ = strings.Cut(model, "\n")
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
+	kernel, _, _ := strings.Cut(strings.TrimSpace(string(release)), "-")
+	machine := fmt.Sprintf("%d cores (%s), Linux %s, %s", runtime.NumCPU(), model, kernel, runtime.Version())
+	return &Report{Command: command, Date: time.Now().UTC().Truncate(time.Second), Machine: machine}
+}
+
+// Add appends samples to a series. A sample that is not finite is recorded as a failed check.
+func (r *Report) Add(system string, metric Metric, samples ...float64) {
+	for _, sample := range samples {
+		if math.IsNaN(sample) || math.IsInf(sample, 0) {
+			r.Check(system, metric.Name, fmt.Errorf("the measurement is %v", sample))
+			continue
+		}
+		r.mu.Lock()
+		if r.Find(system, metric.Name) == nil {
+			r.Series = append(r.Series, Series{System: system, Metric: metric})
+		}
+		series := r.Find(system, metric.Name)
+		series.Samples = append(series.Samples, sample)
+		r.mu.Unlock()
+	}
+}
+
+// AddDuration appends a sample in milliseconds, and sets the metric's unit accordingly.
+func (r *Report) AddDuration(system string, metric Metric, d time.Duration) {
+	metric.Unit = "ms"
+	r.Add(system, metric, float64(d)/float64(time.Millisecond))
+}
+
+// Check records the outcome of a check. A nil error means that it passed.
+func (r *Report) Check(system, name string, err error) {
+	check := Check{System: system, Name: name}
+	if err != nil {
+		check.Error = err.Error()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Checks = append(r.Checks, check)
+}
+
+// Note records a remark, such as a version or a skipped scenario. Duplicates are dropped.
+func (r *Report) Note(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if note := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, note) {
+		r.Notes = append(r.Notes, note)
+	}
+}
+
+// Find returns a series, or nil. The pointer is valid until the next Add.
+func (r *Report) Find(system, metric string) *Series {
+	for i, s := range r.Series {
+		if s.System == system && s.Name == metric {
+			return &r.Series[i]
+		}
+	}
+	return nil
+}
+
+// Merge adds the samples, checks and notes of another run.
+func (r *Report) Merge(other *Report) {
+	for _, s := range other.Series {
+		r.Add(s.System, s.Metric, s.Samples...)
+	}
+	r.Checks = append(r.Checks, other.Checks...)
+	for _, note := range other.Notes {
+		r.Note("%s", note)
+	}
+}
+
+// Err returns the missed targets and failed checks, or nil.
+func (r *Report) Err() error {
+	var errs []error
+	for _, s := range r.Series {
+		if s.Missed() {
+			errs = append(errs, fmt.Errorf("%s: %s is %s, want %s", s.System, s.Name, Number(s.Median()), s.target()))
+		}
+	}
+	for _, c := range r.Checks {
+		if c.Error != "" {
+			errs = append(errs, fmt.Errorf("%s: %s: %s", c.System, c.Name, c.Error))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Save writes the report as JSON.
+func (r *Report) Save(path string) error {
+	encoded, err := json.MarshalIndent(r, "", "\t")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(encoded, '\n'), 0o644) //#nosec G306 -- results are not secret
+}
+
+// Load reads a report that Save has written.
+func Load(path string) (*Report, error) {
+	encoded, err := os.ReadFile(path) //#nosec G304 -- the caller chooses the file
+	if err != nil {
+		return nil, err
+	}
+	var r Report
+	if err := json.Unmarshal(encoded, &r); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if slices.ContainsFunc(r.Series, func(s Series) bool { return len(s.Samples) == 0 }) {
+		return nil, fmt.Errorf("%s: a series has no samples", path)
+	}
+	return &r, nil
+}

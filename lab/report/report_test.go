@@ -1,0 +1,78 @@
+package report
+
+import (
+	"errors"
+	"math"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestReport_Err(t *testing.T) {
+	metric := Metric{Name: "m"}
+	for name, test := range map[string]struct {
+		fill  func(*Report)
+		fails bool
+	}{
+		"median meets limit": {func(r *Report) { r.Add("s", metric.AtMost(2), 1, 2, 9) }, false},
+		"above upper limit":  {func(r *Report) { r.Add("s", metric.AtMost(0), 1) }, true},
+		"below lower limit":  {func(r *Report) { r.Add("s", metric.AtLeast(2), 1) }, true},
+		"not a number":       {func(r *Report) { r.Add("s", metric, math.NaN()) }, true},
+		"passed check":       {func(r *Report) { r.Check("s", "c", nil) }, false},
+		"failed check":       {func(r *Report) { r.Check("s", "c", errors.New("no")) }, true},
+	} {
+		r := New("test")
+		test.fill(r)
+		path := filepath.Join(t.TempDir(), "report.json")
+		if err := r.Save(path); err != nil {
+			t.Fatal(err)
+		}
+		loaded, err := Load(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		merged := New("test")
+		merged.Merge(loaded)
+		if (merged.Err() != nil) != test.fails || merged.String() != r.String() {
+			t.Errorf("%s: error %v\n%s", name, merged.Err(), merged)
+		}
+	}
+}
+
+func TestNumber(t *testing.T) {
+	for value, want := range map[float64]string{0: "0", 0.01234: "0.0123", 12.34: "12.3", -123456.7: "-123,457"} {
+		if got := Number(value); got != want {
+			t.Errorf("Number(%v) = %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestRegressions_AreRelativeToReference(t *testing.T) {
+	run := func(ours, reference float64) *Report {
+		r := New("test")
+		r.Add("ours", Metric{Name: "latency"}, ours)
+		r.Add("reference", Metric{Name: "latency"}, reference)
+		return r
+	}
+	if err := Regressions(run(1, 10), run(3, 30), "reference"); err != nil {
+		t.Errorf("a slower machine counts as a regression: %v", err)
+	}
+	if Regressions(run(1, 10), run(2, 10), "reference") == nil {
+		t.Error("a doubled latency was accepted")
+	}
+	if Regressions(run(1, 10), run(1, 10), "absent") == nil {
+		t.Error("an empty comparison was accepted")
+	}
+	if table := Compare(run(1, 10), run(2, 10)).String(); !strings.Contains(table, "2.00") {
+		t.Errorf("the ratio is missing:\n%s", table)
+	}
+}
+
+func TestSeries_Percentile(t *testing.T) {
+	series := Series{Samples: []float64{40, 10, 30, 20}}
+	for percent, want := range map[float64]float64{0: 10, 50: 20, 51: 30, 99: 40, 100: 40} {
+		if got := series.Percentile(percent); got != want {
+			t.Errorf("Percentile(%v) = %v, want %v", percent, got, want)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// Table holds rows of equal length. The first row is the header.
+type Table [][]string
+
+// String renders the table as aligned Markdown. A table that has only a header renders as "".
+func (t Table) String() string {
+	if len(t) < 2 {
+		return ""
+	}
+	widths := make([]int, len(t[0]))
+	for _, row := range t {
+		for i, cell := range row {
+			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
+		}
+	}
+	var rule []string
+	for _, width := range widths {
+		rule = append(rule, strings.Repeat("-", width))
+	}
+	escape := strings.NewReplacer("|", `\|`, "\n", "; ")
+	var text strings.Builder
+	for _, row := range slices.Concat(t[:1], Table{rule}, t[1:]) {
+		for i, cell := range row {
+			fmt.Fprintf(&text, "| %-*s ", widths[i], escape.Replace(cell))
+		}
+		text.WriteString("|\n")
+	}
+	return text.String()
+}
+
+// String renders the report as Markdown.
+func (r *Report) String() string {
+	table := Table{{"system", "metric", "median (range)", "unit", "target", "result"}}
+	for _, s := range r.Series {
+		result := ""
+		if s.Missed() {
+			result = "MISSED"
+		} else if s.Target != nil {
+			result = "met"
+		}
+		table = append(table, []string{s.System, s.Name, s.Summary(), s.Unit, s.target(), result})
+	}
+	for _, c := range r.Checks {
+		result := "passed"
+		if c.Error != "" {
+			result = "FAILED"
+		}
+		table = append(table, []string{c.System, c.Name, "", "", "", result})
+	}
+	text := fmt.Sprintf("`%s`, %s, %s\n\n%s", r.Command, r.Date.Format(time.DateOnly), r.Machine, table)
+	if r.Baseline != nil {
+		text += fmt.Sprintf("\nCompared with %s:\n\n%s", r.Baseline.Command, Compare(r.Baseline, r))
+	}
+	for _, note := range r.Notes {
+		text += "\n" + note + "\n"
+	}
+	return text
+}
+
+// Summary returns the median, followed by the range if the samples differ.
+func (s Series) Summary() string {
+	low, high := slices.Min(s.Samples), slices.Max(s.Samples)
+	if low == high {
+		return Number(low)
+	}
+	return fmt.Sprintf("%s (%s–%s)", Number(s.Median()), Number(low), Number(high))
+}
+
+func (s Series) target() string {
+	switch {
+	case s.Target == nil:
+		return ""
+	case s.HigherIsBetter:
+		return "≥ " + Number(*s.Target)
+	default:
+		return "≤ " + Number(*s.Target)
+	}
+}
+
+// Number formats a value with three significant digits, or from 100 up as an integer with commas.
+func Number(value float64) string {
+	if value < 0 {
+		return "-" + Number(-value)
+	}
+	if value < 100 || math.IsNaN(value) {
+		return strconv.FormatFloat(value, 'g', 3, 64)
+	}
+	text := strconv.FormatFloat(value, 'f', 0, 64)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+// Progress returns a function that prints one line, prefixed with the time since this call.
+func Progress(w io.Writer) func(format string, args ...any) {
+	start := time.Now()
+	return func(format string, args ...any) {
+		_, _ = fmt.Fprintf(w, "%6.1fs  %s\n", time.Since(start).Seconds(), fmt.Sprintf(format, args...))
+	}
+}

@@ -1,0 +1,93 @@
+package workload
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/lab/report"
+)
+
+// Sample is a completed operation.
+type Sample struct {
+	Start   time.Time
+	Latency time.Duration
+	Write   bool
+	Label   string
+	Err     error
+}
+
+// End returns the time at which the operation completed.
+func (s Sample) End() time.Time { return s.Start.Add(s.Latency) }
+
+// Result holds the operations that started in a period, ordered by completion.
+type Result struct {
+	From, To time.Time
+	Samples  []Sample
+}
+
+// Where returns the operations that satisfy the condition.
+func (r Result) Where(keep func(Sample) bool) Result {
+	r.Samples = slices.DeleteFunc(slices.Clone(r.Samples), func(s Sample) bool { return !keep(s) })
+	return r
+}
+
+// Between returns the operations that started in the given period.
+func (r Result) Between(from, to time.Time) Result {
+	r.From, r.To = from, to
+	return r.Where(func(s Sample) bool { return !s.Start.Before(from) && !s.Start.After(to) })
+}
+
+// Writes returns the write operations.
+func (r Result) Writes() Result { return r.Where(func(s Sample) bool { return s.Write }) }
+
+// Succeeded returns the successful operations.
+func (r Result) Succeeded() Result { return r.Where(func(s Sample) bool { return s.Err == nil }) }
+
+// Failed returns the failed operations.
+func (r Result) Failed() Result { return r.Where(func(s Sample) bool { return s.Err != nil }) }
+
+// Count returns the number of operations.
+func (r Result) Count() int { return len(r.Samples) }
+
+// Err returns the error of the first failed operation, or nil.
+func (r Result) Err() error {
+	for _, s := range r.Samples {
+		if s.Err != nil {
+			return s.Err
+		}
+	}
+	return nil
+}
+
+// PerSecond returns the rate of successful operations.
+func (r Result) PerSecond() float64 {
+	if !r.To.After(r.From) {
+		return 0
+	}
+	return float64(r.Succeeded().Count()) / r.To.Sub(r.From).Seconds()
+}
+
+// Percentile returns the nearest-rank latency of the successful operations, or 0 if there are
+// none. Percentile(100) is the maximum.
+func (r Result) Percentile(percent float64) time.Duration {
+	var latencies report.Series
+	for _, s := range r.Succeeded().Samples {
+		latencies.Samples = append(latencies.Samples, float64(s.Latency))
+	}
+	if len(latencies.Samples) == 0 {
+		return 0
+	}
+	return time.Duration(latencies.Percentile(percent))
+}
+
+// LongestGap returns the longest time in which no operation succeeded. The gaps between From and the
+// first success, and between the last success and To, also count.
+func (r Result) LongestGap() time.Duration {
+	var longest time.Duration
+	previous := r.From
+	for _, s := range r.Succeeded().Samples {
+		longest = max(longest, s.End().Sub(previous))
+		previous = s.End()
+	}
+	return max(longest, r.To.Sub(previous))
+}

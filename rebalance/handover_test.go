@@ -1,0 +1,122 @@
+package rebalance
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func (sim *simCluster) impair(i int, impairment topology.Impairment) {
+	sim.apply(fsm.ReportImpairment{Node: nodeID(i), Incarnation: 1, Impairment: impairment})
+}
+
+// evict makes every other primary remove node i from its in-sync sets.
+func (sim *simCluster) evict(i int) {
+	for _, p := range sim.topo.Partitions {
+		if r := p.Replica(nodeID(i)); r != nil && p.Primary != r.Node {
+			sim.apply(fsm.MarkReplica{Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session})
+		}
+	}
+}
+
+func TestHandover_ImpairedNodeLosesAllRolesInOnePlan(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 256, 3, 4)
+	before := sim.load(1)
+	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	sim.impair(1, topology.ImpairmentDiskFull)
+	sim.apply(sim.plan().Commands...)
+	sim.ackHooks()
+	if got := sim.load(1).Primaries; got != 0 {
+		t.Errorf("the node has %d primaries after one plan, want 0", got)
+	}
+	sim.apply(fsm.ResumeMoves{})
+	sim.advance(time.Hour)
+	sim.converge()
+	if got := sim.load(1); got.Primaries != 0 || got.Replicas != before.Replicas {
+		t.Errorf("got %+v, want no primaries and still %d replicas", got, before.Replicas)
+	}
+	sim.impair(1, topology.ImpairmentNone)
+	sim.converge()
+	sim.checkHealthy(t, "after the recovery")
+}
+
+func TestHandover_ImpairedNodeAbortsCopiesAndAcceptsCordonedSuccessors(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 16, 2, 3)
+	i := slices.IndexFunc(sim.topo.Partitions, func(p *topology.Partition) bool {
+		return p.Primary == nodeID(1) && p.Replica(nodeID(2)) == nil
+	})
+	sim.apply(replicaMove(sim.topo.Partitions[i], nodeID(0), nodeID(2), topology.ReasonManual))
+	for _, cordoned := range []int{0, 2} {
+		sim.apply(fsm.SetIntent{Node: nodeID(cordoned), Intent: topology.IntentCordon})
+	}
+	sim.impair(1, topology.ImpairmentDiskSlow)
+	for range 2 {
+		sim.apply(sim.plan().Commands...)
+	}
+	for _, p := range sim.topo.Partitions {
+		if p.Primary == nodeID(1) && (p.Move == nil || !p.Move.RoleOnly) {
+			t.Errorf("%s has the move %+v, want a handover", p.ID, p.Move)
+		}
+	}
+}
+
+func TestHandover_RolesStayWhenAllNodesAreImpaired(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 16, 3, 4)
+	for i := range 4 {
+		sim.impair(i, topology.ImpairmentDiskSlow)
+	}
+	if out := sim.plan(); len(out.Commands) > 0 {
+		t.Errorf("got %+v, want no commands", out.Commands)
+	}
+}
+
+func TestPlan_FullDiskGetsNoNewReplicas(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 32, 2, 4)
+	before := sim.load(1).Replicas
+	sim.impair(1, topology.ImpairmentDiskFull)
+	sim.apply(fsm.SetIntent{Node: nodeID(3), Intent: topology.IntentDrain})
+	sim.converge()
+	if full, drained := sim.load(1).Replicas, sim.load(3).Replicas; full != before || drained != 0 {
+		t.Errorf("got %d replicas on the full node and %d on the drained one, want %d and 0", full, drained, before)
+	}
+}
+
+func TestHandover_SlowNodeRegainsRolesOnlyAfterProbation(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 64, 3, 3)
+	sim.evict(1)
+	sim.plan()
+	sim.advance(time.Second) // The mark takes 1.3 s, and the roles must have moved after 3 s.
+	for range 5 {
+		sim.converge() // The node catches up, which clears the mark.
+		sim.advance(probationPeriod / 2)
+		sim.converge()
+		if got := sim.load(1).Primaries; got != 0 {
+			t.Fatalf("the slow node has %d primaries, want 0", got)
+		}
+		sim.evict(1)
+	}
+	sim.converge()
+	sim.advance(probationPeriod)
+	sim.converge()
+	sim.checkHealthy(t, "after the probation")
+}
+
+func TestHandover_SecondMarkGetsNoGracePeriod(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 16, 3, 3)
+	sim.evict(1)
+	sim.converge() // The node catches up within the grace period.
+	primaries := sim.load(1).Primaries
+	sim.evict(1)
+	if got := len(sim.plan().Commands); got != primaries || got == 0 {
+		t.Errorf("got %d commands, want a handover for each of %d primaries", got, primaries)
+	}
+}

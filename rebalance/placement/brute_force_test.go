@@ -1,0 +1,208 @@
+package placement_test
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/rebalance/placement"
+)
+
+// bruteForceCopies returns the fewest copies over all valid placements whose loads are within [lo, hi].
+// limit is the zone cap.
+func bruteForceCopies(p placement.Problem, lo, hi []int, limit int) int {
+	n := len(p.Nodes)
+	best := math.MaxInt
+	load := make([]int, n)
+	var try func(part, copies int)
+	try = func(part, copies int) {
+		if copies >= best {
+			return
+		}
+		if part == len(p.Replicas) {
+			for i := range n {
+				if load[i] < lo[i] || load[i] > hi[i] {
+					return
+				}
+			}
+			best = copies
+			return
+		}
+		var before uint
+		for _, h := range p.Replicas[part] {
+			before |= 1 << h
+		}
+		for _, set := range validNodeSets(p, part, limit) {
+			for i := range n {
+				load[i] += int(set >> i & 1)
+			}
+			try(part+1, copies+bits.OnesCount(set&^before))
+			for i := range n {
+				load[i] -= int(set >> i & 1)
+			}
+		}
+	}
+	try(0, 0)
+	return best
+}
+
+// validNodeSets returns every set of nodes that may hold the partition, as bit masks.
+func validNodeSets(p placement.Problem, part, limit int) []uint {
+	n, barred := len(p.Nodes), uint(0)
+	if p.Barred != nil {
+		for _, b := range p.Barred[part] {
+			barred |= 1 << b
+		}
+	}
+	want := min(p.ReplicationFactor, n-bits.OnesCount(barred))
+	var sets []uint
+	for set := range uint(1) << n {
+		if bits.OnesCount(set) != want || set&barred != 0 {
+			continue
+		}
+		perZone := map[string]int{}
+		ok := true
+		for i := range n {
+			if set>>i&1 == 1 {
+				z := p.Nodes[i].Zone
+				perZone[z]++
+				ok = ok && (z == "" || perZone[z] <= limit)
+			}
+		}
+		if ok {
+			sets = append(sets, set)
+		}
+	}
+	return sets
+}
+
+// bruteForceMoves tries every choice of primaries and returns the fewest changes
+// among those whose loads are within [lo, hi], or math.MaxInt.
+func bruteForceMoves(p placement.Problem, lo, hi []int) int {
+	best := math.MaxInt
+	load := make([]int, len(p.Nodes))
+	var try func(part, moves int)
+	try = func(part, moves int) {
+		if moves >= best {
+			return
+		}
+		if part == len(p.Replicas) {
+			for i := range load {
+				if load[i] < lo[i] || load[i] > hi[i] {
+					return
+				}
+			}
+			best = moves
+			return
+		}
+		for _, n := range p.Replicas[part] {
+			cost := 0
+			if p.Primary[part] >= 0 && p.Primary[part] != n {
+				cost = 1
+			}
+			load[n]++
+			try(part+1, moves+cost)
+			load[n]--
+		}
+	}
+	try(0, 0)
+	return best
+}
+
+// drawSmallProblem draws an arbitrary problem that is small enough for exhaustive search.
+func drawSmallProblem(t *rapid.T, zones int) placement.Problem {
+	nodes := rapid.IntRange(1, 4).Draw(t, "nodes")
+	partitions := rapid.IntRange(1, 4).Draw(t, "partitions")
+	p := placement.Problem{
+		ReplicationFactor: rapid.IntRange(1, 4).Draw(t, "rf"),
+		Replicas:          make([][]int32, partitions),
+		Primary:           make([]int32, partitions),
+	}
+	for i := range nodes {
+		p.Nodes = append(p.Nodes, placement.Node{
+			Key:    fmt.Sprintf("n%d", i),
+			Zone:   []string{"z1", "z2", "z3", ""}[rapid.IntRange(0, zones-1).Draw(t, "zone")],
+			Weight: 1,
+		})
+	}
+	all := make([]int32, nodes)
+	for i := range all {
+		all[i] = int32(i)
+	}
+	for i := range p.Replicas {
+		held := rapid.IntRange(0, nodes).Draw(t, "held")
+		p.Replicas[i] = rapid.Permutation(all).Draw(t, "holders")[:held]
+		p.Primary[i] = -1
+		if held > 0 {
+			p.Primary[i] = rapid.SampledFrom(append([]int32{-1}, p.Replicas[i]...)).Draw(t, "primary")
+		}
+	}
+	return p
+}
+
+func TestPlace_MinimalCopiesByBruteForce(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		p := drawSmallProblem(t, 1)
+		lo, hi := evenQuotas(p)
+		got := place(t, p)
+		checkValid(t, p, got)
+		if want := bruteForceCopies(p, lo, hi, len(p.Nodes)); got.Copies != want {
+			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
+		}
+	})
+}
+
+// With zones, the target loads are hard to predict. The test therefore takes the solver's final loads
+// and checks that no placement reaches them with fewer copies.
+func TestZones_MinimalCopiesByBruteForce(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		p := drawSmallProblem(t, 4)
+		got := place(t, p)
+		checkValid(t, p, got)
+		zones := map[string]int{}
+		for _, n := range p.Nodes {
+			zones[n.Zone]++
+		}
+		load, _ := loads(len(p.Nodes), got)
+		limit := zoneLimit(zones, min(p.ReplicationFactor, len(p.Nodes)))
+		if want := bruteForceCopies(p, load, load, limit); got.Copies != want {
+			t.Fatalf("got %d copies, want the minimum of %d: %+v\n%+v", got.Copies, want, p, got)
+		}
+	})
+}
+
+func TestPrimaries_MinimalMovesByBruteForce(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(t *rapid.T) {
+		p := drawSmallProblem(t, 1)
+		for i, row := range p.Replicas {
+			if len(row) == 0 {
+				p.Replicas[i] = []int32{0}
+			}
+		}
+		got := placement.Primaries(p)
+		load := make([]int, len(p.Nodes))
+		for _, n := range got.Primary {
+			load[n]++
+		}
+		if want := bruteForceMoves(p, load, load); got.PrimaryMoves != want {
+			t.Fatalf("got %d changes of primary, want the minimum of %d: %+v\n%v",
+				got.PrimaryMoves, want, p, got.Primary)
+		}
+		// If an even split exists, the solver must find it.
+		n := len(p.Nodes)
+		lo, hi := make([]int, n), make([]int, n)
+		for i := range n {
+			lo[i], hi[i] = len(p.Primary)/n, (len(p.Primary)+n-1)/n
+		}
+		if want := bruteForceMoves(p, lo, hi); want != math.MaxInt && (got.PrimaryMoves > want || spread(load) > 1) {
+			t.Fatalf("got %d changes of primary and loads %v, want even loads with %d changes: %+v",
+				got.PrimaryMoves, load, want, p)
+		}
+	})
+}

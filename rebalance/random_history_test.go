@@ -1,0 +1,187 @@
+package rebalance
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// The test applies random crashes, restarts, intents, pauses, copy failures and in-sync changes. The
+// planner must converge whenever the events stop. After all intents are cleared, the cluster must be
+// fully replicated and balanced. simCluster.apply checks the invariants at every step.
+func TestPlan_ConvergesAfterRandomOperations(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(120) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 2)), failing: make(map[int]bool)}
+			h.simCluster = newSimCluster(t, 1+h.rng.IntN(40), 1+h.rng.IntN(3), 3)
+			h.nodes = 3
+			for range 30 {
+				h.randomEvent()
+				for range h.rng.IntN(6) { // make partial progress before the next event
+					if out := h.plan(); len(out.Commands) > 0 {
+						h.apply(out.Commands...)
+					} else {
+						h.completeHooks()
+					}
+				}
+				if h.rng.IntN(4) == 0 {
+					h.convergeWithFaults()
+				}
+			}
+			h.recoverAndCheck()
+		})
+	}
+}
+
+// randomHistory drives a simCluster with random faults, operator actions and failing copies.
+type randomHistory struct {
+	*simCluster
+	rng     *rand.Rand
+	nodes   int
+	failing map[int]bool // nodes whose copies fail
+}
+
+func (h *randomHistory) randomEvent() {
+	i := h.rng.IntN(h.nodes)
+	n := h.topo.Node(nodeID(i))
+	switch h.rng.IntN(14) {
+	case 0:
+		if h.nodes < 9 {
+			h.join(h.nodes)
+			h.nodes++
+		}
+	case 1, 2:
+		if i != 0 && n != nil && n.State == topology.NodeActive {
+			evidence := []fsm.Evidence{fsm.EvidenceCrash, fsm.EvidenceSilence}[h.rng.IntN(2)]
+			h.leases[n.Process()] = Lease{Expired: true}
+			h.setGossipState(i, fsm.MemberDead, evidence)
+		}
+	case 3:
+		if i != 0 && n != nil && n.State == topology.NodeActive {
+			h.setGossipState(i, fsm.MemberLeft, fsm.EvidenceNone)
+		}
+	case 4, 5:
+		if h.members["u-"+nodeID(i)].State != fsm.MemberAlive || n == nil {
+			h.join(i)
+		}
+	case 6, 7:
+		intent := []topology.NodeIntent{
+			"", "", topology.IntentCordon, topology.IntentDrain, topology.IntentLeave,
+		}[h.rng.IntN(5)]
+		h.apply(fsm.SetIntent{Node: nodeID(i), Intent: intent})
+	case 8:
+		h.apply(fsm.ExpectRestart{Node: nodeID(i), TTL: time.Duration(h.rng.IntN(3)) * time.Minute})
+	case 9:
+		if h.topo.Pause != nil {
+			h.apply(fsm.ResumeMoves{})
+			return
+		}
+		h.apply(fsm.PauseMoves{
+			Pause: topology.Pause{Reason: topology.PauseOperator, TTL: time.Duration(h.rng.IntN(2)) * time.Minute},
+		})
+	case 10:
+		h.failing[i] = !h.failing[i]
+	case 11:
+		h.apply(fsm.SetWeight{Node: nodeID(i), Weight: h.rng.IntN(4)})
+	case 12:
+		h.randomReplicaEvent()
+	default:
+		h.advance(time.Duration(h.rng.IntN(90)) * time.Second)
+	}
+}
+
+// randomReplicaEvent changes a replica's in-sync status, resets a replica, or starts a manual move.
+func (h *randomHistory) randomReplicaEvent() {
+	p := h.topo.Partitions[h.rng.IntN(len(h.topo.Partitions))]
+	r := topology.Replica{}
+	if len(p.Replicas) > 0 {
+		r = p.Replicas[h.rng.IntN(len(p.Replicas))]
+	}
+	switch h.rng.IntN(3) {
+	case 0:
+		h.apply(fsm.MarkReplica{
+			Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, InSync: h.rng.IntN(2) == 0,
+		})
+	case 1:
+		h.apply(fsm.ResetReplica{Partition: p.Index, Node: r.Node})
+	default:
+		if m, err := ManualMove(h.topo, p.ID, "", nodeID(h.rng.IntN(h.nodes))); err == nil {
+			h.apply(m)
+			if h.topo.Partitions[p.Index].Move == nil && p.Move == nil {
+				h.t.Fatalf("the state machine rejected a validated manual move: %+v", m)
+			}
+		}
+	}
+}
+
+// completeHooks fails the pending copies of one failing node, or else acknowledges all pending hooks. It
+// reports whether any hook was pending.
+func (h *randomHistory) completeHooks() bool {
+	for i := range h.nodes {
+		if !h.failing[i] || !h.topo.Active(nodeID(i)) {
+			continue
+		}
+		if failed := h.failCopies(i); failed {
+			return true
+		}
+	}
+	return h.ackHooks()
+}
+
+// convergeWithFaults plans and completes hooks until there is nothing left to do.
+func (h *randomHistory) convergeWithFaults() {
+	h.t.Helper()
+	for range 5000 {
+		if out := h.plan(); len(out.Commands) > 0 {
+			before := h.topo.Version
+			h.apply(out.Commands...)
+			if h.topo.Version == before {
+				h.t.Fatalf("a plan changed nothing: %+v", out.Commands)
+			}
+			h.checkCopyLimits(out.Commands)
+			continue
+		}
+		if completed := h.completeHooks(); !completed {
+			return
+		}
+	}
+	h.t.Fatalf("the planner does not converge; last plan: %+v", h.plan().Commands)
+}
+
+// recoverAndCheck restarts all nodes, clears all faults and intents, and checks that the cluster
+// recovers.
+func (h *randomHistory) recoverAndCheck() {
+	clear(h.failing)
+	for i := range h.nodes {
+		if n := h.topo.Node(nodeID(i)); n == nil || n.State != topology.NodeActive ||
+			h.members[n.UUID].State != fsm.MemberAlive {
+			h.join(i)
+		}
+		h.apply(fsm.SetIntent{Node: nodeID(i)}, fsm.ExpectRestart{Node: nodeID(i)},
+			fsm.SetWeight{Node: nodeID(i), Weight: 1})
+	}
+	for i, p := range h.topo.Partitions {
+		for _, r := range p.Replicas {
+			h.apply(fsm.ResetReplica{Partition: i, Node: r.Node})
+		}
+	}
+	h.apply(fsm.ResumeMoves{})
+	for range 6 { // let join delays and flapping marks expire
+		h.convergeWithFaults()
+		h.advance(2 * time.Minute)
+	}
+	h.convergeWithFaults()
+	h.checkHealthy(h.t, "final state")
+	if out := h.plan(); len(out.Commands) != 0 {
+		h.t.Errorf("got %+v after convergence, want no commands", out.Commands)
+	}
+	if r := h.topo.Rebalance; r != nil && !r.Done {
+		h.t.Errorf("rebalance = %+v after convergence, want Done", r)
+	}
+}

@@ -1,0 +1,648 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+// restartAll crashes nodes 1 to 3, and starts them again after the downtime.
+func (l *apiLab) restartAll(downtime time.Duration) {
+	for i := 1; i <= 3; i++ {
+		l.Crash(i)
+	}
+	time.Sleep(downtime)
+	var starts sync.WaitGroup
+	for i := 1; i <= 3; i++ {
+		starts.Go(func() { l.wantError(l.Try(i), nil) })
+	}
+	starts.Wait()
+	l.Healthy()
+}
+
+// isolate separates a node from the other nodes, but not from clients.
+func (l *apiLab) isolate(node int) {
+	for other := range l.Running() {
+		if other != node {
+			l.Net.Cut(lab.IP(node), lab.IP(other))
+			l.Net.Cut(lab.IP(other), lab.IP(node))
+		}
+	}
+}
+
+// cutClient separates the clients from a node.
+func (l *apiLab) cutClient(node int) {
+	l.Net.Cut(lab.ClientIP, lab.IP(node))
+	l.Net.Cut(lab.IP(node), lab.ClientIP)
+}
+
+// callAll makes one call of each kind, and returns their errors.
+func (a *apiTables) callAll(ctx context.Context, key string) []error {
+	return []error{
+		errorOfCall(a.numbers.Get(ctx, key)),
+		errorOfCall(a.numbers.GetStale(ctx, key, time.Second)),
+		errorOfCall(a.numbers.GetMany(ctx, key)),
+		a.numbers.Set(ctx, key, 1),
+		a.numbers.SetMany(ctx, map[string]int{key: 1}),
+		a.numbers.Delete(ctx, key),
+		errorOfCall(a.numbers.Update(ctx, key, incrementNumber)),
+		errorOfCall(a.add(ctx, key, 1)),
+	}
+}
+
+func newUnstartedNode(t *testing.T) *clusterkit.ClusterKit {
+	node, err := clusterkit.NewClusterKit(clusterkit.Options{
+		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080", DataDir: t.TempDir(), Network: simnet.New(1).Host("127.0.0.1"),
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return node
+}
+
+func TestStart_RefusesInvalidDeclarations(t *testing.T) {
+	t.Parallel()
+	type kit = clusterkit.ClusterKit
+	valid := func(*int, *Tx, int) (int, error) { return 0, nil }
+	for name, test := range map[string]struct {
+		declare func(*kit, *Table[int])
+		want    error
+	}{
+		"empty name":   {func(n *kit, _ *Table[int]) { New[int](n, "", Options{}) }, ErrInvalid},
+		"control byte": {func(n *kit, _ *Table[int]) { New[int](n, "a\x00", Options{}) }, ErrInvalid},
+		"table twice":  {func(n *kit, _ *Table[int]) { New[int](n, "valid", Options{}) }, ErrInvalid},
+		"TTL":          {func(n *kit, _ *Table[int]) { New[int](n, "a", Options{TTL: -1}) }, ErrInvalid},
+		"timeout":      {func(n *kit, _ *Table[int]) { New[int](n, "a", Options{Timeout: -1}) }, ErrInvalid},
+		"value type":   {func(n *kit, _ *Table[int]) { New[func()](n, "a", Options{}) }, ErrType},
+		"node options": {func(n *kit, _ *Table[int]) { _ = Configure(n, NodeOptions{LogBytes: 1}) }, ErrInvalid},
+		"nil method":   {func(_ *kit, table *Table[int]) { Method[int, int, int](table, "m", nil) }, ErrInvalid},
+		"method name":  {func(_ *kit, table *Table[int]) { Method(table, "", valid) }, ErrInvalid},
+		"method twice": {func(_ *kit, table *Table[int]) {
+			Method(table, "m", valid)
+			Method(table, "m", valid)
+		}, ErrInvalid},
+		"argument type": {func(_ *kit, table *Table[int]) {
+			Method(table, "m", func(*int, *Tx, chan int) (int, error) { return 0, nil })
+		}, ErrType},
+	} {
+		node := newUnstartedNode(t)
+		table := New[int](node, "valid", Options{})
+		test.declare(node, table)
+		if err := node.Start(); !errors.Is(err, test.want) {
+			t.Errorf("%s: Start returned %v, want %v", name, err, test.want)
+		}
+		if err := table.Set(t.Context(), "key", 1); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("%s: Set returned %v after the failed start", name, err)
+		}
+		_ = node.Stop() // It returns the error of Start again.
+	}
+}
+
+// The bubble also checks that the calls leave no goroutine behind on a node that never starts.
+func TestTable_TimesOutBeforeStart(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		l := &apiLab{Lab: &lab.Lab[*apiTables]{T: t}}
+		node := newUnstartedNode(t)
+		a := &apiTables{
+			numbers: New[int](node, "numbers", Options{Timeout: time.Second}),
+			blobs:   New[[]byte](node, "blobs", Options{}),
+		}
+		a.declareMethods()
+		l.wantError(errorOfCall(a.numbers.Partition("key")), clusterkit.ErrNotReady)
+		started := time.Now()
+		errs := a.callAll(t.Context(), "key")
+		for _, err := range errs {
+			l.wantError(err, ErrUnavailable, context.DeadlineExceeded)
+			l.wantText(err, "call Start")
+		}
+		if elapsed := time.Since(started); elapsed != time.Duration(len(errs))*time.Second {
+			t.Errorf("%d calls with a timeout of one second took %v", len(errs), elapsed)
+		}
+		l.must(node.Stop())
+		for _, err := range a.callAll(t.Context(), "key") {
+			l.wantError(err, ErrUnavailable, clusterkit.ErrStopped)
+		}
+	})
+}
+
+func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		node, stopped := l.kit(3), l.on(3)
+		l.wantError(New[int](node, "late", Options{}).Set(l.ctx, "key", 1), clusterkit.ErrStarted)
+		l.wantError(Configure(node, NodeOptions{}), clusterkit.ErrStarted)
+		late := Method(stopped.numbers, "late", func(*int, *Tx, int) (int, error) { return 0, nil })
+		l.wantError(errorOfCall(late(l.ctx, "key", 1)), clusterkit.ErrStarted)
+		l.Stop(3)
+		closed := l.dial()
+		l.wantAbsent(closed, "key")
+		l.must(closed.numbers.router.cluster.(clientCluster).client.Close())
+		canceled, cancel := context.WithCancel(l.ctx)
+		cancel()
+
+		started := time.Now()
+		for cause, errs := range map[error][]error{
+			clusterkit.ErrStopped: stopped.callAll(l.ctx, "key"),
+			client.ErrClosed:      closed.callAll(l.ctx, "key"),
+			context.Canceled:      l.on(1).callAll(canceled, "key"),
+		} {
+			for _, err := range errs {
+				l.wantError(err, ErrUnavailable, cause)
+			}
+		}
+		if elapsed := time.Since(started); elapsed > 0 {
+			l.T.Errorf("the calls took %v", elapsed)
+		}
+		l.wantAbsent(l.on(1), "key")
+	})
+}
+
+func TestTable_ExplainsAMissingQuorum(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		keys := []string{l.keyOn(1), l.keyOn(2)}
+		l.Crash(2)
+		l.Crash(3)
+		l.Await(time.Minute, "node 1 reports no quorum", func() bool { return l.kit(1).Health().NoQuorum })
+		for _, key := range keys {
+			for _, err := range l.on(1).callAll(l.ctx, key) {
+				l.wantError(err, ErrUnavailable, context.DeadlineExceeded)
+				l.wantText(err, "quorum")
+			}
+		}
+		started := time.Now()
+		l.wantError(l.on(1).numbers.Set(l.ctx, "key", 1), ErrUnavailable)
+		if elapsed := time.Since(started); elapsed != 10*time.Second {
+			l.T.Errorf("the default timeout is %v, want 10s", elapsed)
+		}
+	})
+}
+
+func TestTable_TellsUnknownFromUnavailable(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		direct := client.WithForwarding(client.ForwardNever)
+		connected, unconnected, key := l.dial(direct), l.dial(direct), l.keyOn(3)
+		l.must(connected.numbers.Set(l.ctx, key, 1))
+		l.Net.Cut(lab.IP(3), lab.ClientIP) // The requests arrive, and the responses do not.
+		once := WithIdempotencyKey("once")
+		l.wantError(errorOfCall(connected.add(l.timeout(time.Second), key, 1, once)), ErrUnknown,
+			context.DeadlineExceeded)
+		l.wantError(errorOfCall(connected.numbers.Get(l.timeout(time.Second), key)), ErrUnavailable)
+		for _, err := range unconnected.callAll(l.ctx, key) {
+			l.wantError(err, ErrUnavailable)
+			l.wantText(err, lab.IP(3)+":8080")
+		}
+		l.Net.Heal()
+		l.must(errorOfCall(connected.add(l.ctx, key, 1, once)))
+		l.wantNumber(unconnected, key, 2)
+	})
+}
+
+func TestTable_RefusesWritesBelowMinInSyncReplicas(t *testing.T) {
+	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
+		l.must(a.numbers.Set(l.ctx, "key", 1))
+		l.must(l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
+		l.Stop(3)
+		l.Await(10*time.Second, "all partitions are below the minimum", func() bool {
+			return l.kit(1).Health().BelowMinInSync == 6 && l.kit(2).Health().BelowMinInSync == 6
+		})
+		for _, err := range a.callAll(l.ctx, "key")[3:] {
+			l.wantError(err, ErrUnavailable, ErrTooFewReplicas)
+			if errors.Is(err, context.DeadlineExceeded) {
+				l.T.Errorf("the write was refused only at its deadline: %v", err)
+			}
+			l.wantText(err, "MinInSyncReplicas")
+		}
+		l.wantNumber(a, "key", 1)
+		l.must(l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 2}))
+		l.must(a.numbers.Set(l.ctx, "key", 2))
+	})
+}
+
+func TestNew_AddsATableByRollingRestart(t *testing.T) {
+	var updated bool
+	var added *Table[int]
+	declare := func(node *clusterkit.ClusterKit) {
+		if updated {
+			added = New[int](node, "added", Options{})
+		}
+	}
+	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
+		stopAndCheck := l.startCounting(l.dial(), 200*time.Millisecond)
+		updated = true
+		var early string
+		for i := 1; i <= 3; i++ {
+			l.Stop(i)
+			l.Start(i)
+			l.awaitBalance()
+			if i == 1 {
+				early = l.keyOn(1)
+				l.must(added.Set(l.ctx, early, 7))
+				l.wantError(added.Set(l.ctx, l.keyOn(2), 1), ErrUnknownTable)
+			}
+		}
+		l.Crash(1)
+		l.wantNumber(&apiTables{numbers: added}, early, 7)
+		stopAndCheck(l.on(2))
+	})
+}
+
+func TestNew_AddsTheFirstTableByRollingRestart(t *testing.T) {
+	t.Parallel()
+	updated := false
+	setup := func(node *clusterkit.ClusterKit) *apiTables {
+		if !updated {
+			return nil
+		}
+		return &apiTables{numbers: New[int](node, "numbers", Options{})}
+	}
+	lab.Run(t, 3, false, setup, func(running *lab.Lab[*apiTables]) {
+		l := &apiLab{Lab: running, ctx: running.T.Context()}
+		updated = true
+		for i := 1; i <= 3; i++ {
+			l.Stop(i)
+			l.Start(i)
+			l.awaitBalance()
+			if i == 1 {
+				l.wantError(l.on(1).numbers.Set(l.ctx, l.keyOn(1), 1), ErrUnavailable, ErrUnknownTable)
+			}
+		}
+		for i := 1; i <= 3; i++ {
+			l.must(l.on(1).numbers.Set(l.ctx, l.keyOn(i), i))
+			l.wantNumber(l.on(2), l.keyOn(i), i)
+		}
+		l.Stop(3)
+		updated = false
+		l.wantText(l.Try(3), "table")
+	})
+}
+
+func TestServer_RefusesMalformedRequests(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		key := l.keyOn(1)
+		partition, _ := l.on(1).numbers.Partition(key)
+		conn, err := l.NewClient().DialStream(l.ctx, "node-1", requestProtocol)
+		l.must(err)
+		caller := rpc.NewClient(conn)
+		ctx, cancel := context.WithCancel(l.ctx)
+		var running sync.WaitGroup
+		running.Go(func() { _ = caller.Run(ctx) })
+		defer running.Wait()
+		defer cancel()
+		send := func(payload []byte) error {
+			encoded, err := caller.Call(l.timeout(time.Second), 0, payload)
+			l.must(err)
+			var response protocol.Response
+			l.must(response.Decode(encoded))
+			return responseError(&response)
+		}
+		target := protocol.Key{Table: "numbers", Name: key}
+		request := protocol.Request{Op: protocol.OpWrite, Partition: partition, PartitionCount: 6,
+			Write: protocol.Write{
+				Scope: target,
+				Calls: []protocol.Call{{ID: protocol.CallID{1},
+					Epoch: l.kit(1).Snapshot().Partitions[partition].Epoch}},
+				Mutations: []protocol.Mutation{{Key: target, Value: []byte{1}}},
+			}}
+		valid := request.AppendTo(nil)
+		for length := range valid {
+			l.wantError(send(valid[:length]), ErrInvalid)
+		}
+		l.wantText(send(append([]byte{protocol.Version + 1}, valid[1:]...)), "version")
+		l.wantError(send(append([]byte{protocol.Version, 200}, valid[2:]...)), ErrInvalid)
+		for _, op := range []protocol.Op{protocol.OpGetForUpdate, protocol.OpMethod, protocol.OpDescribe,
+			protocol.OpWrite} {
+			l.wantError(send((&protocol.Request{Op: op, PartitionCount: 6}).AppendTo(nil)), ErrInvalid)
+		}
+		request.Partition = (partition + 1) % 6
+		if send(request.AppendTo(nil)) == nil {
+			l.T.Error("another partition accepted the key")
+		}
+		l.wantAbsent(l.on(2), key)
+		l.must(send(valid))
+		l.wantNumber(l.on(2), key, 1)
+	})
+}
+
+// writeBlobs writes count blobs of 256 KiB to the given number of keys.
+func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTables)) {
+	l.T.Helper()
+	blob := make([]byte, 256<<10)
+	last := make(map[string]byte)
+	for i := range count {
+		key := fmt.Sprint("blob-", i%keys)
+		blob[0] = byte(i)
+		last[key] = blob[0]
+		l.must(a.blobs.Set(l.ctx, key, blob))
+	}
+	return func(reader *apiTables) {
+		l.T.Helper()
+		for key, want := range last {
+			if got, err := reader.blobs.Get(l.ctx, key); err != nil || len(got) != len(blob) || got[0] != want {
+				l.T.Errorf("%s is wrong: it has %d bytes, %v", key, len(got), err)
+			}
+		}
+	}
+}
+
+func TestTable_SurvivesLogRotationAndFullRestarts(t *testing.T) {
+	runAPI(t, apiConfig{options: NodeOptions{LogBytes: minLogBytes}}, func(l *apiLab) {
+		l.must(l.on(1).numbers.Set(l.ctx, "before", 1))
+		checkBlobs := l.writeBlobs(l.on(1), 10, 150)
+		if rotations := l.disks[1].rotations.Load(); rotations < 2 {
+			l.T.Fatalf("the log was rotated %d times", rotations)
+		}
+		stopAndCheck := l.startCounting(l.dial(), 300*time.Millisecond)
+		l.Await(time.Second, "the counters run", func() bool {
+			return errorOfCall(l.on(1).numbers.Get(l.ctx, "counter-0")) == nil
+		})
+		l.restartAll(0)
+		stopAndCheck(l.on(2))
+		checkBlobs(l.on(3))
+		l.wantNumber(l.on(3), "before", 1)
+	})
+}
+
+func TestTable_MovesToNewNodesBySnapshot(t *testing.T) {
+	for _, volatile := range []bool{false, true} {
+		t.Run(fmt.Sprint("volatile=", volatile), func(t *testing.T) {
+			runAPI(t, apiConfig{volatile: volatile, options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
+				a := l.dial()
+				stopAndCheck := l.startCounting(a, 200*time.Millisecond)
+				l.Crash(3)
+				checkBlobs := l.writeBlobs(a, 12, 12)
+				l.must(errorOfCall(a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))))
+				for i := 3; i <= 5; i++ {
+					l.Start(i)
+				}
+				l.awaitBalance()
+				for i := 1; i <= 2; i++ {
+					l.must(l.kit(i).Leave(l.timeout(time.Minute)))
+					l.Stop(i)
+				}
+				stopAndCheck(l.on(4))
+				checkBlobs(l.on(5))
+				l.must(errorOfCall(a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))))
+				l.wantNumber(a, "once", 1)
+			})
+		})
+	}
+}
+
+func TestSplit_LosesNothingWhenANodeCrashes(t *testing.T) {
+	for _, delay := range []time.Duration{time.Millisecond, 3 * time.Millisecond, 6 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			runAPI(t, apiConfig{}, func(l *apiLab) {
+				stopAndCheck := l.startCounting(l.dial(), 2*time.Millisecond)
+				time.Sleep(10 * time.Millisecond)
+				admin := l.kit(2).Admin()
+				var split sync.WaitGroup
+				split.Go(func() { _ = admin.SplitPartitions(l.timeout(time.Second), 12) }) // The crash may abort it.
+				time.Sleep(delay)
+				l.Crash(3)
+				time.Sleep(30 * time.Millisecond)
+				stopAndCheck(l.on(1))
+				split.Wait()
+				l.Start(3)
+				l.awaitBalance()
+				l.must(admin.SplitPartitions(l.ctx, 12))
+				l.restartAll(0)
+				stopAndCheck(l.on(3))
+			})
+		})
+	}
+}
+
+func TestStart_RefusesLostOrDamagedTableFiles(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		key := l.keyOn(3)
+		l.must(l.on(1).numbers.Set(l.ctx, key, 1))
+		l.Stop(3)
+		dir := server.Dir(l.Dir(3))
+		segments, err := filepath.Glob(filepath.Join(dir, "wal", "*"))
+		l.must(err)
+		for _, path := range []string{dir, filepath.Join(dir, "data"), filepath.Join(dir, "wal"), segments[0]} {
+			hidden := filepath.Join(l.Dir(3), "hidden")
+			l.must(os.Rename(path, hidden))
+			l.wantText(l.Try(3), "empty DataDir")
+			l.must(os.Rename(hidden, path))
+		}
+		l.must(os.WriteFile(segments[0], []byte("damaged"), 0o600))
+		l.wantText(l.Try(3), "empty DataDir")
+
+		l.must(os.RemoveAll(l.Dir(3)))
+		l.Start(3)
+		l.awaitBalance()
+		l.Crash(1)
+		l.wantNumber(l.on(3), key, 1)
+	})
+}
+
+func TestVolatile_RefusesWritesAtItsBudget(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true, options: NodeOptions{MemoryBytes: 16 << 20}}, func(l *apiLab) {
+		a := l.on(1)
+		blob := make([]byte, 128<<10)
+		random := rand.NewChaCha8([32]byte{})
+		stored := 0
+		var err error
+		for ; err == nil && stored*len(blob) < 16<<20; stored++ {
+			_, _ = random.Read(blob) // It never fails.
+			err = a.blobs.Set(l.ctx, fmt.Sprint(stored), blob)
+		}
+		// The outcome is unknown if the full primary transferred its role during the write.
+		l.wantError(err, ErrFull)
+		for i := range stored - 1 {
+			l.must(errorOfCall(a.blobs.Get(l.ctx, fmt.Sprint(i))))
+			l.must(a.blobs.Delete(l.ctx, fmt.Sprint(i)))
+		}
+		l.Await(time.Minute, "the deletes have made room", func() bool {
+			return a.blobs.Set(l.ctx, "key", blob) == nil
+		})
+	})
+}
+
+func TestVolatile_KeepsRevisionsGrowingAfterDataLoss(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
+		a := l.dial()
+		var before, after uint64
+		l.must(a.numbers.Set(l.ctx, "key", 1, ReturnRevision(&before)))
+		l.restartAll(0)
+		l.must(a.numbers.Set(l.ctx, "key", 1, IfAbsent(), ReturnRevision(&after)))
+		if after <= before {
+			l.T.Errorf("the revision went from %d to %d", before, after)
+		}
+	})
+}
+
+func TestPrimaryOnly_ReportsPossibleLossOnlyAfterACrash(t *testing.T) {
+	var tables [4]*Table[int]
+	var losses [6]atomic.Int64
+	declare := func(node *clusterkit.ClusterKit) {
+		options := Options{PrimaryOnly: true, OnPossibleLoss: func(partition int) { losses[partition].Add(1) }}
+		tables[nodeNumber(node.GetMyNodeID())] = New[int](node, "fast", options)
+	}
+	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
+		l.Stop(2)
+		l.Start(2)
+		l.awaitBalance()
+		for partition := range losses {
+			if losses[partition].Load() > 0 {
+				l.T.Errorf("planned moves reported a loss in partition %d", partition)
+			}
+		}
+		key := l.keyOn(3)
+		partition, _ := tables[3].Partition(key)
+		l.must(tables[3].Set(l.ctx, key, 1))
+		l.must(l.on(3).numbers.Set(l.ctx, key, 1)) // This write also commits the earlier one.
+		l.isolate(3)
+		short := l.timeout(50 * time.Millisecond)
+		l.must(tables[3].Set(short, key, 2))
+		if got, err := tables[3].Update(short, key, incrementNumber); got != 3 || err != nil {
+			l.T.Errorf("Update returned %d, %v; want 3", got, err)
+		}
+		l.wantError(l.on(3).numbers.Set(short, key, 2), ErrUnknown)
+		l.wantNumber(&apiTables{numbers: tables[1]}, key, 1)
+		if losses[partition].Load() == 0 {
+			l.T.Error("OnPossibleLoss was not called")
+		}
+		l.Net.Heal()
+		l.awaitBalance()
+		l.wantNumber(&apiTables{numbers: tables[3]}, key, 1)
+	})
+}
+
+// registerCall is the input of an operation on a number that starts at 0.
+type registerCall struct {
+	kind  int
+	value int
+}
+
+const (
+	registerGet = iota
+	registerSet
+	registerMethod
+	registerUpdate
+	registerKinds
+)
+
+var registerModel = porcupine.Model{
+	Init: func() any { return 0 },
+	// The output is nil if the outcome is unknown.
+	Step: func(state, input, output any) (bool, any) {
+		next, call := state.(int), input.(registerCall)
+		switch call.kind {
+		case registerSet:
+			next = call.value
+		case registerMethod, registerUpdate:
+			next++
+		}
+		return output == nil || output == next, next
+	},
+}
+
+func (a *apiTables) callRegister(ctx context.Context, key string, call registerCall) (int, error) {
+	switch call.kind {
+	case registerSet:
+		return call.value, a.numbers.Set(ctx, key, call.value)
+	case registerMethod:
+		return a.add(ctx, key, 1)
+	case registerUpdate:
+		return a.numbers.Update(ctx, key, incrementNumber)
+	}
+	value, err := a.numbers.Get(ctx, key)
+	if errors.Is(err, ErrNotFound) {
+		return 0, nil
+	}
+	return value, err
+}
+
+func TestTable_IsLinearizableUnderMixedFaults(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		var mu sync.Mutex
+		var histories [8][]porcupine.Operation
+		var clock atomic.Int64
+		dialed := l.dial()
+		ctx, stop := context.WithCancel(l.ctx)
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer stop()
+		for caller := range 8 {
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					a := dialed
+					if node := l.Running()[caller%4]; node != nil {
+						a = node.App
+					}
+					key := rand.N(len(histories))
+					call := registerCall{kind: rand.N(registerKinds), value: int(clock.Add(1)) << 16}
+					operation := porcupine.Operation{Input: call, Call: clock.Add(1), Return: 1 << 62}
+					callCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
+					result, err := a.callRegister(callCtx, fmt.Sprint(key), call)
+					cancel()
+					if err == nil {
+						operation.Output = result
+						operation.Return = clock.Add(1)
+					}
+					if err == nil || errors.Is(err, ErrUnknown) {
+						mu.Lock()
+						histories[key] = append(histories[key], operation)
+						mu.Unlock()
+					} else {
+						l.wantError(err, ErrUnavailable)
+					}
+					time.Sleep(rand.N(60 * time.Millisecond))
+				}
+			})
+		}
+		faults := []func(node int){
+			func(node int) { l.Crash(node); time.Sleep(time.Second); l.Start(node) },
+			func(node int) { l.Stop(node); l.Start(node) },
+			l.isolate,
+			l.cutClient,
+			func(node int) { l.Net.Cut(lab.IP(node), lab.IP(node%3+1)) },
+			func(node int) { l.Net.Reject(lab.IP(node)) },
+			func(node int) { l.disks[node].stuck.Store(true) },
+			// The cluster may refuse the split.
+			func(node int) { _ = l.kit(node).Admin().SplitPartitions(l.timeout(time.Second), 12) },
+		}
+		for _, fault := range rand.Perm(len(faults)) {
+			node := 1 + rand.N(3)
+			l.T.Logf("fault %d on node %d", fault, node)
+			faults[fault](node)
+			time.Sleep(1500 * time.Millisecond)
+			l.Net.Heal()
+			l.disks[node].stuck.Store(false)
+			time.Sleep(500 * time.Millisecond)
+		}
+		stop()
+		callers.Wait()
+		l.Healthy()
+		for key, history := range histories {
+			final, err := dialed.callRegister(l.ctx, fmt.Sprint(key), registerCall{})
+			l.must(err)
+			last := porcupine.Operation{Input: registerCall{}, Output: final, Call: clock.Add(1), Return: clock.Add(1)}
+			if len(history) < 20 || !porcupine.CheckOperations(registerModel, append(history, last)) {
+				l.T.Errorf("the history of key %d is too short or not linearizable: %v", key, history)
+			}
+		}
+	})
+}

@@ -1,0 +1,406 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+)
+
+func clientWithGrants(grants ...access.Grant) *access.Client {
+	policy := access.NewPolicy([]access.Role{{Name: "test", Grants: grants}}, access.Limits{}, access.Limits{})
+	c, err := policy.Client(access.Identity{Role: "test"})
+	if err != nil {
+		panic(err)
+	}
+	return c
+}
+
+func TestAuthorize_Requests(t *testing.T) {
+	t.Parallel()
+	c := clientWithGrants(
+		access.Grant{Table: "t", Prefix: "{a}/w", Write: true}, access.Grant{Table: "t", Prefix: "{b}"},
+	)
+	writable, readable := protocol.Key{Table: "t", Name: "{a}/w1"}, protocol.Key{Table: "t", Name: "{b}1"}
+	hidden := protocol.Key{Table: "t", Name: "{a}/x"}
+	onKeys := func(op protocol.Op, keys ...protocol.Key) protocol.Request {
+		return protocol.Request{Op: op, Keys: keys}
+	}
+	onRange := func(op protocol.Op, prefix, start string) protocol.Request {
+		return protocol.Request{Op: op, Range: protocol.Range{Table: "t", Prefix: prefix, Start: start}}
+	}
+	write := func(w protocol.Write) protocol.Request { return protocol.Request{Op: protocol.OpWrite, Write: w} }
+	remembered := []protocol.Call{{}, {IdempotencyKey: "once"}}
+	for name, tc := range map[string]struct {
+		request protocol.Request
+		allowed bool
+	}{
+		"get":                  {onKeys(protocol.OpGet, writable, readable), true},
+		"get one hidden key":   {onKeys(protocol.OpGet, readable, hidden), false},
+		"stale get":            {onKeys(protocol.OpGetStale, hidden), false},
+		"watch":                {onKeys(protocol.OpWatchKey, hidden), false},
+		"internal table":       {onKeys(protocol.OpGet, protocol.Key{Table: suspectTable("t"), Name: "{b}1"}), false},
+		"turn":                 {onKeys(protocol.OpGetForUpdate, writable), true},
+		"turn of a reader":     {onKeys(protocol.OpGetForUpdate, readable), false},
+		"turn of a tag":        {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{a}"}), true},
+		"turn of another tag":  {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{b}"}), false},
+		"method":               {onKeys(protocol.OpMethod, writable), true},
+		"method of a reader":   {onKeys(protocol.OpMethod, readable), false},
+		"describe":             {onKeys(protocol.OpDescribe, protocol.Key{Table: "t"}), true},
+		"describe other table": {onKeys(protocol.OpDescribe, protocol.Key{Table: "u"}), false},
+		"future operation":     {onKeys(200, readable), false},
+		"scan":                 {onRange(protocol.OpScan, "{b}", ""), true},
+		"wide scan":            {onRange(protocol.OpScan, "{", "{b}"), false},
+		"wide changes":         {onRange(protocol.OpChanges, "", ""), false},
+		"write":                {write(protocol.Write{Mutations: []protocol.Mutation{{Key: writable}}}), true},
+		"write of a reader":    {write(protocol.Write{Mutations: []protocol.Mutation{{Key: readable}}}), false},
+		"validate a read":      {write(protocol.Write{Scope: readable, Reads: []protocol.Read{{Key: readable}}}), true},
+		"probe by conflict":    {write(protocol.Write{Reads: []protocol.Read{{Key: hidden}}}), false},
+		"own record":           {write(protocol.Write{Scope: writable, Calls: remembered}), true},
+		"record of a reader":   {write(protocol.Write{Scope: readable, Calls: remembered}), false},
+		"record without scope": {write(protocol.Write{Calls: remembered}), false},
+		"end another turn":     {write(protocol.Write{Scope: hidden, Turn: 1}), false},
+	} {
+		if denial := authorize(c, &tc.request); (denial == "") != tc.allowed {
+			t.Errorf("%s: got the denial %q, want allowed: %t", name, denial, tc.allowed)
+		}
+	}
+}
+
+// Whatever the rest of a request is, one forbidden key in any field causes a denial.
+func TestAuthorize_DeniesAnyRequestWithAForbiddenKey(t *testing.T) {
+	t.Parallel()
+	c := clientWithGrants(access.Grant{Table: "t", Prefix: "a", Write: true})
+	allowedKey := rapid.Map(rapid.StringN(0, 3, -1), func(s string) protocol.Key {
+		return protocol.Key{Table: "t", Name: "a" + s}
+	})
+	forbiddenKey := rapid.SampledFrom([]protocol.Key{{Table: "t"}, {Table: "t", Name: "ba"}, {Table: "ta", Name: "a"}})
+	ops := []protocol.Op{
+		protocol.OpGet, protocol.OpGetStale, protocol.OpGetForUpdate, protocol.OpWrite, protocol.OpScan,
+		protocol.OpWatchKey, protocol.OpChanges, protocol.OpMethod,
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		request := protocol.Request{
+			Op: rapid.SampledFrom(ops).Draw(t, "op"), Range: protocol.Range{Table: "t", Prefix: "a"},
+		}
+		for _, key := range rapid.SliceOfN(allowedKey, 1, 3).Draw(t, "keys") {
+			request.Keys = append(request.Keys, key)
+			request.Write.Reads = append(request.Write.Reads, protocol.Read{Key: key})
+			request.Write.Mutations = append(request.Write.Mutations, protocol.Mutation{Key: key})
+		}
+		if denial := authorize(c, &request); denial != "" {
+			t.Fatal(denial)
+		}
+		i := rapid.IntRange(0, len(request.Keys)-1).Draw(t, "index")
+		fields := []*protocol.Key{&request.Keys[i], &request.Write.Reads[i].Key, &request.Write.Mutations[i].Key}
+		*fields[rapid.IntRange(0, 2).Draw(t, "field")] = forbiddenKey.Draw(t, "forbidden")
+		if authorize(c, &request) == "" {
+			t.Fatalf("allowed %+v", request)
+		}
+	})
+}
+
+func TestAdmitClient_MarksOnlyReadOnlyRoles(t *testing.T) {
+	t.Parallel()
+	for c, want := range map[*access.Client]bool{
+		nil: false,
+		clientWithGrants(access.Grant{Table: "t"}):                                        true,
+		clientWithGrants(access.Grant{Table: "t"}, access.Grant{Table: "u", Write: true}): false,
+	} {
+		in := &incoming{remote: &rpc.Request{}, client: c}
+		in.Request = protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: []protocol.Call{{Attempt: 1}}}}
+		if !in.admitClient() || in.ReadOnly != want {
+			t.Errorf("got ReadOnly: %t, want an admitted request with %t", in.ReadOnly, want)
+		}
+	}
+}
+
+func tokenOf(role string) string { return "the-token-of-the-role-" + role }
+
+// configureRoles defines roles for apiTables and webShop. The operator's token is that of "operator".
+func configureRoles(o *clusterkit.Options) {
+	o.AuthToken = tokenOf("operator")
+	o.Roles = []clusterkit.ClientRole{
+		{Name: "tenant", Grants: []clusterkit.Grant{
+			{Table: "numbers", Prefix: "{a}/own/", Write: true}, {Table: "numbers", Prefix: "{a}/shared/"},
+			{Table: "orders", Prefix: "{a}/own/", Write: true}, {Table: "orders", Prefix: "{a}/shared/"},
+		}},
+		{Name: "reader", Grants: []clusterkit.Grant{{Table: "*"}}},
+		{
+			Name: "small", Grants: []clusterkit.Grant{{Table: "*", Write: true}},
+			Limits: clusterkit.ClientLimits{Connections: 2, Watches: 2, Bytes: 16 << 20},
+		},
+	}
+	for i := range o.Roles {
+		o.Roles[i].Tokens = []string{tokenOf(o.Roles[i].Name)}
+	}
+}
+
+func (l *apiLab) dialAs(role string, options ...client.Option) *apiTables {
+	return l.dial(append(options, client.WithAuthToken(tokenOf(role)), client.WithInsecureToken())...)
+}
+
+// contextOf returns the context of a request that a node has authenticated as the role.
+func (l *apiLab) contextOf(node int, role string) (ctx context.Context) {
+	request, err := http.NewRequestWithContext(l.ctx, http.MethodGet, "/", nil)
+	l.must(err)
+	request.Header.Set("Authorization", "Bearer "+tokenOf(role))
+	capture := func(_ http.ResponseWriter, r *http.Request) { ctx = r.Context() }
+	l.kit(node).Authenticate(http.HandlerFunc(capture)).ServeHTTP(nil, request)
+	return ctx
+}
+
+func (a *apiTables) transact(ctx context.Context, f func(TxnTable[int]) error, options ...WriteOption) error {
+	run := func(txn *Txn) error { return f(a.numbers.In(txn)) }
+	return a.numbers.router.transact(ctx, "a", run, collectWriteOptions(options))
+}
+
+// checkTenant calls every operation on a key that the role "tenant" may write, may read, and may not see.
+func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
+	n := a.numbers
+	reads := map[string]func(key string) error{
+		"Get":         func(key string) error { return errorOfCall(n.Get(ctx, key)) },
+		"GetStale":    func(key string) error { return errorOfCall(n.GetStale(ctx, key, time.Hour)) },
+		"GetMany":     func(key string) error { return errorOfCall(n.GetMany(ctx, key)) },
+		"Scan":        func(key string) error { return firstScanError(n.Scan(ctx, key)) },
+		"Keys":        func(key string) error { return firstScanError(n.Keys(ctx, key)) },
+		"Watch":       func(key string) error { return firstScanError(n.Watch(ctx, key)) },
+		"WatchPrefix": func(key string) error { return firstScanError(n.WatchPrefix(ctx, key)) },
+		"Transact Get": func(key string) error {
+			return a.transact(ctx, func(t TxnTable[int]) error { return errorOfCall(t.Get(key)) })
+		},
+		"Transact Scan": func(key string) error {
+			return a.transact(ctx, func(t TxnTable[int]) error { return firstScanError(t.Scan(key)) })
+		},
+	}
+	writes := map[string]func(key string) error{
+		"Set":          func(key string) error { return n.Set(ctx, key, 2, WithIdempotencyKey("set")) },
+		"Delete":       func(key string) error { return n.Delete(ctx, key) },
+		"SetMany":      func(key string) error { return n.SetMany(ctx, map[string]int{key: 2}) },
+		"DeletePrefix": func(key string) error { return errorOfCall(n.DeletePrefix(ctx, key)) },
+		"Update":       func(key string) error { return errorOfCall(n.Update(ctx, key, incrementNumber)) },
+		"Method":       func(key string) error { return errorOfCall(a.add(ctx, key, 1, WithIdempotencyKey("add"))) },
+		"Transact Set": func(key string) error {
+			return a.transact(ctx, func(t TxnTable[int]) error { return t.Set(key, 2) })
+		},
+	}
+	const own, shared, hidden = "{a}/own/1", "{a}/shared/1", "{a}/hidden/1"
+	for kind, calls := range map[string]map[string]func(string) error{"read": reads, "write": writes} {
+		for name, call := range calls {
+			l.must(l.on(1).numbers.SetMany(l.ctx, map[string]int{own: 1, shared: 1, hidden: 1}))
+			for key, allowed := range map[string]bool{own: true, shared: kind == "read", hidden: false} {
+				err := call(key)
+				denied := errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnavailable)
+				if (allowed && err != nil) || (!allowed && !denied) {
+					l.T.Errorf("%s of %s: got %v, want allowed: %t", name, key, err, allowed)
+				}
+			}
+			l.wantNumber(l.on(1), shared, 1)
+			l.wantNumber(l.on(1), hidden, 1)
+		}
+	}
+	l.wantError(firstScanError(n.Scan(ctx, "")), ErrDenied)
+	l.wantError(firstScanError(n.WatchPrefix(ctx, "{a}/")), ErrDenied)
+	l.wantError(n.Delete(ctx, hidden, IfRevision(1)), ErrDenied)
+	l.wantError(errorOfCall(a.texts.Get(ctx, own)), ErrDenied)
+	for key, err := range n.Keys(ctx, "{a}/shared/", After("{a}/")) {
+		if key != shared || err != nil {
+			l.T.Errorf("a scan that starts before its prefix returned %q, %v", key, err)
+		}
+	}
+
+	// The role neither finds nor suppresses the transactions of others, and its own take effect once.
+	increment := func(t TxnTable[int]) error {
+		number, err := t.Get(own)
+		return errors.Join(err, t.Set(own, number+1))
+	}
+	l.must(n.Set(ctx, own, 0))
+	for range 2 {
+		l.must(a.transact(ctx, increment, WithIdempotencyKey("once")))
+		l.must(l.on(1).transact(l.ctx, increment, WithIdempotencyKey("once")))
+	}
+	l.wantNumber(l.on(1), own, 2)
+}
+
+func TestRoles_CoverEveryOperation(t *testing.T) {
+	t.Parallel()
+	config := apiConfig{adjust: configureRoles}
+	t.Run("dialed", func(t *testing.T) {
+		runAPI(t, config, func(l *apiLab) {
+			tenant := l.dialAs("tenant")
+			l.checkTenant(l.ctx, tenant)
+			describe := protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}}
+			list, err := tenant.numbers.send(l.ctx, "", &describe)
+			if err != nil || len(list.Records) != 1 {
+				l.T.Errorf("the role sees the tables %v, %v; want only numbers", list.Records, err)
+			}
+			l.must(l.dialAs("operator").texts.Set(l.ctx, "any", "text"))
+			l.wantError(l.dial().texts.Set(l.ctx, "any", "text"), ErrDenied)
+		})
+	})
+	t.Run("context", func(t *testing.T) {
+		runAPI(t, config, func(l *apiLab) {
+			ctx := l.contextOf(2, "tenant")
+			l.checkTenant(ctx, l.on(2))
+			l.wantError(errorOfCall(l.on(2).numbers.CountLocal(ctx)), ErrDenied)
+			_, _, err := l.on(2).numbers.store.Export(ctx, "")
+			l.wantError(err, ErrDenied)
+			for cursor, reader := "", l.contextOf(2, "reader"); ; {
+				var chunk []byte
+				chunk, cursor, err = l.on(2).numbers.store.Export(reader, cursor)
+				l.must(err)
+				if strings.Contains(string(chunk), `"key"`) {
+					l.wantError(l.on(2).numbers.store.Import(reader, chunk), ErrDenied)
+				}
+				if cursor == "" {
+					break
+				}
+			}
+		})
+	})
+}
+
+func TestRoles_ReadOnlyTransactionSurvivesConflicts(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles}, func(l *apiLab) {
+		attempts := 0
+		l.must(l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
+			_, _ = t.Get("{a}1")
+			if attempts++; attempts <= conflictsBeforeTurn {
+				l.must(l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
+			}
+			_, _ = t.Get("{a}2")
+			return nil
+		}))
+		if attempts != conflictsBeforeTurn+1 {
+			l.T.Errorf("got %d attempts, want %d", attempts, conflictsBeforeTurn+1)
+		}
+	})
+}
+
+func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles}, func(l *apiLab) {
+		key := l.keyOn(1)
+		first, second := l.dialAs("small"), l.dialAs("small")
+		account := access.FromContext(l.contextOf(1, "small"))
+		l.must(first.numbers.Set(l.ctx, key, 1))
+		l.must(second.blobs.Set(l.ctx, key, make([]byte, 1<<20)))
+		l.wantError(l.dialAs("small").numbers.Set(l.timeout(time.Second), key, 1),
+			ErrUnavailable, client.ErrTooManyConnections)
+
+		var watches sync.WaitGroup
+		var refusals atomic.Int64
+		ctx, cancel := context.WithCancel(l.ctx)
+		for _, a := range []*apiTables{first, second, first} {
+			watches.Go(func() {
+				for _, err := range a.numbers.Watch(ctx, key) {
+					if errors.Is(err, ErrTooManyWatches) {
+						refusals.Add(1)
+						return
+					}
+				}
+			})
+			time.Sleep(time.Second)
+		}
+		time.Sleep(10 * time.Second)
+		if got := refusals.Load(); got != 1 {
+			l.T.Errorf("%d of 3 watches were refused, want 1", got)
+		}
+		l.must(firstScanError(l.dialAs("reader").numbers.Watch(l.ctx, key)))
+		cancel()
+		watches.Wait()
+
+		const held = 16<<20 - 64<<10 // Other connections hold this much.
+		account.Charge(access.Bytes, held)
+		l.wantError(first.blobs.Set(l.timeout(time.Second), key, make([]byte, 1<<20)), ErrUnavailable, ErrTooManyBytes)
+		l.wantError(errorOfCall(first.blobs.Get(l.timeout(time.Second), key)), ErrUnavailable, ErrTooManyBytes)
+		l.wantNumber(first, key, 1)
+		account.Release(access.Bytes, held)
+		l.must(errorOfCall(first.blobs.Get(l.ctx, key)))
+
+		l.must(errors.Join(first.numbers.router.Close(), second.numbers.router.Close()))
+		l.Await(time.Minute, "the client holds nothing", func() bool {
+			return account.Used(access.Connections) == 0 && account.Used(access.Watches) == 0 &&
+				account.Used(access.Bytes) == 0
+		})
+	})
+}
+
+func TestRoles_CoverHTTP(t *testing.T) {
+	var small *access.Client
+	declare := func(node *clusterkit.ClusterKit) webShop {
+		shop := declareWebShop(node)
+		tables := shop.ServeMux
+		shop.ServeMux = http.NewServeMux()
+		shop.Handle("/", node.Authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if c := access.FromContext(r.Context()); c.Identity().Role == "small" {
+				small = c
+			}
+			tables.ServeHTTP(w, r)
+		})))
+		shop.HandleFunc("/tables/", func(w http.ResponseWriter, r *http.Request) {
+			r.Host = "localhost"
+			node.Handler().ServeHTTP(w, r)
+		})
+		return shop
+	}
+	lab.RunWith(t, 1, true, configureRoles, declare, func(l *lab.Lab[webShop]) {
+		t, shop := l.T, l.Running()[1].App
+		as := func(role string) string { return "Authorization: Bearer " + tokenOf(role) }
+		shop.expect(t, 401, "token", "GET /orders/{a}/own/1", "")
+		shop.expect(t, 204, "", "PUT /orders/{a}/own/1", `"placed"`, as("tenant"))
+		shop.expect(t, 204, "", "PUT /orders/{a}/shared/1", `"placed"`, as("operator"))
+		shop.expect(t, 200, "placed", "GET /orders/?prefix={a}/shared/", "", as("tenant"))
+		for _, line := range []string{
+			"GET /orders/hidden", "PUT /orders/{a}/shared/1", "DELETE /orders/{a}/shared/1", "GET /orders/",
+			"GET /orders/?watch=true", "GET /orders/hidden?watch=true", "DELETE /orders/?prefix={a}/shared/",
+			"GET /carts/{a}/own/1",
+		} {
+			shop.expect(t, 403, `"denied"`, line, `"changed"`, as("tenant"))
+		}
+		// The node's own API serves the CLI and the dashboard.
+		shop.expect(t, 401, "token", "GET /tables/orders/keys?key={a}/own/1", "")
+		shop.expect(t, 204, "", "PUT /tables/orders/keys?key={a}/own/2", `"placed"`, as("tenant"))
+		shop.expect(t, 200, "placed", "GET /tables/orders/keys?prefix={a}/own/", "", as("tenant"))
+		for _, line := range []string{
+			"GET /tables/orders/keys?key=hidden&entry=true", "PUT /tables/orders/keys?key={a}/shared/1",
+			"GET /tables/orders/keys", "GET /tables/orders/keys?watch=true", "DELETE /tables/orders/keys?all=true",
+			"GET /tables/carts/keys?key=a", "GET /tables/nothing/keys?key=a",
+		} {
+			shop.expect(t, 403, `"denied"`, line, `"changed"`, as("tenant"))
+		}
+
+		const transaction = `{"tag":"a","conditions":[{"table":"orders","key":"{a}/%s/1","exists":true}],` +
+			`"writes":[{"table":"orders","key":"{a}/%s/1","value":"paid"}]}`
+		shop.expect(t, 200, "", "POST /transactions", fmt.Sprintf(transaction, "shared", "own"), as("tenant"))
+		shop.expect(t, 403, "", "POST /transactions", fmt.Sprintf(transaction, "hidden", "own"), as("tenant"))
+		shop.expect(t, 403, "", "POST /transactions", fmt.Sprintf(transaction, "own", "shared"), as("tenant"))
+		shop.expect(t, 200, "placed", "GET /orders/{a}/shared/1", "", as("reader"))
+
+		shop.expect(t, 200, "too many watches", "GET /orders/?watch=true", "", as("small"))
+		small.Charge(access.Bytes, 16<<20)
+		for _, line := range []string{"GET /orders/{a}/own/1", "GET /orders/", "PUT /orders/b", "POST /transactions"} {
+			shop.expect(t, 429, "too many bytes", line, `"changed"`, as("small"))
+		}
+		shop.expect(t, 200, "event: failure\ndata: {\"code\":\"overloaded\"", "GET /orders/{a}/own/1?watch=true", "",
+			as("small"))
+		small.Release(access.Bytes, 16<<20)
+		shop.expect(t, 200, "paid", "GET /orders/", "", as("small"))
+		if bytes, watches := small.Used(access.Bytes), small.Used(access.Watches); bytes != 0 || watches != 0 {
+			t.Errorf("the client still holds %d bytes and %d watches", bytes, watches)
+		}
+	})
+}

@@ -1,0 +1,402 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+const (
+	// backupFormat is the version of backupChunk.
+	backupFormat = 1
+	// A chunk gets no further page once it has chunkBytes, counting chunkEntryOverhead for each entry.
+	chunkBytes         = 512 << 10
+	chunkEntryOverhead = 64
+	// chunkTimeout limits the export or import of one chunk.
+	chunkTimeout = 30 * time.Second
+	// revisionStep is the unit of the revision offset. It is large, so that few chunks have to raise it.
+	revisionStep = 1 << 40
+	// maxRestoredRevision leaves room for the revisions that follow a restore.
+	maxRestoredRevision = 1 << 63
+)
+
+var _ clusterkit.BackupStore = (*store)(nil)
+
+// valueFormat is the part of a table's codec that a restore needs.
+type valueFormat interface {
+	Name() string
+	Compatible(schema []byte) error
+	FromLegacy(stored []byte) ([]byte, error)
+}
+
+// backupChunk holds some entries of one table. Durations are in nanoseconds.
+type backupChunk struct {
+	Format int    `json:"format"`
+	Table  string `json:"table"`
+	Schema []byte `json:"schema"`
+	// Revision and Clock are the highest that the chunk's partitions had issued, for any key of any table.
+	Revision uint64        `json:"revision"`
+	Clock    time.Duration `json:"clock"`
+	Entries  []backupEntry `json:"entries"`
+}
+
+type backupEntry struct {
+	// Key is not a string, because JSON would change a key that is not UTF-8.
+	Key       []byte        `json:"key"`
+	Value     []byte        `json:"value"`
+	TTL       time.Duration `json:"ttl,omitempty"`
+	Remaining time.Duration `json:"remaining,omitempty"`
+}
+
+// legacyChunk is a chunk of the first table engine. Durations are in milliseconds.
+type legacyChunk struct {
+	Seq   uint64 `json:"seq"`
+	Clock uint64 `json:"clock"`
+	Keys  []struct {
+		Table string `json:"table"`
+		// Bytes replaces a Key that is not UTF-8.
+		Key     string `json:"key"`
+		Bytes   []byte `json:"bytes"`
+		Value   []byte `json:"value"`
+		Maps    []byte `json:"maps"`
+		Expires uint64 `json:"expires"`
+	} `json:"keys"`
+}
+
+var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)
+
+// Export implements clusterkit.BackupStore. Each key has a value that it held during the export.
+// The error is ErrInvalid if a primary declares a table that this node does not.
+func (s *store) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
+	if !s.running.Load() {
+		return nil, "", errNotStarted
+	}
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	walk, err := s.parseExportCursor(cursor)
+	if err != nil {
+		return nil, "", err
+	}
+	chunk := backupChunk{Format: backupFormat, Table: walk.Table}
+	if walk.Table != "" {
+		if err := s.fillChunk(ctx, &chunk, &walk); err != nil {
+			return nil, "", fmt.Errorf("export table %q: %w", walk.Table, err)
+		}
+	}
+	// This node's declarations have selected the first table, or select the next one.
+	if cursor == "" || walk.done() {
+		if err := s.checkDeclaresAllTables(ctx); err != nil {
+			return nil, "", fmt.Errorf("list the tables of the cluster: %w", err)
+		}
+	}
+	if walk.done() {
+		walk = tableWalk{Table: s.tableAfter(walk.Table)}
+	}
+	if walk.Table != "" {
+		encoded, _ := json.Marshal(walk) // The type always has a JSON form.
+		next = base64.RawURLEncoding.EncodeToString(encoded)
+	}
+	data, err = json.Marshal(chunk)
+	return data, next, err
+}
+
+// checkDeclaresAllTables returns an error if a primary declares a table that this node does not.
+func (s *store) checkDeclaresAllTables(ctx context.Context) error {
+	responses, err := s.askPrimaries(ctx, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}})
+	if err != nil {
+		return err
+	}
+	for _, response := range responses {
+		for _, table := range response.Records {
+			if _, err := s.backupTable(table.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *store) parseExportCursor(cursor string) (walk tableWalk, err error) {
+	if cursor == "" {
+		return tableWalk{Table: s.tableAfter("")}, nil
+	}
+	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil || json.Unmarshal(encoded, &walk) != nil || walk.done() {
+		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", ErrInvalid)
+	}
+	_, err = s.backupTable(walk.Table)
+	return walk, err
+}
+
+// tableAfter returns the application's next table in the order of names, or "".
+func (s *store) tableAfter(previous string) (next string) {
+	for name, table := range s.tables {
+		if table.format != nil && name > previous && (next == "" || name < next) {
+			next = name
+		}
+	}
+	return next
+}
+
+// backupTable returns the declaration of one of the application's tables.
+func (s *store) backupTable(name string) (*declaration, error) {
+	table := s.tables[name]
+	if table == nil || table.format == nil {
+		return nil, fmt.Errorf("%w: node %s does not declare the table %q: declare it on all nodes with New",
+			ErrInvalid, s.nodeID, name)
+	}
+	return table, nil
+}
+
+func (s *store) fillChunk(ctx context.Context, chunk *backupChunk, walk *tableWalk) error {
+	chunk.Schema = s.tables[walk.Table].schema
+	for size := 0; size < chunkBytes && !walk.done(); {
+		page, err := walk.nextPage(ctx, s.router)
+		if err != nil {
+			return err
+		}
+		chunk.Revision = max(chunk.Revision, page.Revision)
+		chunk.Clock = max(chunk.Clock, page.Clock)
+		for _, record := range page.Records {
+			entry := backupEntry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL}
+			if record.TTL > 0 {
+				entry.Remaining = max(record.Remaining, 1) // Zero would restart the TTL.
+			}
+			chunk.Entries = append(chunk.Entries, entry)
+			size += chunkEntryOverhead + len(entry.Key) + len(entry.Value)
+		}
+	}
+	return nil
+}
+
+// restoration is the content of a chunk in either format.
+type restoration struct {
+	// floor has the highest revision and clock of the source.
+	floor     engine.Offsets
+	mutations map[string][]protocol.Mutation // by table
+}
+
+// Import implements clusterkit.BackupStore. It checks the whole chunk before it writes anything.
+// It also accepts {"legacy": chunk} for a chunk of the first table engine, and {"check": data}, which
+// only checks data.
+func (s *store) Import(ctx context.Context, data json.RawMessage) error {
+	if !s.running.Load() {
+		return errNotStarted
+	}
+	var request struct {
+		Check json.RawMessage `json:"check"`
+	}
+	if err := decodeChunk(data, &request); err != nil {
+		return err
+	}
+	if request.Check != nil {
+		_, err := s.parseChunk(request.Check)
+		return err
+	}
+	content, err := s.parseChunk(data)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	if err := s.raiseOffsets(ctx, content.floor); err != nil {
+		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
+	}
+	for table, mutations := range content.mutations {
+		run := newBatchRun(s.router)
+		run.writeMutations(ctx, mutations)
+		if err := run.err(); err != nil {
+			return fmt.Errorf("restore table %q: %w", table, err)
+		}
+	}
+	return nil
+}
+
+func decodeChunk(data []byte, into any) error {
+	if err := json.Unmarshal(data, into); err != nil {
+		return fmt.Errorf("%w: the chunk is not from a backup of tables: %w", ErrInvalid, err)
+	}
+	return nil
+}
+
+func (s *store) parseChunk(data []byte) (*restoration, error) {
+	var envelope struct {
+		Format int          `json:"format"`
+		Legacy *legacyChunk `json:"legacy"`
+	}
+	err := decodeChunk(data, &envelope)
+	content := &restoration{mutations: make(map[string][]protocol.Mutation)}
+	switch {
+	case err != nil:
+	case envelope.Legacy != nil:
+		err = s.addLegacyChunk(content, envelope.Legacy)
+	case envelope.Format == backupFormat:
+		err = s.addChunk(content, data)
+	default:
+		err = fmt.Errorf("%w: the chunk has format version %d, not %d: restore it with the build that wrote it",
+			ErrInvalid, envelope.Format, backupFormat)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return content, content.validate()
+}
+
+func (s *store) addChunk(content *restoration, data []byte) error {
+	var chunk backupChunk
+	if err := decodeChunk(data, &chunk); err != nil {
+		return err
+	}
+	content.floor = engine.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}
+	if len(chunk.Entries) == 0 {
+		return nil // The program need not declare an empty table.
+	}
+	table, err := s.backupTable(chunk.Table)
+	if err != nil {
+		return err
+	}
+	if err := table.format.Compatible(chunk.Schema); err != nil {
+		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w", ErrInvalid, chunk.Table, err)
+	}
+	for _, entry := range chunk.Entries {
+		content.add(chunk.Table, entry)
+	}
+	return nil
+}
+
+func (s *store) addLegacyChunk(content *restoration, chunk *legacyChunk) error {
+	content.floor = engine.Offsets{Revision: chunk.Seq, Clock: fromMilliseconds(chunk.Clock)}
+	for _, old := range chunk.Keys {
+		key := old.Key + string(old.Bytes)
+		if len(old.Maps) > 0 {
+			return fmt.Errorf("%w: key %q of table %q has a replica.Map, which no longer exists: "+
+				"move its elements to keys of their own with the old program", ErrInvalid, key, old.Table)
+		}
+		table, err := s.backupTable(old.Table)
+		if err != nil {
+			return err
+		}
+		if len(old.Value) == 0 {
+			continue // The key was deleted during the backup.
+		}
+		entry := backupEntry{Key: []byte(key), Remaining: fromMilliseconds(old.Expires)}
+		if entry.Remaining > 0 {
+			entry.TTL = max(table.options.TTL, entry.Remaining) // The backup lacks the setting.
+		}
+		if entry.Value, err = table.format.FromLegacy(old.Value); err != nil {
+			return fmt.Errorf("%w: key %q of table %q: %w", ErrInvalid, key, old.Table, err)
+		}
+		content.add(old.Table, entry)
+	}
+	return nil
+}
+
+// fromMilliseconds converts a legacy duration, and limits it to protocol.MaxTTL.
+func fromMilliseconds(ms uint64) time.Duration {
+	return time.Duration(min(ms, uint64(protocol.MaxTTL/time.Millisecond))) * time.Millisecond //#nosec G115 -- limited
+}
+
+func (c *restoration) add(table string, entry backupEntry) {
+	c.mutations[table] = append(c.mutations[table], protocol.Mutation{
+		Key:   protocol.Key{Table: table, Name: string(entry.Key)},
+		Value: entry.Value, TTL: cmp.Or(entry.TTL, protocol.NoTTL), Remaining: entry.Remaining,
+	})
+}
+
+// validate returns an error if a primary would refuse one of the mutations.
+func (c *restoration) validate() error {
+	if c.floor.Revision > maxRestoredRevision || c.floor.Clock > protocol.MaxTTL {
+		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy", ErrInvalid)
+	}
+	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: make([]protocol.Call, 1)}}
+	for table, mutations := range c.mutations {
+		seen := make(map[string]bool, len(mutations))
+		for one := range slices.Chunk(mutations, 1) {
+			key := one[0].Key.Name
+			request.Write.Mutations = one
+			if err := request.Validate(); err != nil {
+				return fmt.Errorf("%w: key %.100q of table %q: %s", ErrInvalid, key, table, err.Message)
+			}
+			if seen[key] || (one[0].Remaining > 0 && one[0].TTL == protocol.NoTTL) {
+				return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy", ErrInvalid, key, table)
+			}
+			seen[key] = true
+		}
+	}
+	return nil
+}
+
+// raiseOffsets makes all partitions issue revisions and clocks above floor. The offsets apply to all
+// partitions, because a key may have been in any partition of the source.
+func (s *store) raiseOffsets(ctx context.Context, floor engine.Offsets) error {
+	for {
+		t := s.node.Snapshot()
+		current := engine.OffsetsOf(t)
+		raised := current
+		if current.Revision < floor.Revision {
+			raised.Revision = (floor.Revision/revisionStep + 1) * revisionStep
+		}
+		if current.Clock < floor.Clock {
+			raised.Clock = floor.Clock.Truncate(time.Second) + time.Second
+		}
+		if raised == current {
+			return s.waitForPrimaries(ctx)
+		}
+		var version uint64
+		if datum := t.Datum(engine.OffsetsKey); datum != nil {
+			version = datum.Version
+		}
+		value, _ := json.Marshal(raised) // The type always has a JSON form.
+		err := s.node.CompareAndSetCustomData(ctx, engine.OffsetsKey, version, value)
+		if err != nil && !errors.Is(err, clusterkit.ErrConflict) {
+			return err
+		}
+		if err := s.node.WaitVersion(ctx, t.Version+1); err != nil {
+			return err
+		}
+	}
+}
+
+// waitForPrimaries returns when every primary has applied the topology that this node has.
+func (s *store) waitForPrimaries(ctx context.Context) error {
+	_, err := s.askPrimaries(ctx, &protocol.Request{Op: protocol.OpGet})
+	return err
+}
+
+// askPrimaries sends a request to each node that is a primary, and returns the responses.
+func (s *store) askPrimaries(ctx context.Context, request *protocol.Request) ([]protocol.Response, error) {
+	routes, err := s.router.routes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var responses []protocol.Response
+	asked := make(map[string]bool)
+	for partition := range routes.partitionCount() {
+		node, _ := routes.primary(partition)
+		if asked[node] {
+			continue
+		}
+		asked[node] = true
+		var response protocol.Response
+		target := shard{partition: partition, count: routes.partitionCount()}
+		err := s.router.sendToShard(ctx, target, request, &response)
+		if errors.Is(err, errSplit) {
+			return s.askPrimaries(ctx, request)
+		}
+		if err := cmp.Or(err, responseError(&response)); err != nil {
+			return nil, err
+		}
+		responses = append(responses, response)
+	}
+	return responses, nil
+}

@@ -1,0 +1,225 @@
+package replica
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+)
+
+func declareNotes(node *clusterkit.ClusterKit) *Table[string] {
+	New[int](node, "empty", Options{})
+	return New[string](node, "notes", Options{TTL: 24 * time.Hour})
+}
+
+// touchNote rewrites a key, and returns the clock of its partition.
+func touchNote(t *testing.T, notes *Table[string], key string) (clock time.Duration) {
+	t.Helper()
+	_, err := notes.Update(t.Context(), key, func(_ *string, tx *Tx) error { clock = tx.Clock; return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return clock
+}
+
+func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
+	want := map[string]string{"": "empty key", "\xff\x00": "binary key", "empty value": ""}
+	for i := range 120 {
+		want[fmt.Sprint(i)] = strings.Repeat("v", 100<<10) + fmt.Sprint(i)
+	}
+	var chunks []json.RawMessage
+	var deletedRevision uint64
+	var sourceClock time.Duration
+	lab.Run(t, 4, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+		t, ctx := l.T, l.T.Context()
+		notes := l.Running()[1].App
+		if err := notes.SetMany(ctx, want); err != nil {
+			t.Fatal(err)
+		}
+		setOrFail(t, notes, "lease", "x", WithTTL(time.Hour))
+		time.Sleep(5 * time.Minute) // A failover may extend the TTL by up to a minute.
+		for cursor := ""; cursor != "" || len(chunks) == 0; {
+			switch len(chunks) {
+			case 2:
+				l.Crash(4)
+			case 3:
+				l.Start(4)
+				for _, count := range []int{12, 24} {
+					l.Healthy()
+					if err := l.Running()[1].Kit.Admin().SplitPartitions(ctx, count); err != nil {
+						t.Fatal(err)
+					}
+				}
+				sourceClock = touchNote(t, notes, "deleted")
+				setOrFail(t, notes, "deleted", "x")
+				entry, err := notes.GetEntry(ctx, "deleted")
+				if err := errors.Join(err, notes.Delete(ctx, "deleted")); err != nil {
+					t.Fatal(err)
+				}
+				deletedRevision = entry.Revision
+			}
+			chunk, next, err := l.Running()[1+len(chunks)%3].App.store.Export(ctx, cursor)
+			if err != nil {
+				t.Fatal(err)
+			}
+			chunks = append(chunks, chunk)
+			cursor = next
+		}
+	})
+	entries := 0
+	for _, data := range chunks {
+		var chunk backupChunk
+		if err := json.Unmarshal(data, &chunk); err != nil {
+			t.Fatal(err)
+		}
+		entries += len(chunk.Entries)
+	}
+	if entries != len(want)+1 || deletedRevision == 0 {
+		t.Fatalf("%d chunks have %d entries, want %d", len(chunks), entries, len(want)+1)
+	}
+
+	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+		t, ctx := l.T, l.T.Context()
+		notes := l.Running()[1].App
+		for _, chunk := range append(chunks, chunks...) {
+			if err := notes.store.Import(ctx, chunk); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for key, value := range want {
+			if got, err := notes.Get(ctx, key); got != value || err != nil {
+				t.Errorf("Get(%q) = %.20q, %v", key, got, err)
+			}
+		}
+		lease, err := notes.GetEntry(ctx, "lease")
+		if err != nil || lease.TTL > 58*time.Minute || lease.TTL < 50*time.Minute {
+			t.Errorf("got %+v, %v; want at most 58 minutes left", lease, err)
+		}
+		if _, err := notes.Update(ctx, "lease", func(v *string, _ *Tx) error { *v = "y"; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if lease, err := notes.GetEntry(ctx, "lease"); err != nil || lease.TTL.Round(time.Minute) != time.Hour {
+			t.Errorf("after an update: %+v, %v; want the TTL setting of one hour", lease, err)
+		}
+		if clock := touchNote(t, notes, "deleted"); clock < sourceClock {
+			t.Errorf("the clock is %v, and was %v in the source", clock, sourceClock)
+		}
+		setOrFail(t, notes, "deleted", "x")
+		if entry, err := notes.GetEntry(ctx, "deleted"); err != nil || entry.Revision <= deletedRevision {
+			t.Errorf("got %+v, %v; want a revision above %d", entry, err, deletedRevision)
+		}
+	})
+}
+
+func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
+	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+		t, node := l.T, l.Running()[1]
+		changed := func(change func(*backupChunk)) string {
+			chunk := backupChunk{
+				Format: backupFormat, Table: "notes", Schema: node.App.schema, Revision: 1 << 50,
+				Entries: []backupEntry{{Key: []byte("k")}, {Key: []byte("other")}},
+			}
+			change(&chunk)
+			data, _ := json.Marshal(chunk)
+			return string(data)
+		}
+		const legacy = `{"legacy":{"seq":9,"keys":[{"table":"notes","key":"k","value":"YXg="},%s]}}`
+		for want, chunk := range map[string]string{
+			"format version 2":   changed(func(c *backupChunk) { c.Format = 2 }),
+			`table "unknown"`:    changed(func(c *backupChunk) { c.Table = "unknown" }),
+			"another type":       changed(func(c *backupChunk) { c.Schema = node.App.store.tables["empty"].schema }),
+			"out of range":       changed(func(c *backupChunk) { c.Revision = 1<<64 - 1 }),
+			"length of the key":  changed(func(c *backupChunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
+			"malformed":          changed(func(c *backupChunk) { c.Entries[1].Key = []byte("k") }),
+			"not from a backup":  `[]`,
+			"replica.Map, which": fmt.Sprintf(legacy, `{"table":"notes","key":"m","maps":"AQ=="}`),
+			`key "number"`:       fmt.Sprintf(legacy, `{"table":"notes","key":"number","value":"AQ=="}`),
+		} {
+			err := node.App.store.Import(t.Context(), []byte(chunk))
+			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want ErrInvalid with %q", err, want)
+			}
+		}
+		for _, chunk := range []string{`{"legacy":{"keys":null}}`, `{"check":` + changed(func(*backupChunk) {}) + `}`} {
+			if err := node.App.store.Import(t.Context(), []byte(chunk)); err != nil {
+				t.Errorf("%s: %v", chunk, err)
+			}
+		}
+		_, err := node.App.Get(t.Context(), "k")
+		if !errors.Is(err, ErrNotFound) || len(node.Kit.ListCustomDataKeys()) > 0 {
+			t.Errorf("Get returns %v, and the metadata has %q; want nothing", err, node.Kit.ListCustomDataKeys())
+		}
+	})
+}
+
+func TestStart_RefusesDataDirOfFirstEngine(t *testing.T) {
+	tables := []string{"stores/replica", "replica/log/segment"}
+	log := []string{"stores/log-events", "log-events/log/segment"}
+	for name, files := range map[string][]string{"tables": tables, "log": log, "both": append(log, tables...)} {
+		t.Run(name, func(t *testing.T) {
+			lab.Run(t, 1, false, declareNotes, func(l *lab.Lab[*Table[string]]) {
+				t, dir := l.T, l.Dir(1)
+				l.Stop(1)
+				err := errors.Join(os.RemoveAll(filepath.Join(dir, "replica")),
+					os.RemoveAll(filepath.Join(dir, "stores")))
+				for _, file := range files {
+					path := filepath.Join(dir, file)
+					err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700),
+						os.WriteFile(path, []byte("old"), 0o600))
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				before := readTree(t, dir)
+				if err := l.Try(1); err == nil || !strings.Contains(err.Error(), "clusterkit restore --legacy") {
+					t.Errorf("Start: %v; want the advice to migrate by backup", err)
+				}
+				if !maps.Equal(before, readTree(t, dir)) {
+					t.Error("Start has changed the DataDir")
+				}
+			})
+		})
+	}
+}
+
+// readTree returns the content of each file below dir, and "" for each directory.
+func readTree(t *testing.T, dir string) map[string]string {
+	tree := make(map[string]string)
+	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+		var content []byte
+		if err == nil && !entry.IsDir() {
+			content, err = os.ReadFile(filepath.Join(dir, path))
+		}
+		tree[path] = string(content)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tree
+}
+
+func TestExport_FailsIfItsNodeLacksATable(t *testing.T) {
+	declare := func(node *clusterkit.ClusterKit) {
+		if node.GetMyNodeID() != "node-1" {
+			New[int](node, "recent", Options{})
+		}
+	}
+	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
+		_, cursor, err := l.on(1).numbers.store.Export(l.ctx, "")
+		for cursor != "" {
+			_, cursor, err = l.on(1).numbers.store.Export(l.ctx, cursor)
+		}
+		l.wantError(err, ErrInvalid)
+		l.wantText(err, `"recent"`)
+	})
+}

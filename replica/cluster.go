@@ -1,0 +1,189 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// requestProtocol is the name of the stream protocol that carries requests, from both nodes and clients.
+const requestProtocol = access.TableProtocol
+
+// cluster is the router's access to a cluster. A node and a client provide it.
+type cluster interface {
+	// routes returns the latest routes, or nil if there are none yet.
+	routes() routes
+	// waitVersion blocks until there are routes with at least the given version. It may fail earlier.
+	waitVersion(ctx context.Context, version uint64) error
+	// refresh signals that the routes may be stale. It does not block.
+	refresh()
+	// dial opens a stream for requests.
+	dial(ctx context.Context, node string) (net.Conn, error)
+	// diagnose returns a problem of the whole cluster that explains a failed call, or nil.
+	diagnose() error
+}
+
+// routes is one version of the topology. It is immutable.
+type routes interface {
+	clusterID() string
+	version() uint64
+	partitionCount() int
+	// locate returns the partition of a table key.
+	locate(name string) int
+	// primary returns a partition's primary, or "", and its epoch.
+	primary(partition int) (node string, epoch uint64)
+	// inSync returns the active nodes with an in-sync replica of a partition, including the primary.
+	inSync(partition int) []string
+	// address returns the address at which the router reaches a node, or false if the node is not active.
+	address(node string) (address string, active bool)
+}
+
+// nodeCluster is the cluster as one of its nodes sees it.
+type nodeCluster struct{ node *clusterkit.ClusterKit }
+
+func (c nodeCluster) routes() routes {
+	if t := c.node.Snapshot(); t.Bootstrapped() {
+		return (*topologyRoutes)(t)
+	}
+	return nil
+}
+
+func (c nodeCluster) waitVersion(ctx context.Context, version uint64) error {
+	return c.node.WaitVersion(ctx, version)
+}
+
+func (nodeCluster) refresh() {}
+
+func (c nodeCluster) dial(ctx context.Context, node string) (net.Conn, error) {
+	return c.node.DialStream(ctx, node, requestProtocol)
+}
+
+var errNoQuorum = errors.New("this node cannot reach a quorum of the cluster")
+
+func (c nodeCluster) diagnose() error {
+	t := c.node.Snapshot()
+	if !t.Bootstrapped() {
+		return errors.New("this node has not joined a cluster yet: call Start and WaitReady first")
+	}
+	if n := t.NodeWithoutStore(topology.TableStore); n != nil {
+		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it", ErrUnknownTable, n.ID)
+	}
+	if c.node.Health().NoQuorum {
+		return errNoQuorum
+	}
+	return nil
+}
+
+type topologyRoutes topology.Topology
+
+func (t *topologyRoutes) clusterID() string   { return t.ClusterID }
+func (t *topologyRoutes) version() uint64     { return t.Version }
+func (t *topologyRoutes) partitionCount() int { return len(t.Partitions) }
+
+func (t *topologyRoutes) locate(name string) int {
+	hashed, _ := protocol.HashTag(name)
+	hash, _ := ring.ParseHash(t.Hash)                        // Bootstrap has validated it.
+	return int(hash.Sum(hashed) % uint64(len(t.Partitions))) //#nosec G115 -- below the partition count
+}
+
+func (t *topologyRoutes) primary(partition int) (string, uint64) {
+	p := t.Partitions[partition]
+	return p.Primary, p.Epoch
+}
+
+func (t *topologyRoutes) inSync(partition int) (nodes []string) {
+	for _, r := range t.Partitions[partition].Replicas {
+		if r.State == topology.ReplicaInSync && (*topology.Topology)(t).Active(r.Node) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+func (t *topologyRoutes) address(node string) (string, bool) {
+	n := (*topology.Topology)(t).Node(node)
+	if n == nil {
+		return "", false
+	}
+	return n.RaftAddr, n.State == topology.NodeActive
+}
+
+// clientCluster is the cluster as a program outside of it sees it.
+type clientCluster struct{ client *client.Client }
+
+// clientRouter returns the router that all tables of a client share. Closing the client closes it.
+func clientRouter(c *client.Client) *router {
+	return resources.GetOrCreate(c, func() *router {
+		r := newRouter(clientCluster{c}, client.ErrClosed)
+		r.client = c
+		r.setTracerProvider(c.TracerProvider())
+		return r
+	})
+}
+
+func (c clientCluster) routes() routes {
+	if r := c.client.Routes(); r != nil {
+		return (*clientRoutes)(r)
+	}
+	return nil
+}
+
+func (c clientCluster) waitVersion(ctx context.Context, version uint64) error {
+	_, err := c.client.WaitVersion(ctx, version)
+	return err
+}
+
+func (c clientCluster) refresh() { c.client.Refresh() }
+
+func (c clientCluster) dial(ctx context.Context, node string) (net.Conn, error) {
+	return c.client.DialStream(ctx, node, requestProtocol)
+}
+
+func (clientCluster) diagnose() error { return nil }
+
+type clientRoutes client.Routes
+
+func (r *clientRoutes) clusterID() string   { return r.ClusterID }
+func (r *clientRoutes) version() uint64     { return r.Version }
+func (r *clientRoutes) partitionCount() int { return len(r.Partitions) }
+
+func (r *clientRoutes) locate(name string) int {
+	hashed, _ := protocol.HashTag(name)
+	return (*client.Routes)(r).Locate(hashed).Index
+}
+
+func (r *clientRoutes) primary(partition int) (string, uint64) {
+	p := &r.Partitions[partition]
+	if p.Primary == nil {
+		return "", p.Epoch
+	}
+	return p.Primary.ID, p.Epoch
+}
+
+func (r *clientRoutes) inSync(partition int) (nodes []string) {
+	p := &r.Partitions[partition]
+	if p.Primary != nil {
+		nodes = append(nodes, p.Primary.ID)
+	}
+	for _, n := range p.Replicas {
+		nodes = append(nodes, n.ID)
+	}
+	return nodes
+}
+
+func (r *clientRoutes) address(node string) (string, bool) {
+	n := (*client.Routes)(r).Node(node)
+	if n == nil {
+		return "", false
+	}
+	return n.HTTP, n.Active
+}

@@ -1,0 +1,272 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// This file counts requests. Every request runs its code, so it neither allocates nor locks.
+
+// operation classifies a request in metrics and traces.
+type operation uint8
+
+// The reads precede the writes.
+const (
+	operationGet operation = iota
+	operationGetStale
+	operationGetForUpdate
+	operationScan
+	operationSet
+	operationDelete
+	operationUpdate
+	operationMethod
+	operationTransact
+	operationWatch
+	operationCount
+)
+
+var operationNames = [operationCount]string{
+	operationGet: "get", operationGetStale: "get_stale", operationGetForUpdate: "get_for_update",
+	operationScan: "scan", operationSet: "set", operationDelete: "delete", operationUpdate: "update",
+	operationMethod: "method", operationTransact: "transact", operationWatch: "watch",
+}
+
+func (o operation) isWrite() bool { return o >= operationSet && o <= operationTransact }
+
+// classify returns the operation and the table of a valid request other than OpDescribe. The table of a
+// transaction is the first one that it writes or reads. The table is "" if the request names none.
+func classify(request *protocol.Request) (_ operation, table string) {
+	if len(request.Keys) > 0 {
+		table = request.Keys[0].Table
+	}
+	switch request.Op {
+	case protocol.OpGetStale:
+		return operationGetStale, table
+	case protocol.OpGetForUpdate:
+		return operationGetForUpdate, table
+	case protocol.OpMethod:
+		return operationMethod, table
+	case protocol.OpWatchKey:
+		return operationWatch, table
+	case protocol.OpChanges:
+		return operationWatch, request.Range.Table
+	case protocol.OpScan:
+		return operationScan, request.Range.Table
+	case protocol.OpWrite:
+		return classifyWrite(&request.Write)
+	}
+	return operationGet, table
+}
+
+func classifyWrite(w *protocol.Write) (_ operation, table string) {
+	switch {
+	case w.Scope.IsTagScope() && len(w.Mutations) > 0:
+		return operationTransact, w.Mutations[0].Key.Table
+	case w.Scope.IsTagScope() && len(w.Reads) > 0:
+		return operationTransact, w.Reads[0].Key.Table
+	case w.Scope.IsTagScope():
+		return operationTransact, ""
+	case len(w.Reads) > 0 || len(w.Mutations) == 0:
+		return operationUpdate, w.Scope.Table
+	case w.Mutations[0].Delete:
+		return operationDelete, w.Mutations[0].Key.Table
+	}
+	return operationSet, w.Mutations[0].Key.Table
+}
+
+// failure is the reason why a node could not serve a request.
+type failure uint8
+
+const (
+	// failureNone includes negative answers, such as a failed condition or an error of a method.
+	failureNone failure = iota
+	failureUnavailable
+	failureOverloaded
+	failureFull
+	failureTooFewReplicas
+	failureInvalid
+	failureDenied
+	failureCount
+)
+
+var failureNames = [failureCount]string{
+	failureUnavailable: "unavailable", failureOverloaded: "overloaded", failureFull: "full",
+	failureTooFewReplicas: "too_few_replicas", failureInvalid: "invalid", failureDenied: "denied",
+}
+
+func failureOf(status protocol.Status) failure {
+	switch status {
+	case protocol.StatusUnknown, protocol.StatusNoLease, protocol.StatusForgotten:
+		return failureUnavailable
+	case protocol.StatusOverloaded, protocol.StatusTooManyWatches, protocol.StatusTooManyBytes:
+		return failureOverloaded
+	case protocol.StatusDenied:
+		return failureDenied
+	case protocol.StatusFull:
+		return failureFull
+	case protocol.StatusTooFewReplicas:
+		return failureTooFewReplicas
+	case protocol.StatusInvalid, protocol.StatusTooLarge, protocol.StatusUnknownTable, protocol.StatusUnknownMethod,
+		protocol.StatusKeyReused:
+		return failureInvalid
+	}
+	return failureNone
+}
+
+// nodeCounters holds the statistics of a node's requests since its start.
+type nodeCounters struct {
+	// tables has the application's tables. The entry "" collects all other requests, so that a client cannot
+	// add entries. The map does not change after Open.
+	tables map[string]*tableCounters
+	// partitions counts the requests other than watches, by partition index. A split replaces the slice.
+	partitions atomic.Pointer[[]atomic.Int64]
+	logWrites  histogram
+}
+
+type tableCounters struct {
+	operations [operationCount]operationCounters
+	watchers   atomic.Int64
+	// conflicts counts the writes whose reads had changed.
+	conflicts        atomic.Int64
+	failedConditions atomic.Int64
+	// unavailableCalls and unknownCalls count the requests of this node's router that gave up.
+	unavailableCalls, unknownCalls atomic.Int64
+}
+
+type operationCounters struct {
+	latency  histogram
+	failures [failureCount]atomic.Int64
+}
+
+func (c *nodeCounters) init(tables map[string]*declaration) {
+	c.tables = map[string]*tableCounters{"": {}}
+	for name, table := range tables {
+		if table.format != nil {
+			c.tables[name] = &tableCounters{}
+		}
+	}
+	c.partitions.Store(new([]atomic.Int64))
+}
+
+func (c *nodeCounters) table(name string) *tableCounters {
+	if table := c.tables[name]; table != nil {
+		return table
+	}
+	return c.tables[""]
+}
+
+// measurement is the state of a request that is counted when it completes. The zero value counts nothing.
+type measurement struct {
+	table *tableCounters
+	// arrived is a time of server.Server.Now.
+	arrived   time.Duration
+	operation operation
+	// canceled is set when the caller has left.
+	canceled atomic.Bool
+}
+
+// startMeasurement makes Complete count a valid request.
+func (s *store) startMeasurement(in *incoming) {
+	if !s.running.Load() || in.Request.Op == protocol.OpDescribe {
+		return
+	}
+	operation, table := classify(&in.Request)
+	in.store = s
+	m := &in.measurement
+	m.table = s.counters.table(table)
+	m.operation = operation
+	m.arrived = s.server.Now()
+	if operation == operationWatch {
+		m.table.watchers.Add(1)
+	}
+}
+
+// finishMeasurement counts a request that has its response.
+func (in *incoming) finishMeasurement() {
+	m := &in.measurement
+	if m.table == nil {
+		return
+	}
+	if m.operation == operationWatch {
+		m.table.watchers.Add(-1)
+	}
+	status := in.Response.Status
+	if status == protocol.StatusRedirect || status == protocol.StatusStaleCall {
+		return // The sender corrects the request and sends it again.
+	}
+	latency := in.store.server.Now() - m.arrived
+	failure := failureOf(status)
+	if failure != failureNone && m.canceled.Load() && !in.hasTimedOut(latency) {
+		failure = failureNone // The caller has lost interest.
+	}
+	m.table.count(m.operation, status, failure, latency)
+	if m.operation == operationTransact {
+		in.countOtherTables(failure, latency)
+	}
+	if m.operation != operationWatch {
+		in.store.countPartition(&in.Request)
+	}
+}
+
+// hasTimedOut reports whether the likely reason for a cancellation is the caller's deadline. The protocol does
+// not carry the reason.
+func (in *incoming) hasTimedOut(latency time.Duration) bool {
+	return in.measurement.operation != operationWatch && in.Timeout > 0 && latency > in.Timeout/2
+}
+
+func (t *tableCounters) count(op operation, status protocol.Status, failure failure, latency time.Duration) {
+	t.operations[op].latency.observe(latency)
+	switch {
+	case failure != failureNone:
+		t.operations[op].failures[failure].Add(1)
+	case status == protocol.StatusConflict:
+		t.conflicts.Add(1)
+	case status == protocol.StatusConditionFailed:
+		t.failedConditions.Add(1)
+	}
+}
+
+// countOtherTables counts a transaction once for each further table that it writes.
+func (in *incoming) countOtherTables(failure failure, latency time.Duration) {
+	counted := append(make([]*tableCounters, 0, 8), in.measurement.table)
+	mutations := in.Request.Write.Mutations
+	for i := range mutations {
+		if table := in.store.counters.table(mutations[i].Key.Table); !slices.Contains(counted, table) {
+			counted = append(counted, table)
+			table.count(operationTransact, in.Response.Status, failure, latency)
+		}
+	}
+}
+
+// countPartition counts a request for its partition, unless its routing is wrong.
+func (s *store) countPartition(request *protocol.Request) {
+	partitions := s.counters.partitions.Load()
+	if count := request.PartitionCount; count > len(*partitions) && count == len(s.node.Snapshot().Partitions) {
+		grown := make([]atomic.Int64, count)
+		s.counters.partitions.CompareAndSwap(partitions, &grown)
+		partitions = s.counters.partitions.Load()
+	}
+	if request.PartitionCount == len(*partitions) && request.Partition < len(*partitions) {
+		(*partitions)[request.Partition].Add(1)
+	}
+}
+
+// countFailedCall counts a request that this node's router has given up. No other node may have seen it.
+// The receiver is nil in a client.
+func (s *store) countFailedCall(request *protocol.Request, err error) {
+	if s == nil || !s.running.Load() || errors.Is(err, context.Canceled) {
+		return
+	}
+	switch operation, table := classify(request); {
+	case operation == operationWatch: // The watch polls again.
+	case errors.Is(err, ErrUnknown):
+		s.counters.table(table).unknownCalls.Add(1)
+	default:
+		s.counters.table(table).unavailableCalls.Add(1)
+	}
+}

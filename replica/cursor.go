@@ -1,0 +1,146 @@
+package replica
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+const cursorVersion = 1
+
+// Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
+// through failovers, moves and splits, and in other processes. It is immutable and cheap to copy. Its text
+// grows with the number of partitions, and may contain keys.
+//
+// The zero Cursor is the place before the listing. Its text is empty.
+type Cursor struct {
+	// A cursor is a complete base and a short list of updates, so that an event does not copy all offsets.
+	base    *cursorBase
+	updates *cursorUpdate
+}
+
+type cursorBase struct {
+	clusterID, table, prefix string
+	// offsets has an element for each result of shardsOf.
+	offsets []logOffset
+}
+
+type cursorUpdate struct {
+	index  int
+	offset logOffset
+	// previous is the next older update, and length counts this one and all older ones.
+	previous *cursorUpdate
+	length   int
+}
+
+// logOffset separates the changes of one partition that a watch has delivered from those that it has not.
+type logOffset struct {
+	// The changes up to position are delivered.
+	position replog.Position
+	// So are those up to revision and name, in the order of compareChanges.
+	revision uint64
+	name     string
+}
+
+// compareChanges orders the changes of a partition. Those of one log entry have the same revision.
+func compareChanges(a, b protocol.Record) int {
+	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Name, b.Name))
+}
+
+func (o *logOffset) covers(change protocol.Record) bool {
+	return compareChanges(change, protocol.Record{Revision: o.revision, Name: o.name}) <= 0
+}
+
+// IsZero reports whether c is the zero Cursor.
+func (c Cursor) IsZero() bool { return c.base == nil }
+
+// with returns a cursor in which one offset differs.
+func (c Cursor) with(index int, offset logOffset) Cursor {
+	update := &cursorUpdate{index: index, offset: offset, previous: c.updates, length: 1}
+	if c.updates != nil {
+		update.length += c.updates.length
+	}
+	return Cursor{base: c.base, updates: update}
+}
+
+// compacted returns an equal cursor with a bounded list of updates. It takes amortized constant time.
+func (c Cursor) compacted() Cursor {
+	if c.updates == nil || c.updates.length < len(c.base.offsets) {
+		return c
+	}
+	base := *c.base
+	base.offsets = c.offsets()
+	return Cursor{base: &base}
+}
+
+func (c Cursor) offsets() []logOffset {
+	offsets := slices.Clone(c.base.offsets)
+	updated := make([]bool, len(offsets))
+	for update := c.updates; update != nil; update = update.previous {
+		if !updated[update.index] {
+			updated[update.index] = true
+			offsets[update.index] = update.offset
+		}
+	}
+	return offsets
+}
+
+// String returns the text of MarshalText.
+func (c Cursor) String() string {
+	if c.IsZero() {
+		return ""
+	}
+	b := []byte{cursorVersion}
+	for _, text := range []string{c.base.clusterID, c.base.table, c.base.prefix} {
+		b = wire.AppendBytes(b, text)
+	}
+	b = wire.AppendInt(b, len(c.base.offsets))
+	for _, offset := range c.offsets() {
+		b = wire.AppendUint(b, offset.position.Epoch)
+		b = wire.AppendUint(b, offset.position.Index)
+		b = wire.AppendUint(b, offset.revision)
+		b = wire.AppendBytes(b, offset.name)
+	}
+	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+// MarshalText implements encoding.TextMarshaler. The text is safe in a URL. The error is always nil.
+func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler. The error is [ErrInvalid] if the text is malformed.
+func (c *Cursor) UnmarshalText(text []byte) error {
+	if len(text) == 0 {
+		*c = Cursor{}
+		return nil
+	}
+	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", ErrInvalid)
+	b, err := base64.RawURLEncoding.AppendDecode(nil, text)
+	end := len(b) - crc32.Size
+	if err != nil || end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
+		return malformed
+	}
+	d := wire.NewDecoder(b[:end])
+	if version := d.Byte(); version != cursorVersion {
+		return fmt.Errorf("%w: the cursor has the unknown version %d: upgrade this program", ErrInvalid, version)
+	}
+	base := &cursorBase{clusterID: d.Text(), table: d.Text(), prefix: d.Text()}
+	const minOffsetBytes = 4
+	base.offsets = make([]logOffset, d.Count(minOffsetBytes))
+	for i := range base.offsets {
+		position := replog.Position{Epoch: d.Uint(), Index: d.Uint()}
+		base.offsets[i] = logOffset{position: position, revision: d.Uint(), name: d.Text()}
+	}
+	if d.Finish() != nil || len(base.offsets) == 0 {
+		return malformed
+	}
+	*c = Cursor{base: base}
+	return nil
+}

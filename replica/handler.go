@@ -1,0 +1,302 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+)
+
+// Limits of the requests in flight on one connection. Watches have their own, so they never displace calls.
+const (
+	maxConnectionRequestBytes = 128 << 20
+	maxConnectionWatchBytes   = 256 << 20
+	// requestOverhead is the memory that a request is charged in addition to its encoding.
+	requestOverhead = 1 << 10
+	// maxUnsentBytes limits the responses that wait to be sent. Those within requestOverhead are exempt.
+	maxUnsentBytes = 64 << 20
+)
+
+// incoming is a request that this node handles, from another process or from its own router.
+type incoming struct {
+	engine.Operation
+	store *store
+	// method is set while the request is a call of a method.
+	method *modification
+	// span is nil unless the request is traced.
+	span        trace.Span
+	measurement measurement
+
+	// A remote request has remote, and is charged size bytes of budget. A local one has done.
+	remote *rpc.Request
+	budget *atomic.Int64
+	size   int64
+	done   chan struct{}
+	// client is nil unless a client has sent the request. The request holds units of its resource.
+	client   *access.Client
+	resource access.Resource
+	units    int64
+}
+
+// Complete implements server.Completer.
+func (in *incoming) Complete() {
+	in.finishMeasurement()
+	in.endSpan()
+	if in.remote == nil {
+		close(in.done)
+		return
+	}
+	in.budget.Add(in.size)
+	in.client.Release(in.resource, in.units)
+	size := 64 + len(in.Response.Message) + len(in.Response.Result)
+	for i := range in.Response.Records {
+		size += 32 + len(in.Response.Records[i].Name) + len(in.Response.Records[i].Value)
+	}
+	if size > requestOverhead && !in.hasRoomForResponse(size) {
+		in.remote.Respond(in.backpressureResponse().AppendTo(nil))
+		return
+	}
+	in.remote.Respond(in.Response.AppendTo(make([]byte, 0, size)))
+}
+
+// backpressureResponse replaces a response that the connection has no room for. The sender retries.
+func (in *incoming) backpressureResponse() *protocol.Response {
+	response := &protocol.Response{Status: protocol.StatusOverloaded, Message: "too many responses wait to be sent"}
+	if in.client != nil {
+		response.Status = protocol.StatusTooManyBytes
+	}
+	if len(in.Request.Write.Calls) > 0 {
+		response.Status = protocol.StatusUnknown // The call may have taken effect. The retry gets its result.
+	}
+	return response
+}
+
+func (in *incoming) refuse(status protocol.Status, message string) {
+	in.Response = protocol.Response{Status: status, Message: message}
+	in.Complete()
+}
+
+// cancel completes a request that prepare has accepted, as soon as possible.
+func (in *incoming) cancel() {
+	in.measurement.canceled.Store(true)
+	if in.method != nil {
+		in.store.methodCalls.abandon(in.method, context.Canceled)
+		return
+	}
+	in.store.server.Cancel(&in.Operation)
+}
+
+// disposition is the result of prepare.
+type disposition uint8
+
+const (
+	// completed means that the request has its response.
+	completed disposition = iota
+	// started means that the request runs, and may be canceled.
+	started
+	// forEngine means that the caller must submit the operation. It may be canceled after that.
+	forEngine
+)
+
+// prepare applies the declarations of the tables to a valid request, and handles it unless the engine does.
+func (s *store) prepare(in *incoming) disposition {
+	in.store = s
+	in.Context = in
+	if !s.running.Load() {
+		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" has not started")
+		return completed
+	}
+	if in.Request.Op == protocol.OpDescribe && in.Request.Keys[0].Table == "" {
+		for name := s.tableAfter(""); name != ""; name = s.tableAfter(name) {
+			if in.client.CanSee(name) {
+				in.Response.Records = append(in.Response.Records, protocol.Record{Name: name})
+			}
+		}
+		in.Complete()
+		return completed
+	}
+	if unknown, ok := s.applyDeclarations(&in.Operation); !ok {
+		in.refuse(protocol.StatusUnknownTable,
+			fmt.Sprintf("node %s does not declare the table %q: declare it on all nodes with New", s.nodeID, unknown))
+		return completed
+	}
+	switch in.Request.Op {
+	case protocol.OpDescribe:
+		in.Response.Result = s.tables[in.Request.Keys[0].Table].schema
+		in.Complete()
+		return completed
+	case protocol.OpMethod:
+		return s.startMethod(in)
+	}
+	return forEngine
+}
+
+// applyDeclarations sets PrimaryOnly and the default TTLs. It returns the name of an unknown table and false
+// if there is one.
+func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool) {
+	request := &op.Request
+	ok = true
+	tables, primaryOnly := 0, 0
+	use := func(name string) (defaultTTL time.Duration) {
+		table := s.tables[name]
+		if table == nil {
+			unknown, ok = name, false
+			return 0
+		}
+		tables++
+		if table.options.PrimaryOnly {
+			primaryOnly++
+		}
+		return table.options.TTL
+	}
+	for _, key := range request.Keys {
+		if request.Op != protocol.OpGetForUpdate || !key.IsTagScope() {
+			use(key.Table)
+		}
+	}
+	if request.Op == protocol.OpScan || request.Op == protocol.OpChanges {
+		use(request.Range.Table)
+	}
+	for i := range request.Write.Reads {
+		use(request.Write.Reads[i].Key.Table)
+	}
+	for i := range request.Write.Mutations {
+		m := &request.Write.Mutations[i]
+		m.TTL = cmp.Or(m.TTL, use(m.Key.Table))
+	}
+	op.PrimaryOnly = tables > 0 && primaryOnly == tables
+	op.Mixed = primaryOnly > 0 && primaryOnly < tables
+	return unknown, ok
+}
+
+// handleLocal handles a request of this node's router. It returns when the request is complete, which is
+// promptly after ctx is done. The byte slices of the response must not be modified.
+func (s *store) handleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
+	in := newLocalIncoming(request)
+	s.startMeasurement(in)
+	s.startSpan(in, trace.SpanKindServer)
+	s.runLocal(ctx, in, response)
+}
+
+func newLocalIncoming(request *protocol.Request) *incoming {
+	return &incoming{Operation: engine.Operation{Request: *request}, done: make(chan struct{})}
+}
+
+// runLocal is handleLocal without the metrics and the span.
+func (s *store) runLocal(ctx context.Context, in *incoming, response *protocol.Response) {
+	if deadline, ok := ctx.Deadline(); ok {
+		in.Timeout = max(time.Until(deadline), 1)
+	}
+	if s.prepare(in) == forEngine {
+		s.server.Submit(&in.Operation)
+	}
+	select {
+	case <-in.done:
+		*response = in.Response
+		return
+	case <-ctx.Done():
+	case <-s.router.ctx.Done():
+	}
+	select {
+	case <-in.done:
+	default:
+		in.cancel()
+		<-in.done
+	}
+	*response = in.Response
+}
+
+// accept serves the connections of a listener until it is closed.
+func (s *store) accept(listener net.Listener) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		if !s.router.spawn(func() { s.serve(conn) }) {
+			_ = conn.Close() // The node is stopping.
+		}
+	}
+}
+
+// requestConnection is the state of one connection that carries requests.
+type requestConnection struct {
+	store *store
+	// client is nil if the peer is a node.
+	client *access.Client
+	// requestBudget and watchBudget are the bytes that the connection may still use.
+	requestBudget, watchBudget atomic.Int64
+	// batch holds the operations that were read together. Submitting them together saves locking.
+	batch []*engine.Operation
+}
+
+func (s *store) serve(conn net.Conn) {
+	c := &requestConnection{store: s, client: access.OfConn(conn)}
+	c.requestBudget.Store(maxConnectionRequestBytes)
+	c.watchBudget.Store(maxConnectionWatchBytes)
+	err := rpc.Serve(s.router.ctx, conn, rpc.Handler{Handle: c.handle, EndBatch: c.submit, Client: c.client})
+	if errors.Is(err, rpc.ErrVersion) || errors.Is(err, rpc.ErrProtocol) {
+		s.logger.Warn("closed a table connection", "remote", conn.RemoteAddr(), "error", err)
+	}
+}
+
+func (c *requestConnection) handle(remote *rpc.Request) {
+	in := &incoming{remote: remote, budget: &c.requestBudget, client: c.client}
+	in.Timeout = remote.Timeout
+	if remote.Dropped != nil {
+		in.refuse(protocol.StatusTooManyBytes, remote.Dropped.Error())
+		return
+	}
+	if err := in.Request.Decode(remote.Payload); err != nil {
+		in.refuse(protocol.StatusInvalid, err.Error())
+		return
+	}
+	if err := in.Request.Validate(); err != nil {
+		in.refuse(err.Status, err.Message)
+		return
+	}
+	c.store.startMeasurement(in)
+	c.store.startSpan(in, trace.SpanKindServer)
+	if !in.admitClient() {
+		return
+	}
+	kind := "requests"
+	if in.Request.Op == protocol.OpWatchKey || in.Request.Op == protocol.OpChanges {
+		in.budget = &c.watchBudget
+		kind = "watches"
+	}
+	in.size = int64(len(remote.Payload) + requestOverhead)
+	if in.budget.Add(-in.size) < 0 {
+		in.refuse(protocol.StatusOverloaded,
+			"the connection to node "+c.store.nodeID+" has too many "+kind+" in flight")
+		return
+	}
+	switch c.store.prepare(in) {
+	case completed:
+	case started:
+		remote.OnCancel(in.cancel)
+	case forEngine:
+		c.batch = append(c.batch, &in.Operation)
+	}
+}
+
+func (c *requestConnection) submit() {
+	// A request and its cancellation may arrive together. OnCancel then calls its function immediately.
+	c.store.server.Submit(c.batch...)
+	for _, op := range c.batch {
+		in := op.Context.(*incoming)
+		in.remote.OnCancel(in.cancel)
+	}
+	clear(c.batch)
+	c.batch = c.batch[:0]
+}

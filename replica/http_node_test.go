@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"math"
+	"net/http"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+)
+
+func TestServeKeys_ServesTablesOnTheNodeAPI(t *testing.T) {
+	declare := func(node *clusterkit.ClusterKit) webShop {
+		shop := declareWebShop(node)
+		api := node.Handler()
+		shop.HandleFunc("/tables/", func(w http.ResponseWriter, r *http.Request) {
+			r.Host = "localhost"
+			api.ServeHTTP(w, r)
+		})
+		return shop
+	}
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[webShop]) {
+		t, shop := l.T, l.Running()[1].App
+		shop.expect(t, 204, "", "PUT /tables/orders/keys?key=a/../%FF", `"placed"`)
+		header := shop.expect(t, 200, `"placed"`, "GET /tables/orders/keys?key=a/../%FF", "")
+		if got := header.Get("Value-Type"); got != "string" {
+			t.Errorf("got Value-Type %q, want string", got)
+		}
+		shop.expect(t, 200, `"key_base64":"YS8uLi//"`, "GET /tables/orders/keys?prefix=a", "")
+		shop.expect(t, 400, `{"error":{"code":"invalid_value"`, "PUT /tables/carts/keys?key=a", `{"itmes":[]}`)
+		shop.expect(t, 400, "empty or repeated", "DELETE /tables/carts/keys?key=&all=true", "")
+		shop.expect(t, 404, "does not declare", "GET /tables/nothing/keys?key=a", "")
+
+		// Only the node's API may show the fields that JSON omits.
+		if err := shop.carts.Set(t.Context(), "odd", webCart{Weight: math.NaN(), Secret: "hidden"}); err != nil {
+			t.Fatal(err)
+		}
+		shop.expect(t, 200, `\"secret\": \"hidden\", \"weight\": NaN`, "GET /tables/carts/keys?key=odd&entry=true", "")
+		shop.expect(t, 200, `{"key":"odd","revision"`, "GET /carts/odd?entry=true", "")
+	})
+}
+
+func TestServeHTTP_DeletesAPrefixInPages(t *testing.T) {
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		for _, key := range []string{"a1", "a2", "a3", "b"} {
+			shop.expect(t, 204, "", "PUT /orders/"+key, `"placed"`)
+		}
+		shop.expect(t, 200, `{"cursor":"`+pageCursor("a2")+`","deleted":2}`, "DELETE /orders/?prefix=a&limit=2", "")
+		shop.expect(t, 204, "", "PUT /orders/a1", `"again"`)
+		shop.expect(t, 200, `{"deleted":1}`, "DELETE /orders/?prefix=a&limit=2&cursor="+pageCursor("a2"), "")
+		shop.expect(t, 200, `"again"`, "GET /orders/a1", "")
+		shop.expect(t, 200, `"placed"`, "GET /orders/b", "")
+	})
+}

@@ -1,0 +1,302 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+const (
+	defaultListEntries = 100
+	maxListEntries     = 1000
+	// maxDeleteKeys is the highest limit of a request that deletes a prefix in pages.
+	maxDeleteKeys = 100_000
+	// maxListBytes is the size at which a page ends early.
+	maxListBytes = 4 << 20
+	// heartbeatInterval is below the idle timeouts of common proxies.
+	heartbeatInterval = 15 * time.Second
+	// eventWriteTimeout ends a watch whose client has stopped reading.
+	eventWriteTimeout = time.Minute
+)
+
+// entryJSON is an entry in a listing or an event. Error replaces a value that cannot be shown.
+type entryJSON struct {
+	Key   string          `json:"key"`
+	Value json.RawMessage `json:"value,omitempty"`
+	// KeyBase64 and ValueBase64 are the exact bytes of a key or a string value that is not UTF-8.
+	KeyBase64   []byte `json:"key_base64,omitempty"`
+	ValueBase64 []byte `json:"value_base64,omitempty"`
+	// Text describes a value that has no JSON form. Only the node's own API sets it.
+	Text     string     `json:"text,omitempty"`
+	Revision uint64     `json:"revision,string"`
+	TTL      string     `json:"ttl,omitempty"`
+	Error    *errorJSON `json:"error,omitempty"`
+}
+
+// entryToJSON converts an entry for the request of ctx. err is the error of decoding its value.
+func (t *Table[V]) entryToJSON(ctx context.Context, entry Entry[V], withValue bool, err error) entryJSON {
+	document := entryJSON{Key: entry.Key, Revision: entry.Revision, TTL: formatTTL(entry.TTL)}
+	if !utf8.ValidString(entry.Key) {
+		document.KeyBase64 = []byte(entry.Key)
+	}
+	if !withValue {
+		return document
+	}
+	if text, ok := any(entry.Value).(string); ok && !utf8.ValidString(text) {
+		document.ValueBase64 = []byte(text)
+	}
+	if err == nil {
+		document.Value, err = t.codec.ToJSON(entry.Value)
+	}
+	if errors.Is(err, codec.ErrNoJSON) && isNodeAPI(ctx) {
+		document.Text = t.codec.ToText(entry.Value)
+	}
+	if err != nil {
+		_, described := describeError(err)
+		document.Error = &described
+	}
+	return document
+}
+
+// servePrefix serves the empty path.
+func (t *Table[V]) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	switch {
+	case r.Method == http.MethodDelete:
+		return t.serveDeletePrefix(w, r, query)
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		return methodNotAllowed(w, "GET, HEAD, DELETE")
+	case query.Has("watch"):
+		return t.serveWatchPrefix(w, r, query)
+	}
+	return t.serveList(w, r, query)
+}
+
+// parsePage returns the limit of a request, and the first key that its cursor allows.
+func parsePage(query url.Values, defaultLimit, maxLimit int) (limit int, start string, err error) {
+	limit = defaultLimit
+	if text := query.Get("limit"); text != "" {
+		limit, err = strconv.Atoi(text)
+		if err != nil || limit < 1 || limit > maxLimit {
+			return 0, "", fmt.Errorf("%w: the limit is %q: use 1 to %d", ErrInvalid, text, maxLimit)
+		}
+	}
+	key, err := base64.RawURLEncoding.DecodeString(query.Get("cursor"))
+	if err != nil {
+		return 0, "", fmt.Errorf("%w: the cursor is malformed: use that of the previous page", ErrInvalid)
+	}
+	return limit, string(key), nil
+}
+
+// pageCursor returns the cursor of the page that follows lastKey.
+func pageCursor(lastKey string) string {
+	return base64.RawURLEncoding.EncodeToString([]byte(keyAfter(lastKey)))
+}
+
+func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	if err := checkParameters(query, "prefix", "limit", "cursor", "keys_only"); err != nil {
+		return err
+	}
+	limit, start, err := parsePage(query, defaultListEntries, maxListEntries)
+	if err != nil {
+		return err
+	}
+	// One more record shows whether there is another page, and where it starts.
+	keys := protocol.Range{
+		Prefix: query.Get("prefix"), Start: start, Limit: limit + 1, KeysOnly: query.Has("keys_only"),
+	}
+	page := struct {
+		Entries []entryJSON `json:"entries"`
+		Cursor  string      `json:"cursor,omitempty"`
+	}{Entries: []entryJSON{}}
+	size := 0
+	for record, err := range t.scanRecords(r.Context(), keys, nil) {
+		if err != nil {
+			return err
+		}
+		if len(page.Entries) == limit || size >= maxListBytes {
+			page.Cursor = pageCursor(page.Entries[len(page.Entries)-1].Key)
+			break
+		}
+		entry, err := t.namedEntry(record)
+		document := t.entryToJSON(r.Context(), entry, !keys.KeysOnly, err)
+		page.Entries = append(page.Entries, document)
+		size += len(document.Key) + len(document.Value) + len(document.ValueBase64) + len(document.Text)
+	}
+	return writeJSON(w, http.StatusOK, page)
+}
+
+func (t *Table[V]) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	if err := checkParameters(query, "prefix", "all", "limit", "cursor"); err != nil {
+		return err
+	}
+	if (query.Get("prefix") == "") != query.Has("all") {
+		return fmt.Errorf("%w: the request needs either a non-empty prefix, or all=true for every key", ErrInvalid)
+	}
+	if preconditionsOf(r) != (preconditions{}) || r.Header.Get("Idempotency-Key") != "" {
+		return fmt.Errorf("%w: deleting a prefix is not atomic: remove If-Match, If-None-Match and Idempotency-Key",
+			ErrInvalid)
+	}
+	limit, start, err := parsePage(query, 0, maxDeleteKeys)
+	if err != nil {
+		return err
+	}
+	page := func(keys *protocol.Range) {
+		keys.Start = start
+		keys.Limit = limit
+	}
+	deleted, lastKey, err := t.deleteKeys(r.Context(), query.Get("prefix"), page)
+	if err != nil && deleted > 0 {
+		return outcomeError(true, fmt.Errorf("at least %d keys were deleted: %w", deleted, err))
+	}
+	if err != nil {
+		return err
+	}
+	result := map[string]any{"deleted": deleted}
+	if limit > 0 && deleted == limit {
+		result["cursor"] = pageCursor(lastKey)
+	}
+	return writeJSON(w, http.StatusOK, result)
+}
+
+func (t *Table[V]) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := cmp.Or(checkParameters(query, "watch"), t.check(r.Context(), key, t.options.Timeout)); err != nil {
+		return err
+	}
+	return t.streamEvents(w, r, false, func(ctx context.Context) iter.Seq2[Event[V], error] {
+		return t.Watch(ctx, key)
+	})
+}
+
+// resyncEventID is the ID of a resync event, and stands for the zero Cursor. With an empty ID, a browser would
+// send no Last-Event-ID, and the cursor in its URL would resume a watch whose state it has dropped.
+const resyncEventID = "resync"
+
+func (t *Table[V]) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	prefix := query.Get("prefix")
+	if err := checkParameters(query, "watch", "prefix", "cursor"); err != nil {
+		return err
+	}
+	// A browser repeats the original URL when it reconnects, so the header is newer than the parameter.
+	var cursor Cursor
+	if id := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("cursor")); id != resyncEventID {
+		if err := cursor.UnmarshalText([]byte(id)); err != nil {
+			return err
+		}
+	}
+	probe := prefixWatch{keys: protocol.Range{Table: t.name, Prefix: prefix}}
+	if err := cmp.Or(probe.resume(cursor), t.check(r.Context(), prefix, t.options.Timeout)); err != nil {
+		return err
+	}
+	// A client that lost its connection during a listing has no cursor, and must drop what it has received.
+	return t.streamEvents(w, r, cursor.IsZero(), func(ctx context.Context) iter.Seq2[Event[V], error] {
+		return t.WatchPrefix(ctx, prefix, ResumeFrom(cursor))
+	})
+}
+
+// streamEvents sends a watch as server-sent events until the watch ends or the client leaves. Each event counts
+// toward the client's byte limit while it is sent. If an event does not fit, the watch ends with ErrTooManyBytes.
+func (t *Table[V]) streamEvents(
+	w http.ResponseWriter, r *http.Request, resync bool, watch func(context.Context) iter.Seq2[Event[V], error],
+) error {
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default.
+	if r.Method == http.MethodHead {
+		return nil
+	}
+	stream := eventStream{writer: w, controller: http.NewResponseController(w)}
+	if err := stream.controller.Flush(); errors.Is(err, http.ErrNotSupported) {
+		return fmt.Errorf("the ResponseWriter cannot flush: give the middleware's wrapper an Unwrap method: %w", err)
+	}
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	stream.cancel = cancel
+	heartbeats.Go(func() { stream.sendHeartbeats(ctx) })
+
+	if resync {
+		stream.send(t.formatEvent(ctx, Event[V]{Type: EventResync}, nil))
+	}
+	for event, err := range watch(ctx) {
+		if ctx.Err() != nil {
+			break
+		}
+		text := t.formatEvent(ctx, event, err)
+		release, err := reserveBytes(ctx, int64(len(text)))
+		if err != nil {
+			stream.send(t.formatEvent(ctx, Event[V]{}, err))
+			break
+		}
+		stream.send(text)
+		release()
+	}
+	return nil
+}
+
+func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error) string {
+	name := event.Type.String()
+	var document any = struct{}{}
+	switch event.Type {
+	case EventPut, EventDelete, EventExpire:
+		document = t.entryToJSON(ctx, event.Entry, event.Type == EventPut, err)
+	case EventSynced, EventResync:
+	default:
+		name = "failure" // EventSource uses "error" for its connection.
+		_, document = describeError(err)
+	}
+	data, _ := json.Marshal(document) // The documents have only strings, numbers and valid JSON.
+	text := fmt.Sprintf("event: %s\ndata: %s\n", name, data)
+	if event.Type == EventResync {
+		text += "id: " + resyncEventID + "\n"
+	} else if !event.Cursor.IsZero() {
+		text += "id: " + event.Cursor.String() + "\n"
+	}
+	return text + "\n"
+}
+
+// eventStream writes to the response of a watch. Its methods may be called concurrently.
+type eventStream struct {
+	mu         sync.Mutex
+	writer     http.ResponseWriter
+	controller *http.ResponseController
+	// cancel ends the watch after a failed write.
+	cancel context.CancelFunc
+}
+
+func (s *eventStream) send(text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// This replaces the server's WriteTimeout. A writer without deadlines has no timeout to replace.
+	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
+	_, err := s.writer.Write([]byte(text)) //#nosec G705 -- the content type is text/event-stream
+	if err != nil || s.controller.Flush() != nil {
+		s.cancel()
+	}
+}
+
+// sendHeartbeats also keeps the write deadline from passing while the watch is idle.
+func (s *eventStream) sendHeartbeats(ctx context.Context) {
+	ticker := time.NewTicker(heartbeatInterval)
+	defer ticker.Stop()
+	for {
+		s.send(": heartbeat\n\n")
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

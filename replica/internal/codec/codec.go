@@ -1,0 +1,323 @@
+// Package codec converts table values to and from their stored form. A value that Encode accepts
+// comes back equal from Decode. The package refuses every conversion that might lose data.
+package codec
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+
+	"github.com/fxamacker/cbor/v2"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+)
+
+var (
+	// ErrType means that a type or a value would not come back equal from storage.
+	ErrType = errors.New("value cannot be stored without loss")
+	// ErrTypeMismatch means that this program cannot read or rewrite a stored value without loss.
+	ErrTypeMismatch = errors.New("stored value does not match the table's type")
+	// ErrNoJSON means that JSON cannot represent a stored value. It is not the client's fault.
+	ErrNoJSON = errors.New("JSON cannot represent the stored value")
+	// ErrInvalidJSON means that a request body is not the JSON form of the table's type.
+	ErrInvalidJSON = errors.New("JSON does not match the table's type")
+)
+
+// A Codec converts values to and from bytes. Its methods must be safe for concurrent use.
+//
+// With a custom Codec, a table reads back every value before it stores it. The table refuses to
+// update a value unless Marshal reproduces the stored bytes, in any order, from what Unmarshal read.
+type Codec interface {
+	// Name identifies the encoding. It must be the same on all nodes and clients.
+	Name() string
+	// Marshal encodes the value that v points to. The caller owns the result.
+	Marshal(v any) ([]byte, error)
+	// Unmarshal decodes data into the zero value that v points to. It must not retain data.
+	Unmarshal(data []byte, v any) error
+}
+
+// Typed encodes values of type V. It is safe for concurrent use. Its methods neither retain nor
+// modify their arguments, and they turn a panic in a marshaler into an error.
+type Typed[V any] struct {
+	codec     Codec
+	format    *format
+	shape     *shape // nil unless the codec is CBOR or JSON
+	schema    schema
+	readBack  bool // some values of V do not survive the codec
+	unbounded bool // values of V can have any depth
+}
+
+// For returns the encoding of V by c. A nil c stores []byte and string as they are, protobuf
+// messages with Protobuf, and all other types with CBOR. For returns ErrType if values of V cannot
+// come back equal.
+func For[V any](c Codec) (*Typed[V], error) {
+	typ := reflect.TypeFor[V]()
+	if c == nil {
+		c = defaultCodec(typ)
+	}
+	t := &Typed[V]{codec: c, format: customFormat, schema: schema{Codec: c.Name(), Kinds: map[string]string{}}}
+	switch c.(type) {
+	case rawCodec:
+		t.schema.Kinds[rootPath] = typ.String()
+		return t, nil
+	case protoCodec:
+		if typ.Kind() != reflect.Pointer || !typ.Implements(messageType) {
+			return nil, fmt.Errorf("%w: %s is not a pointer to a protobuf message: "+
+				"declare the table with such a pointer, or choose another codec", ErrType, typ)
+		}
+		message := reflect.New(typ.Elem()).Interface().(proto.Message)
+		t.schema.addMessage(rootPath, message.ProtoReflect().Descriptor())
+		t.unbounded = true
+		t.readBack = true
+		return t, nil
+	case cborCodec:
+		t.format = cborFormat
+	case jsonCodec:
+		t.format = jsonFormat
+	}
+	in := inspector{format: t.format, shapes: map[reflect.Type]*shape{}}
+	root := in.inspect(typ, typ.String())
+	if t.format != customFormat { // Only a custom codec knows which types it supports.
+		if err := errors.Join(in.problems...); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrType, err)
+		}
+		t.shape = root
+	}
+	t.schema.addShape(rootPath, root)
+	t.readBack = in.readBack || t.format != cborFormat
+	t.unbounded = in.unbounded
+	return t, nil
+}
+
+func defaultCodec(typ reflect.Type) Codec {
+	switch {
+	case typ == reflect.TypeFor[string](), typ == reflect.TypeFor[[]byte]():
+		return rawCodec{}
+	case typ.Implements(messageType), reflect.PointerTo(typ).Implements(messageType):
+		return Protobuf
+	}
+	return CBOR
+}
+
+// Name returns the name of the codec. It is "raw" for values that are stored as they are.
+func (t *Typed[V]) Name() string { return t.codec.Name() }
+
+// Encode returns the stored form of v, which may be empty. It returns ErrType if v would not come
+// back equal.
+func (t *Typed[V]) Encode(v V) (data []byte, err error) {
+	defer classify(&err, ErrType)
+	if t.unbounded && t.format.tooDeep(reflect.ValueOf(v), maxDepth) {
+		return nil, fmt.Errorf("the %T has a cycle or more than %d levels: flatten it", v, maxDepth)
+	}
+	data, err = t.codec.Marshal(&v)
+	if err != nil || !t.readBack {
+		return data, err
+	}
+	decoded, _, err := t.decode(data)
+	if err != nil {
+		return nil, fmt.Errorf("the %T cannot be read back: %w", v, err)
+	}
+	if path, differs := t.difference(&v, &decoded); differs {
+		return nil, fmt.Errorf("%T%s would come back changed: use a type that the %s codec preserves",
+			v, path, t.Name())
+	}
+	return data, nil
+}
+
+// Decode returns the value that data encodes. It ignores fields that V lacks, and returns
+// ErrTypeMismatch if it cannot read any other part exactly.
+func (t *Typed[V]) Decode(data []byte) (v V, err error) {
+	defer classify(&err, ErrTypeMismatch)
+	v, _, err = t.decode(data)
+	return v, err
+}
+
+// decode returns the value and, for CBOR and JSON, the encoding of the part of it that V holds.
+// Both libraries convert between types silently, so decode compares that encoding with data.
+func (t *Typed[V]) decode(data []byte) (v V, known []byte, err error) {
+	var zero V
+	if err := t.codec.Unmarshal(data, &v); err != nil {
+		return zero, nil, err
+	}
+	if t.shape == nil {
+		return v, nil, nil
+	}
+	known, err = t.codec.Marshal(&v)
+	if err != nil {
+		return zero, nil, err
+	}
+	if _, err := t.format.compare(t.shape, data, known); err != nil {
+		return zero, nil, fmt.Errorf("%T%w", v, err)
+	}
+	return v, known, nil
+}
+
+// Reencode returns the stored form of updated, which the caller derived from the existing value
+// stored. It preserves the fields of stored that V lacks, or returns ErrTypeMismatch if it cannot
+// tell where they belong. It returns ErrType as Encode does. Use Encode if the key has no value.
+func (t *Typed[V]) Reencode(stored []byte, updated V) ([]byte, error) {
+	data, err := t.Encode(updated)
+	if err != nil {
+		return nil, err
+	}
+	return t.preserveUnknown(stored, data, updated)
+}
+
+var errUnknownFields = errors.New("the update would drop fields that this program does not know: " +
+	"upgrade the program, or replace the whole value with Set")
+
+func (t *Typed[V]) preserveUnknown(stored, data []byte, updated V) (merged []byte, err error) {
+	defer classify(&err, ErrTypeMismatch)
+	if t.codec == (rawCodec{}) {
+		return data, nil
+	}
+	old, known, err := t.decode(stored)
+	if err != nil {
+		return nil, err
+	}
+	if t.codec == (protoCodec{}) {
+		if !keepsUnknown(any(old).(proto.Message), any(updated).(proto.Message)) {
+			return nil, errUnknownFields
+		}
+		return data, nil
+	}
+	if t.shape == nil {
+		known, err = t.codec.Marshal(&old)
+		if err != nil || !isPermutation(stored, known) {
+			return nil, errors.Join(err, errUnknownFields)
+		}
+		return data, nil
+	}
+	merged, err = t.format.merge(t.shape, stored, known, data)
+	if err != nil || bytes.Equal(merged, data) {
+		return merged, err
+	}
+	// A preserved field can shadow a known one, because encoding/json ignores the case of names.
+	result, _, err := t.decode(merged)
+	if _, differs := t.difference(&updated, &result); err != nil || differs {
+		return nil, errUnknownFields
+	}
+	return merged, nil
+}
+
+// ToJSON returns the JSON form of v. It returns ErrNoJSON if there is none, as for NaN or a map
+// with struct keys.
+func (t *Typed[V]) ToJSON(v V) (body []byte, err error) {
+	defer classify(&err, ErrNoJSON)
+	if t.codec == (protoCodec{}) {
+		return protojson.Marshal(any(v).(proto.Message))
+	}
+	return json.Marshal(&v)
+}
+
+// ToText describes v for people. It uses CBOR's diagnostic notation (RFC 8949, section 8), which resembles JSON
+// but has NaN and any map key. Unlike ToJSON, it shows every stored field.
+func (t *Typed[V]) ToText(v V) string {
+	if data, err := t.Encode(v); err == nil && t.format == cborFormat {
+		if text, err := cbor.Diagnose(data); err == nil {
+			return text
+		}
+	}
+	return fmt.Sprintf("%+v", v)
+}
+
+// FromJSON parses body, or returns ErrInvalidJSON. current is the value that the result will
+// replace, or nil if there is none. FromJSON returns ErrNoJSON if current holds data that ToJSON
+// does not show. Store the result with Reencode, which preserves the fields that V lacks.
+func (t *Typed[V]) FromJSON(body []byte, current *V) (V, error) {
+	if current != nil {
+		if err := t.checkJSONCarries(current); err != nil {
+			var zero V
+			return zero, err
+		}
+	}
+	return t.parseJSON(body)
+}
+
+func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
+	body, err := t.ToJSON(*current)
+	if err != nil {
+		return err
+	}
+	defer classify(&err, ErrNoJSON)
+	parsed, parseErr := t.parseJSON(body)
+	if path, differs := t.difference(current, &parsed); parseErr != nil || differs {
+		return fmt.Errorf("the write would erase data in %T%s: update the key from Go, or delete it first",
+			parsed, path)
+	}
+	return nil
+}
+
+func (t *Typed[V]) parseJSON(body []byte) (v V, err error) {
+	defer classify(&err, ErrInvalidJSON)
+	if t.codec == (protoCodec{}) {
+		err = protojson.Unmarshal(body, messageAt(&v, true))
+		return v, err
+	}
+	if !json.Valid(body) {
+		return v, errors.New("the body is not a single JSON value")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	err = decoder.Decode(&v)
+	return v, err
+}
+
+// FromLegacy converts a value of the first table engine, which always used CBOR, to this encoding.
+// It returns ErrTypeMismatch or ErrType if the conversion would lose data.
+func (t *Typed[V]) FromLegacy(stored []byte) ([]byte, error) {
+	legacy, err := For[V](CBOR)
+	if err != nil {
+		return nil, fmt.Errorf("legacy values are CBOR: %w", err)
+	}
+	v, err := legacy.Decode(stored)
+	if err != nil {
+		// The first engine stored a replica.Map as its length, which no map type accepts.
+		return nil, fmt.Errorf("%w: declare the table with its original type; "+
+			"values with a replica.Map cannot be restored", err)
+	}
+	known, err := legacy.Encode(v)
+	if err != nil {
+		return nil, err
+	}
+	if t.format == cborFormat {
+		return bytes.Clone(stored), nil
+	}
+	if cborFormat.hasUnknown(legacy.shape, stored, known) {
+		return nil, fmt.Errorf("%w: the legacy value has fields that %T lacks: add them, or use the CBOR codec",
+			ErrTypeMismatch, v)
+	}
+	return t.Encode(v)
+}
+
+func (t *Typed[V]) difference(a, b *V) (path string, differs bool) {
+	return t.format.difference(reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem())
+}
+
+// classify turns a panic into an error, and wraps any error in class. Callers defer it.
+func classify(err *error, class error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("a marshaler panicked: %v", p)
+	}
+	if *err != nil {
+		*err = fmt.Errorf("%w: %w", class, *err)
+	}
+}
+
+// isPermutation reports whether a and b hold the same bytes in any order. Two encodings of one
+// value pass this test even if the encoder orders fields or map entries differently.
+func isPermutation(a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	var counts [256]int
+	for _, c := range a {
+		counts[c]++
+	}
+	for _, c := range b {
+		counts[c]--
+	}
+	return counts == [256]int{}
+}

@@ -1,0 +1,215 @@
+package codec
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"math"
+	"reflect"
+	"strconv"
+	"strings"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// The built-in codecs.
+var (
+	// CBOR stores values as deterministic CBOR (RFC 8949). It honors cbor and json field tags.
+	CBOR Codec = cborCodec{}
+	// JSON stores values with encoding/json.
+	JSON Codec = jsonCodec{}
+	// Protobuf stores protobuf messages in their binary form.
+	Protobuf Codec = protoCodec{}
+)
+
+// maxDepth limits the nesting of a value. Without it, a cycle would overflow the encoder's stack.
+const maxDepth = 1000
+
+// By default the library truncates times to seconds, and refuses to read long, deep or non-UTF-8
+// values that it wrote itself.
+var (
+	cborEncoder = must(cbor.EncOptions{
+		Sort:          cbor.SortCoreDeterministic,
+		ShortestFloat: cbor.ShortestFloat16,
+		Time:          cbor.TimeRFC3339Nano,
+	}.EncMode())
+	cborDecoder = must(cbor.DecOptions{
+		UTF8:              cbor.UTF8DecodeInvalid,
+		MaxArrayElements:  math.MaxInt32,
+		MaxMapPairs:       math.MaxInt32,
+		MaxNestedLevels:   1024,
+		FieldNameMatching: cbor.FieldNameMatchingCaseSensitive,
+		IntDec:            cbor.IntDecConvertSignedOrBigInt,
+		DefaultMapType:    reflect.TypeFor[map[string]any](),
+	}.DecMode())
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+type cborCodec struct{}
+
+func (cborCodec) Name() string                       { return "cbor" }
+func (cborCodec) Marshal(v any) ([]byte, error)      { return cborEncoder.Marshal(v) }
+func (cborCodec) Unmarshal(data []byte, v any) error { return cborDecoder.Unmarshal(data, v) }
+
+type jsonCodec struct{}
+
+func (jsonCodec) Name() string                       { return "json" }
+func (jsonCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
+func (jsonCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
+
+// rawCodec stores a string or a []byte as it is.
+type rawCodec struct{}
+
+func (rawCodec) Name() string { return "raw" }
+
+func (rawCodec) Marshal(v any) ([]byte, error) {
+	if s, ok := v.(*string); ok {
+		return []byte(*s), nil
+	}
+	return append([]byte{}, *v.(*[]byte)...), nil
+}
+
+func (rawCodec) Unmarshal(data []byte, v any) error {
+	if s, ok := v.(*string); ok {
+		*s = string(data)
+		return nil
+	}
+	*v.(*[]byte) = bytes.Clone(data)
+	return nil
+}
+
+// A format describes how a codec treats Go types.
+type format struct {
+	codec       Codec
+	tag         string      // key of the struct tag
+	marshalers  []marshaler // in the codec's order of preference
+	empty       []string    // encodings of the values that omitempty omits
+	emptyStruct []byte
+}
+
+// A marshaler is a pair of interfaces by which a type encodes and decodes itself.
+type marshaler struct{ encode, decode reflect.Type }
+
+func marshalerOf[Encode, Decode any]() marshaler {
+	return marshaler{reflect.TypeFor[Encode](), reflect.TypeFor[Decode]()}
+}
+
+var (
+	cborMarshaler   = marshalerOf[cbor.Marshaler, cbor.Unmarshaler]()
+	binaryMarshaler = marshalerOf[encoding.BinaryMarshaler, encoding.BinaryUnmarshaler]()
+	jsonMarshaler   = marshalerOf[json.Marshaler, json.Unmarshaler]()
+	textMarshaler   = marshalerOf[encoding.TextMarshaler, encoding.TextUnmarshaler]()
+
+	cborFormat = &format{
+		codec:       CBOR,
+		tag:         "cbor",
+		marshalers:  []marshaler{cborMarshaler, binaryMarshaler},
+		empty:       []string{"\x00", "\x40", "\x60", "\x80", "\xa0", "\xf4", "\xf6", "\xf9\x00\x00"},
+		emptyStruct: []byte{0xa0},
+	}
+	jsonFormat = &format{
+		codec:       JSON,
+		tag:         "json",
+		marshalers:  []marshaler{jsonMarshaler, textMarshaler},
+		empty:       []string{"0", `""`, "[]", "{}", "false", "null"},
+		emptyStruct: []byte("{}"),
+	}
+	// customFormat assumes nothing about a codec, so every field must survive.
+	customFormat = &format{}
+)
+
+// marshalerFor returns the interfaces by which t encodes itself, if it does.
+func (f *format) marshalerFor(t reflect.Type) (marshaler, bool) {
+	for _, m := range f.marshalers {
+		if reflect.PointerTo(t).Implements(m.encode) {
+			return m, true
+		}
+	}
+	return marshaler{}, false
+}
+
+// isOpaque reports whether the stored form of t is independent of its fields.
+func (f *format) isOpaque(t reflect.Type) bool {
+	_, ok := f.marshalerFor(t)
+	return ok || t == timeType || t == bigIntType
+}
+
+// skips reports whether the program excluded a field from storage on purpose.
+func (f *format) skips(field reflect.StructField) bool {
+	return field.Name == "_" || field.Tag.Get(f.tag) == "-"
+}
+
+// parseTag returns the name and the options in a field's tag.
+func (f *format) parseTag(field reflect.StructField) (name, options string) {
+	tag := field.Tag.Get(f.tag)
+	if f == cborFormat {
+		tag = cmp.Or(tag, field.Tag.Get("json"))
+	}
+	name, options, _ = strings.Cut(tag, ",")
+	return name, options
+}
+
+// fieldKey returns the key under which splitMap returns a field.
+func (f *format) fieldKey(name, options string) rawKey {
+	if f != cborFormat {
+		return rawKey(name)
+	}
+	number, err := strconv.Atoi(name)
+	if err == nil && strings.Contains(options, "keyasint") {
+		return rawKey(must(CBOR.Marshal(number)))
+	}
+	return rawKey(must(CBOR.Marshal(name)))
+}
+
+// category distinguishes strings, lists and maps from each other and from scalars.
+func (f *format) category(data []byte) int {
+	if f == jsonFormat {
+		return strings.IndexByte(`"[{`, data[0])
+	}
+	return int(data[0] >> 5) // the major type
+}
+
+// rawKey is a map key: its encoding in CBOR, and its text in JSON.
+type rawKey string
+
+func (k rawKey) MarshalCBOR() ([]byte, error) { return []byte(k), nil }
+
+func (k *rawKey) UnmarshalCBOR(data []byte) error {
+	*k = rawKey(data)
+	return nil
+}
+
+// rawValue is an encoded value in either format.
+type rawValue []byte
+
+func (v rawValue) MarshalCBOR() ([]byte, error)     { return v, nil }
+func (v rawValue) MarshalJSON() ([]byte, error)     { return v, nil }
+func (v *rawValue) UnmarshalJSON(data []byte) error { return v.UnmarshalCBOR(data) }
+
+func (v *rawValue) UnmarshalCBOR(data []byte) error {
+	*v = bytes.Clone(data)
+	return nil
+}
+
+// splitMap returns the entries of an encoded map or struct, and nil for any other value.
+func (f *format) splitMap(data []byte) (entries map[rawKey]rawValue) {
+	if err := f.codec.Unmarshal(data, &entries); err != nil {
+		return nil
+	}
+	return entries
+}
+
+// splitList returns the elements of an encoded list, and nil for any other value.
+func (f *format) splitList(data []byte) (elements []rawValue) {
+	if err := f.codec.Unmarshal(data, &elements); err != nil {
+		return nil
+	}
+	return elements
+}

@@ -1,0 +1,257 @@
+package codec
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/big"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+var (
+	timeType   = reflect.TypeFor[time.Time]()
+	bigIntType = reflect.TypeFor[big.Int]()
+)
+
+// A shape describes the stored form of a type. The shape of a recursive type has a cycle.
+type shape struct {
+	kind      string
+	name      string           // distinguishes types of one kind in a schema
+	fields    map[rawKey]field // of a struct
+	key, elem *shape           // of a map or a list
+	complete  bool
+}
+
+type field struct {
+	name  string
+	shape *shape
+}
+
+// The kinds of shape that are not compared byte by byte.
+const (
+	kindStruct = "struct"
+	kindMap    = "map"
+	kindList   = "list"
+	kindOpaque = "self-encoded"
+)
+
+// An inspector computes the shape of a type, and collects the reasons to refuse the type.
+type inspector struct {
+	format    *format
+	shapes    map[reflect.Type]*shape
+	problems  []error
+	readBack  bool
+	unbounded bool
+}
+
+func (in *inspector) refuse(format string, args ...any) {
+	in.problems = append(in.problems, fmt.Errorf(format, args...))
+}
+
+// inspect returns the shape of t. path names the position of t in errors.
+func (in *inspector) inspect(t reflect.Type, path string) *shape {
+	if t.Kind() == reflect.Pointer && t.Elem().Kind() != reflect.Pointer {
+		t = t.Elem()
+		// A pointer to a nil map or slice comes back as a nil pointer.
+		in.readBack = in.readBack || t.Kind() == reflect.Map || t.Kind() == reflect.Slice
+	}
+	if s := in.shapes[t]; s != nil {
+		in.unbounded = in.unbounded || !s.complete
+		return s
+	}
+	s := &shape{kind: t.Kind().String()}
+	in.shapes[t] = s
+	defer func() { s.complete = true }()
+	if in.format.isOpaque(t) {
+		in.inspectOpaque(s, t, path)
+		return s
+	}
+	switch t.Kind() {
+	case reflect.Struct:
+		s.kind = kindStruct
+		s.fields = map[rawKey]field{}
+		in.inspectFields(s, t, path, nil)
+	case reflect.Slice, reflect.Array:
+		s.kind = kindList
+		s.elem = in.inspect(t.Elem(), path+"[]")
+		if t.Kind() == reflect.Array {
+			s.name = fmt.Sprintf("of %d", t.Len())
+		}
+	case reflect.Map:
+		s.kind = kindMap
+		s.key = in.inspectKey(t.Key(), path)
+		s.elem = in.inspect(t.Elem(), path+"[]")
+	case reflect.Interface:
+		in.readBack = true
+		in.unbounded = true
+		if t.NumMethod() > 0 {
+			in.refuse("%s is the interface %s, whose concrete type is not stored: use a concrete type", path, t)
+		}
+	case reflect.Int:
+		s.kind = "int64"
+	case reflect.Uint:
+		s.kind = "uint64"
+	case reflect.Pointer, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr,
+		reflect.Complex64, reflect.Complex128:
+		in.refuse(`%s has the unsupported type %s: change the type, or tag the field %s:"-"`, path, t, in.format.tag)
+	}
+	return s
+}
+
+func (in *inspector) inspectOpaque(s *shape, t reflect.Type, path string) {
+	in.readBack = true
+	s.kind = kindOpaque
+	if t == timeType || t == bigIntType {
+		s.kind = t.String()
+		return
+	}
+	m, _ := in.format.marshalerFor(t)
+	if !reflect.PointerTo(t).Implements(m.decode) {
+		in.refuse("%s has %s but no %s: add that method", path, m.encode.Method(0).Name, m.decode.Method(0).Name)
+	}
+	if t.Kind() != reflect.Struct {
+		return
+	}
+	for f := range t.Fields() {
+		if !f.Anonymous || !in.format.isOpaque(indirect(f.Type)) {
+			continue
+		}
+		if t.NumField() > 1 { // The promoted marshaler would encode only the embedded field.
+			in.refuse("%s embeds %s, which encodes itself: give that field a name", path, f.Type)
+		}
+		in.inspect(f.Type, path+"."+f.Name)
+	}
+}
+
+func (in *inspector) inspectKey(t reflect.Type, path string) *shape {
+	key := in.inspect(t, path+"[key]")
+	if t.Kind() == reflect.String || reflect.Zero(t).CanInt() || reflect.Zero(t).CanUint() {
+		return key
+	}
+	in.readBack = true
+	switch {
+	case t == timeType:
+		in.refuse("%s has time.Time keys, which compare by location: use Unix times as keys", path)
+	case t.Kind() == reflect.Pointer:
+		in.refuse("%s has pointer keys, which compare by address: use values as keys", path)
+	case in.format == jsonFormat && !t.Implements(textMarshaler.encode):
+		in.refuse("%s has %s keys, which JSON does not support: use string keys or the CBOR codec", path, t)
+	}
+	return key
+}
+
+// inspectFields adds the fields of t to s. outer lists the structs that embed t.
+func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer []reflect.Type) {
+	if in.format != customFormat && reflect.PointerTo(t).Implements(messageType) {
+		in.refuse("%s is a protobuf message: make it the table's value type and use the Protobuf codec, "+
+			"or store the result of proto.Marshal", path)
+		return
+	}
+	outer = append(outer, t)
+	for f := range t.Fields() {
+		name, options := in.format.parseTag(f)
+		if f.Name == "_" && strings.Contains(options, "toarray") {
+			s.kind = "tuple"
+		}
+		if in.format.skips(f) {
+			continue
+		}
+		if options != "" && options != "omitempty" {
+			in.readBack = true
+		}
+		fieldPath := path + "." + f.Name
+		target := indirect(f.Type)
+		flattened := f.Anonymous && name == "" && target.Kind() == reflect.Struct
+		switch {
+		case !f.IsExported() && (!flattened || f.Type != target):
+			in.refuse(`%s is unexported and would be lost: export it, tag it %s:"-", `+
+				"or wrap %s in a type with marshal and unmarshal methods", fieldPath, in.format.tag, t)
+			in.unbounded = true // A custom codec may store the field.
+		case in.format == cborFormat && f.Tag.Get("cbor") == "" && f.Tag.Get("json") == "-":
+			in.refuse(`%s would be lost because of its tag json:"-": add cbor:%q to store it, or cbor:"-"`,
+				fieldPath, f.Name)
+		case flattened && (in.format.isOpaque(target) || slices.Contains(outer, target)):
+			in.refuse("%s embeds %s, whose fields cannot be stored inline: give that field a name", path, f.Type)
+			in.unbounded = true
+		case flattened:
+			in.readBack = in.readBack || f.Type != target
+			in.inspectFields(s, target, fieldPath, outer)
+		default:
+			name = cmp.Or(name, f.Name)
+			key := in.format.fieldKey(name, options)
+			if _, taken := s.fields[key]; taken {
+				in.refuse("%s is the second field that is stored as %q: rename one with a tag", fieldPath, name)
+			}
+			s.fields[key] = field{name, in.inspect(f.Type, fieldPath)}
+		}
+	}
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
+}
+
+// A schema maps each position in a value, such as "value.Items[].Price", to the kind stored there.
+type schema struct {
+	Version int               `json:"version,omitempty"`
+	Codec   string            `json:"codec"`
+	Kinds   map[string]string `json:"kinds"`
+}
+
+const (
+	rootPath = "value"
+	// maxSchemaDepth keeps the schema of mutually recursive types small. Decode checks all levels.
+	maxSchemaDepth = 6
+)
+
+// addShape describes s. outer lists the shapes that contain s, where a recursive type ends.
+func (sc schema) addShape(path string, s *shape, outer ...*shape) {
+	sc.Kinds[path] = strings.TrimSpace(s.kind + " " + s.name)
+	if slices.Contains(outer, s) || len(outer) == maxSchemaDepth {
+		return
+	}
+	outer = append(outer, s)
+	for _, f := range s.fields {
+		sc.addShape(path+"."+f.name, f.shape, outer...)
+	}
+	if s.key != nil {
+		sc.addShape(path+"[key]", s.key, outer...)
+	}
+	if s.elem != nil {
+		sc.addShape(path+"[]", s.elem, outer...)
+	}
+}
+
+// Schema returns a deterministic description of the codec and the stored shape, for Compatible.
+func (t *Typed[V]) Schema() []byte { return must(json.Marshal(t.schema)) }
+
+// Compatible returns ErrTypeMismatch if other, the result of another program's Schema, has a
+// different codec or a different type at any position. Added and removed fields are compatible.
+func (t *Typed[V]) Compatible(other []byte) (err error) {
+	defer classify(&err, ErrTypeMismatch)
+	var theirs schema
+	if err := json.Unmarshal(other, &theirs); err != nil {
+		return fmt.Errorf("the table's schema is invalid: %w", err)
+	}
+	if theirs.Version != t.schema.Version {
+		return fmt.Errorf("the table's schema has the unknown version %d: upgrade this program", theirs.Version)
+	}
+	if theirs.Codec != t.schema.Codec {
+		return fmt.Errorf("the table uses the codec %q, but this program uses %q: use the table's type and codec",
+			theirs.Codec, t.schema.Codec)
+	}
+	for _, path := range slices.Sorted(maps.Keys(theirs.Kinds)) {
+		if ours, ok := t.schema.Kinds[path]; ok && ours != theirs.Kinds[path] {
+			return fmt.Errorf("%s is %s in the table, but %s in this program: use the table's type",
+				path, theirs.Kinds[path], ours)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,317 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// TickInterval is how often the driver calls Tick.
+	TickInterval = 50 * time.Millisecond
+	// maxTimeStep is the most that Engine.uptime advances between two inputs. A longer gap means that
+	// the process was paused. That time must not expire keys, and must not count against other nodes.
+	maxTimeStep = 4 * TickInterval
+	// maxInputGap is the longest time between two inputs of a process that gets the CPU when it needs it.
+	maxInputGap = 2 * TickInterval
+	// timeoutScanInterval is how often Tick looks for operations whose timeout has passed.
+	timeoutScanInterval = 500 * time.Millisecond
+)
+
+// Config holds the parameters of an Engine. All sizes and durations must be positive.
+type Config struct {
+	// NodeID is the ID of this node in the topology.
+	NodeID string
+	// HasLease reports whether this node is the partition's primary in that epoch and holds a lease now.
+	HasLease func(partition int, epoch uint64) bool
+	// MayCopy, if set, reports whether the local learner with that session may replicate. Until then it cannot
+	// become in-sync. The driver calls CopyAllowed when the result becomes true.
+	MayCopy func(partition int, session uint64) bool
+	// Volatile means that there is no log on disk. Entries count as stored immediately.
+	Volatile bool
+	// SegmentBytes is the capacity of one log segment. The limits of the replication queues are fractions
+	// of it. It must be at least five times the size of the largest write.
+	SegmentBytes int
+	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
+	// retries and the validation of reads. While a snapshot is in flight, up to four times as much is used.
+	RetainBytes int
+	// QueueBytes limits the writes that wait for admission or for the turn of their tag.
+	QueueBytes int
+	// SlowThreshold is how far a replica may lag behind all others before the delay counts against it.
+	SlowThreshold time.Duration
+}
+
+// maxUnappliedBytes limits the unapplied entries of the node, so that they always fit in a new segment.
+func (c *Config) maxUnappliedBytes() int { return c.SegmentBytes / 2 }
+
+// maxProposedBytes limits the unapplied entries of all partitions that the node is the primary of.
+func (c *Config) maxProposedBytes() int { return c.SegmentBytes / 8 }
+
+// maxUnorderedBytes is a node's share of each log; see sendLimit. The shares of all nodes and the entries that a
+// node has proposed itself cannot fill its log.
+func (c *Config) maxUnorderedBytes(nodes int) int { return c.maxUnappliedBytes() / (4 * nodes) }
+
+// maxPartitionBytes limits the unapplied entries of one partition on its primary.
+func (c *Config) maxPartitionBytes() int { return c.SegmentBytes / 32 }
+
+// maxBatchBytes is the size at which a log batch or a storage batch is complete. It is also the most
+// that a primary sends to a follower without an acknowledgement.
+func (c *Config) maxBatchBytes() int { return c.SegmentBytes / 16 }
+
+// quantumBytes is how much one partition adds to a batch or message before the next one has its turn.
+// The upper limit keeps a packet within the size that a connection carries and that the smallest log accepts.
+func (c *Config) quantumBytes() int { return min(c.SegmentBytes/128, 1<<20) }
+
+// Effects is the work that the driver must start. The driver owns the slices.
+type Effects struct {
+	// Completed are the operations that have their Response.
+	Completed []*Operation
+	// Lookups must be run. They may run concurrently with each other and with all other work.
+	Lookups []*Lookup
+	// Peers are the nodes for which AppendMessages has new messages.
+	Peers []string
+	// LogReady means that NextLogBatch may have work, and StorageReady that NextStorageBatch may have.
+	LogReady, StorageReady bool
+	// Flush asks the driver to make all storage batches durable that it has reported as written.
+	Flush bool
+
+	Snapshots   []*OutgoingSnapshot
+	Installs    []*IncomingSnapshot
+	Drops       []Drop
+	Memberships []MembershipChange
+	Notices     []Notice
+
+	// StateChanged means that TopologyVersion, Drained or Impairment may have a new result.
+	StateChanged bool
+}
+
+// Engine holds the state of all partitions on one node. It is not safe for concurrent use.
+// Create it with Recovery.Finish.
+type Engine struct {
+	config  Config
+	effects Effects
+
+	// now is the driver's monotonic time. uptime is the same without the pauses of the process.
+	now, uptime     time.Duration
+	lastTimeoutScan time.Duration
+
+	// topology is the last applied topology, or nil. nextTopology waits for a change of the layout.
+	topology, nextTopology *topology.Topology
+	hash                   ring.Hash
+	offsets                Offsets
+	layout                 layout
+	// partitions has an element for every partition of the layout. It is nil without a local replica.
+	partitions []*partition
+
+	wal     walState
+	storage storageState
+	peers   map[string]*peer
+	// peerOrder has the keys of peers in a deterministic order.
+	peerOrder []string
+	// self is this node's record as an outlier among the replicas, and impairment is the reason.
+	self       outlierRecord
+	impairment topology.Impairment
+	diskFull   bool
+
+	usage usage
+	// queuedBytes is the size of the writes that wait for admission.
+	queuedBytes int
+	// trimThreshold is the value of usage.retained at which the logs are trimmed next.
+	trimThreshold int
+	// blocked are the primaries with queued writes. starved are the followers that have dropped entries.
+	blocked, starved partitionQueue
+
+	builder  entryBuilder
+	lastTurn uint64
+	// expirations counts the records that this node has expired, by table.
+	expirations map[string]*int64
+}
+
+// usage counts the bytes of log entries in memory.
+type usage struct {
+	// retained are applied entries. unapplied are the other entries and the admitted writes.
+	retained, unapplied int
+	// proposed is the part of unapplied that belongs to primaries with enough in-sync replicas.
+	proposed int
+}
+
+// partitionState is the state of a local replica.
+type partitionState uint8
+
+const (
+	// partitionActive is a replica that takes part in replication.
+	partitionActive partitionState = iota
+	// partitionInstalling waits for storage to replace its data by a snapshot.
+	partitionInstalling
+	// partitionDropping waits for storage to delete its data.
+	partitionDropping
+)
+
+// partition is this node's replica of a partition.
+type partition struct {
+	index   int
+	state   partitionState
+	replica *replog.Replica
+	// primary is nil unless this node is the primary. follower is used otherwise.
+	primary  *primary
+	follower followerRole
+
+	trimmed trimmedReceipts
+	applied appliedState
+	// applying is true while the storage batch in flight has entries of this partition.
+	applying bool
+	// afterApply starts the install or the drop that waits for that batch.
+	afterApply func()
+	// loggedCommit is the commit index in the last log record.
+	loggedCommit uint64
+	// recoveredCommit is the commit index that Recovery found. Only the older segment may have the
+	// entries up to it.
+	recoveredCommit uint64
+	// confirmed maps a node that has left the in-sync set to a position that it had acknowledged.
+	confirmed map[string]replog.Position
+
+	usage usage
+}
+
+func (p *partition) log() *replog.Log { return p.replica.Log() }
+
+func (p *partition) lastIndex() uint64 { return p.log().Last().Index }
+
+// partition returns the local replica with the given index, or nil.
+func (e *Engine) partition(index int) *partition {
+	if index < 0 || index >= len(e.partitions) {
+		return nil
+	}
+	return e.partitions[index]
+}
+
+// Advance sets the time of the following inputs. The time must not decrease.
+func (e *Engine) Advance(now time.Duration) {
+	step := min(now-e.now, maxTimeStep)
+	e.uptime += step
+	e.now = now
+	if step > maxInputGap {
+		e.excludeFromDiskTime(step)
+	}
+}
+
+// TakeEffects returns the work that the inputs since the last call have caused.
+func (e *Engine) TakeEffects() Effects {
+	effects := e.effects
+	e.effects = Effects{}
+	return effects
+}
+
+// Tick does the work that depends on time. Call it every TickInterval.
+func (e *Engine) Tick() {
+	scanTimeouts := e.now-e.lastTimeoutScan >= timeoutScanInterval
+	if scanTimeouts {
+		e.lastTimeoutScan = e.now
+	}
+	for _, p := range e.partitions {
+		if p == nil {
+			continue
+		}
+		e.scheduleApply(p)
+		if p.primary == nil {
+			continue
+		}
+		hasLease := e.hasLease(p)
+		e.reviewMembers(p, hasLease)
+		e.expireTurns(p)
+		e.advanceClock(p, hasLease)
+		e.continueSweep(p)
+		e.checkpointClock(p)
+		if scanTimeouts {
+			e.expireOperations(p, hasLease)
+		}
+		e.update(p)
+	}
+	e.admitBlocked()
+	e.reviewSelf()
+	e.wakePeers()
+}
+
+// update schedules the work that a change of the partition has made possible.
+func (e *Engine) update(p *partition) {
+	e.updateRole(p)
+	e.scheduleLogWrite(p)
+	e.account(p)
+	if !e.mayDelayApply(p) {
+		e.scheduleApply(p)
+	}
+	if p.primary == nil {
+		e.scheduleAck(p)
+		return
+	}
+	e.measureLag(p)
+	for _, m := range p.primary.followers() {
+		e.scheduleAppend(p, m)
+		e.promoteIfReady(p, m)
+	}
+	e.releasePrimaryOnly(p)
+	if p.primary.revoked && e.Drained(p.index) {
+		e.effects.StateChanged = true
+	}
+}
+
+// account updates the node's usage with that of the partition.
+func (e *Engine) account(p *partition) {
+	log := p.log()
+	next := usage{
+		retained:  log.Bytes(log.Base().Index, p.applied.Index),
+		unapplied: log.Bytes(p.applied.Index, log.Last().Index),
+	}
+	if p.primary != nil {
+		next.unapplied += p.primary.reservedBytes
+		// A partition that lacks replicas keeps its entries for long, and must not block the others.
+		if p.replica.InSync() >= e.topology.MinInSyncReplicas() {
+			next.proposed = next.unapplied
+		}
+	}
+	e.setUsage(p, next)
+}
+
+func (e *Engine) setUsage(p *partition, next usage) {
+	e.usage.retained += next.retained - p.usage.retained
+	e.usage.unapplied += next.unapplied - p.usage.unapplied
+	e.usage.proposed += next.proposed - p.usage.proposed
+	p.usage = next
+}
+
+// hasLogRoom reports whether the node may add entries to its logs.
+func (e *Engine) hasLogRoom() bool { return e.usage.unapplied < e.config.maxUnappliedBytes() }
+
+// partitionQueue is a FIFO queue of partition indexes without duplicates. The zero value is empty.
+type partitionQueue struct {
+	items  []int
+	queued []bool
+}
+
+func (q *partitionQueue) len() int { return len(q.items) }
+
+// push adds an index, unless the queue has it. It reports whether it added the index.
+func (q *partitionQueue) push(index int) bool {
+	if index >= len(q.queued) {
+		q.queued = append(q.queued, make([]bool, index+1-len(q.queued))...)
+	}
+	if q.queued[index] {
+		return false
+	}
+	q.queued[index] = true
+	q.items = append(q.items, index)
+	return true
+}
+
+// peek returns the first index. The queue must not be empty.
+func (q *partitionQueue) peek() int { return q.items[0] }
+
+// pop removes and returns the first index. The queue must not be empty.
+func (q *partitionQueue) pop() int {
+	index := q.items[0]
+	q.items = q.items[1:]
+	q.queued[index] = false
+	return index
+}

@@ -1,0 +1,153 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+// The data of a log entry consists of:
+//
+//	the partition's clock and the entry's revision
+//	the number of receipts, and for each a call's ID and result
+//	changes until the end: a changeKind, a storage key and, for a put, the stored bytes
+
+// changeKind is the kind of a change to storage.
+type changeKind byte
+
+const (
+	changePut changeKind = iota + 1
+	changeDelete
+	// changeExpire is a delete that watchers see as an expiry.
+	changeExpire
+)
+
+// change is one blind write to storage. Its slices point into the entry.
+type change struct {
+	kind       changeKind
+	key, value []byte
+}
+
+// entryBuilder encodes the data of an entry.
+type entryBuilder struct {
+	data     []byte
+	clock    time.Duration
+	revision uint64
+	changes  int
+}
+
+// reset starts an entry with a receipt for each call that has not failed.
+func (b *entryBuilder) reset(clock time.Duration, revision uint64, calls []protocol.Call) {
+	*b = entryBuilder{data: b.data[:0], clock: clock, revision: revision}
+	b.data = wire.AppendUint(wire.AppendDuration(b.data, clock), revision)
+	receipts := 0
+	for i := range calls {
+		if !calls[i].Failed {
+			receipts++
+		}
+	}
+	b.data = wire.AppendInt(b.data, receipts)
+	for i := range calls {
+		if !calls[i].Failed {
+			b.data = wire.AppendBytes(append(b.data, calls[i].ID[:]...), calls[i].Result)
+		}
+	}
+}
+
+func (b *entryBuilder) add(kind changeKind, key []byte) {
+	b.data = wire.AppendBytes(append(b.data, byte(kind)), key)
+	b.changes++
+}
+
+// put replaces the record old. If ttl is positive, the new record expires after remaining.
+// The caller may pass a zero old without having read it. The sweep then removes the old index entry.
+func (b *entryBuilder) put(key []byte, old record, value []byte, ttl, remaining time.Duration) {
+	b.removeFromIndex(key, old)
+	next := record{revision: b.revision}
+	if ttl > 0 {
+		next.ttl = ttl
+		next.deadline = b.clock + remaining
+		b.add(changePut, expiryKey(key, next.deadline))
+		b.data = wire.AppendInt(b.data, 0)
+	}
+	var scratch [3 * binary.MaxVarintLen64]byte
+	header := next.appendHeader(scratch[:0])
+	b.add(changePut, key)
+	b.data = wire.AppendInt(b.data, len(header)+len(value))
+	b.data = append(append(b.data, header...), value...)
+}
+
+// remove deletes or expires the record old.
+func (b *entryBuilder) remove(kind changeKind, key []byte, old record) {
+	b.removeFromIndex(key, old)
+	b.add(kind, key)
+}
+
+func (b *entryBuilder) removeFromIndex(key []byte, old record) {
+	if old.deadline != 0 {
+		b.add(changeDelete, expiryKey(key, old.deadline))
+	}
+}
+
+// finish returns a copy of the entry's data.
+func (b *entryBuilder) finish() []byte { return bytes.Clone(b.data) }
+
+// entryReader decodes the data of an entry. An epoch mark has no receipts and no changes.
+type entryReader struct {
+	wire.Decoder
+	clock    time.Duration
+	revision uint64
+	receipts int // number of unread receipts
+}
+
+func readEntry(data []byte) entryReader {
+	r := entryReader{Decoder: wire.NewDecoder(data)}
+	if len(data) > 0 {
+		r.clock = r.Duration()
+		r.revision = r.Uint()
+		r.receipts = r.Count(len(protocol.CallID{}))
+	}
+	return r
+}
+
+// nextReceipt returns the next receipt, or false after the last one.
+func (r *entryReader) nextReceipt() (id, result []byte, ok bool) {
+	if r.receipts == 0 {
+		return nil, nil, false
+	}
+	r.receipts--
+	id = r.Fixed(len(protocol.CallID{}))
+	result = r.Bytes()
+	return id, result, r.Err() == nil
+}
+
+// nextChange returns the next change, or false after the last one or after an error.
+func (r *entryReader) nextChange() (c change, ok bool) {
+	for r.receipts > 0 {
+		r.nextReceipt()
+	}
+	if !r.More() {
+		return change{}, false
+	}
+	c.kind = changeKind(r.Byte())
+	c.key = r.Bytes()
+	if c.kind == changePut {
+		c.value = r.Bytes()
+	}
+	if c.kind < changePut || c.kind > changeExpire || len(c.key) < keyPrefixBytes {
+		r.Fail()
+	}
+	return c, r.Err() == nil
+}
+
+// record returns the state of the key after the change. The key must not be in the expiry index.
+func (c change) record() record {
+	if c.kind != changePut {
+		return record{}
+	}
+	r, _ := decodeRecord(c.value) // entryBuilder.put has encoded it, and checksums protect the log
+	return r
+}

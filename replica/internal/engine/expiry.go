@@ -1,0 +1,237 @@
+package engine
+
+import (
+	"bytes"
+	"math"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// A record expires only through a log entry, so all replicas and watchers agree on it. The primary
+// appends that entry when an operation finds the record overdue, or when a sweep of the expiry index does.
+const (
+	// never is a deadline that the clock does not reach.
+	never = time.Duration(math.MaxInt64)
+	// maxSweepKeys is the maximum number of records that one entry of a sweep expires.
+	maxSweepKeys = 1024
+	// minClockCheckpoint is the shortest interval at which an idle partition logs its clock.
+	minClockCheckpoint = time.Second
+)
+
+// expiry is the primary's state for expiring records. The zero value starts with a sweep.
+type expiry struct {
+	// next is a lower bound of the deadlines in the index, apart from those that the sweep in progress covers.
+	next time.Duration
+	// sweep is the next page of the sweep in progress, or nil. running is true during its lookup.
+	sweep   *sweepLookup
+	running bool
+	// lastIndex is the last entry of a sweep. The next page waits until it is applied.
+	lastIndex uint64
+}
+
+// observe records a new deadline, where 0 means none.
+func (x *expiry) observe(deadline time.Duration) {
+	if deadline != 0 {
+		x.next = min(x.next, deadline)
+	}
+}
+
+// countExpiration counts the expiry of a storage key, if that is a table's record.
+func (e *Engine) countExpiration(key []byte) {
+	table, _, isRecord := bytes.Cut(qualifiedNameOf(key), []byte{0})
+	if !isRecord {
+		return
+	}
+	count := e.expirations[string(table)]
+	if count == nil {
+		if e.expirations == nil {
+			e.expirations = make(map[string]*int64)
+		}
+		count = new(int64)
+		e.expirations[string(table)] = count
+	}
+	*count++
+}
+
+// expireOverdue appends an entry that expires the overdue records among keys, if there are any. stored
+// holds the result of a pinned lookup. It reports false if the partition cannot append entries.
+func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) bool {
+	if !e.canCommit(p) || !e.hasLogRoom() {
+		return false
+	}
+	l := p.primary
+	entry := e.newEntry(p, nil)
+	for i := 0; i < len(stored) && len(entry.data) < protocol.MaxWriteBytes; i++ {
+		if current := l.overlay.current(keys[i], stored[i]); current.isOverdue(l.clock) {
+			entry.remove(changeExpire, keys[i], current.record)
+			// A read may name a key twice. propose replaces this placeholder.
+			l.overlay.put(keys[i], record{}, p.lastIndex()+1)
+		}
+	}
+	if entry.changes > 0 {
+		e.propose(p, entry)
+	}
+	return true
+}
+
+// checkpointClock logs the clock of an idle partition that has records with a TTL. A failover resumes at
+// the clock of the last entry, so this limits how much it extends them.
+func (e *Engine) checkpointClock(p *partition) {
+	l := p.primary
+	if l.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canCommit(p) || !e.hasLogRoom() {
+		return
+	}
+	if l.clock-l.loggedClock >= max(minClockCheckpoint, (l.expiry.next-l.clock)/64) {
+		e.propose(p, e.newEntry(p, nil))
+	}
+}
+
+// AdvanceClocks moves the clocks of the partitions that this node is the primary of. It is for tests of TTLs.
+// It returns the number of partitions whose clock it could not move.
+func (e *Engine) AdvanceClocks(d time.Duration) (skipped int) {
+	for _, p := range e.partitions {
+		if p == nil || p.primary == nil {
+			continue
+		}
+		if _, ok := e.AdvanceClock(p.index, d); !ok {
+			skipped++
+		}
+	}
+	return skipped
+}
+
+// AdvanceClock moves the clock of one partition, for tests of TTLs. It returns the position of the entry that
+// records the new time. It reports false if this node cannot append to the partition's log.
+func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, bool) {
+	if partition >= len(e.partitions) {
+		return replog.Position{}, false
+	}
+	p := e.partitions[partition]
+	if p == nil || p.primary == nil || !e.canCommit(p) || !e.hasLogRoom() {
+		return replog.Position{}, false
+	}
+	p.primary.clock += d
+	e.propose(p, e.newEntry(p, nil))
+	position := p.log().Last()
+	e.continueSweep(p)
+	e.update(p)
+	return position, true
+}
+
+// continueSweep starts the next page of the sweep, or a new sweep if a deadline has passed.
+func (e *Engine) continueSweep(p *partition) {
+	l := p.primary
+	x := &l.expiry
+	isDue := x.sweep != nil || x.next <= l.clock
+	if !isDue || x.running || x.lastIndex > p.applied.Index || !e.canCommit(p) || !e.hasLogRoom() {
+		return
+	}
+	if x.sweep == nil {
+		first, last := e.layout.ordinals(p.index)
+		x.sweep = &sweepLookup{
+			span: e.layout.span(p.index), lastOrdinal: last, from: x.next, through: l.clock,
+			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, x.next),
+		}
+		// Storage may not have the index entries of the overlay yet.
+		x.next = never
+		for _, r := range l.overlay.records {
+			x.observe(r.deadline)
+		}
+	}
+	x.running = true
+	page := *x.sweep
+	e.startLookup(p, &Lookup{sweep: &page})
+}
+
+// sweepLookup reads one page of the index entries with deadlines from from to through.
+type sweepLookup struct {
+	span        kv.Span
+	lastOrdinal int
+	// from skips the deleted entries of earlier sweeps, which are slow to pass until they are compacted.
+	from, through time.Duration
+	maxBytes      int
+	// resume is the first key of the page. Run sets it to that of the next page, or to nil.
+	resume []byte
+
+	due []dueRecord
+	// next is the lowest deadline after through in the buckets that the page has finished, or 0.
+	next time.Duration
+}
+
+// dueRecord is an index entry whose deadline has passed, with the record that it refers to.
+type dueRecord struct {
+	key      []byte
+	deadline time.Duration
+	stored   record
+}
+
+func (s *sweepLookup) run(iterator kv.Iterator) error {
+	s.collectDue(iterator)
+	for i := range s.due {
+		if value, found := seekExact(iterator, s.due[i].key); found {
+			stored, err := decodeRecord(value)
+			if err != nil {
+				return err
+			}
+			stored.value = nil
+			s.due[i].stored = stored
+		}
+	}
+	return nil
+}
+
+func (s *sweepLookup) collectDue(iterator kv.Iterator) {
+	size := 0
+	ordinal := ordinalOf(s.resume)
+	valid := iterator.SeekGE(s.resume)
+	s.resume = nil
+	for valid {
+		key, deadline, inIndex := parseExpiryKey(iterator.Key())
+		inIndex = inIndex && ordinalOf(key) == ordinal
+		if inIndex && deadline <= s.through {
+			if len(s.due) == maxSweepKeys || size >= s.maxBytes {
+				s.resume = bytes.Clone(iterator.Key())
+				return
+			}
+			s.due = append(s.due, dueRecord{key: key, deadline: deadline})
+			size += 2 * len(iterator.Key())
+			valid = iterator.Next()
+			continue
+		}
+		if inIndex && (s.next == 0 || deadline < s.next) {
+			s.next = deadline
+		}
+		ordinal = max(ordinal+1, ordinalOf(iterator.Key()))
+		valid = ordinal <= s.lastOrdinal && iterator.SeekGE(appendExpiryPrefix(nil, ordinal, s.from))
+	}
+}
+
+// finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
+func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
+	l := p.primary
+	x := &l.expiry
+	x.running = false
+	if !e.canCommit(p) || !e.hasLogRoom() {
+		return
+	}
+	entry := e.newEntry(p, nil)
+	for _, due := range page.due {
+		current := l.overlay.current(due.key, due.stored)
+		if current.deadline == due.deadline {
+			entry.remove(changeExpire, due.key, current.record)
+		} else {
+			entry.add(changeDelete, expiryKey(due.key, due.deadline)) // The record was replaced.
+		}
+	}
+	if entry.changes > 0 {
+		x.lastIndex = e.propose(p, entry)
+	}
+	x.observe(page.next)
+	x.sweep.resume = page.resume
+	if page.resume == nil {
+		x.sweep = nil
+	}
+}

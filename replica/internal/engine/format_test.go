@@ -1,0 +1,175 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+var updateGolden = flag.Bool("update", false, "rewrite the golden files")
+
+// checkGolden compares byte strings with a file that has one on each line.
+func checkGolden(t *testing.T, name string, values ...[]byte) {
+	t.Helper()
+	var got []byte
+	for _, value := range values {
+		got = fmt.Appendf(got, "%x\n", value)
+	}
+	path := fmt.Sprintf("testdata/v%d-%s.golden", FormatVersion, name)
+	if *updateGolden {
+		if err := os.WriteFile(path, got, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the format differs from %s (%v): a released format needs a new FormatVersion\n%s", path, err, got)
+	}
+}
+
+func sampleSnapshotHeader() *SnapshotHeader {
+	return &SnapshotHeader{Partition: 5, Session: 300, Span: layout{3, 6, 768}.span(5)}
+}
+
+func TestFormats_MatchTheGoldenFiles(t *testing.T) {
+	n := newSampleNode(t)
+	var keysAndValues [][]byte
+	for _, key := range slices.Sorted(maps.Keys(n.store)) {
+		keysAndValues = append(keysAndValues, []byte(key), n.store[key])
+	}
+	checkGolden(t, "storage", keysAndValues...)
+	checkGolden(t, "log-batches", n.batches...)
+
+	// The last entry expires a record.
+	n.AdvanceClocks(2 * time.Second)
+	n.submit(protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{{Table: "t", Name: "a"}}})
+	var entries [][]byte
+	for _, entry := range n.partitions[0].log().Entries(0, n.partitions[0].lastIndex(), math.MaxInt) {
+		entries = append(entries, entry.Data)
+	}
+	checkGolden(t, "log-entries", entries...)
+
+	_, follower, packets := newSamplePair(t)
+	gap := replog.Append{Epoch: 1, Session: 1, Round: 4, Prev: replog.Position{Epoch: 1, Index: 9}}
+	follower.must(follower.Receive("a", gap.AppendTo([]byte{FormatVersion, 0, messageAppend})))
+	rejection := follower.AppendMessages("a", nil)
+	checkGolden(t, "packets", append(packets, rejection)...)
+
+	checkGolden(t, "snapshot-header", sampleSnapshotHeader().AppendTo(nil))
+}
+
+func TestFormats_RefuseUnknownVersions(t *testing.T) {
+	n := newSampleNode(t)
+	_, follower, packets := newSamplePair(t)
+	for name, format := range map[string]struct {
+		encoded []byte
+		decode  func([]byte) error
+	}{
+		"log batch": {n.batches[0], new(Recovery).Replay},
+		"packet":    {packets[0], func(b []byte) error { return follower.Receive("a", b) }},
+		"snapshot header": {sampleSnapshotHeader().AppendTo(nil), func(b []byte) error {
+			_, err := NewIncomingSnapshot(b)
+			return err
+		}},
+		"storage": {n.store[string(layoutKey)], func(b []byte) error {
+			_, err := new(Recovery).Finish(singleConfig("a"), mapStore{string(layoutKey): b}, singleSegmentBytes)
+			return err
+		}},
+	} {
+		for version, want := range map[byte]error{0: ErrVersion, FormatVersion: nil, FormatVersion + 1: ErrVersion} {
+			if err := format.decode(append([]byte{version}, format.encoded[1:]...)); !errors.Is(err, want) {
+				t.Errorf("%s of version %d: got %v, want %v", name, version, err, want)
+			}
+		}
+		for _, truncated := range [][]byte{{}, format.encoded[:len(format.encoded)-1]} {
+			if err := format.decode(truncated); !errors.Is(err, wire.ErrMalformed) {
+				t.Errorf("%s truncated to %d bytes: got %v, want ErrMalformed", name, len(truncated), err)
+			}
+		}
+	}
+}
+
+func TestSnapshotHeader_SurvivesARoundTrip(t *testing.T) {
+	want := sampleSnapshotHeader()
+	got, err := NewIncomingSnapshot(want.AppendTo(nil))
+	if err != nil || !reflect.DeepEqual(&got.SnapshotHeader, want) {
+		t.Errorf("got %+v, %v, want %+v", got, err, want)
+	}
+}
+
+func TestRecovery_RestoresTheLogAndTheAppliedState(t *testing.T) {
+	n := newSampleNode(t)
+	var recovery Recovery
+	for _, batch := range n.batches {
+		n.must(recovery.Replay(batch))
+	}
+	e, err := recovery.Finish(singleConfig("a"), n.store, singleSegmentBytes)
+	n.must(err)
+	if got, want := e.partitions[0], n.partitions[0]; got.applied != want.applied || got.usage != want.usage {
+		t.Errorf("recovered %+v, want %+v", got, want)
+	}
+}
+
+// The test uses the longest numbers, and replaces records that are in the expiry index.
+func TestWriteSize_BoundsTheEntry(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		// Short keys leave the least margin.
+		longest := rapid.SampledFrom([]int{0, math.MaxInt}).Draw(t, "longest")
+		length := func(limit int) int {
+			return min(limit, longest, rapid.SampledFrom([]int{0, 1, 128, limit}).Draw(t, "length"))
+		}
+		text := func(limit int) string { return strings.Repeat("x", length(limit)) }
+		key := func(i int) protocol.Key {
+			name := strconv.Itoa(i) + text(protocol.MaxKeyBytes-1)
+			return protocol.Key{Table: text(protocol.MaxTableBytes), Name: name}
+		}
+		request := writeRequest(protocol.Call{})
+		w := &request.Write
+		w.Scope = key(0)
+		w.Calls = nil
+		for i := range rapid.IntRange(1, 3).Draw(t, "calls") {
+			w.Calls = append(w.Calls, protocol.Call{
+				ID: protocol.CallID{byte(i)}, Epoch: 1, Fingerprint: math.MaxUint64,
+				Result: make([]byte, length(protocol.MaxRememberedResultBytes+i)),
+			})
+			if rapid.Bool().Draw(t, "idempotent") {
+				w.Calls[i].IdempotencyKey = strconv.Itoa(i) + text(protocol.MaxIdempotencyKeyBytes-1)
+			}
+		}
+		old := writeRequest(protocol.Call{ID: protocol.CallID{0xff}})
+		for i := range rapid.IntRange(0, 9).Draw(t, "mutations") {
+			m := protocol.Mutation{Key: key(i), TTL: protocol.MaxTTL}
+			old.Write.Mutations = append(old.Write.Mutations, m)
+			m.Value = make([]byte, length(1<<16))
+			m.Delete = rapid.Bool().Draw(t, "delete")
+			w.Mutations = append(w.Mutations, m)
+		}
+
+		n := newSingleNode(t, "a", singleTopology("a"))
+		n.offsets.Revision = 1 << 63
+		n.AdvanceClocks(1 << 62)
+		n.submit(old)
+		if op := n.submit(request); op.Response.Status != protocol.StatusOK {
+			t.Fatalf("the write failed: %+v", op.Response)
+		}
+		p := n.partitions[0]
+		if size := p.log().Bytes(p.lastIndex()-1, p.lastIndex()) - replog.EntryOverhead; size > w.Size() {
+			t.Fatalf("the entry has %d bytes, but Size is %d", size, w.Size())
+		}
+	})
+}

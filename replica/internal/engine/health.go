@@ -1,0 +1,475 @@
+package engine
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// A commit waits for every in-sync replica, so one slow replica slows down the whole partition. The
+// primary therefore compares each replica, including its own, with the others. It removes a persistent
+// outlier from the in-sync set, or transfers its role if it is the outlier itself.
+const (
+	// replicaLagTimeout is how long a required replica may make no progress.
+	replicaLagTimeout = time.Second
+	// storageTimeout is how long storage may block before the node reports a stuck disk.
+	storageTimeout = 1500 * time.Millisecond
+	// openTimeout is how long a follower may keep an epoch from opening or draining. It is then removed, even if
+	// that leaves fewer than MinInSyncReplicas. The partition can then serve reads again.
+	openTimeout = 3 * time.Second
+	// probeInterval is how long a primary waits for an acknowledgement before it probes the follower.
+	probeInterval = 250 * time.Millisecond
+	// catchUpLatency is the highest replication latency at which a learner counts as caught up.
+	catchUpLatency = replicaLagTimeout / 2
+	// membershipRetryInterval is how long the primary waits before it repeats a MembershipChange.
+	membershipRetryInterval = 500 * time.Millisecond
+
+	// A node is a persistent outlier if, within outlierWindow, it has delayed commits at least
+	// outlierEpisodes times and for outlierDelay in total. One long pause does not qualify.
+	outlierWindow   = 2 * time.Second
+	outlierEpisodes = 3
+	outlierDelay    = 400 * time.Millisecond
+
+	// An outlier is quarantined for minQuarantine. The time doubles with each relapse, up to maxQuarantine.
+	// It starts at the minimum again after the node has been healthy for maxQuarantine.
+	minQuarantine = 4 * time.Second
+	maxQuarantine = 64 * time.Second
+)
+
+// timestamp is a value of Engine.uptime.
+type timestamp = time.Duration
+
+// MembershipChange asks the driver to add a replica to the in-sync set or to remove it. The change must be
+// conditional on Epoch, and an addition also on Session. The driver may drop it; the engine repeats it.
+type MembershipChange struct {
+	Partition      int
+	Epoch, Session uint64
+	Node           string
+	InSync         bool
+}
+
+// NoticeKind identifies an event that operators should know about.
+type NoticeKind uint8
+
+const (
+	// NoticeQuarantined means that Node is slow or does not respond. It leaves the in-sync sets of this
+	// node's partitions for at least Duration. Partition is the one that detected it.
+	NoticeQuarantined NoticeKind = iota + 1
+	// NoticeLostEntries means that Node has returned without Entries entries that it had acknowledged.
+	NoticeLostEntries
+	// NoticeUncleanFailover means that this node has become the primary, and that its predecessor Node,
+	// which may be unknown, did not drain. Writes with Operation.PrimaryOnly may be lost.
+	NoticeUncleanFailover
+)
+
+// Notice is an event for the log and the metrics.
+type Notice struct {
+	Kind      NoticeKind
+	Partition int
+	Node      string
+	Entries   uint64
+	Duration  time.Duration
+}
+
+func (e *Engine) notify(n Notice) { e.effects.Notices = append(e.effects.Notices, n) }
+
+// outlierRecord accumulates the delays that one node has caused, in all partitions.
+type outlierRecord struct {
+	windowStart timestamp
+	delay       time.Duration
+	episodes    int
+	// countedUntil and lastEpisode keep a delay that several partitions observe from counting twice.
+	countedUntil, lastEpisode timestamp
+	// baseline is the latency of the other replicas during the last delay.
+	baseline time.Duration
+
+	quarantine       time.Duration
+	quarantinedUntil timestamp
+}
+
+// addDelay records a delay from start until now. It reports whether the node is a persistent outlier.
+func (r *outlierRecord) addDelay(start, now timestamp, threshold time.Duration) bool {
+	if now-r.windowStart > outlierWindow {
+		r.windowStart = start
+		r.delay = 0
+		r.episodes = 0
+	}
+	r.delay += now - max(start, r.countedUntil)
+	r.countedUntil = now
+	if now-r.lastEpisode >= threshold {
+		r.lastEpisode = now
+		r.episodes++
+	}
+	return r.delay >= outlierDelay && r.episodes >= outlierEpisodes
+}
+
+func (r *outlierRecord) isQuarantined(now timestamp) bool { return now < r.quarantinedUntil }
+
+// startQuarantine starts a quarantine, or extends the current one. It reports whether one started.
+func (r *outlierRecord) startQuarantine(now timestamp) bool {
+	starts := !r.isQuarantined(now)
+	if starts {
+		if now-r.quarantinedUntil > maxQuarantine {
+			r.quarantine = 0
+		}
+		r.quarantine = min(max(2*r.quarantine, minQuarantine), maxQuarantine)
+	}
+	r.quarantinedUntil = now + r.quarantine
+	return starts
+}
+
+// member is the primary's record of one replica. For the primary's own replica, follower and peer are nil.
+type member struct {
+	follower *replog.Follower
+	peer     *peer
+
+	// match is the last index that the replica has stored. progressAt is when it last advanced or had
+	// nothing to store.
+	match      uint64
+	progressAt timestamp
+	probedAt   timestamp
+	sample     lagSample
+	roundTrip  roundTrip
+	// latency is a moving average of the samples.
+	latency time.Duration
+	// caughtUp reports whether the last sample took at most catchUpLatency.
+	caughtUp bool
+
+	// nextRequest is the earliest time for another MembershipChange. evicting means that the last one
+	// was a removal.
+	nextRequest timestamp
+	evicting    bool
+
+	snapshot     *OutgoingSnapshot
+	nextSnapshot timestamp
+	// retainLog is true from the start of a snapshot until the follower is required.
+	retainLog bool
+}
+
+// lagSample measures how long one replica takes to store one entry.
+type lagSample struct {
+	// index is that entry, or 0 if no measurement is in progress.
+	index   uint64
+	started timestamp
+	// othersDone means that all other required replicas have had the entry since othersDoneAt.
+	othersDone   bool
+	othersDoneAt timestamp
+}
+
+// roundTrip measures the time from the proposal of an entry until a follower has acknowledged it.
+// A lagSample may be shorter, because it may start while its entry is in flight.
+type roundTrip struct {
+	// index is that entry, or 0 if no measurement is in progress.
+	index   uint64
+	started timestamp
+	// last is the end of the log at the previous call of measureRoundTrip.
+	last uint64
+}
+
+// measureRoundTrip updates the lowest latency of a follower's node.
+func (e *Engine) measureRoundTrip(m *member, last uint64) {
+	trip := &m.roundTrip
+	if trip.index != 0 && m.follower.Match >= trip.index {
+		latency := max(e.uptime-trip.started, 1)
+		m.peer.lowestLatency = min(cmp.Or(m.peer.lowestLatency, latency), latency)
+		trip.index = 0
+	}
+	if trip.index == 0 && last > trip.last {
+		trip.index = last
+		trip.started = e.uptime
+	}
+	trip.last = last
+}
+
+func (m *member) isRequired() bool { return m.follower == nil || m.follower.Required }
+
+// measureLag updates the samples of all replicas of a partition.
+func (e *Engine) measureLag(p *partition) {
+	last := p.lastIndex()
+	members := p.primary.members
+	for _, m := range members {
+		match := p.replica.Stored()
+		if m.follower != nil {
+			match = m.follower.Match
+			e.measureRoundTrip(m, last)
+		}
+		if match > m.match || m.sample.index == 0 || e.isWithheld(p, m) {
+			m.progressAt = e.uptime
+		}
+		m.match = match
+	}
+	for _, m := range members {
+		sample := &m.sample
+		if sample.index != 0 && m.match >= sample.index {
+			e.finishSample(p, m)
+		}
+		if sample.index == 0 && m.match < last {
+			*sample = lagSample{index: last, started: e.uptime}
+		}
+		if sample.index != 0 && !sample.othersDone && othersHave(members, m, sample.index) {
+			sample.othersDone = true
+			sample.othersDoneAt = e.uptime
+		}
+	}
+}
+
+// othersHave reports whether there are required replicas other than m, and all have stored an index.
+func othersHave(members []*member, m *member, index uint64) bool {
+	lowest := uint64(math.MaxUint64)
+	for _, other := range members {
+		if other != m && other.isRequired() {
+			lowest = min(lowest, other.match)
+		}
+	}
+	return lowest >= index && lowest != math.MaxUint64
+}
+
+func (e *Engine) finishSample(p *partition, m *member) {
+	sample := m.sample
+	m.sample = lagSample{}
+	m.caughtUp = e.uptime-sample.started <= catchUpLatency
+	m.latency += (e.uptime - sample.started - m.latency) / 4
+	record := e.outlierRecord(m)
+	// A learner is slow while it catches up. Its delays count only to extend a quarantine.
+	if !sample.othersDone || !(m.isRequired() || record.isQuarantined(e.uptime)) {
+		return
+	}
+	// A sample may start when the others have the entry already, so their usual latency counts too.
+	baseline := sample.othersDoneAt - sample.started
+	onlyFollower := m.follower != nil
+	for _, other := range p.primary.members {
+		if other != m && other.isRequired() {
+			baseline = max(baseline, other.latency)
+			onlyFollower = onlyFollower && other.follower == nil
+		}
+	}
+	if onlyFollower {
+		// The primary's own latency includes no network, so the follower is compared with its own best.
+		baseline = max(baseline, m.peer.lowestLatency)
+	}
+	if e.uptime-sample.othersDoneAt <= max(e.config.SlowThreshold, 2*baseline) {
+		return
+	}
+	record.baseline = baseline
+	if record.addDelay(sample.othersDoneAt, e.uptime, e.config.SlowThreshold) {
+		e.quarantine(p, m, topology.ImpairmentDiskSlow)
+	}
+}
+
+func (e *Engine) outlierRecord(m *member) *outlierRecord {
+	if m.peer == nil {
+		return &e.self
+	}
+	return &m.peer.outlier
+}
+
+// quarantine marks the node of a replica as an outlier. The reason applies if that is this node.
+func (e *Engine) quarantine(p *partition, m *member, reason topology.Impairment) {
+	if m.peer == nil {
+		e.impair(reason)
+		return
+	}
+	if record := &m.peer.outlier; record.startQuarantine(e.uptime) {
+		e.notify(Notice{Kind: NoticeQuarantined, Partition: p.index, Node: m.peer.id, Duration: record.quarantine})
+	}
+}
+
+// impair starts or extends the quarantine of this node.
+func (e *Engine) impair(reason topology.Impairment) {
+	if e.self.startQuarantine(e.uptime) {
+		e.impairment = reason
+		e.effects.StateChanged = true
+	}
+}
+
+// measureLogWrite extends this node's quarantine while its disk stays slow. A quarantined node has
+// transferred its roles, so it has no samples.
+//
+// An outlier takes three times the baseline, and a sample spans at most two log writes. A write of more than
+// half that time therefore means that the node would become an outlier again.
+func (e *Engine) measureLogWrite(started timestamp) {
+	isSlow := e.uptime-started > max(e.config.SlowThreshold, 3*e.self.baseline/2)
+	if isSlow && e.self.isQuarantined(e.uptime) && e.self.addDelay(started, e.uptime, e.config.SlowThreshold) {
+		e.impair(e.impairment)
+	}
+}
+
+// excludeFromDiskTime removes a gap between two inputs from the measurements of this node's own disk. The process
+// did not run during the gap, so it could neither start its I/O nor report the results.
+func (e *Engine) excludeFromDiskTime(gap time.Duration) {
+	e.storage.lookupProgress += gap
+	if batch := e.storage.inFlight; batch != nil {
+		batch.started += gap
+	}
+	if batch := e.wal.inFlight; batch != nil {
+		batch.started += gap
+	}
+	for _, p := range e.partitions {
+		if p != nil && p.primary != nil {
+			own := &p.primary.members[0].sample
+			own.started += gap
+			own.othersDoneAt += gap
+		}
+	}
+}
+
+// reviewSelf detects blocked storage, and ends this node's quarantine.
+func (e *Engine) reviewSelf() {
+	batch := e.storage.inFlight
+	writeStuck := batch != nil && !batch.Flush && e.uptime-batch.started >= storageTimeout
+	readStuck := e.storage.lookups > 0 && e.uptime-e.storage.lookupProgress >= storageTimeout
+	logStuck := e.wal.inFlight != nil && e.uptime-e.wal.inFlight.started >= replicaLagTimeout
+	quarantined := e.self.isQuarantined(e.uptime)
+	switch {
+	case writeStuck || readStuck || (logStuck && quarantined):
+		e.impair(topology.ImpairmentDiskStuck)
+	case !quarantined && e.impairment != topology.ImpairmentNone:
+		e.impairment = topology.ImpairmentNone
+		e.effects.StateChanged = true
+	}
+}
+
+// SetDiskFull reports whether storage is too full for writes that add data.
+func (e *Engine) SetDiskFull(full bool) {
+	e.effects.StateChanged = e.effects.StateChanged || full != e.diskFull
+	e.diskFull = full
+}
+
+// Impairment returns the impairment that the driver should report to the cluster.
+func (e *Engine) Impairment() topology.Impairment {
+	if e.diskFull {
+		return topology.ImpairmentDiskFull
+	}
+	return e.impairment
+}
+
+// reviewMembers probes silent followers, and evicts the replicas that delay commits.
+func (e *Engine) reviewMembers(p *partition, hasLease bool) {
+	own := p.primary.members[0]
+	for _, m := range p.primary.members {
+		waiting := m.sample.index != 0
+		if m.follower != nil && waiting && e.uptime-max(m.progressAt, m.probedAt) >= probeInterval {
+			m.probedAt = e.uptime
+			p.probe(m.peer.id)
+		}
+		if waiting && e.uptime-m.sample.started > catchUpLatency {
+			m.caughtUp = false
+		}
+		if !hasLease && !p.primary.revoked {
+			// This node may be the one that is cut off, so it does not blame the others.
+			m.sample = lagSample{}
+			continue
+		}
+		farBehind := m.sample.othersDone && e.uptime-m.sample.othersDoneAt >= replicaLagTimeout
+		silent := waiting && m.match < own.match && e.uptime-m.progressAt >= replicaLagTimeout
+		if m.isRequired() && (farBehind || silent) {
+			e.quarantine(p, m, topology.ImpairmentDiskStuck)
+		}
+	}
+	// Followers that block commits go first, because MinInSyncReplicas may not allow evicting all.
+	for _, blocking := range []bool{true, false} {
+		for _, m := range p.primary.followers() {
+			if e.isBlocking(m) == blocking && e.shouldEvict(p, m) {
+				e.requestMembership(p, m, false)
+			}
+		}
+	}
+}
+
+// isBlocking reports whether commits have been waiting for a replica that makes no progress.
+func (e *Engine) isBlocking(m *member) bool {
+	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
+}
+
+// isSick reports whether a node has reported a slow or stuck disk, or this node has quarantined it. The report
+// spares a new primary the time to detect the same fault again.
+func (e *Engine) isSick(peer *peer) bool {
+	return peer.diskSick || peer.outlier.isQuarantined(e.uptime)
+}
+
+func (e *Engine) shouldEvict(p *partition, m *member) bool {
+	if !m.follower.Required {
+		return false
+	}
+	// Commits cannot continue until the snapshot is installed, and it may wait for a commit.
+	if m.follower.State == replog.NeedsSnapshot {
+		return true
+	}
+	isFull := m.peer.diskFull && !e.diskFull
+	if !isFull && !e.isSick(m.peer) {
+		return false
+	}
+	if !m.follower.InSync {
+		return e.isBlocking(m) || !e.needsReplica(p)
+	}
+	remaining := 1
+	for _, other := range p.primary.followers() {
+		if other != m && other.follower.InSync && !e.isEvicting(other) {
+			remaining++
+		}
+	}
+	return remaining >= e.topology.MinInSyncReplicas() || e.blocksReads(p, m)
+}
+
+// blocksReads reports whether a follower has kept the partition from serving for openTimeout.
+// A partition serves nothing until its epoch mark is committed, or while its revoked primary drains.
+func (e *Engine) blocksReads(p *partition, m *member) bool {
+	opening := p.replica.Commit() < p.replica.Mark()
+	draining := p.primary.revoked && e.uptime-p.primary.revokedAt >= openTimeout
+	return (opening || draining) && m.sample.index != 0 && e.uptime-m.progressAt >= openTimeout
+}
+
+// needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.
+func (e *Engine) needsReplica(p *partition) bool {
+	working := 1
+	for _, m := range p.primary.followers() {
+		if m.follower.InSync && !e.isBlocking(m) {
+			working++
+		}
+	}
+	return working < e.topology.MinInSyncReplicas()
+}
+
+// isPaused reports whether the primary withholds entries from a learner whose disk is full. It does not
+// if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
+func (e *Engine) isPaused(p *partition, m *member) bool {
+	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
+}
+
+// promoteIfReady adds a learner to the in-sync set in two steps. Commits first start to wait for it.
+// The primary requests the topology change when the learner has all committed entries.
+func (e *Engine) promoteIfReady(p *partition, m *member) {
+	f := m.follower
+	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating {
+		return
+	}
+	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
+		isFull := m.peer.diskFull && !e.diskFull
+		if (!isFull && !e.isSick(m.peer)) || e.needsReplica(p) {
+			p.replica.Require(f)
+			m.retainLog = false
+			m.sample = lagSample{}
+		}
+	}
+	if p.replica.CanPromote(f) {
+		e.requestMembership(p, m, true)
+	}
+}
+
+// isEvicting reports whether the removal of a replica may be in flight.
+func (e *Engine) isEvicting(m *member) bool { return m.evicting && e.uptime < m.nextRequest }
+
+func (e *Engine) requestMembership(p *partition, m *member, inSync bool) {
+	repeats := m.evicting != inSync
+	if repeats && e.uptime < m.nextRequest {
+		return
+	}
+	m.evicting = !inSync
+	m.nextRequest = e.uptime + membershipRetryInterval
+	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, InSync: inSync}
+	change.Session = e.topology.Partitions[p.index].Replica(m.peer.id).Session
+	e.effects.Memberships = append(e.effects.Memberships, change)
+}

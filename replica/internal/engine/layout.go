@@ -1,0 +1,216 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/ring"
+)
+
+// FormatVersion is the version of the storage layout, of log batches and entries, and of the messages
+// between nodes.
+const FormatVersion = 1
+
+// ErrVersion means that stored data or a message has an unknown FormatVersion.
+var ErrVersion = errors.New("unsupported version of the table format")
+
+func checkVersion(d *wire.Decoder) error {
+	if version := d.Byte(); version != FormatVersion && d.Err() == nil {
+		return fmt.Errorf("%w: found version %d, and this program supports version %d: use a newer program",
+			ErrVersion, version, FormatVersion)
+	}
+	return nil
+}
+
+// A storage key starts with the two-byte ordinal of a bucket and one of these kinds. The comments show
+// the rest of the key.
+const (
+	kindState       = 1 // nothing; holds the appliedState of the partition that starts with this bucket
+	kindData        = 2 // table, NUL, name
+	kindIdempotency = 3 // table, NUL, length of the name, name, idempotency key
+	kindExpiry      = 4 // eight-byte deadline, and the key of the record without its ordinal
+	kindEnd         = 0xff
+
+	ordinalBytes   = 2
+	keyPrefixBytes = ordinalBytes + 1
+	deadlineBytes  = 8
+)
+
+// layoutKey holds the node's layout. It follows the spans of all partitions.
+var layoutKey = []byte{0xff, 0xff, kindEnd, 'l'}
+
+// layout maps keys to buckets and buckets to partitions. The zero layout has no partitions.
+//
+// A key's bucket is its hash modulo buckets, and its partition is the same hash modulo partitions.
+// Buckets are stored in an order that makes every partition one contiguous span, for every partition
+// count that doubling can reach. A split therefore moves no data.
+type layout struct {
+	initialPartitions, partitions, buckets int
+}
+
+// ordinal returns the position of a bucket in storage.
+func (l layout) ordinal(bucket int) int {
+	perInitialPartition := l.buckets / l.initialPartitions
+	width := bits.TrailingZeros(uint(perInitialPartition))                         //#nosec G115 -- positive
+	reversed := bits.Reverse32(uint32(bucket/l.initialPartitions)) >> (32 - width) //#nosec G115 -- below 65,536
+	return bucket%l.initialPartitions*perInitialPartition + int(reversed)
+}
+
+// locate returns the partition and the bucket ordinal of a key name.
+func (l layout) locate(hash ring.Hash, name string) (partition, ordinal int) {
+	hashed, _ := protocol.HashTag(name)
+	bucket := int(hash.Sum(hashed) % uint64(l.buckets)) //#nosec G115 -- below 65,536
+	return bucket % l.partitions, l.ordinal(bucket)
+}
+
+// ordinals returns the ordinals of a partition's first and last bucket.
+func (l layout) ordinals(partition int) (first, last int) {
+	first = l.ordinal(partition)
+	return first, first + l.buckets/l.partitions - 1
+}
+
+// span returns the keys of a partition.
+func (l layout) span(partition int) kv.Span {
+	first, last := l.ordinals(partition)
+	return kv.Span{Start: appendKeyPrefix(nil, first, 0), End: appendKeyPrefix(nil, last, kindEnd)}
+}
+
+// stateKey returns the key of a partition's appliedState. It is inside the partition's span, so a
+// snapshot includes it.
+func (l layout) stateKey(partition int) []byte {
+	return appendKeyPrefix(nil, l.ordinal(partition), kindState)
+}
+
+func (l layout) encode() []byte {
+	b := wire.AppendInt([]byte{FormatVersion}, l.initialPartitions)
+	b = wire.AppendInt(b, l.partitions)
+	return wire.AppendInt(b, l.buckets)
+}
+
+func decodeLayout(b []byte) (layout, error) {
+	d := wire.NewDecoder(b)
+	if err := checkVersion(&d); err != nil {
+		return layout{}, err
+	}
+	l := layout{initialPartitions: d.Int(), partitions: d.Int(), buckets: d.Int()}
+	if !l.isValid() {
+		d.Fail()
+	}
+	return l, d.Finish()
+}
+
+func (l layout) isValid() bool {
+	return l.initialPartitions > 0 && l.initialPartitions <= l.partitions && l.partitions <= l.buckets
+}
+
+func appendKeyPrefix(b []byte, ordinal int, kind byte) []byte {
+	return append(binary.BigEndian.AppendUint16(b, uint16(ordinal)), kind) //#nosec G115 -- below 65,536
+}
+
+func ordinalOf(key []byte) int { return int(binary.BigEndian.Uint16(key)) }
+
+// dataKey returns the storage key of a table's record.
+func dataKey(ordinal int, table, name string) []byte {
+	b := appendKeyPrefix(make([]byte, 0, keyPrefixBytes+len(table)+1+len(name)), ordinal, kindData)
+	return append(append(append(b, table...), 0), name...)
+}
+
+// qualifiedName returns the part of a record's storage key that does not depend on its bucket.
+func qualifiedName(table, name string) string { return table + "\x00" + name }
+
+// qualifiedNameOf returns the qualifiedName in a storage key, or nil if the key is not a table's record.
+func qualifiedNameOf(key []byte) []byte {
+	if len(key) <= keyPrefixBytes || key[ordinalBytes] != kindData {
+		return nil
+	}
+	return key[keyPrefixBytes:]
+}
+
+// idempotencyKey returns the storage key of the record that remembers a call.
+func idempotencyKey(ordinal int, scope protocol.Key, key string) []byte {
+	b := append(append(appendKeyPrefix(nil, ordinal, kindIdempotency), scope.Table...), 0)
+	return append(wire.AppendBytes(b, scope.Name), key...)
+}
+
+// appendExpiryPrefix appends the smallest key of a bucket's expiry index that has the given deadline.
+func appendExpiryPrefix(b []byte, ordinal int, deadline time.Duration) []byte {
+	b = appendKeyPrefix(b, ordinal, kindExpiry)
+	return binary.BigEndian.AppendUint64(b, uint64(deadline)) //#nosec G115 -- not negative
+}
+
+// expiryKey returns the key of a record's entry in the expiry index.
+func expiryKey(recordKey []byte, deadline time.Duration) []byte {
+	b := make([]byte, 0, len(recordKey)+1+deadlineBytes)
+	return append(appendExpiryPrefix(b, ordinalOf(recordKey), deadline), recordKey[ordinalBytes:]...)
+}
+
+// parseExpiryKey reverses expiryKey. It reports false if key is not in the expiry index.
+func parseExpiryKey(key []byte) (recordKey []byte, deadline time.Duration, ok bool) {
+	if len(key) < keyPrefixBytes+deadlineBytes || key[ordinalBytes] != kindExpiry {
+		return nil, 0, false
+	}
+	deadline = time.Duration(binary.BigEndian.Uint64(key[keyPrefixBytes:])) //#nosec G115 -- see appendExpiryPrefix
+	recordKey = append(bytes.Clone(key[:ordinalBytes]), key[keyPrefixBytes+deadlineBytes:]...)
+	return recordKey, deadline, true
+}
+
+// record is the stored state of a key. The zero record means that the key does not exist.
+type record struct {
+	revision uint64
+	// deadline is the partition's clock at which the record expires, and ttl is its TTL setting.
+	// Both are 0 if it does not expire.
+	deadline, ttl time.Duration
+	value         []byte
+}
+
+func (r record) exists() bool { return r.revision != 0 }
+
+func (r record) isOverdue(clock time.Duration) bool { return r.deadline != 0 && r.deadline <= clock }
+
+// appendHeader appends the encoding of the record without its value, which follows the header.
+func (r record) appendHeader(b []byte) []byte {
+	return wire.AppendDuration(wire.AppendDuration(wire.AppendUint(b, r.revision), r.deadline), r.ttl)
+}
+
+// decodeRecord returns a record whose value points into b.
+func decodeRecord(b []byte) (record, error) {
+	d := wire.NewDecoder(b)
+	r := record{revision: d.Uint(), deadline: d.Duration(), ttl: d.Duration(), value: d.Rest()}
+	return r, d.Finish()
+}
+
+// export returns the record as a response shows it at the given clock.
+func (r record) export(clock time.Duration) protocol.Record {
+	exported := protocol.Record{Exists: r.exists(), Value: r.value, Revision: r.revision, TTL: r.ttl}
+	if r.deadline != 0 {
+		exported.Remaining = max(r.deadline-clock, 1)
+	}
+	return exported
+}
+
+// appliedState describes the last entry that storage has applied to a partition.
+type appliedState struct {
+	replog.Position
+	// clock and revision are those of the last entry that is not an epoch mark.
+	clock    time.Duration
+	revision uint64
+}
+
+func (s appliedState) encode() []byte {
+	b := replog.AppendPosition(nil, s.Position)
+	return wire.AppendUint(wire.AppendDuration(b, s.clock), s.revision)
+}
+
+func decodeAppliedState(b []byte) (appliedState, error) {
+	d := wire.NewDecoder(b)
+	s := appliedState{Position: replog.DecodePosition(&d), clock: d.Duration(), revision: d.Uint()}
+	return s, d.Finish()
+}

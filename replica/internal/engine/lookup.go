@@ -1,0 +1,169 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// maxPageBytes is the size of values at which a response is complete.
+const maxPageBytes = 1 << 20
+
+// Lookup is a read of storage. The driver calls Run, and then LookupDone if Run has succeeded.
+type Lookup struct {
+	partition *partition
+	// primary is the role that started the lookup and whose overlay is pinned. It is nil for a stale read.
+	primary *primary
+	// index is the applied index at the start.
+	index uint64
+	// op is nil for a sweep.
+	op *Operation
+	// skipped means that no operation needs the result.
+	skipped bool
+
+	// Exactly one of keys, scan and sweep is used.
+	keys  keyLookup
+	scan  *scanLookup
+	sweep *sweepLookup
+}
+
+// keyLookup reads single records.
+type keyLookup struct {
+	// keys has nil elements for the records that are not needed.
+	keys [][]byte
+	span kv.Span
+	// withValues keeps the values, and ends the lookup after maxPageBytes.
+	withValues bool
+	records    []record
+	// valueLimit is Request.ValueLimit. tooLarge is the size of a value that was discarded because of it, or 0.
+	valueLimit, tooLarge int
+}
+
+// Run reads storage. It may be called concurrently with the engine's methods.
+// An error means that storage has failed or is corrupt.
+func (l *Lookup) Run(store kv.Reader) error {
+	switch {
+	case l.skipped:
+		return nil
+	case l.scan != nil:
+		return withIterator(store, l.scan.span, l.scan.run)
+	case l.sweep != nil:
+		return withIterator(store, l.sweep.span, l.sweep.run)
+	case l.keys.withValues && len(l.keys.keys) > 1:
+		// One iterator makes the reads atomic.
+		return withIterator(store, l.keys.span, l.keys.runAtomically)
+	}
+	return l.keys.run(store.Get)
+}
+
+// SkipIfAbandoned makes Run do nothing if the lookup's operation is complete. The driver calls it like a method
+// of the engine, before it runs a lookup that has waited. Under overload its queue would otherwise grow without end.
+func (l *Lookup) SkipIfAbandoned() { l.skipped = l.op != nil && l.op.state == operationDone }
+
+// IsLong reports whether Run reads many keys. The driver should keep such lookups from delaying the others.
+func (l *Lookup) IsLong() bool { return l.scan != nil || l.sweep != nil }
+
+func withIterator(store kv.Reader, span kv.Span, run func(kv.Iterator) error) error {
+	iterator, err := store.NewIterator(span)
+	if err != nil {
+		return err
+	}
+	err = run(iterator)
+	return errors.Join(iterator.Close(), err)
+}
+
+func (l *keyLookup) runAtomically(iterator kv.Iterator) error {
+	return l.run(func(key []byte) ([]byte, bool, error) {
+		value, found := seekExact(iterator, key)
+		return bytes.Clone(value), found, nil
+	})
+}
+
+// seekExact returns the value of a key. The value is valid until the iterator moves.
+func seekExact(iterator kv.Iterator, key []byte) (value []byte, found bool) {
+	if !iterator.SeekGE(key) || !bytes.Equal(iterator.Key(), key) {
+		return nil, false
+	}
+	return iterator.Value(), true
+}
+
+func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
+	l.records = make([]record, len(l.keys))
+	size := 0
+	for i, key := range l.keys {
+		if key == nil {
+			continue
+		}
+		value, found, err := get(key)
+		if found && err == nil {
+			l.records[i], err = decodeRecord(value)
+		}
+		if err != nil {
+			return err
+		}
+		if !l.withValues && key[ordinalBytes] == kindData {
+			l.records[i].value = nil
+		}
+		if l.valueLimit > 0 && len(l.records[i].value) > l.valueLimit {
+			l.tooLarge = len(l.records[i].value)
+			l.records[i].value = nil
+		}
+		size += len(l.records[i].value)
+		if l.withValues && size >= maxPageBytes {
+			l.records = l.records[:i+1]
+			break
+		}
+	}
+	return nil
+}
+
+func (e *Engine) startLookup(p *partition, l *Lookup) {
+	l.partition = p
+	l.index = p.applied.Index
+	if l.op == nil || l.op.Request.Op != protocol.OpGetStale {
+		l.primary = p.primary
+		l.primary.overlay.pin(l.index)
+	}
+	if e.storage.lookups == 0 {
+		e.storage.lookupProgress = e.uptime
+	}
+	e.storage.lookups++
+	e.effects.Lookups = append(e.effects.Lookups, l)
+}
+
+// LookupDone reports that Run has succeeded.
+func (e *Engine) LookupDone(l *Lookup) {
+	e.storage.lookups--
+	e.storage.lookupProgress = e.uptime
+	p, op := l.partition, l.op
+	if l.primary == nil {
+		e.finishStaleRead(op, l)
+		return
+	}
+	if l.primary != p.primary {
+		return // The end of the role has completed the operation.
+	}
+	switch {
+	case op == nil:
+		e.finishSweepPage(p, l.sweep)
+	case op.state == operationDone:
+	case op.Request.Op == protocol.OpWrite:
+		e.evaluateWrite(op, l.keys.records)
+	case !e.requireServing(op):
+		// The lease must be valid after the read. Otherwise a successor may have acknowledged newer writes.
+	case l.scan != nil:
+		e.finishScan(op, l.scan)
+	case op.Request.Op == protocol.OpWatchKey:
+		e.finishKeyWatch(op, l)
+	case op.Request.Op == protocol.OpGetForUpdate || op.PrimaryOnly:
+		e.finishUncommittedRead(op, &l.keys)
+	default:
+		e.finishRead(op, l)
+	}
+	l.primary.overlay.unpin(l.index)
+	l.primary.overlay.prune(p.applied.Index)
+	e.update(p)
+	e.admitBlocked()
+}

@@ -1,0 +1,537 @@
+package engine
+
+import (
+	"container/list"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// revisionEpochShift places the epoch above the sequence number in a revision. A failover therefore
+// never reissues a revision, even if it loses entries.
+const revisionEpochShift = 40
+
+// epochsPerRecovery is the number of epochs that revisions skip after a disaster recovery. It exceeds the
+// failovers that the surviving node can have missed. Revisions have no room for the whole fsm.RecoveryGap.
+const epochsPerRecovery = 1 << 16
+
+// firstRevision returns the revision at which an epoch starts, without the cluster's offset.
+func firstRevision(epoch uint64) uint64 {
+	recoveries, ordinary := epoch/fsm.RecoveryGap, epoch%fsm.RecoveryGap
+	return (recoveries*epochsPerRecovery + ordinary) << revisionEpochShift
+}
+
+// primary is the state of a partition during one epoch in which this node is its primary.
+type primary struct {
+	epoch uint64
+	// open is true once the epoch mark is applied. Until then, operations wait in the list opening.
+	open    bool
+	opening []*Operation
+	// revoked is true while a move or a split forbids new entries.
+	revoked   bool
+	revokedAt timestamp
+	// members has this node's replica first, followed by the followers.
+	members []*member
+
+	// clock is the partition's clock as of the uptime clockAt. loggedClock is that of the last entry.
+	clock, loggedClock time.Duration
+	clockAt            timestamp
+	// revision is the last revision that was issued.
+	revision uint64
+
+	// operations has every operation that is not complete. The slices and maps below may also hold
+	// complete operations, which their users skip.
+	operations list.List
+	// queue holds the writes that wait for admission. reservedBytes is the size of the admitted writes
+	// that have not been evaluated.
+	queue         []*Operation
+	reservedBytes int
+	// queuedBytes is the size of the writes that wait for admission or for a turn.
+	queuedBytes int
+	// awaitingApply wait until an entry is applied. awaitingLog wait until it is on this node's disk.
+	awaitingApply, awaitingLog []*Operation
+	// releasedIndex is the index up to which awaitingLog was last released.
+	releasedIndex uint64
+	// mixed lists the unapplied entries of operations that are Mixed, in order.
+	mixed []uint64
+
+	// retries is complete only for the calls whose Call.Since has an index of at least retriesFrom.
+	retries     map[protocol.CallID]retry
+	retriesFrom uint64
+
+	overlay  overlay
+	turns    turns
+	watchers watchers
+	expiry   expiry
+}
+
+func (l *primary) followers() []*member { return l.members[1:] }
+
+// member returns the record of the follower on a node, or nil.
+func (l *primary) member(node string) *member {
+	for _, m := range l.followers() {
+		if m.peer.id == node {
+			return m
+		}
+	}
+	return nil
+}
+
+// updateRole ends or starts this node's role as the primary, if the replica's role has changed.
+func (e *Engine) updateRole(p *partition) {
+	if l := p.primary; l != nil && (!p.replica.IsPrimary() || l.epoch != p.replica.Epoch()) {
+		e.abortOperations(l)
+		p.primary = nil
+	}
+	if p.primary == nil && p.replica.IsPrimary() {
+		p.primary = &primary{epoch: p.replica.Epoch(), members: []*member{{}}}
+		p.follower = followerRole{}
+	}
+}
+
+// abortOperations ends all operations of a primary that loses its role.
+func (e *Engine) abortOperations(l *primary) {
+	l.turns = turns{}
+	for l.operations.Len() > 0 {
+		e.abort(l.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
+	}
+}
+
+// updatePrimary applies a change of the partition's assignment within the epoch.
+func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
+	l := p.primary
+	members := []*member{l.members[0]}
+	for _, f := range p.replica.Followers() {
+		m := l.member(f.Node)
+		if m == nil || m.follower != f {
+			m = &member{follower: f, peer: e.peer(f.Node)}
+		}
+		members = append(members, m)
+	}
+	l.members = members
+
+	revoked := assignment.Serving() != e.config.NodeID
+	if revoked && !l.revoked {
+		l.revokedAt = e.uptime
+	}
+	l.revoked = revoked
+}
+
+func (e *Engine) hasLease(p *partition) bool { return e.config.HasLease(p.index, p.primary.epoch) }
+
+// checkServing returns StatusOK if the primary may reveal what it has read before this call.
+func (e *Engine) checkServing(p *partition) (protocol.Status, string) {
+	switch {
+	case p.primary.revoked:
+		return protocol.StatusRedirect, "the primary is transferring its role"
+	case !e.hasLease(p):
+		return protocol.StatusNoLease, "the lease of primary " + e.config.NodeID + " has expired"
+	}
+	return protocol.StatusOK, ""
+}
+
+// canCommit reports whether the partition may append entries, and has the replicas to commit them.
+func (e *Engine) canCommit(p *partition) bool {
+	return p.primary.open && !p.primary.revoked && p.replica.InSync() >= e.topology.MinInSyncReplicas()
+}
+
+// advanceClock adds the time since the last call to the partition's clock. Time in which no client could
+// have renewed a key does not count.
+func (e *Engine) advanceClock(p *partition, hasLease bool) {
+	l := p.primary
+	if hasLease && e.canCommit(p) && !e.needsReplica(p) {
+		l.clock += e.uptime - l.clockAt
+	}
+	l.clockAt = e.uptime
+}
+
+// lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
+func (e *Engine) lastRevision(l *primary) uint64 {
+	return max(l.revision, e.offsets.Revision+firstRevision(l.epoch))
+}
+
+// newEntry starts an entry. It consumes one revision for each call, and at least one.
+func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
+	e.builder.reset(p.primary.clock, e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)
+	return &e.builder
+}
+
+// propose appends an entry to the log and returns its index. The caller must call update.
+func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
+	l := p.primary
+	l.revision = b.revision
+	l.loggedClock = b.clock
+	data := b.finish()
+	index := p.replica.Propose(data).Index
+
+	r := readEntry(data)
+	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+		if c.key[ordinalBytes] != kindExpiry {
+			record := c.record()
+			l.overlay.put(c.key, record, index)
+			l.expiry.observe(record.deadline)
+		}
+		if c.kind == changeExpire {
+			e.countExpiration(c.key)
+		}
+	}
+	e.account(p)
+	return index
+}
+
+// handleApplied continues the operations that wait for the given entries.
+func (e *Engine) handleApplied(p *partition, entries []replog.Entry) {
+	l := p.primary
+	if !l.open {
+		e.openIfReady(p)
+		return
+	}
+	l.overlay.prune(p.applied.Index)
+	l.mixed = slices.DeleteFunc(l.mixed, func(index uint64) bool { return index <= p.applied.Index })
+	e.release(&l.awaitingApply, p.applied.Index)
+	e.wakeWatchers(p, entries)
+	e.continueSweep(p)
+}
+
+func (e *Engine) openIfReady(p *partition) {
+	l := p.primary
+	if p.applied.Index < p.replica.Mark() {
+		return
+	}
+	l.open = true
+	l.clock = p.applied.clock
+	l.loggedClock = p.applied.clock
+	l.clockAt = e.uptime
+	l.revision = p.applied.revision
+	waiting := l.opening
+	l.opening = nil
+	for _, op := range waiting {
+		if op.state != operationDone {
+			e.start(op)
+		}
+	}
+}
+
+// operationState is the stage of an operation.
+type operationState uint8
+
+const (
+	// operationPending has not been evaluated. It waits for the epoch, admission, a turn or a lookup.
+	operationPending operationState = iota
+	// operationRetrying waits for an entry, and then starts again.
+	operationRetrying
+	// operationEvaluated has its response, which depends on an entry of another operation.
+	operationEvaluated
+	// operationProposed has its response, and waits for its own entry.
+	operationProposed
+	// operationParked is a watch that waits for a change.
+	operationParked
+	operationDone
+)
+
+// Operation is a request while the engine works on it. The driver must not touch Request or Response from
+// Submit until the operation appears in Effects.Completed, which happens exactly once.
+type Operation struct {
+	// Request must be valid, and have the table's default in the place of a zero Mutation.TTL.
+	// The engine does not handle OpMethod and OpDescribe.
+	Request protocol.Request
+	// Timeout is how long the caller waits, from Submit. Zero means no limit.
+	Timeout time.Duration
+	// PrimaryOnly means that all tables of the request use primary-only acknowledgement.
+	PrimaryOnly bool
+	// Mixed means that only some of them do.
+	Mixed bool
+	// ReadOnly means that the sender may write no key, so no attempt of its calls has an effect. The primary
+	// keeps no record of these attempts. The caller must have refused mutations and idempotency keys.
+	ReadOnly bool
+	// Response may point into log entries, so the driver must not modify its byte slices.
+	Response protocol.Response
+	// ProposedIndex is the log entry that the operation has appended, or 0. ProposedAt is the argument of
+	// Advance at that time. The driver may read them when the operation is complete.
+	ProposedIndex uint64
+	ProposedAt    time.Duration
+	// Context is for the driver's own use.
+	Context any
+
+	state     operationState
+	submitted time.Duration
+	partition *partition
+	// element is the operation's place in primary.operations, or nil.
+	element *list.Element
+	// keys are the storage keys of Request.Keys, or those of a write's mutations and then of its calls.
+	keys [][]byte
+	// clock is the partition's clock when the operation first started. A read expires the records that were
+	// overdue then.
+	clock    time.Duration
+	hasClock bool
+	// waitIndex is the entry that the operation waits for.
+	waitIndex uint64
+	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
+	queuedBytes, reservedBytes int
+	// turn is the ID of the turn that an OpGetForUpdate was granted, or 0.
+	turn uint64
+	// awaitedTurn is the turn that the operation waits for, or nil.
+	awaitedTurn *turn
+	watch       watchState
+}
+
+// Submit starts an operation. The driver should first wait until TopologyVersion has reached that of the request.
+func (e *Engine) Submit(op *Operation) {
+	op.submitted = e.now
+	request := &op.Request
+	p := e.partition(request.Partition)
+	if e.topology == nil || e.nextTopology != nil || request.PartitionCount != len(e.partitions) || p == nil {
+		e.fail(op, protocol.StatusRedirect, "node "+e.config.NodeID+" does not have the partition")
+		return
+	}
+	op.partition = p
+	if !e.locateKeys(op) {
+		e.fail(op, protocol.StatusInvalid, "a key does not belong to the partition")
+		return
+	}
+	if request.Op == protocol.OpGetStale {
+		e.startStaleRead(op)
+		return
+	}
+	if p.primary == nil {
+		e.fail(op, protocol.StatusRedirect, "node "+e.config.NodeID+" is not the primary")
+		return
+	}
+	op.element = p.primary.operations.PushBack(op)
+	if !p.primary.open && !p.primary.revoked {
+		p.primary.opening = append(p.primary.opening, op)
+		return
+	}
+	e.start(op)
+	e.update(p)
+}
+
+// locateKeys sets op.keys. It reports whether all keys of the request belong to its partition.
+func (e *Engine) locateKeys(op *Operation) bool {
+	request := &op.Request
+	belong := true
+	locate := func(name string) (ordinal int) {
+		partition, ordinal := e.layout.locate(e.hash, name)
+		belong = belong && partition == request.Partition
+		return ordinal
+	}
+	if request.Op != protocol.OpWrite {
+		op.keys = make([][]byte, len(request.Keys))
+		for i, key := range request.Keys {
+			op.keys[i] = dataKey(locate(key.Name), key.Table, key.Name)
+		}
+		return belong
+	}
+
+	w := &request.Write
+	op.keys = make([][]byte, len(w.Mutations)+len(w.Calls))
+	for i := range w.Mutations {
+		key := w.Mutations[i].Key
+		op.keys[i] = dataKey(locate(key.Name), key.Table, key.Name)
+	}
+	for i := range w.Calls {
+		if key := w.Calls[i].IdempotencyKey; key != "" {
+			op.keys[len(w.Mutations)+i] = idempotencyKey(locate(w.Scope.Name), w.Scope, key)
+		}
+	}
+	for i := range w.Reads {
+		locate(w.Reads[i].Key.Name)
+	}
+	return belong
+}
+
+// start begins or repeats the work of an operation on the primary.
+func (e *Engine) start(op *Operation) {
+	op.state = operationPending
+	if !e.requireServing(op) {
+		return
+	}
+	if !op.hasClock {
+		op.clock = op.partition.primary.clock
+		op.hasClock = true
+	}
+	switch op.Request.Op {
+	case protocol.OpGet, protocol.OpWatchKey:
+		e.lookUpKeys(op)
+	case protocol.OpGetForUpdate:
+		e.awaitTurn(op)
+	case protocol.OpScan:
+		e.startScan(op)
+	case protocol.OpChanges:
+		e.startChanges(op)
+	case protocol.OpWrite:
+		e.startWrite(op)
+	default:
+		e.fail(op, protocol.StatusInvalid, fmt.Sprintf("the engine does not handle operation %d", op.Request.Op))
+	}
+}
+
+// requireServing fails the operation unless checkServing succeeds. Otherwise it advances the clock.
+func (e *Engine) requireServing(op *Operation) bool {
+	status, message := e.checkServing(op.partition)
+	if status != protocol.StatusOK {
+		e.fail(op, status, message)
+		return false
+	}
+	e.advanceClock(op.partition, true)
+	return true
+}
+
+// await makes an operation wait for the entry with the given index. The state says what happens then.
+func (e *Engine) await(op *Operation, state operationState, index uint64) {
+	p := op.partition
+	op.state = state
+	op.waitIndex = index
+	switch {
+	case index <= p.applied.Index:
+		e.resume(op)
+	case op.PrimaryOnly && state != operationRetrying && p.primary.mayRevealEarly(index):
+		p.primary.awaitingLog = append(p.primary.awaitingLog, op)
+	default:
+		p.primary.awaitingApply = append(p.primary.awaitingApply, op)
+	}
+}
+
+// mayRevealEarly reports whether a response may depend on an unapplied entry. It must not imply a Mixed write,
+// because the readers of that write's other tables do not see it yet.
+func (l *primary) mayRevealEarly(index uint64) bool { return len(l.mixed) == 0 || index < l.mixed[0] }
+
+func (e *Engine) resume(op *Operation) {
+	if op.state == operationRetrying {
+		e.start(op)
+	} else {
+		e.complete(op)
+	}
+}
+
+// release resumes the operations in a list that wait for entries up to index.
+func (e *Engine) release(operations *[]*Operation, index uint64) {
+	waiting := *operations
+	*operations = nil // resume may add operations
+	remaining := waiting[:0]
+	for _, op := range waiting {
+		switch {
+		case op.state == operationDone:
+		case op.waitIndex <= index:
+			e.resume(op)
+		default:
+			remaining = append(remaining, op)
+		}
+	}
+	clear(waiting[len(remaining):])
+	*operations = append(remaining, *operations...)
+}
+
+// releasePrimaryOnly acknowledges the operations whose entries are on the primary's disk. Admission
+// limits how many of them are uncommitted. Without a lease a successor may exist, so they wait for the commit.
+func (e *Engine) releasePrimaryOnly(p *partition) {
+	l := p.primary
+	if len(l.awaitingLog) == 0 {
+		return
+	}
+	index := p.replica.Commit()
+	if e.hasLease(p) && e.canCommit(p) {
+		index = p.replica.Stored()
+	} else if e.hasLease(p) && l.open && !l.revoked {
+		e.releaseLoggedReads(p)
+	}
+	if index > l.releasedIndex || l.awaitingLog[len(l.awaitingLog)-1].waitIndex <= index {
+		l.releasedIndex = index
+		e.release(&l.awaitingLog, index)
+	}
+}
+
+// releaseLoggedReads completes the reads in awaitingLog whose entries are on the primary's disk. A partition
+// below MinInSyncReplicas commits nothing, but it still serves reads.
+func (e *Engine) releaseLoggedReads(p *partition) {
+	for _, op := range p.primary.awaitingLog {
+		if op.state != operationDone && op.Request.Op == protocol.OpGet && op.waitIndex <= p.replica.Stored() {
+			e.complete(op)
+		}
+	}
+}
+
+// Cancel completes an operation whose caller has left. It does nothing if the operation is complete.
+func (e *Engine) Cancel(op *Operation) {
+	if op.state == operationDone {
+		return
+	}
+	e.abort(op, protocol.StatusOverloaded, "the request was canceled")
+	if op.element != nil {
+		e.update(op.partition)
+	}
+}
+
+// expireOperations completes the operations whose timeout has passed, and the watches that have to end.
+func (e *Engine) expireOperations(p *partition, hasLease bool) {
+	l := p.primary
+	var due []*Operation
+	for element := l.operations.Front(); element != nil; element = element.Next() {
+		op := element.Value.(*Operation)
+		margin := time.Duration(0)
+		if op.state == operationParked {
+			margin = 2 * timeoutScanInterval
+		}
+		timedOut := op.Timeout > 0 && e.now-op.submitted+margin >= op.Timeout
+		if timedOut || (op.state == operationParked && !hasLease && !l.revoked) {
+			due = append(due, op)
+		}
+	}
+	for _, op := range due {
+		switch op.state {
+		case operationDone:
+		case operationParked:
+			e.endIdleWatch(op)
+		default:
+			e.abort(op, protocol.StatusOverloaded, "the request timed out while it waited for the replicas")
+		}
+	}
+	isDone := func(op *Operation) bool { return op.state == operationDone }
+	for _, operations := range []*[]*Operation{&l.opening, &l.queue, &l.awaitingApply, &l.awaitingLog} {
+		*operations = slices.DeleteFunc(*operations, isDone)
+	}
+	l.pruneRetries(p.lastIndex())
+}
+
+// abort fails an operation at any stage. If it has an entry in the log, the outcome is unknown.
+func (e *Engine) abort(op *Operation, status protocol.Status, message string) {
+	if op.state == operationProposed {
+		status = protocol.StatusUnknown
+	}
+	e.fail(op, status, message)
+}
+
+func (e *Engine) fail(op *Operation, status protocol.Status, message string) {
+	op.Response = protocol.Response{Status: status, Message: message}
+	e.complete(op)
+}
+
+// complete releases the resources of an operation and returns its response to the driver.
+func (e *Engine) complete(op *Operation) {
+	op.state = operationDone
+	response := &op.Response
+	if t := e.topology; t != nil {
+		response.TopologyVersion = t.Version
+		if index := op.Request.Partition; index < len(t.Partitions) {
+			response.Epoch = t.Partitions[index].Epoch
+		}
+	}
+	e.effects.Completed = append(e.effects.Completed, op)
+	if op.element == nil {
+		return
+	}
+	p := op.partition
+	p.primary.operations.Remove(op.element)
+	p.primary.watchers.remove(op)
+	op.stopAwaitingTurn()
+	e.releaseAdmission(op)
+	if response.Position == (replog.Position{}) && p.primary.open {
+		response.Position = p.applied.Position
+	}
+	e.endTurn(op)
+}

@@ -1,0 +1,255 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// lookUpKeys reads the records of Request.Keys.
+func (e *Engine) lookUpKeys(op *Operation) {
+	l := &Lookup{op: op, keys: keyLookup{keys: op.keys, withValues: true, valueLimit: op.Request.ValueLimit}}
+	if len(op.keys) > 1 {
+		l.keys.span = e.layout.span(op.partition.index)
+	}
+	e.startLookup(op.partition, l)
+}
+
+// setRecords puts the result of a read into the response.
+func (e *Engine) setRecords(op *Operation, records []record, readIndex uint64, clock time.Duration) {
+	response := &op.Response
+	response.Records = make([]protocol.Record, len(records))
+	for i, r := range records {
+		response.Records[i] = r.export(clock)
+	}
+	response.More = len(records) < len(op.keys)
+	response.ReadIndex = readIndex
+	response.Clock = clock + e.offsets.Clock
+}
+
+// finishRead responds with committed records.
+func (e *Engine) finishRead(op *Operation, l *Lookup) {
+	if e.retryAfterExpiry(op, op.keys, l.keys.records) {
+		return
+	}
+	e.completeRead(op, l, op.partition.primary.clock)
+}
+
+// completeRead responds with the records of a lookup, unless one exceeds Request.ValueLimit.
+func (e *Engine) completeRead(op *Operation, l *Lookup, clock time.Duration) {
+	if l.keys.tooLarge > 0 {
+		op.Response = tooLargeResponse(l.keys.tooLarge, l.keys.valueLimit)
+	} else {
+		e.setRecords(op, l.keys.records, l.index, clock)
+	}
+	e.complete(op)
+}
+
+func tooLargeResponse(size, limit int) protocol.Response {
+	message := fmt.Sprintf("the value has %d bytes, and the limit is %d", size, limit)
+	return protocol.Response{Status: protocol.StatusTooLarge, Message: message}
+}
+
+// retryAfterExpiry reports whether a read has found an overdue record. The read then starts again after
+// the expiry is applied. It cannot simply omit the record, because a failover turns the clock back to
+// that of the last entry, and the record would reappear.
+func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record) bool {
+	p := op.partition
+	var overdueKeys [][]byte
+	var overdue []record
+	for i, r := range stored {
+		if r.isOverdue(op.clock) {
+			overdueKeys = append(overdueKeys, keys[i])
+			overdue = append(overdue, r)
+		}
+	}
+	if len(overdue) == 0 || !e.expireOverdue(p, overdueKeys, overdue) {
+		return false
+	}
+	e.await(op, operationRetrying, p.lastIndex())
+	return true
+}
+
+// finishUncommittedRead responds with the newest records, which may not be committed yet.
+func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
+	p := op.partition
+	l := p.primary
+	records := lookup.records
+	e.expireOverdue(p, op.keys, records)
+	var dependency uint64
+	size := 0
+	for i := range records {
+		current := l.overlay.current(op.keys[i], records[i])
+		records[i] = current.record
+		dependency = max(dependency, current.index)
+		valueBytes := len(current.value)
+		if current.index == 0 {
+			valueBytes = max(valueBytes, lookup.tooLarge) // The lookup may have discarded the stored value.
+		}
+		if lookup.valueLimit > 0 && valueBytes > lookup.valueLimit {
+			op.Response = tooLargeResponse(valueBytes, lookup.valueLimit)
+			e.await(op, operationEvaluated, dependency)
+			return
+		}
+		size += valueBytes
+		if size >= maxPageBytes {
+			records = records[:i+1]
+			break
+		}
+	}
+	e.setRecords(op, records, p.lastIndex(), l.clock)
+	op.Response.Revision = e.lastRevision(l)
+	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
+		// The transaction reads committed records next. They must include the writes of earlier turns.
+		dependency = p.lastIndex()
+	} else if op.Request.Op == protocol.OpGetForUpdate {
+		e.complete(op) // The write that follows waits for the dependency.
+		return
+	}
+	e.await(op, operationEvaluated, dependency)
+}
+
+func (e *Engine) startStaleRead(op *Operation) {
+	p := op.partition
+	own := e.topology.Partitions[p.index].Replica(e.config.NodeID)
+	inSync := p.state == partitionActive && own != nil && own.State == topology.ReplicaInSync
+	if !inSync || p.applied.Compare(op.Request.After) < 0 {
+		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
+		return
+	}
+	e.lookUpKeys(op)
+}
+
+func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
+	p := op.partition
+	switch {
+	case op.state == operationDone:
+	case p.state == partitionDropping || op.Request.PartitionCount != len(e.partitions):
+		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" was removed")
+	default:
+		e.completeRead(op, l, p.applied.clock)
+	}
+}
+
+// turnTimeout is how long a caller may hold its turn on a key before the next one gets it.
+const turnTimeout = 250 * time.Millisecond
+
+// turns lets the read-modify-write cycles on each key run one at a time, in the order of their arrival.
+// Without turns, callers on the primary's node would win almost every conflict. The zero value is empty.
+type turns struct {
+	byKey map[protocol.Key]*turn
+	// granted lists the turns of the last turnTimeout, oldest first.
+	granted []grantedTurn
+}
+
+type turn struct {
+	id      uint64
+	waiting []*Operation
+}
+
+type grantedTurn struct {
+	key protocol.Key
+	id  uint64
+	at  timestamp
+}
+
+func (e *Engine) awaitTurn(op *Operation) {
+	turns := &op.partition.primary.turns
+	key := op.Request.Keys[0]
+	if t := turns.byKey[key]; t != nil {
+		t.waiting = append(t.waiting, op)
+		op.awaitedTurn = t
+		return
+	}
+	if turns.byKey == nil {
+		turns.byKey = make(map[protocol.Key]*turn)
+	}
+	turns.byKey[key] = &turn{}
+	e.grantTurn(op)
+}
+
+// startWrite makes a transaction wait while another one has the turn of its tag. Otherwise fast transactions,
+// which never conflict and so never take a turn, could starve a slow one.
+func (e *Engine) startWrite(op *Operation) {
+	w := &op.Request.Write
+	t := op.partition.primary.turns.byKey[w.Scope]
+	if t != nil && t.id != w.Turn && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
+		size := w.Size()
+		if e.requireQueueRoom(op, size) {
+			e.setQueuedBytes(op, size)
+			t.waiting = append(t.waiting, op)
+			op.awaitedTurn = t
+		}
+		return
+	}
+	e.enqueueWrite(op)
+}
+
+func (e *Engine) grantTurn(op *Operation) {
+	l := op.partition.primary
+	key := op.Request.Keys[0]
+	e.lastTurn++
+	op.turn = e.lastTurn
+	op.Response.Turn = op.turn
+	l.turns.byKey[key].id = op.turn
+	l.turns.granted = append(l.turns.granted, grantedTurn{key: key, id: op.turn, at: e.uptime})
+	e.lookUpKeys(op)
+}
+
+// stopAwaitingTurn removes an operation from the turn that it waits for, if there is one.
+func (op *Operation) stopAwaitingTurn() {
+	t := op.awaitedTurn
+	if t == nil {
+		return
+	}
+	op.awaitedTurn = nil
+	i := slices.Index(t.waiting, op)
+	t.waiting = slices.Delete(t.waiting, i, i+1)
+}
+
+// endTurn ends the turn that a write completes, or that a failed OpGetForUpdate was granted.
+func (e *Engine) endTurn(op *Operation) {
+	switch w := &op.Request.Write; {
+	case w.Turn != 0:
+		e.passTurn(op.partition.primary, w.Scope, w.Turn)
+	case op.turn != 0 && op.Response.Status != protocol.StatusOK:
+		e.passTurn(op.partition.primary, op.Request.Keys[0], op.turn)
+	}
+}
+
+// passTurn gives the key to the next waiting operation, if the turn with the given ID still holds it.
+func (e *Engine) passTurn(l *primary, key protocol.Key, id uint64) {
+	t := l.turns.byKey[key]
+	if t == nil || t.id != id {
+		return
+	}
+	t.id = 0 // A write that starts below may end the same turn again.
+	for len(t.waiting) > 0 {
+		next := t.waiting[0]
+		t.waiting[0] = nil
+		t.waiting = t.waiting[1:]
+		next.awaitedTurn = nil
+		if next.Request.Op != protocol.OpWrite {
+			e.grantTurn(next)
+			return
+		}
+		e.releaseAdmission(next)
+		e.enqueueWrite(next)
+	}
+	delete(l.turns.byKey, key)
+}
+
+func (e *Engine) expireTurns(p *partition) {
+	turns := &p.primary.turns
+	for len(turns.granted) > 0 && e.uptime-turns.granted[0].at >= turnTimeout {
+		oldest := turns.granted[0]
+		turns.granted = turns.granted[1:]
+		e.passTurn(p.primary, oldest.key, oldest.id)
+	}
+	if len(turns.granted) == 0 {
+		turns.granted = nil
+	}
+}

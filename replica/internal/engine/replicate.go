@@ -1,0 +1,473 @@
+package engine
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// snapshotRetryInterval is the minimum time between two snapshots of one replica.
+const snapshotRetryInterval = 250 * time.Millisecond
+
+// A packet between nodes is FormatVersion followed by messages. A message is a partition's index,
+// one of these kinds, and a body.
+const (
+	messageAppend       = iota + 1 // replog.Append
+	messageAck                     // replog.Ack
+	messageProbeRequest            // no body; the follower may have missed an Append
+)
+
+// peer is this node's record of another node.
+type peer struct {
+	id string
+	// incarnation identifies the process that the outlier record is about.
+	incarnation uint64
+	diskFull    bool
+	// diskSick means that the node reports a slow or stuck disk.
+	diskSick bool
+	outlier  outlierRecord
+	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
+	lowestLatency time.Duration
+	// pending are the partitions that may have a message for the node.
+	pending partitionQueue
+	// notified is true from the node's appearance in Effects.Peers until pending is empty.
+	notified bool
+}
+
+// peer returns the record of a node, and creates it if necessary.
+func (e *Engine) peer(id string) *peer {
+	if e.peers[id] == nil {
+		e.peers[id] = &peer{id: id}
+		e.peerOrder = append(e.peerOrder, id)
+	}
+	return e.peers[id]
+}
+
+// updatePeers copies the state of the nodes from the topology, and forgets nodes that have left.
+func (e *Engine) updatePeers() {
+	e.peerOrder = slices.DeleteFunc(e.peerOrder, func(id string) bool {
+		n := e.topology.Node(id)
+		if n == nil {
+			delete(e.peers, id)
+		}
+		return n == nil
+	})
+	for _, n := range e.topology.Nodes {
+		peer := e.peer(n.ID)
+		peer.diskFull = n.Impairment == topology.ImpairmentDiskFull
+		peer.diskSick = n.Impairment != topology.ImpairmentNone && !peer.diskFull
+		// The control plane handles a node that is down. Its silence must not delay its return.
+		if peer.incarnation != n.Incarnation || n.State == topology.NodeDown {
+			peer.incarnation = n.Incarnation
+			peer.outlier = outlierRecord{}
+			peer.lowestLatency = 0
+		}
+	}
+}
+
+func (e *Engine) wakePeer(peer *peer) {
+	if !peer.notified {
+		peer.notified = true
+		e.effects.Peers = append(e.effects.Peers, peer.id)
+	}
+}
+
+// wakePeers sends the commit indexes that no other message has carried.
+func (e *Engine) wakePeers() {
+	for _, id := range e.peerOrder {
+		if peer := e.peers[id]; peer.pending.len() > 0 {
+			e.wakePeer(peer)
+		}
+	}
+}
+
+// followerRole is the state of a replica that is not the primary.
+type followerRole struct {
+	// primary is the node that has sent the last current Append, or "".
+	primary string
+	// acknowledged is the last Ack.Match sent to it. ackDue forces an Ack even if that is unchanged.
+	acknowledged uint64
+	ackDue       bool
+	rejection    *replog.Rejection
+	// starved is true after the replica has dropped entries for lack of room.
+	starved bool
+	// probeFrom is the node that is due a probe request, or "".
+	probeFrom string
+}
+
+func (p *partition) hasAck() bool {
+	f := &p.follower
+	return f.primary != "" && (f.ackDue || p.replica.Ack().Match > f.acknowledged)
+}
+
+func (e *Engine) scheduleAck(p *partition) {
+	if p.hasAck() {
+		e.scheduleMessage(p, p.follower.primary)
+	}
+}
+
+// requestProbe asks a primary to find out where this replica's log ends.
+func (e *Engine) requestProbe(p *partition, node string) {
+	if node != "" && node != e.config.NodeID {
+		p.follower.probeFrom = node
+		e.scheduleMessage(p, node)
+	}
+}
+
+func (e *Engine) scheduleMessage(p *partition, node string) {
+	peer := e.peer(node)
+	peer.pending.push(p.index)
+	e.wakePeer(peer)
+}
+
+// sendLimit returns the last index that the primary may send to a follower.
+//
+// Two followers may each be full of uncommitted entries that the other has no room for. With a MinInSyncReplicas of
+// at most 2, evicting one of them ends that deadlock. Otherwise the primaries prevent it by resource ordering: a node
+// that has proposed more than its share of every log sends an entry to one follower after the other, by node ID.
+// The full follower with the highest ID then holds an entry that waits only for nodes with room.
+func (e *Engine) sendLimit(p *partition, m *member) uint64 {
+	limit := p.lastIndex()
+	if e.topology.MinInSyncReplicas() <= 2 || e.usage.proposed <= e.config.maxUnorderedBytes(len(e.topology.Nodes)) {
+		return limit
+	}
+	for _, other := range p.primary.followers() {
+		if other.follower.Required && other.peer.id < m.peer.id {
+			limit = min(limit, other.follower.Match)
+		}
+	}
+	return max(limit, p.replica.Commit())
+}
+
+// isWithheld reports whether a follower lacks only entries that sendLimit withholds from it.
+func (e *Engine) isWithheld(p *partition, m *member) bool {
+	return m.follower != nil && m.follower.Match < p.lastIndex() && m.follower.Match >= e.sendLimit(p, m)
+}
+
+func (e *Engine) scheduleAppend(p *partition, m *member) {
+	switch {
+	case e.isPaused(p, m):
+	case p.replica.HasEntriesFor(m.follower, e.sendLimit(p, m), e.config.maxBatchBytes()):
+		m.peer.pending.push(p.index)
+		e.wakePeer(m.peer)
+	case p.replica.HasCommitFor(m.follower):
+		m.peer.pending.push(p.index) // The next packet or tick carries it.
+	case m.follower.State == replog.NeedsSnapshot:
+		e.startSnapshot(p, m)
+	}
+}
+
+// AppendMessages appends the next packet for a node to b, or nothing if there are no messages.
+// After the node has appeared in Effects.Peers, call it until it appends nothing. The packets must
+// arrive in order. Call PeerReset if some may have been lost.
+func (e *Engine) AppendMessages(node string, b []byte) []byte {
+	peer := e.peers[node]
+	if peer == nil {
+		return b
+	}
+	start := len(b)
+	b = append(b, FormatVersion)
+	for peer.pending.len() > 0 && len(b)-start <= e.config.quantumBytes() {
+		p := e.partition(peer.pending.pop())
+		switch {
+		case p == nil:
+		case p.primary != nil:
+			b = e.appendPrimaryMessage(b, p, peer)
+		default:
+			b = appendFollowerMessages(b, p, node)
+		}
+	}
+	if len(b) == start+1 {
+		peer.notified = false
+		return b[:start]
+	}
+	return b
+}
+
+func appendMessageHeader(b []byte, p *partition, kind byte) []byte {
+	return append(wire.AppendInt(b, p.index), kind)
+}
+
+func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte {
+	m := p.primary.member(peer.id)
+	if m == nil || e.isPaused(p, m) {
+		return b
+	}
+	through, window := e.sendLimit(p, m), e.config.maxBatchBytes()
+	message, ok := p.replica.NextAppend(m.follower, through, window, e.config.quantumBytes())
+	if !ok {
+		return b
+	}
+	if p.replica.HasEntriesFor(m.follower, through, window) {
+		peer.pending.push(p.index)
+	}
+	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
+}
+
+func appendFollowerMessages(b []byte, p *partition, node string) []byte {
+	f := &p.follower
+	if f.primary == node && p.hasAck() {
+		ack := p.replica.Ack()
+		ack.Rejection = f.rejection
+		f.acknowledged = ack.Match
+		f.ackDue = false
+		f.rejection = nil
+		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
+	}
+	if f.probeFrom == node {
+		f.probeFrom = ""
+		b = appendMessageHeader(b, p, messageProbeRequest)
+	}
+	return b
+}
+
+// Receive handles a packet that another node's AppendMessages has produced. It does not keep packet.
+// The error is ErrVersion or wire.ErrMalformed; the driver should then close the connection.
+func (e *Engine) Receive(node string, packet []byte) error {
+	d := wire.NewDecoder(packet)
+	if err := checkVersion(&d); err != nil {
+		return err
+	}
+	for d.More() {
+		p := e.partition(d.Int())
+		var message replog.Append
+		var ack replog.Ack
+		kind := d.Byte()
+		switch kind {
+		case messageAppend:
+			message = replog.DecodeAppend(&d)
+		case messageAck:
+			ack = replog.DecodeAck(&d)
+		case messageProbeRequest:
+		default:
+			d.Fail()
+		}
+		if d.Err() != nil || p == nil || p.state != partitionActive {
+			continue
+		}
+		switch kind {
+		case messageAppend:
+			e.handleAppend(p, node, &message)
+		case messageAck:
+			e.handleAck(p, node, &ack)
+		case messageProbeRequest:
+			p.probe(node)
+		}
+		e.update(p)
+	}
+	return d.Err()
+}
+
+func (e *Engine) handleAppend(p *partition, node string, message *replog.Append) {
+	if !p.replica.IsCurrent(message) {
+		return
+	}
+	f := &p.follower
+	if f.primary != node || message.Epoch > p.replica.Epoch() {
+		*f = followerRole{primary: node}
+	}
+	if !e.hasLogRoom() {
+		// Backpressure. The rest of the message may commit or truncate entries, which makes room.
+		needsRoom := func(entry replog.Entry) bool { return len(entry.Data) > 0 && !p.log().Has(entry.Position) }
+		if i := slices.IndexFunc(message.Entries, needsRoom); i >= 0 {
+			message.Entries = message.Entries[:i]
+			f.starved = true
+			e.starved.push(p.index)
+		}
+	}
+	rejection := p.replica.HandleAppend(message)
+	// A starved replica rejects only probes. Otherwise the primary would resend entries in a tight loop.
+	rejects := rejection != nil && (message.Probe || !f.starved)
+	// The first rejection of a round tells the primary how far back the logs differ. The others follow from it.
+	if rejects && (f.rejection == nil || f.rejection.Round != rejection.Round) {
+		f.rejection = rejection
+		f.ackDue = true
+	}
+	f.ackDue = f.ackDue || message.Probe
+}
+
+// resumeStarved requests the entries that followers have dropped, once the node has room.
+func (e *Engine) resumeStarved() {
+	for e.starved.len() > 0 && e.hasLogRoom() {
+		if p := e.partition(e.starved.pop()); p != nil && p.follower.starved {
+			p.follower.starved = false
+			e.requestProbe(p, p.follower.primary)
+		}
+	}
+}
+
+func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
+	if p.primary == nil {
+		return
+	}
+	m := p.primary.member(node)
+	if m == nil || !p.replica.HandleAck(m.follower, ack) {
+		return
+	}
+	confirmed, known := p.confirmed[node]
+	if !known || (ack.Rejection == nil && ack.Match < confirmed.Index) {
+		return
+	}
+	delete(p.confirmed, node)
+	if ack.Rejection != nil && ack.Rejection.Last.Compare(confirmed) < 0 && !e.topology.Node(node).Volatile {
+		lost := confirmed.Index - min(ack.Rejection.Last.Index, confirmed.Index)
+		e.notify(Notice{Kind: NoticeLostEntries, Partition: p.index, Node: node, Entries: lost})
+	}
+}
+
+// probe makes the primary find out where the log of its follower on the node ends.
+func (p *partition) probe(node string) {
+	if p.primary == nil {
+		return
+	}
+	if m := p.primary.member(node); m != nil && m.follower.State == replog.Replicating {
+		p.replica.Probe(m.follower)
+	}
+}
+
+// PeerReset reports that packets to or from a node may have been lost. Call it whenever a new
+// connection to or from the node is established.
+func (e *Engine) PeerReset(node string) {
+	if peer := e.peers[node]; peer != nil {
+		peer.notified = false
+	}
+	for _, p := range e.partitions {
+		if p == nil {
+			continue
+		}
+		p.probe(node)
+		if p.follower.primary == node {
+			e.requestProbe(p, node)
+		}
+		e.update(p)
+	}
+}
+
+// SnapshotHeader precedes the keys of a snapshot.
+type SnapshotHeader struct {
+	Partition int
+	// Session is the session of the receiving replica.
+	Session uint64
+	Span    kv.Span
+}
+
+// AppendTo appends the encoded header to b.
+func (h *SnapshotHeader) AppendTo(b []byte) []byte {
+	b = wire.AppendInt(append(b, FormatVersion), h.Partition)
+	b = wire.AppendUint(b, h.Session)
+	return wire.AppendBytes(wire.AppendBytes(b, h.Span.Start), h.Span.End)
+}
+
+// OutgoingSnapshot asks the driver to send the header and all keys in its span to a node. The driver
+// must read them with one iterator, which it opens at any later time. Whatever the outcome, it calls
+// SnapshotSent after the receiver has installed or refused the snapshot, or after the transfer has failed.
+type OutgoingSnapshot struct {
+	SnapshotHeader
+	Node string
+
+	member *member
+}
+
+func (e *Engine) startSnapshot(p *partition, m *member) {
+	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot {
+		return
+	}
+	m.snapshot = &OutgoingSnapshot{
+		SnapshotHeader: SnapshotHeader{Partition: p.index, Session: m.follower.Session, Span: e.layout.span(p.index)},
+		Node:           m.peer.id,
+		member:         m,
+	}
+	m.retainLog = true
+	e.effects.Snapshots = append(e.effects.Snapshots, m.snapshot)
+}
+
+// SnapshotWanted reports whether the transfer is still useful. The driver should abort it otherwise.
+func (e *Engine) SnapshotWanted(s *OutgoingSnapshot) bool {
+	p := e.partition(s.Partition)
+	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
+}
+
+// SnapshotSent reports that the transfer has ended, successfully or not.
+func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
+	if !e.SnapshotWanted(s) {
+		return
+	}
+	p := e.partitions[s.Partition]
+	s.member.snapshot = nil
+	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
+	p.replica.Probe(s.member.follower)
+	e.update(p)
+}
+
+// retainsForSnapshot reports whether a follower will need the entries that follow a snapshot.
+func (p *partition) retainsForSnapshot() bool {
+	return p.primary != nil && slices.ContainsFunc(p.primary.followers(), func(m *member) bool { return m.retainLog })
+}
+
+// IncomingSnapshot is a snapshot that the driver receives. The driver stores its keys in a temporary
+// place and passes each to Observe. It then calls OfferSnapshot.
+type IncomingSnapshot struct {
+	SnapshotHeader
+	// Context is for the driver's own use.
+	Context any
+
+	state appliedState
+}
+
+// NewIncomingSnapshot decodes a SnapshotHeader. The error is ErrVersion or wire.ErrMalformed.
+func NewIncomingSnapshot(header []byte) (*IncomingSnapshot, error) {
+	d := wire.NewDecoder(bytes.Clone(header))
+	if err := checkVersion(&d); err != nil {
+		return nil, err
+	}
+	h := SnapshotHeader{Partition: d.Int(), Session: d.Uint(), Span: kv.Span{Start: d.Bytes(), End: d.Bytes()}}
+	return &IncomingSnapshot{SnapshotHeader: h}, d.Finish()
+}
+
+// Observe looks at one key of the snapshot. The error is wire.ErrMalformed.
+func (s *IncomingSnapshot) Observe(key, value []byte) (err error) {
+	isState := len(key) == keyPrefixBytes && key[ordinalBytes] == kindState
+	if isState && bytes.HasPrefix(s.Span.Start, key[:ordinalBytes]) {
+		s.state, err = decodeAppliedState(value)
+	}
+	return err
+}
+
+// OfferSnapshot reports whether the engine accepts a completely received snapshot. If so, the snapshot
+// appears in Effects.Installs, now or later. The driver then replaces the span atomically and durably,
+// and calls SnapshotInstalled.
+func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
+	p := e.partition(s.Partition)
+	if p == nil || p.state != partitionActive || s.Session == 0 {
+		return false
+	}
+	if !p.replica.AcceptsSnapshot(s.Session, s.state.Position) {
+		return false
+	}
+	if span := e.layout.span(p.index); !bytes.Equal(span.Start, s.Span.Start) || !bytes.Equal(span.End, s.Span.End) {
+		return false
+	}
+	p.state = partitionInstalling
+	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
+	return true
+}
+
+// SnapshotInstalled reports that an element of Effects.Installs is durable.
+func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
+	p := e.partitions[s.Partition]
+	p.state = partitionActive
+	p.applied = s.state
+	p.loggedCommit = s.state.Index
+	p.recoveredCommit = 0
+	p.trimmed = trimmedReceipts{}
+	p.replica.Restore(s.state.Position)
+	e.requestProbe(p, p.follower.primary)
+	e.update(p)
+	e.applyAssignment(p.index)
+	e.resumeWaitingWork()
+}

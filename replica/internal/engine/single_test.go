@@ -1,0 +1,213 @@
+package engine
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// mapStore is a store in memory.
+type mapStore map[string][]byte
+
+func (s mapStore) Set(key, value []byte) { s[string(key)] = bytes.Clone(value) }
+func (s mapStore) Delete(key []byte)     { delete(s, string(key)) }
+
+func (s mapStore) Get(key []byte) ([]byte, bool, error) {
+	value, found := s[string(key)]
+	return bytes.Clone(value), found, nil
+}
+
+func (s mapStore) NewIterator(span kv.Span) (kv.Iterator, error) {
+	outside := func(key string) bool { return !span.Contains([]byte(key)) }
+	return &mapIterator{store: maps.Clone(s), keys: slices.DeleteFunc(slices.Sorted(maps.Keys(s)), outside)}, nil
+}
+
+// mapIterator overwrites its results when it moves, as kv.Iterator allows.
+type mapIterator struct {
+	store      mapStore
+	keys       []string
+	index      int
+	key, value []byte
+}
+
+func (it *mapIterator) moveTo(index int) bool {
+	clear(it.key)
+	clear(it.value)
+	it.index = index
+	if index >= len(it.keys) {
+		return false
+	}
+	it.key = []byte(it.keys[index])
+	it.value = bytes.Clone(it.store[it.keys[index]])
+	return true
+}
+
+func (it *mapIterator) SeekGE(key []byte) bool {
+	index, _ := slices.BinarySearch(it.keys, string(key))
+	return it.moveTo(index)
+}
+
+func (it *mapIterator) Next() bool    { return it.moveTo(it.index + 1) }
+func (it *mapIterator) Key() []byte   { return it.key }
+func (it *mapIterator) Value() []byte { return it.value }
+func (it *mapIterator) Close() error  { return nil }
+
+const singleSegmentBytes = 16 << 20
+
+func singleConfig(node string) Config {
+	return Config{
+		NodeID: node, HasLease: func(int, uint64) bool { return true }, SegmentBytes: singleSegmentBytes,
+		RetainBytes: 1 << 20, QueueBytes: 1 << 20, SlowThreshold: time.Second,
+	}
+}
+
+// singleNode drives one engine, whose cluster has one partition with four buckets.
+type singleNode struct {
+	*Engine
+	t     rapid.TB
+	store mapStore
+	// batches is the encoded log.
+	batches [][]byte
+	// completions counts how often each operation has completed.
+	completions map[*Operation]int
+}
+
+// singleTopology returns a topology whose first node is the primary. The nodes must be sorted.
+func singleTopology(nodes ...string) *topology.Topology {
+	p := &topology.Partition{Epoch: 1, Primary: nodes[0]}
+	t := &topology.Topology{
+		Version: 1, Hash: ring.XXHash64.String(), InitialPartitions: 1, Buckets: 4,
+		Partitions: []*topology.Partition{p},
+	}
+	for _, id := range nodes {
+		t.Nodes = append(t.Nodes, &topology.Node{ID: id, State: topology.NodeActive})
+		p.Replicas = append(p.Replicas, topology.Replica{Node: id, State: topology.ReplicaInSync, Session: 1})
+	}
+	return t
+}
+
+func newSingleNode(t rapid.TB, id string, cluster *topology.Topology) *singleNode {
+	n := &singleNode{t: t, store: mapStore{}, completions: make(map[*Operation]int)}
+	var err error
+	n.Engine, err = new(Recovery).Finish(singleConfig(id), n.store, singleSegmentBytes)
+	n.must(err)
+	n.must(n.SetTopology(cluster))
+	n.must(n.settle())
+	return n
+}
+
+func (n *singleNode) must(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// settle does all work on the log and on storage. It returns the first error of storage.
+func (n *singleNode) settle() error {
+	for range 1000 {
+		effects := n.TakeEffects()
+		for _, op := range effects.Completed {
+			n.completions[op]++
+		}
+		for _, lookup := range effects.Lookups {
+			if err := lookup.Run(n.store); err != nil {
+				return err
+			}
+			n.LookupDone(lookup)
+		}
+		logBatch := n.NextLogBatch()
+		if logBatch != nil {
+			n.batches = append(n.batches, logBatch.AppendTo(nil))
+			n.LogWritten(singleSegmentBytes)
+		}
+		storageBatch := n.NextStorageBatch()
+		if storageBatch != nil {
+			if err := storageBatch.WriteTo(n.store); err != nil {
+				return err
+			}
+			n.StorageWritten()
+		}
+		if len(effects.Lookups) == 0 && logBatch == nil && storageBatch == nil {
+			return nil
+		}
+	}
+	n.t.Fatal("the engine does not become idle")
+	return nil
+}
+
+func (n *singleNode) submit(request protocol.Request) *Operation {
+	n.t.Helper()
+	if err := request.Validate(); err != nil {
+		n.t.Fatal(err)
+	}
+	op := &Operation{Request: request, Timeout: time.Second}
+	n.Submit(op)
+	n.must(n.settle())
+	return op
+}
+
+func writeRequest(call protocol.Call, mutations ...protocol.Mutation) protocol.Request {
+	call.Epoch = 1
+	scope := protocol.Key{Table: "t", Name: "a"}
+	write := protocol.Write{Calls: []protocol.Call{call}, Scope: scope, Mutations: mutations}
+	return protocol.Request{Op: protocol.OpWrite, PartitionCount: 1, Write: write}
+}
+
+// sampleWrites put a record with a TTL and one without, remember a call, and delete the second record.
+func sampleWrites() []protocol.Request {
+	a, b := protocol.Key{Table: "t", Name: "a"}, protocol.Key{Table: "t", Name: "b"}
+	return []protocol.Request{
+		writeRequest(
+			protocol.Call{ID: protocol.CallID{1}, IdempotencyKey: "once", Fingerprint: 7, Result: []byte("result")},
+			protocol.Mutation{Key: a, Value: []byte("one"), TTL: time.Second},
+			protocol.Mutation{Key: b, Value: []byte("two"), TTL: protocol.NoTTL},
+		),
+		writeRequest(protocol.Call{ID: protocol.CallID{2}}, protocol.Mutation{Key: b, Delete: true}),
+	}
+}
+
+// newSampleNode returns a primary without followers that has applied sampleWrites.
+func newSampleNode(t testing.TB) *singleNode {
+	n := newSingleNode(t, "a", singleTopology("a"))
+	n.Advance(time.Millisecond)
+	for _, request := range sampleWrites() {
+		if op := n.submit(request); n.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
+			t.Fatalf("the sample write failed: %+v", op.Response)
+		}
+	}
+	return n
+}
+
+// newSamplePair returns a primary "a" and a follower "b", and the packets with which they have
+// replicated the first of sampleWrites.
+func newSamplePair(t testing.TB) (primary, follower *singleNode, packets [][]byte) {
+	cluster := singleTopology("a", "b")
+	primary = newSingleNode(t, "a", cluster)
+	follower = newSingleNode(t, "b", cluster)
+	send := func(from, to *singleNode) {
+		if packet := from.AppendMessages(to.config.NodeID, nil); len(packet) > 0 {
+			packets = append(packets, packet)
+			to.must(to.Receive(from.config.NodeID, packet))
+			to.must(to.settle())
+		}
+	}
+	op := primary.submit(sampleWrites()[0])
+	for range 3 {
+		send(primary, follower)
+		send(follower, primary)
+	}
+	if primary.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
+		t.Fatalf("the sample write failed: %+v", op.Response)
+	}
+	return primary, follower, packets
+}

@@ -1,0 +1,82 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// Status is a summary of the engine's state, for metrics and tests.
+type Status struct {
+	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
+	// QueuedBytes is the size of the writes that wait for admission.
+	RetainedBytes, UnappliedBytes, QueuedBytes int
+	// Quarantined lists the other nodes that this node treats as outliers.
+	Quarantined []string
+	// Expirations has the number of records that this node has expired as their primary, by table.
+	Expirations map[string]int64
+	// Partitions has the local replicas in index order.
+	Partitions []PartitionStatus
+}
+
+// PartitionStatus is the state of one local replica.
+type PartitionStatus struct {
+	Index         int
+	Applied, Last replog.Position
+	// Primary reports whether this node is the primary and its epoch is open. The remaining fields are
+	// set only then.
+	Primary bool
+	// Operations is the number of operations in progress, including watches.
+	Operations int
+	// OverlayKeys is the number of keys in the overlay.
+	OverlayKeys int
+	Followers   []FollowerStatus
+}
+
+// FollowerStatus is the primary's view of another replica.
+type FollowerStatus struct {
+	Node   string
+	InSync bool
+	// LagEntries is the number of entries that the follower has not acknowledged.
+	LagEntries uint64
+	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
+	Lag time.Duration
+}
+
+// Status returns a summary of the engine's state. The caller owns the result.
+func (e *Engine) Status() Status {
+	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
+	status.Expirations = make(map[string]int64, len(e.expirations))
+	for table, count := range e.expirations {
+		status.Expirations[table] = *count
+	}
+	for _, id := range e.peerOrder {
+		if e.peers[id].outlier.isQuarantined(e.uptime) {
+			status.Quarantined = append(status.Quarantined, id)
+		}
+	}
+	for _, p := range e.partitions {
+		if p != nil {
+			status.Partitions = append(status.Partitions, e.partitionStatus(p))
+		}
+	}
+	return status
+}
+
+func (e *Engine) partitionStatus(p *partition) PartitionStatus {
+	status := PartitionStatus{Index: p.index, Applied: p.applied.Position, Last: p.log().Last()}
+	if p.primary == nil || !p.primary.open {
+		return status
+	}
+	status.Primary = true
+	status.Operations = p.primary.operations.Len()
+	status.OverlayKeys = len(p.primary.overlay.records)
+	for _, m := range p.primary.followers() {
+		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.lastIndex() - m.match}
+		if m.sample.index != 0 {
+			follower.Lag = e.uptime - m.sample.started
+		}
+		status.Followers = append(status.Followers, follower)
+	}
+	return status
+}

@@ -1,0 +1,252 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// storageState is the state of the node's work on storage.
+type storageState struct {
+	// applicable are the partitions with committed entries to apply.
+	applicable partitionQueue
+	// layoutBatch is a change of the layout that NextStorageBatch returns next, or nil.
+	layoutBatch *StorageBatch
+	inFlight    *StorageBatch
+	// lookups is the number of lookups in flight. lookupProgress is when one last finished,
+	// or when the first one started.
+	lookups        int
+	lookupProgress timestamp
+}
+
+// StorageBatch is one atomic write to storage.
+type StorageBatch struct {
+	// Flush means that the batch must be durable before the driver calls StorageWritten.
+	Flush bool
+
+	layout  layout
+	applies []apply
+	started timestamp
+}
+
+// apply is the part of a storage batch for one partition.
+type apply struct {
+	index   int
+	entries []replog.Entry
+	state   appliedState
+}
+
+// WriteTo adds the batch's changes to w. It may be called concurrently with the engine's methods.
+// An error means that a log entry is malformed.
+func (batch *StorageBatch) WriteTo(w kv.Writer) error {
+	for _, a := range batch.applies {
+		span := batch.layout.span(a.index)
+		for _, entry := range a.entries {
+			if err := applyEntry(w, span, entry.Data); err != nil {
+				return fmt.Errorf("apply entry %d of %s: %w", entry.Index, topology.PartitionID(a.index), err)
+			}
+		}
+		w.Set(batch.layout.stateKey(a.index), a.state.encode())
+	}
+	if batch.Flush {
+		w.Set(layoutKey, batch.layout.encode())
+	}
+	return nil
+}
+
+// Entries yields the log entries that the batch applies, with the indexes of their partitions.
+// The simulator learns the committed history from them.
+func (batch *StorageBatch) Entries(yield func(partition int, entry replog.Entry) bool) {
+	for _, a := range batch.applies {
+		for _, entry := range a.entries {
+			if !yield(a.index, entry) {
+				return
+			}
+		}
+	}
+}
+
+func applyEntry(w kv.Writer, span kv.Span, data []byte) error {
+	r := readEntry(data)
+	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+		switch {
+		case !span.Contains(c.key):
+			// The entry precedes a split, and the key belongs to the other child.
+		case c.kind == changePut:
+			w.Set(c.key, c.value)
+		default:
+			w.Delete(c.key)
+		}
+	}
+	return r.Err()
+}
+
+// applicableIndex returns the index up to which the partition may apply entries.
+func (p *partition) applicableIndex() uint64 { return min(p.replica.Commit(), p.replica.Stored()) }
+
+func (p *partition) canApply() bool {
+	return p.state == partitionActive && !p.applying && p.applied.Index < p.applicableIndex()
+}
+
+// mayDelayApply reports whether a follower should collect more entries before it applies them. No response
+// waits for a follower's storage, and each batch costs one extra write per partition. Tick ends the delay.
+func (e *Engine) mayDelayApply(p *partition) bool {
+	isSmall := p.usage.unapplied < e.config.quantumBytes()/16
+	return p.primary == nil && isSmall && e.nextTopology == nil && e.usage.unapplied < e.config.maxProposedBytes()
+}
+
+func (e *Engine) scheduleApply(p *partition) {
+	if p.canApply() && e.storage.applicable.push(p.index) {
+		e.effects.StorageReady = true
+	}
+}
+
+// NextStorageBatch returns the next write to storage, or nil if there is none or one is in flight.
+func (e *Engine) NextStorageBatch() *StorageBatch {
+	if e.storage.inFlight != nil {
+		return nil
+	}
+	batch := e.storage.layoutBatch
+	e.storage.layoutBatch = nil
+	if batch == nil {
+		batch = e.collectApplies()
+	}
+	if batch != nil {
+		batch.started = e.uptime
+	}
+	e.storage.inFlight = batch
+	return batch
+}
+
+func (e *Engine) collectApplies() *StorageBatch {
+	var applies []apply
+	size := 0
+	for e.storage.applicable.len() > 0 && size < e.config.maxBatchBytes() {
+		p := e.partition(e.storage.applicable.pop())
+		if p == nil || !p.canApply() {
+			continue
+		}
+		entries := p.log().Entries(p.applied.Index, p.applicableIndex(), e.config.quantumBytes())
+		state := p.applied.after(entries)
+		size += p.log().Bytes(p.applied.Index, state.Index)
+		p.applying = true
+		applies = append(applies, apply{index: p.index, entries: entries, state: state})
+	}
+	if len(applies) == 0 {
+		return nil
+	}
+	return &StorageBatch{layout: e.layout, applies: applies}
+}
+
+// after returns the state that results from applying entries, which must not be empty.
+func (s appliedState) after(entries []replog.Entry) appliedState {
+	s.Position = entries[len(entries)-1].Position
+	for _, entry := range slices.Backward(entries) {
+		if len(entry.Data) > 0 {
+			r := readEntry(entry.Data)
+			s.clock = r.clock
+			s.revision = r.revision
+			break
+		}
+	}
+	return s
+}
+
+// StorageWritten reports that readers of storage see the result of NextStorageBatch.
+func (e *Engine) StorageWritten() {
+	batch := e.storage.inFlight
+	e.storage.inFlight = nil
+	if batch.Flush {
+		e.finishLayoutChange(batch.layout)
+		return
+	}
+	for _, a := range batch.applies {
+		p := e.partitions[a.index]
+		p.applied = a.state
+		p.applying = false
+		e.account(p)
+		if p.afterApply != nil {
+			p.afterApply()
+			p.afterApply = nil
+		}
+		if p.primary != nil {
+			e.handleApplied(p, a.entries)
+		}
+		e.update(p)
+	}
+	e.effects.StorageReady = e.storage.applicable.len() > 0
+	e.trimLogs()
+	e.resumeWaitingWork()
+}
+
+// resumeWaitingWork continues everything that waits for storage to catch up.
+func (e *Engine) resumeWaitingWork() {
+	e.resumeStarved()
+	e.admitBlocked()
+	e.flushIfReplayed()
+	e.continueLayoutChange()
+}
+
+// whenNotApplying calls start as soon as no storage batch in flight has entries of the partition.
+func (p *partition) whenNotApplying(start func()) {
+	if p.applying {
+		p.afterApply = start
+		return
+	}
+	start()
+}
+
+// trimLogs discards old applied entries when they exceed Config.RetainBytes. It trims the largest logs
+// to a common size, so that a busy partition does not evict the entries of quiet ones.
+func (e *Engine) trimLogs() {
+	if e.usage.retained <= e.trimThreshold {
+		return
+	}
+	budget := e.config.RetainBytes
+	spareSnapshots := e.usage.retained < 4*budget
+	var candidates []*partition
+	for _, p := range e.partitions {
+		if p != nil && !(spareSnapshots && p.retainsForSnapshot()) {
+			candidates = append(candidates, p)
+		}
+	}
+	slices.SortStableFunc(candidates, func(a, b *partition) int { return a.usage.retained - b.usage.retained })
+
+	available := budget * 3 / 4
+	for i, p := range candidates {
+		share := max(available, 0) / (len(candidates) - i)
+		if excess := p.usage.retained - share; excess > 0 {
+			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
+			p.trim(oldest[len(oldest)-1].Index)
+			e.account(p)
+		}
+		available -= p.usage.retained
+	}
+	e.trimThreshold = max(budget, e.usage.retained+budget/4)
+}
+
+// Drop asks the driver to delete a span atomically and durably, and then to call Dropped.
+type Drop struct {
+	Partition int
+	Span      kv.Span
+}
+
+// startDrop deletes the local replica.
+func (e *Engine) startDrop(p *partition) {
+	e.suspend(p)
+	p.state = partitionDropping
+	p.whenNotApplying(func() {
+		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.span(p.index)})
+	})
+}
+
+// Dropped reports that a Drop is complete.
+func (e *Engine) Dropped(drop Drop) {
+	e.setUsage(e.partitions[drop.Partition], usage{})
+	e.partitions[drop.Partition] = nil
+	e.applyAssignment(drop.Partition)
+	e.resumeWaitingWork()
+}

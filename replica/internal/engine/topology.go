@@ -1,0 +1,335 @@
+package engine
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// OffsetsKey is the key of the custom data that holds the cluster's Offsets as JSON.
+const OffsetsKey = "replica/offsets"
+
+// Offsets make revisions and clocks continue above those of a restored backup. They never decrease.
+type Offsets struct {
+	// Revision is added to the first revision of every epoch.
+	Revision uint64 `json:"revision"`
+	// Clock is added to the clock that responses show.
+	Clock time.Duration `json:"clock"`
+}
+
+// OffsetsOf returns the offsets in a topology. They are zero if the custom data is missing or malformed.
+func OffsetsOf(t *topology.Topology) Offsets {
+	datum := t.Datum(OffsetsKey)
+	var offsets Offsets
+	if datum == nil || json.Unmarshal(datum.Value, &offsets) != nil {
+		return Offsets{}
+	}
+	return offsets
+}
+
+// SetTopology applies a topology. The versions must increase, and may have gaps. Every topology must
+// include the registration of this process, because older ones describe the roles of an earlier process.
+//
+// If the number of partitions has changed, the engine first splits its replicas. TopologyVersion shows
+// when it has finished. An error means that the topology does not fit the local data.
+func (e *Engine) SetTopology(t *topology.Topology) error {
+	hash, err := ring.ParseHash(t.Hash)
+	if err != nil {
+		return err
+	}
+	next := layoutOf(t)
+	if !next.isValid() {
+		return fmt.Errorf("the cluster has %d partitions and only %d buckets: tables need a new cluster",
+			next.partitions, next.buckets)
+	}
+	sameBuckets := e.layout.buckets == next.buckets && e.layout.initialPartitions == next.initialPartitions
+	if e.layout.isValid() && (!sameBuckets || next.partitions < e.layout.partitions) {
+		return fmt.Errorf("the table data has %d partitions and %d buckets, and the cluster has %d and %d: "+
+			"the data belongs to another cluster", e.layout.partitions, e.layout.buckets, next.partitions, next.buckets)
+	}
+	e.hash = hash
+	if next == e.layout {
+		e.applyTopology(t)
+		return nil
+	}
+	e.nextTopology = t
+	e.continueLayoutChange()
+	return nil
+}
+
+func layoutOf(t *topology.Topology) layout {
+	return layout{initialPartitions: t.InitialPartitions, partitions: len(t.Partitions), buckets: t.Buckets}
+}
+
+// TopologyVersion returns the version of the last topology that the engine has applied, or 0.
+func (e *Engine) TopologyVersion() uint64 {
+	if e.topology == nil {
+		return 0
+	}
+	return e.topology.Version
+}
+
+// Position returns the end of the local log of a partition. The partition may be the child of a split
+// that the engine has not applied yet.
+func (e *Engine) Position(index int) replog.Position {
+	if len(e.partitions) == 0 {
+		return replog.Position{}
+	}
+	p := e.partitions[index%len(e.partitions)]
+	if p == nil || p.state == partitionDropping {
+		return replog.Position{}
+	}
+	return p.log().At(p.replica.Stored())
+}
+
+// Span returns the storage keys of a partition, or false if the node has no replica of it.
+func (e *Engine) Span(index int) (kv.Span, bool) {
+	if e.partition(index) == nil {
+		return kv.Span{}, false
+	}
+	return e.layout.span(index), true
+}
+
+// continueLayoutChange advances the split that nextTopology requires, if there is one.
+//
+// The cluster splits only when every replica is in-sync and every primary has drained. The whole log of
+// each replica is therefore committed. The engine applies it, and then stores the state of the children
+// and the new layout in one durable batch. After a crash, the engine finds either layout and continues.
+//
+// A replica that was removed before the split may apply uncommitted entries here. If the node gets that
+// partition again, the primary does not have those entries and sends a snapshot.
+func (e *Engine) continueLayoutChange() {
+	writing := e.storage.layoutBatch != nil || (e.storage.inFlight != nil && e.storage.inFlight.Flush)
+	if e.nextTopology == nil || writing {
+		return
+	}
+	ready := true
+	for _, p := range e.partitions {
+		if p == nil {
+			continue
+		}
+		if p.state == partitionActive {
+			e.suspend(p)
+			p.replica.CommitAll()
+			e.update(p)
+		}
+		ready = ready && p.state == partitionActive && p.applied.Index == p.lastIndex()
+	}
+	if !ready {
+		return
+	}
+
+	batch := &StorageBatch{Flush: true, layout: layoutOf(e.nextTopology)}
+	for child := range batch.layout.partitions {
+		if parent := e.parentOf(child); parent != nil {
+			batch.applies = append(batch.applies, apply{index: child, state: parent.applied})
+		}
+	}
+	e.storage.layoutBatch = batch
+	e.effects.StorageReady = true
+}
+
+// parentOf returns the local replica that holds the keys of a partition of a later layout, or nil.
+func (e *Engine) parentOf(child int) *partition {
+	if e.layout.partitions == 0 {
+		return nil
+	}
+	return e.partitions[child%e.layout.partitions]
+}
+
+// finishLayoutChange creates the children, after the new layout has become durable. They inherit the
+// parent's entries in memory, so that watches and retries continue across the split.
+func (e *Engine) finishLayoutChange(next layout) {
+	e.partitions = append(e.partitions, make([]*partition, next.partitions-e.layout.partitions)...)
+	for child := e.layout.partitions; child < next.partitions; child++ {
+		if parent := e.parentOf(child); parent != nil {
+			commit := parent.applied.Index
+			e.addPartition(&partition{
+				index: child, replica: replog.New(parent.log().Clone(), commit),
+				trimmed: parent.trimmed.clone(), applied: parent.applied, loggedCommit: commit,
+			})
+		}
+	}
+	e.layout = next
+	if layoutOf(e.nextTopology) != next {
+		e.continueLayoutChange() // The cluster has split again in the meantime.
+		return
+	}
+	t := e.nextTopology
+	e.nextTopology = nil
+	e.applyTopology(t)
+}
+
+// suspend makes a replica ignore all messages until the next applyAssignment.
+func (e *Engine) suspend(p *partition) {
+	p.replica.SetView(replog.View{})
+	p.follower = followerRole{}
+	e.updateRole(p)
+}
+
+func (e *Engine) applyTopology(t *topology.Topology) {
+	previous := e.topology
+	e.topology = t
+	e.offsets = OffsetsOf(t)
+	e.effects.StateChanged = true
+	e.updatePeers()
+
+	// Successive topologies share what has not changed.
+	allChanged := previous == nil || len(previous.Partitions) != len(t.Partitions) ||
+		!slices.Equal(previous.Nodes, t.Nodes) || previous.MinInSyncReplicas() != t.MinInSyncReplicas()
+	for index, assignment := range t.Partitions {
+		if !allChanged && previous.Partitions[index] == assignment {
+			continue
+		}
+		e.rememberConfirmed(previous, index)
+		e.applyAssignment(index)
+		e.reportUncleanFailover(previous, index)
+	}
+}
+
+// session returns the session of a replica. A split changes it, so that a follower ignores the entries
+// of the children until it has split its own replica.
+func (e *Engine) session(r *topology.Replica) uint64 { return max(r.Session, e.topology.SplitAt, 1) }
+
+// applyAssignment creates, updates or drops the local replica of a partition, as the topology says.
+// If the replica is busy, the end of that work calls applyAssignment again.
+func (e *Engine) applyAssignment(index int) {
+	p := e.partitions[index]
+	if e.topology == nil || e.nextTopology != nil || (p != nil && p.state != partitionActive) {
+		return
+	}
+	assignment := e.topology.Partitions[index]
+	own := assignment.Replica(e.config.NodeID)
+	if own == nil {
+		if p != nil {
+			e.startDrop(p)
+		}
+		return
+	}
+	if p == nil {
+		p = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
+		e.partitions[index] = p
+	}
+
+	view := replog.View{
+		Epoch:     assignment.Epoch,
+		Primary:   assignment.Primary == e.config.NodeID,
+		Session:   e.session(own),
+		MinInSync: e.topology.MinInSyncReplicas(),
+	}
+	if own.State == topology.ReplicaLearner && e.config.MayCopy != nil && !e.config.MayCopy(index, own.Session) {
+		view.Session = 0 // The replica ignores all messages.
+	}
+	for i := range assignment.Replicas {
+		r := &assignment.Replicas[i]
+		inSync := r.State == topology.ReplicaInSync
+		isLearner := r.State == topology.ReplicaLearner && e.topology.Active(r.Node)
+		if r != own && (inSync || isLearner) {
+			view.Members = append(view.Members, replog.Member{Node: r.Node, Session: e.session(r), InSync: inSync})
+		}
+	}
+	if p.primary != nil && assignment.Serving() != e.config.NodeID && assignment.InSync() < view.MinInSync {
+		// A revoked primary must drain, because its move keeps the partition from getting another replica.
+		// It commits its entries without acknowledging them, as the next epoch mark would.
+		e.abortOperations(p.primary)
+		view.MinInSync = 1
+	}
+	newSession := view.Session != p.replica.Session()
+	p.replica.SetView(view)
+	e.updateRole(p)
+	if p.primary != nil {
+		e.updatePrimary(p, assignment)
+	} else if newSession {
+		// The replica may have ignored messages that arrived before this topology.
+		p.follower = followerRole{}
+		e.requestProbe(p, assignment.Primary)
+	}
+	e.update(p)
+}
+
+// CopyAllowed reports that Config.MayCopy has become true for a partition.
+func (e *Engine) CopyAllowed(index int) {
+	if e.partition(index) != nil {
+		e.applyAssignment(index)
+	}
+}
+
+// rememberConfirmed records what the in-sync replicas of the previous topology are known to have stored.
+func (e *Engine) rememberConfirmed(previous *topology.Topology, index int) {
+	p := e.partitions[index]
+	if p == nil || previous == nil || len(previous.Partitions) != len(e.partitions) {
+		return
+	}
+	before, after := previous.Partitions[index], e.topology.Partitions[index]
+	committed := p.log().At(p.replica.Commit())
+	for _, r := range before.Replicas {
+		now := after.Replica(r.Node)
+		// The target of a move starts empty. This node may have skipped the topology that removed its earlier replica.
+		isNew := after.Move != nil && after.Move.To == r.Node && !after.Move.RoleOnly
+		if now == nil || isNew || after.Losses != before.Losses {
+			delete(p.confirmed, r.Node)
+			continue
+		}
+		// A follower does not know which other followers a commit has waited for.
+		hasCommitted := committed.Epoch == before.Epoch && (p.primary != nil || r.Node == before.Primary)
+		if hasCommitted && r.State == topology.ReplicaInSync && now.State == topology.ReplicaLearner {
+			if p.confirmed == nil {
+				p.confirmed = make(map[string]replog.Position)
+			}
+			p.confirmed[r.Node] = committed
+		}
+	}
+}
+
+// reportUncleanFailover emits a notice if this node has become the primary and its predecessor may not
+// have drained. Writes that only the predecessor had acknowledged are then lost.
+func (e *Engine) reportUncleanFailover(previous *topology.Topology, index int) {
+	after := e.topology.Partitions[index]
+	if after.Primary != e.config.NodeID || after.Epoch <= 1 {
+		return
+	}
+	if previous == nil {
+		e.notify(Notice{Kind: NoticeUncleanFailover, Partition: index})
+		return
+	}
+	before := previous.Partitions[index%len(previous.Partitions)]
+	if before.Epoch == after.Epoch || before.Epoch == 0 {
+		return
+	}
+	// With more than one new epoch, this node has not seen all the primaries in between.
+	old, current := previous.Node(before.Primary), e.topology.Node(before.Primary)
+	stayedUp := old != nil && current != nil && old.StateIndex == current.StateIndex
+	drained := stayedUp && (before.Primary == e.config.NodeID || !(maySkipDrain(old) || maySkipDrain(current)))
+	if !drained || after.Epoch > before.Epoch+1 {
+		e.notify(Notice{Kind: NoticeUncleanFailover, Partition: index, Node: before.Primary})
+	}
+}
+
+// drainTimeout is how long an impaired primary waits for its writes in flight before it transfers its role.
+const drainTimeout = 200 * time.Millisecond
+
+// maySkipDrain reports whether a node may be unable to commit its writes in flight.
+func maySkipDrain(n *topology.Node) bool {
+	return n.Unreachable || n.Impairment != topology.ImpairmentNone
+}
+
+// Drained reports whether this node, whose primary role a move has revoked, may complete the move.
+// Call it only after the engine has applied the topology that revoked the role.
+func (e *Engine) Drained(index int) bool {
+	p := e.partition(index)
+	if p == nil || p.primary == nil || !p.primary.revoked {
+		return false
+	}
+	if p.applied.Index == p.lastIndex() {
+		return true
+	}
+	// A transfer with writes in flight is as safe as a failover. A split is not.
+	timedOut := e.uptime-p.primary.revokedAt >= drainTimeout
+	return timedOut && e.topology.Splitting == nil && maySkipDrain(e.topology.Node(e.config.NodeID))
+}

@@ -1,0 +1,304 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// logRecordOverhead exceeds the encoded size of a log record without entries.
+const logRecordOverhead = 48
+
+// segmentState is the state of the older log segment.
+type segmentState uint8
+
+const (
+	// segmentReplaying has committed entries that storage has not applied since the restart.
+	segmentReplaying segmentState = iota
+	// segmentFlushing has applied entries that storage is making durable.
+	segmentFlushing
+	// segmentFree may be overwritten.
+	segmentFree
+)
+
+// walState is the state of the node's shared log.
+type walState struct {
+	// unwritten are the partitions with entries to write. committed are those with a new commit index,
+	// which is written only together with entries.
+	unwritten, committed partitionQueue
+	inFlight             *LogBatch
+	// remaining is the free space in the current segment.
+	remaining    int
+	olderSegment segmentState
+}
+
+// LogBatch is one atomic write to the shared log.
+type LogBatch struct {
+	// Rotate means that the batch must start a new segment, in the place of the older one.
+	Rotate bool
+
+	records []logRecord
+	// size is an upper bound of the encoded size.
+	size int
+	// started is the uptime at which the driver took the batch.
+	started timestamp
+}
+
+// logRecord states that a partition's log ends with prev and entries, and is committed up to commit.
+type logRecord struct {
+	partition *partition
+	prev      replog.Position
+	entries   []replog.Entry
+	commit    uint64
+}
+
+// AppendTo appends the encoded batch to b. It may be called concurrently with the engine's methods.
+func (batch *LogBatch) AppendTo(b []byte) []byte {
+	b = append(b, FormatVersion)
+	for _, r := range batch.records {
+		b = wire.AppendInt(b, r.partition.index)
+		b = wire.AppendUint(b, r.commit)
+		b = replog.AppendEntries(b, r.prev, r.entries)
+	}
+	return b
+}
+
+// add appends a record with the entries in (after, through].
+func (batch *LogBatch) add(p *partition, after, through uint64) {
+	p.replica.MarkWritten(through)
+	p.loggedCommit = min(p.replica.Commit(), through)
+	batch.size += logRecordOverhead + p.log().Bytes(after, through)
+	batch.records = append(batch.records, logRecord{
+		partition: p,
+		prev:      p.log().At(after),
+		entries:   p.log().Entries(after, through, math.MaxInt),
+		commit:    p.loggedCommit,
+	})
+}
+
+func (e *Engine) scheduleLogWrite(p *partition) {
+	written := p.replica.Written()
+	switch {
+	case e.config.Volatile:
+		p.replica.MarkWritten(p.lastIndex())
+		p.replica.MarkStored()
+	case written < p.lastIndex():
+		if e.wal.unwritten.push(p.index) {
+			e.effects.LogReady = true
+		}
+	case p.loggedCommit < p.replica.Commit():
+		e.wal.committed.push(p.index)
+	}
+}
+
+// NextLogBatch returns the next write to the log. It returns nil if there is none, if one is in flight,
+// or if the log is full until the next call of Flushed.
+func (e *Engine) NextLogBatch() *LogBatch {
+	if e.wal.inFlight != nil {
+		return nil
+	}
+	batch := &LogBatch{started: e.uptime}
+	fits := e.addUnwritten(batch)
+	switch {
+	case len(batch.records) > 0:
+		e.addCommitIndexes(batch)
+	case !fits && e.wal.olderSegment == segmentFree:
+		e.rotate(batch)
+	default:
+		return nil
+	}
+	e.wal.inFlight = batch
+	return batch
+}
+
+// addUnwritten adds entries of the partitions in turn. It reports false if it stopped because the
+// segment is full.
+func (e *Engine) addUnwritten(batch *LogBatch) (fits bool) {
+	queue := &e.wal.unwritten
+	for queue.len() > 0 && batch.size < e.config.maxBatchBytes() {
+		p := e.partition(queue.peek())
+		if p == nil || p.replica.Written() == p.lastIndex() {
+			queue.pop()
+			continue
+		}
+		after := p.replica.Written()
+		through := after + uint64(len(p.log().Entries(after, p.lastIndex(), e.config.quantumBytes())))
+		if batch.size+logRecordOverhead+p.log().Bytes(after, through) > e.wal.remaining {
+			return false
+		}
+		queue.pop()
+		batch.add(p, after, through)
+		if through < p.lastIndex() {
+			queue.push(p.index)
+		}
+	}
+	return true
+}
+
+// addCommitIndexes records new commit indexes, so that a restart can apply those entries immediately.
+func (e *Engine) addCommitIndexes(batch *LogBatch) {
+	queue := &e.wal.committed
+	for queue.len() > 0 && batch.size+logRecordOverhead <= e.wal.remaining {
+		p := e.partition(queue.pop())
+		if p != nil && p.loggedCommit < min(p.replica.Commit(), p.replica.Written()) {
+			batch.add(p, p.replica.Written(), p.replica.Written())
+		}
+	}
+}
+
+// rotate makes batch the start of a new segment. The batch repeats all unapplied entries, so the
+// current segment is obsolete once storage has flushed the applied ones.
+func (e *Engine) rotate(batch *LogBatch) {
+	batch.Rotate = true
+	for _, p := range e.partitions {
+		if p != nil {
+			batch.add(p, p.applied.Index, p.lastIndex())
+		}
+	}
+	e.wal.olderSegment = segmentFlushing
+	e.effects.Flush = true
+}
+
+// LogWritten reports that the result of NextLogBatch is durable. The argument is the size of the
+// largest batch that fits in the rest of the current segment.
+func (e *Engine) LogWritten(remaining int) {
+	batch := e.wal.inFlight
+	e.wal.inFlight = nil
+	e.wal.remaining = remaining
+	e.measureLogWrite(batch.started)
+	for _, r := range batch.records {
+		if p := r.partition; p == e.partition(p.index) {
+			p.replica.MarkStored()
+			e.update(p)
+		}
+	}
+	e.effects.LogReady = e.wal.unwritten.len() > 0
+	e.continueLayoutChange()
+}
+
+// Flushed reports that the flush of Effects.Flush is complete.
+func (e *Engine) Flushed() {
+	e.wal.olderSegment = segmentFree
+	e.effects.LogReady = true
+}
+
+// flushIfReplayed starts the first flush after a restart, once storage has applied the recovered entries.
+func (e *Engine) flushIfReplayed() {
+	if e.config.Volatile || e.wal.olderSegment != segmentReplaying {
+		return
+	}
+	for _, p := range e.partitions {
+		if p != nil && p.applied.Index < p.recoveredCommit {
+			return
+		}
+	}
+	e.wal.olderSegment = segmentFlushing
+	e.effects.Flush = true
+}
+
+// Recovery rebuilds an engine from the log and from storage. The zero value is ready to use.
+type Recovery struct {
+	logs map[int]*recoveredLog
+}
+
+type recoveredLog struct {
+	log    replog.Log
+	commit uint64
+}
+
+// Replay reads one encoded LogBatch. Call it for every batch in the log, oldest first. It does not
+// keep batch. The error is ErrVersion or wire.ErrMalformed.
+func (r *Recovery) Replay(batch []byte) error {
+	d := wire.NewDecoder(batch)
+	if err := checkVersion(&d); err != nil {
+		return err
+	}
+	if r.logs == nil {
+		r.logs = make(map[int]*recoveredLog)
+	}
+	for d.More() {
+		index, commit := d.Int(), d.Uint()
+		prev, entries := replog.DecodeEntries(&d)
+		if index >= topology.MaxPartitions || commit > prev.Index+uint64(len(entries)) {
+			d.Fail()
+		}
+		if d.Err() != nil {
+			break
+		}
+		if r.logs[index] == nil {
+			r.logs[index] = &recoveredLog{}
+		}
+		r.logs[index].log.Replace(prev, entries)
+		r.logs[index].commit = commit
+	}
+	return d.Finish()
+}
+
+// Finish returns the engine. Its time starts at 0. The argument remaining is as for LogWritten.
+// The error is ErrVersion, an error of store, or reports that log and storage do not belong together.
+// The engine already has effects.
+func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engine, error) {
+	e := &Engine{
+		config:        config,
+		peers:         make(map[string]*peer),
+		wal:           walState{remaining: remaining},
+		trimThreshold: config.RetainBytes,
+	}
+	encoded, found, err := store.Get(layoutKey)
+	if err != nil {
+		return nil, err
+	}
+	if !found && len(r.logs) > 0 {
+		return nil, errors.New("the log has entries, but the table storage is empty")
+	}
+	if found {
+		if e.layout, err = decodeLayout(encoded); err != nil {
+			return nil, fmt.Errorf("read the storage layout: %w", err)
+		}
+	}
+	e.partitions = make([]*partition, e.layout.partitions)
+	for index := range e.partitions {
+		if err := e.recoverPartition(index, store, r.logs[index]); err != nil {
+			return nil, fmt.Errorf("recover %s: %w", topology.PartitionID(index), err)
+		}
+	}
+	e.trimLogs()
+	e.flushIfReplayed()
+	return e, nil
+}
+
+func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recoveredLog) error {
+	encoded, found, err := store.Get(e.layout.stateKey(index))
+	if err != nil {
+		return err
+	}
+	var applied appliedState
+	if found {
+		if applied, err = decodeAppliedState(encoded); err != nil {
+			return err
+		}
+	}
+	// A snapshot, a split or a drop may have made the logged entries obsolete.
+	if recovered == nil || !recovered.log.Has(applied.Position) {
+		if !found {
+			return nil
+		}
+		recovered = &recoveredLog{log: replog.NewLog(applied.Position)}
+	}
+	commit := max(recovered.commit, applied.Index)
+	e.addPartition(&partition{
+		index: index, replica: replog.New(recovered.log, commit), applied: applied,
+		loggedCommit: commit, recoveredCommit: commit,
+	})
+	return nil
+}
+
+func (e *Engine) addPartition(p *partition) {
+	e.partitions[p.index] = p
+	e.update(p)
+}

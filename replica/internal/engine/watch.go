@@ -1,0 +1,250 @@
+package engine
+
+import (
+	"bytes"
+	"container/list"
+	"math"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// A watch is a long poll. The primary keeps no state for it between two polls, so a slow consumer costs
+// nothing and a failover loses nothing.
+
+// maxSkippedEntries is how many entries one OpChanges examines. It bounds the duration of one input.
+const maxSkippedEntries = 1024
+
+// watchers indexes the parked operations by qualifiedName. The zero value is empty.
+type watchers struct {
+	byKey, byPrefix map[string]*list.List
+	// prefixLengths has the distinct lengths of the keys of byPrefix. prefixCounts counts those keys by length.
+	prefixLengths []int
+	prefixCounts  map[int]int
+}
+
+// watchState is the part of an Operation that watches use.
+type watchState struct {
+	name string
+	// element is the operation's place in its list of watchers, or nil.
+	element *list.Element
+	// after is the position up to which an OpChanges has nothing to report.
+	after replog.Position
+}
+
+func (w *watchers) index(op *Operation) map[string]*list.List {
+	if op.Request.Op == protocol.OpChanges {
+		return w.byPrefix
+	}
+	return w.byKey
+}
+
+func (w *watchers) park(op *Operation, name string) {
+	if w.byKey == nil {
+		w.byKey = make(map[string]*list.List)
+		w.byPrefix = make(map[string]*list.List)
+		w.prefixCounts = make(map[int]int)
+	}
+	index := w.index(op)
+	if index[name] == nil {
+		index[name] = list.New()
+		w.countPrefix(op, len(name), +1)
+	}
+	op.state = operationParked
+	op.watch.name = name
+	op.watch.element = index[name].PushBack(op)
+}
+
+// remove does nothing if the operation is not parked.
+func (w *watchers) remove(op *Operation) {
+	if op.watch.element == nil {
+		return
+	}
+	index, name := w.index(op), op.watch.name
+	index[name].Remove(op.watch.element)
+	op.watch.element = nil
+	if index[name].Len() == 0 {
+		delete(index, name)
+		w.countPrefix(op, len(name), -1)
+	}
+}
+
+func (w *watchers) countPrefix(op *Operation, length, delta int) {
+	if op.Request.Op != protocol.OpChanges {
+		return
+	}
+	if w.prefixCounts[length] == 0 {
+		w.prefixLengths = append(w.prefixLengths, length)
+	}
+	w.prefixCounts[length] += delta
+	if w.prefixCounts[length] == 0 {
+		delete(w.prefixCounts, length)
+		w.prefixLengths = slices.DeleteFunc(w.prefixLengths, func(other int) bool { return other == length })
+	}
+}
+
+// take removes the operations that watch a name, and appends them to woken.
+func (w *watchers) take(woken []*Operation, name []byte) []*Operation {
+	start := len(woken)
+	collect := func(operations *list.List) {
+		if operations == nil {
+			return
+		}
+		for element := operations.Front(); element != nil; element = element.Next() {
+			if op := element.Value.(*Operation); op.passesFilter(name) {
+				woken = append(woken, op)
+			}
+		}
+	}
+	collect(w.byKey[string(name)])
+	for _, length := range w.prefixLengths {
+		if length <= len(name) {
+			collect(w.byPrefix[string(name[:length])])
+		}
+	}
+	for _, op := range woken[start:] {
+		w.remove(op)
+	}
+	return woken
+}
+
+// passesFilter applies Request.Filter to a qualified name that the operation watches.
+func (op *Operation) passesFilter(name []byte) bool {
+	request := &op.Request
+	return request.Op != protocol.OpChanges || request.Filter.Matches(name[len(request.Range.Table)+1:])
+}
+
+// wakeWatchers restarts the watches that the applied entries concern.
+func (e *Engine) wakeWatchers(p *partition, entries []replog.Entry) {
+	w := &p.primary.watchers
+	if len(w.byKey)+len(w.byPrefix) == 0 {
+		return
+	}
+	var woken []*Operation
+	for _, entry := range entries {
+		start := len(woken)
+		r := readEntry(entry.Data)
+		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+			if name := qualifiedNameOf(c.key); name != nil {
+				woken = w.take(woken, name)
+			}
+		}
+		for _, op := range woken[start:] {
+			op.watch.advance(p.log().At(entry.Index - 1))
+		}
+	}
+	for _, op := range woken {
+		e.start(op)
+	}
+}
+
+func (s *watchState) advance(position replog.Position) {
+	if position.Index > s.after.Index {
+		s.after = position
+	}
+}
+
+// endIdleWatch responds to a parked watch that has nothing to report.
+func (e *Engine) endIdleWatch(op *Operation) {
+	if e.requireServing(op) {
+		op.watch.advance(op.partition.applied.Position)
+		op.Response.Position = op.watch.after
+		op.Response.Revision = op.partition.applied.revision
+		e.complete(op)
+	}
+}
+
+func (e *Engine) finishKeyWatch(op *Operation, l *Lookup) {
+	p := op.partition
+	if l.keys.records[0].revision != op.Request.Revision || mayHaveExisted(op) {
+		e.finishRead(op, l)
+		return
+	}
+	if recent, ok := p.primary.overlay.get(op.keys[0]); ok && recent.index > l.index && p.applied.Index > l.index {
+		e.lookUpKeys(op) // A change may have been applied during the lookup.
+		return
+	}
+	if op.Request.NoWait {
+		e.complete(op)
+		return
+	}
+	p.primary.watchers.park(op, string(qualifiedNameOf(op.keys[0])))
+}
+
+// mayHaveExisted reports whether a key that a watcher knows as absent may have been created since. Revisions
+// cannot show that if the key was deleted again, and a watcher that waits for that delete would wait forever.
+func mayHaveExisted(op *Operation) bool {
+	if op.Request.Revision != 0 || op.Request.After == (replog.Position{}) {
+		return false
+	}
+	p := op.partition
+	op.watch.advance(op.Request.After)
+	after := op.watch.after
+	if !p.log().Has(after) || p.applied.Index > after.Index+maxSkippedEntries {
+		return true
+	}
+	for _, entry := range p.log().Entries(after.Index, p.applied.Index, math.MaxInt) {
+		r := readEntry(entry.Data)
+		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+			if bytes.Equal(c.key, op.keys[0]) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// startChanges responds with the changes that follow the watch's position, or parks it if there are none.
+func (e *Engine) startChanges(op *Operation) {
+	p := op.partition
+	if op.watch.after == (replog.Position{}) {
+		op.watch.after = op.Request.After
+	}
+	if !p.log().Has(op.watch.after) {
+		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
+		return
+	}
+	prefix := qualifiedName(op.Request.Range.Table, op.Request.Range.Prefix)
+	e.collectChanges(op, []byte(prefix))
+	response := &op.Response
+	response.More = op.watch.after.Index < p.applied.Index
+	if len(response.Records) == 0 && !response.More && !op.Request.NoWait {
+		p.primary.watchers.park(op, prefix)
+		return
+	}
+	response.Position = op.watch.after
+	response.Revision = p.applied.revision
+	e.complete(op)
+}
+
+// collectChanges appends the matching changes of whole entries to the response, and advances the watch.
+func (e *Engine) collectChanges(op *Operation, prefix []byte) {
+	p := op.partition
+	span := e.layout.span(p.index) // Entries before a split also have keys of the other child.
+	nameOffset := len(op.Request.Range.Table) + 1
+	through := min(p.applied.Index, op.watch.after.Index+maxSkippedEntries)
+	size := 0
+	for _, entry := range p.log().Entries(op.watch.after.Index, through, math.MaxInt) {
+		r := readEntry(entry.Data)
+		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+			name := qualifiedNameOf(c.key)
+			if !bytes.HasPrefix(name, prefix) || !span.Contains(c.key) || !op.passesFilter(name) {
+				continue
+			}
+			changed := c.record().export(p.primary.clock)
+			changed.Name = string(name[nameOffset:])
+			changed.Revision = r.revision
+			changed.Expired = c.kind == changeExpire
+			if op.Request.Range.KeysOnly {
+				changed.Value = nil
+			}
+			op.Response.Records = append(op.Response.Records, changed)
+			size += len(name) + len(changed.Value)
+		}
+		op.watch.after = entry.Position
+		if size >= maxPageBytes || len(op.Response.Records) >= maxPageRecords {
+			return
+		}
+	}
+}

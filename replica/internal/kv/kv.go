@@ -1,0 +1,48 @@
+// Package kv defines the interface between the table engine and an ordered key-value store.
+// Package storage implements it with pebble, and the simulator implements it in memory.
+package kv
+
+import "bytes"
+
+// Span is the range of keys from Start, inclusive, to End, exclusive.
+type Span struct {
+	Start, End []byte
+}
+
+// Contains reports whether key is in the span.
+func (s Span) Contains(key []byte) bool {
+	return bytes.Compare(s.Start, key) <= 0 && bytes.Compare(key, s.End) < 0
+}
+
+// Reader reads a store. Its methods may block, and may be called concurrently.
+type Reader interface {
+	// Get returns the value of key, and whether the key exists. The caller owns the value.
+	Get(key []byte) (value []byte, found bool, err error)
+	// NewIterator returns an iterator over the span as it is now. Later changes do not affect the
+	// iterator. The caller must close it.
+	NewIterator(span Span) (Iterator, error)
+}
+
+// Iterator visits keys in ascending order. It is not safe for concurrent use.
+type Iterator interface {
+	// SeekGE moves to the first key that is at least key, and reports whether there is one.
+	// It may move backward.
+	SeekGE(key []byte) bool
+	// Next moves to the next key, and reports whether there is one.
+	Next() bool
+	// Key returns the current key. The result is valid until the iterator moves.
+	Key() []byte
+	// Value returns the current value. The result is valid until the iterator moves.
+	Value() []byte
+	// Close releases the iterator. It returns the first error that any call encountered. After an
+	// error, the caller must discard everything that it has read.
+	Close() error
+}
+
+// Writer collects changes that the store applies atomically. It copies its arguments.
+type Writer interface {
+	// Set stores value under key.
+	Set(key, value []byte)
+	// Delete removes key, if it exists.
+	Delete(key []byte)
+}

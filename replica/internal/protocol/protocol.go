@@ -1,0 +1,349 @@
+// Package protocol defines the requests and responses of tables. Nodes and clients use the same ones.
+//
+// A request concerns one partition and goes to its primary. It carries nothing that is copied into the
+// log unchecked: the primary evaluates it and replicates the effects.
+package protocol
+
+import (
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// Limits of a request. Validate enforces them.
+const (
+	// MaxTableBytes is the maximum length of a table name.
+	MaxTableBytes = 128
+	// MaxKeyBytes is the maximum length of a key.
+	MaxKeyBytes = 4 << 10
+	// MaxIdempotencyKeyBytes is the maximum length of an idempotency key.
+	MaxIdempotencyKeyBytes = 256
+	// MaxValueBytes is the maximum size of an encoded value, and of the argument or result of a method.
+	MaxValueBytes = 1 << 20
+	// MaxWriteBytes is the maximum of Write.Size.
+	MaxWriteBytes = 3 << 20
+	// MaxItems is the maximum number of keys, mutations, reads or calls in one request.
+	MaxItems = 1024
+	// MaxPrefixReads is the maximum number of Reads of one Write that cover a range.
+	MaxPrefixReads = 64
+	// MaxTraceBytes is the maximum length of Request.Trace.
+	MaxTraceBytes = 1 << 10
+	// MaxTTL is the longest TTL.
+	MaxTTL = 100 * 365 * 24 * time.Hour
+)
+
+const (
+	// IdempotencyWindow is how long a partition remembers an idempotency key, by its clock.
+	IdempotencyWindow = 10 * time.Minute
+	// MaxRememberedResultBytes is the size of the largest result that is stored with an idempotency key.
+	MaxRememberedResultBytes = 4 << 10
+)
+
+// NoTTL as Mutation.TTL means that the key never expires, whatever the table's default is.
+const NoTTL time.Duration = -1
+
+// Op is the kind of a request.
+type Op uint8
+
+// The operations. Each comment lists the fields of the request and of a successful response.
+const (
+	// OpGet reads Keys linearizably. The response has Records in the same order, ReadIndex and
+	// Clock. If the values are large, it has only the first records and sets More. Without keys the
+	// request is a barrier: every write that was acknowledged before is at or before Position.
+	OpGet Op = iota + 1
+	// OpGetStale reads Keys from any in-sync replica that has applied After. The response is that
+	// of OpGet, or StatusRedirect if the replica is behind.
+	OpGetStale
+	// OpGetForUpdate waits for its turn on Keys[0] and reads the key, including uncommitted writes.
+	// The response has Records[0], ReadIndex, Clock, Revision and Turn. The caller must not reveal
+	// what it has read until an OpWrite with that Read has succeeded. Turns only prevent conflicts
+	// and starvation; correctness does not depend on them.
+	OpGetForUpdate
+	// OpWrite evaluates Write atomically. The response has the Revision of the written records.
+	OpWrite
+	// OpScan reads one page of Range in key order. The response has Records, More, ReadIndex and
+	// Clock. The page reflects exactly the entries up to Position, whose last revision is Revision.
+	OpScan
+	// OpWatchKey waits until the committed revision of Keys[0] differs from Revision, where 0 means
+	// absent. The response has Records[0]. Shortly before the timeout, it has no records instead.
+	// After is zero, or the Position of the previous response. If it is set, a key that is still absent is
+	// also reported if it may have existed since then.
+	OpWatchKey
+	// OpChanges waits for committed changes that match Range.Prefix and Filter, and follow the position After.
+	// The response has Records in log order, and the Position at which to continue. It has no
+	// records shortly before the timeout, or after skipping many unrelated entries. More means that
+	// Position is not the end of the log. Otherwise Revision is the last revision up to Position.
+	// A position is also valid in both children of a later split.
+	OpChanges
+	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
+	// The response has Result and Revision. The engine does not handle it; package replica does.
+	OpMethod
+	// OpDescribe asks any node how it declares the table Keys[0].Table. The response has Result.
+	// If the table is empty, the response instead has Records with the names of the application's tables.
+	// The engine does not handle it; package replica does.
+	OpDescribe
+)
+
+// Key identifies a record.
+type Key struct {
+	Table, Name string
+}
+
+// IsTagScope reports whether the key stands for a whole hash tag, as the Write.Scope of a transaction does.
+// While a caller has the turn on such a key, other writes with that scope wait.
+func (k Key) IsTagScope() bool { return k.Table == "" && k.Name != "" }
+
+// HashTag returns the part of a key name that determines its partition, and whether that is a tag.
+// As in Redis Cluster, a tag is the non-empty text between the first "{" and the next "}".
+// Without a tag, the result is the whole name.
+func HashTag(name string) (hashed string, tagged bool) {
+	_, afterBrace, _ := strings.Cut(name, "{")
+	tag, _, closed := strings.Cut(afterBrace, "}")
+	if !closed || tag == "" {
+		return name, false
+	}
+	return tag, true
+}
+
+// Request is one operation on one partition.
+type Request struct {
+	Op Op
+	// Partition is the index of the partition, and PartitionCount is the number of partitions that the
+	// sender assumed. The response is StatusRedirect if the count has changed.
+	Partition, PartitionCount int
+	// TopologyVersion is the version by which the sender routed the request. The receiver first waits
+	// until it has applied that version.
+	TopologyVersion uint64
+	// Trace identifies the sender's span, or is empty. Package replica defines its format.
+	Trace string
+
+	Keys     []Key
+	Range    Range
+	Filter   PrefixFilter
+	After    replog.Position
+	Revision uint64
+	Write    Write
+	Method   Method
+	// NoWait makes OpWatchKey and OpChanges respond immediately, even if they have no records.
+	NoWait bool
+	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
+	// that has more bytes.
+	ValueLimit int
+}
+
+// Range selects the keys of a table that start with Prefix and are not less than Start.
+// If Prefix contains a hash tag, all such keys are in one partition.
+type Range struct {
+	Table, Prefix, Start string
+	// Limit is the maximum number of records in a page. Zero leaves that to the server.
+	Limit int
+	// KeysOnly omits the values.
+	KeysOnly bool
+}
+
+// Method names a function that is registered on the nodes, and holds its encoded argument.
+type Method struct {
+	Name     string
+	Argument []byte
+	// NeedsRevision means that no later call may share the revision of this one.
+	NeedsRevision bool
+}
+
+// Write is an atomic change to one partition. Without mutations it only validates Reads.
+type Write struct {
+	// Calls are the API calls that the write completes. There is at least one.
+	Calls []Call
+	// Scope is the key to which the idempotency keys of the calls belong. Its table may be empty.
+	Scope Key
+	// Reads must be unchanged, or the response is StatusConflict. ReadEpoch is the Response.Epoch
+	// that all of them were made in.
+	Reads     []Read
+	ReadEpoch uint64
+	// Mutations have distinct keys.
+	Mutations []Mutation
+	// Turn is the Response.Turn of an OpGetForUpdate on Scope, or 0. The write ends that turn.
+	Turn uint64
+}
+
+// CallID identifies an API call in all of its attempts. It is random or otherwise globally unique.
+type CallID [16]byte
+
+// Call identifies an API call, so that it takes effect at most once.
+//
+// Two mechanisms provide that. The log entry of a write contains the ID of each call, and the primary
+// searches its log for the ID when Attempt is above 0. This covers the library's own retries, and
+// needs no storage. An IdempotencyKey covers the application's retries, and is stored as a record.
+type Call struct {
+	ID CallID
+	// Attempt is the number of earlier attempts whose outcome is unknown. An attempt that was
+	// refused does not count.
+	Attempt int
+	// Epoch is the epoch in which this attempt may be evaluated. In another one the response is
+	// StatusStaleCall. This keeps a delayed attempt from overtaking a later one.
+	Epoch uint64
+	// Since is a Response.Position that the sender got from this partition, in Epoch or earlier,
+	// before the first attempt. It may change only while Attempt is 0.
+	Since replog.Position
+
+	// IdempotencyKey is optional. Fingerprint is a hash of what the call asks for.
+	IdempotencyKey string
+	Fingerprint    uint64
+	// Result is returned to a repetition of the call.
+	Result []byte
+	// Failed means that the application's function returned an error. The primary checks whether
+	// the call is a repetition, but does not remember it.
+	Failed bool
+
+	// Fence is optional.
+	Fence Fence
+}
+
+// Fence makes a call conditional on the epoch of any partition. The zero Fence has no effect.
+type Fence struct {
+	Partition int
+	Epoch     uint64
+}
+
+// Read is a key or a range that a write depends on.
+type Read struct {
+	// Key is the key, or the table and prefix of the range.
+	Key Key
+	// IsRange selects the keys that have the prefix and are between Start and End, both inclusive.
+	// An empty End means no upper bound.
+	IsRange    bool
+	Start, End string
+	// Index is the Response.ReadIndex of the read.
+	Index uint64
+}
+
+// Condition is a precondition of a mutation.
+type Condition uint8
+
+// The conditions.
+const (
+	Always     Condition = iota
+	IfAbsent             // the key does not exist
+	IfRevision           // the key has Mutation.Revision, where 0 means absent
+)
+
+// Mutation sets or deletes one key.
+type Mutation struct {
+	Key    Key
+	Delete bool
+	Value  []byte
+	// TTL is the key's TTL setting, NoTTL, or 0 for the table's default.
+	TTL time.Duration
+	// Remaining, if positive, is the time until a key with a TTL expires. It is for restores.
+	Remaining time.Duration
+
+	Condition Condition
+	Revision  uint64
+}
+
+// Response is the result of a request.
+type Response struct {
+	Status Status
+	// Message gives details if the status is not StatusOK.
+	Message string
+	// TopologyVersion and Epoch are those that the responder has applied.
+	TopologyVersion, Epoch uint64
+	// Position is a committed position of the partition, or zero.
+	Position replog.Position
+
+	Records []Record
+	More    bool
+	// ReadIndex is the index up to which the records reflect the log, at least.
+	ReadIndex uint64
+	// Clock is the partition's clock. It advances only while the partition accepts writes.
+	Clock time.Duration
+	// Revision is described at each Op. For OpGetForUpdate it is the last revision that the partition
+	// has issued. A Write with n calls then gets a revision of at least Revision+n.
+	Revision uint64
+	Turn     uint64
+	// Call is the index in Write.Calls of the call that the status concerns; see Status.ConcernsCall.
+	Call   int
+	Result []byte
+	// Retried means that a StatusDuplicate refers to an earlier attempt with the same Call.ID, and not to
+	// another call with the same idempotency key.
+	Retried bool
+}
+
+// Record is the state of a key, or a change to it.
+type Record struct {
+	// Name is set in the responses to OpScan, OpChanges and OpDescribe.
+	Name   string
+	Exists bool
+	// Expired distinguishes an expiry from a delete in the response to OpChanges.
+	Expired bool
+	Value   []byte
+	// Revision is that of the last change. It is 0 if a read finds no record.
+	Revision uint64
+	// TTL is the key's TTL setting and Remaining is the time until it expires. Both are 0 without a TTL.
+	TTL, Remaining time.Duration
+}
+
+// Status is the outcome of a request. Only StatusOK and StatusUnknown mean that this attempt may have
+// changed something.
+type Status uint8
+
+// The statuses. Their numbers are part of the protocol.
+const (
+	StatusOK Status = iota
+	// StatusUnknown means that the write may still take effect. Retry with the next Call.Attempt.
+	StatusUnknown
+	// StatusRedirect means that this node cannot serve the request with the given routing.
+	// Retry with the response's topology version or a later one.
+	StatusRedirect
+	// StatusNoLease means that the primary cannot reach a quorum. Retry.
+	StatusNoLease
+	// StatusOverloaded means that a queue is full or that the request waited too long. Retry after a backoff.
+	StatusOverloaded
+	// StatusTooFewReplicas means that the partition has fewer than MinInSyncReplicas in-sync replicas.
+	StatusTooFewReplicas
+	// StatusFull means that a replica has no space for a write that adds data.
+	StatusFull
+	// StatusConflict means that one of Write.Reads has changed. Read again.
+	StatusConflict
+	// StatusConditionFailed means that the condition of a mutation does not hold.
+	StatusConditionFailed
+	// StatusCompacted means that the log does not contain Request.After.
+	StatusCompacted
+	// StatusInvalid means that the request is malformed.
+	StatusInvalid
+	// StatusTooLarge means that the request exceeds a limit.
+	StatusTooLarge
+	// StatusUnknownTable means that the node does not declare the table.
+	StatusUnknownTable
+	// StatusUnknownMethod means that the node does not declare the method.
+	StatusUnknownMethod
+	// StatusMethodFailed means that the method returned an error, which Message and Result describe.
+	StatusMethodFailed
+
+	// StatusDuplicate means that the call has already taken effect. The response has its Result and Revision.
+	StatusDuplicate
+	// StatusDuplicateWithoutResult is StatusDuplicate for a result above MaxRememberedResultBytes.
+	StatusDuplicateWithoutResult
+	// StatusKeyReused means that another request has used the call's idempotency key.
+	StatusKeyReused
+	// StatusStaleCall means that Call.Epoch is not current, or that the Call.Since of a first attempt is
+	// too old. Retry immediately with the response's Epoch, and with its Position if Attempt is 0.
+	StatusStaleCall
+	// StatusForgotten means that the log no longer shows whether an earlier attempt took effect.
+	StatusForgotten
+	// StatusFenced means that the epoch of Call.Fence has ended.
+	StatusFenced
+
+	// StatusDenied means that the client's role does not allow the request.
+	StatusDenied
+	// StatusTooManyWatches and StatusTooManyBytes mean that the client, or all clients together, have reached
+	// a limit. Retry after a backoff.
+	StatusTooManyWatches
+	StatusTooManyBytes
+
+	statusCount
+)
+
+// ConcernsCall reports whether the status applies only to the call Response.Call. The write had no
+// effect, so the sender may compute it again without that call.
+func (s Status) ConcernsCall() bool { return s >= StatusDuplicate && s <= StatusFenced }

@@ -1,0 +1,187 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// proposalTimeout limits one request to the Raft leader.
+	proposalTimeout = 2 * time.Second
+	// drainAttemptTimeout is how long a draining partition holds one of the node's hook workers at a time.
+	drainAttemptTimeout = time.Second
+	// impairmentRetryInterval is the pause after a failed report of an impairment.
+	impairmentRetryInterval = 100 * time.Millisecond
+)
+
+func (s *Server) hasLease(partition int, epoch uint64) bool {
+	t := s.config.Node.Snapshot()
+	return partition < len(t.Partitions) && t.Partitions[partition].Epoch == epoch &&
+		s.config.Node.IsPrimary(t.Partitions[partition])
+}
+
+func (s *Server) position(partition int) (epoch, sequence uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	position := s.engine.Position(partition)
+	return position.Epoch, position.Index
+}
+
+// followTopology passes each new topology to the engine. It starts when the cluster has registered this
+// process and every node declares tables. Before that, the tables are empty on all nodes.
+func (s *Server) followTopology() {
+	node := s.config.Node
+	following := false
+	for version := uint64(0); node.WaitVersion(s.ctx, version+1) == nil; {
+		t := node.Snapshot()
+		version = t.Version
+		if !following {
+			self := t.Node(s.config.Options.NodeID)
+			if self == nil || self.Incarnation != node.Incarnation() || t.NodeWithoutStore(topology.TableStore) != nil {
+				continue
+			}
+			if err := s.enable(); err != nil {
+				s.fail(err)
+				return
+			}
+			following = true
+		}
+		if err := s.setTopology(t); err != nil {
+			s.fail(err)
+			return
+		}
+	}
+}
+
+func (s *Server) enable() error {
+	if s.config.Options.Volatile {
+		return nil
+	}
+	if err := writeMarker(s.config.Options.DataDir); err != nil {
+		return fmt.Errorf("record that the cluster uses tables: %w", err)
+	}
+	return nil
+}
+
+func (s *Server) setTopology(t *clusterkit.Topology) error {
+	s.lock()
+	defer s.unlock()
+	if s.stopped {
+		return errStopped
+	}
+	s.topology = t
+	s.closeStaleLinks()
+	return s.engine.SetTopology(t)
+}
+
+// tablesEnabled reports whether every node declares tables. Until then there is no table data. Learners start
+// a new session when the last node declares tables.
+func (s *Server) tablesEnabled() bool {
+	return s.config.Node.Snapshot().NodeWithoutStore(topology.TableStore) == nil
+}
+
+// handleTransition is the node's OnTransition hook. The engine learns its roles from the topology,
+// so the hook only delays the transfer of a primary role until the engine has drained.
+func (s *Server) handleTransition(ctx context.Context, t clusterkit.Transition) error {
+	if t.After != clusterkit.RoleRevoked || !s.tablesEnabled() {
+		return nil
+	}
+	// After an error the node serves other partitions, and then calls the hook again.
+	ctx, cancel := context.WithTimeout(ctx, drainAttemptTimeout)
+	defer cancel()
+	drained := func() bool { return s.engine.TopologyVersion() >= t.Version && s.engine.Drained(t.Partition) }
+	if err := s.await(ctx, drained); err != nil {
+		return fmt.Errorf("wait until the replicas have stored the writes in flight: %w", err)
+	}
+	return nil
+}
+
+// FinishCopy lets a local learner replicate, because all hooks have succeeded for its session. It reports
+// whether the primary will mark the learner as in-sync. Only the primary knows when it has caught up.
+func (s *Server) FinishCopy(partition int, session uint64) bool {
+	if !s.tablesEnabled() {
+		return false
+	}
+	s.lock()
+	defer s.unlock()
+	if !s.stopped && s.copySessions[partition] != session {
+		s.copySessions[partition] = session
+		s.engine.CopyAllowed(partition)
+	}
+	return true
+}
+
+// mayCopy implements engine.Config.MayCopy. The caller holds the mutex.
+func (s *Server) mayCopy(partition int, session uint64) bool {
+	return s.copySessions[partition] == session
+}
+
+func (s *Server) changeMembership(change engine.MembershipChange) {
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.memberships, change)
+	}()
+	if !acquire(s.ctx, s.membershipSlots) {
+		return
+	}
+	defer func() { <-s.membershipSlots }()
+
+	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
+	defer cancel()
+	token := clusterkit.FencingToken{
+		PartitionID: topology.PartitionID(change.Partition), Partition: change.Partition, Epoch: change.Epoch,
+	}
+	var err error
+	if change.InSync {
+		err = s.config.Node.MarkInSync(ctx, token, change.Node, change.Session)
+	} else {
+		err = s.config.Node.MarkOutOfSync(ctx, token, change.Node)
+	}
+	obsolete := errors.Is(err, clusterkit.ErrNotPrimary) || errors.Is(err, clusterkit.ErrConflict)
+	if err != nil && !obsolete && s.ctx.Err() == nil {
+		s.logger.Warn("changing the in-sync set failed",
+			"partition", change.Partition, "node", change.Node, "in_sync", change.InSync, "error", err)
+	}
+}
+
+// acquire takes a slot of a semaphore. It reports false if ctx is done first.
+func acquire(ctx context.Context, slots chan struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// reportImpairments keeps this node's record in the topology equal to the engine's Impairment.
+func (s *Server) reportImpairments() {
+	var impairment topology.Impairment
+	differs := func() bool {
+		impairment = s.engine.Impairment()
+		if s.topology == nil {
+			return false
+		}
+		self := s.config.Node.Snapshot().Node(s.config.Options.NodeID)
+		return self != nil && self.State == topology.NodeActive && self.Impairment != impairment
+	}
+	for s.await(s.ctx, differs) == nil {
+		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
+		err := s.config.Node.ReportImpairment(ctx, impairment)
+		cancel()
+		if err != nil && s.ctx.Err() == nil {
+			s.logger.Warn("reporting the state of the disk failed", "impairment", impairment, "error", err)
+		}
+		if !wakeup.Sleep(s.ctx, impairmentRetryInterval) {
+			return
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package server
+
+import (
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// shortLookupBatch is how many point lookups a worker takes at a time.
+const shortLookupBatch = 32
+
+// writeLog writes one batch after the other. The next batch forms while the disk syncs the current one.
+func (s *Server) writeLog() {
+	var buffer []byte
+	for wakeup.Wait(s.ctx, s.logReady) {
+		runtime.Gosched() // Let runnable goroutines add their entries to this batch.
+		s.lock()
+		batch := s.engine.NextLogBatch()
+		s.unlock()
+		for batch != nil && s.ctx.Err() == nil {
+			buffer = batch.AppendTo(buffer[:0])
+			if err := s.writeLogBatch(buffer, batch.Rotate); err != nil {
+				s.fail(fmt.Errorf("write the table log: %w", err))
+				return
+			}
+			s.lock()
+			s.engine.LogWritten(s.log.Remaining())
+			batch = s.engine.NextLogBatch()
+			s.unlock()
+		}
+	}
+}
+
+func (s *Server) writeLogBatch(encoded []byte, rotate bool) error {
+	if observe := s.config.OnLogWrite; observe != nil {
+		started := time.Now()
+		defer func() { observe(time.Since(started)) }()
+	}
+	if rotate {
+		return s.log.Rotate(encoded)
+	}
+	return s.log.Append(encoded)
+}
+
+// writeStorage applies one batch after the other.
+func (s *Server) writeStorage() {
+	for wakeup.Wait(s.ctx, s.storageReady) {
+		s.lock()
+		batch := s.engine.NextStorageBatch()
+		s.unlock()
+		for batch != nil && s.ctx.Err() == nil {
+			if err := s.writeStorageBatch(batch); err != nil {
+				s.fail(fmt.Errorf("write the table storage: %w", err))
+				return
+			}
+			s.lock()
+			s.engine.StorageWritten()
+			batch = s.engine.NextStorageBatch()
+			s.unlock()
+		}
+	}
+}
+
+func (s *Server) writeStorageBatch(batch *engine.StorageBatch) error {
+	changes := s.storage.NewBatch()
+	if err := batch.WriteTo(changes); err != nil {
+		return err
+	}
+	if err := changes.Commit(); err != nil || !batch.Flush {
+		return err
+	}
+	return s.storage.Flush(s.ctx)
+}
+
+func (s *Server) flush() {
+	if err := s.storage.Flush(s.ctx); err != nil {
+		s.fail(fmt.Errorf("flush the table storage: %w", err))
+		return
+	}
+	s.lock()
+	defer s.unlock()
+	s.engine.Flushed()
+}
+
+func (s *Server) drop(drop engine.Drop) {
+	if err := s.storage.Drop(s.ctx, drop.Span); err != nil {
+		s.fail(fmt.Errorf("delete the replica of %s: %w", topology.PartitionID(drop.Partition), err))
+		return
+	}
+	s.lock()
+	defer s.unlock()
+	s.engine.Dropped(drop)
+}
+
+// lookupQueue holds the lookups that wait for a worker. Server.mu guards it.
+type lookupQueue struct {
+	lookups   []*engine.Lookup
+	ready     chan struct{}
+	batchSize int
+}
+
+func (s *Server) queueFor(lookup *engine.Lookup) *lookupQueue {
+	if lookup.IsLong() {
+		return &s.longLookups
+	}
+	return &s.shortLookups
+}
+
+func (q *lookupQueue) push(lookup *engine.Lookup) {
+	q.lookups = append(q.lookups, lookup)
+	if len(q.lookups) == 1 {
+		wakeup.Signal(q.ready)
+	}
+}
+
+// take appends the next batch to dst, and wakes another worker if lookups remain.
+func (q *lookupQueue) take(dst []*engine.Lookup) []*engine.Lookup {
+	taken := q.lookups[:min(len(q.lookups), q.batchSize)]
+	for _, lookup := range taken {
+		lookup.SkipIfAbandoned()
+	}
+	dst = append(dst, taken...)
+	clear(taken)
+	if len(taken) == len(q.lookups) {
+		q.lookups = q.lookups[:0]
+		return dst
+	}
+	q.lookups = q.lookups[len(taken):]
+	wakeup.Signal(q.ready)
+	return dst
+}
+
+func (s *Server) runLookups(queue *lookupQueue) {
+	var batch []*engine.Lookup
+	for wakeup.Wait(s.ctx, queue.ready) {
+		s.mu.Lock()
+		batch = queue.take(batch[:0])
+		s.mu.Unlock()
+		if len(batch) == 0 {
+			continue
+		}
+		for _, lookup := range batch {
+			if err := lookup.Run(s.storage); err != nil {
+				s.fail(fmt.Errorf("read the table storage: %w", err))
+				return
+			}
+		}
+		s.lock()
+		for _, lookup := range batch {
+			s.engine.LookupDone(lookup)
+		}
+		s.unlock()
+		clear(batch)
+	}
+}

@@ -1,0 +1,144 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+const (
+	minRedialDelay = 10 * time.Millisecond
+	maxRedialDelay = 500 * time.Millisecond
+)
+
+// link is one direction of the replication traffic between this node and another one.
+type link struct {
+	close context.CancelFunc
+	// incarnation and wake are set only for an outgoing link.
+	incarnation uint64
+	wake        chan struct{}
+}
+
+// wakeLink makes the link to a node send the engine's messages. The caller holds the mutex.
+func (s *Server) wakeLink(node string) {
+	l := s.outgoing[node]
+	if l != nil {
+		wakeup.Signal(l.wake)
+		return
+	}
+	if s.topology == nil || !s.topology.Active(node) {
+		s.discardMessages(node)
+		return
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	l = &link{close: cancel, incarnation: s.topology.Node(node).Incarnation, wake: make(chan struct{}, 1)}
+	s.outgoing[node] = l
+	s.spawn(func() { s.runLink(ctx, node, l) })
+}
+
+// discardMessages drops the messages for a node that is down. The next connection calls PeerReset.
+func (s *Server) discardMessages(node string) {
+	packet := s.engine.AppendMessages(node, nil)
+	for len(packet) > 0 {
+		packet = s.engine.AppendMessages(node, packet[:0])
+	}
+}
+
+// closeStaleLinks closes the links to processes that have exited. The caller holds the mutex.
+func (s *Server) closeStaleLinks() {
+	for node, l := range s.outgoing {
+		if !s.topology.Active(node) || s.topology.Node(node).Incarnation != l.incarnation {
+			l.close()
+			delete(s.outgoing, node)
+			s.discardMessages(node)
+		}
+	}
+}
+
+// runLink sends packets to a node, and reconnects until ctx is done.
+func (s *Server) runLink(ctx context.Context, node string, l *link) {
+	nextPacket := func(buffer []byte) []byte {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if ctx.Err() != nil {
+			return buffer
+		}
+		return s.engine.AppendMessages(node, buffer)
+	}
+	for failures := 1; ; failures++ {
+		conn, err := s.config.Node.DialStream(ctx, node, replicationProtocol)
+		if err == nil {
+			connected := time.Now()
+			s.Inspect(func(e *engine.Engine) { e.PeerReset(node) })
+			wakeup.Signal(l.wake)
+			err = rpc.Send(ctx, conn, l.wake, nextPacket)
+			if time.Since(connected) > maxRedialDelay {
+				failures = 1
+			}
+		}
+		s.logConnectionError("sending replication traffic failed", node, err)
+		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minRedialDelay, maxRedialDelay)) {
+			return
+		}
+	}
+}
+
+// logConnectionError warns about errors that reconnecting does not fix. The control plane reports the others.
+func (s *Server) logConnectionError(message, node string, err error) {
+	for _, permanent := range []error{rpc.ErrVersion, rpc.ErrProtocol, engine.ErrVersion, wire.ErrMalformed} {
+		if errors.Is(err, permanent) {
+			s.logger.Warn(message, "node", node, "error", err)
+			return
+		}
+	}
+	s.logger.Debug(message, "node", node, "error", err)
+}
+
+// accept handles each stream of a listener on its own goroutine.
+func (s *Server) accept(listener net.Listener, handle func(clusterkit.Stream)) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return // Accept fails only after the listener or the node has stopped.
+		}
+		s.tasks.Go(func() { handle(conn.(clusterkit.Stream)) })
+	}
+}
+
+// receivePackets passes a node's packets to the engine. The stream replaces an earlier one from that node.
+func (s *Server) receivePackets(stream clusterkit.Stream) {
+	node := stream.NodeID()
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	l := &link{close: cancel}
+	s.lock()
+	if previous := s.incoming[node]; previous != nil {
+		previous.close()
+	}
+	s.incoming[node] = l
+	s.engine.PeerReset(node)
+	s.unlock()
+
+	err := rpc.Receive(ctx, stream, func(packet []byte) error {
+		s.lock()
+		defer s.unlock()
+		if s.incoming[node] != l || s.stopped {
+			return net.ErrClosed
+		}
+		return s.engine.Receive(node, packet)
+	})
+	s.logConnectionError("receiving replication traffic failed", node, err)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.incoming[node] == l {
+		delete(s.incoming, node)
+	}
+}

@@ -1,0 +1,322 @@
+// Package server drives a node's engine.Engine in production. It connects the engine to the topology,
+// the log, pebble and the other nodes.
+//
+// One mutex serializes the inputs of the engine. The goroutine that has an input delivers it, and no
+// goroutine blocks or runs application code while it holds the mutex. All slow work runs on other
+// goroutines, which report their results as further inputs.
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+)
+
+const (
+	// topologyTimeout is how long an operation waits for the topology version that its sender has used.
+	topologyTimeout = time.Second
+	// queueBytes limits the writes that wait for admission.
+	queueBytes = 64 << 20
+)
+
+// Log is the part of wal.Log that the server uses.
+type Log interface {
+	Append(batch []byte) error
+	Rotate(batch []byte) error
+	Remaining() int
+	SegmentBytes() int
+	Close() error
+}
+
+// Config holds the parameters of a Server.
+type Config struct {
+	// Node is the node that the server belongs to, and Options are its options with their defaults.
+	Node    *clusterkit.ClusterKit
+	Options clusterkit.Options
+	// Storage configures pebble. Open sets its Dir, Volatile and Logger.
+	Storage storage.Config
+	// LogBytes is the size of a new log.
+	LogBytes int64
+	// RetainBytes and SlowThreshold are described in engine.Config.
+	RetainBytes   int
+	SlowThreshold time.Duration
+	// OnNotice receives the engine's notices. It may be called concurrently, and must not block.
+	OnNotice func(engine.Notice)
+	// OnLogWrite, if set, receives the duration of each write to the log. It must not block.
+	OnLogWrite func(time.Duration)
+	// SparseLog lets a test create the log without allocating its space.
+	SparseLog bool
+	// WrapLog, if set, lets a test inject faults into the log.
+	WrapLog func(Log) Log
+}
+
+// Completer receives the result of an operation. Every operation has one as its Context.
+type Completer interface {
+	// Complete is called once, when the operation has its Response. It must not block.
+	Complete()
+}
+
+// Server runs the engine of one node. Its methods may be called concurrently.
+type Server struct {
+	config  Config
+	logger  *slog.Logger
+	storage *storage.DB
+	log     Log // nil on a Volatile node
+	started time.Time
+
+	// ctx ends when the server stops. Its cause is the error of a failure.
+	ctx   context.Context
+	fail  context.CancelCauseFunc
+	tasks sync.WaitGroup
+
+	replicationListener, snapshotListener net.Listener
+	logReady, storageReady                chan struct{}
+	// stateChanged wakes the goroutines that wait for a condition of the engine.
+	stateChanged wakeup.Set
+	// snapshotSlots and membershipSlots are semaphores.
+	snapshotSlots, membershipSlots chan struct{}
+
+	mu     sync.Mutex
+	engine *engine.Engine
+	// topology is the last topology that the engine was given, or nil.
+	topology *clusterkit.Topology
+	stopped  bool
+	// early holds the operations that wait for a topology. earlyVersion is the engine's version when they
+	// were last examined.
+	early        []earlyOperation
+	earlyVersion uint64
+
+	shortLookups, longLookups lookupQueue
+	// outgoing and incoming are the replication connections, by node ID.
+	outgoing, incoming map[string]*link
+	// memberships are the changes in flight.
+	memberships map[engine.MembershipChange]bool
+	// copySessions maps a partition to the last session that FinishCopy was called with.
+	copySessions map[int]uint64
+}
+
+type earlyOperation struct {
+	*engine.Operation
+	arrived time.Time
+}
+
+// Now returns the time since Open. It is the clock of the engine.
+func (s *Server) Now() time.Duration { return time.Since(s.started) }
+
+// lock acquires the mutex and prepares the engine for inputs.
+func (s *Server) lock() {
+	s.mu.Lock()
+	s.engine.Advance(s.Now())
+}
+
+// unlock starts the work that the inputs have caused, and releases the mutex.
+func (s *Server) unlock() {
+	if len(s.early) > 0 {
+		s.submitEarly()
+	}
+	effects := s.engine.TakeEffects()
+	s.dispatch(&effects)
+	s.mu.Unlock()
+
+	for _, op := range effects.Completed {
+		op.Context.(Completer).Complete()
+	}
+	for _, notice := range effects.Notices {
+		s.config.OnNotice(notice)
+	}
+}
+
+// dispatch hands effects to other goroutines. The caller holds the mutex.
+func (s *Server) dispatch(effects *engine.Effects) {
+	if effects.LogReady {
+		wakeup.Signal(s.logReady)
+	}
+	if effects.StorageReady {
+		wakeup.Signal(s.storageReady)
+	}
+	if effects.StateChanged {
+		s.stateChanged.Wake()
+	}
+	if effects.Flush {
+		s.spawn(s.flush)
+	}
+	for _, lookup := range effects.Lookups {
+		s.queueFor(lookup).push(lookup)
+	}
+	for _, node := range effects.Peers {
+		s.wakeLink(node)
+	}
+	for _, snapshot := range effects.Snapshots {
+		s.spawn(func() { s.sendSnapshot(snapshot) })
+	}
+	for _, snapshot := range effects.Installs {
+		s.spawn(func() { s.install(snapshot) })
+	}
+	for _, drop := range effects.Drops {
+		s.spawn(func() { s.drop(drop) })
+	}
+	for _, change := range effects.Memberships {
+		if !s.memberships[change] {
+			s.memberships[change] = true
+			s.spawn(func() { s.changeMembership(change) })
+		}
+	}
+}
+
+// spawn starts a goroutine that Run waits for, unless the server has stopped. The caller holds the mutex.
+func (s *Server) spawn(task func()) {
+	if !s.stopped {
+		s.tasks.Go(task)
+	}
+}
+
+// Submit starts operations. Each must have a Completer as its Context, which may be called before Submit returns.
+func (s *Server) Submit(operations ...*engine.Operation) {
+	s.lock()
+	defer s.unlock()
+	for _, op := range operations {
+		switch {
+		case s.stopped:
+			s.engine.Refuse(op, "the node has stopped")
+		case op.Request.TopologyVersion > s.engine.TopologyVersion():
+			// A new primary may learn of its role later than the sender.
+			s.early = append(s.early, earlyOperation{Operation: op, arrived: time.Now()})
+		default:
+			s.engine.Submit(op)
+		}
+	}
+}
+
+// submitEarly submits the operations whose topology has arrived, and refuses those that have waited too long.
+func (s *Server) submitEarly() {
+	version := s.engine.TopologyVersion()
+	oldest := s.early[0]
+	if version == s.earlyVersion && !s.stopped && time.Since(oldest.arrived) < topologyTimeout {
+		return
+	}
+	s.earlyVersion = version
+	s.early = slices.DeleteFunc(s.early, func(op earlyOperation) bool {
+		switch {
+		case s.stopped:
+			s.engine.Refuse(op.Operation, "the node has stopped")
+		case op.Request.TopologyVersion <= version:
+			s.engine.Submit(op.Operation)
+		case time.Since(op.arrived) >= topologyTimeout:
+			s.engine.Refuse(op.Operation, "node "+s.config.Options.NodeID+" has not applied the current topology")
+		default:
+			return false
+		}
+		return true
+	})
+}
+
+// Cancel completes a submitted operation as soon as possible. It does nothing if the operation is complete.
+func (s *Server) Cancel(op *engine.Operation) {
+	s.lock()
+	defer s.unlock()
+	i := slices.IndexFunc(s.early, func(early earlyOperation) bool { return early.Operation == op })
+	if i >= 0 {
+		s.early = slices.Delete(s.early, i, i+1)
+		s.engine.Refuse(op, "the request was canceled")
+	}
+	s.engine.Cancel(op)
+}
+
+// Inspect calls f with exclusive access to the engine. The function must not block.
+func (s *Server) Inspect(f func(*engine.Engine)) {
+	s.lock()
+	defer s.unlock()
+	f(s.engine)
+}
+
+// Storage returns the node's storage, for its statistics.
+func (s *Server) Storage() *storage.DB { return s.storage }
+
+// Run drives the engine until ctx is done or the log or storage fails. It then completes all operations
+// and closes the files. It returns nil if ctx has ended it.
+func (s *Server) Run(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { s.fail(errStopped) })()
+	for range max(4, 2*runtime.GOMAXPROCS(0)) {
+		s.tasks.Go(func() { s.runLookups(&s.shortLookups) })
+	}
+	for range 2 {
+		s.tasks.Go(func() { s.runLookups(&s.longLookups) })
+	}
+	if s.log != nil {
+		s.tasks.Go(s.writeLog)
+	}
+	s.tasks.Go(s.writeStorage)
+	s.tasks.Go(s.followTopology)
+	s.tasks.Go(s.reportImpairments)
+	s.tasks.Go(func() { s.accept(s.replicationListener, s.receivePackets) })
+	s.tasks.Go(func() { s.accept(s.snapshotListener, s.receiveSnapshot) })
+	s.tick()
+
+	s.lock()
+	s.stopped = true
+	s.engine.Stop()
+	s.unlock()
+	// Closing the storage interrupts the calls that wait for it.
+	closeErr := errors.Join(s.closeListeners(), s.storage.Close())
+	s.tasks.Wait()
+	if s.log != nil {
+		closeErr = errors.Join(closeErr, s.log.Close())
+	}
+	if cause := context.Cause(s.ctx); !errors.Is(cause, errStopped) {
+		return cause
+	}
+	return closeErr
+}
+
+var errStopped = errors.New("the table server has stopped")
+
+func (s *Server) tick() {
+	ticker := time.NewTicker(engine.TickInterval)
+	defer ticker.Stop()
+	for {
+		s.lock()
+		s.engine.SetDiskFull(s.storage.Full())
+		s.engine.Tick()
+		s.unlock()
+		select {
+		case <-ticker.C:
+		case <-s.storage.Failed():
+			s.fail(fmt.Errorf("the table storage has failed: %w", s.storage.Err()))
+			return
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// await blocks until a condition of the engine holds. The engine must signal StateChanged when it may have changed.
+func (s *Server) await(ctx context.Context, condition func() bool) error {
+	changed, unsubscribe := s.stateChanged.Subscribe()
+	defer unsubscribe()
+	for {
+		s.mu.Lock()
+		holds := condition()
+		s.mu.Unlock()
+		if holds {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-s.ctx.Done():
+			return context.Cause(s.ctx)
+		}
+	}
+}

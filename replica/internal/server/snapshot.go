@@ -1,0 +1,222 @@
+package server
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// A snapshot has its own stream, so that it does not delay replication. The stream consists of chunks,
+// each preceded by its length in four big-endian bytes: an engine.SnapshotHeader, chunks of length-prefixed
+// keys and values, and an empty chunk. The receiver then responds with one chunk. That is empty if it has
+// installed the snapshot, and otherwise holds the reason.
+const (
+	snapshotChunkBytes    = 256 << 10
+	maxSnapshotChunkBytes = 4 << 20
+	// snapshotTimeout limits the transfer of one chunk, and the installation.
+	snapshotTimeout = 30 * time.Second
+	// installRetryInterval is the pause after an installation has found the disk full.
+	installRetryInterval = time.Second
+)
+
+var errSnapshotRefused = errors.New("the replica no longer needs the snapshot")
+
+func writeChunk(conn net.Conn, chunk []byte) error {
+	if err := conn.SetWriteDeadline(time.Now().Add(snapshotTimeout)); err != nil {
+		return err
+	}
+	length := binary.BigEndian.AppendUint32(nil, uint32(len(chunk))) //#nosec G115 -- at most maxSnapshotChunkBytes
+	_, err := (&net.Buffers{length, chunk}).WriteTo(conn)
+	return err
+}
+
+// readChunk reads one chunk into buffer, which it may grow.
+func readChunk(conn net.Conn, buffer []byte) ([]byte, error) {
+	if err := conn.SetReadDeadline(time.Now().Add(snapshotTimeout)); err != nil {
+		return nil, err
+	}
+	var header [4]byte
+	if _, err := io.ReadFull(conn, header[:]); err != nil {
+		return nil, err
+	}
+	length := binary.BigEndian.Uint32(header[:])
+	if length > maxSnapshotChunkBytes {
+		return nil, wire.ErrMalformed
+	}
+	buffer = slices.Grow(buffer[:0], int(length))[:length]
+	_, err := io.ReadFull(conn, buffer)
+	return buffer, err
+}
+
+func (s *Server) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		_ = s.await(ctx, func() bool { return !s.engine.SnapshotWanted(snapshot) }) // Any result ends the transfer.
+	})
+	err := s.transferSnapshot(ctx, snapshot)
+	if err != nil && ctx.Err() == nil {
+		s.logger.Warn("sending a snapshot failed", "partition", snapshot.Partition, "node", snapshot.Node, "error", err)
+	}
+	cancel()
+	watching.Wait()
+	s.Inspect(func(e *engine.Engine) { e.SnapshotSent(snapshot) })
+}
+
+func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.OutgoingSnapshot) error {
+	if !acquire(ctx, s.snapshotSlots) {
+		return ctx.Err()
+	}
+	defer func() { <-s.snapshotSlots }()
+	conn, err := s.config.Node.DialStream(ctx, snapshot.Node, snapshotProtocol)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
+		return err
+	}
+	iterator, err := s.storage.NewIterator(snapshot.Span)
+	if err != nil {
+		return err
+	}
+	err = writeKeys(conn, iterator, snapshot.Span.Start)
+	// An iterator that fails ends early, so the final chunk must wait for its error.
+	if err := errors.Join(err, iterator.Close()); err != nil {
+		return err
+	}
+	if err := writeChunk(conn, nil); err != nil {
+		return err
+	}
+	reason, err := readChunk(conn, nil)
+	if err != nil || len(reason) == 0 || string(reason) == errSnapshotRefused.Error() {
+		return err
+	}
+	return errors.New(string(reason))
+}
+
+func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte) error {
+	var chunk []byte
+	for valid := iterator.SeekGE(start); valid; {
+		chunk = wire.AppendBytes(wire.AppendBytes(chunk, iterator.Key()), iterator.Value())
+		valid = iterator.Next()
+		if valid && len(chunk) < snapshotChunkBytes {
+			continue
+		}
+		if err := writeChunk(conn, chunk); err != nil {
+			return err
+		}
+		chunk = chunk[:0]
+	}
+	return nil
+}
+
+// pendingInstall is the Context of an engine.IncomingSnapshot.
+type pendingInstall struct {
+	file *storage.SnapshotFile
+	done chan struct{}
+}
+
+func (s *Server) receiveSnapshot(stream clusterkit.Stream) {
+	defer stream.Close()
+	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
+	err := s.storeSnapshot(stream)
+	var reason []byte
+	if err != nil {
+		reason = []byte(err.Error())
+	}
+	err = errors.Join(err, writeChunk(stream, reason))
+	if errors.Is(err, storage.ErrFull) {
+		s.logger.Warn("receiving a snapshot failed", "node", stream.NodeID(), "error", err)
+	} else if err != nil {
+		s.logConnectionError("receiving a snapshot failed", stream.NodeID(), err)
+	}
+}
+
+// storeSnapshot returns nil when the snapshot on conn is installed.
+func (s *Server) storeSnapshot(conn net.Conn) error {
+	header, err := readChunk(conn, nil)
+	if err != nil {
+		return err
+	}
+	snapshot, err := engine.NewIncomingSnapshot(header)
+	if err != nil {
+		return err
+	}
+	file, err := s.storage.NewSnapshotFile(snapshot.Span)
+	if err != nil {
+		return err
+	}
+	if err := readKeys(conn, snapshot, file); err != nil {
+		file.Discard()
+		return err
+	}
+
+	install := &pendingInstall{file: file, done: make(chan struct{})}
+	snapshot.Context = install
+	s.lock()
+	accepted := s.engine.OfferSnapshot(snapshot)
+	s.unlock()
+	if !accepted {
+		file.Discard()
+		return errSnapshotRefused
+	}
+	select {
+	case <-install.done:
+		return nil
+	case <-s.ctx.Done():
+		return errStopped
+	}
+}
+
+func readKeys(conn net.Conn, snapshot *engine.IncomingSnapshot, file *storage.SnapshotFile) (err error) {
+	var chunk []byte
+	for {
+		if chunk, err = readChunk(conn, chunk); err != nil {
+			return err
+		}
+		if len(chunk) == 0 {
+			return file.Finish()
+		}
+		for d := wire.NewDecoder(chunk); d.More(); {
+			key, value := d.Bytes(), d.Bytes()
+			if err := d.Err(); err != nil {
+				return err
+			}
+			if err := errors.Join(snapshot.Observe(key, value), file.Add(key, value)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (s *Server) install(snapshot *engine.IncomingSnapshot) {
+	install := snapshot.Context.(*pendingInstall)
+	err := s.storage.Install(s.ctx, install.file)
+	for errors.Is(err, storage.ErrFull) && wakeup.Sleep(s.ctx, installRetryInterval) {
+		err = s.storage.Install(s.ctx, install.file)
+	}
+	if err != nil {
+		s.fail(fmt.Errorf("install a snapshot of %s: %w", topology.PartitionID(snapshot.Partition), err))
+		return
+	}
+	s.Inspect(func(e *engine.Engine) { e.SnapshotInstalled(snapshot) })
+	close(install.done)
+}

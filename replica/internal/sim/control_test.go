@@ -1,0 +1,307 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	planInterval = 50 * ms
+	// maxSplits is how often the partitions can double.
+	maxSplits = 2
+)
+
+// control replaces Raft and the planner.
+type control struct {
+	topology *topology.Topology
+	// topologies has every version, oldest first.
+	topologies []*topology.Topology
+	raftIndex  uint64
+	// The control plane has no quorum until noQuorumUntil.
+	noQuorumUntil time.Duration
+	// keepRoles stops the planner from moving the roles of impaired nodes.
+	keepRoles bool
+}
+
+func describeTopology(t *topology.Topology) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "version %d, minimum %d;", t.Version, t.MinInSyncReplicas())
+	for _, n := range t.Nodes {
+		fmt.Fprintf(&b, " %s %v %s", n.ID, n.State, n.Impairment)
+	}
+	for _, p := range t.Partitions {
+		fmt.Fprintf(&b, "\n\tp%d epoch %d primary %q:", p.Index, p.Epoch, p.Primary)
+		for _, r := range p.Replicas {
+			fmt.Fprintf(&b, " %s/%v/%d", r.Node, r.State, r.Session)
+		}
+		if p.Move != nil {
+			fmt.Fprintf(&b, " move %s>%s %v", p.Move.From, p.Move.To, p.Move.Stage)
+		}
+	}
+	return b.String()
+}
+
+func (s *simulation) bootstrap() {
+	s.topology = &topology.Topology{}
+	s.commit(fsm.Bootstrap{ClusterID: "sim", Hash: ring.XXHash64.String(), Config: topology.Config{
+		ClusterName: "sim", PartitionCount: s.partitions, ReplicationFactor: s.replicationFactor,
+		Buckets: s.partitions << (maxSplits + 1),
+	}})
+	s.commit(fsm.Configure{Settings: topology.Settings{MinInSyncReplicas: s.minInSync}})
+	s.after(planInterval, s.plan)
+}
+
+// commit applies a command and publishes the result. It reports whether the topology has changed.
+func (s *simulation) commit(command fsm.Command) bool {
+	s.raftIndex++
+	previous := s.topology
+	next, _ := fsm.Apply(previous, s.raftIndex, fsm.Entry{Commands: []fsm.Command{command}})
+	if next == previous {
+		return false
+	}
+	if s.trace != nil {
+		s.logf("commit %T%+v: %s", command, command, describeTopology(next))
+	}
+	s.topology = next
+	s.topologies = append(s.topologies, next)
+	s.observeTopology(previous)
+	s.releaseHeld()
+	for _, m := range s.machines {
+		if p := m.process; p != nil {
+			wait := max(m.isolatedUntil, m.staleUntil, s.now) - s.now
+			p.after(wait+s.delay(s.latency, time.Second), func() { p.receiveTopology(next) })
+		}
+	}
+	return true
+}
+
+func (p *process) receiveTopology(t *topology.Topology) {
+	n := t.Node(p.id)
+	if n == nil || n.Incarnation != p.incarnation || (p.latest != nil && t.Version <= p.latest.Version) {
+		return
+	}
+	p.latest = t
+	p.renewLease()
+	p.after(p.sim.delay(20*us, 100*ms), func() {
+		if last := len(p.offered) - 1; last >= 0 && p.offered[last] == p.latest {
+			return
+		}
+		p.sim.logf("%s gets version %d", p.id, p.latest.Version)
+		p.offered = append(p.offered, p.latest)
+		p.must(p.engine.SetTopology(p.latest))
+	})
+}
+
+// updateView finds the topology that the engine has applied, and submits the requests that waited for it.
+func (p *process) updateView() {
+	version := p.engine.TopologyVersion()
+	i := slices.IndexFunc(p.offered, func(t *topology.Topology) bool { return t.Version == version })
+	if i < 0 || p.view == p.offered[i] {
+		return
+	}
+	p.offered = p.offered[i:]
+	p.view = p.offered[0]
+	for _, x := range p.waiting {
+		p.after(0, func() { p.submit(x) })
+	}
+	p.waiting = nil
+}
+
+func (p *process) isServing(partition int, epoch uint64) bool {
+	if p.sim.now >= p.leaseUntil {
+		return false
+	}
+	assignment := p.latest.Partitions[partition]
+	return assignment.Serving() == p.id && assignment.Epoch == epoch
+}
+
+func (p *process) hasLease(partition int, epoch uint64) bool {
+	serving := p.isServing(partition, epoch)
+	if serving {
+		p.sim.observeService(p, partition)
+	}
+	return serving
+}
+
+func (p *process) reachesControl() bool {
+	return p.sim.now >= max(p.isolatedUntil, p.sim.noQuorumUntil)
+}
+
+func (p *process) isRegistered() bool {
+	n := p.sim.topology.Node(p.id)
+	return n != nil && n.Incarnation == p.incarnation && n.State == topology.NodeActive
+}
+
+// renewLease extends the lease of a node that has seen its current registration.
+func (p *process) renewLease() {
+	s := p.sim
+	registered := p.isRegistered() && p.latest != nil && p.latest.Version >= s.topology.Node(p.id).StateIndex
+	if registered && p.reachesControl() {
+		p.leaseUntil = s.now + s.lease
+	}
+}
+
+func (p *process) contactControl() {
+	s := p.sim
+	if p.reachesControl() && !p.isRegistered() {
+		s.commit(fsm.RegisterNode{ReportsPositions: true, Node: topology.Node{
+			ID: p.id, UUID: p.id, Incarnation: p.incarnation, Volatile: s.volatile,
+			IP: p.id + ":1", RaftAddr: p.id + ":2", GossipAddr: p.id + ":3",
+		}})
+	}
+	p.renewLease()
+	if p.reportDue {
+		p.report()
+	}
+}
+
+// propose commits a command later. The commands of one process stay in order.
+func (p *process) propose(command fsm.Command) {
+	s := p.sim
+	p.commandAt = max(p.commandAt, s.now+s.delay(ms, 300*ms))
+	s.after(p.commandAt-s.now, func() { s.commit(command) })
+}
+
+// report sends the node's impairment, positions and drained roles to the control plane.
+func (p *process) report() {
+	p.reportDue = !p.reachesControl()
+	if p.reportDue || p.view == nil {
+		return
+	}
+	if impairment := p.engine.Impairment(); impairment != p.reported {
+		p.reported = impairment
+		p.propose(fsm.ReportImpairment{Node: p.id, Incarnation: p.incarnation, Impairment: impairment})
+	}
+	for i, assignment := range p.view.Partitions {
+		if assignment.NeedsPosition(p.id) {
+			last := p.engine.Position(i)
+			positions := map[int]topology.Position{i: {Epoch: last.Epoch, Sequence: last.Index}}
+			p.propose(fsm.ReportPositions{Node: p.id, Incarnation: p.incarnation, Positions: positions})
+		}
+		move := assignment.Move
+		revoked := move != nil && move.Stage == topology.StageRevoke && move.From == p.id
+		if revoked && !move.Drained && p.engine.Drained(i) {
+			p.propose(fsm.Ack{
+				Partition: i, Node: p.id, Incarnation: p.incarnation, Session: move.Session, Step: fsm.AckRevoked,
+			})
+		}
+	}
+}
+
+func (p *process) requestMembership(change engine.MembershipChange) {
+	s := p.sim
+	s.logf("%s requests %+v", p.id, change)
+	if !p.reachesControl() || s.chance(s.jitter) {
+		return
+	}
+	apply := func() {
+		command := fsm.MarkReplica{
+			Partition: change.Partition, Epoch: change.Epoch, Node: change.Node,
+			Session: change.Session, InSync: change.InSync,
+		}
+		// A removal does not depend on the session.
+		if r := s.topology.Partitions[change.Partition].Replica(change.Node); r != nil && !change.InSync {
+			command.Session = r.Session
+		}
+		s.commit(command)
+	}
+	if !s.hold(nil, apply) {
+		s.after(s.delay(ms, time.Second), apply)
+	}
+}
+
+func (s *simulation) plan() {
+	s.after(planInterval, s.plan)
+	if s.now < s.noQuorumUntil || (s.topology.Partitions[0].Epoch == 0 && len(s.topology.Nodes) < s.nodes) {
+		return
+	}
+	var failures []fsm.FailNode
+	for _, n := range s.topology.Nodes {
+		p := s.machine(n.ID).process
+		// A crash ends the lease. A silent node is failed only after its lease has expired.
+		lost := p == nil || (s.now >= p.leaseUntil && (p.paused || !p.reachesControl()))
+		if n.State == topology.NodeActive && lost && s.chance(0.7) {
+			failures = append(failures, fsm.FailNode{
+				Node: n.ID, UUID: n.UUID, Incarnation: n.Incarnation, Reason: topology.DownSilence,
+			})
+		}
+	}
+	if len(failures) > 0 {
+		s.commit(fsm.FailNodes{Nodes: failures})
+	}
+	for i := range s.topology.Partitions {
+		s.planPartition(s.topology.Partitions[i])
+	}
+}
+
+func (s *simulation) planPartition(p *topology.Partition) {
+	t := s.topology
+	switch {
+	case p.Epoch == 0:
+		place := fsm.Place{Partition: p.Index}
+		for i := range s.replicationFactor {
+			place.Replicas = append(place.Replicas, s.machines[(p.Index+i)%s.nodes].id)
+		}
+		s.commit(place)
+	case len(p.Replicas) == 0:
+		s.commit(fsm.Place{Partition: p.Index, Replicas: []string{pick(s, s.machines...).id}})
+	case p.Primary == "":
+		if t.ActiveInSync(p) > 0 && s.chance(0.1) {
+			s.commit(fsm.PromoteReplica{Partition: p.Index})
+		} else if p.InSync() == 0 || (s.acceptLoss && t.ActiveInSync(p) == 0 && s.chance(0.3)) {
+			s.commit(fsm.PromoteReplica{Partition: p.Index, Node: pick(s, p.Replicas...).Node})
+		}
+	case p.Move != nil:
+		if p.Move.Stage == topology.StageSettle {
+			s.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
+		}
+	case !t.Node(p.Primary).CanStayPrimary() && !s.keepRoles:
+		if to := pick(s, p.Replicas...).Node; t.Node(to).CanBecomePrimary() {
+			s.transferRole(p, to)
+		}
+	case len(p.Replicas) < s.replicationFactor:
+		s.moveReplica(p, "", pick(s, s.machines...).id)
+	case len(p.Replicas) > s.replicationFactor:
+		s.moveReplica(p, pick(s, p.Replicas...).Node, "")
+	}
+}
+
+func (s *simulation) transferRole(p *topology.Partition, to string) {
+	s.commit(fsm.MoveStart{
+		Partition: p.Index, Version: p.Version, From: p.Primary, To: to, RoleOnly: true, Reason: topology.ReasonBalance,
+	})
+}
+
+func (s *simulation) moveReplica(p *topology.Partition, from, to string) {
+	s.commit(fsm.MoveStart{Partition: p.Index, Version: p.Version, From: from, To: to, Reason: topology.ReasonBalance})
+}
+
+// split reports whether a split has started.
+func (s *simulation) split() bool {
+	command := fsm.Split{Count: 2 * len(s.topology.Partitions), CapableNodes: make(map[string]uint64)}
+	for _, n := range s.topology.Nodes {
+		command.CapableNodes[n.ID] = n.Incarnation
+	}
+	return command.Count <= s.partitions<<maxSplits && s.commit(command)
+}
+
+// isHealthy reports whether all replicas are in-sync, and all nodes are well and know that.
+func (s *simulation) isHealthy() bool {
+	t := s.topology
+	for _, p := range t.Partitions {
+		if p.Primary == "" || p.Move != nil || p.InSync() != s.replicationFactor || p.InSync() != len(p.Replicas) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(s.machines, func(m *machine) bool {
+		p := m.process
+		return p == nil || p.paused || p.view != t || s.now >= p.leaseUntil || t.Node(m.id).Impaired()
+	})
+}

@@ -1,0 +1,445 @@
+package sim
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// The tables. The name of one is a prefix of the name of another.
+const (
+	mainTable        = "t"
+	otherTable       = "tt"
+	primaryOnlyTable = "p"
+)
+
+// maxUnnoticedOutage is how much of an outage may count toward a TTL.
+const maxUnnoticedOutage = 300 * ms
+
+var tags = []string{"{a}", "{b}"}
+
+// oracle knows what has really happened.
+type oracle struct {
+	// keys are all keys that clients use, sorted by table and name. An index identifies a key elsewhere.
+	keys       []protocol.Key
+	keyIndexes map[protocol.Key]int
+	hashes     []uint64
+	// dataKeys is the number of keys that have a table. The scopes of the hash tags follow them.
+	dataKeys int
+
+	histories []*history
+	// attempts are all writes that clients have sent. The result of each call starts with that index.
+	attempts []*attempt
+	// remembered maps an idempotency key to the attempt that has stored it.
+	remembered map[string]*attempt
+	// uncommittedReads are checked at the end.
+	uncommittedReads []*exchange
+	// lossy means that some partition has lost committed entries, with the operator's consent.
+	lossy          bool
+	clocksAdvanced bool
+}
+
+// history is the committed log of one partition. It branches only where the operator accepts a loss.
+type history struct {
+	entries map[replog.Position]*entry
+	head    *entry
+	// disks has a bit for each machine that has made a position durable.
+	disks map[replog.Position]uint
+	// acknowledged is the last acknowledged write. revealed is the last entry that any response depended on.
+	acknowledged, revealed replog.Position
+	// earlyRevision is the last revision that was acknowledged by the primary alone, in earlyEpoch.
+	earlyRevision, earlyEpoch uint64
+	// lossEpoch is the last epoch that has started with a loss.
+	lossEpoch uint64
+	// service is an upper bound of the time in which the partition has accepted writes.
+	service, servedAt time.Duration
+}
+
+// entry is a committed entry with the state that it leads to.
+type entry struct {
+	replog.Position
+	parent   *entry
+	data     []byte
+	clock    time.Duration
+	revision uint64
+	changes  []change
+	// state has the version of each key, or nil. Only the keys of the entry's partition are meaningful.
+	state []*version
+}
+
+func (v *version) revisionOrZero() uint64 {
+	if v == nil {
+		return 0
+	}
+	return v.revision
+}
+
+func (s *simulation) initOracle() {
+	add := func(table, prefix string, count int) {
+		for i := range count {
+			s.keys = append(s.keys, protocol.Key{Table: table, Name: fmt.Sprint(prefix, i)})
+		}
+	}
+	add(mainTable, "k", s.plainKeys)
+	add(primaryOnlyTable, "k", 3)
+	for _, tag := range tags {
+		add(mainTable, tag, 4)
+		add(otherTable, tag, 2)
+		add(primaryOnlyTable, tag, 1)
+	}
+	slices.SortFunc(s.keys, func(a, b protocol.Key) int {
+		return cmp.Or(cmp.Compare(a.Table, b.Table), cmp.Compare(a.Name, b.Name))
+	})
+	s.dataKeys = len(s.keys)
+	for _, tag := range tags {
+		s.keys = append(s.keys, protocol.Key{Name: tag})
+	}
+	s.keyIndexes = make(map[protocol.Key]int)
+	for i, key := range s.keys {
+		s.keyIndexes[key] = i
+		hashed, _ := protocol.HashTag(key.Name)
+		s.hashes = append(s.hashes, ring.XXHash64.Sum(hashed))
+	}
+	s.remembered = make(map[string]*attempt)
+	for range s.partitions {
+		root := &entry{state: make([]*version, len(s.keys))}
+		s.histories = append(s.histories, &history{
+			head: root, entries: map[replog.Position]*entry{{}: root}, disks: make(map[replog.Position]uint),
+		})
+	}
+}
+
+func (s *simulation) partitionOf(key, count int) int { return int(s.hashes[key] % uint64(count)) }
+
+func (s *simulation) observeTopology(previous *topology.Topology) {
+	for i, p := range s.topology.Partitions {
+		if i == len(s.histories) {
+			child := *s.histories[i-len(previous.Partitions)]
+			child.entries = maps.Clone(child.entries)
+			child.disks = maps.Clone(child.disks)
+			s.histories = append(s.histories, &child)
+		}
+		if i < len(previous.Partitions) && p.Losses != previous.Partitions[i].Losses {
+			s.lossy = true
+			s.histories[i].lossEpoch = p.Epoch
+		}
+		s.checkInSyncDisks(i)
+	}
+}
+
+// checkInSyncDisks verifies that every in-sync replica has the last committed entry on its disk.
+func (s *simulation) checkInSyncDisks(partition int) {
+	h := s.histories[partition]
+	if s.volatile || h.head.Index == 0 || h.head.Epoch < h.lossEpoch {
+		return
+	}
+	for _, r := range s.topology.Partitions[partition].Replicas {
+		if r.State == topology.ReplicaInSync && h.disks[h.head.Position]&(1<<s.machine(r.Node).index) == 0 {
+			s.failf("p%d has committed %v, which the in-sync replica on %s lacks", partition, h.head.Position, r.Node)
+		}
+	}
+}
+
+func (s *simulation) observeService(p *process, partition int) {
+	if p.view == nil || p.view.Partitions[partition].InSync() >= p.view.MinInSyncReplicas() ||
+		p.view.Version != p.engine.TopologyVersion() {
+		h := s.histories[partition]
+		h.service += min(s.now-h.servedAt, maxUnnoticedOutage)
+		h.servedAt = s.now
+	}
+}
+
+func (s *simulation) observeLogBatch(m *machine, batch []byte) {
+	d := wire.NewDecoder(batch[1:])
+	for d.More() {
+		partition, commit := d.Int(), d.Uint()
+		prev, entries := replog.DecodeEntries(&d)
+		if s.trace != nil {
+			s.logf("%s logs p%d: %d entries after %v, commit %d", m.id, partition, len(entries), prev, commit)
+		}
+		for _, e := range entries {
+			s.histories[partition].disks[e.Position] |= 1 << m.index
+			if result := firstResult(e.Data); result != nil {
+				s.attemptOf(result).disks |= 1 << m.index
+			}
+		}
+	}
+}
+
+func (s *simulation) observeSnapshot(m *machine, partition int) {
+	applied := s.checkReplica(m, partition)
+	s.logf("%s installs p%d at %v", m.id, partition, applied)
+	count := m.store.current().partitionCount()
+	for i := partition; i < len(s.histories); i += count {
+		h := s.histories[i]
+		for e := h.entries[applied]; e != nil; e = e.parent {
+			h.disks[e.Position] |= 1 << m.index
+		}
+	}
+}
+
+func (s *simulation) observeStorageBatch(m *machine, batch *engine.StorageBatch) {
+	stored := m.store.current()
+	count := stored.partitionCount()
+	if count < len(s.histories) {
+		// The primaries had applied everything before the split. A removed replica may now apply anything.
+		return
+	}
+	var parent *entry
+	current := -1
+	for partition, applied := range batch.Entries {
+		h := s.histories[partition]
+		if partition != current {
+			current = partition
+			parent = h.entries[stored.within(s.span(partition, count)).appliedPosition()]
+		}
+		if parent == nil || applied.Index != parent.Index+1 {
+			s.failf("%s applies %v to p%d, but not to its predecessor", m.id, applied.Position, partition)
+		}
+		e := h.entries[applied.Position]
+		if e == nil {
+			e = &entry{Position: applied.Position, parent: parent, data: bytes.Clone(applied.Data)}
+			s.commitEntry(partition, e)
+		}
+		if e.parent != parent || !bytes.Equal(e.data, applied.Data) {
+			s.failf("%s applies another entry %v to p%d than an earlier replica", m.id, e.Position, partition)
+		}
+		parent = e
+	}
+}
+
+// commitEntry checks an entry that is applied for the first time, and adds it to the history.
+func (s *simulation) commitEntry(partition int, e *entry) {
+	h := s.histories[partition]
+	if e.parent != h.head && min(h.head.Epoch, e.Epoch) >= h.lossEpoch {
+		s.failf("p%d commits %v after %v, and loses %v", partition, e.Position, e.parent.Position, h.head.Position)
+	}
+	e.clock, e.revision, e.state = e.parent.clock, e.parent.revision, e.parent.state
+	if len(e.data) > 0 {
+		s.evaluateEntry(partition, e)
+	}
+	if s.trace != nil {
+		s.logf("p%d commits %v, revision %d, clock %v, changes %v",
+			partition, e.Position, e.revision, e.clock, e.changes)
+	}
+	h.entries[e.Position] = e
+	if e.Compare(h.head.Position) > 0 {
+		h.head = e
+		s.checkInSyncDisks(partition)
+	}
+}
+
+func (s *simulation) evaluateEntry(partition int, e *entry) {
+	h := s.histories[partition]
+	ids, results := s.decodeEntry(e)
+	isNewEpoch := e.Epoch > h.head.Epoch || e.parent == h.head
+	if e.revision <= e.parent.revision || (isNewEpoch && e.revision <= h.head.revision) || e.clock < e.parent.clock {
+		s.failf("the revision or the clock of p%d goes back at %v", partition, e.Position)
+	}
+	if !s.clocksAdvanced && e.clock > h.service {
+		s.failf("the clock of p%d is %v after only %v of service", partition, e.clock, h.service)
+	}
+	e.state = slices.Clone(e.state)
+	for _, c := range e.changes {
+		e.state[c.key] = c.version
+		if s.partitionOf(c.key, len(s.histories)) != partition {
+			s.failf("p%d changes %v of another partition", partition, s.keys[c.key])
+		}
+	}
+	if len(ids) > 0 {
+		s.commitAttempt(e, s.attemptOf(results[0]), ids)
+		return
+	}
+	for _, c := range e.changes {
+		old := e.parent.state[c.key]
+		if c.kind != changeExpire || old == nil || old.deadline == 0 || old.deadline > e.clock {
+			s.failf("p%d removes %v at %v and clock %v, but it is %+v",
+				partition, s.keys[c.key], e.Position, e.clock, old)
+		}
+		if !s.clocksAdvanced && h.service < old.expiresAfter {
+			s.failf("%v expires %v early", s.keys[c.key], old.expiresAfter-h.service)
+		}
+	}
+}
+
+func (s *simulation) attemptOf(result []byte) *attempt {
+	d := wire.NewDecoder(result)
+	return s.attempts[d.Int()]
+}
+
+// commitAttempt verifies that an entry does what the attempt has asked for, and was allowed to.
+func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) {
+	switch {
+	case a.entry != nil || a.refused:
+		s.failf("%v takes effect at %v, although it was refused or has taken effect", a, e.Position)
+	case a.superseded && !s.lossy:
+		s.failf("%v takes effect at %v, although a later attempt has settled the call", a, e.Position)
+	case !s.conditionsHold(a, e.parent) || !s.readsHold(a, e.parent):
+		s.failf("%v takes effect at %v, although its conditions or reads do not hold", a, e.Position)
+	case e.revision < max(a.token, engine.OffsetsOf(a.view).Revision+e.Epoch<<40)+uint64(len(a.Calls)):
+		s.failf("%v gets revision %d, which is too low for its token %d or its topology", a, e.revision, a.token)
+	case a.Calls[0].Epoch != e.Epoch || (len(a.Reads) > 0 && a.ReadEpoch != e.Epoch):
+		s.failf("%v takes effect at %v, outside the epoch of its calls or reads", a, e.Position)
+	case a.earlyRevision != 0 && a.earlyRevision != e.revision:
+		s.failf("%v gets revision %d, and was acknowledged with %d", a, e.revision, a.earlyRevision)
+	}
+	a.entry = e
+	var wantIDs []protocol.CallID
+	for _, call := range a.Calls {
+		if isFenced(call.Fence, a.view) {
+			s.failf("%v takes effect despite its fence", a)
+		}
+		if call.Failed {
+			continue
+		}
+		wantIDs = append(wantIDs, call.ID)
+		if call.IdempotencyKey != "" {
+			if first := s.remembered[call.IdempotencyKey]; first != nil && !s.lossy {
+				s.failf("%v repeats the idempotency key of %v", a, first)
+			}
+			s.remembered[call.IdempotencyKey] = a
+		}
+	}
+	if !slices.Equal(ids, wantIDs) {
+		s.failf("%v has the receipts %v", a, ids)
+	}
+	for other := a.previous; other != nil; other = other.previous {
+		if other.entry != nil && !s.lossy {
+			s.failf("both %v and %v of the same call take effect", a, other)
+		}
+		other.superseded = true
+	}
+	s.checkChanges(e, a)
+}
+
+func isFenced(fence protocol.Fence, t *topology.Topology) bool {
+	return fence.Epoch != 0 && t.Partitions[fence.Partition].Epoch > fence.Epoch
+}
+
+func (s *simulation) checkChanges(e *entry, a *attempt) {
+	changes := e.changes
+	for _, m := range a.Mutations {
+		key := s.keyIndexes[m.Key]
+		if m.Delete && e.parent.state[key] == nil {
+			continue
+		}
+		if len(changes) == 0 || changes[0].key != key || changes[0].kind == changeExpire {
+			s.failf("%v does not change %v as requested", a, m.Key)
+		}
+		got := changes[0].version
+		changes = changes[1:]
+		if m.Delete != (got == nil) {
+			s.failf("%v confuses put and delete of %v", a, m.Key)
+		}
+		if m.Delete {
+			continue
+		}
+		var ttl, deadline time.Duration
+		if m.TTL > 0 {
+			remaining := cmp.Or(m.Remaining, m.TTL)
+			ttl, deadline = m.TTL, e.clock+remaining
+			got.expiresAfter = a.service + remaining
+		}
+		if got.revision != e.revision || got.ttl != ttl || got.deadline != deadline ||
+			!bytes.Equal(got.value, m.Value) {
+			s.failf("%v stores %+v for %+v", a, got, m)
+		}
+	}
+	if len(changes) > 0 {
+		s.failf("%v changes %v, which it did not ask for", a, s.keys[changes[0].key])
+	}
+}
+
+func (s *simulation) conditionsHold(a *attempt, e *entry) bool {
+	return !slices.ContainsFunc(a.Mutations, func(m protocol.Mutation) bool {
+		revision := e.state[s.keyIndexes[m.Key]].revisionOrZero()
+		return (m.Condition == protocol.IfAbsent && revision != 0) ||
+			(m.Condition == protocol.IfRevision && revision != m.Revision)
+	})
+}
+
+func (s *simulation) readsHold(a *attempt, e *entry) bool {
+	return !slices.ContainsFunc(a.observed, func(o observation) bool {
+		return e.state[o.key].revisionOrZero() != o.revision
+	})
+}
+
+// checkReplica verifies that the stored keys of a replica are the state at its applied position, and
+// returns that position.
+func (s *simulation) checkReplica(m *machine, partition int) replog.Position {
+	stored := m.store.current()
+	count := stored.partitionCount()
+	items := stored.within(s.span(partition, count))
+	applied := items.appliedPosition()
+	e := s.histories[partition].entries[applied]
+	if e == nil {
+		s.failf("%s has applied %v to p%d, which is not committed", m.id, applied, partition)
+	}
+	missing := 0
+	for key, v := range e.state {
+		if v != nil && s.partitionOf(key, count) == partition {
+			missing++
+		}
+	}
+	for _, it := range items {
+		if kind := it.key[2]; kind != kindData && kind != kindIdempotency {
+			continue
+		}
+		got := decodeVersion(it.value)
+		if _, indexed := items.search(expiryKey(it.key, got.deadline)); got.deadline != 0 && !indexed {
+			s.failf("%s lacks %q in its expiry index", m.id, it.key)
+		}
+		if it.key[2] == kindData {
+			missing--
+			want := e.state[s.keyOf(it.key)]
+			if got.revision != want.revisionOrZero() || !bytes.Equal(got.value, want.value) {
+				s.failf("%s stores %+v for %q at %v, want %+v", m.id, got, it.key, applied, want)
+			}
+		}
+	}
+	if missing != 0 {
+		s.failf("%s lacks %d keys of p%d at %v", m.id, missing, partition, applied)
+	}
+	return applied
+}
+
+// checkRecovery verifies that a restarted node has all committed entries of its in-sync replicas.
+func (s *simulation) checkRecovery(p *process) {
+	if s.volatile || s.lossy {
+		return
+	}
+	for i, assignment := range s.topology.Partitions {
+		r := assignment.Replica(p.id)
+		if r == nil || r.State != topology.ReplicaInSync {
+			continue
+		}
+		if last, head := p.engine.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {
+			s.failf("%s recovers p%d up to %v, but %v is committed", p.id, i, last, head.Position)
+		}
+		if count := p.store.current().partitionCount(); count == len(s.histories) {
+			s.checkReplica(p.machine, i)
+		}
+	}
+}
+
+func (s *simulation) checkMemory(p *process) {
+	status := p.engine.Status()
+	largest := s.segmentBytes / 5
+	// A restart turns applied entries that were not flushed into unapplied ones.
+	p.recoveredBytes = min(p.recoveredBytes, status.UnappliedBytes)
+	if status.UnappliedBytes > max(s.segmentBytes/2, p.recoveredBytes)+2*largest ||
+		status.RetainedBytes > 5*s.retainBytes+largest ||
+		status.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
+		s.failf("%s exceeds its memory limits: %+v", p.id, status)
+	}
+}

@@ -1,0 +1,193 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+// link carries packets in one direction, in order.
+type link struct {
+	// connection increases when the packets in flight are lost.
+	connection int
+	// cuts is the number of faults that drop all packets.
+	cuts int
+	// busyUntil is the earliest arrival of the next packet.
+	busyUntil time.Duration
+}
+
+func (s *simulation) machine(id string) *machine { return s.machines[id[1]-'0'] }
+
+// reconnect replaces the connection to another machine, and tells both ends.
+func (m *machine) reconnect(to *machine) {
+	l := &m.links[to.index]
+	l.connection++
+	if l.cuts > 0 || m.process == nil || to.process == nil {
+		return
+	}
+	sender, receiver := m.process, to.process
+	sender.after(0, func() { sender.engine.PeerReset(to.id) })
+	receiver.after(m.sim.latency, func() { receiver.engine.PeerReset(m.id) })
+}
+
+// cut drops the packets to another machine for a while.
+func (m *machine) cut(to *machine, d time.Duration) {
+	if m == to {
+		return
+	}
+	m.sim.logf("%s cannot reach %s for %v", m.id, to.id, d)
+	l := &m.links[to.index]
+	l.cuts++
+	l.connection++
+	m.sim.after(d, func() {
+		l.cuts--
+		m.reconnect(to)
+	})
+}
+
+func (p *process) sendPackets(to *machine) {
+	s := p.sim
+	l := &p.links[to.index]
+	for {
+		packet := p.engine.AppendMessages(to.id, nil)
+		if len(packet) == 0 {
+			return
+		}
+		s.mix(packet)
+		receiver, connection := to.process, l.connection
+		if receiver == nil || l.cuts > 0 {
+			continue
+		}
+		l.busyUntil = max(l.busyUntil, s.now+s.delay(s.latency, 50*ms)) + time.Duration(len(packet))*s.timePerByte
+		receiver.after(l.busyUntil-s.now, func() {
+			if l.connection == connection {
+				receiver.receive(p.id, packet)
+			}
+		})
+	}
+}
+
+// receive delivers a packet, and verifies that acknowledgements of earlier epochs and sessions have no effect.
+func (p *process) receive(from string, packet []byte) {
+	obsolete := p.obsoleteAcks(from, packet)
+	before := p.matches(from, obsolete)
+	p.must(p.engine.Receive(from, packet))
+	clear(packet)
+	for i, match := range p.matches(from, obsolete) {
+		if match > before[i] {
+			p.sim.failf("%s accepts an obsolete acknowledgement of p%d from %s", p.id, obsolete[i], from)
+		}
+	}
+}
+
+// obsoleteAcks returns the partitions for which a packet has an acknowledgement that does not fit the topology.
+func (p *process) obsoleteAcks(from string, packet []byte) (partitions []int) {
+	const messageAppend, messageAck = 1, 2
+	if p.view == nil {
+		return nil
+	}
+	for d := wire.NewDecoder(packet[1:]); d.More(); {
+		partition, kind := d.Int(), d.Byte()
+		if kind == messageAppend {
+			replog.DecodeAppend(&d)
+		}
+		if kind != messageAck {
+			continue
+		}
+		ack := replog.DecodeAck(&d)
+		if partition >= len(p.view.Partitions) {
+			continue
+		}
+		assignment := p.view.Partitions[partition]
+		r := assignment.Replica(from)
+		if r == nil || ack.Epoch != assignment.Epoch || ack.Session != max(r.Session, p.view.SplitAt) {
+			partitions = append(partitions, partition)
+		}
+	}
+	return partitions
+}
+
+// matches returns the index that a follower has acknowledged in each of the partitions, or 0.
+func (p *process) matches(node string, partitions []int) []uint64 {
+	if len(partitions) == 0 {
+		return nil
+	}
+	matches := make([]uint64, len(partitions))
+	for _, status := range p.engine.Status().Partitions {
+		i := slices.Index(partitions, status.Index)
+		for _, f := range status.Followers {
+			if i >= 0 && f.Node == node {
+				matches[i] = status.Last.Index - f.LagEntries
+			}
+		}
+	}
+	return matches
+}
+
+// transfer is a snapshot on its way.
+type transfer struct {
+	items image
+	// done tells the sender that the transfer has ended. Only its first call has an effect.
+	done func()
+}
+
+func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
+	s := p.sim
+	ended := false
+	t := &transfer{items: p.store.current().within(snapshot.Span)}
+	t.done = func() {
+		if !ended {
+			ended = true
+			p.after(s.latency, func() { p.engine.SnapshotSent(snapshot) })
+		}
+	}
+	receiver := s.machine(snapshot.Node).process
+	aborted := !p.engine.SnapshotWanted(snapshot) && s.chance(0.5)
+	if receiver == nil || p.links[receiver.index].cuts > 0 || aborted || s.chance(s.jitter) {
+		t.done()
+		return
+	}
+	s.logf("%s sends a snapshot of p%d to %s", p.id, snapshot.Partition, snapshot.Node)
+	header := snapshot.AppendTo(nil)
+	receive := func() {
+		incoming, err := engine.NewIncomingSnapshot(header)
+		receiver.must(err)
+		for _, it := range t.items {
+			receiver.must(incoming.Observe(it.key, it.value))
+		}
+		incoming.Context = t
+		if !receiver.engine.OfferSnapshot(incoming) {
+			t.done()
+			return
+		}
+		assignment := receiver.view.Partitions[incoming.Partition]
+		session := max(assignment.Replica(receiver.id).Session, receiver.view.SplitAt)
+		if t.items.appliedPosition().Epoch < assignment.Epoch || incoming.Session != session {
+			s.failf("%s accepts a snapshot of p%d from an earlier epoch or session", receiver.id, incoming.Partition)
+		}
+	}
+	if !s.hold(receiver, receive) {
+		receiver.after(s.delay(2*ms, time.Second), receive)
+	}
+	if s.chance(4 * s.jitter) {
+		receiver.after(s.between(0, 2*time.Second), receive)
+	}
+	s.after(time.Second, t.done) // The sender's timeout.
+}
+
+func (p *process) install(snapshot *engine.IncomingSnapshot) {
+	s := p.sim
+	t := snapshot.Context.(*transfer)
+	p.afterDisk(p.writesStuck, s.delay(ms, 300*ms), func() {
+		p.store.replace(snapshot.Span, t.items)
+		s.observeSnapshot(p.machine, snapshot.Partition)
+		p.crashSometimes()
+		p.after(s.delay(ms, 100*ms), func() {
+			p.engine.SnapshotInstalled(snapshot)
+			t.done()
+		})
+	})
+}

@@ -1,0 +1,425 @@
+// Package storage implements the interfaces of package kv with pebble.
+//
+// The write-ahead log of pebble is disabled, because the replication log takes its place. After a
+// crash the store holds a prefix of the committed batches that reaches at least to the last Flush.
+//
+// Several waits in pebble cannot be canceled, and pebble treats some I/O errors as a reason to exit.
+// This package keeps pebble out of those states. It stalls writes itself (DB.admit), never lets an
+// ingest wait for a flush (DB.replace), and filters I/O errors (guardFS).
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+var (
+	// ErrClosed reports a call after Close, or one that Close interrupted.
+	ErrClosed = errors.New("storage is closed")
+	// ErrFull reports that there is no space for a snapshot.
+	ErrFull = errors.New("storage is full; delete data or add space")
+)
+
+const (
+	mib = 1 << 20
+	// minMemoryBytes is the smallest budget that leaves room for data next to the headroom.
+	minMemoryBytes = 16 * mib
+)
+
+// Config configures a DB. Zero values select the defaults.
+type Config struct {
+	// Dir is the directory of the store, which must not be used for anything else. Open creates it.
+	Dir string
+	// Volatile keeps all data in memory. Dir, ReserveBytes and FS are then ignored.
+	Volatile bool
+	// CacheBytes is the size of the block cache, in addition to the memtables. The default is 64 MiB,
+	// and at most a sixteenth of MemoryBytes for a Volatile store.
+	CacheBytes int64
+	// MemoryBytes is the budget of a Volatile store. The default is 1 GiB, and the minimum is 16 MiB.
+	MemoryBytes int64
+	// ReserveBytes is the size of a file that the store deletes when the disk fills up. The default is
+	// 56 MiB, and at most an eighth of the file system. A negative value means no reserve.
+	ReserveBytes int64
+	// Logger receives log messages. Nil discards them.
+	Logger *slog.Logger
+	// FS replaces the file system of the operating system in tests.
+	FS vfs.FS
+}
+
+// DB is an ordered key-value store. Its methods may be called concurrently.
+type DB struct {
+	config       Config // with defaults applied
+	memtableSize int64  // also the unit of the other sizes that scale with the capacity
+	pebble       *pebble.DB
+	options      *pebble.Options
+	lock         *pebble.Lock
+	scheduler    scheduler
+	space        space
+
+	// ctx ends when the store fails or starts to close. From then on nothing on disk changes.
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	failOnce sync.Once
+	failed   chan struct{}
+	opened   atomic.Bool
+	drained  chan struct{} // closed when Close has waited for all calls
+
+	mu        sync.Mutex
+	closed    bool
+	calls     sync.WaitGroup         // calls and goroutines that use pebble
+	resources map[io.Closer]struct{} // open iterators and snapshot writers
+
+	lastFlush   chan (<-chan struct{}) // a lock that holds the completion of the latest flush
+	replaceLock chan struct{}          // holds a value while it is free
+	commitMu    sync.RWMutex           // held for reading during a commit
+	fence       *fence                 // guarded by commitMu
+
+	status        atomic.Pointer[status]
+	wake          chan struct{} // asks the monitor for a new status
+	uncounted     atomic.Int64  // bytes written since the status was taken
+	stalls        atomic.Int64
+	deletes       atomic.Int64 // deletes that the reclaimer has not seen
+	snapshotFiles atomic.Int64 // numbers the snapshot files
+}
+
+var _ kv.Reader = (*DB)(nil)
+
+// Open opens or creates a store. It fails if another DB has the directory open.
+func Open(config Config) (*DB, error) {
+	db := &DB{
+		config:      config,
+		failed:      make(chan struct{}),
+		drained:     make(chan struct{}),
+		resources:   make(map[io.Closer]struct{}),
+		lastFlush:   make(chan (<-chan struct{}), 1),
+		replaceLock: make(chan struct{}, 1),
+		wake:        make(chan struct{}, 1),
+	}
+	db.ctx, db.cancel = context.WithCancelCause(context.Background())
+	db.scheduler.db = db
+	db.lastFlush <- nil
+	db.replaceLock <- struct{}{}
+	if err := db.open(); err != nil {
+		if fsutil.IsDiskFull(err) {
+			err = fmt.Errorf("%w: free some space, keep the DataDir, and start the node again", err)
+		}
+		return nil, errors.Join(fmt.Errorf("open storage %q: %w", config.Dir, err), db.Close())
+	}
+	db.opened.Store(true)
+	db.calls.Go(db.monitor)
+	db.calls.Go(db.reclaimLoop)
+	return db, nil
+}
+
+func (db *DB) open() error {
+	config := &db.config
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+	config.MemoryBytes = cmp.Or(config.MemoryBytes, 1024*mib)
+	switch {
+	case config.CacheBytes < 0:
+		return errors.New("CacheBytes is negative; use 0 for the default")
+	case config.Volatile && config.MemoryBytes < minMemoryBytes:
+		return errors.New("MemoryBytes is too small; use at least 16 MiB")
+	case config.Volatile:
+		config.FS, config.Dir, config.ReserveBytes = vfs.NewMem(), "volatile", -1
+		config.CacheBytes = cmp.Or(config.CacheBytes, min(64*mib, config.MemoryBytes/16))
+	case config.Dir == "":
+		return errors.New("no directory is configured; set Dir or Volatile")
+	case config.FS == nil:
+		config.FS = vfs.Default
+	}
+	if err := db.prepareDir(); err != nil {
+		return err
+	}
+	capacity := db.capacity()
+	config.CacheBytes = cmp.Or(config.CacheBytes, 64*mib)
+	config.ReserveBytes = max(0, cmp.Or(config.ReserveBytes, min(56*mib, capacity/8)))
+	db.memtableSize = min(16*mib, max(mib/2, capacity/64))
+	db.options = db.pebbleOptions()
+	store, err := pebble.Open(config.Dir, db.options)
+	if err != nil {
+		return cmp.Or(db.Err(), err)
+	}
+	db.pebble = store
+	db.refresh()
+	return db.Err()
+}
+
+func (db *DB) pebbleOptions() *pebble.Options {
+	options := &pebble.Options{
+		FS:                 guardFS{db.config.FS, db},
+		Lock:               db.lock,
+		Logger:             pebbleLogger{db},
+		DisableWAL:         true,
+		FormatMajorVersion: pebble.FormatTableFormatV6,
+		// Pebble charges the active memtable and a spare one to the cache.
+		CacheSize:             db.config.CacheBytes + 2*db.memtableSize,
+		MemTableSize:          uint64(db.memtableSize), //#nosec G115 -- positive
+		LBaseMaxBytes:         4 * db.memtableSize,
+		L0CompactionThreshold: 8, // four sublevels
+		MaxManifestFileSize:   db.memtableSize / 4,
+		// Nothing can interrupt a write stall in pebble, so admit stalls writes instead.
+		MemTableStopWritesThreshold: math.MaxInt32,
+		L0StopWritesThreshold:       math.MaxInt32,
+		EventListener: &pebble.EventListener{
+			BackgroundError: db.backgroundError,
+			DataCorruption:  func(info pebble.DataCorruptionInfo) { _ = db.fail(info.Details) },
+		},
+	}
+	options.Experimental.CompactionScheduler = &db.scheduler
+	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
+	// The writer of row blocks pools channels, which must not move between synctest bubbles.
+	options.Experimental.EnableColumnarBlocks = func() bool { return true }
+	for level := range options.Levels {
+		// Data leaves the upper levels too soon to be worth compressing.
+		compression := sstable.NoCompression
+		if level == len(options.Levels)-1 {
+			compression = sstable.SnappyCompression
+		}
+		options.Levels[level].Compression = func() *sstable.CompressionProfile { return compression }
+		options.Levels[level].FilterPolicy = bloom.FilterPolicy(10)
+		// Small files keep each compaction within the headroom.
+		options.TargetFileSizes[level] = db.memtableSize / 2
+	}
+	options.EnsureDefaults()
+	return options
+}
+
+// Close interrupts all calls, invalidates iterators and snapshot files, and releases the directory.
+// It does not flush. A second call returns ErrClosed.
+func (db *DB) Close() error {
+	db.mu.Lock()
+	wasClosed := db.closed
+	db.closed = true
+	db.cancel(ErrClosed)
+	db.mu.Unlock()
+	if wasClosed {
+		return ErrClosed
+	}
+	db.calls.Wait()
+
+	db.mu.Lock()
+	for resource := range db.resources {
+		_ = resource.Close() // its owner gets ErrClosed
+	}
+	clear(db.resources)
+	db.mu.Unlock()
+
+	close(db.drained)
+	var err error
+	if db.pebble != nil {
+		err = db.pebble.Close()
+	}
+	if db.lock != nil {
+		err = errors.Join(err, db.lock.Close())
+	}
+	return err
+}
+
+// Failed returns a channel that is closed when an I/O error or corruption has made the store
+// unusable. Neither a full disk nor Close is a failure.
+func (db *DB) Failed() <-chan struct{} { return db.failed }
+
+// Err returns the cause of the failure, or nil if the store has not failed.
+func (db *DB) Err() error {
+	select {
+	case <-db.failed:
+		return db.stopped()
+	default:
+		return nil
+	}
+}
+
+// stopped returns the failure, or ErrClosed, or nil while the store works.
+func (db *DB) stopped() error { return context.Cause(db.ctx) }
+
+// fail stops the store, unless it has stopped already. It returns the reason for the stop.
+func (db *DB) fail(cause error) error {
+	db.failOnce.Do(func() {
+		db.cancel(fmt.Errorf("storage failed: %w", cause))
+		if !errors.Is(db.stopped(), ErrClosed) {
+			close(db.failed)
+			db.config.Logger.Error("storage failed", "dir", db.config.Dir, "error", cause)
+		}
+	})
+	return db.stopped()
+}
+
+// backgroundError handles an error of a flush or a compaction. Pebble retries both.
+func (db *DB) backgroundError(err error) {
+	if !fsutil.IsDiskFull(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {
+		_ = db.fail(err)
+	}
+}
+
+// enter keeps pebble open until the caller calls db.calls.Done.
+func (db *DB) enter() error {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if db.ctx.Err() != nil {
+		return db.stopped()
+	}
+	db.calls.Add(1)
+	return nil
+}
+
+// track makes Close close the resource, unless release does so first.
+func (db *DB) track(resource io.Closer) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.resources[resource] = struct{}{}
+}
+
+// release closes a tracked resource, unless Close is responsible for it.
+func (db *DB) release(resource io.Closer) error {
+	db.mu.Lock()
+	if db.closed {
+		db.mu.Unlock()
+		return ErrClosed
+	}
+	delete(db.resources, resource)
+	db.calls.Add(1)
+	db.mu.Unlock()
+	defer db.calls.Done()
+	return resource.Close()
+}
+
+// receive waits for a value from c until ctx ends or the store stops.
+func receive[T any](ctx context.Context, db *DB, c <-chan T) (value T, err error) {
+	select {
+	case value = <-c:
+		return value, nil
+	case <-db.ctx.Done():
+		return value, db.stopped()
+	case <-ctx.Done():
+		return value, cmp.Or(db.stopped(), ctx.Err())
+	}
+}
+
+// sleep waits for the duration. It returns an error as soon as the store stops.
+func (db *DB) sleep(duration time.Duration) error {
+	_, err := receive(db.ctx, db, time.After(duration))
+	return err
+}
+
+// Get implements kv.Reader.
+func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
+	if err := db.enter(); err != nil {
+		return nil, false, err
+	}
+	defer db.calls.Done()
+	value, closer, err := db.pebble.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, db.fail(err)
+	}
+	value = bytes.Clone(value)
+	if err := closer.Close(); err != nil {
+		return nil, false, db.fail(err)
+	}
+	return value, true, nil
+}
+
+// NewIterator implements kv.Reader. A later Drop or Install does not affect the iterator. An open
+// iterator keeps the disk space and the memtables that it reads.
+func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
+	if bytes.Compare(span.Start, span.End) > 0 {
+		return nil, invalidSpan(span)
+	}
+	if err := db.enter(); err != nil {
+		return nil, err
+	}
+	defer db.calls.Done()
+	if len(span.End) == 0 {
+		// The span is empty, but pebble may treat an empty upper bound as none.
+		span = kv.Span{Start: []byte{0}, End: []byte{0}}
+	}
+	iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+	if err != nil {
+		return nil, db.fail(err)
+	}
+	db.track(iter)
+	return &iterator{db: db, iter: iter}, nil
+}
+
+func invalidSpan(span kv.Span) error {
+	return fmt.Errorf("span [%x, %x) is invalid; its start must be less than its end", span.Start, span.End)
+}
+
+// iterator copies each entry, because DB.Close may free the memory of pebble at any time.
+type iterator struct {
+	db         *DB
+	iter       *pebble.Iterator // nil after Close
+	key, value []byte
+	err        error
+}
+
+func (it *iterator) SeekGE(key []byte) bool {
+	return it.move(func() bool { return it.iter.SeekGE(key) })
+}
+func (it *iterator) Next() bool    { return it.move(it.iter.Next) }
+func (it *iterator) Key() []byte   { return it.key }
+func (it *iterator) Value() []byte { return it.value }
+
+func (it *iterator) move(step func() bool) bool {
+	if it.err != nil || it.iter == nil {
+		return false
+	}
+	it.err = it.db.enter()
+	if it.err != nil {
+		return false
+	}
+	defer it.db.calls.Done()
+	valid := step()
+	if valid {
+		it.key = append(it.key[:0], it.iter.Key()...)
+		it.value = append(it.value[:0], it.iter.Value()...)
+	}
+	if err := it.iter.Error(); err != nil {
+		it.err = it.db.fail(err)
+		return false
+	}
+	return valid
+}
+
+func (it *iterator) Close() error {
+	if it.iter != nil {
+		err := it.db.release(it.iter)
+		it.iter, it.err = nil, cmp.Or(it.err, err)
+	}
+	return it.err
+}
+
+// pebbleLogger forwards the messages of pebble. Unlike the default logger, it does not exit.
+type pebbleLogger struct{ db *DB }
+
+func (l pebbleLogger) Infof(format string, args ...any) {
+	l.db.config.Logger.Debug("pebble reported an event", "detail", fmt.Sprintf(format, args...))
+}
+
+func (l pebbleLogger) Errorf(format string, args ...any) {
+	l.db.config.Logger.Warn("pebble reported an error", "detail", fmt.Sprintf(format, args...))
+}
+
+func (l pebbleLogger) Fatalf(format string, args ...any) {
+	_ = l.db.fail(fmt.Errorf("pebble: %s", fmt.Sprintf(format, args...)))
+}

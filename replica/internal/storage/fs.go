@@ -1,0 +1,295 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+)
+
+const (
+	reserveName    = "RESERVE"
+	snapshotPrefix = "snapshot-"
+	// flushCategory is the category of the files that pebble creates in a flush.
+	flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
+)
+
+func (db *DB) path(name string) string { return db.config.FS.PathJoin(db.config.Dir, name) }
+
+// prepareDir creates and locks the directory, and removes the reserve and unfinished snapshots. It also removes the
+// logs of pebble. They are always empty, but replaying one makes pebble write a manifest, which needs free space.
+func (db *DB) prepareDir() error {
+	fs, dir := db.config.FS, db.config.Dir
+	if err := makeDir(fs, dir); err != nil {
+		return err
+	}
+	lock, err := pebble.LockDirectory(dir, fs)
+	if err != nil {
+		return fmt.Errorf("lock the directory, which another node may be using: %w", err)
+	}
+	db.lock = lock
+	names, err := fs.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name == reserveName || strings.HasPrefix(name, snapshotPrefix) || strings.HasSuffix(name, ".log") {
+			err = errors.Join(err, fs.Remove(db.path(name)))
+		}
+	}
+	return errors.Join(err, db.chmod(dir, 0o700), db.chmod(db.path("LOCK"), 0o600))
+}
+
+// makeDir creates a directory and its parents durably.
+func makeDir(fs vfs.FS, dir string) error {
+	parent := fs.PathDir(dir)
+	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) || parent == dir {
+		return nil // the next operation reports any other error
+	}
+	if err := makeDir(fs, parent); err != nil {
+		return err
+	}
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	file, err := fs.OpenDir(parent)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
+
+func (db *DB) chmod(path string, mode os.FileMode) error {
+	if db.config.FS != vfs.Default {
+		return nil
+	}
+	err := os.Chmod(path, mode)
+	if errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+		return nil // the file system has no modes, or the directory belongs to another user
+	}
+	return err
+}
+
+// create creates a file that only its owner can read.
+func (db *DB) create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := db.config.FS.Create(path, category)
+	if err != nil {
+		return nil, err
+	}
+	if err := db.chmod(path, 0o600); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// guardFS is the file system that pebble sees.
+//
+// Pebble survives a failed write to a table, but exits or panics when it cannot write its metadata:
+// the manifest, a marker file or the directory. So a metadata write waits for space, and after any
+// other error it fails the store and reports success to pebble. That is safe because guardFS changes
+// nothing once the store has stopped. The directory then looks as if the process had crashed.
+type guardFS struct {
+	vfs.FS
+	db *DB
+}
+
+// writeTable runs a write whose error pebble can handle.
+func (db *DB) writeTable(write func() error) error {
+	if err := db.stopped(); err != nil {
+		return err
+	}
+	err := write()
+	if fsutil.IsDiskFull(err) {
+		db.outOfSpace()
+	}
+	return err
+}
+
+// writeMetadata runs a write whose error pebble must not see. It repeats the write on a full disk.
+func (db *DB) writeMetadata(write func() error) {
+	err := db.writeTable(write)
+	for fsutil.IsDiskFull(err) && db.opened.Load() && db.sleep(db.retryDelay()) == nil {
+		err = db.writeTable(write)
+	}
+	if err != nil {
+		_ = db.fail(err)
+	}
+}
+
+// pauseIfStopped slows down the loops in which pebble retries an operation that cannot succeed.
+func (db *DB) pauseIfStopped(duration time.Duration) {
+	if db.ctx.Err() != nil {
+		select {
+		case <-db.drained:
+		case <-time.After(duration):
+		}
+	}
+}
+
+func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	db := fs.db
+	var file vfs.File
+	create := func() (err error) {
+		file, err = db.create(name, category)
+		return err
+	}
+	if !strings.HasSuffix(name, ".sst") {
+		db.writeMetadata(create)
+		if file == nil {
+			return vfs.NewMem().Create("discarded", category)
+		}
+		if strings.HasSuffix(name, ".dbtmp") && !db.opened.Load() {
+			return optionsFile{metadataFile{file, db}}, nil
+		}
+		return metadataFile{file, db}, nil
+	}
+	if category == flushCategory {
+		// Pebble retries a failed flush immediately.
+		if delay := db.retryDelay(); delay > 0 {
+			_ = db.sleep(delay) // writeTable reports the error
+		}
+		db.pauseIfStopped(time.Hour)
+	}
+	if err := db.writeTable(create); err != nil {
+		return nil, err
+	}
+	return tableFile{file, db}, nil
+}
+
+func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	fs.db.pauseRead()
+	file, err := fs.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return tableFile{file, fs.db}, nil
+}
+
+func (fs guardFS) OpenDir(name string) (vfs.File, error) {
+	file, err := fs.FS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return metadataFile{file, fs.db}, nil
+}
+
+func (fs guardFS) Link(from, to string) error {
+	return fs.db.writeTable(func() error { return fs.FS.Link(from, to) })
+}
+
+func (fs guardFS) Rename(from, to string) error {
+	fs.db.writeMetadata(func() error { return fs.FS.Rename(from, to) })
+	return nil
+}
+
+func (fs guardFS) Remove(name string) error {
+	if fs.db.stopped() != nil {
+		return nil
+	}
+	return fs.FS.Remove(name)
+}
+
+// pauseRead delays reads after a failure, because pebble retries the reads for its statistics in a
+// loop. It does not delay an ingest, which reads with the mutex of pebble held.
+func (db *DB) pauseRead() {
+	if db.Err() != nil && len(db.replaceLock) > 0 {
+		db.pauseIfStopped(10 * time.Millisecond)
+	}
+}
+
+// tableFile is a table, or any file that is open for reading.
+type tableFile struct {
+	vfs.File
+	db *DB
+}
+
+// ReadAt fails the store on an error, before pebble can act on it. An excise takes a failed read for
+// the end of the table, and would drop keys outside its span (findings/pebble-excise-read-error.sh).
+func (f tableFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.db.pauseRead()
+	n, err := f.File.ReadAt(p, offset)
+	if err != nil && !errors.Is(err, io.EOF) {
+		_ = f.db.fail(err)
+	}
+	return n, err
+}
+
+func (f tableFile) Write(p []byte) (n int, err error) {
+	err = f.db.writeTable(func() error {
+		n, err = f.File.Write(p)
+		return err
+	})
+	return n, err
+}
+
+func (f tableFile) Sync() error     { return f.db.writeTable(f.File.Sync) }
+func (f tableFile) SyncData() error { return f.db.writeTable(f.File.SyncData) }
+
+// metadataFile is a directory, or a file other than a table that is open for writing.
+type metadataFile struct {
+	vfs.File
+	db *DB
+}
+
+func (f metadataFile) Write(p []byte) (int, error) {
+	rest := p
+	f.db.writeMetadata(func() error {
+		n, err := f.File.Write(rest)
+		rest = rest[n:]
+		return err
+	})
+	return len(p), nil
+}
+
+// Sync fails the store even if the error is ENOSPC. The kernel may drop the data after a failed
+// sync, so a second sync proves nothing.
+func (f metadataFile) Sync() error {
+	if f.db.stopped() == nil {
+		if err := f.File.Sync(); err != nil {
+			_ = f.db.fail(err)
+		}
+	}
+	return nil
+}
+
+func (f metadataFile) SyncData() error { return f.Sync() }
+
+func (f metadataFile) Close() error {
+	if err := f.File.Close(); err != nil {
+		_ = f.db.fail(err)
+	}
+	return nil
+}
+
+// optionsFile is the OPTIONS file, which stays empty. It is the only file that pebble writes when it opens an
+// existing store, so the store then opens without a free block. Pebble reads the file only to detect a change of
+// the comparer, the merger or the log directory, and this package sets none of them.
+type optionsFile struct{ metadataFile }
+
+func (optionsFile) Write(p []byte) (int, error) { return len(p), nil }
+
+// createReserve allocates the reserve file. It writes zeros if the system cannot preallocate.
+func (db *DB) createReserve() error {
+	file, err := db.create(db.path(reserveName), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	size := db.config.ReserveBytes
+	err = file.Preallocate(0, size) // does nothing on other systems than Linux
+	if runtime.GOOS != "linux" || errors.Is(err, errors.ErrUnsupported) {
+		zeros := make([]byte, mib)
+		for err = nil; size > 0 && err == nil; size -= mib {
+			_, err = file.Write(zeros[:min(size, mib)])
+		}
+	}
+	return cmp.Or(err, file.Close())
+}

@@ -1,0 +1,380 @@
+package storage
+
+import (
+	"bytes"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+const (
+	busyInterval = 100 * time.Millisecond // the greatest age of the status during writes
+	idleInterval = time.Second
+	// noSpaceHold is how long the store stays Full and postpones compactions after ENOSPC.
+	noSpaceHold = 2 * time.Second
+	// unlimited stands for the size of a file system that does not report one.
+	unlimited = math.MaxInt64 / 4
+	// Writes stall above these limits.
+	maxMemtables   = 3
+	maxL0Sublevels = 16
+)
+
+// Stats describes a store. Counters start at zero in Open.
+type Stats struct {
+	DiskBytes           int64 // size of the files, without the reserve and snapshots in progress
+	FreeBytes           int64 // free space of the file system, or what is left of MemoryBytes; -1 if unknown
+	MemtableBytes       int64
+	L0Sublevels         int
+	CompactionDebtBytes int64
+	WriteStalls         int64 // number of writes that waited for a flush or a compaction
+	CacheHits           int64
+	CacheMisses         int64
+}
+
+// status is an immutable measurement of the store.
+type status struct {
+	Stats
+	time     time.Time
+	stalled  bool
+	garbage  int64         // estimate of the bytes that compactions can free
+	replaced chan struct{} // closed when there is a newer status
+}
+
+// space is the state of the disk.
+type space struct {
+	full atomic.Bool
+	// recentlyFull is true if the store has been Full since the last compaction of reclaimLoop.
+	recentlyFull atomic.Bool
+
+	mu          sync.Mutex
+	hasReserve  bool
+	lastNoSpace time.Time
+	backoff     time.Duration
+}
+
+// Stats returns statistics that are about a second old at most. It does not block.
+func (db *DB) Stats() Stats {
+	stats := db.status.Load().Stats
+	stats.WriteStalls = db.stalls.Load()
+	if stats.FreeBytes >= unlimited {
+		stats.FreeBytes = -1
+	}
+	return stats
+}
+
+// EstimateBytes estimates the size of the flushed data of a span on disk. It may read from disk. It
+// returns 0 if the span is empty, or the store has failed or is closed.
+func (db *DB) EstimateBytes(span kv.Span) int64 {
+	if bytes.Compare(span.Start, span.End) >= 0 || db.enter() != nil {
+		return 0
+	}
+	defer db.calls.Done()
+	size, err := db.pebble.EstimateDiskUsage(span.Start, span.End)
+	if err != nil {
+		_ = db.fail(err)
+		return 0
+	}
+	return byteCount(size)
+}
+
+// Full reports whether the caller should refuse writes that add data. It becomes true while the
+// memtables, a compaction and a restart still fit. It does not block.
+func (db *DB) Full() bool { return db.space.full.Load() }
+
+func (db *DB) capacity() int64 {
+	if db.config.Volatile {
+		return db.config.MemoryBytes
+	}
+	usage, err := db.config.FS.GetDiskUsage(db.config.Dir)
+	if err != nil {
+		return unlimited
+	}
+	return byteCount(usage.TotalBytes)
+}
+
+func (db *DB) freeBytes() int64 {
+	fs := db.config.FS
+	if !db.config.Volatile {
+		usage, err := fs.GetDiskUsage(db.config.Dir)
+		if err != nil {
+			return unlimited // ENOSPC still makes the store Full
+		}
+		return byteCount(usage.AvailBytes)
+	}
+	free := db.config.MemoryBytes - db.options.CacheSize
+	names, _ := fs.List(db.config.Dir) // cannot fail in memory
+	for _, name := range names {
+		if info, err := fs.Stat(db.path(name)); err == nil {
+			free -= info.Size() + info.Size()/8 // files are slices with spare capacity
+		}
+	}
+	return max(0, free)
+}
+
+// headroom returns the space that flushes and one compaction need.
+func (db *DB) headroom(diskBytes int64) int64 {
+	return (maxMemtables+3)*db.memtableSize + min(diskBytes/2, 12*db.memtableSize)
+}
+
+// monitor keeps the status current. Writers wake it through admit.
+func (db *DB) monitor() {
+	timer := time.NewTimer(idleInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-db.ctx.Done():
+			return
+		case <-db.wake:
+			timer.Reset(busyInterval)
+		case <-timer.C:
+			timer.Reset(idleInterval)
+		}
+		db.refresh()
+		db.scheduler.resume()
+	}
+}
+
+// refresh takes a new status. It blocks while pebble writes its manifest.
+func (db *DB) refresh() {
+	counted := db.uncounted.Load()
+	metrics := db.pebble.Metrics()
+	next := &status{
+		Stats: Stats{
+			DiskBytes:           byteCount(metrics.DiskSpaceUsage()),
+			FreeBytes:           db.freeBytes(),
+			MemtableBytes:       byteCount(metrics.MemTable.Size),
+			L0Sublevels:         int(metrics.Levels[0].Sublevels),
+			CompactionDebtBytes: byteCount(metrics.Compact.EstimatedDebt),
+			CacheHits:           metrics.BlockCache.Hits,
+			CacheMisses:         metrics.BlockCache.Misses,
+		},
+		time:     time.Now(),
+		garbage:  byteCount(metrics.Table.Garbage.PointDeletionsBytesEstimate),
+		replaced: make(chan struct{}),
+	}
+	next.garbage += max(0, byteCount(metrics.Table.BackingTableSize)-byteCount(metrics.VirtualSize()))
+	// The headroom already covers the output of the running compaction.
+	compacting := metrics.Compact.InProgressBytes
+	db.updateSpace(next.FreeBytes, db.headroom(next.DiskBytes-compacting)-compacting)
+	// On a full disk, compactions may depend on the deletes that a stall would block.
+	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize ||
+		next.L0Sublevels > maxL0Sublevels && !db.Full()
+	previous := db.status.Swap(next)
+	db.uncounted.Add(-counted)
+	if previous != nil {
+		close(previous.replaced)
+	}
+}
+
+// updateSpace decides whether the store is Full, and releases or restores the reserve.
+func (db *DB) updateSpace(free, headroom int64) {
+	s := &db.space
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	spare := free - max(headroom, db.memtableSize)
+	if !s.hasReserve {
+		spare -= db.config.ReserveBytes
+	}
+	if db.Full() {
+		spare -= 2 * db.memtableSize // hysteresis
+	}
+	full := spare < 0 || time.Since(s.lastNoSpace) < noSpaceHold
+	if free < db.memtableSize {
+		db.releaseReserve()
+	}
+	if !full && !s.hasReserve && db.config.ReserveBytes > 0 && db.stopped() == nil {
+		err := db.createReserve()
+		s.hasReserve = true
+		if err != nil {
+			db.config.Logger.Warn("storage cannot create its reserve file", "error", err)
+			db.releaseReserve()
+			s.lastNoSpace, full = time.Now(), true
+		}
+	}
+	db.setFull(full)
+}
+
+// setFull requires space.mu.
+func (db *DB) setFull(full bool) {
+	wasFull := db.space.full.Swap(full)
+	if full {
+		db.space.recentlyFull.Store(true)
+	}
+	if full && !wasFull {
+		db.config.Logger.Warn("storage is full", "dir", db.config.Dir)
+	} else if wasFull && !full {
+		db.config.Logger.Info("storage has space again", "dir", db.config.Dir)
+	}
+}
+
+// releaseReserve requires space.mu.
+func (db *DB) releaseReserve() {
+	if db.space.hasReserve {
+		_ = db.config.FS.Remove(db.path(reserveName)) // createReserve replaces a file that remains
+		db.space.hasReserve = false
+	}
+}
+
+// outOfSpace records that a write has failed with ENOSPC.
+func (db *DB) outOfSpace() {
+	s := &db.space
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.lastNoSpace) >= noSpaceHold {
+		s.backoff = 0
+	}
+	s.lastNoSpace = time.Now()
+	s.backoff = min(max(2*s.backoff, 10*time.Millisecond), time.Second)
+	db.releaseReserve()
+	db.setFull(true)
+}
+
+// retryDelay returns how long a write has to wait after the latest ENOSPC. It may be negative.
+func (db *DB) retryDelay() time.Duration {
+	db.space.mu.Lock()
+	defer db.space.mu.Unlock()
+	return db.space.backoff - time.Since(db.space.lastNoSpace)
+}
+
+// reclaimLoop frees the space of deleted data. Pebble does so only as a side effect of more writes.
+func (db *DB) reclaimLoop() {
+	const manyDeletes, maxDeleteAge = 256, time.Minute
+	var (
+		unflushed int64 // deletes that may be in a memtable
+		lastFlush = time.Now()
+		changed   = true // there were deletes since the last compaction
+		delay     = idleInterval
+	)
+	for db.sleep(delay) == nil {
+		delay = idleInterval
+		recent := db.deletes.Swap(0)
+		unflushed += recent
+		burstEnded := recent < manyDeletes && unflushed >= manyDeletes
+		if unflushed > 0 && (db.Full() || burstEnded || time.Since(lastFlush) > maxDeleteAge) {
+			if db.Flush(db.ctx) != nil {
+				return
+			}
+			unflushed, lastFlush, changed = 0, time.Now(), true
+		}
+		// The estimate assumes values of average size, so a full store does not rely on it.
+		status := db.status.Load()
+		worthwhile := status.garbage > max(status.DiskBytes/5, db.memtableSize/16)
+		// Pebble's own compactions may end Full early, and leave the store just below the limit.
+		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
+		if !worthwhile && !urgent {
+			continue
+		}
+		db.space.recentlyFull.Store(db.Full())
+		start := time.Now()
+		err := db.compactAll()
+		if err != nil {
+			db.backgroundError(err)
+		}
+		changed = err != nil
+		delay += idleInterval + 4*time.Since(start) // leaves most of the disk's time to other work
+	}
+}
+
+// compactAll moves all data to the last level, in pieces that fit the headroom.
+func (db *DB) compactAll() error {
+	if err := db.markVirtualTables(); err != nil {
+		return err
+	}
+	levels, err := db.pebble.SSTables()
+	if err != nil {
+		return err
+	}
+	var start, last []byte
+	for _, level := range levels {
+		for _, table := range level {
+			if bytes.Compare(table.Largest.UserKey, last) > 0 {
+				last = table.Largest.UserKey
+			}
+		}
+	}
+	var size int64
+	for _, table := range levels[len(levels)-1] {
+		size += byteCount(table.Size)
+		if size < 2*db.memtableSize || bytes.Compare(start, table.Largest.UserKey) >= 0 {
+			continue
+		}
+		if err := db.pebble.Compact(db.ctx, start, table.Largest.UserKey, false); err != nil {
+			return err
+		}
+		start, size = table.Largest.UserKey, 0
+	}
+	return db.pebble.Compact(db.ctx, start, successor(last), false)
+}
+
+func successor(key []byte) []byte { return append(bytes.Clone(key), 0) }
+
+// markVirtualTables makes the next compaction rewrite the files that Drop and Install removed in
+// part. Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the
+// file and deletes nothing, because the store has no range keys.
+func (db *DB) markVirtualTables() error {
+	// The lock keeps the marks from entering a memtable between the flush and the ingest of replace.
+	if _, err := receive(db.ctx, db, db.replaceLock); err != nil {
+		return err
+	}
+	levels, err := db.pebble.SSTables()
+	marks := db.pebble.NewBatch()
+	for _, level := range levels {
+		for _, table := range level {
+			if table.Virtual && err == nil {
+				err = marks.RangeKeyDelete(table.Smallest.UserKey, successor(table.Largest.UserKey), nil)
+			}
+		}
+	}
+	if err == nil {
+		err = marks.Commit(pebble.NoSync)
+	}
+	db.replaceLock <- struct{}{}
+	if err != nil {
+		return err
+	}
+	return db.Flush(db.ctx)
+}
+
+// scheduler runs one compaction at a time. It runs none after a failure, and none soon after ENOSPC,
+// because pebble would retry them immediately. Unlike the default scheduler, it has no timer.
+type scheduler struct {
+	db     *DB
+	pebble pebble.DBForCompaction
+	busy   atomic.Bool
+}
+
+func (s *scheduler) acquire() bool {
+	if !s.db.opened.Load() {
+		return false // On a full disk, a compaction would make Open fail.
+	}
+	return s.db.stopped() == nil && s.db.retryDelay() < -noSpaceHold && s.busy.CompareAndSwap(false, true)
+}
+
+// resume starts a compaction that TrySchedule refused.
+func (s *scheduler) resume() {
+	if s.acquire() && !s.pebble.Schedule(s) {
+		s.busy.Store(false)
+	}
+}
+
+func (s *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) { return s.acquire(), s }
+
+func (s *scheduler) Done() {
+	s.busy.Store(false)
+	s.resume()
+}
+
+func (s *scheduler) Register(_ int, db pebble.DBForCompaction)         { s.pebble = db }
+func (s *scheduler) Unregister()                                       {}
+func (s *scheduler) UpdateGetAllowedWithoutPermission()                {}
+func (s *scheduler) Started()                                          {}
+func (s *scheduler) MeasureCPU(pebble.CompactionGoroutineKind)         {}
+func (s *scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+
+// byteCount converts a size that pebble or the file system reports.
+func byteCount(size uint64) int64 { return int64(min(size, unlimited)) }

@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// A node samples its counters every sampleInterval and keeps maxSamples. The recent load is the difference
+// between the counters and the oldest sample, so it covers 8 to 10 s.
+const (
+	sampleInterval = 2 * time.Second
+	maxSamples     = 5
+)
+
+// load is the work that a node has done during a period.
+type load struct {
+	period time.Duration
+	tables map[string]tableLoad
+	// partitions has the number of requests by partition index.
+	partitions  []int64
+	logWrites   bucketCounts
+	writeStalls int64
+}
+
+// tableLoad excludes watches, except in failures.
+type tableLoad struct {
+	reads, writes, failures int64
+	latency                 bucketCounts
+}
+
+// perSecond returns the rate of events that were counted during the period.
+func (l *load) perSecond(count int64) float64 {
+	if l.period <= 0 {
+		return 0
+	}
+	return float64(count) / l.period.Seconds()
+}
+
+// subtract removes the load of an earlier period with the same start.
+func (l *load) subtract(earlier *load) {
+	l.period -= earlier.period
+	for name, table := range l.tables {
+		before := earlier.tables[name]
+		l.tables[name] = tableLoad{
+			reads: table.reads - before.reads, writes: table.writes - before.writes,
+			failures: table.failures - before.failures, latency: table.latency.minus(before.latency),
+		}
+	}
+	// After a split, the counters of the partitions have started again at zero.
+	if len(l.partitions) == len(earlier.partitions) {
+		for i, before := range earlier.partitions {
+			l.partitions[i] -= before
+		}
+	}
+	l.logWrites = l.logWrites.minus(earlier.logWrites)
+	l.writeStalls -= earlier.writeStalls
+}
+
+// totalLoad returns the load since the node has started.
+func (s *store) totalLoad() *load {
+	c := &s.counters
+	partitions := *c.partitions.Load()
+	total := &load{
+		period:      s.server.Now(),
+		tables:      make(map[string]tableLoad, len(c.tables)),
+		partitions:  make([]int64, len(partitions)),
+		logWrites:   c.logWrites.counts(),
+		writeStalls: s.server.Storage().Stats().WriteStalls,
+	}
+	for name, table := range c.tables {
+		total.tables[name] = table.load()
+	}
+	for i := range partitions {
+		total.partitions[i] = partitions[i].Load()
+	}
+	return total
+}
+
+func (t *tableCounters) load() (l tableLoad) {
+	for op := range operationCount {
+		counters := &t.operations[op]
+		for reason := range counters.failures {
+			l.failures += counters.failures[reason].Load()
+		}
+		if op == operationWatch {
+			continue
+		}
+		counts := counters.latency.counts()
+		l.latency = l.latency.plus(counts)
+		if op.isWrite() {
+			l.writes += counts.total()
+		} else {
+			l.reads += counts.total()
+		}
+	}
+	return l
+}
+
+// loadSamples holds recent results of totalLoad, oldest first. They are immutable.
+type loadSamples struct {
+	mu      sync.Mutex
+	samples []*load
+}
+
+// sampleLoad takes samples until the router is closed.
+func (s *store) sampleLoad() {
+	h := &s.loadSamples
+	for {
+		sample := s.totalLoad()
+		h.mu.Lock()
+		h.samples = append(h.samples[max(0, len(h.samples)-maxSamples+1):], sample)
+		h.mu.Unlock()
+		if !wakeup.Sleep(s.router.ctx, sampleInterval) {
+			return
+		}
+	}
+}
+
+// recentLoad returns the load since the oldest sample. The caller owns the result.
+func (s *store) recentLoad() *load {
+	h := &s.loadSamples
+	oldest := &load{}
+	h.mu.Lock()
+	if len(h.samples) > 0 {
+		oldest = h.samples[0]
+	}
+	h.mu.Unlock()
+	recent := s.totalLoad()
+	recent.subtract(oldest)
+	return recent
+}

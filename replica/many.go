@@ -1,0 +1,265 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+const (
+	// maxConcurrentRequests limits the requests in flight of one call that concerns many partitions.
+	maxConcurrentRequests = 64
+	// maxBatchBytes is the size at which a write of many keys is divided.
+	maxBatchBytes = 512 << 10
+)
+
+// KeyErrors is the error of a call that concerns many keys. It maps each key that failed to its error.
+// The other keys have succeeded. Use errors.As to get it; errors.Is matches any of its errors.
+type KeyErrors map[string]error
+
+func (e KeyErrors) Error() string {
+	if len(e) == 0 {
+		return "replica: no key failed"
+	}
+	first := slices.Min(slices.Collect(maps.Keys(e)))
+	return fmt.Sprintf("replica: %d keys failed, such as %q: %v", len(e), first, e[first])
+}
+
+// Unwrap returns the errors of all keys.
+func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
+
+// batchRun runs the requests of a call that concerns many keys, and collects their errors.
+type batchRun struct {
+	router *router
+	slots  chan struct{}
+	// verify, if set, must succeed for one key of a partition before the partition gets a request.
+	verify func(ctx context.Context, name string) error
+
+	// mu guards errs, and the results of the call.
+	mu   sync.Mutex
+	errs KeyErrors
+}
+
+func newBatchRun(r *router) *batchRun {
+	return &batchRun{router: r, slots: make(chan struct{}, maxConcurrentRequests), errs: make(KeyErrors)}
+}
+
+// newBatchRun returns a run that verifies a table of Dial in each partition, so that an unreachable primary
+// fails only its own keys.
+func (t *Table[V]) newBatchRun() *batchRun {
+	run := newBatchRun(t.router)
+	run.verify = t.verify
+	return run
+}
+
+func (b *batchRun) fail(key string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.errs[key] = err
+}
+
+func (b *batchRun) err() error {
+	if len(b.errs) == 0 {
+		return nil
+	}
+	return b.errs
+}
+
+// forEachShard groups items by partition, and calls handle concurrently for each group. It returns when all
+// calls have returned.
+func forEachShard[T any](
+	ctx context.Context, b *batchRun, items []T, nameOf func(*T) string, handle func(shard, []T),
+) {
+	routes, err := b.router.routes(ctx)
+	if err != nil {
+		for i := range items {
+			b.fail(nameOf(&items[i]), err)
+		}
+		return
+	}
+	groups := make(map[int][]T)
+	for i := range items {
+		partition := routes.locate(nameOf(&items[i]))
+		groups[partition] = append(groups[partition], items[i])
+	}
+	verifyAndHandle := func(target shard, group []T) {
+		if b.verify != nil {
+			if err := b.verify(ctx, nameOf(&group[0])); err != nil {
+				for i := range group {
+					b.fail(nameOf(&group[i]), err)
+				}
+				return
+			}
+		}
+		handle(target, group)
+	}
+	var running sync.WaitGroup
+	for partition, group := range groups {
+		target := shard{partition: partition, count: routes.partitionCount()}
+		select {
+		case b.slots <- struct{}{}:
+			running.Go(func() {
+				defer func() { <-b.slots }()
+				verifyAndHandle(target, group)
+			})
+		default:
+			verifyAndHandle(target, group)
+		}
+	}
+	running.Wait()
+}
+
+// writeMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
+func (b *batchRun) writeMutations(ctx context.Context, mutations []protocol.Mutation) {
+	forEachShard(ctx, b, mutations, mutationName, func(target shard, group []protocol.Mutation) {
+		for len(group) > 0 {
+			count, size := 0, 0
+			for ; count < min(len(group), protocol.MaxItems) && size < maxBatchBytes; count++ {
+				size += group[count].Size()
+			}
+			b.writeToShard(ctx, target, b.router.newCall(ctx, "", 0), group[:count])
+			group = group[count:]
+		}
+	})
+}
+
+func mutationName(m *protocol.Mutation) string { return m.Key.Name }
+
+func (b *batchRun) writeToShard(ctx context.Context, target shard, call protocol.Call, mutations []protocol.Mutation) {
+	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Calls: []protocol.Call{call}, Scope: mutations[0].Key, Mutations: mutations,
+	}}
+	var response protocol.Response
+	err := b.router.sendToShard(ctx, target, &request, &response)
+	if err == errSplit {
+		// Both children have the parent's log, so each finds an earlier attempt of the call.
+		forEachShard(ctx, b, mutations, mutationName, func(child shard, group []protocol.Mutation) {
+			b.writeToShard(ctx, child, request.Write.Calls[0], group)
+		})
+		return
+	}
+	if err := cmp.Or(err, responseError(&response)); err != nil {
+		for i := range mutations {
+			b.fail(mutations[i].Key.Name, err)
+		}
+	}
+}
+
+// checkKey returns ErrTooLarge for a key that would make the primary refuse a whole batch.
+func checkKey(key string) error {
+	if len(key) > MaxKeyBytes {
+		return fmt.Errorf("%w: the key has %d bytes, and the limit is %d", ErrTooLarge, len(key), MaxKeyBytes)
+	}
+	return nil
+}
+
+// SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
+// calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
+// stored. The only option that applies is WithTTL.
+func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) (err error) {
+	ctx, span := t.router.startCall(ctx, "SetMany", t.name)
+	defer span.end(&err)
+	o := collectWriteOptions(options)
+	if o.condition != protocol.Always || o.idempotencyKey != "" || o.revisionOut != nil {
+		return fmt.Errorf("%w: SetMany has an option other than WithTTL: use Set or Transact", ErrInvalid)
+	}
+	if o.err != nil {
+		return o.err
+	}
+	if t.err != nil {
+		return t.err
+	}
+	ctx, cancel := t.withTimeout(ctx)
+	defer cancel()
+	ctx, err = t.pin(ctx)
+	if err != nil {
+		return err
+	}
+	run := t.newBatchRun()
+	mutations := make([]protocol.Mutation, 0, len(values))
+	for key, value := range values {
+		encoded, err := t.codec.Encode(value)
+		if err := cmp.Or(err, checkKey(key), checkSize("value", encoded)); err != nil {
+			run.fail(key, err)
+			continue
+		}
+		mutations = append(mutations, protocol.Mutation{Key: t.key(key), Value: encoded, TTL: o.ttl})
+	}
+	run.writeMutations(ctx, mutations)
+	return run.err()
+}
+
+// GetMany returns the values of the keys that exist. It reads all partitions concurrently. Each key is read
+// as by Get, but the result is not a snapshot. If the error is a [KeyErrors], the result has the other keys.
+func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (_ map[string]V, err error) {
+	ctx, span := t.router.startCall(ctx, "GetMany", t.name)
+	defer span.end(&err)
+	if t.err != nil {
+		return nil, t.err
+	}
+	ctx, cancel := t.withTimeout(ctx)
+	defer cancel()
+	ctx, err = t.pin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	run := t.newBatchRun()
+	valid := make([]protocol.Key, 0, len(keys))
+	for _, key := range keys {
+		if err := checkKey(key); err != nil {
+			run.fail(key, err)
+			continue
+		}
+		valid = append(valid, t.key(key))
+	}
+	values := make(map[string]V, len(keys))
+	run.readKeys(ctx, valid, func(key string, record *protocol.Record) {
+		entry, err := t.entry(key, record)
+		if err != nil {
+			run.fail(key, err)
+			return
+		}
+		run.mu.Lock()
+		defer run.mu.Unlock()
+		values[key] = entry.Value
+	})
+	return values, run.err()
+}
+
+// readKeys calls found concurrently for the keys that exist.
+func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func(string, *protocol.Record)) {
+	nameOf := func(key *protocol.Key) string { return key.Name }
+	forEachShard(ctx, b, keys, nameOf, func(target shard, group []protocol.Key) {
+		for len(group) > 0 {
+			request := protocol.Request{Op: protocol.OpGet, Keys: group[:min(len(group), protocol.MaxItems)]}
+			var response protocol.Response
+			err := b.router.sendToShard(ctx, target, &request, &response)
+			if err == errSplit {
+				b.readKeys(ctx, group, found)
+				return
+			}
+			err = cmp.Or(err, responseError(&response))
+			if err == nil && (len(response.Records) == 0 || len(response.Records) > len(request.Keys)) {
+				err = fmt.Errorf("replica: the response has %d records for %d keys",
+					len(response.Records), len(request.Keys))
+			}
+			if err != nil {
+				for _, key := range group {
+					b.fail(key.Name, err)
+				}
+				return
+			}
+			for i := range response.Records {
+				if response.Records[i].Exists {
+					found(group[i].Name, &response.Records[i])
+				}
+			}
+			group = group[len(response.Records):]
+		}
+	})
+}

@@ -1,0 +1,359 @@
+package replica
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// getFromNode returns the body of a successful request to a node's HTTP API.
+func getFromNode(t *testing.T, node *clusterkit.ClusterKit, path string) string {
+	t.Helper()
+	w := httptest.NewRecorder()
+	node.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil))
+	if w.Code != http.StatusOK {
+		t.Fatalf("GET %s = %d %s", path, w.Code, w.Body)
+	}
+	return w.Body.String()
+}
+
+// metricSum adds up the samples of all nodes that have the name and contain all the labels.
+func (l *apiLab) metricSum(name string, labels ...string) (sum float64) {
+	l.T.Helper()
+	for _, node := range l.Running() {
+		for line := range strings.Lines(getFromNode(l.T, node.Kit, "/metrics")) {
+			rest, ok := strings.CutPrefix(line, "clusterkit_"+name)
+			isMissing := func(label string) bool { return !strings.Contains(rest, label) }
+			if !ok || (rest[0] != '{' && rest[0] != ' ') || slices.ContainsFunc(labels, isMissing) {
+				continue
+			}
+			value, err := strconv.ParseFloat(strings.TrimSpace(rest[strings.LastIndexByte(rest, ' '):]), 64)
+			l.must(err)
+			sum += value
+		}
+	}
+	return sum
+}
+
+func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
+	l.T.Helper()
+	if got := l.metricSum(name, labels...); got != want {
+		l.T.Errorf("%s%v = %v, want %v", name, labels, got, want)
+	}
+}
+
+// tableReport returns a response of GET /tables that is newer than the call.
+func (l *apiLab) tableReport(node int) (report topology.TableReport) {
+	l.T.Helper()
+	time.Sleep(max(reportMaxAge, minSizeAge))
+	l.must(json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
+	return report
+}
+
+func TestMetrics_CountEachRequestOnce(t *testing.T) {
+	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
+		for i := range 20 {
+			l.must(a.numbers.Set(l.ctx, "key"+strconv.Itoa(i), i))
+		}
+		for range 3 {
+			_, err := a.add(l.ctx, "key0", 1)
+			l.must(err)
+		}
+		_, err := a.numbers.Update(l.ctx, "key1", func(*int, *Tx) error { return nil })
+		l.must(err)
+		l.must(a.numbers.Delete(l.ctx, "key2"))
+		if _, err := a.numbers.Get(l.ctx, "key2"); !errors.Is(err, ErrNotFound) {
+			l.T.Fatalf("Get = %v, want ErrNotFound", err)
+		}
+		if err := a.numbers.Set(l.ctx, "key3", 0, IfAbsent()); !errors.Is(err, ErrConditionFailed) {
+			l.T.Fatalf("Set = %v, want ErrConditionFailed", err)
+		}
+		l.must(a.texts.Set(l.ctx, "short", "x", WithTTL(time.Second), WithIdempotencyKey("once")))
+		l.must(a.texts.Set(l.ctx, "long", "value"))
+		time.Sleep(2 * time.Second)
+
+		const numbers = `table="numbers"`
+		for operation, want := range map[string]float64{"set": 21, "method": 3, "update": 1, "delete": 1, "get": 1} {
+			label := `operation="` + operation + `"`
+			l.wantMetric(want, "table_requests_total", numbers, label)
+			l.wantMetric(want, "table_request_duration_seconds_count", numbers, label)
+		}
+		l.wantMetric(0, "table_errors_total")
+		l.wantMetric(1, "table_failed_conditions_total", numbers)
+		l.wantMetric(19, "table_keys", numbers)
+		l.wantMetric(float64(len("longvalue")), "table_bytes", `table="texts"`)
+		l.wantMetric(1, "table_expirations_total", `table="texts"`)
+		if l.metricSum("replica_fsync_duration_seconds_count") == 0 {
+			l.T.Error("no node has counted a write to its log")
+		}
+	})
+}
+
+func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		a := l.on(1)
+		attempts := 0
+		l.must(Transact(l.ctx, l.kit(1), "tag", func(txn *Txn) error {
+			_, _ = a.numbers.In(txn).Get("{tag}a") // It is absent at first.
+			if attempts++; attempts == 1 {
+				l.must(a.numbers.Set(l.ctx, "{tag}a", 1))
+			}
+			return errors.Join(a.numbers.In(txn).Set("{tag}a", 2), a.texts.In(txn).Set("{tag}b", "b"))
+		}))
+		for _, table := range []string{`table="numbers"`, `table="texts"`} {
+			l.wantMetric(1, "table_conflicts_total", table)
+			l.wantMetric(2, "table_requests_total", table, `operation="transact"`)
+		}
+
+		ctx, cancel := context.WithCancel(l.ctx)
+		var watching sync.WaitGroup
+		watching.Go(func() {
+			for range a.numbers.Watch(ctx, "watched") {
+			}
+		})
+		time.Sleep(time.Second)
+		l.wantMetric(1, "table_watchers", `table="numbers"`)
+		cancel()
+		watching.Wait()
+		time.Sleep(time.Second)
+		l.wantMetric(0, "table_watchers")
+		l.wantMetric(0, "table_errors_total")
+
+		for i := 1; i <= 3; i++ {
+			l.disks[i].full.Store(true)
+		}
+		l.Await(time.Minute, "all nodes are full", func() bool { return l.metricSum("replica_storage_full") == 3 })
+		time.Sleep(time.Second)
+		if err := a.numbers.Set(l.ctx, "key", 1); !errors.Is(err, ErrFull) {
+			l.T.Fatalf("Set = %v, want ErrFull", err)
+		}
+		if l.metricSum("table_errors_total", `table="numbers"`, `reason="full"`) == 0 {
+			l.T.Error("no node has counted the refused write")
+		}
+		l.wantMetric(1, "table_failed_calls_total", `table="numbers"`, `outcome="unavailable"`)
+		for _, node := range l.tableReport(1).Nodes {
+			if node.Condition != topology.ConditionFull || node.Reason == "" {
+				l.T.Errorf("got %+v, want a full node with a reason", node)
+			}
+		}
+	})
+}
+
+// An alert on a missing metric would never fire.
+func TestMetrics_AreWellFormedAndCoverTheRulesAndDocs(t *testing.T) {
+	declare := func(node *clusterkit.ClusterKit) {
+		New[int](node, "not UTF-8: \xff", Options{}).Reconcile(
+			func(context.Context, string, int) (time.Duration, error) { return 0, nil })
+	}
+	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
+		for i := range 50 {
+			l.must(l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i))
+		}
+		exported := getFromNode(l.T, l.kit(1), "/metrics")
+		if problems, err := promlint.New(strings.NewReader(exported)).Lint(); err != nil || len(problems) > 0 {
+			l.T.Errorf("lint: got problems %v, error %v", problems, err)
+		}
+		name := regexp.MustCompile(`\bclusterkit_(table|replica)_[a-z0-9_]+:?`)
+		files, err := filepath.Glob("../deploy/monitoring/*.[yj]*")
+		l.must(err)
+		var text []byte
+		for _, file := range append(files, "../docs/alerts.md") {
+			text, err = os.ReadFile(file)
+			l.must(err)
+			for _, metric := range name.FindAllString(string(text), -1) {
+				isRecordingRule := strings.HasSuffix(metric, ":")
+				isAbsentWhenHealthy := metric == "clusterkit_replica_quarantined"
+				if !isRecordingRule && !isAbsentWhenHealthy && !strings.Contains(exported, "\n"+metric) {
+					l.T.Errorf("%s uses %s, which /metrics does not export", file, metric)
+				}
+			}
+		}
+		families := regexp.MustCompile(`# TYPE (clusterkit_(?:table|replica)_\w+)`)
+		for _, family := range families.FindAllStringSubmatch(exported, -1) {
+			if !strings.Contains(string(text), family[1]) {
+				l.T.Errorf("docs/alerts.md does not describe %s", family[1])
+			}
+		}
+	})
+}
+
+func TestMetrics_UnknownTablesAddNoSeries(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		c := l.NewClient()
+		for i := range 10 {
+			table, err := Dial[int](c, "unknown"+strconv.Itoa(i), Options{})
+			l.must(err)
+			table.verified.Store(true) // Like a client that skips the check of the declaration.
+			if err := table.Set(l.ctx, "key", 1); !errors.Is(err, ErrUnknownTable) {
+				l.T.Fatalf("Set = %v, want ErrUnknownTable", err)
+			}
+		}
+		l.wantMetric(10, "table_errors_total", `table=""`, `reason="invalid"`)
+		l.wantMetric(0, "table_requests_total", `table="unknown`)
+	})
+}
+
+func TestRegisterer_HasTheMetricsWhileTheNodeRuns(t *testing.T) {
+	t.Parallel()
+	registry := prometheus.NewPedanticRegistry()
+	adjust := func(o *clusterkit.Options) {
+		label := strings.Replace(o.NodeID, "node-4", "node-1", 1)
+		o.Registerer = prometheus.WrapRegistererWith(prometheus.Labels{"clusterkit_node": label}, registry)
+	}
+	declare := func(node *clusterkit.ClusterKit) *Table[int] { return New[int](node, "numbers", Options{}) }
+	lab.RunWith(t, 3, false, adjust, declare, func(l *lab.Lab[*Table[int]]) {
+		wantSeries := func(want int) {
+			l.T.Helper()
+			families, err := registry.Gather()
+			got := 0
+			for _, family := range families {
+				if family.GetName() == "clusterkit_table_keys" {
+					got = len(family.GetMetric())
+				}
+			}
+			if err != nil || got != want {
+				l.T.Errorf("Gather has %d series of clusterkit_table_keys and the error %v, want %d", got, err, want)
+			}
+		}
+		wantSeries(3)
+		if err := l.Try(4); err == nil || !strings.Contains(err.Error(), "WrapRegistererWith") {
+			l.T.Errorf("Start with the label of another node = %v, want an error with the fix", err)
+		}
+		wantSeries(3)
+		getFromNode(l.T, l.Running()[3].Kit, "/health")
+		l.Stop(3)
+		wantSeries(2)
+		l.Start(3)
+		wantSeries(3)
+	})
+}
+
+func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		a := l.dial()
+		time.Sleep(maxSamples * sampleInterval)
+		for i := range 100 {
+			l.must(a.texts.Set(l.ctx, "secret"+strconv.Itoa(100+i), "value"))
+		}
+		for range 300 {
+			_, err := a.texts.Get(l.ctx, "secret100")
+			l.must(err)
+		}
+		hot, err := a.texts.Partition("secret100")
+		l.must(err)
+
+		report := l.tableReport(2)
+		if len(report.Tables) != 3 || len(report.Nodes) != 3 || len(report.Unreachable) != 0 {
+			l.T.Fatalf("got %+v, want 3 tables and 3 nodes", report)
+		}
+		texts := report.Tables[2]
+		if texts.Name != "texts" || texts.TTLSeconds != 3600 || texts.Codec == "" || texts.Keys != 100 ||
+			texts.Bytes != 1400 || texts.P99Seconds <= 0 || texts.ErrorsPerSecond != 0 {
+			l.T.Errorf("got %+v, want texts with 100 keys of 14 bytes", texts)
+		}
+		// The windows of the nodes have 8 to 10 s.
+		if texts.WritesPerSecond < 9.9 || texts.WritesPerSecond > 12.6 ||
+			texts.ReadsPerSecond < 29.9 || texts.ReadsPerSecond > 37.6 {
+			l.T.Errorf("got %+v, want the rates of 100 writes and 300 reads", texts)
+		}
+		keys := int64(0)
+		for _, partition := range report.Partitions {
+			keys += partition.Keys
+			if isHot := partition.RequestsPerSecond > 25; isHot != (partition.Index == hot) {
+				l.T.Errorf("got %+v, want only partition %d to be hot", partition, hot)
+			}
+		}
+		if keys != 100 {
+			l.T.Errorf("the partitions have %d keys, want 100", keys)
+		}
+		label := `partition="` + topology.PartitionID(hot) + `"`
+		if rate := l.metricSum("replica_hot_partition_requests_per_second", label); rate < 25 {
+			l.T.Errorf("the metric of the hot partition is %v, want at least 25", rate)
+		}
+		if strings.Contains(getFromNode(l.T, l.kit(2), "/tables"), "secret") {
+			l.T.Error("the report contains a key")
+		}
+
+		l.Crash(3)
+		l.Await(time.Minute, "the other nodes report all keys", func() bool {
+			report = l.tableReport(2)
+			return report.Tables[2].Keys == 100
+		})
+		if len(report.Nodes) != 2 || len(report.Unreachable) != 1 || report.Unreachable[0].ID != "node-3" {
+			l.T.Errorf("got nodes %+v and %+v, want node-3 to be unreachable", report.Nodes, report.Unreachable)
+		}
+		time.Sleep(maxSamples * sampleInterval)
+		if texts := l.tableReport(2).Tables[2]; texts.RequestsPerSecond != 0 || texts.P99Seconds != 0 {
+			l.T.Errorf("got %+v, want no load after the window has passed", texts)
+		}
+	})
+}
+
+func TestTableReport_NamesASlowNode(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		l.disks[3].delay.Store(int64(300 * time.Millisecond))
+		var nodes []topology.NodeStats
+		l.Await(2*time.Minute, "node-3 is reported as slow", func() bool {
+			for i := range 10 {
+				_ = l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i) // It may fail while the roles move.
+			}
+			nodes = l.tableReport(1).Nodes
+			return len(nodes) == 3 && nodes[2].Condition == topology.ConditionSlow
+		})
+		if nodes[2].Reason == "" || nodes[2].FsyncP99Seconds < 0.25 || nodes[0].FsyncP99Seconds > 0.25 {
+			l.T.Errorf("got %+v, want a reason and a high fsync latency only for node-3", nodes)
+		}
+	})
+}
+
+func TestHistogram_Quantile(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		durations []time.Duration
+		q, want   float64
+	}{
+		{nil, 0.99, 0},
+		{[]time.Duration{0, 32 * time.Microsecond}, 1, 32e-6},
+		{[]time.Duration{32*time.Microsecond + 1}, 1, 64e-6},
+		{[]time.Duration{0, time.Millisecond}, 0.75, 768e-6},
+		{[]time.Duration{time.Hour}, 0.99, bucketBound(boundedBuckets - 1)},
+	} {
+		var h histogram
+		for _, d := range test.durations {
+			h.observe(d)
+		}
+		if got := h.counts().quantile(test.q); math.Abs(got-test.want) > 1e-12 {
+			t.Errorf("quantile(%v) of %v = %v, want %v", test.q, test.durations, got, test.want)
+		}
+	}
+}
+
+func TestBusiest_IsBounded(t *testing.T) {
+	t.Parallel()
+	counts := []int64{0, 5, 9, 1, 5}
+	if got := busiest(counts, 3); !slices.Equal(got, []int{2, 1, 4}) {
+		t.Errorf("busiest = %v, want [2 1 4]", got)
+	}
+	if got := busiest(counts, 9); len(got) != 4 {
+		t.Errorf("busiest = %v, want the 4 partitions with requests", got)
+	}
+}

@@ -1,0 +1,218 @@
+package replicatest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func declareSessions(node *clusterkit.ClusterKit) *replica.Table[string] {
+	return replica.New[string](node, "sessions", replica.Options{TTL: time.Hour})
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// inBothClocks runs a test in real time, and then in virtual time.
+func inBothClocks(t *testing.T, test func(*testing.T)) {
+	t.Run("real", test)
+	t.Run("virtual", func(t *testing.T) { bubble.Test(t, test) })
+}
+
+func TestNewCluster_IsBalancedAndInSync(t *testing.T) {
+	for _, size := range []int{1, 2, 3, 6} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			cluster := replicatest.NewCluster(t, size, declareSessions)
+			primaries := make(map[string]int)
+			for _, p := range cluster.Node(size - 1).Snapshot().Partitions {
+				primaries[p.Primary]++
+				if p.InSync() != min(3, size) {
+					t.Errorf("a partition has %d in-sync replicas, want %d", p.InSync(), min(3, size))
+				}
+			}
+			for i := range cluster.Len() {
+				if got := primaries[cluster.Node(i).GetMyNodeID()]; got != 6/size {
+					t.Errorf("node %d has %d primaries, want %d", i, got, 6/size)
+				}
+			}
+		})
+	}
+}
+
+// Virtual time counts only timers, so this test does not depend on the speed of the machine.
+func TestNewCluster_WaitsForNoLongTimer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		started := time.Now()
+		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		must(t, cluster.App(0).Set(t.Context(), "key", "value"))
+		cluster.Kill(0, 1, 2)
+		if elapsed := time.Since(started); elapsed > 150*time.Millisecond {
+			t.Errorf("the start and the stop waited for %v", elapsed)
+		}
+	})
+}
+
+func BenchmarkNewCluster(b *testing.B) {
+	for b.Loop() {
+		test := &recorder{TB: b}
+		test.run(func() { replicatest.NewCluster(test, 3, declareSessions) })
+		if test.failure != "" {
+			b.Fatal(test.failure)
+		}
+	}
+}
+
+func TestCluster_KeepsDataThroughFaults(t *testing.T) {
+	inBothClocks(t, func(t *testing.T) {
+		setups := 0
+		cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *replica.Table[string] {
+			setups++
+			return declareSessions(node)
+		})
+		sessions, err := replica.Dial[string](cluster.Client(), "sessions", replica.Options{})
+		must(t, err)
+		steps := []struct {
+			name  string
+			fault func()
+			down  int
+		}{
+			{"kill", func() { cluster.Kill(0) }, 1},
+			{"restart", func() { cluster.Restart(0) }, 0},
+			{"partition", func() { cluster.Partition(0, 1) }, 1},
+			{"heal", cluster.Heal, 0},
+			{"full restart", func() { cluster.Restart(0, 1, 2) }, 0},
+		}
+		for _, step := range steps {
+			must(t, sessions.Set(t.Context(), step.name, step.name))
+			step.fault()
+			cluster.WaitHealthy()
+			if down := cluster.Node(1).Health().NodesDown; down != step.down {
+				t.Errorf("%s: %d nodes are down, want %d", step.name, down, step.down)
+			}
+			if got, err := cluster.App(1).Get(t.Context(), step.name); got != step.name || err != nil {
+				t.Errorf("%s: Get returned %q, %v", step.name, got, err)
+			}
+		}
+		if setups != 7 {
+			t.Errorf("setup ran %d times, want 7", setups)
+		}
+	})
+}
+
+func TestAdvanceTime_ExpiresKeysOfAllPartitions(t *testing.T) {
+	inBothClocks(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		sessions := cluster.App(0)
+		const keys = 30
+		for key := range keys {
+			must(t, sessions.Set(t.Context(), fmt.Sprint(key), "value"))
+		}
+		cluster.AdvanceTime(59 * time.Minute)
+		cluster.Kill(2)
+		for key := range keys {
+			entry, err := sessions.GetEntry(t.Context(), fmt.Sprint(key))
+			if err != nil || entry.TTL > time.Minute {
+				t.Fatalf("key %d has the TTL %v, %v; want at most a minute", key, entry.TTL, err)
+			}
+		}
+		cluster.AdvanceTime(time.Minute)
+		for key := range keys {
+			if _, err := sessions.Get(t.Context(), fmt.Sprint(key)); !errors.Is(err, replica.ErrNotFound) {
+				t.Errorf("key %d: %v, want ErrNotFound", key, err)
+			}
+		}
+	})
+}
+
+func TestNewCluster_ServesHooksWithoutTables(t *testing.T) {
+	inBothClocks(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) *sync.Map {
+			var roles sync.Map
+			node.OnTransition(func(_ context.Context, transition clusterkit.Transition) error {
+				roles.Store(transition.Partition, transition.After)
+				return nil
+			})
+			return &roles
+		})
+		for i := range cluster.Len() {
+			if _, found := cluster.Node(i).LookupStore(topology.TableStore); found {
+				t.Errorf("node %d declares tables", i)
+			}
+			for partition := range 6 {
+				if _, found := cluster.App(i).Load(partition); !found {
+					t.Errorf("the hook of node %d has not run for partition %d", i, partition)
+				}
+			}
+		}
+	})
+}
+
+// recorder is a testing.TB that records a fatal error, and runs its own cleanups.
+type recorder struct {
+	testing.TB
+	failure  string
+	cleanups []func()
+}
+
+func (r *recorder) Cleanup(f func()) { r.cleanups = append(r.cleanups, f) }
+
+func (r *recorder) Fatal(args ...any) { r.Fatalf("%s", fmt.Sprint(args...)) }
+
+func (r *recorder) Fatalf(format string, args ...any) {
+	r.failure = fmt.Sprintf(format, args...)
+	runtime.Goexit()
+}
+
+func (r *recorder) run(test func()) {
+	var running sync.WaitGroup
+	running.Go(test)
+	running.Wait()
+	for i := len(r.cleanups) - 1; i >= 0; i-- {
+		r.cleanups[i]()
+	}
+}
+
+func TestCluster_ExplainsMisuse(t *testing.T) {
+	for want, misuse := range map[string]func(testing.TB){
+		"use 1 to 250": func(t testing.TB) { replicatest.NewCluster(t, 0, declareSessions) },
+		"the table name": func(t testing.TB) {
+			replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) any {
+				return replica.New[int](node, "", replica.Options{})
+			})
+		},
+		"declare none": func(t testing.TB) {
+			replicatest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil }).AdvanceTime(time.Second)
+		},
+		"timed out waiting for a healthy cluster": func(t testing.TB) {
+			cluster := replicatest.NewCluster(t, 3, declareSessions)
+			cluster.Kill(1, 2)
+			cluster.WaitHealthy()
+		},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			test := &recorder{TB: t}
+			test.run(func() { misuse(test) })
+			if !strings.Contains(test.failure, want) {
+				t.Errorf("the failure is %q, want %q in it", test.failure, want)
+			}
+		})
+	}
+}
+
+func TestExample_Passes(t *testing.T) { testSessionExpires(t) }

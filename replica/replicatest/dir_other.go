@@ -1,0 +1,8 @@
+//go:build !linux
+
+package replicatest
+
+import "testing"
+
+// tempDir returns a directory that is removed when the test ends.
+func tempDir(t testing.TB) string { return t.TempDir() }

@@ -1,0 +1,104 @@
+package replicatest
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+)
+
+// clusterPort is the port that a node gets when it first asks for any port. It is the same after a restart.
+const clusterPort = "9001"
+
+var errKilled = errors.New("replicatest: the node was killed")
+
+// processNetwork is the network of one run of a node. It opens no sockets after a crash.
+type processNetwork struct {
+	host    *simnet.Host
+	crashed chan struct{}
+
+	// mu orders the opening of sockets and the crash.
+	mu             sync.Mutex
+	hasClusterPort bool
+}
+
+func newProcessNetwork(host *simnet.Host) *processNetwork {
+	return &processNetwork{host: host, crashed: make(chan struct{})}
+}
+
+func (n *processNetwork) crash() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.hasCrashed() {
+		n.host.Crash()
+		close(n.crashed)
+	}
+}
+
+func (n *processNetwork) hasCrashed() bool {
+	select {
+	case <-n.crashed:
+		return true
+	default:
+		return false
+	}
+}
+
+// Listen implements clusterkit.Network.
+func (n *processNetwork) Listen(addr string) (net.Listener, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.hasCrashed() {
+		return nil, errKilled
+	}
+	if host, anyPort := strings.CutSuffix(addr, ":0"); anyPort && !n.hasClusterPort {
+		n.hasClusterPort = true
+		addr = net.JoinHostPort(host, clusterPort)
+	}
+	return n.host.Listen(addr)
+}
+
+// ListenPacket implements clusterkit.Network.
+func (n *processNetwork) ListenPacket(addr string) (net.PacketConn, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.hasCrashed() {
+		return nil, errKilled
+	}
+	return n.host.ListenPacket(addr)
+}
+
+// DialContext implements clusterkit.Network.
+func (n *processNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	if n.hasCrashed() {
+		return nil, errKilled
+	}
+	conn, err := n.host.DialContext(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.hasCrashed() {
+		return nil, errors.Join(errKilled, conn.Close())
+	}
+	return conn, nil
+}
+
+// killSwitch is a clusterkit.Store that fails when its process crashes. The node then stops without a handover.
+type killSwitch struct{ crashed <-chan struct{} }
+
+func (killSwitch) Open(clusterkit.Options) error { return nil }
+
+func (k killSwitch) Run(ctx context.Context) error {
+	select {
+	case <-k.crashed:
+		return errKilled
+	case <-ctx.Done():
+		return nil
+	}
+}

@@ -1,0 +1,182 @@
+package replicatest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// waitTimeout is longer than the 90 s for which a node that has failed repeatedly may delay a move.
+	waitTimeout = 2 * time.Minute
+	// The pause between two checks of a condition grows from minPollInterval to maxPollInterval.
+	minPollInterval = time.Millisecond
+	maxPollInterval = 10 * time.Millisecond
+)
+
+// await polls check until it returns nil. It fails the test after waitTimeout.
+func (c *Cluster[A]) await(what string, check func(context.Context) error) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	defer cancel()
+	for failures := 1; ; failures++ {
+		err := check(ctx)
+		if err == nil {
+			return
+		}
+		if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minPollInterval, maxPollInterval)) {
+			c.t.Fatalf("replicatest: timed out waiting for %s: %v", what, err)
+		}
+	}
+}
+
+// reachable returns the running nodes on the larger side of the network partition, by ID.
+func (c *Cluster[A]) reachable() map[string]*clusterkit.ClusterKit {
+	nodes := make(map[string]*clusterkit.ClusterKit)
+	for i := range c.Len() {
+		node := c.Node(i)
+		select {
+		case <-node.Done():
+		default:
+			if !c.isolated[i] {
+				nodes[node.GetMyNodeID()] = node
+			}
+		}
+	}
+	return nodes
+}
+
+// WaitHealthy waits until the cluster has settled: the nodes are ready and have the same topology, every
+// partition has a primary, the replicas are in sync, and no move remains. Nodes that are stopped or on the
+// smaller side of a network partition must be marked as down instead, so WaitHealthy also waits for a failover.
+//
+// It calls t.Fatal after two minutes, as when the cluster has no quorum.
+func (c *Cluster[A]) WaitHealthy() {
+	c.t.Helper()
+	c.await("a healthy cluster", c.checkHealth)
+}
+
+func (c *Cluster[A]) checkHealth(ctx context.Context) error {
+	nodes := c.reachable()
+	var t *clusterkit.Topology
+	var admin clusterkit.Admin
+	for id, node := range nodes {
+		own := node.Snapshot()
+		if t != nil && own.Version != t.Version {
+			return errors.New("the nodes have different topologies")
+		}
+		t = own
+		admin = node.Admin()
+		record := t.Node(id)
+		if record == nil || record.State != topology.NodeActive || record.Incarnation != node.Incarnation() {
+			return fmt.Errorf("%s is not active", id)
+		}
+	}
+	if t == nil {
+		return errors.New("no node runs")
+	}
+	if err := checkTopology(t, nodes); err != nil {
+		return err
+	}
+	plan, err := admin.Plan(clusterkit.Scenario{})
+	if err != nil {
+		return err
+	}
+	// The plan assumes that the nodes that are down do not return, so it would copy their replicas.
+	if len(plan.Moves) > 0 && len(nodes) == len(t.Nodes) {
+		// Rebalance ends the wait for more nodes to join.
+		return errors.Join(fmt.Errorf("%d moves remain", len(plan.Moves)), admin.Rebalance(ctx))
+	}
+	expired, cancel := context.WithCancel(ctx)
+	cancel()
+	for id, node := range nodes {
+		if err := node.WaitReady(expired); err != nil {
+			return fmt.Errorf("%s is not ready: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func checkTopology(t *clusterkit.Topology, nodes map[string]*clusterkit.ClusterKit) error {
+	for _, record := range t.Nodes {
+		if nodes[record.ID] == nil && record.State == topology.NodeActive {
+			return fmt.Errorf("%s is not marked as down", record.ID)
+		}
+	}
+	for i, p := range t.Partitions {
+		primary := nodes[p.Primary]
+		if primary == nil || !primary.IsPrimary(p) {
+			return fmt.Errorf("partition %d has no primary", i)
+		}
+		if p.Move != nil {
+			return fmt.Errorf("partition %d is moving", i)
+		}
+		for _, r := range p.Replicas {
+			if nodes[r.Node] != nil && r.State != topology.ReplicaInSync {
+				return fmt.Errorf("the replica of partition %d on %s is not in sync", i, r.Node)
+			}
+		}
+	}
+	return nil
+}
+
+// AdvanceTime adds d to the clocks of all tables, which measure TTLs and Tx.Clock. Keys whose TTL has passed no
+// longer exist when it returns. It does not affect leases, timeouts or package time.
+//
+// AdvanceTime waits until each partition accepts writes, and calls t.Fatal after two minutes. It also calls
+// t.Fatal if d is negative or the nodes declare no tables. Do not call it during a split.
+func (c *Cluster[A]) AdvanceTime(d time.Duration) {
+	c.t.Helper()
+	if d < 0 {
+		c.t.Fatalf("replicatest: AdvanceTime got %v: use a positive duration", d)
+	}
+	if _, ok := server.OwnerOf(c.Node(0)); !ok {
+		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
+	}
+	partitions := 0
+	for i := range c.Len() {
+		partitions = max(partitions, len(c.Node(i).Snapshot().Partitions))
+	}
+	for partition := range partitions {
+		c.advanceClock(partition, d)
+	}
+}
+
+// advanceClock moves the clock of one partition, and waits until a failover can no longer undo that.
+func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
+	c.t.Helper()
+	var primary *server.Server
+	var position replog.Position
+	c.await(fmt.Sprintf("partition %d to accept writes", partition), func(context.Context) error {
+		for _, node := range c.reachable() {
+			owner, ok := server.OwnerOf(node)
+			if !ok {
+				continue
+			}
+			primary = owner.Server()
+			primary.Inspect(func(e *engine.Engine) { position, ok = e.AdvanceClock(partition, d) })
+			if ok {
+				return nil
+			}
+		}
+		return errors.New("it has no primary, or too few in-sync replicas")
+	})
+	c.await(fmt.Sprintf("partition %d to commit its clock", partition), func(context.Context) error {
+		var status engine.Status
+		primary.Inspect(func(e *engine.Engine) { status = e.Status() })
+		for _, p := range status.Partitions {
+			if p.Index == partition && p.Applied.Compare(position) >= 0 {
+				return nil
+			}
+		}
+		return errors.New("a replica has not acknowledged it")
+	})
+}

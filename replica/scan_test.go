@@ -1,0 +1,262 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"maps"
+	"net"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// notesLab is a cluster with a table of strings, and with the least memory for its log.
+type notesLab struct{ *lab.Lab[*Table[string]] }
+
+const notesClientIP = "10.0.1.1"
+
+func runNotes(t *testing.T, nodes int, test func(l notesLab)) {
+	declare := func(node *clusterkit.ClusterKit) *Table[string] {
+		if err := Configure(node, NodeOptions{RetainBytes: 1 << 20}); err != nil {
+			t.Error(err)
+		}
+		return New[string](node, "notes", Options{})
+	}
+	lab.Run(t, nodes, true, declare, func(l *lab.Lab[*Table[string]]) { test(notesLab{l}) })
+}
+
+func (l notesLab) table() *Table[string] { return l.Running()[1].App }
+
+// dial returns the table in a new client, which the caller must close.
+func (l notesLab) dial() (*Table[string], *client.Client) {
+	host := l.Net.Host(notesClientIP)
+	c, err := client.New([]string{lab.IP(1) + ":8080"}, client.WithLogger(slog.New(slog.DiscardHandler)),
+		client.WithDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+			return host.DialContext(ctx, address)
+		}))
+	l.must(err)
+	table, err := Dial[string](c, "notes", Options{})
+	l.must(err)
+	return table, c
+}
+
+func (l notesLab) must(err error) {
+	l.T.Helper()
+	if err != nil {
+		l.T.Fatal(err)
+	}
+}
+
+// fill stores n keys with the prefix, and returns them in order.
+func (l notesLab) fill(prefix string, n int, value string) []string {
+	values := make(map[string]string)
+	for i := range n {
+		values[fmt.Sprintf("%s%05d", prefix, i)] = value
+	}
+	l.must(l.table().SetMany(l.T.Context(), values))
+	return slices.Sorted(maps.Keys(values))
+}
+
+// split doubles the number of partitions a number of times.
+func (l notesLab) split(times int) {
+	l.T.Helper()
+	kit := l.Running()[1].Kit
+	for range times {
+		l.Healthy()
+		l.must(kit.Admin().SplitPartitions(l.T.Context(), 2*len(kit.Snapshot().Partitions)))
+	}
+}
+
+func (l notesLab) wantKeys(keys iter.Seq2[string, error], want []string) {
+	l.T.Helper()
+	var got []string
+	for key, err := range keys {
+		l.must(err)
+		got = append(got, key)
+	}
+	if !slices.Equal(got, want) {
+		l.T.Errorf("got %d keys, want %d: %.200s", len(got), len(want), strings.Join(got, " "))
+	}
+}
+
+func firstScanError[T any](sequence iter.Seq2[T, error]) error {
+	for _, err := range sequence {
+		return err
+	}
+	return nil
+}
+
+func TestScan_SelectsKeysInOrder(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		ctx := l.T.Context()
+		plain, tagged := l.fill("a/", 5000, "x"), l.fill("{t}/", 300, "y")
+		remote, c := l.dial()
+		defer c.Close()
+		for _, table := range []*Table[string]{l.table(), remote} {
+			l.wantKeys(table.Keys(ctx, ""), slices.Concat(plain, tagged))
+			l.wantKeys(table.Keys(ctx, "{t}"), tagged)
+			l.wantKeys(table.Keys(ctx, "{t"), tagged)
+			l.wantKeys(table.Keys(ctx, "b"), nil)
+			l.wantKeys(table.Keys(ctx, "a/", After(plain[9]), Limit(7)), plain[10:17])
+			l.wantKeys(table.Keys(ctx, "a/", After(plain[4990]), Limit(100)), plain[4991:])
+			if err := firstScanError(table.Scan(ctx, "", Limit(-1))); !errors.Is(err, ErrInvalid) {
+				l.T.Errorf("negative limit: %v, want ErrInvalid", err)
+			}
+		}
+		if deleted, err := remote.DeletePrefix(ctx, "a/"); deleted != len(plain) || err != nil {
+			l.T.Errorf("DeletePrefix returned %d, %v; want %d", deleted, err, len(plain))
+		}
+		l.wantKeys(remote.Keys(ctx, ""), tagged)
+	})
+}
+
+// disturbances returns a failover, a restart, a split, a move and a graceful stop, in that order.
+func (l notesLab) disturbances() []func() {
+	return []func(){
+		func() { l.Crash(3) },
+		func() { l.Start(3) },
+		func() { l.split(1) },
+		func() { l.Start(4); l.Healthy() },
+		func() { l.Stop(2) },
+	}
+}
+
+func TestScan_ReturnsEachKeyOnceThroughFaultsAndOverwrites(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		ctx := l.T.Context()
+		keys := l.fill("", 12000, "old")
+		remote, c := l.dial()
+		defer c.Close()
+		pending := l.disturbances()
+		var got []string
+		for entry, err := range remote.Scan(ctx, "") {
+			l.must(err)
+			if entry.Value != "temporary" {
+				got = append(got, entry.Key)
+			}
+			if len(got)%500 == 100 && len(pending) > 0 {
+				pending[0]()
+				pending = pending[1:]
+				l.fill("", len(keys), "new")
+				l.fill("0", 100, "temporary")
+			}
+		}
+		if !slices.Equal(got, keys) {
+			l.T.Errorf("got %d keys, want each of the %d once", len(got), len(keys))
+		}
+	})
+}
+
+func liveHeapBytes() int {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.GC() // The second cycle empties the pools.
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
+}
+
+func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
+	runNotes(t, 1, func(l notesLab) {
+		ctx := l.T.Context()
+		const valueBytes = 1000
+		keys := l.fill("{t}", 20, strings.Repeat("v", valueBytes))
+		r := l.table().router
+		target := shardsOf(r.cluster.routes(), "{t}")[0]
+		for _, test := range []struct {
+			share   int
+			awaited bool
+			want    int
+		}{{4 * valueBytes, false, 3}, {valueBytes / 2, false, 0}, {valueBytes / 2, true, 1}} {
+			s := scanner{router: r, timeout: time.Second, share: test.share}
+			page := s.fetch(ctx, target, protocol.Range{Table: "notes", Prefix: "{t}", Start: keys[0]}, test.awaited)
+			if len(page.records) != test.want || !page.more || page.start != keys[test.want] {
+				l.T.Errorf("%+v: got %d records, and the next page starts at %q", test, len(page.records), page.start)
+			}
+		}
+
+		// Each value exceeds the share of its partition.
+		l.split(4)
+		keys = l.fill("big", 12, strings.Repeat("v", scanBufferBytes/96))
+		var got []string
+		for entry, err := range l.table().Scan(ctx, "big") {
+			l.must(err)
+			got = append(got, entry.Key)
+		}
+		if !slices.Equal(got, keys) {
+			l.T.Errorf("got %q, want %q", got, keys)
+		}
+	})
+}
+
+func TestScan_FetchesLittleForSmallLimit(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		const valueBytes = 1000
+		l.fill("", 2000, strings.Repeat("v", valueBytes))
+		remote, c := l.dial()
+		defer c.Close()
+		l.must(firstScanError(remote.Keys(l.T.Context(), "")))
+		before := l.Net.SentTo(notesClientIP)
+		for _, err := range remote.Scan(l.T.Context(), "", Limit(10)) {
+			l.must(err)
+		}
+		if received := l.Net.SentTo(notesClientIP) - before; received > 60*valueBytes {
+			l.T.Errorf("received %d bytes for 10 values of %d bytes", received, valueBytes)
+		}
+	})
+}
+
+func TestScan_ContinuesAfterUndecodableValue(t *testing.T) {
+	declare := func(node *clusterkit.ClusterKit) *Table[int] { return New[int](node, "numbers", Options{}) }
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+		ctx, table := l.T.Context(), l.Running()[1].App
+		damaged := protocol.Mutation{Key: table.key("{t}a"), Value: []byte("not a number")}
+		if err := errors.Join(table.write(ctx, damaged, writeOptions{}), table.Set(ctx, "{t}b", 2)); err != nil {
+			l.T.Fatal(err)
+		}
+		var got []string
+		for entry, err := range table.Scan(ctx, "") {
+			got = append(got, fmt.Sprint(entry.Key, " ", entry.Value, err != nil))
+		}
+		for event, err := range table.WatchPrefix(ctx, "{t}") {
+			if event.Type != EventPut {
+				break
+			}
+			got = append(got, fmt.Sprint(event.Key, " ", event.Value, err != nil))
+		}
+		if want := slices.Repeat([]string{"{t}a 0 true", "{t}b 2 false"}, 2); !slices.Equal(got, want) {
+			l.T.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestScan_AppliesTimeoutToEachPage(t *testing.T) {
+	runNotes(t, 3, func(l notesLab) {
+		keys := l.fill("", 20000, "x")
+		remote, c := l.dial()
+		defer c.Close()
+		count := 0
+		var last error
+		for _, last = range remote.Keys(l.T.Context(), "") {
+			count++
+			switch count {
+			case 1:
+				time.Sleep(2 * defaultTimeout)
+			case 5000:
+				l.Net.Isolate(notesClientIP)
+			}
+		}
+		if count < 5000 || count >= len(keys) || !errors.Is(last, ErrUnavailable) {
+			l.T.Errorf("the scan ended after %d keys with %v, want ErrUnavailable after the isolation", count, last)
+		}
+	})
+}

@@ -1,0 +1,179 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+const (
+	// sizeWait is how long a scrape or a report waits for new estimates. It then uses the previous ones.
+	sizeWait = 500 * time.Millisecond
+	// Estimates are reused for minSizeAge, or for sizeAgeFactor times as long as they took to compute.
+	// Frequent scrapes therefore cost at most 2 % of one core.
+	minSizeAge    = time.Second
+	sizeAgeFactor = 50
+)
+
+// refresher lets concurrent callers share one run of a function that updates a cache.
+type refresher struct {
+	mu sync.Mutex
+	// done is closed when the running function has returned. It is nil if none runs.
+	done    chan struct{}
+	expires time.Time
+}
+
+// await returns when the cache is current or ctx is done. If necessary, it calls refresh on a goroutine of the
+// router. The result of refresh is how long the cache stays current.
+func (f *refresher) await(ctx context.Context, r *router, refresh func() time.Duration) {
+	f.mu.Lock()
+	if f.done == nil && !time.Now().Before(f.expires) {
+		if r.spawn(func() { f.finish(refresh()) }) {
+			f.done = make(chan struct{})
+		}
+	}
+	done := f.done
+	f.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+func (f *refresher) finish(validFor time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.expires = time.Now().Add(validFor)
+	close(f.done)
+	f.done = nil
+}
+
+// expire makes the next await refresh the cache.
+func (f *refresher) expire() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.expires = time.Time{}
+}
+
+// sizeCache holds size estimates for the partitions that this node is the primary of. The node reads storage
+// for them only when a scrape or a report needs them.
+type sizeCache struct {
+	refresher refresher
+
+	mu         sync.Mutex
+	partitions map[int]partitionSize
+}
+
+// partitionSize is the size of the tables in one state of a partition. It is immutable once it is cached.
+type partitionSize struct {
+	span    kv.Span
+	applied replog.Position
+	tables  map[string]engine.Size
+}
+
+// get returns the estimate for a partition, unless a split has changed its span.
+func (c *sizeCache) get(index int, span kv.Span) (partitionSize, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	size, ok := c.partitions[index]
+	return size, ok && bytes.Equal(size.span.End, span.End)
+}
+
+func (c *sizeCache) put(index int, size partitionSize) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.partitions == nil {
+		c.partitions = make(map[int]partitionSize)
+	}
+	c.partitions[index] = size
+}
+
+// retain removes the estimates of all other partitions.
+func (c *sizeCache) retain(primaries map[int]partitionSize) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.partitions, func(index int, _ partitionSize) bool {
+		_, ok := primaries[index]
+		return !ok
+	})
+}
+
+// primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
+func (s *store) primaryPartitions() map[int]partitionSize {
+	primaries := make(map[int]partitionSize)
+	s.server.Inspect(func(e *engine.Engine) {
+		for _, partition := range e.Status().Partitions {
+			if span, ok := e.Span(partition.Index); ok && partition.Primary {
+				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied}
+			}
+		}
+	})
+	return primaries
+}
+
+// partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
+// A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
+func (s *store) partitionSizes() map[int]map[string]engine.Size {
+	primaries := s.primaryPartitions()
+	for index, current := range primaries {
+		if _, ok := s.sizes.get(index, current.span); !ok {
+			s.sizes.refresher.expire() // Otherwise the tables would appear to shrink after a failover.
+			break
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.router.ctx, sizeWait)
+	defer cancel()
+	s.sizes.refresher.await(ctx, s.router, func() time.Duration { return s.estimateSizes(primaries) })
+
+	sizes := make(map[int]map[string]engine.Size, len(primaries))
+	for index, current := range primaries {
+		if size, ok := s.sizes.get(index, current.span); ok {
+			sizes[index] = size.tables
+		}
+	}
+	return sizes
+}
+
+// estimateSizes updates the estimates of the partitions that have changed. It returns how long to reuse them.
+func (s *store) estimateSizes(primaries map[int]partitionSize) time.Duration {
+	started := time.Now()
+	s.sizes.retain(primaries)
+	for index, current := range primaries {
+		if cached, ok := s.sizes.get(index, current.span); ok && cached.applied == current.applied {
+			continue
+		}
+		current.tables = make(map[string]engine.Size)
+		for name, table := range s.tables {
+			if table.format == nil {
+				continue
+			}
+			size, err := engine.EstimateSize(s.server.Storage(), current.span, name)
+			if err != nil {
+				return minSizeAge // The storage is closed or has failed, so the node is stopping.
+			}
+			current.tables[name] = size
+		}
+		s.sizes.put(index, current)
+	}
+	return max(minSizeAge, sizeAgeFactor*time.Since(started))
+}
+
+// sumByTable adds up a result of partitionSizes.
+func sumByTable(partitions map[int]map[string]engine.Size) map[string]engine.Size {
+	sums := make(map[string]engine.Size)
+	for _, tables := range partitions {
+		for name, size := range tables {
+			sums[name] = sums[name].Plus(size)
+		}
+	}
+	return sums
+}

@@ -1,0 +1,241 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// store holds all tables of one node. It is a clusterkit.Store.
+type store struct {
+	node   *clusterkit.ClusterKit
+	nodeID string
+	router *router
+	// methodCalls combines the calls of methods that run on this node.
+	methodCalls combiner
+	// trialRunning is set while a Reconcile function runs for a suspect.
+	trialRunning atomic.Bool
+	// possibleLosses counts the warnings about lost writes of PrimaryOnly tables.
+	possibleLosses atomic.Int64
+	// running is set when Open has succeeded. The fields below do not change after that.
+	running atomic.Bool
+
+	// mu guards the declarations until Open.
+	mu     sync.Mutex
+	opened bool
+	// declarationErrs make Start fail.
+	declarationErrs []error
+	tables          map[string]*declaration
+	reconcilers     []*reconciler
+	options         NodeOptions
+	// adjustServer lets tests inject faults.
+	adjustServer func(*server.Config)
+
+	logger    *slog.Logger
+	dataDir   string
+	volatile  bool
+	server    *server.Server
+	listeners []net.Listener
+
+	// These fields serve the metrics and GET /tables.
+	counters       nodeCounters
+	loadSamples    loadSamples
+	sizes          sizeCache
+	reports        reportCache
+	reportListener net.Listener
+}
+
+// declaration is the part of a table that does not depend on the type of its values.
+type declaration struct {
+	name    string
+	options Options
+	// schema describes the type and codec of the values.
+	schema []byte
+	// format is nil in an internal table.
+	format  valueFormat
+	methods map[string]methodFunc
+	// methodSlots is a semaphore for the table's running methods.
+	methodSlots chan struct{}
+	// serveKeys serves the table on the node's HTTP API. It is nil in a table of Dial.
+	serveKeys func(http.ResponseWriter, *http.Request) error
+}
+
+var (
+	_ clusterkit.ReplicatedStore = (*store)(nil)
+
+	errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers before Start", clusterkit.ErrStarted)
+)
+
+// storeOf returns the node's store, and registers it if necessary.
+func storeOf(node *clusterkit.ClusterKit) (*store, error) {
+	registered, found := node.LookupStore(topology.TableStore)
+	if !found {
+		s := &store{node: node, nodeID: node.GetMyNodeID(), tables: make(map[string]*declaration)}
+		s.router = newRouter(nodeCluster{node}, clusterkit.ErrStopped)
+		s.router.local = s
+		s.methodCalls.init(s.router.spawn, s.sendToEngine)
+		// ErrConflict means that a concurrent call was first.
+		if err := node.RegisterStore(topology.TableStore, s); err != nil && !errors.Is(err, clusterkit.ErrConflict) {
+			return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
+		}
+		registered, _ = node.LookupStore(topology.TableStore)
+	}
+	s, ok := registered.(*store)
+	if !ok {
+		return nil, fmt.Errorf("%w: the application has registered a store named %q: use another name",
+			clusterkit.ErrConflict, topology.TableStore)
+	}
+	return s, nil
+}
+
+// declare calls add, which changes the declarations, unless the node has started. It returns the error of
+// add, which also makes Start fail.
+func (s *store) declare(add func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.opened {
+		return errDeclaredLate
+	}
+	err := add()
+	if err != nil {
+		s.declarationErrs = append(s.declarationErrs, err)
+	}
+	return err
+}
+
+// Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
+// declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
+func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
+	s, err := storeOf(node)
+	if err != nil {
+		return err
+	}
+	return s.declare(func() error {
+		if _, err := options.withDefaults(); err != nil {
+			return err
+		}
+		s.options = options
+		return nil
+	})
+}
+
+// ReplicatedNames implements clusterkit.ReplicatedStore.
+func (*store) ReplicatedNames() []string { return []string{topology.TableStore} }
+
+// FinishCopy starts to copy the tables to a learner, after the application's hooks have copied their data.
+func (s *store) FinishCopy(partition int, session uint64) bool {
+	return s.server.FinishCopy(partition, session)
+}
+
+// Open implements clusterkit.Store.
+func (s *store) Open(nodeOptions clusterkit.Options) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened = true
+	if err := s.open(nodeOptions); err != nil {
+		s.closeListeners()
+		return errors.Join(err, s.router.Close())
+	}
+	s.running.Store(true)
+	return nil
+}
+
+func (s *store) open(nodeOptions clusterkit.Options) error {
+	options, err := s.options.withDefaults()
+	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
+		return err
+	}
+	s.logger = nodeOptions.Logger
+	s.dataDir = nodeOptions.DataDir
+	s.volatile = nodeOptions.Volatile
+	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
+		listener, err := listen(requestProtocol)
+		if err != nil {
+			return err
+		}
+		s.listeners = append(s.listeners, listener)
+	}
+	if s.reportListener, err = s.node.ListenStream(reportProtocol); err != nil {
+		return err
+	}
+	s.counters.init(s.tables)
+	s.router.setTracerProvider(nodeOptions.TracerProvider)
+	config := server.Config{
+		Node:    s.node,
+		Options: nodeOptions,
+		Storage: storage.Config{
+			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
+		},
+		LogBytes:      options.LogBytes,
+		RetainBytes:   options.RetainBytes,
+		SlowThreshold: options.SlowReplicaThreshold,
+		OnNotice:      s.handleNotice,
+		OnLogWrite:    s.counters.logWrites.observe,
+	}
+	if s.adjustServer != nil {
+		s.adjustServer(&config)
+	}
+	s.server, err = server.Open(config)
+	return err
+}
+
+func (s *store) closeListeners() {
+	for _, listener := range s.listeners {
+		_ = listener.Close() // It fails only if the node has closed it already.
+	}
+	if s.reportListener != nil {
+		_ = s.reportListener.Close() // As above.
+	}
+}
+
+// Run implements clusterkit.Store.
+func (s *store) Run(ctx context.Context) error {
+	for _, listener := range s.listeners {
+		s.router.spawn(func() { s.accept(listener) })
+	}
+	s.router.spawn(func() { s.serveReports(s.reportListener) })
+	s.router.spawn(s.sampleLoad)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var reconcileErr error
+	s.router.spawn(func() { reconcileErr = s.runReconcilers(s.router.ctx, stop) })
+	err := s.server.Run(ctx)
+	s.closeListeners()
+	closeErr := s.router.Close() // It waits for the reconcilers.
+	return errors.Join(err, closeErr, reconcileErr)
+}
+
+func (s *store) handleNotice(notice engine.Notice) {
+	switch notice.Kind {
+	case engine.NoticeQuarantined:
+		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets", "node", notice.Node,
+			"partition", notice.Partition, "for_at_least", notice.Duration)
+	case engine.NoticeLostEntries:
+		s.logger.Warn("a replica returned without writes that it had acknowledged; check that its disk honors fsync "+
+			"and was not restored from a backup", "node", notice.Node, "partition", notice.Partition,
+			"entries", notice.Entries)
+	case engine.NoticeUncleanFailover:
+		for _, table := range s.tables {
+			if !table.options.PrimaryOnly {
+				continue
+			}
+			s.possibleLosses.Add(1)
+			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", table.name,
+				"partition", notice.Partition, "previous_primary", notice.Node)
+			if table.options.OnPossibleLoss != nil {
+				table.options.OnPossibleLoss(notice.Partition)
+			}
+		}
+	}
+}

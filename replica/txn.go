@@ -1,0 +1,302 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// ErrCrossPartition means that a transaction has used a key or a prefix without its hash tag.
+const ErrCrossPartition = Error("replica: the key is outside the transaction's hash tag")
+
+const (
+	// conflictsBeforeTurn is the number of conflicts after which a transaction takes the turn of its tag.
+	// A turn delays the other transactions of the tag, so a single conflict does not justify it.
+	conflictsBeforeTurn = 2
+	// The pause after a conflict grows from minConflictDelay to maxConflictDelay.
+	minConflictDelay = 250 * time.Microsecond
+	maxConflictDelay = 50 * time.Millisecond
+	// maxTxnReadBytes limits the memory for the records that a transaction has read.
+	maxTxnReadBytes = 64 << 20
+)
+
+// Txn is one attempt of a transaction; see [Transact] and [Table.In]. It is valid only until the function
+// returns, and is not safe for concurrent use.
+type Txn struct {
+	ctx    context.Context
+	router *router
+	tag    string
+	// write collects the reads, and receives the mutations at the end.
+	write protocol.Write
+	// records has the state of each key that the attempt has read or written.
+	records map[protocol.Key]protocol.Record
+	// mutations has the last change of each key.
+	mutations map[protocol.Key]protocol.Mutation
+
+	readRequests, scans   int
+	readBytes, writeBytes int
+	// err makes the attempt fail, whatever the function returns.
+	err error
+}
+
+// Transact runs f as a serializable transaction on keys that have the hash tag, in any tables of the cluster.
+// With the tag "acme", those are keys such as "{acme}/ann". The cluster is the node or the client that the
+// tables were created with. The function accesses them through [Table.In]. Its writes take effect together when
+// it returns nil. If it returns an error or panics, nothing changes, and Transact returns that error or
+// [ErrPanicked].
+//
+// The function runs on the calling goroutine. It runs again if a key or a range that it has read changes before
+// the commit, so it must have no other effects. An attempt may see an inconsistent state, but Transact never
+// returns the outcome of such an attempt. Transact retries until ctx is done, or for 10 s if ctx has no deadline.
+//
+// After two conflicts a transaction gets priority: the other transactions of the tag wait for up to 250 ms
+// until it commits. Writes outside of transactions do not wait.
+//
+// A transaction may read 1,024 keys or ranges, of which 64 may be ranges, with 64 MiB in total. It may write
+// 1,024 keys with 3 MiB in total. Beyond that it fails with [ErrTooLarge].
+//
+// The options may be [ReturnRevision] and [WithIdempotencyKey]. An idempotency key is scoped to the tag,
+// and to the role of a client that may not write all data.
+// A repetition runs f, discards its writes and its error, and returns nil.
+//
+// A transaction that uses only PrimaryOnly tables is acknowledged like their other writes, and a failover can
+// lose it as a whole. Any other transaction waits for all in-sync replicas.
+func Transact[C *clusterkit.ClusterKit | *client.Client](
+	ctx context.Context, cluster C, tag string, f func(*Txn) error, options ...WriteOption,
+) error {
+	if cluster == nil {
+		return fmt.Errorf("%w: the cluster is nil: pass a node or a client", ErrInvalid)
+	}
+	if c, ok := any(cluster).(*client.Client); ok {
+		return clientRouter(c).transact(ctx, tag, f, collectWriteOptions(options))
+	}
+	registered, _ := any(cluster).(*clusterkit.ClusterKit).LookupStore(topology.TableStore)
+	s, ok := registered.(*store)
+	if !ok {
+		return fmt.Errorf("%w: the node has no tables: declare them with New", ErrInvalid)
+	}
+	return s.router.transact(ctx, tag, f, collectWriteOptions(options))
+}
+
+func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, options writeOptions) (err error) {
+	ctx, span := r.startCall(ctx, "Transact", "")
+	defer span.end(&err)
+	if options.err != nil {
+		return options.err
+	}
+	if options.condition != protocol.Always || options.ttl != 0 {
+		return fmt.Errorf("%w: Transact has a condition or a TTL: pass it to Set or Delete", ErrInvalid)
+	}
+	scope := protocol.Key{Name: "{" + tag + "}"}
+	if hashed, _ := protocol.HashTag(scope.Name); hashed != tag {
+		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key", ErrInvalid, tag)
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	ctx, err = r.pin(ctx, defaultTimeout)
+	if err != nil {
+		return err
+	}
+	options.idempotencyKey = tagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
+	for conflicts := 0; ; conflicts++ {
+		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
+		txn := &Txn{
+			ctx: ctx, router: r, tag: tag,
+			write:      protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
+			records:    make(map[protocol.Key]protocol.Record),
+			mutations:  make(map[protocol.Key]protocol.Mutation),
+			writeBytes: call.Size(scope),
+		}
+		if conflicts >= conflictsBeforeTurn {
+			txn.takeTurn()
+		}
+		conflict, err := txn.attempt(f, &options)
+		if !conflict {
+			return err
+		}
+		select {
+		case <-time.After(wakeup.Backoff(conflicts+1, minConflictDelay, maxConflictDelay)):
+		case <-ctx.Done():
+			return outcomeError(false,
+				fmt.Errorf("%d attempts failed, the last with a %s: %w", conflicts+1, err.Error(), causeOf(ctx)))
+		}
+	}
+}
+
+// takeTurn waits until the primary holds back the other transactions of the tag.
+func (txn *Txn) takeTurn() {
+	response, err := txn.send(&protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}})
+	if err == nil {
+		txn.write.Turn = response.Turn
+	}
+	if errors.Is(err, ErrDenied) {
+		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
+	}
+}
+
+// attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
+func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
+	if txn.err == nil {
+		err = txn.run(f)
+	}
+	interruption := txn.err
+	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", ErrInvalid)
+	if interruption == errConflict {
+		return true, interruption
+	}
+	if errors.Is(interruption, ErrUnavailable) {
+		return false, interruption
+	}
+	failure := cmp.Or(interruption, err)
+
+	request := protocol.Request{Op: protocol.OpWrite, Write: txn.write}
+	write := &request.Write
+	write.Calls[0].Failed = failure != nil
+	if failure == nil {
+		for _, mutation := range txn.mutations {
+			write.Mutations = append(write.Mutations, mutation)
+		}
+	}
+	var response protocol.Response
+	// A single read is linearizable without validation.
+	isConsistent := txn.readRequests <= 1 && len(write.Reads) <= 1
+	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.Turn != 0 {
+		if err := txn.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
+			return false, err
+		}
+	}
+	if err := responseError(&response); err != nil {
+		return response.Status == protocol.StatusConflict, err
+	}
+	if failure != nil && response.Status != protocol.StatusDuplicate {
+		return false, failure
+	}
+	options.setRevision(response.Revision)
+	return false, nil
+}
+
+func (txn *Txn) run(f func(*Txn) error) (err error) {
+	defer recoverAsError(&err)
+	return f(txn)
+}
+
+// fail makes the attempt fail with its first error, which it returns. A nil err has no effect.
+func (txn *Txn) fail(err error) error {
+	txn.err = cmp.Or(txn.err, err)
+	return txn.err
+}
+
+// send sends a read request to the primary of the tag.
+func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
+	var response protocol.Response
+	err := txn.router.sendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
+	if err := cmp.Or(err, responseError(&response)); err != nil {
+		return nil, txn.fail(err)
+	}
+	// Log indexes of different epochs are not comparable.
+	if txn.readRequests > 0 && response.Epoch != txn.write.ReadEpoch {
+		return nil, txn.fail(errConflict)
+	}
+	txn.readRequests++
+	txn.write.ReadEpoch = response.Epoch
+	return &response, nil
+}
+
+// checkReadCount fails the attempt unless it has room for count more reads.
+func (txn *Txn) checkReadCount(count int) error {
+	if len(txn.write.Reads)+count <= protocol.MaxItems {
+		return nil
+	}
+	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan", ErrTooLarge, protocol.MaxItems))
+}
+
+// remember stores a record that was read, unless the attempt already knows the key.
+func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
+	if _, known := txn.records[key]; known {
+		return nil
+	}
+	record.Name = key.Name
+	txn.records[key] = record
+	txn.readBytes += recordSize(&record)
+	if txn.readBytes > maxTxnReadBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
+			ErrTooLarge, maxTxnReadBytes))
+	}
+	return nil
+}
+
+// load reads the keys that are not in txn.records yet.
+func (txn *Txn) load(keys ...protocol.Key) error {
+	var missing []protocol.Key
+	requested := make(map[protocol.Key]bool)
+	for _, key := range keys {
+		if _, known := txn.records[key]; !known && !requested[key] {
+			requested[key] = true
+			missing = append(missing, key)
+		}
+	}
+	if err := txn.checkReadCount(len(missing)); err != nil {
+		return err
+	}
+	for len(missing) > 0 {
+		response, err := txn.send(&protocol.Request{Op: protocol.OpGet, Keys: missing})
+		if err != nil {
+			return err
+		}
+		if len(response.Records) == 0 || len(response.Records) > len(missing) {
+			return txn.fail(fmt.Errorf("replica: the response has %d records for %d keys",
+				len(response.Records), len(missing)))
+		}
+		for i, record := range response.Records {
+			txn.write.Reads = append(txn.write.Reads, protocol.Read{Key: missing[i], Index: response.ReadIndex})
+			if err := txn.remember(missing[i], record); err != nil {
+				return err
+			}
+		}
+		missing = missing[len(response.Records):]
+	}
+	return nil
+}
+
+// checkCondition evaluates IfAbsent and IfRevision. The commit validates the read.
+func (txn *Txn) checkCondition(key protocol.Key, options *writeOptions) error {
+	if options.idempotencyKey != "" || options.revisionOut != nil {
+		return txn.fail(fmt.Errorf("%w: a write in a transaction has WithIdempotencyKey or ReturnRevision: "+
+			"pass it to Transact", ErrInvalid))
+	}
+	if options.err != nil || options.condition == protocol.Always {
+		return txn.fail(options.err)
+	}
+	if err := txn.load(key); err != nil {
+		return err
+	}
+	record := txn.records[key]
+	return options.checkCondition(&keyState{exists: record.Exists, revision: record.Revision})
+}
+
+// buffer adds a mutation to the attempt.
+func (txn *Txn) buffer(mutation protocol.Mutation) error {
+	if replaced, ok := txn.mutations[mutation.Key]; ok {
+		txn.writeBytes -= replaced.Size()
+	}
+	txn.writeBytes += mutation.Size()
+	txn.mutations[mutation.Key] = mutation
+	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
+	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > protocol.MaxWriteBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
+			ErrTooLarge, protocol.MaxItems, protocol.MaxWriteBytes))
+	}
+	return nil
+}

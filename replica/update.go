@@ -1,0 +1,262 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// Tx describes the key to the function of an Update or a Method, and lets it delete the key or change its
+// TTL. It is valid only during that function.
+type Tx struct {
+	// Key is the key.
+	Key string
+	// Seq is higher than in every earlier change of the key, and at most the revision of this one.
+	// Store it in the value if you need an ID or a fencing token.
+	Seq uint64
+	// Clock is the clock of the key's partition, which also measures TTLs. It advances only while the
+	// partition accepts writes, and is never lower than in an earlier change of the key. Use it for
+	// timeouts that an outage must not trigger.
+	Clock time.Duration
+
+	exists, deleted bool
+	ttl             time.Duration
+	err             error
+	// revision is 0 if the value does not exist, or if an earlier function of the round has changed it.
+	revision uint64
+}
+
+// Exists reports whether the key existed before the function was called. If not, the function starts
+// with the zero value.
+func (tx *Tx) Exists() bool { return tx.exists }
+
+// Delete makes the change remove the key, instead of storing the value.
+func (tx *Tx) Delete() { tx.deleted = true }
+
+// SetTTL changes the key's TTL setting. With 0 the key does not expire. Without SetTTL an existing key keeps
+// its setting, and a new key gets Options.TTL. Every change restarts the TTL.
+func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = ttlSetting(ttl) }
+
+// modify calls f with the value in state, and stores the result there. After an error state is unchanged.
+func (t *Table[V]) modify(key string, state *keyState, f func(*V, *Tx) error) (value V, err error) {
+	defer recoverAsError(&err)
+	if state.exists {
+		if value, err = t.codec.Decode(state.value); err != nil {
+			return value, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
+		}
+	}
+	tx := Tx{
+		Key: key, Seq: state.seq, Clock: state.clock, exists: state.exists, ttl: state.ttl, revision: state.revision,
+	}
+	if err := cmp.Or(f(&value, &tx), tx.err); err != nil {
+		return value, err
+	}
+	next := keyState{changed: true, seq: state.seq, clock: state.clock}
+	if tx.deleted {
+		*state = next
+		var zero V
+		return zero, nil
+	}
+
+	if state.exists {
+		next.value, err = t.codec.Reencode(state.value, value)
+	} else {
+		next.value, err = t.codec.Encode(value)
+	}
+	if err := cmp.Or(err, checkSize("value", next.value)); err != nil {
+		return value, fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
+	}
+	next.exists = true
+	next.ttl = tx.ttl
+	*state = next
+	return value, nil
+}
+
+func checkSize(what string, encoded []byte) error {
+	if len(encoded) > MaxValueBytes {
+		return fmt.Errorf("%w: the %s has %d bytes, and the limit is %d",
+			ErrTooLarge, what, len(encoded), MaxValueBytes)
+	}
+	return nil
+}
+
+// checkCondition evaluates IfAbsent and IfRevision within a round.
+func (o *writeOptions) checkCondition(state *keyState) error {
+	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
+	switch {
+	case wantsAbsent && state.exists:
+		return fmt.Errorf("%w: the key exists", ErrConditionFailed)
+	case o.condition == protocol.IfRevision && state.revision != o.revision:
+		return fmt.Errorf("%w: the key does not have revision %d", ErrConditionFailed, o.revision)
+	}
+	return nil
+}
+
+// The result that is remembered for an Update with an idempotency key starts with one of these bytes.
+const (
+	updateStored   = iota // the value follows
+	updateDeleted         // the key was deleted
+	updateTooLarge        // the value was too large to remember
+)
+
+func encodeUpdateResult(state *keyState) []byte {
+	switch {
+	case !state.exists:
+		return []byte{updateDeleted}
+	case len(state.value) >= protocol.MaxRememberedResultBytes:
+		return []byte{updateTooLarge}
+	}
+	return append([]byte{updateStored}, state.value...)
+}
+
+func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
+	if encoded, ok := bytes.CutPrefix(result, []byte{updateStored}); ok {
+		value, err = t.codec.Decode(encoded)
+		if err != nil {
+			return value, fmt.Errorf("%w: %s", ErrAlreadyApplied, err.Error())
+		}
+		return value, nil
+	}
+	if bytes.Equal(result, []byte{updateDeleted}) {
+		return value, nil
+	}
+	return value, ErrAlreadyApplied
+}
+
+// Update changes the value of a key atomically, and returns the new value. If the key does not exist,
+// f starts with the zero value. If f returns an error or panics, nothing changes, and Update returns that
+// error or [ErrPanicked]. Fields of the stored value that V lacks are preserved.
+//
+// The function runs on the calling goroutine. It runs again if another write was first, and it may see a
+// value that is never committed. It must therefore have no effect other than on its arguments. It should be
+// quick, because other Updates of the key wait for it. It must not call Update or a Method on the same key.
+//
+// Concurrent Updates of one key take turns, and those of one process are replicated as one write.
+// A call with [ReturnRevision] ends such a write, so that the revision identifies its value.
+//
+// The options may be [WithTTL], [IfAbsent], [IfRevision], [WithIdempotencyKey] and [ReturnRevision].
+// If a condition does not hold, f does not run. Tx.SetTTL overrides WithTTL.
+func (t *Table[V]) Update(
+	ctx context.Context, key string, f func(value *V, tx *Tx) error, options ...WriteOption,
+) (_ V, err error) {
+	ctx, span := t.router.startCall(ctx, "Update", t.name)
+	defer span.end(&err)
+	var zero V
+	o := collectWriteOptions(options)
+	if o.err != nil {
+		return zero, o.err
+	}
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return zero, err
+	}
+	// A round combines the calls of different clients, so its requests carry none of them.
+	if err := authorizeCall(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
+		return zero, err
+	}
+
+	var value V
+	outcome := t.router.modifyOnCaller(ctx, t.key(key), &o, func(state *keyState) (result []byte, err error) {
+		if err := o.checkCondition(state); err != nil {
+			return nil, err
+		}
+		value, err = t.modify(key, state, func(value *V, tx *Tx) error {
+			tx.ttl = cmp.Or(o.ttl, tx.ttl)
+			return f(value, tx)
+		})
+		if err != nil || o.idempotencyKey == "" {
+			return nil, err
+		}
+		return encodeUpdateResult(state), nil
+	})
+	response := &outcome.response
+	if outcome.abandonErr != nil {
+		cause := t.router.explain(errWaitingForUpdates, outcome.abandonErr)
+		return zero, outcomeError(response.Status == protocol.StatusUnknown, cause)
+	}
+	if err := cmp.Or(outcome.sendErr, outcome.applyErr, responseError(response)); err != nil {
+		return zero, err
+	}
+	o.setRevision(response.Revision)
+	if response.Status == protocol.StatusDuplicate {
+		return t.decodeUpdateResult(response.Result)
+	}
+	return value, nil
+}
+
+var errWaitingForUpdates = errors.New("the call was waiting together with other Updates of the key")
+
+// modifyOnCaller runs a modification whose function is called on the calling goroutine. The function
+// therefore never runs after modifyOnCaller has returned.
+func (r *router) modifyOnCaller(
+	ctx context.Context, key protocol.Key, options *writeOptions, apply func(*keyState) ([]byte, error),
+) modificationOutcome {
+	type applyResult struct {
+		result []byte
+		err    error
+	}
+	states := make(chan *keyState)
+	results := make(chan applyResult, 1)
+	outcomes := make(chan modificationOutcome, 1)
+	left := make(chan struct{})
+	m := &modification{
+		key:           key,
+		needsRevision: options.revisionOut != nil,
+		call:          r.newCall(ctx, options.idempotencyKey, options.roundFingerprint("update", nil)),
+		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
+		span:          r.spanOf(ctx),
+	}
+	m.apply = func(state *keyState) ([]byte, error) {
+		select {
+		case states <- state:
+		case <-left:
+			return nil, errSkipped
+		}
+		// The write of an earlier round has been refused permanently, so this one is not a retry of it.
+		m.call.ID = r.newCallID()
+		applied := <-results
+		return applied.result, applied.err
+	}
+	m.deadline, _ = ctx.Deadline()
+	m.clusterID = pinnedCluster(ctx)
+	if ctx.Err() != nil {
+		return modificationOutcome{sendErr: outcomeError(false, causeOf(ctx))}
+	}
+	if !r.updates.enqueue(m) {
+		return modificationOutcome{sendErr: outcomeError(false, r.closedErr)}
+	}
+
+	applyAndReport := func(state *keyState) {
+		applied := applyResult{err: errSkipped} // The round continues if the function calls runtime.Goexit.
+		defer func() { results <- applied }()
+		applied.result, applied.err = apply(state)
+	}
+	serve := func() (outcome modificationOutcome, finished bool) {
+		defer func() {
+			if !finished {
+				r.updates.abandon(m, cmp.Or(causeOf(ctx), context.Canceled))
+				close(left)
+			}
+		}()
+		for {
+			select {
+			case state := <-states:
+				applyAndReport(state)
+			case outcome := <-outcomes:
+				return outcome, true
+			case <-ctx.Done():
+				return outcome, false
+			}
+		}
+	}
+	if outcome, finished := serve(); finished {
+		return outcome
+	}
+	return <-outcomes
+}

@@ -1,0 +1,538 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+const (
+	// The long poll of a prefix is short, so that its position keeps up with the writes to other keys.
+	// It grows while the whole partition is idle.
+	minPrefixPollTimeout = 4 * time.Second
+	maxPrefixPollTimeout = 32 * time.Second
+	// listingPageRecords is small, because a partition's changes wait while the consumer reads a page.
+	listingPageRecords = 512
+	// maxConcurrentListings is the number of partitions that one watch lists at a time.
+	maxConcurrentListings = 4
+	// A watch holds at most maxLargeBatches batches of changes that exceed smallBatchBytes.
+	maxLargeBatches = 8
+	smallBatchBytes = 16 << 10
+	// cursorRefreshInterval is how often a watch with events moves its cursor to the positions of its feeds.
+	cursorRefreshInterval = time.Second
+	// resubscribeDelay is how long a watch makes its own polls after a feed has dropped it.
+	resubscribeDelay = 4 * time.Second
+)
+
+// A WatchOption changes where [Table.WatchPrefix] starts.
+type WatchOption func(*watchOptions)
+
+type watchOptions struct {
+	from Cursor
+}
+
+// ResumeFrom continues with the event after the one that had the cursor, without a listing or an EventSynced.
+// If the cursor is too old or belongs to another cluster, the first event is EventResync. A cursor of another
+// table or prefix is [ErrInvalid]. The zero Cursor has no effect: start with an empty state.
+func ResumeFrom(cursor Cursor) WatchOption {
+	return func(o *watchOptions) { o.from = cursor }
+}
+
+// WatchPrefix follows the keys that start with prefix. It lists the current entries as EventPut, in no particular
+// order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
+// and in order, even before EventSynced. Changes to keys in different partitions have no order.
+//
+// A slow consumer never delays writers. If it falls behind by more than NodeOptions.RetainBytes, or if the cluster
+// has lost data or was recreated, it gets EventResync and a new listing. It never misses a change silently.
+//
+// The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
+// It may delay the start of their listings by a few seconds.
+func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Event[V], error] {
+	var o watchOptions
+	for _, option := range options {
+		option(&o)
+	}
+	return t.decodeEvents(ctx, prefix, t.router.watchPrefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from))
+}
+
+// watchPrefix is Table.WatchPrefix without the decoding. It uses the Table, Prefix and KeysOnly of the range.
+func (r *router) watchPrefix(ctx context.Context, keys protocol.Range, from Cursor) iter.Seq2[recordEvent, error] {
+	return func(yield func(recordEvent, error) bool) {
+		w := prefixWatch{router: r, keys: keys, yield: yield}
+		err := w.resume(from)
+		for err == nil {
+			err = w.handleError(w.run(ctx))
+		}
+		if err != errConsumerLeft {
+			yield(recordEvent{}, err)
+		}
+	}
+}
+
+var errConsumerLeft = errors.New("the consumer has left the loop")
+
+// prefixWatch delivers the batches of one follower or one feed per partition. It runs in the consumer's goroutine.
+type prefixWatch struct {
+	router *router
+	keys   protocol.Range
+	yield  func(recordEvent, error) bool
+
+	clusterID string
+	// progress is what the consumer has got of each partition. It is nil before a listing.
+	progress []watchProgress
+	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
+	unlisted int
+	cursor   Cursor
+	// reportedAt is when the consumer last got an unreachableError.
+	reportedAt time.Time
+
+	// subscriptions has an element for each partition, which is nil while a follower reads it.
+	subscriptions []*subscription
+	// refreshedAt is when progress last got the positions of the subscriptions.
+	refreshedAt time.Time
+}
+
+// watchProgress is the state of a watch in one partition. It is also valid in both children of a split.
+//
+// A listing alternates between a page and the changes up to the position of that page. It therefore needs only
+// the recent log, however long it takes.
+type watchProgress struct {
+	logOffset
+	// listing means that the keys from nextKey on are not listed yet.
+	listing bool
+	nextKey string
+	// The latest page starts at pageStart, and reflects the changes up to pagePosition and pageRevision.
+	pageStart    string
+	pagePosition replog.Position
+	pageRevision uint64
+}
+
+func (p *watchProgress) behindPage() bool { return p.position.Compare(p.pagePosition) < 0 }
+
+func (p *watchProgress) listed() bool { return !p.listing && !p.behindPage() }
+
+// skips reports whether the consumer has seen the effect of a change, or will see it in a later page.
+func (p *watchProgress) skips(change protocol.Record) bool {
+	inLaterPage := p.listing && change.Name >= p.nextKey
+	inLatestPage := change.Name >= p.pageStart && change.Revision <= p.pageRevision
+	return inLaterPage || inLatestPage || p.covers(change)
+}
+
+// watchBatch is a page, some changes or an error of one partition.
+type watchBatch struct {
+	index   int
+	records []protocol.Record
+	// progress includes the records.
+	progress watchProgress
+	// handover means that the follower has caught up and ended. revision is then the last one up to its position.
+	handover bool
+	revision uint64
+	err      error
+}
+
+func (w *prefixWatch) resume(from Cursor) error {
+	if from.IsZero() {
+		return nil
+	}
+	if from.base.table != w.keys.Table || from.base.prefix != w.keys.Prefix {
+		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
+			ErrInvalid, from.base.prefix, from.base.table)
+	}
+	w.clusterID = from.base.clusterID
+	for _, offset := range from.offsets() {
+		w.progress = append(w.progress, watchProgress{logOffset: offset})
+	}
+	return nil
+}
+
+func (w *prefixWatch) emit(event recordEvent, err error) error {
+	if !w.yield(event, err) {
+		return errConsumerLeft
+	}
+	return nil
+}
+
+// handleError returns nil if the watch can continue.
+func (w *prefixWatch) handleError(err error) error {
+	switch {
+	case err == errSplit:
+		return nil
+	case err == errOtherCluster || errors.Is(err, errCompacted):
+		w.progress = nil
+		return w.emit(recordEvent{kind: EventResync}, nil)
+	case !isUnreachable(err):
+		return err
+	case time.Since(w.reportedAt) < unreachableTimeout:
+		return nil // Another partition has just reported it.
+	}
+	w.reportedAt = time.Now()
+	return w.emit(recordEvent{}, err)
+}
+
+// run follows the current partitions until an error concerns the whole watch.
+func (w *prefixWatch) run(ctx context.Context) error {
+	shards, err := w.assignShards(ctx)
+	if err != nil {
+		return err
+	}
+	if err := w.router.addWatches(ctx, int64(len(shards))); err != nil {
+		return err
+	}
+	defer w.router.removeWatches(ctx, int64(len(shards)))
+
+	var followers sync.WaitGroup
+	followCtx, cancel := context.WithCancel(ctx)
+	defer followers.Wait()
+	defer cancel()
+	batches := make(chan watchBatch)
+	listings := make(chan struct{}, maxConcurrentListings)
+	slots := make(chan struct{}, maxLargeBatches)
+	follow := func(i int, subscribeAt time.Time) {
+		f := partitionFollower{
+			router: w.router, clusterID: w.clusterID, keys: w.keys, target: shards[i], index: i,
+			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
+			batches: batches, listings: listings, slots: slots,
+		}
+		followers.Go(func() { f.run(followCtx) })
+	}
+	for i := range shards {
+		follow(i, time.Time{})
+	}
+	ready := make(chan int, len(shards))
+	w.subscriptions = make([]*subscription, len(shards))
+	defer w.unsubscribe()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return causeOf(ctx)
+		case batch := <-batches:
+			w.refreshCursor()
+			if batch.handover {
+				err = w.subscribe(shards[batch.index], &batch, ready)
+			}
+			if err == nil {
+				err = w.deliver(ctx, &batch)
+			}
+		case i := <-ready:
+			w.refreshCursor()
+			err = w.deliverFromFeed(ctx, i)
+			if err == nil && w.subscriptions[i] == nil {
+				follow(i, time.Now().Add(resubscribeDelay))
+			}
+		}
+	}
+	return err
+}
+
+// subscribe lets a feed continue after the last batch of a follower.
+func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int) error {
+	s := &subscription{
+		prefix: w.keys.Prefix, index: last.index, ready: ready,
+		ownPosition: last.progress.position, revision: last.revision,
+	}
+	part := tableShard{clusterID: w.clusterID, table: w.keys.Table, shard: target}
+	if err := w.router.subscribe(feedKey{tableShard: part, keysOnly: w.keys.KeysOnly}, s); err != nil {
+		return err
+	}
+	w.subscriptions[last.index] = s
+	return nil
+}
+
+// unsubscribe ends all subscriptions, and keeps their positions.
+func (w *prefixWatch) unsubscribe() {
+	w.router.feeds.mu.Lock()
+	defer w.router.feeds.mu.Unlock()
+	w.adoptPositions()
+	for _, s := range w.subscriptions {
+		if s != nil && s.feed != nil {
+			s.feed.remove(s)
+		}
+	}
+}
+
+// adoptPositions advances progress past the changes of other prefixes. The caller holds feedSet.mu.
+func (w *prefixWatch) adoptPositions() {
+	for i, s := range w.subscriptions {
+		if s != nil {
+			w.progress[i].logOffset = logOffset{position: s.takenPosition()}
+		}
+	}
+}
+
+// refreshCursor keeps the cursor within the retained logs of the partitions that have no changes for this watch.
+func (w *prefixWatch) refreshCursor() {
+	if time.Since(w.refreshedAt) < cursorRefreshInterval {
+		return
+	}
+	w.refreshedAt = time.Now()
+	w.router.feeds.mu.Lock()
+	w.adoptPositions()
+	w.router.feeds.mu.Unlock()
+	w.resetCursor()
+}
+
+// deliverFromFeed yields what a subscription holds, and forgets the subscription if it has ended.
+func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
+	s := w.subscriptions[index]
+	batch := watchBatch{index: index}
+	var outage error
+	w.router.feeds.mu.Lock()
+	w.progress[index].logOffset = logOffset{position: s.takenPosition()}
+	batch.progress.position = s.position()
+	batch.records, outage = s.take()
+	if s.feed == nil {
+		w.subscriptions[index] = nil
+	}
+	w.router.feeds.mu.Unlock()
+	if err := w.deliver(ctx, &batch); err != nil || outage == nil {
+		return err
+	}
+	return w.handleError(outage)
+}
+
+// assignShards returns the current partitions, and gives each the progress of its ancestor.
+func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
+	routes, err := w.router.watchRoutes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if w.progress == nil {
+		w.clusterID = routes.clusterID()
+		w.progress = []watchProgress{{listing: true}}
+	}
+	if w.clusterID != routes.clusterID() {
+		return nil, errOtherCluster
+	}
+	shards := shardsOf(routes, w.keys.Prefix)
+	if len(shards) < len(w.progress) {
+		// The cursor comes from a process that already knows of a split.
+		waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
+		defer cancel()
+		w.router.refreshRoutes()
+		if w.router.cluster.waitVersion(waitCtx, routes.version()+1) == nil || w.router.watchEnded(ctx) != nil {
+			return nil, errSplit
+		}
+	}
+	if len(shards)%len(w.progress) != 0 {
+		return nil, errCompacted
+	}
+	w.progress = slices.Repeat(w.progress, len(shards)/len(w.progress))
+	w.unlisted = 0
+	for i := range w.progress {
+		if !w.progress[i].listed() {
+			w.unlisted++
+		}
+	}
+	w.resetCursor()
+	return shards, nil
+}
+
+func (w *prefixWatch) resetCursor() {
+	w.cursor = Cursor{}
+	if w.unlisted > 0 {
+		return
+	}
+	offsets := make([]logOffset, len(w.progress))
+	for i := range w.progress {
+		offsets[i] = w.progress[i].logOffset
+	}
+	w.cursor.base = &cursorBase{clusterID: w.clusterID, table: w.keys.Table, prefix: w.keys.Prefix, offsets: offsets}
+}
+
+// deliver yields the events of a batch. An error stops the followers.
+func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
+	if isUnreachable(batch.err) {
+		return w.handleError(batch.err)
+	}
+	if batch.err != nil {
+		return batch.err
+	}
+	before := w.progress[batch.index]
+	w.progress[batch.index] = batch.progress
+	if w.unlisted == 0 {
+		w.cursor = w.cursor.with(batch.index, batch.progress.logOffset).compacted()
+	}
+	for i, record := range batch.records {
+		if err := w.router.watchEnded(ctx); err != nil {
+			return err
+		}
+		cursor := w.cursor
+		if w.unlisted == 0 && i < len(batch.records)-1 {
+			partial := logOffset{position: before.position, revision: record.Revision, name: record.Name}
+			cursor = cursor.with(batch.index, partial)
+		}
+		if err := w.emit(changeEvent(record, cursor), nil); err != nil {
+			return err
+		}
+	}
+	if before.listed() || !batch.progress.listed() {
+		return nil
+	}
+	w.unlisted--
+	if w.unlisted > 0 {
+		return nil
+	}
+	w.resetCursor()
+	return w.emit(recordEvent{kind: EventSynced, cursor: w.cursor}, nil)
+}
+
+// partitionFollower reads the listing and the changes of one partition.
+type partitionFollower struct {
+	router    *router
+	clusterID string
+	keys      protocol.Range
+	target    shard
+	index     int
+	progress  watchProgress
+	timeout   time.Duration
+	// caughtUp means that progress was at the end of the log in the last response, whose Revision is revision.
+	caughtUp bool
+	revision uint64
+	// subscribeAt is the earliest time at which the follower hands its partition over to a feed.
+	subscribeAt time.Time
+
+	batches chan<- watchBatch
+	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
+	listings, slots chan struct{}
+	hasSlot         bool
+}
+
+var errHandedOver = errors.New("a feed follows the partition")
+
+// run sends batches until ctx is done, an error concerns the whole watch, or a feed can take over.
+func (f *partitionFollower) run(ctx context.Context) {
+	var err error
+	for err == nil || isUnreachable(err) {
+		if f.progress.listing {
+			err = f.list(ctx)
+		} else {
+			err = f.sendBatch(ctx)
+		}
+	}
+}
+
+// list sends batches until the listing is complete. It returns after any error, so that an unreachable partition
+// lets the others list their keys.
+func (f *partitionFollower) list(ctx context.Context) error {
+	f.listings <- struct{}{}
+	defer func() { <-f.listings }()
+	for f.progress.listing {
+		if err := f.sendBatch(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendBatch reads and sends one batch. It returns errHandedOver, or the error of the batch or of ctx.
+func (f *partitionFollower) sendBatch(ctx context.Context) error {
+	defer f.releaseSlot()
+	batch := watchBatch{index: f.index}
+	if f.progress.listing && !f.progress.behindPage() {
+		batch.records, batch.err = f.readPage(ctx)
+	} else {
+		batch.records, batch.err = f.readChanges(ctx)
+	}
+	batch.progress = f.progress
+	batch.handover = batch.err == nil && f.shouldHandOver()
+	batch.revision = f.revision
+	select {
+	case f.batches <- batch:
+		if batch.handover {
+			return errHandedOver
+		}
+		return batch.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// shouldHandOver reports whether a feed should continue after the current batch. A feed takes no large batches.
+func (f *partitionFollower) shouldHandOver() bool {
+	isWorthwhile := f.router.watches.Load() >= minWatchesForFeeds && !f.hasSlot && time.Now().After(f.subscribeAt)
+	return isWorthwhile && f.caughtUp && f.progress.listed()
+}
+
+func (f *partitionFollower) releaseSlot() {
+	if f.hasSlot {
+		f.hasSlot = false
+		<-f.slots
+	}
+}
+
+func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, error) {
+	p := &f.progress
+	request := protocol.Request{Op: protocol.OpScan, Range: f.keys, NoWait: true}
+	request.Range.Start = p.nextKey
+	request.Range.Limit = listingPageRecords
+	var response protocol.Response
+	if err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, 0); err != nil {
+		return nil, err
+	}
+	if p.position == (replog.Position{}) {
+		p.position = response.Position
+	}
+	p.pageStart = p.nextKey
+	p.pagePosition = response.Position
+	p.pageRevision = response.Revision
+	p.listing = response.More
+	f.caughtUp = p.position == response.Position
+	f.revision = response.Revision
+	if n := len(response.Records); n > 0 {
+		p.nextKey = keyAfter(response.Records[n-1].Name)
+	}
+	return response.Records, nil
+}
+
+func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record, error) {
+	p := &f.progress
+	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.position}
+	request.NoWait = p.behindPage() || f.hasSlot
+	var response protocol.Response
+	if err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, f.timeout); err != nil {
+		return nil, err
+	}
+	changes := response.Records
+	size := 0
+	for i := range changes {
+		size += recordSize(&changes[i])
+	}
+	if size > smallBatchBytes && !f.hasSlot {
+		f.hasSlot = true
+		select {
+		case f.slots <- struct{}{}:
+		default:
+			// The consumer is behind. The changes wait in the primary's log, and not in this process.
+			response = protocol.Response{}
+			f.slots <- struct{}{}
+			return f.readChanges(ctx)
+		}
+	}
+
+	f.timeout = nextPollTimeout(f.timeout, response.Position == p.position)
+	f.caughtUp = !response.More
+	f.revision = response.Revision
+	slices.SortStableFunc(changes, compareChanges)
+	passedOffset := len(changes) > 0 && changes[len(changes)-1].Revision >= p.revision
+	changes = slices.DeleteFunc(changes, p.skips)
+	p.position = response.Position
+	if passedOffset {
+		p.logOffset = logOffset{position: response.Position}
+	}
+	return changes, nil
+}
+
+// nextPollTimeout returns the timeout for the poll that follows one in which the partition was idle or not.
+func nextPollTimeout(timeout time.Duration, idle bool) time.Duration {
+	if idle {
+		return min(2*timeout, maxPrefixPollTimeout)
+	}
+	return minPrefixPollTimeout
+}

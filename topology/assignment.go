@@ -1,0 +1,58 @@
+package topology
+
+// Role is a node's role in one partition.
+type Role string
+
+const (
+	// RoleNone means that the node has no replica. It can delete any data that it still has.
+	RoleNone Role = "none"
+	// RoleLearner means that the node is copying the partition.
+	RoleLearner Role = "learner"
+	// RoleReplica means that the node has an in-sync replica and is not the primary.
+	RoleReplica Role = "replica"
+	// RolePrimary means that the node accepts writes.
+	RolePrimary Role = "primary"
+	// RoleRevoked means that the node is the primary, but must stop accepting writes for a move or a split.
+	RoleRevoked Role = "revoked"
+	// RoleError means that the node failed to copy the partition. See [ReplicaError].
+	RoleError Role = "error"
+	// RoleLeaving means that the node's replica was replaced. The node keeps its data until the move settles.
+	RoleLeaving Role = "leaving"
+)
+
+// Assignment is the desired state of one partition on one node. ClusterKit calls the application's hooks when an
+// assignment changes. Assignments can be compared with ==.
+type Assignment struct {
+	// Role is the node's role in the partition.
+	Role Role
+	// Epoch is the partition's epoch for RolePrimary and RoleRevoked, and 0 for the other roles.
+	Epoch uint64
+	// Session is the move's session for RoleRevoked, 0 for RoleNone, and the replica's session otherwise.
+	Session uint64
+	// Incarnation is the node's incarnation, so a restarted node receives its assignments again. It is 0 for RoleNone.
+	Incarnation uint64
+}
+
+// Assignment returns the desired state of p on the node.
+func (t *Topology) Assignment(node *Node, p *Partition) Assignment {
+	r := p.Replica(node.ID)
+	if r == nil {
+		return Assignment{Role: RoleNone}
+	}
+	a := Assignment{Session: r.Session, Incarnation: node.Incarnation}
+	switch {
+	case r.State == ReplicaLearner:
+		a.Role = RoleLearner
+	case r.State == ReplicaLeaving:
+		a.Role = RoleLeaving
+	case r.State == ReplicaError:
+		a.Role = RoleError
+	case p.Primary != node.ID:
+		a.Role = RoleReplica
+	case p.Move != nil && p.Move.Stage == StageRevoke:
+		a.Role, a.Epoch, a.Session = RoleRevoked, p.Epoch, p.Move.Session
+	default:
+		a.Role, a.Epoch = RolePrimary, p.Epoch
+	}
+	return a
+}

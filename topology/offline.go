@@ -1,0 +1,99 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
+type OfflineGroup struct {
+	// AwaitedNodes lists the nodes that the partitions wait for. Each has an in-sync replica, and is down or has
+	// not yet reported its Position. The list is empty if every in-sync replica is lost.
+	AwaitedNodes []string `json:"for"`
+	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
+	// It is 0 if unknown.
+	Since int64 `json:"since_unix_ms,omitempty"`
+	// Candidates lists the active nodes that have a replica. An operator can promote one of them, at the risk of losing
+	// acknowledged writes.
+	Candidates []string `json:"copies"`
+	// Partitions lists the IDs of the partitions, in index order.
+	Partitions []string `json:"partitions"`
+}
+
+// OfflineStatus reports whether p is offline and, if so, which nodes it waits for.
+func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline bool) {
+	if p.Epoch == 0 || p.Primary != "" {
+		return OfflineGroup{}, false
+	}
+	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
+	for _, r := range p.Replicas {
+		n := t.Node(r.Node)
+		if n.State == NodeActive {
+			status.Candidates = append(status.Candidates, r.Node)
+		}
+		if r.State != ReplicaInSync {
+			continue
+		}
+		if n.State != NodeActive {
+			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
+			status.Since = max(status.Since, n.Since)
+		} else if !r.Position.Known {
+			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
+		}
+	}
+	return status, true
+}
+
+// OfflinePartitions returns the offline partitions, grouped by the nodes that can bring them back. The result
+// is empty if no partition is offline.
+func (t *Topology) OfflinePartitions() []OfflineGroup {
+	var groups []OfflineGroup
+	for _, p := range t.Partitions {
+		status, offline := t.OfflineStatus(p)
+		if !offline {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(group OfflineGroup) bool {
+			return slices.Equal(group.AwaitedNodes, status.AwaitedNodes) &&
+				slices.Equal(group.Candidates, status.Candidates)
+		})
+		if i < 0 {
+			groups = append(groups, status)
+			continue
+		}
+		groups[i].Partitions = append(groups[i].Partitions, p.ID)
+	}
+	return groups
+}
+
+// String describes the problem and its fix to an operator. g.Partitions must not be empty.
+func (g OfflineGroup) String() string {
+	subject := g.Partitions[0] + " waits"
+	if len(g.Partitions) > 1 {
+		subject = fmt.Sprintf("%d partitions wait", len(g.Partitions))
+	}
+	var text string
+	if len(g.AwaitedNodes) == 0 {
+		text = subject + " for an operator: every in-sync replica is lost"
+	} else {
+		text = subject + " for " + strings.Join(g.AwaitedNodes, " or ")
+		if g.Since != 0 {
+			text += ", down since " + formatTimeOfDay(g.Since)
+		}
+		text += ": start it with its data"
+	}
+	candidates := "any node"
+	if len(g.Candidates) > 0 {
+		candidates = strings.Join(g.Candidates, " or ")
+	}
+	return text + "; to accept data loss, promote " + candidates + ": clusterkit promote NODE"
+}
+
+// formatTimeOfDay formats a Unix time in milliseconds as "15:04:05 UTC".
+func formatTimeOfDay(unixMillis int64) string {
+	sinceMidnight := time.Duration(unixMillis%(24*time.Hour).Milliseconds()) * time.Millisecond
+	return fmt.Sprintf("%02d:%02d:%02d UTC",
+		sinceMidnight/time.Hour, sinceMidnight/time.Minute%60, sinceMidnight/time.Second%60)
+}

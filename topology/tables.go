@@ -1,0 +1,105 @@
+package topology
+
+// TableReport describes the size and the load of a cluster's tables. It is the response of GET /tables.
+// It contains no keys and no values. Its slices are never nil.
+//
+// The figures are sums over the nodes that responded. The nodes in Unreachable contribute nothing.
+type TableReport struct {
+	// WindowSeconds is the approximate length of the recent period that rates and percentiles cover.
+	WindowSeconds float64 `json:"window_seconds"`
+	// Tables has the application's tables, sorted by name.
+	Tables []TableStats `json:"tables"`
+	// Partitions has every partition, in index order. It is empty in a cluster without tables.
+	Partitions []PartitionStats `json:"partitions"`
+	// Nodes has the nodes that responded, sorted by ID.
+	Nodes []NodeStats `json:"nodes"`
+	// Unreachable has the other nodes, sorted by ID.
+	Unreachable []MissingNode `json:"unreachable"`
+}
+
+// TableStats describes one table in the whole cluster.
+type TableStats struct {
+	Name string `json:"name"`
+	// Codec is the name of the encoding of the values.
+	Codec string `json:"codec"`
+	// TTLSeconds is the default TTL of the keys, or 0 if they do not expire.
+	TTLSeconds float64 `json:"ttl_seconds"`
+	// PrimaryOnly reports whether the primary acknowledges a write without waiting for the other replicas.
+	PrimaryOnly bool `json:"primary_only"`
+	// Keys and Bytes are estimates that count each key once, not once per replica. Bytes is the size of the
+	// keys and the encoded values before compression.
+	Keys  int64 `json:"keys"`
+	Bytes int64 `json:"bytes"`
+	// Watchers is the number of watch requests that wait for a change. A prefix watch has one for each
+	// partition that it covers.
+	Watchers int64 `json:"watchers"`
+	// RequestsPerSecond is the sum of ReadsPerSecond and WritesPerSecond. It excludes watches.
+	RequestsPerSecond float64 `json:"requests_per_second"`
+	ReadsPerSecond    float64 `json:"reads_per_second"`
+	WritesPerSecond   float64 `json:"writes_per_second"`
+	// ErrorsPerSecond is the rate of the requests that a node could not serve. A missing key, a failed
+	// condition and a conflict are not errors.
+	ErrorsPerSecond float64 `json:"errors_per_second"`
+	// P99Seconds is the 99th percentile of the time that nodes take to respond, or 0 without requests.
+	P99Seconds float64 `json:"p99_seconds"`
+}
+
+// PartitionStats describes the part of all tables that is in one partition.
+type PartitionStats struct {
+	ID    string `json:"id"`
+	Index int    `json:"index"`
+	// Primary is the ID of the partition's primary, or "" if it has none.
+	Primary string `json:"primary"`
+	// RequestsPerSecond includes the stale reads that other replicas serve. It excludes watches.
+	RequestsPerSecond float64 `json:"requests_per_second"`
+	// Keys and Bytes are estimates, as in TableStats.
+	Keys  int64 `json:"keys"`
+	Bytes int64 `json:"bytes"`
+}
+
+// NodeCondition summarizes whether a node's storage and replication keep up.
+type NodeCondition string
+
+const (
+	// ConditionOK means normal operation.
+	ConditionOK NodeCondition = "ok"
+	// ConditionSlow means that the node delays writes, because of its disk or its network.
+	ConditionSlow NodeCondition = "slow"
+	// ConditionFull means that the node refuses writes that add data.
+	ConditionFull NodeCondition = "full"
+)
+
+// NodeStats describes the storage and the replication of one node.
+type NodeStats struct {
+	ID string `json:"id"`
+	// RequestsPerSecond is the rate of the requests that the node serves. It excludes watches.
+	RequestsPerSecond float64 `json:"requests_per_second"`
+	// FsyncP99Seconds is the 99th percentile of the duration of a durable write to the log, or 0 without writes.
+	FsyncP99Seconds float64 `json:"fsync_p99_seconds"`
+	// ReplicationLagSeconds is the longest current wait of a primary on this node for an in-sync replica.
+	ReplicationLagSeconds float64 `json:"replication_lag_seconds"`
+	// QueuedBytes is the size of the writes that wait for admission.
+	QueuedBytes int64 `json:"queued_bytes"`
+	// DiskBytes is the size of the table files, including those of the partitions that the node only follows.
+	DiskBytes int64 `json:"disk_bytes"`
+	// DiskFreeBytes is the free space of the file system, or -1 if it is unknown. On a Volatile node it is the
+	// rest of the memory budget.
+	DiskFreeBytes int64         `json:"disk_free_bytes"`
+	Condition     NodeCondition `json:"condition"`
+	// Reason explains a Condition other than ConditionOK to an operator.
+	Reason string `json:"reason,omitempty"`
+}
+
+// MissingNode names a node whose figures a TableReport lacks.
+type MissingNode struct {
+	ID string `json:"id"`
+	// Error says why the node did not respond.
+	Error string `json:"error"`
+}
+
+// NewTableReport returns a report without tables.
+func NewTableReport() TableReport {
+	return TableReport{
+		Tables: []TableStats{}, Partitions: []PartitionStats{}, Nodes: []NodeStats{}, Unreachable: []MissingNode{},
+	}
+}

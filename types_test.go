@@ -1,0 +1,192 @@
+package clusterkit
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace/noop"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+)
+
+// go doc shows no fields for an alias, so its comment must list them. An alias may only refer to
+// package topology, because the other packages are not public API.
+func TestAliases_DocumentEveryField(t *testing.T) {
+	fieldsByType := make(map[string][]string)
+	for name, value := range map[string]any{
+		"Topology": Topology{}, "Node": Node{}, "Partition": Partition{}, "Replica": Replica{}, "Move": Move{},
+		"TopologyUpdate": TopologyUpdate{}, "PartitionChange": PartitionChange{}, "Settings": Settings{},
+		"Scenario": Scenario{}, "Preview": Preview{}, "StopCheck": StopCheck{}, "Stamp": Stamp{},
+		"NotPrimaryError": NotPrimaryError{}, "ReplicaState": ReplicaLearner, "Role": RoleNone,
+		"NodeIntent": NodeIntent(""), "Impairment": ImpairmentNone,
+	} {
+		fieldsByType[name] = exportedFields(reflect.TypeOf(value))
+	}
+	listItem := regexp.MustCompile(`(?m)^  - (\w+) `)
+	for name, doc := range aliasDocs(t) {
+		want, ok := fieldsByType[name]
+		if !ok {
+			t.Errorf("alias %s is missing from this test", name)
+		}
+		var got []string
+		for _, match := range listItem.FindAllStringSubmatch(doc, -1) {
+			got = append(got, match[1])
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("the comment of %s lists the fields %v, want %v", name, got, want)
+		}
+	}
+}
+
+// aliasDocs returns the doc comment of each alias in this package, by name. It reports an error
+// for an alias that does not refer to package topology.
+func aliasDocs(t *testing.T) map[string]string {
+	t.Helper()
+	paths, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	docs := make(map[string]string)
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var enclosing *ast.GenDecl
+		for node := range ast.Preorder(file) {
+			if decl, ok := node.(*ast.GenDecl); ok {
+				enclosing = decl
+			}
+			spec, ok := node.(*ast.TypeSpec)
+			if !ok || !spec.Assign.IsValid() {
+				continue
+			}
+			target, ok := spec.Type.(*ast.SelectorExpr)
+			if !ok || target.X.(*ast.Ident).Name != "topology" {
+				t.Errorf("alias %s does not refer to package topology", spec.Name)
+			}
+			docs[spec.Name.Name] = enclosing.Doc.Text()
+		}
+	}
+	if len(docs) == 0 {
+		t.Fatal("found no aliases")
+	}
+	return docs
+}
+
+// exportedFields returns the sorted names of the exported fields, or nil if typ is not a struct.
+func exportedFields(typ reflect.Type) []string {
+	if typ.Kind() != reflect.Struct {
+		return nil
+	}
+	var names []string
+	for _, field := range reflect.VisibleFields(typ) {
+		if field.IsExported() {
+			names = append(names, field.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// fillNonZero sets v to a value that is not zero. It leaves functions and interfaces alone.
+// Each string gets the path of its field, so that a test detects swapped fields.
+func fillNonZero(v reflect.Value, path string) {
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(path)
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Int, reflect.Int64:
+		v.SetInt(int64(len(path)))
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fillNonZero(v.Index(0), path)
+	case reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+	case reflect.Pointer:
+		if v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
+			fillNonZero(v.Elem(), path)
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			fillNonZero(v.Field(i), path+"."+v.Type().Field(i).Name)
+		}
+	default:
+	}
+}
+
+// checkAllFieldsSet reports each zero field of a struct.
+func checkAllFieldsSet(t *testing.T, value any) {
+	t.Helper()
+	v := reflect.ValueOf(value)
+	for i := range v.NumField() {
+		if v.Field(i).IsZero() {
+			t.Errorf("%T.%s is zero, want a copied value", value, v.Type().Field(i).Name)
+		}
+	}
+}
+
+func TestOptions_ConversionKeepsEveryField(t *testing.T) {
+	want := Options{
+		Authorize:      func(*http.Request) error { return nil },
+		Logger:         slog.Default(),
+		Registerer:     prometheus.NewRegistry(),
+		TracerProvider: noop.NewTracerProvider(),
+		Network:        simnet.New(1).Host("127.0.0.1"),
+		Clock:          lease.BootClock(),
+	}
+	fillNonZero(reflect.ValueOf(&want).Elem(), "Options")
+	internal := internalOptions(want)
+	checkAllFieldsSet(t, internal)
+	checkAllFieldsSet(t, *internal.TLS)
+	got := publicOptions(internal)
+	checkAllFieldsSet(t, got)
+
+	// DeepEqual cannot compare functions.
+	got.Authorize = nil
+	want.Authorize = nil
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("round trip = %+v, want %+v", got, want)
+	}
+}
+
+func TestHealth_ConversionKeepsEveryField(t *testing.T) {
+	var internal hooks.Health
+	fillNonZero(reflect.ValueOf(&internal).Elem(), "Health")
+	checkAllFieldsSet(t, publicHealth(internal))
+	if got, want := reflect.TypeFor[Health]().NumField(), reflect.TypeFor[hooks.Health]().NumField(); got != want {
+		t.Errorf("Health has %d fields, want %d", got, want)
+	}
+}
+
+func TestConstants_MatchInternalValues(t *testing.T) {
+	got := []string{
+		string(Healthy), string(Degraded), string(Critical), string(Fence), string(Serve),
+		string(ProfileLocal), string(ProfileLAN), string(ProfileWAN),
+		string(HTTPPlain), string(HTTPS), string(HTTPSMutual),
+	}
+	want := []string{
+		string(hooks.Healthy), string(hooks.Degraded), string(hooks.Critical),
+		string(config.Fence), string(config.Serve),
+		string(config.ProfileLocal), string(config.ProfileLAN), string(config.ProfileWAN),
+		string(config.HTTPPlain), string(config.HTTPS), string(config.HTTPSMutual),
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
