@@ -63,6 +63,9 @@ type cli struct {
 	Keys       keysCmd       `cmd:"" help:"Generate gossip encryption keys."`
 	Cert       certCmd       `cmd:"" help:"Create a CA, and certificates for nodes and clients."`
 	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
+	Version    versionCmd    `cmd:"" help:"Print the release of this program."`
+
+	VersionFlag kong.VersionFlag `name:"version" hidden:"" help:"Print the release of this program."`
 }
 
 // env is the environment in which a command runs. Tests replace the streams and the clock.
@@ -113,12 +116,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 	return exitOK
 }
 
-// newParser returns the command-line parser. The parser panics with an exitPanic after --help.
+// newParser returns the command-line parser. The parser panics with an exitPanic after --help and --version.
 func newParser(stdout, stderr io.Writer) (*kong.Kong, error) {
 	return kong.New(&cli{},
 		kong.Name("clusterkit"),
 		kong.Description("Administer a ClusterKit cluster: show and change its state and its tables, "+
 			"issue certificates, and recover from a lost quorum."),
+		kong.Vars{"version": versionLine},
 		kong.Writers(stdout, stderr),
 		kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}),
