@@ -33,7 +33,13 @@ type compactionTrigger struct {
 
 // add counts n applied bytes, and signals due if the total exceeds the threshold.
 func (c *compactionTrigger) add(n int) {
-	if c.bytes.Add(int64(n)) > max(c.limit, c.snapshotSize.Load()) {
+	c.bytes.Add(int64(n))
+	c.signalIfDue()
+}
+
+// signalIfDue signals due if the bytes since the newest snapshot exceed the threshold.
+func (c *compactionTrigger) signalIfDue() {
+	if c.bytes.Load() > max(c.limit, c.snapshotSize.Load()) {
 		wakeup.Signal(c.due)
 	}
 }
@@ -43,23 +49,36 @@ func (c *compactionTrigger) reset() { c.bytes.Store(0) }
 
 func (c *compactionTrigger) setSnapshotSize(n int) { c.snapshotSize.Store(int64(n)) }
 
-// compact takes a snapshot in the background, unless one is already in progress. It retries until the
-// snapshot succeeds. A failure loses nothing, because the log keeps its entries.
+// compact takes a snapshot in the background, unless one is already in progress. The entries that arrive
+// during a snapshot can make the next one due, so compact checks the threshold again afterwards.
 func (s *Store) compact() {
 	if s.compacting.Swap(true) {
 		return
 	}
 	s.goCall(func() error {
-		defer s.compacting.Store(false)
-		for {
-			err := s.awaitFuture(s.raft.Snapshot())
-			if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) || s.ctx.Err() != nil {
-				return nil
-			}
-			s.log.Warn("Raft log compaction failed; retrying", "error", err)
-			if !wakeup.Sleep(s.ctx, snapshotRetryInterval) {
-				return nil
-			}
+		taken := s.snapshotWithRetries()
+		s.compacting.Store(false)
+		if taken {
+			s.fsm.compaction.signalIfDue()
 		}
+		return nil
 	})
+}
+
+// snapshotWithRetries retries a snapshot until it succeeds or the Store closes, and reports whether it took
+// one. A failure loses nothing, because the log keeps its entries.
+func (s *Store) snapshotWithRetries() bool {
+	for {
+		err := s.awaitFuture(s.raft.Snapshot())
+		if err == nil {
+			return true
+		}
+		if errors.Is(err, raft.ErrNothingNewToSnapshot) || s.ctx.Err() != nil {
+			return false
+		}
+		s.log.Warn("Raft log compaction failed; retrying", "error", err)
+		if !wakeup.Sleep(s.ctx, snapshotRetryInterval) {
+			return false
+		}
+	}
 }
