@@ -1,11 +1,8 @@
 package raftstore
 
 import (
-	"errors"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -37,9 +34,13 @@ func (c *compactionTrigger) add(n int) {
 	c.signalIfDue()
 }
 
-// signalIfDue signals due if the bytes since the newest snapshot exceed the threshold.
+// isDue reports whether the bytes since the newest snapshot exceed the threshold.
+func (c *compactionTrigger) isDue() bool {
+	return c.bytes.Load() > max(c.limit, c.snapshotSize.Load())
+}
+
 func (c *compactionTrigger) signalIfDue() {
-	if c.bytes.Load() > max(c.limit, c.snapshotSize.Load()) {
+	if c.isDue() {
 		wakeup.Signal(c.due)
 	}
 }
@@ -49,36 +50,36 @@ func (c *compactionTrigger) reset() { c.bytes.Store(0) }
 
 func (c *compactionTrigger) setSnapshotSize(n int) { c.snapshotSize.Store(int64(n)) }
 
-// compact takes a snapshot in the background, unless one is already in progress. The entries that arrive
-// during a snapshot can make the next one due, so compact checks the threshold again afterwards.
+// compact takes a snapshot in the background if one is due and none is in progress.
+//
+// The signal that leads here may predate the last snapshot, and Raft would write the same snapshot again.
+// The entries that arrive during a snapshot can make the next one due. So compact checks the threshold
+// before and after.
 func (s *Store) compact() {
 	if s.compacting.Swap(true) {
 		return
 	}
 	s.goCall(func() error {
-		taken := s.snapshotWithRetries()
-		s.compacting.Store(false)
-		if taken {
-			s.fsm.compaction.signalIfDue()
+		if s.fsm.compaction.isDue() {
+			s.snapshotWithRetries()
 		}
+		s.compacting.Store(false)
+		s.fsm.compaction.signalIfDue()
 		return nil
 	})
 }
 
-// snapshotWithRetries retries a snapshot until it succeeds or the Store closes, and reports whether it took
-// one. A failure loses nothing, because the log keeps its entries.
-func (s *Store) snapshotWithRetries() bool {
+// snapshotWithRetries retries a snapshot until it succeeds or the Store closes. A failure loses nothing,
+// because the log keeps its entries.
+func (s *Store) snapshotWithRetries() {
 	for {
 		err := s.awaitFuture(s.raft.Snapshot())
-		if err == nil {
-			return true
-		}
-		if errors.Is(err, raft.ErrNothingNewToSnapshot) || s.ctx.Err() != nil {
-			return false
+		if err == nil || s.ctx.Err() != nil {
+			return
 		}
 		s.log.Warn("Raft log compaction failed; retrying", "error", err)
 		if !wakeup.Sleep(s.ctx, snapshotRetryInterval) {
-			return false
+			return
 		}
 	}
 }

@@ -86,6 +86,18 @@ func TestCompaction_NotTriggeredBySmallEntries(t *testing.T) {
 	})
 }
 
+// The signal that a snapshot is due can arrive after that snapshot was taken.
+func TestCompaction_IgnoresStaleSignal(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		leader := newCluster(t, 1, tuning{}).leader()
+		leader.store.fsm.compaction.due <- struct{}{}
+		synctest.Wait()
+		if got := leader.store.Consensus().SnapshotIndex; got != 0 {
+			t.Errorf("got a snapshot at index %d, want none", got)
+		}
+	})
+}
+
 func TestCompactionTrigger_Threshold(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

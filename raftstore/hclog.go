@@ -51,7 +51,7 @@ func slogLevel(l hclog.Level) slog.Level {
 func (r *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	outLevel := slogLevel(level)
 	if slices.Contains(args, any(raft.ErrNothingNewToSnapshot)) {
-		outLevel = levelTrace // an expected result; see Store.compact
+		outLevel = levelTrace // not a failure: the node has applied nothing since its start
 	}
 	if !r.logger.Enabled(context.Background(), outLevel) {
 		return
