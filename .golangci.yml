@@ -36,13 +36,14 @@ linters:
         pure:
           list-mode: lax
           files:
-            - ${base-path}/{topology,internal/control/fsm,ring,rebalance/placement}/**
+            - ${base-path}/{topology,internal/control/fsm,internal/version,ring,rebalance/placement}/**
             - ${base-path}/internal/control/{admission,membership}/**
             - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
             - "!$test"
           allow:
             - github.com/skshohagmiah/clusterkit/internal/control/fsm
             - github.com/skshohagmiah/clusterkit/internal/util/textcheck
+            - github.com/skshohagmiah/clusterkit/internal/version
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
@@ -210,7 +211,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|lab|internal/testutil)/ # No node runs this code.

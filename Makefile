@@ -10,7 +10,7 @@ FUZZTIME ?= 30s
 
 MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
-PURE := topology internal/control/fsm ring ring/hashring rebalance/placement \
+PURE := topology internal/control/fsm internal/version ring ring/hashring rebalance/placement \
 	$(addprefix replica/internal/,engine protocol replog wire)
 PLATFORMS := darwin/arm64 windows/amd64 linux/arm64 linux/386
 

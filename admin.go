@@ -136,6 +136,16 @@ func (a Admin) Rebalance(ctx context.Context) error {
 	return a.node.Operate(ctx)
 }
 
+// RaiseClusterVersion completes an upgrade: it lets the nodes use the formats of a newer cluster
+// version. This cannot be undone. Afterwards, a release that lacks the version can neither join
+// the cluster nor open a DataDir of it. See docs/upgrades.md.
+//
+// The error is ErrConflict if a node does not support the version, even a node that is down.
+// The message names those nodes. The error is ErrInvalid if the cluster has a higher version.
+func (a Admin) RaiseClusterVersion(ctx context.Context, version int) error {
+	return a.node.Operate(ctx, fsm.RaiseClusterVersion{To: version})
+}
+
 // Plan is a dry run. It returns the moves that the planner would make after the given change.
 func (a Admin) Plan(change Scenario) (Preview, error) {
 	return a.node.Preview(change)

@@ -18,6 +18,10 @@ var (
 	ErrStopped = node.ErrStopped
 	// ErrRefused means that the cluster rejected this node. The message gives the cause and the fix.
 	ErrRefused = node.ErrRefused
+	// ErrIncompatibleVersion means that this release does not support the version of the cluster or
+	// of DataDir. Keep DataDir, and start the node with the release that the message asks for.
+	// It also matches ErrInvalid.
+	ErrIncompatibleVersion = topology.ErrIncompatibleVersion
 	// ErrLeft means that the node has left its cluster permanently, through Leave or an operator's
 	// command. It does not rejoin after a restart. The message explains how to add it again.
 	ErrLeft = node.ErrLeft

@@ -17,6 +17,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - Buckets int: the number of groups in which tables store their keys. See [Config].
 //   - Settings Settings: the settings that operators have changed.
 //   - Version uint64: the Raft index of the last change.
+//   - ClusterVersion int: selects the formats in use; see Admin.RaiseClusterVersion.
 //   - Nodes []*Node: the members, sorted by ID.
 //   - BootstrapNode topology.NodeAddress: the node that must not bootstrap a second cluster.
 //   - Partitions []*Partition: the partitions, in index order.
@@ -45,6 +46,9 @@ type Topology = topology.Topology
 //   - Stores []string: the replicated data sets that the node's program declares.
 //   - EnabledStores []string: used only while a node registers; empty in a Topology.
 //   - Volatile bool: the node loses its application data when it restarts.
+//   - Release string: the ClusterKit release with which the node last registered.
+//   - MinClusterVersion int: the lowest cluster version that this release supports.
+//   - MaxClusterVersion int: the highest cluster version that this release supports.
 //   - State topology.NodeState: whether the node is active or down.
 //   - Reason topology.DownReason: why the node is down.
 //   - StateIndex uint64: the Raft index of the last change of State or Incarnation.

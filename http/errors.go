@@ -28,12 +28,15 @@ func defineCode(c errorCode, status int, outcomes ...fsm.OutcomeKind) errorCode 
 	return c
 }
 
+// invalidOutcomes are the outcomes that the API reports as an invalid parameter.
+var invalidOutcomes = []fsm.OutcomeKind{fsm.OutcomeInvalid, fsm.OutcomeIncompatibleVersion}
+
 var (
 	codeNotReady        = defineCode("not_ready", http.StatusServiceUnavailable)
 	codeNoLeader        = defineCode("no_leader", http.StatusServiceUnavailable, fsm.OutcomeUnavailable)
 	codeBusy            = defineCode("too_many_streams", http.StatusServiceUnavailable)
 	codeMissingParam    = defineCode("missing_parameter", http.StatusBadRequest)
-	codeInvalidParam    = defineCode("invalid_parameter", http.StatusBadRequest, fsm.OutcomeInvalid)
+	codeInvalidParam    = defineCode("invalid_parameter", http.StatusBadRequest, invalidOutcomes...)
 	codeBadRequest      = defineCode("bad_request", http.StatusBadRequest)
 	codeUnauthorized    = defineCode("unauthorized", http.StatusUnauthorized)
 	codeForbidden       = defineCode("forbidden", http.StatusForbidden)

@@ -20,6 +20,8 @@ type JoinInfo struct {
 	// the node has a topology.
 	Config *topology.ConfigDocument `json:"config,omitempty"`
 	Hash   string                   `json:"hash,omitempty"`
+	// ClusterVersion is the cluster version in the node's topology, or 0 until it has one.
+	ClusterVersion int `json:"cluster_version,omitempty"`
 }
 
 // serveJoinInfo serves GET /entrance. It requires no bearer token, so that a joining node never sends
@@ -35,6 +37,7 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	}
 	if t := h.node.Topology(); t.Bootstrapped() {
 		info.ClusterID, info.Hash = t.ClusterID, t.Hash
+		info.ClusterVersion = t.ClusterVersion
 		info.Config = &topology.ConfigDocument{
 			ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,
 			ReplicationFactor: t.Config.ReplicationFactor,

@@ -528,6 +528,7 @@ paths:
                   gossip_addrs: {type: array, items: {type: string}}
                   config: {type: object}
                   hash: {type: string}
+                  cluster_version: {type: integer}
         "403": {$ref: "#/components/responses/Error"}
   /health:
     get:

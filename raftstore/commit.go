@@ -39,7 +39,7 @@ func (s *Store) Commit(ctx context.Context, e fsm.Entry) (fsm.Result, error) {
 	if e.ID == "" {
 		e.ID = rand.Text()
 	}
-	encoded, err := fsm.EncodeEntry(e)
+	encoded, err := fsm.EncodeEntryAt(s.Topology().ClusterVersion, e)
 	if err != nil {
 		return fsm.Result{}, fmt.Errorf("%w: commit %s: %w", topology.ErrInvalid, e.ID, err)
 	}

@@ -105,7 +105,7 @@ func TestLogFormat_ReadsVersion1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	machine := newStateMachine(d)
+	machine := newStateMachine(d, checkNotNewer)
 	last, err := d.LastIndex()
 	if err != nil || last == 0 {
 		t.Fatalf("got last index %d, %v; want a log with entries", last, err)
@@ -169,7 +169,7 @@ func insertRecords(t *testing.T, path, fixturePath string) {
 
 func TestRestore_ReplacesTopology(t *testing.T) {
 	t.Parallel()
-	machine := newStateMachine(&disk{guard: newGuard(func(error) {}), path: logFile})
+	machine := newStateMachine(&disk{guard: newGuard(func(error) {}), path: logFile}, checkNotNewer)
 	bootstrapped, _ := fsm.Apply(&topology.Topology{}, 5, fsm.Entry{ID: "e", Commands: []fsm.Command{bootstrapCommand}})
 	b, err := fsm.EncodeSnapshot(bootstrapped)
 	if err != nil {

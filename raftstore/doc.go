@@ -31,6 +31,10 @@
 // Every Raft connection starts with the UUID of the server that it is meant for. A node that restarts with a
 // wiped disk at its old address therefore cannot respond or vote under its previous identity.
 //
+// The identity file records a cluster version before the node stores or publishes anything of that version. A release
+// that lacks the version refuses the DataDir. If it learns of the version from the leader instead, it stops and stores
+// nothing in the newer format.
+//
 // A node that has Raft state never bootstraps a second cluster.
 //
 // # Disaster recovery

@@ -184,11 +184,11 @@ func TestStorageError_StopsNodeWithoutPanic(t *testing.T) {
 	}
 }
 
-func TestApply_UnknownEntryVersionStopsNode(t *testing.T) {
+func TestApply_UndecodableEntryStopsNode(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
-		_ = leader.store.raft.Apply([]byte{200, 1, 2}, 0).Error() // 200 is an unknown entry version
+		_ = leader.store.raft.Apply([]byte{1, 1, 2}, 0).Error() // a known version, but not JSON
 		<-leader.store.guard.ctx.Done()
 		// The next leader commits the entry and fails too. The third node fails only if it learns the commit
 		// index.

@@ -22,6 +22,8 @@ const maxSnapshotBytes = 1 << 30
 type stateMachine struct {
 	guard *guard
 	disk  *disk
+	// adoptClusterVersion is Identity.adoptClusterVersion.
+	adoptClusterVersion func(int) error
 
 	topology    atomic.Pointer[topology.Topology]
 	configIndex atomic.Uint64     // index of the newest configuration since the last Restore
@@ -31,11 +33,13 @@ type stateMachine struct {
 
 var _ raft.ConfigurationStore = (*stateMachine)(nil)
 
-func newStateMachine(disk *disk) *stateMachine {
+func newStateMachine(disk *disk, adoptClusterVersion func(int) error) *stateMachine {
 	m := &stateMachine{
 		guard:      disk.guard,
 		disk:       disk,
 		compaction: compactionTrigger{limit: compactionBytes, due: make(chan struct{}, 1)},
+
+		adoptClusterVersion: adoptClusterVersion,
 	}
 	m.topology.Store(&topology.Topology{})
 	return m
@@ -55,6 +59,11 @@ func (m *stateMachine) Apply(entry *raft.Log) any {
 		return err
 	}
 	next, outcomes := fsm.Apply(m.topology.Load(), entry.Index, decoded)
+	// The rest of the node may use the formats of a cluster version as soon as it is published.
+	if err := m.adoptClusterVersion(next.ClusterVersion); err != nil {
+		m.guard.fail(err)
+		return err
+	}
 	m.publish(next)
 	m.compaction.add(len(entry.Data))
 	return fsm.Result{Index: entry.Index, Outcomes: outcomes}

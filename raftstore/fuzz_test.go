@@ -77,15 +77,15 @@ func FuzzPreamble(f *testing.F) {
 // FuzzIdentity checks that LoadIdentity either returns a valid identity whose incarnation increments, or
 // returns an error that names the DataDir and leaves the file unchanged.
 func FuzzIdentity(f *testing.F) {
-	f.Add([]byte(`{"format":1,"uuid":"u","node_id":"node-1","cluster_id":"c","incarnation":7,"has_log":false}`))
-	f.Add([]byte(`{"format":1,"uuid":"u","node_id":"node-1","incarnation":7,"has_log":true}`))
-	f.Add([]byte(`{"format":2,"uuid":"u","node_id":"node-1"}`))
-	f.Add([]byte(`{"format":1,"uuid":"u","node_id":"node-2"}`))
-	f.Add([]byte(`{"format":1,"uuid":"u\u0000/","node_id":"node-1"}`))
-	f.Add([]byte(`{"format":1,"uuid":"u","node_id":"node-1","incarnation":18446744073709551615}`))
+	f.Add([]byte(`{"format":2,"uuid":"u","node_id":"node-1","cluster_id":"c","incarnation":7,"has_log":false}`))
+	f.Add([]byte(`{"format":2,"uuid":"u","node_id":"node-1","incarnation":7,"has_log":true}`))
+	f.Add([]byte(`{"format":3,"uuid":"u","node_id":"node-1"}`))
+	f.Add([]byte(`{"format":2,"uuid":"u","node_id":"node-2"}`))
+	f.Add([]byte(`{"format":2,"uuid":"u\u0000/","node_id":"node-1"}`))
+	f.Add([]byte(`{"format":2,"uuid":"u","node_id":"node-1","incarnation":18446744073709551615}`))
 	f.Add([]byte(`{}`))
 	f.Add([]byte(``))
-	f.Add([]byte(`{"format":1}{"format":1}`))
+	f.Add([]byte(`{"format":2}{"format":2}`))
 	dir := fuzz.Dir(f)
 	path := filepath.Join(dir, identityFile)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -142,7 +142,7 @@ func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		g := newGuard(func(error) {})
 		g.running.Store(true)
-		m := newStateMachine(&disk{guard: g, path: "raft.db"})
+		m := newStateMachine(&disk{guard: g, path: "raft.db"}, checkNotNewer)
 		_, isError := m.Apply(&raft.Log{Index: 1, Data: b}).(error)
 		if isError != (g.failure() != nil) || (isError && m.topology.Load().Version != 0) {
 			t.Errorf("%q: Apply returned an error = %v, node failure = %v, version = %d",
@@ -150,7 +150,7 @@ func FuzzApply(f *testing.F) {
 		}
 		g = newGuard(func(error) {})
 		g.running.Store(true)
-		m = newStateMachine(&disk{guard: g, path: "raft.db"})
+		m = newStateMachine(&disk{guard: g, path: "raft.db"}, checkNotNewer)
 		err := m.Restore(io.NopCloser(bytes.NewReader(b)))
 		if (err != nil) != (g.failure() != nil) {
 			t.Errorf("%q: Restore returned %v, node failure = %v", b, err, g.failure())

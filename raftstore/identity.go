@@ -17,12 +17,13 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
 	identityFile   = "identity.json"
-	identityFormat = 1
+	identityFormat = 2 // Only development versions before release 0.1.0 wrote format 1.
 	logFile        = "raft.db"
 	snapshotDir    = "snapshots"
 	lockFile       = "lock"
@@ -55,6 +56,9 @@ type identityRecord struct {
 	Left uint64 `json:"left,omitempty"`
 	// Partitions is the partition count of the application's data on disk. See SetPartitions.
 	Partitions int `json:"partitions,omitempty"`
+	// ClusterVersion is the newest cluster version whose formats the DataDir may contain. A newer release may add fields
+	// to this file only after it has raised this one, because parseIdentity reads it first.
+	ClusterVersion int `json:"cluster_version"`
 	// Checksum is the result of computeChecksum.
 	Checksum string `json:"checksum"`
 }
@@ -62,11 +66,8 @@ type identityRecord struct {
 // computeChecksum returns the hexadecimal CRC-32C of the record. It covers all fields except Left and
 // Checksum.
 func (record identityRecord) computeChecksum() string {
-	b := fmt.Appendf(nil, "%d %q %q %q %d %t",
-		record.Format, record.UUID, record.NodeID, record.ClusterID, record.Incarnation, record.HasLog)
-	if record.Partitions != 0 {
-		b = fmt.Appendf(b, " %d", record.Partitions)
-	}
+	b := fmt.Appendf(nil, "%d %q %q %q %d %t %d %d", record.Format, record.UUID, record.NodeID, record.ClusterID,
+		record.Incarnation, record.HasLog, record.Partitions, record.ClusterVersion)
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
@@ -74,8 +75,8 @@ func (record identityRecord) computeChecksum() string {
 // the incarnation, so that every start has a different one.
 //
 // It returns an error if another process holds the DataDir, if the DataDir belongs to another NodeID, or if
-// only one of the identity file and the Raft log has survived. The caller closes the Identity after closing
-// the Store that uses it.
+// only one of the identity file and the Raft log has survived. If this release does not support the DataDir, the
+// error matches [topology.ErrIncompatibleVersion]. The caller closes the Identity after closing the Store that uses it.
 func LoadIdentity(dir, nodeID string) (*Identity, error) {
 	i, err := ReadIdentity(dir, nodeID)
 	if err != nil {
@@ -165,9 +166,17 @@ func (i *Identity) load(nodeID, advice string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
-	case record.Format != identityFormat:
-		return fmt.Errorf("raftstore: %s has format %d, but this version supports %d: upgrade this node; "+
-			"if no newer version wrote the file, %s", path, record.Format, identityFormat, advice)
+	case record.Format < identityFormat:
+		return fmt.Errorf("%w: %s has format %d, but ClusterKit %s supports %d; a development version before 0.1.0 "+
+			"wrote it: run that version, take a backup, and restore the backup into a new cluster",
+			topology.ErrIncompatibleVersion, path, record.Format, version.Release, identityFormat)
+	case record.Format > identityFormat:
+		formats := version.Range{Min: identityFormat, Max: identityFormat}
+		return fmt.Errorf("%w: %s; if no newer release wrote the file, %s",
+			topology.ErrIncompatibleVersion, formats.Refusal(path+" has format", record.Format), advice)
+	case !isSupportedDataDir(record.ClusterVersion):
+		return fmt.Errorf("%w: %s, and keep the DataDir", topology.ErrIncompatibleVersion,
+			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))
 	case nodeID != "" && record.NodeID != nodeID:
 		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",
 			i.dir, record.NodeID, nodeID)
@@ -178,21 +187,27 @@ func (i *Identity) load(nodeID, advice string) error {
 	return nil
 }
 
+// isSupportedDataDir reports whether this release can open a DataDir that records the given cluster version.
+func isSupportedDataDir(clusterVersion int) bool {
+	return clusterVersion == 0 || version.Cluster().Contains(clusterVersion)
+}
+
 // isNonEmptyFile reports whether the file exists and is not empty.
 func isNonEmptyFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Size() > 0
 }
 
-// parseIdentity decodes and validates an identity file. For a file in another format, it returns a record in
-// which only Format is set.
+// parseIdentity decodes and validates an identity file. For a file of an unsupported format or cluster version, it
+// returns a record in which only those two fields are set.
 func parseIdentity(b []byte) (record identityRecord, err error) {
 	var head struct {
-		Format int `json:"format"`
+		Format         int `json:"format"`
+		ClusterVersion int `json:"cluster_version"`
 	}
 	err = json.Unmarshal(b, &head)
-	if err != nil || (head.Format != identityFormat && head.Format != 0) {
-		return identityRecord{Format: head.Format}, err
+	if err != nil || (head.Format != identityFormat && head.Format != 0) || !isSupportedDataDir(head.ClusterVersion) {
+		return identityRecord{Format: head.Format, ClusterVersion: head.ClusterVersion}, err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(b))
 	decoder.DisallowUnknownFields() // detects a corrupt field name

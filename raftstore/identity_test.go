@@ -82,7 +82,7 @@ func TestLoadIdentity_RejectsInvalidDataDir(t *testing.T) {
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
 		dir := dirWithIdentity(t)
-		write(t, dir, identityFile, `{"format":1,"uu`)
+		write(t, dir, identityFile, `{"format":2,"uu`)
 		_, err := loadAndClose(t, dir, "node-1")
 		wantError(t, err, identityFile, "damaged", "wipe")
 	})
@@ -91,7 +91,7 @@ func TestLoadIdentity_RejectsInvalidDataDir(t *testing.T) {
 		dir := dirWithIdentity(t)
 		write(t, dir, identityFile, `{"format":9,"uuid":"u","node_id":"node-1"}`)
 		_, err := loadAndClose(t, dir, "node-1")
-		wantError(t, err, "format 9", "upgrade")
+		wantError(t, err, "format 9", "supports 2", "newer release")
 	})
 	t.Run("log without identity", func(t *testing.T) {
 		t.Parallel()
@@ -160,10 +160,10 @@ func TestIdentity_BindsToOneCluster(t *testing.T) {
 	}
 }
 
-func TestLoadIdentity_ReadsFormat1(t *testing.T) {
+func TestLoadIdentity_ReadsFormat2(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-1.json"), filepath.Join(dir, identityFile))
+	copyFile(t, filepath.Join("testdata", "identity-2.json"), filepath.Join(dir, identityFile))
 	id, err := loadAndClose(t, dir, "node-7")
 	if err != nil {
 		t.Fatal(err)

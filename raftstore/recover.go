@@ -137,6 +137,9 @@ func (s *StoppedStore) Recover(plan RecoveryPlan, now time.Time) (backup string,
 // writeRecoverySnapshot writes the recovered topology and the new configuration as a snapshot at index. It
 // then empties the log, so that no older configuration remains in it.
 func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now time.Time) (err error) {
+	if err := s.id.adoptClusterVersion(s.state.Topology.ClusterVersion); err != nil {
+		return err
+	}
 	db, err := openBolt(s.id)
 	if err != nil {
 		return err

@@ -181,6 +181,9 @@ func (s *StoredState) replay(logs *disk) error {
 					index, logs.path, err)
 			}
 			s.Topology, _ = fsm.Apply(s.Topology, index, decoded)
+			if err := checkNotNewer(s.Topology.ClusterVersion); err != nil {
+				return err
+			}
 		case raft.LogConfiguration:
 			// readEntry has verified the checksum, so the data can be decoded.
 			s.Servers = fromRaftServers(raft.DecodeConfiguration(entry.Data).Servers)

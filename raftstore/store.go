@@ -164,7 +164,7 @@ func Open(c Config) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %s", err, adviceFor(err)), c.Streams.Close(), store.Close())
 	}
-	s.fsm = newStateMachine(s.disk)
+	s.fsm = newStateMachine(s.disk, c.Identity.adoptClusterVersion)
 	s.fsm.compaction.limit = cmp.Or(c.tune.compactionBytes, compactionBytes)
 	if err := s.start(); err != nil {
 		return nil, errors.Join(err, c.Streams.Close(), s.disk.Close())
@@ -215,13 +215,13 @@ func (s *Store) start() (err error) {
 			s.transport.handlers.Wait()
 		}
 	}()
-	cached, err := raft.NewLogCache(logCacheEntries, s.disk)
+	cached, err := raft.NewLogCache(logCacheEntries, s.versionedLog())
 	if err != nil {
 		return fmt.Errorf("raftstore: log cache: %w", err)
 	}
 	conf := s.config.raftConfig(log)
 	trans := retryingTransport{transport: s.transport, shouldRetry: s.isUnreachableFollower}
-	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snapshots, trans)
+	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.versionedSnapshots(), trans)
 	if err != nil {
 		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, adviceFor(err))
 	}

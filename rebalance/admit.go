@@ -34,6 +34,9 @@ func Admit(t *topology.Topology, members []fsm.Member, n topology.Node) error {
 	if err := n.Validate(); err != nil {
 		return err
 	}
+	if err := fsm.CheckClusterVersion(t, &n); err != nil {
+		return err
+	}
 	if err := checkSoleIncarnation(t, n); err != nil {
 		return err
 	}

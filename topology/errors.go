@@ -9,6 +9,9 @@ var (
 	ErrInvalid = errors.New("clusterkit: invalid operation")
 	// ErrNotFound means that the request refers to something that does not exist. It also matches ErrInvalid.
 	ErrNotFound error = &notFoundError{}
+	// ErrIncompatibleVersion means that this release of ClusterKit does not support the version of a cluster or of its
+	// data. The message has both versions and the way forward. It also matches ErrInvalid.
+	ErrIncompatibleVersion error = &incompatibleVersionError{}
 	// ErrConflict means that the cluster was not in the state that the request expected. The request had no effect.
 	// Read the current state before retrying.
 	ErrConflict = errors.New("clusterkit: the state has changed")
@@ -27,6 +30,12 @@ type notFoundError struct{}
 
 func (*notFoundError) Error() string { return "clusterkit: not found" }
 func (*notFoundError) Unwrap() error { return ErrInvalid }
+
+// incompatibleVersionError is the type of ErrIncompatibleVersion. It wraps ErrInvalid without repeating its message.
+type incompatibleVersionError struct{}
+
+func (*incompatibleVersionError) Error() string { return "clusterkit: incompatible version" }
+func (*incompatibleVersionError) Unwrap() error { return ErrInvalid }
 
 // NotPrimaryError reports that a request reached a node that is not the partition's primary. The request had no
 // effect, so the caller can forward or retry it. It matches [ErrNotPrimary].

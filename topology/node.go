@@ -92,6 +92,12 @@ type Node struct {
 	EnabledStores []string `json:"Begun,omitempty"`
 	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
 	Volatile bool `json:",omitempty"`
+	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".
+	Release string `json:",omitempty"`
+	// MinClusterVersion and MaxClusterVersion are the lowest and highest values of Topology.ClusterVersion that this
+	// release supports. A value of 0 means 1.
+	MinClusterVersion int `json:",omitempty"`
+	MaxClusterVersion int `json:",omitempty"`
 	// State is the committed liveness state.
 	State NodeState
 	// Reason is the reason why the node is down. It is empty while the node is active.
@@ -161,5 +167,6 @@ func (n *Node) SameRecord(other *Node) bool {
 	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
 		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
+		n.Release == other.Release && n.clusterVersions() == other.clusterVersions() &&
 		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores)
 }

@@ -56,6 +56,9 @@ type Topology struct {
 	Settings Settings `json:"settings,omitzero"`
 	// Version is the Raft index of the last entry that changed the topology.
 	Version uint64 `json:"version"`
+	// ClusterVersion selects the formats that the nodes store and exchange. Every node supports it. It starts at the
+	// highest version of the bootstrap node, and only an operator raises it. It is unrelated to Version.
+	ClusterVersion int `json:"cluster_version"`
 	// Nodes is sorted by ID.
 	Nodes []*Node `json:"nodes"`
 	// BootstrapNode is the last node that registered with options that bootstrap a cluster. It outlives the node's

@@ -43,6 +43,12 @@ func (n Node) Validate() error {
 		return fmt.Errorf("node Zone %.80q: use at most %d printable bytes", n.Zone, maxIDBytes)
 	case n.Weight < 0 || n.Weight > MaxWeight:
 		return fmt.Errorf("node Weight %d: use 1 to %d", n.Weight, MaxWeight)
+	case !textcheck.IsPrintable(n.Release, maxIDBytes):
+		return fmt.Errorf("node Release %.80q: use at most %d printable bytes", n.Release, maxIDBytes)
+	case n.MinClusterVersion < 0 || n.MinClusterVersion > n.MaxClusterVersion ||
+		n.MaxClusterVersion > maxClusterVersion:
+		return fmt.Errorf("node supports cluster versions %d to %d: use an ascending range within 1 to %d",
+			n.MinClusterVersion, n.MaxClusterVersion, maxClusterVersion)
 	case len(n.Services) > MaxServices:
 		return fmt.Errorf("node Services has %d entries: use at most %d", len(n.Services), MaxServices)
 	case len(n.Stores) > maxStores ||

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -86,7 +87,7 @@ func (j *joiner) findCluster(ctx context.Context) (joinTarget, error) {
 		return joinTarget{}, err
 	}
 	if clusterID := j.identity.ClusterID(); clusterID != "" {
-		return j.rejoin(ctx, clusterID), nil
+		return j.rejoin(ctx, clusterID)
 	}
 	switch {
 	case j.config.Bootstrap:
@@ -134,14 +135,14 @@ func (j *joiner) checkOwnAddresses() error {
 }
 
 // rejoin returns the target of a node whose DataDir already belongs to a cluster.
-func (j *joiner) rejoin(ctx context.Context, clusterID string) joinTarget {
+func (j *joiner) rejoin(ctx context.Context, clusterID string) (joinTarget, error) {
 	// A bootstrap node may have crashed after it stored the ID but before it wrote the first log
 	// entry. It then bootstraps again with the same ID.
 	target := joinTarget{clusterID: clusterID, bootstrap: j.mayBootstrap()}
 	if j.config.JoinAddr == "" {
-		return target
+		return target, nil
 	}
-	info, _, err := j.queryMembers(ctx, j.config.JoinAddrs)
+	info, from, err := j.queryMembers(ctx, j.config.JoinAddrs)
 	switch {
 	case err != nil: // The node can find the members through its Raft log instead.
 	case info.ClusterID != clusterID:
@@ -150,8 +151,19 @@ func (j *joiner) rejoin(ctx context.Context, clusterID string) joinTarget {
 			ErrRefused, j.config.DataDir, clusterID, j.config.JoinAddr, info.ClusterID)
 	default:
 		target.seeds = info.GossipAddrs
+		return target, checkClusterVersion(info, from)
 	}
-	return target
+	return target, nil
+}
+
+// checkClusterVersion refuses a cluster that is too new for this release, before the node opens its cluster port.
+// The member at addr may lag behind the cluster, so only the leader can decide that the cluster is too old.
+func checkClusterVersion(info ckhttp.JoinInfo, addr string) error {
+	if info.ClusterVersion <= version.Cluster().Max {
+		return nil
+	}
+	return fmt.Errorf("%w: %w: %s", ErrRefused, topology.ErrIncompatibleVersion,
+		version.Cluster().Refusal("the cluster at "+addr+" has version", info.ClusterVersion))
 }
 
 // prepareBootstrap chooses the ID of a new cluster. To prevent a split brain, it first listens on
@@ -222,6 +234,9 @@ func (j *joiner) join(ctx context.Context, addrs ...string) (joinTarget, error) 
 			return joinTarget{}, fmt.Errorf("%w (the cluster at %s; waiting in case DNS is stale)", err, from)
 		}
 		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, from)
+	}
+	if err := checkClusterVersion(info, from); err != nil {
+		return joinTarget{}, err
 	}
 	if err := j.config.CheckMutuallyReachable(from, info.GossipAddrs); err != nil {
 		return joinTarget{}, fmt.Errorf("%w: %w", ErrRefused, err)

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/rebalance"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -183,6 +184,10 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Stores:        n.replicatedStoreNames(),
 		EnabledStores: n.storesOnDisk,
 		Volatile:      n.config.Volatile,
+
+		Release:           version.Release,
+		MinClusterVersion: version.Cluster().Min,
+		MaxClusterVersion: version.Cluster().Max,
 	}
 }
 
@@ -281,7 +286,10 @@ func (n *Node) startMemberTasks(m *member) {
 // bootstrap creates the cluster unless the Raft log already has state. It retries failures,
 // because on a slow disk the node may need a long time to elect itself.
 func (m *member) bootstrap(ctx context.Context, clusterID string) error {
-	cmd := fsm.Bootstrap{ClusterID: clusterID, Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash)}
+	cmd := fsm.Bootstrap{
+		ClusterID: clusterID, Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash),
+		ClusterVersion: m.record.MaxClusterVersion,
+	}
 	cmd.Config.Buckets = cmp.Or(cmd.Config.Buckets, topology.DefaultBuckets(cmd.Config.PartitionCount))
 	for failures := 1; ; failures++ {
 		err := m.store.Bootstrap(ctx, cmd)

@@ -9,6 +9,9 @@ import "fmt"
 // Release is the semantic version of this source tree, without the leading "v".
 const Release = "0.1.0"
 
+// Cluster returns the cluster versions that this release supports. docs/upgrades.md says when they change.
+func Cluster() Range { return Range{Min: 1, Max: maxCluster} }
+
 // A Range is a closed interval of versions. Versions start at 1, so the zero Range contains no valid version.
 type Range struct {
 	Min int `json:"min"`
@@ -29,9 +32,14 @@ func (r Range) String() string {
 // Refusal returns the text of the error for something whose version is outside the range. The text has both versions
 // and the way forward. The subject starts the sentence, as in "the backup has format version".
 func (r Range) Refusal(subject string, found int) string {
+	return r.RefusalBy(Release, subject, found)
+}
+
+// RefusalBy is like Refusal, for a range that the given release supports.
+func (r Range) RefusalBy(release, subject string, found int) string {
 	advice := "use a newer release of ClusterKit"
 	if found < r.Min {
 		advice = "use an older release of ClusterKit that supports it, and upgrade from there"
 	}
-	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; %s", subject, found, Release, r, advice)
+	return fmt.Sprintf("%s %d, but ClusterKit %s supports %v; %s", subject, found, release, r, advice)
 }

@@ -64,7 +64,7 @@ func isProposable(cmd fsm.Command) bool {
 	switch cmd := cmd.(type) {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves,
-		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment:
+		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

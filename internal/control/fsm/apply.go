@@ -146,6 +146,7 @@ func (c Bootstrap) apply(d *draft) Outcome {
 		return invalid(err.Error())
 	}
 	d.next.ClusterID = c.ClusterID
+	d.next.ClusterVersion = max(c.ClusterVersion, 1)
 	d.next.Config = c.Config
 	d.next.Config.Buckets = 0
 	d.next.InitialPartitions = c.Config.PartitionCount

@@ -15,6 +15,9 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	if err := c.Node.Validate(); err != nil {
 		return invalid(err.Error())
 	}
+	if err := CheckClusterVersion(&d.next, &c.Node); err != nil {
+		return Outcome{OutcomeIncompatibleVersion, err.Error()}
+	}
 	if _, err := CheckStores(&d.next, &c.Node); err != nil {
 		return invalid(err.Error())
 	}

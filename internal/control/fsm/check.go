@@ -25,6 +25,7 @@ func Check(t *topology.Topology) error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	checkNodes(t, report)
+	checkClusterVersion(t, report)
 	checkData(t, report)
 	checkSplit(t, report)
 	checkBuckets(t, report)
@@ -237,6 +238,10 @@ func moveViolation(t *topology.Topology, p *topology.Partition) string {
 func CheckStep(before, after *topology.Topology) error {
 	if after.Version < before.Version {
 		return fmt.Errorf("topology: version went back from %d to %d", before.Version, after.Version)
+	}
+	if after.ClusterVersion < before.ClusterVersion {
+		return fmt.Errorf("topology: cluster version went back from %d to %d",
+			before.ClusterVersion, after.ClusterVersion)
 	}
 	if before.Bootstrapped() && !isAllowedConfigChange(before, after) {
 		return errors.New("topology: identity or configuration changed")

@@ -9,12 +9,32 @@ import (
 	"reflect"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// formatVersion is the first byte of every encoded entry and snapshot. Every released format must stay decodable;
+// An encoded entry or snapshot is one byte with the cluster version at which it was written, followed by a body in the
+// format of that version. Every released format must stay decodable, because a log keeps its older entries;
 // testdata/log has samples.
-const formatVersion = 1
+
+// firstClusterVersion is the cluster version of release 0.1.0. Its bodies are plain JSON.
+const firstClusterVersion = 1
+
+// An encoding converts between JSON and the body of an entry or snapshot.
+type encoding struct {
+	pack, unpack func([]byte) ([]byte, error)
+}
+
+// encodings has an element for each cluster version whose bodies are not plain JSON.
+var encodings = map[int]encoding{}
+
+// ClusterVersionOf returns the cluster version at which an entry or snapshot was encoded, or 0 if b is empty.
+func ClusterVersionOf(b []byte) int {
+	if len(b) == 0 {
+		return 0
+	}
+	return int(b[0])
+}
 
 // MaxEntryBytes is the maximum size of an encoded entry. The largest possible plan, which places every partition of
 // the largest cluster, fits within it.
@@ -32,9 +52,13 @@ type wireCommand struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// EncodeEntry encodes e for the Raft log as a version byte followed by JSON. It fails if the ID is invalid, a command
-// is nil, or the result would exceed MaxEntryBytes.
-func EncodeEntry(e Entry) ([]byte, error) {
+// EncodeEntry encodes e in the format of the first cluster version, which every release can decode. A node sends its
+// proposals to the leader in this format, because it may not know the cluster's version.
+func EncodeEntry(e Entry) ([]byte, error) { return EncodeEntryAt(firstClusterVersion, e) }
+
+// EncodeEntryAt encodes e for the Raft log of a cluster with the given version, which is 0 before the bootstrap.
+// It fails if the ID is invalid, a command is nil, or the JSON would exceed MaxEntryBytes.
+func EncodeEntryAt(clusterVersion int, e Entry) ([]byte, error) {
 	if !textcheck.IsPrintable(e.ID, maxEntryIDBytes) {
 		return nil, fmt.Errorf("topology: encode entry: ID %.80q: use at most %d printable bytes",
 			e.ID, maxEntryIDBytes)
@@ -58,7 +82,7 @@ func EncodeEntry(e Entry) ([]byte, error) {
 	if len(b) >= MaxEntryBytes {
 		return nil, fmt.Errorf("topology: encode entry: %d bytes, at most %d: split it", len(b)+1, MaxEntryBytes)
 	}
-	return append([]byte{formatVersion}, b...), nil
+	return encodeVersioned(clusterVersion, "entry", b)
 }
 
 // DecodeEntry is the inverse of EncodeEntry. An unknown format version, command kind or field is an error. A node that
@@ -116,7 +140,8 @@ var commandsByKind = map[string]Command{
 	"delete_data":     DeleteData{},
 	"promote_replica": PromoteReplica{},
 
-	"report_impairment": ReportImpairment{},
+	"report_impairment":     ReportImpairment{},
+	"raise_cluster_version": RaiseClusterVersion{},
 }
 
 // kindsByType is the inverse of commandsByKind.
@@ -134,13 +159,13 @@ type wireSnapshot struct {
 	Receipts []Receipt `json:"receipts"`
 }
 
-// EncodeSnapshot encodes t for a Raft snapshot as a version byte followed by JSON.
+// EncodeSnapshot encodes t for a Raft snapshot, in the format of its cluster version.
 func EncodeSnapshot(t *topology.Topology) ([]byte, error) {
 	b, err := json.Marshal(wireSnapshot{*t, receiptsOf(t)})
 	if err != nil {
 		return nil, fmt.Errorf("topology: encode snapshot: %w", err)
 	}
-	return append([]byte{formatVersion}, b...), nil
+	return encodeVersioned(t.ClusterVersion, "snapshot", b)
 }
 
 // DecodeSnapshot is the inverse of EncodeSnapshot. It fails if the decoded topology does not pass Check.
@@ -157,19 +182,51 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 	if err := Check(t); err != nil {
 		return nil, fmt.Errorf("topology: decode snapshot: %w", err)
 	}
+	if ClusterVersionOf(b) != max(t.ClusterVersion, firstClusterVersion) {
+		return nil, fmt.Errorf("topology: decode snapshot: it has format version %d, but cluster version %d",
+			ClusterVersionOf(b), t.ClusterVersion)
+	}
 	return t, nil
 }
 
-// decodeVersioned checks the version byte and decodes the JSON after it into v. what names the value in errors.
+// encodeVersioned returns the version byte and the body for the given JSON. what names the value in errors.
+func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, error) {
+	clusterVersion = max(clusterVersion, firstClusterVersion)
+	if !decodableVersions().Contains(clusterVersion) {
+		return nil, OutcomeIncompatibleVersion.Errorf("topology: encode %s: %s",
+			what, decodableVersions().Refusal("the cluster has version", clusterVersion))
+	}
+	if encoding, ok := encodings[clusterVersion]; ok {
+		var err error
+		if body, err = encoding.pack(body); err != nil {
+			return nil, fmt.Errorf("topology: encode %s: %w", what, err)
+		}
+	}
+	return append([]byte{byte(clusterVersion)}, body...), nil //#nosec G115 -- the range was checked above
+}
+
+// decodableVersions returns the cluster versions whose entries and snapshots this release can decode.
+func decodableVersions() version.Range {
+	return version.Range{Min: firstClusterVersion, Max: version.Cluster().Max}
+}
+
+// decodeVersioned checks the version byte and decodes the body after it into v. what names the value in errors.
 func decodeVersioned(b []byte, what string, v any) error {
 	if len(b) == 0 {
 		return fmt.Errorf("topology: decode %s: no bytes", what)
 	}
-	if b[0] != formatVersion {
-		return fmt.Errorf("topology: decode %s: format version %d, but this node supports %d: upgrade it",
-			what, b[0], formatVersion)
+	clusterVersion, body := ClusterVersionOf(b), b[1:]
+	if !decodableVersions().Contains(clusterVersion) {
+		return OutcomeIncompatibleVersion.Errorf("topology: decode %s: %s",
+			what, decodableVersions().Refusal("it has format version", clusterVersion))
 	}
-	if err := decodeStrict(b[1:], v); err != nil {
+	if encoding, ok := encodings[clusterVersion]; ok {
+		var err error
+		if body, err = encoding.unpack(body); err != nil {
+			return fmt.Errorf("topology: decode %s: %w", what, err)
+		}
+	}
+	if err := decodeStrict(body, v); err != nil {
 		return fmt.Errorf("topology: decode %s: %w", what, err)
 	}
 	return nil

@@ -57,6 +57,7 @@ func sampleCommands() []Command {
 		PutData{Key: "flags/dark", Value: []byte("on")},
 		DeleteData{Key: "flags/dark"},
 		ReportImpairment{Node: "node-1", Incarnation: 2, Impairment: topology.ImpairmentDiskFull},
+		RaiseClusterVersion{To: 2},
 	}
 }
 
@@ -218,7 +219,7 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 	// In both maps, each key is a substring of the expected error.
 	entries := map[string]string{
 		"no bytes":                 "",
-		"format version 2":         "\x02{}",
+		"format version 9":         "\x09{}",
 		"unknown command kind":     "\x01" + `{"commands":[{"kind":"reboot","body":{}}]}`,
 		"unknown field":            "\x01" + `{"commands":[{"kind":"place","body":{"Node":"a"}}]}`,
 		"bytes after the value":    "\x01" + `{"commands":[]}x`,
@@ -233,7 +234,8 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		}
 	}
 	head := "\x01" +
-		`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,`
+		`{"cluster_id":"c","config":{"ClusterName":"n","PartitionCount":1,"ReplicationFactor":1},"version":9,` +
+		`"cluster_version":1,`
 	node := `"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":1,"State":1}],`
 	snapshots := map[string]string{
 		"no bytes":           "",
@@ -259,6 +261,7 @@ func TestDecode_RejectsMalformedInput(t *testing.T) {
 		"node Weight -1": head +
 			`"nodes":[{"ID":"a","UUID":"u","Incarnation":1,"Weight":-1,"State":1}],` +
 			`"partitions":[{"ID":"partition-0"}]}`,
+		"but cluster version 2": head + `"cluster_version":2,"partitions":[{"ID":"partition-0"}]}`,
 		"300 receipts": head + `"partitions":[{"ID":"partition-0"}],"receipts":[` +
 			strings.Repeat("{},", 299) + `{}]}`,
 	}

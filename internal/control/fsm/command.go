@@ -43,6 +43,8 @@ type Bootstrap struct {
 	ClusterID string
 	Config    topology.Config
 	Hash      string // name of the algorithm that maps keys to partitions
+	// ClusterVersion is the highest version that the bootstrap node supports. A value below 1 is stored as 1.
+	ClusterVersion int `json:",omitempty"`
 }
 
 // Validate checks every field. The error names the first invalid field and its allowed values.
@@ -62,7 +64,7 @@ func (c Bootstrap) Validate() error {
 // with a new UUID means that the node lost its data directory. That is accepted only if the old node is down, and it
 // removes the old node's replicas.
 type RegisterNode struct {
-	// Node must pass Node.Validate. A Weight of 0 is stored as 1.
+	// Node must pass Node.Validate and CheckClusterVersion. A Weight of 0 is stored as 1.
 	Node topology.Node
 	// ReportsPositions is true if the application can report the Position of its replicas. If so, an offline
 	// partition waits for the positions of all its in-sync replicas, or for PromoteReplica, and promotes the most

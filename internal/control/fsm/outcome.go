@@ -45,6 +45,8 @@ const (
 	OutcomeNotPrimary  OutcomeKind = "not_primary"
 	OutcomeUnavailable OutcomeKind = "unavailable"
 	OutcomeUnknown     OutcomeKind = "unknown"
+
+	OutcomeIncompatibleVersion OutcomeKind = "incompatible_version"
 )
 
 // outcomeErrors maps outcome kinds to errors. If an error matches several, the first match wins. ErrUnknown comes
@@ -55,6 +57,7 @@ var outcomeErrors = []struct {
 }{
 	{OutcomeUnknown, topology.ErrUnknown},
 	{OutcomeNotFound, topology.ErrNotFound},
+	{OutcomeIncompatibleVersion, topology.ErrIncompatibleVersion},
 	{OutcomeInvalid, topology.ErrInvalid},
 	{OutcomeNotPrimary, topology.ErrNotPrimary},
 	{OutcomeConflict, topology.ErrConflict},

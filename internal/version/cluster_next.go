@@ -1,0 +1,7 @@
+//go:build clusterkit_next
+
+package version
+
+// maxCluster is the newest cluster version of the test build, which stands in for a future release.
+// Never run this build on real data: no release will read its version 2.
+const maxCluster = 2
