@@ -3,7 +3,7 @@ module github.com/skshohagmiah/clusterkit/bench
 go 1.26.0
 
 require (
-	github.com/skshohagmiah/clusterkit v0.0.0
+	github.com/skshohagmiah/clusterkit v0.1.0
 	github.com/skshohagmiah/clusterkit/examples v0.0.0
 )
 

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/cockroachdb/pebble/v2 v2.1.7
 	github.com/prometheus/client_golang v1.25.0
-	github.com/skshohagmiah/clusterkit v0.0.0-00010101000000-000000000000
+	github.com/skshohagmiah/clusterkit v0.1.0
 	google.golang.org/grpc v1.85.0
 	google.golang.org/protobuf v1.36.12
 )

@@ -10,7 +10,7 @@ require (
 	github.com/lni/dragonboat/v4 v4.0.0-20221229082114-168790480b9e
 	github.com/nats-io/nats.go v1.56.0
 	github.com/redis/rueidis v1.0.80
-	github.com/skshohagmiah/clusterkit v0.0.0
+	github.com/skshohagmiah/clusterkit v0.1.0
 	github.com/skshohagmiah/clusterkit/bench v0.0.0
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.uber.org/zap v1.27.1
