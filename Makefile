@@ -157,6 +157,21 @@ kubernetes: ## test deploy/kubernetes on a real control plane; needs root and Do
 	@$(GO) build -C bench -o $(BIN)/kubernetes/image/kubernetes .
 	@bin/kubernetes/image/kubernetes kubernetes $(if $(KEEP),-keep)
 
+# Releases; see CONTRIBUTING.md.
+
+VERSION = v$(shell sed -n 's/^const Release = "\(.*\)"/\1/p' internal/version/version.go)
+DIST_PLATFORMS ?= $(foreach os,linux darwin windows,$(os)/amd64 $(os)/arm64)
+
+.PHONY: release-check dist
+
+release-check: ## serve this checkout as a release from a file proxy, and use it from new modules
+	@tools/release-check.sh $(VERSION)
+
+dist: ## build the CLI archives and their checksums in bin/dist (TAG=v0.1.0, DIST_PLATFORMS=linux/amd64)
+	@[ "$$TAG" = "" ] || [ "$$TAG" = $(VERSION) ] || \
+		{ echo "the tag is $$TAG, but the source has version $(VERSION); change the tag or internal/version.Release" >&2; exit 1; }
+	@tools/dist.sh $(VERSION) $(DIST_PLATFORMS)
+
 # Containers
 
 COMPOSE = $(if $(shell docker compose version 2>/dev/null),docker compose,docker-compose) -p clusterkit -f examples/server-side/docker-compose.yml

@@ -28,6 +28,7 @@ jobs:
       - run: make test
       - run: make test-peers
       - run: make cross
+      - run: make release-check
 
   # Windows has no make, so this job calls go test itself.
   laptops:

@@ -20,7 +20,7 @@ build() {
 		sed -i -E "s|=> \./staging/src/(k8s.io/.*)|=> \1 v0.${version#1.}|" source/go.mod
 		x=k8s.io/component-base/version
 		# Not optimized, it is built twice as fast.
-		CGO_ENABLED=0 GOGC=400 nice -n 15 go build -C source -mod=mod -tags grpcnotrace -gcflags=all='-N -l' \
+		CGO_ENABLED=0 GOGC=400 nice -n 15 go build -C source -mod=mod -tags grpcnotrace -gcflags=all='-N -l -dwarf=false' \
 			-ldflags "-s -w -X $x.gitVersion=v$version -X $x.gitMajor=1 -X $x.gitMinor=34" -o "$K/bin/" "${missing[@]}"
 		rm -rf source
 	fi
