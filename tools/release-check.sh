@@ -78,8 +78,9 @@ new_module readme
 awk '/^```/ { file = "" } file { print > file } /^```go$/ { system("mkdir program" ++n); file = "program" n "/main.go" }' \
 	"$root/README.md"
 quietly go get "$library"
-quietly go mod tidy
-quietly go build ./program...
+quietly go build -o "$GOBIN/" ./program1
+quietly go get "$library/replica"
+quietly go build -o "$GOBIN/" ./...
 
 for package in $imports; do
 	echo "release check: import $package"
