@@ -30,7 +30,7 @@ vet unit sim: export GOGC ?= 400
 # The tests of replica take longest. In reverse order they start early instead of running alone at the end.
 PACKAGES = $(GO) list ./... | sort -r
 
-.PHONY: help demo test test-long lint sim fuzz bench bench-peers faults jepsen attack monitoring page kubernetes \
+.PHONY: help demo test test-long lint sim fuzz bench bench-peers faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side
 
 help: ## list the targets
@@ -47,6 +47,7 @@ vet:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 		if [ -n "$$unformatted" ]; then echo "these files need gofmt:"; echo "$$unformatted"; exit 1; fi
 	@for module in $(MODULES); do echo "vet: $$module"; (cd $$module && $(GO) vet ./...) || exit 1; done
+	@echo "vet: the test build of make upgrade"; $(GO) vet -tags clusterkit_next ./internal/version ./internal/control/fsm ./raftstore
 
 # Most tests wait for nodes and use little CPU, so more of them run concurrently than there are cores.
 unit:
@@ -129,6 +130,10 @@ faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=n
 
 jepsen: bin/bench ## check 200 histories under faults for linearizability (ARGS='-histories n')
 	@bin/bench jepsen -clusters 3 $(ARGS)
+
+upgrade: bin/bench ## upgrade a cluster under writes to a test build with a newer format (TIMING=false ignores slow writes)
+	@$(GO) test -tags clusterkit_next -count=1 -run 'ClusterVersion|NextBuild' ./internal/version ./internal/control/fsm ./raftstore
+	@bin/bench upgrade $(if $(TIMING),-timing=$(TIMING)) $(if $(SEED),-seed $(SEED))
 
 # Tests with outside tools
 

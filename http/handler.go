@@ -124,6 +124,7 @@ func (h *Handler) readRoutes() []route {
 		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},
 		{"/nodes/{id}/safe-to-stop", h.nodeEndpoint(h.safeToStop), nil},
 		{"/settings", topologyEndpoint(h, effectiveSettings), nil},
+		{"/upgrade", topologyEndpoint(h, describeUpgrade), nil},
 		{"/rebalance", topologyEndpoint(h, h.describeRebalance), nil},
 		{"/tables", h.serveTables, nil},
 		{"/data", h.serveData, []string{"key"}},

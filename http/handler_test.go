@@ -159,6 +159,7 @@ func registerNode(i int) fsm.RegisterNode {
 		IP:   fmt.Sprintf("10.0.0.%d:8080", i), RaftAddr: fmt.Sprintf("10.0.0.%d:9001", i),
 		GossipAddr: fmt.Sprintf("10.0.0.%d:10001", i),
 		Zone:       "z1", Weight: 1, Services: map[string]string{"kv": fmt.Sprintf("10.0.0.%d:7000", i)},
+		Release: "0.2.0", MinClusterVersion: 1, MaxClusterVersion: 2,
 	}}
 }
 
@@ -242,6 +243,7 @@ func TestResponses_MatchGoldenFiles(t *testing.T) {
 		{h, "/consensus/stats", "consensus_stats"},
 		{h, "/entrance", "entrance"},
 		{h, "/nodes", "nodes"},
+		{h, "/upgrade", "upgrade"},
 		{h, "/health", "health"},
 		{h, "/health/detailed", "health_detailed"},
 		{h, "/ready", "ready"},

@@ -214,6 +214,9 @@ func (s scrape) collectPartitions(t *topology.Topology) {
 
 // collectOperations emits the state that operators and the rebalance planner control.
 func (s scrape) collectOperations(t *topology.Topology) {
+	s.gauge("cluster_version", "Cluster version, which selects the formats in use.", float64(t.ClusterVersion))
+	s.gauge("cluster_version_highest", "Highest cluster version that every node supports.",
+		float64(t.HighestClusterVersion()))
 	intents := map[topology.NodeIntent]int{"cordon": 0, "drain": 0, "leave": 0, "restart": 0, "flapping": 0}
 	for _, n := range t.Nodes {
 		if n.Intent != topology.IntentNone {

@@ -242,6 +242,32 @@ paths:
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
+  /upgrade:
+    get:
+      summary: The cluster version, which selects the formats in use
+      responses:
+        "200":
+          description: The current version, and the highest one that every node supports
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cluster_version, highest_cluster_version]
+                properties:
+                  cluster_version: {type: integer}
+                  highest_cluster_version: {type: integer}
+        "503": {$ref: "#/components/responses/Error"}
+    post:
+      security: [{token: []}]
+      summary: Raise the cluster version, which cannot be undone
+      description: Status 409 names the nodes that do not support the version. Status 400 means that the cluster has a higher one.
+      requestBody: {content: {application/json: {schema: {type: object, required: [cluster_version], properties: {cluster_version: {type: integer}}}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /partitions/{id}/move:
     post:
       security: [{token: []}]
@@ -737,6 +763,9 @@ components:
             raft_addr: {type: string}
             gossip_addr: {type: string}
             down_reason: {enum: [crash, silence, stopped, restarted]}
+            release: {type: string, description: The ClusterKit release with which the node last registered}
+            min_cluster_version: {type: integer, description: The lowest cluster version that this release supports}
+            max_cluster_version: {type: integer, description: The highest cluster version that this release supports}
     NodeDetail:
       allOf:
         - {$ref: "#/components/schemas/NodeRecord"}

@@ -35,6 +35,7 @@ func (h *Handler) operationRoutes() []route {
 		{"/partitions/promote", operationEndpoint(h, h.promoteReplica), nil},
 		{"/partitions/split", operationEndpoint(h, h.splitPartitions), nil},
 		{"/settings", operationEndpoint(h, h.configure), nil},
+		{"/upgrade", operationEndpoint(h, h.raiseClusterVersion), nil},
 		{"/rebalance", h.commandEndpoint(), nil},
 		{"/rebalance/pause", operationEndpoint(h, h.pause), nil},
 		{"/rebalance/resume", h.commandEndpoint(fsm.ResumeMoves{}), nil},

@@ -42,6 +42,8 @@ func (o *recordingOperator) Operate(_ context.Context, cmds ...fsm.Command) erro
 		return o.record("remove %s %v", c.Node, c.Force)
 	case fsm.PauseMoves:
 		return o.record("pause %v %s", c.Pause.TTL, c.Pause.Note)
+	case fsm.RaiseClusterVersion:
+		return o.record("raise %d", c.To)
 	case fsm.ResumeMoves:
 		return o.record("resume")
 	case fsm.PutData:
@@ -110,6 +112,7 @@ func TestOperations_CallOperator(t *testing.T) {
 		{"/partitions/promote", `{"node":"node-2"}`, "promote node-2 []"},
 		{"/partitions/promote", `{"node":"node-2","partitions":["partition-0"]}`, "promote node-2 [partition-0]"},
 		{"/partitions/split", `{"count":4}`, "split 4"},
+		{"/upgrade", `{"cluster_version":2}`, "raise 2"},
 		{"/rebalance", "", "rebalance"},
 		{"/rebalance/pause", `{"ttl":"10m","reason":"new switch"}`, "pause 10m0s new switch"},
 		{"/rebalance/pause", "", "pause 0s "},
@@ -147,6 +150,7 @@ func TestOperations_RejectInvalidRequests(t *testing.T) {
 		{"/nodes/node-1/weight", `{"weight":3}{}`, 400, "unexpected data after"},
 		{"/nodes/node-1/weight", `[`, 400, "invalid JSON body"},
 		{"/nodes/node-1/cordon", `{"why":1}`, 400, "why"},
+		{"/upgrade", "", 400, "the field cluster_version is required"},
 		{"/nodes/node-1/restart-intent", `{}`, 400, "the field ttl is required"},
 		{"/nodes/node-1/restart-intent", `{"ttl":"-1s"}`, 400, "use a duration"},
 		{"/nodes/node-1/restart-intent", `{"ttl":"soon"}`, 400, "use a duration"},

@@ -72,12 +72,17 @@ type nodeRecord struct {
 	RaftAddr    string `json:"raft_addr"`
 	GossipAddr  string `json:"gossip_addr"`
 	DownReason  string `json:"down_reason,omitempty"`
+
+	Release           string `json:"release"`
+	MinClusterVersion int    `json:"min_cluster_version"`
+	MaxClusterVersion int    `json:"max_cluster_version"`
 }
 
 func newNodeRecord(n *topology.Node) nodeRecord {
 	return nodeRecord{
 		NodeDocument: n.Document(), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
+		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
 	}
 }
 

@@ -1,13 +1,10 @@
 package raftstore
 
 import (
-	"fmt"
-
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // A newer cluster version reaches a node in three ways: the node applies the command that raises it, receives an entry
@@ -19,7 +16,7 @@ import (
 func (i *Identity) ClusterVersion() int { return i.record.Load().ClusterVersion }
 
 // adoptClusterVersion durably records that the DataDir may contain the formats of cluster version v. If v is newer than
-// this release, it changes nothing and returns an error that matches [topology.ErrIncompatibleVersion].
+// this release, it changes nothing and returns an error that matches topology.ErrIncompatibleVersion.
 func (i *Identity) adoptClusterVersion(v int) error {
 	if v <= i.ClusterVersion() {
 		return nil
@@ -38,8 +35,13 @@ func checkNotNewer(clusterVersion int) error {
 	if clusterVersion <= version.Cluster().Max {
 		return nil
 	}
-	return fmt.Errorf("%w: %s, and keep the DataDir", topology.ErrIncompatibleVersion,
+	return incompatibleError("%s, and keep the DataDir",
 		version.Cluster().Refusal("the cluster has version", clusterVersion))
+}
+
+// incompatibleError returns an error that matches topology.ErrIncompatibleVersion.
+func incompatibleError(format string, args ...any) error {
+	return fsm.OutcomeIncompatibleVersion.Errorf("raftstore: "+format, args...)
 }
 
 // versionedLog adopts the cluster version of each entry before it stores the entry.

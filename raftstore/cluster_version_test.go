@@ -107,6 +107,19 @@ func TestStorage_AdoptsClusterVersionOfNewData(t *testing.T) {
 	}
 }
 
+func TestRaft_DoesNotStoreEntryOfNewerVersion(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		m := newCluster(t, 1, tuning{}).leader()
+		before := m.store.disk.tail.Load()
+		m.store.raft.Apply([]byte{byte(futureVersion)}, 0)
+		<-m.store.guard.ctx.Done()
+		wantIncompatible(t, m.store.Err())
+		if after := m.store.disk.tail.Load(); after != before {
+			t.Errorf("the log grew from index %d to %d", before, after)
+		}
+	})
+}
+
 // A node can be rolled back while its record still names the newer release. The cluster may then raise its version.
 func TestApply_UnsupportedClusterVersionStopsNode(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

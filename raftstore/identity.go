@@ -167,15 +167,15 @@ func (i *Identity) load(nodeID, advice string) error {
 	case err != nil:
 		return fmt.Errorf("raftstore: %s is damaged: %w: %s", path, err, advice)
 	case record.Format < identityFormat:
-		return fmt.Errorf("%w: %s has format %d, but ClusterKit %s supports %d; a development version before 0.1.0 "+
+		return incompatibleError("%s has format %d, but ClusterKit %s supports %d; a development version before 0.1.0 "+
 			"wrote it: run that version, take a backup, and restore the backup into a new cluster",
-			topology.ErrIncompatibleVersion, path, record.Format, version.Release, identityFormat)
+			path, record.Format, version.Release, identityFormat)
 	case record.Format > identityFormat:
 		formats := version.Range{Min: identityFormat, Max: identityFormat}
-		return fmt.Errorf("%w: %s; if no newer release wrote the file, %s",
-			topology.ErrIncompatibleVersion, formats.Refusal(path+" has format", record.Format), advice)
+		return incompatibleError("%s; if no newer release wrote the file, %s",
+			formats.Refusal(path+" has format", record.Format), advice)
 	case !isSupportedDataDir(record.ClusterVersion):
-		return fmt.Errorf("%w: %s, and keep the DataDir", topology.ErrIncompatibleVersion,
+		return incompatibleError("%s, and keep the DataDir",
 			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))
 	case nodeID != "" && record.NodeID != nodeID:
 		return fmt.Errorf("raftstore: DataDir %s belongs to node %q, not %q: give each node its own DataDir",

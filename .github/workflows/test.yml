@@ -27,6 +27,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make test
       - run: make test-peers
+      - run: make upgrade TIMING=false
       - run: make cross
       - run: make release-check
 

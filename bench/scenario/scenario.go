@@ -22,6 +22,7 @@ func All() []command.Command {
 		idleCommand,
 		unauthenticatedCommand,
 		replaceCommand,
+		upgradeCommand,
 		scaleCommand,
 		tables.Memory,
 		tables.Restart,

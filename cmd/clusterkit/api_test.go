@@ -34,7 +34,7 @@ func startFakeNode(t *testing.T, overrides map[string]http.HandlerFunc) string {
 	}
 	for path, file := range map[string]string{
 		"/cluster": "cluster", "/nodes": "nodes", "/partitions/stats": "partitions_stats",
-		"/partitions/key": "partitions_key", "/consensus/leader": "consensus_leader",
+		"/partitions/key": "partitions_key", "/consensus/leader": "consensus_leader", "/upgrade": "upgrade",
 	} {
 		if overrides[path] != nil {
 			continue

@@ -38,6 +38,7 @@ type cli struct {
 	Table tableCmd `cmd:"" help:"List and measure tables, and read, write, scan and watch their keys."`
 
 	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
+	Upgrade  upgradeCmd `cmd:"" help:"Raise the cluster version after every node runs a new release."`
 	Replace  replaceCmd `cmd:"" help:"Wait for a new node to join, then make an old node leave."`
 	Drain    drainCmd   `cmd:"" help:"Move all primaries and replicas off a node."`
 	Leave    drainCmd   `cmd:"" help:"Drain a node, remove it from the cluster, and shut it down."`

@@ -39,6 +39,7 @@ type statusJSON struct {
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
+	upgradeStatus
 }
 
 // rebalanceStatus is the part of GET /rebalance that explains why replicas are not being created.
@@ -75,6 +76,10 @@ type statusNode struct {
 	Learners  int    `json:"learners"`
 	Suffrage  string `json:"suffrage,omitempty"` // whether the node is a Raft voter
 	Leader    bool   `json:"leader"`
+
+	Release           string `json:"release"`
+	MinClusterVersion int    `json:"min_cluster_version"`
+	MaxClusterVersion int    `json:"max_cluster_version"`
 
 	Marks []string `json:"marks,omitempty"` // labels shown after the status, such as "cordoned"
 }
@@ -114,6 +119,10 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	if err == nil {
 		err = c.get(ctx, "rebalance", nil, &rebalance)
 	}
+	var upgrade upgradeStatus
+	if err == nil {
+		err = c.get(ctx, "upgrade", nil, &upgrade)
+	}
 	if err != nil {
 		if isAPIError(err) {
 			if reason := c.notReadyReason(ctx); reason != "" {
@@ -151,7 +160,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		ID: doc.ID, Name: doc.Name, Version: doc.Version, Leader: leader.ID, Nodes: nodes.Nodes,
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
-		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady,
+		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, upgradeStatus: upgrade,
 	}, nil
 }
 
@@ -195,7 +204,7 @@ func printStatus(out io.Writer, s statusJSON) {
 	if leader == "" {
 		leader = "none known: an election is in progress, or there is no quorum"
 	}
-	safePrintf(out, "cluster     %s (version %d)\nleader      %s\npartitions  %d:",
+	safePrintf(out, "cluster     %s (topology version %d)\nleader      %s\npartitions  %d:",
 		s.Name, s.Version, leader, s.PartitionCount)
 	order := []topology.PartitionState{
 		topology.StateHealthy, topology.StateDegraded, topology.StateMoving, topology.StateOffline,
@@ -208,6 +217,7 @@ func printStatus(out io.Writer, s statusJSON) {
 	}
 	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
 	safePrintf(out, "primaries   %s\nreplicas    %s\n", s.Primaries, s.Replicas)
+	s.upgradeStatus.print(out, s.Nodes)
 	if s.NotReady != "" {
 		safePrintf(out, "not ready   %s\n", s.NotReady)
 	}

@@ -103,23 +103,28 @@ function onLeader(e) {
 }
 
 let refreshTimer = 0;
-// refreshDetails fetches the Raft roles and the timeline, which events do not contain. Calls within 300 ms
-// share one fetch.
+// refreshDetails fetches the Raft roles, the versions and the timeline, which events do not contain.
+// Calls within 300 ms share one fetch.
 function refreshDetails() {
   refreshTimer ||= setTimeout(async () => {
     try {
       const fetchWithTimeout = path => apiFetch(path, {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
-      const responses = await Promise.all(["nodes", "timeline"].map(fetchWithTimeout));
+      const responses = await Promise.all(["nodes", "timeline", "upgrade"].map(fetchWithTimeout));
       if (responses.every(response => response.ok)) {
-        const [list, timeline] = await Promise.all(responses.map(response => response.json()));
+        const [list, timeline, upgrade] = await Promise.all(responses.map(response => response.json()));
         for (const n of list.nodes) state.details.set(n.id, n);
         state.me = timeline.node;
         drawTimeline(timeline);
+        drawClusterVersion(upgrade);
         draw();
       }
     } catch { /* checkConnection reports an unreachable node */ }
     refreshTimer = 0;
   }, 300);
+}
+
+function drawClusterVersion({cluster_version: current, highest_cluster_version: highest}) {
+  $("cluster-version").textContent = highest > current ? `${current}, ready for ${highest}` : current;
 }
 
 function drawTimeline({since, changes}) {
@@ -551,11 +556,22 @@ function nodeRow(node, counts, bar) {
     el("td", "", el("span", "state " + (problem ? "troubled" : node.status), status)),
     isLeader ? el("td", "", "★ leader") : el("td", "dim", suffrage),
     el("td", "dim", address, zone, weight),
+    releaseCell(details),
     el("td", "num", String(counts.primaries)),
     replicasCell(counts),
     diskCell(stats.nodes.get(node.id)),
     el("td", "share", bar),
   );
+}
+
+function releaseCell(details) {
+  const cell = el("td", "dim", details?.release || "–");
+  if (!details) return cell;
+  const {min_cluster_version: min, max_cluster_version: max} = details;
+  const range = min === max ? `${min}` : `${min}–${max}`;
+  cell.append(` (${range})`);
+  cell.title = `supports cluster version ${range}`;
+  return cell;
 }
 
 function replicasCell({inSync, copying, offline}) {

@@ -162,7 +162,7 @@ func checkClusterVersion(info ckhttp.JoinInfo, addr string) error {
 	if info.ClusterVersion <= version.Cluster().Max {
 		return nil
 	}
-	return fmt.Errorf("%w: %w: %s", ErrRefused, topology.ErrIncompatibleVersion,
+	return fsm.OutcomeIncompatibleVersion.Errorf("%w: %s", ErrRefused,
 		version.Cluster().Refusal("the cluster at "+addr+" has version", info.ClusterVersion))
 }
 

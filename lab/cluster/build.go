@@ -33,23 +33,33 @@ var built = struct {
 
 // Build compiles the main package in a directory of the checkout, such as "examples/sync", into
 // the checkout's bin directory and returns the binary's path. It builds each program once per run.
-func Build(ctx context.Context, dir string) (string, error) {
+func Build(ctx context.Context, dir string) (string, error) { return BuildWithTag(ctx, dir, "") }
+
+// BuildWithTag is like Build, with one build tag. The binary's name ends with the tag, unless that is empty.
+func BuildWithTag(ctx context.Context, dir, tag string) (string, error) {
 	built.Lock()
 	defer built.Unlock()
-	if path, ok := built.paths[dir]; ok {
+	name := dir
+	if tag != "" {
+		name += "-" + tag
+	}
+	if path, ok := built.paths[name]; ok {
 		return path, nil
 	}
 	root, err := Root()
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(root, "bin", filepath.Base(dir)+executableSuffix)
+	path := filepath.Join(root, "bin", filepath.Base(name)+executableSuffix)
 	//#nosec G204 -- the caller chooses the package
 	cmd := exec.CommandContext(ctx, "go", "build", "-C", filepath.Join(root, dir), "-buildvcs=false", "-o", path)
+	if tag != "" {
+		cmd.Args = append(cmd.Args, "-tags", tag)
+	}
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", dir, err, output)
 	}
-	built.paths[dir] = path
+	built.paths[name] = path
 	return path, nil
 }

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
+// upgradeCmd raises the cluster version.
+type upgradeCmd struct {
+	operationFlags
+	waitFlags
+	ClusterVersion int `arg:"" placeholder:"VERSION" help:"New cluster version. \"clusterkit status\" shows the highest possible one."`
+}
+
+// Help implements kong.HelpProvider.
+func (*upgradeCmd) Help() string {
+	return "Run this command after you have restarted every node with a new release. The nodes then use the formats " +
+		"of the new cluster version. This cannot be undone: a release that lacks the version can no longer join the " +
+		"cluster or open its data. If a node does not support the version, the command names the node and exits " +
+		"with status 1. With --wait, it retries until every node supports the version."
+}
+
+// Run requests the new version.
+func (c *upgradeCmd) Run(e *env) error {
+	var result operationResult
+	err := c.retryOnConflict(e, func(ctx context.Context) error {
+		return c.post(ctx, "upgrade", map[string]int{"cluster_version": c.ClusterVersion}, &result)
+	})
+	if err != nil {
+		return err
+	}
+	return c.printResult(e, result)
+}
+
+// upgradeStatus is the response to GET /upgrade.
+type upgradeStatus struct {
+	ClusterVersion        int `json:"cluster_version"`
+	HighestClusterVersion int `json:"highest_cluster_version"`
+}
+
+// print prints the cluster version, and one line for each release that the nodes run.
+func (s upgradeStatus) print(out io.Writer, nodes []statusNode) {
+	safePrintf(out, "formats     cluster version %d", s.ClusterVersion)
+	if s.HighestClusterVersion > s.ClusterVersion {
+		safePrintf(out, "; ready for \"clusterkit upgrade %d\"", s.HighestClusterVersion)
+	}
+	safePrintf(out, "\n")
+
+	var releases []string
+	nodesByRelease := make(map[string][]string)
+	for _, n := range nodes {
+		supported := version.Range{Min: n.MinClusterVersion, Max: n.MaxClusterVersion}
+		release := fmt.Sprintf("%s (supports %v)", n.Release, supported)
+		if nodesByRelease[release] == nil {
+			releases = append(releases, release)
+		}
+		nodesByRelease[release] = append(nodesByRelease[release], n.ID)
+	}
+	for _, release := range releases {
+		where := "every node"
+		if len(releases) > 1 {
+			where = strings.Join(nodesByRelease[release], ", ")
+		}
+		safePrintf(out, "release     %s on %s\n", release, where)
+	}
+}

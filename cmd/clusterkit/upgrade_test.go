@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
+func TestStatus_ShowsProgressOfUpgrade(t *testing.T) {
+	t.Parallel()
+	const oldRelease = `"release":"0.1.0","min_cluster_version":1,"max_cluster_version":1`
+	const newRelease = `"release":"0.2.0","min_cluster_version":1,"max_cluster_version":2`
+	for _, tc := range []struct {
+		secondNode string
+		highest    int
+		want       string
+	}{
+		{oldRelease, 1, "formats     cluster version 1\n" +
+			"release     0.2.0 (supports 1 to 2) on a, c\nrelease     0.1.0 (supports 1) on b\n"},
+		{newRelease, 2, "formats     cluster version 1; ready for \"clusterkit upgrade 2\"\n" +
+			"release     0.2.0 (supports 1 to 2) on every node\n"},
+	} {
+		nodes := fmt.Sprintf(`{"nodes":[{"id":"a",%s},{"id":"b",%s},{"id":"c",%[1]s}]}`, newRelease, tc.secondNode)
+		upgrade := fmt.Sprintf(`{"cluster_version":1,"highest_cluster_version":%d}`, tc.highest)
+		_, out, stderr := runCLI(t.Context(), "status", "--addr", startFakeNode(t, map[string]http.HandlerFunc{
+			"/nodes":   respondWith(http.StatusOK, "application/json", nodes),
+			"/upgrade": respondWith(http.StatusOK, "application/json", upgrade),
+		}))
+		wantContains(t, "status", out+stderr, tc.want)
+	}
+}
+
+func TestUpgrade_AcceptsOnlySupportedVersion(t *testing.T) {
+	t.Parallel()
+	addr := startNode(t, clusterkit.Options{NodeID: "node-1"}).Snapshot().Node("node-1").IP
+	supported := version.Cluster()
+	for _, tc := range []struct {
+		version  int
+		wantCode int
+		want     string
+	}{
+		{supported.Max, exitOK, "Done"},
+		{supported.Max + 1, exitFailed, fmt.Sprintf("node-1 (active, release %s, supports %v)", version.Release, supported)},
+		{supported.Max - 1, exitFailed, "cannot go down"},
+	} {
+		code, out, stderr := runCLI(t.Context(), "upgrade", fmt.Sprint(tc.version), "--addr", addr)
+		if code != tc.wantCode {
+			t.Errorf("upgrade %d: got exit %d, want %d", tc.version, code, tc.wantCode)
+		}
+		wantContains(t, "upgrade", out+stderr, tc.want)
+	}
+}
