@@ -38,7 +38,8 @@ func wantFormat(t *testing.T, what string, encoded []byte, want int) {
 
 func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newCluster(t, 3, tuning{snapshotThreshold: 1 << 20, snapshotInterval: voterFailureTimeout, trailingLogs: 1})
+		shortLog := tuning{snapshotThreshold: 1 << 20, snapshotInterval: voterFailureTimeout, trailingLogs: 1}
+		c := newCluster(t, 3, shortLog)
 		for _, m := range c.members {
 			record := m.node()
 			record.MaxClusterVersion = 2

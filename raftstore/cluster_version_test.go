@@ -133,7 +133,8 @@ func TestApply_UnsupportedClusterVersionStopsNode(t *testing.T) {
 			t.Fatal("the node applied a cluster version that it does not support")
 		}
 		wantIncompatible(t, m.store.Err())
-		if published, stored := m.store.Topology().ClusterVersion, m.id.ClusterVersion(); published != 1 || stored != 1 {
+		published, stored := m.store.Topology().ClusterVersion, m.id.ClusterVersion()
+		if published != 1 || stored != 1 {
 			t.Errorf("the node published version %d and stored %d, want 1", published, stored)
 		}
 		m.crash()

@@ -56,8 +56,8 @@ type identityRecord struct {
 	Left uint64 `json:"left,omitempty"`
 	// Partitions is the partition count of the application's data on disk. See SetPartitions.
 	Partitions int `json:"partitions,omitempty"`
-	// ClusterVersion is the newest cluster version whose formats the DataDir may contain. A newer release may add fields
-	// to this file only after it has raised this one, because parseIdentity reads it first.
+	// ClusterVersion is the newest cluster version whose formats the DataDir may contain. A newer release may add
+	// fields to this file only after it has raised this one, because parseIdentity reads it first.
 	ClusterVersion int `json:"cluster_version"`
 	// Checksum is the result of computeChecksum.
 	Checksum string `json:"checksum"`

@@ -26,6 +26,8 @@ const (
 	nextBuildTag = "clusterkit_next"
 	// upgradeTimeout limits the steps of one cluster.
 	upgradeTimeout = 10 * time.Minute
+	// maxUpgradeWait is the target for the longest write.
+	maxUpgradeWait = 250 * time.Millisecond
 	// writesPerStep is the number of writes that must be acknowledged after each step.
 	writesPerStep = 100
 	// refusalText is part of the error with which the old build refuses cluster version 2.
@@ -99,7 +101,9 @@ func (u *upgrade) runSteps(ctx context.Context, steps []upgradeStep) error {
 		return err
 	}
 	var acknowledged check.Acknowledged
-	config := workload.Config{Workers: 8, Pause: 5 * time.Millisecond, Timeout: time.Minute, Keys: workload.Unique("key-")}
+	config := workload.Config{
+		Workers: 8, Pause: 5 * time.Millisecond, Timeout: time.Minute, Keys: workload.Unique("key-"),
+	}
 	load := workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
 		return acknowledged.Write(ctx, u.Client.Set, op.Key, "value of "+op.Key)
 	})
@@ -119,6 +123,9 @@ func (u *upgrade) runSteps(ctx context.Context, steps []upgradeStep) error {
 		boundaries = append(boundaries, time.Now())
 	}
 	writes := load.Stop()
+	for _, slow := range writes.Where(func(s workload.Sample) bool { return s.Latency > maxUpgradeWait }).Samples {
+		u.Logf("a write that started at %s waited %v", slow.Start.Format("15:04:05.000"), slow.Latency)
+	}
 	for i, step := range steps {
 		u.addLongestWrite(step.name, writes.Between(boundaries[i], boundaries[i+1]).Percentile(100))
 	}
@@ -142,7 +149,7 @@ func awaitWrites(ctx context.Context, acknowledged *check.Acknowledged) error {
 func (u *upgrade) addLongestWrite(step string, longest time.Duration) {
 	name := "longest write: " + step
 	if u.enforceTiming {
-		u.AddLimited(name, "ms", 250, longest.Seconds()*1000)
+		u.AddLimited(name, "ms", float64(maxUpgradeWait.Milliseconds()), longest.Seconds()*1000)
 	} else {
 		u.AddDuration(name, longest)
 	}
@@ -255,10 +262,10 @@ func (u *upgrade) killLeaderDuringRaise(ctx context.Context) error {
 	var request sync.WaitGroup
 	request.Go(func() { raiseErr = u.raise(ctx) })
 	const longestDelay = 5                                                      // milliseconds; about the duration of a commit
-	_ = cluster.Sleep(ctx, time.Duration(u.Seed%longestDelay)*time.Millisecond) // The request reports a cancellation.
+	sleepErr := cluster.Sleep(ctx, time.Duration(u.Seed%longestDelay)*time.Millisecond)
 	killErr := leader.Kill()
 	request.Wait()
-	if err := errors.Join(raiseErr, killErr, u.commitEntry(ctx)); err != nil {
+	if err := errors.Join(raiseErr, sleepErr, killErr, u.commitEntry(ctx)); err != nil {
 		return err
 	}
 	if err := u.start(ctx, leader, u.newBuild); err != nil {

@@ -37,13 +37,14 @@ func TestUpgrade_AcceptsOnlySupportedVersion(t *testing.T) {
 	t.Parallel()
 	addr := startNode(t, clusterkit.Options{NodeID: "node-1"}).Snapshot().Node("node-1").IP
 	supported := version.Cluster()
+	blocker := fmt.Sprintf("node-1 (active, release %s, supports %v)", version.Release, supported)
 	for _, tc := range []struct {
 		version  int
 		wantCode int
 		want     string
 	}{
 		{supported.Max, exitOK, "Done"},
-		{supported.Max + 1, exitFailed, fmt.Sprintf("node-1 (active, release %s, supports %v)", version.Release, supported)},
+		{supported.Max + 1, exitFailed, blocker},
 		{supported.Max - 1, exitFailed, "cannot go down"},
 	} {
 		code, out, stderr := runCLI(t.Context(), "upgrade", fmt.Sprint(tc.version), "--addr", addr)

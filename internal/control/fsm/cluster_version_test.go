@@ -147,7 +147,8 @@ func TestClusterVersion_MatchesModel(t *testing.T) {
 
 func TestCheck_ReportsClusterVersionViolations(t *testing.T) {
 	t.Parallel()
-	valid, _ := Apply(&topology.Topology{}, 1, Entry{Commands: []Command{bootstrapAt(2), registerRelease("a", 1, 1, 2)}})
+	commands := []Command{bootstrapAt(2), registerRelease("a", 1, 1, 2)}
+	valid, _ := Apply(&topology.Topology{}, 1, Entry{Commands: commands})
 	changed := *valid
 	changed.ClusterVersion = 3
 	if err := Check(&changed); err == nil || !strings.Contains(err.Error(), "does not support cluster version 3") {
