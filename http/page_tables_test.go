@@ -37,6 +37,15 @@ func TestPage_DegradedButServed(t *testing.T) {
 	page.await(`!document.querySelector("#grid .p").title.includes("copying")`)
 }
 
+// A restarted node knows nothing about the failovers before its start.
+func TestPage_NoFailoverNamesTimelineStart(t *testing.T) {
+	browser := newChromium(t)
+	f := newPlacedCluster(3, 16)
+	pageURL, _ := serveDashboard(t, newTestHandler(f))
+	page := browser.open(pageURL)
+	page.await(shows("#tiles", "Last failover none since "))
+}
+
 // shopNode is a node of a cluster with three tables, a hot partition, a slow node and a dead node.
 type shopNode struct {
 	*fakeNode

@@ -30,6 +30,7 @@ const state = {
   me: "", // the ID of the node that serves this page
   slot: new Map(), // by node ID: the index of its colour and letter
   failover: null, // the latest failover in the timeline
+  timelineStart: "", // "since TIME", or "" if the timeline has no start
   states: {}, // the number of partitions in each state
 };
 let selectedID = ""; // the ID of the selected partition
@@ -129,7 +130,8 @@ function drawClusterVersion({cluster_version: current, highest_cluster_version: 
 
 function drawTimeline({since, changes}) {
   state.failover = changes.find(c => c.what.endsWith(" failed over"));
-  $("since").textContent = since ? `since ${formatTime(since)}` : "";
+  state.timelineStart = since ? `since ${formatTime(since)}` : "";
+  $("since").textContent = state.timelineStart;
   $("log").replaceChildren(...changes.map(c => {
     const time = el("time", "", formatTime(c.at));
     const what = el("div", "", el("b", "", c.what), c.why ? `: ${c.why}` : "");
@@ -410,7 +412,8 @@ function primariesTile(replicas) {
 function failoverTile() {
   const title = "Last failover";
   const failover = state.failover;
-  if (!failover) return tile({title, value: "none", note: ""});
+  // A node's timeline starts with its process, so the node cannot rule out an earlier failover.
+  if (!failover) return tile({title, value: state.me ? "none" : "–", note: state.timelineStart});
   return tile({
     title,
     value: failover.partitions,
@@ -585,6 +588,7 @@ function diskCell(reported) {
   const cell = el("td", "num with-tables", reported ? formatBytes(reported.disk_bytes) : "–");
   if (!reported) return cell;
   cell.title = [
+    "without the log, which holds the latest writes",
     reported.disk_free_bytes >= 0 && `${formatBytes(reported.disk_free_bytes)} free`,
     `fsync p99 ${formatLatency(reported.fsync_p99_seconds)}`,
     `replication lag ${formatLatency(reported.replication_lag_seconds)}`,

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # A Kubernetes on one machine: etcd, the control plane, and a kubelet with a containerd of
-# its own, all in the folder K. It needs root.
-# usage: K=FOLDER lab.sh build | up | down
+# its own, all in the directory K. It needs root.
+# usage: K=DIRECTORY lab.sh build | up | down
 set -euo pipefail
 version=1.34.4
-K=$(realpath -m "${K:?a folder for programs, images and volumes}")
+K=$(realpath -m "${K:?a directory for programs, images and volumes}")
 api=10.96.0.1 dns=10.96.0.10 # of this machine, on a bridge without ports: they never leave it
 mkdir -p "$K"/{bin,cd,cni,run,logs,pki,etcd,deb,image/data,volumes}
 cd "$K"
@@ -19,7 +19,7 @@ build() {
 		rm source/go.work* # its parts are modules of their own
 		sed -i -E "s|=> \./staging/src/(k8s.io/.*)|=> \1 v0.${version#1.}|" source/go.mod
 		x=k8s.io/component-base/version
-		# Not optimized, it is built twice as fast.
+		# Optimization and debug information would only make the build take longer.
 		CGO_ENABLED=0 GOGC=400 nice -n 15 go build -C source -mod=mod -tags grpcnotrace -gcflags=all='-N -l -dwarf=false' \
 			-ldflags "-s -w -X $x.gitVersion=v$version -X $x.gitMajor=1 -X $x.gitMinor=34" -o "$K/bin/" "${missing[@]}"
 		rm -rf source
@@ -77,7 +77,7 @@ configure() {
 		imageGCLowThresholdPercent: 99
 		makeIPTablesUtilChains: false
 		podLogsDir: $K/logs/pods
-		oomScoreAdj: 0 # without CAP_SYS_RESOURCE nobody may lower it
+		oomScoreAdj: 0 # lowering it needs CAP_SYS_RESOURCE
 	YAML
 	cat >cd/config.toml <<-TOML
 		version = 2
@@ -103,7 +103,7 @@ configure() {
 	JSON
 }
 
-# images has containerd know what docker builds of the folder image.
+# images builds the images from the directory image, and imports them into containerd.
 images() {
 	printf 'FROM scratch\nCOPY kubernetes /pause\nENTRYPOINT ["/pause", "kubernetes", "-pause"]\n' | docker build -q -t test.local/pause:1 -f - image
 	docker build -q -t test.local/server-side:1 image
