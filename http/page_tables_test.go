@@ -180,6 +180,10 @@ func TestPage_Tables(t *testing.T) {
 		document.querySelector(".chart").children.length === 30`)
 	page.eval(`document.body.hidden = false`)
 	page.checkFits()
+	const nodeList = `document.querySelector(".nodes .scroll")`
+	if page.eval(nodeList+".scrollWidth > "+nodeList+".clientWidth") != "false" {
+		t.Error("the list of nodes hides its last column in a wide window")
+	}
 	page.saveScreenshot(*screenshot)
 
 	page.call(page.session, "Emulation.setDeviceMetricsOverride", map[string]any{

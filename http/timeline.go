@@ -56,7 +56,7 @@ func (h *Handler) serveTimeline(w http.ResponseWriter, r *http.Request) error {
 }
 
 // timelineEntries describes the changes between consecutive versions, which must be ordered newest
-// first. It also returns the time of the oldest version, or nil if there are no versions.
+// first. It also returns the time from which the entries are complete, or nil if there are no versions.
 func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, since *time.Time) {
 	out = []timelineEntry{}
 	var newer history.Entry
@@ -73,7 +73,10 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 		newer = older
 		since = &older.ReceivedAt
 	}
-	out = out[:min(len(out), maxTimelineEntries)]
+	if len(out) > maxTimelineEntries {
+		out = out[:maxTimelineEntries]
+		since = &out[maxTimelineEntries-1].At
+	}
 	for i := range out {
 		entry := &out[i]
 		if entry.Partitions > 1 {

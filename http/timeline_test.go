@@ -93,6 +93,18 @@ func TestTimeline_ExplainsChanges(t *testing.T) {
 	}
 }
 
+func TestTimeline_StartsAtOldestKeptEntry(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	for i := range maxTimelineEntries + 10 {
+		f.commit(registerNode(3 + i))
+	}
+	entries, since := timelineEntries(f.History().Entries())
+	if oldest := entries[len(entries)-1].At; !since.Equal(oldest) {
+		t.Errorf("the timeline starts at %v, want %v, because earlier entries are missing", since, oldest)
+	}
+}
+
 func TestTimeline_KeepsNewestEntries(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
