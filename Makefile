@@ -30,8 +30,9 @@ vet unit sim: export GOGC ?= 400
 # The tests of replica take longest. In reverse order they start early instead of running alone at the end.
 PACKAGES = $(GO) list ./... | sort -r
 
-.PHONY: help demo test test-long lint sim fuzz bench bench-peers faults jepsen upgrade attack monitoring page kubernetes \
-	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side
+.PHONY: help demo test test-long lint sim fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
+	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
+	bin/peers/bench
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -121,9 +122,11 @@ fuzz: ## run every fuzz target for 30 s (FUZZTIME=duration, FUZZ=regexp)
 bench: bin/bench ## run a benchmark, as in ARGS='failover -trials 30'; without ARGS, list the benchmarks
 	@bin/bench $(or $(ARGS),-help)
 
-bench-peers: bin/peers/etcd bin/peers/nats-server bin/peers/redis ## like bench, with etcd, dragonboat, NATS and Redis added as systems
-	@CGO_ENABLED=1 $(GO) build -C bench/peers -o $(BIN)/peers/bench .
+bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat, NATS and Redis added as systems
 	@bin/peers/bench $(or $(ARGS),-help)
+
+bench-report: bin/bench bin/peers/bench ## measure every figure of docs/benchmarks.md into bench/results; takes 40 minutes (ONLY=steps)
+	@bench/report.sh $(ONLY)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
 	@bin/bench faults $(if $(ONLY),-only $(ONLY)) $(if $(SEED),-seed $(SEED)) $(ARGS)
@@ -202,13 +205,16 @@ image:
 	@$(GO) build -trimpath -ldflags='-s -w' -o bin/image/clusterkit ./cmd/clusterkit
 	@docker build -q -t clusterkit-server-side -f examples/server-side/Dockerfile bin/image
 
-# Programs. The first two are phony because go build knows when they are up to date.
+# Programs. The first three are phony because go build knows when they are up to date.
 
 bin/bench:
 	@$(GO) build -C bench -o $(CURDIR)/$@ .
 
 bin/server-side:
 	@$(GO) build -C examples -o $(CURDIR)/$@ ./server-side
+
+bin/peers/bench: bin/peers/etcd bin/peers/nats-server bin/peers/redis
+	@CGO_ENABLED=1 $(GO) build -C bench/peers -o $(CURDIR)/$@ .
 
 bin/golangci-lint: tools/go.mod
 	@echo "building golangci-lint; the first build takes several minutes"

@@ -54,6 +54,7 @@ func (e *Env) TempDir(name string) (string, error) {
 // the deployment. Most subcommands use With instead.
 func (e *Env) Start(ctx context.Context, system cluster.System, spec cluster.Spec) (cluster.Deployment, error) {
 	e.Logf("starting %s", system.Name)
+	e.Report.SetDurability(system.Name, system.Durability)
 	if err := build(ctx, system.Programs); err != nil {
 		return nil, err
 	}

@@ -68,6 +68,13 @@ func (f Flags) System(chosen *cluster.System, fallback, usage string) {
 	One(f, chosen, "system", fallback, usage, f.systems, systemName)
 }
 
+// Layout declares the flags -nodes and -partitions. The defaults are as many nodes as etcd has, and the
+// library's default number of partitions. Other stores have a fixed layout.
+func (f Flags) Layout(spec *cluster.Spec) {
+	f.IntVar(&spec.Nodes, "nodes", 3, "number of ClusterKit nodes")
+	f.IntVar(&spec.Partitions, "partitions", 16, "number of ClusterKit partitions")
+}
+
 func systemName(s cluster.System) string { return s.Name }
 
 // One declares a flag that selects one of the options by name. The help text lists the names.

@@ -2,34 +2,41 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/gob"
-	"encoding/json"
 	"io"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
+	"github.com/lni/dragonboat/v4/plugin/tan"
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
 var dragonboatSystems = []cluster.System{
-	dragonboatSystem("dragonboat", 200), // the tick of its examples
-	dragonboatSystem("dragonboat-fast", 20),
+	dragonboatSystem("dragonboat", 200, nil), // the tick of its examples
+	dragonboatSystem("dragonboat-tan", 200, tan.Factory),
+	dragonboatSystem("dragonboat-fast", 20, nil),
 }
 
-// dragonboatSystem has three nodes, one Raft group per shard, and the values in memory.
-// An election takes at least ten ticks.
-func dragonboatSystem(name string, tickMilliseconds uint64) cluster.System {
+// dragonboatGroup is the ID of the only Raft group. When the nodes share a machine, one group is faster than
+// several, because its batches are larger.
+const dragonboatGroup = 1
+
+// dragonboatSystem has three nodes, and the values in memory. An election takes at least ten ticks.
+// With a nil log, the Raft log is stored in pebble.
+func dragonboatSystem(name string, tickMilliseconds uint64, log config.LogDBFactory) cluster.System {
 	system := cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true}
-	return librarySystem(system, 3, func(ctx context.Context, node nodeConfig) error {
+	return librarySystem(system, 3, 1, func(ctx context.Context, node nodeConfig) error {
 		for _, name := range []string{"dragonboat", "raft", "rsm", "transport", "logdb", "tan", "grpc", "config"} {
 			logger.GetLogger(name).SetLevel(logger.WARNING)
 		}
 		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
 			NodeHostDir: node.Dir, RTTMillisecond: tickMilliseconds, RaftAddress: node.Raft[node.Index],
+			Expert: config.ExpertConfig{LogDBFactory: log},
 		})
 		if err != nil {
 			return err
@@ -39,14 +46,12 @@ func dragonboatSystem(name string, tickMilliseconds uint64) cluster.System {
 		for i, addr := range node.Raft {
 			members[dragonboatID(i)] = addr
 		}
-		for shard := range shardCount {
-			err := host.StartReplica(members, false, newShardState, config.Config{
-				ReplicaID: dragonboatID(node.Index), ShardID: dragonboatID(shard),
-				ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
-			})
-			if err != nil {
-				return err
-			}
+		err = host.StartReplica(members, false, newShardState, config.Config{
+			ReplicaID: dragonboatID(node.Index), ShardID: dragonboatGroup,
+			ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
+		})
+		if err != nil {
+			return err
 		}
 		n := dragonboatNode{host}
 		defer n.transferLeadership(dragonboatID(node.Index), dragonboatID((node.Index+1)%len(members)))
@@ -54,83 +59,90 @@ func dragonboatSystem(name string, tickMilliseconds uint64) cluster.System {
 	})
 }
 
-// dragonboatID converts the index of a node or shard to an ID, which starts at 1.
+// dragonboatID converts the index of a node to an ID, which starts at 1.
 func dragonboatID(index int) uint64 { return uint64(index + 1) } //#nosec G115 -- a small number
 
 type dragonboatNode struct{ host *dragonboat.NodeHost }
 
-// transferLeadership waits up to a second until this node leads no shard.
+// transferLeadership waits up to a second until this node is not the leader.
 func (n dragonboatNode) transferLeadership(self, successor uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	for leads := true; leads && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		leads = false
-		for shard := range shardCount {
-			if leader, _, _, _ := n.host.GetLeaderID(dragonboatID(shard)); leader == self {
-				leads = true
-				_ = n.host.RequestLeaderTransfer(dragonboatID(shard), successor) // the loop retries
-			}
+	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		if leader, _, _, _ := n.host.GetLeaderID(dragonboatGroup); leader != self {
+			return
 		}
+		_ = n.host.RequestLeaderTransfer(dragonboatGroup, successor) // the loop retries
 	}
 }
 
-func (n dragonboatNode) Set(p Pair, _ *struct{}) error {
+// Set proposes the whole batch as one entry.
+func (n dragonboatNode) Set(pairs []Pair, _ *struct{}) error {
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
-	command, err := json.Marshal(p)
-	if err == nil {
-		_, err = n.host.SyncPropose(ctx, n.host.GetNoOPSession(dragonboatID(shardOf(p.Key))), command)
-	}
+	_, err := n.host.SyncPropose(ctx, n.host.GetNoOPSession(dragonboatGroup), encodePairs(pairs))
 	return err
 }
 
-func (n dragonboatNode) Get(key string, value *string) (err error) {
-	*value, err = n.read(shardOf(key), key)
+// Get confirms the leadership once for all keys.
+func (n dragonboatNode) Get(keys []string, values *[]string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+	result, err := n.host.SyncRead(ctx, dragonboatGroup, keys)
+	*values, _ = result.([]string)
 	return err
 }
 
-func (n dragonboatNode) read(shard int, key string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
-	defer cancel()
-	result, err := n.host.SyncRead(ctx, dragonboatID(shard), key)
-	value, _ := result.(string)
-	return value, err
-}
-
-func (n dragonboatNode) Leaders(_ struct{}, leaders *[shardCount]int) error {
-	for shard := range leaders {
-		id, _, valid, err := n.host.GetLeaderID(dragonboatID(shard))
-		if err != nil || !valid {
-			return errNoLeader
-		}
-		leaders[shard] = int(id) - 1 //#nosec G115 -- a small number
+func (n dragonboatNode) Leaders(_ struct{}, leaders *[]int) error {
+	id, _, valid, err := n.host.GetLeaderID(dragonboatGroup)
+	if err != nil || !valid {
+		return errNoLeader
 	}
+	*leaders = []int{int(id) - 1} //#nosec G115 -- a small number
 	return nil
 }
 
-// Settled reads from each shard. A read waits until the node has applied all committed entries.
-func (n dragonboatNode) Settled(int, *struct{}) error {
-	for shard := range shardCount {
-		if _, err := n.read(shard, ""); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// Settled reads, because a read waits until the node has applied all committed entries.
+func (n dragonboatNode) Settled(int, *struct{}) error { return n.Get(nil, new([]string)) }
 
-// shardState is the state machine of a shard. Dragonboat guards it with a read-write lock.
+// shardState is the state machine. Dragonboat guards it with a read-write lock.
 type shardState map[string]string
 
 func newShardState(_, _ uint64) statemachine.IStateMachine { return shardState{} }
 
-func (s shardState) Update(entry statemachine.Entry) (statemachine.Result, error) {
-	var p Pair
-	err := json.Unmarshal(entry.Cmd, &p)
-	s[p.Key] = p.Value
-	return statemachine.Result{}, err
+// encodePairs returns the command of a log entry: each key and value in turn, after its length as a varint.
+func encodePairs(pairs []Pair) (command []byte) {
+	for _, p := range pairs {
+		for _, text := range []string{p.Key, p.Value} {
+			command = binary.AppendVarint(command, int64(len(text)))
+			command = append(command, text...)
+		}
+	}
+	return command
 }
 
-func (s shardState) Lookup(key any) (any, error) { return s[key.(string)], nil }
+func (s shardState) Update(entry statemachine.Entry) (statemachine.Result, error) {
+	rest := entry.Cmd
+	next := func() string {
+		length, lengthSize := binary.Varint(rest)
+		text := rest[lengthSize:][:length]
+		rest = rest[lengthSize+len(text):]
+		return string(text)
+	}
+	for len(rest) > 0 {
+		key := next()
+		s[key] = next()
+	}
+	return statemachine.Result{}, nil
+}
+
+func (s shardState) Lookup(keys any) (any, error) {
+	var values []string
+	for _, key := range keys.([]string) {
+		values = append(values, s[key])
+	}
+	return values, nil
+}
 
 func (s shardState) SaveSnapshot(w io.Writer, _ statemachine.ISnapshotFileCollection, _ <-chan struct{}) error {
 	return gob.NewEncoder(w).Encode(s)

@@ -14,12 +14,15 @@ import (
 )
 
 var etcdSystems = []cluster.System{
-	etcdSystem("etcd"),
-	etcdSystem("etcd-fast", "--heartbeat-interval=10", "--election-timeout=100"),
+	etcdSystem("etcd", false),
+	etcdSystem("etcd-leader", true),
+	etcdSystem("etcd-fast", false, "--heartbeat-interval=10", "--election-timeout=100"),
 }
 
-// etcdSystem has three members and uses the official client.
-func etcdSystem(name string, settings ...string) cluster.System {
+// etcdSystem has three members and uses the official client, which spreads its requests over the members.
+// With leaderOnly, a client connects only to the current leader. That saves the forwarding, but such a client
+// does not survive a failover.
+func etcdSystem(name string, leaderOnly bool, settings ...string) cluster.System {
 	configure := func(n *cluster.Node, all nodeSet) error {
 		var members []string
 		for _, member := range all {
@@ -31,11 +34,12 @@ func etcdSystem(name string, settings ...string) cluster.System {
 			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
 			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
 			"--initial-cluster", strings.Join(members, ","),
+			"--quota-backend-bytes", "8589934592", // 8 GiB, the largest size that etcd recommends
 		}, settings...)...)
 	}
 	connect := func(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
 		admin, err := dialEtcd(nodes)
-		return etcd{nodes, admin}, err
+		return etcd{nodes, admin, leaderOnly}, err
 	}
 	start := launcher{3, configure, connect}.start
 	return cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: start}
@@ -43,10 +47,20 @@ func etcdSystem(name string, settings ...string) cluster.System {
 
 type etcd struct {
 	nodeSet
-	admin etcdClient
+	admin      etcdClient
+	leaderOnly bool
 }
 
-func (e etcd) NewClient(context.Context) (cluster.Client, error) { return dialEtcd(e.nodeSet) }
+func (e etcd) NewClient(ctx context.Context) (cluster.Client, error) {
+	if !e.leaderOnly {
+		return dialEtcd(e.nodeSet)
+	}
+	_, leader, err := e.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return dialEtcd(nodeSet{leader})
+}
 
 func (e etcd) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
 	_, leader, err := e.status(ctx)
@@ -67,7 +81,7 @@ func (e etcd) WaitSettled(ctx context.Context) error {
 	})
 }
 
-// status returns the commit index of each running member, and the leader.
+// status returns the applied index of each running member, and the leader.
 func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Node, err error) {
 	for _, n := range cluster.Running(e.nodeSet) {
 		status, err := e.admin.Status(ctx, n.Addr(cluster.KV))
@@ -77,7 +91,7 @@ func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Nod
 		if status.Header.MemberId == status.Leader {
 			leader = n
 		}
-		indexes = append(indexes, status.RaftIndex)
+		indexes = append(indexes, status.RaftAppliedIndex)
 	}
 	if leader == nil {
 		return nil, nil, errNoLeader
@@ -142,6 +156,18 @@ func (c etcdClient) Scan(ctx context.Context, prefix string, limit int, visit fu
 		}
 		start = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
 	}
+}
+
+func (c etcdClient) ReadRange(ctx context.Context, after string, limit int) ([]string, error) {
+	page, err := c.KV.Get(ctx, after+"\x00", clientv3.WithFromKey(), clientv3.WithLimit(int64(limit)))
+	if err != nil {
+		return nil, err
+	}
+	var values []string
+	for _, pair := range page.Kvs {
+		values = append(values, string(pair.Value))
+	}
+	return values, nil
 }
 
 // Transact reads all keys in one request, and commits if their revisions have not changed.

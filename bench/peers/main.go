@@ -1,5 +1,6 @@
-// Command peers is the bench command with other key-value stores added as systems. It is a separate
-// module because of their dependencies. Every system keeps three copies of each value.
+// Command peers is the bench command with other key-value stores added as systems, and with the
+// subcommand ycsb. It is a separate module because of their dependencies.
+// Every system keeps three copies of each value.
 //
 //	make bench-peers
 //	bin/peers/bench compare -system table,etcd,redis
@@ -15,5 +16,5 @@ import (
 
 func main() {
 	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, recipeSystems, natsSystems, redisSystems)
-	command.Main(scenario.All(), systems)
+	command.Main(append(scenario.All(), ycsbCommand), systems)
 }

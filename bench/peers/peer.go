@@ -16,7 +16,7 @@ var (
 	errBehind   = errors.New("a replica is behind")
 )
 
-// launcher starts a peer system, which has a fixed number of nodes.
+// launcher starts a peer system, which has a fixed number of nodes and ignores Spec.Nodes.
 type launcher struct {
 	count int
 	// configure sets the arguments and the environment of a node.
@@ -26,9 +26,6 @@ type launcher struct {
 }
 
 func (l launcher) start(ctx context.Context, spec cluster.Spec) (d cluster.Deployment, err error) {
-	if spec.Nodes != 0 && spec.Nodes != l.count {
-		return nil, fmt.Errorf("this system always has %d nodes", l.count)
-	}
 	var nodes nodeSet
 	defer func() {
 		if err != nil {

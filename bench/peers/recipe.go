@@ -24,8 +24,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
+const recipeShards = 3
+
 var recipeSystems = []cluster.System{
-	librarySystem(cluster.System{Name: "memberlist-raft", Durability: "3 disks"}, 5, serveRecipe),
+	librarySystem(cluster.System{Name: "memberlist-raft", Durability: "3 disks"}, 5, recipeShards, serveRecipe),
 }
 
 var errNotOwner = errors.New("another node owns the key")
@@ -137,15 +139,15 @@ func (r *recipe) replicas(shard int) []int {
 
 // followers returns the other replicas of a key. It fails unless this node is the owner.
 func (r *recipe) followers(key string) ([]int, error) {
-	replicas := r.replicas(shardOf(key))
+	replicas := r.replicas(shardOf(key, recipeShards))
 	if len(replicas) == 0 || replicas[0] != r.Index {
 		return nil, errNotOwner
 	}
 	return replicas[1:], nil
 }
 
-func (r *recipe) Set(p Pair, _ *struct{}) error {
-	followers, err := r.followers(p.Key)
+func (r *recipe) Set(pairs []Pair, _ *struct{}) error {
+	followers, err := r.followers(pairs[0].Key)
 	if err != nil {
 		return err
 	}
@@ -154,20 +156,25 @@ func (r *recipe) Set(p Pair, _ *struct{}) error {
 	errs := make([]error, len(followers))
 	var copies sync.WaitGroup
 	for i, node := range followers {
-		copies.Go(func() { _, errs[i] = call[struct{}](ctx, r.pool, node, "SetLocal", p) })
+		copies.Go(func() { _, errs[i] = call[struct{}](ctx, r.pool, node, "SetLocal", pairs) })
 	}
-	err = r.SetLocal(p, nil)
+	err = r.SetLocal(pairs, nil)
 	copies.Wait()
 	return errors.Join(append(errs, err)...)
 }
 
-// Get asks the followers for an absent key, which may have been written while this node was down.
-func (r *recipe) Get(key string, value *string) error {
-	followers, err := r.followers(key)
-	if err != nil {
-		return err
+func (r *recipe) Get(keys []string, values *[]string) error {
+	followers, err := r.followers(keys[0])
+	*values = make([]string, len(keys))
+	for i := 0; i < len(keys) && err == nil; i++ {
+		err = r.get(keys[i], &(*values)[i], followers)
 	}
-	err = r.GetLocal(key, value)
+	return err
+}
+
+// get asks the followers for an absent key, which may have been written while this node was down.
+func (r *recipe) get(key string, value *string, followers []int) error {
+	err := r.GetLocal(key, value)
 	for _, node := range followers {
 		if err == nil && *value == "" {
 			ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
@@ -178,8 +185,14 @@ func (r *recipe) Get(key string, value *string) error {
 	return err
 }
 
-func (r *recipe) SetLocal(p Pair, _ *struct{}) error {
-	return r.db.Set([]byte(p.Key), []byte(p.Value), pebble.Sync)
+func (r *recipe) SetLocal(pairs []Pair, _ *struct{}) error {
+	writes := r.db.NewBatch()
+	for _, p := range pairs {
+		if err := writes.Set([]byte(p.Key), []byte(p.Value), nil); err != nil {
+			return errors.Join(err, writes.Close())
+		}
+	}
+	return errors.Join(writes.Commit(pebble.Sync), writes.Close())
 }
 
 func (r *recipe) GetLocal(key string, value *string) error {
@@ -194,13 +207,13 @@ func (r *recipe) GetLocal(key string, value *string) error {
 	return closer.Close()
 }
 
-func (r *recipe) Leaders(_ struct{}, leaders *[shardCount]int) error {
-	for shard := range leaders {
+func (r *recipe) Leaders(_ struct{}, leaders *[]int) error {
+	for shard := range recipeShards {
 		replicas := r.replicas(shard)
 		if len(replicas) == 0 {
 			return errNoLeader
 		}
-		leaders[shard] = replicas[0]
+		*leaders = append(*leaders, replicas[0])
 	}
 	return nil
 }

@@ -220,6 +220,38 @@ func (c redisClient) Delete(ctx context.Context, key string) error {
 	return c.routed.Do(ctx, c.routed.B().Del().Key(key).Build()).Error()
 }
 
+// redisIndex is a sorted set of keys. Redis has no ordered scan, so the original YCSB keeps such a set too.
+const redisIndex = "index"
+
+// Index makes keys visible to ReadRange.
+func (c redisClient) Index(ctx context.Context, keys ...string) error {
+	command := c.routed.B().Zadd().Key(redisIndex).ScoreMember()
+	for _, key := range keys {
+		command = command.ScoreMember(0, key)
+	}
+	return c.routed.Do(ctx, command.Build()).Error()
+}
+
+// ReadRange finds the keys in the index, and fetches their values with one pipeline per master.
+func (c redisClient) ReadRange(ctx context.Context, after string, limit int) ([]string, error) {
+	query := c.routed.B().Zrangebylex().Key(redisIndex).Min("("+after).Max("+").Limit(0, int64(limit))
+	keys, err := c.routed.Do(ctx, query.Build()).AsStrSlice()
+	if err != nil {
+		return nil, err
+	}
+	var gets rueidis.Commands
+	for _, key := range keys {
+		gets = append(gets, c.routed.B().Get().Key(key).Build())
+	}
+	values := make([]string, len(keys))
+	for i, response := range c.routed.DoMulti(ctx, gets...) {
+		if values[i], err = response.ToString(); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
 func (c redisClient) Close() error {
 	c.routed.Close()
 	return nil

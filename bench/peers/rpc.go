@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/rpc"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,11 +18,10 @@ import (
 )
 
 // Some peers are libraries, whose users write their own server and client. This file provides both
-// with net/rpc, which multiplexes concurrent calls on one connection.
+// with net/rpc, which multiplexes concurrent calls on one connection. Like the client of a table,
+// the client sends concurrent requests together.
 
-const shardCount = 3
-
-func shardOf(key string) int { return int(crc32.ChecksumIEEE([]byte(key)) % shardCount) }
+func shardOf(key string, shards int) int { return int(crc32.ChecksumIEEE([]byte(key))>>1) % shards }
 
 // nodeConfig is the only argument of a node, in JSON. Index is its position in the address lists.
 type nodeConfig struct {
@@ -31,7 +31,9 @@ type nodeConfig struct {
 }
 
 // librarySystem completes a system whose nodes run this binary, which calls serve.
-func librarySystem(system cluster.System, count int, serve func(context.Context, nodeConfig) error) cluster.System {
+func librarySystem(
+	system cluster.System, count, shards int, serve func(context.Context, nodeConfig) error,
+) cluster.System {
 	system.Serve = func(ctx context.Context) error {
 		var config nodeConfig
 		if err := json.Unmarshal([]byte(os.Args[len(os.Args)-1]), &config); err != nil {
@@ -50,7 +52,7 @@ func librarySystem(system cluster.System, count int, serve func(context.Context,
 		return errors.Join(programErr, err)
 	}
 	connect := func(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
-		return rpcCluster{nodes, newRPCPool(cluster.Addrs(nodes, cluster.KV))}, nil
+		return rpcCluster{nodes, newRPCPool(cluster.Addrs(nodes, cluster.KV)), shards}, nil
 	}
 	system.Start = launcher{count, configure, connect}.start
 	return system
@@ -61,10 +63,11 @@ type Pair struct{ Key, Value string }
 
 // rpcService is the interface of a node, in the form that net/rpc requires.
 type rpcService interface {
-	Set(p Pair, _ *struct{}) error
-	Get(key string, value *string) error
+	// Set and Get take a batch that is not empty, and whose keys all belong to one shard.
+	Set(pairs []Pair, _ *struct{}) error
+	Get(keys []string, values *[]string) error
 	// Leaders returns the index of the leader of each shard, or fails if one is unknown.
-	Leaders(_ struct{}, leaders *[shardCount]int) error
+	Leaders(_ struct{}, leaders *[]int) error
 	// Settled fails unless the node has caught up with the given number of running nodes.
 	Settled(running int, _ *struct{}) error
 }
@@ -121,13 +124,14 @@ func call[Response any](ctx context.Context, pool rpcPool, node int, method stri
 // rpcCluster is a deployment of a librarySystem. Its connections end when the nodes are killed.
 type rpcCluster struct {
 	nodeSet
-	pool rpcPool
+	pool   rpcPool
+	shards int
 }
 
 func (c rpcCluster) Owners(ctx context.Context) (func(string) *cluster.Node, error) {
 	node := max(slices.IndexFunc(c.nodeSet, (*cluster.Node).Running), 0)
-	leaders, err := call[[shardCount]int](ctx, c.pool, node, "Leaders", struct{}{})
-	return func(key string) *cluster.Node { return c.nodeSet[leaders[shardOf(key)]] }, err
+	leaders, err := call[[]int](ctx, c.pool, node, "Leaders", struct{}{})
+	return func(key string) *cluster.Node { return c.nodeSet[leaders[shardOf(key, c.shards)]] }, err
 }
 
 func (c rpcCluster) WaitSettled(ctx context.Context) error {
@@ -144,48 +148,124 @@ func (c rpcCluster) WaitSettled(ctx context.Context) error {
 
 func (c rpcCluster) NewClient(context.Context) (cluster.Client, error) {
 	ctx, stop := context.WithCancel(context.Background())
-	client := &rpcClient{pool: c.pool, stop: stop}
+	client := &rpcClient{pool: c.pool, shards: make([]shardClient, c.shards), stop: stop}
 	client.poller.Go(func() { client.pollLeaders(ctx) })
 	return client, nil
 }
 
 // rpcClient sends each request to the leader of its shard, and retries until the context ends.
 type rpcClient struct {
-	pool    rpcPool
-	leaders [shardCount]atomic.Int64
-	stop    context.CancelFunc
-	poller  sync.WaitGroup
+	pool   rpcPool
+	shards []shardClient
+	stop   context.CancelFunc
+	poller sync.WaitGroup
+}
+
+// shardClient holds the index of a shard's leader, and the requests that wait to be sent to it.
+type shardClient struct {
+	leader atomic.Int64
+	reads  batcher[string, []string]
+	writes batcher[Pair, struct{}]
 }
 
 // pollLeaders asks the nodes in turn for the leaders.
 func (c *rpcClient) pollLeaders(ctx context.Context) {
 	for i := 0; cluster.Sleep(ctx, 10*time.Millisecond) == nil; i++ {
 		attempt, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-		leaders, err := call[[shardCount]int](attempt, c.pool, i%len(c.pool.addrs), "Leaders", struct{}{})
+		leaders, err := call[[]int](attempt, c.pool, i%len(c.pool.addrs), "Leaders", struct{}{})
 		cancel()
 		if err == nil {
 			for shard, leader := range leaders {
-				c.leaders[shard].Store(int64(leader))
+				c.shards[shard].leader.Store(int64(leader))
 			}
 		}
 	}
 }
 
-func callLeader[Response any](ctx context.Context, c *rpcClient, key, method string, request any) (Response, error) {
+// batcher collects the concurrent requests for one method of one shard. The zero value is ready for use.
+type batcher[Request, Response any] struct {
+	mu   sync.Mutex
+	open *batch[Request, Response] // nil if no request is waiting
+	last *batch[Request, Response] // the latest batch that was sent, or nil
+}
+
+type batch[Request, Response any] struct {
+	requests []Request
+	done     chan struct{} // closed when response and err are set
+	response Response
+	err      error
+}
+
+// add appends a request to the open batch, and returns the batch and the position in it. The first request of a
+// batch provides the function that sends it.
+func (b *batcher[Request, Response]) add(
+	request Request, send func([]Request) (Response, error),
+) (*batch[Request, Response], int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.open == nil {
+		b.open = &batch[Request, Response]{done: make(chan struct{})}
+		go b.flush(b.last, send)
+	}
+	b.open.requests = append(b.open.requests, request)
+	return b.open, len(b.open.requests) - 1
+}
+
+// flush sends the open batch after the response to the previous one, which makes batches larger. The wait has
+// a limit, so that a node that hangs does not block the requests for its successor.
+func (b *batcher[Request, Response]) flush(previous *batch[Request, Response], send func([]Request) (Response, error)) {
+	if previous != nil {
+		select {
+		case <-previous.done:
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	runtime.Gosched() // lets the other runnable callers join the batch
+	b.mu.Lock()
+	full := b.open
+	b.open = nil
+	b.last = full
+	b.mu.Unlock()
+	full.response, full.err = send(full.requests)
+	close(full.done)
+}
+
+// callLeader sends a request to the leader of a shard. It returns the response to the whole batch, and the
+// position of the request in the batch.
+func callLeader[Request, Response any](
+	ctx context.Context, pool rpcPool, shard *shardClient, queue *batcher[Request, Response],
+	method string, request Request,
+) (response Response, position int, err error) {
+	send := func(requests []Request) (Response, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+		defer cancel()
+		return call[Response](ctx, pool, int(shard.leader.Load()), method, requests)
+	}
 	for {
-		response, err := call[Response](ctx, c.pool, int(c.leaders[shardOf(key)].Load()), method, request)
-		if err == nil || cluster.Sleep(ctx, 5*time.Millisecond) != nil {
-			return response, err
+		sent, position := queue.add(request, send)
+		select {
+		case <-sent.done:
+		case <-ctx.Done():
+			return response, 0, ctx.Err()
+		}
+		if sent.err == nil || cluster.Sleep(ctx, 5*time.Millisecond) != nil {
+			return sent.response, position, sent.err
 		}
 	}
 }
 
 func (c *rpcClient) Get(ctx context.Context, key string) (string, error) {
-	return callLeader[string](ctx, c, key, "Get", key)
+	shard := &c.shards[shardOf(key, len(c.shards))]
+	values, position, err := callLeader(ctx, c.pool, shard, &shard.reads, "Get", key)
+	if err != nil {
+		return "", err
+	}
+	return values[position], nil
 }
 
 func (c *rpcClient) Set(ctx context.Context, key, value string) error {
-	_, err := callLeader[struct{}](ctx, c, key, "Set", Pair{key, value})
+	shard := &c.shards[shardOf(key, len(c.shards))]
+	_, _, err := callLeader(ctx, c.pool, shard, &shard.writes, "Set", Pair{key, value})
 	return err
 }
 

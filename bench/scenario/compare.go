@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
+	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
@@ -31,9 +32,16 @@ type compareFault struct {
 
 var compareFaults = []compareFault{{fault.Kill, "return"}, {fault.Pause, "resume"}, {fault.Restart, ""}}
 
+// writeTargets lists how many times the durable writes of a peer a table must reach without io_uring.
+var writeTargets = []struct {
+	peer   string
+	factor float64
+}{{"etcd", 1.75}, {"etcd-leader", 1.75}, {"dragonboat", 1.4}, {"dragonboat-tan", 1.4}}
+
 type compareOptions struct {
 	systems  []cluster.System
 	faults   []compareFault
+	spec     cluster.Spec
 	check    string
 	rounds   int
 	duration time.Duration
@@ -45,6 +53,7 @@ var compareCommand = command.Command{
 	Setup: func(flags command.Flags) command.Run {
 		var o compareOptions
 		flags.Systems(&o.systems, "table,server-side")
+		flags.Layout(&o.spec)
 		command.List(flags, &o.faults, "faults", "kill,pause,restart", "faults, or nothing",
 			compareFaults, func(f compareFault) string { return f.Name })
 		flags.AtLeast("faults", 0)
@@ -65,12 +74,15 @@ func (o *compareOptions) run(ctx context.Context, env *command.Env) (err error) 
 	}
 	for round := 1; round <= o.rounds; round++ {
 		for _, system := range o.systems {
-			err := env.WithClient(ctx, system, cluster.Spec{}, o.measure)
+			err := env.WithClient(ctx, system, o.spec, o.measure)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			env.Report.Check(system.Name, fmt.Sprintf("round %d", round), err)
 		}
+	}
+	for _, target := range writeTargets {
+		env.Report.AddAdvantage(clusterkit.TableNoUring.Name, target.peer, "writes, 64 in flight", target.factor)
 	}
 	if earlier != nil {
 		reference := o.systems[len(o.systems)-1].Name
@@ -149,68 +161,97 @@ func measureOutage(ctx context.Context, t *command.Trial, f compareFault) error 
 		return err
 	}
 	victim := owner(f.Name)
-	// There is a worker for every write that can be in flight, so a blocked write delays no other.
-	config := workload.Config{Rate: 250, Timeout: 5 * time.Second, Workers: 250 * 5}
-	config.Keys = func(op *workload.Op) string {
-		for attempt := 0; ; attempt++ {
-			if key := fmt.Sprintf("%s-%d-%d", f.Name, op.Sequence, attempt); owner(key) == victim {
-				return key
-			}
-		}
-	}
-	var acknowledged check.Acknowledged
-	load := workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
-		err := t.Client.Set(ctx, op.Key, op.Key)
-		if err == nil {
-			acknowledged.Add(op.Key, op.Key)
-		}
-		return err
-	})
-	defer load.Stop()
-	if err := waitForWrites(ctx, load); err != nil {
+	probe := startProbe(ctx, t.Client, f.Name, func(key string) bool { return owner(key) == victim })
+	defer probe.stop()
+	if err := probe.waitForWrites(ctx, compareMargin); err != nil {
 		return err
 	}
 	injected := time.Now()
 	heal, err := t.Inject(ctx, f.Fault, victim)
 	if err == nil && f.healing != "" {
-		err = waitForWrites(ctx, load)
+		err = probe.waitForWrites(ctx, compareMargin)
 	}
 	if err != nil {
 		return err
 	}
 	healed := time.Now()
-	if err := errors.Join(heal(ctx), t.Settle(ctx), waitForWrites(ctx, load)); err != nil {
+	if err := errors.Join(heal(ctx), t.Settle(ctx), probe.waitForWrites(ctx, compareMargin)); err != nil {
 		return err
 	}
 	settled := time.Now()
-	result := load.Stop()
+	result := probe.stop()
 	if f.healing == "" {
 		t.AddCost("outage, "+f.Name, "ms", longestOutage(result, injected, settled))
 	} else {
 		t.AddCost("outage, "+f.Name, "ms", longestOutage(result, injected, healed))
 		t.AddCost("outage, "+f.healing, "ms", longestOutage(result, healed, settled))
 	}
-	lost, err := acknowledged.Missing(ctx, t.Client)
+	return probe.reportLosses(ctx, t, f.Name)
+}
+
+// probeRate is the number of writes that a probe starts per second. It sets the resolution of an outage to 4 ms.
+const probeRate = 250
+
+// probe is a light load of writes that shows when a system serves.
+type probe struct {
+	client       cluster.Client
+	load         *workload.Load
+	cancel       context.CancelFunc
+	acknowledged check.Acknowledged
+}
+
+// startProbe writes new keys that have the prefix and satisfy the condition. The caller must stop the probe.
+func startProbe(ctx context.Context, client cluster.Client, prefix string, condition func(key string) bool) *probe {
+	// There is a worker for every write that can be in flight, so a blocked write delays no other.
+	config := workload.Config{Rate: probeRate, Timeout: 5 * time.Second, Workers: probeRate * 5}
+	config.Keys = func(op *workload.Op) string {
+		for attempt := 0; ; attempt++ {
+			if key := fmt.Sprintf("%s-%d-%d", prefix, op.Sequence, attempt); condition(key) {
+				return key
+			}
+		}
+	}
+	p := &probe{client: client}
+	ctx, p.cancel = context.WithCancel(ctx)
+	p.load = workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
+		err := client.Set(ctx, op.Key, op.Key)
+		if err == nil {
+			p.acknowledged.Add(op.Key, op.Key)
+		}
+		return err
+	})
+	return p
+}
+
+// stop cancels the writes in flight and returns all writes. It may be called more than once.
+func (p *probe) stop() workload.Result {
+	p.cancel()
+	return p.load.Stop()
+}
+
+// waitForWrites waits until a write that starts from now on is acknowledged, and then for the margin.
+func (p *probe) waitForWrites(ctx context.Context, margin time.Duration) error {
+	since := time.Now()
+	isNew := func(s workload.Sample) bool { return s.Err == nil && s.Start.After(since) }
+	for cluster.Sleep(ctx, 100*time.Millisecond) == nil {
+		if slices.ContainsFunc(p.load.Result().Samples, isNew) {
+			return cluster.Sleep(ctx, margin)
+		}
+	}
+	return errors.Join(errors.New("no write was acknowledged"), p.load.Result().Err())
+}
+
+// reportLosses reads all acknowledged writes of a stopped probe, and reports those that the fault has lost.
+func (p *probe) reportLosses(ctx context.Context, t *command.Trial, faultName string) error {
+	lost, err := p.acknowledged.Missing(ctx, p.client)
 	if err != nil {
 		return err
 	}
-	t.AddCost("lost, "+f.Name, "writes", float64(len(lost)))
+	t.AddCost("lost, "+faultName, "writes", float64(len(lost)))
 	if len(lost) > 0 && t.System.Linearizable {
-		t.Check("no lost writes", fmt.Errorf("%s: %d writes were lost, such as %s", f.Name, len(lost), lost[0]))
+		t.Check("no lost writes", fmt.Errorf("%s: %d writes were lost, such as %s", faultName, len(lost), lost[0]))
 	}
 	return nil
-}
-
-// waitForWrites waits until a write that starts from now on is acknowledged, and compareMargin more.
-func waitForWrites(ctx context.Context, load *workload.Load) error {
-	since := time.Now()
-	isNew := func(s workload.Sample) bool { return s.Err == nil && s.Start.After(since) }
-	for cluster.Sleep(ctx, compareMargin/5) == nil {
-		if slices.ContainsFunc(load.Result().Samples, isNew) {
-			return cluster.Sleep(ctx, compareMargin)
-		}
-	}
-	return errors.Join(errors.New("no write was acknowledged"), load.Result().Err())
 }
 
 // longestOutage returns the longest part of a period without an acknowledgement, in milliseconds.

@@ -32,13 +32,25 @@ var failoverKinds = []failoverKind{
 
 var failoverCommand = command.Command{
 	Name:    "failover",
-	Summary: "time from kill -9 or SIGSTOP until no survivor names the node as a primary",
+	Summary: "time from kill -9 or SIGSTOP until the topology changes, or with -system until a client is served",
 	Setup: func(flags command.Flags) command.Run {
 		var kinds []failoverKind
 		command.List(flags, &kinds, "kinds", "kill-follower,kill-leader,pause-follower,pause-leader", "kinds",
 			failoverKinds, func(k failoverKind) string { return k.name })
 		trials := flags.Int("trials", 30, "failovers of each kind")
+		var outages clientOutages
+		flags.Systems(&outages.systems, "")
+		flags.Layout(&outages.spec)
+		flags.IntVar(&outages.keys, "keys", 1_000_000, "number of keys that are loaded first")
+		for _, name := range []string{"nodes", "partitions", "keys"} {
+			flags.Lookup(name).Usage += "; needs -system"
+		}
 		return func(ctx context.Context, env *command.Env) error {
+			if len(outages.systems) > 0 {
+				outages.kinds = kinds
+				outages.trials = *trials
+				return outages.run(ctx, env)
+			}
 			for _, kind := range kinds {
 				if err := failoverTrials(ctx, env, *trials, kind.warmup, kind.run); err != nil {
 					return fmt.Errorf("%s: %w", kind.name, err)

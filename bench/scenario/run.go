@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -44,6 +45,7 @@ type runOptions struct {
 	workload         namedWorkload
 	fault            fault.Fault
 	keys, valueSize  int
+	rounds           int
 	duration, margin time.Duration
 	spec             cluster.Spec
 	load             workload.Config
@@ -59,7 +61,7 @@ var runCommand = command.Command{
 			workloads, func(w namedWorkload) string { return w.name })
 		command.One(flags, &o.fault, "fault", "none", "fault for the middle of the run",
 			fault.All(), func(f fault.Fault) string { return f.Name })
-		flags.IntVar(&o.spec.Nodes, "nodes", 0, "number of nodes (default: depends on the system)")
+		flags.IntVar(&o.spec.Nodes, "nodes", 0, "number of ClusterKit nodes (default 5)")
 		flags.IntVar(&o.spec.Partitions, "partitions", 64, "number of ClusterKit partitions")
 		flags.BoolVar(&o.spec.TLS, "tls", false, "secure ClusterKit nodes with TLS")
 		flags.IntVar(&o.keys, "keys", 0, "number of keys (default: depends on the workload)")
@@ -68,6 +70,7 @@ var runCommand = command.Command{
 		flags.Float64Var(&o.load.Rate, "rate", 0, "operations per second (default: closed loop)")
 		flags.DurationVar(&o.duration, "duration", 10*time.Second, "length of the measurement")
 		flags.DurationVar(&o.margin, "margin", 0, "time before and after the fault (default: a third of -duration)")
+		flags.IntVar(&o.rounds, "rounds", 1, "number of rounds; each round deploys every system again")
 		return o.run
 	},
 }
@@ -96,7 +99,7 @@ func (o *runOptions) run(ctx context.Context, env *command.Env) error {
 	o.load.Keys = o.workload.distribution("key-", o.keys)
 	o.load.Pause = o.workload.pause
 	o.load.Seed = env.Seed
-	for _, system := range o.systems {
+	for _, system := range slices.Repeat(o.systems, o.rounds) {
 		if err := env.WithClient(ctx, system, o.spec, o.measure); err != nil {
 			return err
 		}

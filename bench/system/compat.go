@@ -63,6 +63,17 @@ func (c tableClient) Scan(ctx context.Context, prefix string, limit int, visit f
 	return nil
 }
 
+func (c tableClient) ReadRange(ctx context.Context, after string, limit int) ([]string, error) {
+	var values []string
+	for entry, err := range c.table.Scan(ctx, "", replica.After(after), replica.Limit(limit)) {
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, entry.Value)
+	}
+	return values, nil
+}
+
 func (c tableClient) Transact(ctx context.Context, tag string, keys []string, change func(values []string)) error {
 	return markNotApplied(replica.Transact(ctx, c.connection, tag, func(txn *replica.Txn) error {
 		table := c.table.In(txn)

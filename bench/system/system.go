@@ -25,6 +25,7 @@ import (
 func All() []cluster.System {
 	return []cluster.System{
 		Table,
+		TableNoUring,
 		TableVolatile,
 		TableShortLease,
 		TableCounter,
@@ -34,6 +35,7 @@ func All() []cluster.System {
 		Sync,
 		SyncBroken,
 		Async,
+		AsyncBatched,
 	}
 }
 
@@ -74,10 +76,19 @@ func embedded(system cluster.System, dial dialFunc) cluster.System {
 		if err != nil {
 			return nil, err
 		}
-		env := map[string]string{cluster.ServeVariable: system.Name}
+		return start(ctx, program, spec, dial)
+	}
+	return withEnv(system, cluster.ServeVariable, system.Name)
+}
+
+// withEnv returns a system whose nodes have an additional environment variable.
+func withEnv(system cluster.System, name, value string) cluster.System {
+	startSystem := system.Start
+	system.Start = func(ctx context.Context, spec cluster.Spec) (cluster.Deployment, error) {
+		env := map[string]string{name: value}
 		maps.Copy(env, spec.Env)
 		spec.Env = env
-		return start(ctx, program, spec, dial)
+		return startSystem(ctx, spec)
 	}
 	return system
 }

@@ -18,6 +18,8 @@ const tableName = "bench"
 var (
 	// Table has the default options.
 	Table = tableSystem("table", "3 disks", clusterkit.Options{})
+	// TableNoUring writes its log without io_uring, as a node does under the seccomp filter of a container.
+	TableNoUring = withEnv(tableSystem("table-no-uring", "3 disks", clusterkit.Options{}), "CLUSTERKIT_IO_URING", "off")
 	// TableVolatile keeps the table in memory.
 	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true})
 	// TableShortLease fails over sooner.

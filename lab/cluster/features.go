@@ -30,6 +30,13 @@ type Scanner interface {
 	Scan(ctx context.Context, prefix string, limit int, visit func(key, value string)) error
 }
 
+// RangeReader reads consecutive keys.
+type RangeReader interface {
+	// ReadRange returns the values of the first keys that are greater than after, in key order.
+	// The limit is their maximum number, and must be positive.
+	ReadRange(ctx context.Context, after string, limit int) ([]string, error)
+}
+
 // Transactor changes several keys atomically.
 type Transactor interface {
 	// Transact reads the keys, which must contain the hash tag, and passes their values to change.

@@ -23,6 +23,20 @@ func Compare(baseline, current *Report) Table {
 	return table
 }
 
+// AddAdvantage adds a series that says how many times better the median of a system is than that of a peer.
+// The target is the smallest acceptable factor. AddAdvantage does nothing unless both have the metric.
+func (r *Report) AddAdvantage(system, peer, metric string, target float64) {
+	ours, theirs := r.Find(system, metric), r.Find(peer, metric)
+	if ours == nil || theirs == nil {
+		return
+	}
+	factor := theirs.Median() / ours.Median()
+	if ours.HigherIsBetter {
+		factor = ours.Median() / theirs.Median()
+	}
+	r.Add(system, Metric{Name: metric + ", advantage over " + peer, Unit: "×"}.AtLeast(target), factor)
+}
+
 // minimumNoise is the factor by which two runs may differ without any change. The largest factor
 // observed was 1.32.
 const minimumNoise = 1.5

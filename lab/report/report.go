@@ -85,8 +85,8 @@ type Check struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Report is the result of a run. Add, AddDuration, Check and Note may be called concurrently.
-// Use the fields and the other methods only when no such call is in progress.
+// Report is the result of a run. Add, AddDuration, Check, Note and SetDurability may be called
+// concurrently. Use the fields and the other methods only when no such call is in progress.
 type Report struct {
 	Command string    `json:"command"`
 	Date    time.Time `json:"date"`
@@ -94,6 +94,8 @@ type Report struct {
 	Series  []Series  `json:"series,omitempty"`
 	Checks  []Check   `json:"checks,omitempty"`
 	Notes   []string  `json:"notes,omitempty"`
+	// Durability maps the name of a system to the place where it stores an acknowledged write.
+	Durability map[string]string `json:"durability,omitempty"`
 	// Baseline, if set, holds the results of the same command on an earlier commit. Err ignores it.
 	Baseline *Report `json:"baseline,omitempty"`
 
@@ -154,6 +156,16 @@ func (r *Report) Note(format string, args ...any) {
 	}
 }
 
+// SetDurability records where a system stores an acknowledged write. String prints it next to each figure.
+func (r *Report) SetDurability(system, durability string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.Durability == nil {
+		r.Durability = make(map[string]string)
+	}
+	r.Durability[system] = durability
+}
+
 // Find returns a series, or nil. The pointer is valid until the next Add.
 func (r *Report) Find(system, metric string) *Series {
 	for i, s := range r.Series {
@@ -164,8 +176,11 @@ func (r *Report) Find(system, metric string) *Series {
 	return nil
 }
 
-// Merge adds the samples, checks and notes of another run.
+// Merge adds the samples, checks, notes and durabilities of another run.
 func (r *Report) Merge(other *Report) {
+	for system, durability := range other.Durability {
+		r.SetDurability(system, durability)
+	}
 	for _, s := range other.Series {
 		r.Add(s.System, s.Metric, s.Samples...)
 	}

@@ -76,3 +76,34 @@ func TestSeries_Percentile(t *testing.T) {
 		}
 	}
 }
+
+func TestAddAdvantage(t *testing.T) {
+	var r Report
+	throughput := Metric{Name: "throughput", HigherIsBetter: true}
+	r.Add("ours", throughput, 30)
+	r.Add("peer", throughput, 10)
+	r.Add("ours", Metric{Name: "outage"}, 40)
+	r.Add("peer", Metric{Name: "outage"}, 20)
+	r.AddAdvantage("ours", "peer", "throughput", 2)
+	r.AddAdvantage("ours", "peer", "outage", 2)
+	r.AddAdvantage("ours", "absent", "outage", 2)
+	if len(r.Series) != 6 {
+		t.Fatalf("got %d series, want 6", len(r.Series))
+	}
+	if s := r.Find("ours", "throughput, advantage over peer"); s.Median() != 3 || s.Missed() {
+		t.Errorf("throughput: got %v, want a factor of 3 that meets the target", s)
+	}
+	if s := r.Find("ours", "outage, advantage over peer"); s.Median() != 0.5 || !s.Missed() {
+		t.Errorf("outage: got %v, want a factor of 0.5 that misses the target", s)
+	}
+}
+
+func TestString_PrintsDurabilityNextToFigures(t *testing.T) {
+	var r Report
+	r.SetDurability("store", "2 of 3 disks")
+	r.Add("store", Metric{Name: "writes"}, 7)
+	_, row, _ := strings.Cut(r.String(), "| store ")
+	if !strings.Contains(row, "| 7 ") || !strings.Contains(row, "| 2 of 3 disks ") {
+		t.Errorf("the report is:\n%s", &r)
+	}
+}

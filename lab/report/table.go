@@ -59,6 +59,12 @@ func (r *Report) String() string {
 		}
 		table = append(table, []string{c.System, c.Name, "", "", "", result})
 	}
+	if slices.ContainsFunc(r.Series, func(s Series) bool { return r.Durability[s.System] != "" }) {
+		table[0] = append(table[0], "an acknowledged write is on")
+		for i := 1; i < len(table); i++ {
+			table[i] = append(table[i], r.Durability[table[i][0]])
+		}
+	}
 	text := fmt.Sprintf("`%s`, %s, %s\n\n%s", r.Command, r.Date.Format(time.DateOnly), r.Machine, table)
 	if r.Baseline != nil {
 		text += fmt.Sprintf("\nCompared with %s:\n\n%s", r.Baseline.Command, Compare(r.Baseline, r))

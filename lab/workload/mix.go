@@ -3,10 +3,13 @@ package workload
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
@@ -112,5 +115,41 @@ func Value(number, size int) string {
 func Fill(ctx context.Context, client cluster.Client, prefix string, count, valueSize int) error {
 	return ForEach(ctx, 64, count, func(ctx context.Context, i int) error {
 		return client.Set(ctx, prefix+strconv.Itoa(i), Value(i, valueSize))
+	})
+}
+
+// The limits of Preload. etcd accepts 128 operations and 1.5 MiB in one request.
+const (
+	maxBatchKeys    = 100
+	maxBatchBytes   = 1 << 20
+	batchesInFlight = 10
+)
+
+// Preload stores Value(i, valueSize) under key(i), for i from 0 to count-1. It calls SetAll for each batch of keys.
+func Preload(ctx context.Context, client cluster.Client, count, valueSize int, key func(i int) string) error {
+	batchSize := min(maxBatchKeys, max(maxBatchBytes/max(valueSize, 1), 1))
+	batches := (count + batchSize - 1) / batchSize
+	return ForEach(ctx, batchesInFlight, batches, func(ctx context.Context, batch int) error {
+		values := make(map[string]string, batchSize)
+		for i := batch * batchSize; i < min((batch+1)*batchSize, count); i++ {
+			values[key(i)] = Value(i, valueSize)
+		}
+		return SetAll(ctx, client, values)
+	})
+}
+
+// SetAll stores the values in one call if the client is a cluster.BatchWriter, and with concurrent calls otherwise.
+// It retries for up to a minute, because a bulk load can cause an election in a system with short timeouts.
+func SetAll(ctx context.Context, client cluster.Client, values map[string]string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return cluster.Poll(ctx, "a batch of writes", func() error {
+		if writer, ok := client.(cluster.BatchWriter); ok {
+			return writer.SetMany(ctx, values)
+		}
+		keys := slices.Collect(maps.Keys(values))
+		return ForEach(ctx, len(keys), len(keys), func(ctx context.Context, i int) error {
+			return client.Set(ctx, keys[i], values[keys[i]])
+		})
 	})
 }

@@ -7,11 +7,9 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
-	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
@@ -82,10 +80,7 @@ type trial struct {
 func (o options) withTrial(
 	ctx context.Context, env *command.Env, system cluster.System, measure func(context.Context, *trial) error,
 ) error {
-	var spec cluster.Spec // other stores have a fixed layout
-	if slices.ContainsFunc(clusterkit.All(), func(s cluster.System) bool { return s.Name == system.Name }) {
-		spec = cluster.Spec{Nodes: o.nodes, Partitions: o.partitions}
-	}
+	spec := cluster.Spec{Nodes: o.nodes, Partitions: o.partitions}
 	return env.WithClient(ctx, system, spec, func(ctx context.Context, t *command.Trial) error {
 		return measure(ctx, &trial{o, t})
 	})
@@ -112,21 +107,8 @@ func (t *trial) writesInFlight() int { return min(bulkWorkers, 16<<20/t.valueSiz
 
 // writeAll stores a value under every key. It uses batches if the client has them.
 func (t *trial) writeAll(ctx context.Context) error {
-	writer, ok := t.Client.(cluster.BatchWriter)
-	if !ok {
-		return t.write(ctx, 0, t.keys)
-	}
-	t.Logf("writing %d values in batches", t.keys)
-	batches := (t.keys + batchSize - 1) / batchSize
-	return workload.ForEach(ctx, t.writesInFlight()/batchSize, batches, func(ctx context.Context, batch int) error {
-		values := make(map[string]string, batchSize)
-		for i := batch * batchSize; i < min((batch+1)*batchSize, t.keys); i++ {
-			values[key(i)] = workload.Value(i, t.valueSize)
-		}
-		ctx, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		return writer.SetMany(ctx, values)
-	})
+	t.Logf("loading %d keys", t.keys)
+	return workload.Preload(ctx, t.Client, t.keys, t.valueSize, key)
 }
 
 // feature returns the trial's client as one of the optional interfaces of package cluster.
