@@ -148,9 +148,10 @@ func (o *ycsbOptions) measureMix(ctx context.Context, t *command.Trial, db *ycsb
 	if err != nil {
 		return err
 	}
-	closed := workload.Run(ctx, workload.Config{Workers: o.workers, Warmup: ycsbWarmup, Duration: o.duration}, operation)
+	config := workload.Config{Workers: o.workers, Warmup: ycsbWarmup, Duration: o.duration}
+	closed := workload.Run(ctx, config, operation)
 	t.Logf("%s: workload %s: %.0f ops/s", t.System.Name, mix.name, closed.PerSecond())
-	config := workload.Config{Workers: openLoopWorkers, Rate: o.rate, Warmup: ycsbWarmup / 5, Duration: o.duration}
+	config = workload.Config{Workers: openLoopWorkers, Rate: o.rate, Warmup: ycsbWarmup / 5, Duration: o.duration}
 	if mix.scan > 0 {
 		config.Rate = o.scanRate
 	}

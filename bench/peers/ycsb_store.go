@@ -160,7 +160,9 @@ func (s *ycsbStore) decode(key, row string, fields []string) (map[string][]byte,
 }
 
 // Scan returns the records that follow the start key.
-func (s *ycsbStore) Scan(ctx context.Context, _, start string, limit int, fields []string) ([]map[string][]byte, error) {
+func (s *ycsbStore) Scan(
+	ctx context.Context, _, start string, limit int, fields []string,
+) ([]map[string][]byte, error) {
 	rows, err := s.client.(cluster.RangeReader).ReadRange(ctx, start, limit)
 	records := make([]map[string][]byte, len(rows))
 	for i := 0; i < len(rows) && err == nil; i++ {
