@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -21,9 +22,10 @@ var (
 	ErrClosed = errors.New("client: closed")
 	// ErrNoRoutes means that the client could not fetch the topology from any node.
 	ErrNoRoutes = errors.New("client: cannot fetch the topology from any node")
-	// ErrIncompatible means that this version of the client does not support the cluster's key hash
-	// or topology format. It is returned together with ErrNoRoutes.
-	ErrIncompatible = errors.New("client: unsupported topology format: upgrade the client")
+	// ErrIncompatible means that this release of the client does not support the cluster's key hash, its topology
+	// format or its stream protocol. The message says what to upgrade. For the first two, the error is returned
+	// together with ErrNoRoutes.
+	ErrIncompatible = version.ErrIncompatible
 )
 
 // Redirect returns the error for an attempt that a node rejected because it is not the primary.

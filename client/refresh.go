@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -333,7 +335,13 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 // parseRoutes decodes the response of GET /cluster.
 func parseRoutes(body []byte, service string) (*Routes, error) {
 	var doc topology.Document
-	if err := json.Unmarshal(body, &doc); err != nil {
+	err := json.Unmarshal(body, &doc)
+	// Another format may give a field another type. Unmarshal then fails, but still decodes the other fields.
+	supported := version.Only(topology.DocumentFormat)
+	if err := supported.Check("the cluster's topology has format version", cmp.Or(doc.Format, 1)); err != nil {
+		return nil, &permanentError{fmt.Errorf("client: %w", err)}
+	}
+	if err != nil {
 		return nil, fmt.Errorf("client: GET /cluster: %w: is this a ClusterKit HTTP address?", err)
 	}
 	return newRoutes(&doc, service)

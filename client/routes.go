@@ -101,7 +101,9 @@ var errNoTopology = errors.New("client: the node has no topology yet")
 
 // incompatibleError returns a permanent ErrIncompatible with the given details.
 func incompatibleError(format string, args ...any) error {
-	return &permanentError{fmt.Errorf("%w: %w", ErrIncompatible, fmt.Errorf(format, args...))}
+	return &permanentError{
+		fmt.Errorf("client: %w of the topology: %w: upgrade the client", ErrIncompatible, fmt.Errorf(format, args...)),
+	}
 }
 
 // newRoutes builds the routing table from a topology document. It rejects a document with an unknown

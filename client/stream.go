@@ -34,8 +34,8 @@ var ErrTooManyConnections = access.ErrTooManyConnections
 // The client authenticates with its token or its certificate. A client on the node's machine needs
 // neither if it runs as the node's OS user.
 //
-// ErrDenied, ErrClusterChanged and ErrClosed are permanent. For ErrNoRoutes, see Ready. All other errors are
-// temporary.
+// ErrDenied, ErrIncompatible, ErrClusterChanged and ErrClosed are permanent. For ErrNoRoutes, see Ready. All other
+// errors are temporary.
 func (c *Client) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
 	if !c.beginRequest() {
 		return nil, ErrClosed

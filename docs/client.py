@@ -67,6 +67,8 @@ class Incompatible(Exception):
 
 def route(document, service, key):
     """Returns the partition of the key, whom to write to, and whom to read from besides."""
+    if document.get("format", 1) != 1:
+        raise Incompatible("the document has format %s" % document["format"])
     cluster, config = document["cluster"], document["hash_config"]
     number = HASHES.get((config.get("algorithm"), config.get("encoding")))
     partitions = cluster["partition_map"]["partitions"]

@@ -169,6 +169,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 		return nil, fmt.Errorf("gossip: GossipAddr %s: %w", g.self.GossipAddr, err)
 	}
 	listConfig := memberlist.DefaultLANConfig()
+	listConfig.ProtocolVersion = memberlist.ProtocolVersion2Compatible // must not follow the library's default
 	listConfig.ProbeInterval, listConfig.ProbeTimeout = time.Second, 500*time.Millisecond
 	listConfig.SuspicionMult = 3
 	listConfig.GossipInterval, listConfig.GossipNodes = time.Second, 6

@@ -9,10 +9,12 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// metaVersion is the first byte of a node's metadata.
+// metaVersion is the first byte of a node's metadata. Nodes ignore JSON fields that they do not know, so a new
+// field needs no new version.
 const metaVersion = 1
 
 // maxMetaBytes is memberlist's limit on node metadata.
@@ -48,8 +50,11 @@ func decodeMember(name, gossipAddr string, b []byte) (fsm.Member, error) {
 	if !ok || err != nil || uuid == "" || incarnation == 0 || len(name) > maxNameBytes {
 		return fsm.Member{}, fmt.Errorf("gossip: name %.40q is not uuid.incarnation", name)
 	}
-	if len(b) == 0 || len(b) > maxMetaBytes || b[0] != metaVersion {
-		return fsm.Member{}, errors.New("gossip: metadata has an unknown version or an invalid size")
+	if len(b) == 0 || len(b) > maxMetaBytes {
+		return fsm.Member{}, errors.New("gossip: metadata has an invalid size")
+	}
+	if err := version.Only(metaVersion).Check("the member's metadata has version", int(b[0])); err != nil {
+		return fsm.Member{}, fmt.Errorf("gossip: %w", err)
 	}
 	var m nodeMeta
 	if err := json.Unmarshal(b[1:], &m); err != nil {

@@ -5,12 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,10 +20,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files")
 
 // fakeNode implements Node, with a topology that the test changes through commit.
 type fakeNode struct {
@@ -264,19 +261,7 @@ func TestResponses_MatchGoldenFiles(t *testing.T) {
 		if strings.HasPrefix(tc.path, "/health") {
 			pretty = volatileFields.ReplaceAll(pretty, []byte("$1\"…\"$4"))
 		}
-		file := "testdata/" + tc.file + ".json"
-		if *update {
-			if err := os.WriteFile(file, append(pretty, '\n'), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		want, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if string(want) != string(pretty)+"\n" {
-			t.Errorf("%s differs from %s:\n%s", tc.path, file, pretty)
-		}
+		golden.Check(t, "testdata/"+tc.file+".json", append(pretty, '\n'))
 	}
 }
 

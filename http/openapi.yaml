@@ -862,8 +862,9 @@ components:
         partitions: {type: array, items: {$ref: "#/components/schemas/PartitionDetail"}}
     Document:
       type: object
-      required: [cluster, hash_config]
+      required: [format, cluster, hash_config]
       properties:
+        format: {type: integer, const: 1, description: The version of this document. A client must refuse any other.}
         cluster:
           type: object
           required: [id, name, version, nodes, partition_map, config]

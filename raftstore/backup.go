@@ -40,7 +40,7 @@ func copyRaftFiles(dir, to string) error {
 	for _, name := range []string{identityFile, logFile} {
 		b, err := os.ReadFile(filepath.Join(dir, name)) //#nosec G304 -- the operator chooses DataDir
 		if err == nil {
-			err = writeDurably(filepath.Join(to, name), b)
+			err = fsutil.WriteDurably(filepath.Join(to, name), b)
 		}
 		if err != nil {
 			return err

@@ -270,21 +270,6 @@ func (i *Identity) update(modify func(*identityRecord)) error {
 	return nil
 }
 
-// writeDurably replaces a file atomically. After a crash, the file has either its old or its new content.
-func writeDurably(path string, b []byte) error {
-	tmp := path + ".tmp"
-	//#nosec G304 -- the operator chooses DataDir
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return fsutil.Rename(tmp, path)
-}
-
 // path returns the path of a file or directory in the DataDir.
 func (i *Identity) path(name string) string { return filepath.Join(i.dir, name) }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 )
 
 // leaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
@@ -18,7 +20,7 @@ func (i *Identity) MarkLeft(reason string) error {
 	path := i.path(leaveMarkerFile)
 	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
 		reason, path)
-	if err := writeDurably(path, []byte(text)); err != nil {
+	if err := fsutil.WriteDurably(path, []byte(text)); err != nil {
 		return fmt.Errorf("raftstore: write the leave marker: %w", err)
 	}
 	return nil

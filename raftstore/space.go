@@ -30,8 +30,8 @@ func (d *disk) keepHeadroom() {
 	}
 }
 
-// replaceUsingSpare replaces a file atomically, like writeDurably. It overwrites a spare file and then exchanges the
-// two files, so it needs no free disk space once both exist.
+// replaceUsingSpare replaces a file atomically, like fsutil.WriteDurably. It overwrites a spare file and then
+// exchanges the two files, so it needs no free disk space once both exist.
 func replaceUsingSpare(path string, b []byte) error {
 	// An earlier process may have exited before its exchange was durable.
 	if err := fsutil.SyncDir(filepath.Dir(path)); err != nil {

@@ -7,6 +7,8 @@ import (
 	"math"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // Per-entry checksums cannot detect that the last entries of the log are missing. Raft would accept the
@@ -66,8 +68,7 @@ func (d *disk) loadTail(readOnly bool) error {
 		}
 		initialized := err == nil
 		if initialized && format != logFormat {
-			return fmt.Errorf("the log has format %d, but this version supports %d: upgrade this node",
-				format, logFormat)
+			return version.Only(logFormat).Check("the log has format version", int(format)) //#nosec G115 -- small
 		}
 		last, err := d.readTail(initialized)
 		switch {

@@ -20,9 +20,9 @@ import (
 
 const (
 	preambleVersion = 1
-	// rpcTimeout is the timeout of a small request. Larger requests get additional time.
+	// callTimeout is the timeout of a small request. Larger requests get additional time.
 	// Raft's default is 10 s.
-	rpcTimeout = 2 * time.Second
+	callTimeout = 2 * time.Second
 	// idleTimeout is how long an unused connection stays in the pool. A leader's connections carry a
 	// heartbeat about once per second, so they never expire.
 	idleTimeout = 30 * time.Second
@@ -118,7 +118,7 @@ func (t *transport) call(id raft.ServerID, fallback raft.ServerAddress, kind byt
 // roundTrip sends one request, followed by the snapshot data in state if that is not nil. It reports whether
 // the peer responded. A response that carries an error counts too, and leaves the connection usable.
 func (s *stream) roundTrip(kind byte, req, resp any, state io.Reader, size int) (responded bool, err error) {
-	if err := s.SetDeadline(time.Now().Add(timelimit.ForSize(rpcTimeout, size))); err != nil {
+	if err := s.SetDeadline(time.Now().Add(timelimit.ForSize(callTimeout, size))); err != nil {
 		return false, err
 	}
 	_ = s.w.WriteByte(kind) // Flush returns any write error
@@ -148,7 +148,7 @@ func (t *transport) dial(id raft.ServerID, target raft.ServerAddress) (*stream, 
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, rpcTimeout)
+	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
 	defer cancel()
 	addr := hostPort(id, target)
 	conn, err := t.config.Streams.Dial(ctx, addr)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -243,8 +244,8 @@ func (s *store) parseChunk(data []byte) (*restoration, error) {
 	case envelope.Format == backupFormat:
 		err = s.addChunk(content, data)
 	default:
-		err = fmt.Errorf("%w: the chunk has format version %d, not %d: restore it with the build that wrote it",
-			ErrInvalid, envelope.Format, backupFormat)
+		err = fmt.Errorf("%w: %w", ErrInvalid,
+			version.Only(backupFormat).Check("the backup's tables have format version", envelope.Format))
 	}
 	if err != nil {
 		return nil, err

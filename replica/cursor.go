@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -128,8 +129,8 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 		return malformed
 	}
 	d := wire.NewDecoder(b[:end])
-	if version := d.Byte(); version != cursorVersion {
-		return fmt.Errorf("%w: the cursor has the unknown version %d: upgrade this program", ErrInvalid, version)
+	if err := version.Only(cursorVersion).Check("the cursor has format version", int(d.Byte())); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	base := &cursorBase{clusterID: d.Text(), table: d.Text(), prefix: d.Text()}
 	const minOffsetBytes = 4

@@ -245,7 +245,7 @@ func (s *store) serve(conn net.Conn) {
 	c.requestBudget.Store(maxConnectionRequestBytes)
 	c.watchBudget.Store(maxConnectionWatchBytes)
 	err := rpc.Serve(s.router.ctx, conn, rpc.Handler{Handle: c.handle, EndBatch: c.submit, Client: c.client})
-	if errors.Is(err, rpc.ErrVersion) || errors.Is(err, rpc.ErrProtocol) {
+	if errors.Is(err, ErrIncompatible) || errors.Is(err, rpc.ErrProtocol) {
 		s.logger.Warn("closed a table connection", "remote", conn.RemoteAddr(), "error", err)
 	}
 }

@@ -367,7 +367,7 @@ func (x *exchange) handleFailure(ctx context.Context, routes routes, node string
 	address, _ := routes.address(node)
 	x.cause = fmt.Errorf("no response from %s at %s, the primary of %s: %w",
 		node, address, topology.PartitionID(x.target.partition), err)
-	for _, permanent := range []error{client.ErrDenied, rpc.ErrVersion, rpc.ErrTooLarge, protocol.ErrVersion} {
+	for _, permanent := range []error{client.ErrDenied, ErrIncompatible, rpc.ErrTooLarge} {
 		if errors.Is(err, permanent) {
 			return stepGiveUp
 		}

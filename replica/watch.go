@@ -99,8 +99,9 @@ func changeEvent(record protocol.Record, cursor Cursor) recordEvent {
 // The caller may continue after two kinds of errors. [ErrUnavailable] repeats every few seconds while the
 // key's primary is unreachable. A value that cannot be decoded comes as an EventPut without a Value.
 // Any other error is the last one: the cause of ctx, clusterkit.ErrStopped, client.ErrClosed,
-// [ErrTooManyWatches], client.ErrClusterChanged, or an error about the table or the key. If the client follows
-// a redeployed cluster, the watch delivers EventResync and then the key's state there, with unrelated revisions.
+// [ErrTooManyWatches], [ErrIncompatible], client.ErrClusterChanged, or an error about the table or the key.
+// If the client follows a redeployed cluster, the watch delivers EventResync and then the key's state there, with
+// unrelated revisions.
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {

@@ -1,8 +1,15 @@
 package topology
 
+// DocumentFormat is the value of Document.Format in this release. A new field does not change it. It increases only if
+// a client that does not know the change would route requests wrongly.
+const DocumentFormat = 1
+
 // Document is the public JSON form of a topology. GET /cluster serves it, and clients route requests by it. The format
 // is stable; testdata/cluster.json is an example.
 type Document struct {
+	// Format is the version of the document. A client must refuse a version that it does not know. A document without
+	// the field has version 1.
+	Format     int             `json:"format"`
 	Cluster    ClusterDocument `json:"cluster"`
 	HashConfig HashDocument    `json:"hash_config"`
 }
@@ -67,6 +74,7 @@ type HashDocument struct {
 // an integer; package ring defines the names.
 func (t *Topology) Document(encoding string) Document {
 	d := Document{
+		Format: DocumentFormat,
 		Cluster: ClusterDocument{
 			ID: t.ClusterID, Name: t.Config.ClusterName, Version: t.Version,
 			Nodes:        make([]NodeDocument, len(t.Nodes)),

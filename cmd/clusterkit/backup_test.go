@@ -78,7 +78,8 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		t.Fatalf("backup: exit %d, %s", code, stderr)
 	}
 	for content, writes := range map[string][]string{
-		strings.Replace(backup, `"two"`, `"too"`, 1): nil,
+		strings.Replace(backup, `"two"`, `"too"`, 1):           nil,
+		strings.Replace(backup, `"format":1`, `"format":2`, 1): nil,
 
 		backup: {"/settings ", "/data flag", `/archive "fake""one"`, `/archive "fake""two"`},
 	} {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // callTimeout is the timeout of an RPC whose ctx has no deadline. A request body extends it according
@@ -89,7 +91,8 @@ func (c *Client) Identity(ctx context.Context, addr string) (Identity, error) {
 }
 
 // call performs one RPC and decodes the response into result, unless result is nil. A transport error
-// is topology.ErrUnavailable before a connection was obtained, and topology.ErrUnknown afterwards.
+// is topology.ErrUnavailable before a connection was obtained, and topology.ErrUnknown afterwards. A node that
+// refuses the protocol version has not read the request, so that error is topology.ErrUnavailable too.
 func (c *Client) call(ctx context.Context, method, addr, path string, body []byte, result any) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -108,7 +111,7 @@ func (c *Client) call(ctx context.Context, method, addr, path string, body []byt
 	req.Close = path == pathIdentity
 	resp, err := c.http.Do(req)
 	if err != nil {
-		if sent.Load() {
+		if sent.Load() && !errors.Is(err, version.ErrIncompatible) {
 			return fsm.OutcomeUnknown.Errorf("no response from %s: %w", addr, err)
 		}
 		return fsm.OutcomeUnavailable.Errorf("cannot reach %s: %w", addr, err)

@@ -1,6 +1,6 @@
 // Package peer implements the cluster port, the TCP port on which nodes talk to each other. It
 // multiplexes six kinds of streams. Each stream is one connection, and starts with a preamble of a
-// kind byte and a 16-byte cluster tag.
+// kind byte, a 16-byte cluster tag and a version byte.
 //
 //	kind  stream               consumer
 //	'R'   Raft                 raftstore
@@ -13,6 +13,9 @@
 // A consumer accepts its kind through Port.Streams. The tag is derived from the ClusterID, so the port
 // closes a stream from another cluster before any consumer reads it.
 // A sixth kind, 'M', has no consumer. It names the node that the caller expects; see Port.Recall.
+//
+// The version is the one that the dialer speaks. If the port does not support it, it responds with the byte 0xff
+// and the lowest and highest version that it supports. Otherwise the port itself sends nothing.
 //
 // With Config.Security, mutual TLS authenticates the peer and encrypts the whole stream, including the
 // preamble. With or without TLS, Limits bounds the resources that a client can hold.

@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -44,8 +46,8 @@ func (h *recordingHandler) Crash(context.Context, fsm.CrashReport) error { retur
 func (h *recordingHandler) WaitVersion(context.Context, uint64) error    { return nil }
 func (h *recordingHandler) Identity() Identity                           { return Identity{NodeID: "node-1"} }
 
-// FuzzPreamble checks that the port accepts a stream exactly when its preamble has a known kind and
-// this cluster's tag. The consumer must receive the remaining bytes unchanged.
+// FuzzPreamble checks that the port accepts a stream exactly when its preamble has a known kind,
+// this cluster's tag and version 1. The consumer must receive the remaining bytes unchanged.
 func FuzzPreamble(f *testing.F) {
 	p, err := Listen(Config{
 		Network: nullNetwork{}, Addr: "h:1", ClusterID: "cluster", Logger: slog.New(slog.DiscardHandler),
@@ -54,10 +56,11 @@ func FuzzPreamble(f *testing.F) {
 		f.Fatal(err)
 	}
 	for _, k := range []Kind{Raft, Calls, Link, Lease, App, 'x'} {
-		f.Add(append(append([]byte{byte(k)}, p.tag[:]...), "what follows"...))
+		f.Add(append(p.preamble(k), "what follows"...))
 	}
 	other := clusterTag("another")
-	f.Add(append([]byte{byte(Raft)}, other[:]...))
+	f.Add(slices.Concat([]byte{byte(Raft)}, other[:], []byte{protocolVersion}))
+	f.Add(slices.Concat([]byte{byte(Raft)}, p.tag[:], []byte{protocolVersion + 1}))
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Add([]byte{byte(Raft)})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -65,11 +68,14 @@ func FuzzPreamble(f *testing.F) {
 		sent := make(chan struct{})
 		go func() {
 			defer close(sent)
-			_, _ = far.Write(b) // fails if the port rejects the stream
+			var reader sync.WaitGroup
+			reader.Go(func() { _, _ = io.Copy(io.Discard, far) }) // receives the refusal of a version
+			_, _ = far.Write(b)                                   // fails if the port rejects the stream
 			_ = far.Close()
+			reader.Wait()
 		}()
 		p.dispatch(&stream{Conn: near, release: func() {}})
-		wantAccepted := len(b) >= 1+tagBytes && p.streams[Kind(b[0])] != nil && bytes.Equal(b[1:1+tagBytes], p.tag[:])
+		wantAccepted := len(b) > 0 && p.streams[Kind(b[0])] != nil && bytes.HasPrefix(b, p.preamble(Kind(b[0])))
 		got := false
 		for kind, s := range p.streams {
 			select {
@@ -77,7 +83,7 @@ func FuzzPreamble(f *testing.F) {
 				got = true
 				rest, err := io.ReadAll(c)
 				_ = c.Close()
-				if err != nil || kind != Kind(b[0]) || !bytes.Equal(rest, b[1+tagBytes:]) {
+				if err != nil || kind != Kind(b[0]) || !bytes.Equal(rest, b[preambleBytes:]) {
 					t.Errorf("input %q: got kind %s, data %q, error %v", b, kind, rest, err)
 				}
 			default:

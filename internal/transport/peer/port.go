@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // Kind is the first byte of a stream on the cluster port.
@@ -42,6 +43,8 @@ func (k Kind) String() string { return cmp.Or(kindNames[k], fmt.Sprintf("Kind(%#
 const (
 	// tagBytes is the length of the cluster tag, a truncated SHA-256 hash of the ClusterID.
 	tagBytes = 16
+	// preambleBytes is the length of the kind, the cluster tag and the protocol version.
+	preambleBytes = 1 + tagBytes + 1
 	// backlog is how many streams of one kind may wait for Accept.
 	backlog = 64
 )
@@ -166,6 +169,9 @@ func (p *Port) dispatch(s *stream) {
 			connlimit.Of(s).CountRefusal()
 			connlimit.Of(s).Warn("cluster port refused a stream", err.Error())
 		}
+		if errors.Is(err, version.ErrIncompatible) {
+			p.refuseVersion(s)
+		}
 		_ = s.Close()
 		return
 	}
@@ -198,7 +204,7 @@ func (p *Port) handshake(s *stream) (Kind, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, p.config.Limits.HandshakeTimeout)
 	defer cancel()
 	stopTimeout := context.AfterFunc(ctx, func() { _ = s.SetReadDeadline(expiredDeadline) })
-	var preamble [1 + tagBytes]byte
+	var preamble [preambleBytes]byte
 	var recalled MemberTag
 	err := p.readPreamble(ctx, s, preamble[:])
 	kind := Kind(preamble[0])
@@ -224,7 +230,7 @@ func (p *Port) handshake(s *stream) (Kind, error) {
 	if kind == recallKind {
 		return 0, errOwnRecall
 	}
-	return kind, nil
+	return kind, supportedVersions.Check("the caller uses "+protocolName+" in version", int(preamble[1+tagBytes]))
 }
 
 // readPreamble performs the TLS handshake, if the stream uses TLS, and reads the preamble.
@@ -276,7 +282,8 @@ func (p *Port) Streams(k Kind) *Streams { return p.streams[k] }
 
 // Dial opens a stream of the given kind to a node's cluster port. It returns after it has connected,
 // authenticated and written the preamble. If the remote node rejects the cluster tag or this node's
-// certificate, the first read fails.
+// certificate, the first read fails. If it does not support the protocol version, the error of that read is
+// version.ErrIncompatible.
 func (p *Port) Dial(ctx context.Context, k Kind, addr string) (net.Conn, error) {
 	conn, err := p.connect(ctx, addr)
 	if err == nil {
@@ -285,7 +292,7 @@ func (p *Port) Dial(ctx context.Context, k Kind, addr string) (net.Conn, error) 
 	if err != nil {
 		return nil, fmt.Errorf("peer: %s stream to %s: %w", k, addr, err)
 	}
-	return conn, nil
+	return &dialedStream{Conn: conn}, nil
 }
 
 // writePreamble performs local authentication, if it is enabled, and writes the preamble. On error the
@@ -298,12 +305,17 @@ func (p *Port) writePreamble(ctx context.Context, conn net.Conn, k Kind) error {
 	}
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetWriteDeadline(deadline)
-	if _, err := conn.Write(append([]byte{byte(k)}, p.tag[:]...)); err != nil {
+	if _, err := conn.Write(p.preamble(k)); err != nil {
 		_ = conn.Close()
 		return err
 	}
 	_ = conn.SetWriteDeadline(time.Time{})
 	return nil
+}
+
+// preamble returns the first bytes of a stream. Their layout is the same in all protocol versions.
+func (p *Port) preamble(k Kind) []byte {
+	return append(append([]byte{byte(k)}, p.tag[:]...), protocolVersion)
 }
 
 // connect dials addr and performs the TLS handshake if the port uses TLS.

@@ -4,9 +4,10 @@
 //
 // Each stream starts with a handshake:
 //
-//	dialer ── protocol, source NodeID, target NodeID ──▶ acceptor
-//	       ◀── status: accepted, or a rejection reason ──
+//	dialer ── protocol, source NodeID, target NodeID, version ──▶ acceptor
+//	       ◀── status: accepted, or a rejection reason ──────────
 //
-// Each field is a string with a one-byte length prefix. The status is one byte. After the
+// The version and the status are one byte each. The other fields are strings with a one-byte length prefix.
+// An acceptor that rejects the version adds the lowest and the highest version that it supports. After the
 // handshake, the connection belongs to the application.
 package streams

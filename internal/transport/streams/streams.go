@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 const (
@@ -29,6 +30,13 @@ const (
 	ClusterHeader = "Clusterkit-Cluster-Id"
 )
 
+// handshakeVersion is the last byte of the dialer's handshake. The bytes up to it are the same in all versions, so
+// that a node can read them and refuse the version.
+const handshakeVersion = 1
+
+// supportedVersions contains the versions of the handshake that a node accepts.
+var supportedVersions = version.Only(handshakeVersion)
+
 // The status codes of the handshake. The values are part of the wire format.
 const (
 	statusAccepted         byte = 1
@@ -37,6 +45,7 @@ const (
 	statusWrongNode        byte = 4 // the acceptor is not the target node
 	statusIdentityMismatch byte = 5 // the dialer's credentials do not match its source NodeID
 	statusDenied           byte = 6 // the role of a client does not include the protocol
+	statusIncompatible     byte = 7 // the version is not supported; the acceptor's range of versions follows
 )
 
 // ErrRejected means that the remote node was reached but rejected the stream. It is wrapped together
@@ -69,28 +78,44 @@ func (s *Stream) NetConn() net.Conn { return s.Conn }
 
 // Open runs the dialer's side of the handshake on conn. from and to are the NodeIDs of the dialer and
 // the target. It blocks until the remote application accepts the stream. On failure it closes conn and
-// returns a rejection, a network error, or the cause of ctx.
+// returns a rejection, a network error, or the cause of ctx. The reason of a rejection may be
+// version.ErrIncompatible.
 func Open(ctx context.Context, conn net.Conn, protocol, from, to string) (*Stream, error) {
-	status := make([]byte, 1)
 	err := withContext(ctx, conn, func() error {
 		var b []byte
 		for _, s := range []string{protocol, from, to} {
 			b = append(append(b, byte(len(s))), s...) //#nosec G115 -- protocols and NodeIDs are short
 		}
-		if _, err := conn.Write(b); err != nil {
+		if _, err := conn.Write(append(b, handshakeVersion)); err != nil {
 			return err
 		}
-		_, err := io.ReadFull(conn, status)
-		return err
+		return readStatus(conn)
 	})
-	if err == nil && status[0] != statusAccepted {
-		err = fmt.Errorf("%w: %w", ErrRejected, cmp.Or(rejectionErrors[status[0]], errors.ErrUnsupported))
-	}
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
 	return &Stream{conn, to}, nil
+}
+
+// readStatus reads the acceptor's response, and returns nil if it has accepted the stream.
+func readStatus(conn net.Conn) error {
+	var status [1]byte
+	if _, err := io.ReadFull(conn, status[:]); err != nil {
+		return err
+	}
+	switch status[0] {
+	case statusAccepted:
+		return nil
+	case statusIncompatible:
+		var remote [version.EncodedBytes]byte
+		if _, err := io.ReadFull(conn, remote[:]); err != nil {
+			return err
+		}
+		reason := supportedVersions.Mismatch("the stream handshake", version.DecodeRange(remote))
+		return fmt.Errorf("%w: %w", ErrRejected, reason)
+	}
+	return fmt.Errorf("%w: %w", ErrRejected, cmp.Or(rejectionErrors[status[0]], errors.ErrUnsupported))
 }
 
 // withContext calls f and interrupts its I/O on conn when ctx is done.
@@ -174,7 +199,13 @@ func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyI
 			fields[i] = string(b)
 		}
 		protocol, from, to := fields[0], fields[1], fields[2]
+		var spoken [1]byte
+		if _, err := io.ReadFull(conn, spoken[:]); err != nil {
+			return err
+		}
 		switch {
+		case !supportedVersions.Contains(int(spoken[0])):
+			return reject(conn, supportedVersions.Append([]byte{statusIncompatible})...)
 		case to != self:
 			return reject(conn, statusWrongNode)
 		case verifyIdentity(conn, from) != nil:
@@ -189,9 +220,9 @@ func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyI
 	}
 }
 
-// reject sends a rejection status to the dialer. It always returns an error that wraps ErrRejected.
-func reject(conn net.Conn, status byte) error {
-	_, err := conn.Write([]byte{status})
+// reject sends a rejection status and its details to the dialer. It always returns an error that wraps ErrRejected.
+func reject(conn net.Conn, response ...byte) error {
+	_, err := conn.Write(response)
 	return errors.Join(ErrRejected, err)
 }
 

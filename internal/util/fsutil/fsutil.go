@@ -52,6 +52,21 @@ func RestrictToOwner(path string) error {
 	return nil
 }
 
+// WriteDurably replaces a file atomically. After a crash, the file has either its old or its new content.
+func WriteDurably(path string, b []byte) error {
+	tmp := path + ".tmp"
+	//#nosec G304 -- the caller chooses the path
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return Rename(tmp, path)
+}
+
 // SyncFile makes the content of a file durable.
 func SyncFile(path string) error {
 	// Windows syncs only a file that is open for writing.

@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"math"
 	"math/big"
@@ -17,9 +16,9 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
-)
 
-var update = flag.Bool("update", false, "rewrite the table in docs/values.md")
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+)
 
 // nullID encodes null as no bytes but decodes only 16 bytes, like uuid.NullUUID.
 type nullID struct {
@@ -173,12 +172,6 @@ func TestDocs_ListCommonTypes(t *testing.T) {
 		t.Fatal(err)
 	}
 	before, rest, _ := strings.Cut(string(page), begin)
-	documented, after, _ := strings.Cut(rest, end)
-	if *update {
-		if err := os.WriteFile(path, []byte(before+begin+table+end+after), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	} else if documented != table {
-		t.Errorf("docs/values.md is out of date: run this test with -update. The table is now:\n%s", table)
-	}
+	_, after, _ := strings.Cut(rest, end)
+	golden.Check(t, path, []byte(before+begin+table+end+after))
 }

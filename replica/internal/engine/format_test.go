@@ -1,13 +1,9 @@
 package engine
 
 import (
-	"bytes"
 	"errors"
-	"flag"
-	"fmt"
 	"maps"
 	"math"
-	"os"
 	"reflect"
 	"slices"
 	"strconv"
@@ -17,30 +13,12 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
-
-var updateGolden = flag.Bool("update", false, "rewrite the golden files")
-
-// checkGolden compares byte strings with a file that has one on each line.
-func checkGolden(t *testing.T, name string, values ...[]byte) {
-	t.Helper()
-	var got []byte
-	for _, value := range values {
-		got = fmt.Appendf(got, "%x\n", value)
-	}
-	path := fmt.Sprintf("testdata/v%d-%s.golden", FormatVersion, name)
-	if *updateGolden {
-		if err := os.WriteFile(path, got, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if want, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the format differs from %s (%v): a released format needs a new FormatVersion\n%s", path, err, got)
-	}
-}
 
 func sampleSnapshotHeader() *SnapshotHeader {
 	return &SnapshotHeader{Partition: 5, Session: 300, Span: layout{3, 6, 768}.span(5)}
@@ -52,8 +30,8 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	for _, key := range slices.Sorted(maps.Keys(n.store)) {
 		keysAndValues = append(keysAndValues, []byte(key), n.store[key])
 	}
-	checkGolden(t, "storage", keysAndValues...)
-	checkGolden(t, "log-batches", n.batches...)
+	golden.Binary(t, "testdata/v1-storage.golden", keysAndValues...)
+	golden.Binary(t, "testdata/v1-log-batches.golden", n.batches...)
 
 	// The last entry expires a record.
 	n.AdvanceClocks(2 * time.Second)
@@ -62,15 +40,19 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	for _, entry := range n.partitions[0].log().Entries(0, n.partitions[0].lastIndex(), math.MaxInt) {
 		entries = append(entries, entry.Data)
 	}
-	checkGolden(t, "log-entries", entries...)
+	golden.Binary(t, "testdata/v1-log-entries.golden", entries...)
 
 	_, follower, packets := newSamplePair(t)
 	gap := replog.Append{Epoch: 1, Session: 1, Round: 4, Prev: replog.Position{Epoch: 1, Index: 9}}
 	follower.must(follower.Receive("a", gap.AppendTo([]byte{FormatVersion, 0, messageAppend})))
 	rejection := follower.AppendMessages("a", nil)
-	checkGolden(t, "packets", append(packets, rejection)...)
+	golden.Binary(t, "testdata/v1-packets.golden", append(packets, rejection)...)
 
-	checkGolden(t, "snapshot-header", sampleSnapshotHeader().AppendTo(nil))
+	golden.Binary(t, "testdata/v1-snapshot-header.golden", sampleSnapshotHeader().AppendTo(nil))
+
+	golden.Constants(t, "testdata/v1-key-kinds.golden", "layout.go", "kind")
+	golden.Constants(t, "testdata/v1-change-kinds.golden", "entry.go", "change")
+	golden.Constants(t, "testdata/v1-message-kinds.golden", "replicate.go", "message")
 }
 
 func TestFormats_RefuseUnknownVersions(t *testing.T) {
@@ -91,9 +73,11 @@ func TestFormats_RefuseUnknownVersions(t *testing.T) {
 			return err
 		}},
 	} {
-		for version, want := range map[byte]error{0: ErrVersion, FormatVersion: nil, FormatVersion + 1: ErrVersion} {
-			if err := format.decode(append([]byte{version}, format.encoded[1:]...)); !errors.Is(err, want) {
-				t.Errorf("%s of version %d: got %v, want %v", name, version, err, want)
+		for found, want := range map[byte]error{
+			0: version.ErrIncompatible, FormatVersion: nil, FormatVersion + 1: version.ErrIncompatible,
+		} {
+			if err := format.decode(append([]byte{found}, format.encoded[1:]...)); !errors.Is(err, want) {
+				t.Errorf("%s of version %d: got %v, want %v", name, found, err, want)
 			}
 		}
 		for _, truncated := range [][]byte{{}, format.encoded[:len(format.encoded)-1]} {

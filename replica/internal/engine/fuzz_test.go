@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -13,8 +14,8 @@ import (
 // requireFormatError fails the test unless err is nil or reports malformed input.
 func requireFormatError(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && !errors.Is(err, wire.ErrMalformed) && !errors.Is(err, ErrVersion) {
-		t.Fatalf("got %v, want ErrMalformed or ErrVersion", err)
+	if err != nil && !errors.Is(err, wire.ErrMalformed) && !errors.Is(err, version.ErrIncompatible) {
+		t.Fatalf("got %v, want ErrMalformed or version.ErrIncompatible", err)
 	}
 }
 

@@ -3,11 +3,10 @@ package engine
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"math/bits"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -19,13 +18,9 @@ import (
 // between nodes.
 const FormatVersion = 1
 
-// ErrVersion means that stored data or a message has an unknown FormatVersion.
-var ErrVersion = errors.New("unsupported version of the table format")
-
 func checkVersion(d *wire.Decoder) error {
-	if version := d.Byte(); version != FormatVersion && d.Err() == nil {
-		return fmt.Errorf("%w: found version %d, and this program supports version %d: use a newer program",
-			ErrVersion, version, FormatVersion)
+	if found := d.Byte(); found != FormatVersion && d.Err() == nil {
+		return version.Only(FormatVersion).Check("the table data has format version", int(found))
 	}
 	return nil
 }

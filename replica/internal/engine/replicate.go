@@ -227,7 +227,7 @@ func appendFollowerMessages(b []byte, p *partition, node string) []byte {
 }
 
 // Receive handles a packet that another node's AppendMessages has produced. It does not keep packet.
-// The error is ErrVersion or wire.ErrMalformed; the driver should then close the connection.
+// The error is version.ErrIncompatible or wire.ErrMalformed; the driver should then close the connection.
 func (e *Engine) Receive(node string, packet []byte) error {
 	d := wire.NewDecoder(packet)
 	if err := checkVersion(&d); err != nil {
@@ -419,7 +419,7 @@ type IncomingSnapshot struct {
 	state appliedState
 }
 
-// NewIncomingSnapshot decodes a SnapshotHeader. The error is ErrVersion or wire.ErrMalformed.
+// NewIncomingSnapshot decodes a SnapshotHeader. The error is version.ErrIncompatible or wire.ErrMalformed.
 func NewIncomingSnapshot(header []byte) (*IncomingSnapshot, error) {
 	d := wire.NewDecoder(bytes.Clone(header))
 	if err := checkVersion(&d); err != nil {

@@ -212,7 +212,7 @@ type recoveredLog struct {
 }
 
 // Replay reads one encoded LogBatch. Call it for every batch in the log, oldest first. It does not
-// keep batch. The error is ErrVersion or wire.ErrMalformed.
+// keep batch. The error is version.ErrIncompatible or wire.ErrMalformed.
 func (r *Recovery) Replay(batch []byte) error {
 	d := wire.NewDecoder(batch)
 	if err := checkVersion(&d); err != nil {
@@ -240,7 +240,7 @@ func (r *Recovery) Replay(batch []byte) error {
 }
 
 // Finish returns the engine. Its time starts at 0. The argument remaining is as for LogWritten.
-// The error is ErrVersion, an error of store, or reports that log and storage do not belong together.
+// The error is version.ErrIncompatible, an error of store, or reports that log and storage do not belong together.
 // The engine already has effects.
 func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engine, error) {
 	e := &Engine{

@@ -1,9 +1,7 @@
 package protocol
 
 import (
-	"errors"
-	"fmt"
-
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
@@ -11,13 +9,9 @@ import (
 // Version is the first byte of every request and response.
 const Version = 1
 
-// ErrVersion means that a message has an unknown version.
-var ErrVersion = errors.New("unsupported version of the table protocol")
-
 func checkVersion(d *wire.Decoder) error {
-	if version := d.Byte(); version != Version && d.Err() == nil {
-		return fmt.Errorf("%w: the peer uses version %d and this program uses version %d: upgrade the older one",
-			ErrVersion, version, Version)
+	if found := d.Byte(); found != Version && d.Err() == nil {
+		return version.Only(Version).Check("the peer uses the table protocol in version", int(found))
 	}
 	return nil
 }
@@ -59,7 +53,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 }
 
 // Decode replaces r by the request in b. The request's byte slices point into b.
-// The error is ErrVersion or wire.ErrMalformed. Decode does not call Validate.
+// The error is version.ErrIncompatible or wire.ErrMalformed. Decode does not call Validate.
 func (r *Request) Decode(b []byte) error {
 	d := wire.NewDecoder(b)
 	if err := checkVersion(&d); err != nil {
@@ -241,7 +235,7 @@ func (r *Response) AppendTo(b []byte) []byte {
 const minRecordBytes = 7
 
 // Decode replaces r by the response in b. The response's byte slices point into b.
-// The error is ErrVersion or wire.ErrMalformed.
+// The error is version.ErrIncompatible or wire.ErrMalformed.
 func (r *Response) Decode(b []byte) error {
 	d := wire.NewDecoder(b)
 	if err := checkVersion(&d); err != nil {

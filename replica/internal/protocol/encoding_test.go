@@ -1,12 +1,9 @@
 package protocol
 
 import (
-	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"math"
-	"os"
 	"reflect"
 	"slices"
 	"testing"
@@ -15,10 +12,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files")
 
 // optionalFields lists the fields of Request that only some operations encode. All others, including
 // any new field, must survive for every operation.
@@ -136,26 +133,10 @@ func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
 	var got []byte
 	for _, m := range samples() {
 		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
+		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
-	got = fmt.Appendln(got, "statuses", []Status{
-		StatusOK, StatusUnknown, StatusRedirect, StatusNoLease, StatusOverloaded, StatusTooFewReplicas, StatusFull,
-		StatusConflict, StatusConditionFailed, StatusCompacted, StatusInvalid, StatusTooLarge, StatusUnknownTable,
-		StatusUnknownMethod, StatusMethodFailed, StatusDuplicate, StatusDuplicateWithoutResult,
-		StatusKeyReused, StatusStaleCall, StatusForgotten, StatusFenced,
-	})
-	got = fmt.Appendln(got, "operations", []Op{
-		OpGet, OpGetStale, OpGetForUpdate, OpWrite, OpScan, OpWatchKey, OpChanges, OpMethod, OpDescribe,
-	})
-	got = fmt.Appendln(got, "conditions", []Condition{Always, IfAbsent, IfRevision})
-	const path = "testdata/v1.golden"
-	if *update {
-		if err := os.WriteFile(path, got, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if want, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the encoding differs from %s (%v): a released format needs a new Version\n%s", path, err, got)
-	}
+	golden.Format(t, "testdata/v1.golden", got)
+	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
 }
 
 func TestDecode_RejectsDamagedMessages(t *testing.T) {
@@ -170,8 +151,8 @@ func TestDecode_RejectsDamagedMessages(t *testing.T) {
 			t.Errorf("%x with a trailing byte: got %v, want ErrMalformed", b, err)
 		}
 		b[0] = Version + 1
-		if err := m.Decode(b); !errors.Is(err, ErrVersion) {
-			t.Errorf("%x: got %v, want ErrVersion", b, err)
+		if err := m.Decode(b); !errors.Is(err, version.ErrIncompatible) {
+			t.Errorf("%x: got %v, want version.ErrIncompatible", b, err)
 		}
 	}
 }

@@ -1,9 +1,10 @@
 // Package rpc carries calls or one-way messages over a single connection. The caller dials and redials.
 //
-// A Client talks to Serve, and Send talks to Receive. Each side first writes a preface with its protocol version,
-// and then frames. One system call reads or writes many frames.
+// A Client talks to Serve, and Send talks to Receive. Each side first writes a preface with the versions that it
+// supports, and then frames of the highest version that both support. If there is none, both sides fail with
+// version.ErrIncompatible before they send a frame. One system call reads or writes many frames.
 //
-//	preface: magic (6) | version (2)
+//	preface: magic (6) | lowest version (1) | highest version (1)
 //	frame:   kind (1) | length (4) | call ID (8) | lane (4) | timeout in nanoseconds (8) | payload
 //
 // Integers are little-endian. An idle side writes one heartbeat a second. A side that waits for data for 3 to 3.5
@@ -25,6 +26,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // MaxPayload is the size in bytes of the largest request, response or message.
@@ -39,8 +41,6 @@ var (
 	ErrAborted = errors.New("the call was aborted")
 	// ErrTooLarge means that a payload exceeds MaxPayload.
 	ErrTooLarge = errors.New("the payload exceeds 8 MiB")
-	// ErrVersion means that the peer uses another version of the protocol.
-	ErrVersion = errors.New("the peer uses an unknown protocol version")
 	// ErrProtocol means that the peer sent invalid data.
 	ErrProtocol = errors.New("the peer violated the protocol")
 	// ErrPeerSilent means that the peer's heartbeats stopped.
@@ -51,7 +51,6 @@ var (
 
 const (
 	magic      = "CKRPC\n"
-	version    = 1
 	headerSize = 25
 
 	batchSize     = 64 << 10 // the size of the read buffer, and the size at which a write takes no more frames
@@ -63,6 +62,9 @@ const (
 	silenceTicks   = 6
 	stallTicks     = 20
 )
+
+// supportedVersions contains the versions of the frames, and of the requests, responses and messages in them.
+var supportedVersions = version.Only(1)
 
 type kind byte
 
@@ -148,9 +150,9 @@ func (c *connection) handshake() error {
 	var writer sync.WaitGroup
 	var writeErr error
 	writer.Go(func() {
-		_, writeErr = c.conn.Write(binary.LittleEndian.AppendUint16([]byte(magic), version))
+		_, writeErr = c.conn.Write(supportedVersions.Append([]byte(magic)))
 	})
-	preface := make([]byte, len(magic)+2)
+	preface := make([]byte, len(magic)+version.EncodedBytes)
 	if _, err := io.ReadFull(c.conn, preface); err != nil {
 		c.fail(err)
 	}
@@ -158,9 +160,9 @@ func (c *connection) handshake() error {
 	if string(preface[:len(magic)]) != magic {
 		return fmt.Errorf("%w: the connection starts with %q", ErrProtocol, preface)
 	}
-	if found := binary.LittleEndian.Uint16(preface[len(magic):]); found != version {
-		return fmt.Errorf("%w: it uses version %d and this release uses version %d; run compatible releases",
-			ErrVersion, found, version)
+	remote := version.DecodeRange([version.EncodedBytes]byte(preface[len(magic):]))
+	if _, err := supportedVersions.Negotiate("the table protocol", remote); err != nil {
+		return err
 	}
 	return writeErr
 }

@@ -19,9 +19,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
-const preface = magic + "\x01\x00"
+const preface = magic + "\x01\x01"
 
 // link is one end of a connection. It can slow down or drop what it writes.
 type link struct {
@@ -426,7 +427,9 @@ var roles = []func(context.Context, net.Conn) error{
 
 func TestHandshake_RejectsUnknownPeer(t *testing.T) {
 	for _, role := range roles {
-		for sent, want := range map[string]error{magic + "\x02\x00": ErrVersion, "GET / HT": ErrProtocol} {
+		for sent, want := range map[string]error{
+			magic + "\x02\x03": version.ErrIncompatible, "GET / HT": ErrProtocol,
+		} {
 			bubble.Test(t, func(t *testing.T) {
 				a, b := net.Pipe()
 				result := start(t, func() error { return role(t.Context(), b) })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -92,7 +93,7 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 
 // logConnectionError warns about errors that reconnecting does not fix. The control plane reports the others.
 func (s *Server) logConnectionError(message, node string, err error) {
-	for _, permanent := range []error{rpc.ErrVersion, rpc.ErrProtocol, engine.ErrVersion, wire.ErrMalformed} {
+	for _, permanent := range []error{version.ErrIncompatible, rpc.ErrProtocol, wire.ErrMalformed} {
 		if errors.Is(err, permanent) {
 			s.logger.Warn(message, "node", node, "error", err)
 			return

@@ -119,6 +119,9 @@ func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
 	if err := fsutil.EnsurePrivateDir(dir); err != nil {
 		return err
 	}
+	if err := writeFormat(dir); err != nil {
+		return fmt.Errorf("record the format of the tables in %s: %w", dir, err)
+	}
 	_, err := os.Stat(filepath.Join(dir, "wal"))
 	if s.config.SparseLog && errors.Is(err, fs.ErrNotExist) {
 		if err := wal.CreateSparse(filepath.Join(dir, "wal"), s.config.LogBytes); err != nil {
@@ -139,9 +142,12 @@ func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
 	return nil
 }
 
-// checkDir refuses data of the first table engine, and a DataDir that has lost its tables.
+// checkDir refuses tables in an unsupported format, and a DataDir that has lost its tables. It writes nothing.
 func checkDir(dataDir string) error {
 	dir := Dir(dataDir)
+	if err := checkFormat(dir); err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

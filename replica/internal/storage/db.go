@@ -168,7 +168,7 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		Lock:               db.lock,
 		Logger:             pebbleLogger{db},
 		DisableWAL:         true,
-		FormatMajorVersion: pebble.FormatTableFormatV6,
+		FormatMajorVersion: pebble.FormatTableFormatV6, // A newer format would prevent a rollback.
 		// Pebble charges the active memtable and a spare one to the cache.
 		CacheSize:             db.config.CacheBytes + 2*db.memtableSize,
 		MemTableSize:          uint64(db.memtableSize), //#nosec G115 -- positive

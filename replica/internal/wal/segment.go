@@ -7,11 +7,13 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 const (
 	magic           = "CKITWAL\n"
-	version         = 1
+	formatVersion   = 1
 	sectorSize      = 512
 	batchHeaderSize = 16
 	unused          = 0 // the generation of a segment without contents
@@ -37,7 +39,7 @@ type header struct {
 func (h *header) encode(sector []byte) {
 	clear(sector)
 	copy(sector, magic)
-	binary.LittleEndian.PutUint32(sector[8:], version)
+	binary.LittleEndian.PutUint32(sector[8:], formatVersion)
 	binary.LittleEndian.PutUint64(sector[12:], uint64(h.size)) //#nosec G115 -- not negative
 	binary.LittleEndian.PutUint64(sector[20:], h.generation)
 	binary.LittleEndian.PutUint64(sector[28:], h.id)
@@ -71,9 +73,9 @@ func (s *segment) open(dir directory, name string) error {
 	if string(sector[:len(magic)]) != magic {
 		return s.damagedAt(0)
 	}
-	if found := binary.LittleEndian.Uint32(sector[8:]); found != version {
-		return fmt.Errorf("%w: %s has version %d and this release reads version %d; run the release that wrote it",
-			ErrVersion, name, found, version)
+	found := int(binary.LittleEndian.Uint32(sector[8:]))
+	if err := version.Only(formatVersion).Check(name+" has format version", found); err != nil {
+		return err
 	}
 	if binary.LittleEndian.Uint32(sector[44:]) != crc32.Checksum(sector[:44], castagnoli) {
 		return s.damagedAt(0)

@@ -26,8 +26,6 @@ import (
 var (
 	// ErrDamaged means that the log lost data that was durable.
 	ErrDamaged = errors.New("the write-ahead log is damaged")
-	// ErrVersion means that the log has a format that this release cannot read.
-	ErrVersion = errors.New("the write-ahead log has an unknown format version")
 	// ErrTooLarge means that a batch does not fit. The log is unchanged and remains usable.
 	ErrTooLarge = errors.New("the batch does not fit in the log segment")
 )
@@ -55,7 +53,7 @@ type Log struct {
 // If dir holds no log, Open creates one that occupies size bytes, between 2 KiB and 4 GiB. An existing log keeps its
 // size. A nil logger discards messages.
 //
-// Open changes nothing if it returns ErrVersion or ErrDamaged. It may replay batches before it finds damage.
+// Open changes nothing if it returns version.ErrIncompatible or ErrDamaged. It may replay batches before it finds damage.
 func Open(dir string, size int64, logger *slog.Logger, replay func(batch []byte) error) (*Log, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden file")
 
 const testSize = 16 * sectorSize
 
@@ -148,7 +147,7 @@ func TestOpen_DetectsBitFlips(t *testing.T) {
 			_, got, err := reopen(dir)
 			inLastBatch := file == 0 && offset/sectorSize == 3
 			switch {
-			case offset >= 8 && offset < 12 && errors.Is(err, ErrVersion), errors.Is(err, ErrDamaged):
+			case offset >= 8 && offset < 12 && errors.Is(err, version.ErrIncompatible), errors.Is(err, ErrDamaged):
 				if dir.changes != 0 || !slices.Equal(got, want[:len(got)]) {
 					t.Fatalf("%s at %d: Open made %d changes and replayed %.9q", name, offset, dir.changes, got)
 				}
@@ -178,7 +177,7 @@ func TestOpen_RefusesInvalidLog(t *testing.T) {
 		"misplaced batch": {func(f files) {
 			copy(f[first][sectorSize:], f[first][2*sectorSize:3*sectorSize])
 		}, ErrDamaged},
-		"newer version": {func(f files) { f[second][8]++ }, ErrVersion},
+		"newer version": {func(f files) { f[second][8]++ }, version.ErrIncompatible},
 		"generation gap": {func(f files) {
 			older := header{size: testSize / 2, generation: 1}
 			older.encode(f[second][:sectorSize])
@@ -250,7 +249,6 @@ func TestLog_FillsSegmentsExactlyAndKeepsItsSize(t *testing.T) {
 
 // The golden file has one line for each sector, in hexadecimal without trailing zeros.
 func TestFormat_MatchesGoldenFile(t *testing.T) {
-	const path = "testdata/version1.golden"
 	dir, want := sample(t)
 	var dump strings.Builder
 	for _, name := range segmentNames {
@@ -258,14 +256,7 @@ func TestFormat_MatchesGoldenFile(t *testing.T) {
 			fmt.Fprintf(&dump, "%s:%s\n", name, hex.EncodeToString(bytes.TrimRight(sector, "\x00")))
 		}
 	}
-	if *update {
-		check(t, os.WriteFile(path, []byte(dump.String()), 0o600))
-	}
-	golden, err := os.ReadFile(path)
-	check(t, err)
-	if !slices.Equal(strings.Fields(dump.String()), strings.Fields(string(golden))) {
-		t.Errorf("the format changed; give it a new version:\n%s", &dump)
-	}
+	golden.Format(t, "testdata/version1.golden", []byte(dump.String()))
 	if _, got, err := reopen(dir); err != nil || !slices.Equal(got, want) {
 		t.Errorf("replayed %.9q, %v", got, err)
 	}
@@ -280,7 +271,7 @@ func FuzzOpen(f *testing.F) {
 		dir := input.restart()
 		log, before, err := reopen(dir)
 		if err != nil {
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrVersion) || dir.changes != 0 {
+			if !errors.Is(err, ErrDamaged) && !errors.Is(err, version.ErrIncompatible) || dir.changes != 0 {
 				t.Fatalf("got %v after %d changes", err, dir.changes)
 			}
 			return

@@ -15,6 +15,7 @@ import (
 	"hash"
 	"io"
 
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -134,8 +135,8 @@ func parseHeader(data []byte) (Header, error) {
 		return Header{}, notBackup(err)
 	}
 	if versioned.Format != 0 && versioned.Format != formatVersion {
-		return Header{}, fmt.Errorf("%w: its format version is %d, not %d: use the build that wrote it",
-			ErrUnsupported, versioned.Format, formatVersion)
+		return Header{}, fmt.Errorf("%w: %s",
+			ErrUnsupported, version.Only(formatVersion).Refusal("it has format version", versioned.Format))
 	}
 	var header Header
 	if err := json.Unmarshal(data, &header); err != nil {

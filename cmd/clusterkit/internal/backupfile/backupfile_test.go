@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 var sampleChunks = []Chunk{
@@ -54,6 +57,13 @@ func TestRead_ReturnsWhatWasWritten(t *testing.T) {
 	}
 }
 
+func TestFile_MatchesTheGoldenFile(t *testing.T) {
+	file := golden.Format(t, "testdata/v1.golden", []byte(write(t, sampleChunks)))
+	if _, chunks, err := read(t, string(file), false); err != nil || !reflect.DeepEqual(chunks, sampleChunks) {
+		t.Errorf("got %s, %v", chunks, err)
+	}
+}
+
 func TestRead_RefusesEveryDamage(t *testing.T) {
 	file := write(t, sampleChunks)
 	lines := strings.SplitAfter(strings.TrimSuffix(file, "\n"), "\n")
@@ -77,8 +87,10 @@ func TestRead_RefusesEveryDamage(t *testing.T) {
 }
 
 func TestRead_RefusesUnknownVersion(t *testing.T) {
-	if _, _, err := read(t, `{"format":2,"data":[]}`, true); !errors.Is(err, ErrUnsupported) {
-		t.Errorf("got %v, want ErrUnsupported", err)
+	want := version.Only(1).Refusal("format version", 2)
+	_, _, err := read(t, `{"format":2,"data":[]}`, true)
+	if !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want ErrUnsupported with %q", err, want)
 	}
 }
 

@@ -1,0 +1,151 @@
+package peer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestPreamble_MatchesTheGoldenFiles(t *testing.T) {
+	t.Parallel()
+	port := &Port{tag: clusterTag("c-1")}
+	member := NewMemberTag("orders", "node-1")
+	messages := [][]byte{append(port.preamble(recallKind), member[:]...)}
+	for kind := range 256 {
+		if kindNames[Kind(kind)] != "" {
+			messages = append(messages, port.preamble(Kind(kind)))
+		}
+	}
+	golden.Binary(t, "testdata/v1-preambles.golden", messages...)
+}
+
+func TestCalls_MatchTheGoldenFiles(t *testing.T) {
+	t.Parallel()
+	golden.Constants(t, "testdata/v1-paths.golden", "server.go", "path")
+	golden.Constants(t, "testdata/v1-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
+	golden.JSON(t, "testdata/v1-identity.json", Identity{
+		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001", Splits: true, MinLease: time.Second,
+	})
+	golden.JSON(t, "testdata/v1-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
+	golden.JSON(t, "testdata/v1-result.json", fsm.Result{
+		Index: 9, Outcomes: []fsm.Outcome{{}, {Kind: fsm.OutcomeInvalid, Reason: "no such node"}},
+	})
+	golden.JSON(t, "testdata/v1-error.json", wireError{Kind: fsm.OutcomeUnavailable, Message: "text", Leader: "node-2"})
+}
+
+// newerNetwork makes its port dial like a release that speaks the next protocol version.
+type newerNetwork struct{ Network }
+
+func (n newerNetwork) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := n.Network.DialContext(ctx, addr)
+	return &newerConn{Conn: conn}, err
+}
+
+type newerConn struct {
+	net.Conn
+	sentPreamble bool
+}
+
+func (c *newerConn) Write(b []byte) (int, error) {
+	if !c.sentPreamble {
+		c.sentPreamble = true
+		b = append(slices.Clone(b[:preambleBytes-1]), protocolVersion+1)
+	}
+	return c.Conn.Write(b)
+}
+
+func TestPort_RefusesAnotherVersion(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		host := simnet.New(1).Host("10.0.0.1")
+		const addr = "10.0.0.1:1"
+		port, err := Listen(Config{
+			Network: newerNetwork{host}, Addr: addr, ClusterID: "c-1", Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var running sync.WaitGroup
+		running.Go(func() { _ = port.Run(t.Context()) })
+		defer running.Wait()
+		defer port.Close()
+
+		for kind := range kindNames {
+			conn, err := port.Dial(t.Context(), kind, addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, writeErr := conn.Write([]byte("a request"))
+			if _, err := conn.Read(make([]byte, 100)); writeErr != nil || !errors.Is(err, version.ErrIncompatible) {
+				t.Errorf("%s: got %v and %v, want ErrIncompatible from Read", kind, writeErr, err)
+			}
+			_ = conn.Close()
+			if queued := len(port.streams[kind].conns); queued != 0 {
+				t.Errorf("%s: the consumer has received %d streams", kind, queued)
+			}
+		}
+
+		client := NewClient(port)
+		defer client.Close()
+		_, err = client.Propose(t.Context(), addr, fsm.Entry{})
+		if !errors.Is(err, version.ErrIncompatible) || !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("Propose: got %v, want ErrIncompatible and ErrUnavailable", err)
+		}
+
+		raw, err := newerNetwork{host}.DialContext(t.Context(), addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = raw.Close() }()
+		_, _ = raw.Write(port.preamble(Raft)) // A failure leaves the refusal empty.
+		refusal, _ := io.ReadAll(raw)
+		golden.Binary(t, "testdata/v1-refusal.golden", refusal)
+	})
+}
+
+// readerConn is a connection that only reads.
+type readerConn struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
+
+func TestDialedStream_ReportsBothVersions(t *testing.T) {
+	t.Parallel()
+	const refusal = "\xff\x02\x03"
+	const want = "version 2 to 3 of the cluster protocol, but ClusterKit " + version.Release + " supports 1; upgrade this"
+	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {
+		stream := &dialedStream{Conn: readerConn{reader: reader}}
+		for range 2 {
+			if data, err := io.ReadAll(stream); len(data) != 0 || err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %q, %v; want an error with %q", data, err, want)
+			}
+		}
+	}
+}
+
+func TestDialedStream_ChecksOnlyTheFirstByte(t *testing.T) {
+	t.Parallel()
+	want := []byte{1, refusalByte, 2, 3}
+	got, err := io.ReadAll(&dialedStream{Conn: readerConn{reader: iotest.OneByteReader(bytes.NewReader(want))}})
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("got %x, %v; want %x", got, err, want)
+	}
+}

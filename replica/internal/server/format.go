@@ -1,0 +1,50 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
+const (
+	// formatFile holds dirFormat as a decimal number on one line. Opening the log or pebble modifies their files, so
+	// a node must learn the version from another file first.
+	formatFile = "format"
+	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
+	// A release must raise the number in formatFile before it writes a newer format of any of them.
+	dirFormat = 1
+)
+
+// checkFormat returns version.ErrIncompatible if the tables in dir have a format that this release cannot read.
+// A directory without formatFile is new, or has format 1.
+func checkFormat(dir string) error {
+	path := filepath.Join(dir, formatFile)
+	content, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	found, err := strconv.Atoi(strings.TrimSpace(string(content)))
+	if err != nil {
+		return fmt.Errorf("%s is damaged, because it holds %.20q and not a version: %s", path, content, rejoinAdvice)
+	}
+	return version.Only(dirFormat).Check("the tables in "+dir+" have format version", found)
+}
+
+// writeFormat creates formatFile atomically and durably, unless it exists.
+func writeFormat(dir string) error {
+	path := filepath.Join(dir, formatFile)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fsutil.WriteDurably(path, fmt.Appendln(nil, dirFormat))
+}
