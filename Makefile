@@ -32,7 +32,7 @@ PACKAGES = $(GO) list ./... | sort -r
 
 .PHONY: help demo test test-long lint sim fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
-	bin/peers/bench
+	bin/peers/bench api api-record
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -91,7 +91,14 @@ cross: ## compile and vet everything for macOS, Windows, and Linux on arm64 and 
 test-wine: ## run the Windows builds of the tests under Wine (WINE_PACKAGES=patterns); see docs/platforms.md
 	@GO=$(GO) tools/test-wine.sh $(WINE_PACKAGES)
 
-lint: bin/golangci-lint ## run the linters of .golangci.yml on every module
+api: ## check that no exported name was removed or changed since the baselines in api/ were recorded
+	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) api/clusterkit.txt . ./client ./replica ./replica/replicatest ./ring ./topology
+	@$(GO) run ./internal/testutil/apicheck $(API_FLAGS) -C adapters api/adapters.txt ./...
+
+api-record: ## record the exported API in api/; review the difference before you commit it
+	@$(MAKE) --no-print-directory api API_FLAGS=-record
+
+lint: api bin/golangci-lint ## check the exported API, and run the linters of .golangci.yml on every module
 	@status=0; for module in $(MODULES) bench/peers; do \
 		echo "lint: $$module"; (cd $$module && $(BIN)/golangci-lint run --allow-parallel-runners ./...) || status=1; \
 	done; exit $$status

@@ -3,7 +3,9 @@ package raftstore
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"testing"
 	"time"
@@ -62,6 +64,26 @@ func TestTransport_MatchesTheGoldenFiles(t *testing.T) {
 	}
 	golden.Binary(t, "testdata/v1-transport.golden", messages...)
 	golden.Constants(t, "testdata/v1-transport-kinds.golden", "transport_client.go", "rpc")
+}
+
+// TestLoadIdentity_ReadsFormat2 covers reading.
+func TestIdentity_MatchesTheGoldenFile(t *testing.T) {
+	t.Parallel()
+	identity, err := ReadIdentity(t.TempDir(), "node-7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = identity.update(func(record *identityRecord) {
+		*record = identityRecord{
+			Format: identityFormat, UUID: "6f1c2a8e-0d3b-4f57-9c1e-2b7a5d9e4c10", NodeID: "node-7", ClusterID: "c-1",
+			Incarnation: 41, Partitions: 16, ClusterVersion: 1,
+		}
+	})
+	content, readErr := os.ReadFile(identity.path("identity.json"))
+	if err := errors.Join(err, readErr, identity.Close()); err != nil {
+		t.Fatal(err)
+	}
+	golden.Format(t, "testdata/identity-2.json", content)
 }
 
 func sampleConfiguration() raft.Configuration {

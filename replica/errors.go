@@ -34,8 +34,8 @@ var (
 	// ErrDenied means that the client's role does not allow the call, or that a node has rejected the client's
 	// credentials. It is the same value as clusterkit.ErrDenied and client.ErrDenied.
 	ErrDenied = clusterkit.ErrDenied
-	// ErrIncompatible means that this program and a node have no protocol version in common, or that a DataDir or
-	// a backup has a format that this release cannot read. The message has both versions. A call does not retry it.
+	// ErrIncompatible means that this program and a node have no protocol version in common, or that a backup or
+	// a Cursor has a format that this release cannot read. The message has both versions. A call does not retry it.
 	// It is the same value as client.ErrIncompatible.
 	ErrIncompatible = version.ErrIncompatible
 )

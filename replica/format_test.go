@@ -97,16 +97,19 @@ func TestStart_RefusesANewerDataDirAndChangesNothing(t *testing.T) {
 		}
 		l.Stop(1)
 		for _, change := range []struct{ file, old, newer string }{
-			{"identity.json", `"format": 1`, `"format": 2`},
-			{"replica/format", "1", "2"},
-			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x02"},
+			{"identity.json", `"format": 2`, `"format": 9`},
+			{"identity.json", `"cluster_version": 1`, `"cluster_version": 9`},
+			{"replica/format", "1", "9"},
+			{"replica/wal/segment-1.wal", "CKITWAL\n\x01", "CKITWAL\n\x09"},
 		} {
 			path := filepath.Join(dir, change.file)
 			replaceInFile(t, path, change.old, change.newer)
 			before := readTree(t, dir)
-			want := version.Only(1).Refusal("format version", 2)
-			if err := l.Try(1); !errors.Is(err, ErrIncompatible) || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: got %v, want ErrIncompatible with %q", change.file, err, want)
+			const want = " 9, but ClusterKit " + version.Release + " supports "
+			err := l.Try(1)
+			if !errors.Is(err, clusterkit.ErrIncompatibleVersion) || !strings.Contains(err.Error(), want) ||
+				!strings.Contains(err.Error(), "use a newer release") {
+				t.Errorf("%s: got %v, want ErrIncompatibleVersion with both versions and advice", change.file, err)
 			}
 			if !maps.Equal(before, readTree(t, dir)) {
 				t.Errorf("%s: Start has changed the DataDir", change.file)
@@ -196,7 +199,7 @@ func TestDial_ReportsAnIncompatibleClusterWithoutRetrying(t *testing.T) {
 }
 
 // smallLogBytes is below the minimum of NodeOptions.LogBytes. It keeps a DataDir small.
-const smallLogBytes = 1 << 20
+const smallLogBytes = 512 << 10
 
 // declareSmallNotes is declareNotes with a small log.
 func declareSmallNotes(node *clusterkit.ClusterKit) *Table[string] {

@@ -1,6 +1,10 @@
 package topology
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
 
 // These errors classify failed operations. Every layer returns them, from the state machine to the HTTP API and its
 // clients. Test for them with [errors.Is].
@@ -25,17 +29,21 @@ var (
 	ErrUnknown = errors.New("clusterkit: the outcome of the operation is unknown")
 )
 
-// notFoundError is the type of ErrNotFound. It wraps ErrInvalid without repeating its message.
+// notFoundError is the type of ErrNotFound. It wraps ErrInvalid and the error of all version
+// checks, without repeating their messages.
 type notFoundError struct{}
 
 func (*notFoundError) Error() string { return "clusterkit: not found" }
 func (*notFoundError) Unwrap() error { return ErrInvalid }
 
-// incompatibleVersionError is the type of ErrIncompatibleVersion. It wraps ErrInvalid without repeating its message.
+// incompatibleVersionError is the type of ErrIncompatibleVersion. It wraps ErrInvalid and the error of all version
+// checks, without repeating their messages.
 type incompatibleVersionError struct{}
 
 func (*incompatibleVersionError) Error() string { return "clusterkit: incompatible version" }
-func (*incompatibleVersionError) Unwrap() error { return ErrInvalid }
+func (*incompatibleVersionError) Unwrap() []error {
+	return []error{ErrInvalid, version.ErrIncompatible}
+}
 
 // NotPrimaryError reports that a request reached a node that is not the partition's primary. The request had no
 // effect, so the caller can forward or retry it. It matches [ErrNotPrimary].

@@ -32,6 +32,7 @@ type tableNode struct {
 	t     *testing.T
 	ctx   context.Context
 	addr  string
+	kit   *clusterkit.ClusterKit
 	users *replica.Table[testUser]
 	notes *replica.Table[string]
 	files *replica.Table[[]byte]
@@ -48,6 +49,7 @@ func startTableNode(t *testing.T) *tableNode {
 		n.notes = replica.New[string](ck, "team/notes.v1", tableOptions)
 		n.files = replica.New[[]byte](ck, "files", tableOptions)
 	})
+	n.kit = ck
 	n.addr = ck.Snapshot().Node("node-1").IP
 	n.must(ck.WaitReady(ctx))
 	return n

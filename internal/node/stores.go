@@ -16,6 +16,8 @@ import (
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -166,7 +168,11 @@ func (n *Node) openStores() error {
 	options := n.config.Options
 	options.Logger = n.logger
 	for _, store := range n.registeredStores() {
-		if err := store.Open(options); err != nil {
+		err := store.Open(options)
+		if errors.Is(err, version.ErrIncompatible) {
+			err = fsm.OutcomeIncompatibleVersion.Errorf("%w", err)
+		}
+		if err != nil {
 			return fmt.Errorf("clusterkit: open store %q: %w", store.Name, err)
 		}
 		n.startTask(store.Name, store.Run)

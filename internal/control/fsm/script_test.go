@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,10 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 
 // TestScripts runs the data-driven tests in testdata/scripts. Each paragraph of a script has commands, a line "----",
 // and the expected output: the commands that changed nothing, followed by the topology. Use -update to rewrite the
@@ -51,20 +49,11 @@ func TestScripts(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
-			want, err := os.ReadFile(file)
+			script, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := runScript(t, string(want))
-			if *update {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-				return
-			}
-			if got != string(want) {
-				t.Errorf("%s differs.\n--- got\n%s\n--- want\n%s", file, got, want)
-			}
+			golden.Check(t, file, []byte(runScript(t, string(script))))
 		})
 	}
 }
