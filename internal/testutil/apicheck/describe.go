@@ -88,6 +88,8 @@ func (d *describer) addType(name string, named *types.Named) {
 	if structure, ok := named.Underlying().(*types.Struct); ok {
 		d.add("%s struct", declaration)
 		d.addFields(name, structure)
+	} else if d.isOption(named) {
+		d.add("%s option", declaration)
 	} else {
 		// The line of an interface lists all its methods, because a new one breaks other implementations.
 		d.add("%s %s", declaration, d.format(named.Underlying()))
@@ -106,6 +108,20 @@ func (d *describer) addType(name string, named *types.Named) {
 			}
 		}
 	}
+}
+
+// isOption reports whether a type is a function that changes a hidden struct. The struct is not part of the API.
+func (d *describer) isOption(named *types.Named) bool {
+	signature, ok := named.Underlying().(*types.Signature)
+	if !ok || signature.Params().Len() != 1 {
+		return false
+	}
+	pointer, ok := signature.Params().At(0).Type().(*types.Pointer)
+	if !ok {
+		return false
+	}
+	target, ok := pointer.Elem().(*types.Named)
+	return ok && d.isHidden(target.Obj())
 }
 
 func (d *describer) addFields(name string, structure *types.Struct) {
@@ -155,11 +171,24 @@ func (d *describer) format(typ types.Type) string {
 			return "any"
 		}
 		if typ.IsMethodSet() {
-			formatMethod := func(method *types.Func) string { return method.Name() + " " + d.format(method.Type()) }
-			return "interface{" + formatEach(typ.Methods(), formatMethod) + "}"
+			return d.formatMethods(typ)
 		}
 	}
 	return types.TypeString(typ, (*types.Package).Name) // a basic type, or a constraint
+}
+
+// formatMethods returns the text of an interface. Only the existence of unexported methods matters.
+func (d *describer) formatMethods(typ *types.Interface) string {
+	var methods []string
+	for method := range typ.Methods() {
+		if method.Exported() {
+			methods = append(methods, method.Name()+" "+d.format(method.Type()))
+		} else {
+			methods = append(methods, "unexported methods")
+		}
+	}
+	slices.Sort(methods)
+	return "interface{" + strings.Join(slices.Compact(methods), ", ") + "}"
 }
 
 // nameOf returns the name of a defined type. It adds a hidden type without an alias when it first sees it.

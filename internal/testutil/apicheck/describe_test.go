@@ -18,6 +18,9 @@ type Store interface { Open(name string) error }
 type Table[V any] struct{}
 func (*Table[V]) Get(key string, options ...int) (v V, err error) { return }
 func Leak() inner.Leaked { return inner.Leaked{} }
+type Option func(*settings)
+type settings struct { Retries int }
+type Sealed interface { seal() }
 const Limit = 10
 var Default Options
 ----
@@ -75,6 +78,8 @@ func TestDescribe_LosesALineOnlyForABreakingChange(t *testing.T) {
 		{"private int", "Extra bool", false},
 		{"key string", "name string", false},
 		{"(*Table[V]) Get(key string, options ...int) (v V", "(Table[T]) Get(key string, options ...int) (v T", false},
+		{"Retries int", "Retries uint", false},
+		{"seal()", "seal(int); other()", false},
 		{"Width int32", "Width int64", false},
 	} {
 		if !strings.Contains(sample, change.old) {
