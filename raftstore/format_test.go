@@ -102,6 +102,6 @@ func TestStorage_MatchesTheGoldenFiles(t *testing.T) {
 		tail.Data, tail.Extensions,
 		appendValueChecksum(keyTerm, []byte{7: 2}),
 		keyUUID, keyFormat, keySnapshot)
-	golden.Binary(t, "testdata/v1-snapshot-header.golden",
-		snapshotHeader(&raft.SnapshotMeta{Index: 5, Term: 2, Configuration: sampleConfiguration(), ConfigurationIndex: 3}))
+	meta := &raft.SnapshotMeta{Index: 5, Term: 2, Configuration: sampleConfiguration(), ConfigurationIndex: 3}
+	golden.Binary(t, "testdata/v1-snapshot-header.golden", snapshotHeader(meta))
 }

@@ -17,6 +17,7 @@ func TestRange_Check(t *testing.T) {
 
 func TestRange_Negotiate(t *testing.T) {
 	t.Parallel()
+	const ours = "but ClusterKit " + Release + " supports 2 to 3"
 	for _, tc := range []struct {
 		peer     Range
 		want     int
@@ -25,8 +26,8 @@ func TestRange_Negotiate(t *testing.T) {
 		{peer: Range{1, 2}, want: 2},
 		{peer: Range{3, 9}, want: 3},
 		{peer: Range{1, 9}, want: 3},
-		{peer: Range{1, 1}, wantText: "version 1 of x, but ClusterKit " + Release + " supports 2 to 3; upgrade the peer"},
-		{peer: Range{4, 5}, wantText: "version 4 to 5 of x, but ClusterKit " + Release + " supports 2 to 3; upgrade this"},
+		{peer: Range{1, 1}, wantText: "version 1 of x, " + ours + "; upgrade the peer"},
+		{peer: Range{4, 5}, wantText: "version 4 to 5 of x, " + ours + "; upgrade this"},
 		{peer: Range{3, 2}, wantText: "version 3 to 2 of x"},
 	} {
 		received := DecodeRange([EncodedBytes]byte(tc.peer.Append(nil)))

@@ -35,7 +35,8 @@ func describe(packages []*types.Package) []string {
 	}
 	for _, object := range objects {
 		named, ok := types.Unalias(object.Type()).(*types.Named)
-		if _, isType := object.(*types.TypeName); isType && ok && d.isHidden(named.Obj()) && d.names[named.Obj()] == "" {
+		_, isType := object.(*types.TypeName)
+		if isType && ok && d.isHidden(named.Obj()) && d.names[named.Obj()] == "" {
 			d.names[named.Obj()] = qualifiedName(object)
 		}
 	}
@@ -159,7 +160,9 @@ func (d *describer) format(typ types.Type) string {
 	case *types.Map:
 		return fmt.Sprintf("map[%s]%s", d.format(typ.Key()), d.format(typ.Elem()))
 	case *types.Chan:
-		keywords := map[types.ChanDir]string{types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan "}
+		keywords := map[types.ChanDir]string{
+			types.SendRecv: "chan ", types.SendOnly: "chan<- ", types.RecvOnly: "<-chan ",
+		}
 		return keywords[typ.Dir()] + d.format(typ.Elem())
 	case *types.Signature:
 		return d.formatSignature(typ)

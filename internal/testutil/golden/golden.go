@@ -29,7 +29,8 @@ func Check(t testing.TB, path string, got []byte) {
 		write(t, path, got)
 	}
 	if !bytes.Equal(got, read(t, path)) {
-		t.Errorf("the output differs from %s: if that is intended, run the test with -update. It is now:\n%s", path, got)
+		t.Errorf("the output differs from %s: if that is intended, run the test with -update. It is now:\n%s",
+			path, got)
 	}
 }
 

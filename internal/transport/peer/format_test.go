@@ -40,7 +40,8 @@ func TestCalls_MatchTheGoldenFiles(t *testing.T) {
 	golden.Constants(t, "testdata/v1-paths.golden", "server.go", "path")
 	golden.Constants(t, "testdata/v1-outcomes.golden", "../../control/fsm/outcome.go", "Outcome")
 	golden.JSON(t, "testdata/v1-identity.json", Identity{
-		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001", Splits: true, MinLease: time.Second,
+		NodeID: "node-1", UUID: "u-1", Incarnation: 7, GossipAddr: "10.0.0.1:10001",
+		Splits: true, MinLease: time.Second,
 	})
 	golden.JSON(t, "testdata/v1-crash.json", fsm.CrashReport{UUID: "u-1", Incarnation: 7, Witness: "u-2", Link: 3})
 	golden.JSON(t, "testdata/v1-result.json", fsm.Result{
@@ -130,7 +131,8 @@ func (c readerConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 func TestDialedStream_ReportsBothVersions(t *testing.T) {
 	t.Parallel()
 	const refusal = "\xff\x02\x03"
-	const want = "version 2 to 3 of the cluster protocol, but ClusterKit " + version.Release + " supports 1; upgrade this"
+	const want = "version 2 to 3 of the cluster protocol, but ClusterKit " + version.Release +
+		" supports 1; upgrade this"
 	for _, reader := range []io.Reader{strings.NewReader(refusal), iotest.OneByteReader(strings.NewReader(refusal))} {
 		stream := &dialedStream{Conn: readerConn{reader: reader}}
 		for range 2 {

@@ -38,7 +38,7 @@ func TestHandshake_MatchesTheGoldenFiles(t *testing.T) {
 		}
 		mux := startMux(t)
 		messages := [][]byte{sent}
-		// The mux has no listener, so it refuses the supported version too, but for that reason.
+		// The mux has no listener, which is its reason for refusing the supported version.
 		for _, handshake := range []string{sampleHandshake, strings.TrimSuffix(sampleHandshake, "\x01") + "\x02"} {
 			conn, err := mux.host.DialContext(t.Context(), "10.0.0.1:1")
 			if err != nil {
@@ -54,7 +54,8 @@ func TestHandshake_MatchesTheGoldenFiles(t *testing.T) {
 }
 
 func TestOpen_ReportsBothVersions(t *testing.T) {
-	const want = "version 2 to 3 of the stream handshake, but ClusterKit " + version.Release + " supports 1; upgrade this"
+	const want = "version 2 to 3 of the stream handshake, but ClusterKit " + version.Release +
+		" supports 1; upgrade this"
 	_, err := openWithResponse(t, "\x07\x02\x03")
 	if !errors.Is(err, version.ErrIncompatible) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want ErrIncompatible with %q", err, want)

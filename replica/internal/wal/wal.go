@@ -53,7 +53,8 @@ type Log struct {
 // If dir holds no log, Open creates one that occupies size bytes, between 2 KiB and 4 GiB. An existing log keeps its
 // size. A nil logger discards messages.
 //
-// Open changes nothing if it returns version.ErrIncompatible or ErrDamaged. It may replay batches before it finds damage.
+// Open changes nothing if it returns version.ErrIncompatible or ErrDamaged.
+// It may replay batches before it finds damage.
 func Open(dir string, size int64, logger *slog.Logger, replay func(batch []byte) error) (*Log, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
