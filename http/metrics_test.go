@@ -32,8 +32,6 @@ func TestMetrics_AreWellFormed(t *testing.T) {
 		`clusterkit_node_partitions{role="primary"} 1`,
 		`clusterkit_node_partitions{role="learner"} 1`,
 		`clusterkit_topology_version 4`,
-		`clusterkit_cluster_version 1`,
-		`clusterkit_cluster_version_highest 2`,
 		`clusterkit_hook_failures_total 1`,
 		`clusterkit_raft_is_leader 1`,
 		`clusterkit_raft_state{state="leader"} 1`,

@@ -248,8 +248,14 @@ func TestPage_LargeCluster(t *testing.T) {
 	page.await(isLive + ` && document.getElementById("log").innerText.includes("started copying: load balancing")`)
 	page.await(`document.querySelectorAll("#grid .p").length === 1024 &&
 			document.querySelectorAll("#nodes tr").length === 100`)
-	page.await(shows("#cluster-version", "1, ready for 2") + " && " + shows("#nodes tr", "0.2.0 (1–2)"))
 	page.checkFits()
+}
+
+func TestPage_ShowsVersions(t *testing.T) {
+	browser := newChromium(t)
+	pageURL, _ := serveDashboard(t, newTestHandler(newUpgradedNode()))
+	page := browser.open(pageURL)
+	page.await(shows("#cluster-version", "1, ready for 2") + " && " + shows("#nodes tr", "0.2.0 (1–2)"))
 }
 
 // checkFits fails the test if the page or one of its elements is wider than its space.
