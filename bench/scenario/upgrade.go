@@ -261,7 +261,7 @@ func (u *upgrade) killLeaderDuringRaise(ctx context.Context) error {
 	var raiseErr error
 	var request sync.WaitGroup
 	request.Go(func() { raiseErr = u.raise(ctx) })
-	const longestDelay = 5                                                      // milliseconds; about the duration of a commit
+	const longestDelay = 5 // milliseconds; about the duration of a commit
 	sleepErr := cluster.Sleep(ctx, time.Duration(u.Seed%longestDelay)*time.Millisecond)
 	killErr := leader.Kill()
 	request.Wait()
