@@ -84,9 +84,10 @@ test-peers:
 	@echo "vet and tests: bench/peers"
 	@cd bench/peers && $(GO) vet -race ./... && $(GO) test -race -vet=off -count=1 -timeout 15m ./...
 
+# The compiled code never runs, so the compiler skips optimization and debug information.
 cross: ## compile and vet everything for macOS, Windows, and Linux on arm64 and 386
 	@for platform in $(PLATFORMS); do for module in $(MODULES); do echo "vet for $$platform: $$module"; \
-		(cd $$module && GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet ./...) || exit 1; done; done
+		(cd $$module && GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...) || exit 1; done; done
 
 test-wine: ## run the Windows builds of the tests under Wine (WINE_PACKAGES=patterns); see docs/platforms.md
 	@GO=$(GO) tools/test-wine.sh $(WINE_PACKAGES)
