@@ -252,6 +252,7 @@ func (c *snippetChecker) check(t *testing.T, source string) error {
 func (c *snippetChecker) openExportData(t *testing.T, pkg string) (io.ReadCloser, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-C", c.module, "-export", "-f", "{{.Export}}", pkg)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // shares the build cache of make test
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

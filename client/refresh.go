@@ -338,8 +338,9 @@ func parseRoutes(body []byte, service string) (*Routes, error) {
 	err := json.Unmarshal(body, &doc)
 	// Another format may give a field another type. Unmarshal then fails, but still decodes the other fields.
 	supported := version.Only(topology.DocumentFormat)
-	if err := supported.Check("the cluster's topology has format version", cmp.Or(doc.Format, 1)); err != nil {
-		return nil, &permanentError{fmt.Errorf("client: %w", err)}
+	formatErr := supported.Check("the cluster's topology has format version", cmp.Or(doc.Format, 1))
+	if formatErr != nil && doc.Cluster.ID != "" { // Without an ID, the response is from some other server.
+		return nil, &permanentError{fmt.Errorf("client: %w", formatErr)}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("client: GET /cluster: %w: is this a ClusterKit HTTP address?", err)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"testing"
 
@@ -34,6 +35,16 @@ func TestParseRoutes_AcceptsServerResponse(t *testing.T) {
 				t.Errorf("%s: got replica %+v, want an active node other than the primary",
 					routes.Partitions[i].ID, r)
 			}
+		}
+	}
+}
+
+func TestParseRoutes_OnlyAClusterIsIncompatible(t *testing.T) {
+	t.Parallel()
+	for body, wantPermanent := range map[string]bool{`{"format":2}`: false, `{"format":2,"cluster":{"id":"c"}}`: true} {
+		_, err := parseRoutes([]byte(body), "kv")
+		if _, permanent := errors.AsType[*permanentError](err); err == nil || permanent != wantPermanent {
+			t.Errorf("%s: got %v, want an error with permanent = %v", body, err, wantPermanent)
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // freeSpaceAdvice is appended to the errors that report a full disk.
@@ -12,6 +14,14 @@ const freeSpaceAdvice = "the disk is full: free some space, keep the DataDir, an
 // isDiskFull reports whether an error or a panic value was caused by a lack of disk space.
 func isDiskFull(failure any) bool {
 	return fsutil.IsDiskFull(fmt.Errorf("%v", failure))
+}
+
+// withAdvice adds the fix to an error from opening the log.
+func withAdvice(err error) error {
+	if errors.Is(err, version.ErrIncompatible) {
+		return incompatibleError("%w, and keep the DataDir", err)
+	}
+	return fmt.Errorf("%w: %s", err, adviceFor(err))
 }
 
 // adviceFor returns the fix for a storage failure, which is an error or a panic value.

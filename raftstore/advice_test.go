@@ -1,11 +1,15 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func TestStorageError_FullDiskNeverAdvisesWipe(t *testing.T) {
@@ -16,6 +20,13 @@ func TestStorageError_FullDiskNeverAdvisesWipe(t *testing.T) {
 				t.Errorf("got %q, want the advice to free space", text)
 			}
 		}
+	}
+}
+
+func TestStorageError_NewerLogNeverAdvisesWipe(t *testing.T) {
+	err := withAdvice(version.Only(logFormat).Check("the log has format version", logFormat+1))
+	if !errors.Is(err, topology.ErrIncompatibleVersion) || strings.Contains(err.Error(), "wipe") {
+		t.Errorf("got %q, want ErrIncompatibleVersion without the advice to wipe", err)
 	}
 }
 

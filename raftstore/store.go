@@ -162,7 +162,7 @@ func Open(c Config) (*Store, error) {
 	}
 	s.disk, err = newDisk(store, c.Identity.path(logFile), s.guard, false)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %s", err, adviceFor(err)), c.Streams.Close(), store.Close())
+		return nil, errors.Join(withAdvice(err), c.Streams.Close(), store.Close())
 	}
 	s.fsm = newStateMachine(s.disk, c.Identity.adoptClusterVersion)
 	s.fsm.compaction.limit = cmp.Or(c.tune.compactionBytes, compactionBytes)

@@ -105,6 +105,9 @@ func printRecoveryPlan(out io.Writer, state raftstore.StoredState, plan raftstor
 	safePrintf(out, "  If replicas moved or fell behind in those changes, their partitions can lose any of their data,\n")
 	safePrintf(out, "  and OnDataLoss does not report it. Copy the data directory of every node before it rejoins.\n")
 	safePrintf(out, "  If a survivor has a higher term, or the same term and a higher index, recover it instead.\n")
+	safePrintf(out, "- The cluster version is %d. If the lost nodes had raised it, run \"clusterkit upgrade\" again\n",
+		state.Topology.ClusterVersion)
+	safePrintf(out, "  before they rejoin, and do not roll back.\n")
 	safePrintf(out, "- Entries in this node's log that no majority confirmed become committed.\n")
 	if len(plan.Lost) > 0 {
 		safePrintf(out, "- %s: no votes or roles until they rejoin. Until then, do not start a majority\n",

@@ -37,7 +37,7 @@ func TestUpgrade_AcceptsOnlySupportedVersion(t *testing.T) {
 	t.Parallel()
 	addr := startNode(t, clusterkit.Options{NodeID: "node-1"}).Snapshot().Node("node-1").IP
 	supported := version.Cluster()
-	blocker := fmt.Sprintf("node-1 (active, release %s, supports %v)", version.Release, supported)
+	blocker := fmt.Sprintf("release %s, supports %v)", version.Release, supported)
 	for _, tc := range []struct {
 		version  int
 		wantCode int

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -28,25 +29,50 @@ func wantIncompatibleVersion(t *testing.T, err error, clusterVersion int, suppor
 	}
 }
 
-func TestJoin_RefusesNewerClusterBeforeOpeningRaft(t *testing.T) {
-	t.Parallel()
-	newer := version.Cluster().Max + 1
+// serveNewerCluster starts a server that describes a cluster with an unsupported version, and returns its address.
+func serveNewerCluster(t *testing.T, clusterID, hash string, partitions int) string {
+	t.Helper()
 	seed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(ckhttp.JoinInfo{
-			NodeID: "node-1", ClusterID: "c", GossipAddrs: []string{"127.0.0.1:1"}, Hash: defaultHash,
-			Config:         &topology.ConfigDocument{ClusterName: "newer", PartitionCount: 1, ReplicationFactor: 1},
-			ClusterVersion: newer,
+			NodeID: "node-9", ClusterID: clusterID, GossipAddrs: []string{"127.0.0.1:1"}, Hash: hash,
+			Config:         &topology.ConfigDocument{ClusterName: "newer", PartitionCount: partitions, ReplicationFactor: 1},
+			ClusterVersion: version.Cluster().Max + 1,
 		})
 	}))
-	defer seed.Close()
-	node := create(t, config.Options{NodeID: "node-2", JoinAddr: seed.Listener.Addr().String()})
-	if err := node.Start(); err == nil { // On a busy machine, the first request can time out.
-		<-node.Done()
+	t.Cleanup(seed.Close)
+	return seed.Listener.Addr().String()
+}
+
+func TestJoin_RefusesNewerClusterBeforeOpeningRaft(t *testing.T) {
+	t.Parallel()
+	for name, addr := range map[string]string{
+		"known settings":  serveNewerCluster(t, "c", defaultHash, 1),
+		"unknown hash":    serveNewerCluster(t, "c", "future", 1),
+		"more partitions": serveNewerCluster(t, "c", defaultHash, 1<<20),
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := create(t, config.Options{NodeID: "node-2", JoinAddr: addr})
+			if err := node.Start(); err == nil { // On a busy machine, the first request can time out.
+				select {
+				case <-node.Done():
+				case <-time.After(waitTimeout):
+					t.Fatal("the node keeps retrying")
+				}
+			}
+			wantIncompatibleVersion(t, node.Err(), version.Cluster().Max+1, version.Cluster())
+			if !errors.Is(node.Err(), ErrRefused) || node.member.Load() != nil || node.identity.ClusterID() != "" {
+				t.Errorf("got %v and cluster ID %q, want ErrRefused before the node opens its cluster port",
+					node.Err(), node.identity.ClusterID())
+			}
+		})
 	}
-	wantIncompatibleVersion(t, node.Err(), newer, version.Cluster())
-	if !errors.Is(node.Err(), ErrRefused) || node.member.Load() != nil || node.identity.ClusterID() != "" {
-		t.Errorf("got %v and cluster ID %q, want ErrRefused before the node opens its cluster port",
-			node.Err(), node.identity.ClusterID())
+}
+
+func TestRejoin_IgnoresVersionReportedByJoinAddr(t *testing.T) {
+	t.Parallel()
+	node := create(t, config.Options{NodeID: "node-2", JoinAddr: serveNewerCluster(t, "c", defaultHash, 1)})
+	if _, err := node.newJoiner().rejoin(t.Context(), "c"); err != nil {
+		t.Errorf("an unauthenticated response stopped a member: %v", err)
 	}
 }
 

@@ -134,7 +134,8 @@ func (j *joiner) checkOwnAddresses() error {
 	return nil
 }
 
-// rejoin returns the target of a node whose DataDir already belongs to a cluster.
+// rejoin returns the target of a node whose DataDir already belongs to a cluster. The response from JoinAddr
+// may be unauthenticated, so it never stops such a node. The Raft leader refuses an incompatible release instead.
 func (j *joiner) rejoin(ctx context.Context, clusterID string) (joinTarget, error) {
 	// A bootstrap node may have crashed after it stored the ID but before it wrote the first log
 	// entry. It then bootstraps again with the same ID.
@@ -142,7 +143,7 @@ func (j *joiner) rejoin(ctx context.Context, clusterID string) (joinTarget, erro
 	if j.config.JoinAddr == "" {
 		return target, nil
 	}
-	info, from, err := j.queryMembers(ctx, j.config.JoinAddrs)
+	info, _, err := j.queryMembers(ctx, j.config.JoinAddrs)
 	switch {
 	case err != nil: // The node can find the members through its Raft log instead.
 	case info.ClusterID != clusterID:
@@ -151,12 +152,11 @@ func (j *joiner) rejoin(ctx context.Context, clusterID string) (joinTarget, erro
 			ErrRefused, j.config.DataDir, clusterID, j.config.JoinAddr, info.ClusterID)
 	default:
 		target.seeds = info.GossipAddrs
-		return target, checkClusterVersion(info, from)
 	}
 	return target, nil
 }
 
-// checkClusterVersion refuses a cluster that is too new for this release, before the node opens its cluster port.
+// checkClusterVersion refuses a cluster that is too new for this release, before a new node opens its cluster port.
 // The member at addr may lag behind the cluster, so only the leader can decide that the cluster is too old.
 func checkClusterVersion(info ckhttp.JoinInfo, addr string) error {
 	if info.ClusterVersion <= version.Cluster().Max {
@@ -233,7 +233,8 @@ func (j *joiner) join(ctx context.Context, addrs ...string) (joinTarget, error) 
 			// A stale DNS record can point to an address that another cluster has taken over.
 			return joinTarget{}, fmt.Errorf("%w (the cluster at %s; waiting in case DNS is stale)", err, from)
 		}
-		return joinTarget{}, fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, from)
+		refusal := fmt.Errorf("%w: %w (the cluster at %s)", ErrRefused, err, from)
+		return joinTarget{}, cmp.Or(checkClusterVersion(info, from), refusal)
 	}
 	if err := checkClusterVersion(info, from); err != nil {
 		return joinTarget{}, err
@@ -324,7 +325,9 @@ func (j *joiner) queryMember(ctx context.Context, addr string) (ckhttp.JoinInfo,
 	// The node stores the cluster ID permanently, so apply the same validation as for a bootstrap.
 	bootstrap := fsm.Bootstrap{ClusterID: info.ClusterID, Config: clusterConfig(info), Hash: info.Hash}
 	if err := bootstrap.Validate(); err != nil {
-		return info, fmt.Errorf("GET /entrance: %w: is this a ClusterKit HTTP address?", err)
+		// A newer cluster may have settings that this release rejects.
+		invalid := fmt.Errorf("GET /entrance: %w: is this a ClusterKit HTTP address?", err)
+		return info, cmp.Or(checkClusterVersion(info, addr), invalid)
 	}
 	return info, nil
 }
