@@ -211,7 +211,7 @@ func swapDirectories(t *trial) {
 	requireRefusal(t, a, "belongs to node", "own DataDir")
 	requireRefusal(t, b, "belongs to node", "own DataDir")
 	t.must(swap())
-	t.sleep(time.Second)
+	waitForTraffic(t)
 }
 
 func shareDirectory(t *trial) {

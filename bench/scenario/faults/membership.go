@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -65,11 +66,24 @@ func churn(t *trial) {
 		}
 	}
 	leaveAndExit(t, deadline, added)
+	// A node that was killed in the last minute keeps its replicas until HealAfter has passed.
+	t.must(t.poll(time.Until(deadline), "the departed nodes to lose their replicas", func() error {
+		for partition, holders := range cluster.Holders(t.topology()) {
+			for _, n := range t.departed {
+				if slices.Contains(holders, n.ID) {
+					return fmt.Errorf("%s holds %s", n.ID, partition)
+				}
+			}
+		}
+		return nil
+	}))
+	for _, n := range t.departed {
+		t.must(t.within(time.Until(deadline), n.WaitExit))
+	}
 	// Killed nodes stay members until an operator removes them.
 	doc := t.topology()
 	for _, n := range t.departed {
 		if status := cluster.Status(doc, n.ID); status != "" {
-			t.require(!n.Running(), "%s is still running with status %s", n.ID, status)
 			t.must(t.post("/nodes/"+n.ID+"/remove", nil))
 		}
 	}

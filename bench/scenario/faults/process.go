@@ -30,7 +30,12 @@ func killTwo(t *trial) {
 			t.require(slices.Contains(before[partition], id), "%s was copied to %s after a mass failure", partition, id)
 		}
 	}
-	// A partition that has lost two replicas refuses writes, and each refusal occupies a client for a while.
+	waitForTraffic(t)
+}
+
+// waitForTraffic waits until enough operations have succeeded while two nodes are down. A partition that has lost
+// two replicas refuses writes, and each refusal occupies a client for a while.
+func waitForTraffic(t *trial) {
 	t.must(t.poll(time.Minute, "traffic while both nodes are down", func() error {
 		return enoughOperations(t.clients.since(t.start))
 	}))
