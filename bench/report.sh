@@ -31,9 +31,9 @@ step() {
 
 # The targets.
 step compare $peers compare -faults= -duration 1500ms \
-	-system $table,table,etcd,etcd-leader,dragonboat,dragonboat-tan,redis-fast-sync,redis
+	-system $table,table,etcd,etcd-leader,etcd-batched,dragonboat,dragonboat-tan,redis-fast-sync,redis
 step ycsb $peers ycsb -duration 2s
-step failover $peers failover -trials 20 -system $table,etcd-fast,etcd
+step failover $peers failover -trials 20 -system $table,etcd-fastest,etcd-fast,etcd
 
 # The three examples, with the numbers of nodes that their run.sh starts. In memory, their data is on tmpfs.
 for place in disk memory; do

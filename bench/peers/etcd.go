@@ -14,15 +14,28 @@ import (
 )
 
 var etcdSystems = []cluster.System{
-	etcdSystem("etcd", false),
-	etcdSystem("etcd-leader", true),
-	etcdSystem("etcd-fast", false, "--heartbeat-interval=10", "--election-timeout=100"),
+	etcdSystem("etcd", toAllMembers),
+	etcdSystem("etcd-leader", toLeader),
+	etcdSystem("etcd-batched", toLeaderInBatches, "--max-txn-ops=4096"),
+	etcdSystem("etcd-fast", toAllMembers, "--heartbeat-interval=10", "--election-timeout=100"),
+	// etcd requires an election timeout of at least five heartbeats.
+	etcdSystem("etcd-fastest", toAllMembers, "--heartbeat-interval=5", "--election-timeout=25"),
 }
 
-// etcdSystem has three members and uses the official client, which spreads its requests over the members.
-// With leaderOnly, a client connects only to the current leader. That saves the forwarding, but such a client
-// does not survive a failover.
-func etcdSystem(name string, leaderOnly bool, settings ...string) cluster.System {
+// etcdRouting says how a client sends its requests.
+type etcdRouting int
+
+const (
+	// toAllMembers is the default of the official client.
+	toAllMembers etcdRouting = iota
+	// toLeader saves the forwarding, but such a client does not survive a failover.
+	toLeader
+	// toLeaderInBatches also combines concurrent requests into one transaction.
+	toLeaderInBatches
+)
+
+// etcdSystem has three members and uses the official client.
+func etcdSystem(name string, routing etcdRouting, settings ...string) cluster.System {
 	configure := func(n *cluster.Node, all nodeSet) error {
 		var members []string
 		for _, member := range all {
@@ -39,7 +52,7 @@ func etcdSystem(name string, leaderOnly bool, settings ...string) cluster.System
 	}
 	connect := func(_ context.Context, nodes nodeSet) (cluster.Deployment, error) {
 		admin, err := dialEtcd(nodes)
-		return etcd{nodes, admin, leaderOnly}, err
+		return etcd{nodes, admin, routing}, err
 	}
 	start := launcher{3, configure, connect}.start
 	return cluster.System{Name: name, Durability: "2 of 3 disks", Linearizable: true, Start: start}
@@ -47,19 +60,23 @@ func etcdSystem(name string, leaderOnly bool, settings ...string) cluster.System
 
 type etcd struct {
 	nodeSet
-	admin      etcdClient
-	leaderOnly bool
+	admin   etcdClient
+	routing etcdRouting
 }
 
 func (e etcd) NewClient(ctx context.Context) (cluster.Client, error) {
-	if !e.leaderOnly {
+	if e.routing == toAllMembers {
 		return dialEtcd(e.nodeSet)
 	}
 	_, leader, err := e.status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return dialEtcd(nodeSet{leader})
+	client, err := dialEtcd(nodeSet{leader})
+	if e.routing == toLeaderInBatches {
+		return &batchedEtcdClient{etcdClient: client}, err
+	}
+	return client, err
 }
 
 func (e etcd) Owners(ctx context.Context) (func(string) *cluster.Node, error) {

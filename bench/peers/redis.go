@@ -21,7 +21,7 @@ import (
 )
 
 var redisSystems = []cluster.System{
-	redisSystem("redis", "no disk", false),
+	redisSystem("redis", "no disk", false, "--save", ""),
 	redisSystem("redis-fast-sync", "1 disk", false,
 		"--cluster-node-timeout", "1000", "--appendonly", "yes", "--appendfsync", "always"),
 	redisSystem("redis-wait", "memory of 3 nodes", true, "--save", ""),

@@ -196,6 +196,16 @@ type batch[Request, Response any] struct {
 	err      error
 }
 
+// wait returns the response to the batch.
+func (b *batch[Request, Response]) wait(ctx context.Context) (response Response, err error) {
+	select {
+	case <-b.done:
+		return b.response, b.err
+	case <-ctx.Done():
+		return response, ctx.Err()
+	}
+}
+
 // add appends a request to the open batch, and returns the batch and the position in it. The first request of a
 // batch provides the function that sends it.
 func (b *batcher[Request, Response]) add(
@@ -212,7 +222,8 @@ func (b *batcher[Request, Response]) add(
 }
 
 // flush sends the open batch after the response to the previous one, which makes batches larger. The wait has
-// a limit, so that a node that hangs does not block the requests for its successor.
+// a limit, so that a node that hangs does not block the requests for its successor. Two batches in flight
+// made neither etcd nor dragonboat faster.
 func (b *batcher[Request, Response]) flush(previous *batch[Request, Response], send func([]Request) (Response, error)) {
 	if previous != nil {
 		select {
@@ -243,13 +254,9 @@ func callLeader[Request, Response any](
 	}
 	for {
 		sent, position := queue.add(request, send)
-		select {
-		case <-sent.done:
-		case <-ctx.Done():
-			return response, 0, ctx.Err()
-		}
-		if sent.err == nil || cluster.Sleep(ctx, 5*time.Millisecond) != nil {
-			return sent.response, position, sent.err
+		response, err = sent.wait(ctx)
+		if err == nil || cluster.Sleep(ctx, 5*time.Millisecond) != nil {
+			return response, position, err
 		}
 	}
 }

@@ -36,7 +36,7 @@ var compareFaults = []compareFault{{fault.Kill, "return"}, {fault.Pause, "resume
 var writeTargets = []struct {
 	peer   string
 	factor float64
-}{{"etcd", 1.75}, {"etcd-leader", 1.75}, {"dragonboat", 1.4}, {"dragonboat-tan", 1.4}}
+}{{"etcd", 1.75}, {"etcd-leader", 1.75}, {"etcd-batched", 1.75}, {"dragonboat", 1.4}, {"dragonboat-tan", 1.4}}
 
 type compareOptions struct {
 	systems  []cluster.System

@@ -35,7 +35,9 @@ func (o *clientOutages) run(ctx context.Context, env *command.Env) error {
 		}
 		env.Report.Check(system.Name, "all trials", err)
 	}
-	env.Report.AddAdvantage(clusterkit.TableNoUring.Name, "etcd-fast", "outage, kill-leader", 2)
+	for _, peer := range []string{"etcd-fast", "etcd-fastest"} {
+		env.Report.AddAdvantage(clusterkit.TableNoUring.Name, peer, "outage, kill-leader", 2)
+	}
 	return nil
 }
 
