@@ -383,7 +383,7 @@ func TestClose_CancelsDialStream(t *testing.T) {
 	defer hangingNode.Close()
 	c := startTestCluster(t, 1, "a")
 	c.doc.Cluster.Nodes[2].IP = hangingNode.Listener.Addr().String()
-	cl := connect(t, c)
+	cl := connect(t, c, client.WithoutEvents()) // A long poll would reach hangingNode too.
 	go func() { <-received; _ = cl.Close() }()
 	if _, err := cl.DialStream(t.Context(), "c", "echo"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)

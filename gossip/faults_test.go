@@ -305,10 +305,7 @@ func TestLinks_CloseOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); g.links.run(lateContext{ctx}) }()
-	conn, _, err := other.links.dial(t.Context(), port.Addr().String(), hello{Want: "u"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn, _ := dialWithRetries(t, other, port.Addr().String(), "u")
 	defer func() { _ = conn.Close() }()
 	cancel()
 	_ = port.Close()

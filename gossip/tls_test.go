@@ -104,17 +104,9 @@ func TestLinks_TLSCloseIsNotACrash(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { other.links.run(ctx) })
 	defer func() { cancel(); port.Close(); wg.Wait() }()
-	var conn net.Conn
-	for began := time.Now(); conn == nil; { // retry, because the handshake may time out on a busy machine
-		c, reply, err := watcher.links.dial(t.Context(), port.Addr().String(), hello{Want: "x"})
-		switch {
-		case err == nil && !reply.isDirect(c):
-			t.Fatalf("hello %+v does not show a direct connection", reply)
-		case err == nil:
-			conn = c
-		case time.Since(began) > waitTimeout:
-			t.Fatal(err)
-		}
+	conn, reply := dialWithRetries(t, watcher, port.Addr().String(), "x")
+	if !reply.isDirect(conn) {
+		t.Fatalf("hello %+v does not show a direct connection", reply)
 	}
 	defer func() { _ = conn.Close() }()
 	other.links.mu.Lock()
@@ -146,35 +138,49 @@ func TestLinks_DetectCrashOverTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = proxy.Close() }()
-	cut := make(chan struct{})
+	cut, cutLinks := context.WithCancel(t.Context())
+	defer cutLinks()
 	wg.Go(func() {
-		in, err := proxy.Accept()
-		if err != nil {
-			return
+		for {
+			in, err := proxy.Accept()
+			if err != nil {
+				return
+			}
+			context.AfterFunc(cut, func() { _ = in.Close() })
+			out, err := net.Dial("tcp", port.Addr().String())
+			if err != nil {
+				return
+			}
+			context.AfterFunc(cut, func() { _ = out.Close() })
+			wg.Go(func() { _, _ = io.Copy(out, in) })
+			wg.Go(func() { _, _ = io.Copy(in, out) })
 		}
-		out, err := net.Dial("tcp", port.Addr().String())
-		if err != nil {
-			return
-		}
-		var pipes sync.WaitGroup
-		pipes.Go(func() { _, _ = io.Copy(out, in) })
-		pipes.Go(func() { _, _ = io.Copy(in, out) })
-		<-cut
-		_ = in.Close()
-		_ = out.Close()
-		pipes.Wait()
 	})
-	conn, reply, err := watcher.links.dial(t.Context(), proxy.Addr().String(), hello{Want: "x"})
-	if err != nil || reply.UUID != "x" {
-		t.Fatalf("dial = %+v, %v; want a hello from x", reply, err)
+	conn, reply := dialWithRetries(t, watcher, proxy.Addr().String(), "x")
+	if reply.UUID != "x" {
+		t.Fatalf("got %+v, want a hello from x", reply)
 	}
 	defer func() { _ = conn.Close() }()
-	close(cut)
+	cutLinks()
 	n, err := conn.Read(make([]byte, 1))
 	if n != 0 || (!errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF)) {
 		t.Logf("read %d, %v", n, err)
 	}
 	if reason := classifyClose(t.Context(), nil, err); reason != closedByEOF {
 		t.Errorf("error %v: close reason = %d, want %d", err, reason, closedByEOF)
+	}
+}
+
+// dialWithRetries opens a crash link. It retries, because the handshake can time out on a busy machine.
+func dialWithRetries(t *testing.T, from *Gossip, addr, uuid string) (net.Conn, hello) {
+	t.Helper()
+	for deadline := time.Now().Add(waitTimeout); ; {
+		conn, reply, err := from.links.dial(t.Context(), addr, hello{Want: uuid})
+		if err == nil {
+			return conn, reply
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
 	}
 }

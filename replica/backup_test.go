@@ -55,9 +55,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 				l.Start(4)
 				for _, count := range []int{12, 24} {
 					l.Healthy()
-					if err := l.Running()[1].Kit.Admin().SplitPartitions(ctx, count); err != nil {
-						t.Fatal(err)
-					}
+					l.Split(count)
 				}
 				sourceClock = touchNote(t, notes, "deleted")
 				setOrFail(t, notes, "deleted", "x")

@@ -73,7 +73,7 @@ func (l notesLab) split(times int) {
 	kit := l.Running()[1].Kit
 	for range times {
 		l.Healthy()
-		l.must(kit.Admin().SplitPartitions(l.T.Context(), 2*len(kit.Snapshot().Partitions)))
+		l.Split(2 * len(kit.Snapshot().Partitions))
 	}
 }
 

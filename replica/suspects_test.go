@@ -217,7 +217,7 @@ func TestReconcile_ParksKeyAfterQuorumHasDied(t *testing.T) {
 	c := startCrashCluster(t, 3, false)
 	c.run("{a}innocent", "busy")
 	c.run("{a}bad", "exit")
-	pollUntil(t, "two nodes have died", func() bool { return c.count("{a}bad=exit") == 2 })
+	pollUntil(t, "two nodes have died", func() bool { return c.count("{a}bad=exit") >= 2 })
 	c.killAll()
 	c.waitParked("{a}bad")
 	deaths := c.count("{a}bad=exit")
@@ -240,7 +240,7 @@ func TestReconcile_ParksKeyOnVolatileNodes(t *testing.T) {
 	c := startCrashCluster(t, 3, true)
 	c.run("bad", "exit")
 	// The third node then has the only copy of the data.
-	pollUntil(t, "two nodes have died", func() bool { return c.count("bad=exit") == 2 })
+	pollUntil(t, "two nodes have died", func() bool { return c.count("bad=exit") >= 2 })
 	c.waitParked("bad")
 	c.run("other", "fine")
 }

@@ -102,9 +102,7 @@ func runTxnsUnderFaults(l *lab.Lab[ledger], step func(ctx context.Context, app l
 		l.Net.SetDelay(time.Millisecond, time.Millisecond)
 		l.Healthy()
 	}
-	during(func() {
-		expectTxnError(t, "SplitPartitions", l.Running()[1].Kit.Admin().SplitPartitions(t.Context(), 12), nil)
-	})
+	during(func() { l.Split(12) })
 	l.Healthy()
 }
 

@@ -80,7 +80,14 @@ func TestWatch_RepeatsDeleteIfKeyExistedInBetween(t *testing.T) {
 
 		// Writes to other keys of the partition do not repeat it.
 		l.must(table.Set(ctx, "{k}other", "1"))
-		time.AfterFunc(keyPollTimeout*3/2, func() { l.must(table.Set(ctx, "{k}", "2")) })
+		var writer sync.WaitGroup
+		defer writer.Wait() // The event can arrive before Set returns.
+		writer.Go(func() {
+			time.Sleep(keyPollTimeout * 3 / 2)
+			if err := table.Set(ctx, "{k}", "2"); err != nil {
+				l.T.Error(err)
+			}
+		})
 		key.want(EventPut, "{k}", "2")
 	})
 }

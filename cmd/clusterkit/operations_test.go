@@ -105,6 +105,7 @@ func TestCommands_AdministerRealCluster(t *testing.T) {
 		t.Error("node-2 is still a member")
 	}
 	mustRun("drain node-3 --wait --timeout=1m")
+	mustRun("settings --wait --timeout=1m") // Primaries may still be moving between the other nodes.
 	mustRun("status", "active, drained", "16 per node (max 1.00x fair share)",
 		"conflict    3 replicas wanted, but the nodes allow only 2")
 	if primaries, replicas := first.Snapshot().ReplicaCounts("node-3"); primaries+replicas != 0 {

@@ -7,12 +7,17 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/examples/internal/nodetest"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestSchedule_RepeatsAndRetriesUntilRemoved(t *testing.T) {
-	t.Parallel()
+	// A job runs at least once. In virtual time no lease expires, so it runs exactly once.
+	bubble.Test(t, testScheduleRepeatsAndRetriesUntilRemoved)
+}
+
+func testScheduleRepeatsAndRetriesUntilRemoved(t *testing.T) {
 	runs := make(chan uint64, 100)
 	tries := 0
 	work := func(_ context.Context, name string, run uint64) error {

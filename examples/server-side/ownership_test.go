@@ -257,14 +257,24 @@ func TestPlannedMovesUnderLoad(t *testing.T) {
 	w := startWriters(ctx, t, c, 5*time.Second)
 	var took []time.Duration
 	for round := range 40 {
-		doc, err := c.Topology(ctx)
-		must(t, err)
 		id := topology.PartitionID(round % 8)
-		p := doc.Cluster.PartitionMap.Partitions[id]
+		var p topology.PartitionDocument
+		var start time.Time
+		// On a busy machine, the target can leave the in-sync set before the request arrives.
+		must(t, cluster.Poll(ctx, "a move of "+id, func() error {
+			doc, err := c.Topology(ctx)
+			if err != nil {
+				return err
+			}
+			p = doc.Cluster.PartitionMap.Partitions[id]
+			if len(p.ReplicaNodes) == 0 {
+				return fmt.Errorf("%s has no in-sync follower", id)
+			}
+			start = time.Now()
+			target := p.ReplicaNodes[round%len(p.ReplicaNodes)]
+			return c.Post(ctx, "/partitions/"+id+"/move", map[string]string{"to": target})
+		}))
 		moved := func(doc *topology.Document) bool { return doc.Cluster.PartitionMap.Partitions[id].Epoch != p.Epoch }
-		start := time.Now()
-		must(t, c.Post(ctx, "/partitions/"+id+"/move",
-			map[string]string{"to": p.ReplicaNodes[round%len(p.ReplicaNodes)]}))
 		must(t, c.Wait(ctx, id+" to have its new primary", func(v cluster.Views) bool { return v.All(moved) }))
 		took = append(took, time.Since(start))
 	}

@@ -2,25 +2,23 @@ package main
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-// freeAddr returns an unused loopback address.
+// freeAddr returns a loopback address that stays reserved until the test ends.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	n, err := cluster.NewNode(cluster.Spec{Dir: t.TempDir()}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := l.Addr().String()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return addr
+	t.Cleanup(n.Close)
+	return n.Addr(cluster.KV)
 }
 
 func contextWithTestTimeout(t *testing.T) (context.Context, context.CancelFunc) {

@@ -201,7 +201,6 @@ func (a attacker) client(t *testing.T) *peer.Client {
 // TestPeer_CannotImpersonateAnotherNode checks that crash links, crash reports and proposals are
 // accepted only for the NodeID in the sender's certificate.
 func TestPeer_CannotImpersonateAnotherNode(t *testing.T) {
-	t.Parallel()
 	simulate(t, testPeerCannotImpersonateAnotherNode)
 }
 
@@ -281,7 +280,6 @@ func testPeerCannotImpersonateAnotherNode(t *testing.T, sim *simulation) {
 // TestRegister_SucceedsDespiteForgedIncarnation checks that a live node that was marked down can
 // register again, although gossip reports a later incarnation that does not exist.
 func TestRegister_SucceedsDespiteForgedIncarnation(t *testing.T) {
-	t.Parallel()
 	simulate(t, testRegisterSucceedsDespiteForgedIncarnation)
 }
 
@@ -313,7 +311,6 @@ func testRegisterSucceedsDespiteForgedIncarnation(t *testing.T, sim *simulation)
 // TestRegister_RejectsForgedNodes checks that the leader rejects an identity unknown to gossip, a
 // foreign address, and a NodeID that the certificate does not cover. The cluster must keep working.
 func TestRegister_RejectsForgedNodes(t *testing.T) {
-	t.Parallel()
 	simulate(t, testRegisterRejectsForgedNodes)
 }
 

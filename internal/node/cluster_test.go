@@ -358,6 +358,13 @@ func TestJoin_ErrorNamesCause(t *testing.T) {
 	} {
 		node := create(t, tc.o)
 		err := node.Start()
+		if err == nil && tc.name == "a NodeID in use" { // This refusal takes seconds, and can outlast Start.
+			select {
+			case <-node.Done():
+				err = node.Err()
+			case <-time.After(waitTimeout):
+			}
+		}
 		if err == nil || !strings.Contains(err.Error(), tc.want) || strings.Count(err.Error(), "clusterkit: ") > 1 {
 			t.Errorf("%s: Start = %v, want an error with %q and at most one clusterkit prefix", tc.name, err, tc.want)
 		}
@@ -373,7 +380,6 @@ func TestJoin_ErrorNamesCause(t *testing.T) {
 }
 
 func TestJoin_RetriesUnreachableSeedForever(t *testing.T) {
-	t.Parallel()
 	simulate(t, func(t *testing.T, sim *simulation) {
 		// JoinAddr is the address of the next simulated host, which starts later.
 		node := sim.start(t, config.Options{NodeID: "node-2", JoinAddr: "10.0.0.2:8080"})
@@ -530,14 +536,12 @@ func TestHTTP_ReportsNodeState(t *testing.T) {
 		t.Errorf("/consensus/leader: %d %v", code, leader)
 	}
 	awaitCondition(t, "the node to be ready", func() bool { return isReady(node) })
-	var ready map[string]any
-	if code := get("/ready", &ready); code != 200 {
-		t.Errorf("/ready: %d %v", code, ready)
-	}
-	var key struct{ Primary struct{ ID string } }
-	if code := get("/partitions/key?key=a", &key); code != 200 || key.Primary.ID != "node-1" {
-		t.Errorf("/partitions/key: %d %+v", code, key)
-	}
+	// A stall of the machine can expire the lease for a moment.
+	awaitCondition(t, "GET /ready to succeed", func() bool { return get("/ready", new(map[string]any)) == 200 })
+	awaitCondition(t, "GET /partitions/key to name node-1", func() bool {
+		var key struct{ Primary struct{ ID string } }
+		return get("/partitions/key?key=a", &key) == 200 && key.Primary.ID == "node-1"
+	})
 }
 
 func TestStartStop_AnyCallOrder(t *testing.T) {

@@ -77,10 +77,13 @@ func TestRejoin_IgnoresVersionReportedByJoinAddr(t *testing.T) {
 }
 
 func TestRegister_LeaderRefusesReleaseWithoutClusterVersion(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRegisterLeaderRefusesReleaseWithoutClusterVersion)
+}
+
+func testRegisterLeaderRefusesReleaseWithoutClusterVersion(t *testing.T, sim *simulation) {
+	nodes := sim.cluster(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	nodes := formCluster(t, 2, func(o config.Options) config.Options { return o })
 	current := version.Cluster().Max
 	for _, node := range nodes {
 		record := node.Topology().Node(node.config.NodeID)

@@ -12,7 +12,6 @@ import (
 // TestMark_RequiresCurrentSession checks that the primary can mark a replica in sync only for the
 // replica's current copy session.
 func TestMark_RequiresCurrentSession(t *testing.T) {
-	t.Parallel()
 	simulate(t, func(t *testing.T, sim *simulation) {
 		nodes := sim.cluster(t, 2)
 		copySessions := make(chan uint64, 100)

@@ -16,7 +16,6 @@ import (
 )
 
 func TestStreams_CarryHTTPAndIdentifyCaller(t *testing.T) {
-	t.Parallel()
 	simulate(t, func(t *testing.T, sim *simulation) {
 		nodes := sim.cluster(t, 3)
 		listener, err := nodes[1].ListenStream("api")

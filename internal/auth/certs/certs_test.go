@@ -290,6 +290,10 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 	setLastCheck(s, -time.Hour) // in the future, so a slow test cannot trigger a reload
 	first := s.current()
 	writeNodeFiles(t, dir, ca.Cert, issue(t, ca, Request{Role: Node, ValidFrom: time.Now(), ValidFor: 3 * time.Hour}))
+	// Both versions can have the same size, and some kernels give them the same time.
+	if err := os.Chtimes(filepath.Join(dir, "cert.pem"), time.Time{}, time.Now().Add(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
 	if s.current() != first {
 		t.Error("the files were read before a second had passed")
 	}

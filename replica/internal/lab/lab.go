@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -173,6 +174,19 @@ func (l *Lab[A]) Running() map[int]*Node[A] {
 func (l *Lab[A]) Healthy() {
 	l.T.Helper()
 	l.Copies(3)
+}
+
+// Split splits the partitions to the given count. The cluster refuses a split during a move, so Split retries then.
+func (l *Lab[A]) Split(count int) {
+	l.T.Helper()
+	var err error
+	l.Await(3*time.Minute, "no partition is being moved", func() bool {
+		err = l.Running()[1].Kit.Admin().SplitPartitions(l.T.Context(), count)
+		return err == nil || !strings.Contains(err.Error(), "is being moved")
+	})
+	if err != nil {
+		l.T.Fatalf("split to %d partitions: %v", count, err)
+	}
 }
 
 // Copies waits until every partition has exactly want in-sync replicas, or one on every node if there are fewer
