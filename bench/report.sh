@@ -64,11 +64,6 @@ step upgrade bin/bench upgrade
 step form bin/bench form
 step form-30 bin/bench form -nodes 30 -partitions 256 -together
 
-# Further systems, and the outages with which the nightly build compares.
-step compare-others $peers compare -faults= -duration 1500ms -rounds 1 \
-	-system $table,table-volatile,redis-wait,nats,nats-sync,memberlist-raft
-step outages $peers compare -duration 0 -system table,etcd-fast
-
 for name in "$@"; do
 	if [[ $known != *" $name "* ]]; then
 		echo "unknown step $name: use one of$known" >&2
