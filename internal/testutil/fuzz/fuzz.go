@@ -19,6 +19,8 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 const (
@@ -32,8 +34,14 @@ const (
 
 // CheckAllocations fails the test if parse allocates more than inputLen*perByte bytes plus a fixed allowance of
 // 128 KiB. It may call parse several times.
+//
+// Under the race detector it only calls parse, because sync.Pool then discards items at random.
 func CheckAllocations(t testing.TB, inputLen, perByte int, parse func()) {
 	t.Helper()
+	if bubble.RaceEnabled {
+		parse()
+		return
+	}
 	budget := uint64(baseAllowance + inputLen*perByte) //#nosec G115 -- both are lengths
 	// The runtime metric does not stop the world, so it is cheap enough to read for every input. But
 	// the runtime updates it in batches, so confirm a result above the budget with exact measurements.

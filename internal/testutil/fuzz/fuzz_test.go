@@ -3,6 +3,7 @@ package fuzz_test
 import (
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 )
 
@@ -18,6 +19,9 @@ func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 var sink []byte
 
 func TestAllocationCheck_FailsOnlyAboveBudget(t *testing.T) {
+	if bubble.RaceEnabled {
+		t.Skip("allocations are not checked under the race detector")
+	}
 	for size, want := range map[int]bool{100: false, 1 << 20: true} {
 		recorder := &failureRecorder{TB: t}
 		fuzz.CheckAllocations(recorder, 8, 100, func() { sink = make([]byte, size) })
