@@ -205,6 +205,8 @@ func TestTransferLeadership_CompletesQuickly(t *testing.T) {
 		if d := time.Since(start); d > 200*time.Millisecond {
 			t.Errorf("the transfer took %v, want at most 200ms", d)
 		}
+		// The new leader may have heard only from the old one so far. A commit needs the remaining voter.
+		c.put(c.leader(), "key", []byte("value"))
 		if err := c.leader().store.TransferLeadership(t.Context()); err != nil {
 			t.Errorf("transfer with one voter down: %v", err)
 		}
