@@ -32,7 +32,8 @@ var built = struct {
 }{paths: make(map[string]string)}
 
 // Build compiles the main package in a directory of the checkout, such as "examples/sync", into
-// the checkout's bin directory and returns the binary's path. It builds each program once per run.
+// the checkout's bin/programs directory and returns the binary's path. It builds each program once
+// per run. On Unix, several processes may build and run the same program concurrently.
 func Build(ctx context.Context, dir string) (string, error) { return BuildWithTag(ctx, dir, "") }
 
 // BuildWithTag is like Build, with one build tag. The binary's name ends with the tag, unless that is empty.
@@ -50,16 +51,63 @@ func BuildWithTag(ctx context.Context, dir, tag string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(root, "bin", filepath.Base(name)+executableSuffix)
+	// The Makefile may overwrite the files in bin in place, so Build uses a subdirectory.
+	path := filepath.Join(root, "bin", "programs", filepath.Base(name)+executableSuffix)
+	if err := install(ctx, filepath.Join(root, dir), tag, path); err != nil {
+		return "", fmt.Errorf("build %s: %w", dir, err)
+	}
+	built.paths[name] = path
+	return path, nil
+}
+
+// install builds the program in the directory source and renames it to path. Another process may be about to
+// run path, and go build can write its output in place, so the build happens in a private directory.
+func install(ctx context.Context, source, tag, path string) error {
+	bin := filepath.Dir(path)
+	if err := os.MkdirAll(bin, 0o750); err != nil {
+		return err
+	}
+	private, err := os.MkdirTemp(bin, ".build-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(private) }() // a leftover does no harm
+
+	// With a link to the previous binary, go build can skip the linker. It removes an outdated link before it writes.
+	output := filepath.Join(private, filepath.Base(path))
+	_ = os.Link(path, output) // without the link, the build only takes longer
+	if err := compile(ctx, source, tag, output); err != nil {
+		return err
+	}
+	if isSameFile(output, path) {
+		return nil
+	}
+	err = os.Rename(output, path)
+	if err != nil && runtime.GOOS == "windows" {
+		// Windows can rename a running program, but cannot replace it. The path is therefore missing for a moment.
+		if os.Rename(path, filepath.Join(private, "replaced")) == nil {
+			return os.Rename(output, path)
+		}
+	}
+	return err
+}
+
+func isSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+// compile runs go build in the directory source. It does not rewrite an up-to-date output.
+func compile(ctx context.Context, source, tag, output string) error {
 	//#nosec G204 -- the caller chooses the package
-	cmd := exec.CommandContext(ctx, "go", "build", "-C", filepath.Join(root, dir), "-buildvcs=false", "-o", path)
+	cmd := exec.CommandContext(ctx, "go", "build", "-C", source, "-buildvcs=false", "-o", output)
 	if tag != "" {
 		cmd.Args = append(cmd.Args, "-tags", tag)
 	}
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", dir, err, output)
+	if messages, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, messages)
 	}
-	built.paths[name] = path
-	return path, nil
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,9 @@ func must(t *testing.T, err error) {
 }
 
 func TestProcess_PauseReturnsWhenStopped(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux shows the state of a process in /proc")
+	}
 	p := &Process{Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "log")}
 	must(t, p.Start())
 	defer func() { must(t, p.Kill()) }()
