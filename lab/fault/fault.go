@@ -108,7 +108,7 @@ func Repeat(
 	return ctx.Err()
 }
 
-// All returns the faults that can be selected by name.
+// All returns the faults that can be selected by name. It omits LoseHost, which needs its own kind of network.
 func All() []Fault {
 	return []Fault{
 		None, Kill, Restart, Pause, Wipe, Drain, Join, ClockJump(24 * time.Hour), CPULoad,

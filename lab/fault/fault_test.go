@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -81,6 +82,9 @@ func TestInject_RejectsUnsuitableDeployment(t *testing.T) {
 }
 
 func TestStall_AlternatesUntilHealed(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux shows the state of a process in /proc")
+	}
 	d := startSleepers(t)
 	n := d.nodes[0]
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -23,6 +23,22 @@ var (
 	Latency = Links("latency", network.Link{Delay: 50 * time.Millisecond}, network.Link{Delay: 50 * time.Millisecond})
 )
 
+// LoseHost drops all packets to and from the node, including those of clients, and then kills it. Its peers
+// therefore see no closed connection. Healing reconnects the host and starts the node again.
+// The deployment's network must come from network.NewBridged.
+var LoseHost = Fault{Name: "lose-host", NeedsNetwork: true, Apply: func(_ context.Context, t Target) (Heal, error) {
+	if err := t.Host.Disconnect(); err != nil {
+		return nil, err
+	}
+	heal := func(ctx context.Context) error {
+		if err := t.Host.Reconnect(); err != nil {
+			return err
+		}
+		return t.startIfStopped(ctx)
+	}
+	return heal, t.Kill()
+}}
+
 // Links returns a fault that configures the links from the targets to their peers, and back.
 func Links(name string, outbound, inbound network.Link) Fault {
 	return Fault{Name: name, NeedsNetwork: true, Apply: func(_ context.Context, t Target) (Heal, error) {

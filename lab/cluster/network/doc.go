@@ -9,5 +9,7 @@
 // The namespaces are anonymous, so they disappear with the processes. Isolate moves the program
 // itself into a private namespace, which leaves the machine's own network untouched.
 //
+// NewBridged replaces the switch with a Linux bridge, for measurements that the switch would distort.
+//
 // The package needs root and /dev/net/tun; see Supported.
 package network

@@ -13,11 +13,12 @@ import (
 // mtu is the maximum packet size of Ethernet, in bytes.
 const mtu = 1500
 
-// Host is a network namespace with a loopback device and a TUN device.
+// Host is a network namespace with a loopback device and a TUN device, or an Ethernet device on a bridge.
 type Host struct {
 	network *Network
-	ns      *os.File // nil for this program's own namespace
-	tun     *os.File
+	ns      *os.File   // nil for this program's own namespace
+	tun     *os.File   // nil on a bridge
+	port    string     // the name of the bridge's end of the Ethernet device
 	addr    netip.Addr // guarded by network.mu
 }
 
@@ -74,8 +75,11 @@ func (h *Host) Network() *Network { return h.network }
 
 // close releases the host's device and namespace.
 func (h *Host) close() error {
-	if h.ns == nil {
-		return h.tun.Close()
+	var errs []error
+	for _, file := range []*os.File{h.tun, h.ns} {
+		if file != nil {
+			errs = append(errs, file.Close())
+		}
 	}
-	return errors.Join(h.tun.Close(), h.ns.Close())
+	return errors.Join(errs...)
 }

@@ -18,6 +18,8 @@ type Network struct {
 	tasks sync.WaitGroup
 	wake  chan struct{} // signals that the head of the queue has changed
 	done  chan struct{}
+	// bridge, if set, forwards the packets in the place of the switch.
+	bridge *bridge
 
 	mu        sync.Mutex
 	closed    bool
@@ -54,10 +56,7 @@ func (n *Network) Join(addr netip.Addr) (*Host, error) { return n.attach(&Host{n
 
 // attach gives a new host its device and connects it. On failure it closes the host.
 func (n *Network) attach(h *Host, addr netip.Addr) (*Host, error) {
-	err := h.inNamespace(func() (err error) {
-		h.tun, err = createTUN(addr)
-		return err
-	})
+	err := n.createDevice(h, addr)
 	if err == nil {
 		err = n.connect(h, addr)
 	}
@@ -66,6 +65,16 @@ func (n *Network) attach(h *Host, addr netip.Addr) (*Host, error) {
 		return nil, err
 	}
 	return h, nil
+}
+
+func (n *Network) createDevice(h *Host, addr netip.Addr) error {
+	if n.bridge != nil {
+		return n.bridge.attach(h, addr)
+	}
+	return h.inNamespace(func() (err error) {
+		h.tun, err = createTUN(addr)
+		return err
+	})
 }
 
 // connect attaches a host to the switch.
@@ -88,7 +97,9 @@ func (n *Network) connect(h *Host, addr netip.Addr) error {
 	}
 	n.hosts = append(n.hosts, h)
 	n.added++
-	n.tasks.Go(func() { n.readPackets(h) })
+	if n.bridge == nil {
+		n.tasks.Go(func() { n.readPackets(h) })
+	}
 	return nil
 }
 
@@ -145,6 +156,9 @@ func (n *Network) Close() error {
 	var errs []error
 	for _, h := range n.hosts {
 		errs = append(errs, h.close())
+	}
+	if n.bridge != nil {
+		errs = append(errs, n.bridge.ns.Close())
 	}
 	n.mu.Unlock()
 	n.tasks.Wait()
