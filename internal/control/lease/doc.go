@@ -68,10 +68,10 @@
 //   - A leader that was paused gives the nodes time to respond before it reports any lease as ended.
 //   - A leader that has lost quorum confirmation for longer than D reports no lease as ended. If that
 //     lasts, the node transfers its Raft leadership.
-//   - The leader replaces a stream that carries no pong for 3/4 of D. A node that receives no ping for
-//     that long dials the leader (reverse_dial.go), so a firewall that rejects inbound connections at
-//     one end costs no lease. A voter then also considers the leader silent, and a majority of such
-//     voters replaces it.
+//   - The leader replaces a stream that carries no pong for 3/4 of D, and uses it until the new one
+//     is ready. A node that receives no ping for that long dials the leader (reverse_dial.go), so a
+//     firewall that rejects inbound connections at one end costs no lease. A voter then also considers
+//     the leader silent, and a majority of such voters replaces it.
 //   - Some pings and their pongs are padded to a full packet. A path that drops only large packets (an
 //     MTU black hole) cannot carry application data, so it must not keep a lease alive.
 //   - If a pong is missing after D/8, the leader starts another round. For a distant node the rounds

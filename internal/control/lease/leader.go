@@ -42,6 +42,8 @@ type leader struct {
 type link struct {
 	node   Node
 	cancel context.CancelFunc
+	// idle asks maintainLink for a new stream. Its capacity is 1.
+	idle chan struct{}
 	// Guarded by leader.mu.
 	conn     net.Conn      // nil while disconnected
 	lastPong time.Duration // when the last pong arrived, or when the stream was opened
@@ -226,8 +228,8 @@ func (l *Leases) grantFrames(grants []grant) (out []outgoing, ownGrant *grant) {
 	return out, ownGrant
 }
 
-// startRound starts a round, closes idle streams, and returns the pings to send. The caller holds
-// l.leader.mu.
+// startRound starts a round, requests replacements for idle streams, and returns the pings to send. The
+// caller holds l.leader.mu.
 func (l *Leases) startRound() []outgoing {
 	// The leader requests its own lease before the round starts, so that this round can grant it.
 	// newRequest must read the clock first: a request's send time must not be later than its arrival time.
@@ -251,10 +253,14 @@ func (l *Leases) startRound() []outgoing {
 	for _, nodeLink := range l.leader.links {
 		switch {
 		case nodeLink.conn == nil:
-		case now-nodeLink.lastPong > idleTimeout:
-			// The stream is probably dead, and TCP may take minutes to report that.
+		case now-nodeLink.lastPong > max(idleTimeout, expiryBound(MaxDuration)):
 			_ = nodeLink.conn.Close()
 			nodeLink.conn = nil
+		case now-nodeLink.lastPong > idleTimeout:
+			// The stream may be dead, and TCP may take minutes to report that. It stays in use until there is a
+			// new one, because under packet loss a retransmission often succeeds before a dial does.
+			wakeup.Signal(nodeLink.idle)
+			fallthrough
 		default:
 			out = append(out, l.leader.ping(nodeLink.conn, padded))
 		}
@@ -324,12 +330,10 @@ func (l *Leases) writeFrames(out []outgoing) {
 	}
 }
 
-// readPongs makes conn the node's stream and handles its pongs until it fails or ctx is canceled.
-// connectTime is how long the stream took to open.
-func (l *Leases) readPongs(ctx context.Context, nodeLink *link, conn net.Conn, connectTime time.Duration) {
+// readPongs handles the pongs of an attached stream until it fails or ctx is canceled. It then closes the stream.
+func (l *Leases) readPongs(ctx context.Context, nodeLink *link, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	l.writeFrames(l.attachStream(nodeLink, conn, connectTime))
 	in := newFrameReader(conn)
 	for {
 		f, err := in.next()
@@ -347,6 +351,7 @@ func (l *Leases) readPongs(ctx context.Context, nodeLink *link, conn net.Conn, c
 
 // attachStream replaces the node's stream with conn. It returns a ping, so that the node can take part
 // in the current round. It returns no ping if this node is not the leader or a new round is about to start.
+// connectTime is how long the stream took to open.
 func (l *Leases) attachStream(nodeLink *link, conn net.Conn, connectTime time.Duration) []outgoing {
 	l.leader.mu.Lock()
 	defer l.leader.mu.Unlock()
@@ -354,6 +359,10 @@ func (l *Leases) attachStream(nodeLink *link, conn net.Conn, connectTime time.Du
 		_ = nodeLink.conn.Close()
 	}
 	nodeLink.conn = conn
+	select {
+	case <-nodeLink.idle: // The request was about the previous stream.
+	default:
+	}
 	now := l.config.Clock.Now()
 	nodeLink.lastPong = now
 	roundIsDue := !l.leader.schedule.scheduled

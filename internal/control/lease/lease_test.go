@@ -361,6 +361,39 @@ func TestLeader_ReplacesIdleStreams(t *testing.T) {
 	})
 }
 
+// Under packet loss, a new stream may fail as well. The old one often recovers first.
+func TestLeader_KeepsAnIdleStreamUntilItIsReplaced(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		var dropping atomic.Bool
+		var dials atomic.Int32
+		cluster.nodes[0].wrap = func(c net.Conn) net.Conn {
+			switch dials.Add(1) {
+			case 1:
+				return blackholeConn{c, &dropping}
+			case 2:
+			default:
+				_ = c.Close()
+			}
+			return c
+		}
+		for _, node := range cluster.nodes[1:] {
+			node.wrap = func(c net.Conn) net.Conn {
+				_ = c.Close()
+				return c
+			}
+		}
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "all nodes hold a lease", cluster.allValid)
+		dropping.Store(true)
+		cluster.consistently(silenceTimeout(testDuration)+10*time.Millisecond, "valid leases", cluster.allValid)
+		dropping.Store(false)
+		cluster.consistently(10*time.Second, "all nodes keep their leases", cluster.allValid)
+	})
+}
+
 // A node that receives only small packets must lose its lease, because application data cannot reach
 // it.
 func TestLeases_MTUBlackHoleEndsLease(t *testing.T) {

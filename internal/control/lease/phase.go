@@ -75,7 +75,7 @@ func (l *Leases) detectMTUBlackHole(ctx context.Context, n Node, timeout time.Du
 		return false
 	}
 	_ = conn.Close()
-	l.config.Logger.Warn("node has no lease because its network path drops full-size packets; "+
-		"check the MTU of any tunnel on the path", "raft_addr", n.Addr)
+	l.config.Logger.Warn("node responded only to a handshake without full-size packets; "+
+		"if it keeps losing its lease, check the MTU of any tunnel on the path", "raft_addr", n.Addr)
 	return true
 }

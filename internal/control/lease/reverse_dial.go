@@ -104,6 +104,7 @@ func (l *Leases) acceptReverseStream(ctx context.Context, conn net.Conn, id Inca
 	}
 	began := l.config.Clock.Now()
 	if l.handshake(conn, nodeLink.node, dialTimeout, true) == nil {
-		l.readPongs(ctx, nodeLink, conn, l.config.Clock.Now()-began)
+		l.writeFrames(l.attachStream(nodeLink, conn, l.config.Clock.Now()-began))
+		l.readPongs(ctx, nodeLink, conn)
 	}
 }

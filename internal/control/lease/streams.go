@@ -33,7 +33,7 @@ func (l *Leases) reconcileLinks(ctx context.Context, tasks *sync.WaitGroup, node
 			continue
 		}
 		linkCtx, cancel := context.WithCancel(ctx)
-		nodeLink := &link{node: n, cancel: cancel}
+		nodeLink := &link{node: n, cancel: cancel, idle: make(chan struct{}, 1)}
 		l.leader.links[id] = nodeLink
 		tasks.Go(func() { l.maintainLink(linkCtx, nodeLink) })
 	}
@@ -44,6 +44,8 @@ func (l *Leases) reconcileLinks(ctx context.Context, tasks *sync.WaitGroup, node
 func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 	dialLimit := dialTimeout
 	warnedMTU := false
+	var readers sync.WaitGroup
+	defer readers.Wait()
 	for ctx.Err() == nil {
 		began := l.config.Clock.Now()
 		conn, err := l.dialNode(ctx, nodeLink.node, dialLimit, true)
@@ -51,7 +53,16 @@ func (l *Leases) maintainLink(ctx context.Context, nodeLink *link) {
 			dialLimit = dialTimeout
 			warnedMTU = false
 			opened := l.config.Clock.Now()
-			l.readPongs(ctx, nodeLink, conn, opened-began)
+			closed := make(chan struct{})
+			l.writeFrames(l.attachStream(nodeLink, conn, opened-began))
+			readers.Go(func() {
+				defer close(closed)
+				l.readPongs(ctx, nodeLink, conn)
+			})
+			select {
+			case <-closed:
+			case <-nodeLink.idle:
+			}
 			if l.config.Clock.Now()-opened >= redialInterval {
 				continue // the stream was not short-lived, so redial immediately
 			}
