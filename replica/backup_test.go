@@ -194,7 +194,8 @@ func readTree(t *testing.T, dir string) map[string]string {
 	tree := make(map[string]string)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		var content []byte
-		if err == nil && !entry.IsDir() {
+		// Pebble's lock file is empty, and Windows does not allow reading it while the store is open.
+		if err == nil && !entry.IsDir() && entry.Name() != "LOCK" {
 			content, err = os.ReadFile(filepath.Join(dir, path))
 		}
 		tree[path] = string(content)

@@ -210,6 +210,7 @@ func (e *Engine) Tick() {
 	if scanTimeouts {
 		e.lastTimeoutScan = e.now
 	}
+	e.decayLag()
 	for _, p := range e.partitions {
 		if p == nil {
 			continue

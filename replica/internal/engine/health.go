@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -32,6 +33,11 @@ const (
 	outlierWindow   = 2 * time.Second
 	outlierEpisodes = 3
 	outlierDelay    = 400 * time.Millisecond
+	// Packet loss, or a fault of the primary's own network, makes each follower in turn the slowest one.
+	// A follower is therefore blamed only if its recent lag is at least outlierRatio times that of a typical
+	// follower. Lag counts less as it ages, with the time constant lagMemory.
+	outlierRatio = 8
+	lagMemory    = 5 * time.Second
 
 	// An outlier is quarantined for minQuarantine. The time doubles with each relapse, up to maxQuarantine.
 	// It starts at the minimum again after the node has been healthy for maxQuarantine.
@@ -85,6 +91,10 @@ type outlierRecord struct {
 	countedUntil, lastEpisode timestamp
 	// baseline is the latency of the other replicas during the last delay.
 	baseline time.Duration
+	// recentLag is the time in which the node was behind all other replicas by more than Config.SlowThreshold.
+	// It decays with each tick. lagCountedUntil is the end of the last such period.
+	recentLag       time.Duration
+	lagCountedUntil timestamp
 
 	quarantine       time.Duration
 	quarantinedUntil timestamp
@@ -104,6 +114,48 @@ func (r *outlierRecord) addDelay(start, now timestamp, threshold time.Duration) 
 		r.episodes++
 	}
 	return r.delay >= outlierDelay && r.episodes >= outlierEpisodes
+}
+
+// recordLag adds the lag of a sample that has just ended to the recent lag of a follower's node. A lag that the
+// node's distance can explain does not count. The lowest latency of a node that has always been slow overstates its
+// distance, so baseline, the latency of the other replicas, limits it.
+func (e *Engine) recordLag(peer *peer, sample lagSample, baseline time.Duration) {
+	distance := min(peer.lowestLatency, baseline)
+	if e.uptime-sample.othersDoneAt <= max(e.config.SlowThreshold, 2*distance) {
+		return
+	}
+	record := &peer.outlier
+	record.recentLag += e.uptime - max(sample.othersDoneAt, record.lagCountedUntil)
+	record.lagCountedUntil = e.uptime
+}
+
+// decayLag ages the recent lag of all peers by one tick.
+func (e *Engine) decayLag() {
+	for _, id := range e.peerOrder {
+		record := &e.peers[id].outlier
+		record.recentLag -= record.recentLag / (lagMemory / TickInterval)
+	}
+}
+
+// standsOut reports whether a replica has lagged much more than the median of this node's other followers.
+// The argument ongoing is a lag that is not recorded yet. This node's own replica always stands out, because
+// the network cannot delay it.
+func (e *Engine) standsOut(m *member, ongoing time.Duration) bool {
+	if m.peer == nil {
+		return true
+	}
+	var others []time.Duration
+	for _, id := range e.peerOrder {
+		if other := e.peers[id]; other != m.peer && other.isFollower {
+			others = append(others, other.outlier.recentLag)
+		}
+	}
+	if len(others) == 0 {
+		return true
+	}
+	slices.Sort(others)
+	median := others[(len(others)-1)/2]
+	return m.peer.outlier.recentLag+ongoing >= outlierRatio*median
 }
 
 func (r *outlierRecord) isQuarantined(now timestamp) bool { return now < r.quarantinedUntil }
@@ -250,11 +302,14 @@ func (e *Engine) finishSample(p *partition, m *member) {
 		// The primary's own latency includes no network, so the follower is compared with its own best.
 		baseline = max(baseline, m.peer.lowestLatency)
 	}
+	if m.peer != nil {
+		e.recordLag(m.peer, sample, baseline)
+	}
 	if e.uptime-sample.othersDoneAt <= max(e.config.SlowThreshold, 2*baseline) {
 		return
 	}
 	record.baseline = baseline
-	if record.addDelay(sample.othersDoneAt, e.uptime, e.config.SlowThreshold) {
+	if record.addDelay(sample.othersDoneAt, e.uptime, e.config.SlowThreshold) && e.standsOut(m, 0) {
 		e.quarantine(p, m, topology.ImpairmentDiskSlow)
 	}
 }
@@ -277,23 +332,29 @@ func (e *Engine) quarantine(p *partition, m *member, reason topology.Impairment)
 	}
 }
 
-// impair starts or extends the quarantine of this node.
+// impair starts or extends the quarantine of this node. Within one quarantine, the reason can only get worse.
 func (e *Engine) impair(reason topology.Impairment) {
-	if e.self.startQuarantine(e.uptime) {
+	starts := e.self.startQuarantine(e.uptime)
+	worsens := reason == topology.ImpairmentDiskStuck && e.impairment != reason
+	if starts || worsens {
 		e.impairment = reason
 		e.effects.StateChanged = true
 	}
 }
 
 // measureLogWrite extends this node's quarantine while its disk stays slow. A quarantined node has
-// transferred its roles, so it has no samples.
+// transferred its roles, so it has no samples. Only the report of a slow disk has a current baseline. After any
+// other report, the primaries judge the node's speed.
 //
 // An outlier takes three times the baseline, and a sample spans at most two log writes. A write of more than
 // half that time therefore means that the node would become an outlier again.
 func (e *Engine) measureLogWrite(started timestamp) {
+	if e.impairment != topology.ImpairmentDiskSlow || !e.self.isQuarantined(e.uptime) {
+		return
+	}
 	isSlow := e.uptime-started > max(e.config.SlowThreshold, 3*e.self.baseline/2)
-	if isSlow && e.self.isQuarantined(e.uptime) && e.self.addDelay(started, e.uptime, e.config.SlowThreshold) {
-		e.impair(e.impairment)
+	if isSlow && e.self.addDelay(started, e.uptime, e.config.SlowThreshold) {
+		e.impair(topology.ImpairmentDiskSlow)
 	}
 }
 
@@ -323,13 +384,24 @@ func (e *Engine) reviewSelf() {
 	readStuck := e.storage.lookups > 0 && e.uptime-e.storage.lookupProgress >= storageTimeout
 	logStuck := e.wal.inFlight != nil && e.uptime-e.wal.inFlight.started >= replicaLagTimeout
 	quarantined := e.self.isQuarantined(e.uptime)
+	// A disk that all nodes share can block every log. The node blames its own only if it is behind other nodes.
+	isBehind := quarantined || e.isMarkedUnreachable()
 	switch {
-	case writeStuck || readStuck || (logStuck && quarantined):
+	case writeStuck || readStuck || (logStuck && isBehind):
 		e.impair(topology.ImpairmentDiskStuck)
 	case !quarantined && e.impairment != topology.ImpairmentNone:
 		e.impairment = topology.ImpairmentNone
 		e.effects.StateChanged = true
 	}
+}
+
+// isMarkedUnreachable reports whether a majority of the primaries that replicate to this node have evicted it.
+func (e *Engine) isMarkedUnreachable() bool {
+	if e.topology == nil {
+		return false
+	}
+	self := e.topology.Node(e.config.NodeID)
+	return self != nil && self.Unreachable
 }
 
 // SetDiskFull reports whether storage is too full for writes that add data.
@@ -363,9 +435,7 @@ func (e *Engine) reviewMembers(p *partition, hasLease bool) {
 			m.sample = lagSample{}
 			continue
 		}
-		farBehind := m.sample.othersDone && e.uptime-m.sample.othersDoneAt >= replicaLagTimeout
-		silent := waiting && m.match < own.match && e.uptime-m.progressAt >= replicaLagTimeout
-		if m.isRequired() && (farBehind || silent) {
+		if m.isRequired() && e.isStalled(m, own) {
 			e.quarantine(p, m, topology.ImpairmentDiskStuck)
 		}
 	}
@@ -377,6 +447,19 @@ func (e *Engine) reviewMembers(p *partition, hasLease bool) {
 			}
 		}
 	}
+}
+
+// isStalled reports whether a replica has been behind all others, or behind this node's own replica without any
+// progress, for replicaLagTimeout. While other followers lag as well, it has openTimeout instead.
+func (e *Engine) isStalled(m, own *member) bool {
+	var lag time.Duration
+	if m.sample.othersDone {
+		lag = e.uptime - m.sample.othersDoneAt
+	}
+	if m.sample.index != 0 && m.match < own.match {
+		lag = max(lag, e.uptime-m.progressAt)
+	}
+	return lag >= openTimeout || (lag >= replicaLagTimeout && e.standsOut(m, lag))
 }
 
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.

@@ -30,7 +30,9 @@ type peer struct {
 	diskFull    bool
 	// diskSick means that the node reports a slow or stuck disk.
 	diskSick bool
-	outlier  outlierRecord
+	// isFollower means that the node has a replica of a partition that this node is the primary of.
+	isFollower bool
+	outlier    outlierRecord
 	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
 	lowestLatency time.Duration
 	// pending are the partitions that may have a message for the node.
@@ -59,6 +61,7 @@ func (e *Engine) updatePeers() {
 	})
 	for _, n := range e.topology.Nodes {
 		peer := e.peer(n.ID)
+		peer.isFollower = false
 		peer.diskFull = n.Impairment == topology.ImpairmentDiskFull
 		peer.diskSick = n.Impairment != topology.ImpairmentNone && !peer.diskFull
 		// The control plane handles a node that is down. Its silence must not delay its return.
@@ -66,6 +69,14 @@ func (e *Engine) updatePeers() {
 			peer.incarnation = n.Incarnation
 			peer.outlier = outlierRecord{}
 			peer.lowestLatency = 0
+		}
+	}
+	for _, p := range e.topology.Partitions {
+		if p.Primary != e.config.NodeID {
+			continue
+		}
+		for _, r := range p.Replicas {
+			e.peer(r.Node).isFollower = r.Node != p.Primary && e.topology.Active(r.Node)
 		}
 	}
 }

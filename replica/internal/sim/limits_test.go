@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -61,5 +63,121 @@ func TestOnlyFollower_IsJudgedWithoutItsDistance(t *testing.T) {
 			}
 		}
 		s.await("the eviction", 5*time.Second, func() bool { return s.topology.Partitions[0].InSync() == 1 })
+	})
+}
+
+// All followers are behind the primary because of their distance. That lag must not hide a slow link.
+func TestDistantFollowers_DoNotHideASlowLink(t *testing.T) {
+	o := threeNodes()
+	o.partitions = 4
+	o.plainKeys = 64
+	o.replicationFactor = 2
+	o.minInSync = 1
+	o.latency = 40 * ms
+	o.lease = 2 * time.Second
+	scenario(t, o, func(s *simulation) {
+		// n0 is the primary for n1 in partition 0, and becomes the primary for n2 in partition 2.
+		s.transferRole(s.topology.Partitions[2], "n0")
+		s.await("the transfer", 5*time.Second, func() bool {
+			return s.topology.Partitions[2].Primary == "n0" && s.isHealthy()
+		})
+		s.startLoad(s.keyIn(0))
+		s.startLoad(s.keyIn(2))
+		s.runFor(time.Second)
+		s.requireUnchanged(20 * time.Second)
+		s.machines[2].logDelay = constant(400 * ms)
+		s.await("the quarantine", 5*time.Second, func() bool { return s.hasNotice(engine.NoticeQuarantined, "n2") })
+	})
+}
+
+// A follower that was slow delays the judgement of the next one only for a short time.
+func TestSlowFollower_IsEvictedAfterAnotherOneWasSlow(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.machines[1].logDelay = constant(100 * ms)
+		s.runFor(30 * time.Second)
+		s.machines[1].logDelay = nil
+		s.await("the return", 10*time.Second, func() bool { return s.isInSync("n1") })
+		s.machines[2].logDelay = constant(100 * ms)
+		s.await("the eviction", 10*time.Second, func() bool { return !s.isInSync("n2") })
+	})
+}
+
+// The lowest latency of a follower that has always been slow is not its distance.
+func TestSlowFollower_IsEvictedIfItWasNeverFast(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.machines[1].logStuck = s.now + 100*ms
+		s.runFor(time.Second)
+		slow := s.machines[2]
+		slow.logDelay = constant(100 * ms)
+		slow.crash()
+		slow.boot()
+		s.await("the quarantine", 5*time.Second, func() bool { return s.hasNotice(engine.NoticeQuarantined, "n2") })
+	})
+}
+
+// loseBetween makes the links between two machines lose a tenth of their packets.
+func loseBetween(a, b *machine) {
+	a.links[b.index].loss = 0.1
+	b.links[a.index].loss = 0.1
+}
+
+// lossScenario runs a script on clusters of three and five nodes, under writes to all partitions.
+func lossScenario(t *testing.T, script func(*simulation)) {
+	for _, nodes := range []int{3, 5} {
+		o := threeNodes()
+		o.nodes = nodes
+		o.partitions = 16
+		o.plainKeys = 64
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			scenario(t, o, func(s *simulation) {
+				for first := range 8 {
+					s.spawn(func(c *client) {
+						for i := first; !c.stopping; i += 7 {
+							c.set(s.plainKey(i%o.plainKeys), protocol.NoTTL)
+							c.sleep(10 * ms)
+						}
+					})
+				}
+				script(s)
+				for _, m := range s.machines {
+					for i := range m.links {
+						m.links[i].loss = 0
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestPacketLossOnAllLinks_BlamesNoNode(t *testing.T) {
+	lossScenario(t, func(s *simulation) {
+		for _, a := range s.machines {
+			for _, b := range s.machines {
+				loseBetween(a, b)
+			}
+		}
+		// The first node that loses packets looks like a slow one, and may be quarantined once.
+		s.runFor(10 * time.Second)
+		first := len(s.topologies)
+		s.runFor(30 * time.Second)
+		for _, t := range s.topologies[first:] {
+			if marked := t.UnreachableNodes(); len(marked) > 0 {
+				s.failf("%s", marked[0])
+			}
+		}
+	})
+}
+
+func TestPacketLossOfOneNode_BlamesThatNode(t *testing.T) {
+	lossScenario(t, func(s *simulation) {
+		for _, m := range s.machines {
+			loseBetween(m, s.machines[1])
+		}
+		s.await("a mark", 10*time.Second, func() bool { return len(s.topology.UnreachableNodes()) > 0 })
+		if marked := s.topology.UnreachableNodes(); len(marked) != 1 || marked[0].Node != "n1" {
+			s.failf("the marked nodes are %v, want n1", marked)
+		}
 	})
 }

@@ -17,6 +17,18 @@ type link struct {
 	cuts int
 	// busyUntil is the earliest arrival of the next packet.
 	busyUntil time.Duration
+	// loss is the probability that a transmission is lost.
+	loss float64
+}
+
+// retransmissionDelay returns the time that TCP needs to deliver a packet despite the link's losses.
+// Linux first waits 200 ms, and doubles that for each further loss. The fourth transmission always arrives,
+// because a link that is silent for 3 s counts as broken.
+func (s *simulation) retransmissionDelay(l *link) (delay time.Duration) {
+	for timeout := 200 * ms; timeout <= 800*ms && l.loss > 0 && s.chance(l.loss); timeout *= 2 {
+		delay += timeout
+	}
+	return delay
 }
 
 func (s *simulation) machine(id string) *machine { return s.machines[id[1]-'0'] }
@@ -61,7 +73,8 @@ func (p *process) sendPackets(to *machine) {
 		if receiver == nil || l.cuts > 0 {
 			continue
 		}
-		l.busyUntil = max(l.busyUntil, s.now+s.delay(s.latency, 50*ms)) + time.Duration(len(packet))*s.timePerByte
+		arrival := s.now + s.delay(s.latency, 50*ms) + s.retransmissionDelay(l)
+		l.busyUntil = max(l.busyUntil, arrival) + time.Duration(len(packet))*s.timePerByte
 		receiver.after(l.busyUntil-s.now, func() {
 			if l.connection == connection {
 				receiver.receive(p.id, packet)

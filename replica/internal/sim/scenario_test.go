@@ -176,6 +176,7 @@ func TestStuckFollowers_LeaveOnlyDownToTheMinimum(t *testing.T) {
 		s.machines[1].logStuck = s.now + 5*time.Second
 		s.machines[2].logStuck = s.now + 5*time.Second
 		s.await("an eviction", 1500*ms, func() bool { return s.topology.Partitions[0].InSync() == 2 })
+		s.await("the report", 200*ms, func() bool { return len(s.topology.ImpairedNodes()) == 1 })
 		s.requireUnchanged(3 * time.Second)
 	})
 }
@@ -189,6 +190,15 @@ func TestEqualReplicas_StayInSync(t *testing.T) {
 			s.startLoad(s.plainKey(0))
 			s.startLoad(s.plainKey(1))
 			s.requireUnchanged(20 * time.Second)
+		})
+	})
+	t.Run("stuck", func(t *testing.T) {
+		scenario(t, threeNodes(), func(s *simulation) {
+			for _, m := range s.machines {
+				m.logStuck = s.now + 5*time.Second
+			}
+			s.startLoad(s.plainKey(0))
+			s.requireUnchanged(10 * time.Second)
 		})
 	})
 	t.Run("far", func(t *testing.T) {
@@ -232,6 +242,52 @@ func TestSickPrimary_TransfersItsRole(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The node has no write in flight as a primary, so it cannot compare its log with those of other replicas.
+func TestStuckFollower_ReportsItsDisk(t *testing.T) {
+	o := threeNodes()
+	o.partitions = 3
+	o.plainKeys = 32
+	scenario(t, o, func(s *simulation) {
+		s.startLoad(s.keyIn(1))
+		s.startLoad(s.keyIn(2))
+		s.machines[0].logStuck = s.now + 12*time.Second
+		s.await("the report", 1500*ms, func() bool {
+			return s.topology.Node("n0").Impairment == topology.ImpairmentDiskStuck
+		})
+		s.runFor(3 * time.Second)
+		s.requireUnchanged(7 * time.Second)
+	})
+}
+
+func TestStuckDisk_RecoversAmongSlowDisks(t *testing.T) {
+	for _, node := range []string{"n0", "n2"} {
+		t.Run(node, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				for _, m := range s.machines {
+					m.logDelay = func() time.Duration { return s.between(80*ms, 120*ms) }
+				}
+				s.startLoad(s.plainKey(0))
+				s.machine(node).logStuck = s.now + 2*time.Second
+				s.await("the report", 2*time.Second, func() bool { return s.topology.Node(node).Impaired() })
+				s.await("the recovery", 10*time.Second, s.isHealthy)
+			})
+		})
+	}
+}
+
+func TestSlowDisk_IsReportedAsStuckWhenItBlocks(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		reports := func(want topology.Impairment) func() bool {
+			return func() bool { return s.topology.Node("n0").Impairment == want }
+		}
+		s.startLoad(s.plainKey(0))
+		s.machines[0].logDelay = constant(100 * ms)
+		s.await("the report of a slow disk", 2*time.Second, reports(topology.ImpairmentDiskSlow))
+		s.machines[0].logStuck = s.now + 5*time.Second
+		s.await("the report of a stuck disk", 2*time.Second, reports(topology.ImpairmentDiskStuck))
+	})
 }
 
 func TestFullDisks_ServeReadsAndDeletes(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -162,7 +163,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err := db.writeTable(create); err != nil {
 		return nil, err
 	}
-	return tableFile{file, db}, nil
+	return newBufferedWriteFile(tableFile{file, db}), nil
 }
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -170,6 +171,9 @@ func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	file, err := fs.FS.Open(name, options...)
 	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(options, vfs.SequentialReadsOption) {
+		return newReadAheadFile(tableFile{file, fs.db}), nil
 	}
 	return tableFile{file, fs.db}, nil
 }
