@@ -329,7 +329,7 @@ func (i *Identity) Close() error {
 	if i.lock == nil {
 		return nil
 	}
-	err := i.lock.Close()
+	err := fsutil.CloseLocked(i.lock)
 	i.lock = nil
 	if err != nil {
 		return fmt.Errorf("raftstore: unlock DataDir %s: %w", i.dir, err)

@@ -3,6 +3,7 @@
 package fsutil
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,10 +36,17 @@ func IsPrivate(file *os.File) (bool, error) {
 	return ok && int64(stat.Uid) == int64(os.Geteuid()) && info.Mode()&other == 0, nil
 }
 
-// TryLock takes an exclusive lock on a file, or fails if another open file holds it. Closing the file or
-// ending the process releases the lock.
+// TryLock takes an exclusive lock on a file, or fails if another open file holds it. Release the lock with
+// CloseLocked. Ending the process releases it too.
 func TryLock(file *os.File) error {
 	return syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //#nosec G115 -- a descriptor
+}
+
+// CloseLocked releases the lock that TryLock took, and closes the file. Closing alone is not enough, because a child
+// process shares the file and its lock from fork until exec.
+func CloseLocked(file *os.File) error {
+	unlockErr := syscall.Flock(int(file.Fd()), syscall.LOCK_UN) //#nosec G115 -- a descriptor
+	return errors.Join(unlockErr, file.Close())
 }
 
 // SyncDir makes the entries of a directory durable.

@@ -109,6 +109,9 @@ func TryLock(file *os.File) error {
 	return windows.LockFileEx(windows.Handle(file.Fd()), flags, 0, 1, 0, &windows.Overlapped{OffsetHigh: 1 << 30})
 }
 
+// CloseLocked releases the lock that TryLock took, and closes the file.
+func CloseLocked(file *os.File) error { return file.Close() }
+
 // SyncDir does nothing, because Windows cannot sync a directory. NTFS logs the changes of directories, and
 // syncing a file writes that log.
 func SyncDir(string) error { return nil }
