@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -336,11 +335,8 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 func parseRoutes(body []byte, service string) (*Routes, error) {
 	var doc topology.Document
 	err := json.Unmarshal(body, &doc)
-	// Another format may give a field another type. Unmarshal then fails, but still decodes the other fields.
-	supported := version.Only(topology.DocumentFormat)
-	formatErr := supported.Check("the cluster's topology has format version", cmp.Or(doc.Format, 1))
-	if formatErr != nil && doc.Cluster.ID != "" { // Without an ID, the response is from some other server.
-		return nil, &permanentError{fmt.Errorf("client: %w", formatErr)}
+	if errors.Is(err, version.ErrIncompatible) {
+		return nil, &permanentError{fmt.Errorf("client: %w", err)}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("client: GET /cluster: %w: is this a ClusterKit HTTP address?", err)

@@ -92,13 +92,13 @@ def check():
     here = pathlib.Path(__file__).resolve().parent.parent
     by_name = {name: f for (name, _), f in HASHES.items()}
     count = 0
-    for v in json.loads((here / "ring/testdata/vectors.json").read_text())["vectors"]:
+    for v in json.loads((here / "ring/testdata/vectors.json").read_text(encoding="utf-8"))["vectors"]:
         h = by_name[v["algorithm"]](v["key"].encode())
         assert h == int(v["hash"]), v
         for modulo, partition in v["partitions"].items():
             assert h % int(modulo) == partition, v
             count += 1
-    for c in json.loads((here / "client/testdata/routing.json").read_text())["cases"]:
+    for c in json.loads((here / "client/testdata/routing.json").read_text(encoding="utf-8"))["cases"]:
         for want in c.get("keys", [{"key": "any"}]):
             try:
                 got = route(c["document"], c["service"], want["key"])

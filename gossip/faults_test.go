@@ -27,7 +27,7 @@ func newIdleNode(t *testing.T, gossipAddr string) (*Gossip, error) {
 	}
 	t.Cleanup(func() { _ = linkListener.Close() })
 	g, err := New(Config{
-		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{linkListener}, Logger: slog.New(slog.DiscardHandler),
+		ClusterID: t.Name(), Network: loopback{}, Links: tcpLinks{linkListener}, Logger: slog.New(slog.DiscardHandler),
 		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1,
 			RaftAddr: linkListener.Addr().String(), HTTPAddr: "127.0.0.1:1", GossipAddr: gossipAddr,
@@ -288,7 +288,7 @@ func TestLinks_CloseOnCancel(t *testing.T) {
 		t.Fatal(err)
 	}
 	g, err := New(Config{
-		ClusterID: "c1", Network: loopback{}, Links: tcpLinks{port}, Logger: slog.New(slog.DiscardHandler),
+		ClusterID: t.Name(), Network: loopback{}, Links: tcpLinks{port}, Logger: slog.New(slog.DiscardHandler),
 		Self: fsm.Member{
 			NodeID: "n", UUID: "u", Incarnation: 1, RaftAddr: port.Addr().String(), HTTPAddr: "127.0.0.1:1",
 			GossipAddr: "127.0.0.1:0",

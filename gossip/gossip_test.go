@@ -56,7 +56,7 @@ func (cluster *testCluster) start(uuid string, incarnation uint64, seeds ...stri
 	}
 	p := &process{port: port, done: make(chan struct{})}
 	p.Gossip, err = New(Config{
-		ClusterID: "c1", Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds,
+		ClusterID: cluster.t.Name(), Profile: Local, Network: loopback{}, Links: tcpLinks{port}, Seeds: seeds,
 		Logger: slog.New(slog.DiscardHandler),
 		Self: fsm.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,

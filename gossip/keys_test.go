@@ -21,7 +21,7 @@ func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 func newLoggedNode(t *testing.T, uuid string, handler slog.Handler, keys ...[]byte) *Gossip {
 	t.Helper()
 	g, err := New(Config{
-		ClusterID: "c1", Profile: Local, Network: loopback{}, Keys: keys, Logger: slog.New(handler),
+		ClusterID: t.Name(), Profile: Local, Network: loopback{}, Keys: keys, Logger: slog.New(handler),
 		Self: fsm.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: 1,
 			RaftAddr: "127.0.0.1:1", HTTPAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:0",

@@ -67,7 +67,7 @@ func (t *table) observe(m fsm.Member) bool {
 		return true
 	}
 	if m.Incarnation != r.member.Incarnation {
-		changed := r.observeOther(m)
+		changed := r.observeOther(m, t.active[m.UUID])
 		return t.preferActive(m.UUID) || changed
 	}
 	m.LastExited = r.member.LastExited
@@ -87,12 +87,15 @@ func (t *table) observe(m fsm.Member) bool {
 	return true
 }
 
-// observeOther applies a memberlist event for an incarnation other than the current one.
-func (r *row) observeOther(m fsm.Member) bool {
+// observeOther applies a memberlist event for an incarnation other than the current one. active is the
+// incarnation that the topology lists as active, or 0.
+//
+// A node that has just started learns all recent incarnations of a peer in any order, so the latest one waits.
+func (r *row) observeOther(m fsm.Member, active uint64) bool {
 	switch {
 	case m.Incarnation == r.member.LastExited:
 		return false // a stale event for an incarnation that has exited
-	case m.State == fsm.MemberAlive:
+	case m.State == fsm.MemberAlive && (m.Incarnation >= r.next.Incarnation || m.Incarnation == active):
 		r.next = m
 	case m.Incarnation == r.next.Incarnation:
 		r.next = fsm.Member{}
@@ -101,8 +104,15 @@ func (r *row) observeOther(m fsm.Member) bool {
 }
 
 // promoteNext makes the waiting incarnation current if the current one is no longer alive.
+//
+// An earlier incarnation does not replace one that has crashed. memberlist lists a process as alive for seconds
+// after its exit, so after two quick restarts that record would hide the crash. If the earlier incarnation really
+// runs, from a restored DataDir, its registration makes it current.
 func (r *row) promoteNext() bool {
 	if r.alive() || r.next.Incarnation == 0 {
+		return false
+	}
+	if r.member.Evidence == fsm.EvidenceCrash && r.next.Incarnation < r.member.Incarnation {
 		return false
 	}
 	r.next.LastExited = r.member.LastExited
@@ -127,6 +137,9 @@ func (t *table) preferActive(uuid string) bool {
 	}
 	r.next.LastExited = r.member.LastExited
 	r.member, r.next = r.next, r.member
+	if r.next.State != fsm.MemberAlive {
+		r.next = fsm.Member{}
+	}
 	return true
 }
 

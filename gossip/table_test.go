@@ -162,6 +162,39 @@ func TestTable_Transitions(t *testing.T) {
 			t.observe(member("b", 2, fsm.MemberAlive))
 			t.observe(member("b", 1, fsm.MemberDead))
 		}, "2 alive none"},
+		{"an earlier incarnation that gossip still lists does not hide a crash", func(t *table) {
+			t.recordVerified(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 1, fsm.MemberAlive))
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
+			t.observe(member("b", 1, fsm.MemberAlive))
+		}, "2 dead crash"},
+		{"an earlier incarnation from a restored DataDir replaces a crashed one when it is committed", func(t *table) {
+			t.recordVerified(member("b", 2, fsm.MemberAlive))
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "a"}, 0)
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 2, Witness: "c"}, 0)
+			t.observe(member("b", 1, fsm.MemberAlive))
+			t.setActive(map[string]uint64{"b": 1})
+		}, "1 alive none, 2 is gone"},
+		{"an earlier incarnation does not displace the waiting one", func(t *table) {
+			t.observe(member("b", 3, fsm.MemberAlive))
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.setActive(map[string]uint64{"b": 3})
+		}, "3 alive none"},
+		{"a committed incarnation displaces a later waiting one", func(t *table) {
+			t.setActive(map[string]uint64{"b": 2})
+			t.observe(member("b", 3, fsm.MemberAlive))
+			t.observe(member("b", 2, fsm.MemberAlive))
+		}, "2 alive none"},
+		{"a crashed incarnation does not wait after a committed one has replaced it", func(t *table) {
+			t.recordVerified(member("b", 5, fsm.MemberAlive))
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 5, Witness: "a"}, 0)
+			t.recordCrash(fsm.CrashReport{UUID: "b", Incarnation: 5, Witness: "c"}, 0)
+			t.setActive(map[string]uint64{"b": 2})
+			t.observe(member("b", 2, fsm.MemberAlive))
+			t.observe(member("b", 3, fsm.MemberAlive))
+			t.observe(member("b", 2, fsm.MemberDead))
+		}, "3 alive none, 5 is gone"},
 		{"a dead waiting incarnation is not promoted", func(t *table) {
 			t.observe(member("b", 2, fsm.MemberAlive))
 			t.observe(member("b", 2, fsm.MemberDead))

@@ -65,7 +65,8 @@ func (ca testCA) newPort() *peer.Port {
 		ca.t.Fatal(err)
 	}
 	p, err := peer.Listen(peer.Config{
-		Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: "c1", Security: s, Logger: slog.New(slog.DiscardHandler),
+		Network: loopback{}, Addr: "127.0.0.1:0", ClusterID: ca.t.Name(), Security: s,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		ca.t.Fatal(err)
@@ -80,7 +81,7 @@ func (ca testCA) newNode(uuid string, incarnation uint64) (*Gossip, *peer.Port) 
 	ca.t.Helper()
 	port := ca.newPort()
 	g, err := New(Config{
-		ClusterID: "c1", Profile: WAN, Network: loopback{}, Links: portLinks{port},
+		ClusterID: ca.t.Name(), Profile: WAN, Network: loopback{}, Links: portLinks{port},
 		Logger: slog.New(slog.DiscardHandler),
 		Self: fsm.Member{
 			NodeID: "node-" + uuid, UUID: uuid, Incarnation: incarnation,

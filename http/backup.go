@@ -12,7 +12,7 @@ import (
 type BackupService interface {
 	// Export returns the chunk that starts at the cursor from. The first chunk has the cursor "".
 	Export(ctx context.Context, from string) (BackupChunk, error)
-	// Import restores one chunk.
+	// Import restores one chunk. For a chunk without data, it only checks that the store exists.
 	Import(context.Context, BackupChunk) error
 }
 

@@ -716,7 +716,7 @@ components:
       required: [store]
       properties:
         store: {type: string, description: The store that owns the data; empty if the application has no store}
-        data: {description: Data in a format that the store defines}
+        data: {description: "Data in a format that the store defines. Without data, POST /archive only checks that the store exists."}
         next: {type: string, description: The cursor of the next chunk}
     Settings:
       type: object

@@ -1,5 +1,12 @@
 package topology
 
+import (
+	"cmp"
+	"encoding/json"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+)
+
 // DocumentFormat is the value of Document.Format in this release. A new field does not change it. It increases only if
 // a client that does not know the change would route requests wrongly.
 const DocumentFormat = 1
@@ -12,6 +19,19 @@ type Document struct {
 	Format     int             `json:"format"`
 	Cluster    ClusterDocument `json:"cluster"`
 	HashConfig HashDocument    `json:"hash_config"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler. It refuses a document whose Format is not DocumentFormat, with an error
+// that has both versions and matches client.ErrIncompatible.
+func (d *Document) UnmarshalJSON(data []byte) error {
+	type document Document // without this method
+	err := json.Unmarshal(data, (*document)(d))
+	if d.Cluster.ID == "" {
+		return err // The JSON is from some other server, so its format number means nothing.
+	}
+	// Another format may give a field another type. Unmarshal then fails, but still decodes the other fields.
+	formatErr := version.Only(DocumentFormat).Check("the cluster's topology has format version", cmp.Or(d.Format, 1))
+	return cmp.Or(formatErr, err)
 }
 
 // ClusterDocument is the "cluster" part of a Document.

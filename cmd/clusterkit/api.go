@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 const (
@@ -361,7 +362,11 @@ func (a apiClient) decodeResponse(resp *http.Response, result any) error {
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", u.Host, err)
 	}
-	if err := json.Unmarshal(body, result); err != nil {
+	err = json.Unmarshal(body, result)
+	if errors.Is(err, version.ErrIncompatible) {
+		return err
+	}
+	if err != nil {
 		return a.notAPIError(u, unexpectedJSON)
 	}
 	return nil

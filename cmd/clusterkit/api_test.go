@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -230,7 +231,7 @@ func TestToken_SentAfterChallenge(t *testing.T) {
 		wantContains(t, "the error", stderr, "returned an error: this needs the cluster's token")
 	}
 	for flag, want := range map[string]string{
-		"--token=a\nb": "one line", "--token-file=" + file + "x": "no such file",
+		"--token=a\nb": "one line", "--token-file=" + file + "x": syscall.ENOENT.Error(),
 	} {
 		code, _, stderr := runCLI(t.Context(), "key", "--addr", addr, flag, "k")
 		if code != exitFailed {
@@ -342,6 +343,25 @@ func TestOutput_SanitizesControlCharacters(t *testing.T) {
 			if unsafe || !strings.Contains(text, "[31m") {
 				t.Errorf("%s, %s: got %q, want the name without raw control characters", path, format, text)
 			}
+		}
+	}
+}
+
+func TestCommands_RefuseUnknownTopologyFormat(t *testing.T) {
+	t.Parallel()
+	for _, document := range []string{
+		`{"format":2,"cluster":{"id":"c"}}`,
+		`{"format":2,"cluster":{"id":"c","nodes":{"a field":"of another type"}}}`,
+	} {
+		addr := startFakeNode(t, map[string]http.HandlerFunc{
+			"/cluster": respondWith(http.StatusOK, "application/json", document),
+		})
+		for _, command := range []string{"status", "backup"} {
+			code, _, stderr := runCLI(t.Context(), command, "--addr", addr)
+			if code != exitFailed {
+				t.Errorf("%s: exit %d, want %d", command, code, exitFailed)
+			}
+			wantContains(t, "the error of "+command, stderr, "format version 2, but ClusterKit")
 		}
 	}
 }

@@ -138,7 +138,7 @@ type restoreCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*restoreCmd) Help() string {
-	return "The command verifies the whole backup, including its tables and their types, before it writes anything. " +
+	return "The command verifies the whole backup, including its stores, tables and types, before it writes anything. " +
 		"Keys that are not in the backup are left unchanged. A failed restore is safe to retry."
 }
 
@@ -208,7 +208,7 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 		return nil
 	}
 	progress := e.startProgress()
-	total, err := c.checkTables(e.ctx, file, progress)
+	total, err := c.checkChunks(e.ctx, file, progress)
 	restoreChunk := func(chunk backupfile.Chunk) error {
 		progress.update("restored %d of %d chunks (%d%%)", chunks, total, 100*chunks/max(total, 1))
 		chunks++
@@ -229,18 +229,23 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 	return nil
 }
 
-// checkTables asks the node whether it can restore every table chunk. It writes nothing.
+// checkChunks asks the node whether it has every store, and can restore every table chunk. It writes nothing.
 // It returns the number of chunks in the file.
-func (c *restoreCmd) checkTables(ctx context.Context, file io.ReadSeeker, progress *progressLine) (int, error) {
+func (c *restoreCmd) checkChunks(ctx context.Context, file io.ReadSeeker, progress *progressLine) (int, error) {
 	chunks := 0
+	checkedStores := make(map[string]bool)
 	checkChunk := func(chunk backupfile.Chunk) error {
 		progress.update("checked %d chunks", chunks)
 		chunks++
-		if chunk.Store != topology.TableStore {
+		if chunk.Store == topology.TableStore {
+			chunk.Data = fmt.Appendf(nil, `{"check":%s}`, chunk.Data)
+			return c.post(ctx, "archive", chunk, new(operationResult))
+		}
+		if checkedStores[chunk.Store] {
 			return nil
 		}
-		chunk.Data = fmt.Appendf(nil, `{"check":%s}`, chunk.Data)
-		return c.post(ctx, "archive", chunk, new(operationResult))
+		checkedStores[chunk.Store] = true
+		return c.post(ctx, "archive", map[string]string{"store": chunk.Store}, new(operationResult))
 	}
 	err := backupfile.Read(file, c.Legacy, func(backupfile.Header) error { return nil }, checkChunk)
 	return chunks, err

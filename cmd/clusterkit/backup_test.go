@@ -11,14 +11,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
 // backupNode is a fake node with two metadata keys and two chunks. It records all writes.
 type backupNode struct {
-	addr   string
-	mu     sync.Mutex
-	writes []string
+	addr       string
+	lacksStore atomic.Bool
+	mu         sync.Mutex
+	writes     []string
 }
 
 func startBackupNode(t *testing.T) *backupNode {
@@ -36,6 +38,14 @@ func startBackupNode(t *testing.T) *backupNode {
 		case r.Method == http.MethodPost:
 			var chunk struct{ Store, Data json.RawMessage }
 			_ = json.Unmarshal(body, &chunk) // Other requests leave the chunk empty.
+			if string(chunk.Store) == `"fake"` && n.lacksStore.Load() {
+				respondWith(http.StatusNotFound, "application/json",
+					`{"error":{"code":"not_found","message":"this node has no backup store"}}`)(w, r)
+				return
+			}
+			if chunk.Store != nil && chunk.Data == nil {
+				break // Such a request only checks that the store exists.
+			}
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
@@ -96,6 +106,19 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		}
 		n.wantWrites(t, writes...)
 	}
+}
+
+func TestRestore_RefusesUnknownStoreBeforeItWrites(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t)
+	code, backup, stderr := runCLI(t.Context(), "backup", "--addr", n.addr)
+	if code != exitOK {
+		t.Fatalf("backup: exit %d, %s", code, stderr)
+	}
+	n.lacksStore.Store(true)
+	_, stderr = n.restore(t, backup)
+	wantContains(t, "the error", stderr, "no backup store")
+	n.wantWrites(t)
 }
 
 func TestRestore_NeedsFlagForLegacyFile(t *testing.T) {

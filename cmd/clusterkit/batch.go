@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -52,7 +53,8 @@ func retryRequest(ctx context.Context, send func() error) error {
 		err := send()
 		apiErr, responded := errors.AsType[*apiError](err)
 		refused := responded && !slices.Contains(temporaryErrorCodes, apiErr.Code)
-		if err == nil || refused || attempt == maxBatchAttempts {
+		incompatible := errors.Is(err, version.ErrIncompatible)
+		if err == nil || refused || incompatible || attempt == maxBatchAttempts {
 			return err
 		}
 		if !wakeup.Sleep(ctx, wakeup.Backoff(attempt, minBatchBackoff, maxBatchBackoff)) {

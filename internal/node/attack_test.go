@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -379,8 +381,11 @@ func TestNode_IdleConnectionsDoNotBlockProgress(t *testing.T) {
 	for i := range 1500 { // spread over five source addresses
 		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(66+i%5))}, Timeout: 5 * time.Second}
 		conn, err := dialer.Dial("tcp", addr)
+		if runtime.GOOS == "darwin" && errors.Is(err, netutil.ErrAddrUnavailable) {
+			t.Skipf("this needs the addresses of 127.0.0.0/8: %v", err)
+		}
 		if err != nil {
-			t.Fatalf("connection %d: %v (this needs the addresses of 127.0.0.0/8)", i, err)
+			t.Fatalf("connection %d: %v", i, err)
 		}
 		idleConns = append(idleConns, conn)
 	}

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -49,6 +51,9 @@ func (m *member) requestSeeds(ctx context.Context, unapplied *unappliedRecords) 
 	for addr := range m.candidateServerAddrs(unapplied) {
 		requests.Go(func() {
 			identity, err := m.client.Identity(ctx, addr)
+			if errors.Is(err, version.ErrIncompatible) {
+				m.logIncompatiblePeer(addr, err)
+			}
 			if err == nil && identity.GossipAddr != "" {
 				m.gossip.AddSeeds([]string{identity.GossipAddr})
 			}
@@ -56,12 +61,26 @@ func (m *member) requestSeeds(ctx context.Context, unapplied *unappliedRecords) 
 	}
 	for _, addr := range m.config.SeedAddrs() {
 		requests.Go(func() {
+			info, err := m.joiner.fetchJoinInfo(ctx, addr)
+			if err != nil {
+				return
+			}
 			// Accept seeds even from a node without a topology. Gossip rejects other clusters itself.
-			if info, err := m.joiner.fetchJoinInfo(ctx, addr); err == nil {
-				m.gossip.AddSeeds(info.GossipAddrs)
+			m.gossip.AddSeeds(info.GossipAddrs)
+			if err := checkClusterVersion(info, addr); err != nil && info.ClusterID == m.identity.ClusterID() {
+				m.logIncompatiblePeer(addr, err)
 			}
 		})
 	}
+}
+
+// logIncompatiblePeer explains once why this node may find no peers. Only the Raft leader can refuse a member, but
+// the leader cannot reach it if a newer version has changed the protocols. The report may be unauthenticated, so the
+// node keeps trying.
+func (m *member) logIncompatiblePeer(addr string, err error) {
+	m.incompatibleLogged.Do(func() {
+		m.logger.Warn("a member reports an incompatible version", "addr", addr, "error", err)
+	})
 }
 
 // candidateServerAddrs returns the set of addresses at which the other Raft servers may be listening.

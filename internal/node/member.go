@@ -66,9 +66,10 @@ type member struct {
 	// registrationError is the error of the latest registration attempt, if it was logged as a warning.
 	registrationError atomic.Pointer[string]
 
-	unapplied    lockedUnappliedRecords // used by serverName
-	joinedLogged sync.Once
-	readyLogged  sync.Once
+	unapplied          lockedUnappliedRecords // used by serverName
+	joinedLogged       sync.Once
+	readyLogged        sync.Once
+	incompatibleLogged sync.Once
 }
 
 var (

@@ -215,7 +215,7 @@ func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, e
 	return chunk, err
 }
 
-// Import restores one chunk of a backup.
+// Import restores one chunk of a backup. For a chunk without data, it only checks that the store exists.
 func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
 	if chunk.Store == "" {
 		return nil // Export returns such a chunk on a node without backup stores.
@@ -224,6 +224,9 @@ func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
 	i := indexOfStore(stores, chunk.Store)
 	if i < 0 {
 		return noBackupStoreError(chunk.Store)
+	}
+	if len(chunk.Data) == 0 {
+		return nil
 	}
 	return stores[i].Import(ctx, chunk.Data)
 }
