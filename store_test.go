@@ -166,6 +166,7 @@ func TestBackupStore_IdentifiedByRegisteredName(t *testing.T) {
 	if got := call("/archive/export", "{}"); !strings.Contains(got, `"stable.name"`) {
 		t.Errorf("exported %s, want the store name stable.name", got)
 	}
+	call("/archive", `{"store":"stable.name"}`) // Without data, the request only checks the name.
 	call("/archive", `{"store":"stable.name","data":"old"}`)
 	if len(store.imported) != 1 || store.imported[0] != `"old"` {
 		t.Errorf(`imported %v, want ["old"]`, store.imported)

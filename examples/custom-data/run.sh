@@ -51,7 +51,7 @@ concurrently() {
 
 # The arrays are indexed by node number. Only running nodes are in alive.
 http=() api=() pids=() alive=()
-port=$((11000 + RANDOM % 8000)) # below the ports that the test harness reserves
+port=$((11000 + RANDOM % 900)) # below the ports that the tests use
 
 # next_address VARIABLE sets the variable to a loopback address that nothing listens on.
 next_address() {

@@ -25,6 +25,9 @@ func TestSecurityDoc_CitedTestsExist(t *testing.T) {
 		t.Fatal("docs/security.md cites no tests")
 	}
 	err = filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && (d.Name() == "bin" || d.Name() == ".git") {
+			return fs.SkipDir // Other commands create and remove files there.
+		}
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -122,7 +123,7 @@ func TestReadEnv_SecretFiles(t *testing.T) {
 	}
 	for want, env := range map[string]map[string]string{
 		"both set": {"AUTH_TOKEN": "0123456789abcdef", "AUTH_TOKEN_FILE": token},
-		"is empty": {"AUTH_TOKEN_FILE": empty}, "no such file": {"GOSSIP_KEYS_FILE": empty + "x"},
+		"is empty": {"AUTH_TOKEN_FILE": empty}, syscall.ENOENT.Error(): {"GOSSIP_KEYS_FILE": empty + "x"},
 	} {
 		if _, err := read(env); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)

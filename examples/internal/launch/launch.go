@@ -193,6 +193,9 @@ func waitForHandover(ck *clusterkit.ClusterKit, withdraw time.Duration) {
 	}
 }
 
+// errWindowsAddrUnavailable is WSAEADDRNOTAVAIL, which Windows returns instead of EADDRNOTAVAIL.
+const errWindowsAddrUnavailable = syscall.Errno(10049)
+
 // listen listens on addr. While addr is not an address of this machine, for example because DNS is
 // stale, it retries every second until ctx is done.
 func listen(ctx context.Context, addr string, logger *slog.Logger) (net.Listener, error) {
@@ -200,7 +203,7 @@ func listen(ctx context.Context, addr string, logger *slog.Logger) (net.Listener
 	for logged := false; ; logged = true {
 		l, err := config.Listen(ctx, "tcp", addr)
 		_, isDNSError := errors.AsType[*net.DNSError](err)
-		mayChange := isDNSError || errors.Is(err, syscall.EADDRNOTAVAIL)
+		mayChange := isDNSError || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, errWindowsAddrUnavailable)
 		if !mayChange || ctx.Err() != nil {
 			return l, err
 		}

@@ -20,7 +20,7 @@ var sink []byte
 
 func TestAllocationCheck_FailsOnlyAboveBudget(t *testing.T) {
 	if bubble.RaceEnabled {
-		t.Skip("allocations are not checked under the race detector")
+		t.Skip("the race detector adds allocations of its own; make test runs this test without it")
 	}
 	for size, want := range map[int]bool{100: false, 1 << 20: true} {
 		recorder := &failureRecorder{TB: t}
