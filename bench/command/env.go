@@ -54,7 +54,6 @@ func (e *Env) TempDir(name string) (string, error) {
 // the deployment. Most subcommands use With instead.
 func (e *Env) Start(ctx context.Context, system cluster.System, spec cluster.Spec) (cluster.Deployment, error) {
 	e.Logf("starting %s", system.Name)
-	e.Report.SetDurability(system.Name, system.Durability)
 	if err := build(ctx, system.Programs); err != nil {
 		return nil, err
 	}
@@ -65,6 +64,11 @@ func (e *Env) Start(ctx context.Context, system cluster.System, spec cluster.Spe
 		}
 		spec.Dir = dir
 	}
+	durability := system.Durability
+	if isOnTmpfs(spec.Dir) {
+		durability = durabilityOnTmpfs(durability)
+	}
+	e.Report.SetDurability(system.Name, durability)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	d, err := system.Start(ctx, spec)
@@ -96,6 +100,18 @@ func (c childExit) Error() string {
 //
 // Modules cannot be downloaded inside the namespaces, so Network first builds the given programs.
 func (e *Env) Network(ctx context.Context, programs ...string) (*network.Network, error) {
+	return e.joinNetwork(ctx, programs, func() (*network.Network, error) { return network.New(e.Seed), nil })
+}
+
+// BridgedNetwork is like Network, but the network comes from network.NewBridged.
+// A subcommand may use only one of the two methods.
+func (e *Env) BridgedNetwork(ctx context.Context, programs ...string) (*network.Network, error) {
+	return e.joinNetwork(ctx, programs, network.NewBridged)
+}
+
+func (e *Env) joinNetwork(
+	ctx context.Context, programs []string, create func() (*network.Network, error),
+) (*network.Network, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.network != nil {
@@ -114,7 +130,10 @@ func (e *Env) Network(ctx context.Context, programs ...string) (*network.Network
 	if !inside {
 		return nil, childExit(status)
 	}
-	e.network = network.New(e.Seed)
+	e.network, err = create()
+	if err != nil {
+		return nil, err
+	}
 	_, err = e.network.Join(netip.MustParseAddr("10.99.255.1"))
 	return e.network, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 
@@ -101,6 +102,10 @@ func (e etcd) WaitSettled(ctx context.Context) error {
 // status returns the applied index of each running member, and the leader.
 func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Node, err error) {
 	for _, n := range cluster.Running(e.nodeSet) {
+		// After a refused connection, Status would wait a second before it tries again.
+		if err := checkListening(ctx, n.Addr(cluster.KV)); err != nil {
+			return nil, nil, err
+		}
 		status, err := e.admin.Status(ctx, n.Addr(cluster.KV))
 		if err != nil {
 			return nil, nil, err
@@ -114,6 +119,15 @@ func (e etcd) status(ctx context.Context) (indexes []uint64, leader *cluster.Nod
 		return nil, nil, errNoLeader
 	}
 	return indexes, leader, nil
+}
+
+// checkListening returns an error unless the address accepts a TCP connection.
+func checkListening(ctx context.Context, addr string) error {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 func (e etcd) Close() {

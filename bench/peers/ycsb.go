@@ -62,7 +62,7 @@ var ycsbCommand = command.Command{
 	Summary: "run the YCSB workloads A to F: throughput in a closed loop, and latency in an open loop",
 	Setup: func(flags command.Flags) command.Run {
 		var o ycsbOptions
-		flags.Systems(&o.systems, "table-no-uring,etcd-leader,etcd-batched,redis")
+		flags.Systems(&o.systems, "table-no-uring,table,etcd-leader,etcd-batched,redis")
 		flags.Layout(&o.spec)
 		command.List(flags, &o.mixes, "workloads", "A,B,C,F,D,E", "workloads, in the order in which they run",
 			ycsbMixes, func(m ycsbMix) string { return m.name })

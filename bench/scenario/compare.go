@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -21,6 +21,8 @@ const (
 	compareValueSize = 100
 	// compareMargin is how long a load runs before and after the period of interest.
 	compareMargin = 500 * time.Millisecond
+	// compareProbeRate is in writes per second. It sets the resolution of an outage to 4 ms.
+	compareProbeRate = 250
 )
 
 // compareFault is a fault, with the name under which its healing is measured. If that is empty,
@@ -161,7 +163,7 @@ func measureOutage(ctx context.Context, t *command.Trial, f compareFault) error 
 		return err
 	}
 	victim := owner(f.Name)
-	probe := startProbe(ctx, t.Client, f.Name, func(key string) bool { return owner(key) == victim })
+	probe := startProbe(ctx, t.Client, f.Name, compareProbeRate, func(key string) bool { return owner(key) == victim })
 	defer probe.stop()
 	if err := probe.waitForWrites(ctx, compareMargin); err != nil {
 		return err
@@ -189,21 +191,24 @@ func measureOutage(ctx context.Context, t *command.Trial, f compareFault) error 
 	return probe.reportLosses(ctx, t, f.Name)
 }
 
-// probeRate is the number of writes that a probe starts per second. It sets the resolution of an outage to 4 ms.
-const probeRate = 250
-
 // probe is a light load of writes that shows when a system serves.
 type probe struct {
 	client       cluster.Client
 	load         *workload.Load
 	cancel       context.CancelFunc
 	acknowledged check.Acknowledged
+	// newWrite ends waitForWrites. A write loads it when it starts, and calls it when it is acknowledged.
+	newWrite atomic.Pointer[context.CancelFunc]
 }
 
-// startProbe writes new keys that have the prefix and satisfy the condition. The caller must stop the probe.
-func startProbe(ctx context.Context, client cluster.Client, prefix string, condition func(key string) bool) *probe {
+// startProbe writes new keys that have the prefix and satisfy the condition. The rate is in writes per second.
+// The caller must stop the probe.
+func startProbe(
+	ctx context.Context, client cluster.Client, prefix string, rate float64, condition func(key string) bool,
+) *probe {
+	const timeout = 5 * time.Second
 	// There is a worker for every write that can be in flight, so a blocked write delays no other.
-	config := workload.Config{Rate: probeRate, Timeout: 5 * time.Second, Workers: probeRate * 5}
+	config := workload.Config{Rate: rate, Timeout: timeout, Workers: int(rate * timeout.Seconds())}
 	config.Keys = func(op *workload.Op) string {
 		for attempt := 0; ; attempt++ {
 			if key := fmt.Sprintf("%s-%d-%d", prefix, op.Sequence, attempt); condition(key) {
@@ -214,11 +219,15 @@ func startProbe(ctx context.Context, client cluster.Client, prefix string, condi
 	p := &probe{client: client}
 	ctx, p.cancel = context.WithCancel(ctx)
 	p.load = workload.Start(ctx, config, func(ctx context.Context, op *workload.Op) error {
-		err := client.Set(ctx, op.Key, op.Key)
-		if err == nil {
-			p.acknowledged.Add(op.Key, op.Key)
+		notify := p.newWrite.Load()
+		if err := client.Set(ctx, op.Key, op.Key); err != nil {
+			return err
 		}
-		return err
+		p.acknowledged.Add(op.Key, op.Key)
+		if notify != nil {
+			(*notify)()
+		}
+		return nil
 	})
 	return p
 }
@@ -231,14 +240,14 @@ func (p *probe) stop() workload.Result {
 
 // waitForWrites waits until a write that starts from now on is acknowledged, and then for the margin.
 func (p *probe) waitForWrites(ctx context.Context, margin time.Duration) error {
-	since := time.Now()
-	isNew := func(s workload.Sample) bool { return s.Err == nil && s.Start.After(since) }
-	for cluster.Sleep(ctx, 100*time.Millisecond) == nil {
-		if slices.ContainsFunc(p.load.Result().Samples, isNew) {
-			return cluster.Sleep(ctx, margin)
-		}
+	waiting, notify := context.WithCancel(ctx)
+	defer notify()
+	p.newWrite.Store(&notify)
+	<-waiting.Done()
+	if ctx.Err() != nil {
+		return errors.Join(errors.New("no write was acknowledged"), p.load.Result().Err())
 	}
-	return errors.Join(errors.New("no write was acknowledged"), p.load.Result().Err())
+	return cluster.Sleep(ctx, margin)
 }
 
 // reportLosses reads all acknowledged writes of a stopped probe, and reports those that the fault has lost.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
@@ -28,11 +29,15 @@ var failoverKinds = []failoverKind{
 	{name: "kill-leader", fault: fault.Kill, ofLeader: true, p50: 100, p99: 400},
 	{name: "pause-follower", fault: fault.Pause, warmup: 2 * time.Second, p50: 600, p99: 600},
 	{name: "pause-leader", fault: fault.Pause, ofLeader: true, warmup: 2 * time.Second, p50: 600, p99: 600},
+	{name: "lose-follower", fault: fault.LoseHost},
+	{name: "lose-leader", fault: fault.LoseHost, ofLeader: true},
 }
+
+func (k failoverKind) needsNetwork() bool { return k.fault.NeedsNetwork }
 
 var failoverCommand = command.Command{
 	Name:    "failover",
-	Summary: "time from kill -9 or SIGSTOP until the topology changes, or with -system until a client is served",
+	Summary: "time from the failure of a node until the topology changes, or with -system until a client is served",
 	Setup: func(flags command.Flags) command.Run {
 		var kinds []failoverKind
 		command.List(flags, &kinds, "kinds", "kill-follower,kill-leader,pause-follower,pause-leader", "kinds",
@@ -42,7 +47,11 @@ var failoverCommand = command.Command{
 		flags.Systems(&outages.systems, "")
 		flags.Layout(&outages.spec)
 		flags.IntVar(&outages.keys, "keys", 1_000_000, "number of keys that are loaded first")
-		for _, name := range []string{"nodes", "partitions", "keys"} {
+		flags.Float64Var(&outages.rate, "rate", 500, "writes that the client starts per second")
+		flags.DurationVar(&outages.minUptime, "min-uptime", 2*time.Second,
+			"shortest time from the start of a node until the next trial")
+		flags.AtLeast("min-uptime", 0)
+		for _, name := range []string{"nodes", "partitions", "keys", "rate", "min-uptime"} {
 			flags.Lookup(name).Usage += "; needs -system"
 		}
 		return func(ctx context.Context, env *command.Env) error {
@@ -50,6 +59,9 @@ var failoverCommand = command.Command{
 				outages.kinds = kinds
 				outages.trials = *trials
 				return outages.run(ctx, env)
+			}
+			if slices.ContainsFunc(kinds, failoverKind.needsNetwork) {
+				return errors.New("only a client measures a lost host: add -system")
 			}
 			for _, kind := range kinds {
 				if err := failoverTrials(ctx, env, *trials, kind.warmup, kind.run); err != nil {

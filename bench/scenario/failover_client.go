@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	clusterkit "github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 )
 
@@ -25,9 +25,19 @@ type clientOutages struct {
 	spec         cluster.Spec
 	kinds        []failoverKind
 	keys, trials int
+	rate         float64
+	// minUptime separates the trials, because a node that has just started can delay a failover.
+	minUptime time.Duration
+	// lastStart is when the current system last started a node.
+	lastStart time.Time
 }
 
 func (o *clientOutages) run(ctx context.Context, env *command.Env) error {
+	if slices.ContainsFunc(o.kinds, failoverKind.needsNetwork) {
+		if err := o.useBridge(ctx, env); err != nil {
+			return err
+		}
+	}
 	for _, system := range o.systems {
 		err := env.WithClient(ctx, system, o.spec, o.measure)
 		if ctx.Err() != nil {
@@ -41,33 +51,49 @@ func (o *clientOutages) run(ctx context.Context, env *command.Env) error {
 	return nil
 }
 
+// useBridge gives each node its own host, in the trials of all kinds.
+func (o *clientOutages) useBridge(ctx context.Context, env *command.Env) (err error) {
+	var programs []string
+	for _, system := range o.systems {
+		programs = append(programs, system.Programs...)
+	}
+	o.spec.Network, err = env.BridgedNetwork(ctx, programs...)
+	if errors.Is(err, command.ErrNoNetwork) {
+		return fmt.Errorf("%w: run as root on Linux, or use the kinds pause-follower and pause-leader", err)
+	}
+	if err == nil {
+		env.Report.Note("Each node has its own network namespace, and a Linux bridge connects them.")
+	}
+	return err
+}
+
 // measure runs all trials on one loaded cluster. The kinds alternate, so the leader keeps changing. That matters
 // for ClusterKit, whose leader gives no primaries to a node that it has seen fail three times in a minute.
 func (o *clientOutages) measure(ctx context.Context, t *command.Trial) error {
+	o.lastStart = time.Now()
 	t.Logf("loading %d keys", o.keys)
 	key := func(i int) string { return "key-" + strconv.Itoa(i) }
 	if err := workload.Preload(ctx, t.Client, o.keys, compareValueSize, key); err != nil {
 		return err
 	}
-	lastStart := time.Now()
+	if err := t.Settle(ctx); err != nil {
+		return err
+	}
 	for trial := range o.trials {
 		for _, kind := range o.kinds {
-			if err := errors.Join(t.Settle(ctx), cluster.Sleep(ctx, kind.warmup-time.Since(lastStart))); err != nil {
+			if err := cluster.Sleep(ctx, o.minUptime-time.Since(o.lastStart)); err != nil {
 				return err
 			}
-			if err := kind.measureOutage(ctx, t, trial); err != nil {
+			if err := o.measureOutage(ctx, t, kind, trial); err != nil {
 				return fmt.Errorf("%s %d: %w", kind.name, trial+1, err)
-			}
-			if kind.fault.Name == fault.Kill.Name {
-				lastStart = time.Now()
 			}
 		}
 	}
 	return nil
 }
 
-// measureOutage fails one node under a probe, and then heals the fault.
-func (k failoverKind) measureOutage(ctx context.Context, t *command.Trial, trial int) error {
+// measureOutage fails one node under a probe. It then heals the fault, and lets the system settle.
+func (o *clientOutages) measureOutage(ctx context.Context, t *command.Trial, k failoverKind, trial int) error {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	// A new client has no broken connections and no backoff from earlier trials.
@@ -80,12 +106,18 @@ func (k failoverKind) measureOutage(ctx context.Context, t *command.Trial, trial
 	if err != nil {
 		return err
 	}
-	probe := startProbe(ctx, client, fmt.Sprintf("%s-%d", k.name, trial), affected)
+	probe := startProbe(ctx, client, fmt.Sprintf("%s-%d", k.name, trial), o.rate, affected)
 	defer probe.stop()
 	// The random part keeps the fault from always having the same distance to a heartbeat.
 	jitter := rand.N(failoverMargin / 2) //#nosec G404 -- only the timing depends on it
 	if err := probe.waitForWrites(ctx, failoverMargin+jitter); err != nil {
 		return err
+	}
+	if t.Cluster == nil {
+		// With a short election timeout, the leader may have changed without a fault.
+		if victim, _, err = k.chooseVictim(ctx, t, trial); err != nil {
+			return err
+		}
 	}
 	injected := time.Now()
 	heal, err := t.Inject(ctx, k.fault, victim)
@@ -95,6 +127,9 @@ func (k failoverKind) measureOutage(ctx context.Context, t *command.Trial, trial
 	err = probe.waitForWrites(ctx, failoverMargin)
 	served := time.Now()
 	outage := longestOutage(probe.stop(), injected, served)
+	if !victim.Running() {
+		o.lastStart = time.Now() // heal starts it
+	}
 	if err := errors.Join(err, heal(ctx), t.Settle(ctx)); err != nil {
 		return err
 	}

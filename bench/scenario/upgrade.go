@@ -219,8 +219,8 @@ func (u *upgrade) raiseWithoutFirstNode(ctx context.Context) error {
 	return errors.Join(u.commitEntry(ctx), u.awaitVersions(ctx, 2, 2))
 }
 
-// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has version 1. The node learns of version 2
-// from JoinAddr the first time, and from the Raft leader the second and third time.
+// refuseOldBuildOnFirstNode starts the old build on a DataDir that still has version 1. The Raft leader refuses
+// the node each time, whether or not it has a JoinAddr.
 func (u *upgrade) refuseOldBuildOnFirstNode(ctx context.Context) error {
 	n := u.Nodes()[0]
 	for _, joinAddr := range []string{u.Nodes()[1].Addr(cluster.HTTP), "", ""} {

@@ -41,7 +41,8 @@ func joinStorm(t *trial) {
 	t.must(t.within(time.Until(deadline), t.WaitSettled))
 	balanced := time.Now()
 	t.addDuration("joined and balanced", balanced.Sub(t.start))
-	leaveAndExit(t, deadline, added)
+	askToLeave(t, added)
+	awaitExit(t, deadline, added)
 	t.addDuration("left", time.Since(balanced))
 	t.addCount("commits", int(t.topology().Cluster.Version-version)) //#nosec G115 -- a small count
 }
@@ -65,9 +66,13 @@ func churn(t *trial) {
 			t.must(t.post("/nodes/"+victim.ID+"/leave", nil))
 		}
 	}
-	leaveAndExit(t, deadline, added)
+	askToLeave(t, added)
 	// A node that was killed in the last minute keeps its replicas until HealAfter has passed.
 	t.must(t.poll(time.Until(deadline), "the departed nodes to lose their replicas", func() error {
+		// Kills in quick succession count as a mass failure. Copies then wait until an operator resumes them.
+		if err := t.post("/rebalance/resume", nil); err != nil {
+			return err
+		}
 		for partition, holders := range cluster.Holders(t.topology()) {
 			for _, n := range t.departed {
 				if slices.Contains(holders, n.ID) {
@@ -77,6 +82,7 @@ func churn(t *trial) {
 		}
 		return nil
 	}))
+	awaitExit(t, deadline, added)
 	for _, n := range t.departed {
 		t.must(t.within(time.Until(deadline), n.WaitExit))
 	}
@@ -96,11 +102,14 @@ func addNode(t *trial) *cluster.Node {
 	return n
 }
 
-func leaveAndExit(t *trial, deadline time.Time, nodes []*cluster.Node) {
+func askToLeave(t *trial, nodes []*cluster.Node) {
 	t.departed = append(t.departed, nodes...)
 	for _, n := range nodes {
 		t.must(t.post("/nodes/"+n.ID+"/leave", nil))
 	}
+}
+
+func awaitExit(t *trial, deadline time.Time, nodes []*cluster.Node) {
 	for _, n := range nodes {
 		t.must(t.within(time.Until(deadline), n.WaitExit))
 	}

@@ -90,6 +90,8 @@ configure() {
 		sandbox_image = "test.local/pause:1"
 		disable_apparmor = true
 		restrict_oom_score_adj = true
+		# The default is /var/run/netns. In the state directory, down unmounts the namespaces of the remaining pods.
+		netns_mounts_under_state_dir = true
 		stream_server_address = "127.0.0.1"
 		[plugins."io.containerd.grpc.v1.cri".cni]
 		bin_dir = "$K/deb/usr/lib/cni"
