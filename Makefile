@@ -7,6 +7,7 @@ SEEDS    ?= 1000
 ENGINE_SEEDS ?= 10000
 FUZZ     ?= .
 FUZZTIME ?= 30s
+SCREENSHOT ?= docs/dashboard.png
 
 MODULES := . adapters examples bench
 # The pure packages have no I/O and no goroutines. .golangci.yml enforces this.
@@ -133,7 +134,7 @@ bench: bin/bench ## run a benchmark, as in ARGS='failover -trials 30'; without A
 bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat, NATS and Redis added as systems
 	@bin/peers/bench $(or $(ARGS),-help)
 
-bench-report: bin/bench bin/peers/bench ## measure every figure of docs/benchmarks.md into bench/results; takes 40 minutes (ONLY=steps)
+bench-report: bin/bench bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes 50 minutes (ONLY=steps)
 	@bench/report.sh $(ONLY)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
@@ -161,8 +162,8 @@ monitoring: bin/server-side ## test the alert rules with promtool and a real Pro
 	cd deploy/monitoring && promtool check config prometheus.yml && promtool test rules *_test.yml && \
 	$(GO) test -count=1 -timeout 5m . -args -node $(BIN)/server-side -prometheus $$(command -v prometheus)
 
-page: ## test the dashboard in Chromium, and update the screenshot in docs
-	@$(GO) test -count=1 -timeout 5m -run '^TestPage' -v ./http -args -screenshot $(CURDIR)/docs/dashboard.png | \
+page: ## test the dashboard in Chromium, and update the screenshot in docs (SCREENSHOT=file)
+	@$(GO) test -count=1 -timeout 5m -run '^TestPage' -v ./http -args -screenshot $(abspath $(SCREENSHOT)) | \
 		grep -Ev '^=== '; exit $${PIPESTATUS[0]}
 
 kubernetes: ## test deploy/kubernetes on a real control plane; needs root and Docker, and 30 minutes at first (KEEP=1)

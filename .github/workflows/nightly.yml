@@ -57,3 +57,4 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make bench-peers ARGS='compare -system table,etcd -faults= -check bench/results/compare.json'
+      - run: make bench-peers ARGS='compare -system table,etcd-fast -duration 0 -check bench/results/outages.json'
