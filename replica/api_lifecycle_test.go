@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -23,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // restartAll crashes nodes 1 to 3, and starts them again after the downtime.
@@ -406,6 +408,75 @@ func TestTable_MovesToNewNodesBySnapshot(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A replica that has started from a snapshot cannot tell whether an idle client's write has taken effect.
+// The client must therefore get the response of the former primary.
+func TestPlannedMove_FailsNoWriteOfAnIdleClient(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true, options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
+		l.writeBlobs(l.on(1), 48, 48)
+		admin := l.kit(1).Admin()
+		l.must(admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partitions"))
+		l.Start(4)
+		clients := []*apiTables{l.dial(), l.dial(), l.dial(), l.dial()}
+		for _, node := range []int{1, 2, 3, 1, 2, 3} {
+			key := l.keyOn(node)
+			partition, err := l.on(1).numbers.Partition(key)
+			l.must(err)
+			var writers sync.WaitGroup
+			moving, stopWriters := context.WithCancel(l.ctx)
+			for _, a := range clients {
+				writers.Go(func() { l.writeAsIdleClient(moving, a.numbers, key) })
+			}
+			l.must(admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-4"))
+			l.Await(time.Minute, "node 4 is the primary", func() bool {
+				return l.kit(1).Snapshot().Partitions[partition].Primary == "node-4"
+			})
+			stopWriters()
+			writers.Wait()
+		}
+	})
+}
+
+// writeAsIdleClient writes a key until ctx ends. The router forgets its log positions before each write.
+func (l *apiLab) writeAsIdleClient(ctx context.Context, table *Table[int], key string) {
+	for ctx.Err() == nil {
+		table.router.mu.Lock()
+		clear(table.router.hints)
+		table.router.mu.Unlock()
+		if err := table.Set(l.ctx, key, 1); err != nil {
+			l.T.Errorf("write during a planned move: %v", err)
+			return
+		}
+	}
+}
+
+func TestPlannedMove_RedirectsAWriteThatCannotReachTheFormerPrimary(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
+		key := l.keyOn(3)
+		numbers := l.dial().numbers
+		l.must(numbers.Set(l.ctx, key, 1))
+		partition, err := numbers.Partition(key)
+		l.must(err)
+		admin := l.kit(1).Admin()
+		l.must(admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partition"))
+		l.Net.Cut(lab.ClientIP, lab.IP(3))
+		written := make(chan error, 1)
+		go func() { written <- numbers.Set(l.timeout(5*time.Second), key, 2) }()
+		synctest.Wait()
+		l.must(admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-1"))
+		l.Await(3*time.Second, "the client knows the new primary", func() bool {
+			primary, _ := numbers.router.cluster.routes().primary(partition)
+			return primary == "node-1"
+		})
+		select {
+		case err := <-written:
+			l.must(err)
+		case <-time.After(300 * time.Millisecond):
+			l.T.Fatal("the write still waits for the former primary")
+		}
+		l.wantNumber(l.on(1), key, 2)
+	})
 }
 
 func TestSplit_LosesNothingWhenANodeCrashes(t *testing.T) {

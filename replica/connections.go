@@ -23,6 +23,9 @@ const (
 	redialDelay = 50 * time.Millisecond
 	// reviewInterval is how often the router reviews the requests in flight while the routes do not change.
 	reviewInterval = time.Second
+	// formerPrimaryTimeout is how long a request waits for an active node that has transferred its primary role.
+	// Such a node responds without waiting for a disk or a replica, so the timeout only has to exceed a round trip.
+	formerPrimaryTimeout = 250 * time.Millisecond
 )
 
 // The lanes of a connection share it equally. A lane's number consists of the partition, a hash of the
@@ -198,17 +201,43 @@ func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
 			waiting = true
 			continue
 		}
+		awaitsFormerPrimary := false
 		client.Abort(func(lane int) bool {
-			waiting = waiting || lane&laneWatch == 0
-			partition := lane &^ laneWatch >> laneTableBits
-			if lane&laneAnyReplica != 0 || partition >= routes.partitionCount() {
-				return false
+			if lane&laneWatch != 0 {
+				return needsOtherNode(routes, node, lane)
 			}
-			primary, _ := routes.primary(partition)
-			return primary != node
+			waiting = true
+			awaitsFormerPrimary = awaitsFormerPrimary || needsOtherNode(routes, node, lane)
+			return false
 		})
+		if awaitsFormerPrimary {
+			r.spawn(func() { r.abortAfterTimeout(routes, node, client) })
+		}
 	}
 	return waiting
+}
+
+// abortAfterTimeout ends the requests to which a former primary does not respond in time. Its response tells
+// whether a write has taken effect. The new primary cannot always tell that, because it may have started from a
+// snapshot.
+func (r *router) abortAfterTimeout(reviewed routes, node string, client *rpc.Client) {
+	if !wakeup.Sleep(r.ctx, formerPrimaryTimeout) {
+		return
+	}
+	current := r.cluster.routes()
+	client.Abort(func(lane int) bool {
+		return needsOtherNode(reviewed, node, lane) && needsOtherNode(current, node, lane)
+	})
+}
+
+// needsOtherNode reports whether the requests on a lane need a primary that is not the given node.
+func needsOtherNode(routes routes, node string, lane int) bool {
+	partition := lane &^ laneWatch >> laneTableBits
+	if lane&laneAnyReplica != 0 || partition >= routes.partitionCount() {
+		return false
+	}
+	primary, _ := routes.primary(partition)
+	return primary != node
 }
 
 // refreshRoutes asks for new routes, at most once per redialDelay.
