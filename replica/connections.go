@@ -24,7 +24,7 @@ const (
 	// reviewInterval is how often the router reviews the requests in flight while the routes do not change.
 	reviewInterval = time.Second
 	// formerPrimaryTimeout is how long a request waits for an active node that has transferred its primary role.
-	// Such a node responds without waiting for a disk or a replica, so the timeout only has to exceed a round trip.
+	// Such a node waits for no disk or replica. It responds within a round trip, unless it runs a slow Method.
 	formerPrimaryTimeout = 250 * time.Millisecond
 )
 
