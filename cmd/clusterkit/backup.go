@@ -138,8 +138,9 @@ type restoreCmd struct {
 
 // Help implements kong.HelpProvider.
 func (*restoreCmd) Help() string {
-	return "The command verifies the whole backup, including its stores, tables and types, before it writes anything. " +
-		"Keys that are not in the backup are left unchanged. A failed restore is safe to retry."
+	return "The command verifies the whole backup, including its stores, tables and types, " +
+		"before it writes anything. Keys that are not in the backup are left unchanged. " +
+		"A failed restore is safe to retry."
 }
 
 // internalKeyPrefix marks the metadata keys in which package replica describes its own cluster.
