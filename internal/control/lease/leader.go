@@ -67,7 +67,9 @@ func (l *Leases) runLeader(ctx context.Context, tasks *sync.WaitGroup) {
 		case <-l.leader.timer.C:
 		}
 		l.step(ctx, tasks)
-		l.notifyIfChanged() // the registration may have changed
+		// The registration may have changed.
+		l.applyDeferredGrant()
+		l.notifyIfChanged()
 	}
 }
 
@@ -191,7 +193,7 @@ func (l *Leases) advance() {
 		}
 		l.leader.mu.Unlock()
 		if ownGrant != nil {
-			l.applyGrant(ownGrant.Request, ownGrant.Registration, ownGrant.Duration)
+			l.applyGrant(*ownGrant)
 		}
 		l.writeFrames(out)
 		if due > now {

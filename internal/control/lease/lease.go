@@ -100,6 +100,8 @@ type Leases struct {
 	voters       []string      // the voter set last observed
 	votersSince  time.Duration // when that set was first observed
 	wasValid     bool          // the validity last reported through Config.Changed
+	// deferredGrant is the latest grant that arrived before this node applied its registration, or nil.
+	deferredGrant *grant
 
 	leader leader
 }
@@ -195,11 +197,40 @@ func (l *Leases) observeVoters() voterState {
 	return voterState{Voters: voters, Since: l.votersSince, Self: l.config.Self.UUID}
 }
 
-// applyGrant applies a grant addressed to this node.
-func (l *Leases) applyGrant(request, registration uint64, d time.Duration) {
+// receiveGrant handles a grant from another node. It defers a grant for a registration that this node has not
+// applied yet. Without that grant, the node would get its primary roles back before its lease. To the protocol,
+// a deferred grant is a delayed message.
+func (l *Leases) receiveGrant(g grant) {
+	if g.Registration <= l.config.Topology.Registration() {
+		l.applyGrant(g)
+		return
+	}
+	l.mu.Lock()
+	l.deferredGrant = &g
+	l.mu.Unlock()
+	l.applyDeferredGrant() // The node may have applied the registration since the check.
+}
+
+// applyDeferredGrant applies the deferred grant if this node has applied its registration.
+func (l *Leases) applyDeferredGrant() {
 	applied := l.config.Topology.Registration()
 	l.mu.Lock()
-	lease := l.holder.HandleGrant(request, registration, applied, d)
+	g := l.deferredGrant
+	due := g != nil && g.Registration <= applied
+	if due {
+		l.deferredGrant = nil
+	}
+	l.mu.Unlock()
+	if due {
+		l.applyGrant(*g)
+	}
+}
+
+// applyGrant applies a grant addressed to this node.
+func (l *Leases) applyGrant(g grant) {
+	applied := l.config.Topology.Registration()
+	l.mu.Lock()
+	lease := l.holder.HandleGrant(g.Request, g.Registration, applied, g.Duration)
 	if old := l.validity.Load(); lease != (Lease{}) && (old == nil || old.lease != lease) {
 		l.validity.Store(newWindow(lease, l.config.Clock))
 	}
@@ -303,7 +334,7 @@ func (l *Leases) serveStream(ctx context.Context, conn net.Conn) {
 				return
 			}
 		case frameGrant:
-			l.applyGrant(f.request, f.registration, f.duration)
+			l.receiveGrant(grant{Request: f.request, Registration: f.registration, Duration: f.duration})
 		default:
 			return
 		}

@@ -64,6 +64,29 @@ func TestLeases_PartitionedHolderExpiresFirst(t *testing.T) {
 	})
 }
 
+// The leader applies a registration before the follower does, so its first grant may arrive early.
+func TestLeases_EarlyGrantTakesEffectWithTheRegistration(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 3, 3)
+		follower := cluster.nodes[2]
+		follower.registration.Store(0)
+		cluster.run()
+		cluster.elect(0, 1)
+		cluster.eventually(100*time.Millisecond, "the leader holds a lease", cluster.nodes[0].hasLease)
+		cluster.consistently(testDuration/8, "no lease before the registration is applied", func() bool {
+			return follower.Remaining() == 0
+		})
+
+		follower.registration.Store(cluster.member(2).Registration)
+		cluster.wakeAll()
+		cluster.eventually(time.Millisecond, "the follower holds a lease", follower.hasLease)
+		if left := follower.Remaining(); left > testDuration-testDuration/8 {
+			t.Errorf("the lease has %v left, but it must count from its request", left)
+		}
+	})
+}
+
 // Each host in turn rejects inbound traffic to its cluster port for about a second, starting at various
 // points in a round. No node loses its lease or considers the leader silent.
 func TestLeases_SurviveFirewallReload(t *testing.T) {
