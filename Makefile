@@ -134,7 +134,7 @@ bench: bin/bench ## run a benchmark, as in ARGS='failover -trials 30'; without A
 bench-peers: bin/peers/bench ## like bench, with etcd, dragonboat, NATS and Redis added as systems
 	@bin/peers/bench $(or $(ARGS),-help)
 
-bench-report: bin/bench bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes 50 minutes (ONLY=steps)
+bench-report: bin/bench bin/peers/bench ## measure the results of docs/benchmarks.md into bench/results; takes an hour (ONLY=steps)
 	@bench/report.sh $(ONLY)
 
 faults: bin/bench ## inject process, network and disk faults; needs root (ONLY=names, SEED=n, ARGS=-all)
