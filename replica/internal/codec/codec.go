@@ -12,6 +12,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 var (
@@ -102,7 +104,7 @@ func defaultCodec(typ reflect.Type) Codec {
 }
 
 // Name returns the name of the codec. It is "raw" for values that are stored as they are.
-func (t *Typed[V]) Name() string { return t.codec.Name() }
+func (t *Typed[V]) Name() string { return t.schema.Codec }
 
 // Encode returns the stored form of v, which may be empty. It returns ErrType if v would not come
 // back equal.
@@ -298,8 +300,9 @@ func (t *Typed[V]) difference(a, b *V) (path string, differs bool) {
 
 // classify turns a panic into an error, and wraps any error in class. Callers defer it.
 func classify(err *error, class error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("a marshaler panicked: %v", p)
+	*err = guard.Result(recover(), *err)
+	if fault := guard.FaultOf(*err); fault != nil {
+		*err = errors.New("a marshaler panicked: " + fault.Text)
 	}
 	if *err != nil {
 		*err = fmt.Errorf("%w: %w", class, *err)
