@@ -153,6 +153,14 @@ func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, node
 	return c.node.Mark(ctx, internalToken(token), nodeID, 0, false)
 }
 
+// MarkDisconnected is MarkOutOfSync for a replica that may have missed the write only because of a
+// short network outage. A node loses its primary roles when most primaries have called MarkOutOfSync
+// for it, and MarkDisconnected does not count toward that. Call MarkOutOfSync if the outage lasts.
+// The errors are those of MarkOutOfSync.
+func (c *ClusterKit) MarkDisconnected(ctx context.Context, token FencingToken, nodeID string) error {
+	return c.node.MarkDisconnected(ctx, internalToken(token), nodeID)
+}
+
 // MarkInSync adds a learner to the in-sync set of a partition that this node owns. Use it if
 // the primary decides when a learner has caught up. Normally the learner's hook decides that.
 //

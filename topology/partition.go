@@ -40,7 +40,7 @@ type Replica struct {
 	// until the replica is in-sync.
 	Problem string `json:",omitempty"`
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set. It is
-	// cleared when the replica catches up.
+	// cleared when the replica catches up. A removal for a short network outage does not set it.
 	Missed bool `json:",omitempty"`
 	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
 	// up-to-date replica.

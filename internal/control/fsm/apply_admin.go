@@ -206,8 +206,9 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		// A learner must restart too. Otherwise it would become in-sync without the write that it missed.
 		p = d.mutablePartition(c.Partition)
 		r = p.Replica(c.Node)
+		missed := r.Missed || !c.Transient
 		resetToLearner(r, d.index)
-		r.Missed = true
+		r.Missed = missed
 		d.cancelMoveIfInvalid(p)
 		d.markUnreachableIfMajorityMissed(c.Node)
 		return changed()

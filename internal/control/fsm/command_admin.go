@@ -80,6 +80,8 @@ type MarkReplica struct {
 	Node      string
 	Session   uint64 // must be the replica's current session
 	InSync    bool
+	// Transient keeps a removal from counting toward the node's unreachable mark.
+	Transient bool `json:",omitempty"`
 }
 
 // PromoteReplica forces an offline partition to elect a primary.

@@ -145,6 +145,16 @@ func (o Owned) markOutOfSync(ctx context.Context, nodeID string, sendErr error) 
 // session, or Mark returns topology.ErrConflict. Mark commits nothing if the caller adds a replica
 // that is already in-sync, or if the replica is leaving or in the error state.
 func (m *Manager) Mark(ctx context.Context, token Token, nodeID string, session uint64, inSync bool) error {
+	return m.mark(ctx, token, fsm.MarkReplica{Node: nodeID, Session: session, InSync: inSync})
+}
+
+// MarkDisconnected removes a replica like Mark, but the removal does not count toward the node's unreachable mark.
+func (m *Manager) MarkDisconnected(ctx context.Context, token Token, nodeID string) error {
+	return m.mark(ctx, token, fsm.MarkReplica{Node: nodeID, Transient: true})
+}
+
+// mark checks a command against the topology, sets its partition, epoch and session, and commits it.
+func (m *Manager) mark(ctx context.Context, token Token, command fsm.MarkReplica) error {
 	t := m.Topology()
 	if token.Partition < 0 || token.Partition >= len(t.Partitions) {
 		return fmt.Errorf("%w: the token names no partition: take it from Token or Acquire", topology.ErrInvalid)
@@ -153,22 +163,24 @@ func (m *Manager) Mark(ctx context.Context, token Token, nodeID string, session 
 	if p.Epoch != token.Epoch || p.Primary != m.config.NodeID {
 		return topology.ErrNotPrimary
 	}
-	replica := p.Replica(nodeID)
+	replica := p.Replica(command.Node)
 	switch {
-	case nodeID == p.Primary:
-		return fmt.Errorf("%w: %s is the primary of %s, and in-sync by definition", topology.ErrInvalid, nodeID, p.ID)
-	case replica == nil && !inSync:
+	case command.Node == p.Primary:
+		return fmt.Errorf("%w: %s is the primary of %s, and in-sync by definition",
+			topology.ErrInvalid, command.Node, p.ID)
+	case replica == nil && !command.InSync:
 		return nil
 	case replica == nil:
-		return fmt.Errorf("%w: %s holds no replica of %s", topology.ErrInvalid, nodeID, p.ID)
-	case session != 0 && replica.Session != session:
-		return fmt.Errorf("%w: %s has restarted its transfer of %s", topology.ErrConflict, nodeID, p.ID)
+		return fmt.Errorf("%w: %s holds no replica of %s", topology.ErrInvalid, command.Node, p.ID)
+	case command.Session != 0 && replica.Session != command.Session:
+		return fmt.Errorf("%w: %s has restarted its transfer of %s", topology.ErrConflict, command.Node, p.ID)
 	}
-	demotes := !inSync && replica.State == topology.ReplicaInSync
+	demotes := !command.InSync && replica.State == topology.ReplicaInSync
 	if replica.State != topology.ReplicaLearner && !demotes {
 		return nil
 	}
-	return m.config.Commit(ctx, fsm.MarkReplica{
-		Partition: p.Index, Epoch: p.Epoch, Node: nodeID, Session: replica.Session, InSync: inSync,
-	})
+	command.Partition = p.Index
+	command.Epoch = p.Epoch
+	command.Session = replica.Session
+	return m.config.Commit(ctx, command)
 }

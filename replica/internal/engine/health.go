@@ -55,6 +55,8 @@ type MembershipChange struct {
 	Epoch, Session uint64
 	Node           string
 	InSync         bool
+	// Transient marks a removal that must not count against the node; see outage.go.
+	Transient bool
 }
 
 // NoticeKind identifies an event that operators should know about.
@@ -98,6 +100,9 @@ type outlierRecord struct {
 
 	quarantine       time.Duration
 	quarantinedUntil timestamp
+	cause            quarantineCause
+	// recoveringUntil is the time until which the node's last silence explains its delays.
+	recoveringUntil timestamp
 }
 
 // addDelay records a delay from start until now. It reports whether the node is a persistent outlier.
@@ -170,6 +175,7 @@ func (r *outlierRecord) startQuarantine(now timestamp) bool {
 		r.quarantine = min(max(2*r.quarantine, minQuarantine), maxQuarantine)
 	}
 	r.quarantinedUntil = now + r.quarantine
+	r.updateCause(starts, now)
 	return starts
 }
 
@@ -435,6 +441,7 @@ func (e *Engine) reviewMembers(p *partition, hasLease bool) {
 			m.sample = lagSample{}
 			continue
 		}
+		e.observeSilence(m)
 		if m.isRequired() && e.isStalled(m, own) {
 			e.quarantine(p, m, topology.ImpairmentDiskStuck)
 		}
@@ -475,7 +482,7 @@ func (e *Engine) isSick(peer *peer) bool {
 
 func (e *Engine) shouldEvict(p *partition, m *member) bool {
 	if !m.follower.Required {
-		return false
+		return e.mustRepeatEviction(p, m)
 	}
 	// Commits cannot continue until the snapshot is installed, and it may wait for a commit.
 	if m.follower.State == replog.NeedsSnapshot {
@@ -554,5 +561,6 @@ func (e *Engine) requestMembership(p *partition, m *member, inSync bool) {
 	m.nextRequest = e.uptime + membershipRetryInterval
 	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, InSync: inSync}
 	change.Session = e.topology.Partitions[p.index].Replica(m.peer.id).Session
+	change.Transient = !inSync && e.isQuarantinedFor(m.peer, causeShortOutage)
 	e.effects.Memberships = append(e.effects.Memberships, change)
 }

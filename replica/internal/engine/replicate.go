@@ -35,6 +35,8 @@ type peer struct {
 	outlier    outlierRecord
 	// lowestLatency is the shortest time in which the process has stored a new entry, or 0 if it is unknown.
 	lowestLatency time.Duration
+	// lastAck is when the node last responded as a follower of any partition.
+	lastAck timestamp
 	// pending are the partitions that may have a message for the node.
 	pending partitionQueue
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
@@ -317,7 +319,11 @@ func (e *Engine) handleAck(p *partition, node string, ack *replog.Ack) {
 		return
 	}
 	m := p.primary.member(node)
-	if m == nil || !p.replica.HandleAck(m.follower, ack) {
+	if m == nil {
+		return
+	}
+	m.peer.lastAck = e.uptime
+	if !p.replica.HandleAck(m.follower, ack) {
 		return
 	}
 	confirmed, known := p.confirmed[node]

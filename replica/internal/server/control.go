@@ -140,9 +140,12 @@ func (s *Server) changeMembership(change engine.MembershipChange) {
 		PartitionID: topology.PartitionID(change.Partition), Partition: change.Partition, Epoch: change.Epoch,
 	}
 	var err error
-	if change.InSync {
+	switch {
+	case change.InSync:
 		err = s.config.Node.MarkInSync(ctx, token, change.Node, change.Session)
-	} else {
+	case change.Transient:
+		err = s.config.Node.MarkDisconnected(ctx, token, change.Node)
+	default:
 		err = s.config.Node.MarkOutOfSync(ctx, token, change.Node)
 	}
 	obsolete := errors.Is(err, clusterkit.ErrNotPrimary) || errors.Is(err, clusterkit.ErrConflict)

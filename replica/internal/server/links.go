@@ -16,7 +16,8 @@ import (
 
 const (
 	minRedialDelay = 10 * time.Millisecond
-	maxRedialDelay = 500 * time.Millisecond
+	// maxRedialDelay is short, because writes wait for the link, and links exist only to nodes that are up.
+	maxRedialDelay = 100 * time.Millisecond
 )
 
 // link is one direction of the replication traffic between this node and another one.

@@ -204,7 +204,7 @@ func (p *process) requestMembership(change engine.MembershipChange) {
 	apply := func() {
 		command := fsm.MarkReplica{
 			Partition: change.Partition, Epoch: change.Epoch, Node: change.Node,
-			Session: change.Session, InSync: change.InSync,
+			Session: change.Session, InSync: change.InSync, Transient: change.Transient,
 		}
 		// A removal does not depend on the session.
 		if r := s.topology.Partitions[change.Partition].Replica(change.Node); r != nil && !change.InSync {
