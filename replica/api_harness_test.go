@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"runtime"
 	"slices"
 	"strings"
@@ -59,6 +60,8 @@ func incrementAndAct(n *int, tx *Tx, action string) error {
 		return errors.New("an ordinary error")
 	case "panic":
 		panic("on purpose")
+	case "nil error":
+		return (*fs.PathError)(nil)
 	case "exit":
 		runtime.Goexit()
 	case "delete":

@@ -388,6 +388,7 @@ func TestMethod_ReportsErrorsAndChangesNothing(t *testing.T) {
 				callers.Go(func() { l.wantText(errorOfCall(a.act(l.ctx, key, "fail")), "an ordinary error") })
 				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "panic")), ErrPanicked) })
 				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "exit")), ErrPanicked) })
+				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "nil error")), ErrPanicked) })
 			}
 			callers.Wait()
 			l.wantNumber(a, key, 10)

@@ -50,7 +50,7 @@ type logOffset struct {
 	name     string
 }
 
-// compareChanges orders the changes of a partition. Those of one log entry have the same revision.
+// compareChanges orders the changes of a partition. Changes to different keys may have the same revision.
 func compareChanges(a, b protocol.Record) int {
 	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Name, b.Name))
 }

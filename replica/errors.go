@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -65,7 +66,8 @@ const (
 	ErrKeyReused = Error("replica: the idempotency key belongs to a different request")
 	// ErrDeposed means that the call used the context of a Reconcile function whose node is no longer the primary.
 	ErrDeposed = Error("replica: another node reconciles the key now")
-	// ErrPanicked means that the function of an Update, a Method or a transaction has panicked.
+	// ErrPanicked means that the function of an Update, a Method or a transaction has panicked. That includes
+	// a panic in a method of its error, as with a nil pointer in an error, and runtime.Goexit in a Method.
 	ErrPanicked = Error("replica: the function panicked")
 )
 
@@ -154,6 +156,20 @@ func outcomeError(mayHaveApplied bool, cause error) error {
 // outcome, because an errgroup cancels its context with the error of another call.
 func causeOf(ctx context.Context) error {
 	cause := context.Cause(ctx)
+	if cause == nil || cause == ctx.Err() {
+		return cause
+	}
+	if fault := guard.Run(func() { cause = withoutOutcome(ctx, cause) }); fault != nil {
+		return ctx.Err()
+	}
+	return cause
+}
+
+// withoutOutcome implements causeOf for a cause that the application may have set.
+func withoutOutcome(ctx context.Context, cause error) error {
+	if guard.FaultOf(guard.Result(nil, cause)) != nil {
+		return ctx.Err()
+	}
 	_, isConstant := errors.AsType[Error](cause)
 	isOutcome := func(outcome error) bool { return errors.Is(cause, outcome) }
 	outcomes := []error{ErrUnavailable, ErrUnknown, ErrInvalid, ErrDenied, ErrType, ErrTypeMismatch}
@@ -198,9 +214,20 @@ func errorIdentity(err error) string {
 	return ""
 }
 
-// recoverAsError converts a panic to ErrPanicked. Defer it directly.
-func recoverAsError(err *error) {
-	if value := recover(); value != nil {
-		*err = fmt.Errorf("%w: %v", ErrPanicked, value)
+// newMethodError converts a method's error to the form in which it travels. It calls the methods of err, so
+// an error of the application needs a guard.
+func newMethodError(err error) *methodError {
+	message, identity := err.Error(), errorIdentity(err)
+	if len(identity) > maxErrorBytes {
+		identity = "" // A part of it would name another error.
 	}
+	return &methodError{message: message[:min(len(message), maxErrorBytes)], identity: identity}
+}
+
+// faultAsPanicked converts a fault that package guard reports to ErrPanicked. It returns other errors unchanged.
+func faultAsPanicked(err error) error {
+	if fault := guard.FaultOf(err); fault != nil {
+		return fmt.Errorf("%w: %s", ErrPanicked, fault.Text)
+	}
+	return err
 }

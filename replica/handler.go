@@ -62,6 +62,9 @@ func (in *incoming) Complete() {
 	for i := range in.Response.Records {
 		size += 32 + len(in.Response.Records[i].Name) + len(in.Response.Records[i].Value)
 	}
+	for _, refusal := range in.Response.Refusals {
+		size += 32 + len(refusal.Message) + len(refusal.Result)
+	}
 	if size > requestOverhead && !in.hasRoomForResponse(size) {
 		in.remote.Respond(in.backpressureResponse().AppendTo(nil))
 		return
@@ -166,6 +169,9 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 	}
 	if request.Op == protocol.OpScan || request.Op == protocol.OpChanges {
 		use(request.Range.Table)
+	}
+	if request.Write.IsCheck() {
+		use(request.Write.Scope.Table)
 	}
 	for i := range request.Write.Reads {
 		use(request.Write.Reads[i].Key.Table)

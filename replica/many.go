@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -254,12 +255,25 @@ func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func
 				}
 				return
 			}
-			for i := range response.Records {
-				if response.Records[i].Exists {
-					found(group[i].Name, &response.Records[i])
-				}
-			}
+			b.reportRecords(group, response.Records, found)
 			group = group[len(response.Records):]
 		}
 	})
+}
+
+// reportRecords calls found for the records that exist. found decodes them with the application's code, and
+// a fault there fails only that key.
+func (b *batchRun) reportRecords(keys []protocol.Key, records []protocol.Record, found func(string, *protocol.Record)) {
+	for next := 0; next < len(records); next++ {
+		err := guard.Run(func() {
+			for ; next < len(records); next++ {
+				if records[next].Exists {
+					found(keys[next].Name, &records[next])
+				}
+			}
+		})
+		if err != nil {
+			b.fail(keys[next].Name, faultAsPanicked(err))
+		}
+	}
 }

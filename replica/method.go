@@ -4,16 +4,21 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // maxErrorBytes limits the text of a method's error.
 const maxErrorBytes = 64 << 10
+
+// methodStopTime is how long a stopping node waits for the running methods.
+const methodStopTime = 2 * time.Second
 
 // Call calls a method on a key; see [Method]. It may be called concurrently. The options may be
 // [WithIdempotencyKey] and [ReturnRevision]. Any other option is [ErrInvalid].
@@ -29,7 +34,8 @@ type methodFunc func(key string, state *keyState, argument []byte) (result []byt
 // Method declares a function that changes a value on the key's primary, and returns the Call that runs it.
 // Unlike Update, a call needs one round trip and does not transfer the value. The function has the same
 // contract as that of Update, except that it runs on a goroutine of the primary. It should not block, because
-// only a few methods of a table run at a time.
+// only a few methods of a table run at a time. A call that waits too long for them fails with [ErrOverloaded].
+// Stop waits up to 2 s for the running methods.
 //
 // Declare the method before Start, with the same name and types on every node. If the declaration is
 // invalid, Start and the Call return the error. On a table of Dial only the name and the types matter,
@@ -181,8 +187,6 @@ func (s *store) startMethod(in *incoming) disposition {
 	}
 	argument := request.Method.Argument
 	m.apply = func(state *keyState) ([]byte, error) {
-		table.methodSlots <- struct{}{}
-		defer func() { <-table.methodSlots }()
 		if in.Timeout > 0 && time.Since(arrived) > in.Timeout/2 {
 			// Load shedding. Otherwise every call in a long queue would finish just after its caller has left.
 			s.methodCalls.finish(m, modificationOutcome{response: protocol.Response{
@@ -190,7 +194,15 @@ func (s *store) startMethod(in *incoming) disposition {
 			}})
 			return nil, errSkipped
 		}
-		return run(key.Name, state, argument)
+		var result []byte
+		err := guard.Call(func() (err error) {
+			result, err = run(key.Name, state, argument)
+			return err
+		})
+		if err != nil {
+			return nil, newMethodError(faultAsPanicked(err))
+		}
+		return result, nil
 	}
 	in.method = m
 	if !s.methodCalls.enqueue(m) {
@@ -205,12 +217,32 @@ func (in *incoming) finishMethod(outcome modificationOutcome) {
 	in.Response.Call = 0
 	in.Response.Records = nil
 	if err := cmp.Or(outcome.applyErr, outcome.sendErr); err != nil {
-		message := err.Error()
+		failure := newMethodError(err)
 		in.Response.Status = protocol.StatusMethodFailed
-		in.Response.Message = message[:min(len(message), maxErrorBytes)]
-		in.Response.Result = []byte(errorIdentity(err))
+		in.Response.Message = failure.message
+		in.Response.Result = []byte(failure.identity)
 	}
 	in.Complete()
+}
+
+// spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
+// a method that never returns would block Stop. awaitMethods waits for them instead.
+func (s *store) spawnForMethods(task func()) bool {
+	if s.router.ctx.Err() != nil {
+		return false
+	}
+	var running sync.WaitGroup
+	running.Go(task)
+	return true
+}
+
+// awaitMethods waits for the running methods after the router is closed.
+func (s *store) awaitMethods() {
+	ctx, cancel := context.WithTimeout(context.Background(), methodStopTime)
+	defer cancel()
+	if !s.methodCalls.awaitIdle(ctx) {
+		s.logger.Warn("a method is still running at shutdown; methods should not block")
+	}
 }
 
 // sendToEngine is the send function for the rounds of methods. It makes one attempt on this node,

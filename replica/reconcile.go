@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -85,12 +86,15 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 		tasks: make(map[string]*reconcileTask), ready: make(chan struct{}, 1),
 	}
 	r.call = func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error) {
-		defer recoverAsError(&err)
-		entry, err := t.entry(key, record)
-		if err != nil {
-			return 0, err
-		}
-		return f(ctx, key, entry.Value)
+		err = guard.Isolate(func() error {
+			entry, err := t.entry(key, record)
+			if err != nil {
+				return err
+			}
+			again, err = f(ctx, key, entry.Value)
+			return err
+		})
+		return again, faultAsPanicked(err)
 	}
 	err := s.declare(func() error {
 		if f == nil || s.tables[r.suspects] != nil {
@@ -415,19 +419,13 @@ func (r *reconciler) dequeue() (*reconcileTask, *tenure) {
 	return nil, nil
 }
 
-var errGoexit = errors.New("the function called runtime.Goexit")
-
 func (r *reconciler) runTask(task *reconcileTask, owner *tenure) {
-	var again time.Duration
-	err := errGoexit
-	defer func() {
-		failures := r.finish(task, again, err)
-		// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
-		if failures > 0 && failures&(failures-1) == 0 {
-			r.logger.Warn("reconciling a key failed", "key", task.key, "failures", failures, "error", err)
-		}
-	}()
-	again, err = r.reconcileKey(owner, task.key)
+	again, err := r.reconcileKey(owner, task.key)
+	failures := r.finish(task, again, err)
+	// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
+	if failures > 0 && failures&(failures-1) == 0 {
+		r.logger.Warn("reconciling a key failed", "key", task.key, "failures", failures, "error", err)
+	}
 }
 
 // finish schedules what follows a call. If the call has failed, it returns the number of failures in a row.
@@ -438,7 +436,7 @@ func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error)
 		r.remove(task)
 		return 0
 	}
-	if err != nil && !errors.Is(err, errParked) {
+	if err != nil && err != errParked {
 		failures = task.failures + 1
 		again = wakeup.Backoff(failures, minReconcileDelay, maxReconcileDelay)
 	}
@@ -446,7 +444,7 @@ func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error)
 	switch {
 	case task.state == taskOutdated:
 		r.setState(task, taskQueued)
-	case errors.Is(err, errParked):
+	case err == errParked:
 		r.setState(task, taskParked)
 	case again > 0:
 		r.startTimer(task, again)

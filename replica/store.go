@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -84,7 +85,8 @@ func storeOf(node *clusterkit.ClusterKit) (*store, error) {
 		s := &store{node: node, nodeID: node.GetMyNodeID(), tables: make(map[string]*declaration)}
 		s.router = newRouter(nodeCluster{node}, clusterkit.ErrStopped)
 		s.router.local = s
-		s.methodCalls.init(s.router.spawn, s.sendToEngine)
+		s.methodCalls.init(s.spawnForMethods, s.sendToEngine)
+		s.methodCalls.slots = func(table string) chan struct{} { return s.tables[table].methodSlots }
 		// ErrConflict means that a concurrent call was first.
 		if err := node.RegisterStore(topology.TableStore, s); err != nil && !errors.Is(err, clusterkit.ErrConflict) {
 			return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
@@ -213,6 +215,7 @@ func (s *store) Run(ctx context.Context) error {
 	err := s.server.Run(ctx)
 	s.closeListeners()
 	closeErr := s.router.Close() // It waits for the reconcilers.
+	s.awaitMethods()
 	return errors.Join(err, closeErr, reconcileErr)
 }
 
@@ -233,8 +236,11 @@ func (s *store) handleNotice(notice engine.Notice) {
 			s.possibleLosses.Add(1)
 			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", table.name,
 				"partition", notice.Partition, "previous_primary", notice.Node)
-			if table.options.OnPossibleLoss != nil {
-				table.options.OnPossibleLoss(notice.Partition)
+			if table.options.OnPossibleLoss == nil {
+				continue
+			}
+			if err := guard.Run(func() { table.options.OnPossibleLoss(notice.Partition) }); err != nil {
+				s.logger.Error("OnPossibleLoss failed", "table", table.name, "error", guard.WithStack(err))
 			}
 		}
 	}

@@ -340,7 +340,7 @@ func (o *writeOptions) fingerprint(kind string, argument []byte) uint64 {
 	return xxhash.Sum64(binary.AppendUvarint(b, xxhash.Sum64(argument)))
 }
 
-// roundFingerprint is fingerprint for a call that may share its revision with later calls, unless it asks for it.
+// roundFingerprint is fingerprint for a call in a round. Its own revision is remembered only if it asks for it.
 func (o *writeOptions) roundFingerprint(kind string, argument []byte) uint64 {
 	if o.revisionOut != nil {
 		kind = "revision of " + kind

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -149,7 +150,7 @@ func (txn *Txn) takeTurn() {
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
 func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
 	if txn.err == nil {
-		err = txn.run(f)
+		err = faultAsPanicked(guard.Call(func() error { return f(txn) }))
 	}
 	interruption := txn.err
 	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", ErrInvalid)
@@ -185,11 +186,6 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 	}
 	options.setRevision(response.Revision)
 	return false, nil
-}
-
-func (txn *Txn) run(f func(*Txn) error) (err error) {
-	defer recoverAsError(&err)
-	return f(txn)
 }
 
 // fail makes the attempt fail with its first error, which it returns. A nil err has no effect.

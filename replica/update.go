@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -43,8 +44,8 @@ func (tx *Tx) Delete() { tx.deleted = true }
 func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = ttlSetting(ttl) }
 
 // modify calls f with the value in state, and stores the result there. After an error state is unchanged.
+// The caller guards the call.
 func (t *Table[V]) modify(key string, state *keyState, f func(*V, *Tx) error) (value V, err error) {
-	defer recoverAsError(&err)
 	if state.exists {
 		if value, err = t.codec.Decode(state.value); err != nil {
 			return value, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
@@ -56,7 +57,7 @@ func (t *Table[V]) modify(key string, state *keyState, f func(*V, *Tx) error) (v
 	if err := cmp.Or(f(&value, &tx), tx.err); err != nil {
 		return value, err
 	}
-	next := keyState{changed: true, seq: state.seq, clock: state.clock}
+	next := keyState{seq: state.seq, clock: state.clock}
 	if tx.deleted {
 		*state = next
 		var zero V
@@ -137,7 +138,8 @@ func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
 // quick, because other Updates of the key wait for it. It must not call Update or a Method on the same key.
 //
 // Concurrent Updates of one key take turns, and those of one process are replicated as one write.
-// A call with [ReturnRevision] ends such a write, so that the revision identifies its value.
+// Each change still has its own revision and its own event in WatchPrefix. A call with [ReturnRevision] ends
+// such a write. If ctx is done before f returns, nothing changes, and the error is [ErrUnavailable].
 //
 // The options may be [WithTTL], [IfAbsent], [IfRevision], [WithIdempotencyKey] and [ReturnRevision].
 // If a condition does not hold, f does not run. Tx.SetTTL overrides WithTTL.
@@ -190,7 +192,7 @@ func (t *Table[V]) Update(
 	return value, nil
 }
 
-var errWaitingForUpdates = errors.New("the call was waiting together with other Updates of the key")
+var errWaitingForUpdates = errors.New("the call was waiting for its function or for other Updates of the key")
 
 // modifyOnCaller runs a modification whose function is called on the calling goroutine. The function
 // therefore never runs after modifyOnCaller has returned.
@@ -204,7 +206,6 @@ func (r *router) modifyOnCaller(
 	states := make(chan *keyState)
 	results := make(chan applyResult, 1)
 	outcomes := make(chan modificationOutcome, 1)
-	left := make(chan struct{})
 	m := &modification{
 		key:           key,
 		needsRevision: options.revisionOut != nil,
@@ -212,16 +213,29 @@ func (r *router) modifyOnCaller(
 		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
 		span:          r.spanOf(ctx),
 	}
+	// skip lets the round continue without the caller, whose function may still be running.
+	skip := func(reason error) ([]byte, error) {
+		r.updates.abandon(m, reason)
+		return nil, errSkipped
+	}
 	m.apply = func(state *keyState) ([]byte, error) {
 		select {
 		case states <- state:
-		case <-left:
-			return nil, errSkipped
+		case <-ctx.Done():
+			return skip(causeOf(ctx))
 		}
-		// The write of an earlier round has been refused permanently, so this one is not a retry of it.
+		// The call has no effect in the write of an earlier round, so this one is not a retry of it.
 		m.call.ID = r.newCallID()
-		applied := <-results
-		return applied.result, applied.err
+		select {
+		case applied := <-results:
+			if applied.err != errSkipped && ctx.Err() == nil {
+				return applied.result, applied.err
+			}
+		case <-ctx.Done():
+		case <-r.ctx.Done():
+			return skip(r.closedErr)
+		}
+		return skip(cmp.Or(causeOf(ctx), context.Canceled))
 	}
 	m.deadline, _ = ctx.Deadline()
 	m.clusterID = pinnedCluster(ctx)
@@ -235,28 +249,20 @@ func (r *router) modifyOnCaller(
 	applyAndReport := func(state *keyState) {
 		applied := applyResult{err: errSkipped} // The round continues if the function calls runtime.Goexit.
 		defer func() { results <- applied }()
-		applied.result, applied.err = apply(state)
+		applied.err = faultAsPanicked(guard.Call(func() (err error) {
+			applied.result, err = apply(state)
+			return err
+		}))
 	}
-	serve := func() (outcome modificationOutcome, finished bool) {
-		defer func() {
-			if !finished {
-				r.updates.abandon(m, cmp.Or(causeOf(ctx), context.Canceled))
-				close(left)
-			}
-		}()
-		for {
-			select {
-			case state := <-states:
-				applyAndReport(state)
-			case outcome := <-outcomes:
-				return outcome, true
-			case <-ctx.Done():
-				return outcome, false
-			}
+	for {
+		select {
+		case state := <-states:
+			applyAndReport(state)
+		case outcome := <-outcomes:
+			return outcome
+		case <-ctx.Done():
+			r.updates.abandon(m, causeOf(ctx))
+			return <-outcomes
 		}
 	}
-	if outcome, finished := serve(); finished {
-		return outcome
-	}
-	return <-outcomes
 }

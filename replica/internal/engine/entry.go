@@ -14,6 +14,9 @@ import (
 //	the partition's clock and the entry's revision
 //	the number of receipts, and for each a call's ID and result
 //	changes until the end: a changeKind, a storage key and, for a put, the stored bytes
+//
+// The changes have the entry's revision, with one exception. An entry that combines several calls may change
+// their key repeatedly. Each of those changes has the revision before that of the next one.
 
 // changeKind is the kind of a change to storage.
 type changeKind byte
@@ -73,6 +76,27 @@ func (b *entryBuilder) put(key []byte, old record, value []byte, ttl, remaining 
 		b.add(changePut, expiryKey(key, next.deadline))
 		b.data = wire.AppendInt(b.data, 0)
 	}
+	b.addRecord(key, next, value)
+}
+
+// addSuperseded adds the changes that precede the entry's last change of a key. They are for watchers. Storage
+// applies an entry atomically, so no read sees them, and they need no place in the expiry index.
+func (b *entryBuilder) addSuperseded(key []byte, mutations []protocol.Mutation) {
+	revision := b.revision - uint64(len(mutations))
+	for i := range mutations {
+		switch m := &mutations[i]; {
+		case m.Delete:
+			b.add(changeDelete, key)
+		case m.TTL > 0:
+			b.addRecord(key, record{revision: revision, ttl: m.TTL, deadline: b.clock + m.TTL}, m.Value)
+		default:
+			b.addRecord(key, record{revision: revision}, m.Value)
+		}
+		revision++
+	}
+}
+
+func (b *entryBuilder) addRecord(key []byte, next record, value []byte) {
 	var scratch [3 * binary.MaxVarintLen64]byte
 	header := next.appendHeader(scratch[:0])
 	b.add(changePut, key)
@@ -141,6 +165,21 @@ func (r *entryReader) nextChange() (c change, ok bool) {
 		r.Fail()
 	}
 	return c, r.Err() == nil
+}
+
+// nextLastingChange is like nextChange, but skips each change that the following one overwrites.
+func (r *entryReader) nextLastingChange() (c change, ok bool) {
+	c, ok = r.nextChange()
+	for ok && r.More() {
+		ahead := *r
+		next, found := ahead.nextChange()
+		if !found || !bytes.Equal(next.key, c.key) {
+			break
+		}
+		c = next
+		*r = ahead
+	}
+	return c, ok
 }
 
 // record returns the state of the key after the change. The key must not be in the expiry index.

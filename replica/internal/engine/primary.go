@@ -170,7 +170,7 @@ func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 	index := p.replica.Propose(data).Index
 
 	r := readEntry(data)
-	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+	for c, ok := r.nextLastingChange(); ok; c, ok = r.nextLastingChange() {
 		if c.key[ordinalBytes] != kindExpiry {
 			record := c.record()
 			l.overlay.put(c.key, record, index)
@@ -264,6 +264,7 @@ type Operation struct {
 	// element is the operation's place in primary.operations, or nil.
 	element *list.Element
 	// keys are the storage keys of Request.Keys, or those of a write's mutations and then of its calls.
+	// The key of a superseded mutation is nil, because it needs no lookup.
 	keys [][]byte
 	// clock is the partition's clock when the operation first started. A read expires the records that were
 	// overdue then.
@@ -330,7 +331,7 @@ func (e *Engine) locateKeys(op *Operation) bool {
 
 	w := &request.Write
 	op.keys = make([][]byte, len(w.Mutations)+len(w.Calls))
-	for i := range w.Mutations {
+	for i := w.Superseded(); i < len(w.Mutations); i++ {
 		key := w.Mutations[i].Key
 		op.keys[i] = dataKey(locate(key.Name), key.Table, key.Name)
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -192,7 +193,7 @@ func (e *Engine) grantTurn(op *Operation) {
 	l := op.partition.primary
 	key := op.Request.Keys[0]
 	e.lastTurn++
-	op.turn = e.lastTurn
+	op.turn = cmp.Or(op.Request.Turn, e.lastTurn)
 	op.Response.Turn = op.turn
 	l.turns.byKey[key].id = op.turn
 	l.turns.granted = append(l.turns.granted, grantedTurn{key: key, id: op.turn, at: e.uptime})

@@ -71,7 +71,7 @@ func (batch *StorageBatch) Entries(yield func(partition int, entry replog.Entry)
 
 func applyEntry(w kv.Writer, span kv.Span, data []byte) error {
 	r := readEntry(data)
-	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+	for c, ok := r.nextLastingChange(); ok; c, ok = r.nextLastingChange() {
 		switch {
 		case !span.Contains(c.key):
 			// The entry precedes a split, and the key belongs to the other child.

@@ -226,6 +226,7 @@ func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 	through := min(p.applied.Index, op.watch.after.Index+maxSkippedEntries)
 	size := 0
 	for _, entry := range p.log().Entries(op.watch.after.Index, through, math.MaxInt) {
+		first := len(op.Response.Records)
 		r := readEntry(entry.Data)
 		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
 			name := qualifiedNameOf(c.key)
@@ -242,9 +243,19 @@ func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 			op.Response.Records = append(op.Response.Records, changed)
 			size += len(name) + len(changed.Value)
 		}
+		numberSuperseded(op.Response.Records[first:])
 		op.watch.after = entry.Position
 		if size >= maxPageBytes || len(op.Response.Records) >= maxPageRecords {
 			return
+		}
+	}
+}
+
+// numberSuperseded gives distinct revisions to the changes that one entry makes to the same key.
+func numberSuperseded(changes []protocol.Record) {
+	for i := len(changes) - 2; i >= 0; i-- {
+		if changes[i].Name == changes[i+1].Name {
+			changes[i].Revision = changes[i+1].Revision - 1
 		}
 	}
 }

@@ -223,6 +223,9 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 			}
 		}
 	}
+	if op.Response.Status.ConcernsCall() && v.write.IsCheck() {
+		v.listRefusals()
+	}
 	e.endTurn(op)
 	e.await(op, state, v.dependency)
 }
@@ -272,6 +275,27 @@ func (v *evaluation) checkCalls() bool {
 	}
 	v.op.Response.Call = 0
 	return true
+}
+
+// listRefusals adds the refusal of each call to the response of checkCalls.
+func (v *evaluation) listRefusals() {
+	combined := v.op.Response
+	single := &v.op.Response
+	size := 0
+	for i := 0; i < len(v.write.Calls) && !combined.More; i++ {
+		call := &v.write.Calls[i]
+		*single = protocol.Response{}
+		if v.checkAttempt(call) && v.checkIdempotencyKey(i) && v.checkFence(call.Fence) {
+			continue
+		}
+		combined.Refusals = append(combined.Refusals, protocol.Refusal{
+			Call: i, Status: single.Status, Message: single.Message, Result: single.Result, Revision: single.Revision,
+		})
+		size += len(single.Result)
+		combined.More = size >= maxPageBytes
+	}
+	combined.Result = nil
+	v.op.Response = combined
 }
 
 // retry is the primary's record of a call that it has seen more than one attempt of.
@@ -507,7 +531,11 @@ func (v *evaluation) addsData() bool {
 func (v *evaluation) buildEntry() *entryBuilder {
 	w := v.write
 	entry := v.engine.newEntry(v.partition, w.Calls)
-	for i := range w.Mutations {
+	superseded := w.Superseded()
+	if superseded > 0 {
+		entry.addSuperseded(v.op.keys[superseded], w.Mutations[:superseded])
+	}
+	for i := superseded; i < len(w.Mutations); i++ {
 		m := &w.Mutations[i]
 		old := v.current(i)
 		switch {
@@ -515,7 +543,7 @@ func (v *evaluation) buildEntry() *entryBuilder {
 			entry.put(v.op.keys[i], old, m.Value, m.TTL, m.Remaining)
 		case !m.Delete:
 			entry.put(v.op.keys[i], old, m.Value, m.TTL, m.TTL)
-		case old.exists():
+		case old.exists() || superseded > 0:
 			entry.remove(changeDelete, v.op.keys[i], old)
 		}
 	}

@@ -30,6 +30,8 @@ func (r *Request) AppendTo(b []byte) []byte {
 	case OpGetStale:
 		b = replog.AppendPosition(b, r.After)
 		b = wire.AppendInt(b, r.ValueLimit)
+	case OpGetForUpdate:
+		b = wire.AppendUint(b, r.Turn)
 	case OpWatchKey:
 		b = wire.AppendUint(b, r.Revision)
 		b = replog.AppendPosition(b, r.After)
@@ -71,6 +73,8 @@ func (r *Request) Decode(b []byte) error {
 	case OpGetStale:
 		r.After = replog.DecodePosition(&d)
 		r.ValueLimit = d.Int()
+	case OpGetForUpdate:
+		r.Turn = d.Uint()
 	case OpWatchKey:
 		r.Revision = d.Uint()
 		r.After = replog.DecodePosition(&d)
@@ -99,7 +103,7 @@ func appendList[T any](b []byte, items []T, appendItem func(*T, []byte) []byte) 
 	return b
 }
 
-// makeItems reads the length of a list in a request, and allocates the list.
+// makeItems reads the length of a list of at most MaxItems, and allocates the list.
 func makeItems[T any](d *wire.Decoder) []T {
 	count := d.Count(2)
 	if count > MaxItems {
@@ -228,7 +232,23 @@ func (r *Response) AppendTo(b []byte) []byte {
 	b = wire.AppendInt(b, r.Call)
 	b = wire.AppendBytes(b, r.Result)
 	b = wire.AppendBool(b, r.Retried)
-	return appendList(b, r.Records, (*Record).appendTo)
+	b = appendList(b, r.Records, (*Record).appendTo)
+	return appendList(b, r.Refusals, (*Refusal).appendTo)
+}
+
+func (r *Refusal) appendTo(b []byte) []byte {
+	b = wire.AppendInt(b, r.Call)
+	b = append(b, byte(r.Status))
+	b = wire.AppendBytes(b, r.Message)
+	b = wire.AppendBytes(b, r.Result)
+	return wire.AppendUint(b, r.Revision)
+}
+
+func (r *Refusal) decode(d *wire.Decoder) {
+	*r = Refusal{Call: d.Int(), Status: Status(d.Byte()), Message: d.Text(), Result: d.Bytes(), Revision: d.Uint()}
+	if !r.Status.ConcernsCall() {
+		d.Fail()
+	}
 }
 
 // minRecordBytes is the size of an encoded Record whose fields are all zero.
@@ -257,6 +277,10 @@ func (r *Response) Decode(b []byte) error {
 			Name: d.Text(), Exists: d.Bool(), Expired: d.Bool(), Value: d.Bytes(), Revision: d.Uint(),
 			TTL: d.Duration(), Remaining: d.Duration(),
 		}
+	}
+	r.Refusals = makeItems[Refusal](&d)
+	for i := range r.Refusals {
+		r.Refusals[i].decode(&d)
 	}
 	return d.Finish()
 }

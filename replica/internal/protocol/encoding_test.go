@@ -26,6 +26,7 @@ var optionalFields = map[string][]Op{
 	"Revision": {OpWatchKey},
 	"NoWait":   {OpWatchKey, OpScan, OpChanges},
 	"Write":    {OpWrite, OpMethod},
+	"Turn":     {OpGetForUpdate},
 	"Method":   {OpMethod},
 
 	"ValueLimit": {OpGet, OpGetStale},
@@ -92,6 +93,9 @@ func newResponse(next source) *Response {
 	r := &Response{}
 	fill(reflect.ValueOf(r).Elem(), next)
 	r.Status %= statusCount
+	for i := range r.Refusals {
+		r.Refusals[i].Status = StatusDuplicate + r.Refusals[i].Status%(StatusFenced-StatusDuplicate+1)
+	}
 	return r
 }
 
@@ -166,6 +170,7 @@ func TestDecode_EnforcesLimits(t *testing.T) {
 		"too many keys":    {&Request{Keys: make([]Key, MaxItems+1)}, wire.ErrMalformed},
 		"smallest records": {&Response{Records: make([]Record, 100)}, nil},
 		"last status":      {&Response{Status: statusCount - 1, Clock: time.Second}, nil},
+		"not a refusal":    {&Response{Refusals: []Refusal{{Status: StatusOK}}}, wire.ErrMalformed},
 		"unknown status":   {&Response{Status: statusCount}, wire.ErrMalformed},
 	} {
 		if err := test.message.Decode(test.message.AppendTo(nil)); !errors.Is(err, test.want) {

@@ -5,6 +5,7 @@
 package protocol
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -130,6 +131,9 @@ type Request struct {
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
 	// that has more bytes.
 	ValueLimit int
+	// Turn, unless it is 0, is the ID for the turn of an OpGetForUpdate. A sender that chooses a random ID can
+	// end the turn without having received the response.
+	Turn uint64
 }
 
 // Range selects the keys of a table that start with Prefix and are not less than Start.
@@ -146,7 +150,7 @@ type Range struct {
 type Method struct {
 	Name     string
 	Argument []byte
-	// NeedsRevision means that no later call may share the revision of this one.
+	// NeedsRevision means that the caller uses Response.Revision, so no later call may share its write.
 	NeedsRevision bool
 }
 
@@ -160,10 +164,29 @@ type Write struct {
 	// that all of them were made in.
 	Reads     []Read
 	ReadEpoch uint64
-	// Mutations have distinct keys.
+	// Mutations have distinct keys, or else are the successive changes of one key; see Superseded.
 	Mutations []Mutation
 	// Turn is the Response.Turn of an OpGetForUpdate on Scope, or 0. The write ends that turn.
 	Turn uint64
+}
+
+// Superseded returns how many of the first mutations a later one replaces. It is 0 unless the write combines
+// the changes that several calls make to one key. Those have no conditions, and none deletes an absent key.
+// They get consecutive revisions, which end with that of the write. Only OpChanges reports the superseded ones.
+func (w *Write) Superseded() int {
+	if len(w.Mutations) < 2 || w.Mutations[0].Key != w.Mutations[1].Key {
+		return 0
+	}
+	return len(w.Mutations) - 1
+}
+
+// IsCheck reports whether the write only asks which of its calls on a key the primary would refuse.
+// The response has Refusals.
+func (w *Write) IsCheck() bool {
+	if len(w.Mutations) > 0 || len(w.Reads) > 0 || w.Scope.Table == "" {
+		return false
+	}
+	return !slices.ContainsFunc(w.Calls, func(call Call) bool { return !call.Failed })
 }
 
 // CallID identifies an API call in all of its attempts. It is random or otherwise globally unique.
@@ -267,6 +290,18 @@ type Response struct {
 	// Retried means that a StatusDuplicate refers to an earlier attempt with the same Call.ID, and not to
 	// another call with the same idempotency key.
 	Retried bool
+	// Refusals has all refused calls of a check; see Write.IsCheck. If their results are large, it has only
+	// the first ones, and More is set.
+	Refusals []Refusal
+}
+
+// Refusal is the response to one call of a check. Its fields are those of Response, and its status concerns the call.
+type Refusal struct {
+	Call     int
+	Status   Status
+	Message  string
+	Result   []byte
+	Revision uint64
 }
 
 // Record is the state of a key, or a change to it.

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -196,6 +197,12 @@ func (w *Write) validateMutations() *Error {
 		}
 		if m.TTL < NoTTL || m.TTL > MaxTTL || m.Remaining < 0 || m.Remaining > MaxTTL {
 			return invalid("the TTL is negative or above 100 years")
+		}
+	}
+	if w.Superseded() > 0 && len(w.Mutations) <= len(w.Calls) {
+		isUnrelated := func(m Mutation) bool { return m.Key != w.Scope || m.Condition != Always }
+		if !slices.ContainsFunc(w.Mutations, isUnrelated) {
+			return nil
 		}
 	}
 	if hasDuplicate(w.Mutations, func(m *Mutation) (Key, bool) { return m.Key, true }) {

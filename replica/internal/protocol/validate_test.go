@@ -145,3 +145,24 @@ func TestValidate_RejectsMalformedRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestValidate_AllowsOneChangeOfTheScopePerCall(t *testing.T) {
+	other := Mutation{Key: Key{Name: "other"}}
+	for name, test := range map[string]struct {
+		mutations []Mutation
+		want      Status
+	}{
+		"one per call":  {[]Mutation{{}, {Delete: true}, {}}, StatusOK},
+		"too many":      {[]Mutation{{}, {}, {}, {}}, StatusInvalid},
+		"a condition":   {[]Mutation{{Condition: IfAbsent}, {}}, StatusInvalid},
+		"a second key":  {[]Mutation{{}, {}, other}, StatusInvalid},
+		"not the scope": {[]Mutation{other, other}, StatusInvalid},
+	} {
+		r := validRequest(OpWrite)
+		r.Write.Calls = []Call{{ID: CallID{1}}, {ID: CallID{2}}, {ID: CallID{3}}}
+		r.Write.Mutations = test.mutations
+		if got := statusOf(r); got != test.want {
+			t.Errorf("%s: got status %d, want %d", name, got, test.want)
+		}
+	}
+}

@@ -49,6 +49,8 @@ type change struct {
 	key     int
 	kind    byte
 	version *version
+	// later is the number of changes that the same entry makes to the key after this one.
+	later uint64
 }
 
 func (s *simulation) keyOf(storageKey []byte) int {
@@ -86,6 +88,11 @@ func (s *simulation) decodeEntry(e *entry) (ids []protocol.CallID, results [][]b
 		c.key = s.keyOf(key)
 		if c.kind == changePut {
 			c.version = decodeVersion(value)
+		}
+		for i := range e.changes {
+			if e.changes[i].key == c.key {
+				e.changes[i].later++
+			}
 		}
 		e.changes = append(e.changes, c)
 	}

@@ -330,13 +330,14 @@ func (s *simulation) checkChanges(e *entry, a *attempt) {
 	changes := e.changes
 	for _, m := range a.Mutations {
 		key := s.keyIndexes[m.Key]
-		if m.Delete && e.parent.state[key] == nil {
+		if m.Delete && e.parent.state[key] == nil && a.Superseded() == 0 {
 			continue
 		}
 		if len(changes) == 0 || changes[0].key != key || changes[0].kind == changeExpire {
 			s.failf("%v does not change %v as requested", a, m.Key)
 		}
 		got := changes[0].version
+		revision := e.revision - changes[0].later
 		changes = changes[1:]
 		if m.Delete != (got == nil) {
 			s.failf("%v confuses put and delete of %v", a, m.Key)
@@ -350,7 +351,7 @@ func (s *simulation) checkChanges(e *entry, a *attempt) {
 			ttl, deadline = m.TTL, e.clock+remaining
 			got.expiresAfter = a.service + remaining
 		}
-		if got.revision != e.revision || got.ttl != ttl || got.deadline != deadline ||
+		if got.revision != revision || got.ttl != ttl || got.deadline != deadline ||
 			!bytes.Equal(got.value, m.Value) {
 			s.failf("%v stores %+v for %+v", a, got, m)
 		}

@@ -321,8 +321,8 @@ func (s *simulation) checkChangeFeed(x *exchange) {
 			}
 			r := &records[len(records)-1]
 			records = records[:len(records)-1]
-			if r.Name != s.keys[c.key].Name || r.Revision != e.revision || r.Expired != (c.kind == changeExpire) ||
-				!recordMatches(r, c.version, request.Range.KeysOnly) {
+			if r.Name != s.keys[c.key].Name || r.Revision != e.revision-c.later ||
+				r.Expired != (c.kind == changeExpire) || !recordMatches(r, c.version, request.Range.KeysOnly) {
 				s.failf("%v has %+v in the place of the change of %v at %v", x, r, s.keys[c.key], e.Position)
 			}
 		}

@@ -140,6 +140,11 @@ func (c *client) update(key int) (conflicts int) {
 		c.observe(&a, key, &response)
 		if c.chance(0.9) {
 			a.Mutations = []protocol.Mutation{c.randomMutation(key)}
+			// The other calls of the round have stored values before.
+			for i := range len(w.calls) - 1 {
+				earlier := protocol.Mutation{Key: c.keys[key], Value: []byte{byte(i)}, TTL: time.Duration(i) * ms}
+				a.Mutations = append([]protocol.Mutation{earlier}, a.Mutations...)
+			}
 		}
 		if c.write(w, a).Status != protocol.StatusConflict {
 			break
