@@ -9,6 +9,8 @@ import (
 // GetPartition returns the key's partition from the latest topology that this node has applied.
 // The result is immutable and shared: do not modify it. The only error is ErrNotReady, before the
 // node has a topology. GetPartition takes no lock and does not allocate.
+//
+// GetPartition hashes the whole key. For a key of a table, use replica.Table.Partition, which honors hash tags.
 func (c *ClusterKit) GetPartition(key string) (*Partition, error) {
 	return c.node.GetPartition(key)
 }

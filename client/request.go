@@ -18,7 +18,7 @@ const (
 
 // Request describes an operation, so that Do can route and retry it.
 type Request struct {
-	// Key determines the partition.
+	// Key determines the partition, as in Routes.Locate. A hash tag has no special meaning.
 	Key string
 	// Write sends the request to the primary, regardless of the read policy.
 	Write bool

@@ -84,7 +84,8 @@ func (r *Routes) isActiveAddr(addr string) bool {
 	return slices.ContainsFunc(r.Nodes, func(n *Node) bool { return n.HTTP == addr && n.Active })
 }
 
-// Locate returns the partition of a key. It does not allocate.
+// Locate returns the partition of a key. It does not allocate. It hashes the whole key, so for a key of a table,
+// pass the result of [ring.HashTag].
 func (r *Routes) Locate(key string) *Partition { return &r.Partitions[r.locator.Locate(key)] }
 
 // Node returns the node with the given ID, or nil if there is none.

@@ -25,11 +25,12 @@ const (
 	// maxRequestBody limits the body of requests other than POST. No such endpoint takes a body, but some
 	// clients send an empty JSON object anyway.
 	maxRequestBody = 1 << 10
-	// maxURI limits the length of the path and query, in bytes. It fits the longest key with every byte
-	// percent-encoded as three characters, plus 256 bytes for the path and the parameter name.
-	maxURI = 3*maxKeyBytes + 256
-	// maxKeyBytes limits the key parameter of /partitions/key.
-	maxKeyBytes = 4 << 10
+	// maxURI limits the length of the path and query, in bytes. It fits the longest key and table name with every
+	// byte percent-encoded as three characters, plus 256 bytes for the path and the parameter names.
+	maxURI = 3*(maxKeyBytes+maxTableBytes) + 256
+	// maxKeyBytes and maxTableBytes limit the parameters of /partitions/key. They equal the limits of a table.
+	maxKeyBytes   = 4 << 10
+	maxTableBytes = 128
 )
 
 // Handler serves the HTTP API of one node. It is safe for concurrent use.
@@ -118,7 +119,7 @@ func (h *Handler) readRoutes() []route {
 		{"/cluster", h.serveCluster, []string{"version", "wait"}},
 		{"/partitions", h.servePartitions, pageParams},
 		{"/partitions/stats", topologyEndpoint(h, h.partitionStats), nil},
-		{"/partitions/key", h.servePartitionForKey, []string{"key"}},
+		{"/partitions/key", h.servePartitionForKey, []string{"key", "table"}},
 		{"/nodes", h.serveNodes, pageParams},
 		{"/nodes/{id}", h.nodeEndpoint(describeNode), nil},
 		{"/nodes/{id}/drain", h.nodeEndpoint(drainProgress), nil},

@@ -387,6 +387,8 @@ func TestErrors_AreJSONWithCodeAndMessage(t *testing.T) {
 		{h, "GET", "/partitions/key", 400, codeMissingParam},
 		{noTopology, "GET", "/partitions/key", 400, codeMissingParam},
 		{h, "GET", "/partitions/key?key=" + long, 400, codeInvalidParam},
+		{h, "GET", "/partitions/key?key=a&table=", 400, codeInvalidParam},
+		{h, "GET", "/partitions/key?key=a&table=" + strings.Repeat("t", maxTableBytes+1), 400, codeInvalidParam},
 		{h, "GET", "/partitions/key?key=a&key=b", 400, codeInvalidParam},
 		{h, "GET", "/partitions/key?key=%zz", 400, codeInvalidParam},
 		{h, "GET", "/partitions/key?key=a;b", 400, codeInvalidParam},

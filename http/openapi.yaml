@@ -75,6 +75,12 @@ paths:
       summary: The partition of a key and the nodes that serve it
       parameters:
         - {name: key, in: query, required: true, schema: {type: string, maxLength: 4096}}
+        - name: table
+          in: query
+          description: >-
+            The table of the key. With it, a hash tag in the key selects the partition. Without it, the whole key does.
+            All tables place a key in the same partition, so the node does not check that the table exists.
+          schema: {type: string, minLength: 1, maxLength: 128}
       responses:
         "200":
           description: The key's partition, its primary (null while it is offline) and the other in-sync replicas
@@ -85,6 +91,10 @@ paths:
                 required: [key, partition, epoch, primary, replicas]
                 properties:
                   key: {type: string}
+                  table: {type: string}
+                  hash_tag: {type: string, description: The hash tag of the key if it has one}
+                  table_partition: {type: string, description: Where tables store the key; only with a hash tag and no table}
+                  note: {type: string, description: An explanation of table_partition}
                   partition: {$ref: "#/components/schemas/PartitionDetail"}
                   epoch: {type: integer}
                   primary: {anyOf: [{$ref: "#/components/schemas/Node"}, {type: "null"}]}

@@ -157,6 +157,29 @@ func TestPage_KeyBrowser(t *testing.T) {
 	page.await(`!document.querySelector("#keys li, #entry *") && !sessionStorage.getItem("dataToken")`)
 }
 
+// lookUp submits the key lookup. The fake node uses the length of a key as its hash.
+func (page tab) lookUp(key string) {
+	page.eval(fmt.Sprintf(`document.getElementById("key").value = %q;
+		document.getElementById("find").requestSubmit()`, key))
+}
+
+func TestPage_KeyLookup(t *testing.T) {
+	page := openShop(t)
+	const selected = `document.querySelector('#grid [aria-pressed="true"]').dataset.id`
+	page.lookUp("{acme}/tea")
+	page.await(shows("#detail", `in table carts, with the hash tag "acme": partition-4 is`))
+	page.await(selected + ` === "partition-4"`)
+	page.lookUp("a b&c")
+	page.await(shows("#detail", `Key "a b&c" in table carts: partition-5 is`))
+
+	page.eval(`document.getElementById("key-table").value = ""`)
+	page.lookUp("{acme}/tea")
+	page.await(shows("#detail", `hash tag "acme", and stores it in partition-4): partition-10 is`))
+	page.await(selected + ` === "partition-10"`)
+	page.lookUp("tea")
+	page.await(shows("#detail", `Key "tea": partition-3 is`))
+}
+
 // TestPage_Tables also writes the screenshot for the documentation.
 func TestPage_Tables(t *testing.T) {
 	page := openShop(t)

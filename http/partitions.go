@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -54,7 +55,22 @@ func (h *Handler) servePartitions(w http.ResponseWriter, r *http.Request) error 
 		})
 }
 
+// keyJSON is the response of GET /partitions/key.
+type keyJSON struct {
+	Key       string                  `json:"key"`
+	Table     string                  `json:"table,omitempty"`
+	HashTag   string                  `json:"hash_tag,omitempty"`
+	Partition partitionJSON           `json:"partition"`
+	Epoch     uint64                  `json:"epoch"`
+	Primary   *topology.NodeDocument  `json:"primary"`
+	Replicas  []topology.NodeDocument `json:"replicas"`
+	// TablePartition and Note are set if the key has a hash tag, but the request names no table.
+	TablePartition string `json:"table_partition,omitempty"`
+	Note           string `json:"note,omitempty"`
+}
+
 // servePartitionForKey serves GET /partitions/key: the partition of a key and the nodes that serve it.
+// All tables place a key in the same partition, so this node does not need to declare the table.
 func (h *Handler) servePartitionForKey(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	if !q.Has("key") {
@@ -64,38 +80,67 @@ func (h *Handler) servePartitionForKey(w http.ResponseWriter, r *http.Request) e
 	if len(key) > maxKeyBytes {
 		return codeInvalidParam.errorf("the parameter key has %d bytes: use at most %d", len(key), maxKeyBytes)
 	}
+	table := q.Get("table")
+	if q.Has("table") && (table == "" || len(table) > maxTableBytes) {
+		return codeInvalidParam.errorf("the parameter table has %d bytes: use 1 to %d", len(table), maxTableBytes)
+	}
 	t, err := h.bootstrappedTopology()
 	if err != nil {
 		return err
 	}
-	p, err := h.node.GetPartition(key)
+	p, err := h.locate(t, key)
 	if err != nil {
-		return codeNotReady.errorf("%v", err)
+		return err
+	}
+	out := keyJSON{Key: key, Table: table}
+	if tag, tagged := ring.HashTag(key); tagged {
+		tablePartition, err := h.locate(t, tag)
+		if err != nil {
+			return err
+		}
+		out.HashTag = tag
+		if table != "" {
+			p = tablePartition
+		} else {
+			out.TablePartition = tablePartition.ID
+			out.Note = "this lookup hashed the whole key, but a table hashes only the hash tag: " +
+				"add the parameter table to look up a key of a table"
+		}
+	}
+	out.setPartition(t, p)
+	return writeOK(w, out)
+}
+
+// locate returns the partition that the hash of the whole text selects.
+func (h *Handler) locate(t *topology.Topology, text string) (*topology.Partition, error) {
+	p, err := h.node.GetPartition(text)
+	if err != nil {
+		return nil, codeNotReady.errorf("%v", err)
 	}
 	// GetPartition may have read a newer topology. Use the partition from t, so that it is consistent with
 	// the nodes of t.
 	if p.Index < len(t.Partitions) {
 		p = t.Partitions[p.Index]
 	}
-	out := struct {
-		Key       string                  `json:"key"`
-		Partition partitionJSON           `json:"partition"`
-		Epoch     uint64                  `json:"epoch"`
-		Primary   *topology.NodeDocument  `json:"primary"`
-		Replicas  []topology.NodeDocument `json:"replicas"`
-	}{Key: key, Partition: describePartition(t, p), Epoch: p.Epoch, Replicas: []topology.NodeDocument{}}
+	return p, nil
+}
+
+// setPartition sets the fields that describe a partition and its nodes.
+func (k *keyJSON) setPartition(t *topology.Topology, p *topology.Partition) {
+	k.Partition = describePartition(t, p)
+	k.Epoch = p.Epoch
+	k.Replicas = []topology.NodeDocument{}
 	for _, replica := range p.Replicas {
 		n := t.Node(replica.Node)
 		switch {
 		case n == nil:
 		case replica.Node == p.Primary:
 			primary := n.Document()
-			out.Primary = &primary
+			k.Primary = &primary
 		case replica.State == topology.ReplicaInSync:
-			out.Replicas = append(out.Replicas, n.Document())
+			k.Replicas = append(k.Replicas, n.Document())
 		}
 	}
-	return writeOK(w, out)
 }
 
 // nodeLoad counts the partition replicas on one node.

@@ -34,3 +34,11 @@ func ExampleParseHash() {
 	// fnv1a uint32 <nil>
 	// ring: Hash "crc32" is unknown: use one of xxhash64, fnv1a, md5
 }
+
+func ExampleHashTag() {
+	fmt.Println(ring.HashTag("{acme}/order/7"))
+	fmt.Println(ring.HashTag("user:123"))
+	// Output:
+	// acme true
+	// user:123 false
+}

@@ -13,12 +13,15 @@ import (
 type keyCmd struct {
 	apiClient
 	outputFlags
-	Key string `arg:"" help:"Key to look up."`
+	Key   string `arg:"" help:"Key to look up."`
+	Table string `help:"Table of the key. In a table, a hash tag selects the partition." placeholder:"NAME"`
 }
 
 // keyJSON holds the fields of GET /partitions/key that the command prints.
 type keyJSON struct {
 	Key       string `json:"key"`
+	Table     string `json:"table,omitempty"`
+	HashTag   string `json:"hash_tag,omitempty"`
 	Partition struct {
 		ID    string `json:"id"`
 		State string `json:"state"`
@@ -26,12 +29,18 @@ type keyJSON struct {
 	Epoch    uint64                  `json:"epoch"`
 	Primary  *topology.NodeDocument  `json:"primary"`
 	Replicas []topology.NodeDocument `json:"replicas"`
+	// TablePartition is set if the key has a hash tag, but the request names no table.
+	TablePartition string `json:"table_partition,omitempty"`
 }
 
 // Run looks up the key and prints its location.
 func (c *keyCmd) Run(e *env) error {
+	query := url.Values{"key": {c.Key}}
+	if c.Table != "" {
+		query.Set("table", c.Table)
+	}
 	var k keyJSON
-	if err := c.get(e.ctx, "partitions/key", url.Values{"key": {c.Key}}, &k); err != nil {
+	if err := c.get(e.ctx, "partitions/key", query, &k); err != nil {
 		return err
 	}
 	if k.Partition.ID == "" {
@@ -46,7 +55,14 @@ func (c *keyCmd) Run(e *env) error {
 
 func printKey(out io.Writer, k keyJSON) {
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "key\t%q\npartition\t%s (%s, epoch %d)\n", k.Key, k.Partition.ID, k.Partition.State, k.Epoch)
+	safePrintf(w, "key\t%q\n", k.Key)
+	if k.Table != "" {
+		safePrintf(w, "table\t%s\n", k.Table)
+	}
+	if k.Table != "" && k.HashTag != "" {
+		safePrintf(w, "hash tag\t%q\n", k.HashTag)
+	}
+	safePrintf(w, "partition\t%s (%s, epoch %d)\n", k.Partition.ID, k.Partition.State, k.Epoch)
 	primary := "none"
 	if k.Primary != nil {
 		primary = formatNode(*k.Primary)
@@ -60,6 +76,11 @@ func printKey(out io.Writer, k keyJSON) {
 		safePrintf(w, "%s\t%s\n", name, formatNode(r))
 	}
 	_ = w.Flush() // there is nowhere to report a failed write
+	if k.TablePartition != "" {
+		safePrintf(out, "\nThis lookup hashed the whole key. A table hashes only the hash tag %q,\n"+
+			"and stores the key in %s. Add --table NAME to see the nodes of that partition.\n",
+			k.HashTag, k.TablePartition)
+	}
 }
 
 // formatNode returns a node's ID and address, followed by its status unless it is active.

@@ -83,6 +83,24 @@ func TestTable_CommandsOnRealNode(t *testing.T) {
 	checkValueTypes(n)
 	checkScanAndDelete(n)
 	checkWatch(n)
+	checkKeyLookup(n)
+}
+
+// checkKeyLookup compares "clusterkit key" with the partitions that the table and GetPartition select.
+func checkKeyLookup(n *tableNode) {
+	for i := range 8 {
+		key := fmt.Sprint("{acme}/", i)
+		inTable, err := n.notes.Partition(key)
+		n.must(err)
+		wholeKey, err := n.kit.GetPartition(key)
+		n.must(err)
+
+		_, stdout, stderr := runCLI(n.ctx, "key", key, "--table", n.notes.Name(), "--addr", n.addr)
+		wantContains(n.t, "key --table", stdout+stderr, fmt.Sprintf("partition-%d (", inTable), `"acme"`)
+
+		_, stdout, stderr = runCLI(n.ctx, "key", key, "--addr", n.addr)
+		wantContains(n.t, "key", stdout+stderr, wholeKey.ID+" (", fmt.Sprintf("partition-%d. Add --table", inTable))
+	}
 }
 
 func checkPut(n *tableNode) {

@@ -729,6 +729,15 @@ function selectPartition(id, focus, prefix = "") {
   }
 }
 
+// describeLookup returns the text that precedes the partition in a response of /partitions/key.
+function describeLookup(lookup) {
+  const key = `Key ${JSON.stringify(lookup.key)}`;
+  const tag = `hash tag ${JSON.stringify(lookup.hash_tag)}`;
+  if (lookup.table_partition) return `${key} outside tables (a table uses its ${tag}, and stores it in ${lookup.table_partition}): `;
+  if (lookup.hash_tag) return `${key} in table ${lookup.table}, with the ${tag}: `;
+  return lookup.table ? `${key} in table ${lookup.table}: ` : `${key}: `;
+}
+
 function showDetail(p) {
   if (!p) return;
   const bold = text => el("b", "", text);
@@ -773,10 +782,11 @@ $("grid").addEventListener("keydown", e => {
 });
 $("find").addEventListener("submit", async e => {
   e.preventDefault();
-  const key = $("key").value;
+  const query = new URLSearchParams({key: $("key").value});
+  if ($("key-table").value) query.set("table", $("key-table").value);
   const seq = ++lookupSeq; // a later lookup or click supersedes this one
   try {
-    const response = await apiFetch("partitions/key?key=" + encodeURIComponent(key));
+    const response = await apiFetch("partitions/key?" + query);
     const body = await response.json();
     if (lookupSeq !== seq) return;
     if (!response.ok) {
@@ -784,7 +794,7 @@ $("find").addEventListener("submit", async e => {
       $("detail").textContent = body.error.message;
       return;
     }
-    selectPartition(body.partition.id, false, `Key ${JSON.stringify(key)}: `);
+    selectPartition(body.partition.id, false, describeLookup(body));
     showDetail(body.partition);
   } catch {
     $("detail").textContent = "This node is not responding.";

@@ -11,10 +11,18 @@ const maxDumpBytes = 4096;
 let listing = null; // {table, prefix, cursor, count} of the keys on the page
 let request = null; // the AbortController of the request in flight
 
-// setTableNames sets the tables that the user can choose from, and keeps the current choice if possible.
+// setTableNames sets the tables that the user can choose from, in the key browser and in the key lookup.
 export function setTableNames(names) {
-  const chosen = $("keys-table").value;
-  $("keys-table").replaceChildren(...names.map(name => new Option(name, name, false, name === chosen)));
+  const tableOptions = () => names.map(name => new Option(name, name));
+  setOptions($("keys-table"), tableOptions());
+  setOptions($("key-table"), names.length ? [...tableOptions(), new Option("(no table)", "")] : []);
+}
+
+// setOptions replaces the options of a select element, and keeps the current choice if possible.
+function setOptions(select, options) {
+  const chosen = select.selectedOptions[0]?.value;
+  select.replaceChildren(...options);
+  select.selectedIndex = Math.max(0, options.findIndex(option => option.value === chosen));
 }
 
 // browse lists the first keys of a table.

@@ -253,7 +253,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	return leader, err
 }
 
-// Locate returns the partition of a key.
+// Locate returns the partition of a key. It hashes the whole key; see ring.HashTag for the keys of tables.
 func (c *Cluster) Locate(ctx context.Context, key string) (topology.PartitionDocument, error) {
 	var response struct{ Partition topology.PartitionDocument }
 	err := c.Get(ctx, "/partitions/key?key="+url.QueryEscape(key), &response)

@@ -6,10 +6,10 @@ package protocol
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/ring"
 )
 
 // Limits of a request. Validate enforces them.
@@ -96,16 +96,8 @@ type Key struct {
 func (k Key) IsTagScope() bool { return k.Table == "" && k.Name != "" }
 
 // HashTag returns the part of a key name that determines its partition, and whether that is a tag.
-// As in Redis Cluster, a tag is the non-empty text between the first "{" and the next "}".
-// Without a tag, the result is the whole name.
-func HashTag(name string) (hashed string, tagged bool) {
-	_, afterBrace, _ := strings.Cut(name, "{")
-	tag, _, closed := strings.Cut(afterBrace, "}")
-	if !closed || tag == "" {
-		return name, false
-	}
-	return tag, true
-}
+// See [ring.HashTag].
+func HashTag(name string) (hashed string, tagged bool) { return ring.HashTag(name) }
 
 // Request is one operation on one partition.
 type Request struct {
