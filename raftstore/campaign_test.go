@@ -190,8 +190,7 @@ func TestCampaign_RedialsRestartedPeer(t *testing.T) {
 	})
 }
 
-// Two voters campaign in the same term. Raft leaves the loser in the candidate state, in which it ignores
-// TimeoutNow. A transfer to the loser must still succeed, because the leader commits nothing until then.
+// Every voter can take over the leadership promptly, including one that has just lost an election.
 func TestTransferLeadership_SucceedsToLoserOfElection(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, tuning{})

@@ -131,10 +131,7 @@ func (s *Store) inject(ctx context.Context, req raft.WithRPCHeader) error {
 }
 
 // abandonElection makes a candidate a follower in the next term. It does nothing in other states. Call it
-// before Raft receives TimeoutNow, which starts no election on a candidate.
-//
-// A candidate that TimeoutNow created stays a candidate until its election times out, even if it already follows
-// the winner. A leadership transfer to that node would block the leader's commits for the whole election timeout.
+// before Raft receives TimeoutNow. It guarantees that a campaign or a leadership transfer starts a new election.
 //
 // Upstream: timeoutNow and appendEntries in raft.go. Remove this when TimeoutNow restarts a candidate's election.
 func (s *Store) abandonElection(ctx context.Context) error {

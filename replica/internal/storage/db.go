@@ -3,9 +3,8 @@
 // The write-ahead log of pebble is disabled, because the replication log takes its place. After a
 // crash the store holds a prefix of the committed batches that reaches at least to the last Flush.
 //
-// Several waits in pebble cannot be canceled, and pebble treats some I/O errors as a reason to exit.
-// This package keeps pebble out of those states. It stalls writes itself (DB.admit), never lets an
-// ingest wait for a flush (DB.replace), and filters I/O errors (guardFS).
+// Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
+// that: DB.admit applies backpressure, DB.replace orders ingests, and guardFS handles I/O errors.
 package storage
 
 import (
@@ -175,7 +174,7 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		LBaseMaxBytes:         4 * db.memtableSize,
 		L0CompactionThreshold: 8, // four sublevels
 		MaxManifestFileSize:   db.memtableSize / 4,
-		// Nothing can interrupt a write stall in pebble, so admit stalls writes instead.
+		// DB.admit applies the backpressure.
 		MemTableStopWritesThreshold: math.MaxInt32,
 		L0StopWritesThreshold:       math.MaxInt32,
 		EventListener: &pebble.EventListener{
@@ -185,7 +184,7 @@ func (db *DB) pebbleOptions() *pebble.Options {
 	}
 	options.Experimental.CompactionScheduler = &db.scheduler
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
-	// The writer of row blocks pools channels, which must not move between synctest bubbles.
+	// Tests in virtual time, including those of applications, require columnar blocks.
 	options.Experimental.EnableColumnarBlocks = func() bool { return true }
 	for level := range options.Levels {
 		// Data leaves the upper levels too soon to be worth compressing.
@@ -262,7 +261,7 @@ func (db *DB) fail(cause error) error {
 	return db.stopped()
 }
 
-// backgroundError handles an error of a flush or a compaction. Pebble retries both.
+// backgroundError handles an error of a flush or a compaction. A full disk is not a failure.
 func (db *DB) backgroundError(err error) {
 	if !fsutil.IsDiskFull(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {
 		_ = db.fail(err)
@@ -409,7 +408,7 @@ func (it *iterator) Close() error {
 	return it.err
 }
 
-// pebbleLogger forwards the messages of pebble. Unlike the default logger, it does not exit.
+// pebbleLogger forwards the messages of pebble. A fatal message fails the store.
 type pebbleLogger struct{ db *DB }
 
 func (l pebbleLogger) Infof(format string, args ...any) {

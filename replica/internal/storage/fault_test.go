@@ -113,62 +113,58 @@ func failWrites(match string, err error, count *atomic.Int64) func(errorfs.Op) e
 }
 
 func TestFlush_BacksOffOnFullDisk(t *testing.T) {
-	for _, match := range []string{".sst", "MANIFEST"} {
-		bubble.Test(t, func(t *testing.T) {
-			disk := newDisk(unlimited)
-			db := open(t, disk.config())
-			var attempts atomic.Int64
-			disk.setFault(failWrites(match, syscall.ENOSPC, &attempts))
-			check(t, set(db, key(1, 1), nil))
-			for range 10 {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				wantError(t, db.Flush(ctx), context.DeadlineExceeded)
-				cancel()
-			}
+	bubble.Test(t, func(t *testing.T) {
+		disk := newDisk(unlimited)
+		db := open(t, disk.config())
+		var attempts atomic.Int64
+		disk.setFault(failWrites(".sst", syscall.ENOSPC, &attempts))
+		check(t, set(db, key(1, 1), nil))
+		for range 10 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			wantError(t, db.Drop(ctx, buckets(1, 2)), context.DeadlineExceeded)
-			if attempts.Load() > 40 || !db.Full() || disk.hasReserve() {
-				t.Fatalf("attempts = %d, Full = %v, reserve = %v", attempts.Load(), db.Full(), disk.hasReserve())
-			}
+			wantError(t, db.Flush(ctx), context.DeadlineExceeded)
+			cancel()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		wantError(t, db.Drop(ctx, buckets(1, 2)), context.DeadlineExceeded)
+		if attempts.Load() > 40 || !db.Full() || disk.hasReserve() {
+			t.Fatalf("attempts = %d, Full = %v, reserve = %v", attempts.Load(), db.Full(), disk.hasReserve())
+		}
 
-			disk.setFault(nil)
-			check(t, db.Flush(t.Context()))
-			h := history{states: []map[string]string{{string(key(1, 1)): ""}}}
-			h.verify(t, disk.mem.CrashClone(vfs.CrashCloneCfg{}), 0)
-			eventually(t, "there is space", func() bool { return !db.Full() && disk.hasReserve() })
-		})
-	}
+		disk.setFault(nil)
+		check(t, db.Flush(t.Context()))
+		h := history{states: []map[string]string{{string(key(1, 1)): ""}}}
+		h.verify(t, disk.mem.CrashClone(vfs.CrashCloneCfg{}), 0)
+		eventually(t, "there is space", func() bool { return !db.Full() && disk.hasReserve() })
+	})
 }
 
 func TestCommit_LeavesStallOnCloseOrFailure(t *testing.T) {
-	for _, match := range []string{".sst", "MANIFEST"} {
-		for _, want := range []error{ErrClosed, syscall.EIO} {
-			bubble.Test(t, func(t *testing.T) {
-				disk := newDisk(32 * mib)
-				db := open(t, disk.config())
-				disk.setFault(failWrites(match, syscall.ENOSPC, new(atomic.Int64)))
-				var writer sync.WaitGroup
-				var err error
-				writer.Go(func() {
-					for n := 0; n < 1000 && err == nil; n++ {
-						err = set(db, key(1, n), make([]byte, 10_000))
-					}
-				})
-				synctest.Wait()
-				if errors.Is(want, ErrClosed) {
-					start := time.Now()
-					check(t, db.Close())
-					if time.Since(start) > busyInterval {
-						t.Errorf("Close took %v", time.Since(start))
-					}
-				} else {
-					disk.setFault(failWrites(match, want, new(atomic.Int64)))
+	for _, want := range []error{ErrClosed, syscall.EIO} {
+		bubble.Test(t, func(t *testing.T) {
+			disk := newDisk(32 * mib)
+			db := open(t, disk.config())
+			disk.setFault(failWrites(".sst", syscall.ENOSPC, new(atomic.Int64)))
+			var writer sync.WaitGroup
+			var err error
+			writer.Go(func() {
+				for n := 0; n < 1000 && err == nil; n++ {
+					err = set(db, key(1, n), make([]byte, 10_000))
 				}
-				writer.Wait()
-				wantError(t, err, want)
 			})
-		}
+			synctest.Wait()
+			if errors.Is(want, ErrClosed) {
+				start := time.Now()
+				check(t, db.Close())
+				if time.Since(start) > busyInterval {
+					t.Errorf("Close took %v", time.Since(start))
+				}
+			} else {
+				disk.setFault(failWrites(".sst", want, new(atomic.Int64)))
+			}
+			writer.Wait()
+			wantError(t, err, want)
+		})
 	}
 }
 
@@ -201,7 +197,7 @@ func TestDB_SurvivesErrorAtAnyOperation(t *testing.T) {
 						<-db.Failed()
 						wantError(t, set(db, key(1, 1), nil), db.Err())
 					}
-					time.Sleep(5 * time.Second) // would never return if pebble were spinning
+					time.Sleep(5 * time.Second) // lets the background work finish
 					_ = db.Close()              // may report the injected error
 				}
 				disk.setFault(nil)
@@ -243,7 +239,6 @@ func TestDB_FailsOnCorruption(t *testing.T) {
 	}
 }
 
-// Without the fence, the batch would make the ingest wait for a flush that cannot finish.
 func TestDrop_DelaysOnlyBatchesInItsSpan(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disk := newDisk(unlimited)

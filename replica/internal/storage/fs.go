@@ -94,16 +94,15 @@ func (db *DB) create(path string, category vfs.DiskWriteCategory) (vfs.File, err
 
 // guardFS is the file system that pebble sees.
 //
-// Pebble survives a failed write to a table, but exits or panics when it cannot write its metadata:
-// the manifest, a marker file or the directory. So a metadata write waits for space, and after any
-// other error it fails the store and reports success to pebble. That is safe because guardFS changes
-// nothing once the store has stopped. The directory then looks as if the process had crashed.
+// A write to a table returns its error. Any other write waits for space, and reports all other errors
+// through DB.Err instead of its result. That is safe because guardFS changes nothing once the store
+// has stopped. The directory then looks as if the process had crashed.
 type guardFS struct {
 	vfs.FS
 	db *DB
 }
 
-// writeTable runs a write whose error pebble can handle.
+// writeTable runs a write unless the store has stopped, and records a full disk.
 func (db *DB) writeTable(write func() error) error {
 	if err := db.stopped(); err != nil {
 		return err
@@ -115,7 +114,7 @@ func (db *DB) writeTable(write func() error) error {
 	return err
 }
 
-// writeMetadata runs a write whose error pebble must not see. It repeats the write on a full disk.
+// writeMetadata runs a write and repeats it on a full disk. Any other error fails the store.
 func (db *DB) writeMetadata(write func() error) {
 	err := db.writeTable(write)
 	for fsutil.IsDiskFull(err) && db.opened.Load() && db.sleep(db.retryDelay()) == nil {
@@ -126,7 +125,7 @@ func (db *DB) writeMetadata(write func() error) {
 	}
 }
 
-// pauseIfStopped slows down the loops in which pebble retries an operation that cannot succeed.
+// pauseIfStopped keeps a stopped store idle. It waits for the duration, or until Close has waited for all calls.
 func (db *DB) pauseIfStopped(duration time.Duration) {
 	if db.ctx.Err() != nil {
 		select {
@@ -154,7 +153,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		return metadataFile{file, db}, nil
 	}
 	if category == flushCategory {
-		// Pebble retries a failed flush immediately.
+		// Flushes back off while the disk is full.
 		if delay := db.retryDelay(); delay > 0 {
 			_ = db.sleep(delay) // writeTable reports the error
 		}
@@ -202,8 +201,7 @@ func (fs guardFS) Remove(name string) error {
 	return fs.FS.Remove(name)
 }
 
-// pauseRead delays reads after a failure, because pebble retries the reads for its statistics in a
-// loop. It does not delay an ingest, which reads with the mutex of pebble held.
+// pauseRead limits the rate of reads after a failure. It does not delay DB.replace, which must return promptly.
 func (db *DB) pauseRead() {
 	if db.Err() != nil && len(db.replaceLock) > 0 {
 		db.pauseIfStopped(10 * time.Millisecond)

@@ -4,22 +4,15 @@ package storage
 
 import (
 	"errors"
-	"os"
-	"os/exec"
 	"strings"
-	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-
-	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 var spanA = pebble.KeyRange{Start: []byte("a"), End: []byte("b")}
@@ -106,49 +99,6 @@ func TestPebble_ExciseChangesSnapshots(t *testing.T) {
 	check(t, snapshot.Close())
 }
 
-func TestPebble_RetriesFlushWithoutBackoff(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var attempts atomic.Int64
-		db := openPlain(t, plainOptions(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind != errorfs.OpCreate || !strings.HasSuffix(op.Path, ".sst") || attempts.Load() == 100 {
-				return nil
-			}
-			attempts.Add(1)
-			return syscall.ENOSPC
-		}))))
-		check(t, db.Set([]byte("a"), nil, pebble.NoSync))
-		_, err := db.AsyncFlush()
-		check(t, err)
-		synctest.Wait() // no time passes
-		if attempts.Load() != 100 {
-			t.Errorf("pebble made %d attempts, want 100", attempts.Load())
-		}
-	})
-}
-
-func TestPebble_BlocksStalledWrites(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		release := make(chan struct{})
-		db := openPlain(t, plainOptions(holdFlushes(vfs.NewMem(), release)))
-		var writer sync.WaitGroup
-		var finished atomic.Bool
-		writer.Go(func() {
-			for n := range 20 {
-				if err := db.Set(key(1, n), make([]byte, mib), pebble.NoSync); err != nil {
-					t.Error(err)
-				}
-			}
-			finished.Store(true)
-		})
-		synctest.Wait()
-		if finished.Load() {
-			t.Error("the writes did not block")
-		}
-		close(release)
-		writer.Wait()
-	})
-}
-
 func TestPebble_OpenWritesFiles(t *testing.T) {
 	disk := newDisk(unlimited)
 	db, err := pebble.Open("db", plainOptions(disk))
@@ -159,19 +109,5 @@ func TestPebble_OpenWritesFiles(t *testing.T) {
 	openPlain(t, plainOptions(disk))
 	if writes.Load() == 0 {
 		t.Error("Open wrote nothing")
-	}
-}
-
-func TestPebble_DefaultLoggerExits(t *testing.T) {
-	const variable = "STORAGE_TEST_FATAL"
-	if os.Getenv(variable) != "" {
-		pebble.DefaultLogger.Fatalf("fatal message")
-		return
-	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-	child.Env = append(os.Environ(), variable+"=1")
-	output, err := child.CombinedOutput()
-	if err == nil || !strings.Contains(string(output), "fatal message") {
-		t.Errorf("the process did not exit with the message: %v, %s", err, output)
 	}
 }

@@ -139,7 +139,7 @@ func (db *DB) monitor() {
 	}
 }
 
-// refresh takes a new status. It blocks while pebble writes its manifest.
+// refresh takes a new status. It may wait for the disk.
 func (db *DB) refresh() {
 	counted := db.uncounted.Load()
 	metrics := db.pebble.Metrics()
@@ -340,8 +340,8 @@ func (db *DB) markVirtualTables() error {
 	return db.Flush(db.ctx)
 }
 
-// scheduler runs one compaction at a time. It runs none after a failure, and none soon after ENOSPC,
-// because pebble would retry them immediately. Unlike the default scheduler, it has no timer.
+// scheduler runs one compaction at a time. It runs none after a failure, and none soon after ENOSPC.
+// Unlike the default scheduler, it has no timer.
 type scheduler struct {
 	db     *DB
 	pebble pebble.DBForCompaction

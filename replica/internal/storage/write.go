@@ -207,9 +207,8 @@ func (db *DB) setFence(f *fence) {
 
 // replace replaces a span with the given files.
 //
-// The flush has two purposes. Pebble would make the ingest durable ahead of earlier batches outside
-// the span. And an ingest that overlaps a memtable waits for a flush, without regard to its context.
-// The fence keeps the span out of the memtables from the flush to the ingest.
+// It flushes first, so that earlier batches become durable before the ingest, and so that ctx can cancel
+// the wait for space. The fence keeps the span out of the memtables from the flush to the ingest.
 func (db *DB) replace(ctx context.Context, span kv.Span, paths []string) error {
 	if err := db.enter(); err != nil {
 		return err
