@@ -44,7 +44,7 @@ func (c *ClusterKit) OnTransition(f func(ctx context.Context, t Transition) erro
 // After the split is committed, every node calls the hook concurrently for many partitions, including
 // those that it does not hold. The hook may block, and writes wait for it. It must be idempotent,
 // because a node that restarts during a split calls it again. An error stops the node, and other
-// nodes take over. Register the hook before Start.
+// nodes take over. Register the hook before Start. The hook must not register other hooks.
 func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 	c.node.OnSplit(func(ctx context.Context, s hooks.Split) error { return f(ctx, Split(s)) })
 }

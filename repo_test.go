@@ -72,7 +72,7 @@ func TestImports_OnlyReplicaLinksPebble(t *testing.T) {
 }
 
 // Only internal/node has go statements. Other packages use sync.WaitGroup.Go,
-// so the code that starts a goroutine also waits for it.
+// so that they can wait for their goroutines. The test checks only the keyword.
 func TestGoStatements_OnlyInNode(t *testing.T) {
 	t.Parallel()
 	const listFiles = `{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}`

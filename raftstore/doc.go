@@ -9,9 +9,9 @@
 //
 // A Store goes through these steps:
 //
-//	LoadIdentity ─▶ Open ─▶ Run ─────────────────▶ Close
-//	                         │  storage failure       ▲
-//	                         └──▶ failed: Err ────────┘
+//	ReadIdentity ─▶ BeginRun ─▶ Open ─▶ Run ─────────────────▶ Close
+//	                                     │  storage failure       ▲
+//	                                     └──▶ failed: Err ────────┘
 //
 // [Store.Leading] reports leadership only after the new leader has applied all entries of earlier terms:
 //
