@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
@@ -12,7 +13,10 @@ import (
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
 	"github.com/skshohagmiah/clusterkit/lab/check"
+	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
+	"github.com/skshohagmiah/clusterkit/ring"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var lossCommand = command.Command{
@@ -37,6 +41,7 @@ func runLoss(ctx context.Context, t *command.Trial, n *nemesis, rounds int) erro
 		return err
 	}
 	var written check.Acknowledged
+	losses := newLossChecker()
 	for round := range rounds {
 		name := fmt.Sprintf("round %d, fault %s", round, n.faultName(round))
 		before := written.Len()
@@ -46,7 +51,7 @@ func runLoss(ctx context.Context, t *command.Trial, n *nemesis, rounds int) erro
 		if count := written.Len() - before; count < minOperations {
 			return fmt.Errorf("%s: only %d writes were acknowledged, want at least %d", name, count, minOperations)
 		}
-		l, err := measureLoss(ctx, t, &written)
+		l, err := losses.measure(ctx, t, &written)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -93,39 +98,145 @@ func writeLossRound(ctx context.Context, t *command.Trial, n *nemesis, round int
 	return n.round(ctx, t, round, load, write)
 }
 
-// loss compares the missing writes with the failovers that the nodes have logged.
-type loss struct {
-	failovers int
-	// missing and allowed count writes by partition.
-	missing, allowed map[string]int
+// lossChecker compares the missing writes with the failovers that the nodes have logged.
+//
+// Each measurement first waits until all writes are replicated. A write that it finds must therefore never
+// disappear. A failover explains only losses in its own partition, of writes since the previous measurement.
+type lossChecker struct {
+	// found reports for each key whether the previous measurement found it.
+	found map[string]bool
+	// counted has the number of failovers of each partition that explain no further loss.
+	counted map[string]int
 }
 
-// measureLoss reads all acknowledged writes. It takes the failovers from the logs, because a
-// killed node forgets the events that it serves over HTTP.
-func measureLoss(ctx context.Context, t *command.Trial, written *check.Acknowledged) (*loss, error) {
+func newLossChecker() *lossChecker {
+	return &lossChecker{found: make(map[string]bool), counted: make(map[string]int)}
+}
+
+// loss is the result of one measurement.
+type loss struct {
+	// failovers counts all reported failovers since the cluster has started.
+	failovers int
+	// missing and allowed count the writes since the previous measurement, by partition.
+	missing, allowed map[string]int
+	// vanished has the missing keys that the previous measurement found.
+	vanished []string
+}
+
+// expectLosslessFailover declares that the next failover of a node's partitions must lose nothing.
+// Call it after measure, and kill the node before the next write.
+func (c *lossChecker) expectLosslessFailover(doc *topology.Document, node string) {
+	for id, p := range doc.Cluster.PartitionMap.Partitions {
+		if p.PrimaryNode == node {
+			c.counted[id]++
+		}
+	}
+}
+
+// measure reads all acknowledged writes. No write may be in flight. It takes the failovers from the logs,
+// because a killed node forgets the events that it serves over HTTP.
+func (c *lossChecker) measure(ctx context.Context, t *command.Trial, written *check.Acknowledged) (*loss, error) {
 	ctx, cancel := context.WithTimeout(ctx, command.RecoveryTimeout)
 	defer cancel()
+	if t.System.Name == system.Async.Name {
+		if err := cluster.Poll(ctx, "replication", func() error { return checkNoLag(ctx, t.Cluster) }); err != nil {
+			return nil, err
+		}
+	}
 	client, err := t.NewClient(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = client.Close() }()
-	keys, err := written.Missing(ctx, client)
+	missing, err := written.Missing(ctx, client)
 	if err != nil {
 		return nil, err
 	}
-	l := &loss{missing: make(map[string]int), allowed: make(map[string]int)}
-	for _, key := range keys {
-		partition, err := t.Cluster.Locate(ctx, key)
-		if err != nil {
+	failovers := make(map[string]int)
+	for _, n := range t.Nodes() {
+		if err := countFailovers(failovers, n.Output()); err != nil {
 			return nil, err
 		}
-		l.missing[partition.ID]++
 	}
-	for _, n := range t.Nodes() {
-		err = errors.Join(err, l.readLog(n.Output()))
+	locate, err := newPartitionLocator(ctx, t.Cluster)
+	if err != nil {
+		return nil, err
 	}
-	return l, err
+	return c.compare(written.Keys(), missing, failovers, locate), nil
+}
+
+// compare returns the loss since the previous call. The arguments cover the whole life of the cluster.
+func (c *lossChecker) compare(written, missing []string, failovers map[string]int, locate func(string) string) *loss {
+	l := &loss{missing: make(map[string]int), allowed: make(map[string]int)}
+	for _, key := range missing {
+		found, measured := c.found[key]
+		if found {
+			l.vanished = append(l.vanished, key)
+		} else if !measured {
+			l.missing[locate(key)]++
+		}
+	}
+	newWrites := make(map[string]int)
+	for _, key := range written {
+		if _, measured := c.found[key]; !measured {
+			newWrites[locate(key)]++
+		}
+		c.found[key] = true
+	}
+	for _, key := range missing {
+		c.found[key] = false
+	}
+	for partition, count := range failovers {
+		l.failovers += count
+		if count > c.counted[partition] {
+			l.allowed[partition] = min(newWrites[partition], (count-c.counted[partition])*maxLostWrites)
+			c.counted[partition] = count
+		}
+	}
+	return l
+}
+
+// newPartitionLocator returns a function from a key without a hash tag to the ID of its partition.
+func newPartitionLocator(ctx context.Context, c *cluster.Cluster) (func(key string) string, error) {
+	doc, err := c.Topology(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hash, err := ring.ParseHash(doc.HashConfig.Algorithm)
+	if err != nil {
+		return nil, err
+	}
+	locator, err := ring.NewLocator(hash, doc.HashConfig.Modulo)
+	if err != nil {
+		return nil, err
+	}
+	return func(key string) string { return fmt.Sprintf(doc.HashConfig.Format, locator.Locate(key)) }, nil
+}
+
+// checkNoLag returns an error unless every in-sync replica of examples/async has all entries of its primary.
+func checkNoLag(ctx context.Context, c *cluster.Cluster) error {
+	for _, n := range c.Running() {
+		var stats struct {
+			Partitions []struct {
+				Partition string
+				Followers map[string]struct {
+					InSync     bool   `json:"in_sync"`
+					LagEntries uint64 `json:"lag_entries"`
+				}
+			}
+		}
+		if err := n.Do(ctx, http.MethodGet, cluster.KV, "/kv/stats", nil, &stats); err != nil {
+			return err
+		}
+		for _, p := range stats.Partitions {
+			for id, follower := range p.Followers {
+				if follower.InSync && follower.LagEntries > 0 {
+					return fmt.Errorf("%s lags by %d entries of %s", id, follower.LagEntries, p.Partition)
+				}
+			}
+		}
+	}
+	return nil
 }
 
 var lossEvent = regexp.MustCompile(`msg="writes may be lost" event=failover (?:partition=(\S+))?`)
@@ -134,19 +245,22 @@ var lossEvent = regexp.MustCompile(`msg="writes may be lost" event=failover (?:p
 // about 1 MiB per partition, and every write of the harness has at least 16 bytes.
 const maxLostWrites = 1 << 20 / 16
 
-func (l *loss) readLog(log string) error {
+// countFailovers adds the failovers in a log to the counts by partition.
+func countFailovers(counts map[string]int, log string) error {
 	for _, event := range lossEvent.FindAllStringSubmatch(log, -1) {
 		if event[1] == "" {
 			return fmt.Errorf("a failover event lacks its partition: %s", strings.TrimSpace(event[0]))
 		}
-		l.failovers++
-		l.allowed[event[1]] += maxLostWrites
+		counts[event[1]]++
 	}
 	return nil
 }
 
-// err returns an error if a partition has lost more writes than its failovers allow.
+// err returns an error if a replicated write is missing, or a partition has lost more writes than its failovers allow.
 func (l *loss) err() error {
+	if len(l.vanished) > 0 {
+		return fmt.Errorf("%d writes were lost after their replication, such as %q", len(l.vanished), l.vanished[0])
+	}
 	for partition, count := range l.missing {
 		if count > l.allowed[partition] {
 			return fmt.Errorf("%s lost %d acknowledged writes, and its reported failovers allow %d",
@@ -163,7 +277,7 @@ func (l *loss) String() string {
 		}
 		return sum
 	}
-	text := fmt.Sprintf("%d missing", total(l.missing))
+	text := fmt.Sprintf("%d missing", total(l.missing)+len(l.vanished))
 	if l.failovers > 0 {
 		text += fmt.Sprintf("; the %d reported failovers allow up to %d", l.failovers, total(l.allowed))
 	}

@@ -63,7 +63,7 @@ func measureReplacement(ctx context.Context, t *command.Trial, megabytes int) er
 	writes := load.Stop()
 	t.AddCost("replacement", "s", writes.To.Sub(writes.From).Seconds())
 	t.AddLimited("longest write", "ms", 250, writes.Percentile(100).Seconds()*1000)
-	t.Check("no failed writes", writes.Err())
+	t.Check("every write succeeded, with retries", writes.Err())
 	t.Check("no lost writes", acknowledged.Verify(ctx, system.HTTPClient(c.Running())))
 	return nil
 }

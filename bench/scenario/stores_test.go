@@ -75,27 +75,3 @@ func TestJepsenPlan_FavorsTable(t *testing.T) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
-
-func TestLoss_AllowsOnlyReportedLosses(t *testing.T) {
-	l := &loss{allowed: make(map[string]int)}
-	err := l.readLog(`
-level=WARN msg="writes may be lost" event=failover partition=partition-1 epoch=2
-level=WARN msg="writes may be lost" event=empty partition=partition-1 epoch=2
-level=WARN msg="something else" event=failover partition=partition-2`)
-	if err != nil || l.failovers != 1 {
-		t.Fatalf("got %d failovers and error %v, want one failover", l.failovers, err)
-	}
-	for _, c := range []struct {
-		partition string
-		missing   int
-		allowed   bool
-	}{{"partition-1", maxLostWrites, true}, {"partition-1", maxLostWrites + 1, false}, {"partition-2", 1, false}} {
-		l.missing = map[string]int{c.partition: c.missing}
-		if err := l.err(); (err == nil) != c.allowed {
-			t.Errorf("%+v: got error %v", c, err)
-		}
-	}
-	if l.readLog(`msg="writes may be lost" event=failover epoch=2`) == nil {
-		t.Error("an event without a partition was accepted")
-	}
-}

@@ -67,6 +67,10 @@ func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), ke
 	say("%s joined while %d more were written, and holds its share", t.Nodes()[nodes].ID, third)
 
 	victim := t.Nodes()[1]
+	losses := newLossChecker()
+	if err := prepareKill(ctx, t, losses, &written, victim); err != nil {
+		return err
+	}
 	if err := victim.Kill(); err != nil {
 		return err
 	}
@@ -80,7 +84,7 @@ func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), ke
 	}
 	say("%d more written without it", keys-2*third)
 
-	l, err := measureLoss(ctx, t, &written)
+	l, err := losses.measure(ctx, t, &written)
 	if err != nil {
 		return err
 	}
@@ -92,6 +96,26 @@ func runTour(ctx context.Context, t *command.Trial, say func(string, ...any), ke
 		t.Check("every loss was reported", err)
 	}
 	return nil
+}
+
+// prepareKill lets an asynchronous store replicate its writes, so that the victim's death must lose none.
+// The other stores report no failovers, and may never lose a write.
+func prepareKill(
+	ctx context.Context, t *command.Trial, losses *lossChecker, written *check.Acknowledged, victim *cluster.Node,
+) error {
+	if t.System.Name != system.Async.Name {
+		return nil
+	}
+	l, err := losses.measure(ctx, t, written)
+	if err != nil {
+		return err
+	}
+	doc, err := t.Cluster.Topology(ctx)
+	if err != nil {
+		return err
+	}
+	losses.expectLosslessFailover(doc, victim.ID)
+	return l.err()
 }
 
 // setWithRetries writes a key for up to 30 s and records the acknowledgement. A retry is safe

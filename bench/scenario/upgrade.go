@@ -130,7 +130,7 @@ func (u *upgrade) runSteps(ctx context.Context, steps []upgradeStep) error {
 		u.addLongestWrite(step.name, writes.Between(boundaries[i], boundaries[i+1]).Percentile(100))
 	}
 	u.AddGain("acknowledged", "writes", float64(acknowledged.Len()))
-	u.Check("no failed writes", writes.Err())
+	u.Check("every write succeeded, with retries", writes.Err())
 	u.Check("no lost writes", acknowledged.Verify(ctx, u.Client))
 	return nil
 }

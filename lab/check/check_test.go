@@ -97,6 +97,9 @@ func (c mapClient) Get(_ context.Context, key string) (string, error) { return c
 
 func TestAcknowledged_FindsMissingAndWrongValues(t *testing.T) {
 	var a Acknowledged
+	if a.Verify(t.Context(), mapClient{}) == nil {
+		t.Error("Verify accepted a run without writes")
+	}
 	a.Add("kept", "1")
 	a.Add("lost", "2")
 	missing, err := a.Missing(t.Context(), mapClient{values: map[string]string{"kept": "1"}})

@@ -50,6 +50,13 @@ func (a *Acknowledged) Len() int {
 	return len(a.values)
 }
 
+// Keys returns the keys in no particular order.
+func (a *Acknowledged) Keys() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Collect(maps.Keys(a.values))
+}
+
 // Missing reads every key and returns the absent ones. It retries a failed read until ctx ends.
 // A key with a wrong value is an error.
 func (a *Acknowledged) Missing(ctx context.Context, client cluster.Client) ([]string, error) {
@@ -79,8 +86,11 @@ func (a *Acknowledged) Missing(ctx context.Context, client cluster.Client) ([]st
 	return slices.Concat(missing...), errors.Join(errs...)
 }
 
-// Verify is like Missing, but an absent key is an error too.
+// Verify is like Missing, but an absent key is an error too. So is an empty set of writes, which proves nothing.
 func (a *Acknowledged) Verify(ctx context.Context, client cluster.Client) error {
+	if a.Len() == 0 {
+		return errors.New("no write was acknowledged")
+	}
 	lost, err := a.Missing(ctx, client)
 	if len(lost) > 0 {
 		return errors.Join(fmt.Errorf("%d acknowledged writes were lost, such as %q", len(lost), lost[0]), err)

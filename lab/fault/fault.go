@@ -84,14 +84,15 @@ func (a *Active) Heal(ctx context.Context) error {
 
 // Repeat injects a random one of the faults into a random node until the duration has passed.
 // Each fault, and each pause before one, lasts between one and two intervals. Repeat heals every
-// fault before it continues or returns.
+// fault before it continues or returns. It injects at least one fault, however short the duration is.
 func Repeat(
 	ctx context.Context, d cluster.Deployment, faults []Fault, rng *rand.Rand, interval, duration time.Duration,
 ) error {
 	period, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
 	wait := func() error { return cluster.Sleep(period, interval+time.Duration(rng.Float64()*float64(interval))) }
-	for wait() == nil {
+	_ = wait() // the end of the period only shortens the first pause
+	for more := ctx.Err() == nil; more; more = wait() == nil {
 		nodes := cluster.Running(d.Nodes())
 		if len(nodes) == 0 {
 			return errors.New("all nodes have exited")

@@ -3,6 +3,7 @@ package fault
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"strings"
@@ -69,6 +70,18 @@ func TestInject_HealsAfterPartialFailure(t *testing.T) {
 	}}
 	if _, err := f.Inject(t.Context(), d, d.nodes...); !errors.Is(err, failure) || !d.nodes[0].Running() {
 		t.Errorf("got %v; first node running: %v", err, d.nodes[0].Running())
+	}
+}
+
+func TestRepeat_InjectsFaultInShortPeriod(t *testing.T) {
+	injected := 0
+	counter := Fault{Apply: func(context.Context, Target) (Heal, error) {
+		injected++
+		return nil, nil
+	}}
+	must(t, Repeat(t.Context(), startSleepers(t), []Fault{counter}, rand.New(rand.NewPCG(1, 1)), time.Hour, 0))
+	if injected != 1 {
+		t.Errorf("got %d faults, want 1", injected)
 	}
 }
 

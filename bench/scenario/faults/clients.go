@@ -37,6 +37,8 @@ type clients struct {
 
 	mu   sync.Mutex
 	keys [clientCount * keysPerClient]string
+	// abandoned has the keys that no client writes any more. A fault is most likely to have affected these.
+	abandoned []string
 }
 
 func startClients(ctx context.Context, c *cluster.Cluster, prefix string, seed uint64, falseAcks bool) *clients {
@@ -65,6 +67,7 @@ func (l *clients) operate(ctx context.Context, op *workload.Op) (err error) {
 		err = l.write(ctx, n, op.Worker, l.key(slot), strconv.Itoa(op.Sequence))
 		if err != nil && !l.falseAcks && !errors.Is(err, cluster.ErrNotApplied) {
 			l.mu.Lock()
+			l.abandoned = append(l.abandoned, l.keys[slot])
 			l.keys[slot] = fmt.Sprintf("%s-%d-%d", l.prefix, slot, op.Sequence)
 			l.mu.Unlock()
 		}
@@ -99,19 +102,20 @@ func (l *clients) read(ctx context.Context, n *cluster.Node, client int, key str
 	return err
 }
 
-// readAll adds a final read of every current key to the history.
+// readAll adds a final read of every key to the history. The clients must have stopped.
 func (l *clients) readAll(ctx context.Context) error {
 	nodes := l.cluster.Running()
 	if len(nodes) == 0 {
 		return cluster.ErrNotRunning
 	}
+	keys := slices.Concat(l.keys[:], l.abandoned)
 	next := 0
-	return workload.ForEach(ctx, 1, len(l.keys), func(ctx context.Context, slot int) error {
-		return cluster.Poll(ctx, "the final read of "+l.key(slot), func() error {
+	return workload.ForEach(ctx, 1, len(keys), func(ctx context.Context, i int) error {
+		return cluster.Poll(ctx, "the final read of "+keys[i], func() error {
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
 			next++
-			return l.read(ctx, nodes[next%len(nodes)], 0, l.key(slot))
+			return l.read(ctx, nodes[next%len(nodes)], 0, keys[i])
 		})
 	})
 }
