@@ -55,3 +55,9 @@ func exampleCluster() *topology.Topology {
 	}})
 	return t
 }
+
+func ExampleNode_Service() {
+	node := topology.Node{Services: map[string]string{"kv": "10.0.0.1:7000"}}
+	fmt.Printf("%q %q\n", node.Service("kv"), node.Service("search"))
+	// Output: "10.0.0.1:7000" ""
+}
