@@ -112,6 +112,7 @@ func checkRestartHooks(t *testing.T, c *replicatest.Cluster[*lifecycle]) {
 	isHealthy := func(h healthChange) bool { return h.after.Status == clusterkit.Healthy }
 	hooks.health.await(t, "OnClusterHealthChange", isHealthy)
 
+	eventually(t, "SafeToStop", func() bool { return c.Node(0).Admin().SafeToStop("node-2").Safe })
 	c.Kill(2)
 	left := hooks.leaves.await(t, "OnNodeLeave", func(e clusterkit.NodeLeave) bool { return e.Node.ID == "node-2" })
 	if left.Reason == "" || !slices.Equal(left.Partitions, replicas) || !slices.Equal(left.Primaries, primaries) {
