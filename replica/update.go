@@ -22,7 +22,7 @@ type Tx struct {
 	Seq uint64
 	// Clock is the clock of the key's partition, which also measures TTLs. It advances only while the
 	// partition accepts writes, and is never lower than in an earlier change of the key. Use it for
-	// timeouts that an outage must not trigger.
+	// timeouts that an outage must not trigger. A full disk stops it only after refusing to renew a key with a TTL.
 	Clock time.Duration
 
 	exists, deleted bool

@@ -383,17 +383,22 @@ func (e *Engine) excludeFromDiskTime(gap time.Duration) {
 	}
 }
 
-// reviewSelf detects blocked storage, and ends this node's quarantine.
-func (e *Engine) reviewSelf() {
+// isStorageStuck reports whether a write or a read of storage has blocked for storageTimeout.
+func (e *Engine) isStorageStuck() bool {
 	batch := e.storage.inFlight
 	writeStuck := batch != nil && !batch.Flush && e.uptime-batch.started >= storageTimeout
 	readStuck := e.storage.lookups > 0 && e.uptime-e.storage.lookupProgress >= storageTimeout
+	return writeStuck || readStuck
+}
+
+// reviewSelf detects blocked storage, and ends this node's quarantine.
+func (e *Engine) reviewSelf() {
 	logStuck := e.wal.inFlight != nil && e.uptime-e.wal.inFlight.started >= replicaLagTimeout
 	quarantined := e.self.isQuarantined(e.uptime)
 	// A disk that all nodes share can block every log. The node blames its own only if it is behind other nodes.
 	isBehind := quarantined || e.isMarkedUnreachable()
 	switch {
-	case writeStuck || readStuck || (logStuck && isBehind):
+	case e.isStorageStuck() || (logStuck && isBehind):
 		e.impair(topology.ImpairmentDiskStuck)
 	case !quarantined && e.impairment != topology.ImpairmentNone:
 		e.impairment = topology.ImpairmentNone

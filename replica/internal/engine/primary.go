@@ -41,6 +41,10 @@ type primary struct {
 	// clock is the partition's clock as of the uptime clockAt. loggedClock is that of the last entry.
 	clock, loggedClock time.Duration
 	clockAt            timestamp
+	// roomAt is when the partition last had room for a write.
+	roomAt timestamp
+	// refusedRenewalEnd is when the last of the renewals that a full disk has refused would have expired.
+	refusedRenewalEnd timestamp
 	// revision is the last revision that was issued.
 	revision uint64
 
@@ -144,10 +148,29 @@ func (e *Engine) canCommit(p *partition) bool {
 // have renewed a key does not count.
 func (e *Engine) advanceClock(p *partition, hasLease bool) {
 	l := p.primary
-	if hasLease && e.canCommit(p) && !e.needsReplica(p) {
+	if e.uptime == l.clockAt {
+		return
+	}
+	if e.hasRoomFor(p, 0) {
+		l.roomAt = e.uptime
+	}
+	if hasLease && e.canCommit(p) && !e.areWritesStuck(p) && !e.refusesRenewals(p) {
 		l.clock += e.uptime - l.clockAt
 	}
 	l.clockAt = e.uptime
+}
+
+// areWritesStuck reports whether writes have been unable to pass one of their stages: admission, the logs of the
+// required replicas, or storage.
+func (e *Engine) areWritesStuck(p *partition) bool {
+	l := p.primary
+	return e.uptime-l.roomAt >= replicaLagTimeout || slices.ContainsFunc(l.members, e.isBlocking) || e.isStorageStuck()
+}
+
+// refusesRenewals reports whether a full disk keeps a client from renewing a key. A full disk alone does not stop
+// the clock, because expiry is how a cache frees its space.
+func (e *Engine) refusesRenewals(p *partition) bool {
+	return e.uptime < p.primary.refusedRenewalEnd && e.fullNode(p) != ""
 }
 
 // lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
@@ -207,6 +230,7 @@ func (e *Engine) openIfReady(p *partition) {
 	l.clock = p.applied.clock
 	l.loggedClock = p.applied.clock
 	l.clockAt = e.uptime
+	l.roomAt = e.uptime
 	l.revision = p.applied.revision
 	waiting := l.opening
 	l.opening = nil

@@ -134,13 +134,16 @@ func (e *Engine) releaseAdmission(op *Operation) {
 	}
 }
 
-// admit looks up the records that a write depends on. A plain put without a TTL depends on none.
+// admit looks up the records that a write depends on. A plain put without a TTL depends on none, unless
+// checkSpace is going to refuse it.
 func (e *Engine) admit(op *Operation, size int) {
 	p := op.partition
+	p.primary.roomAt = e.uptime
+	hasSpace := e.fullNode(p) == ""
 	mutations := op.Request.Write.Mutations
 	var missing [][]byte
 	for i, key := range op.keys {
-		if key == nil || (i < len(mutations) && isBlind(&mutations[i])) {
+		if key == nil || (hasSpace && i < len(mutations) && isBlind(&mutations[i])) {
 			continue
 		}
 		if missing == nil {
@@ -508,8 +511,18 @@ func (v *evaluation) checkConditions() bool {
 
 func (v *evaluation) checkSpace() bool {
 	node := v.engine.fullNode(v.partition)
-	if node == "" || !v.addsData() {
+	l := v.partition.primary
+	if node == "" {
+		l.refusedRenewalEnd = 0
 		return true
+	}
+	if !v.addsData() {
+		return true
+	}
+	for i, stored := range v.stored[:min(len(v.stored), len(v.write.Mutations))] {
+		if ttl := l.overlay.current(v.op.keys[i], stored).ttl; ttl > 0 {
+			l.refusedRenewalEnd = max(l.refusedRenewalEnd, v.engine.uptime+max(ttl, v.write.Mutations[i].TTL))
+		}
 	}
 	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")
 }
