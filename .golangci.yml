@@ -240,7 +240,8 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^replica/(clock|options)\.go
-      # These files store, encode or display committed timestamps.
+      # These files store, encode or display committed timestamps. A restore also starts its fencing tokens at one.
+      # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
         path: ^(topology/|internal/control/fsm/|(hooks/events|http/nodes|internal/node/peer_handler)\.go)

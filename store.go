@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -35,7 +36,8 @@ type BackupStore interface {
 	Store
 	// Export returns one chunk of the store's data as JSON, about 1 MiB in size. Together the
 	// chunks cover the whole cluster, not only this node. The first call has an empty cursor.
-	// next is the cursor of the following chunk, or "" after the last one.
+	// next is the cursor of the following chunk, or "" after the last one. A chunk that is too
+	// large to restore, at about 8 MiB, makes the backup fail.
 	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	// Import restores a chunk that was exported from this cluster or another one.
 	// It must be idempotent.
@@ -97,7 +99,15 @@ func (c *ClusterKit) RegisterStore(name string, store Store) error {
 	if server, ok := store.(keyServer); ok {
 		entry.ServeKeys = server.ServeKeys
 	}
+	if proposer, ok := store.(commandProposer); ok {
+		proposer.SetOperate(c.node.Operate)
+	}
 	return c.node.RegisterStore(entry)
+}
+
+// commandProposer is a Store that commits commands which the public API does not offer. Package replica implements it.
+type commandProposer interface {
+	SetOperate(func(context.Context, ...fsm.Command) error)
 }
 
 // tableReporter is a Store that provides the response of GET /tables. Package replica implements it.

@@ -27,6 +27,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - SplitAt uint64: the Raft index at which the last split completed.
 //   - Rebalance *topology.Rebalance: the current or most recent rebalance, or nil.
 //   - Data []*topology.Datum: the custom data, sorted by key.
+//   - Offsets topology.Offsets: where the fencing tokens continue after a restore.
 type Topology = topology.Topology
 
 // Node is the cluster's record of one member. A Node inside a Topology is immutable and shared:

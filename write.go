@@ -17,7 +17,7 @@ type FencingToken struct {
 	PartitionID string
 	// Partition is the index of the partition.
 	Partition int
-	// Epoch increases whenever the partition's primary changes or restarts.
+	// Epoch increases whenever the partition's primary changes or restarts, and with each restore.
 	Epoch uint64
 }
 

@@ -108,7 +108,7 @@ func requiredPermission(method, path string) permission {
 		return permData
 	case path == "/archive/export":
 		return permExport
-	case path == "/archive":
+	case path == "/archive" || path == "/archive/begin":
 		return permImport
 	case method != http.MethodGet && method != http.MethodHead:
 		return permOperate

@@ -6,6 +6,8 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // BackupService exports and imports the application data that the nodes store, for backup and restore.
@@ -47,7 +49,42 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeOK(w, chunk)
+	body, err := json.Marshal(chunk)
+	if err != nil {
+		return codeInternal.errorf("store %q has exported invalid JSON: %v", chunk.Store, err)
+	}
+	body = append(body, '\n')
+	if len(body) > maxBackupChunkBytes {
+		return codeInternal.errorf("a chunk of store %q has %d bytes, and a restore accepts %d: export smaller chunks",
+			chunk.Store, len(body), maxBackupChunkBytes)
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	writeBody(w, http.StatusOK, "application/json", body)
+	return nil
+}
+
+// beginRestore serves POST /archive/begin. It raises the fencing tokens, and applies those settings of a backup that
+// suit this cluster. It responds with the settings that are then in effect.
+func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
+	var in struct {
+		Settings topology.SettingsDocument `json:"settings"`
+	}
+	if err := decodeJSON(w, r, &in, maxJSON); err != nil {
+		return err
+	}
+	settings := in.Settings.Settings()
+	if err := settings.Validate(); err != nil {
+		return codeInvalidParam.errorf("%v", err)
+	}
+	t, err := h.bootstrappedTopology()
+	if err != nil {
+		return err
+	}
+	if err := h.node.Operate(r.Context(), fsm.RaiseTokens{}, fsm.RestoreSettings(t, settings)); err != nil {
+		return err
+	}
+	t = h.node.Topology()
+	return writeOK(w, map[string]any{"version": t.Version, "settings": t.EffectiveSettings().Document()})
 }
 
 // importBackup serves POST /archive.

@@ -535,6 +535,19 @@ paths:
         "429": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
+  /archive/begin:
+    post:
+      security: [{token: []}]
+      summary: Start a restore
+      description: Raises all epochs and revisions. Applies the settings of the backup, unless they would weaken this cluster or block its writes. Call it before the first chunk.
+      requestBody: {content: {application/json: {schema: {type: object, properties: {settings: {$ref: "#/components/schemas/Settings"}}}}}}
+      responses:
+        "200":
+          description: The topology version and the settings in effect
+          content: {application/json: {schema: {type: object, required: [version, settings], properties: {version: {type: integer}, settings: {$ref: "#/components/schemas/Settings"}}}}}
+        "400": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /archive:
     post:
       security: [{token: []}]

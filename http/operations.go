@@ -45,6 +45,7 @@ func (h *Handler) operationRoutes() []route {
 		{streams.Path, h.serveStreamUpgrade, nil},
 		{tunnel.Path, h.serveForward, []string{"node", "service"}},
 		{"/archive", h.importBackup, nil},
+		{"/archive/begin", h.beginRestore, nil},
 		{"/archive/export", h.exportBackup, nil},
 	}
 }

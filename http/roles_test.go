@@ -62,6 +62,7 @@ func TestRoles_Permissions(t *testing.T) {
 		"GET /data":            "backup writer ops admin",
 		"POST /rebalance":      "ops admin",
 		"POST /archive/export": "backup writer admin",
+		"POST /archive/begin":  "admin",
 		"POST /archive":        "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")

@@ -265,6 +265,9 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				l.must(err)
 				if strings.Contains(string(chunk), `"key"`) {
 					l.wantError(l.on(2).numbers.store.Import(reader, chunk), ErrDenied)
+					if offsets := l.on(2).numbers.store.node.Snapshot().Offsets; offsets.Revision != 0 {
+						l.T.Errorf("the denied import has set the offsets %+v", offsets)
+					}
 				}
 				if cursor == "" {
 					break

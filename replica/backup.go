@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -24,8 +26,9 @@ const (
 	chunkEntryOverhead = 64
 	// chunkTimeout limits the export or import of one chunk.
 	chunkTimeout = 30 * time.Second
-	// revisionStep is the unit of the revision offset. It is large, so that few chunks have to raise it.
-	revisionStep = 1 << 40
+	// chunkFillTime is the time after which a chunk gets no further page. Thousands of almost empty partitions
+	// would otherwise take longer than the client waits.
+	chunkFillTime = 2 * time.Second
 	// maxRestoredRevision leaves room for the revisions that follow a restore.
 	maxRestoredRevision = 1 << 63
 )
@@ -160,7 +163,9 @@ func (s *store) backupTable(name string) (*declaration, error) {
 
 func (s *store) fillChunk(ctx context.Context, chunk *backupChunk, walk *tableWalk) error {
 	chunk.Schema = s.tables[walk.Table].schema
-	for size := 0; size < chunkBytes && !walk.done(); {
+	chunk.Revision = fsm.OffsetsOf(s.node.Snapshot()).Revision
+	started := time.Now()
+	for size := 0; size < chunkBytes && !walk.done() && time.Since(started) < chunkFillTime; {
 		page, err := walk.nextPage(ctx, s.router)
 		if err != nil {
 			return err
@@ -182,7 +187,7 @@ func (s *store) fillChunk(ctx context.Context, chunk *backupChunk, walk *tableWa
 // restoration is the content of a chunk in either format.
 type restoration struct {
 	// floor has the highest revision and clock of the source.
-	floor     engine.Offsets
+	floor     topology.Offsets
 	mutations map[string][]protocol.Mutation // by table
 }
 
@@ -192,6 +197,9 @@ type restoration struct {
 func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 	if !s.running.Load() {
 		return errNotStarted
+	}
+	if c := access.FromContext(ctx); c != nil && !c.CanWrite(access.Any, "") {
+		return statusError(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
 	}
 	var request struct {
 		Check json.RawMessage `json:"check"`
@@ -258,7 +266,7 @@ func (s *store) addChunk(content *restoration, data []byte) error {
 	if err := decodeChunk(data, &chunk); err != nil {
 		return err
 	}
-	content.floor = engine.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}
+	content.floor = topology.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}
 	if len(chunk.Entries) == 0 {
 		return nil // The program need not declare an empty table.
 	}
@@ -276,7 +284,7 @@ func (s *store) addChunk(content *restoration, data []byte) error {
 }
 
 func (s *store) addLegacyChunk(content *restoration, chunk *legacyChunk) error {
-	content.floor = engine.Offsets{Revision: chunk.Seq, Clock: fromMilliseconds(chunk.Clock)}
+	content.floor = topology.Offsets{Revision: chunk.Seq, Clock: fromMilliseconds(chunk.Clock)}
 	for _, old := range chunk.Keys {
 		key := old.Key + string(old.Bytes)
 		if len(old.Maps) > 0 {
@@ -339,33 +347,28 @@ func (c *restoration) validate() error {
 
 // raiseOffsets makes all partitions issue revisions and clocks above floor. The offsets apply to all
 // partitions, because a key may have been in any partition of the source.
-func (s *store) raiseOffsets(ctx context.Context, floor engine.Offsets) error {
-	for {
-		t := s.node.Snapshot()
-		current := engine.OffsetsOf(t)
-		raised := current
-		if current.Revision < floor.Revision {
-			raised.Revision = (floor.Revision/revisionStep + 1) * revisionStep
-		}
-		if current.Clock < floor.Clock {
-			raised.Clock = floor.Clock.Truncate(time.Second) + time.Second
-		}
-		if raised == current {
-			return s.waitForPrimaries(ctx)
-		}
-		var version uint64
-		if datum := t.Datum(engine.OffsetsKey); datum != nil {
-			version = datum.Version
-		}
-		value, _ := json.Marshal(raised) // The type always has a JSON form.
-		err := s.node.CompareAndSetCustomData(ctx, engine.OffsetsKey, version, value)
-		if err != nil && !errors.Is(err, clusterkit.ErrConflict) {
+func (s *store) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
+	current := s.node.Snapshot().Offsets
+	var commands []fsm.Command
+	// POST /archive/begin has raised the tokens already, unless the caller only imports chunks.
+	if current.Epoch == 0 || current.Revision < floor.Revision {
+		commands = append(commands, fsm.RaiseTokens{Revision: floor.Revision})
+	}
+	if current.Clock < floor.Clock {
+		commands = append(commands, fsm.RaiseOffsets{Clock: floor.Clock.Truncate(time.Second) + time.Second})
+	}
+	if len(commands) > 0 {
+		if err := s.operate(ctx, commands...); err != nil {
 			return err
 		}
+	}
+	// If another node has raised the clock first, this node may not have applied that yet.
+	for t := s.node.Snapshot(); t.Offsets.Clock < floor.Clock; t = s.node.Snapshot() {
 		if err := s.node.WaitVersion(ctx, t.Version+1); err != nil {
 			return err
 		}
 	}
+	return s.waitForPrimaries(ctx)
 }
 
 // waitForPrimaries returns when every primary has applied the topology that this node has.

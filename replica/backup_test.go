@@ -147,7 +147,10 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
 		}
-		for _, chunk := range []string{`{"legacy":{"keys":null}}`, `{"check":` + changed(func(*backupChunk) {}) + `}`} {
+		for _, chunk := range []string{`{"check":` + changed(func(*backupChunk) {}) + `}`, `{"legacy":{"keys":null}}`} {
+			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
+				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
+			}
 			if err := node.App.store.Import(t.Context(), []byte(chunk)); err != nil {
 				t.Errorf("%s: %v", chunk, err)
 			}

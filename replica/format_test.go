@@ -17,9 +17,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -32,8 +32,8 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 		Format: backupFormat, Table: "notes", Schema: []byte("{}"), Revision: 9, Clock: time.Hour,
 		Entries: []backupEntry{{Key: []byte("k"), Value: []byte{0, 255}, TTL: time.Minute, Remaining: time.Second}},
 	})
-	golden.JSON(t, "testdata/v1-offsets.json", map[string]engine.Offsets{
-		engine.OffsetsKey: {Revision: revisionStep, Clock: time.Hour},
+	golden.JSON(t, "testdata/v1-offsets.json", map[string]topology.Offsets{
+		fsm.LegacyOffsetsKey: {Revision: 1 << 40, Clock: time.Hour},
 	})
 	golden.JSON(t, "testdata/v1-suspicion.json", map[string]suspicion{
 		suspectTable("notes"): {Trials: 3, Revision: 9, Parked: true},

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -23,6 +24,8 @@ type store struct {
 	node   *clusterkit.ClusterKit
 	nodeID string
 	router *router
+	// operate commits commands, and waits until this node has applied them.
+	operate func(context.Context, ...fsm.Command) error
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls combiner
 	// trialRunning is set while a Reconcile function runs for a suspect.
@@ -132,6 +135,9 @@ func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 	})
 }
 
+// SetOperate receives the function that commits commands. RegisterStore calls it.
+func (s *store) SetOperate(operate func(context.Context, ...fsm.Command) error) { s.operate = operate }
+
 // ReplicatedNames implements clusterkit.ReplicatedStore.
 func (*store) ReplicatedNames() []string { return []string{topology.TableStore} }
 
@@ -176,6 +182,7 @@ func (s *store) open(nodeOptions clusterkit.Options) error {
 	config := server.Config{
 		Node:    s.node,
 		Options: nodeOptions,
+		Operate: s.operate,
 		Storage: storage.Config{
 			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
 		},

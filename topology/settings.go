@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -142,7 +143,13 @@ func (s Settings) Document() SettingsDocument {
 
 // Settings is the inverse of Settings.Document.
 func (d SettingsDocument) Settings() Settings {
-	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
+	seconds := func(n float64) time.Duration {
+		// The longest duration rounds up to a number that does not convert back.
+		if n >= time.Duration(math.MaxInt64).Seconds() {
+			return math.MaxInt64
+		}
+		return time.Duration(n * float64(time.Second))
+	}
 	return Settings{
 		HealAfter:         seconds(d.HealAfter),
 		CopyTimeout:       seconds(d.CopyTimeout),

@@ -80,6 +80,8 @@ type Topology struct {
 	Rebalance *Rebalance `json:"rebalance,omitempty"`
 	// Data is the application's custom data, sorted by key.
 	Data []*Datum `json:"data,omitempty"`
+	// Offsets records where the fencing tokens continue after a restore.
+	Offsets Offsets `json:"offsets,omitzero"`
 
 	privateState //nolint:unused // package opaque uses it through a promoted method
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,10 @@ import (
 	"net/url"
 	"os"
 	"reflect"
-	"strings"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -35,6 +37,7 @@ type keyListing struct {
 	Version uint64 `json:"version"`
 	Keys    []struct {
 		Key     string `json:"key"`
+		Bytes   int    `json:"bytes"`
 		Version uint64 `json:"version"`
 	} `json:"keys"`
 }
@@ -99,7 +102,7 @@ func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
 		if err := c.post(e.ctx, "archive/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
-		if page.Store != "" { // A node without backup stores returns one empty page.
+		if len(page.Data) > 0 { // A node without backup stores returns one empty page.
 			if err := file.Add(page.Chunk); err != nil {
 				return err
 			}
@@ -140,11 +143,12 @@ type restoreCmd struct {
 func (*restoreCmd) Help() string {
 	return "The command verifies the whole backup, including its stores, tables and types, " +
 		"before it writes anything. Keys that are not in the backup are left unchanged. " +
+		"It raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		"A failed restore is safe to retry."
 }
 
-// internalKeyPrefix marks the metadata keys in which package replica describes its own cluster.
-const internalKeyPrefix = "replica/"
+// firstEngineKey is the metadata key in which the first table engine described its own cluster.
+const firstEngineKey = "replica/restored"
 
 // Run verifies the backup. It then restores the settings, the metadata and the application data.
 func (c *restoreCmd) Run(e *env) error {
@@ -190,16 +194,28 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 		result       operationResult
 		clusterID    string
 		keys, chunks int
+		settingNotes []string
 	)
 	restoreHeader := func(header backupfile.Header) error {
 		clusterID = header.ClusterID
-		if err := c.post(e.ctx, "settings", header.Settings, &result); err != nil {
+		var existing keyListing
+		if err := c.get(e.ctx, "data", nil, &existing); err != nil {
 			return err
 		}
-		for _, key := range sortedKeys(header.Data) {
-			if strings.HasPrefix(key, internalKeyPrefix) {
-				continue
-			}
+		ordered, err := planMetadata(header, existing)
+		if err != nil {
+			return err
+		}
+		var begun struct {
+			operationResult
+			Settings topology.SettingsDocument `json:"settings"`
+		}
+		if err := c.post(e.ctx, "archive/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
+			return err
+		}
+		result = begun.operationResult
+		settingNotes = describeKeptSettings(begun.Settings.Settings(), header.Settings.Settings())
+		for _, key := range ordered {
 			set := func() error { return c.setValue(e.ctx, key, header.Data[key], &result) }
 			if err := retryRequest(e.ctx, set); err != nil {
 				return fmt.Errorf("key %q: %w", key, err)
@@ -227,7 +243,55 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 	}
 	safePrintf(e.stdout, "Done (topology version %d). Restored the settings, %d keys and %d table chunks "+
 		"from cluster %s.\n", result.Version, keys, chunks, clusterID)
+	for _, note := range settingNotes {
+		safePrintf(e.stdout, "%s Use \"clusterkit settings\" to change it.\n", note)
+	}
 	return nil
+}
+
+// describeKeptSettings returns a sentence for each setting of the backup that the cluster has not taken.
+func describeKeptSettings(cluster, backup topology.Settings) []string {
+	backup = backup.Or(cluster)
+	var notes []string
+	compare := func(name string, kept, skipped any) {
+		if kept != skipped {
+			notes = append(notes, fmt.Sprintf("This cluster keeps %s %v, and the backup has %v.", name, kept, skipped))
+		}
+	}
+	compare("replication-factor", cluster.ReplicationFactor, backup.ReplicationFactor)
+	compare("min-in-sync-replicas", cluster.MinInSyncReplicas, backup.MinInSyncReplicas)
+	compare("max-voters", cluster.MaxVoters, backup.MaxVoters)
+	compare("heal-after", cluster.HealAfter, backup.HealAfter)
+	return notes
+}
+
+// planMetadata returns the metadata keys to restore, or an error if they do not fit beside the existing ones. Values
+// that shrink come first, so that no intermediate state exceeds the limit.
+func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
+	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool {
+		return key == fsm.LegacyOffsetsKey || (header.Format == 0 && key == firstEngineKey)
+	})
+	sizes := make(map[string]int)
+	for _, entry := range existing.Keys {
+		sizes[entry.Key] = len(entry.Key) + entry.Bytes
+	}
+	delete(sizes, fsm.LegacyOffsetsKey) // The start of the restore removes it.
+	growth := func(key string) int { return len(key) + len(header.Data[key]) - sizes[key] }
+	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(growth(a), growth(b)) })
+
+	for _, key := range keys {
+		sizes[key] += growth(key)
+	}
+	total := 0
+	for _, size := range sizes {
+		total += size
+	}
+	if len(sizes) > topology.MaxDataKeys || total > topology.MaxDataBytes {
+		return nil, fmt.Errorf("the custom data of the backup and of this cluster have %d keys and %d bytes, "+
+			"and the limits are %d and %d: delete some keys of this cluster",
+			len(sizes), total, topology.MaxDataKeys, topology.MaxDataBytes)
+	}
+	return keys, nil
 }
 
 // checkChunks asks the node whether it has every store, and can restore every table chunk. It writes nothing.

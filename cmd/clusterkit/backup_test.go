@@ -50,12 +50,12 @@ func startBackupNode(t *testing.T) *backupNode {
 			defer n.mu.Unlock()
 			n.writes = append(n.writes, r.URL.Path+" "+key+string(chunk.Store)+string(chunk.Data))
 		case r.URL.Path == "/data" && key == "":
-			response = `{"keys":[{"key":"flag"},{"key":"replica/tables"}]}`
+			response = `{"keys":[{"key":"flag"},{"key":"replica/offsets"}]}`
 		}
 		respondWith(http.StatusOK, "application/json", response)(w, r)
 	}
 	n.addr = startFakeNode(t, map[string]http.HandlerFunc{
-		"/settings": serve, "/data": serve, "/archive": serve, "/archive/export": serve,
+		"/settings": serve, "/data": serve, "/archive": serve, "/archive/begin": serve, "/archive/export": serve,
 	})
 	return n
 }
@@ -91,7 +91,7 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		strings.Replace(backup, `"two"`, `"too"`, 1):           nil,
 		strings.Replace(backup, `"format":1`, `"format":2`, 1): nil,
 
-		backup: {"/settings ", "/data flag", `/archive "fake""one"`, `/archive "fake""two"`},
+		backup: {"/archive/begin ", "/data flag", `/archive "fake""one"`, `/archive "fake""two"`},
 	} {
 		if code, stderr := n.restore(t, content); (code == exitOK) != (writes != nil) {
 			t.Errorf("restore from a file: exit %d, %s", code, stderr)
@@ -133,5 +133,5 @@ func TestRestore_NeedsFlagForLegacyFile(t *testing.T) {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 	n.wantWrites(t, `/archive "replica"{"check":{"legacy":{"seq":1}}}`,
-		"/settings ", `/archive "replica"{"legacy":{"seq":1}}`)
+		"/archive/begin ", `/archive "replica"{"legacy":{"seq":1}}`)
 }

@@ -23,10 +23,8 @@ const operateTimeout = 10 * time.Second
 func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	for _, cmd := range cmds {
 		// Validate data here, because an oversized value could not even be sent to the leader.
-		if put, ok := cmd.(fsm.PutData); ok {
-			if err := topology.ValidateDatum(put.Key, put.Value); err != nil {
-				return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
-			}
+		if err := fsm.CheckDataChange(cmd); err != nil {
+			return err
 		}
 	}
 	m := n.member.Load()

@@ -18,7 +18,7 @@ type Caller interface {
 
 // Check returns an error unless the caller may propose cmd. A nil caller is the leader itself.
 // Check returns the caller's error if the command is reserved for another node, and
-// topology.ErrInvalid if only the leader's planner may issue it.
+// topology.ErrInvalid if only the leader's planner may issue it, or if fsm.CheckDataChange refuses it.
 //
 // A RegisterNode command must also pass rebalance.Admit, an ExpectRestart command CheckRestart,
 // and a Split command CheckSplit.
@@ -31,7 +31,7 @@ func Check(t *topology.Topology, caller Caller, cmd fsm.Command) error {
 	if !isProposable(cmd) {
 		return fsm.OutcomeInvalid.Errorf("only the leader plans %T", cmd)
 	}
-	return nil
+	return fsm.CheckDataChange(cmd)
 }
 
 // requiredSender returns the only node that may send cmd. The result restricted is false for
@@ -63,7 +63,7 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 func isProposable(cmd fsm.Command) bool {
 	switch cmd := cmd.(type) {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
-		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves,
+		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion:
 		return true
 	case fsm.PromoteReplica:

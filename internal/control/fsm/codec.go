@@ -142,6 +142,8 @@ var commandsByKind = map[string]Command{
 
 	"report_impairment":     ReportImpairment{},
 	"raise_cluster_version": RaiseClusterVersion{},
+	"raise_tokens":          RaiseTokens{},
+	"raise_offsets":         RaiseOffsets{},
 }
 
 // kindsByType is the inverse of commandsByKind.

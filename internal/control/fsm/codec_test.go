@@ -60,6 +60,8 @@ func sampleCommands() []Command {
 		DeleteData{Key: "flags/dark"},
 		ReportImpairment{Node: "node-1", Incarnation: 2, Impairment: topology.ImpairmentDiskFull},
 		RaiseClusterVersion{To: 2},
+		RaiseTokens{Revision: 9},
+		RaiseOffsets{Revision: 9, Clock: time.Hour},
 	}
 }
 

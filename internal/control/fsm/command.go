@@ -21,8 +21,8 @@ type Entry struct {
 	// caller can pass the ID to FindReceipt, or safely retry the entry.
 	ID string
 	// At is the time at which the leader proposed the entry, in Unix milliseconds by its wall clock, or 0 if unknown.
-	// It is mainly for display. Its only other use is that a new leader checks whether earlier failures were close
-	// enough in time to be a mass failure.
+	// It is mainly for display. A new leader also checks whether earlier failures were close enough in time to be a
+	// mass failure, and RaiseTokens starts the fencing tokens at it.
 	At int64
 	// Commands are the changes to apply.
 	Commands []Command

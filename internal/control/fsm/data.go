@@ -9,6 +9,24 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
+// CheckDataChange returns topology.ErrInvalid if cmd is a change of the custom data that nobody may propose.
+func CheckDataChange(cmd Command) error {
+	var key string
+	switch cmd := cmd.(type) {
+	case PutData:
+		if err := topology.ValidateDatum(cmd.Key, cmd.Value); err != nil {
+			return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
+		}
+		key = cmd.Key
+	case DeleteData:
+		key = cmd.Key
+	}
+	if key == LegacyOffsetsKey {
+		return fmt.Errorf("%w: custom data key %q is reserved: use another key", topology.ErrInvalid, key)
+	}
+	return nil
+}
+
 func (c PutData) apply(d *draft) Outcome {
 	if !d.next.Bootstrapped() {
 		return conflict(reasonNotBootstrapped)

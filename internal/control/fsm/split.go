@@ -120,9 +120,13 @@ func (d *draft) abortSplitIfBlocked() {
 	blocked := slices.ContainsFunc(d.next.Partitions, func(p *topology.Partition) bool {
 		return !isSplitting(p) || d.splitBlocker(p) != ""
 	})
-	if !blocked {
-		return
+	if blocked {
+		d.abortSplit()
 	}
+}
+
+// abortSplit aborts the split in progress, if there is one.
+func (d *draft) abortSplit() {
 	d.next.Splitting = nil
 	for i, p := range d.next.Partitions {
 		if isSplitting(p) {

@@ -100,8 +100,10 @@ type Engine struct {
 	// topology is the last applied topology, or nil. nextTopology waits for a change of the layout.
 	topology, nextTopology *topology.Topology
 	hash                   ring.Hash
-	offsets                Offsets
-	layout                 layout
+	offsets                topology.Offsets
+	// neededOffset is the highest Offsets.Revision that a primary has asked for.
+	neededOffset uint64
+	layout       layout
 	// partitions has an element for every partition of the layout. It is nil without a local replica.
 	partitions []*partition
 
@@ -225,6 +227,7 @@ func (e *Engine) Tick() {
 		e.advanceClock(p, hasLease)
 		e.continueSweep(p)
 		e.checkpointClock(p)
+		e.requestRevisions(p.primary)
 		if scanTimeouts {
 			e.expireOperations(p, hasLease)
 		}

@@ -6,25 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// revisionEpochShift places the epoch above the sequence number in a revision. A failover therefore
-// never reissues a revision, even if it loses entries.
-const revisionEpochShift = 40
-
-// epochsPerRecovery is the number of epochs that revisions skip after a disaster recovery. It exceeds the
-// failovers that the surviving node can have missed. Revisions have no room for the whole fsm.RecoveryGap.
-const epochsPerRecovery = 1 << 16
-
-// firstRevision returns the revision at which an epoch starts, without the cluster's offset.
-func firstRevision(epoch uint64) uint64 {
-	recoveries, ordinary := epoch/fsm.RecoveryGap, epoch%fsm.RecoveryGap
-	return (recoveries*epochsPerRecovery + ordinary) << revisionEpochShift
-}
 
 // primary is the state of a partition during one epoch in which this node is its primary.
 type primary struct {
@@ -164,18 +149,14 @@ func (e *Engine) advanceClock(p *partition, hasLease bool) {
 // required replicas, or storage.
 func (e *Engine) areWritesStuck(p *partition) bool {
 	l := p.primary
-	return e.uptime-l.roomAt >= replicaLagTimeout || slices.ContainsFunc(l.members, e.isBlocking) || e.isStorageStuck()
+	admitsNothing := e.uptime-l.roomAt >= replicaLagTimeout || !e.hasRevisions(l)
+	return admitsNothing || slices.ContainsFunc(l.members, e.isBlocking) || e.isStorageStuck()
 }
 
 // refusesRenewals reports whether a full disk keeps a client from renewing a key. A full disk alone does not stop
 // the clock, because expiry is how a cache frees its space.
 func (e *Engine) refusesRenewals(p *partition) bool {
 	return e.uptime < p.primary.refusedRenewalEnd && e.fullNode(p) != ""
-}
-
-// lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
-func (e *Engine) lastRevision(l *primary) uint64 {
-	return max(l.revision, e.offsets.Revision+firstRevision(l.epoch))
 }
 
 // newEntry starts an entry. It consumes one revision for each call, and at least one.

@@ -1,37 +1,16 @@
 package engine
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// OffsetsKey is the key of the custom data that holds the cluster's Offsets as JSON.
-const OffsetsKey = "replica/offsets"
-
-// Offsets make revisions and clocks continue above those of a restored backup. They never decrease.
-type Offsets struct {
-	// Revision is added to the first revision of every epoch.
-	Revision uint64 `json:"revision"`
-	// Clock is added to the clock that responses show.
-	Clock time.Duration `json:"clock"`
-}
-
-// OffsetsOf returns the offsets in a topology. They are zero if the custom data is missing or malformed.
-func OffsetsOf(t *topology.Topology) Offsets {
-	datum := t.Datum(OffsetsKey)
-	var offsets Offsets
-	if datum == nil || json.Unmarshal(datum.Value, &offsets) != nil {
-		return Offsets{}
-	}
-	return offsets
-}
 
 // SetTopology applies a topology. The versions must increase, and may have gaps. Every topology must
 // include the registration of this process, because older ones describe the roles of an earlier process.
@@ -176,7 +155,7 @@ func (e *Engine) suspend(p *partition) {
 func (e *Engine) applyTopology(t *topology.Topology) {
 	previous := e.topology
 	e.topology = t
-	e.offsets = OffsetsOf(t)
+	e.offsets = fsm.OffsetsOf(t)
 	e.effects.StateChanged = true
 	e.updatePeers()
 
@@ -306,7 +285,9 @@ func (e *Engine) reportUncleanFailover(previous *topology.Topology, index int) {
 	old, current := previous.Node(before.Primary), e.topology.Node(before.Primary)
 	stayedUp := old != nil && current != nil && old.StateIndex == current.StateIndex
 	drained := stayedUp && (before.Primary == e.config.NodeID || !(maySkipDrain(old) || maySkipDrain(current)))
-	if !drained || after.Epoch > before.Epoch+1 {
+	// A restore skips epochs without another primary.
+	restored := after.Epoch == e.offsets.Epoch && before.Primary == e.config.NodeID
+	if !drained || (after.Epoch > before.Epoch+1 && !restored) {
 		e.notify(Notice{Kind: NoticeUncleanFailover, Partition: index, Node: before.Primary})
 	}
 }

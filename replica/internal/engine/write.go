@@ -175,6 +175,10 @@ func (e *Engine) requireWritable(op *Operation) bool {
 	}
 	p := op.partition
 	w := &op.Request.Write
+	if !e.hasRevisions(p.primary) {
+		e.fail(op, protocol.StatusOverloaded, "the partition waits for the Raft leader to reserve more revisions")
+		return false
+	}
 	// A repetition confirms an earlier write, which must be on enough disks too.
 	mayRepeat := slices.ContainsFunc(w.Calls, func(c protocol.Call) bool {
 		return c.Attempt > 0 || c.IdempotencyKey != ""

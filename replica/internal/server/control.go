@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -17,8 +18,8 @@ const (
 	proposalTimeout = 2 * time.Second
 	// drainAttemptTimeout is how long a draining partition holds one of the node's hook workers at a time.
 	drainAttemptTimeout = time.Second
-	// impairmentRetryInterval is the pause after a failed report of an impairment.
-	impairmentRetryInterval = 100 * time.Millisecond
+	// proposalInterval is the pause after a report of an impairment or a reservation of revisions.
+	proposalInterval = 100 * time.Millisecond
 )
 
 func (s *Server) hasLease(partition int, epoch uint64) bool {
@@ -183,7 +184,27 @@ func (s *Server) reportImpairments() {
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("reporting the state of the disk failed", "impairment", impairment, "error", err)
 		}
-		if !wakeup.Sleep(s.ctx, impairmentRetryInterval) {
+		if !wakeup.Sleep(s.ctx, proposalInterval) {
+			return
+		}
+	}
+}
+
+// reserveRevisions raises the cluster's revision offset before a local primary has used up its epoch's range.
+func (s *Server) reserveRevisions() {
+	var offset uint64
+	isNeeded := func() bool {
+		offset = s.engine.NeededRevisionOffset()
+		return offset > 0
+	}
+	for s.await(s.ctx, isNeeded) == nil {
+		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
+		err := s.config.Operate(ctx, fsm.RaiseOffsets{Revision: offset})
+		cancel()
+		if err != nil && s.ctx.Err() == nil {
+			s.logger.Warn("reserving revisions failed", "error", err)
+		}
+		if !wakeup.Sleep(s.ctx, proposalInterval) {
 			return
 		}
 	}

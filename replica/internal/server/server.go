@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -44,6 +45,8 @@ type Config struct {
 	// Node is the node that the server belongs to, and Options are its options with their defaults.
 	Node    *clusterkit.ClusterKit
 	Options clusterkit.Options
+	// Operate commits commands, and waits until Node has applied them.
+	Operate func(context.Context, ...fsm.Command) error
 	// Storage configures pebble. Open sets its Dir, Volatile and Logger.
 	Storage storage.Config
 	// LogBytes is the size of a new log.
@@ -259,6 +262,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.tasks.Go(s.writeStorage)
 	s.tasks.Go(s.followTopology)
 	s.tasks.Go(s.reportImpairments)
+	s.tasks.Go(s.reserveRevisions)
 	s.tasks.Go(func() { s.accept(s.replicationListener, s.receivePackets) })
 	s.tasks.Go(func() { s.accept(s.snapshotListener, s.receiveSnapshot) })
 	s.tick()

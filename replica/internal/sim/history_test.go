@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -279,6 +280,7 @@ func (s *simulation) attemptOf(result []byte) *attempt {
 
 // commitAttempt verifies that an entry does what the attempt has asked for, and was allowed to.
 func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) {
+	firstRevision, _ := fsm.RevisionRange(a.view.Offsets, e.Epoch)
 	switch {
 	case a.entry != nil || a.refused:
 		s.failf("%v takes effect at %v, although it was refused or has taken effect", a, e.Position)
@@ -286,7 +288,7 @@ func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) 
 		s.failf("%v takes effect at %v, although a later attempt has settled the call", a, e.Position)
 	case !s.conditionsHold(a, e.parent) || !s.readsHold(a, e.parent):
 		s.failf("%v takes effect at %v, although its conditions or reads do not hold", a, e.Position)
-	case e.revision < max(a.token, engine.OffsetsOf(a.view).Revision+e.Epoch<<40)+uint64(len(a.Calls)):
+	case e.revision < max(a.token, firstRevision)+uint64(len(a.Calls)):
 		s.failf("%v gets revision %d, which is too low for its token %d or its topology", a, e.revision, a.token)
 	case a.Calls[0].Epoch != e.Epoch || (len(a.Reads) > 0 && a.ReadEpoch != e.Epoch):
 		s.failf("%v takes effect at %v, outside the epoch of its calls or reads", a, e.Position)

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"bytes"
-	"encoding/json"
 	"flag"
 	"io"
 	"os"
@@ -222,11 +221,13 @@ func (s *simulation) blockDisk(m *machine, d time.Duration) {
 
 // raiseOffsets does what a restore does before it writes.
 func (s *simulation) raiseOffsets() {
-	offsets := engine.OffsetsOf(s.topology)
+	offsets := s.topology.Offsets
 	offsets.Revision += s.random.Uint64N(1 << 43)
 	offsets.Clock += s.between(0, time.Hour)
-	value, _ := json.Marshal(offsets)
-	s.commit(fsm.PutData{Key: engine.OffsetsKey, Value: value})
+	s.commit(fsm.RaiseOffsets{Revision: offsets.Revision, Clock: offsets.Clock})
+	if offsets.Revision%2 == 0 {
+		s.commit(fsm.RaiseTokens{})
+	}
 }
 
 // heal waits until all faults have ended and all replicas are in-sync.

@@ -1,0 +1,53 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// RestoreSettings returns the command that applies the effective settings of a backup to a cluster. It omits those that
+// would make the cluster less durable, and those that would make it refuse writes.
+func RestoreSettings(t *topology.Topology, backup topology.Settings) Configure {
+	current := t.EffectiveSettings()
+	// A value that is in effect stays unset, because the planner adapts some defaults but no explicit setting.
+	restored := topology.Settings{
+		CopyTimeout:   ifDifferent(backup.CopyTimeout, current.CopyTimeout),
+		NodeCopies:    ifDifferent(backup.NodeCopies, current.NodeCopies),
+		ClusterCopies: ifDifferent(backup.ClusterCopies, current.ClusterCopies),
+	}
+	if backup.HealAfter > 0 && (t.Settings.HealAfter == 0 || backup.HealAfter < current.HealAfter) {
+		restored.HealAfter = ifDifferent(backup.HealAfter, current.HealAfter)
+	}
+	if backup.MaxVoters > current.MaxVoters {
+		restored.MaxVoters = backup.MaxVoters
+	}
+	if t.InServiceCount() < backup.ReplicationFactor {
+		return Configure{Settings: restored}
+	}
+
+	// A higher replication factor can raise the effective minimum too.
+	candidate := *t
+	candidate.Config.ReplicationFactor = backup.ReplicationFactor
+	if backup.ReplicationFactor > current.ReplicationFactor && hasInSync(t, candidate.MinInSyncReplicas()) {
+		restored.ReplicationFactor = backup.ReplicationFactor
+		current.MinInSyncReplicas = candidate.MinInSyncReplicas()
+	}
+	if backup.MinInSyncReplicas > current.MinInSyncReplicas && hasInSync(t, backup.MinInSyncReplicas) {
+		restored.MinInSyncReplicas = backup.MinInSyncReplicas
+	}
+	return Configure{Settings: restored}
+}
+
+// hasInSync reports whether every partition has at least count in-sync replicas on active nodes.
+func hasInSync(t *topology.Topology, count int) bool {
+	return !slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return t.ActiveInSync(p) < count })
+}
+
+// ifDifferent returns value, or zero if it equals current.
+func ifDifferent[T comparable](value, current T) (result T) {
+	if value != current {
+		result = value
+	}
+	return result
+}

@@ -1,0 +1,119 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestRevisionRange_ExceedsTheEpochsThatARecoveryHasLost(t *testing.T) {
+	t.Parallel()
+	const missed = 10_000
+	for _, offsets := range []topology.Offsets{{}, {Epoch: 1<<50 - 7, Revision: 1 << 60}} {
+		survivor := offsets.Epoch + 5
+		for range 100 {
+			recovered := survivor + RecoveryGap + 1
+			got, _ := RevisionRange(offsets, recovered)
+			lost, size := RevisionRange(offsets, survivor+missed)
+			if got < lost+size {
+				t.Fatalf("epoch %d starts at revision %d, but the lost majority had reached %d", recovered, got, lost)
+			}
+			survivor = recovered
+		}
+	}
+}
+
+func TestRaiseTokens_RaisesEveryTokenWithAnyClock(t *testing.T) {
+	t.Parallel()
+	const today = 1_800_000_000_000
+	steps := []struct {
+		at    int64
+		floor uint64
+	}{{0, 0}, {today, 1 << 41}, {today, 0}, {today / 2, 0}, {today, 1 << 62}}
+	for seed := range uint64(100) {
+		h := newHistory(rand.New(rand.NewPCG(seed, 4)).IntN)
+		if err := h.run(20); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+		before := h.topo
+		for _, step := range steps {
+			entry := Entry{At: step.at, Commands: []Command{RaiseTokens{Revision: step.floor}}}
+			after, _ := Apply(before, before.Version+1, entry)
+			if err := errors.Join(Check(after), CheckStep(before, after)); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			for i, p := range before.Partitions {
+				epoch := after.Partitions[i].Epoch
+				limit, _ := RevisionRange(before.Offsets, p.Epoch+1)
+				first, _ := RevisionRange(after.Offsets, epoch)
+				if (p.Epoch > 0 && epoch <= p.Epoch) || first < limit || first <= step.floor {
+					t.Fatalf("seed %d, %+v: epoch %d ended at %d, and epoch %d starts at %d",
+						seed, step, p.Epoch, limit, epoch, first)
+				}
+			}
+			before = after
+		}
+	}
+}
+
+func TestRaiseTokens_AdoptsLegacyOffsetsFromFullCustomData(t *testing.T) {
+	t.Parallel()
+	before := &topology.Topology{ClusterID: "c"}
+	for i := range topology.MaxDataKeys - 1 {
+		before.Data = append(before.Data, &topology.Datum{Key: fmt.Sprintf("%04d", i)})
+	}
+	legacy := topology.Offsets{Revision: 1 << 62, Clock: 5}
+	put := PutData{Key: LegacyOffsetsKey, Value: fmt.Appendf(nil, `{"revision":%d,"clock":5}`, legacy.Revision)}
+	before, _ = Apply(before, 1, Entry{Commands: []Command{put}})
+	if got := OffsetsOf(before); got != legacy {
+		t.Errorf("the offsets after an old log entry are %+v, want %+v", got, legacy)
+	}
+
+	after, _ := Apply(before, 2, Entry{Commands: []Command{RaiseTokens{}}})
+	if got := OffsetsOf(after); got.Revision <= legacy.Revision || got.Clock != legacy.Clock {
+		t.Errorf("the offsets after a restore are %+v, want them above %+v", got, legacy)
+	}
+}
+
+func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
+	t.Parallel()
+	type settings = topology.Settings
+	replicas := func(factor, minimum int) settings {
+		return settings{ReplicationFactor: factor, MinInSyncReplicas: minimum}
+	}
+	tuned := settings{HealAfter: time.Hour, CopyTimeout: math.MaxInt64, NodeCopies: 7, MaxVoters: 7}
+	for name, test := range map[string]struct {
+		nodes, factor     int
+		own, backup, want settings
+	}{
+		"three nodes into one":    {nodes: 1, factor: 3, backup: replicas(3, 2)},
+		"three nodes into two":    {nodes: 2, factor: 3, backup: replicas(3, 2)},
+		"one node into three":     {nodes: 3, factor: 3, backup: replicas(1, 1)},
+		"five replicas":           {nodes: 3, factor: 3, backup: replicas(5, 3)},
+		"too few replicas so far": {nodes: 3, factor: 1, backup: replicas(3, 2)},
+		"higher factor":           {nodes: 3, factor: 2, backup: replicas(3, 2), want: replicas(3, 0)},
+		"higher minimum":          {nodes: 3, factor: 3, backup: replicas(3, 3), want: replicas(0, 3)},
+		"one voter, no healing":   {nodes: 3, factor: 3, backup: settings{MaxVoters: 1, HealAfter: -time.Second}},
+		"slower healing":          {nodes: 3, factor: 3, own: settings{HealAfter: time.Second}},
+		"tuning":                  {nodes: 1, factor: 3, backup: tuned, want: tuned},
+	} {
+		p := &topology.Partition{}
+		target := &topology.Topology{Settings: test.own, Partitions: []*topology.Partition{p}}
+		target.Config.ReplicationFactor = test.factor
+		for i := range test.nodes {
+			target.Nodes = append(target.Nodes, &topology.Node{ID: fmt.Sprint(i), State: topology.NodeActive})
+			if i < test.factor {
+				p.Replicas = append(p.Replicas, topology.Replica{Node: fmt.Sprint(i), State: topology.ReplicaInSync})
+			}
+		}
+		got := RestoreSettings(target, test.backup.WithDefaults().Document().Settings()).Settings
+		if got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		}
+	}
+}

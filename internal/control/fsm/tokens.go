@@ -1,0 +1,130 @@
+package fsm
+
+import (
+	"encoding/json"
+	"math"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// This file defines how epochs and table revisions, which are both fencing tokens, keep increasing.
+//
+// Within a cluster, each epoch of a partition has its own range of revisions. A failover therefore never reissues a
+// revision, even if it loses entries. This needs no clock.
+//
+// A restored cluster cannot know which tokens the source issued after the backup, or which ones an earlier restore
+// led to. The wall clock is all that those clusters share. A restore therefore continues the revisions at the Unix time
+// in nanoseconds, and the epochs at the Unix time in microseconds, which JSON numbers still represent exactly. That is
+// safe if tokens grow more slowly than the clock:
+//
+//   - A cluster that was never restored starts at zero. It is more than a million epochs behind the clock.
+//   - A restored cluster starts at the clock, so it uses small ranges. An epoch costs 67 ms, and a disaster recovery
+//     73 minutes. A primary that runs short of revisions moves all ranges up with RaiseOffsets.
+const (
+	initialRevisionsPerEpoch  = 1 << 40
+	restoredRevisionsPerEpoch = 1 << 26
+	// epochsPerRecovery is the number of ranges that revisions skip after a disaster recovery. It exceeds the
+	// failovers that the surviving node can have missed. Revisions have no room for the whole RecoveryGap.
+	epochsPerRecovery = 1 << 16
+	// minRestoreTime replaces the time of a clock that was never set. It is the start of the year 2000.
+	minRestoreTime = 946684800 * time.Second
+	// maxRevisionOffset leaves room for the revisions that follow.
+	maxRevisionOffset = 3 << 62
+
+	reasonRevisionRange = "the revisions would overflow: restore a backup into a new cluster"
+)
+
+// LegacyOffsetsKey is the key of the custom data in which earlier builds kept the offsets, as JSON. Their logs and
+// snapshots may contain it, so Apply accepts it. CheckDataChange refuses new changes.
+const LegacyOffsetsKey = "replica/offsets"
+
+// OffsetsOf returns the offsets that are in effect. It ignores a malformed LegacyOffsetsKey.
+func OffsetsOf(t *topology.Topology) topology.Offsets {
+	datum := t.Datum(LegacyOffsetsKey)
+	var legacy topology.Offsets
+	if datum == nil || json.Unmarshal(datum.Value, &legacy) != nil {
+		return t.Offsets
+	}
+	return topology.Offsets{Revision: legacy.Revision, Clock: legacy.Clock}
+}
+
+func (d *draft) setOffsets(offsets topology.Offsets) {
+	d.next.Offsets = offsets
+	DeleteData{Key: LegacyOffsetsKey}.apply(d)
+}
+
+// RevisionRange returns the first revision of an epoch, and the number of revisions up to that of the next epoch.
+func RevisionRange(offsets topology.Offsets, epoch uint64) (first, size uint64) {
+	size = initialRevisionsPerEpoch
+	if offsets.Epoch > 0 {
+		size = restoredRevisionsPerEpoch
+	}
+	elapsed := epoch - min(epoch, offsets.Epoch)
+	recoveries, ordinary := elapsed/RecoveryGap, elapsed%RecoveryGap
+	return offsets.Revision + (recoveries*epochsPerRecovery+ordinary)*size, size
+}
+
+// RaiseTokens starts a restore. It raises the epochs and revisions of all partitions to the time in Entry.At, and in
+// any case above their current values. The primaries keep their roles. A split in progress is aborted.
+type RaiseTokens struct {
+	// Revision is the highest revision in the backup, or 0 if it is unknown. It matters only if the clock is behind it.
+	Revision uint64
+}
+
+func (c RaiseTokens) apply(d *draft) Outcome {
+	if !d.next.Bootstrapped() {
+		return conflict(reasonNotBootstrapped)
+	}
+	offsets := OffsetsOf(&d.next)
+	if max(c.Revision, offsets.Revision) > maxRevisionOffset {
+		return invalid(reasonRevisionRange)
+	}
+	if d.timestamp > time.Duration(math.MaxInt64).Milliseconds() {
+		return invalid("the clock of the leader is after the year 2262: correct it")
+	}
+	now := max(time.Duration(d.timestamp)*time.Millisecond, minRestoreTime)
+	revision := uint64(now) //#nosec G115 -- it is positive
+	if revision <= c.Revision {
+		// The clock does not bound what the source has issued since the backup. Skip as much as a recovery does.
+		revision = c.Revision + epochsPerRecovery*restoredRevisionsPerEpoch
+	}
+	nextEpoch := offsets.Epoch + 1
+	for _, p := range d.next.Partitions {
+		nextEpoch = max(nextEpoch, p.Epoch+1)
+	}
+	firstUnused, _ := RevisionRange(offsets, nextEpoch)
+	offsets.Revision = max(revision, firstUnused)
+	offsets.Epoch = max(offsets.Revision/uint64(time.Microsecond), nextEpoch)
+	d.setOffsets(offsets)
+
+	d.abortSplit() // A split needs drained logs, and a new epoch appends to them.
+	for i, p := range d.next.Partitions {
+		if p.Epoch > 0 { // setPrimary raises the others when they are placed.
+			d.mutablePartition(i).Epoch = offsets.Epoch
+		}
+	}
+	return changed()
+}
+
+// RaiseOffsets raises Topology.Offsets to at least the given values. It starts no epoch.
+type RaiseOffsets struct {
+	Revision uint64
+	Clock    time.Duration
+}
+
+func (c RaiseOffsets) apply(d *draft) Outcome {
+	offsets := OffsetsOf(&d.next)
+	switch {
+	case !d.next.Bootstrapped():
+		return conflict(reasonNotBootstrapped)
+	case c.Revision > maxRevisionOffset:
+		return invalid(reasonRevisionRange)
+	case c.Revision <= offsets.Revision && c.Clock <= offsets.Clock:
+		return unchanged("the offsets are already that high")
+	}
+	offsets.Revision = max(offsets.Revision, c.Revision)
+	offsets.Clock = max(offsets.Clock, c.Clock)
+	d.setOffsets(offsets)
+	return changed()
+}

@@ -1,0 +1,102 @@
+package replica
+
+import (
+	"cmp"
+	"encoding/json"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+func TestImport_NeverReissuesAFencingToken(t *testing.T) {
+	var possibleLosses atomic.Int64
+	declare := func(node *clusterkit.ClusterKit) *Table[int] {
+		return New[int](node, "locks", Options{PrimaryOnly: true, OnPossibleLoss: func(int) { possibleLosses.Add(1) }})
+	}
+	var (
+		backups                 []json.RawMessage
+		lastRevision, lastEpoch uint64
+		end                     time.Time
+	)
+	takeLock := func(l *lab.Lab[*Table[int]]) {
+		var seq, revision uint64
+		node := l.Running()[1]
+		_, err := node.App.Update(l.T.Context(), "lock", func(_ *int, tx *Tx) error {
+			seq = tx.Seq
+			return nil
+		}, ReturnRevision(&revision))
+		epoch := node.Kit.Snapshot().Partitions[0].Epoch
+		if err != nil || seq <= lastRevision || revision < seq || epoch <= lastEpoch {
+			l.T.Errorf("got Seq %d, revision %d, epoch %d, %v; want more than revision %d and epoch %d",
+				seq, revision, epoch, err, lastRevision, lastEpoch)
+		}
+		lastRevision, lastEpoch = revision, epoch
+	}
+	// Each cluster restores the backup of an earlier one, makes its own backup, and then issues more tokens.
+	const none = -1
+	for _, source := range []int{none, 0, 0, 2, 1} {
+		lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+			time.Sleep(time.Until(end)) // Each bubble starts at the same virtual time.
+			s := l.Running()[1].App.store
+			possibleLosses.Store(0)
+			if source != none {
+				if err := s.Import(l.T.Context(), backups[source]); err != nil {
+					l.T.Fatal(err)
+				}
+			}
+			takeLock(l)
+			if possibleLosses.Load() > 0 {
+				l.T.Error("the restore has called OnPossibleLoss")
+			}
+			backup, _, err := s.Export(l.T.Context(), "")
+			if err != nil {
+				l.T.Fatal(err)
+			}
+			backups = append(backups, backup)
+			for _, count := range []int{12, 24} { // A split starts new epochs.
+				l.Split(count)
+				takeLock(l)
+			}
+			end = time.Now().Add(time.Second)
+		})
+	}
+}
+
+func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test uses up 34 million revisions")
+	}
+	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+		t, ctx, notes := l.T, l.T.Context(), l.Running()[1].App
+		s := notes.store
+		if err := s.Import(ctx, []byte(`{"format":1}`)); err != nil {
+			t.Fatal(err)
+		}
+		routes, err := s.router.routes(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		target := shard{partition: routes.locate("k"), count: routes.partitionCount()}
+		first, size := fsm.RevisionRange(s.node.Snapshot().Offsets, 0)
+		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
+		for range size / 2 / protocol.MaxItems {
+			for i := range calls {
+				calls[i] = protocol.Call{ID: protocol.CallID{byte(i), byte(i >> 8)}, Failed: i > 0}
+			}
+			request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.key("k"), TTL: protocol.NoTTL}},
+			}}
+			var response protocol.Response
+			err := s.router.sendToShard(ctx, target, &request, &response)
+			if err := cmp.Or(err, responseError(&response)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.Await(time.Second, "a higher offset", func() bool { return s.node.Snapshot().Offsets.Revision > first })
+	})
+}
