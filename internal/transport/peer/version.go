@@ -11,7 +11,9 @@ import (
 
 // protocolVersion is the version in the preamble of the streams that this node dials. It covers what the streams of
 // all kinds carry, except for the protocols inside an App stream.
-const protocolVersion = 1
+//
+// Only builds from before the first release speak version 1. They cannot apply all current Raft commands.
+const protocolVersion = 2
 
 // protocolName names the protocol in errors.
 const protocolName = "the cluster protocol"
