@@ -62,7 +62,7 @@ type ClientLimits struct {
 // Authenticate returns a handler that calls next only for the clients that may open streams; see
 // [ClusterKit.ListenClients]. Others get status 401 or 403. The request's context then carries the client's
 // role, and every call of a table with that context is subject to the role's grants. Handlers with other
-// data must call [CheckAccess].
+// data must call [CheckAccess]. The grants also restrict calls to the tables of another cluster.
 //
 // Tokens work in any server. Certificates and the limit on connections need [ClusterKit.Serve].
 func (c *ClusterKit) Authenticate(next http.Handler) http.Handler { return c.node.Authenticate(next) }

@@ -60,8 +60,8 @@ const (
 // at the latest when it handles a request from a node or client that does. This guarantees that a write of
 // an old call never follows a write that a newer call has made to the same partition, and that the
 // reconciled key's own partition accepts none under a new primary. Another partition may accept one
-// until the change reaches its primary. Effects outside of tables are not fenced: pass them Entry.Revision
-// or Tx.Seq.
+// until the change reaches its primary. The tables of another cluster and effects outside of tables are not
+// fenced: pass them Entry.Revision or Tx.Seq.
 //
 // # Values that crash the process
 //
@@ -252,7 +252,10 @@ func (r *reconciler) lead(ctx context.Context, p *clusterkit.Partition, target s
 		if err != nil {
 			return
 		}
-		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
+		fence := clusterFence{
+			Fence:     protocol.Fence{Partition: p.Index, Epoch: token.Epoch},
+			clusterID: r.store.node.Snapshot().ClusterID,
+		}
 		fenced, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), fenceKey{}, fence))
 		owner := &tenure{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
 		var followers sync.WaitGroup

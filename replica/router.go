@@ -133,14 +133,32 @@ func (r *router) spawn(task func()) bool {
 	return true
 }
 
-// fenceKey is the context key of the protocol.Fence that applies to all writes with that context.
+// fenceKey is the context key of a clusterFence.
 type fenceKey struct{}
+
+// clusterFence applies to all writes to one cluster. Its partition and epoch mean nothing in another.
+type clusterFence struct {
+	protocol.Fence
+	clusterID string
+}
 
 // newCall returns a call with a new ID and the fence of ctx.
 func (r *router) newCall(ctx context.Context, idempotencyKey string, fingerprint uint64) protocol.Call {
-	call := protocol.Call{ID: r.newCallID(), IdempotencyKey: idempotencyKey, Fingerprint: fingerprint}
-	call.Fence, _ = ctx.Value(fenceKey{}).(protocol.Fence)
-	return call
+	return protocol.Call{
+		ID: r.newCallID(), IdempotencyKey: idempotencyKey, Fingerprint: fingerprint, Fence: r.fenceOf(ctx),
+	}
+}
+
+// fenceOf returns the fence of ctx, unless the router is known to write to another cluster.
+func (r *router) fenceOf(ctx context.Context) protocol.Fence {
+	fence, ok := ctx.Value(fenceKey{}).(clusterFence)
+	if !ok {
+		return protocol.Fence{}
+	}
+	if routes, err := r.routes(ctx); err == nil && routes.clusterID() != fence.clusterID {
+		return protocol.Fence{}
+	}
+	return fence.Fence
 }
 
 func (r *router) newCallID() (id protocol.CallID) {
