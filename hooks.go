@@ -60,7 +60,7 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 //
 // A returning node calls the function for each partition that has no primary and for which the
 // node was in-sync. The function may block on disk reads. Register it before Start. A later
-// registration replaces an earlier one.
+// registration replaces an earlier one. If the function panics, the node logs that and calls it again.
 func (c *ClusterKit) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	c.node.OnPosition(f)
 }

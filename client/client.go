@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
@@ -150,7 +151,12 @@ func WithProxy(proxy func(*http.Request) (*url.URL, error)) Option {
 }
 
 // WithLogger sets the logger, which must not be nil. Default: the client does not log.
-func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
+func WithLogger(l *slog.Logger) Option {
+	if l != nil {
+		l = guard.Logger(l)
+	}
+	return func(o *options) { o.logger = l }
+}
 
 // WithTracerProvider turns on OpenTelemetry tracing for the tables that replica.Dial creates with this client.
 // See docs/tracing.md. Default: no tracing, even if the program has set a global provider.
@@ -269,7 +275,7 @@ func (c *Client) newAPIClient(
 		TLSHandshakeTimeout: tlsHandshakeTimeout, ForceAttemptHTTP2: c.opts.tls != nil,
 	}
 	if !isTunnel {
-		transport.Proxy = c.opts.proxy
+		transport.Proxy = c.selectProxy
 	}
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return apiClient{&http.Client{Transport: transport, CheckRedirect: noRedirects}, isTunnel}
@@ -278,7 +284,7 @@ func (c *Client) newAPIClient(
 // dialTCP opens a direct connection.
 func (c *Client) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
 	if c.opts.dial != nil {
-		return c.opts.dial(ctx, network, addr)
+		return callOption(func() (net.Conn, error) { return c.opts.dial(ctx, network, addr) })
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -448,3 +454,24 @@ func (c *Client) publish(routes *Routes) error {
 
 // now returns the monotonic time since New.
 func (c *Client) now() time.Duration { return time.Since(c.createdAt) }
+
+// selectProxy returns the proxy for a request, or nil if there is none.
+func (c *Client) selectProxy(r *http.Request) (*url.URL, error) {
+	if c.opts.proxy == nil {
+		return nil, nil
+	}
+	return callOption(func() (*url.URL, error) { return c.opts.proxy(r) })
+}
+
+// callOption calls a function of the application, and converts a fault to an error. It returns an ordinary
+// error unchanged, because net/http looks at its type.
+func callOption[T any](f func() (T, error)) (result T, err error) {
+	guarded := guard.Isolate(func() error {
+		result, err = f()
+		return err
+	})
+	if guard.FaultOf(guarded) != nil {
+		return result, guarded
+	}
+	return result, err
+}

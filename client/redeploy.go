@@ -3,6 +3,8 @@ package client
 import (
 	"errors"
 	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 // ErrClusterChanged means that the seeds lead to another cluster than the one that the client has used, and that
@@ -77,7 +79,9 @@ func (c *Client) handleReplacement(routes *Routes) error {
 	}
 	c.opts.logger.Warn("following a new cluster", "old_id", changed.OldID, "new_id", changed.NewID)
 	if c.opts.onNewCluster != nil {
-		c.opts.onNewCluster(changed.OldID, changed.NewID)
+		if err := guard.Run(func() { c.opts.onNewCluster(changed.OldID, changed.NewID) }); err != nil {
+			c.opts.logger.Error("the function of WithFollowNewCluster panicked", "error", guard.WithStack(err))
+		}
 	}
 	c.formerClusters[changed.OldID] = true
 	c.closeIdleConnections()

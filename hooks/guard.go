@@ -2,12 +2,11 @@ package hooks
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -15,25 +14,13 @@ import (
 // is canceled.
 const StopTimeout = 2 * time.Second
 
-var errGoexit = errors.New("hooks: the hook called runtime.Goexit")
-
-// callGuarded runs application code and returns its error. A panic becomes an error with a stack
-// trace. It runs f on a new goroutine and waits for it, so that runtime.Goexit (which
-// testing.T.FailNow calls) also becomes an error and does not terminate the caller.
+// callGuarded runs application code and returns its error. A fault becomes an error with a stack trace.
 func callGuarded(f func() error) (panicked bool, err error) {
-	err = errGoexit // kept only if f neither returns nor panics
-	var running sync.WaitGroup
-	running.Go(func() {
-		defer func() {
-			if p := recover(); p != nil {
-				panicked = true
-				err = fmt.Errorf("hooks: panic: %v\n%s", p, debug.Stack())
-			}
-		}()
-		err = f()
-	})
-	running.Wait()
-	return panicked, err
+	err = guard.Isolate(f)
+	if fault := guard.FaultOf(err); fault != nil {
+		return fault.Value != nil, fmt.Errorf("hooks: %w", guard.WithStack(err))
+	}
+	return false, err
 }
 
 // runWithGracePeriod runs f on a new goroutine and reports whether f returned. Once ctx is canceled,

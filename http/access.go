@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 // Access configures authorization. With the zero value, any client may read, and only the node's owner
@@ -196,6 +197,9 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 		err = errNoToken
 	default:
 		err = errWrongToken
+	}
+	if guard.FaultOf(err) != nil {
+		return nil, errInternal // The client is unauthenticated, so it gets no details.
 	}
 	code := codeUnauthorized
 	if err == errNotOperator || errors.Is(err, ErrForbidden) {

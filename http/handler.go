@@ -3,13 +3,11 @@ package http
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"path"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -280,21 +279,22 @@ var errBodyTooLarge = codeBodyTooLarge.errorf("the body has more than %d bytes: 
 
 var errNoEndpoint = codeNotFound.errorf("no such endpoint: GET / lists them")
 
+var errInternal = errors.New("internal error: see the node's log")
+
 // recoverPanic handles a panic in an endpoint. It must be deferred.
 func (h *Handler) recoverPanic(w *statusRecorder, r *http.Request) {
-	p := recover()
-	if p == nil {
+	fault := guard.FaultOf(guard.Result(recover(), nil))
+	if fault == nil {
 		return
 	}
-	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
-		panic(p)
+	if fault.Value == http.ErrAbortHandler {
+		panic(http.ErrAbortHandler)
 	}
-	h.config.Logger.Error("http handler panicked",
-		"path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	h.config.Logger.Error("http handler panicked", "path", r.URL.Path, "panic", fault.Text, "stack", fault.Stack)
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // a truncated response must not look complete
 	}
-	writeError(w, errors.New("internal error: see the node's log"))
+	writeError(w, errInternal)
 }
 
 // statusRecorder is a ResponseWriter that records the response status.

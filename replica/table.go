@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -66,7 +67,11 @@ func newTable[V any](name string, options Options) *Table[V] {
 	t := &Table[V]{declaration: &declaration{name: name, options: options, methods: make(map[string]methodFunc)}}
 	t.checking = make(chan struct{}, 1)
 	t.options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
-	typed, err := codec.For[V](options.Codec)
+	var typed *codec.Typed[V]
+	err := faultAsPanicked(guard.Call(func() (err error) {
+		typed, err = codec.For[V](options.Codec)
+		return err
+	}))
 	if err := cmp.Or(validateName("table", name), options.validate(), err); err != nil {
 		t.err = fmt.Errorf("replica: table %q: %w", name, err)
 		return t

@@ -10,7 +10,9 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -38,6 +40,27 @@ const (
 
 // tracer lets an atomic.Pointer hold a trace.Tracer.
 type tracer struct{ trace.Tracer }
+
+// Start starts a span. Starting and ending a span run the application's sampler and processors. A panic there
+// loses the span, but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
+func (t *tracer) Start(
+	ctx context.Context, name string, options ...trace.SpanStartOption,
+) (context.Context, trace.Span) {
+	var span trace.Span = noop.Span{}
+	_ = guard.Call(func() error {
+		ctx, span = t.Tracer.Start(ctx, name, options...)
+		return nil
+	})
+	return ctx, span
+}
+
+// endGuarded ends a span; see tracer.Start.
+func endGuarded(span trace.Span) {
+	_ = guard.Call(func() error {
+		span.End()
+		return nil
+	})
+}
 
 // setTracerProvider turns tracing on, unless provider is nil.
 func (r *router) setTracerProvider(provider trace.TracerProvider) {
@@ -83,7 +106,7 @@ func (c callSpan) end(err *error) {
 	if kind := errorType(*err); kind != "" {
 		markFailed(c.span, kind)
 	}
-	c.span.End()
+	endGuarded(c.span)
 }
 
 func markFailed(span trace.Span, errorType string) {
@@ -213,7 +236,7 @@ func (in *incoming) endSpan() {
 	if failure := failureOf(status); failure != failureNone {
 		markFailed(in.span, failureNames[failure])
 	}
-	in.span.End()
+	endGuarded(in.span)
 }
 
 // statusName summarizes a status for a span.
@@ -246,7 +269,7 @@ func (in *incoming) traceCommit() {
 	if failure := failureOf(in.Response.Status); failure != failureNone {
 		markFailed(span, failureNames[failure])
 	}
-	span.End()
+	endGuarded(span)
 }
 
 // withSpan returns the context for the requests of a round. They continue the trace of the first sampled member.

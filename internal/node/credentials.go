@@ -13,12 +13,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 // credentials holds what a node needs to authenticate itself and its callers. Start loads them.
 // The fields are atomic because an application can mount Node.Handler and serve requests before Start.
 type credentials struct {
 	config    *config.Config
+	logger    *slog.Logger
 	policy    *access.Policy
 	certs     atomic.Pointer[certs.Store]             // stays nil without TLS
 	localAuth atomic.Pointer[localauth.Authenticator] // authenticates callers that can read DataDir
@@ -91,17 +93,27 @@ func (c *credentials) secureHTTPListener(l net.Listener) net.Listener {
 // httpAccess returns the access policy of the HTTP API.
 func (c *credentials) httpAccess() ckhttp.Access {
 	settings := ckhttp.Access{
-		Authorize:    c.config.Authorize,
 		ProtectReads: c.config.AuthReads,
 		AllowAnyone:  c.config.Insecure,
 		OwnerToken:   c.operatorToken,
 		Policy:       c.policy,
 		Certificate:  c.identifyCertificate,
 	}
-	if settings.Authorize == nil && c.config.AuthToken != "" {
+	if c.config.Authorize != nil {
+		settings.Authorize = c.authorize
+	} else if c.config.AuthToken != "" {
 		settings.Authorize = ckhttp.BearerTokens(c.config.AuthToken)
 	}
 	return settings
+}
+
+// authorize calls Options.Authorize, and logs a fault.
+func (c *credentials) authorize(r *http.Request) error {
+	err := guard.Isolate(func() error { return c.config.Authorize(r) })
+	if guard.FaultOf(err) != nil {
+		c.logger.Error("Options.Authorize panicked", "error", guard.WithStack(err))
+	}
+	return err
 }
 
 // identifyCertificate returns the identity in the client or node certificate of a request, if it has a valid one.

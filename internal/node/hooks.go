@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -45,14 +46,21 @@ func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
 }
 
 // collect returns the positions that t requests from the node, by partition. The callback must be set.
-func (s *positionSource) collect(t *topology.Topology, nodeID string) map[int]topology.Position {
+// It omits the partitions for which the callback fails, and returns the last such fault.
+func (s *positionSource) collect(t *topology.Topology, nodeID string) (_ map[int]topology.Position, fault error) {
 	callback := *s.callback.Load()
 	positions := make(map[int]topology.Position)
 	for i, p := range t.Partitions {
-		if p.NeedsPosition(nodeID) {
+		if !p.NeedsPosition(nodeID) {
+			continue
+		}
+		err := guard.Run(func() {
 			epoch, sequence := callback(i)
 			positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
+		})
+		if err != nil {
+			fault = err
 		}
 	}
-	return positions
+	return positions, fault
 }

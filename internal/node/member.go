@@ -182,7 +182,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Zone:          n.config.Zone,
 		Weight:        n.config.Weight,
 		Services:      n.config.Services,
-		Stores:        n.replicatedStoreNames(),
+		Stores:        n.storeNames,
 		EnabledStores: n.storesOnDisk,
 		Volatile:      n.config.Volatile,
 

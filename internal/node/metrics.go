@@ -11,7 +11,11 @@ import (
 func (n *Node) CollectStores(out chan<- prometheus.Metric) {
 	for _, store := range n.registeredStores() {
 		if store.Collect != nil {
-			store.Collect(out)
+			// After a fault the scrape continues with the other stores.
+			_ = n.callStore(store.Name, func() error {
+				store.Collect(out)
+				return nil
+			})
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -70,6 +71,7 @@ type Node struct {
 	mu           sync.Mutex
 	identity     *raftstore.Identity // set once by Start, under mu
 	stores       []Store             // guarded by mu
+	storeNames   []string            // the result of replicatedStoreNames during Start
 	storesOnDisk []string            // the names of the stores that have data in DataDir
 
 	ctx    context.Context // canceled when the node terminates
@@ -92,7 +94,8 @@ func New(c *config.Config) *Node {
 	if n.network == nil {
 		n.network = hostNetwork{names: n.names}
 	}
-	n.logger, n.logFilter = newFilteredLogger(c.Logger)
+	n.logger, n.logFilter = newFilteredLogger(guard.Logger(c.Logger))
+	n.credentials.logger = n.logger
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
 	n.Manager.Init(n.ctx, ownership.Config{

@@ -178,7 +178,14 @@ func (r *registration) refreshLeaveRequest() {
 
 // reportPositions proposes the log positions that t requests from this node.
 func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
-	positions := m.positions.collect(t, m.record.ID)
+	positions, err := m.positions.collect(t, m.record.ID)
+	if err != nil {
+		m.logger.Error("OnPosition failed; the partition waits until it succeeds", "error", err)
+	}
+	if len(positions) == 0 {
+		wakeup.Sleep(ctx, membershipRetryInterval)
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
 	defer cancel()
 	result, err := m.propose(ctx, fsm.ReportPositions{

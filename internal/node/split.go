@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	"github.com/skshohagmiah/clusterkit/internal/control/admission"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -142,15 +143,10 @@ func (s *splitter) splitAllLocked(ctx context.Context, hashName string) error {
 }
 
 // splitPartition calls the hooks for one partition, and converts a panic to an error.
-func (s *splitter) splitPartition(ctx context.Context, split hooks.Split) (err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("%s: the OnSplit hook panicked: %v", topology.PartitionID(split.From), value)
-		}
-	}()
+func (s *splitter) splitPartition(ctx context.Context, split hooks.Split) error {
 	for _, hook := range s.splitHooks {
-		if err := hook(ctx, split); err != nil {
-			return fmt.Errorf("%s: %w", topology.PartitionID(split.From), err)
+		if err := guard.Isolate(func() error { return hook(ctx, split) }); err != nil {
+			return fmt.Errorf("%s: OnSplit: %w", topology.PartitionID(split.From), guard.WithStack(err))
 		}
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -140,11 +141,13 @@ func (n *Node) readStoreMarkers() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	declared := n.replicatedStoreNames()
+	if err := guard.Run(func() { n.storeNames = n.replicatedStoreNames() }); err != nil {
+		return fmt.Errorf("clusterkit: ReplicatedNames of a store: %w", guard.WithStack(err))
+	}
 	for _, marker := range markers {
 		name := marker.Name()
 		switch {
-		case slices.Contains(declared, name):
+		case slices.Contains(n.storeNames, name):
 			n.storesOnDisk = append(n.storesOnDisk, name)
 		case strings.HasPrefix(name, legacyLogPrefix):
 			return fmt.Errorf("clusterkit: DataDir %s has the replica.Log %q of the first table engine, and nothing "+
@@ -168,14 +171,16 @@ func (n *Node) openStores() error {
 	options := n.config.Options
 	options.Logger = n.logger
 	for _, store := range n.registeredStores() {
-		err := store.Open(options)
+		err := guard.WithStack(guard.Isolate(func() error { return store.Open(options) }))
 		if errors.Is(err, version.ErrIncompatible) {
 			err = fsm.OutcomeIncompatibleVersion.Errorf("%w", err)
 		}
 		if err != nil {
 			return fmt.Errorf("clusterkit: open store %q: %w", store.Name, err)
 		}
-		n.startTask(store.Name, store.Run)
+		n.startTask(store.Name, func(ctx context.Context) error {
+			return guard.WithStack(guard.Isolate(func() error { return store.Run(ctx) }))
+		})
 	}
 	return nil
 }
@@ -204,7 +209,12 @@ func (n *Node) Export(ctx context.Context, cursor string) (ckhttp.BackupChunk, e
 	if i < 0 {
 		return ckhttp.BackupChunk{}, noBackupStoreError(name)
 	}
-	data, next, err := stores[i].Export(ctx, storeCursor)
+	var data json.RawMessage
+	var next string
+	err := n.callStore(name, func() (err error) {
+		data, next, err = stores[i].Export(ctx, storeCursor)
+		return err
+	})
 	chunk := ckhttp.BackupChunk{Store: name, Data: data}
 	switch {
 	case next != "":
@@ -228,7 +238,16 @@ func (n *Node) Import(ctx context.Context, chunk ckhttp.BackupChunk) error {
 	if len(chunk.Data) == 0 {
 		return nil
 	}
-	return stores[i].Import(ctx, chunk.Data)
+	return n.callStore(chunk.Store, func() error { return stores[i].Import(ctx, chunk.Data) })
+}
+
+// callStore runs a method of a store on behalf of a request, and logs a fault.
+func (n *Node) callStore(name string, method func() error) error {
+	err := guard.Isolate(method)
+	if guard.FaultOf(err) != nil {
+		n.logger.Error("a store panicked", "store", name, "error", guard.WithStack(err))
+	}
+	return err
 }
 
 func noBackupStoreError(name string) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -76,7 +77,9 @@ func (m *Manager) deliver(ctx context.Context, replica topology.Node, send SendF
 	defer cancel()
 
 	results := make(chan error, 1)
-	attempt := func() { results <- send(sendCtx, replica) }
+	attempt := func() {
+		guard.Report(func() error { return send(sendCtx, replica) }, func(err error) { results <- err })
+	}
 	m.config.Go(attempt)
 	var retry <-chan time.Time
 	lastErr := errors.New("no response")

@@ -74,19 +74,23 @@ func Result(recovered any, err error) error {
 // Isolate is Call on a new goroutine, for which it waits. It also returns a [*Fault] after runtime.Goexit.
 // It wraps an error of f, so that no later use of the result runs unguarded code. errors.Is and errors.As see
 // through the wrapper.
-func Isolate(f func() error) error {
-	var result error = errNoResult
+func Isolate(f func() error) (result error) {
 	var running sync.WaitGroup
-	running.Go(func() {
-		err := Call(f)
-		if err == nil || FaultOf(err) != nil {
-			result = err
-			return
-		}
-		result = &isolatedError{text: describe(err), cause: err}
-	})
+	running.Go(func() { Report(f, func(err error) { result = err }) })
 	running.Wait()
 	return result
+}
+
+// Report is Isolate for a goroutine that exists only to run f. It passes the result to done, even if f ends
+// the goroutine.
+func Report(f func() error, done func(error)) {
+	var result error = errNoResult
+	defer func() { done(result) }()
+	err := Call(f)
+	if err != nil && FaultOf(err) == nil {
+		err = &isolatedError{text: describe(err), cause: err}
+	}
+	result = err
 }
 
 // Run is Isolate for a function without a result.

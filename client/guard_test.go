@@ -1,0 +1,41 @@
+package client_test
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/client"
+)
+
+func TestClient_SurvivesPanicsInItsCallbacks(t *testing.T) {
+	runSite(t, func(t *testing.T, s *site) {
+		s.deploy(nil)
+		for name, option := range map[string]client.Option{
+			"dialer": client.WithDialer(func(context.Context, string, string) (net.Conn, error) { panic("a bug") }),
+			"proxy":  client.WithProxy(func(*http.Request) (*url.URL, error) { panic("a bug") }),
+		} {
+			c, err := client.New([]string{"127.0.0.1:1"}, option)
+			s.must(err)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err = c.Ready(ctx)
+			cancel()
+			s.must(c.Close())
+			if err == nil || !strings.Contains(err.Error(), "a bug") {
+				t.Errorf("%s: Ready returned %v, want the panic", name, err)
+			}
+		}
+
+		follow := client.WithFollowNewCluster(func(string, string) { panic("a bug") })
+		c := s.connect(unchanged, client.WithAuthToken(siteToken), follow)
+		s.deploy(nil)
+		got, err := write(t.Context(), c)
+		if want := s.nodes[0].Snapshot().ClusterID; got != want || err != nil {
+			t.Errorf("Do used cluster %s, %v, want %s", got, err, want)
+		}
+	})
+}

@@ -1,0 +1,24 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestPositionSource_OmitsAPartitionWhoseCallbackPanics(t *testing.T) {
+	var n Node
+	n.OnPosition(func(partition int) (epoch, sequence uint64) {
+		if partition == 0 {
+			panic("a bug")
+		}
+		return 1, 2
+	})
+	offline := &topology.Partition{Replicas: []topology.Replica{
+		{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaInSync},
+	}}
+	positions, err := n.positions.collect(&topology.Topology{Partitions: []*topology.Partition{offline, offline}}, "a")
+	if err == nil || len(positions) != 1 || positions[1].Sequence != 2 {
+		t.Errorf("got %v, %v; want the position of partition 1 and the panic", positions, err)
+	}
+}

@@ -1,0 +1,127 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"runtime"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+)
+
+// exitingCodec calls runtime.Goexit when it reads the value 1.
+type exitingCodec struct{ Codec }
+
+func (c exitingCodec) Unmarshal(data []byte, v any) error {
+	if string(data) == "1" {
+		runtime.Goexit()
+	}
+	return c.Codec.Unmarshal(data, v)
+}
+
+// namelessCodec panics in all methods.
+type namelessCodec struct{ Codec }
+
+// faultyProvider makes spans that panic when they end.
+type (
+	faultyProvider struct{ noop.TracerProvider }
+	faultyTracer   struct{ noop.Tracer }
+	faultySpan     struct{ noop.Span }
+)
+
+func (faultyProvider) Tracer(string, ...trace.TracerOption) trace.Tracer { return faultyTracer{} }
+
+func (faultyTracer) Start(ctx context.Context, _ string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
+	return trace.ContextWithSpan(ctx, faultySpan{}), faultySpan{}
+}
+
+func (faultySpan) End(...trace.SpanEndOption) { panic("on purpose") }
+
+func (faultySpan) SpanContext() trace.SpanContext {
+	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}})
+}
+
+func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
+	var nilError error = (*fs.PathError)(nil)
+	var jobs *Table[int]
+	config := apiConfig{
+		adjust: func(o *clusterkit.Options) { o.TracerProvider = faultyProvider{} },
+		declare: func(node *clusterkit.ClusterKit) {
+			onLoss := func(int) { panic("on purpose") }
+			jobs = New[int](node, "jobs", Options{Codec: JSON, PrimaryOnly: true, OnPossibleLoss: onLoss})
+			jobs.Reconcile(func(context.Context, string, int) (time.Duration, error) { return 0, nilError })
+		},
+	}
+	runAPI(t, config, func(l *apiLab) {
+		l.wantError(errorOfCall(jobs.Update(l.ctx, "key", func(*int, *Tx) error { return nilError })), ErrPanicked)
+		l.wantError(Transact(l.ctx, l.kit(1), "tag", func(*Txn) error { return nilError }), ErrPanicked)
+		l.wantError(errorOfCall(Dial[int](l.NewClient(), "jobs", Options{Codec: namelessCodec{}})), ErrPanicked)
+
+		canceled, cancel := context.WithCancelCause(l.ctx)
+		cancel(nilError)
+		l.wantError(jobs.SetMany(canceled, map[string]int{"key": 1}), context.Canceled)
+
+		l.must(jobs.SetMany(l.ctx, map[string]int{"{a}1": 1, "{a}2": 2}))
+		l.Await(time.Minute, "Reconcile is retried", func() bool {
+			return len(l.Logged("reconciling a key failed", "failures=2")) > 0
+		})
+
+		exiting, err := Dial[int](l.NewClient(), "jobs", Options{Codec: exitingCodec{JSON}})
+		l.must(err)
+		values, err := exiting.GetMany(l.ctx, "{a}1", "{a}2")
+		failed, _ := errors.AsType[KeyErrors](err)
+		if values["{a}2"] != 2 || !errors.Is(failed["{a}1"], ErrPanicked) {
+			l.T.Errorf("GetMany = %v, %v; want one value and ErrPanicked", values, err)
+		}
+
+		jobs.store.handleNotice(engine.Notice{Kind: engine.NoticeUncleanFailover})
+		if len(l.Logged("OnPossibleLoss failed")) == 0 {
+			l.T.Error("the panic of OnPossibleLoss is not in the log")
+		}
+	})
+}
+
+func TestReconcile_FencesOnlyItsOwnCluster(t *testing.T) {
+	t.Parallel()
+	var contexts chan context.Context
+	separate := func(o *clusterkit.Options) {
+		o.JoinAddr = ""
+		o.Bootstrap = true
+	}
+	setup := func(node *clusterkit.ClusterKit) *Table[int] {
+		table := New[int](node, "jobs", Options{})
+		table.Reconcile(func(ctx context.Context, key string, _ int) (time.Duration, error) {
+			if key == "source" && len(contexts) == 0 {
+				contexts <- context.WithoutCancel(ctx)
+			}
+			return 0, nil
+		})
+		return table
+	}
+	lab.RunWith(t, 1, false, separate, setup, func(l *lab.Lab[*Table[int]]) {
+		contexts = make(chan context.Context, 1)
+		set := func(ctx context.Context, node int, key string) error { return l.Running()[node].App.Set(ctx, key, 1) }
+		l.Start(2)
+		if err := errors.Join(set(l.T.Context(), 1, "source"), set(l.T.Context(), 2, "copy")); err != nil {
+			l.T.Fatal(err)
+		}
+		fenced := <-contexts
+		for node := 1; node <= 2; node++ {
+			l.Stop(node)
+			l.Start(node) // The restart ends all epochs.
+		}
+		if err := set(fenced, 2, "copy"); err != nil {
+			l.T.Errorf("a write to another cluster returned %v", err)
+		}
+		if err := set(fenced, 1, "copy"); !errors.Is(err, ErrDeposed) {
+			l.T.Errorf("a write to the same cluster returned %v, want ErrDeposed", err)
+		}
+	})
+}
