@@ -20,6 +20,17 @@ type receipt struct {
 	resultDropped bool
 }
 
+// reportedRevision returns the revision that the calls of an entry report. It is 0 if the entry changes no key.
+func reportedRevision(data []byte) uint64 {
+	r := readEntry(data)
+	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
+		if qualifiedNameOf(c.key) != nil {
+			return r.revision
+		}
+	}
+	return 0
+}
+
 // trim discards the log up to index, which must be applied. It keeps the newest receipts, because with large
 // values the log has too few entries to recognize a retry.
 func (p *partition) trim(index uint64) {
@@ -30,10 +41,11 @@ func (p *partition) trim(index uint64) {
 	}
 	t := &p.trimmed
 	for _, entry := range p.log().Entries(after, index, math.MaxInt) {
+		revision := reportedRevision(entry.Data)
 		r := readEntry(entry.Data)
 		for id, result, ok := r.nextReceipt(); ok; id, result, ok = r.nextReceipt() {
 			t.receipts = append(t.receipts, receipt{
-				id: protocol.CallID(id), index: entry.Index, revision: r.revision, resultDropped: len(result) > 0,
+				id: protocol.CallID(id), index: entry.Index, revision: revision, resultDropped: len(result) > 0,
 			})
 		}
 	}
@@ -72,7 +84,7 @@ func (p *partition) findReceipt(id protocol.CallID, after uint64) (receipt, bool
 		r := readEntry(entry.Data)
 		for other, result, ok := r.nextReceipt(); ok; other, result, ok = r.nextReceipt() {
 			if bytes.Equal(other, id[:]) {
-				return receipt{id: id, index: entry.Index, revision: r.revision, result: result}, true
+				return receipt{id: id, index: entry.Index, revision: reportedRevision(entry.Data), result: result}, true
 			}
 		}
 	}

@@ -220,7 +220,9 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 	state := operationEvaluated
 	if v.checkCalls() && v.checkReads() && v.checkConditions() && v.checkSpace() {
 		if entry := v.buildEntry(); entry.changes > 0 {
-			op.Response.Revision = entry.revision
+			if v.changesKeys {
+				op.Response.Revision = entry.revision
+			}
 			v.dependency = e.propose(p, entry)
 			state = operationProposed
 			op.ProposedIndex = v.dependency
@@ -246,6 +248,8 @@ type evaluation struct {
 	stored    []record
 	// dependency is the last entry that has influenced the response. The response waits for it.
 	dependency uint64
+	// changesKeys is set by buildEntry, unless the entry is empty or only remembers calls.
+	changesKeys bool
 }
 
 func (v *evaluation) refuse(status protocol.Status, message string) bool {
@@ -370,14 +374,27 @@ func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 	return true
 }
 
+// The record for an idempotency key has the call's fingerprint, a byte with these flags, and the result.
+const (
+	// rememberedResult means that the result was small enough to keep.
+	rememberedResult = 1 << iota
+	// rememberedNoChange means that the call has changed no key, so its repetitions report revision 0.
+	rememberedNoChange
+)
+
 // encodeRememberedCall returns the value of the record for a call's idempotency key.
-func encodeRememberedCall(call *protocol.Call) []byte {
-	keepResult := len(call.Result) <= protocol.MaxRememberedResultBytes
-	b := wire.AppendBool(wire.AppendUint(nil, call.Fingerprint), keepResult)
-	if keepResult {
-		b = append(b, call.Result...)
+func encodeRememberedCall(call *protocol.Call, changesKeys bool) []byte {
+	var flags byte
+	var result []byte
+	if len(call.Result) <= protocol.MaxRememberedResultBytes {
+		flags |= rememberedResult
+		result = call.Result
 	}
-	return b
+	if !changesKeys {
+		flags |= rememberedNoChange
+	}
+	b := append(wire.AppendUint(nil, call.Fingerprint), flags)
+	return append(b, result...)
 }
 
 func (v *evaluation) checkIdempotencyKey(i int) bool {
@@ -393,12 +410,14 @@ func (v *evaluation) checkIdempotencyKey(i int) bool {
 		v.op.PrimaryOnly = false // The first call may have written tables that wait for the commit.
 	}
 	d := wire.NewDecoder(remembered.value)
-	fingerprint, hasResult := d.Uint(), d.Bool()
+	fingerprint, flags := d.Uint(), d.Byte()
 	if fingerprint != call.Fingerprint {
 		return v.refuse(protocol.StatusKeyReused, "a different request has used the idempotency key")
 	}
-	v.op.Response.Revision = remembered.revision
-	if !hasResult {
+	if flags&rememberedNoChange == 0 {
+		v.op.Response.Revision = remembered.revision
+	}
+	if flags&rememberedResult == 0 {
 		return v.refuse(protocol.StatusDuplicateWithoutResult, "")
 	}
 	v.op.Response.Result = d.Rest()
@@ -564,10 +583,12 @@ func (v *evaluation) buildEntry() *entryBuilder {
 			entry.remove(changeDelete, v.op.keys[i], old)
 		}
 	}
+	v.changesKeys = entry.changes > 0
 	for i := range w.Calls {
 		if call := &w.Calls[i]; call.IdempotencyKey != "" && !call.Failed {
 			const window = protocol.IdempotencyWindow
-			entry.put(v.op.keys[len(w.Mutations)+i], record{}, encodeRememberedCall(call), window, window)
+			value := encodeRememberedCall(call, v.changesKeys)
+			entry.put(v.op.keys[len(w.Mutations)+i], record{}, value, window, window)
 		}
 	}
 	return entry

@@ -61,7 +61,8 @@ const (
 	// what it has read until an OpWrite with that Read has succeeded. Turns only prevent conflicts
 	// and starvation; correctness does not depend on them.
 	OpGetForUpdate
-	// OpWrite evaluates Write atomically. The response has the Revision of the written records.
+	// OpWrite evaluates Write atomically. The response has the Revision of the written records, or 0 if
+	// no key has changed.
 	OpWrite
 	// OpScan reads one page of Range in key order. The response has Records, More, ReadIndex and
 	// Clock. The page reflects exactly the entries up to Position, whose last revision is Revision.

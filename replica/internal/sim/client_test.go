@@ -65,8 +65,9 @@ type attempt struct {
 	disks uint
 	// refused means that its response rules out an effect. superseded means that a later attempt does.
 	refused, superseded bool
-	// earlyRevision is the revision with which the primary has acknowledged it alone.
-	earlyRevision uint64
+	// acknowledgedEarly means that the primary has acknowledged it alone, with earlyRevision.
+	acknowledgedEarly bool
+	earlyRevision     uint64
 }
 
 func (a *attempt) String() string { return fmt.Sprintf("attempt %d on %v", a.id, a.Scope) }

@@ -292,7 +292,7 @@ func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) 
 		s.failf("%v gets revision %d, which is too low for its token %d or its topology", a, e.revision, a.token)
 	case a.Calls[0].Epoch != e.Epoch || (len(a.Reads) > 0 && a.ReadEpoch != e.Epoch):
 		s.failf("%v takes effect at %v, outside the epoch of its calls or reads", a, e.Position)
-	case a.earlyRevision != 0 && a.earlyRevision != e.revision:
+	case a.acknowledgedEarly && a.earlyRevision != e.reportedRevision():
 		s.failf("%v gets revision %d, and was acknowledged with %d", a, e.revision, a.earlyRevision)
 	}
 	a.entry = e

@@ -338,7 +338,8 @@ func (s *simulation) checkWrite(x *exchange) {
 	case protocol.StatusUnknown:
 		return
 	case protocol.StatusOK:
-		if response.Revision != 0 {
+		isRemembered := func(call protocol.Call) bool { return call.IdempotencyKey != "" && !call.Failed }
+		if response.Revision != 0 || slices.ContainsFunc(a.Calls, isRemembered) {
 			s.checkAcknowledgement(x, a)
 			return
 		}
@@ -430,11 +431,20 @@ func (s *simulation) checkRepetition(x *exchange) {
 	}
 }
 
+// reportedRevision returns the revision in the responses to the entry's calls.
+func (e *entry) reportedRevision() uint64 {
+	if len(e.changes) == 0 {
+		return 0
+	}
+	return e.revision
+}
+
 // checkAcknowledgement checks a response that says that an attempt has taken effect.
 func (s *simulation) checkAcknowledgement(x *exchange, a *attempt) {
 	response := &x.Response
 	h := s.histories[x.Request.Partition]
 	if x.PrimaryOnly {
+		a.acknowledgedEarly = true
 		a.earlyRevision = response.Revision
 		if response.Revision > h.earlyRevision {
 			h.earlyRevision, h.earlyEpoch = response.Revision, a.Calls[0].Epoch
@@ -444,7 +454,7 @@ func (s *simulation) checkAcknowledgement(x *exchange, a *attempt) {
 		}
 		return
 	}
-	if a.entry == nil || a.entry.revision != response.Revision {
+	if a.entry == nil || a.entry.reportedRevision() != response.Revision {
 		s.failf("%v acknowledges revision %d of %v, which is not committed", x, response.Revision, a)
 	}
 	s.reveal(x, a.entry, true)
@@ -463,7 +473,7 @@ func (s *simulation) checkAcknowledgement(x *exchange, a *attempt) {
 // checkLossesAnnounced verifies that a notice has followed each lost write that a primary acknowledged alone.
 func (s *simulation) checkLossesAnnounced() {
 	for _, a := range s.attempts {
-		if a.earlyRevision == 0 || a.entry != nil {
+		if !a.acknowledgedEarly || a.entry != nil {
 			continue
 		}
 		announced := slices.ContainsFunc(s.notices, func(n notice) bool {
