@@ -28,6 +28,10 @@ const (
 	maxConflictDelay = 50 * time.Millisecond
 	// maxTxnReadBytes limits the memory for the records that a transaction has read.
 	maxTxnReadBytes = 64 << 20
+	// maxTxnWriteBytes limits the sum of txnWriteSize. With keys of shortKeyBytes, the longest table name and the
+	// longest idempotency key, such a write still fits in protocol.MaxWriteBytes.
+	maxTxnWriteBytes = 3 << 20
+	shortKeyBytes    = 128
 )
 
 // Txn is one attempt of a transaction; see [Transact] and [Table.In]. It is valid only until the function
@@ -43,8 +47,8 @@ type Txn struct {
 	// mutations has the last change of each key.
 	mutations map[protocol.Key]protocol.Mutation
 
-	readRequests, scans   int
-	readBytes, writeBytes int
+	readRequests, readRecords, scans int
+	readBytes, writeBytes            int
 	// err makes the attempt fail, whatever the function returns.
 	err error
 }
@@ -63,7 +67,9 @@ type Txn struct {
 // until it commits. Writes outside of transactions do not wait.
 //
 // A transaction may read 1,024 keys or ranges, of which 64 may be ranges, with 64 MiB in total. It may write
-// 1,024 keys with 3 MiB in total. Beyond that it fails with [ErrTooLarge].
+// 1,024 keys with 3 MiB in total. Beyond that it fails with [ErrTooLarge]. The sizes are those of the keys and the
+// encoded values. The bytes of a written key after the first 128 count three times, and each entry that is read
+// after the first 1,024 counts 96 more bytes.
 //
 // The options may be [ReturnRevision] and [WithIdempotencyKey]. An idempotency key is scoped to the tag,
 // and to the role of a client that may not write all data.
@@ -115,10 +121,9 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
 			ctx: ctx, router: r, tag: tag,
-			write:      protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
-			records:    make(map[protocol.Key]protocol.Record),
-			mutations:  make(map[protocol.Key]protocol.Mutation),
-			writeBytes: call.Size(scope),
+			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
+			records:   make(map[protocol.Key]protocol.Record),
+			mutations: make(map[protocol.Key]protocol.Mutation),
 		}
 		if conflicts >= conflictsBeforeTurn {
 			txn.takeTurn()
@@ -225,7 +230,11 @@ func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
 	}
 	record.Name = key.Name
 	txn.records[key] = record
-	txn.readBytes += recordSize(&record)
+	txn.readRecords++
+	txn.readBytes += len(record.Name) + len(record.Value)
+	if txn.readRecords > protocol.MaxItems {
+		txn.readBytes += bufferedRecordBytes // Nothing else limits the number of records that scans return.
+	}
 	if txn.readBytes > maxTxnReadBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
 			ErrTooLarge, maxTxnReadBytes))
@@ -282,17 +291,23 @@ func (txn *Txn) checkCondition(key protocol.Key, options *writeOptions) error {
 	return options.checkCondition(&keyState{exists: record.Exists, revision: record.Revision})
 }
 
+// txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,
+// and has spare room only for the copies of short keys.
+func txnWriteSize(m *protocol.Mutation) int {
+	return len(m.Key.Name) + len(m.Value) + 2*max(len(m.Key.Name)-shortKeyBytes, 0)
+}
+
 // buffer adds a mutation to the attempt.
 func (txn *Txn) buffer(mutation protocol.Mutation) error {
 	if replaced, ok := txn.mutations[mutation.Key]; ok {
-		txn.writeBytes -= replaced.Size()
+		txn.writeBytes -= txnWriteSize(&replaced)
 	}
-	txn.writeBytes += mutation.Size()
+	txn.writeBytes += txnWriteSize(&mutation)
 	txn.mutations[mutation.Key] = mutation
 	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
-	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > protocol.MaxWriteBytes {
+	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
-			ErrTooLarge, protocol.MaxItems, protocol.MaxWriteBytes))
+			ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
 	}
 	return nil
 }

@@ -32,7 +32,8 @@ type Config struct {
 	// Volatile means that there is no log on disk. Entries count as stored immediately.
 	Volatile bool
 	// SegmentBytes is the capacity of one log segment. The limits of the replication queues are fractions
-	// of it. It must be at least five times the size of the largest write.
+	// of it. It must be more than four times the size of the largest write: a new segment repeats
+	// maxUnappliedBytes, the write that has crossed that limit, and the smaller entry that expires its old records.
 	SegmentBytes int
 	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
 	// retries and the validation of reads. While a snapshot is in flight, up to four times as much is used.

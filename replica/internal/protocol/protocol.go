@@ -22,8 +22,9 @@ const (
 	MaxIdempotencyKeyBytes = 256
 	// MaxValueBytes is the maximum size of an encoded value, and of the argument or result of a method.
 	MaxValueBytes = 1 << 20
-	// MaxWriteBytes is the maximum of Write.Size.
-	MaxWriteBytes = 3 << 20
+	// MaxWriteBytes is the maximum of Write.Size. It has room for a transaction with 3 MiB of keys and values,
+	// and for the overhead of its MaxItems mutations.
+	MaxWriteBytes = 3<<20 + 768<<10
 	// MaxItems is the maximum number of keys, mutations, reads or calls in one request.
 	MaxItems = 1024
 	// MaxPrefixReads is the maximum number of Reads of one Write that cover a range.

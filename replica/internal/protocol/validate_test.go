@@ -91,7 +91,10 @@ func TestValidate_AcceptsEachLimitAndNoMore(t *testing.T) {
 		}},
 		"size": {OpWrite, MaxWriteBytes, func(r *Request, n int) {
 			value := make([]byte, MaxValueBytes)
-			r.Write.Mutations = []Mutation{{}, {Key: Key{Name: "a"}, Value: value}, {Key: Key{Name: "b"}, Value: value}}
+			r.Write.Mutations = []Mutation{{}}
+			for _, name := range []string{"a", "b", "c"} {
+				r.Write.Mutations = append(r.Write.Mutations, Mutation{Key: Key{Name: name}, Value: value})
+			}
 			r.Write.Mutations[0].Value = value[:n-r.Write.Size()]
 		}},
 	} {
