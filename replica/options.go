@@ -174,18 +174,24 @@ func WithTTL(ttl time.Duration) WriteOption {
 	}
 }
 
+// setCondition requires that the key has the revision, where 0 means absent.
+func (o *writeOptions) setCondition(condition protocol.Condition, revision uint64) {
+	if o.condition != protocol.Always && o.revision != revision {
+		o.err = errors.Join(o.err, fmt.Errorf("%w: two conditions contradict each other: pass only one", ErrInvalid))
+	}
+	o.condition = condition
+	o.revision = revision
+}
+
 // IfAbsent makes the write fail with ErrConditionFailed if the key exists.
 func IfAbsent() WriteOption {
-	return func(o *writeOptions) { o.condition = protocol.IfAbsent }
+	return func(o *writeOptions) { o.setCondition(protocol.IfAbsent, 0) }
 }
 
 // IfRevision makes the write fail with ErrConditionFailed unless the key has the given Entry.Revision.
-// A revision of 0 requires that the key does not exist.
+// A revision of 0 requires that the key does not exist. Two conditions that contradict each other are ErrInvalid.
 func IfRevision(revision uint64) WriteOption {
-	return func(o *writeOptions) {
-		o.condition = protocol.IfRevision
-		o.revision = revision
-	}
+	return func(o *writeOptions) { o.setCondition(protocol.IfRevision, revision) }
 }
 
 // WithIdempotencyKey makes a call take effect once, however often the application repeats it and through

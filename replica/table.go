@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"regexp"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -52,11 +52,9 @@ type Entry[V any] struct {
 	TTL time.Duration
 }
 
-var namePattern = regexp.MustCompile(`^[^\x00-\x1f\x7f]+$`)
-
 func validateName(kind, name string) error {
-	if len(name) > protocol.MaxTableBytes || !namePattern.MatchString(name) {
-		return fmt.Errorf("%w: the %s name is %q: use 1 to %d printable bytes",
+	if name == "" || !textcheck.IsPrintable(name, protocol.MaxTableBytes) {
+		return fmt.Errorf("%w: the %s name is %q: use 1 to %d printable bytes of UTF-8",
 			ErrInvalid, kind, name, protocol.MaxTableBytes)
 	}
 	return nil
@@ -83,7 +81,7 @@ func newTable[V any](name string, options Options) *Table[V] {
 }
 
 // New declares a table on a node. Call it before Start, with the same name, type and options on every node.
-// The name has 1 to 128 printable bytes.
+// The name has 1 to 128 printable bytes of UTF-8.
 //
 // If the declaration is invalid, Start returns the error, and so does every call of the table. That includes
 // [ErrType] if values of V would not come back equal from storage.

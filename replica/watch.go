@@ -113,12 +113,16 @@ func (t *Table[V]) decodeEvents(
 	ctx context.Context, name string, events iter.Seq2[recordEvent, error],
 ) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
+		if t.err != nil {
+			yield(Event[V]{}, t.err)
+			return
+		}
 		for {
 			err := t.check(ctx, name, unreachableTimeout)
 			if err == nil {
 				break
 			}
-			if t.err == nil && t.router.watchEnded(ctx) != nil {
+			if t.router.watchEnded(ctx) != nil {
 				yield(Event[V]{}, t.router.watchEnded(ctx))
 				return
 			}
