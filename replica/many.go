@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// maxConcurrentRequests limits the requests in flight of one call that concerns many partitions.
+	// maxConcurrentRequests limits the requests that one call has in flight to one node. A limit for all
+	// nodes together would let an unreachable node delay the keys of the others.
 	maxConcurrentRequests = 64
 	// maxBatchBytes is the size at which a write of many keys is divided.
 	maxBatchBytes = 512 << 10
@@ -37,7 +38,6 @@ func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
 // batchRun runs the requests of a call that concerns many keys, and collects their errors.
 type batchRun struct {
 	router *router
-	slots  chan struct{}
 	// verify, if set, must succeed for one key of a partition before the partition gets a request.
 	verify func(ctx context.Context, name string) error
 
@@ -47,7 +47,7 @@ type batchRun struct {
 }
 
 func newBatchRun(r *router) *batchRun {
-	return &batchRun{router: r, slots: make(chan struct{}, maxConcurrentRequests), errs: make(KeyErrors)}
+	return &batchRun{router: r, errs: make(KeyErrors)}
 }
 
 // newBatchRun returns a run that verifies a table of Dial in each partition, so that an unreachable primary
@@ -99,17 +99,24 @@ func forEachShard[T any](
 		}
 		handle(target, group)
 	}
+	byPrimary := make(map[string][]int)
+	for partition := range groups {
+		node, _ := routes.primary(partition)
+		byPrimary[node] = append(byPrimary[node], partition)
+	}
 	var running sync.WaitGroup
-	for partition, group := range groups {
-		target := shard{partition: partition, count: routes.partitionCount()}
-		select {
-		case b.slots <- struct{}{}:
+	for _, partitions := range byPrimary {
+		queue := make(chan int, len(partitions))
+		for _, partition := range partitions {
+			queue <- partition
+		}
+		close(queue)
+		for range min(len(partitions), maxConcurrentRequests) {
 			running.Go(func() {
-				defer func() { <-b.slots }()
-				verifyAndHandle(target, group)
+				for partition := range queue {
+					verifyAndHandle(shard{partition: partition, count: routes.partitionCount()}, groups[partition])
+				}
 			})
-		default:
-			verifyAndHandle(target, group)
 		}
 	}
 	running.Wait()

@@ -130,10 +130,12 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 	select {
 	case t.checking <- struct{}{}:
 		defer func() { <-t.checking }()
-	case <-ctx.Done(): // begin reports it.
+	case <-ctx.Done(): // The request reports it.
 	}
-	_, end, err := t.begin(ctx, name)
-	end()
+	ctx, err := t.pin(ctx)
+	if err == nil && !t.isVerified() {
+		err = t.verifyOnAnyNode(ctx, name)
+	}
 	return cmp.Or(err, checkKey(name))
 }
 

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -50,30 +49,25 @@ func suspectTable(table string) string {
 
 // Parked returns the sorted keys for which the cluster has stopped calling the table's Reconcile function,
 // because it crashed the process. To unpark a key, write or delete it. The error is [ErrUnknownTable] if
-// the table has no Reconcile function.
+// the table has no Reconcile function. Options.Timeout applies as in [Table.Scan].
 func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
-	ctx, cancel, err := t.begin(ctx, "")
-	defer cancel()
+	ctx, err := t.pin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var keys []string
-	for walk := (tableWalk{Table: suspectTable(t.name)}); !walk.done(); {
-		page, err := walk.nextPage(ctx, t.router)
+	for record, err := range t.router.scan(ctx, protocol.Range{Table: suspectTable(t.name)}, t.options.Timeout) {
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", t.name, err)
 		}
-		for _, record := range page.Records {
-			var s suspicion
-			if err := json.Unmarshal(record.Value, &s); err != nil {
-				return nil, fmt.Errorf("replica: read the suspicion of key %q: %w", record.Name, err)
-			}
-			if s.Parked {
-				keys = append(keys, record.Name)
-			}
+		var s suspicion
+		if err := json.Unmarshal(record.Value, &s); err != nil {
+			return nil, fmt.Errorf("replica: read the suspicion of key %q: %w", record.Name, err)
+		}
+		if s.Parked {
+			keys = append(keys, record.Name)
 		}
 	}
-	slices.Sort(keys)
 	return keys, nil
 }
 

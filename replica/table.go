@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -177,11 +179,56 @@ func (t *Table[V]) verify(ctx context.Context, name string) error {
 	if t.isVerified() {
 		return nil
 	}
-	response, err := t.send(ctx, name, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}})
+	response, err := t.send(ctx, name, t.describeRequest())
 	if err != nil {
 		return err
 	}
-	if err := t.codec.Compatible(response.Result); err != nil {
+	return t.verifySchema(ctx, response.Result)
+}
+
+// verifyFallbackDelay is how long verifyOnAnyNode waits for the first node before it asks the others.
+const verifyFallbackDelay = 500 * time.Millisecond
+
+// verifyOnAnyNode is verify for a call that must not depend on one primary. If no node confirms the table,
+// the error is that of the key's primary.
+func (t *Table[V]) verifyOnAnyNode(ctx context.Context, name string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var others sync.WaitGroup
+	defer others.Wait()
+	defer cancel()
+	ask := func(target shard) {
+		var response protocol.Response
+		err := t.router.sendToShard(ctx, target, t.describeRequest(), &response)
+		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(ctx, response.Result) == nil {
+			cancel()
+		}
+	}
+	others.Go(func() {
+		routes, err := t.router.routes(ctx)
+		if err != nil || !wakeup.Sleep(ctx, verifyFallbackDelay) {
+			return
+		}
+		asked := make(map[string]bool)
+		for _, target := range shardsOf(routes, "") {
+			if node, _ := routes.primary(target.partition); !asked[node] {
+				asked[node] = true
+				others.Go(func() { ask(target) })
+			}
+		}
+	})
+	if err := t.verify(ctx, name); !t.isVerified() {
+		return err
+	}
+	return nil
+}
+
+func (t *Table[V]) describeRequest() *protocol.Request {
+	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}}
+}
+
+// verifySchema marks the table as verified if it is compatible with a node's declaration.
+func (t *Table[V]) verifySchema(ctx context.Context, schema []byte) error {
+	if err := t.codec.Compatible(schema); err != nil {
 		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
 	}
 	t.verifiedIn.Store(pinnedCluster(ctx))

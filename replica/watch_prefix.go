@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -194,11 +195,12 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	batches := make(chan watchBatch)
 	listings := make(chan struct{}, maxConcurrentListings)
 	slots := make(chan struct{}, maxLargeBatches)
+	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
 			router: w.router, clusterID: w.clusterID, keys: w.keys, target: shards[i], index: i,
 			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
-			batches: batches, listings: listings, slots: slots,
+			batches: batches, listings: listings, slots: slots, outages: &outages,
 		}
 		followers.Go(func() { f.run(followCtx) })
 	}
@@ -402,6 +404,10 @@ type partitionFollower struct {
 	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
 	listings, slots chan struct{}
 	hasSlot         bool
+	// outages wakes the followers that wait for listings, when a listing has found its partition unreachable.
+	outages *wakeup.Set
+	// needsProbe means that the partition must respond before the follower waits for listings again.
+	needsProbe bool
 }
 
 var errHandedOver = errors.New("a feed follows the partition")
@@ -410,25 +416,60 @@ var errHandedOver = errors.New("a feed follows the partition")
 func (f *partitionFollower) run(ctx context.Context) {
 	var err error
 	for err == nil || isUnreachable(err) {
-		if f.progress.listing {
+		switch {
+		case f.needsProbe:
+			err = f.probe(ctx)
+		case f.progress.listing:
 			err = f.list(ctx)
-		} else {
+		default:
 			err = f.sendBatch(ctx)
 		}
 	}
 }
 
-// list sends batches until the listing is complete. It returns after any error, so that an unreachable partition
-// lets the others list their keys.
+// list sends batches until the listing is complete, an error occurs, or the partition needs a probe.
+//
+// An unreachable partition holds the semaphore until its request times out. If all partitions of a failed node did
+// that in turn, the others would wait for minutes. After the first timeout, all waiting followers therefore probe
+// their partitions concurrently, and only those that get a response wait again.
 func (f *partitionFollower) list(ctx context.Context) error {
-	f.listings <- struct{}{}
-	defer func() { <-f.listings }()
-	for f.progress.listing {
-		if err := f.sendBatch(ctx); err != nil {
-			return err
-		}
+	outage, unsubscribe := f.outages.Subscribe()
+	defer unsubscribe()
+	select {
+	case f.listings <- struct{}{}:
+		defer func() { <-f.listings }()
+	case <-outage:
+		f.needsProbe = true
+		return nil
 	}
-	return nil
+	var err error
+	for err == nil && f.progress.listing {
+		err = f.sendBatch(ctx)
+	}
+	if isUnreachable(err) {
+		f.needsProbe = true
+		f.outages.Wake()
+	}
+	return err
+}
+
+// probe requests the smallest page of the partition, and discards it. It sends an error as a batch.
+func (f *partitionFollower) probe(ctx context.Context) error {
+	request := protocol.Request{Op: protocol.OpScan, Range: f.keys, NoWait: true}
+	request.Range.Limit = 1
+	request.Range.KeysOnly = true
+	var response protocol.Response
+	err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, 0)
+	if err == nil {
+		f.needsProbe = false
+		return nil
+	}
+	select {
+	case f.batches <- watchBatch{index: f.index, err: err}:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // sendBatch reads and sends one batch. It returns errHandedOver, or the error of the batch or of ctx.
