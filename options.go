@@ -225,7 +225,11 @@ const (
 	Fence QuorumLoss = "fence"
 	// Serve lets the node continue with the last topology that it applied. During a network
 	// partition, two nodes may act as the primary of one partition, with different epochs.
-	// Use it for caches.
+	//
+	// Reads continue, and may be stale. A write that waits for an unreachable replica still fails,
+	// because only a quorum can remove that replica from the in-sync set. That includes table
+	// writes and Ownership.Replicate. Use Serve for caches that do not wait for replicas.
+	// docs/guarantees.md has the details.
 	Serve QuorumLoss = "serve"
 )
 

@@ -50,8 +50,9 @@ func ResumeFrom(cursor Cursor) WatchOption {
 // order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
 // and in order, even before EventSynced. Changes to keys in different partitions have no order.
 //
-// A slow consumer never delays writers. If it falls behind by more than NodeOptions.RetainBytes, or if the cluster
-// has lost data or was recreated, it gets EventResync and a new listing. It never misses a change silently.
+// A slow consumer never delays writers. If it falls behind by more than a partition's share of
+// NodeOptions.RetainBytes, or if the cluster has lost data or was recreated, it gets EventResync and a new listing.
+// It never misses a change silently.
 //
 // The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
 // It may delay the start of their listings by a few seconds.
