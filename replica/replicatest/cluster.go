@@ -38,6 +38,8 @@ type Cluster[A any] struct {
 	started time.Time
 	// isolated marks the nodes that are on the smaller side of the network partition.
 	isolated []bool
+	// advanced is the sum of the arguments of AdvanceTime.
+	advanced time.Duration
 
 	mu sync.Mutex
 	// processes holds the latest process of each node.
@@ -241,6 +243,7 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 // other. It replaces an earlier network partition, and does not wait for the failover.
 func (c *Cluster[A]) Partition(nodes ...int) {
 	c.Heal()
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	for _, inside := range nodes {
 		for outside := range c.Len() {
 			if !slices.Contains(nodes, outside) {

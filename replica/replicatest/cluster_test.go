@@ -199,6 +199,12 @@ func TestCluster_ExplainsMisuse(t *testing.T) {
 		"declare none": func(t testing.TB) {
 			replicatest.NewCluster(t, 1, func(*clusterkit.ClusterKit) any { return nil }).AdvanceTime(time.Second)
 		},
+		"at most 150 years": func(t testing.TB) {
+			const century = 100 * 365 * 24 * time.Hour
+			cluster := replicatest.NewCluster(t, 1, declareSessions)
+			cluster.AdvanceTime(century)
+			cluster.AdvanceTime(century)
+		},
 		"timed out waiting for a healthy cluster": func(t testing.TB) {
 			cluster := replicatest.NewCluster(t, 3, declareSessions)
 			cluster.Kill(1, 2)
@@ -213,6 +219,14 @@ func TestCluster_ExplainsMisuse(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPartition_CountsEachNodeOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cluster := replicatest.NewCluster(t, 3, declareSessions)
+		cluster.Partition(1, 1)
+		cluster.WaitHealthy()
+	})
 }
 
 func TestExample_Passes(t *testing.T) { testSessionExpires(t) }

@@ -20,6 +20,8 @@ const (
 	// The pause between two checks of a condition grows from minPollInterval to maxPollInterval.
 	minPollInterval = time.Millisecond
 	maxPollInterval = 10 * time.Millisecond
+	// maxAdvance leaves room for the longest TTL in a time.Duration, which ends after 292 years.
+	maxAdvance = 150 * 365 * 24 * time.Hour
 )
 
 // await polls check until it returns nil. It fails the test after waitTimeout.
@@ -132,12 +134,17 @@ func checkTopology(t *clusterkit.Topology, nodes map[string]*clusterkit.ClusterK
 // longer exist when it returns. It does not affect leases, timeouts or package time.
 //
 // AdvanceTime waits until each partition accepts writes, and calls t.Fatal after two minutes. It also calls
-// t.Fatal if d is negative or the nodes declare no tables. Do not call it during a split.
+// t.Fatal if d is negative, if the calls add up to more than 150 years, or if the nodes declare no tables.
+// Do not call it during a split.
 func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 	c.t.Helper()
 	if d < 0 {
 		c.t.Fatalf("replicatest: AdvanceTime got %v: use a positive duration", d)
 	}
+	if d > maxAdvance-c.advanced {
+		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, c.advanced)
+	}
+	c.advanced += d
 	if _, ok := server.OwnerOf(c.Node(0)); !ok {
 		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
