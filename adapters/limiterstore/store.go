@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/ulule/limiter/v3"
@@ -16,7 +17,7 @@ import (
 
 // Window is the value that the table stores for a key. The key expires when the window ends.
 type Window struct {
-	// Count is the number of requests in the window, including refused ones.
+	// Count is the number of requests in the window, including refused ones. It stops at math.MaxInt64.
 	Count int64
 	// End is the end of the window on the clock of the key's partition; see replica.Tx.Clock.
 	End time.Duration
@@ -52,7 +53,11 @@ func add(window *Window, tx *replica.Tx, r request) (usage, error) {
 	if !tx.Exists() || window.End <= tx.Clock {
 		*window = Window{End: tx.Clock + r.Period}
 	}
-	window.Count += r.Count
+	if r.Count > 0 && window.Count > math.MaxInt64-r.Count {
+		window.Count = math.MaxInt64
+	} else {
+		window.Count += r.Count
+	}
 	remaining := window.End - tx.Clock
 	tx.SetTTL(remaining)
 	return usage{Count: window.Count, Remaining: remaining}, nil

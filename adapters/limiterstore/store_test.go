@@ -1,6 +1,7 @@
 package limiterstore_test
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -79,5 +80,16 @@ func TestIncrement_RefusesZeroPeriod(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		_, err := c.App(0).Increment(t.Context(), "ann", 1, limiter.Rate{Limit: 1})
 		require.ErrorIs(t, err, replica.ErrInvalid)
+	})
+}
+
+func TestIncrement_DoesNotOverflow(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		rate := limiter.Rate{Limit: 1, Period: time.Hour}
+		for range 2 {
+			state, err := c.App(0).Increment(t.Context(), "ann", math.MaxInt64, rate)
+			require.NoError(t, err)
+			require.True(t, state.Reached)
+		}
 	})
 }
