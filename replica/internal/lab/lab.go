@@ -39,6 +39,8 @@ type Lab[A any] struct {
 
 	mu    sync.Mutex
 	nodes map[int]*Node[A]
+	// replicas is the replication factor in the options of the latest start.
+	replicas int
 }
 
 // Node is a running node.
@@ -135,6 +137,7 @@ func (l *Lab[A]) Try(i int) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.replicas = o.Config.ReplicationFactor
 	l.nodes[i] = &Node[A]{kit, app, l.Net.Host(ip)}
 	return nil
 }
@@ -173,7 +176,10 @@ func (l *Lab[A]) Running() map[int]*Node[A] {
 // Healthy waits until every partition has all its replicas.
 func (l *Lab[A]) Healthy() {
 	l.T.Helper()
-	l.Copies(3)
+	l.mu.Lock()
+	replicas := l.replicas
+	l.mu.Unlock()
+	l.Copies(replicas)
 }
 
 // Split splits the partitions to the given count. The cluster refuses a split during a move, so Split retries then.

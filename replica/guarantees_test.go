@@ -1,0 +1,230 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+)
+
+func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		a := l.on(1)
+		const key = "{a}"
+		remove := func(_ *int, tx *Tx) error {
+			tx.Delete()
+			return nil
+		}
+		for name, call := range map[string]func(...WriteOption) error{
+			"Delete": func(o ...WriteOption) error { return a.numbers.Delete(l.ctx, key, o...) },
+			"Update": func(o ...WriteOption) error { return errorOfCall(a.numbers.Update(l.ctx, key, remove, o...)) },
+			"Method": func(o ...WriteOption) error { return errorOfCall(a.act(l.ctx, key, "delete", o...)) },
+			"Transact": func(o ...WriteOption) error {
+				f := func(txn *Txn) error { return a.numbers.In(txn).Delete(key) }
+				return Transact(l.ctx, l.kit(1), "a", f, o...)
+			},
+		} {
+			revisionOf := func(options ...WriteOption) uint64 {
+				revision := uint64(1)
+				l.must(call(append(options, ReturnRevision(&revision))...))
+				return revision
+			}
+			plain := revisionOf()
+			first := revisionOf(WithIdempotencyKey(name))
+			l.must(a.numbers.Set(l.ctx, key, 1))
+			repeated := revisionOf(WithIdempotencyKey(name))
+			if plain != 0 || first != 0 || repeated != 0 {
+				l.T.Errorf("%s of an absent key has the revisions %d, %d and %d, want 0", name, plain, first, repeated)
+			}
+
+			first = revisionOf(WithIdempotencyKey(name + " existing"))
+			repeated = revisionOf(WithIdempotencyKey(name + " existing"))
+			if first == 0 || repeated != first {
+				l.T.Errorf("%s of an existing key has revision %d, and its repetition %d", name, first, repeated)
+			}
+		}
+	})
+}
+
+func TestWriteOptions_RefuseContradictoryConditions(t *testing.T) {
+	for i, test := range []struct {
+		options []WriteOption
+		want    error
+	}{
+		{[]WriteOption{IfRevision(7), IfAbsent()}, ErrInvalid},
+		{[]WriteOption{IfAbsent(), IfRevision(7)}, ErrInvalid},
+		{[]WriteOption{IfRevision(7), IfRevision(8)}, ErrInvalid},
+		{[]WriteOption{IfRevision(7), IfRevision(7)}, nil},
+		{[]WriteOption{IfAbsent(), IfRevision(0)}, nil},
+	} {
+		if err := collectWriteOptions(test.options).err; !errors.Is(err, test.want) {
+			t.Errorf("case %d: got the error %v, want %v", i, err, test.want)
+		}
+	}
+}
+
+func TestNew_FailsEveryCallOfAFirstTableDeclaredAfterStart(t *testing.T) {
+	t.Parallel()
+	lab.Run(t, 1, true, func(*clusterkit.ClusterKit) bool { return true }, func(l *lab.Lab[bool]) {
+		ctx := l.T.Context()
+		table := New[int](l.Running()[1].Kit, "late", Options{})
+		for name, err := range map[string]error{
+			"Get":          errorOfCall(table.Get(ctx, "a")),
+			"Delete":       table.Delete(ctx, "a"),
+			"Update":       errorOfCall(table.Update(ctx, "a", incrementNumber)),
+			"Scan":         errorOfFirst(table.Scan(ctx, "a")),
+			"DeletePrefix": errorOfCall(table.DeletePrefix(ctx, "a")),
+			"Watch":        errorOfFirst(table.Watch(ctx, "a")),
+			"WatchPrefix":  errorOfFirst(table.WatchPrefix(ctx, "a")),
+			"Parked":       errorOfCall(table.Parked(ctx)),
+		} {
+			if !errors.Is(err, clusterkit.ErrStarted) {
+				l.T.Errorf("%s returned %v, want ErrStarted", name, err)
+			}
+		}
+	})
+}
+
+// The unreachable node has more partitions than a call has requests in flight.
+func TestManyPartitions_DoNotWaitForEachOther(t *testing.T) {
+	var jobs *Table[int]
+	config := apiConfig{
+		volatile: true,
+		adjust:   func(o *clusterkit.Options) { o.Config.PartitionCount = 256 },
+		declare: func(node *clusterkit.ClusterKit) {
+			jobs = New[int](node, "jobs", Options{Timeout: time.Second})
+			jobs.Reconcile(func(context.Context, string, int) (time.Duration, error) { return 0, nil })
+		},
+	}
+	runAPI(t, config, func(l *apiLab) {
+		primaryOf := func(key string) int {
+			partition, err := jobs.Partition(key)
+			l.must(err)
+			return nodeNumber(l.kit(1).Snapshot().Partitions[partition].Primary)
+		}
+		const prefix = "key-"
+		unreachable := primaryOf(prefix) // A new client asks this node first for the table's type.
+		all, reachable := make(map[string]int), make(map[string]int)
+		var keys []string
+		for i := range 1000 {
+			key := fmt.Sprint(prefix, i)
+			keys = append(keys, key)
+			all[key] = i
+			if primaryOf(key) != unreachable {
+				reachable[key] = i
+			}
+		}
+		l.must(l.on(1).numbers.SetMany(l.ctx, all))
+		used := l.dial(client.WithForwarding(client.ForwardNever))
+		unused := l.dial(client.WithForwarding(client.ForwardNever))
+		l.cutClient(unreachable)
+
+		failed, _ := errors.AsType[KeyErrors](used.numbers.SetMany(l.timeout(time.Second), all))
+		if want := len(all) - len(reachable); len(failed) != want {
+			l.T.Errorf("SetMany has failed for %d keys, want %d", len(failed), want)
+		}
+		got, _ := used.numbers.GetMany(l.timeout(time.Second), keys...)
+		if !maps.Equal(got, reachable) {
+			l.T.Errorf("GetMany returned %d keys, want %d", len(got), len(reachable))
+		}
+
+		listed := make(map[string]int)
+		for event := range unused.numbers.WatchPrefix(l.timeout(30*time.Second), prefix) {
+			if event.Type == EventSynced {
+				break
+			}
+			if event.Type == EventPut {
+				listed[event.Key] = event.Value
+			}
+			if len(listed) == len(reachable) {
+				l.Net.Heal()
+			}
+		}
+		if !maps.Equal(listed, all) {
+			l.T.Errorf("WatchPrefix has listed %d keys, want %d during the outage and %d after it",
+				len(listed), len(reachable), len(all))
+		}
+
+		l.Net.SetDelay(5*time.Millisecond, 5*time.Millisecond)
+		_, err := jobs.Parked(l.ctx)
+		l.must(err)
+	})
+}
+
+func TestServeMode_KeepsReadsAndUnreplicatedWrites(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		volatile bool
+		replicas int
+	}{
+		"durable":     {replicas: 3},
+		"volatile":    {replicas: 3, volatile: true},
+		"one replica": {replicas: 1, volatile: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var views *Table[string] // Node 3 starts last.
+			config := apiConfig{
+				volatile: test.volatile,
+				adjust: func(o *clusterkit.Options) {
+					o.OnQuorumLoss = clusterkit.Serve
+					o.Config.ReplicationFactor = test.replicas
+				},
+				declare: func(node *clusterkit.ClusterKit) {
+					views = New[string](node, "views", Options{PrimaryOnly: true})
+				},
+			}
+			runAPI(t, config, func(l *apiLab) { checkServeMode(l, views, test.replicas > 1) })
+		})
+	}
+}
+
+// checkServeMode isolates node 3, whose PrimaryOnly table is views.
+func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
+	isolated, own, foreign := l.on(3), l.keyOn(3), l.keyOn(1)
+	l.must(isolated.numbers.Set(l.ctx, own, 1))
+	for _, other := range []int{1, 2} {
+		l.Net.Cut(lab.IP(3), lab.IP(other))
+		l.Net.Cut(lab.IP(other), lab.IP(3))
+	}
+	l.Await(time.Minute, "both sides notice the network partition", func() bool {
+		return l.kit(3).Health().NoQuorum && !l.kit(1).Snapshot().Active("node-3")
+	})
+
+	l.wantNumber(isolated, own, 1)
+	l.wantError(errorOfCall(isolated.numbers.Get(l.timeout(time.Second), foreign)), ErrUnavailable)
+	l.must(l.kit(3).Read(l.ctx, own, func(*clusterkit.Partition) error { return nil }))
+	l.must(l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.Ownership) error { return nil }))
+	replicate := func(ctx context.Context, o clusterkit.Ownership) error {
+		return o.Replicate(ctx, func(context.Context, clusterkit.Node) error { return errRefusedByTest })
+	}
+	replicateErr := l.kit(3).Write(l.timeout(2*time.Second), own, replicate)
+	if (replicateErr != nil) != replicated {
+		l.T.Errorf("Replicate returned %v", replicateErr)
+	}
+	setErr := isolated.numbers.Set(l.timeout(time.Second), own, 2)
+	l.must(views.Set(l.ctx, own, padded("", 900<<10)))
+	l.must(views.Set(l.ctx, own, padded("", 200<<10)))
+	backlogErr := views.Set(l.timeout(time.Second), own, "last")
+	if !replicated {
+		l.must(errors.Join(setErr, backlogErr))
+		l.Net.Heal()
+		l.wantNumber(l.on(1), own, 2)
+		return
+	}
+	l.wantError(setErr, ErrUnknown)
+	l.wantError(backlogErr, ErrUnavailable, ErrOverloaded)
+
+	l.must(l.on(1).numbers.Set(l.ctx, own, 3))
+	l.wantNumber(isolated, own, 1)
+	l.Net.Heal()
+	l.Await(time.Minute, "node 3 has returned", func() bool { return l.kit(1).Snapshot().Active("node-3") })
+	l.Healthy()
+	l.wantNumber(isolated, own, 3)
+	l.wantError(errorOfCall(views.Get(l.ctx, own)), ErrNotFound)
+}
