@@ -188,7 +188,7 @@ type methodError struct {
 
 func (e *methodError) Error() string { return e.message }
 
-// Unwrap returns the Error or the error about values that the method's error has wrapped.
+// Unwrap returns the Error or the sentinel that the method's error has wrapped.
 func (e *methodError) Unwrap() error {
 	switch e.identity {
 	case "":
@@ -197,6 +197,8 @@ func (e *methodError) Unwrap() error {
 		return ErrType
 	case ErrTypeMismatch.Error():
 		return ErrTypeMismatch
+	case ErrInvalid.Error():
+		return ErrInvalid
 	}
 	return Error(e.identity)
 }
@@ -206,7 +208,7 @@ func errorIdentity(err error) string {
 	if constant, ok := errors.AsType[Error](err); ok {
 		return string(constant)
 	}
-	for _, sentinel := range []error{ErrType, ErrTypeMismatch} {
+	for _, sentinel := range []error{ErrType, ErrTypeMismatch, ErrInvalid} {
 		if errors.Is(err, sentinel) {
 			return sentinel.Error()
 		}

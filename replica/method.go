@@ -25,7 +25,7 @@ const methodStopTime = 2 * time.Second
 //
 // The errors are those of Update, and [ErrUnknownMethod]. The error is [ErrAlreadyApplied] if the method has
 // succeeded and R cannot hold its result. An error of the method keeps the first 64 KiB of its text. Of the
-// errors that it wraps, errors.Is finds only the first [Error], or else [ErrType] or [ErrTypeMismatch].
+// errors that it wraps, errors.Is finds only the first [Error], or else [ErrType], [ErrTypeMismatch] or [ErrInvalid].
 type Call[A, R any] func(ctx context.Context, key string, argument A, options ...WriteOption) (R, error)
 
 // methodFunc runs a method with encoded values. After an error the state is unchanged.
