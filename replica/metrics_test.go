@@ -161,7 +161,7 @@ func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
 // An alert on a missing metric would never fire.
 func TestMetrics_AreWellFormedAndCoverTheRulesAndDocs(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) {
-		New[int](node, "not UTF-8: \xff", Options{}).Reconcile(
+		New[int](node, `größe "1"\`, Options{}).Reconcile(
 			func(context.Context, string, int) (time.Duration, error) { return 0, nil })
 	}
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
