@@ -555,6 +555,12 @@ func (c *combiner) applyMembers(d *draft) {
 			result, err = m.apply(&next)
 		}
 		d.pending = d.pending[1:]
+		changesNothing := err == nil && !d.state.exists && !next.exists
+		if changesNothing && m.needsRevision && len(d.write.Mutations) > 0 {
+			// A repetition would report the revision of the other members' changes, so m starts the next round.
+			d.pending = nil
+			return
+		}
 		if err != errSkipped && (err != nil || c.setStage(m, stageApplied)) {
 			d.add(m, &next, result, err)
 		}

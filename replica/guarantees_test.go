@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -48,6 +50,39 @@ func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
 			if first == 0 || repeated != first {
 				l.T.Errorf("%s of an existing key has revision %d, and its repetition %d", name, first, repeated)
 			}
+		}
+	})
+}
+
+func TestReturnRevision_IsZeroWithoutAChangeInACombinedWrite(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		numbers := l.on(1).numbers
+		l.must(numbers.Set(l.ctx, "a", 1))
+		remove := func(options ...WriteOption) {
+			_, err := numbers.Update(l.ctx, "a", func(_ *int, tx *Tx) error {
+				tx.Delete()
+				return nil
+			}, options...)
+			l.wantError(err, nil)
+		}
+		// The two deletes queue up in order while the first function runs, and form the next round.
+		var first, repeated uint64
+		var deletes sync.WaitGroup
+		startDeletes := sync.OnceFunc(func() {
+			deletes.Go(func() { remove() })
+			synctest.Wait()
+			deletes.Go(func() { remove(WithIdempotencyKey("once"), ReturnRevision(&first)) })
+			synctest.Wait()
+		})
+		_, err := numbers.Update(l.ctx, "a", func(*int, *Tx) error {
+			startDeletes()
+			return nil
+		})
+		deletes.Wait()
+		l.must(err)
+		remove(WithIdempotencyKey("once"), ReturnRevision(&repeated))
+		if first != 0 || repeated != 0 {
+			l.T.Errorf("the second delete has revision %d, and its repetition %d; want 0", first, repeated)
 		}
 	})
 }
