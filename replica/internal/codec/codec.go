@@ -29,8 +29,9 @@ var (
 
 // A Codec converts values to and from bytes. Its methods must be safe for concurrent use.
 //
-// With a custom Codec, a table reads back every value before it stores it. The table refuses to
-// update a value unless Marshal reproduces the stored bytes, in any order, from what Unmarshal read.
+// With a custom Codec, a table reads back every value before it stores it. Unless the Codec writes
+// JSON or CBOR, the table updates a value only if Marshal reproduces the stored bytes, in any order,
+// from what Unmarshal read.
 type Codec interface {
 	// Name identifies the encoding. It must be the same on all nodes and clients.
 	Name() string
@@ -46,6 +47,7 @@ type Typed[V any] struct {
 	codec     Codec
 	format    *format
 	shape     *shape // nil unless the codec is CBOR or JSON
+	jsonShape *shape // of the form that ToJSON returns, except for protobuf
 	schema    schema
 	readBack  bool // some values of V do not survive the codec
 	unbounded bool // values of V can have any depth
@@ -60,6 +62,7 @@ func For[V any](c Codec) (*Typed[V], error) {
 		c = defaultCodec(typ)
 	}
 	t := &Typed[V]{codec: c, format: customFormat, schema: schema{Codec: c.Name(), Kinds: map[string]string{}}}
+	t.jsonShape = jsonFormat.shapeOf(typ)
 	switch c.(type) {
 	case rawCodec:
 		t.schema.Kinds[rootPath] = typ.String()
@@ -111,7 +114,7 @@ func (t *Typed[V]) Name() string { return t.schema.Codec }
 func (t *Typed[V]) Encode(v V) (data []byte, err error) {
 	defer classify(&err, ErrType)
 	if t.unbounded && t.format.tooDeep(reflect.ValueOf(v), maxDepth) {
-		return nil, fmt.Errorf("the %T has a cycle or more than %d levels: flatten it", v, maxDepth)
+		return nil, fmt.Errorf("the %T has more than %d levels: flatten it", v, maxDepth)
 	}
 	data, err = t.codec.Marshal(&v)
 	if err != nil || !t.readBack {
@@ -186,13 +189,10 @@ func (t *Typed[V]) preserveUnknown(stored, data []byte, updated V) (merged []byt
 		return data, nil
 	}
 	if t.shape == nil {
-		known, err = t.codec.Marshal(&old)
-		if err != nil || !isPermutation(stored, known) {
-			return nil, errors.Join(err, errUnknownFields)
-		}
-		return data, nil
+		merged, err = t.mergeCustom(stored, &old, data)
+	} else {
+		merged, err = t.format.merge(t.shape, stored, known, data)
 	}
-	merged, err = t.format.merge(t.shape, stored, known, data)
 	if err != nil || bytes.Equal(merged, data) {
 		return merged, err
 	}
@@ -204,12 +204,40 @@ func (t *Typed[V]) preserveUnknown(stored, data []byte, updated V) (merged []byt
 	return merged, nil
 }
 
+// mergeCustom is merge for a custom codec. If the codec writes JSON or CBOR, mergeCustom assumes that it names
+// fields as the built-in codec does. The caller verifies that by decoding the result.
+func (t *Typed[V]) mergeCustom(stored []byte, old *V, updated []byte) ([]byte, error) {
+	known, err := t.codec.Marshal(old)
+	if err != nil {
+		return nil, err
+	}
+	if isPermutation(stored, known) {
+		return updated, nil
+	}
+	for _, f := range []*format{jsonFormat, cborFormat} {
+		if !f.isStructured(stored) || !f.isStructured(known) {
+			continue
+		}
+		if f.covers(known, stored) {
+			return updated, nil
+		}
+		s := f.shapeOf(reflect.TypeFor[V]())
+		if _, err := f.compare(s, stored, known); err == nil {
+			return f.merge(s, stored, known, updated)
+		}
+	}
+	return nil, errUnknownFields
+}
+
 // ToJSON returns the JSON form of v. It returns ErrNoJSON if there is none, as for NaN or a map
 // with struct keys.
 func (t *Typed[V]) ToJSON(v V) (body []byte, err error) {
 	defer classify(&err, ErrNoJSON)
 	if t.codec == (protoCodec{}) {
 		return protojson.Marshal(any(v).(proto.Message))
+	}
+	if data, ok := any(&v).(*[]byte); ok && *data == nil {
+		return []byte(`""`), nil
 	}
 	return json.Marshal(&v)
 }
@@ -225,17 +253,50 @@ func (t *Typed[V]) ToText(v V) string {
 	return fmt.Sprintf("%+v", v)
 }
 
-// FromJSON parses body, or returns ErrInvalidJSON. current is the value that the result will
-// replace, or nil if there is none. FromJSON returns ErrNoJSON if current holds data that ToJSON
-// does not show. Store the result with Reencode, which preserves the fields that V lacks.
-func (t *Typed[V]) FromJSON(body []byte, current *V) (V, error) {
+// FromJSON parses body. It returns ErrInvalidJSON unless the value, once stored, would show everything
+// in body. current is the value that the result will replace, or nil if there is none. FromJSON returns
+// ErrNoJSON if current holds data that ToJSON does not show. Store the result with Reencode, which
+// preserves the fields that V lacks.
+func (t *Typed[V]) FromJSON(body []byte, current *V) (_ V, err error) {
+	var zero V
 	if current != nil {
 		if err := t.checkJSONCarries(current); err != nil {
-			var zero V
 			return zero, err
 		}
 	}
-	return t.parseJSON(body)
+	defer classify(&err, ErrInvalidJSON)
+	v, err := t.parseJSON(body, current)
+	if err != nil {
+		return zero, err
+	}
+	if err := t.checkStoresExactly(body, v); err != nil {
+		return zero, err
+	}
+	return v, nil
+}
+
+// checkStoresExactly returns an error unless v still shows everything in body after a write and a read.
+func (t *Typed[V]) checkStoresExactly(body []byte, v V) error {
+	data, err := t.Encode(v)
+	if err != nil {
+		return err
+	}
+	if t.codec == (protoCodec{}) {
+		shown, err := protojson.MarshalOptions{UseEnumNumbers: true}.Marshal(any(v).(proto.Message))
+		if err != nil {
+			return err
+		}
+		return checkNumbersShown(body, shown)
+	}
+	var stored V
+	if err := t.codec.Unmarshal(data, &stored); err != nil {
+		return err
+	}
+	shown, err := t.ToJSON(stored)
+	if err != nil {
+		return errors.New(err.Error()) // The body is at fault, so the error must not be ErrNoJSON.
+	}
+	return checkShown(t.jsonShape, body, shown)
 }
 
 func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
@@ -244,7 +305,7 @@ func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
 		return err
 	}
 	defer classify(&err, ErrNoJSON)
-	parsed, parseErr := t.parseJSON(body)
+	parsed, parseErr := t.parseJSON(body, current)
 	if path, differs := t.difference(current, &parsed); parseErr != nil || differs {
 		return fmt.Errorf("the write would erase data in %T%s: update the key from Go, or delete it first",
 			parsed, path)
@@ -252,19 +313,20 @@ func (t *Typed[V]) checkJSONCarries(current *V) (err error) {
 	return nil
 }
 
-func (t *Typed[V]) parseJSON(body []byte) (v V, err error) {
-	defer classify(&err, ErrInvalidJSON)
-	if t.codec == (protoCodec{}) {
-		err = protojson.Unmarshal(body, messageAt(&v, true))
+// parseJSON parses body. A protobuf message carries its own unknown fields, so it gets those of current.
+func (t *Typed[V]) parseJSON(body []byte, current *V) (v V, err error) {
+	if t.codec != (protoCodec{}) {
+		err = unmarshalKnown(body, &v)
 		return v, err
 	}
-	if !json.Valid(body) {
-		return v, errors.New("the body is not a single JSON value")
+	message := messageAt(&v, true)
+	if err := protojson.Unmarshal(body, message); err != nil || current == nil {
+		return v, err
 	}
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	err = decoder.Decode(&v)
-	return v, err
+	if old := any(*current).(proto.Message).ProtoReflect(); hasUnknownFields(old) {
+		copyUnknown(old, message.ProtoReflect())
+	}
+	return v, nil
 }
 
 // FromLegacy converts a value of the first table engine, which always used CBOR, to this encoding.
@@ -295,7 +357,8 @@ func (t *Typed[V]) FromLegacy(stored []byte) ([]byte, error) {
 }
 
 func (t *Typed[V]) difference(a, b *V) (path string, differs bool) {
-	return t.format.difference(reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem())
+	c := comparison{format: t.format}
+	return c.difference(reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem())
 }
 
 // classify turns a panic into an error, and wraps any error in class. Callers defer it.

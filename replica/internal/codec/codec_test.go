@@ -271,8 +271,11 @@ func TestProtobuf_KeepsUnknownFieldsAndRefusesConversions(t *testing.T) {
 	_, err = mustFor[*wrapperspb.StringValue](t, nil).Decode(stored)
 	wantError(t, err, ErrTypeMismatch)
 	current := decode[old](t, nil, stored)
-	_, err = mustFor[old](t, nil).FromJSON([]byte(`"2"`), &current)
-	wantError(t, err, ErrNoJSON)
+	parsed, err := mustFor[old](t, nil).FromJSON([]byte(`"2"`), &current)
+	wantError(t, err, nil)
+	if got := decode[*durationpb.Duration](t, nil, encode(t, nil, parsed)); got.Seconds != 2 || got.Nanos != 7 {
+		t.Errorf("after FromJSON: got %v, want 2 seconds and 7 nanoseconds", got)
+	}
 
 	schema := mustFor[*durationpb.Duration](t, nil).Schema()
 	wantError(t, mustFor[old](t, nil).Compatible(schema), nil)

@@ -10,14 +10,51 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// A comparison compares two values once.
+type comparison struct {
+	*format
+	// visited has the references that the comparison has followed inside unexported fields. The depth limit does not
+	// cover those, and an unmarshaler may set them to point back at an outer value.
+	visited map[visit]bool
+}
+
+type visit struct {
+	a, b   uintptr
+	length int
+	typ    reflect.Type
+}
+
+// revisits reports whether a and b are references that c has already followed.
+func (c *comparison) revisits(a, b reflect.Value) bool {
+	key := visit{typ: a.Type()}
+	switch {
+	case a.Kind() == reflect.Slice && a.Len() == b.Len():
+		key.length = a.Len()
+	case a.Kind() != reflect.Pointer && a.Kind() != reflect.Map:
+		return false
+	}
+	key.a, key.b = a.Pointer(), b.Pointer()
+	if c.visited[key] {
+		return true
+	}
+	if c.visited == nil {
+		c.visited = make(map[visit]bool)
+	}
+	c.visited[key] = true
+	return false
+}
+
 // difference returns the path of a position at which two values of one type differ. Unlike
 // reflect.DeepEqual, it equates nil with empty, NaN with NaN, times that have the same instant and
 // offset, and self-encoding values that have the same encoding.
-func (f *format) difference(a, b reflect.Value) (path string, differs bool) {
+func (c *comparison) difference(a, b reflect.Value) (path string, differs bool) {
 	if a.CanInterface() && a.Kind() != reflect.Interface {
-		if equal, decided := f.equalOpaque(a, b); decided {
+		if equal, decided := c.equalOpaque(a, b); decided {
 			return "", !equal
 		}
+	}
+	if !a.CanInterface() && c.revisits(a, b) {
+		return "", false
 	}
 	switch a.Kind() {
 	case reflect.Pointer, reflect.Interface:
@@ -27,20 +64,20 @@ func (f *format) difference(a, b reflect.Value) (path string, differs bool) {
 		if a.Elem().Type() != b.Elem().Type() {
 			return " (" + a.Elem().Type().String() + ")", true
 		}
-		return f.difference(a.Elem(), b.Elem())
+		return c.difference(a.Elem(), b.Elem())
 	case reflect.Struct:
 		for i := range a.NumField() {
 			field := a.Type().Field(i)
-			if f.skips(field) {
+			if c.skips(field) {
 				continue
 			}
-			if path, differs := f.difference(a.Field(i), b.Field(i)); differs {
+			if path, differs := c.difference(a.Field(i), b.Field(i)); differs {
 				return "." + field.Name + path, true
 			}
 		}
 		return "", false
 	case reflect.Slice, reflect.Array, reflect.Map:
-		return f.elementDifference(a, b)
+		return c.elementDifference(a, b)
 	case reflect.Float32, reflect.Float64:
 		return "", a.Float() != b.Float() && !(math.IsNaN(a.Float()) && math.IsNaN(b.Float()))
 	case reflect.Func:
@@ -49,7 +86,7 @@ func (f *format) difference(a, b reflect.Value) (path string, differs bool) {
 	return "", !a.Equal(b)
 }
 
-func (f *format) elementDifference(a, b reflect.Value) (path string, differs bool) {
+func (c *comparison) elementDifference(a, b reflect.Value) (path string, differs bool) {
 	if a.Len() != b.Len() {
 		return "", true
 	}
@@ -66,7 +103,7 @@ func (f *format) elementDifference(a, b reflect.Value) (path string, differs boo
 		if !other.IsValid() {
 			return "[key]", true
 		}
-		if path, differs := f.difference(element, other); differs {
+		if path, differs := c.difference(element, other); differs {
 			return "[]" + path, true
 		}
 	}
@@ -84,6 +121,8 @@ func (f *format) equalOpaque(a, b reflect.Value) (equal, decided bool) {
 	case t == bigIntType:
 		x, y := a.Interface().(big.Int), b.Interface().(big.Int)
 		return x.Cmp(&y) == 0, true
+	case t == rawMessageType: // White space and escapes are not data.
+		return bytes.Equal(a.Bytes(), b.Bytes()) || sameEncoding(JSON, a, b), true
 	case t.Kind() == reflect.Pointer && t.Implements(messageType):
 		return proto.Equal(a.Interface().(proto.Message), b.Interface().(proto.Message)), true
 	case !f.isOpaque(t):
@@ -91,9 +130,13 @@ func (f *format) equalOpaque(a, b reflect.Value) (equal, decided bool) {
 	case reflect.DeepEqual(a.Interface(), b.Interface()):
 		return true, true
 	}
-	x, xErr := f.codec.Marshal(pointerTo(a))
-	y, yErr := f.codec.Marshal(pointerTo(b))
-	return xErr == nil && yErr == nil && bytes.Equal(x, y), true
+	return sameEncoding(f.codec, a, b), true
+}
+
+func sameEncoding(c Codec, a, b reflect.Value) bool {
+	x, xErr := c.Marshal(pointerTo(a))
+	y, yErr := c.Marshal(pointerTo(b))
+	return xErr == nil && yErr == nil && bytes.Equal(x, y)
 }
 
 // pointerTo returns a pointer to a copy of v, so that methods with pointer receivers apply.
@@ -101,35 +144,4 @@ func pointerTo(v reflect.Value) any {
 	p := reflect.New(v.Type())
 	p.Elem().Set(v)
 	return p.Interface()
-}
-
-// tooDeep reports whether the stored part of v has more than the given number of levels.
-func (f *format) tooDeep(v reflect.Value, levels int) bool {
-	if levels < 0 {
-		return true
-	}
-	if !v.IsValid() || f.isOpaque(v.Type()) {
-		return false
-	}
-	switch v.Kind() {
-	case reflect.Pointer, reflect.Interface:
-		return f.tooDeep(v.Elem(), levels-1)
-	case reflect.Struct:
-		for field, value := range v.Fields() {
-			stored := !f.skips(field) && (field.IsExported() || field.Anonymous)
-			if stored && f.tooDeep(value, levels-1) {
-				return true
-			}
-		}
-	case reflect.Slice, reflect.Array, reflect.Map:
-		if v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 {
-			return false
-		}
-		for key, element := range v.Seq2() {
-			if f.tooDeep(key, levels-1) || f.tooDeep(element, levels-1) {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,9 +23,6 @@ var (
 	// Protobuf stores protobuf messages in their binary form.
 	Protobuf Codec = protoCodec{}
 )
-
-// maxDepth limits the nesting of a value. Without it, a cycle would overflow the encoder's stack.
-const maxDepth = 1000
 
 // By default the library truncates times to seconds, and refuses to read long, deep or non-UTF-8
 // values that it wrote itself.
@@ -87,11 +85,10 @@ func (rawCodec) Unmarshal(data []byte, v any) error {
 
 // A format describes how a codec treats Go types.
 type format struct {
-	codec       Codec
-	tag         string      // key of the struct tag
-	marshalers  []marshaler // in the codec's order of preference
-	empty       []string    // encodings of the values that omitempty omits
-	emptyStruct []byte
+	codec      Codec
+	tag        string      // key of the struct tag
+	marshalers []marshaler // in the codec's order of preference
+	empty      []string    // encodings of the values that omitempty omits
 }
 
 // A marshaler is a pair of interfaces by which a type encodes and decodes itself.
@@ -108,18 +105,16 @@ var (
 	textMarshaler   = marshalerOf[encoding.TextMarshaler, encoding.TextUnmarshaler]()
 
 	cborFormat = &format{
-		codec:       CBOR,
-		tag:         "cbor",
-		marshalers:  []marshaler{cborMarshaler, binaryMarshaler},
-		empty:       []string{"\x00", "\x40", "\x60", "\x80", "\xa0", "\xf4", "\xf6", "\xf9\x00\x00"},
-		emptyStruct: []byte{0xa0},
+		codec:      CBOR,
+		tag:        "cbor",
+		marshalers: []marshaler{cborMarshaler, binaryMarshaler},
+		empty:      []string{"\x00", "\x40", "\x60", "\x80", "\xa0", "\xf4", "\xf6", "\xf9\x00\x00"},
 	}
 	jsonFormat = &format{
-		codec:       JSON,
-		tag:         "json",
-		marshalers:  []marshaler{jsonMarshaler, textMarshaler},
-		empty:       []string{"0", `""`, "[]", "{}", "false", "null"},
-		emptyStruct: []byte("{}"),
+		codec:      JSON,
+		tag:        "json",
+		marshalers: []marshaler{jsonMarshaler, textMarshaler},
+		empty:      []string{"0", `""`, "[]", "{}", "false", "null"},
 	}
 	// customFormat assumes nothing about a codec, so every field must survive.
 	customFormat = &format{}
@@ -133,6 +128,25 @@ func (f *format) marshalerFor(t reflect.Type) (marshaler, bool) {
 		}
 	}
 	return marshaler{}, false
+}
+
+// decodesItself reports whether the codec may call a method of t to decode it.
+func (f *format) decodesItself(t reflect.Type) bool {
+	return slices.ContainsFunc(f.marshalers, func(m marshaler) bool {
+		return reflect.PointerTo(t).Implements(m.decode)
+	})
+}
+
+// zero returns the encoding that an omitted struct field stands for, or nil if its zero value has none.
+func (f *format) zero(omitted field) []byte {
+	data, err := f.codec.Marshal(reflect.New(omitted.typ).Interface())
+	if err != nil {
+		return nil
+	}
+	if f == jsonFormat && omitted.quoted && slices.Contains([]string{"0", "false", `""`}, string(data)) {
+		return strconv.AppendQuote(nil, string(data))
+	}
+	return data
 }
 
 // isOpaque reports whether the stored form of t is independent of its fields.
@@ -212,4 +226,9 @@ func (f *format) splitList(data []byte) (elements []rawValue) {
 		return nil
 	}
 	return elements
+}
+
+// isStructured reports whether data is a map, a struct or a list in this format.
+func (f *format) isStructured(data []byte) bool {
+	return f.splitMap(data) != nil || f.splitList(data) != nil
 }

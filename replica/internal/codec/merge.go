@@ -41,11 +41,29 @@ func (f *format) compare(s *shape, stored, known []byte) (unknown bool, err erro
 	case kindOpaque:
 		// A type may read several forms of itself. If the form has fields, some may be unknown.
 		if f.category(stored) == f.category(known) {
-			structured := f.splitMap(stored) != nil || f.splitList(stored) != nil
-			return structured && !isPermutation(stored, known), nil
+			return f.isStructured(stored) && !f.covers(known, stored), nil
 		}
 	}
 	return false, errConverted
+}
+
+// covers reports whether known has everything that stored has. It needs no shape.
+func (f *format) covers(known, stored []byte) bool {
+	if isPermutation(known, stored) {
+		return true
+	}
+	if storedMap := f.splitMap(stored); storedMap != nil {
+		knownMap := f.splitMap(known)
+		for key, value := range storedMap {
+			if !f.covers(knownMap[key], value) {
+				return false
+			}
+		}
+		return knownMap != nil
+	}
+	storedList := f.splitList(stored)
+	return len(storedList) > 0 &&
+		slices.EqualFunc(f.splitList(known), storedList, func(k, s rawValue) bool { return f.covers(k, s) })
 }
 
 func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (unknown bool, err error) {
@@ -63,8 +81,8 @@ func (f *format) compareEntries(s *shape, stored, known map[rawKey]rawValue) (un
 			inEntry, err = f.compare(entry.shape, value, knownValue)
 		case s.kind == kindStruct && slices.Contains(f.empty, string(value)):
 			// This program omits the empty value.
-		case s.kind == kindStruct && entry.shape.kind == kindStruct:
-			inEntry, err = f.compare(entry.shape, value, f.emptyStruct)
+		case s.kind == kindStruct && entry.shape.kind != kindOpaque:
+			inEntry, err = f.compare(entry.shape, value, f.zero(entry))
 		default:
 			err = errConverted
 		}
@@ -96,40 +114,47 @@ func (f *format) hasUnknown(s *shape, stored, known []byte) bool {
 // merge returns updated with the unknown fields of stored. updated is nil if the program removed
 // the position. merge refuses to remove unknown fields, because the program may have moved their
 // struct to another position.
+//
+// compare must have accepted stored and known.
 func (f *format) merge(s *shape, stored, known, updated []byte) ([]byte, error) {
 	switch {
-	case !f.hasUnknown(s, stored, known):
+	case bytes.Equal(stored, known):
 		return updated, nil
 	case bytes.Equal(known, updated):
 		return bytes.Clone(stored), nil
 	case s.kind == kindStruct, s.kind == kindMap:
-		return f.mergeEntries(s, f.splitMap(stored), f.splitMap(known), f.splitMap(updated))
+		if entries := f.splitMap(updated); entries != nil {
+			return f.mergeEntries(s, f.splitMap(stored), f.splitMap(known), entries)
+		}
 	case s.kind == kindList:
-		return f.mergeList(s.elem, f.splitList(stored), f.splitList(known), f.splitList(updated))
+		if elements := f.splitList(updated); elements != nil {
+			return f.mergeList(s.elem, f.splitList(stored), f.splitList(known), elements)
+		}
 	}
-	return nil, errUnknownFields
+	if f.hasUnknown(s, stored, known) {
+		return nil, errUnknownFields
+	}
+	return updated, nil
 }
 
 func (f *format) mergeEntries(s *shape, stored, known, updated map[rawKey]rawValue) ([]byte, error) {
-	if updated == nil {
-		return nil, errUnknownFields
-	}
 	for key, value := range stored {
 		entry, declared := s.entry(key)
 		if !declared {
 			updated[key] = value
 			continue
 		}
-		if known[key] == nil { // This program omits the value, because the part that it knows is empty.
-			if slices.Contains(f.empty, string(value)) || !f.hasUnknown(entry.shape, value, f.emptyStruct) {
+		before, after := known[key], updated[key]
+		if before == nil { // This program omits the field, because the part that it knows is zero.
+			if slices.Contains(f.empty, string(value)) {
 				continue
 			}
-			known[key] = f.emptyStruct
-			if updated[key] == nil {
-				updated[key] = f.emptyStruct
-			}
+			before = f.zero(entry)
 		}
-		merged, err := f.merge(entry.shape, value, known[key], updated[key])
+		if after == nil && s.kind == kindStruct && f.hasUnknown(entry.shape, value, before) {
+			after = f.zero(entry)
+		}
+		merged, err := f.merge(entry.shape, value, before, after)
 		if err != nil {
 			return nil, err
 		}
@@ -140,21 +165,53 @@ func (f *format) mergeEntries(s *shape, stored, known, updated map[rawKey]rawVal
 	return f.codec.Marshal(updated)
 }
 
-// mergeList identifies elements by their content, because an index does not survive an insertion.
-// An element with unknown fields may therefore move, but it may not change.
 func (f *format) mergeList(elem *shape, stored, known, updated []rawValue) ([]byte, error) {
-	positions := make(map[string][]int)
-	for i, element := range updated {
-		positions[string(element)] = append(positions[string(element)], i)
+	moves, ok := matchElements(known, updated, func(i int) bool { return f.hasUnknown(elem, stored[i], known[i]) })
+	if !ok {
+		return nil, errUnknownFields
 	}
-	for i, element := range known {
-		free := positions[string(element)]
-		if len(free) > 0 {
-			updated[free[0]] = stored[i]
-			positions[string(element)] = free[1:]
-		} else if f.hasUnknown(elem, stored[i], element) {
-			return nil, errUnknownFields
-		}
+	for from, to := range moves {
+		updated[to] = stored[from]
 	}
 	return f.codec.Marshal(updated)
+}
+
+// matchElements maps the index of each unchanged element of known to its index in updated. It identifies elements
+// by their content, because an index does not survive an insertion. An element with unknown fields may therefore
+// move, but it may not change. ok is false if such an element may have been changed or removed:
+//
+//   - Fewer elements have its content than before.
+//   - It seems to have moved, while other elements have both disappeared and appeared. From [1 2] to [2 3], the
+//     program may have shifted a queue, or incremented both elements.
+func matchElements(known, updated []rawValue, hasUnknown func(index int) bool) (moves map[int]int, ok bool) {
+	moves = make(map[int]int)
+	unknownMoved := false
+	updatedIndexes := indexesByContent(updated)
+	for content, from := range indexesByContent(known) {
+		to := updatedIndexes[content]
+		hasLeft := func(i int) bool { return i >= len(updated) || string(updated[i]) != content }
+		if !slices.ContainsFunc(from, hasLeft) {
+			to = from
+		} else if slices.ContainsFunc(from, hasUnknown) {
+			if len(to) < len(from) {
+				return nil, false
+			}
+			unknownMoved = true
+		}
+		for i := range min(len(from), len(to)) {
+			moves[from[i]] = to[i]
+		}
+	}
+	if unknownMoved && len(moves) < len(known) && len(moves) < len(updated) {
+		return nil, false
+	}
+	return moves, true
+}
+
+func indexesByContent(elements []rawValue) map[string][]int {
+	indexes := make(map[string][]int)
+	for i, element := range elements {
+		indexes[string(element)] = append(indexes[string(element)], i)
+	}
+	return indexes
 }

@@ -11,7 +11,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-var messageType = reflect.TypeFor[proto.Message]()
+var (
+	messageType  = reflect.TypeFor[proto.Message]()
+	protoEncoder = proto.MarshalOptions{Deterministic: true}
+)
 
 // protoCodec accepts a message or a pointer to one.
 type protoCodec struct{}
@@ -23,10 +26,14 @@ func (protoCodec) Marshal(v any) ([]byte, error) {
 	if message == nil || !message.ProtoReflect().IsValid() {
 		return nil, fmt.Errorf("the %T does not point to a protobuf message: pass a non-nil message", v)
 	}
-	return proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{}, message)
+	data, err := protoEncoder.MarshalAppend([]byte{}, message)
+	if err != nil || !hasUnknownFields(message.ProtoReflect()) {
+		return data, err
+	}
+	return rewriteFields(message.ProtoReflect().Descriptor(), data, markOneofs), nil
 }
 
-func (c protoCodec) Unmarshal(data []byte, v any) error {
+func (protoCodec) Unmarshal(data []byte, v any) error {
 	message := messageAt(v, true)
 	if message == nil {
 		return fmt.Errorf("the %T does not point to a protobuf message: use another codec", v)
@@ -35,12 +42,15 @@ func (c protoCodec) Unmarshal(data []byte, v any) error {
 		return err
 	}
 	// The library truncates integers silently, and treats a field of another wire type as unknown.
-	known, err := c.Marshal(message)
+	known, err := protoEncoder.Marshal(message)
 	if err != nil {
 		return err
 	}
-	converted := !isPermutation(data, known)
-	visitUnknown(message.ProtoReflect(), func(_ []byte, declared bool) { converted = converted || declared })
+	converted := !isPermutation(data, known) &&
+		!isPermutation(rewriteFields(message.ProtoReflect().Descriptor(), data, dropReplaced), known)
+	visitUnknown(message.ProtoReflect(), func(owner protoreflect.Message, number protowire.Number, _ []byte) {
+		converted = converted || owner.Descriptor().Fields().ByNumber(number) != nil
+	})
 	if converted {
 		return errors.New("a protobuf field was stored as another type: give a changed field a new number")
 	}
@@ -62,46 +72,131 @@ func messageAt(v any, allocate bool) proto.Message {
 	return target.Interface().(proto.Message)
 }
 
+// holdsMessages reports whether the value of a field is a message, or a list or a map of messages.
+func holdsMessages(field protoreflect.FieldDescriptor) bool {
+	if field.IsMap() {
+		field = field.MapValue()
+	}
+	return field.Message() != nil
+}
+
+// visitChildren calls visit for each message that m contains directly.
+func visitChildren(m protoreflect.Message, visit func(protoreflect.Message)) {
+	for field, value := range m.Range {
+		switch {
+		case !holdsMessages(field):
+		case field.IsList():
+			for i := range value.List().Len() {
+				visit(value.List().Get(i).Message())
+			}
+		case field.IsMap():
+			for _, entry := range value.Map().Range {
+				visit(entry.Message())
+			}
+		default:
+			visit(value.Message())
+		}
+	}
+}
+
 // visitUnknown calls visit for each unknown field in m and in the messages that m contains.
-// declared is true if the message has a field with the same number.
-func visitUnknown(m protoreflect.Message, visit func(encoded []byte, declared bool)) {
+func visitUnknown(m protoreflect.Message, visit func(owner protoreflect.Message, _ protowire.Number, encoded []byte)) {
 	for rest := m.GetUnknown(); len(rest) > 0; {
 		number, _, size := protowire.ConsumeField(rest)
 		if size < 0 {
 			break
 		}
-		visit(rest[:size], m.Descriptor().Fields().ByNumber(number) != nil)
+		visit(m, number, rest[:size])
 		rest = rest[size:]
 	}
-	var visitValue func(v protoreflect.Value) bool
-	visitValue = func(v protoreflect.Value) bool {
-		switch v := v.Interface().(type) {
-		case protoreflect.Message:
-			visitUnknown(v, visit)
-		case protoreflect.List:
-			for i := range v.Len() {
-				visitValue(v.Get(i))
-			}
-		case protoreflect.Map:
-			v.Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool { return visitValue(v) })
-		}
-		return true
-	}
-	m.Range(func(_ protoreflect.FieldDescriptor, v protoreflect.Value) bool { return visitValue(v) })
+	visitChildren(m, func(child protoreflect.Message) { visitUnknown(child, visit) })
+}
+
+func hasUnknownFields(m protoreflect.Message) (found bool) {
+	visitUnknown(m, func(protoreflect.Message, protowire.Number, []byte) { found = true })
+	return found
 }
 
 // keepsUnknown reports whether updated still has all unknown fields of old. Messages carry their
 // unknown fields, so it does unless the program replaced or removed a message.
+//
+// The oneofs beside an unknown field must also stay set. The field may be a member that an earlier update has
+// replaced, and it would take effect again.
 func keepsUnknown(old, updated proto.Message) bool {
-	missing := make(map[string]int)
-	visitUnknown(old.ProtoReflect(), func(encoded []byte, _ bool) { missing[string(encoded)]++ })
-	visitUnknown(updated.ProtoReflect(), func(encoded []byte, _ bool) { missing[string(encoded)]-- })
+	type unknownField struct {
+		encoded string
+		beside  protoreflect.FullName // a oneof that is set, or empty
+	}
+	missing := make(map[unknownField]int)
+	count := func(m proto.Message, delta int) {
+		visitUnknown(m.ProtoReflect(), func(owner protoreflect.Message, _ protowire.Number, encoded []byte) {
+			missing[unknownField{encoded: string(encoded)}] += delta
+			oneofs := owner.Descriptor().Oneofs()
+			for i := range oneofs.Len() {
+				if oneof := oneofOf(owner.WhichOneof(oneofs.Get(i))); oneof != nil {
+					missing[unknownField{encoded: string(encoded), beside: oneof.FullName()}] += delta
+				}
+			}
+		})
+	}
+	count(old, 1)
+	count(updated, -1)
 	for _, count := range missing {
 		if count > 0 {
 			return false
 		}
 	}
 	return true
+}
+
+// copyUnknown copies the unknown fields of old to the same positions in updated, which has none. It omits those
+// whose position is gone or doubtful, and keepsUnknown detects that.
+func copyUnknown(old, updated protoreflect.Message) {
+	updated.SetUnknown(slices.Clone(old.GetUnknown()))
+	for field, value := range old.Range {
+		if !holdsMessages(field) || !updated.Has(field) {
+			continue
+		}
+		target := updated.Mutable(field)
+		switch {
+		case field.IsList():
+			copyUnknownOfElements(value.List(), target.List())
+		case field.IsMap():
+			for key, entry := range value.Map().Range {
+				if target.Map().Has(key) {
+					copyUnknown(entry.Message(), target.Map().Mutable(key).Message())
+				}
+			}
+		default:
+			copyUnknown(value.Message(), target.Message())
+		}
+	}
+}
+
+func copyUnknownOfElements(old, updated protoreflect.List) {
+	moves, _ := matchElements(knownElements(old), knownElements(updated), func(i int) bool {
+		return hasUnknownFields(old.Get(i).Message())
+	})
+	for from, to := range moves {
+		clone := proto.Clone(old.Get(from).Message().Interface())
+		updated.Set(to, protoreflect.ValueOfMessage(clone.ProtoReflect()))
+	}
+}
+
+// knownElements encodes the messages of a list without their unknown fields.
+func knownElements(list protoreflect.List) []rawValue {
+	elements := make([]rawValue, list.Len())
+	for i := range elements {
+		clone := proto.Clone(list.Get(i).Message().Interface())
+		discardUnknown(clone.ProtoReflect())
+		elements[i] = must(protoEncoder.Marshal(clone)) // A parser has validated the message.
+	}
+	return elements
+}
+
+func discardUnknown(m protoreflect.Message) {
+	m.SetUnknown(nil)
+	visitChildren(m, discardUnknown)
 }
 
 // addMessage describes the fields of a message by their numbers, as addShape does for other types.

@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	timeType   = reflect.TypeFor[time.Time]()
-	bigIntType = reflect.TypeFor[big.Int]()
+	timeType       = reflect.TypeFor[time.Time]()
+	bigIntType     = reflect.TypeFor[big.Int]()
+	rawMessageType = reflect.TypeFor[json.RawMessage]()
 )
 
 // A shape describes the stored form of a type. The shape of a recursive type has a cycle.
@@ -27,8 +28,10 @@ type shape struct {
 }
 
 type field struct {
-	name  string
-	shape *shape
+	name   string
+	shape  *shape
+	typ    reflect.Type
+	quoted bool // the tag has the option "string"
 }
 
 // The kinds of shape that are not compared byte by byte.
@@ -46,6 +49,12 @@ type inspector struct {
 	problems  []error
 	readBack  bool
 	unbounded bool
+}
+
+// shapeOf returns the shape of t, even if the format cannot store all of t.
+func (f *format) shapeOf(t reflect.Type) *shape {
+	in := inspector{format: f, shapes: map[reflect.Type]*shape{}}
+	return in.inspect(t, rootPath)
 }
 
 func (in *inspector) refuse(format string, args ...any) {
@@ -70,6 +79,7 @@ func (in *inspector) inspect(t reflect.Type, path string) *shape {
 		in.inspectOpaque(s, t, path)
 		return s
 	}
+	in.readBack = in.readBack || in.format.decodesItself(t)
 	switch t.Kind() {
 	case reflect.Struct:
 		s.kind = kindStruct
@@ -186,7 +196,10 @@ func (in *inspector) inspectFields(s *shape, t reflect.Type, path string, outer 
 			if _, taken := s.fields[key]; taken {
 				in.refuse("%s is the second field that is stored as %q: rename one with a tag", fieldPath, name)
 			}
-			s.fields[key] = field{name, in.inspect(f.Type, fieldPath)}
+			s.fields[key] = field{
+				name: name, shape: in.inspect(f.Type, fieldPath), typ: f.Type,
+				quoted: strings.Contains(options, "string"),
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -113,8 +114,6 @@ func row[V any](t *testing.T, name string, v V) string {
 func TestDocs_ListCommonTypes(t *testing.T) {
 	newYear := time.Date(2027, 1, 1, 0, 30, 0, 1, time.FixedZone("CET", 3600))
 	address := netip.MustParseAddr("127.0.0.1")
-	cycle := &link{}
-	cycle.Next = cycle
 	type stamp struct {
 		time.Time
 		By string
@@ -162,7 +161,7 @@ func TestDocs_ListCommonTypes(t *testing.T) {
 		row(t, "struct with an unexported field", struct{ n int }{1}) +
 		row(t, "struct that embeds `time.Time` and has other fields", struct{ stamp }{stamp{newYear, "ann"}}) +
 		row(t, "struct that embeds two types with marshalers", seen{address, newYear}) +
-		row(t, "pointer cycle", cycle) +
+		row(t, "value with more than 1,000 levels", nest(1001, prepend)) +
 		fmt.Sprintf("| field tagged `json:\"-\" cbor:\"Hash\"` | %s | not stored | %s |\n",
 			outcome(t, nil, hidden{"x"}), httpOutcome(t, hidden{"x"}))
 
@@ -174,4 +173,38 @@ func TestDocs_ListCommonTypes(t *testing.T) {
 	before, rest, _ := strings.Cut(string(page), begin)
 	_, after, _ := strings.Cut(rest, end)
 	golden.Check(t, path, []byte(before+begin+table+end+after))
+}
+
+func TestEncode_HasOnlyTheDocumentedExceptionsToEquality(t *testing.T) {
+	type value struct {
+		Empty   []int `json:",omitempty"`
+		Zero    *int  `json:",omitempty"`
+		At      time.Time
+		Skipped int `json:"-" cbor:"-"`
+		A, B    *point
+	}
+	shared := &point{1, 2}
+	at := time.Date(2027, 1, 1, 0, 0, 0, 1, time.FixedZone("named", 3660))
+	for _, c := range []Codec{CBOR, JSON} {
+		stored := encode(t, c, value{Empty: []int{}, Zero: new(0), At: at, Skipped: 1, A: shared, B: shared})
+		got := decode[value](t, c, stored)
+		want := value{Zero: new(0), At: at.In(time.FixedZone("", 3660)), A: shared, B: shared}
+		if !reflect.DeepEqual(got, want) || got.A == got.B {
+			t.Errorf("%s: got %+v, want %+v with two points", c.Name(), got, want)
+		}
+	}
+}
+
+// family has a reference to itself that is not stored. Its unmarshaler restores it.
+type family struct{ root *family }
+
+func (f *family) UnmarshalJSON([]byte) error {
+	f.root = f
+	return nil
+}
+
+func TestEncode_ComparesReferencesThatAnUnmarshalerRestores(t *testing.T) {
+	value := decode[*family](t, customCodec{}, []byte("{}"))
+	_, err := mustFor[*family](t, customCodec{}).Encode(value)
+	wantError(t, err, nil)
 }

@@ -1,0 +1,277 @@
+package codec
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Parsing JSON into a Go type can round numbers, cut or pad arrays, and ignore nulls and repeated names, all without
+// an error. This file detects every such change in one way. It compares two documents:
+//
+//   - given is what a client has sent.
+//   - shown is the JSON form of the resulting value, which the client would read.
+//
+// Everything in given must be in shown. shown may have more, because a client may omit fields.
+
+// UnmarshalExact is like json.Unmarshal, but returns an error unless the value that v points to then holds
+// everything in body. Names must match exactly.
+func UnmarshalExact(body []byte, v any) error {
+	if err := unmarshalKnown(body, v); err != nil {
+		return err
+	}
+	shown, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return checkShown(jsonFormat.shapeOf(reflect.TypeOf(v).Elem()), body, shown)
+}
+
+// unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
+func unmarshalKnown(body []byte, v any) error {
+	if !json.Valid(body) {
+		return errors.New("the body is not a single JSON value")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(v)
+}
+
+// checkShown returns an error unless everything in given is in shown. Both must be valid JSON.
+func checkShown(s *shape, given, shown []byte) error {
+	names, isUnicode := scanJSON(given)
+	if !isUnicode {
+		return errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
+	}
+	if bytes.Equal(bytes.TrimSpace(given), shown) {
+		return nil
+	}
+	tree := parseTree(given)
+	if countNames(tree) != names {
+		return errors.New("an object repeats a name: use each name once")
+	}
+	if err := compareTrees(s, tree, parseTree(shown)); err != nil {
+		return fmt.Errorf("%s%w", rootPath, err)
+	}
+	return nil
+}
+
+// scanJSON counts the members of all objects in valid JSON, and reports whether all strings are valid Unicode.
+func scanJSON(data []byte) (names int, isUnicode bool) {
+	const escapeBytes = len(`\u0000`)
+	escapedAt := func(i int) rune {
+		if !bytes.HasPrefix(data[i:], []byte(`\u`)) {
+			return 0
+		}
+		code, _ := strconv.ParseInt(string(data[i+2:i+escapeBytes]), 16, 32) // Valid JSON has four digits here.
+		return rune(code)
+	}
+	inString := false
+	for i := 0; i < len(data); i++ {
+		switch c := data[i]; {
+		case c == '"':
+			inString = !inString
+		case c == ':' && !inString:
+			names++
+		case c == '\\' && utf16.IsSurrogate(escapedAt(i)):
+			if utf16.DecodeRune(escapedAt(i), escapedAt(i+escapeBytes)) == utf8.RuneError {
+				return 0, false
+			}
+			i += 2*escapeBytes - 1
+		case c == '\\':
+			i++
+		}
+	}
+	return names, utf8.Valid(data)
+}
+
+// parseTree returns the generic form of a JSON value, with numbers as json.Number. It returns nil for invalid JSON.
+func parseTree(data []byte) (tree any) {
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&tree); err != nil {
+		return nil
+	}
+	return tree
+}
+
+// visitTree calls visit for a value and for all values inside it.
+func visitTree(tree any, visit func(any)) {
+	visit(tree)
+	switch tree := tree.(type) {
+	case map[string]any:
+		for _, member := range tree {
+			visitTree(member, visit)
+		}
+	case []any:
+		for _, element := range tree {
+			visitTree(element, visit)
+		}
+	}
+}
+
+func countNames(tree any) (names int) {
+	visitTree(tree, func(value any) {
+		members, _ := value.(map[string]any)
+		names += len(members)
+	})
+	return names
+}
+
+// compareTrees returns an error unless everything in given is in shown. Its text starts with a path.
+// An interface and a self-encoding type have no inner shapes, so s also describes the values inside them.
+func compareTrees(s *shape, given, shown any) error {
+	if shown == nil && isEmpty(given) && (s.kind == kindList || s.kind == kindMap) {
+		return nil // A nil slice or map equals an empty one.
+	}
+	switch given := given.(type) {
+	case map[string]any:
+		if shown, ok := shown.(map[string]any); ok {
+			return compareObjects(s, given, shown)
+		}
+	case []any:
+		if shown, ok := shown.([]any); ok && len(given) == len(shown) {
+			return compareArrays(s, given, shown)
+		}
+	default:
+		if given == shown || isRespelled(s, given, shown) {
+			return nil
+		}
+	}
+	return fmt.Errorf(" would change from %.60s to %.60s: send a value that the type can hold",
+		must(json.Marshal(given)), must(json.Marshal(shown)))
+}
+
+func compareObjects(s *shape, given, shown map[string]any) error {
+	for name, member := range given {
+		entry, declared := s.entry(rawKey(name))
+		if !declared {
+			entry.shape = s
+		}
+		shownMember, present := shown[name]
+		switch {
+		case present:
+		case declared && s.kind == kindStruct:
+			shownMember = parseTree(jsonFormat.zero(entry))
+		case s.kind == kindOpaque && isEmpty(member):
+			continue
+		default:
+			return fmt.Errorf(" would not keep the name %.60q: check its spelling and its case", name)
+		}
+		if err := compareTrees(entry.shape, member, shownMember); err != nil {
+			return fmt.Errorf(".%.60s%w", name, err)
+		}
+	}
+	return nil
+}
+
+func compareArrays(s *shape, given, shown []any) error {
+	elem := s
+	if s.kind == kindList {
+		elem = s.elem
+	}
+	for i := range given {
+		err := compareTrees(elem, given[i], shown[i])
+		if err == nil {
+			continue
+		}
+		if s.kind == kindOpaque && slices.Equal(sortedElements(given), sortedElements(shown)) {
+			return nil // A set chooses its own order.
+		}
+		return fmt.Errorf("[%d]%w", i, err)
+	}
+	return nil
+}
+
+func sortedElements(list []any) []string {
+	texts := make([]string, len(list))
+	for i, element := range list {
+		texts[i] = string(must(json.Marshal(element)))
+	}
+	slices.Sort(texts)
+	return texts
+}
+
+// isEmpty reports whether omitempty would omit a value.
+func isEmpty(tree any) bool {
+	switch tree := tree.(type) {
+	case map[string]any:
+		return len(tree) == 0
+	case []any:
+		return len(tree) == 0
+	case json.Number:
+		return exactNumber(tree) == "0"
+	}
+	return slices.Contains([]any{nil, false, ""}, tree)
+}
+
+// belowNanosecond matches a time with a fraction that time.Time cannot hold.
+var belowNanosecond = regexp.MustCompile(`[.,]\d{9}0*[1-9]`)
+
+// isRespelled reports whether shown is another spelling of the scalar given.
+func isRespelled(s *shape, given, shown any) bool {
+	givenText, givenIsText := given.(string)
+	_, shownIsText := shown.(string)
+	givenNumber, shownNumber := exactNumber(given), exactNumber(shown)
+	switch {
+	case given == nil || s.kind == reflect.String.String():
+		return false
+	case givenNumber != "" && shownNumber != "":
+		return givenNumber == shownNumber
+	case s.kind == timeType.String():
+		return !belowNanosecond.MatchString(givenText)
+	}
+	// Only the type knows which texts are equivalent, as "90s" and "1m30s" are.
+	return s.kind == kindOpaque && (givenIsText || shownIsText)
+}
+
+var numberPattern = regexp.MustCompile(`^(-?)(\d+)(?:\.(\d+))?(?:[eE]([-+]?\d+))?$`)
+
+// exactNumber returns the same text for all spellings of a decimal number, with or without quotes.
+// It returns "0" for zero, and "" for a value that is not a number.
+func exactNumber(tree any) string {
+	text, _ := tree.(string)
+	if number, ok := tree.(json.Number); ok {
+		text = number.String()
+	}
+	parts := numberPattern.FindStringSubmatch(text)
+	if parts == nil {
+		return ""
+	}
+	sign, fraction := parts[1], parts[3]
+	digits := strings.TrimLeft(parts[2]+fraction, "0")
+	significant := strings.TrimRight(digits, "0")
+	if significant == "" {
+		return "0"
+	}
+	exponent, err := strconv.ParseInt(parts[4], 10, 32)
+	if errors.Is(err, strconv.ErrRange) {
+		return text
+	}
+	exponent += int64(len(digits) - len(significant) - len(fraction))
+	return sign + significant + "e" + strconv.FormatInt(exponent, 10)
+}
+
+// checkNumbersShown is checkShown for a protobuf message. Its JSON form allows several spellings of names and
+// values, but parsing changes only floating-point numbers. It is therefore enough that shown has each number
+// somewhere. Zero is exempt, because a message omits it.
+func checkNumbersShown(given, shown []byte) (err error) {
+	counts := make(map[string]int)
+	visitTree(parseTree(shown), func(value any) { counts[exactNumber(value)]++ })
+	visitTree(parseTree(given), func(value any) {
+		number := exactNumber(value)
+		counts[number]--
+		if err == nil && number != "" && number != "0" && counts[number] < 0 {
+			err = fmt.Errorf("the number %.60s would be rounded: send a value that the type can hold", value)
+		}
+	})
+	return err
+}
