@@ -29,7 +29,7 @@ const methodStopTime = 2 * time.Second
 type Call[A, R any] func(ctx context.Context, key string, argument A, options ...WriteOption) (R, error)
 
 // methodFunc runs a method with encoded values. After an error the state is unchanged.
-type methodFunc func(key string, state *keyState, argument []byte) (result []byte, err error)
+type methodFunc func(key string, state *keyState, call protocol.Method) (result []byte, err error)
 
 // Method declares a function that changes a value on the key's primary, and returns the Call that runs it.
 // Unlike Update, a call needs one round trip and does not transfer the value. The function has the same
@@ -55,6 +55,8 @@ type method[V, A, R any] struct {
 	f         func(*V, *Tx, A) (R, error)
 	arguments *codec.Typed[A]
 	results   *codec.Typed[R]
+	// codecs is the value of protocol.Method.Codecs.
+	codecs string
 	// err is the error of the declaration.
 	err error
 }
@@ -68,6 +70,9 @@ func (m *method[V, A, R]) declare() error {
 	m.arguments, argumentErr = codec.For[A](nil)
 	m.results, resultErr = codec.For[R](nil)
 	err := cmp.Or(validateName("method", m.name), argumentErr, resultErr)
+	if err == nil {
+		m.codecs = m.arguments.Name() + "," + m.results.Name()
+	}
 	describe := func(err error) error {
 		if err == nil {
 			return nil
@@ -91,8 +96,12 @@ func (m *method[V, A, R]) declare() error {
 	})
 }
 
-func (m *method[V, A, R]) run(key string, state *keyState, encodedArgument []byte) (encodedResult []byte, err error) {
-	argument, err := m.arguments.Decode(encodedArgument)
+func (m *method[V, A, R]) run(key string, state *keyState, call protocol.Method) (encodedResult []byte, err error) {
+	if call.Codecs != "" && call.Codecs != m.codecs {
+		return nil, fmt.Errorf("%w: method %q uses the codecs %s, but the caller uses %.40s: declare the same types",
+			ErrTypeMismatch, m.name, m.codecs, call.Codecs)
+	}
+	argument, err := m.arguments.Decode(call.Argument)
 	if err != nil {
 		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
@@ -136,7 +145,7 @@ func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, opti
 		Op:     protocol.OpMethod,
 		Keys:   []protocol.Key{t.key(key)},
 		Write:  protocol.Write{Calls: []protocol.Call{call}},
-		Method: protocol.Method{Name: m.name, Argument: encoded, NeedsRevision: o.revisionOut != nil},
+		Method: protocol.Method{Name: m.name, Argument: encoded, NeedsRevision: o.revisionOut != nil, Codecs: m.codecs},
 	})
 	if err != nil {
 		return zero, err
@@ -185,7 +194,7 @@ func (s *store) startMethod(in *incoming) disposition {
 	if in.Timeout > 0 {
 		m.deadline = arrived.Add(in.Timeout)
 	}
-	argument := request.Method.Argument
+	call := request.Method
 	m.apply = func(state *keyState) ([]byte, error) {
 		if in.Timeout > 0 && time.Since(arrived) > in.Timeout/2 {
 			// Load shedding. Otherwise every call in a long queue would finish just after its caller has left.
@@ -196,7 +205,7 @@ func (s *store) startMethod(in *incoming) disposition {
 		}
 		var result []byte
 		err := guard.Call(func() (err error) {
-			result, err = run(key.Name, state, argument)
+			result, err = run(key.Name, state, call)
 			return err
 		})
 		if err != nil {

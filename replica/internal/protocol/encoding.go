@@ -50,6 +50,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = wire.AppendBytes(b, r.Method.Name)
 		b = wire.AppendBytes(b, r.Method.Argument)
 		b = wire.AppendBool(b, r.Method.NeedsRevision)
+		b = wire.AppendBytes(b, r.Method.Codecs)
 	}
 	return b
 }
@@ -90,7 +91,7 @@ func (r *Request) Decode(b []byte) error {
 		r.Write.decode(&d)
 	case OpMethod:
 		r.Write.decode(&d)
-		r.Method = Method{Name: d.Text(), Argument: d.Bytes(), NeedsRevision: d.Bool()}
+		r.Method = Method{Name: d.Text(), Argument: d.Bytes(), NeedsRevision: d.Bool(), Codecs: d.Text()}
 	}
 	return d.Finish()
 }

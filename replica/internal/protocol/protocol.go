@@ -146,6 +146,9 @@ type Method struct {
 	Argument []byte
 	// NeedsRevision means that the caller uses Response.Revision, so no later call may share its write.
 	NeedsRevision bool
+	// Codecs, unless it is empty, names the caller's codecs for the argument and the result. They must be the
+	// node's, because the bytes of one codec can be a different value in another.
+	Codecs string
 }
 
 // Write is an atomic change to one partition. Without mutations it only validates Reads.
