@@ -1,20 +1,32 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
+	"compress/flate"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"slices"
+	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-const cursorVersion = 1
+const (
+	cursorVersion = 1
+	// compressedCursorPrefix starts the text of a cursor whose bytes are compressed with DEFLATE (RFC 1951).
+	// It is not a character of base64.
+	compressedCursorPrefix = "."
+	// maxInflatedCursorBytes limits what a compressed cursor may expand to.
+	maxInflatedCursorBytes = 16 * topology.MaxPartitions
+)
 
 // Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
 // through failovers, moves and splits, and in other processes. It is immutable and cheap to copy. Its text
@@ -98,6 +110,41 @@ func (c Cursor) String() string {
 	if c.IsZero() {
 		return ""
 	}
+	return base64.RawURLEncoding.EncodeToString(c.encode())
+}
+
+var cursorCompressors = sync.Pool{New: func() any {
+	w, _ := flate.NewWriter(nil, flate.BestSpeed) // The level is valid.
+	return w
+}}
+
+// compressedString returns another text that UnmarshalText accepts. With many partitions, it is shorter than
+// that of String. c must not be zero.
+func (c Cursor) compressedString() string {
+	b := c.encode()
+	if len(b) > maxInflatedCursorBytes {
+		return c.String()
+	}
+	var compressed bytes.Buffer
+	w := cursorCompressors.Get().(*flate.Writer)
+	defer cursorCompressors.Put(w)
+	w.Reset(&compressed)
+	_, _ = w.Write(b) // Writing to a bytes.Buffer cannot fail.
+	_ = w.Close()
+	return compressedCursorPrefix + base64.RawURLEncoding.EncodeToString(compressed.Bytes())
+}
+
+// cursorBytes returns the bytes in either text of a cursor. The caller verifies their checksum.
+func cursorBytes(text []byte) ([]byte, error) {
+	text, isCompressed := bytes.CutPrefix(text, []byte(compressedCursorPrefix))
+	b, err := base64.RawURLEncoding.AppendDecode(nil, text)
+	if err != nil || !isCompressed {
+		return b, err
+	}
+	return io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(b)), maxInflatedCursorBytes))
+}
+
+func (c Cursor) encode() []byte {
 	b := []byte{cursorVersion}
 	for _, text := range []string{c.base.clusterID, c.base.table, c.base.prefix} {
 		b = wire.AppendBytes(b, text)
@@ -109,8 +156,7 @@ func (c Cursor) String() string {
 		b = wire.AppendUint(b, offset.revision)
 		b = wire.AppendBytes(b, offset.name)
 	}
-	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
-	return base64.RawURLEncoding.EncodeToString(b)
+	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
 // MarshalText implements encoding.TextMarshaler. The text is safe in a URL. The error is always nil.
@@ -123,7 +169,7 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 		return nil
 	}
 	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", ErrInvalid)
-	b, err := base64.RawURLEncoding.AppendDecode(nil, text)
+	b, err := cursorBytes(text)
 	end := len(b) - crc32.Size
 	if err != nil || end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
 		return malformed
@@ -134,7 +180,11 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 	}
 	base := &cursorBase{clusterID: d.Text(), table: d.Text(), prefix: d.Text()}
 	const minOffsetBytes = 4
-	base.offsets = make([]logOffset, d.Count(minOffsetBytes))
+	count := d.Count(minOffsetBytes)
+	if count > topology.MaxPartitions {
+		return malformed
+	}
+	base.offsets = make([]logOffset, count)
 	for i := range base.offsets {
 		position := replog.Position{Epoch: d.Uint(), Index: d.Uint()}
 		base.offsets[i] = logOffset{position: position, revision: d.Uint(), name: d.Text()}

@@ -46,9 +46,9 @@ func (t *Table[V]) serve(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf("the table is declared incorrectly: %s", t.err.Error()) // The client is not at fault.
 	}
 	r = t.router.continueTrace(r)
-	query, err := url.ParseQuery(r.URL.RawQuery)
+	query, err := parseQuery(r)
 	if err != nil {
-		return fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
+		return err
 	}
 	return t.serveKeyOrPrefix(w, r, keyOfPath(r.URL), query)
 }
@@ -91,6 +91,15 @@ func keyOfPath(u *url.URL) string {
 func methodNotAllowed(w http.ResponseWriter, allowed string) error {
 	w.Header().Set("Allow", allowed)
 	return fmt.Errorf("%w: use %s", errMethodNotAllowed, allowed)
+}
+
+// parseQuery is like URL.Query, but refuses malformed parameters instead of ignoring them.
+func parseQuery(r *http.Request) (url.Values, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
+	}
+	return query, nil
 }
 
 // checkParameters refuses unknown and repeated query parameters, so that a typo cannot change a request's meaning.
@@ -320,6 +329,7 @@ var httpErrors = []struct {
 	{ErrNotFound, http.StatusNotFound, "not_found"},
 	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
 	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{codec.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
 	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
 	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
 	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -43,9 +42,9 @@ func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) e
 // serveNodeAPI is like serve, but takes the key from the parameter "key".
 func (t *Table[V]) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Value-Type", valueType[V]())
-	query, err := url.ParseQuery(r.URL.RawQuery)
+	query, err := parseQuery(r)
 	if err != nil {
-		return fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
+		return err
 	}
 	key := query.Get("key")
 	if query.Has("key") && (key == "" || len(query["key"]) > 1) {

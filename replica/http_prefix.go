@@ -184,6 +184,46 @@ func (t *Table[V]) serveWatch(w http.ResponseWriter, r *http.Request, key string
 // send no Last-Event-ID, and the cursor in its URL would resume a watch whose state it has dropped.
 const resyncEventID = "resync"
 
+const (
+	// maxPlainEventIDBytes is the length above which a cursor is compressed. Common proxies limit a header to 8 KiB.
+	maxPlainEventIDBytes = 7 << 10
+	// nodeAPIHeaderBytes equals the header limit of package http.
+	nodeAPIHeaderBytes = 16 << 10
+	// headerMarginBytes leaves room for the syntax of a request, and for headers that change between requests.
+	headerMarginBytes = 512
+)
+
+// maxEventIDBytes returns the length of the longest Last-Event-ID with which the server would accept r.
+func maxEventIDBytes(r *http.Request) int {
+	limit := http.DefaultMaxHeaderBytes
+	if server, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && server.MaxHeaderBytes > 0 {
+		limit = server.MaxHeaderBytes
+	}
+	if isNodeAPI(r.Context()) {
+		limit = min(limit, nodeAPIHeaderBytes)
+	}
+	used := headerMarginBytes + len(r.RequestURI) - len(r.Header.Get("Last-Event-ID"))
+	for name, values := range r.Header {
+		for _, value := range values {
+			used += len(name) + len(value)
+		}
+	}
+	return limit - used
+}
+
+// eventID returns the ID for an event with a cursor. If the cursor needs more than maxBytes, the ID starts a new
+// listing instead. Otherwise the server would refuse every attempt to reconnect.
+func eventID(cursor Cursor, maxBytes int) string {
+	id := cursor.String()
+	if len(id) > min(maxPlainEventIDBytes, maxBytes) {
+		id = cursor.compressedString()
+	}
+	if len(id) > maxBytes {
+		return resyncEventID
+	}
+	return id
+}
+
 func (t *Table[V]) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	prefix := query.Get("prefix")
 	if err := checkParameters(query, "watch", "prefix", "cursor"); err != nil {
@@ -227,17 +267,18 @@ func (t *Table[V]) streamEvents(
 	stream.cancel = cancel
 	heartbeats.Go(func() { stream.sendHeartbeats(ctx) })
 
+	maxIDBytes := maxEventIDBytes(r)
 	if resync {
-		stream.send(t.formatEvent(ctx, Event[V]{Type: EventResync}, nil))
+		stream.send(t.formatEvent(ctx, Event[V]{Type: EventResync}, nil, maxIDBytes))
 	}
 	for event, err := range watch(ctx) {
 		if ctx.Err() != nil {
 			break
 		}
-		text := t.formatEvent(ctx, event, err)
+		text := t.formatEvent(ctx, event, err, maxIDBytes)
 		release, err := reserveBytes(ctx, int64(len(text)))
 		if err != nil {
-			stream.send(t.formatEvent(ctx, Event[V]{}, err))
+			stream.send(t.formatEvent(ctx, Event[V]{}, err, maxIDBytes))
 			break
 		}
 		stream.send(text)
@@ -246,7 +287,7 @@ func (t *Table[V]) streamEvents(
 	return nil
 }
 
-func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error) string {
+func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, maxIDBytes int) string {
 	name := event.Type.String()
 	var document any = struct{}{}
 	switch event.Type {
@@ -262,7 +303,7 @@ func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error) s
 	if event.Type == EventResync {
 		text += "id: " + resyncEventID + "\n"
 	} else if !event.Cursor.IsZero() {
-		text += "id: " + event.Cursor.String() + "\n"
+		text += "id: " + eventID(event.Cursor, maxIDBytes) + "\n"
 	}
 	return text + "\n"
 }

@@ -1,13 +1,13 @@
 package replica
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"mime"
 	"net/http"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -124,6 +124,13 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 	if r.Method != http.MethodPost {
 		return methodNotAllowed(w, "POST")
 	}
+	query, err := parseQuery(r)
+	if err := cmp.Or(err, checkParameters(query)); err != nil {
+		return err
+	}
+	if preconditionsOf(r) != (preconditions{}) {
+		return fmt.Errorf("%w: a transaction has If-Match or If-None-Match: use conditions in its body", ErrInvalid)
+	}
 	// A form on another site cannot send this content type.
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return fmt.Errorf("%w: the Content-Type is %q: use application/json", ErrInvalid, mediaType)
@@ -153,13 +160,8 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 }
 
 func parseTransaction(body []byte) (*transactionJSON, error) {
-	if !json.Valid(body) {
-		return nil, fmt.Errorf("%w: the body is not a single JSON value", ErrInvalid)
-	}
 	var request transactionJSON
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&request); err != nil {
+	if err := codec.UnmarshalStrict(body, &request); err != nil {
 		return nil, fmt.Errorf("%w: the body is not a transaction: %w", ErrInvalid, err)
 	}
 	for i, condition := range request.Conditions {

@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-// maxCursorBytes is the longest cursor that fits in the headers of a request. A cursor grows with the number of
-// partitions.
-const maxCursorBytes = 12 << 10
-
 // tableWatchCmd streams the changes of a key or of a prefix.
 type tableWatchCmd struct {
 	tableClient
@@ -95,9 +91,6 @@ func (p *entryPrinter) handleEvent(event serverEvent) error {
 func (p *entryPrinter) apply(event serverEvent) error {
 	if event.id != "" || event.name == "resync" {
 		p.cursor = event.id
-	}
-	if len(p.cursor) > maxCursorBytes {
-		p.cursor = "" // A new stream starts with a resync instead.
 	}
 	visible := p.listed || !p.ChangesOnly
 	switch event.name {

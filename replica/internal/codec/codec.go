@@ -25,6 +25,8 @@ var (
 	ErrNoJSON = errors.New("JSON cannot represent the stored value")
 	// ErrInvalidJSON means that a request body is not the JSON form of the table's type.
 	ErrInvalidJSON = errors.New("JSON does not match the table's type")
+	// ErrTooLarge accompanies ErrInvalidJSON if the value in a request body is too large to store.
+	ErrTooLarge = errors.New("the value is too large")
 )
 
 // A Codec converts values to and from bytes. Its methods must be safe for concurrent use.
@@ -279,6 +281,9 @@ func (t *Typed[V]) FromJSON(body []byte, current *V) (_ V, err error) {
 func (t *Typed[V]) checkStoresExactly(body []byte, v V) error {
 	data, err := t.Encode(v)
 	if err != nil {
+		return err
+	}
+	if err := checkSize(data); err != nil {
 		return err
 	}
 	if t.codec == (protoCodec{}) {

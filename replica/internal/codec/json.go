@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -12,6 +13,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // Parsing JSON into a Go type can round numbers, cut or pad arrays, and ignore nulls and repeated names, all without
@@ -22,17 +25,50 @@ import (
 //
 // Everything in given must be in shown. shown may have more, because a client may omit fields.
 
-// UnmarshalExact is like json.Unmarshal, but returns an error unless the value that v points to then holds
-// everything in body. Names must match exactly.
-func UnmarshalExact(body []byte, v any) error {
+var errNotUnicode = errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
+
+// UnmarshalStrict is json.Unmarshal for a request that consists of structs and slices. It refuses invalid Unicode,
+// and fields that are unknown, repeated or spelled in another case.
+func UnmarshalStrict(body []byte, v any) error {
 	if err := unmarshalKnown(body, v); err != nil {
 		return err
 	}
-	shown, err := json.Marshal(v)
-	if err != nil {
+	if !scanJSON(body).isUnicode {
+		return errNotUnicode
+	}
+	return checkFields(json.NewDecoder(bytes.NewReader(body)), jsonFormat.shapeOf(reflect.TypeOf(v)))
+}
+
+// checkFields reads one value, and checks the field names of the structs in it.
+func checkFields(decoder *json.Decoder, s *shape) error {
+	if s.kind != kindStruct && s.kind != kindList {
+		return decoder.Decode(new(json.RawMessage))
+	}
+	opening, err := decoder.Token()
+	if _, isContainer := opening.(json.Delim); !isContainer {
 		return err
 	}
-	return checkShown(jsonFormat.shapeOf(reflect.TypeOf(v).Elem()), body, shown)
+	unused := maps.Clone(s.fields)
+	for decoder.More() {
+		inner := s.elem
+		if s.kind == kindStruct {
+			token, err := decoder.Token()
+			if err != nil {
+				return err
+			}
+			name, _ := token.(string)
+			inner = unused[rawKey(name)].shape
+			if inner == nil {
+				return fmt.Errorf("the field %q is unknown or repeated", name)
+			}
+			delete(unused, rawKey(name))
+		}
+		if err := checkFields(decoder, inner); err != nil {
+			return err
+		}
+	}
+	_, err = decoder.Token()
+	return err
 }
 
 // unmarshalKnown is like json.Unmarshal, but refuses unknown fields.
@@ -45,17 +81,28 @@ func unmarshalKnown(body []byte, v any) error {
 	return decoder.Decode(v)
 }
 
+// checkSize refuses a value that no table would store, before the comparison spends memory on it.
+func checkSize(encoded []byte) error {
+	if len(encoded) > protocol.MaxValueBytes {
+		return fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(encoded), protocol.MaxValueBytes)
+	}
+	return nil
+}
+
 // checkShown returns an error unless everything in given is in shown. Both must be valid JSON.
 func checkShown(s *shape, given, shown []byte) error {
-	names, isUnicode := scanJSON(given)
-	if !isUnicode {
-		return errors.New("a string is not valid Unicode: use UTF-8 and complete surrogate pairs")
+	text := scanJSON(given)
+	if !text.isUnicode {
+		return errNotUnicode
 	}
 	if bytes.Equal(bytes.TrimSpace(given), shown) {
 		return nil
 	}
+	if text.commas-text.names > protocol.MaxValueBytes { // Each element needs a byte. This limits the size of the tree.
+		return fmt.Errorf("%w: it has more than %d elements", ErrTooLarge, protocol.MaxValueBytes)
+	}
 	tree := parseTree(given)
-	if countNames(tree) != names {
+	if countNames(tree) != text.names {
 		return errors.New("an object repeats a name: use each name once")
 	}
 	if err := compareTrees(s, tree, parseTree(shown)); err != nil {
@@ -64,8 +111,15 @@ func checkShown(s *shape, given, shown []byte) error {
 	return nil
 }
 
-// scanJSON counts the members of all objects in valid JSON, and reports whether all strings are valid Unicode.
-func scanJSON(data []byte) (names int, isUnicode bool) {
+// jsonText has the properties of a JSON document that parsing hides.
+type jsonText struct {
+	names     int // in all objects, including repeated ones
+	commas    int // between members and between elements
+	isUnicode bool
+}
+
+// scanJSON examines valid JSON.
+func scanJSON(data []byte) (text jsonText) {
 	const escapeBytes = len(`\u0000`)
 	escapedAt := func(i int) rune {
 		if !bytes.HasPrefix(data[i:], []byte(`\u`)) {
@@ -80,17 +134,20 @@ func scanJSON(data []byte) (names int, isUnicode bool) {
 		case c == '"':
 			inString = !inString
 		case c == ':' && !inString:
-			names++
+			text.names++
+		case c == ',' && !inString:
+			text.commas++
 		case c == '\\' && utf16.IsSurrogate(escapedAt(i)):
 			if utf16.DecodeRune(escapedAt(i), escapedAt(i+escapeBytes)) == utf8.RuneError {
-				return 0, false
+				return text
 			}
 			i += 2*escapeBytes - 1
 		case c == '\\':
 			i++
 		}
 	}
-	return names, utf8.Valid(data)
+	text.isUnicode = utf8.Valid(data)
+	return text
 }
 
 // parseTree returns the generic form of a JSON value, with numbers as json.Number. It returns nil for invalid JSON.

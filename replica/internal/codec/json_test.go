@@ -94,3 +94,10 @@ func TestToJSON_ShowsNoBytesAsAnEmptyString(t *testing.T) {
 		t.Errorf("got %s, %v; want an empty string", body, err)
 	}
 }
+
+func TestFromJSON_RefusesLargeValuesBeforeComparingThem(t *testing.T) {
+	_, err := mustFor[string](t, nil).FromJSON([]byte(`"`+strings.Repeat("x", 1<<20+1)+`"`), nil)
+	wantError(t, err, ErrTooLarge)
+	_, err = mustFor[[1]int](t, nil).FromJSON([]byte("[0"+strings.Repeat(",0", 1<<20+1)+"]"), nil)
+	wantError(t, err, ErrTooLarge)
+}
