@@ -120,12 +120,12 @@ func hasUnknownFields(m protoreflect.Message) (found bool) {
 // keepsUnknown reports whether updated still has all unknown fields of old. Messages carry their
 // unknown fields, so it does unless the program replaced or removed a message.
 //
-// The oneofs beside an unknown field must also stay set. The field may be a member that an earlier update has
+// The oneofs of a message with an unknown field must also stay set. The field may be a member that an update has
 // replaced, and it would take effect again.
 func keepsUnknown(old, updated proto.Message) bool {
 	type unknownField struct {
 		encoded string
-		beside  protoreflect.FullName // a oneof that is set, or empty
+		oneof   protoreflect.FullName // a oneof that is set, or empty
 	}
 	missing := make(map[unknownField]int)
 	count := func(m proto.Message, delta int) {
@@ -134,7 +134,7 @@ func keepsUnknown(old, updated proto.Message) bool {
 			oneofs := owner.Descriptor().Oneofs()
 			for i := range oneofs.Len() {
 				if oneof := oneofOf(owner.WhichOneof(oneofs.Get(i))); oneof != nil {
-					missing[unknownField{encoded: string(encoded), beside: oneof.FullName()}] += delta
+					missing[unknownField{encoded: string(encoded), oneof: oneof.FullName()}] += delta
 				}
 			}
 		})
