@@ -23,17 +23,19 @@ export CGO_ENABLED := 0
 # Most tests write files but never lose power, so they use shared memory if it has 4 GB free.
 RAM_DIR = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4000000 { print $$6 }')
-unit race sim: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
+unit race race-short sim: export TMPDIR := $(or $(RAM_DIR),$(TMPDIR),/tmp)
 
 # Fewer garbage collections make the simulator about a quarter faster.
 vet unit sim: export GOGC ?= 400
 
 # The tests of replica take longest. In reverse order they start early instead of running alone at the end.
 PACKAGES = $(GO) list ./... | sort -r
+# except removes directories of the root module from a list of packages.
+except = grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(1))"
 
 .PHONY: help demo test test-long lint sim fuzz bench bench-peers bench-report faults jepsen upgrade attack monitoring page kubernetes \
 	compose-up compose-down clean vet unit race test-portable test-peers cross test-wine image bin/bench bin/server-side \
-	bin/peers/bench api api-record
+	bin/peers/bench api api-record check race-short
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -42,6 +44,8 @@ demo: bin/bench ## start five nodes, put a table under load, and kill two nodes 
 	@bin/bench demo $(if $(KEEP),-keep)
 
 # Tests
+
+check: vet lint ## run gofmt, go vet, the API check and the linters
 
 test: vet unit ## check formatting, run go vet and run the short tests
 
@@ -56,18 +60,26 @@ unit:
 	@for module in $(MODULES); do echo "tests: $$module"; \
 		(cd $$module && $(GO) test -short -vet=off -p 4 -parallel 6 -timeout 10m $$($(PACKAGES))) || exit 1; done
 
-test-long: race test-portable test-peers sim ## run all tests with the race detector, without io_uring, and in the simulator
+# Several of these suites measure time, CPU or memory, so they run one at a time. A failure does not stop the others.
+test-long: ## run the long suites, and those that need an idle machine; faults and attack need root
+	@$(MAKE) --no-print-directory -j1 --keep-going SCREENSHOT=bin/dashboard.png \
+		race test-portable test-peers cross release-check sim faults upgrade monitoring attack page
 
 # With cgo, pebble includes zstd. No test uses it, and optimizing it takes almost a minute.
-race: export CGO_ENABLED := 1
-race: export CGO_CFLAGS := -O0
+race race-short: export CGO_ENABLED := 1
+race race-short: export CGO_CFLAGS := -O0
 # Overwriting shadow memory is a fifth faster than remapping it in virtual machines, where page faults are slow.
-race: export GORACE := clear_shadow_mmap_threshold=33554432 atexit_sleep_ms=0 $(GORACE)
+race race-short: export GORACE := clear_shadow_mmap_threshold=33554432 atexit_sleep_ms=0 $(GORACE)
 race:
 	@$(GO) vet -race ./internal/testutil/bubble ./internal/transport/rawconn # Only these packages have files for race builds.
 	@for module in $(MODULES); do echo "tests with the race detector: $$module"; \
 		(cd $$module && $(GO) test -race -vet=off -timeout 30m \
-			$$($(PACKAGES) | grep -vxF "$$(printf 'github.com/skshohagmiah/clusterkit/%s\n' $(PURE))")) || exit 1; done
+			$$($(PACKAGES) | $(call except,$(PURE)))) || exit 1; done
+
+# The simulator of the table engine runs one goroutine at a time.
+race-short:
+	@echo "short tests of the library with the race detector"
+	@$(GO) test -race -short -vet=off -p 3 -timeout 15m $$($(PACKAGES) | $(call except,$(PURE) replica/internal/sim))
 
 # These tests use real sockets and a real disk. Race builds never contain raw TCP calls, so the detector is off.
 test-portable: export CLUSTERKIT_IO_URING := off

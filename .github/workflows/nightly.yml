@@ -9,6 +9,21 @@ permissions:
   contents: read
 
 jobs:
+  # The fault and attack suites create network namespaces, so they need root.
+  test-long:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - run: sudo apt-get update -q && sudo apt-get install -y -q strace
+      - run: sudo env "PATH=$PATH" make test-long
+
   fuzz:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -26,6 +26,7 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - run: make test
+      - run: make race-short
       - run: make test-peers
       - run: make upgrade TIMING=false
       - run: make cross
@@ -83,4 +84,4 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
-      - run: make lint
+      - run: make check
