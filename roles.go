@@ -51,11 +51,13 @@ type Grant struct {
 // a field selects its default.
 type ClientLimits struct {
 	// Connections limits streams and HTTP connections. A Go client uses up to three for each node.
-	// The HTTP connections of operators do not count.
+	// The HTTP connections of operators do not count. Each connection has about 64 KiB of fixed buffers, so the
+	// default is at most one connection for each 64 KiB of Bytes.
 	Connections int
 	// Watches limits the watches of tables. A watch of a prefix counts once for each partition.
 	Watches int
-	// Bytes limits the memory for table requests in flight and for unsent responses. The minimum is 16 MiB.
+	// Bytes limits the memory for requests in flight, for unsent responses, and for the records that scans, watches
+	// and transactions hold on the node. The minimum is 16 MiB.
 	Bytes int64
 }
 

@@ -31,8 +31,8 @@ var ErrTooManyConnections = access.ErrTooManyConnections
 // It connects to the node's HTTP API, directly or through a seed, and returns when the node has accepted the stream.
 // ctx applies only to the dial. The caller must close the stream; Client.Close leaves it open.
 //
-// The client authenticates with its token or its certificate. A client on the node's machine needs
-// neither if it runs as the node's OS user.
+// The client authenticates with its token or its certificate. Only a client that has neither authenticates
+// as the node's OS user, which works on the node's machine.
 //
 // ErrDenied, ErrIncompatible, ErrClusterChanged and ErrClosed are permanent. For ErrNoRoutes, see Ready. All other
 // errors are temporary.
@@ -91,7 +91,8 @@ func (c *Client) upgrade(ctx context.Context, api apiClient, endpoint, protocol,
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+	isRejected := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+	if isRejected && !c.hasCredentials() {
 		if retried := retryAsLocalUser(api, req); retried != nil {
 			_ = resp.Body.Close()
 			resp = retried
@@ -139,6 +140,13 @@ func (u *upgradedConn) NetConn() net.Conn           { return u.Conn }
 func (u *upgradedConn) Read(b []byte) (int, error)  { return u.body.Read(b) }
 func (u *upgradedConn) Write(b []byte) (int, error) { return u.body.Write(b) }
 func (u *upgradedConn) Close() error                { return u.body.Close() }
+
+// hasCredentials reports whether the application has given the client a token or a certificate.
+func (c *Client) hasCredentials() bool {
+	config := c.opts.tls
+	hasCertificate := config != nil && (len(config.Certificates) > 0 || config.GetClientCertificate != nil)
+	return c.opts.token != "" || hasCertificate
+}
 
 // retryAsLocalUser repeats a rejected request with proof that this process can read the node's DataDir.
 // It returns nil if that fails.

@@ -27,6 +27,9 @@ func TestDialStream_Authentication(t *testing.T) {
 	tls := files.TLS("node-1", clusterkit.HTTPS)
 	caOnly := client.WithCertificates(ca, "", "", "")
 	always := client.WithForwarding(client.ForwardAlways)
+	wrongToken := client.WithAuthToken("x" + token)
+	withoutStreams := []clusterkit.ClientRole{{Name: "tenant", Tokens: []string{token}}}
+	allStreams := clusterkit.ClientRole{Name: "client", Streams: []string{"*"}}
 	for name, tc := range map[string]struct {
 		node      clusterkit.Options
 		otherUser bool // the client cannot read the node's DataDir
@@ -45,8 +48,26 @@ func TestDialStream_Authentication(t *testing.T) {
 		},
 		"wrong token": {
 			node: clusterkit.Options{AuthToken: token}, otherUser: true,
-			options: []client.Option{client.WithAuthToken("x" + token)}, want: client.ErrDenied,
+			options: []client.Option{wrongToken}, want: client.ErrDenied,
 		},
+		"wrong token, same OS user": {
+			node: clusterkit.Options{AuthToken: token}, options: []client.Option{wrongToken}, want: client.ErrDenied,
+		},
+		"token for a node without tokens, same OS user": {options: []client.Option{wrongToken}, want: client.ErrDenied},
+		"wrong token and client certificate": {
+			node:    clusterkit.Options{TLS: tls, AuthToken: token},
+			options: []client.Option{client.WithCertificates(ca, cert, key, ""), wrongToken}, want: client.ErrDenied,
+		},
+		"rejected certificate, same OS user": {
+			node:    clusterkit.Options{TLS: tls, Roles: withoutStreams},
+			options: []client.Option{client.WithCertificates(ca, cert, key, "")}, want: client.ErrDenied,
+		},
+		"token with fewer rights than the certificate": {
+			node:    clusterkit.Options{TLS: tls, Roles: append(withoutStreams, allStreams)},
+			options: []client.Option{client.WithCertificates(ca, cert, key, ""), client.WithAuthToken(token)},
+			want:    client.ErrDenied,
+		},
+		"token, insecure node": {node: clusterkit.Options{Insecure: true}, options: []client.Option{wrongToken}},
 		"client certificate": {
 			node: clusterkit.Options{TLS: tls, AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithCertificates(ca, cert, key, "")},
@@ -79,7 +100,7 @@ func TestDialStream_Authentication(t *testing.T) {
 			defer cancel()
 			conn, err := c.DialStream(ctx, "node-1", "echo")
 			if !errors.Is(err, tc.want) || (tc.want == nil && err != nil) {
-				t.Fatalf("got %v, want %v", err, tc.want)
+				t.Errorf("got %v, want %v", err, tc.want)
 			}
 			if err != nil {
 				return

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
@@ -180,9 +181,17 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 		}
 	}
 
+	// A client with a token gets the rights of that token or none, unless the node has no tokens to compare it with.
+	sentToken := len(r.Header["Authorization"]) > 0
+	withholdsToken := !sentToken && r.Header.Get(httpauth.HasTokenHeader) != ""
+	tokenDecides := (sentToken || withholdsToken) && (a.Authorize != nil || a.Policy.HasRoles())
+
 	var err error
 	switch {
-	case public && len(r.Header["Authorization"]) == 0:
+	case public && !sentToken:
+		err = errNoToken
+		tokenDecides = false
+	case withholdsToken && (tokenDecides || !a.AllowAnyone):
 		err = errNoToken
 	case a.Authorize != nil:
 		if err = a.Authorize(r); err == nil {
@@ -193,7 +202,7 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 		return a.client(operatorIdentity(r))
 	case !a.Policy.HasTokens():
 		err = errNotOperator
-	case len(r.Header["Authorization"]) == 0:
+	case !sentToken:
 		err = errNoToken
 	default:
 		err = errWrongToken
@@ -208,7 +217,8 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 
 	// A certificate without a role often serves only for mutual TLS. If it does not suffice, the response
 	// therefore asks for a token.
-	if hasCertificate && (required == permData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())) {
+	maySuffice := required == permData || (certificate.Role == access.DefaultRole && a.Policy.HasRoles())
+	if hasCertificate && maySuffice && !tokenDecides {
 		client, certificateErr := a.Policy.Client(certificate)
 		if certificateErr != nil {
 			return nil, code.errorf("%v; %v", certificateErr, err)
@@ -293,6 +303,11 @@ func (a Access) Authenticate(next http.Handler) http.Handler {
 
 // AuthenticateCertificates is like Authenticate, but passes on requests without a certificate unchanged.
 func (a Access) AuthenticateCertificates(next http.Handler) http.Handler {
+	if !a.Policy.HasRoles() {
+		// Every certificate has all data, and the Authorization header may hold a token of the application.
+		a.Authorize = nil
+		a.AllowAnyone = false
+	}
 	authenticated := a.Authenticate(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		identity, ok := a.certificate(r)

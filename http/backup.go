@@ -34,11 +34,11 @@ const maxBackupChunkBytes = 8 << 20
 // exportBackup serves POST /archive/export. It uses POST because a cursor can contain a whole key,
 // which may be too long for a URL. Each request counts as one chunk toward the client's byte limit.
 func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
-	client := access.FromContext(r.Context())
-	if err := client.Reserve(access.Bytes, maxBackupChunkBytes); err != nil {
-		return codeOverloaded.errorf("too many bytes: %v", err)
+	release, err := reserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
+	if err != nil {
+		return err
 	}
-	defer client.Release(access.Bytes, maxBackupChunkBytes)
+	defer release()
 	var in struct {
 		From string `json:"from"`
 	}
@@ -87,8 +87,13 @@ func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	return writeOK(w, map[string]any{"version": t.Version, "settings": t.EffectiveSettings().Document()})
 }
 
-// importBackup serves POST /archive.
+// importBackup serves POST /archive. Each request counts as one chunk toward the client's byte limit.
 func (h *Handler) importBackup(w http.ResponseWriter, r *http.Request) error {
+	release, err := reserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
 	var chunk BackupChunk
 	if err := decodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
 		return err

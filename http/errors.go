@@ -82,6 +82,9 @@ func codeFor(err error) errorCode {
 	return codeInternal
 }
 
+// maxMessageBytes limits the message of an error, which may repeat a part of the request.
+const maxMessageBytes = 8 << 10
+
 // writeError writes err as a JSON error response.
 func writeError(w http.ResponseWriter, err error) {
 	c := codeFor(err)
@@ -91,7 +94,9 @@ func writeError(w http.ResponseWriter, err error) {
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="clusterkit"`)
 	}
-	writeJSON(w, statusByCode[c], map[string]any{"error": map[string]string{"code": string(c), "message": err.Error()}})
+	message := err.Error()
+	message = message[:min(len(message), maxMessageBytes)]
+	writeJSON(w, statusByCode[c], map[string]any{"error": map[string]string{"code": string(c), "message": message}})
 }
 
 // writeOK writes v as JSON with status 200. It always returns nil, so an endpoint can return its
@@ -118,11 +123,19 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 const writeChunkBytes = 64 << 10
 
 // writeBody writes a complete response. The body is the concatenation of the given slices.
+// If the client has no room for it, writeBody responds with that error instead.
 func writeBody(w http.ResponseWriter, status int, contentType string, body ...[]byte) {
 	size := 0
 	for _, b := range body {
 		size += len(b)
 	}
+	release, err := reserveResponse(w, size)
+	if err != nil {
+		w.Header().Del("ETag")
+		writeError(w, err)
+		return
+	}
+	defer release()
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(size))
 	w.WriteHeader(status)

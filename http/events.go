@@ -207,6 +207,11 @@ func (s *eventStream) resume(t *topology.Topology) error {
 // send writes and flushes p within eventWriteTimeout. That deadline replaces the server's
 // WriteTimeout, which would otherwise close the stream.
 func (s *eventStream) send(p []byte) error {
+	release, err := reserveResponse(s.w, len(p))
+	if err != nil {
+		return err
+	}
+	defer release()
 	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := s.w.Write(p); err != nil {
 		return err

@@ -166,6 +166,7 @@ func (h *Handler) handle(method string, r route) {
 			err = h.throttle(req, r.path)
 		}
 		if err == nil {
+			chargeResponseTo(w, req, required)
 			err = r.serve(w, req)
 		}
 		if err != nil {
@@ -301,6 +302,8 @@ func (h *Handler) recoverPanic(w *statusRecorder, r *http.Request) {
 type statusRecorder struct {
 	http.ResponseWriter
 	status int
+	// client, if set, is charged for the response while it is sent; see reserveResponse.
+	client *access.Client
 }
 
 // WriteHeader implements [http.ResponseWriter].

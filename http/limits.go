@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
@@ -157,4 +158,32 @@ func limitBody(w http.ResponseWriter, r *http.Request, maxBytes int64) io.ReadCl
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timelimit.ForSize(s.ReadTimeout, size)))
 	}
 	return http.MaxBytesReader(w, r.Body, maxBytes)
+}
+
+// reserveBytes counts memory toward the limit of a client. If it succeeds, the caller must call release.
+func reserveBytes(client *access.Client, bytes int64) (release func(), _ error) {
+	if err := client.Reserve(access.Bytes, bytes); err != nil {
+		return nil, codeOverloaded.errorf("too many bytes: %v", err)
+	}
+	return func() { client.Release(access.Bytes, bytes) }, nil
+}
+
+// chargeResponseTo makes reserveResponse count the response to a read toward the limit of its client. Tables and
+// backups count their own responses. Operators are exempt, so that other clients cannot lock them out.
+func chargeResponseTo(w http.ResponseWriter, r *http.Request, required permission) {
+	client := access.FromContext(r.Context())
+	isRead := required == permRead || required == permReadCustom
+	if recorder, ok := w.(*statusRecorder); ok && isRead && !client.CanOperate() {
+		recorder.client = client
+	}
+}
+
+// reserveResponse is reserveBytes for a body or an event. One that fits in a single write counts as a buffer of
+// the connection. A large one counts as at most half of the limit, so that every client can read every topology.
+func reserveResponse(w http.ResponseWriter, size int) (release func(), _ error) {
+	recorder, ok := w.(*statusRecorder)
+	if !ok || size <= writeChunkBytes {
+		return func() {}, nil
+	}
+	return reserveBytes(recorder.client, min(int64(size), recorder.client.Limit(access.Bytes)/2))
 }

@@ -100,7 +100,9 @@ func TestAuthenticate_ChoosesTheRole(t *testing.T) {
 		{rolePolicy(), "client", testToken, 200, access.OperatorRole},
 		{rolePolicy(access.Role{Name: "client"}), "client", "", 200, "client"},
 		{rolePolicy(), access.NodeRole, "", 200, access.NodeRole},
-		{noRoles, "client", "wrong", 200, "client"},
+		{noRoles, "client", "", 200, "client"},
+		{noRoles, "client", "wrong", 401, "invalid token"},
+		{rolePolicy(access.Role{Name: "client"}), "client", "wrong", 401, "invalid token"},
 		{noRoles, "tenant", "", 403, "does not define the role"},
 	} {
 		a := Access{Policy: tc.policy, Certificate: certificateInHeader, Authorize: BearerTokens(testToken)}
@@ -120,21 +122,42 @@ func TestAuthenticate_ChoosesTheRole(t *testing.T) {
 	}
 }
 
-func TestExport_CountsTowardByteLimit(t *testing.T) {
+func TestBackup_CountsTowardByteLimit(t *testing.T) {
 	t.Parallel()
 	policy := rolePolicy()
 	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: policy, Certificate: certificateInHeader})
-	client, err := policy.Client(access.Identity{Role: "backup"})
+	client, err := policy.Client(access.Identity{Role: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := post(h, "/archive/export", `{}`, "Test-Certificate", "backup")
-	if held := client.Used(access.Bytes); w.Code != http.StatusOK || held != 0 {
-		t.Errorf("got status %d and %d held bytes, want 200 and none", w.Code, held)
-	}
-	const otherRequests = 255 << 20
+	const otherRequests = (256 - 8) << 20
 	client.Charge(access.Bytes, otherRequests)
-	defer client.Release(access.Bytes, otherRequests)
-	wantError(t, "export", post(h, "/archive/export", `{}`, "Test-Certificate", "backup"),
-		http.StatusTooManyRequests, codeOverloaded)
+	for _, path := range []string{"/archive/export", "/archive"} {
+		w := post(h, path, `{}`, "Test-Certificate", "admin")
+		if held := client.Used(access.Bytes) - otherRequests; w.Code != http.StatusOK || held != 0 {
+			t.Errorf("%s: got status %d and %d held bytes, want 200 and none", path, w.Code, held)
+		}
+		w = post(h, path, `{"`+strings.Repeat("x", 64<<10)+`":1}`, "Test-Certificate", "admin")
+		if w.Code != http.StatusBadRequest || w.Body.Len() > 9<<10 {
+			t.Errorf("%s: got status %d with %d bytes, want 400 with a short message", path, w.Code, w.Body.Len())
+		}
+		client.Charge(access.Bytes, 1)
+		w = post(h, path, `{}`, "Test-Certificate", "admin")
+		wantError(t, path, w, http.StatusTooManyRequests, codeOverloaded)
+		client.Release(access.Bytes, 1)
+	}
+}
+
+func TestAuthenticateCertificates_LeavesTokensToAnApplicationWithoutRoles(t *testing.T) {
+	t.Parallel()
+	noRoles := access.NewPolicy(nil, access.Limits{}, access.Limits{})
+	a := Access{Policy: noRoles, Certificate: certificateInHeader, Authorize: BearerTokens(testToken)}
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	r.Header.Set("Test-Certificate", "client")
+	r.Header.Set("Authorization", "Bearer a-token-of-the-application")
+	w := httptest.NewRecorder()
+	a.AuthenticateCertificates(http.NotFoundHandler()).ServeHTTP(w, r)
+	if w.Code != http.StatusNotFound {
+		t.Errorf("got %d %s, want the application's response", w.Code, w.Body)
+	}
 }

@@ -212,20 +212,10 @@ func (a apiClient) send(
 	if err != nil {
 		return nil, err
 	}
-	resp, err := httpauth.DoWithToken(client, req, token, a.TokenInClear)
+	resp, err := a.doAuthenticated(client, req, token)
 	if errors.Is(err, httpauth.ErrPlaintext) {
-		// The node requires the token, but sending it over plain HTTP is not allowed.
-		resp, err = a.retryAsLocalUser(client, req, http.StatusUnauthorized)
-		if resp == nil && err == nil {
-			return nil, fmt.Errorf("%s: %w: use HTTPS (--ca), run the command on the node's host, "+
-				"or pass --token-in-clear on a trusted network", u.Host, httpauth.ErrPlaintext)
-		}
-	} else if err == nil && !isTokenDenied(resp) && !isFromTable(resp) {
-		retryResp, retryErr := a.retryAsLocalUser(client, req, resp.StatusCode)
-		if retryResp != nil || retryErr != nil {
-			_ = resp.Body.Close()
-			resp, err = retryResp, retryErr
-		}
+		return nil, fmt.Errorf("%s: %w: use HTTPS (--ca), run the command on the node's host without a token, "+
+			"or pass --token-in-clear on a trusted network", u.Host, err)
 	}
 	if err != nil {
 		var urlErr *url.Error
@@ -249,14 +239,34 @@ func (a apiClient) send(
 	return nil, a.notAPIError(u, resp.Status)
 }
 
-// isTokenDenied reports whether a node knows the token and has denied the request. The user has chosen that token's
-// role, so the command must not continue with the rights of the local user.
-func isTokenDenied(resp *http.Response) bool {
-	return resp.StatusCode == http.StatusForbidden && resp.Request.Header.Get("Authorization") != ""
+// doAuthenticated sends a request with the user's credentials. A user who has given a token or a certificate has
+// chosen its role, so only a command with neither continues with the rights of the local user.
+func (a apiClient) doAuthenticated(client *http.Client, req *http.Request, token string) (*http.Response, error) {
+	resp, err := httpauth.DoWithToken(client, req, token, a.TokenInClear)
+	if err != nil || isFromTable(resp) {
+		return resp, err
+	}
+	var retried *http.Response
+	switch {
+	case token == "" && a.Cert == "":
+		retried, err = a.retryAsLocalUser(client, req, resp.StatusCode)
+	case token != "" && mayBeRateLimited(resp):
+		retried, _ = httpauth.RetryWithToken(client, req, token, a.TokenInClear) // resp explains a failure better.
+	}
+	if retried == nil && err == nil {
+		return resp, nil
+	}
+	_ = resp.Body.Close()
+	return retried, err
 }
 
-// isFromTable reports whether a table has produced the response. The node has then accepted the user's token or
-// certificate, and the command must keep that role.
+// mayBeRateLimited reports whether the rate limit of unauthenticated clients may have rejected a read.
+func mayBeRateLimited(resp *http.Response) bool {
+	isUnauthenticatedRead := resp.Request.Method == http.MethodGet && resp.Request.Header.Get("Authorization") == ""
+	return isUnauthenticatedRead && resp.StatusCode == http.StatusServiceUnavailable
+}
+
+// isFromTable reports whether a table has produced the response. The node has then accepted the credentials.
 func isFromTable(resp *http.Response) bool { return valueTypeOf(resp.Header) != "" }
 
 // retryAsLocalUser retries a rejected request with local authentication, in which the process proves
@@ -288,10 +298,12 @@ func (a apiClient) retryAsLocalUser(client *http.Client, req *http.Request, stat
 // maxTokenFileBytes limits how much of a token file is read. A token has at most 512 characters.
 const maxTokenFileBytes = 4 << 10
 
-// loadToken returns the token from --token or --token-file, or "" if neither is set.
+// loadToken returns the token from --token or --token-file, or "" if neither is set. A flag precedes the
+// environment.
 func (a apiClient) loadToken() (string, error) {
 	token := a.Token
-	if a.TokenFile != "" && token == "" {
+	onlyFileIsFlag := a.TokenFile != os.Getenv("CLUSTERKIT_TOKEN_FILE") && token == os.Getenv("CLUSTERKIT_TOKEN")
+	if a.TokenFile != "" && (token == "" || onlyFileIsFlag) {
 		f, err := os.Open(a.TokenFile)
 		if err != nil {
 			return "", fmt.Errorf("read the token file: %w", err)

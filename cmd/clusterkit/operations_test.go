@@ -276,6 +276,7 @@ func TestPost_RequiresLocalAccessOrToken(t *testing.T) {
 	}
 	wantContains(t, "with local authentication", cordon(exitOK), "Done")
 	secretFile := filepath.Join(dir, localauth.TokenFile)
+	wantContains(t, "with a wrong token", cordon(exitFailed, "--token=x"+token), "invalid token")
 	if err := os.Rename(secretFile, secretFile+"-away"); err != nil {
 		t.Fatal(err)
 	}

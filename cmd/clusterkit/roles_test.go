@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +11,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/certstest"
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
@@ -63,4 +67,45 @@ func TestCommands_ApplyTheRoleOfTheToken(t *testing.T) {
 	run("backup", false, "restore", file)
 	run("on-call", false, "restore", file)
 	run("admin", true, "restore", file)
+}
+
+func TestCommands_WithACertificateDoNotContinueAsTheLocalUser(t *testing.T) {
+	t.Parallel()
+	files := certstest.New(t, "node-1")
+	dir := t.TempDir()
+	node := startNode(t, clusterkit.Options{
+		NodeID: "node-1", DataDir: dir, TLS: files.TLS("node-1", clusterkit.HTTPSMutual),
+	})
+	ca, cert, key := files.Paths("ops")
+	args := []string{"pause", "--addr", node.Snapshot().Node("node-1").IP, "--ca", ca, "--cert", cert, "--key", key}
+
+	_, _, stderr := runCLI(t.Context(), args...)
+	wantContains(t, "with only the certificate", stderr, "operator permission required")
+
+	code, _, stderr := runCLI(t.Context(), append(args, "--token-file", filepath.Join(dir, localauth.TokenFile))...)
+	if code != exitOK {
+		t.Errorf("with the token in DataDir: got exit %d and %q", code, stderr)
+	}
+}
+
+// The fake node rejects each request with the status, and repeats the token in its message.
+func TestToken_FlagPrecedesEnvironment(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("from-file"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("CLUSTERKIT_TOKEN", "from-environment")
+	for _, status := range []int{http.StatusUnauthorized, http.StatusServiceUnavailable} {
+		reject := func(w http.ResponseWriter, r *http.Request) {
+			body := fmt.Sprintf(`{"error":{"code":"refused","message":%q}}`, r.Header.Get("Authorization"))
+			respondWith(status, "application/json", body)(w, r)
+		}
+		addr := startFakeNode(t, map[string]http.HandlerFunc{"/partitions/key": reject})
+		for flag, want := range map[string]string{
+			"--token-file=" + file: "from-file", "--token=from-flag": "from-flag", "--": "from-environment",
+		} {
+			_, _, stderr := runCLI(t.Context(), "key", "--addr", addr, flag, "k")
+			wantContains(t, flag, stderr, "Bearer "+want)
+		}
+	}
 }

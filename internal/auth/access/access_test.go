@@ -175,3 +175,36 @@ func TestPolicy_ForgetsIdleClients(t *testing.T) {
 		runtime.GC()
 	}
 }
+
+func TestLimits_HaveTheDocumentedValues(t *testing.T) {
+	t.Parallel()
+	unlimited := Limits{Connections: 1 << 30, Watches: 1 << 30, Bytes: 1 << 40}
+	for name, tc := range map[string]struct {
+		role, perClient, total Limits
+		want                   [resourceCount]int64
+	}{
+		"one client":       {want: [...]int64{4096, 250_000, 256 << 20}},
+		"all clients":      {role: unlimited, want: [...]int64{16_384, 1_000_000, 1 << 30}},
+		"few bytes":        {role: Limits{Bytes: 16 << 20}, want: [...]int64{256, 250_000, 16 << 20}},
+		"few bytes in all": {total: Limits{Bytes: 32 << 20}, want: [...]int64{512, 250_000, 32 << 20}},
+		"explicit connections": {
+			role: Limits{Bytes: 16 << 20}, perClient: Limits{Connections: 5000},
+			want: [...]int64{5000, 250_000, 16 << 20},
+		},
+	} {
+		c := mustClient(t, NewPolicy([]Role{{Name: "app", Limits: tc.role}}, tc.perClient, tc.total), "a")
+		for resource := range resourceCount {
+			if err := c.Reserve(resource, tc.want[resource]); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			if err := c.Reserve(resource, 1); err == nil {
+				t.Errorf("%s: the client holds more than %d %s", name, tc.want[resource], resource)
+			}
+		}
+	}
+	for bytes, valid := range map[int64]bool{16 << 20: true, 16<<20 - 1: false} {
+		if err := (Limits{Bytes: bytes}).Validate(); (err == nil) != valid {
+			t.Errorf("a limit of %d bytes: got %v, want valid: %t", bytes, err, valid)
+		}
+	}
+}

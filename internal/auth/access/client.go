@@ -33,6 +33,20 @@ func (c *Client) CanRead(table, name string) bool { return c == nil || c.role.Ca
 // CanWrite is [Role.CanWrite] for the client's role.
 func (c *Client) CanWrite(table, name string) bool { return c == nil || c.role.CanWrite(table, name) }
 
+// WritablePrefixes returns the prefixes of the keys of an application's table that the client may write.
+func (c *Client) WritablePrefixes(table string) []string {
+	if c == nil {
+		return []string{""}
+	}
+	var prefixes []string
+	for _, grant := range c.role.Grants {
+		if grant.Write && grant.coversTable(table) {
+			prefixes = append(prefixes, grant.Prefix)
+		}
+	}
+	return prefixes
+}
+
 // CanWriteTag is [Role.CanWriteTag] for the client's role.
 func (c *Client) CanWriteTag(tag string) bool { return c == nil || c.role.CanWriteTag(tag) }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 )
 
@@ -16,6 +17,10 @@ type Limits struct {
 
 // MinBytes is the lowest valid Limits.Bytes. The largest request and its response fit into it together.
 const MinBytes = 16 << 20
+
+// bytesPerConnection is the size of the fixed buffers of a connection: the read buffer of a table stream, or the
+// two copy buffers of a tunnel.
+const bytesPerConnection = 64 << 10
 
 var (
 	// defaultLimits let one client run replica.MaxWatches on a single node.
@@ -44,6 +49,13 @@ func (l Limits) or(defaults Limits) Limits {
 		Watches:     cmp.Or(l.Watches, defaults.Watches),
 		Bytes:       cmp.Or(l.Bytes, defaults.Bytes),
 	}
+}
+
+// withDefaults is like or, but lowers the default number of connections until their fixed buffers fit in Bytes.
+func (l Limits) withDefaults(defaults Limits) Limits {
+	fitting := l.or(defaults).Bytes / bytesPerConnection
+	defaults.Connections = int(min(int64(defaults.Connections), fitting))
+	return l.or(defaults)
 }
 
 // Resource is something that Limits bound.
@@ -116,6 +128,14 @@ func (c *Client) Release(r Resource, n int64) { c.Charge(r, -n) }
 // HasRoom reports whether Reserve would succeed now.
 func (c *Client) HasRoom(r Resource, n int64) bool {
 	return c == nil || (c.own.hasRoom(r, n) && c.total.hasRoom(r, n))
+}
+
+// Limit returns the most units of a resource that the client may hold.
+func (c *Client) Limit(r Resource) int64 {
+	if c == nil {
+		return math.MaxInt64
+	}
+	return min(c.own.limit[r], c.total.limit[r])
 }
 
 // Used returns the units of a resource that the client holds.

@@ -60,10 +60,10 @@ func NewPolicy(roles []Role, perClient, total Limits) *Policy {
 	p := &Policy{
 		roles:      make(map[string]*Role),
 		configured: len(roles) > 0,
-		limits:     perClient.or(defaultLimits),
+		limits:     perClient,
 		clients:    make(map[Identity]weak.Pointer[Client]),
 	}
-	p.total.setLimits(total.or(defaultTotalLimits))
+	p.total.setLimits(total.withDefaults(defaultTotalLimits))
 	builtIn := []string{OperatorRole, NodeRole}
 	if !p.configured {
 		builtIn = append(builtIn, DefaultRole)
@@ -126,7 +126,7 @@ func (p *Policy) Client(id Identity) (*Client, error) {
 		return c, nil
 	}
 	c := &Client{identity: id, role: role, total: &p.total}
-	c.own.setLimits(role.Limits.or(p.limits))
+	c.own.setLimits(role.Limits.or(p.limits).withDefaults(defaultLimits))
 	p.clients[id] = weak.Make(c)
 	runtime.AddCleanup(c, p.forget, id)
 	return c, nil

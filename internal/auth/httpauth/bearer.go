@@ -12,6 +12,11 @@ import (
 // maxChallengeBytes limits how much of a response with status 401 is read.
 const maxChallengeBytes = 4 << 10
 
+// HasTokenHeader marks a request whose client has a token and has not sent it yet. If the request needs
+// credentials, a node responds with status 401. It would otherwise use the client's certificate, which may have
+// more rights.
+const HasTokenHeader = "Clusterkit-Has-Token" //#nosec G101 -- the name of a header
+
 // ErrPlaintext means that a remote node requires the token, but the connection is not encrypted.
 var ErrPlaintext = errors.New("the node requires the token, but plain HTTP would expose it to the network")
 
@@ -19,12 +24,23 @@ var ErrPlaintext = errors.New("the node requires the token, but plain HTTP would
 // It sends the token over plain HTTP only to a loopback address, unless allowPlaintext is set;
 // otherwise it returns an error. A request with a body must have GetBody set.
 func DoWithToken(client *http.Client, req *http.Request, token string, allowPlaintext bool) (*http.Response, error) {
+	if token != "" {
+		req = req.Clone(req.Context())
+		req.Header.Set(HasTokenHeader, "true")
+	}
 	resp, err := client.Do(req) //#nosec G704 -- the caller chooses the node
 	if err != nil || resp.StatusCode != http.StatusUnauthorized || token == "" {
 		return resp, err
 	}
 	_, _ = io.CopyN(io.Discard, resp.Body, maxChallengeBytes) // The retry can then reuse the connection.
 	_ = resp.Body.Close()
+	return RetryWithToken(client, req, token, allowPlaintext)
+}
+
+// RetryWithToken is the second request of [DoWithToken]. The error is ErrPlaintext if it must not send the token.
+func RetryWithToken(
+	client *http.Client, req *http.Request, token string, allowPlaintext bool,
+) (_ *http.Response, err error) {
 	if !allowPlaintext && !IsConfidential(req.URL) {
 		return nil, ErrPlaintext
 	}
@@ -36,7 +52,7 @@ func DoWithToken(client *http.Client, req *http.Request, token string, allowPlai
 		}
 	}
 	retry.Header.Set("Authorization", "Bearer "+token)
-	return client.Do(retry) //#nosec G704 -- the same URL as above
+	return client.Do(retry) //#nosec G704 -- the caller chooses the node
 }
 
 // IsConfidential reports whether a request to u is encrypted or stays on this machine.
