@@ -139,6 +139,7 @@ func configureRoles(o *clusterkit.Options) {
 			{Table: "numbers", Prefix: "{a}/own/", Write: true}, {Table: "numbers", Prefix: "{a}/shared/"},
 			{Table: "orders", Prefix: "{a}/own/", Write: true}, {Table: "orders", Prefix: "{a}/shared/"},
 		}},
+		{Name: "editor", Grants: []clusterkit.Grant{{Table: "*"}, {Table: "numbers", Prefix: "own/", Write: true}}},
 		{Name: "reader", Grants: []clusterkit.Grant{{Table: "*"}}},
 		{
 			Name: "small", Grants: []clusterkit.Grant{{Table: "*", Write: true}},
@@ -274,6 +275,40 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				}
 			}
 		})
+	})
+}
+
+func TestRoles_DeniedCallOnManyKeysChangesNothing(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
+		valuesOf := func(number int) map[string]int {
+			values := map[string]int{"other": number}
+			for i := range 20 {
+				values[fmt.Sprint("own/", i)] = number
+			}
+			return values
+		}
+		for ctx, a := range map[context.Context]*apiTables{l.ctx: l.dialAs("editor"), l.contextOf(2, "editor"): l.on(2)} {
+			stored := valuesOf(1)
+			l.must(l.on(1).numbers.SetMany(l.ctx, stored))
+
+			err := a.numbers.SetMany(ctx, valuesOf(2))
+			l.wantError(err, ErrDenied)
+			if failed, _ := errors.AsType[KeyErrors](err); len(failed) != len(stored) {
+				l.T.Errorf("SetMany reports %d failed keys, want all %d", len(failed), len(stored))
+			}
+			for _, prefix := range []string{"", "own", "absent"} {
+				_, err = a.numbers.DeletePrefix(ctx, prefix)
+				l.wantError(err, ErrDenied)
+			}
+			for key := range stored {
+				l.wantNumber(l.on(1), key, 1)
+			}
+
+			deleted, err := a.numbers.DeletePrefix(ctx, "own/")
+			if deleted != 20 || err != nil {
+				l.T.Errorf("DeletePrefix within the grant = %d, %v; want 20", deleted, err)
+			}
+		}
 	})
 }
 

@@ -55,6 +55,13 @@ func laneOf(request *protocol.Request) int {
 	return lane
 }
 
+// connectionKey identifies a connection of a router. A primary limits the requests and watches of each connection,
+// so a node sends those of its clients on a second one.
+type connectionKey struct {
+	node       string
+	forClients bool
+}
+
 // connection is the router's connection to one node, or its attempt to make one.
 type connection struct {
 	clusterID string
@@ -70,10 +77,11 @@ var errRoutesChanged = errors.New("the routes changed during the dial")
 
 // connect returns the client for a node. It dials the node if necessary.
 func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.Client, error) {
+	key := connectionKey{node: node, forClients: r.local != nil && isForClient(ctx)}
 	r.mu.Lock()
-	c := r.connections[node]
+	c := r.connections[key]
 	if c == nil && r.ctx.Err() == nil {
-		c = r.startConnection(routes, node)
+		c = r.startConnection(routes, key)
 	}
 	routesChanged := r.routesChanged
 	r.mu.Unlock()
@@ -97,18 +105,18 @@ func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.
 }
 
 // startConnection dials a node in the background. The caller holds r.mu.
-func (r *router) startConnection(routes routes, node string) *connection {
+func (r *router) startConnection(routes routes, key connectionKey) *connection {
 	ctx, cancel := context.WithCancel(r.ctx)
 	c := &connection{clusterID: routes.clusterID(), close: cancel, dialed: make(chan struct{})}
-	c.address, _ = routes.address(node)
-	r.connections[node] = c
+	c.address, _ = routes.address(key.node)
+	r.connections[key] = c
 	r.tasks.Go(func() {
 		defer cancel()
-		r.runConnection(ctx, node, c)
+		r.runConnection(ctx, key.node, c)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.connections[node] == c {
-			delete(r.connections, node)
+		if r.connections[key] == c {
+			delete(r.connections, key)
 		}
 	})
 	return c
@@ -186,16 +194,17 @@ func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
 		close(r.routesChanged)
 		r.routesChanged = make(chan struct{})
 	}
-	for node, c := range connections {
-		address, active := routes.address(node)
+	for key, c := range connections {
+		address, active := routes.address(key.node)
 		if !active || address != c.address || c.clusterID != routes.clusterID() {
 			c.close()
-			delete(r.connections, node)
+			delete(r.connections, key)
 		}
 	}
 	r.mu.Unlock()
 
-	for node, c := range connections {
+	for key, c := range connections {
+		node := key.node
 		client := c.client.Load()
 		if client == nil {
 			waiting = true

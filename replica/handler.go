@@ -136,6 +136,9 @@ func (s *store) prepare(in *incoming) disposition {
 	switch in.Request.Op {
 	case protocol.OpDescribe:
 		in.Response.Result = s.tables[in.Request.Keys[0].Table].schema
+		for _, prefix := range in.client.WritablePrefixes(in.Request.Keys[0].Table) {
+			in.Response.Records = append(in.Response.Records, protocol.Record{Name: prefix})
+		}
 		in.Complete()
 		return completed
 	case protocol.OpMethod:

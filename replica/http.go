@@ -345,13 +345,19 @@ type errorJSON struct {
 	Message string `json:"message"`
 }
 
+// maxMessageBytes limits the message of an error, which may repeat a part of the request. An error response does
+// not count toward the client's limit, because it may have to report that limit.
+const maxMessageBytes = 8 << 10
+
 func describeError(err error) (status int, document errorJSON) {
+	message := err.Error()
+	message = strings.Clone(message[:min(len(message), maxMessageBytes)])
 	for _, known := range httpErrors {
 		if errors.Is(err, known.err) {
-			return known.status, errorJSON{Code: known.code, Message: err.Error()}
+			return known.status, errorJSON{Code: known.code, Message: message}
 		}
 	}
-	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: err.Error()}
+	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: message}
 }
 
 func writeError(w http.ResponseWriter, err error) {

@@ -118,23 +118,34 @@ func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.V
 		Prefix: query.Get("prefix"), Start: start, Limit: limit + 1, KeysOnly: query.Has("keys_only"),
 	}
 	page := struct {
-		Entries []entryJSON `json:"entries"`
-		Cursor  string      `json:"cursor,omitempty"`
-	}{Entries: []entryJSON{}}
+		Entries []json.RawMessage `json:"entries"`
+		Cursor  string            `json:"cursor,omitempty"`
+	}{Entries: []json.RawMessage{}}
+	lastKey := ""
 	size := 0
 	for record, err := range t.scanRecords(r.Context(), keys, nil) {
 		if err != nil {
 			return err
 		}
 		if len(page.Entries) == limit || size >= maxListBytes {
-			page.Cursor = pageCursor(page.Entries[len(page.Entries)-1].Key)
+			page.Cursor = pageCursor(lastKey)
 			break
 		}
 		entry, err := t.namedEntry(record)
-		document := t.entryToJSON(r.Context(), entry, !keys.KeysOnly, err)
+		document, err := json.Marshal(t.entryToJSON(r.Context(), entry, !keys.KeysOnly, err))
+		if err != nil {
+			return err
+		}
 		page.Entries = append(page.Entries, document)
-		size += len(document.Key) + len(document.Value) + len(document.ValueBase64) + len(document.Text)
+		size += len(document)
+		lastKey = record.Name
 	}
+	// The request has reserved maxListBytes, and the last entry may exceed that.
+	release, err := reserveBytes(r.Context(), int64(max(size-maxListBytes, 0)))
+	if err != nil {
+		return err
+	}
+	defer release()
 	return writeJSON(w, http.StatusOK, page)
 }
 
@@ -262,7 +273,7 @@ func (t *Table[V]) streamEvents(
 	}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
-	ctx, cancel := context.WithCancel(r.Context())
+	ctx, cancel := context.WithCancel(context.WithValue(r.Context(), httpWatchKey{}, true))
 	defer cancel()
 	stream.cancel = cancel
 	heartbeats.Go(func() { stream.sendHeartbeats(ctx) })
@@ -287,7 +298,7 @@ func (t *Table[V]) streamEvents(
 	return nil
 }
 
-func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, maxIDBytes int) string {
+func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, maxIDBytes int) []byte {
 	name := event.Type.String()
 	var document any = struct{}{}
 	switch event.Type {
@@ -299,13 +310,13 @@ func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, m
 		_, document = describeError(err)
 	}
 	data, _ := json.Marshal(document) // The documents have only strings, numbers and valid JSON.
-	text := fmt.Sprintf("event: %s\ndata: %s\n", name, data)
+	text := fmt.Appendf(nil, "event: %s\ndata: %s\n", name, data)
 	if event.Type == EventResync {
-		text += "id: " + resyncEventID + "\n"
+		text = fmt.Appendf(text, "id: %s\n", resyncEventID)
 	} else if !event.Cursor.IsZero() {
-		text += "id: " + eventID(event.Cursor, maxIDBytes) + "\n"
+		text = fmt.Appendf(text, "id: %s\n", eventID(event.Cursor, maxIDBytes))
 	}
-	return text + "\n"
+	return append(text, '\n')
 }
 
 // eventStream writes to the response of a watch. Its methods may be called concurrently.
@@ -317,12 +328,12 @@ type eventStream struct {
 	cancel context.CancelFunc
 }
 
-func (s *eventStream) send(text string) {
+func (s *eventStream) send(text []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// This replaces the server's WriteTimeout. A writer without deadlines has no timeout to replace.
 	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
-	_, err := s.writer.Write([]byte(text)) //#nosec G705 -- the content type is text/event-stream
+	_, err := s.writer.Write(text) //#nosec G705 -- the content type is text/event-stream
 	if err != nil || s.controller.Flush() != nil {
 		s.cancel()
 	}
@@ -333,7 +344,7 @@ func (s *eventStream) sendHeartbeats(ctx context.Context) {
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
 	for {
-		s.send(": heartbeat\n\n")
+		s.send([]byte(": heartbeat\n\n"))
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

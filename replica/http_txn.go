@@ -144,6 +144,9 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
+	if err := checkItemCount(body); err != nil {
+		return err
+	}
 	request, err := parseTransaction(body)
 	if err != nil {
 		return err
@@ -157,6 +160,32 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 		return err
 	}
 	return writeJSON(w, http.StatusOK, result)
+}
+
+// maxTransactionItems limits the conditions and writes of a request together. It leaves room for several
+// conditions on each key.
+const maxTransactionItems = 4 * protocol.MaxItems
+
+// itemCount adds up the lengths of the JSON arrays that are decoded into it. It allocates no elements.
+type itemCount int
+
+func (c *itemCount) UnmarshalJSON(array []byte) error {
+	var items []struct{}
+	_ = json.Unmarshal(array, &items) // parseTransaction reports wrong types.
+	*c += itemCount(len(items))
+	return nil
+}
+
+// checkItemCount applies maxTransactionItems before the items are decoded, because the client's limit counts
+// only the body.
+func checkItemCount(body []byte) error {
+	var counts struct{ Conditions, Writes itemCount }
+	_ = json.Unmarshal(body, &counts) // parseTransaction reports a malformed body.
+	if count := counts.Conditions + counts.Writes; count > maxTransactionItems {
+		return fmt.Errorf("%w: the transaction has %d conditions and writes, and the limit is %d: divide it",
+			ErrTooLarge, count, maxTransactionItems)
+	}
+	return nil
 }
 
 func parseTransaction(body []byte) (*transactionJSON, error) {

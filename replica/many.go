@@ -168,7 +168,7 @@ func checkKey(key string) error {
 
 // SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
 // calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
-// stored. The only option that applies is WithTTL.
+// stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
 func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) (err error) {
 	ctx, span := t.router.startCall(ctx, "SetMany", t.name)
 	defer span.end(&err)
@@ -198,6 +198,7 @@ func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...
 		}
 		mutations = append(mutations, protocol.Mutation{Key: t.key(key), Value: encoded, TTL: o.ttl})
 	}
+	run.verify = t.verifyMutations(mutations)
 	run.writeMutations(ctx, mutations)
 	return run.err()
 }

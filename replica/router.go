@@ -56,16 +56,16 @@ type router struct {
 	updates   combiner
 	// tracer is nil while tracing is off.
 	tracer atomic.Pointer[tracer]
-	// watches counts the running watches; see MaxWatches.
-	watches atomic.Int64
-	// pollSlots maps a partition to its semaphore; see maxImmediatePolls.
+	// watches counts the process's own watches, and clientWatches those that it runs for clients; see MaxWatches.
+	watches, clientWatches atomic.Int64
+	// pollSlots maps a pollSlotsKey to its semaphore; see maxImmediatePolls.
 	pollSlots sync.Map
 	feeds     feedSet
 
 	mu sync.Mutex
 	// tasks starts no goroutine after ctx has ended.
 	tasks       sync.WaitGroup
-	connections map[string]*connection
+	connections map[connectionKey]*connection
 	// routesChanged is closed and replaced when the routes change.
 	routesChanged chan struct{}
 	refreshedAt   time.Time
@@ -102,7 +102,7 @@ func newRouter(c cluster, closedErr error) *router {
 	r := &router{
 		cluster:       c,
 		closedErr:     closedErr,
-		connections:   make(map[string]*connection),
+		connections:   make(map[connectionKey]*connection),
 		routesChanged: make(chan struct{}),
 		hints:         make(map[shard]partitionHints),
 		fresh:         make(map[tableShard]freshness),
@@ -356,6 +356,7 @@ func (r *router) sendToNode(
 		*response = protocol.Response{Status: protocol.StatusDenied, Message: denial}
 		return nil
 	}
+	request.ForClient = isForClient(ctx)
 	request.Partition = target.partition
 	request.PartitionCount = target.count
 	request.TopologyVersion = routes.version()

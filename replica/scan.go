@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -24,8 +25,11 @@ const (
 	firstPageRecords = 128
 	// bufferedRecordBytes is the memory of a record without its name and value.
 	bufferedRecordBytes = 96
-	// deleteBatchKeys is the number of keys that DeletePrefix deletes together.
-	deleteBatchKeys = 4096
+	// scanStreamBytes is the memory of a scan for each partition, without its pages.
+	scanStreamBytes = 128
+	// DeletePrefix deletes its keys together when it has deleteBatchKeys keys or deleteBatchBytes of them.
+	deleteBatchKeys  = 4096
+	deleteBatchBytes = 1 << 20
 )
 
 // A ScanOption selects a part of the keys of [Table.Scan] or [Table.Keys].
@@ -142,7 +146,7 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 // DeletePrefix deletes the keys that [Table.Keys] finds for the prefix, and returns their number. An empty prefix
 // deletes all keys. It is not atomic: a key that is written during the call may remain. After an error, which
 // may be a [KeyErrors], the number counts the keys that are known to be deleted, and the call may be repeated.
-// Options.Timeout applies to each batch of keys.
+// Options.Timeout applies to each batch of keys. A role must be allowed to write the whole prefix.
 func (t *Table[V]) DeletePrefix(ctx context.Context, prefix string) (deleted int, err error) {
 	ctx, span := t.router.startCall(ctx, "DeletePrefix", t.name)
 	defer span.end(&err)
@@ -157,7 +161,11 @@ func (t *Table[V]) DeletePrefix(ctx context.Context, prefix string) (deleted int
 func (t *Table[V]) deleteKeys(
 	ctx context.Context, prefix string, options ...ScanOption,
 ) (deleted int, lastKey string, err error) {
+	if err := t.authorizePrefix(ctx, prefix); err != nil {
+		return 0, "", err
+	}
 	var batch []protocol.Mutation
+	batchBytes := 0
 	flush := func() error {
 		ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 		defer cancel()
@@ -165,6 +173,7 @@ func (t *Table[V]) deleteKeys(
 		run.writeMutations(ctx, batch)
 		deleted += len(batch) - len(run.errs)
 		batch = nil
+		batchBytes = 0
 		return run.err()
 	}
 	for key, err := range t.Keys(ctx, prefix, options...) {
@@ -173,7 +182,8 @@ func (t *Table[V]) deleteKeys(
 		}
 		lastKey = key
 		batch = append(batch, protocol.Mutation{Key: t.key(key), Delete: true})
-		if len(batch) < deleteBatchKeys {
+		batchBytes += len(key)
+		if len(batch) < deleteBatchKeys && batchBytes < deleteBatchBytes {
 			continue
 		}
 		if err := flush(); err != nil {
@@ -208,7 +218,7 @@ func (r *router) scan(
 			return
 		}
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}
-		s.slots = make(chan struct{}, maxPagesInFlight)
+		s.held = newReservation(ctx)
 		err := s.merge(ctx, yield)
 		for err == errSplit {
 			err = s.merge(ctx, yield)
@@ -229,9 +239,11 @@ type scanner struct {
 	last      *protocol.Record
 
 	// share is the memory for one page of one partition.
-	share   int
-	slots   chan struct{}
-	fetches sync.WaitGroup
+	share int
+	// held counts the streams and their pages.
+	held *reservation
+	// fetches queues the requests for pages. It has room for one of each partition.
+	fetches chan func()
 }
 
 // scanPage is a part of the keys of one partition.
@@ -242,7 +254,9 @@ type scanPage struct {
 	start string
 	// limit is the number of records to request next.
 	limit int
-	err   error
+	// size is the page's part of scanner.held.
+	size int
+	err  error
 }
 
 // scanStream is the progress of a scan in one partition.
@@ -276,12 +290,18 @@ func (h *streamHeap) Pop() any {
 
 // merge yields the remaining records. After errSplit it may be called again.
 func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error) bool) error {
+	defer s.held.release()
+	var fetchers sync.WaitGroup
+	defer fetchers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	defer s.fetches.Wait()
 	defer cancel()
 	streams, err := s.openStreams(ctx)
 	if err != nil {
 		return err
+	}
+	defer close(s.fetches)
+	for range min(len(streams), prefetchLimit(ctx, maxPagesInFlight)) {
+		fetchers.Go(s.runFetches)
 	}
 	for len(streams) > 0 && s.remaining > 0 {
 		if ctx.Err() != nil {
@@ -298,6 +318,10 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 			stream.records = stream.records[1:]
 			if !yield(s.last, nil) {
 				return nil
+			}
+			if len(stream.records) == 0 {
+				stream.records = nil // An empty slice would keep the page.
+				s.held.shrink(stream.size)
 			}
 		case stream.more:
 			s.requestPage(ctx, stream)
@@ -324,7 +348,13 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 		return nil, err
 	}
 	shards := shardsOf(routes, s.keys.Prefix)
-	s.share = scanBufferBytes / len(shards)
+	if err := s.held.grow(len(shards) * scanStreamBytes); err != nil {
+		return nil, err
+	}
+	// The current and the next pages together take at most an eighth of a client's limit.
+	bufferBytes := min(scanBufferBytes, access.FromContext(ctx).Limit(access.Bytes)/16)
+	s.share = int(bufferBytes) / len(shards)
+	s.fetches = make(chan func(), len(shards))
 	first := scanPage{more: true, start: s.keys.Start, limit: firstPageRecords}
 	if s.last != nil {
 		first.start = keyAfter(s.last.Name)
@@ -354,11 +384,20 @@ func (s *scanner) requestPage(ctx context.Context, stream *scanStream) {
 	awaited := len(stream.records) == 0
 	next := make(chan scanPage, 1)
 	stream.next = next
-	s.fetches.Go(func() {
-		s.slots <- struct{}{}
-		defer func() { <-s.slots }()
-		next <- s.fetch(ctx, stream.target, keys, awaited)
-	})
+	s.fetches <- func() {
+		page := s.fetch(ctx, stream.target, keys, awaited)
+		page.size = recordsSize(page.records)
+		if err := s.held.grow(page.size); err != nil {
+			page = scanPage{err: err}
+		}
+		next <- page
+	}
+}
+
+func (s *scanner) runFetches() {
+	for fetch := range s.fetches {
+		fetch()
+	}
 }
 
 // fetch reads a page, and cuts it to the partition's share of the memory. If awaited is true, a record at the
@@ -399,4 +438,12 @@ func (s *scanner) fetch(ctx context.Context, target shard, keys protocol.Range, 
 
 func recordSize(record *protocol.Record) int {
 	return bufferedRecordBytes + len(record.Name) + len(record.Value)
+}
+
+func recordsSize(records []protocol.Record) int {
+	size := 0
+	for i := range records {
+		size += recordSize(&records[i])
+	}
+	return size
 }

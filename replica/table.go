@@ -41,6 +41,8 @@ type Table[V any] struct {
 	verifiedIn atomic.Value
 	// checking is a lock that lets one scan or watch verify the table for all others.
 	checking chan struct{}
+	// grants caches the result of writeGrants.
+	grants atomic.Pointer[writeGrants]
 }
 
 // Entry is a key with its value and metadata.

@@ -49,6 +49,8 @@ type Txn struct {
 
 	readRequests, readRecords, scans int
 	readBytes, writeBytes            int
+	// held counts the records that were read toward the limit of the client in ctx.
+	held *reservation
 	// err makes the attempt fail, whatever the function returns.
 	err error
 }
@@ -120,7 +122,7 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 	for conflicts := 0; ; conflicts++ {
 		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
-			ctx: ctx, router: r, tag: tag,
+			ctx: ctx, router: r, tag: tag, held: newReservation(ctx),
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
@@ -154,6 +156,7 @@ func (txn *Txn) takeTurn() {
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
 func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
+	defer txn.held.release()
 	if txn.err == nil {
 		err = faultAsPanicked(guard.Call(func() error { return f(txn) }))
 	}
@@ -238,6 +241,9 @@ func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
 	if txn.readBytes > maxTxnReadBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
 			ErrTooLarge, maxTxnReadBytes))
+	}
+	if err := txn.held.grow(recordSize(&record)); err != nil {
+		return txn.fail(err)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
@@ -15,7 +16,8 @@ import (
 )
 
 // MaxWatches is the number of watches that one node or client can run, on all tables together. A watch of a
-// prefix without a hash tag counts once for each partition.
+// prefix without a hash tag counts once for each partition. The watches that a node runs for its clients count
+// toward clusterkit.ClientLimits instead.
 const MaxWatches = 200_000
 
 // ErrTooManyWatches means that a watch would exceed [MaxWatches] or a node's clusterkit.ClientLimits.
@@ -156,10 +158,13 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 			return
 		}
 		defer r.removeWatches(ctx, 1)
+		held := newReservation(ctx)
+		defer held.release()
 		// The consumer knows the key at request.Revision in the cluster with the ID known.
 		known := ""
 		request := protocol.Request{Op: protocol.OpWatchKey, Keys: []protocol.Key{key}}
 		for {
+			held.release()
 			var response protocol.Response
 			routes, err := r.watchRoutes(ctx)
 			first := err == nil && routes.clusterID() != known
@@ -180,6 +185,7 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 			}
 			if err == nil {
 				request.After = response.Position
+				err = held.grow(recordsSize(response.Records))
 			}
 			switch {
 			case err == errSplit || err == errOtherCluster:
@@ -203,23 +209,32 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 	}
 }
 
-// addWatches counts n more watches, for the router and for the client in ctx. If it succeeds, the caller must
-// call removeWatches later.
+// watchCount returns the counter for the watches of ctx.
+func (r *router) watchCount(ctx context.Context) *atomic.Int64 {
+	if isForClient(ctx) {
+		return &r.clientWatches
+	}
+	return &r.watches
+}
+
+// addWatches counts n more watches. Their limit is that of the client in ctx, or else MaxWatches. If it succeeds,
+// the caller must call removeWatches later.
 func (r *router) addWatches(ctx context.Context, n int64) error {
-	if r.watches.Add(n) > MaxWatches {
-		r.watches.Add(-n)
+	c := access.FromContext(ctx)
+	if err := c.Reserve(access.Watches, n); err != nil {
+		return fmt.Errorf("%w: %w", ErrTooManyWatches, err)
+	}
+	count := r.watchCount(ctx).Add(n)
+	if c == nil && count > MaxWatches {
+		r.removeWatches(ctx, n)
 		return fmt.Errorf("%w: the limit is %d: end other watches, or watch a common prefix",
 			ErrTooManyWatches, MaxWatches)
-	}
-	if err := access.FromContext(ctx).Reserve(access.Watches, n); err != nil {
-		r.watches.Add(-n)
-		return fmt.Errorf("%w: %w", ErrTooManyWatches, err)
 	}
 	return nil
 }
 
 func (r *router) removeWatches(ctx context.Context, n int64) {
-	r.watches.Add(-n)
+	r.watchCount(ctx).Add(-n)
 	access.FromContext(ctx).Release(access.Watches, n)
 }
 
@@ -316,6 +331,12 @@ func (r *router) poll(
 	}
 }
 
+// pollSlotsKey identifies a semaphore for maxImmediatePolls.
+type pollSlotsKey struct {
+	partition  int
+	forClients bool
+}
+
 // admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
 func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
 	// Feeds are few, and their subscribers must not wait for the watches that start.
@@ -323,9 +344,10 @@ func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
 		return func() {}, nil
 	}
 	r := x.router
-	semaphore, ok := r.pollSlots.Load(x.target.partition)
+	key := pollSlotsKey{partition: x.target.partition, forClients: isForClient(ctx)}
+	semaphore, ok := r.pollSlots.Load(key)
 	if !ok {
-		semaphore, _ = r.pollSlots.LoadOrStore(x.target.partition, make(chan struct{}, maxImmediatePolls))
+		semaphore, _ = r.pollSlots.LoadOrStore(key, make(chan struct{}, maxImmediatePolls))
 	}
 	slots := semaphore.(chan struct{})
 	timeout := pollQueueTimeout

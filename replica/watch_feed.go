@@ -19,7 +19,7 @@ import (
 // goes back to its own polls. The synced and unsynced watchers of etcd work alike.
 
 const (
-	// minWatchesForFeeds is the value of router.watches from which watches subscribe to feeds. A primary finds a
+	// minWatchesForFeeds is the number of a router's watches from which they subscribe to feeds. A primary finds a
 	// poll for one prefix in an index, but tests each change against each feed, so small clients use no feeds.
 	minWatchesForFeeds = 256
 	// maxFeedSubscribers bounds the size of a feed's requests, and the cost of a change to its subscribers.
@@ -79,6 +79,8 @@ type subscription struct {
 	changes      []protocol.Record
 	changesAfter replog.Position
 	size         int
+	// held is the reservation of the watch. It counts the changes until the watch has delivered them.
+	held *reservation
 	// err is an unreachableError, or nil.
 	err error
 }
@@ -312,7 +314,8 @@ func (f *feed) match(changes []protocol.Record, lengths []int) map[*subscription
 	return matches
 }
 
-// offer adds all changes, or reports false if the subscriber would then hold more than smallBatchBytes.
+// offer adds all changes, or reports false if the subscriber would then hold more than smallBatchBytes, or more
+// than its client may.
 func (s *subscription) offer(changes []*protocol.Record) bool {
 	size := s.size
 	for _, change := range changes {
@@ -320,6 +323,9 @@ func (s *subscription) offer(changes []*protocol.Record) bool {
 	}
 	if size > smallBatchBytes {
 		return false
+	}
+	if err := s.held.grow(size - s.size); err != nil {
+		return false // The watch reports the limit if its own poll reaches it too.
 	}
 	s.changesAfter = s.takenPosition()
 	s.size = size

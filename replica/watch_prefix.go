@@ -67,7 +67,7 @@ func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...Wa
 // watchPrefix is Table.WatchPrefix without the decoding. It uses the Table, Prefix and KeysOnly of the range.
 func (r *router) watchPrefix(ctx context.Context, keys protocol.Range, from Cursor) iter.Seq2[recordEvent, error] {
 	return func(yield func(recordEvent, error) bool) {
-		w := prefixWatch{router: r, keys: keys, yield: yield}
+		w := prefixWatch{router: r, keys: keys, yield: yield, held: newReservation(ctx)}
 		err := w.resume(from)
 		for err == nil {
 			err = w.handleError(w.run(ctx))
@@ -85,6 +85,8 @@ type prefixWatch struct {
 	router *router
 	keys   protocol.Range
 	yield  func(recordEvent, error) bool
+	// held counts the records that the followers and the feeds have read, until the consumer has got them.
+	held *reservation
 
 	clusterID string
 	// progress is what the consumer has got of each partition. It is nil before a listing.
@@ -131,6 +133,8 @@ func (p *watchProgress) skips(change protocol.Record) bool {
 type watchBatch struct {
 	index   int
 	records []protocol.Record
+	// size is the batch's part of prefixWatch.held.
+	size int
 	// progress includes the records.
 	progress watchProgress
 	// handover means that the follower has caught up and ended. revision is then the last one up to its position.
@@ -188,20 +192,21 @@ func (w *prefixWatch) run(ctx context.Context) error {
 		return err
 	}
 	defer w.router.removeWatches(ctx, int64(len(shards)))
+	defer w.held.release()
 
 	var followers sync.WaitGroup
 	followCtx, cancel := context.WithCancel(ctx)
 	defer followers.Wait()
 	defer cancel()
 	batches := make(chan watchBatch)
-	listings := make(chan struct{}, maxConcurrentListings)
-	slots := make(chan struct{}, maxLargeBatches)
+	listings := make(chan struct{}, prefetchLimit(ctx, maxConcurrentListings))
+	slots := make(chan struct{}, prefetchLimit(ctx, maxLargeBatches))
 	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
 			router: w.router, clusterID: w.clusterID, keys: w.keys, target: shards[i], index: i,
 			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
-			batches: batches, listings: listings, slots: slots, outages: &outages,
+			batches: batches, listings: listings, slots: slots, outages: &outages, held: w.held,
 		}
 		followers.Go(func() { f.run(followCtx) })
 	}
@@ -237,7 +242,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 // subscribe lets a feed continue after the last batch of a follower.
 func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int) error {
 	s := &subscription{
-		prefix: w.keys.Prefix, index: last.index, ready: ready,
+		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.position, revision: last.revision,
 	}
 	part := tableShard{clusterID: w.clusterID, table: w.keys.Table, shard: target}
@@ -289,6 +294,7 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 	w.router.feeds.mu.Lock()
 	w.progress[index].logOffset = logOffset{position: s.takenPosition()}
 	batch.progress.position = s.position()
+	batch.size = s.size
 	batch.records, outage = s.take()
 	if s.feed == nil {
 		w.subscriptions[index] = nil
@@ -351,6 +357,7 @@ func (w *prefixWatch) resetCursor() {
 
 // deliver yields the events of a batch. An error stops the followers.
 func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
+	defer w.held.shrink(batch.size)
 	if isUnreachable(batch.err) {
 		return w.handleError(batch.err)
 	}
@@ -402,6 +409,7 @@ type partitionFollower struct {
 	subscribeAt time.Time
 
 	batches chan<- watchBatch
+	held    *reservation
 	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
 	listings, slots chan struct{}
 	hasSlot         bool
@@ -479,8 +487,12 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 	batch := watchBatch{index: f.index}
 	if f.progress.listing && !f.progress.behindPage() {
 		batch.records, batch.err = f.readPage(ctx)
+		batch.size = recordsSize(batch.records)
 	} else {
-		batch.records, batch.err = f.readChanges(ctx)
+		batch.records, batch.size, batch.err = f.readChanges(ctx)
+	}
+	if err := f.held.grow(batch.size); err != nil {
+		batch = watchBatch{index: f.index, err: err}
 	}
 	batch.progress = f.progress
 	batch.handover = batch.err == nil && f.shouldHandOver()
@@ -498,7 +510,8 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 
 // shouldHandOver reports whether a feed should continue after the current batch. A feed takes no large batches.
 func (f *partitionFollower) shouldHandOver() bool {
-	isWorthwhile := f.router.watches.Load() >= minWatchesForFeeds && !f.hasSlot && time.Now().After(f.subscribeAt)
+	watches := f.router.watches.Load() + f.router.clientWatches.Load()
+	isWorthwhile := watches >= minWatchesForFeeds && !f.hasSlot && time.Now().After(f.subscribeAt)
 	return isWorthwhile && f.caughtUp && f.progress.listed()
 }
 
@@ -533,19 +546,17 @@ func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, er
 	return response.Records, nil
 }
 
-func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record, error) {
+// readChanges returns the next changes, and the size of the response whose memory they share.
+func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record, int, error) {
 	p := &f.progress
 	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.position}
 	request.NoWait = p.behindPage() || f.hasSlot
 	var response protocol.Response
 	if err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, f.timeout); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	changes := response.Records
-	size := 0
-	for i := range changes {
-		size += recordSize(&changes[i])
-	}
+	size := recordsSize(changes)
 	if size > smallBatchBytes && !f.hasSlot {
 		f.hasSlot = true
 		select {
@@ -568,7 +579,7 @@ func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record,
 	if passedOffset {
 		p.logOffset = logOffset{position: response.Position}
 	}
-	return changes, nil
+	return changes, size, nil
 }
 
 // nextPollTimeout returns the timeout for the poll that follows one in which the partition was idle or not.

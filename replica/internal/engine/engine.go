@@ -86,6 +86,9 @@ type Effects struct {
 
 	// StateChanged means that TopologyVersion, Drained or Impairment may have a new result.
 	StateChanged bool
+
+	// clientChanges counts the records in Completed toward maxClientChanges.
+	clientChanges int
 }
 
 // Engine holds the state of all partitions on one node. It is not safe for concurrent use.

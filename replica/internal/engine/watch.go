@@ -16,6 +16,11 @@ import (
 // maxSkippedEntries is how many entries one OpChanges examines. It bounds the duration of one input.
 const maxSkippedEntries = 1024
 
+// maxClientChanges limits the changes that one Effects holds for the watches of clients. One entry can wake all
+// watches, and the driver applies the limits of their clients only when it takes the responses. The watches beyond
+// this limit poll again.
+const maxClientChanges = 32 * maxPageRecords
+
 // watchers indexes the parked operations by qualifiedName. The zero value is empty.
 type watchers struct {
 	byKey, byPrefix map[string]*list.List
@@ -205,9 +210,16 @@ func (e *Engine) startChanges(op *Operation) {
 		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
 		return
 	}
+	if op.Request.ForClient && e.effects.clientChanges >= maxClientChanges {
+		e.fail(op, protocol.StatusOverloaded, "too many watches have changes at the same time")
+		return
+	}
 	prefix := qualifiedName(op.Request.Range.Table, op.Request.Range.Prefix)
 	e.collectChanges(op, []byte(prefix))
 	response := &op.Response
+	if op.Request.ForClient {
+		e.effects.clientChanges += len(response.Records)
+	}
 	response.More = op.watch.after.Index < p.applied.Index
 	if len(response.Records) == 0 && !response.More && !op.Request.NoWait {
 		p.primary.watchers.park(op, prefix)

@@ -44,9 +44,13 @@ func (e *Engine) enqueueWrite(op *Operation) {
 }
 
 // requireQueueRoom fails a write that does not fit in the node's queues. When they are full, a partition may
-// still queue one write, so that others cannot starve it.
+// still queue one write, so that others cannot starve it. Clients leave a quarter of the room to the nodes.
 func (e *Engine) requireQueueRoom(op *Operation, size int) bool {
-	if e.queuedBytes+size <= e.config.QueueBytes || op.partition.primary.queuedBytes == 0 {
+	limit := e.config.QueueBytes
+	if op.Request.ForClient {
+		limit -= limit / 4
+	}
+	if e.queuedBytes+size <= limit || op.partition.primary.queuedBytes == 0 {
 		return true
 	}
 	e.fail(op, protocol.StatusOverloaded, "the write queue of node "+e.config.NodeID+" is full")

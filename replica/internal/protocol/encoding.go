@@ -9,6 +9,9 @@ import (
 // Version is the first byte of every request and response.
 const Version = 1
 
+// forClientFlag encodes Request.ForClient in the byte of the operation.
+const forClientFlag = 0x80
+
 func checkVersion(d *wire.Decoder) error {
 	if found := d.Byte(); found != Version && d.Err() == nil {
 		return version.Only(Version).Check("the peer uses the table protocol in version", int(found))
@@ -18,7 +21,11 @@ func checkVersion(d *wire.Decoder) error {
 
 // AppendTo appends the encoded request to b. It encodes only the fields that the operation uses.
 func (r *Request) AppendTo(b []byte) []byte {
-	b = append(b, Version, byte(r.Op))
+	op := byte(r.Op)
+	if r.ForClient {
+		op |= forClientFlag
+	}
+	b = append(b, Version, op)
 	b = wire.AppendInt(b, r.Partition)
 	b = wire.AppendInt(b, r.PartitionCount)
 	b = wire.AppendUint(b, r.TopologyVersion)
@@ -62,7 +69,9 @@ func (r *Request) Decode(b []byte) error {
 	if err := checkVersion(&d); err != nil {
 		return err
 	}
-	*r = Request{Op: Op(d.Byte()), Partition: d.Int(), PartitionCount: d.Int(), TopologyVersion: d.Uint()}
+	op := d.Byte()
+	*r = Request{Op: Op(op &^ forClientFlag), Partition: d.Int(), PartitionCount: d.Int(), TopologyVersion: d.Uint()}
+	r.ForClient = op&forClientFlag != 0
 	r.Trace = d.Text()
 	r.Keys = makeItems[Key](&d)
 	for i := range r.Keys {

@@ -82,7 +82,8 @@ const (
 	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
 	// The response has Result and Revision. The engine does not handle it; package replica does.
 	OpMethod
-	// OpDescribe asks any node how it declares the table Keys[0].Table. The response has Result.
+	// OpDescribe asks any node how it declares the table Keys[0].Table. The response has Result, and Records
+	// whose names are the prefixes that the sender may write.
 	// If the table is empty, the response instead has Records with the names of the application's tables.
 	// The engine does not handle it; package replica does.
 	OpDescribe
@@ -112,6 +113,9 @@ type Request struct {
 	TopologyVersion uint64
 	// Trace identifies the sender's span, or is empty. Package replica defines its format.
 	Trace string
+	// ForClient means that a client has caused the request, and not the application on a node. The receiver sets
+	// it in every request on a client's stream.
+	ForClient bool
 
 	Keys     []Key
 	Range    Range

@@ -106,8 +106,9 @@ type connection struct {
 	handle func(h header, payload []byte) error
 	// beforeRead, if set, runs whenever the reader needs more data.
 	beforeRead func()
-	// detectStall enables ErrPeerStalled. Only a server sets it, because other roles must tolerate backpressure.
-	detectStall bool
+	// isServer enables the defenses against clients. A server fails with ErrPeerStalled, while the other roles must
+	// tolerate backpressure. It also keeps no buffer between calls except the read buffer.
+	isServer bool
 
 	reading, writing activity
 	heartbeat        chan struct{}
@@ -182,7 +183,7 @@ func (c *connection) monitor(ctx context.Context) error {
 		if c.reading.sample() >= silenceTicks {
 			return ErrPeerSilent
 		}
-		if c.detectStall && c.writing.sample() >= stallTicks {
+		if c.isServer && c.writing.sample() >= stallTicks {
 			return ErrPeerStalled
 		}
 		if ticks%heartbeatTicks == 0 {
@@ -208,6 +209,9 @@ func (c *connection) writeFrames() error {
 				runtime.Gosched() // Let runnable goroutines add their frames to this write.
 				continue
 			case <-c.heartbeat:
+				if c.isServer {
+					buf = nil
+				}
 				buf = header{kind: kindHeartbeat}.append(buf, 0)
 			case <-c.done:
 				return c.err
@@ -251,6 +255,9 @@ func (c *connection) readFrames() error {
 		switch {
 		case length > MaxPayload:
 			return ErrTooLarge
+		case length > batchSize && c.isServer:
+			// A large request arrives in fragments, which count toward the limit of its client.
+			return fmt.Errorf("%w: a frame has %d bytes: send a large request in fragments", ErrProtocol, length)
 		case length > batchSize:
 			large.Reset()
 			_, err = io.CopyN(&large, reader, int64(length))

@@ -11,12 +11,15 @@ const (
 	fragmentSize = 16 << 10
 	// maxPartial limits the payloads that are partly sent, and so the memory that the receiver needs for them.
 	maxPartial = 8
+	// outgoingOverhead is the memory of a queued call and its lane, without the payload.
+	outgoingOverhead = 256
 )
 
 // outgoing is a request or a response in a sendQueue.
 type outgoing struct {
 	header
 	unsent     []byte
+	size       int   // its part of sendQueue.bytes
 	waiting    bool  // it is in sendQueue.waiting
 	partial    bool  // some fragments may be sent
 	queuedIn   *lane // nil if it is not queued
@@ -40,7 +43,7 @@ type sendQueue struct {
 	cancels     []byte      // encoded cancel frames
 	waiting     []*outgoing // large payloads that maxPartial holds back, at most one for each lane
 	partial     int
-	bytes       int // unsent payloads and their headers
+	bytes       int // the memory of the queued payloads, including their parts that are sent
 }
 
 func (q *sendQueue) push(o *outgoing) {
@@ -55,7 +58,8 @@ func (q *sendQueue) push(o *outgoing) {
 		l.tail.next = o
 	}
 	l.tail = o
-	q.bytes += headerSize + len(o.unsent)
+	o.size = outgoingOverhead + len(o.unsent)
+	q.bytes += o.size
 }
 
 func (q *sendQueue) addLane(id uint32) *lane {
@@ -101,7 +105,7 @@ func (q *sendQueue) remove(o *outgoing) {
 	if o.waiting {
 		q.waiting = slices.DeleteFunc(q.waiting, func(other *outgoing) bool { return other == o })
 	}
-	q.bytes -= headerSize + len(o.unsent)
+	q.bytes -= o.size
 	*o = outgoing{header: o.header}
 }
 
@@ -175,7 +179,6 @@ func (q *sendQueue) appendFrame(buf []byte, o *outgoing) []byte {
 	buf = header{kind: kindFragment, id: o.id}.append(buf, fragmentSize)
 	buf = append(buf, o.unsent[:fragmentSize]...)
 	o.unsent = o.unsent[fragmentSize:]
-	q.bytes -= fragmentSize
 	return buf
 }
 

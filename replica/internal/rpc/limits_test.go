@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"io"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -83,6 +84,38 @@ func TestServe_StopsReadingFromClientWithoutRoom(t *testing.T) {
 		<-done
 		if got := client.Used(access.Bytes); got != 0 {
 			t.Errorf("the client holds %d bytes after the connection has ended", got)
+		}
+	})
+}
+
+func TestServe_AcceptsOnlyFramesThatFitInTheReadBuffer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		requests := make(chan *Request, 1)
+		conn, done := serveRaw(t, Handler{Handle: func(r *Request) { requests <- r }})
+		mustWrite(t, conn, frame(kindRequest, 1, make([]byte, batchSize)))
+		<-requests
+		mustWrite(t, conn, header{kind: kindRequest, id: 2}.append(nil, batchSize+1))
+		expect(t, <-done, ErrProtocol)
+	})
+}
+
+func TestServe_ChargesAResponseUntilItsLastByteIsSent(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const responseBytes = 1 << 20
+		client := limitedClient(t, access.MinBytes)
+		requests := make(chan *Request, 1)
+		conn, _ := serveRaw(t, Handler{Client: client, Handle: func(r *Request) { requests <- r }})
+		mustWrite(t, conn, frame(kindRequest, 1, []byte("payload")))
+		request := <-requests
+		request.Respond(make([]byte, responseBytes))
+		_, err := io.CopyN(io.Discard, conn, responseBytes/2)
+		expect(t, err, nil)
+		synctest.Wait()
+		if got := client.Used(access.Bytes); got < responseBytes {
+			t.Errorf("the client holds %d bytes, want at least %d", got, responseBytes)
+		}
+		if request.Payload != nil {
+			t.Error("the unsent response keeps the payload of its request")
 		}
 	})
 }

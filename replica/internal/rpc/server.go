@@ -32,7 +32,7 @@ type Handler struct {
 
 // Request is a call that a server received. Its methods are safe for concurrent use.
 type Request struct {
-	// Payload belongs to the handler.
+	// Payload belongs to the handler. Respond clears the field, so that an unsent response does not keep the bytes.
 	Payload []byte
 	// Dropped, if set, is the limit of Handler.Client that made the server discard a part of the payload.
 	Dropped error
@@ -59,6 +59,7 @@ func (r *Request) Respond(payload []byte) {
 		return
 	}
 	r.responded = true
+	r.Payload = nil
 	r.onCancel = nil
 	delete(s.requests, r.response.id)
 	if len(payload) > MaxPayload {
@@ -105,7 +106,8 @@ type server struct {
 	mu       sync.Mutex
 	requests map[uint64]*Request // neither answered nor canceled
 	queue    sendQueue
-	charged  int   // the part of queue.bytes that the client has been charged for
+	writing  int   // the size of the write in flight
+	charged  int   // the part of queue.bytes and writing that the client has been charged for
 	ended    bool  // the connection has ended, so nothing is sent anymore
 	err      error // makes the writer end the connection
 }
@@ -130,7 +132,7 @@ func Serve(ctx context.Context, conn net.Conn, handler Handler) error {
 	s.connection.fill = s.fill
 	s.connection.handle = s.handle
 	s.connection.beforeRead = s.endBatch
-	s.connection.detectStall = true
+	s.connection.isServer = true
 	err := s.connection.run(ctx)
 	s.endBatch()
 	for id := range s.fragments {
@@ -155,13 +157,14 @@ func (s *server) fill(buf []byte) ([]byte, error) {
 		wakeup.Signal(s.drained)
 	}
 	buf = s.queue.fill(buf, func(*outgoing) bool { return true })
+	s.writing = len(buf)
 	s.chargeUnsent()
 	return buf, s.err
 }
 
 // chargeUnsent brings the client's charge up to date with the queue. The caller holds s.mu.
 func (s *server) chargeUnsent() {
-	unsent := s.queue.bytes
+	unsent := s.queue.bytes + s.writing
 	if s.ended {
 		unsent = 0
 	}

@@ -1,0 +1,166 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+)
+
+// observingWriter calls onWrite while the handler still holds its response.
+type observingWriter struct {
+	*httptest.ResponseRecorder
+	onWrite func(data []byte)
+}
+
+func (w observingWriter) Write(data []byte) (int, error) {
+	w.onWrite(data)
+	return len(data), nil
+}
+
+// duringFirst calls f while a sequence yields its first element, and returns the error of that element.
+func duringFirst[T any](sequence iter.Seq2[T, error], f func()) error {
+	for _, err := range sequence {
+		f()
+		return err
+	}
+	return nil
+}
+
+func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
+		const key, valueBytes = "{a}1", 800 << 10
+		texts := l.on(1).texts
+		l.must(texts.Set(l.ctx, key, strings.Repeat("\x01", valueBytes)))
+		ctx := l.contextOf(1, "small")
+		account := access.FromContext(ctx)
+		var held int64
+		observe := func() { held = account.Used(access.Bytes) }
+		read := func(txn *Txn) error {
+			_, err := texts.In(txn).Get(key)
+			observe()
+			return err
+		}
+		for name, call := range map[string]func() error{
+			"Scan":        func() error { return duringFirst(texts.Scan(ctx, ""), observe) },
+			"Watch":       func() error { return duringFirst(texts.Watch(ctx, key), observe) },
+			"WatchPrefix": func() error { return duringFirst(texts.WatchPrefix(ctx, "{a}"), observe) },
+			"Transact":    func() error { return Transact(ctx, l.kit(1), "a", read) },
+		} {
+			l.must(call())
+			if held < valueBytes {
+				l.T.Errorf("%s holds a value of %d bytes, and counts %d", name, valueBytes, held)
+			}
+
+			const otherCalls = access.MinBytes - valueBytes
+			account.Charge(access.Bytes, otherCalls)
+			l.wantError(call(), ErrTooManyBytes)
+			account.Release(access.Bytes, otherCalls)
+			if left := account.Used(access.Bytes); left != 0 {
+				l.T.Errorf("%s still counts %d bytes after its end", name, left)
+			}
+		}
+
+		// JSON needs six bytes for each byte of this value.
+		w := observingWriter{httptest.NewRecorder(), func([]byte) { observe() }}
+		texts.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+		if w.Code != http.StatusOK || held < 6*valueBytes {
+			l.T.Errorf("a listing has status %d and counts %d bytes, want 200 and %d", w.Code, held, 6*valueBytes)
+		}
+	})
+}
+
+func TestLimits_CountTheChangesThatWaitForAWatch(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
+		const valueBytes = smallBatchBytes / 2
+		blobs := l.on(1).blobs
+		ctx := l.contextOf(1, "small")
+		account := access.FromContext(ctx)
+		for _, otherWatches := range []int64{0, minWatchesForFeeds} {
+			blobs.router.watches.Store(otherWatches)
+			key := fmt.Sprint("{a}", otherWatches)
+			next, stop := iter.Pull2(blobs.WatchPrefix(ctx, key))
+			defer stop()
+			next()
+			for range 3 {
+				l.must(blobs.Set(l.ctx, key, make([]byte, valueBytes)))
+				time.Sleep(time.Second)
+				if held := account.Used(access.Bytes); held < valueBytes || held >= 3*valueBytes {
+					l.T.Errorf("the watch counts %d bytes, want one or two values of %d", held, valueBytes)
+				}
+				next()
+			}
+			stop()
+			if left := account.Used(access.Bytes); left != 0 {
+				l.T.Errorf("the watch still counts %d bytes after its end", left)
+			}
+		}
+	})
+}
+
+func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
+	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
+		numbers, key := l.on(1).numbers, l.keyOn(2)
+		numbers.router.watches.Add(MaxWatches - 1)
+		watchAsNode := func() { l.must(firstScanError(numbers.Watch(l.ctx, key))) }
+		l.must(duringFirst(numbers.Watch(l.contextOf(1, "reader"), key), watchAsNode))
+
+		unauthenticated, cancel := context.WithCancel(l.ctx)
+		defer cancel()
+		w := observingWriter{httptest.NewRecorder(), func(data []byte) {
+			if strings.HasPrefix(string(data), "event:") {
+				watchAsNode()
+				cancel()
+			}
+		}}
+		numbers.ServeHTTP(w, httptest.NewRequestWithContext(unauthenticated, http.MethodGet, "/k?watch=true", nil))
+
+		// The primary limits each connection.
+		routes := numbers.router.cluster.routes()
+		own, err := numbers.router.connect(l.ctx, routes, l.kit(2).GetMyNodeID())
+		l.must(err)
+		forClients, err := numbers.router.connect(l.contextOf(1, "reader"), routes, l.kit(2).GetMyNodeID())
+		l.must(err)
+		if own == forClients {
+			l.T.Error("the node shares its connection to a primary with its clients")
+		}
+	})
+}
+
+func TestAdmitClient_CountsTheDecodedRequest(t *testing.T) {
+	t.Parallel()
+	in := &incoming{client: clientWithGrants(access.Grant{Table: "t"})}
+	in.Request.Op = protocol.OpGet
+	for range protocol.MaxItems {
+		in.Request.Keys = append(in.Request.Keys, protocol.Key{Table: "t"})
+	}
+	in.remote = &rpc.Request{Payload: in.Request.AppendTo(nil)}
+	in.admitClient()
+	const keyStructBytes = 32
+	if held := in.client.Used(access.Bytes); held < protocol.MaxItems*keyStructBytes {
+		t.Errorf("%d keys count as %d bytes", protocol.MaxItems, held)
+	}
+}
+
+func TestLimits_BoundWhatAnHTTPTransactionExpandsTo(t *testing.T) {
+	t.Parallel()
+	runWebShop(t, func(t *testing.T, shop webShop) {
+		const condition = `{"table":"orders","key":"{a}","exists":false}`
+		for count, status := range map[int]int{4096: 200, 4097: 413} {
+			body := `{"tag":"a","conditions":[` + strings.Repeat(condition+",", count-1) + condition + `]}`
+			shop.expect(t, status, "", "POST /transactions", body)
+		}
+		response := shop.do(t.Context(), "POST /transactions", `{"`+strings.Repeat("x", 64<<10)+`":1}`)
+		if response.Code != http.StatusBadRequest || response.Body.Len() > 9<<10 {
+			t.Errorf("got status %d with %d bytes, want 400 with a short message", response.Code, response.Body.Len())
+		}
+	})
+}
