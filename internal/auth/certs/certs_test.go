@@ -297,7 +297,7 @@ func TestStore_RateLimitsReloads(t *testing.T) {
 	if s.current() != first {
 		t.Error("the files were read before a second had passed")
 	}
-	setLastCheck(s, reloadCheckInterval)
+	setLastCheck(s, time.Second)
 	if s.current() == first {
 		t.Error("the files were not read after a second")
 	}

@@ -23,6 +23,7 @@ func TestClassifyExpiry(t *testing.T) {
 	}{
 		{3650 * day, 31 * day, stageValid},
 		{3650 * day, 30 * day, stageDue},
+		{3650 * day, 7*day + 1, stageDue},
 		{3650 * day, 7 * day, stageUrgent},
 		{3650 * day, 0, stageExpired},
 		{365 * day, 31 * day, stageValid},
@@ -33,6 +34,7 @@ func TestClassifyExpiry(t *testing.T) {
 		{7 * day, 7 * day, stageNotice},
 		{day, day, stageNotice},
 		{day, 6 * time.Hour, stageDue},
+		{day, 2*time.Hour + 1, stageDue},
 		{day, 2 * time.Hour, stageUrgent},
 		{day, -1, stageExpired},
 	} {

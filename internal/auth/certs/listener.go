@@ -68,18 +68,18 @@ func (c *serverConn) Read(b []byte) (int, error) {
 		replay := netutil.WithPrefix(c.Conn, bytes.Clone(b[:n]))
 		secure := &tlsConn{Conn: tls.Server(replay, c.config), raw: c.Conn}
 		c.tls.Store(secure)
-		n, err := secure.Conn.Read(b)
-		state := secure.ConnectionState()
-		switch {
-		case len(state.VerifiedChains) > 0:
+		// The watch must start before the first request, which a client can delay.
+		if err := secure.Handshake(); err != nil {
+			connlimit.Of(c.Conn).CountRefusal()
+			return 0, err
+		}
+		if state := secure.ConnectionState(); len(state.VerifiedChains) > 0 {
 			if id, _ := identify(state.PeerCertificates[0], c.store.config.Domain); id.Role == access.NodeRole {
 				connlimit.Of(c.Conn).MarkAuthenticated()
 			}
 			secure.watchTrust(c.store)
-		case !state.HandshakeComplete:
-			connlimit.Of(c.Conn).CountRefusal()
 		}
-		return n, err
+		return secure.Conn.Read(b)
 	case !c.allowPlaintext:
 		_, _ = io.WriteString(c.Conn, httpsRequiredResponse) // best effort
 		return 0, errPlaintextRequest

@@ -7,6 +7,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 )
 
 // An established connection fails in both directions once the CA of its peer is removed.
@@ -104,4 +106,44 @@ func TestTrustedUntil_ReturnsEarliestExpiry(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want %v after %v", tc.name, until, err, tc.want, start)
 		}
 	}
+}
+
+// pipeListener accepts the same connection each time.
+type pipeListener struct {
+	net.Listener
+	conn net.Conn
+}
+
+func (l pipeListener) Accept() (net.Conn, error) { return l.conn, nil }
+
+func TestListener_GrantsNoAccessAfterExpiry(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ca := newTestCA(t)
+		store := openStore(t, writeNodeFiles(t, t.TempDir(), ca.Cert, issue(t, ca, Request{Role: Node})))
+		const lifetime = 61 * time.Second
+		expiry := time.Now().Add(lifetime)
+		pair := issue(t, ca, Request{Role: Client, ValidFrom: time.Now(), ValidFor: lifetime})
+		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		config := clientConfig(DefaultDomain, store.current().roots, cert)
+		config.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+		serverEnd, clientEnd := net.Pipe()
+		conn, err := store.Listener(pipeListener{conn: serverEnd}, false, true).Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = conn.Close() }()
+		go func() { _, _ = conn.Read(make([]byte, 1)) }()
+
+		_ = clientEnd.SetDeadline(expiry.Add(time.Minute))
+		_, err = tls.Client(clientEnd, config).Read(make([]byte, 1))
+		if late := time.Since(expiry); late < 0 || late > 4*time.Second {
+			t.Errorf("the idle connection ended %v after the expiry with %v, want 0 to 4 s", late, err)
+		}
+		if _, resumable := config.ClientSessionCache.Get(config.ServerName); resumable {
+			t.Error("the node has issued a session ticket")
+		}
+	})
 }
