@@ -11,8 +11,10 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -217,6 +219,112 @@ func TestThrottle_LimitsUnauthenticatedClients(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A burst gets the stored tokens and those of the next 10 s. The numbers are those of docs/security.md.
+func TestThrottle_AdmitsTheDocumentedBurst(t *testing.T) {
+	for path, tc := range map[string]struct {
+		requests, rejected int64
+		took               time.Duration
+	}{
+		"/settings": {400 + 80*10 + 1, 1, 10 * time.Second},
+		"/metrics":  {20 + 20*10 + 1, 1, 10 * time.Second},
+		"/health":   {1300, 0, 100 * time.Millisecond},
+		"/ready":    {1300, 0, 100 * time.Millisecond},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			h := newTestHandler(newFakeNode())
+			ctx := context.WithValue(t.Context(), connInfoKey{}, connInfo{limit: new(connlimit.Conn)})
+			r := new(http.Request).WithContext(ctx)
+			start := time.Now()
+			var rejected atomic.Int64
+			var requests sync.WaitGroup
+			for range tc.requests {
+				requests.Go(func() {
+					// The last token arrives exactly at the deadline, so only immediate rejections count.
+					if err := h.throttle(r, path); err != nil && time.Since(start) == 0 {
+						rejected.Add(1)
+					}
+				})
+			}
+			requests.Wait()
+			if took := time.Since(start); rejected.Load() != tc.rejected || took != tc.took {
+				t.Errorf("%s: got %d rejections in %v, want %d in %v", path, rejected.Load(), took, tc.rejected, tc.took)
+			}
+		})
+	}
+}
+
+func TestServer_WaitsThirtySecondsForAReader(t *testing.T) {
+	for pause, served := range map[time.Duration]bool{29 * time.Second: true, 31 * time.Second: false} {
+		bubble.Test(t, func(t *testing.T) {
+			p := servePipes(t, newTestHandler(newFakeNode()))
+			serverConn, clientConn := net.Pipe()
+			defer func() { _ = clientConn.Close() }()
+			p.conns <- serverConn
+			_, _ = io.WriteString(clientConn, "GET /cluster HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			time.Sleep(pause)
+			_, err := clientConn.Read(make([]byte, 1))
+			if (err == nil) != served {
+				t.Errorf("after %v: got %v, want a response: %t", pause, err, served)
+			}
+		})
+	}
+}
+
+// stubSocket records what a server does to a connection.
+type stubSocket struct {
+	net.Conn
+	sendBuffer int
+	closed     bool
+}
+
+func (s *stubSocket) SetWriteBuffer(bytes int) error {
+	s.sendBuffer = bytes
+	return nil
+}
+
+func (s *stubSocket) Close() error {
+	s.closed = true
+	return nil
+}
+
+// stubListener always has another connection.
+type stubListener struct {
+	net.Listener
+	accepted []*stubSocket
+}
+
+func (l *stubListener) Accept() (net.Conn, error) {
+	conn, _ := net.Pipe()
+	socket := &stubSocket{Conn: conn}
+	l.accepted = append(l.accepted, socket)
+	return socket, nil
+}
+
+func TestListener_HasTheDocumentedLimits(t *testing.T) {
+	t.Parallel()
+	stub := &stubListener{}
+	var log bytes.Buffer
+	l := Listener(stub, slog.New(slog.NewTextHandler(&log, nil)))
+	for count := 1; count <= 2049; count++ {
+		conn, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		ConnContext(t.Context(), conn)
+		evicted := slices.ContainsFunc(stub.accepted, func(s *stubSocket) bool { return s.closed })
+		if strings.Contains(log.String(), "ulimit") {
+			t.Skip("the limit on open files lowers the limit on connections")
+		}
+		if evicted != (count > 2048) {
+			t.Fatalf("with %d connections: got evicted: %t", count, evicted)
+		}
+	}
+	if got := stub.accepted[0].sendBuffer; got != 128<<10 {
+		t.Errorf("the send buffer has %d bytes, want 128 KiB", got)
 	}
 }
 

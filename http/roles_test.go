@@ -1,13 +1,17 @@
 package http
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // rolePolicy returns roles whose tokens equal their names.
@@ -159,5 +163,63 @@ func TestAuthenticateCertificates_LeavesTokensToAnApplicationWithoutRoles(t *tes
 	a.AuthenticateCertificates(http.NotFoundHandler()).ServeHTTP(w, r)
 	if w.Code != http.StatusNotFound {
 		t.Errorf("got %d %s, want the application's response", w.Code, w.Body)
+	}
+}
+
+func TestReads_CountLargeResponsesTowardByteLimit(t *testing.T) {
+	t.Parallel()
+	node := newUnbootstrappedNode()
+	config := topology.Config{ClusterName: "demo", PartitionCount: 2048, ReplicationFactor: 1}
+	node.commit(fsm.Bootstrap{ClusterID: "CLUSTER7", Config: config, Hash: "xxhash64"})
+	policy := rolePolicy()
+	a := Access{Policy: policy, Certificate: certificateInHeader}
+	h := New(Config{Names: allowedTestHosts, Node: node, Started: time.Now(), Access: a})
+	size := int64(get(h, "/partitions").Body.Len())
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, tc := range []struct {
+		role, path string
+		room       int64
+		served     bool
+	}{
+		{"tenant", "/partitions", size, true},
+		{"tenant", "/partitions", size - 1, false},
+		{"tenant", "/events", 2 * size, true},
+		{"tenant", "/events", size / 2, false},
+		{"ops", "/partitions", 0, true},
+	} {
+		client, err := policy.Client(access.Identity{Role: tc.role})
+		if err != nil {
+			t.Fatal(err)
+		}
+		otherRequests := client.Limit(access.Bytes) - tc.room
+		client.Charge(access.Bytes, otherRequests)
+		r := httptest.NewRequestWithContext(ended, http.MethodGet, tc.path, nil)
+		r.Header.Set("Test-Certificate", tc.role)
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, r)
+		client.Release(access.Bytes, otherRequests)
+		served := strings.Contains(w.Body.String(), "partition-0")
+		if held := client.Used(access.Bytes); served != tc.served || held != 0 {
+			t.Errorf("%+v: got %d %.100s, and %d held bytes", tc, w.Code, w.Body, held)
+		}
+	}
+}
+
+// A topology with the largest number of partitions can exceed the lowest limit.
+func TestReserveResponse_AdmitsTwoResponsesOfAnySize(t *testing.T) {
+	t.Parallel()
+	client, err := rolePolicy().Client(access.Identity{Role: "tenant"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, step := range []struct {
+		size     int
+		admitted bool
+	}{{1 << 30, true}, {1 << 30, true}, {64<<10 + 1, false}, {64 << 10, true}} {
+		_, err := reserveResponse(&statusRecorder{client: client}, step.size)
+		if (err == nil) != step.admitted {
+			t.Errorf("response %d: got %v, want admitted: %t", i, err, step.admitted)
+		}
 	}
 }
