@@ -216,6 +216,7 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 	}
 	l.wantError(firstScanError(n.Scan(ctx, "")), ErrDenied)
 	l.wantError(firstScanError(n.WatchPrefix(ctx, "{a}/")), ErrDenied)
+	l.wantError(errorOfCall(n.Parked(ctx)), ErrDenied)
 	l.wantError(n.Delete(ctx, hidden, IfRevision(1)), ErrDenied)
 	l.wantError(errorOfCall(a.texts.Get(ctx, own)), ErrDenied)
 	for key, err := range n.Keys(ctx, "{a}/shared/", After("{a}/")) {

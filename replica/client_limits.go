@@ -75,12 +75,17 @@ func prefetchLimit(ctx context.Context, maximum int) int {
 	return int(min(int64(maximum), access.FromContext(ctx).Limit(access.Bytes)/bytesPerPrefetch))
 }
 
-// httpWatchKey is the context key that marks a watch of an HTTP client, which may be unauthenticated.
-type httpWatchKey struct{}
+type forClientKey struct{}
+
+// markForClient returns a context for work that clients have caused, even if it carries none of them. An HTTP
+// client may be unauthenticated, and a round of the combiner may serve several clients.
+func markForClient(ctx context.Context) context.Context {
+	return context.WithValue(ctx, forClientKey{}, true)
+}
 
 // isForClient reports whether a call works for a client, and not for this process.
 func isForClient(ctx context.Context) bool {
-	return access.FromContext(ctx) != nil || ctx.Value(httpWatchKey{}) != nil
+	return access.FromContext(ctx) != nil || ctx.Value(forClientKey{}) != nil
 }
 
 // decodedItemBytes is about the memory of a decoded key, read, mutation or call, without its strings.

@@ -7,10 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
@@ -49,20 +53,26 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 			observe()
 			return err
 		}
+		update := func(*string, *Tx) error {
+			observe()
+			return nil
+		}
 		for name, call := range map[string]func() error{
 			"Scan":        func() error { return duringFirst(texts.Scan(ctx, ""), observe) },
 			"Watch":       func() error { return duringFirst(texts.Watch(ctx, key), observe) },
 			"WatchPrefix": func() error { return duringFirst(texts.WatchPrefix(ctx, "{a}"), observe) },
+			"Update":      func() error { return errorOfCall(texts.Update(ctx, key, update)) },
 			"Transact":    func() error { return Transact(ctx, l.kit(1), "a", read) },
 		} {
 			l.must(call())
+			synctest.Wait()
 			if held < valueBytes {
 				l.T.Errorf("%s holds a value of %d bytes, and counts %d", name, valueBytes, held)
 			}
 
-			const otherCalls = access.MinBytes - valueBytes
+			const otherCalls = access.MinBytes - valueBytes + 1
 			account.Charge(access.Bytes, otherCalls)
-			l.wantError(call(), ErrTooManyBytes)
+			l.wantError(call(), ErrTooManyBytes, ErrUnavailable)
 			account.Release(access.Bytes, otherCalls)
 			if left := account.Used(access.Bytes); left != 0 {
 				l.T.Errorf("%s still counts %d bytes after its end", name, left)
@@ -131,6 +141,38 @@ func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 		l.must(err)
 		if own == forClients {
 			l.T.Error("the node shares its connection to a primary with its clients")
+		}
+	})
+}
+
+func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
+	t.Parallel()
+	var unblock func()
+	var block Call[int, int]
+	declare := func(node *clusterkit.ClusterKit) *Table[int] {
+		numbers := New[int](node, "numbers", Options{})
+		unblocked := make(chan struct{})
+		unblock = func() { close(unblocked) }
+		block = Method(numbers, "block", func(_ *int, tx *Tx, _ int) (int, error) {
+			if tx.Key != "own" {
+				<-unblocked
+			}
+			return 0, nil
+		})
+		return numbers
+	}
+	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
+		ctx := l.T.Context()
+		clientCtx := access.NewContext(ctx, clientWithGrants(access.Grant{Table: "numbers", Write: true}))
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		defer unblock()
+		for i := range cap(l.Running()[1].App.methodSlots) + 1 {
+			calls.Go(func() { _, _ = block(clientCtx, fmt.Sprint(i), 0) })
+		}
+		time.Sleep(time.Second)
+		if _, err := block(ctx, "own", 0); err != nil {
+			l.T.Errorf("the node's own call failed: %v", err)
 		}
 	})
 }

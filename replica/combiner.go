@@ -11,6 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -49,7 +50,7 @@ type combiner struct {
 	send func(ctx context.Context, name string, request *protocol.Request, response *protocol.Response) error
 	// slots is nil if the functions run on their callers' goroutines. Otherwise it returns the semaphore that
 	// a round holds while it runs the functions of a table.
-	slots func(table string) chan struct{}
+	slots func(table string, forClients bool) chan struct{}
 	// idle signals that queues has become empty.
 	idle chan struct{}
 
@@ -112,6 +113,9 @@ type modification struct {
 	finish func(modificationOutcome)
 	// span is that of the call, or nil.
 	span trace.Span
+	// forClient means that a client has caused the call. client is set if this node has authenticated it.
+	forClient bool
+	client    *access.Client
 
 	stage stage
 	round *round
@@ -278,6 +282,9 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 	r.active = len(r.members)
 	ctx, cancel := context.WithCancelCause(withPin(context.Background(), r.members[0].clusterID))
 	r.cancel = cancel
+	if !slices.ContainsFunc(r.members, func(m *modification) bool { return !m.forClient }) {
+		ctx = markForClient(ctx)
+	}
 	return r, roundContext{Context: ctx, deadline: r.lastDeadline()}
 }
 
@@ -453,6 +460,13 @@ func (c *combiner) readAndWrite(
 		return read.sendErr == nil
 	}
 
+	valueBytes := int64(len(read.response.Records[0].Value))
+	charged, ok := c.reserveValue(r, valueBytes)
+	if !ok {
+		return false
+	}
+	defer charged.Release(access.Bytes, valueBytes)
+
 	d := newDraft(key, r.members, &read.response)
 	if c.slots == nil {
 		c.applyMembers(d)
@@ -462,6 +476,8 @@ func (c *combiner) readAndWrite(
 	if len(d.applied) == 0 || ctx.Err() != nil {
 		return false
 	}
+	charged.Charge(access.Bytes, int64(d.size))
+	defer charged.Release(access.Bytes, int64(d.size))
 	request.Op = protocol.OpWrite
 	request.Keys = nil
 	request.Write = d.write
@@ -473,6 +489,20 @@ func (c *combiner) readAndWrite(
 	}
 	c.distribute(d.applied, d.write.Calls, written)
 	return written.sendErr == nil
+}
+
+// reserveValue counts the value that a round has read toward the limit of the first member whose client has room,
+// and returns that client. It refuses the members before that one, and reports false if none is left.
+func (c *combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
+	for _, m := range r.members {
+		err := m.client.Reserve(access.Bytes, bytes)
+		if err == nil {
+			return m.client, true
+		}
+		refusal := protocol.Response{Status: protocol.StatusTooManyBytes, Message: err.Error()}
+		c.finish(m, modificationOutcome{response: refusal})
+	}
+	return nil, false
 }
 
 // releaseTurn ends a turn with an empty write, in the background. Otherwise the next rounds of all processes
@@ -570,7 +600,7 @@ func (c *combiner) applyMembers(d *draft) {
 // applyInSlot is applyMembers for functions that have no goroutine of their own. One guard for the round
 // costs less than one for each function.
 func (c *combiner) applyInSlot(ctx context.Context, d *draft) {
-	slots := c.slots(d.write.Scope.Table)
+	slots := c.slots(d.write.Scope.Table, isForClient(ctx))
 	if !acquireSlot(ctx, slots) {
 		c.finishAll(d.pending, modificationOutcome{response: protocol.Response{
 			Status: protocol.StatusOverloaded, Message: "too many methods of the table are running: make them faster",

@@ -42,7 +42,7 @@ type incoming struct {
 	budget *atomic.Int64
 	size   int64
 	done   chan struct{}
-	// client is nil unless a client has sent the request. The request holds units of its resource.
+	// client is nil unless the request belongs to a client of this node. A remote one holds units of its resource.
 	client   *access.Client
 	resource access.Resource
 	units    int64
@@ -192,6 +192,7 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 // promptly after ctx is done. The byte slices of the response must not be modified.
 func (s *store) handleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
 	in := newLocalIncoming(request)
+	in.client = access.FromContext(ctx)
 	s.startMeasurement(in)
 	s.startSpan(in, trace.SpanKindServer)
 	s.runLocal(ctx, in, response)

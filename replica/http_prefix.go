@@ -273,7 +273,7 @@ func (t *Table[V]) streamEvents(
 	}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
-	ctx, cancel := context.WithCancel(context.WithValue(r.Context(), httpWatchKey{}, true))
+	ctx, cancel := context.WithCancel(markForClient(r.Context()))
 	defer cancel()
 	stream.cancel = cancel
 	heartbeats.Go(func() { stream.sendHeartbeats(ctx) })

@@ -189,6 +189,8 @@ func (s *store) startMethod(in *incoming) disposition {
 		needsRevision: request.Method.NeedsRevision,
 		finish:        in.finishMethod,
 		span:          in.span,
+		forClient:     request.ForClient,
+		client:        in.client,
 	}
 	arrived := time.Now()
 	if in.Timeout > 0 {
@@ -234,6 +236,14 @@ func (in *incoming) finishMethod(outcome modificationOutcome) {
 	in.Complete()
 }
 
+// methodSlots is the slots function for the rounds of methods.
+func (s *store) methodSlots(table string, forClients bool) chan struct{} {
+	if forClients {
+		return s.tables[table].clientMethodSlots
+	}
+	return s.tables[table].methodSlots
+}
+
 // spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
 // a method that never returns would block Stop. awaitMethods waits for them instead.
 func (s *store) spawnForMethods(task func()) bool {
@@ -260,6 +270,7 @@ func (s *store) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
 ) error {
 	s.router.injectTrace(ctx, request)
+	request.ForClient = isForClient(ctx)
 	in := newLocalIncoming(request)
 	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.
 	s.runLocal(ctx, in, response)

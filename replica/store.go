@@ -69,8 +69,8 @@ type declaration struct {
 	// format is nil in an internal table.
 	format  valueFormat
 	methods map[string]methodFunc
-	// methodSlots is a semaphore for the table's running methods.
-	methodSlots chan struct{}
+	// methodSlots is a semaphore for the table's running methods. The calls of clients use clientMethodSlots.
+	methodSlots, clientMethodSlots chan struct{}
 	// serveKeys serves the table on the node's HTTP API. It is nil in a table of Dial.
 	serveKeys func(http.ResponseWriter, *http.Request) error
 }
@@ -89,7 +89,7 @@ func storeOf(node *clusterkit.ClusterKit) (*store, error) {
 		s.router = newRouter(nodeCluster{node}, clusterkit.ErrStopped)
 		s.router.local = s
 		s.methodCalls.init(s.spawnForMethods, s.sendToEngine)
-		s.methodCalls.slots = func(table string) chan struct{} { return s.tables[table].methodSlots }
+		s.methodCalls.slots = s.methodSlots
 		// ErrConflict means that a concurrent call was first.
 		if err := node.RegisterStore(topology.TableStore, s); err != nil && !errors.Is(err, clusterkit.ErrConflict) {
 			return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)

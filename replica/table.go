@@ -102,6 +102,7 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 	t.store = s
 	t.router = s.router
 	t.methodSlots = make(chan struct{}, max(8, 2*runtime.GOMAXPROCS(0)))
+	t.clientMethodSlots = make(chan struct{}, cap(t.methodSlots))
 	t.serveKeys = t.serveNodeAPI
 	t.verified.Store(true)
 	t.err = s.declare(func() error {

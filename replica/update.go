@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -182,6 +183,9 @@ func (t *Table[V]) Update(
 		cause := t.router.explain(errWaitingForUpdates, outcome.abandonErr)
 		return zero, outcomeError(response.Status == protocol.StatusUnknown, cause)
 	}
+	if outcome.sendErr == nil && response.Status == protocol.StatusTooManyBytes {
+		return zero, outcomeError(false, responseError(response))
+	}
 	if err := cmp.Or(outcome.sendErr, outcome.applyErr, responseError(response)); err != nil {
 		return zero, err
 	}
@@ -212,6 +216,8 @@ func (r *router) modifyOnCaller(
 		call:          r.newCall(ctx, options.idempotencyKey, options.roundFingerprint("update", nil)),
 		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
 		span:          r.spanOf(ctx),
+		forClient:     isForClient(ctx),
+		client:        access.FromContext(ctx),
 	}
 	// skip lets the round continue without the caller, whose function may still be running.
 	skip := func(reason error) ([]byte, error) {
