@@ -250,7 +250,8 @@ func TestThrottle_AdmitsTheDocumentedBurst(t *testing.T) {
 			}
 			requests.Wait()
 			if took := time.Since(start); rejected.Load() != tc.rejected || took != tc.took {
-				t.Errorf("%s: got %d rejections in %v, want %d in %v", path, rejected.Load(), took, tc.rejected, tc.took)
+				t.Errorf("%s: got %d rejections in %v, want %d in %v",
+					path, rejected.Load(), took, tc.rejected, tc.took)
 			}
 		})
 	}

@@ -288,7 +288,8 @@ func TestRoles_DeniedCallOnManyKeysChangesNothing(t *testing.T) {
 			}
 			return values
 		}
-		for ctx, a := range map[context.Context]*apiTables{l.ctx: l.dialAs("editor"), l.contextOf(2, "editor"): l.on(2)} {
+		callers := map[context.Context]*apiTables{l.ctx: l.dialAs("editor"), l.contextOf(2, "editor"): l.on(2)}
+		for ctx, a := range callers {
 			stored := valuesOf(1)
 			l.must(l.on(1).numbers.SetMany(l.ctx, stored))
 
