@@ -91,7 +91,7 @@ func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
 	return ck
 }
 
-func TestApplicationFault_StopsTheNodeIfItsDataIsInDoubt(t *testing.T) {
+func TestApplicationFault_StopsTheNodeIfItsDataIsUncertain(t *testing.T) {
 	for _, name := range []string{"ReplicatedNames", "Open", "Run", "OnSplit"} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
 			ck := a.newNode(1)

@@ -544,6 +544,11 @@ func newDraft(key protocol.Key, members []*modification, read *protocol.Response
 	d.write = protocol.Write{
 		Scope: key, Turn: read.Turn, ReadEpoch: read.Epoch, Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
 	}
+	if !members[0].needsRevision {
+		expected := min(len(members), 1+maxRoundBytes/(1+len(record.Value)))
+		d.write.Calls = make([]protocol.Call, 0, expected)
+		d.write.Mutations = make([]protocol.Mutation, 0, expected)
+	}
 	return d
 }
 

@@ -288,7 +288,7 @@ func (l *combiningLab) checkFullDisk() {
 	}
 }
 
-func TestMethod_ThatBlocksHoldsUpNeitherCallersNorStop(t *testing.T) {
+func TestMethod_ThatBlocksStallsNeitherCallersNorStop(t *testing.T) {
 	runCombining(t, func(l *combiningLab) {
 		tag := "{" + l.keyOn(1) + "}"
 		for i := range cap(l.on(1).numbers.methodSlots) {

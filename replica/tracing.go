@@ -41,7 +41,7 @@ const (
 // tracer lets an atomic.Pointer hold a trace.Tracer.
 type tracer struct{ trace.Tracer }
 
-// Start starts a span. Starting and ending a span run the application's sampler and processors. A panic there
+// Start starts a span. Starting and ending a span run the application's samplers and exporters. A panic there
 // loses the span, but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
 func (t *tracer) Start(
 	ctx context.Context, name string, options ...trace.SpanStartOption,
