@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -30,6 +31,9 @@ type BackupChunk struct {
 
 // maxBackupChunkBytes limits the request body of the export and import endpoints.
 const maxBackupChunkBytes = 8 << 20
+
+// importTimeout replaces the server's WriteTimeout for an import, which can write to thousands of partitions.
+const importTimeout = 5 * time.Minute
 
 // exportBackup serves POST /archive/export. It uses POST because a cursor can contain a whole key,
 // which may be too long for a URL. Each request counts as one chunk toward the client's byte limit.
@@ -98,5 +102,7 @@ func (h *Handler) importBackup(w http.ResponseWriter, r *http.Request) error {
 	if err := decodeJSON(w, r, &chunk, maxBackupChunkBytes); err != nil {
 		return err
 	}
+	// The error only means that the ResponseWriter has no deadline.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(importTimeout))
 	return h.writeOperationResult(w, h.node.Import(r.Context(), chunk))
 }

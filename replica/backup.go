@@ -24,8 +24,10 @@ const (
 	// A chunk gets no further page once it has chunkBytes, counting chunkEntryOverhead for each entry.
 	chunkBytes         = 512 << 10
 	chunkEntryOverhead = 64
-	// chunkTimeout limits the export or import of one chunk.
+	// chunkTimeout limits the export of one chunk, and each step of its import.
 	chunkTimeout = 30 * time.Second
+	// importStepWrites is the number of partitions that one step of an import writes to at most.
+	importStepWrites = 1024
 	// chunkFillTime is the time after which a chunk gets no further page. Thousands of almost empty partitions
 	// would otherwise take longer than the client waits.
 	chunkFillTime = 2 * time.Second
@@ -216,16 +218,31 @@ func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
 	if err := s.raiseOffsets(ctx, content.floor); err != nil {
 		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
 	}
 	for table, mutations := range content.mutations {
-		run := newBatchRun(s.router)
-		run.writeMutations(ctx, mutations)
-		if err := run.err(); err != nil {
+		if err := s.writeInSteps(ctx, mutations); err != nil {
 			return fmt.Errorf("restore table %q: %w", table, err)
+		}
+	}
+	return nil
+}
+
+// writeInSteps writes the mutations of a chunk, which must not be empty. With many partitions, almost every key is a
+// write of its own. Each step has its own timeout, so that the import fails only if it makes no progress.
+func (s *store) writeInSteps(ctx context.Context, mutations []protocol.Mutation) error {
+	stepKeys := len(mutations)
+	if len(s.node.Snapshot().Partitions) > importStepWrites {
+		stepKeys = importStepWrites
+	}
+	for step := range slices.Chunk(mutations, stepKeys) {
+		stepCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
+		run := newBatchRun(s.router)
+		run.writeMutations(stepCtx, step)
+		cancel()
+		if err := run.err(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -348,6 +365,8 @@ func (c *restoration) validate() error {
 // raiseOffsets makes all partitions issue revisions and clocks above floor. The offsets apply to all
 // partitions, because a key may have been in any partition of the source.
 func (s *store) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
 	current := s.node.Snapshot().Offsets
 	var commands []fsm.Command
 	// POST /archive/begin has raised the tokens already, unless the caller only imports chunks.

@@ -348,7 +348,7 @@ func (a apiClient) get(ctx context.Context, path string, query url.Values, resul
 
 // post sends request as JSON and decodes the JSON response into result.
 func (a apiClient) post(ctx context.Context, path string, request, result any) error {
-	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(operationTimeout, a.headerTimeout))
 	defer cancel()
 	body, err := json.Marshal(request)
 	if err != nil {

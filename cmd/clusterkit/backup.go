@@ -226,10 +226,12 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 	}
 	progress := e.startProgress()
 	total, err := c.checkChunks(e.ctx, file, progress)
+	importer := c.batchClient
+	importer.headerTimeout = importTimeout
 	restoreChunk := func(chunk backupfile.Chunk) error {
 		progress.update("restored %d of %d chunks (%d%%)", chunks, total, 100*chunks/max(total, 1))
 		chunks++
-		return c.post(e.ctx, "archive", chunk, &result)
+		return importer.post(e.ctx, "archive", chunk, &result)
 	}
 	if err == nil {
 		err = backupfile.Read(file, c.Legacy, restoreHeader, restoreChunk)

@@ -15,6 +15,9 @@ import (
 const (
 	// maxBatchAttempts is how often a batchClient sends one request.
 	maxBatchAttempts = 6
+	// importTimeout limits the import of one chunk, which can write to thousands of partitions. An attempt that
+	// times out has to start over. The node gives up much sooner if the import makes no progress.
+	importTimeout = 5 * time.Minute
 	// minBatchBackoff and maxBatchBackoff bound the pause between two attempts.
 	minBatchBackoff = 50 * time.Millisecond
 	maxBatchBackoff = time.Second

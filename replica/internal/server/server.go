@@ -291,7 +291,13 @@ func (s *Server) tick() {
 	for {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
+		started := time.Now()
 		s.engine.Tick()
+		if time.Since(started) > engine.TickInterval/2 {
+			// A tick visits every partition. With tens of thousands, the next one would be due at once, and
+			// requests would hardly ever get the mutex.
+			ticker.Reset(engine.TickInterval)
+		}
 		s.unlock()
 		select {
 		case <-ticker.C:
