@@ -267,7 +267,7 @@ func describeKeptSettings(cluster, backup topology.Settings) []string {
 	return notes
 }
 
-// planMetadata returns the metadata keys to restore, or an error if they do not fit beside the existing ones. Values
+// planMetadata returns the metadata keys to restore, or an error if they do not fit with the existing ones. Values
 // that shrink come first, so that no intermediate state exceeds the limit.
 func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
 	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool {

@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// CheckDataChange returns topology.ErrInvalid if cmd is a change of the custom data that nobody may propose.
+// CheckDataChange returns topology.ErrInvalid if cmd is a change of the custom data that no node may propose.
 func CheckDataChange(cmd Command) error {
 	var key string
 	switch cmd := cmd.(type) {

@@ -16,7 +16,7 @@ func (n *singleNode) tickFor(d time.Duration, work func()) {
 	}
 }
 
-func TestFullDisk_ExpiresOnlyKeysThatNobodyRenews(t *testing.T) {
+func TestFullDisk_ExpiresOnlyKeysThatNoClientRenews(t *testing.T) {
 	lease := protocol.Key{Table: "t", Name: "a"} // Its TTL is one second.
 	for name, test := range map[string]struct {
 		refused    protocol.Mutation

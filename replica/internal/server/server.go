@@ -294,7 +294,7 @@ func (s *Server) tick() {
 		started := time.Now()
 		s.engine.Tick()
 		if time.Since(started) > engine.TickInterval/2 {
-			// A tick visits every partition. With tens of thousands, the next one would be due at once, and
+			// A tick visits every partition. With tens of thousands, the next one would be due immediately, and
 			// requests would hardly ever get the mutex.
 			ticker.Reset(engine.TickInterval)
 		}
