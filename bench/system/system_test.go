@@ -28,6 +28,9 @@ func must(t *testing.T, err error) {
 }
 
 func TestSlowDisk_DelaysTableLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares wall-clock times; make test-long runs it")
+	}
 	const delay = 100 * time.Millisecond
 	for name, f := range map[string]fault.Fault{
 		"all files": fault.SlowDisk(delay),

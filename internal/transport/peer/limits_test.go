@@ -269,6 +269,9 @@ func TestPort_MixedModeDuringTLSMigration(t *testing.T) {
 
 // Close returns promptly even when the connection's send buffer is full.
 func TestPort_TLSCloseIsPrompt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("measures wall-clock time; make test-long runs it")
+	}
 	t.Parallel()
 	p := startPort(t, Config{Security: newCertStore(t)})
 	out, err := p.Dial(t.Context(), Link, p.Addr().String())

@@ -147,6 +147,9 @@ func burst(t *testing.T, from, to net.PacketConn, n, atLeast int) []int {
 }
 
 func TestNetwork_AppliesLinks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("counts the packets that arrive within a wall-clock time; make test-long runs it")
+	}
 	l, a, b := hosts(t)
 	from, to := listen(t, a), listen(t, b)
 	const n = 300
