@@ -7,7 +7,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 1
+const Version = 2
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80

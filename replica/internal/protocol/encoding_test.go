@@ -139,8 +139,8 @@ func TestEncoding_MatchesTheGoldenFile(t *testing.T) {
 		got = fmt.Appendf(got, "%+v\n%x\n\n", m, m.AppendTo(nil))
 		checkRoundTrip(t, m, reflect.New(reflect.TypeOf(m).Elem()).Interface().(message))
 	}
-	golden.Format(t, "testdata/v1.golden", got)
-	golden.Constants(t, "testdata/v1-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
+	golden.Format(t, "testdata/v2.golden", got)
+	golden.Constants(t, "testdata/v2-constants.golden", "protocol.go", "Op", "Status", "Always", "If")
 }
 
 func TestDecode_RejectsDamagedMessages(t *testing.T) {
