@@ -1,6 +1,7 @@
 package valkeyriestore_test
 
 import (
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
+	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -20,14 +22,16 @@ import (
 
 type cluster = replicatest.Cluster[store.Store]
 
+func newStore(node *clusterkit.ClusterKit) store.Store {
+	values := replica.New[[]byte](node, "values", replica.Options{})
+	locks := replica.New[string](node, "locks", replica.Options{})
+	return valkeyriestore.New(values, locks)
+}
+
 // run calls f with three nodes in virtual time. The suite sleeps, and its timeouts assume an idle machine.
 func run(t *testing.T, f func(*testing.T, *cluster)) {
 	bubble.Test(t, func(t *testing.T) {
-		c := replicatest.NewCluster(t, 3, func(node *clusterkit.ClusterKit) store.Store {
-			values := replica.New[[]byte](node, "values", replica.Options{})
-			locks := replica.New[string](node, "locks", replica.Options{})
-			return valkeyriestore.New(values, locks)
-		})
+		c := replicatest.NewCluster(t, 3, newStore)
 		for i := range c.Len() {
 			defer c.App(i).Close()
 		}
@@ -76,6 +80,39 @@ func TestWatchTree_SendsWholeDirectory(t *testing.T) {
 		require.False(t, open)
 		_, err = c.App(1).WatchTree(ctx, "dir", nil)
 		require.ErrorIs(t, err, valkeyriestore.ErrClosed)
+	})
+}
+
+func TestWatch_DoesNotReportARedeploymentAsADelete(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		var dataDir string
+		c := replicatest.NewCluster(t, 1, newStore, func(_ int, o *clusterkit.Options) { dataDir = o.DataDir })
+		connection := c.Client(client.WithFollowNewCluster(nil))
+		values, err := replica.Dial[[]byte](connection, "values", replica.Options{})
+		require.NoError(t, err)
+		locks, err := replica.Dial[string](connection, "locks", replica.Options{})
+		require.NoError(t, err)
+		kv := valkeyriestore.New(values, locks)
+		defer kv.Close()
+
+		_, before, err := kv.AtomicPut(ctx, "key", []byte("before"), nil, nil)
+		require.NoError(t, err)
+		pairs, err := kv.Watch(ctx, "key", nil)
+		require.NoError(t, err)
+		// The watch blocks on its first pair, so it cannot see the new cluster before the key exists there.
+		time.Sleep(time.Second)
+
+		require.NoError(t, c.App(0).Close())
+		c.Kill(0)
+		require.NoError(t, os.RemoveAll(dataDir))
+		c.Restart(0)
+		defer c.App(0).Close()
+		_, after, err := c.App(0).AtomicPut(ctx, "key", []byte("after"), nil, nil)
+		require.NoError(t, err)
+
+		require.Equal(t, before, <-pairs)
+		require.Equal(t, after, <-pairs)
 	})
 }
 
