@@ -98,7 +98,8 @@ type NodeOptions struct {
 	// budget, writes that add data fail with ErrFull. The minimum is 16 MiB. Default: 1 GiB.
 	MemoryBytes int64
 	// RetainBytes is the memory for recent log entries. A replica or a prefix watch that falls further behind
-	// must copy the data again. The minimum is 1 MiB. Default: 32 MiB.
+	// must copy the data again. When the entries exceed it, the node trims them to three quarters of it.
+	// The minimum is 1 MiB. Default: 32 MiB.
 	RetainBytes int
 	// SlowReplicaThreshold is how far a replica may lag behind all others before the delay counts against it.
 	// A replica with frequent delays leaves the in-sync set. Raise the threshold if one replica is much
