@@ -3,14 +3,19 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
 
 // The tests in this file use each limit of docs/tables.md at its value and just above it. They spell the values
@@ -113,7 +118,8 @@ func replaceBy[V any](next V) func(*V, *Tx) error {
 }
 
 func TestLimits_HoldAtTheirValues(t *testing.T) {
-	runAtBounds(t, checkKeyBound, checkTTLBound, checkIdempotencyBounds, checkTxnCounts, checkLargestTxn)
+	runAtBounds(t, checkKeyBound, checkTTLBound, checkIdempotencyBounds, checkTxnCounts, checkLargestTxn,
+		checkWatchCount)
 }
 
 func TestLimits_HoldForLargeValues(t *testing.T) {
@@ -295,6 +301,117 @@ func checkValueBound[V any](c *boundsCaller, table *Table[V], ofSize func(int) V
 	c.wantError(errorOfCall(table.Get(ctx, key, WithValueLimit(1<<20-1))), ErrTooLarge)
 	c.must(errorOfFirst(table.Scan(ctx, key)))
 	c.must(errorOfFirst(table.WatchPrefix(ctx, key)))
+}
+
+// checkWatchCount adds to the counter of watches, because 200,000 real ones are expensive.
+func checkWatchCount(c *boundsCaller) {
+	ctx, table := c.ctx, c.cbor
+	for name, test := range map[string]struct {
+		count  int
+		events func(yield func(Event[string], error) bool)
+	}{
+		"key":                  {1, table.Watch(ctx, "a")},
+		"prefix with a tag":    {1, table.WatchPrefix(ctx, "{a}")},
+		"prefix without a tag": {len(c.kit(1).Snapshot().Partitions), table.WatchPrefix(ctx, "a")},
+	} {
+		c.wantLimit("watches with a "+name, 200_000, ErrTooManyWatches, func(n int) error {
+			others := int64(n - test.count)
+			table.router.watches.Add(others)
+			defer table.router.watches.Add(-others)
+			return errorOfFirst(test.events)
+		})
+	}
+}
+
+func TestSplitPartitions_StopsAtBuckets(t *testing.T) {
+	config := apiConfig{volatile: true, adjust: func(o *clusterkit.Options) { o.Config.Buckets = 12 }}
+	runAPI(t, config, func(l *apiLab) {
+		l.must(l.on(1).numbers.Set(l.ctx, "key", 1))
+		l.must(l.kit(1).Admin().SplitPartitions(l.ctx, 12))
+		l.Await(time.Minute, "the split is complete", func() bool { return len(l.kit(1).Snapshot().Partitions) == 12 })
+		l.wantError(l.kit(1).Admin().SplitPartitions(l.ctx, 24), ErrInvalid)
+		l.wantNumber(l.on(1), "key", 1)
+	})
+}
+
+func TestCallsWithoutADeadline_EndAtTheTimeout(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
+		const key = "{a}"
+		ctx, connection, standard := l.ctx, l.NewClient(), l.dial()
+		table, err := Dial[int](connection, "numbers", Options{Timeout: 3 * time.Second})
+		l.must(err)
+		add := Method(table, "add", func(*int, *Tx, int) (int, error) { return 0, nil })
+		l.must(table.Set(ctx, key, 1))
+		for node := range l.Running() {
+			l.cutClient(node)
+		}
+
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		wantDuration := func(name string, want time.Duration, call func() error) {
+			calls.Go(func() {
+				started := time.Now()
+				err := call()
+				took := time.Since(started)
+				if took != want || errors.Is(err, ErrUnavailable) == errors.Is(err, ErrUnknown) {
+					l.T.Errorf("%s returned %v after %v, want ErrUnavailable or ErrUnknown after %v",
+						name, err, took, want)
+				}
+			})
+		}
+		for name, call := range map[string]func() error{
+			"Get":          func() error { return errorOfCall(table.Get(ctx, key)) },
+			"GetStale":     func() error { return errorOfCall(table.GetStale(ctx, key, time.Second)) },
+			"GetMany":      func() error { return errorOfCall(table.GetMany(ctx, key)) },
+			"Set":          func() error { return table.Set(ctx, key, 1) },
+			"SetMany":      func() error { return table.SetMany(ctx, map[string]int{key: 1}) },
+			"Delete":       func() error { return table.Delete(ctx, key) },
+			"Update":       func() error { return errorOfCall(table.Update(ctx, key, incrementNumber)) },
+			"Method":       func() error { return errorOfCall(add(ctx, key, 1)) },
+			"Scan":         func() error { return errorOfFirst(table.Scan(ctx, "")) },
+			"DeletePrefix": func() error { return errorOfCall(table.DeletePrefix(ctx, key)) },
+		} {
+			wantDuration(name, 3*time.Second, call)
+		}
+		wantDuration("Transact", 10*time.Second, func() error {
+			return Transact(ctx, connection, "a", func(txn *Txn) error { return errorOfCall(table.In(txn).Get(key)) })
+		})
+		wantDuration("Set with the default", 10*time.Second, func() error { return standard.numbers.Set(ctx, key, 1) })
+		wantDuration("Set with a deadline", 5*time.Second, func() error {
+			return table.Set(l.timeout(5*time.Second), key, 1)
+		})
+	})
+}
+
+func TestRefusedWrites_AreRetriedForTheDocumentedTime(t *testing.T) {
+	for _, test := range []struct {
+		status   protocol.Status
+		want     error
+		duration time.Duration
+	}{
+		{protocol.StatusFull, ErrFull, 2 * time.Second},
+		{protocol.StatusTooFewReplicas, ErrTooFewReplicas, 2 * time.Second},
+		{protocol.StatusOverloaded, ErrOverloaded, time.Minute}, // the deadline of callMethod
+		{protocol.StatusForgotten, ErrUnknown, 0},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			c := new(scriptedCluster)
+			c.assign(1, "a", 1)
+			c.handle = func(_ string, request *rpc.Request, _ net.Conn) {
+				response := protocol.Response{Status: test.status, Epoch: 1}
+				request.Respond(response.AppendTo(nil))
+			}
+			started := time.Now()
+			err := c.callMethod(t)
+			took := time.Since(started)
+			if !errors.Is(err, test.want) || errors.Is(err, ErrUnavailable) == errors.Is(err, ErrUnknown) {
+				t.Errorf("got the error %v, want %v and one outcome", err, test.want)
+			}
+			if took < test.duration || took > test.duration+500*time.Millisecond {
+				t.Errorf("got %v after %v, want it after %v", test.want, took, test.duration)
+			}
+		})
+	}
 }
 
 func TestValidateName_AcceptsOnlyPrintableText(t *testing.T) {

@@ -220,10 +220,10 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 		}
 		setOrFail(l.T, tables[0], "k", 1)
 		time.Sleep(time.Second)
-		if blocked.Load() != maxReconcileCalls || served.Load() != 1 {
-			l.T.Errorf("%d calls block and %d of the other table ran, want %d and 1",
-				blocked.Load(), served.Load(), maxReconcileCalls)
+		if blocked.Load() != 64 || served.Load() != 1 {
+			l.T.Errorf("%d calls block and %d of the other table ran, want 64 and 1", blocked.Load(), served.Load())
 		}
+		l.Await(time.Minute, "the next 64 keys have their calls", func() bool { return blocked.Load() == 128 })
 		started := time.Now()
 		l.Stop(1)
 		if took := time.Since(started); took > 20*time.Second {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -65,6 +66,33 @@ func TestWritesBehindATurn_CountAgainstTheQueue(t *testing.T) {
 	}
 	if queued := n.Status().QueuedBytes; queued != 0 {
 		t.Errorf("%d bytes remain queued", queued)
+	}
+}
+
+// The only partition has all of RetainBytes as its share. The writes go to a table that the watch does not follow.
+func TestPrefixWatch_MayLagByThreeQuartersOfRetainBytes(t *testing.T) {
+	n := newSampleNode(t)
+	const entryOverhead = 256 // an upper bound
+	valueBytes := n.config.RetainBytes/100 - entryOverhead
+	var positions []replog.Position
+	for id := range 200 {
+		request := putRequest(id, valueBytes)
+		request.Write.Calls[0].Since = n.partitions[0].applied.Position
+		positions = append(positions, n.partitions[0].applied.Position)
+		n.submit(request)
+
+		for lag, want := range map[int]protocol.Status{75: protocol.StatusOK, 103: protocol.StatusCompacted} {
+			if lag > len(positions) {
+				continue
+			}
+			poll := n.submit(protocol.Request{
+				Op: protocol.OpChanges, PartitionCount: 1, Range: protocol.Range{Table: "other"},
+				After: positions[len(positions)-lag], NoWait: true,
+			})
+			if got := poll.Response.Status; got != want {
+				t.Fatalf("after write %d, a lag of %d%% has status %d, want %d", id, lag, got, want)
+			}
+		}
 	}
 }
 

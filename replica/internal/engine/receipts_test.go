@@ -45,11 +45,18 @@ func TestRetries_WorkAgainAfterTooManyHadNoEffect(t *testing.T) {
 		return n.submit(writeRequest(call, protocol.Mutation{Key: protocol.Key{Table: "t"}})).Response.Status
 	}
 	start := applied()
-	for id := range maxRetries + 1 {
-		n.submit(writeRequest(protocol.Call{ID: callID(id), Attempt: 2, Since: start}))
+	const limit = 16_384 // from docs/tables.md
+	for id := range limit {
+		op := n.submit(writeRequest(protocol.Call{ID: callID(id), Attempt: 2, Since: start}))
+		if op.Response.Status != protocol.StatusOK {
+			t.Fatalf("retry %d has the response %+v, want StatusOK", id, op.Response)
+		}
+	}
+	if got := put(limit, 2, start); got != protocol.StatusForgotten {
+		t.Errorf("the first retry beyond the limit has status %d, want StatusForgotten", got)
 	}
 
-	if got := put(maxRetries+1, 1, applied()); got != protocol.StatusOK {
+	if got := put(limit+1, 1, applied()); got != protocol.StatusOK {
 		t.Errorf("the retry of a new call has status %d, want StatusOK", got)
 	}
 	for attempt := range 2 {

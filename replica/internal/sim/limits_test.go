@@ -46,6 +46,39 @@ func writeToAllPartitions(t *testing.T, o options, partitions, writesPerSegment 
 	})
 }
 
+// The writes have the largest size that docs/tables.md allows with a MinInSyncReplicas above 2.
+func TestLargeWritesToAllPartitions_DoNotKeepTheLogsFullAfterAFailure(t *testing.T) {
+	o := threeNodes()
+	o.nodes = 9 // Seven nodes recover even without the limit for this setting in hasRoomFor.
+	o.replicationFactor = o.nodes
+	o.minInSync = o.nodes
+	o.partitions = 5 * o.nodes
+	o.plainKeys = 512
+	o.latency = 2 * ms
+	o.segmentBytes = 256 << 10
+	logBytes := 2 * o.segmentBytes
+	scenario(t, o, func(s *simulation) { crashDuringBurst(s, logBytes/(6*o.nodes)) })
+}
+
+// crashDuringBurst restarts a node while each partition has a write in flight, and requires that all recover.
+func crashDuringBurst(s *simulation, valueBytes int) {
+	s.runFor(100 * ms)
+	for partition := range s.partitions {
+		s.spawn(func(c *client) {
+			c.mutate(protocol.Mutation{Key: s.keys[s.keyIn(partition)], Value: make([]byte, valueBytes)})
+		})
+	}
+	s.runFor(3 * ms)
+	s.restart(s.machines[0], time.Second)
+	s.runFor(time.Second)
+	s.await("all replicas", 10*time.Second, s.isHealthy)
+	s.run(func(c *client) {
+		for partition := range s.partitions {
+			s.requireStatus("a write", c.set(s.keyIn(partition), protocol.NoTTL), protocol.StatusOK)
+		}
+	})
+}
+
 func TestOnlyFollower_IsJudgedWithoutItsDistance(t *testing.T) {
 	o := threeNodes()
 	o.replicationFactor = 2
