@@ -1,5 +1,7 @@
 package engine
 
+import "time"
+
 // A follower can delay commits because it is slow, or because the network between it and the primary is out, as
 // during a firewall reload. The primary evicts it in both cases. The cluster counts evictions, and takes the primary
 // roles from a node that most primaries have evicted. After a short outage that would be a needless failover,
@@ -31,13 +33,21 @@ const (
 	causeLastingFault
 )
 
+// silenceOf returns how long the primary has waited for any response from a follower, or 0 if it expects none.
+func (e *Engine) silenceOf(m *member) time.Duration {
+	if m.sample.index == 0 {
+		return 0
+	}
+	return e.uptime - max(m.peer.lastAck, m.sample.started)
+}
+
 // observeSilence records that a follower is silent, if the primary has waited that long for its response.
 func (e *Engine) observeSilence(m *member) {
-	if m.peer == nil || m.sample.index == 0 {
+	if m.peer == nil {
 		return
 	}
 	record := &m.peer.outlier
-	silence := e.uptime - max(m.peer.lastAck, m.sample.started)
+	silence := e.silenceOf(m)
 	if silence >= silenceTimeout {
 		record.recoveringUntil = e.uptime + outageGrace
 	}
@@ -66,7 +76,13 @@ func (e *Engine) isQuarantinedFor(peer *peer, cause quarantineCause) bool {
 
 // mustRepeatEviction reports whether a learner has a lasting fault that the cluster has not counted yet.
 func (e *Engine) mustRepeatEviction(p *partition, m *member) bool {
-	if !e.isQuarantinedFor(m.peer, causeLastingFault) {
+	record := &m.peer.outlier
+	if record.cause != causeLastingFault {
+		return false
+	}
+	// A silent learner does not extend its quarantine, which can thus end while Raft has no leader.
+	stillSilent := m.peer.lastAck < record.quarantinedUntil && e.silenceOf(m) >= outageGrace
+	if !record.isQuarantined(e.uptime) && !stillSilent {
 		return false
 	}
 	return !e.topology.Partitions[p.index].Replica(m.peer.id).Missed

@@ -72,3 +72,19 @@ func TestStuckFollower_IsMarkedWithItsEviction(t *testing.T) {
 		s.await("the mark", 1200*ms, s.hasMarkedNode)
 	})
 }
+
+// The quarantine ends before the cluster can count the eviction, and the follower is still silent.
+func TestLongOutage_IsMarkedAfterARaftElection(t *testing.T) {
+	for _, start := range []time.Duration{time.Second, 2900 * ms} {
+		t.Run(fmt.Sprint(start), func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				s.startLoad(s.plainKey(0))
+				s.blockInbound(s.machines[2], 15*time.Second)
+				s.await("the eviction", 1200*ms, func() bool { return !s.isInSync("n2") })
+				s.runFor(start)
+				s.noQuorumUntil = s.now + 1200*ms
+				s.await("the mark", 6*time.Second, s.hasMarkedNode)
+			})
+		})
+	}
+}
