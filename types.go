@@ -84,7 +84,7 @@ const (
 // Fields:
 //   - ID string: "partition-" followed by Index.
 //   - Index int: from 0 to the partition count minus 1.
-//   - Epoch uint64: the fencing token. It increases when the primary changes or restarts.
+//   - Epoch uint64: the fencing token. It increases when the primary changes or restarts, and with each restore.
 //     It is 0 until the first assignment.
 //   - Primary string: the ID of the primary, or "" if there is none.
 //   - PrimaryIncarnation uint64: the Node.Incarnation of the primary.

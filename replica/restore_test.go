@@ -2,7 +2,9 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -65,6 +67,39 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 			end = time.Now().Add(time.Second)
 		})
 	}
+}
+
+func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
+	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
+		t, ctx, node := l.T, l.T.Context(), l.Running()[1]
+		var hookEpoch atomic.Uint64
+		node.Kit.OnTransition(func(_ context.Context, transition clusterkit.Transition) error {
+			if transition.Partition == 0 {
+				hookEpoch.Store(transition.Epoch)
+			}
+			return nil
+		})
+		partition := node.Kit.Snapshot().Partitions[0]
+		before, owned, err := node.Kit.Acquire(ctx, partition)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Await(time.Second, "the hook for the old epoch", func() bool { return hookEpoch.Load() == before.Epoch })
+
+		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.Ownership) error {
+			return node.App.store.Import(ctx, []byte(`{"format":1}`))
+		})
+		if !errors.Is(err, clusterkit.ErrUnknown) {
+			t.Errorf("got %v for a Write during the restore, want ErrUnknown", err)
+		}
+		l.Await(time.Second, "the end of the ownership", func() bool { return owned.Err() != nil })
+
+		after, _, err := node.Kit.Acquire(ctx, partition)
+		if err != nil || after.Epoch <= before.Epoch {
+			t.Fatalf("got epoch %d, %v; want more than %d", after.Epoch, err, before.Epoch)
+		}
+		l.Await(time.Second, "the hook for the new epoch", func() bool { return hookEpoch.Load() == after.Epoch })
+	})
 }
 
 func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {

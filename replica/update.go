@@ -19,7 +19,8 @@ type Tx struct {
 	// Key is the key.
 	Key string
 	// Seq is higher than in every earlier change of the key, and at most the revision of this one.
-	// Store it in the value if you need an ID or a fencing token.
+	// Store it in the value if you need an ID or a fencing token. It exceeds 2^53 after a restore, so send
+	// it as a string to programs that read JSON numbers as floating point.
 	Seq uint64
 	// Clock is the clock of the key's partition, which also measures TTLs. It advances only while the
 	// partition accepts writes, and is never lower than in an earlier change of the key. Use it for

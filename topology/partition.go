@@ -140,7 +140,8 @@ type Partition struct {
 	// Index is in the range [0, Config.PartitionCount).
 	Index int
 	// Epoch is the partition's fencing token. It increases whenever the primary or the primary's incarnation changes,
-	// so each epoch has exactly one primary process. Epoch is 0 until the partition is first placed.
+	// so each epoch has exactly one primary process. Epoch is 0 until the partition is first placed. A restore or a
+	// disaster recovery raises it above 2^32, so store all 64 bits.
 	Epoch uint64
 	// Primary is the ID of the primary's node, or "" while the partition is offline or unplaced. The primary is
 	// always an in-sync replica on an active node.

@@ -19,8 +19,9 @@ import (
 // safe if tokens grow more slowly than the clock:
 //
 //   - A cluster that was never restored starts at zero. It is more than a million epochs behind the clock.
-//   - A restored cluster starts at the clock, so it uses small ranges. An epoch costs 67 ms, and a disaster recovery
-//     73 minutes. A primary that runs short of revisions moves all ranges up with RaiseOffsets.
+//   - A restored cluster starts at the clock, so it uses small ranges. The clock needs 67 ms to pass the range of one
+//     epoch, and 74 minutes to pass the ranges that a disaster recovery skips. A primary that runs short of revisions
+//     moves all ranges up with RaiseOffsets.
 const (
 	initialRevisionsPerEpoch  = 1 << 40
 	restoredRevisionsPerEpoch = 1 << 26

@@ -16,7 +16,7 @@ type Token struct {
 	PartitionID string
 	// Partition is the partition's index.
 	Partition int
-	// Epoch increases each time the partition gets a new primary.
+	// Epoch increases each time the partition gets a new primary, and with each restore.
 	Epoch uint64
 
 	ctx context.Context

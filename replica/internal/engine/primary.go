@@ -28,7 +28,7 @@ type primary struct {
 	clockAt            timestamp
 	// roomAt is when the partition last had room for a write.
 	roomAt timestamp
-	// refusedRenewalEnd is when the last of the renewals that a full disk has refused would have expired.
+	// refusedRenewalEnd is the latest expiry time of the renewals that a full disk has refused.
 	refusedRenewalEnd timestamp
 	// revision is the last revision that was issued.
 	revision uint64
