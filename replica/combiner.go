@@ -290,10 +290,12 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 
 // selectMembers divides a queue into the members of the next round and the rest. It drops those that are done.
 // A repetition of a member waits, because the primary must see the member's outcome before it evaluates that.
+// The calls of the members fit in one write, which screen relies on.
 func selectMembers(queue []*modification) (members, rest []*modification) {
 	idempotencyKeys := make(map[string]bool)
 	hasRetry := false
-	for ; len(queue) > 0 && len(members)+len(rest) < protocol.MaxItems; queue = queue[1:] {
+	size := 0
+	for ; len(queue) > 0 && len(members)+len(rest) < protocol.MaxItems && size <= maxRoundBytes; queue = queue[1:] {
 		m := queue[0]
 		if m.stage == stageDone {
 			continue
@@ -311,6 +313,7 @@ func selectMembers(queue []*modification) (members, rest []*modification) {
 			idempotencyKeys[m.call.IdempotencyKey] = true
 		}
 		members = append(members, m)
+		size += m.call.Size(m.key)
 	}
 	if len(rest) == 0 {
 		return members, queue
@@ -386,7 +389,7 @@ func (c *combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
 	if !c.screen(ctx, key, r, newest.routing) {
 		return
 	}
-	turn := rand.Uint64() //#nosec G404 -- a turn protects nothing
+	turn := newTurnID()
 	if !c.readAndWrite(ctx, key, r, newest.routing, turn) {
 		c.releaseTurn(key, newest.routing, turn)
 	}
@@ -484,7 +487,7 @@ func (c *combiner) readAndWrite(
 	written := c.exchange(ctx, r, key.Name, &request)
 	if written.response.Status.ConcernsCall() {
 		for _, m := range r.members {
-			m.screened = false // What has happened to one call since the check may have happened to many.
+			m.screened = false // The primary reports only the first refused call, and there may be others.
 		}
 	}
 	c.distribute(d.applied, d.write.Calls, written)
@@ -505,8 +508,13 @@ func (c *combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
 	return nil, false
 }
 
-// releaseTurn ends a turn with an empty write, in the background. Otherwise the next rounds of all processes
-// would wait for its timeout.
+// newTurnID returns a value for protocol.Request.Turn.
+func newTurnID() uint64 {
+	return rand.Uint64() //#nosec G404 -- a turn protects nothing
+}
+
+// releaseTurn ends a turn with an empty write, in the background. Otherwise the next rounds or transactions of all
+// processes would wait for its timeout.
 func (c *combiner) releaseTurn(key protocol.Key, route routing, turn uint64) {
 	c.spawn(func() {
 		// The metrics would count an exceeded deadline as a failed call of the application.

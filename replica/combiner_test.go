@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -99,6 +100,8 @@ func TestCombining_IsInvisible(t *testing.T) {
 		l.checkStaleCalls()
 		l.checkRetryThatExits()
 		l.checkCanceledUpdates()
+		l.checkAbandonedTransactions()
+		l.checkLargeRound()
 		l.checkFullDisk()
 	})
 }
@@ -267,6 +270,66 @@ func (l *combiningLab) checkCanceledUpdates() {
 	release := l.block(l.timeout(10*time.Millisecond), l.table.Update, "overdue")
 	defer release()
 	l.wantError(errorOfCall(l.table.Update(l.timeout(100*time.Millisecond), "overdue", incrementNumber)), nil)
+}
+
+// checkAbandonedTransactions checks that a transaction with priority stops delaying others when its caller leaves.
+func (l *combiningLab) checkAbandonedTransactions() {
+	l.Net.SetDelay(time.Millisecond, 0)
+	defer l.Net.SetDelay(0, 0)
+	for _, tag := range []string{"returns", "blocks", "exits", "awaits its turn"} {
+		key := "{" + tag + "}"
+		increment := func(txn *Txn) error { return addInTxn(l.table.In(txn), key, 1) }
+		ctx, cancel := context.WithCancel(l.ctx)
+		left := make(chan struct{})
+		leave := func() {
+			cancel()
+			close(left)
+		}
+		runs := 0
+		abandoned := func(txn *Txn) error {
+			runs++
+			err := increment(txn)
+			switch {
+			case runs <= conflictsBeforeTurn:
+				l.wantError(l.table.Set(l.ctx, key, runs), nil)
+				if runs == conflictsBeforeTurn && tag == "awaits its turn" {
+					// The commit takes 2 ms, the pause less than 1 ms, and the request for the turn 2 ms.
+					time.AfterFunc(4*time.Millisecond, leave)
+				}
+			case tag == "returns":
+				leave()
+			case tag == "blocks":
+				leave()
+				time.Sleep(releaseTimeout)
+			case tag == "exits":
+				close(left)
+				runtime.Goexit()
+			}
+			return err
+		}
+		var caller sync.WaitGroup
+		caller.Go(func() { l.wantError(Transact(ctx, l.table.router.client, tag, abandoned), context.Canceled) })
+		<-left
+		started := time.Now()
+		l.must(Transact(l.ctx, l.table.router.client, tag, increment))
+		if took := time.Since(started); took > 100*time.Millisecond {
+			l.T.Errorf("an abandoned transaction that %s has delayed the next one by %v", tag, took)
+		}
+		caller.Wait()
+		cancel()
+	}
+}
+
+// checkLargeRound checks calls whose idempotency records do not fit in one write.
+func (l *combiningLab) checkLargeRound() {
+	const count = protocol.MaxWriteBytes / (3 * MaxKeyBytes)
+	key := strings.Repeat("k", MaxKeyBytes)
+	l.inOneRound(l.table.Update, key, count, func(i int) {
+		got, err := l.table.Update(l.ctx, key, incrementNumber, WithIdempotencyKey(fmt.Sprintf("%0256d", i)))
+		if got != i+1 || err != nil {
+			l.T.Errorf("call %d of a large round returned %d, %v", i, got, err)
+		}
+	})
 }
 
 // checkFullDisk checks that only the calls that add data fail with ErrFull.

@@ -66,7 +66,7 @@ type Txn struct {
 // returns the outcome of such an attempt. Transact retries until ctx is done, or for 10 s if ctx has no deadline.
 //
 // After two conflicts a transaction gets priority: the other transactions of the tag wait for up to 250 ms
-// until it commits. Writes outside of transactions do not wait.
+// until it ends or ctx is done. Writes outside of transactions do not wait.
 //
 // A transaction may read 1,024 keys or ranges, of which 64 may be ranges, with 64 MiB in total. It may write
 // 1,024 keys with 3 MiB in total. Beyond that it fails with [ErrTooLarge]. The sizes are those of the keys and the
@@ -145,18 +145,33 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 
 // takeTurn waits until the primary holds back the other transactions of the tag.
 func (txn *Txn) takeTurn() {
-	response, err := txn.send(&protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}})
-	if err == nil {
-		txn.write.Turn = response.Turn
-	}
+	turn := newTurnID()
+	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, Turn: turn}
+	_, err := txn.send(&request)
 	if errors.Is(err, ErrDenied) {
 		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
+		return
 	}
+	txn.write.Turn = turn // The primary may have granted it even if the request has failed.
+}
+
+// releaseTurn ends the turn without a commit. It may run concurrently with the transaction's function.
+func (txn *Txn) releaseTurn() {
+	txn.router.updates.releaseTurn(txn.write.Scope, routing{}, txn.write.Turn)
 }
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
 func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
 	defer txn.held.release()
+	turnEnded := false
+	if txn.write.Turn != 0 {
+		stop := context.AfterFunc(txn.ctx, txn.releaseTurn)
+		defer func() {
+			if stop() && !turnEnded {
+				txn.releaseTurn()
+			}
+		}()
+	}
 	if txn.err == nil {
 		err = faultAsPanicked(guard.Call(func() error { return f(txn) }))
 	}
@@ -185,6 +200,7 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 		if err := txn.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
 			return false, err
 		}
+		turnEnded = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
 	}
 	if err := responseError(&response); err != nil {
 		return response.Status == protocol.StatusConflict, err
