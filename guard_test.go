@@ -58,6 +58,8 @@ func (a *faultyApp) Write(line []byte) (int, error)                { return len(
 func (a *faultyApp) Open(clusterkit.Options) error                 { return a.enter("Open") }
 func (a *faultyApp) Run(context.Context) error                     { return a.enter("Run") }
 func (a *faultyApp) Collect(chan<- prometheus.Metric)              { _ = a.enter("Collect") }
+func (a *faultyApp) Register(prometheus.Collector) error           { return a.enter("Register") }
+func (a *faultyApp) MustRegister(...prometheus.Collector)          {}
 func (a *faultyApp) Import(context.Context, json.RawMessage) error { return a.enter("Import") }
 
 func (a *faultyApp) Export(context.Context, string) (json.RawMessage, string, error) {
@@ -69,13 +71,16 @@ func (a *faultyApp) ReplicatedNames() []string {
 	return nil
 }
 
+// Unregister panics, because it is the last call of its goroutine, where runtime.Goexit is harmless.
+func (a *faultyApp) Unregister(prometheus.Collector) bool { panic("on purpose") }
+
 func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
 	ip := fmt.Sprint("10.0.0.", i)
 	options := clusterkit.Options{
 		NodeID: fmt.Sprint("node-", i), HTTPAddr: ip + ":8080", DataDir: a.dir + "/" + ip, Insecure: true,
 		Config:  &clusterkit.Config{ClusterName: "faults", PartitionCount: 2, ReplicationFactor: 2},
 		Network: a.network.Host(ip), Clock: a, Logger: slog.New(slog.NewTextHandler(a, nil)),
-		RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
+		RaftAddr: ip + ":9001", GossipAddr: ip + ":10001", Registerer: a,
 		Authorize: func(*http.Request) error { return a.enter("Authorize") },
 	}
 	if i > 1 {
@@ -92,7 +97,7 @@ func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
 }
 
 func TestApplicationFault_StopsTheNodeIfItsDataIsUncertain(t *testing.T) {
-	for _, name := range []string{"ReplicatedNames", "Open", "Run", "OnSplit"} {
+	for _, name := range []string{"Register", "ReplicatedNames", "Open", "Run", "OnSplit"} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
 			ck := a.newNode(1)
 			if ck.Start() == nil && ck.WaitReady(t.Context()) == nil {

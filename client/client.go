@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -113,7 +114,7 @@ func WithService(name string) Option { return func(o *options) { o.service = nam
 // WithTLS uses HTTPS with the given configuration for the nodes' HTTP API and for Client.HTTP.
 // Do not modify the configuration afterwards. Certificates from "clusterkit cert" may not contain
 // the nodes' addresses, so use WithCertificates for those.
-func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }
+func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = guardTLS(c) } }
 
 // WithCertificates uses HTTPS with certificates from "clusterkit cert". The server must present a
 // node certificate from the CA in the PEM file ca. The client does not check its host name.
@@ -462,6 +463,31 @@ func (c *Client) selectProxy(r *http.Request) (*url.URL, error) {
 		return nil, nil
 	}
 	return callOption(func() (*url.URL, error) { return c.opts.proxy(r) })
+}
+
+// guardTLS returns a copy of c in which a fault of a certificate callback fails only the handshake.
+// Package net/http runs handshakes on its own goroutines, where a panic would end the process.
+func guardTLS(c *tls.Config) *tls.Config {
+	if c == nil {
+		return nil
+	}
+	guarded := c.Clone()
+	if get := c.GetClientCertificate; get != nil {
+		guarded.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return callOption(func() (*tls.Certificate, error) { return get(request) })
+		}
+	}
+	if verify := c.VerifyPeerCertificate; verify != nil {
+		guarded.VerifyPeerCertificate = func(raw [][]byte, chains [][]*x509.Certificate) error {
+			return guard.Isolate(func() error { return verify(raw, chains) })
+		}
+	}
+	if verify := c.VerifyConnection; verify != nil {
+		guarded.VerifyConnection = func(state tls.ConnectionState) error {
+			return guard.Isolate(func() error { return verify(state) })
+		}
+	}
+	return guarded
 }
 
 // callOption calls a function of the application, and converts a fault to an error. It returns an ordinary

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
@@ -29,7 +31,7 @@ func (c exitingCodec) Unmarshal(data []byte, v any) error {
 // namelessCodec panics in all methods.
 type namelessCodec struct{ Codec }
 
-// faultyProvider makes spans that panic when they end.
+// faultyProvider makes spans that panic when they change or end.
 type (
 	faultyProvider struct{ noop.TracerProvider }
 	faultyTracer   struct{ noop.Tracer }
@@ -42,7 +44,10 @@ func (faultyTracer) Start(ctx context.Context, _ string, _ ...trace.SpanStartOpt
 	return trace.ContextWithSpan(ctx, faultySpan{}), faultySpan{}
 }
 
-func (faultySpan) End(...trace.SpanEndOption) { panic("on purpose") }
+func (faultySpan) SetAttributes(...attribute.KeyValue)   { panic("on purpose") }
+func (faultySpan) SetStatus(codes.Code, string)          { panic("on purpose") }
+func (faultySpan) AddEvent(string, ...trace.EventOption) { panic("on purpose") }
+func (faultySpan) End(...trace.SpanEndOption)            { panic("on purpose") }
 
 func (faultySpan) SpanContext() trace.SpanContext {
 	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}})

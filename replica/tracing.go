@@ -41,25 +41,32 @@ const (
 // tracer lets an atomic.Pointer hold a trace.Tracer.
 type tracer struct{ trace.Tracer }
 
-// Start starts a span. Starting and ending a span run the application's samplers and exporters. A panic there
-// loses the span, but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
+// guardTracing runs f, which calls the application's tracer or one of its spans. A panic there loses trace data,
+// but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
+func guardTracing(f func()) {
+	_ = guard.Call(func() error {
+		f()
+		return nil
+	})
+}
+
+// Start starts a span. If the tracer panics, the span records nothing.
 func (t *tracer) Start(
 	ctx context.Context, name string, options ...trace.SpanStartOption,
 ) (context.Context, trace.Span) {
 	var span trace.Span = noop.Span{}
-	_ = guard.Call(func() error {
-		ctx, span = t.Tracer.Start(ctx, name, options...)
-		return nil
-	})
+	guardTracing(func() { ctx, span = t.Tracer.Start(ctx, name, options...) })
 	return ctx, span
 }
 
-// endGuarded ends a span; see tracer.Start.
 func endGuarded(span trace.Span) {
-	_ = guard.Call(func() error {
-		span.End()
-		return nil
-	})
+	guardTracing(func() { span.End() })
+}
+
+// spanContextOf returns an invalid context if the span panics.
+func spanContextOf(span trace.Span) (c trace.SpanContext) {
+	guardTracing(func() { c = span.SpanContext() })
+	return c
 }
 
 // setTracerProvider turns tracing on, unless provider is nil.
@@ -110,8 +117,10 @@ func (c callSpan) end(err *error) {
 }
 
 func markFailed(span trace.Span, errorType string) {
-	span.SetAttributes(attributeErrorType.String(errorType))
-	span.SetStatus(codes.Error, errorType)
+	guardTracing(func() {
+		span.SetAttributes(attributeErrorType.String(errorType))
+		span.SetStatus(codes.Error, errorType)
+	})
 }
 
 // errorType classifies the error of a call, whose text may contain a key. It returns "" if the call has succeeded
@@ -143,7 +152,7 @@ func (r *router) spanOf(ctx context.Context) trace.Span {
 // traceRetry records why a call waits before its next attempt.
 func (r *router) traceRetry(ctx context.Context, request *protocol.Request, cause error) {
 	if span := r.spanOf(ctx); span != nil && !isWatch(request) {
-		span.AddEvent("retry", trace.WithAttributes(attributeCause.String(cause.Error())))
+		guardTracing(func() { span.AddEvent("retry", trace.WithAttributes(attributeCause.String(cause.Error()))) })
 	}
 }
 
@@ -154,7 +163,7 @@ func isWatch(request *protocol.Request) bool {
 // injectTrace makes a request continue the trace of ctx. A watch would add spans without end, so it has none.
 func (r *router) injectTrace(ctx context.Context, request *protocol.Request) {
 	if span := r.spanOf(ctx); span != nil && !isWatch(request) {
-		request.Trace = encodeSpanContext(span.SpanContext())
+		request.Trace = encodeSpanContext(spanContextOf(span))
 	}
 }
 
@@ -162,7 +171,7 @@ func (r *router) injectTrace(ctx context.Context, request *protocol.Request) {
 // It keeps a span that a middleware has started.
 func (r *router) continueTrace(request *http.Request) *http.Request {
 	ctx := request.Context()
-	if span := r.spanOf(ctx); span == nil || span.SpanContext().IsValid() {
+	if span := r.spanOf(ctx); span == nil || spanContextOf(span).IsValid() {
 		return request
 	}
 	return request.WithContext(propagation.TraceContext{}.Extract(ctx, propagation.HeaderCarrier(request.Header)))
@@ -232,7 +241,7 @@ func (in *incoming) endSpan() {
 	if in.ProposedIndex != 0 {
 		in.traceCommit()
 	}
-	in.span.SetAttributes(attributeStatus.String(statusName(status)))
+	guardTracing(func() { in.span.SetAttributes(attributeStatus.String(statusName(status))) })
 	if failure := failureOf(status); failure != failureNone {
 		markFailed(in.span, failureNames[failure])
 	}
@@ -278,11 +287,11 @@ func (r *round) withSpan(ctx context.Context) context.Context {
 	var first trace.Span
 	for _, m := range r.members {
 		switch {
-		case m.span == nil || !m.span.SpanContext().IsSampled():
+		case m.span == nil || !spanContextOf(m.span).IsSampled():
 		case first == nil:
 			first = m.span
 		default:
-			m.span.AddLink(trace.Link{SpanContext: first.SpanContext()})
+			guardTracing(func() { m.span.AddLink(trace.Link{SpanContext: spanContextOf(first)}) })
 		}
 	}
 	if first == nil {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 )
 
 // CollectStores emits the metrics of all stores.
@@ -25,13 +27,19 @@ func (n *Node) registerMetrics() error {
 	if n.config.Registerer == nil {
 		return nil
 	}
-	unregister, err := n.handler.RegisterMetrics(n.config.Registerer)
+	var unregister func()
+	err := guard.Isolate(func() (err error) {
+		unregister, err = n.handler.RegisterMetrics(n.config.Registerer)
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("clusterkit: Options.Registerer: %w", err)
+		return fmt.Errorf("clusterkit: Options.Registerer: %w", guard.WithStack(err))
 	}
 	n.startTask("metrics", func(ctx context.Context) error {
 		<-ctx.Done()
-		unregister()
+		if err := guard.Run(unregister); err != nil {
+			n.logger.Error("Options.Registerer panicked", "error", guard.WithStack(err))
+		}
 		return nil
 	})
 	return nil

@@ -1,4 +1,4 @@
-// Package guard contains the faults of application code, so that they fail one call and not the process.
+// Package guard catches the faults of application code, so that they fail one call and not the process.
 //
 // Application code can panic, and it can end its goroutine with runtime.Goexit, as testing.T.FailNow does.
 // The error that it returns and the value that it panics with have methods, and those are application code too.
@@ -51,7 +51,7 @@ func WithStack(err error) error {
 }
 
 // Call runs f on the calling goroutine, which runtime.Goexit therefore ends. It returns a [*Fault] if f panics,
-// or if a trial of the methods of its error does. Otherwise it returns that very error.
+// or if a method of its error panics when Call tests it. Otherwise it returns the error unchanged.
 func Call(f func() error) (err error) {
 	defer func() { err = Result(recover(), err) }()
 	err = errNoResult // It remains if recover returns nil for a panic, as with GODEBUG=panicnil=1.
