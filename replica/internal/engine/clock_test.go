@@ -50,6 +50,42 @@ func TestFullDisk_ExpiresOnlyKeysThatNoClientRenews(t *testing.T) {
 	}
 }
 
+// A full cache must free its space although some of its keys are in use.
+func TestFullDisk_ExpiresOtherKeysWhileOneIsRenewed(t *testing.T) {
+	n := newSampleNode(t)
+	settle := func() { n.must(n.settle()) }
+	exists := func(key protocol.Key) bool {
+		get := protocol.Request{Op: protocol.OpGet, PartitionCount: 1, Keys: []protocol.Key{key}}
+		return n.submit(get).Response.Records[0].Exists
+	}
+	renewed := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "a"}, TTL: time.Second}
+	idle := protocol.Mutation{Key: protocol.Key{Table: "t", Name: "idle"}, TTL: 3 * time.Second}
+	n.submit(writeRequest(protocol.Call{ID: protocol.CallID{0, 3}}, idle))
+
+	n.SetDiskFull(true)
+	const interval = 500 * time.Millisecond
+	for i := range byte(9) {
+		if elapsed := time.Duration(i) * interval; elapsed < idle.TTL && !exists(idle.Key) {
+			t.Fatalf("the idle key has expired after %v", elapsed)
+		}
+		n.submit(writeRequest(protocol.Call{ID: protocol.CallID{i, 2}}, renewed))
+		n.tickFor(interval, settle)
+	}
+	if exists(idle.Key) {
+		t.Error("the idle key has not expired")
+	}
+
+	n.SetDiskFull(false)
+	n.tickFor(interval, settle)
+	if !exists(renewed.Key) {
+		t.Error("the renewed key has expired before its client could write again")
+	}
+	n.tickFor(time.Second, settle)
+	if count := n.expirations["t"]; count == nil || *count != 2 {
+		t.Error("the sweep has not expired both keys")
+	}
+}
+
 func TestClock_StopsWhileWritesAreStuck(t *testing.T) {
 	// Each function returns a primary with the fault, and the work that it can still do.
 	for name, start := range map[string]func() (*singleNode, func()){

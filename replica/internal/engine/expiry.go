@@ -125,15 +125,18 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 func (e *Engine) continueSweep(p *partition) {
 	l := p.primary
 	x := &l.expiry
-	isDue := x.sweep != nil || x.next <= l.clock
+	isDue := x.sweep != nil || l.isSweepDue()
 	if !isDue || x.running || x.lastIndex > p.applied.Index || !e.canCommit(p) || !e.hasLogRoom() {
 		return
 	}
 	if x.sweep == nil {
 		first, last := e.layout.ordinals(p.index)
 		x.sweep = &sweepLookup{
-			span: e.layout.span(p.index), lastOrdinal: last, from: x.next, through: l.clock,
+			span: e.layout.span(p.index), lastOrdinal: last, from: x.next, through: l.sweepHorizon(),
 			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, x.next),
+		}
+		if l.pause != nil {
+			l.pause.sweptAt = l.pause.elapsed
 		}
 		// Storage may not have the index entries of the overlay yet.
 		x.next = never
@@ -220,10 +223,13 @@ func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
 	entry := e.newEntry(p, nil)
 	for _, due := range page.due {
 		current := l.overlay.current(due.key, due.stored)
-		if current.deadline == due.deadline {
-			entry.remove(changeExpire, due.key, current.record)
-		} else {
+		switch {
+		case current.deadline != due.deadline:
 			entry.add(changeDelete, expiryKey(due.key, due.deadline)) // The record was replaced.
+		case l.maySweep(due.key, due.deadline):
+			entry.remove(changeExpire, due.key, current.record)
+		default:
+			x.observe(due.deadline)
 		}
 	}
 	if entry.changes > 0 {

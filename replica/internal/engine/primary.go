@@ -28,8 +28,8 @@ type primary struct {
 	clockAt            timestamp
 	// roomAt is when the partition last had room for a write.
 	roomAt timestamp
-	// refusedRenewalEnd is the latest expiry time of the renewals that a full disk has refused.
-	refusedRenewalEnd timestamp
+	// pause is nil unless a full disk refuses to renew keys.
+	pause *clockPause
 	// revision is the last revision that was issued.
 	revision uint64
 
@@ -139,7 +139,14 @@ func (e *Engine) advanceClock(p *partition, hasLease bool) {
 	if e.hasRoomFor(p, 0) {
 		l.roomAt = e.uptime
 	}
-	if hasLease && e.canCommit(p) && !e.areWritesStuck(p) && !e.refusesRenewals(p) {
+	if l.pause != nil && (l.pause.elapsed >= l.pause.end || e.fullNode(p) == "") {
+		l.pause = nil
+	}
+	switch {
+	case !hasLease || !e.canCommit(p) || e.areWritesStuck(p):
+	case l.pause != nil:
+		l.pause.elapsed += e.uptime - l.clockAt
+	default:
 		l.clock += e.uptime - l.clockAt
 	}
 	l.clockAt = e.uptime
@@ -151,12 +158,6 @@ func (e *Engine) areWritesStuck(p *partition) bool {
 	l := p.primary
 	admitsNothing := e.uptime-l.roomAt >= replicaLagTimeout || !e.hasRevisions(l)
 	return admitsNothing || slices.ContainsFunc(l.members, e.isBlocking) || e.isStorageStuck()
-}
-
-// refusesRenewals reports whether a full disk keeps a client from renewing a key. A full disk alone does not stop
-// the clock, because expiry is how a cache frees its space.
-func (e *Engine) refusesRenewals(p *partition) bool {
-	return e.uptime < p.primary.refusedRenewalEnd && e.fullNode(p) != ""
 }
 
 // newEntry starts an entry. It consumes one revision for each call, and at least one.

@@ -540,7 +540,7 @@ func (v *evaluation) checkSpace() bool {
 	node := v.engine.fullNode(v.partition)
 	l := v.partition.primary
 	if node == "" {
-		l.refusedRenewalEnd = 0
+		l.pause = nil
 		return true
 	}
 	if !v.addsData() {
@@ -548,7 +548,7 @@ func (v *evaluation) checkSpace() bool {
 	}
 	for i, stored := range v.stored[:min(len(v.stored), len(v.write.Mutations))] {
 		if ttl := l.overlay.current(v.op.keys[i], stored).ttl; ttl > 0 {
-			l.refusedRenewalEnd = max(l.refusedRenewalEnd, v.engine.uptime+max(ttl, v.write.Mutations[i].TTL))
+			l.recordRefusedRenewal(v.op.keys[i], max(ttl, v.write.Mutations[i].TTL))
 		}
 	}
 	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")

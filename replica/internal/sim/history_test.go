@@ -48,6 +48,8 @@ type oracle struct {
 	// lossy means that some partition has lost committed entries, with the operator's consent.
 	lossy          bool
 	clocksAdvanced bool
+	// diskWasFull is true from the first full disk of the history.
+	diskWasFull bool
 }
 
 // history is the committed log of one partition. It branches only where the operator accepts a loss.
@@ -261,9 +263,14 @@ func (s *simulation) evaluateEntry(partition int, e *entry) {
 		s.commitAttempt(e, s.attemptOf(results[0]), ids)
 		return
 	}
+	horizon := e.clock
+	if s.diskWasFull {
+		// Sweeps continue while a full disk pauses the clock. Every key must still last for its whole TTL.
+		horizon += h.service
+	}
 	for _, c := range e.changes {
 		old := e.parent.state[c.key]
-		if c.kind != changeExpire || old == nil || old.deadline == 0 || old.deadline > e.clock {
+		if c.kind != changeExpire || old == nil || old.deadline == 0 || old.deadline > horizon {
 			s.failf("p%d removes %v at %v and clock %v, but it is %+v",
 				partition, s.keys[c.key], e.Position, e.clock, old)
 		}

@@ -148,6 +148,7 @@ func (m *machine) pause(d time.Duration) {
 func (m *machine) setDiskFull(full bool) {
 	m.sim.logf("%s disk full: %v", m.id, full)
 	m.diskFull = full
+	m.sim.diskWasFull = m.sim.diskWasFull || full
 	if p := m.process; p != nil {
 		p.after(0, func() { p.engine.SetDiskFull(full) })
 	}
