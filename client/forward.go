@@ -298,10 +298,10 @@ func (c *Client) tunnelDialer(routes *Routes, node *Node) dialFunc {
 // openTunnel asks the node at a seed address for a tunnel.
 func (c *Client) openTunnel(ctx context.Context, seed string, routes *Routes, node *Node) (conn net.Conn, err error) {
 	endpoint := c.url(seed, tunnel.Path+"?node="+url.QueryEscape(node.ID))
-	parsed, err := url.Parse(endpoint)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, nil)
 	switch {
 	case err != nil:
-	case c.opts.token != "" && !c.opts.insecureToken && !httpauth.IsConfidential(parsed):
+	case c.opts.token != "" && !c.opts.insecureToken && !httpauth.IsConfidential(c.plain.Client, req):
 		// The client sends its token through any tunnel, so the connection to the seed must protect it.
 		err = deniedError(errPlaintextToken)
 	default:

@@ -41,7 +41,7 @@ func DoWithToken(client *http.Client, req *http.Request, token string, allowPlai
 func RetryWithToken(
 	client *http.Client, req *http.Request, token string, allowPlaintext bool,
 ) (_ *http.Response, err error) {
-	if !allowPlaintext && !IsConfidential(req.URL) {
+	if !allowPlaintext && !IsConfidential(client, req) {
 		return nil, ErrPlaintext
 	}
 	retry := req.Clone(req.Context())
@@ -55,8 +55,20 @@ func RetryWithToken(
 	return client.Do(retry) //#nosec G704 -- the caller chooses the node
 }
 
-// IsConfidential reports whether a request to u is encrypted or stays on this machine.
-func IsConfidential(u *url.URL) bool {
+// IsConfidential reports whether a request of the client is encrypted or stays on this machine. If the client has
+// an [http.Transport] with a proxy, that must hold for the connection to the proxy too.
+func IsConfidential(client *http.Client, req *http.Request) bool {
+	transport, _ := client.Transport.(*http.Transport)
+	if req.URL.Scheme != "https" && transport != nil && transport.Proxy != nil {
+		proxy, err := transport.Proxy(req)
+		if err != nil || (proxy != nil && !isEncryptedOrLocal(proxy)) {
+			return false
+		}
+	}
+	return isEncryptedOrLocal(req.URL)
+}
+
+func isEncryptedOrLocal(u *url.URL) bool {
 	if u.Scheme == "https" || strings.EqualFold(u.Hostname(), "localhost") {
 		return true
 	}

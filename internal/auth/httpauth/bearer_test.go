@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 )
@@ -63,13 +64,41 @@ func TestBearerToken_SentOnlyWhenRequiredAndSafe(t *testing.T) {
 	}
 }
 
+func TestBearerToken_IsNotSentThroughARemoteProxy(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer server.Close()
+	for proxy, want := range map[string]error{"127.0.0.1:1": nil, "proxy.example:1": ErrPlaintext} {
+		client := &http.Client{Transport: &http.Transport{
+			DisableKeepAlives: true,
+			Proxy:             http.ProxyURL(&url.URL{Scheme: "http", Host: proxy}),
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "tcp", server.Listener.Addr().String())
+			},
+		}}
+		req, err := http.NewRequest(http.MethodGet, "http://localhost:1/", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := DoWithToken(client, req, "secret", false)
+		if err == nil {
+			_ = resp.Body.Close()
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("through %s: got %v, want %v", proxy, err, want)
+		}
+	}
+}
+
 func TestIsConfidential_AcceptsRemoteHTTPS(t *testing.T) {
 	t.Parallel()
 	req, err := http.NewRequest(http.MethodGet, "https://10.0.0.1:1/", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !IsConfidential(req.URL) {
+	if !IsConfidential(http.DefaultClient, req) {
 		t.Errorf("IsConfidential(%s) = false, want true", req.URL)
 	}
 }
