@@ -29,28 +29,18 @@ func Apply(t *topology.Topology, index uint64, e Entry) (*topology.Topology, []O
 	d := newDraft(t, index, e.At)
 	receipt := Receipt{ID: e.ID, Index: index}
 	for i, c := range e.Commands {
-		outcome := c.apply(d)
+		outcome := d.applyCommand(c)
 		outcomes[i] = outcome
 		if receipt.Failed == "" && outcome.Kind.Err() != nil {
 			receipt.Failed = outcome.Kind
 		}
-		if !outcome.Changed() {
-			continue
-		}
-		receipt.Changed = true
-		// An Ack cannot block a split. Skipping the check avoids a scan of all partitions for each Ack.
-		_, isAck := c.(Ack)
-		if d.next.Splitting != nil && !isAck {
-			d.abortSplitIfBlocked()
-		}
+		receipt.Changed = receipt.Changed || outcome.Changed()
 	}
 	if !receipt.Changed && e.ID == "" {
 		return t, outcomes
 	}
 	if receipt.Changed {
-		d.clearUnreachableIfCaughtUp()
-		d.completeEnabledStores()
-		d.next.Version = index
+		d.completeEntry()
 	}
 	if e.ID != "" {
 		appendReceipt(&d.next, receipt)
@@ -73,6 +63,25 @@ type draft struct {
 
 func newDraft(t *topology.Topology, index uint64, timestamp int64) *draft {
 	return &draft{index: index, timestamp: timestamp, base: t, next: *t}
+}
+
+// applyCommand applies one command, and aborts a split that the command has blocked.
+func (d *draft) applyCommand(c Command) Outcome {
+	outcome := c.apply(d)
+	// An Ack cannot block a split. Skipping the check avoids a scan of all partitions for each Ack.
+	_, isAck := c.(Ack)
+	if outcome.Changed() && d.next.Splitting != nil && !isAck {
+		d.abortSplitIfBlocked()
+	}
+	return outcome
+}
+
+// completeEntry applies the rules that depend on the result of a whole entry. No node sees the states between its
+// commands, so those states enable no store and clear no mark.
+func (d *draft) completeEntry() {
+	d.clearUnreachableIfCaughtUp()
+	d.completeEnabledStores()
+	d.next.Version = d.index
 }
 
 // finish returns the new topology. It returns a copy, because a pointer into the draft would keep d.base reachable,

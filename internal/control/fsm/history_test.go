@@ -379,22 +379,32 @@ func (h *history) checkRetryIsNoOp(e Entry) error {
 	return nil
 }
 
-// checkCommandsIndividually applies each command as a separate entry and checks its guarantees. The final topology
-// must match that of the combined entry.
+// checkCommandsIndividually applies each command to a new draft, and checks its guarantees as if the entry ended
+// there. The final topology must match that of the combined entry.
 func (h *history) checkCommandsIndividually(before *topology.Topology, e Entry, outcomes []Outcome) error {
 	t := before
 	for i, c := range e.Commands {
-		next, out := Apply(t, h.index, Entry{Commands: []Command{c}})
-		if out[0] != outcomes[i] {
-			return fmt.Errorf("command %d alone: %+v, in the entry: %+v", i, out[0], outcomes[i])
+		d := newDraft(t, h.index, e.At)
+		if outcome := d.applyCommand(c); outcome != outcomes[i] {
+			return fmt.Errorf("command %d alone: %+v, in the entry: %+v", i, outcome, outcomes[i])
 		}
+		next, _ := Apply(t, h.index, Entry{Commands: []Command{c}})
 		if err := Check(next); err != nil {
 			return fmt.Errorf("after command %d: %w", i, err)
 		}
 		if err := h.checkCommandGuarantees(t, next, c); err != nil {
 			return fmt.Errorf("after command %d: %w", i, err)
 		}
-		t = next
+		t = d.finish()
+		t.Version = next.Version
+	}
+	if slices.ContainsFunc(outcomes, Outcome.Changed) {
+		d := newDraft(before, h.index, e.At)
+		d.next = *t
+		d.next.Nodes = slices.Clone(t.Nodes)
+		d.nodesCloned = true
+		d.completeEntry()
+		t = d.finish()
 	}
 	if err := checkPrimaryCounts(before, h.index, e); err != nil {
 		return err
