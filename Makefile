@@ -76,10 +76,13 @@ race:
 		(cd $$module && $(GO) test -race -vet=off -timeout 30m \
 			$$($(PACKAGES) | $(call except,$(PURE)))) || exit 1; done
 
-# The simulator of the table engine runs one goroutine at a time.
+# The simulators and these tests take longest. make test runs them without the detector, and make race with it.
+SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Backup_SurvivesFailoverAndSplits \
+	Reconcile_ScansMoreKeys Reconcile_DoesNotParkKeyAfterUnrelatedKills Reconcile_ParksKeyThatWritesItself
 race-short:
 	@echo "short tests of the library with the race detector"
-	@$(GO) test -race -short -vet=off -p 3 -timeout 15m $$($(PACKAGES) | $(call except,$(PURE) replica/internal/sim))
+	@$(GO) test -race -short -vet=off -p 3 -timeout 15m -skip "^Test($$(echo $(SLOW_WITH_RACE) | tr ' ' '|'))" \
+		$$($(PACKAGES) | $(call except,$(PURE) replica/internal/sim internal/testutil/sim))
 
 # These tests use real sockets and a real disk. Race builds never contain raw TCP calls, so the detector is off.
 test-portable: export CLUSTERKIT_IO_URING := off
