@@ -164,6 +164,41 @@ func registerNode(i int) fsm.RegisterNode {
 // entry that places them.
 const placementSession = 3
 
+// replicaNode returns the node for a replica of partition p. It spreads the replicas over all nodes.
+func replicaNode(nodes, p, replica int) string {
+	stride := p/nodes%((nodes-1)/2) + 1
+	return fmt.Sprintf("node-%d", (p+replica*stride)%nodes+1)
+}
+
+// newPlacedCluster returns a cluster of at least three nodes, with three in-sync replicas of each partition.
+func newPlacedCluster(nodes, partitions int) *fakeNode {
+	f := &fakeNode{Operator: &recordingOperator{}, topo: &topology.Topology{}, leader: "u-node-1"}
+	f.commit(fsm.Bootstrap{
+		ClusterID: "CLUSTER7", Config: topology.Config{
+			ClusterName: "shop", PartitionCount: partitions, ReplicationFactor: 3,
+		}, Hash: "xxhash64",
+	})
+	var join, place, copies []fsm.Command
+	for i := range nodes {
+		n := registerNode(i + 1)
+		n.Node.Zone = fmt.Sprintf("zone-%c", 'a'+i%3)
+		join = append(join, n)
+	}
+	nodeFor := func(p, replica int) string { return replicaNode(nodes, p, replica) }
+	for p := range partitions {
+		place = append(place, fsm.Place{Partition: p, Replicas: []string{nodeFor(p, 0), nodeFor(p, 1), nodeFor(p, 2)}})
+		for replica := 1; replica < 3; replica++ {
+			copies = append(copies, fsm.Ack{
+				Partition: p, Node: nodeFor(p, replica), Incarnation: 1, Session: placementSession, Step: fsm.AckCopied,
+			})
+		}
+	}
+	f.commit(join...)
+	f.commit(place...)
+	f.commit(copies...)
+	return f
+}
+
 var (
 	crashNode2  = fsm.FailNode{Node: "node-2", UUID: "u-node-2", Incarnation: 1, Reason: topology.DownCrash}
 	noOpCommand = fsm.FailNode{Node: "node-9", UUID: "x", Incarnation: 1, Reason: topology.DownCrash}
