@@ -210,6 +210,12 @@ func (e *Engine) startChanges(op *Operation) {
 		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
 		return
 	}
+	if op.watch.after.Index > p.applied.Index {
+		// A scan can see a storage batch before StorageWritten reports it. The watch that continues the scan
+		// waits for that report, so that its revision does not fall.
+		e.await(op, operationRetrying, op.watch.after.Index)
+		return
+	}
 	if op.Request.ForClient && e.effects.clientChanges >= maxClientChanges {
 		e.fail(op, protocol.StatusOverloaded, "too many watches have changes at the same time")
 		return
