@@ -61,6 +61,7 @@ type Topology = topology.Topology
 //   - Unreachable bool: primaries cannot replicate to the node, so other nodes are preferred
 //     as primaries.
 //   - Impairment Impairment: the fault that the process has reported about itself, or "".
+//   - RecoveredIndex uint64: the Raft index at which Unreachable or Impairment was last cleared, or 0.
 type Node = topology.Node
 
 // Impairment is a fault that a running node reports about itself. See [ClusterKit.ReportImpairment].

@@ -125,6 +125,9 @@ type Node struct {
 	// Impairment is the fault that this incarnation has reported about itself. An impaired node keeps its replicas, but
 	// is a primary only where no other node can be. It gets no new replicas while its disk is full.
 	Impairment Impairment `json:",omitempty"`
+	// RecoveredIndex is the Raft index at which Unreachable or Impairment was last cleared, or 0 if neither was
+	// cleared since the node became active. It reveals a fault that began and ended between two observed topologies.
+	RecoveredIndex uint64 `json:",omitempty"`
 }
 
 // Incarnation identifies one process of one node, from its start to its exit.

@@ -78,6 +78,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Flapping = false
 	n.Unreachable = false
 	n.Impairment = topology.ImpairmentNone
+	n.RecoveredIndex = 0
 	return &n
 }
 
@@ -104,6 +105,7 @@ func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
 	n.Since = old.Since
 	n.RestartTTL = old.RestartTTL
 	n.Unreachable = old.Unreachable
+	n.RecoveredIndex = old.RecoveredIndex
 	d.putNode(n)
 	return changed()
 }
@@ -177,7 +179,11 @@ func (c ReportImpairment) apply(d *draft) Outcome {
 	case n.Impairment == c.Impairment:
 		return unchanged("the node already has this impairment")
 	}
-	d.mutableNode(n).Impairment = c.Impairment
+	n = d.mutableNode(n)
+	n.Impairment = c.Impairment
+	if c.Impairment == topology.ImpairmentNone {
+		n.RecoveredIndex = d.index
+	}
 	return changed()
 }
 

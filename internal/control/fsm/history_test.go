@@ -437,8 +437,31 @@ func checkPrimaryCounts(t *topology.Topology, index uint64, e Entry) error {
 	return nil
 }
 
+// checkRecoveriesAreRecorded verifies that RecoveredIndex changes exactly when a fault ends, within one registration.
+func checkRecoveriesAreRecorded(before, after *topology.Topology) error {
+	for _, next := range after.Nodes {
+		prev := before.Node(next.ID)
+		if prev == nil || prev.StateIndex != next.StateIndex {
+			continue
+		}
+		reachableAgain := prev.Unreachable && !next.Unreachable
+		repaired := prev.Impairment != topology.ImpairmentNone && next.Impairment == topology.ImpairmentNone
+		want := prev.RecoveredIndex
+		if reachableAgain || repaired {
+			want = after.Version
+		}
+		if next.RecoveredIndex != want {
+			return fmt.Errorf("%s has RecoveredIndex %d, want %d", next.ID, next.RecoveredIndex, want)
+		}
+	}
+	return nil
+}
+
 // checkCommandGuarantees verifies the safety properties of the transition that one command made.
 func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Command) error {
+	if err := checkRecoveriesAreRecorded(before, after); err != nil {
+		return err
+	}
 	for i, next := range after.Partitions {
 		if next.Primary != "" {
 			key := [2]uint64{uint64(i), next.Epoch}

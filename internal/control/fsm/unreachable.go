@@ -30,7 +30,9 @@ func (d *draft) clearUnreachableIfCaughtUp() {
 			return r != nil && r.Missed
 		})
 		if !missesWrites {
-			d.mutableNode(n).Unreachable = false
+			n = d.mutableNode(n)
+			n.Unreachable = false
+			n.RecoveredIndex = d.index
 		}
 	}
 }

@@ -284,7 +284,12 @@ func (e *Engine) reportUncleanFailover(previous *topology.Topology, index int) {
 	// With more than one new epoch, this node has not seen all the primaries in between.
 	old, current := previous.Node(before.Primary), e.topology.Node(before.Primary)
 	stayedUp := old != nil && current != nil && old.StateIndex == current.StateIndex
-	drained := stayedUp && (before.Primary == e.config.NodeID || !(maySkipDrain(old) || maySkipDrain(current)))
+	// A move that the previous topology does not show has started later.
+	earliestStart := previous.Version
+	if before.Move != nil {
+		earliestStart = before.Move.Session
+	}
+	drained := stayedUp && (before.Primary == e.config.NodeID || !mayHaveSkippedDrain(current, earliestStart))
 	// A restore skips epochs without another primary.
 	restored := after.Epoch == e.offsets.Epoch && before.Primary == e.config.NodeID
 	if !drained || (after.Epoch > before.Epoch+1 && !restored) {
@@ -298,6 +303,12 @@ const drainTimeout = 200 * time.Millisecond
 // maySkipDrain reports whether a node may be unable to commit its writes in flight.
 func maySkipDrain(n *topology.Node) bool {
 	return n.Unreachable || n.Impairment != topology.ImpairmentNone
+}
+
+// mayHaveSkippedDrain reports whether maySkipDrain was true in any topology from version on. A node can stop
+// draining, and then recover before its transfer commits. Its successor may see none of the topologies in between.
+func mayHaveSkippedDrain(n *topology.Node, version uint64) bool {
+	return maySkipDrain(n) || n.RecoveredIndex > version
 }
 
 // Drained reports whether this node, whose primary role a move has revoked, may complete the move.

@@ -680,9 +680,44 @@ func TestUncleanFailover_IsNoticedAcrossMissedTopologies(t *testing.T) {
 	})
 }
 
+// An impaired primary stops draining after a timeout. Its recovery can commit before its transfer does.
+func TestUncleanFailover_IsNoticedAfterThePrimaryRecovers(t *testing.T) {
+	delays := map[string]time.Duration{"successor sees the impairment": 0, "successor misses it": time.Second}
+	for name, delay := range delays {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				primary, successor := s.machines[0], s.machines[1]
+				primary.cut(successor, 2*time.Second)
+				primary.cut(s.machines[2], 2*time.Second)
+				key := s.keyIndexes[protocol.Key{Table: primaryOnlyTable, Name: "k0"}]
+				s.run(func(c *client) { s.requireStatus("the write", c.set(key, protocol.NoTTL), protocol.StatusOK) })
+
+				primary.process.commandAt = s.now + 400*ms
+				successor.staleUntil = s.now + delay
+				s.setImpairment(primary, topology.ImpairmentDiskSlow)
+				s.transferRole(s.topology.Partitions[0], "n1")
+				s.await("the drain timeout", 350*ms, func() bool { return primary.process.engine.Drained(0) })
+				primary.process.report()
+				s.setImpairment(primary, topology.ImpairmentNone)
+				successor.staleUntil = 0
+				s.await("the notice", time.Second, func() bool {
+					return s.hasNotice(engine.NoticeUncleanFailover, "n0")
+				})
+			})
+		})
+	}
+}
+
+func (s *simulation) setImpairment(m *machine, impairment topology.Impairment) {
+	s.commit(fsm.ReportImpairment{Node: m.id, Incarnation: m.process.incarnation, Impairment: impairment})
+}
+
 func TestTransfer_IsNotReportedAsUnclean(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		l := s.startLoad(s.plainKey(0))
+		// An impairment that has ended before the transfer does not matter.
+		s.setImpairment(s.machines[0], topology.ImpairmentDiskSlow)
+		s.setImpairment(s.machines[0], topology.ImpairmentNone)
 		s.after(100*ms, func() { s.transferRole(s.topology.Partitions[0], "n1") })
 		s.requireFast(l, time.Second, 50*ms)
 		if s.topology.Partitions[0].Primary != "n1" || len(s.notices) > 0 {
