@@ -1,0 +1,147 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// This file runs the functions of a round, and builds its write from their results.
+
+const (
+	// maxRoundTime is how long a round keeps adding modifications. It is well below the engine's turn timeout.
+	maxRoundTime = 20 * time.Millisecond
+	// maxRoundBytes limits the values and results in one write. With one more of each, it fits in
+	// protocol.MaxWriteBytes.
+	maxRoundBytes = 512 << 10
+	// maxSlotWait is how long a round waits for a slot before it sheds its members. Their callers retry.
+	maxSlotWait = 5 * time.Second
+)
+
+// draft is the write of a round while its functions run.
+type draft struct {
+	// state is what the next function starts with.
+	state keyState
+	write protocol.Write
+	// size is write.Size().
+	size int
+	// applied has the member of each call in write. pending are the members whose functions may still run.
+	applied, pending []*modification
+}
+
+func newDraft(key protocol.Key, members []*modification, read *protocol.Response) *draft {
+	record := read.Records[0]
+	d := &draft{pending: members}
+	d.state = keyState{
+		exists: record.Exists, value: record.Value, revision: record.Revision,
+		seq: read.Revision + 1, clock: read.Clock,
+	}
+	if record.Exists {
+		d.state.ttl = cmp.Or(record.TTL, protocol.NoTTL)
+	}
+	d.write = protocol.Write{
+		Scope: key, Turn: read.Turn, ReadEpoch: read.Epoch, Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
+	}
+	if !members[0].needsRevision {
+		expected := min(len(members), 1+maxRoundBytes/(1+len(record.Value)))
+		d.write.Calls = make([]protocol.Call, 0, expected)
+		d.write.Mutations = make([]protocol.Mutation, 0, expected)
+	}
+	return d
+}
+
+// add adds the call of a member whose function has produced next and result, or err.
+func (d *draft) add(m *modification, next *keyState, result []byte, err error) {
+	key := d.write.Scope
+	call := m.call
+	call.Result = result
+	call.Failed = err != nil
+	d.write.Calls = append(d.write.Calls, call)
+	d.applied = append(d.applied, m)
+	d.size += call.Size(key)
+
+	m.applyErr = err
+	m.changesKey = err == nil && (d.state.exists || next.exists)
+	m.addsData = err == nil && (next.exists || (!m.changesKey && call.IdempotencyKey != ""))
+	if m.changesKey {
+		mutation := protocol.Mutation{Key: key, Delete: !next.exists, Value: next.value, TTL: next.ttl}
+		d.write.Mutations = append(d.write.Mutations, mutation)
+		d.size += mutation.Size()
+		d.state = *next
+	}
+	d.state.seq++
+	if d.size > maxRoundBytes || (m.needsRevision && err == nil) {
+		d.pending = nil
+	}
+}
+
+// applyMembers runs the pending functions until the draft is complete. A member stays at the front of d.pending
+// while its function runs.
+func (c *combiner) applyMembers(d *draft) {
+	started := time.Now()
+	for len(d.pending) > 0 && (len(d.applied) == 0 || time.Since(started) <= maxRoundTime) {
+		m := d.pending[0]
+		next := d.state
+		var result []byte
+		err := errSkipped
+		if c.setStage(m, stageWaiting) {
+			result, err = m.apply(&next)
+		}
+		d.pending = d.pending[1:]
+		changesNothing := err == nil && !d.state.exists && !next.exists
+		if changesNothing && m.needsRevision && len(d.write.Mutations) > 0 {
+			// A repetition would report the revision of the other members' changes, so m starts the next round.
+			d.pending = nil
+			return
+		}
+		if err != errSkipped && (err != nil || c.setStage(m, stageApplied)) {
+			d.add(m, &next, result, err)
+		}
+	}
+}
+
+// applyInSlot is applyMembers for functions that have no goroutine of their own. One guard for the round
+// costs less than one for each function.
+func (c *combiner) applyInSlot(ctx context.Context, d *draft) {
+	slots := c.slots(d.write.Scope.Table, isForClient(ctx))
+	if !acquireSlot(ctx, slots) {
+		c.finishAll(d.pending, modificationOutcome{response: protocol.Response{
+			Status: protocol.StatusOverloaded, Message: "too many methods of the table are running: make them faster",
+		}})
+		return
+	}
+	defer func() { <-slots }()
+	for len(d.pending) > 0 {
+		err := guard.Run(func() { c.applyMembers(d) })
+		if err == nil {
+			return
+		}
+		m := d.pending[0]
+		d.pending = d.pending[1:]
+		d.add(m, nil, nil, newMethodError(faultAsPanicked(err)))
+	}
+}
+
+// acquireSlot waits for room in a semaphore. It gives up halfway to the deadline, so that the callers get
+// a refusal instead of an unknown outcome.
+func acquireSlot(ctx context.Context, slots chan<- struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	default:
+	}
+	limit := maxSlotWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-time.After(limit):
+	case <-ctx.Done():
+	}
+	return false
+}

@@ -1,0 +1,224 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// This file sends the requests of a round, and gives each member its outcome.
+
+// releaseTimeout limits the attempt to end an unused turn. It is the engine's turn timeout.
+const releaseTimeout = 250 * time.Millisecond
+
+// exchange sends a request for a round.
+func (c *combiner) exchange(
+	ctx context.Context, r *round, name string, request *protocol.Request,
+) (outcome modificationOutcome) {
+	c.setSending(r, true)
+	outcome.sendErr = c.send(ctx, name, request, &outcome.response)
+	c.setSending(r, false)
+	return outcome
+}
+
+func (c *combiner) setSending(r *round, sending bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.sending = sending
+}
+
+func (c *combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
+	newest := slices.MaxFunc(r.members, func(a, b *modification) int {
+		return cmp.Compare(a.routing.topologyVersion, b.routing.topologyVersion)
+	})
+	if !c.screen(ctx, key, r, newest.routing) {
+		return
+	}
+	turn := newTurnID()
+	if !c.readAndWrite(ctx, key, r, newest.routing, turn) {
+		c.releaseTurn(key, newest.routing, turn)
+	}
+}
+
+// mayBeRefused reports whether the primary may refuse a write because of the call alone. A call has an epoch
+// if another router has sent it. The other calls get theirs from send, so they cannot be stale.
+func mayBeRefused(call *protocol.Call) bool {
+	return call.Epoch != 0 || call.IdempotencyKey != "" || call.Fence.Epoch != 0
+}
+
+// screen asks the primary which members it would refuse, and finishes those. It reports whether the round
+// should continue. Correctness does not depend on it, because the primary checks the write too.
+func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route routing) bool {
+	if len(r.members) == 1 {
+		return true
+	}
+	request := route.request()
+	request.Op = protocol.OpWrite
+	request.Write.Scope = key
+	var checked []*modification
+	for _, m := range r.members {
+		if !m.screened && mayBeRefused(&m.call) {
+			checked = append(checked, m)
+		}
+	}
+	if len(checked) == 0 {
+		return true
+	}
+	request.Write.Calls = make([]protocol.Call, len(checked))
+	for i, m := range checked {
+		request.Write.Calls[i] = m.call
+		request.Write.Calls[i].Failed = true
+		request.Write.Calls[i].Result = nil
+	}
+	check := c.exchange(ctx, r, key.Name, &request)
+	response := &check.response
+	if check.sendErr != nil || (response.Status != protocol.StatusOK && !response.Status.ConcernsCall()) {
+		c.finishAll(checked, check)
+		return false
+	}
+	for _, refusal := range response.Refusals {
+		if refusal.Call >= len(checked) {
+			continue
+		}
+		c.finish(checked[refusal.Call], modificationOutcome{response: protocol.Response{
+			Status: refusal.Status, Message: refusal.Message, Result: refusal.Result, Revision: refusal.Revision,
+			TopologyVersion: response.TopologyVersion, Epoch: response.Epoch, Position: response.Position,
+		}})
+	}
+	for _, m := range checked {
+		m.screened = !response.More
+	}
+	return !response.More && ctx.Err() == nil
+}
+
+// readAndWrite performs the read, the functions and the write. It reports false if the round may still hold its turn.
+func (c *combiner) readAndWrite(
+	ctx context.Context, key protocol.Key, r *round, route routing, turn uint64,
+) (turnEnded bool) {
+	request := route.request()
+	request.Op = protocol.OpGetForUpdate
+	request.Keys = []protocol.Key{key}
+	request.Turn = turn
+	read := c.exchange(ctx, r, key.Name, &request)
+	if read.sendErr == nil && read.response.Status == protocol.StatusOK {
+		_, read.sendErr = onlyRecord(&read.response)
+	}
+	if read.sendErr != nil || read.response.Status != protocol.StatusOK {
+		c.finishAll(r.members, read)
+		return read.sendErr == nil
+	}
+
+	valueBytes := int64(len(read.response.Records[0].Value))
+	charged, ok := c.reserveValue(r, valueBytes)
+	if !ok {
+		return false
+	}
+	defer charged.Release(access.Bytes, valueBytes)
+
+	d := newDraft(key, r.members, &read.response)
+	if c.slots == nil {
+		c.applyMembers(d)
+	} else {
+		c.applyInSlot(ctx, d)
+	}
+	if len(d.applied) == 0 || ctx.Err() != nil {
+		return false
+	}
+	charged.Charge(access.Bytes, int64(d.size))
+	defer charged.Release(access.Bytes, int64(d.size))
+	request.Op = protocol.OpWrite
+	request.Keys = nil
+	request.Write = d.write
+	written := c.exchange(ctx, r, key.Name, &request)
+	if written.response.Status.ConcernsCall() {
+		for _, m := range r.members {
+			m.screened = false // The primary reports only the first refused call, and there may be others.
+		}
+	}
+	c.distribute(d.applied, d.write.Calls, written)
+	return written.sendErr == nil
+}
+
+// reserveValue counts the value that a round has read toward the limit of the first member whose client has room,
+// and returns that client. It refuses the members before that one, and reports false if none is left.
+func (c *combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
+	for _, m := range r.members {
+		err := m.client.Reserve(access.Bytes, bytes)
+		if err == nil {
+			return m.client, true
+		}
+		refusal := protocol.Response{Status: protocol.StatusTooManyBytes, Message: err.Error()}
+		c.finish(m, modificationOutcome{response: refusal})
+	}
+	return nil, false
+}
+
+// newTurnID returns a value for protocol.Request.Turn.
+func newTurnID() uint64 {
+	return rand.Uint64() //#nosec G404 -- a turn protects nothing
+}
+
+// releaseTurn ends a turn with an empty write, in the background. Otherwise the next rounds or transactions of all
+// processes would wait for its timeout.
+func (c *combiner) releaseTurn(key protocol.Key, route routing, turn uint64) {
+	c.spawn(func() {
+		// The metrics would count an exceeded deadline as a failed call of the application.
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		defer time.AfterFunc(releaseTimeout, cancel).Stop()
+		request := route.request()
+		request.Op = protocol.OpWrite
+		request.Write = protocol.Write{Scope: key, Turn: turn, Calls: []protocol.Call{{Failed: true}}}
+		_ = c.send(ctx, key.Name, &request, &protocol.Response{}) // After an error the turn times out.
+	})
+}
+
+// distribute finishes the members that the outcome of a write decides. The others run again.
+func (c *combiner) distribute(applied []*modification, calls []protocol.Call, write modificationOutcome) {
+	response := &write.response
+	status := response.Status
+	// If send has retried the write, finding one of its calls in the log means that the whole write is there.
+	if write.sendErr == nil && response.Retried && calls[0].Attempt > applied[0].call.Attempt {
+		status = protocol.StatusOK
+	}
+	switch {
+	case write.sendErr == nil && status == protocol.StatusConflict:
+	case write.sendErr == nil && status.ConcernsCall() && response.Call < len(applied):
+		c.finish(applied[response.Call], write)
+	case write.sendErr == nil && status == protocol.StatusOK:
+		for i, m := range applied {
+			outcome := modificationOutcome{applyErr: m.applyErr, response: *response}
+			outcome.response.Status = protocol.StatusOK
+			outcome.response.Result = calls[i].Result
+			if !m.changesKey {
+				outcome.response.Revision = 0
+			}
+			c.finish(m, outcome)
+		}
+	default:
+		c.distributeFailure(applied, write)
+	}
+}
+
+// distributeFailure finishes the members that a failed write concerns. The others run again. That is safe for
+// a member whose function has failed, because it has no effect even if the write has one. It is also safe for
+// a delete after ErrFull, unless an earlier attempt may have succeeded.
+func (c *combiner) distributeFailure(applied []*modification, write modificationOutcome) {
+	err := cmp.Or(write.sendErr, responseError(&write.response))
+	isFull := errors.Is(err, ErrFull) && !errors.Is(err, ErrUnknown)
+	isConcerned := func(m *modification) bool { return m.applyErr == nil && (m.addsData || !isFull) }
+	concernsAll := !slices.ContainsFunc(applied, isConcerned)
+	for _, m := range applied {
+		if concernsAll || isConcerned(m) {
+			c.finish(m, write)
+		} else {
+			m.spared = true
+		}
+	}
+}
