@@ -152,8 +152,13 @@ func TestReportImpairment_BelongsToOneIncarnation(t *testing.T) {
 		{ReportImpairment{"n1", 1, full}, OutcomeConflict, none},
 		{ReportImpairment{"n1", 2, full}, OutcomeChanged, full},
 		{ReportImpairment{"n1", 2, none}, OutcomeChanged, none},
+		{RegisterNode{Node: topology.Node{ID: "n1", UUID: "n1", Incarnation: 2, Name: "new"}}, OutcomeChanged, none},
 	} {
+		before := c.topo
 		outcome := c.apply(step.cmd)
+		if err := checkRecoveriesAreRecorded(before, c.topo); err != nil {
+			t.Errorf("step %d: %v", i, err)
+		}
 		if got := c.topo.Node("n1").Impairment; outcome.Kind != step.outcome || got != step.want {
 			t.Errorf("step %d: got %+v and %q, want %s and %q", i, outcome, got, step.outcome, step.want)
 		}
