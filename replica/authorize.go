@@ -34,7 +34,7 @@ func authorize(c *access.Client, request *protocol.Request) (denial string) {
 			}
 			return c.Denial(fmt.Sprintf("use table %.130q", key.Table))
 		case protocol.OpGetForUpdate:
-			verb, allowed = "write", ownsScope(c, key) // A turn delays the other writers.
+			verb, allowed = "write", ownsScope(c, key) // The key lock delays the other writers.
 		default:
 			verb, allowed = "write", c.CanWrite(key.Table, key.Name)
 		}
@@ -65,7 +65,7 @@ func authorizeWrite(c *access.Client, request *protocol.Request) (denial string)
 		}
 	}
 	// An idempotency record holds the result of an earlier call, and suppresses a later one.
-	usesScope := write.Turn != 0
+	usesScope := write.LockID != 0
 	for i := range write.Calls {
 		usesScope = usesScope || write.Calls[i].IdempotencyKey != ""
 	}
@@ -76,7 +76,7 @@ func authorizeWrite(c *access.Client, request *protocol.Request) (denial string)
 	return ""
 }
 
-// ownsScope reports whether a client may take the turn of a key or a hash tag, and use its idempotency records.
+// ownsScope reports whether a client may lock a key or a hash tag, and use its idempotency records.
 func ownsScope(c *access.Client, scope protocol.Key) bool {
 	if !scope.IsTagScope() {
 		return c.CanWrite(scope.Table, scope.Name)

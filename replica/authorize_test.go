@@ -54,10 +54,10 @@ func TestAuthorize_Requests(t *testing.T) {
 		"stale get":            {onKeys(protocol.OpGetStale, hidden), false},
 		"watch":                {onKeys(protocol.OpWatchKey, hidden), false},
 		"internal table":       {onKeys(protocol.OpGet, protocol.Key{Table: suspectTable("t"), Name: "{b}1"}), false},
-		"turn":                 {onKeys(protocol.OpGetForUpdate, writable), true},
-		"turn of a reader":     {onKeys(protocol.OpGetForUpdate, readable), false},
-		"turn of a tag":        {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{a}"}), true},
-		"turn of another tag":  {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{b}"}), false},
+		"lock":                 {onKeys(protocol.OpGetForUpdate, writable), true},
+		"lock of a reader":     {onKeys(protocol.OpGetForUpdate, readable), false},
+		"lock of a tag":        {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{a}"}), true},
+		"lock of another tag":  {onKeys(protocol.OpGetForUpdate, protocol.Key{Name: "{b}"}), false},
 		"method":               {onKeys(protocol.OpMethod, writable), true},
 		"method of a reader":   {onKeys(protocol.OpMethod, readable), false},
 		"describe":             {onKeys(protocol.OpDescribe, protocol.Key{Table: "t"}), true},
@@ -73,7 +73,7 @@ func TestAuthorize_Requests(t *testing.T) {
 		"own record":           {write(protocol.Write{Scope: writable, Calls: remembered}), true},
 		"record of a reader":   {write(protocol.Write{Scope: readable, Calls: remembered}), false},
 		"record without scope": {write(protocol.Write{Calls: remembered}), false},
-		"end another turn":     {write(protocol.Write{Scope: hidden, Turn: 1}), false},
+		"release another lock": {write(protocol.Write{Scope: hidden, LockID: 1}), false},
 	} {
 		if denial := authorize(c, &tc.request); (denial == "") != tc.allowed {
 			t.Errorf("%s: got the denial %q, want allowed: %t", name, denial, tc.allowed)
@@ -319,14 +319,14 @@ func TestRoles_ReadOnlyTransactionSurvivesConflicts(t *testing.T) {
 		attempts := 0
 		l.must(l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
 			_, _ = t.Get("{a}1")
-			if attempts++; attempts <= conflictsBeforeTurn {
+			if attempts++; attempts <= conflictsBeforeLock {
 				l.must(l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
 			}
 			_, _ = t.Get("{a}2")
 			return nil
 		}))
-		if attempts != conflictsBeforeTurn+1 {
-			l.T.Errorf("got %d attempts, want %d", attempts, conflictsBeforeTurn+1)
+		if attempts != conflictsBeforeLock+1 {
+			l.T.Errorf("got %d attempts, want %d", attempts, conflictsBeforeLock+1)
 		}
 	})
 }

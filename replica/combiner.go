@@ -17,7 +17,7 @@ import (
 // combiner runs read-modify-write cycles. Update uses it in the calling process, and Method on the primary.
 //
 // The modifications that wait for one key form a round: one read, each function in the order of arrival,
-// and one write. The read takes a turn at the primary, so the rounds of different processes rarely conflict.
+// and one write. The read acquires the advisory key lock, so the rounds of different processes rarely conflict.
 // A round that conflicts runs again.
 //
 // A caller must not notice that it shares a round:
@@ -28,7 +28,7 @@ import (
 //     depend on that call's. The round therefore removes such calls before any function runs; see screen.
 //   - A failed write fails only the members that would have failed alone; see distributeFailure.
 //   - The requests carry no member's context, and last as long as any member waits. A round that ends without
-//     a write releases its turn.
+//     a write releases its lock.
 type combiner struct {
 	spawn func(task func()) bool
 	// send delivers a request to the primary of a key, as router.sendByKey does.

@@ -12,7 +12,7 @@ import (
 // This file runs the functions of a round, and builds its write from their results.
 
 const (
-	// maxRoundTime is how long a round keeps adding modifications. It is well below the engine's turn timeout.
+	// maxRoundTime is how long a round keeps adding modifications. It is well below the engine's lock timeout.
 	maxRoundTime = 20 * time.Millisecond
 	// maxRoundBytes limits the values and results in one write. With one more of each, it fits in
 	// protocol.MaxWriteBytes.
@@ -43,7 +43,8 @@ func newDraft(key protocol.Key, members []*modification, read *protocol.Response
 		d.state.ttl = cmp.Or(record.TTL, protocol.NoTTL)
 	}
 	d.write = protocol.Write{
-		Scope: key, Turn: read.Turn, ReadEpoch: read.Epoch, Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
+		Scope: key, LockID: read.LockID, ReadEpoch: read.Epoch,
+		Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
 	}
 	if !members[0].needsRevision {
 		expected := min(len(members), 1+maxRoundBytes/(1+len(record.Value)))

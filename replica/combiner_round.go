@@ -14,7 +14,7 @@ import (
 
 // This file sends the requests of a round, and gives each member its outcome.
 
-// releaseTimeout limits the attempt to end an unused turn. It is the engine's turn timeout.
+// releaseTimeout limits the attempt to release an unused key lock. It is the engine's lock timeout.
 const releaseTimeout = 250 * time.Millisecond
 
 // exchange sends a request for a round.
@@ -40,9 +40,9 @@ func (c *combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
 	if !c.screen(ctx, key, r, newest.routing) {
 		return
 	}
-	turn := newTurnID()
-	if !c.readAndWrite(ctx, key, r, newest.routing, turn) {
-		c.releaseTurn(key, newest.routing, turn)
+	lockID := newLockID()
+	if !c.readAndWrite(ctx, key, r, newest.routing, lockID) {
+		c.releaseKeyLock(key, newest.routing, lockID)
 	}
 }
 
@@ -97,14 +97,14 @@ func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route
 	return !response.More && ctx.Err() == nil
 }
 
-// readAndWrite performs the read, the functions and the write. It reports false if the round may still hold its turn.
+// readAndWrite performs the read, the functions and the write. It reports false if the round may still hold its lock.
 func (c *combiner) readAndWrite(
-	ctx context.Context, key protocol.Key, r *round, route routing, turn uint64,
-) (turnEnded bool) {
+	ctx context.Context, key protocol.Key, r *round, route routing, lockID uint64,
+) (lockReleased bool) {
 	request := route.request()
 	request.Op = protocol.OpGetForUpdate
 	request.Keys = []protocol.Key{key}
-	request.Turn = turn
+	request.LockID = lockID
 	read := c.exchange(ctx, r, key.Name, &request)
 	if read.sendErr == nil && read.response.Status == protocol.StatusOK {
 		_, read.sendErr = onlyRecord(&read.response)
@@ -159,14 +159,14 @@ func (c *combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
 	return nil, false
 }
 
-// newTurnID returns a value for protocol.Request.Turn.
-func newTurnID() uint64 {
-	return rand.Uint64() //#nosec G404 -- a turn protects nothing
+// newLockID returns a value for protocol.Request.LockID.
+func newLockID() uint64 {
+	return rand.Uint64() //#nosec G404 -- the lock is advisory
 }
 
-// releaseTurn ends a turn with an empty write, in the background. Otherwise the next rounds or transactions of all
-// processes would wait for its timeout.
-func (c *combiner) releaseTurn(key protocol.Key, route routing, turn uint64) {
+// releaseKeyLock releases a lock with an empty write, in the background. Otherwise the next rounds or transactions
+// of all processes would wait for its timeout.
+func (c *combiner) releaseKeyLock(key protocol.Key, route routing, lockID uint64) {
 	c.spawn(func() {
 		// The metrics would count an exceeded deadline as a failed call of the application.
 		ctx, cancel := context.WithCancel(context.Background())
@@ -174,8 +174,8 @@ func (c *combiner) releaseTurn(key protocol.Key, route routing, turn uint64) {
 		defer time.AfterFunc(releaseTimeout, cancel).Stop()
 		request := route.request()
 		request.Op = protocol.OpWrite
-		request.Write = protocol.Write{Scope: key, Turn: turn, Calls: []protocol.Call{{Failed: true}}}
-		_ = c.send(ctx, key.Name, &request, &protocol.Response{}) // After an error the turn times out.
+		request.Write = protocol.Write{Scope: key, LockID: lockID, Calls: []protocol.Call{{Failed: true}}}
+		_ = c.send(ctx, key.Name, &request, &protocol.Response{}) // After an error the lock times out.
 	})
 }
 

@@ -276,7 +276,7 @@ func (l *combiningLab) checkCanceledUpdates() {
 func (l *combiningLab) checkAbandonedTransactions() {
 	l.Net.SetDelay(time.Millisecond, 0)
 	defer l.Net.SetDelay(0, 0)
-	for _, tag := range []string{"returns", "blocks", "exits", "awaits its turn"} {
+	for _, tag := range []string{"returns", "blocks", "exits", "awaits its lock"} {
 		key := "{" + tag + "}"
 		increment := func(txn *Txn) error { return addInTxn(l.table.In(txn), key, 1) }
 		ctx, cancel := context.WithCancel(l.ctx)
@@ -290,10 +290,10 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			runs++
 			err := increment(txn)
 			switch {
-			case runs <= conflictsBeforeTurn:
+			case runs <= conflictsBeforeLock:
 				l.wantError(l.table.Set(l.ctx, key, runs), nil)
-				if runs == conflictsBeforeTurn && tag == "awaits its turn" {
-					// The commit takes 2 ms, the pause less than 1 ms, and the request for the turn 2 ms.
+				if runs == conflictsBeforeLock && tag == "awaits its lock" {
+					// The commit takes 2 ms, the pause less than 1 ms, and the request for the lock 2 ms.
 					time.AfterFunc(4*time.Millisecond, leave)
 				}
 			case tag == "returns":

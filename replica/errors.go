@@ -64,8 +64,8 @@ const (
 	ErrUnknownMethod = Error("replica: unknown method")
 	// ErrKeyReused means that a different request has used the idempotency key.
 	ErrKeyReused = Error("replica: the idempotency key belongs to a different request")
-	// ErrDeposed means that the call used the context of a Reconcile function whose node is no longer the primary.
-	ErrDeposed = Error("replica: another node reconciles the key now")
+	// ErrFenced means that the call used the context of a Reconcile function whose node is no longer the primary.
+	ErrFenced = Error("replica: another node reconciles the key now")
 	// ErrPanicked means that the function of an Update, a Method or a transaction has panicked. That includes
 	// a panic in a method of its error, as with a nil pointer in an error, and runtime.Goexit in a Method.
 	ErrPanicked = Error("replica: the function panicked")
@@ -115,7 +115,7 @@ var statusErrors = map[protocol.Status]error{
 	protocol.StatusUnknownMethod:          ErrUnknownMethod,
 	protocol.StatusDuplicateWithoutResult: ErrAlreadyApplied,
 	protocol.StatusKeyReused:              ErrKeyReused,
-	protocol.StatusFenced:                 ErrDeposed,
+	protocol.StatusFenced:                 ErrFenced,
 	protocol.StatusDenied:                 ErrDenied,
 	protocol.StatusTooManyWatches:         ErrTooManyWatches,
 	protocol.StatusTooManyBytes:           ErrTooManyBytes,
@@ -173,7 +173,7 @@ func withoutOutcome(ctx context.Context, cause error) error {
 	_, isConstant := errors.AsType[Error](cause)
 	isOutcome := func(outcome error) bool { return errors.Is(cause, outcome) }
 	outcomes := []error{ErrUnavailable, ErrUnknown, ErrInvalid, ErrDenied, ErrType, ErrTypeMismatch}
-	if cause == ErrDeposed || (!isConstant && !slices.ContainsFunc(outcomes, isOutcome)) {
+	if cause == ErrFenced || (!isConstant && !slices.ContainsFunc(outcomes, isOutcome)) {
 		return cause
 	}
 	return fmt.Errorf("%w: %s", ctx.Err(), cause.Error())

@@ -35,8 +35,8 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	golden.JSON(t, "testdata/v1-offsets.json", map[string]topology.Offsets{
 		fsm.LegacyOffsetsKey: {Revision: 1 << 40, Clock: time.Hour},
 	})
-	golden.JSON(t, "testdata/v1-suspicion.json", map[string]suspicion{
-		suspectTable("notes"): {Trials: 3, Revision: 9, Parked: true},
+	golden.JSON(t, "testdata/v1-suspicion.json", map[string]crashRecord{
+		suspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
 	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{reportProtocol: {
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []topology.PartitionStats{{}},

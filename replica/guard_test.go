@@ -125,8 +125,8 @@ func TestReconcile_FencesOnlyItsOwnCluster(t *testing.T) {
 		if err := set(fenced, 2, "copy"); err != nil {
 			l.T.Errorf("a write to another cluster returned %v", err)
 		}
-		if err := set(fenced, 1, "copy"); !errors.Is(err, ErrDeposed) {
-			l.T.Errorf("a write to the same cluster returned %v, want ErrDeposed", err)
+		if err := set(fenced, 1, "copy"); !errors.Is(err, ErrFenced) {
+			l.T.Errorf("a write to the same cluster returned %v, want ErrFenced", err)
 		}
 	})
 }

@@ -97,7 +97,7 @@ func (j *callJournal) begin(key string) (offset int64, err error) {
 
 // end frees a slot.
 func (j *callJournal) end(offset int64) {
-	_, _ = j.file.WriteAt(make([]byte, slotHeaderBytes), offset) // At worst the key gets a needless trial.
+	_, _ = j.file.WriteAt(make([]byte, slotHeaderBytes), offset) // At worst the key gets a needless isolated call.
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	delete(j.running, offset)

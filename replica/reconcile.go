@@ -52,11 +52,11 @@ const (
 // # Fencing
 //
 // The node cancels ctx when it loses the partition or its lease, or when it stops. A write to any table with
-// ctx then fails with [ErrDeposed]. If the error is also [ErrUnknown], a write in flight may have succeeded.
+// ctx then fails with [ErrFenced]. If the error is also [ErrUnknown], a write in flight may have succeeded.
 //
 // A paused or disconnected node notices the loss late, so its call may overlap with one on the new primary.
 // Therefore each write with ctx, or with a context derived from it, carries the partition's epoch. The
-// primary that receives the write refuses it with ErrDeposed if it knows of a later epoch. It knows that
+// primary that receives the write refuses it with ErrFenced if it knows of a later epoch. It knows that
 // at the latest when it handles a request from a node or client that does. This guarantees that a write of
 // an old call never follows a write that a newer call has made to the same partition, and that the
 // reconciled key's own partition accepts none under a new primary. Another partition may accept one
@@ -66,7 +66,7 @@ const (
 // # Values that crash the process
 //
 // A node notes the running calls in its DataDir. If the process dies, those keys become suspects, and each
-// node calls f for one suspect at a time. A call that returns or runs for 10 s clears the suspicion. If the
+// node calls f for one suspect at a time. A call that returns or runs for 10 s clears its crash record. If the
 // process dies in three such calls in a row, the cluster parks the key: it logs an error, counts the key in
 // the gauge clusterkit_replica_parked_keys, lists it in [Table.Parked], and stops calling f for it. Any
 // write to the key unparks it.
@@ -113,7 +113,7 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 // that need a call, and reads each value just before the call.
 type reconciler struct {
 	store *store
-	// suspects is the name of the internal table that holds a suspicion for some keys of table.
+	// suspects is the name of the internal table that holds a crashRecord for some keys of table.
 	table, suspects string
 	call            func(ctx context.Context, key string, record *protocol.Record) (time.Duration, error)
 	logger          *slog.Logger
@@ -131,13 +131,13 @@ type reconciler struct {
 	parked int
 }
 
-// tenure is an uninterrupted period in which this node is the primary of a partition and has its lease.
-type tenure struct {
-	// ctx has the fence. It ends with the cause ErrDeposed.
+// primaryTerm is an uninterrupted period in which this node is the primary of a partition and has its lease.
+type primaryTerm struct {
+	// ctx has the fence. It ends with the cause ErrFenced.
 	ctx   context.Context
 	shard shard
 	epoch uint64
-	// tasks is the subset of reconciler.tasks that belongs to the tenure. reconciler.mu guards it.
+	// tasks is the subset of reconciler.tasks that belongs to the term. reconciler.mu guards it.
 	tasks map[*reconcileTask]struct{}
 }
 
@@ -152,10 +152,10 @@ const (
 	taskParked
 )
 
-// reconcileTask is the state of one key. It outlives its tenure while it runs, so calls never overlap.
+// reconcileTask is the state of one key. It outlives its term while it runs, so calls never overlap.
 type reconcileTask struct {
 	key      string
-	tenure   *tenure
+	term     *primaryTerm
 	timer    *time.Timer
 	failures int
 	state    taskState
@@ -191,14 +191,14 @@ func (r *reconciler) run(ctx context.Context) error {
 		slots <- struct{}{}
 	}
 	for wakeup.Wait(ctx, slots) {
-		task, owner := r.next(ctx)
+		task, term := r.next(ctx)
 		if task == nil {
 			slots <- struct{}{}
 			break
 		}
 		calls.Go(func() {
 			defer func() { slots <- struct{}{} }()
-			r.runTask(task, owner)
+			r.runTask(task, term)
 		})
 	}
 
@@ -245,7 +245,7 @@ func (r *reconciler) hasOnlyReplica(t *clusterkit.Topology) bool {
 	})
 }
 
-// lead runs the tenures of a partition until ctx is done or the partition is split.
+// lead runs the primary terms of a partition until ctx is done or the partition is split.
 func (r *reconciler) lead(ctx context.Context, p *clusterkit.Partition, target shard) {
 	for {
 		token, owned, err := r.store.node.Acquire(ctx, p)
@@ -257,34 +257,34 @@ func (r *reconciler) lead(ctx context.Context, p *clusterkit.Partition, target s
 			clusterID: r.store.node.Snapshot().ClusterID,
 		}
 		fenced, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), fenceKey{}, fence))
-		owner := &tenure{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
+		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
 		var followers sync.WaitGroup
-		followers.Go(func() { r.follow(owner, r.table) })
-		followers.Go(func() { r.follow(owner, r.suspects) })
+		followers.Go(func() { r.follow(term, r.table) })
+		followers.Go(func() { r.follow(term, r.suspects) })
 		<-owned.Done()
-		cancel(ErrDeposed)
+		cancel(ErrFenced)
 		followers.Wait()
-		r.dropTasks(owner)
+		r.dropTasks(term)
 	}
 }
 
-// follow queues all keys that a table has in the tenure's partition, and then those that change.
-func (r *reconciler) follow(owner *tenure, table string) {
+// follow queues all keys that a table has in the term's partition, and then those that change.
+func (r *reconciler) follow(term *primaryTerm, table string) {
 	scan := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, KeysOnly: true}}
 	request := scan
 	// position is that of the first page of the scan, and then that of the last change.
 	var position replog.Position
-	for r.waitForRoom(owner.ctx) {
-		response, err := r.send(owner, &request)
+	for r.waitForRoom(term.ctx) {
+		response, err := r.send(term, &request)
 		if errors.Is(err, errCompacted) {
 			request = scan
 			continue
 		}
 		if err != nil {
-			wakeup.Sleep(owner.ctx, minReconcileDelay)
+			wakeup.Sleep(term.ctx, minReconcileDelay)
 			continue
 		}
-		r.enqueue(owner, response.Records)
+		r.enqueue(term, response.Records)
 		if request.Range.Start == "" {
 			position = response.Position
 		}
@@ -296,17 +296,17 @@ func (r *reconciler) follow(owner *tenure, table string) {
 	}
 }
 
-// send sends a request to the tenure's partition. It fails unless the response is from the tenure's epoch.
-func (r *reconciler) send(owner *tenure, request *protocol.Request) (protocol.Response, error) {
-	ctx, cancel := context.WithTimeout(owner.ctx, reconcilePollTime)
+// send sends a request to the term's partition. It fails unless the response is from the term's epoch.
+func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protocol.Response, error) {
+	ctx, cancel := context.WithTimeout(term.ctx, reconcilePollTime)
 	defer cancel()
 	var response protocol.Response
-	err := r.store.router.sendToShard(ctx, owner.shard, request, &response)
+	err := r.store.router.sendToShard(ctx, term.shard, request, &response)
 	if err := cmp.Or(err, responseError(&response)); err != nil {
 		return response, err
 	}
-	if response.Epoch != owner.epoch {
-		return response, ErrDeposed
+	if response.Epoch != term.epoch {
+		return response, ErrFenced
 	}
 	return response, nil
 }
@@ -328,7 +328,7 @@ func (r *reconciler) waitForRoom(ctx context.Context) bool {
 }
 
 // enqueue requests a call for the key of each record.
-func (r *reconciler) enqueue(owner *tenure, records []protocol.Record) {
+func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range records {
@@ -338,13 +338,13 @@ func (r *reconciler) enqueue(owner *tenure, records []protocol.Record) {
 		case task == nil:
 			task = &reconcileTask{key: key}
 			r.tasks[key] = task
-		case task.tenure.ctx.Err() == nil && task.tenure.epoch > owner.epoch:
-			continue // The records are from a tenure that is about to end.
+		case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
+			continue // The records are from a term that is about to end.
 		default:
-			delete(task.tenure.tasks, task)
+			delete(task.term.tasks, task)
 		}
-		task.tenure = owner
-		owner.tasks[task] = struct{}{}
+		task.term = term
+		term.tasks[task] = struct{}{}
 		switch task.state {
 		case taskRunning:
 			task.state = taskOutdated
@@ -377,14 +377,14 @@ func (r *reconciler) setState(task *reconcileTask, state taskState) {
 func (r *reconciler) remove(task *reconcileTask) {
 	r.setState(task, taskWaiting)
 	delete(r.tasks, task.key)
-	delete(task.tenure.tasks, task)
+	delete(task.term.tasks, task)
 }
 
-// dropTasks removes the idle tasks of a tenure that has ended. next and finish remove the others.
-func (r *reconciler) dropTasks(owner *tenure) {
+// dropTasks removes the idle tasks of a term that has ended. next and finish remove the others.
+func (r *reconciler) dropTasks(term *primaryTerm) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for task := range owner.tasks {
+	for task := range term.tasks {
 		if task.state == taskWaiting || task.state == taskParked {
 			r.remove(task)
 		}
@@ -392,10 +392,10 @@ func (r *reconciler) dropTasks(owner *tenure) {
 }
 
 // next waits for a queued task and marks it as running. It returns nil if ctx is done.
-func (r *reconciler) next(ctx context.Context) (*reconcileTask, *tenure) {
+func (r *reconciler) next(ctx context.Context) (*reconcileTask, *primaryTerm) {
 	for {
-		if task, owner := r.dequeue(); task != nil {
-			return task, owner
+		if task, term := r.dequeue(); task != nil {
+			return task, term
 		}
 		if !wakeup.Wait(ctx, r.ready) {
 			return nil, nil
@@ -403,7 +403,7 @@ func (r *reconciler) next(ctx context.Context) (*reconcileTask, *tenure) {
 	}
 }
 
-func (r *reconciler) dequeue() (*reconcileTask, *tenure) {
+func (r *reconciler) dequeue() (*reconcileTask, *primaryTerm) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for len(r.queue) > 0 {
@@ -413,17 +413,17 @@ func (r *reconciler) dequeue() (*reconcileTask, *tenure) {
 		if len(r.queue) == maxQueuedKeys-1 {
 			r.drained.Wake()
 		}
-		if task.tenure.ctx.Err() == nil {
+		if task.term.ctx.Err() == nil {
 			task.state = taskRunning
-			return task, task.tenure
+			return task, task.term
 		}
 		r.remove(task)
 	}
 	return nil, nil
 }
 
-func (r *reconciler) runTask(task *reconcileTask, owner *tenure) {
-	again, err := r.reconcileKey(owner, task.key)
+func (r *reconciler) runTask(task *reconcileTask, term *primaryTerm) {
+	again, err := r.reconcileKey(term, task.key)
 	failures := r.finish(task, again, err)
 	// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
 	if failures > 0 && failures&(failures-1) == 0 {
@@ -435,7 +435,7 @@ func (r *reconciler) runTask(task *reconcileTask, owner *tenure) {
 func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error) (failures int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if task.tenure.ctx.Err() != nil {
+	if task.term.ctx.Err() != nil {
 		r.remove(task)
 		return 0
 	}

@@ -83,7 +83,7 @@ func TestReconcile_HandlesEveryValueThroughCrashes(t *testing.T) {
 	})
 }
 
-func TestReconcile_FencesDeposedPrimary(t *testing.T) {
+func TestReconcile_FencesOldPrimary(t *testing.T) {
 	type call struct {
 		ctx  context.Context
 		node string
@@ -107,8 +107,8 @@ func TestReconcile_FencesDeposedPrimary(t *testing.T) {
 		old := latest.Load()
 		l.Net.Isolate(lab.IP(int(old.node[len(old.node)-1] - '0')))
 		pollUntil(l.T, "another node takes over", func() bool { return latest.Load().node != old.node })
-		if cause := context.Cause(old.ctx); !errors.Is(cause, ErrDeposed) {
-			l.T.Errorf("the old context has the cause %v, want ErrDeposed", cause)
+		if cause := context.Cause(old.ctx); !errors.Is(cause, ErrFenced) {
+			l.T.Errorf("the old context has the cause %v, want ErrFenced", cause)
 		}
 		l.Net.Heal()
 		l.Healthy()
@@ -120,8 +120,8 @@ func TestReconcile_FencesDeposedPrimary(t *testing.T) {
 					"Set": old.jobs.Set(ctx, key, -1), "Delete": old.jobs.Delete(ctx, key), "Update": updateErr,
 					"SetMany": old.jobs.SetMany(ctx, map[string]int{key: -1}),
 				} {
-					if !errors.Is(err, ErrDeposed) {
-						l.T.Errorf("%s(%q) with the old context: %v, want ErrDeposed", name, key, err)
+					if !errors.Is(err, ErrFenced) {
+						l.T.Errorf("%s(%q) with the old context: %v, want ErrFenced", name, key, err)
 					}
 				}
 			}

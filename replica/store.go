@@ -28,8 +28,8 @@ type store struct {
 	operate func(context.Context, ...fsm.Command) error
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls combiner
-	// trialRunning is set while a Reconcile function runs for a suspect.
-	trialRunning atomic.Bool
+	// isolatedCallRunning is set while a Reconcile function runs for a suspect.
+	isolatedCallRunning atomic.Bool
 	// possibleLosses counts the warnings about lost writes of PrimaryOnly tables.
 	possibleLosses atomic.Int64
 	// running is set when Open has succeeded. The fields below do not change after that.

@@ -18,30 +18,30 @@ import (
 
 // This file keeps a value that crashes its Reconcile function from crashing the cluster forever.
 //
-// An ordinary call is noted in the local callJournal. After a crash, the node stores a suspicion for each
-// key in the journal. The call for a suspect is a trial. A node runs one trial at a time, and counts it in
-// the replicated suspicion before it starts. The next primary therefore sees the count even if the crashed
-// node never returns.
+// An ordinary call is noted in the local callJournal. After a crash, the node stores a crashRecord for each
+// key in the journal. Such a key is a suspect, and its calls are isolated: a node runs one of them at a time, and
+// counts it in the replicated crashRecord before it starts. The next primary therefore sees the count even if the
+// crashed node never returns.
 
 const (
-	// maxTrials is the number of unfinished trials after which a key is parked.
-	maxTrials = 3
-	// trialTime is how long the process must survive a trial that does not return.
-	trialTime = 10 * time.Second
+	// maxIsolatedAttempts is the number of unfinished isolated calls after which a key is parked.
+	maxIsolatedAttempts = 3
+	// isolationTime is how long the process must survive an isolated call that does not return.
+	isolationTime = 10 * time.Second
 )
 
 var errParked = errors.New("the key is parked")
 
-// suspicion is the record of a suspect. It has the same key, so it is in the same partition.
-type suspicion struct {
-	// Trials counts the trials that have started and not finished.
-	Trials int `json:"trials"`
-	// Revision is that of the value in the last trial, or of the parked value.
+// crashRecord counts the crashes of a suspect. It has the same key, so it is in the same partition.
+type crashRecord struct {
+	// Attempts counts the isolated calls that have started and not finished.
+	Attempts int `json:"trials"`
+	// Revision is that of the value in the last isolated call, or of the parked value.
 	Revision uint64 `json:"revision"`
 	Parked   bool   `json:"parked"`
 }
 
-// suspectTable returns the name of the internal table with the suspicions of a table. No application can
+// suspectTable returns the name of the internal table with the crash records of a table. No application can
 // declare it, because it has a control character.
 func suspectTable(table string) string {
 	return fmt.Sprintf("\x01suspects-%016x", xxhash.Sum64String(table))
@@ -60,11 +60,11 @@ func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", t.name, err)
 		}
-		var s suspicion
-		if err := json.Unmarshal(record.Value, &s); err != nil {
-			return nil, fmt.Errorf("replica: read the suspicion of key %q: %w", record.Name, err)
+		var crashes crashRecord
+		if err := json.Unmarshal(record.Value, &crashes); err != nil {
+			return nil, fmt.Errorf("replica: read the crash record of key %q: %w", record.Name, err)
 		}
-		if s.Parked {
+		if crashes.Parked {
 			keys = append(keys, record.Name)
 		}
 	}
@@ -79,13 +79,13 @@ func (r *reconciler) open() (err error) {
 	return err
 }
 
-// reportSuspects stores a suspicion for each key that was running when the last process died.
+// reportSuspects stores a crash record for each key that was running when the last process died.
 func (r *reconciler) reportSuspects(ctx context.Context) {
 	var reports sync.WaitGroup
 	for _, key := range r.journal.interruptedKeys() {
 		reports.Go(func() {
 			for failures := 1; ; failures++ {
-				err := r.writeSuspicion(ctx, key, &suspicion{}, protocol.IfAbsent)
+				err := r.writeCrashRecord(ctx, key, &crashRecord{}, protocol.IfAbsent)
 				if err == nil || errors.Is(err, ErrConditionFailed) {
 					r.journal.forgetInterrupted(key)
 					return
@@ -99,15 +99,17 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 	reports.Wait()
 }
 
-// writeSuspicion stores the suspicion of a key, or deletes it if s is nil.
-func (r *reconciler) writeSuspicion(ctx context.Context, key string, s *suspicion, condition protocol.Condition) error {
+// writeCrashRecord stores the crash record of a key, or deletes it if crashes is nil.
+func (r *reconciler) writeCrashRecord(
+	ctx context.Context, key string, crashes *crashRecord, condition protocol.Condition,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 	mutation := protocol.Mutation{
-		Key: protocol.Key{Table: r.suspects, Name: key}, Delete: s == nil, Condition: condition,
+		Key: protocol.Key{Table: r.suspects, Name: key}, Delete: crashes == nil, Condition: condition,
 	}
-	if s != nil {
-		mutation.Value, _ = json.Marshal(s) // The type always has a JSON form.
+	if crashes != nil {
+		mutation.Value, _ = json.Marshal(crashes) // The type always has a JSON form.
 	}
 	router := r.store.router
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
@@ -120,16 +122,16 @@ func (r *reconciler) writeSuspicion(ctx context.Context, key string, s *suspicio
 }
 
 // reconcileKey reads a key and calls the function, unless the key is absent or parked.
-func (r *reconciler) reconcileKey(owner *tenure, key string) (again time.Duration, err error) {
+func (r *reconciler) reconcileKey(term *primaryTerm, key string) (again time.Duration, err error) {
 	for r.suspended.Load() {
-		if !wakeup.Sleep(owner.ctx, minReconcileDelay) {
-			return 0, ErrDeposed
+		if !wakeup.Sleep(term.ctx, minReconcileDelay) {
+			return 0, ErrFenced
 		}
 	}
 	// This precedes the read, because reportSuspects moves the key from the journal to the table.
 	wasInterrupted := r.journal.wasInterrupted(key)
 	// The table of suspects is not PrimaryOnly, so the request reads committed values.
-	response, err := r.send(owner, &protocol.Request{
+	response, err := r.send(term, &protocol.Request{
 		Op: protocol.OpGet, Keys: []protocol.Key{{Table: r.suspects, Name: key}, {Table: r.table, Name: key}},
 	})
 	if err != nil {
@@ -141,7 +143,7 @@ func (r *reconciler) reconcileKey(owner *tenure, key string) (again time.Duratio
 	stored, record := &response.Records[0], &response.Records[1]
 	switch {
 	case !record.Exists && stored.Exists:
-		return 0, r.writeSuspicion(owner.ctx, key, nil, protocol.Always)
+		return 0, r.writeCrashRecord(term.ctx, key, nil, protocol.Always)
 	case !record.Exists:
 		return 0, nil
 	case !stored.Exists && !wasInterrupted:
@@ -150,68 +152,68 @@ func (r *reconciler) reconcileKey(owner *tenure, key string) (again time.Duratio
 			return 0, err
 		}
 		defer r.journal.end(slot)
-		return r.call(owner.ctx, key, record)
+		return r.call(term.ctx, key, record)
 	}
-	var s suspicion
+	var crashes crashRecord
 	if stored.Exists {
-		if err := json.Unmarshal(stored.Value, &s); err != nil {
-			return 0, fmt.Errorf("replica: read the suspicion: %w", err)
+		if err := json.Unmarshal(stored.Value, &crashes); err != nil {
+			return 0, fmt.Errorf("replica: read the crash record: %w", err)
 		}
 	}
-	return r.reconcileSuspect(owner.ctx, key, record, s)
+	return r.reconcileSuspect(term.ctx, key, record, crashes)
 }
 
 func (r *reconciler) reconcileSuspect(
-	ctx context.Context, key string, record *protocol.Record, s suspicion,
+	ctx context.Context, key string, record *protocol.Record, crashes crashRecord,
 ) (again time.Duration, err error) {
-	unchanged := s.Revision == record.Revision
+	unchanged := crashes.Revision == record.Revision
 	switch {
-	case s.Parked && unchanged:
+	case crashes.Parked && unchanged:
 		return 0, errParked
-	case s.Parked:
-		s = suspicion{}
-		if err := r.writeSuspicion(ctx, key, &s, protocol.Always); err != nil {
+	case crashes.Parked:
+		crashes = crashRecord{}
+		if err := r.writeCrashRecord(ctx, key, &crashes, protocol.Always); err != nil {
 			return 0, err
 		}
-	// A new value gets further trials, because it may be the fix. Their number is limited, because the
+	// A new value gets further attempts, because it may be the fix. Their number is limited, because the
 	// function itself may write the key before it crashes.
-	case s.Trials >= maxTrials && unchanged, s.Trials >= 2*maxTrials:
-		s.Parked = true
-		s.Revision = record.Revision
-		if err := r.writeSuspicion(ctx, key, &s, protocol.Always); err != nil {
+	case crashes.Attempts >= maxIsolatedAttempts && unchanged, crashes.Attempts >= 2*maxIsolatedAttempts:
+		crashes.Parked = true
+		crashes.Revision = record.Revision
+		if err := r.writeCrashRecord(ctx, key, &crashes, protocol.Always); err != nil {
 			return 0, err
 		}
 		r.logger.Error("parked a key whose Reconcile function crashes the process; write or delete it to unpark it",
 			"key", key, "revision", record.Revision)
 		return 0, errParked
 	}
-	if !r.store.trialRunning.CompareAndSwap(false, true) {
+	if !r.store.isolatedCallRunning.CompareAndSwap(false, true) {
 		return minReconcileDelay, nil
 	}
-	return r.runTrial(ctx, key, record, s)
+	return r.runIsolated(ctx, key, record, crashes)
 }
 
-// runTrial calls the function for a suspect. The caller has set store.trialRunning.
-func (r *reconciler) runTrial(
-	ctx context.Context, key string, record *protocol.Record, before suspicion,
+// runIsolated calls the function for a suspect. The caller has set store.isolatedCallRunning.
+func (r *reconciler) runIsolated(
+	ctx context.Context, key string, record *protocol.Record, before crashRecord,
 ) (again time.Duration, err error) {
-	during := suspicion{Trials: before.Trials + 1, Revision: record.Revision}
-	if err := r.writeSuspicion(ctx, key, &during, protocol.Always); err != nil {
-		r.store.trialRunning.Store(false)
+	during := crashRecord{Attempts: before.Attempts + 1, Revision: record.Revision}
+	if err := r.writeCrashRecord(ctx, key, &during, protocol.Always); err != nil {
+		r.store.isolatedCallRunning.Store(false)
 		return 0, err
 	}
-	endTrial := sync.OnceFunc(func() {
-		defer r.store.trialRunning.Store(false)
-		var after *suspicion
+	endIsolation := sync.OnceFunc(func() {
+		defer r.store.isolatedCallRunning.Store(false)
+		var after *crashRecord
 		if ctx.Err() != nil {
 			after = &before // A canceled call proves nothing.
 		}
-		// The write has no fence, because a trial must not count if the node has merely lost the partition.
-		// After an error the key gets another trial.
-		_ = r.writeSuspicion(r.store.router.ctx, key, after, protocol.Always)
+		// The write has no fence, because the call must not count if the node has merely lost the partition.
+		// After an error the key gets another isolated call.
+		_ = r.writeCrashRecord(r.store.router.ctx, key, after, protocol.Always)
 	})
-	defer endTrial()
-	defer time.AfterFunc(trialTime, endTrial).Stop()
-	defer context.AfterFunc(ctx, endTrial)()
+	defer endIsolation()
+	defer time.AfterFunc(isolationTime, endIsolation).Stop()
+	defer context.AfterFunc(ctx, endIsolation)()
 	return r.call(ctx, key, record)
 }

@@ -221,8 +221,8 @@ func TestReconcile_ParksKeyAfterQuorumHasDied(t *testing.T) {
 	c.killAll()
 	c.waitParked("{a}bad")
 	deaths := c.count("{a}bad=exit")
-	if deaths > 3+maxTrials {
-		t.Errorf("%d processes died, want at most %d", deaths, 3+maxTrials)
+	if deaths > 3+maxIsolatedAttempts {
+		t.Errorf("%d processes died, want at most %d", deaths, 3+maxIsolatedAttempts)
 	}
 
 	c.killAll()
@@ -271,7 +271,7 @@ func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
 func TestReconcile_DoesNotParkKeyAfterUnrelatedKills(t *testing.T) {
 	c := startCrashCluster(t, 1, false)
 	c.run("innocent", "busy")
-	for range 2*maxTrials + 2 {
+	for range 2*maxIsolatedAttempts + 2 {
 		c.killAll()
 		before := c.count("innocent=busy")
 		c.supervise("the key runs again", func() bool { return c.count("innocent=busy") >= before+3 })

@@ -20,9 +20,9 @@ import (
 const ErrCrossPartition = Error("replica: the key is outside the transaction's hash tag")
 
 const (
-	// conflictsBeforeTurn is the number of conflicts after which a transaction takes the turn of its tag.
-	// A turn delays the other transactions of the tag, so a single conflict does not justify it.
-	conflictsBeforeTurn = 2
+	// conflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
+	// The lock delays the other transactions of the tag, so a single conflict does not justify it.
+	conflictsBeforeLock = 2
 	// The pause after a conflict grows from minConflictDelay to maxConflictDelay.
 	minConflictDelay = 250 * time.Microsecond
 	maxConflictDelay = 50 * time.Millisecond
@@ -127,8 +127,8 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
 		}
-		if conflicts >= conflictsBeforeTurn {
-			txn.takeTurn()
+		if conflicts >= conflictsBeforeLock {
+			txn.acquireKeyLock()
 		}
 		conflict, err := txn.attempt(f, &options)
 		if !conflict {
@@ -143,32 +143,32 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 	}
 }
 
-// takeTurn waits until the primary holds back the other transactions of the tag.
-func (txn *Txn) takeTurn() {
-	turn := newTurnID()
-	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, Turn: turn}
+// acquireKeyLock acquires the advisory lock of the tag. The primary then delays the other transactions of the tag.
+func (txn *Txn) acquireKeyLock() {
+	lockID := newLockID()
+	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, LockID: lockID}
 	_, err := txn.send(&request)
 	if errors.Is(err, ErrDenied) {
 		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
 		return
 	}
-	txn.write.Turn = turn // The primary may have granted it even if the request has failed.
+	txn.write.LockID = lockID // The primary may have granted it even if the request has failed.
 }
 
-// releaseTurn ends the turn without a commit. It may run concurrently with the transaction's function.
-func (txn *Txn) releaseTurn() {
-	txn.router.updates.releaseTurn(txn.write.Scope, routing{}, txn.write.Turn)
+// releaseKeyLock releases the lock without a commit. It may run concurrently with the transaction's function.
+func (txn *Txn) releaseKeyLock() {
+	txn.router.updates.releaseKeyLock(txn.write.Scope, routing{}, txn.write.LockID)
 }
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
 func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
 	defer txn.held.release()
-	turnEnded := false
-	if txn.write.Turn != 0 {
-		stop := context.AfterFunc(txn.ctx, txn.releaseTurn)
+	lockReleased := false
+	if txn.write.LockID != 0 {
+		stop := context.AfterFunc(txn.ctx, txn.releaseKeyLock)
 		defer func() {
-			if stop() && !turnEnded {
-				txn.releaseTurn()
+			if stop() && !lockReleased {
+				txn.releaseKeyLock()
 			}
 		}()
 	}
@@ -196,11 +196,11 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 	var response protocol.Response
 	// A single read is linearizable without validation.
 	isConsistent := txn.readRequests <= 1 && len(write.Reads) <= 1
-	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.Turn != 0 {
+	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.LockID != 0 {
 		if err := txn.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
 			return false, err
 		}
-		turnEnded = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
+		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
 	}
 	if err := responseError(&response); err != nil {
 		return response.Status == protocol.StatusConflict, err

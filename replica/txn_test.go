@@ -233,7 +233,7 @@ func TestTransact_FastTransactionsDoNotStarveASlowOne(t *testing.T) {
 			})
 		}
 		for _, node := range l.Running() {
-			if runs := increment(node.App, 50*time.Millisecond); runs > conflictsBeforeTurn+1 {
+			if runs := increment(node.App, 50*time.Millisecond); runs > conflictsBeforeLock+1 {
 				t.Errorf("the slow transaction ran %d times", runs)
 			}
 		}

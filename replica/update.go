@@ -139,7 +139,7 @@ func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
 // value that is never committed. It must therefore have no effect other than on its arguments. It should be
 // quick, because other Updates of the key wait for it. It must not call Update or a Method on the same key.
 //
-// Concurrent Updates of one key take turns, and those of one process are replicated as one write.
+// Concurrent Updates of one key run one at a time, and those of one process are replicated as one write.
 // Each change still has its own revision and its own event in WatchPrefix. A call with [ReturnRevision] ends
 // such a write. If ctx is done before f returns, nothing changes, and the error is [ErrUnavailable].
 //

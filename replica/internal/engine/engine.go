@@ -38,7 +38,7 @@ type Config struct {
 	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
 	// retries and the validation of reads. While a snapshot is in flight, up to four times as much is used.
 	RetainBytes int
-	// QueueBytes limits the writes that wait for admission or for the turn of their tag.
+	// QueueBytes limits the writes that wait for admission or for the lock of their tag.
 	QueueBytes int
 	// SlowThreshold is how far a replica may lag behind all others before the delay counts against it.
 	SlowThreshold time.Duration
@@ -129,8 +129,8 @@ type Engine struct {
 	// blocked are the primaries with queued writes. starved are the followers that have dropped entries.
 	blocked, starved partitionQueue
 
-	builder  entryBuilder
-	lastTurn uint64
+	builder    entryBuilder
+	lastLockID uint64
 	// expirations counts the records that this node has expired, by table.
 	expirations map[string]*int64
 }
@@ -227,7 +227,7 @@ func (e *Engine) Tick() {
 		}
 		hasLease := e.hasLease(p)
 		e.reviewMembers(p, hasLease)
-		e.expireTurns(p)
+		e.expireKeyLocks(p)
 		e.advanceClock(p, hasLease)
 		e.continueSweep(p)
 		e.checkpointClock(p)

@@ -31,7 +31,7 @@ func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
 	}
 }
 
-func TestWritesBehindATurn_CountAgainstTheQueue(t *testing.T) {
+func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	n := newSampleNode(t)
 	tag := protocol.Key{Name: "{a}"}
 	n.submit(protocol.Request{Op: protocol.OpGetForUpdate, PartitionCount: 1, Keys: []protocol.Key{tag}})
@@ -51,17 +51,17 @@ func TestWritesBehindATurn_CountAgainstTheQueue(t *testing.T) {
 	}
 
 	n.Cancel(waiting[0])
-	if held := len(n.partitions[0].primary.turns.byKey[tag].waiting); held != 3 {
-		t.Errorf("the turn holds %d writes after a cancellation, want 3", held)
+	if held := len(n.partitions[0].primary.keyLocks.byKey[tag].waiting); held != 3 {
+		t.Errorf("%d writes wait for the lock after a cancellation, want 3", held)
 	}
-	for range turnTimeout / TickInterval {
+	for range keyLockTimeout / TickInterval {
 		n.Advance(n.now + TickInterval)
 		n.Tick()
 	}
 	n.must(n.settle())
 	for _, op := range waiting[1:] {
 		if n.completions[op] != 1 || op.Response.Status != protocol.StatusOK {
-			t.Errorf("a write has the response %+v after the turn", op.Response)
+			t.Errorf("a write has the response %+v after the lock has expired", op.Response)
 		}
 	}
 	if queued := n.Status().QueuedBytes; queued != 0 {

@@ -40,7 +40,7 @@ type primary struct {
 	// that have not been evaluated.
 	queue         []*Operation
 	reservedBytes int
-	// queuedBytes is the size of the writes that wait for admission or for a turn.
+	// queuedBytes is the size of the writes that wait for admission or for a lock.
 	queuedBytes int
 	// awaitingApply wait until an entry is applied. awaitingLog wait until it is on this node's disk.
 	awaitingApply, awaitingLog []*Operation
@@ -54,7 +54,7 @@ type primary struct {
 	retriesFrom uint64
 
 	overlay  overlay
-	turns    turns
+	keyLocks keyLocks
 	watchers watchers
 	expiry   expiry
 }
@@ -85,7 +85,7 @@ func (e *Engine) updateRole(p *partition) {
 
 // abortOperations ends all operations of a primary that loses its role.
 func (e *Engine) abortOperations(l *primary) {
-	l.turns = turns{}
+	l.keyLocks = keyLocks{}
 	for l.operations.Len() > 0 {
 		e.abort(l.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
 	}
@@ -227,7 +227,7 @@ func (e *Engine) openIfReady(p *partition) {
 type operationState uint8
 
 const (
-	// operationPending has not been evaluated. It waits for the epoch, admission, a turn or a lookup.
+	// operationPending has not been evaluated. It waits for the epoch, admission, a lock or a lookup.
 	operationPending operationState = iota
 	// operationRetrying waits for an entry, and then starts again.
 	operationRetrying
@@ -280,10 +280,10 @@ type Operation struct {
 	waitIndex uint64
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
 	queuedBytes, reservedBytes int
-	// turn is the ID of the turn that an OpGetForUpdate was granted, or 0.
-	turn uint64
-	// awaitedTurn is the turn that the operation waits for, or nil.
-	awaitedTurn *turn
+	// lockID is the ID of the lock that an OpGetForUpdate was granted, or 0.
+	lockID uint64
+	// awaitedLock is the lock that the operation waits for, or nil.
+	awaitedLock *keyLock
 	watch       watchState
 }
 
@@ -366,7 +366,7 @@ func (e *Engine) start(op *Operation) {
 	case protocol.OpGet, protocol.OpWatchKey:
 		e.lookUpKeys(op)
 	case protocol.OpGetForUpdate:
-		e.awaitTurn(op)
+		e.acquireKeyLock(op)
 	case protocol.OpScan:
 		e.startScan(op)
 	case protocol.OpChanges:
@@ -535,10 +535,10 @@ func (e *Engine) complete(op *Operation) {
 	p := op.partition
 	p.primary.operations.Remove(op.element)
 	p.primary.watchers.remove(op)
-	op.stopAwaitingTurn()
+	op.stopAwaitingLock()
 	e.releaseAdmission(op)
 	if response.Position == (replog.Position{}) && p.primary.open {
 		response.Position = p.applied.Position
 	}
-	e.endTurn(op)
+	e.releaseKeyLockOf(op)
 }

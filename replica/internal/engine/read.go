@@ -55,7 +55,7 @@ func tooLargeResponse(size, limit int) protocol.Response {
 }
 
 // retryAfterExpiry reports whether a read has found an overdue record. The read then starts again after
-// the expiry is applied. It cannot simply omit the record, because a failover turns the clock back to
+// the expiry is applied. It cannot simply omit the record, because a failover sets the clock back to
 // that of the last entry, and the record would reappear.
 func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record) bool {
 	p := op.partition
@@ -104,7 +104,7 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	e.setRecords(op, records, p.lastIndex(), l.clock)
 	op.Response.Revision = e.lastRevision(l)
 	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
-		// The transaction reads committed records next. They must include the writes of earlier turns.
+		// The transaction reads committed records next. They must include the writes of earlier locks.
 		dependency = p.lastIndex()
 	} else if op.Request.Op == protocol.OpGetForUpdate {
 		e.complete(op) // The write that follows waits for the dependency.
@@ -135,122 +135,122 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 	}
 }
 
-// turnTimeout is how long a caller may hold its turn on a key before the next one gets it.
-const turnTimeout = 250 * time.Millisecond
+// keyLockTimeout is how long a caller may hold its lock on a key before the next one gets it.
+const keyLockTimeout = 250 * time.Millisecond
 
-// turns lets the read-modify-write cycles on each key run one at a time, in the order of their arrival.
-// Without turns, callers on the primary's node would win almost every conflict. The zero value is empty.
-type turns struct {
-	byKey map[protocol.Key]*turn
-	// granted lists the turns of the last turnTimeout, oldest first.
-	granted []grantedTurn
+// locks lets the read-modify-write cycles on each key run one at a time, in the order of their arrival.
+// Without locks, callers on the primary's node would win almost every conflict. The zero value is empty.
+type keyLocks struct {
+	byKey map[protocol.Key]*keyLock
+	// granted lists the locks of the last keyLockTimeout, oldest first.
+	granted []lockGrant
 }
 
-type turn struct {
+type keyLock struct {
 	id      uint64
 	waiting []*Operation
 }
 
-type grantedTurn struct {
+type lockGrant struct {
 	key protocol.Key
 	id  uint64
 	at  timestamp
 }
 
-func (e *Engine) awaitTurn(op *Operation) {
-	turns := &op.partition.primary.turns
+func (e *Engine) acquireKeyLock(op *Operation) {
+	keyLocks := &op.partition.primary.keyLocks
 	key := op.Request.Keys[0]
-	if t := turns.byKey[key]; t != nil {
+	if t := keyLocks.byKey[key]; t != nil {
 		t.waiting = append(t.waiting, op)
-		op.awaitedTurn = t
+		op.awaitedLock = t
 		return
 	}
-	if turns.byKey == nil {
-		turns.byKey = make(map[protocol.Key]*turn)
+	if keyLocks.byKey == nil {
+		keyLocks.byKey = make(map[protocol.Key]*keyLock)
 	}
-	turns.byKey[key] = &turn{}
-	e.grantTurn(op)
+	keyLocks.byKey[key] = &keyLock{}
+	e.grantKeyLock(op)
 }
 
-// startWrite makes a transaction wait while another one has the turn of its tag. Otherwise fast transactions,
-// which never conflict and so never take a turn, could starve a slow one.
+// startWrite makes a transaction wait while another one has the lock of its tag. Otherwise fast transactions,
+// which never conflict and so never take a lock, could starve a slow one.
 func (e *Engine) startWrite(op *Operation) {
 	w := &op.Request.Write
-	t := op.partition.primary.turns.byKey[w.Scope]
-	if t != nil && t.id != w.Turn && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
+	t := op.partition.primary.keyLocks.byKey[w.Scope]
+	if t != nil && t.id != w.LockID && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
 		size := w.Size()
 		if e.requireQueueRoom(op, size) {
 			e.setQueuedBytes(op, size)
 			t.waiting = append(t.waiting, op)
-			op.awaitedTurn = t
+			op.awaitedLock = t
 		}
 		return
 	}
 	e.enqueueWrite(op)
 }
 
-func (e *Engine) grantTurn(op *Operation) {
+func (e *Engine) grantKeyLock(op *Operation) {
 	l := op.partition.primary
 	key := op.Request.Keys[0]
-	e.lastTurn++
-	op.turn = cmp.Or(op.Request.Turn, e.lastTurn)
-	op.Response.Turn = op.turn
-	l.turns.byKey[key].id = op.turn
-	l.turns.granted = append(l.turns.granted, grantedTurn{key: key, id: op.turn, at: e.uptime})
+	e.lastLockID++
+	op.lockID = cmp.Or(op.Request.LockID, e.lastLockID)
+	op.Response.LockID = op.lockID
+	l.keyLocks.byKey[key].id = op.lockID
+	l.keyLocks.granted = append(l.keyLocks.granted, lockGrant{key: key, id: op.lockID, at: e.uptime})
 	e.lookUpKeys(op)
 }
 
-// stopAwaitingTurn removes an operation from the turn that it waits for, if there is one.
-func (op *Operation) stopAwaitingTurn() {
-	t := op.awaitedTurn
+// stopAwaitingLock removes an operation from the lock that it waits for, if there is one.
+func (op *Operation) stopAwaitingLock() {
+	t := op.awaitedLock
 	if t == nil {
 		return
 	}
-	op.awaitedTurn = nil
+	op.awaitedLock = nil
 	i := slices.Index(t.waiting, op)
 	t.waiting = slices.Delete(t.waiting, i, i+1)
 }
 
-// endTurn ends the turn that a write completes, or that a failed OpGetForUpdate was granted.
-func (e *Engine) endTurn(op *Operation) {
+// releaseKeyLockOf ends the lock that a write completes, or that a failed OpGetForUpdate was granted.
+func (e *Engine) releaseKeyLockOf(op *Operation) {
 	switch w := &op.Request.Write; {
-	case w.Turn != 0:
-		e.passTurn(op.partition.primary, w.Scope, w.Turn)
-	case op.turn != 0 && op.Response.Status != protocol.StatusOK:
-		e.passTurn(op.partition.primary, op.Request.Keys[0], op.turn)
+	case w.LockID != 0:
+		e.releaseKeyLock(op.partition.primary, w.Scope, w.LockID)
+	case op.lockID != 0 && op.Response.Status != protocol.StatusOK:
+		e.releaseKeyLock(op.partition.primary, op.Request.Keys[0], op.lockID)
 	}
 }
 
-// passTurn gives the key to the next waiting operation, if the turn with the given ID still holds it.
-func (e *Engine) passTurn(l *primary, key protocol.Key, id uint64) {
-	t := l.turns.byKey[key]
+// releaseKeyLock gives the key to the next waiting operation, if the lock with the given ID still holds it.
+func (e *Engine) releaseKeyLock(l *primary, key protocol.Key, id uint64) {
+	t := l.keyLocks.byKey[key]
 	if t == nil || t.id != id {
 		return
 	}
-	t.id = 0 // A write that starts below may end the same turn again.
+	t.id = 0 // A write that starts below may end the same lock again.
 	for len(t.waiting) > 0 {
 		next := t.waiting[0]
 		t.waiting[0] = nil
 		t.waiting = t.waiting[1:]
-		next.awaitedTurn = nil
+		next.awaitedLock = nil
 		if next.Request.Op != protocol.OpWrite {
-			e.grantTurn(next)
+			e.grantKeyLock(next)
 			return
 		}
 		e.releaseAdmission(next)
 		e.enqueueWrite(next)
 	}
-	delete(l.turns.byKey, key)
+	delete(l.keyLocks.byKey, key)
 }
 
-func (e *Engine) expireTurns(p *partition) {
-	turns := &p.primary.turns
-	for len(turns.granted) > 0 && e.uptime-turns.granted[0].at >= turnTimeout {
-		oldest := turns.granted[0]
-		turns.granted = turns.granted[1:]
-		e.passTurn(p.primary, oldest.key, oldest.id)
+func (e *Engine) expireKeyLocks(p *partition) {
+	keyLocks := &p.primary.keyLocks
+	for len(keyLocks.granted) > 0 && e.uptime-keyLocks.granted[0].at >= keyLockTimeout {
+		oldest := keyLocks.granted[0]
+		keyLocks.granted = keyLocks.granted[1:]
+		e.releaseKeyLock(p.primary, oldest.key, oldest.id)
 	}
-	if len(turns.granted) == 0 {
-		turns.granted = nil
+	if len(keyLocks.granted) == 0 {
+		keyLocks.granted = nil
 	}
 }

@@ -239,7 +239,7 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 	if op.Response.Status.ConcernsCall() && v.write.IsCheck() {
 		v.listRefusals()
 	}
-	e.endTurn(op)
+	e.releaseKeyLockOf(op)
 	e.await(op, state, v.dependency)
 }
 

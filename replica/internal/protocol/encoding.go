@@ -38,7 +38,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = replog.AppendPosition(b, r.After)
 		b = wire.AppendInt(b, r.ValueLimit)
 	case OpGetForUpdate:
-		b = wire.AppendUint(b, r.Turn)
+		b = wire.AppendUint(b, r.LockID)
 	case OpWatchKey:
 		b = wire.AppendUint(b, r.Revision)
 		b = replog.AppendPosition(b, r.After)
@@ -84,7 +84,7 @@ func (r *Request) Decode(b []byte) error {
 		r.After = replog.DecodePosition(&d)
 		r.ValueLimit = d.Int()
 	case OpGetForUpdate:
-		r.Turn = d.Uint()
+		r.LockID = d.Uint()
 	case OpWatchKey:
 		r.Revision = d.Uint()
 		r.After = replog.DecodePosition(&d)
@@ -142,7 +142,7 @@ func (r *Range) appendTo(b []byte) []byte {
 func (w *Write) appendTo(b []byte) []byte {
 	b = w.Scope.appendTo(b)
 	b = wire.AppendUint(b, w.ReadEpoch)
-	b = wire.AppendUint(b, w.Turn)
+	b = wire.AppendUint(b, w.LockID)
 	b = appendList(b, w.Calls, (*Call).appendTo)
 	b = appendList(b, w.Reads, (*Read).appendTo)
 	return appendList(b, w.Mutations, (*Mutation).appendTo)
@@ -151,7 +151,7 @@ func (w *Write) appendTo(b []byte) []byte {
 func (w *Write) decode(d *wire.Decoder) {
 	w.Scope.decode(d)
 	w.ReadEpoch = d.Uint()
-	w.Turn = d.Uint()
+	w.LockID = d.Uint()
 	w.Calls = makeItems[Call](d)
 	for i := range w.Calls {
 		w.Calls[i].decode(d)
@@ -238,7 +238,7 @@ func (r *Response) AppendTo(b []byte) []byte {
 	b = wire.AppendUint(b, r.ReadIndex)
 	b = wire.AppendDuration(b, r.Clock)
 	b = wire.AppendUint(b, r.Revision)
-	b = wire.AppendUint(b, r.Turn)
+	b = wire.AppendUint(b, r.LockID)
 	b = wire.AppendInt(b, r.Call)
 	b = wire.AppendBytes(b, r.Result)
 	b = wire.AppendBool(b, r.Retried)
@@ -274,7 +274,7 @@ func (r *Response) Decode(b []byte) error {
 	*r = Response{
 		Status: Status(d.Byte()), Message: d.Text(), TopologyVersion: d.Uint(), Epoch: d.Uint(),
 		Position: replog.DecodePosition(&d), More: d.Bool(), ReadIndex: d.Uint(), Clock: d.Duration(),
-		Revision: d.Uint(), Turn: d.Uint(), Call: d.Int(), Result: d.Bytes(), Retried: d.Bool(),
+		Revision: d.Uint(), LockID: d.Uint(), Call: d.Int(), Result: d.Bytes(), Retried: d.Bool(),
 	}
 	if r.Status >= statusCount {
 		d.Fail()

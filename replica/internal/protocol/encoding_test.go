@@ -26,7 +26,7 @@ var optionalFields = map[string][]Op{
 	"Revision": {OpWatchKey},
 	"NoWait":   {OpWatchKey, OpScan, OpChanges},
 	"Write":    {OpWrite, OpMethod},
-	"Turn":     {OpGetForUpdate},
+	"LockID":   {OpGetForUpdate},
 	"Method":   {OpMethod},
 
 	"ValueLimit": {OpGet, OpGetStale},

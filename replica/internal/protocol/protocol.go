@@ -57,9 +57,9 @@ const (
 	// OpGetStale reads Keys from any in-sync replica that has applied After. The response is that
 	// of OpGet, or StatusRedirect if the replica is behind.
 	OpGetStale
-	// OpGetForUpdate waits for its turn on Keys[0] and reads the key, including uncommitted writes.
-	// The response has Records[0], ReadIndex, Clock, Revision and Turn. The caller must not reveal
-	// what it has read until an OpWrite with that Read has succeeded. Turns only prevent conflicts
+	// OpGetForUpdate acquires the advisory lock on Keys[0] and reads the key, including uncommitted writes.
+	// The response has Records[0], ReadIndex, Clock, Revision and LockID. The caller must not reveal
+	// what it has read until an OpWrite with that Read has succeeded. Locks only prevent conflicts
 	// and starvation; correctness does not depend on them.
 	OpGetForUpdate
 	// OpWrite evaluates Write atomically. The response has the Revision of the written records, or 0 if
@@ -95,7 +95,7 @@ type Key struct {
 }
 
 // IsTagScope reports whether the key stands for a whole hash tag, as the Write.Scope of a transaction does.
-// While a caller has the turn on such a key, other writes with that scope wait.
+// While a caller holds the lock on such a key, other writes with that scope wait.
 func (k Key) IsTagScope() bool { return k.Table == "" && k.Name != "" }
 
 // HashTag returns the part of a key name that determines its partition, and whether that is a tag.
@@ -129,9 +129,9 @@ type Request struct {
 	// ValueLimit, unless it is 0, makes OpGet and OpGetStale respond with StatusTooLarge instead of a value
 	// that has more bytes.
 	ValueLimit int
-	// Turn, unless it is 0, is the ID for the turn of an OpGetForUpdate. A sender that chooses a random ID can
-	// end the turn without having received the response.
-	Turn uint64
+	// LockID, unless it is 0, is the ID for the lock of an OpGetForUpdate. A sender that chooses a random ID can
+	// release the lock without having received the response.
+	LockID uint64
 }
 
 // Range selects the keys of a table that start with Prefix and are not less than Start.
@@ -167,8 +167,8 @@ type Write struct {
 	ReadEpoch uint64
 	// Mutations have distinct keys, or else are the successive changes of one key; see Superseded.
 	Mutations []Mutation
-	// Turn is the Response.Turn of an OpGetForUpdate on Scope, or 0. The write ends that turn.
-	Turn uint64
+	// LockID is the Response.LockID of an OpGetForUpdate on Scope, or 0. The write releases that lock.
+	LockID uint64
 }
 
 // Superseded returns how many of the first mutations a later one replaces. It is 0 unless the write combines
@@ -284,7 +284,7 @@ type Response struct {
 	// Revision is described at each Op. For OpGetForUpdate it is the last revision that the partition
 	// has issued. A Write with n calls then gets a revision of at least Revision+n.
 	Revision uint64
-	Turn     uint64
+	LockID   uint64
 	// Call is the index in Write.Calls of the call that the status concerns; see Status.ConcernsCall.
 	Call   int
 	Result []byte

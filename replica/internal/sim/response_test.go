@@ -255,7 +255,7 @@ func (p *process) idleLimit(x *exchange, status *engine.Status) (limit time.Dura
 		assignment := p.view.Partitions[request.Partition]
 		return 600 * ms, assignment.Serving() == p.id && !p.isServing(request.Partition, assignment.Epoch)
 	case request.Op == protocol.OpGetForUpdate || request.Write.Scope.IsTagScope():
-		return 0, false // The request may wait for the turn of another client.
+		return 0, false // The request may wait for the key lock of another client.
 	}
 	return engine.TickInterval, true
 }

@@ -426,7 +426,7 @@ func TestExpiry_KeepsUpWithWrites(t *testing.T) {
 	})
 }
 
-func TestUpdate_GivesFarCallersEqualTurns(t *testing.T) {
+func TestUpdate_IsFairToFarCallers(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		key := s.plainKey(0)
 		counts := make([]int, 3)
@@ -447,7 +447,7 @@ func TestUpdate_GivesFarCallersEqualTurns(t *testing.T) {
 	})
 }
 
-func TestUpdate_PassesOnAnAbandonedTurn(t *testing.T) {
+func TestUpdate_ExpiresAnAbandonedKeyLock(t *testing.T) {
 	scenario(t, threeNodes(), func(s *simulation) {
 		s.run(func(c *client) {
 			key, started := s.plainKey(0), s.now

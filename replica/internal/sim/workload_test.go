@@ -136,7 +136,8 @@ func (c *client) update(key int) (conflicts int) {
 		if response.Status != protocol.StatusOK || c.chance(c.jitter) {
 			break
 		}
-		a := attempt{Write: protocol.Write{ReadEpoch: response.Epoch, Turn: response.Turn}, token: response.Revision}
+		write := protocol.Write{ReadEpoch: response.Epoch, LockID: response.LockID}
+		a := attempt{Write: write, token: response.Revision}
 		c.observe(&a, key, &response)
 		if c.chance(0.9) {
 			a.Mutations = []protocol.Mutation{c.randomMutation(key)}
@@ -162,7 +163,8 @@ func (c *client) transact(key int) {
 	if tag, tagged := protocol.HashTag(c.keys[key].Name); tagged {
 		scope = c.keyIndexes[protocol.Key{Name: "{" + tag + "}"}]
 		if c.chance(0.3) {
-			a.Turn = c.read(scope, protocol.Request{Op: protocol.OpGetForUpdate, Keys: c.keys[scope : scope+1]}).Turn
+			lock := protocol.Request{Op: protocol.OpGetForUpdate, Keys: c.keys[scope : scope+1]}
+			a.LockID = c.read(scope, lock).LockID
 		}
 	}
 	for i := range 1 + c.random.IntN(3) {
