@@ -84,7 +84,7 @@ func TestSickPrimary_TransfersItsRoles(t *testing.T) {
 					primaries, _ := l.rolesOfNode3()
 					return primaries == 0
 				})
-				l.must(l.on(3).numbers.Set(l.timeout(2*time.Second), key, 1))
+				must(l.T, l.on(3).numbers.Set(l.timeout(2*time.Second), key, 1))
 				stopAndCheck(l.on(3))
 				setFault(&l.disks[3], false)
 				l.Await(time.Minute, "node 3 has its roles again", func() bool {
@@ -100,7 +100,7 @@ func TestSickPrimary_TransfersItsRoles(t *testing.T) {
 func TestFullDisk_ServesReadsAndDeletesThroughARestart(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a := l.dial()
-		l.must(a.numbers.SetMany(l.ctx, map[string]int{"kept": 1, "deleted": 2, "updated": 3, "method": 4}))
+		must(l.T, a.numbers.SetMany(l.ctx, map[string]int{"kept": 1, "deleted": 2, "updated": 3, "method": 4}))
 		for i := range l.disks {
 			l.disks[i].full.Store(true)
 		}
@@ -108,13 +108,18 @@ func TestFullDisk_ServesReadsAndDeletesThroughARestart(t *testing.T) {
 			return len(l.kit(1).Health().Impaired) == 3
 		})
 		l.restartAll(0)
-		l.wantError(a.numbers.Set(l.ctx, "new", 1), ErrUnavailable, ErrFull)
-		l.wantError(errorOfCall(a.add(l.ctx, "kept", 1)), ErrUnavailable, ErrFull)
-		l.wantError(errorOfCall(a.numbers.Update(l.ctx, "kept", incrementNumber)), ErrUnavailable, ErrFull)
+		err := a.numbers.Set(l.ctx, "new", 1)
+		wantError(l.T, err, ErrUnavailable, ErrFull)
+		_, err = a.add(l.ctx, "kept", 1)
+		wantError(l.T, err, ErrUnavailable, ErrFull)
+		_, err = a.numbers.Update(l.ctx, "kept", incrementNumber)
+		wantError(l.T, err, ErrUnavailable, ErrFull)
 		l.wantNumber(a, "kept", 1)
-		l.must(a.numbers.Delete(l.ctx, "deleted"))
-		l.must(errorOfCall(a.act(l.ctx, "method", "delete")))
-		l.must(errorOfCall(a.numbers.Update(l.ctx, "updated", func(_ *int, tx *Tx) error { tx.Delete(); return nil })))
+		must(l.T, a.numbers.Delete(l.ctx, "deleted"))
+		_, err = a.act(l.ctx, "method", "delete")
+		must(l.T, err)
+		_, err = a.numbers.Update(l.ctx, "updated", func(_ *int, tx *Tx) error { tx.Delete(); return nil })
+		must(l.T, err)
 		for _, key := range []string{"new", "deleted", "updated", "method"} {
 			l.wantAbsent(a, key)
 		}
@@ -145,7 +150,7 @@ func TestOverload_KeepsGoodputAndRecovers(t *testing.T) {
 					case errors.Is(err, ErrUnknown):
 						unknown.Add(1)
 					default:
-						l.wantError(err, ErrUnavailable)
+						wantError(l.T, err, ErrUnavailable)
 					}
 				})
 				time.Sleep(time.Second / time.Duration(rate))
@@ -179,7 +184,7 @@ func TestDeadConnection_IsReplacedWithinFiveSeconds(t *testing.T) {
 			return droppingConn{Conn: conn, dead: &dead}, nil
 		}))
 		key := l.keyOn(3)
-		l.must(a.numbers.Set(l.ctx, key, 1))
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		dead.Store(true)
 		if got, err := a.add(l.timeout(5*time.Second), key, 1); got != 2 || err != nil {
 			l.T.Errorf("the call on a dead connection returned %d, %v; want 2", got, err)
@@ -216,7 +221,7 @@ func TestGarbage_ExpiresWithoutReadsAndLeavesNoState(t *testing.T) {
 		a := l.on(1)
 		stored := func() int {
 			counts, err := l.on(2).texts.CountLocal(l.ctx)
-			l.must(err)
+			must(l.T, err)
 			total := 0
 			for _, count := range counts {
 				total += count
@@ -228,7 +233,7 @@ func TestGarbage_ExpiresWithoutReadsAndLeavesNoState(t *testing.T) {
 			for i := range perRound {
 				values[fmt.Sprintf("%d/%060d", round, i)] = "value"
 			}
-			l.must(a.texts.SetMany(l.ctx, values, WithTTL(200*time.Millisecond)))
+			must(l.T, a.texts.SetMany(l.ctx, values, WithTTL(200*time.Millisecond)))
 			time.Sleep(100 * time.Millisecond)
 		}
 		if count := stored(); count == 0 || count > 4*perRound {
@@ -252,17 +257,17 @@ func TestReplica_IsNamedWhenItReturnsWithLessThanItConfirmed(t *testing.T) {
 		const warning = "returned without writes"
 		dir := server.Dir(l.Dir(3))
 		l.Stop(3)
-		l.must(os.CopyFS(dir+".old", os.DirFS(dir)))
+		must(l.T, os.CopyFS(dir+".old", os.DirFS(dir)))
 		l.Start(3)
 		l.awaitBalance()
 		key := l.keyOn(1)
-		l.must(l.on(1).numbers.Set(l.ctx, key, 1))
+		must(l.T, l.on(1).numbers.Set(l.ctx, key, 1))
 		if lines := l.Logged(warning); len(lines) > 0 {
 			l.T.Errorf("an ordinary restart caused warnings: %q", lines)
 		}
 		l.Stop(3)
-		l.must(os.RemoveAll(dir))
-		l.must(os.Rename(dir+".old", dir))
+		must(l.T, os.RemoveAll(dir))
+		must(l.T, os.Rename(dir+".old", dir))
 		l.Start(3)
 		l.awaitBalance()
 		if len(l.Logged("level=WARN", warning, " node=node-3")) == 0 {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"runtime"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -187,7 +185,7 @@ func (l *apiLab) dial(options ...client.Option) *apiTables {
 	a.texts, errs[1] = Dial[string](c, "texts", Options{})
 	a.blobs, errs[2] = Dial[[]byte](c, "blobs", Options{})
 	_, errs[3] = c.Ready(l.ctx)
-	l.must(errors.Join(errs[:]...))
+	must(l.T, errors.Join(errs[:]...))
 	a.declareMethods()
 	return &a
 }
@@ -213,38 +211,13 @@ func (l *apiLab) keyOn(node int) string {
 	for i := range 1000 {
 		key := fmt.Sprint("key-", i)
 		partition, err := l.on(node).numbers.Partition(key)
-		l.must(err)
+		must(l.T, err)
 		if nodeNumber(l.kit(node).Snapshot().Partitions[partition].Primary) == node {
 			return key
 		}
 	}
 	l.T.Fatalf("node %d is not a primary", node)
 	return ""
-}
-
-func (l *apiLab) must(err error) {
-	l.T.Helper()
-	if err != nil {
-		l.T.Fatal(err)
-	}
-}
-
-// wantError checks that err matches all targets, and that it does not claim two outcomes.
-func (l *apiLab) wantError(err error, targets ...error) {
-	l.T.Helper()
-	if slices.ContainsFunc(targets, func(target error) bool { return !errors.Is(err, target) }) {
-		l.T.Errorf("got the error %v, want %q", err, targets)
-	}
-	if errors.Is(err, ErrUnknown) && errors.Is(err, ErrUnavailable) {
-		l.T.Errorf("the error is both ErrUnknown and ErrUnavailable: %v", err)
-	}
-}
-
-func (l *apiLab) wantText(err error, text string) {
-	l.T.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		l.T.Errorf("got the error %v, want %q in it", err, text)
-	}
 }
 
 func (l *apiLab) wantNumber(a *apiTables, key string, want int) {
@@ -256,7 +229,8 @@ func (l *apiLab) wantNumber(a *apiTables, key string, want int) {
 
 func (l *apiLab) wantAbsent(a *apiTables, key string) {
 	l.T.Helper()
-	l.wantError(errorOfCall(a.numbers.Get(l.ctx, key)), ErrNotFound)
+	_, err := a.numbers.Get(l.ctx, key)
+	wantError(l.T, err, ErrNotFound)
 }
 
 // timeout returns a context with a timeout.
@@ -265,9 +239,6 @@ func (l *apiLab) timeout(d time.Duration) context.Context {
 	l.T.Cleanup(cancel)
 	return ctx
 }
-
-// errorOfCall drops the result of a call.
-func errorOfCall[T any](_ T, err error) error { return err }
 
 func incrementNumber(n *int, _ *Tx) error {
 	*n++

@@ -35,7 +35,7 @@ func (l *apiLab) restartAll(downtime time.Duration) {
 	time.Sleep(downtime)
 	var starts sync.WaitGroup
 	for i := 1; i <= 3; i++ {
-		starts.Go(func() { l.wantError(l.Try(i), nil) })
+		starts.Go(func() { wantNoError(l.T, l.Try(i)) })
 	}
 	starts.Wait()
 	l.Healthy()
@@ -131,19 +131,20 @@ func TestTable_TimesOutBeforeStart(t *testing.T) {
 			blobs:   New[[]byte](node, "blobs", Options{}),
 		}
 		a.declareMethods()
-		l.wantError(errorOfCall(a.numbers.Partition("key")), clusterkit.ErrNotReady)
+		_, err := a.numbers.Partition("key")
+		wantError(l.T, err, clusterkit.ErrNotReady)
 		started := time.Now()
 		errs := a.callAll(t.Context(), "key")
 		for _, err := range errs {
-			l.wantError(err, ErrUnavailable, context.DeadlineExceeded)
-			l.wantText(err, "call Start")
+			wantError(l.T, err, ErrUnavailable, context.DeadlineExceeded)
+			wantErrorText(l.T, err, "call Start")
 		}
 		if elapsed := time.Since(started); elapsed != time.Duration(len(errs))*time.Second {
 			t.Errorf("%d calls with a timeout of one second took %v", len(errs), elapsed)
 		}
-		l.must(node.Stop())
+		must(l.T, node.Stop())
 		for _, err := range a.callAll(t.Context(), "key") {
-			l.wantError(err, ErrUnavailable, clusterkit.ErrStopped)
+			wantError(l.T, err, ErrUnavailable, clusterkit.ErrStopped)
 		}
 	})
 }
@@ -151,14 +152,17 @@ func TestTable_TimesOutBeforeStart(t *testing.T) {
 func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		node, stopped := l.kit(3), l.on(3)
-		l.wantError(New[int](node, "late", Options{}).Set(l.ctx, "key", 1), clusterkit.ErrStarted)
-		l.wantError(Configure(node, NodeOptions{}), clusterkit.ErrStarted)
+		err := New[int](node, "late", Options{}).Set(l.ctx, "key", 1)
+		wantError(l.T, err, clusterkit.ErrStarted)
+		err = Configure(node, NodeOptions{})
+		wantError(l.T, err, clusterkit.ErrStarted)
 		late := Method(stopped.numbers, "late", func(*int, *Tx, int) (int, error) { return 0, nil })
-		l.wantError(errorOfCall(late(l.ctx, "key", 1)), clusterkit.ErrStarted)
+		_, err = late(l.ctx, "key", 1)
+		wantError(l.T, err, clusterkit.ErrStarted)
 		l.Stop(3)
 		closed := l.dial()
 		l.wantAbsent(closed, "key")
-		l.must(closed.numbers.router.cluster.(clientCluster).client.Close())
+		must(l.T, closed.numbers.router.cluster.(clientCluster).client.Close())
 		canceled, cancel := context.WithCancel(l.ctx)
 		cancel()
 
@@ -169,7 +173,7 @@ func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
 			context.Canceled:      l.on(1).callAll(canceled, "key"),
 		} {
 			for _, err := range errs {
-				l.wantError(err, ErrUnavailable, cause)
+				wantError(l.T, err, ErrUnavailable, cause)
 			}
 		}
 		if elapsed := time.Since(started); elapsed > 0 {
@@ -187,12 +191,13 @@ func TestTable_ExplainsAMissingQuorum(t *testing.T) {
 		l.Await(time.Minute, "node 1 reports no quorum", func() bool { return l.kit(1).Health().NoQuorum })
 		for _, key := range keys {
 			for _, err := range l.on(1).callAll(l.ctx, key) {
-				l.wantError(err, ErrUnavailable, context.DeadlineExceeded)
-				l.wantText(err, "quorum")
+				wantError(l.T, err, ErrUnavailable, context.DeadlineExceeded)
+				wantErrorText(l.T, err, "quorum")
 			}
 		}
 		started := time.Now()
-		l.wantError(l.on(1).numbers.Set(l.ctx, "key", 1), ErrUnavailable)
+		err := l.on(1).numbers.Set(l.ctx, "key", 1)
+		wantError(l.T, err, ErrUnavailable)
 		if elapsed := time.Since(started); elapsed != 10*time.Second {
 			l.T.Errorf("the default timeout is %v, want 10s", elapsed)
 		}
@@ -203,40 +208,42 @@ func TestTable_TellsUnknownFromUnavailable(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		direct := client.WithForwarding(client.ForwardNever)
 		connected, unconnected, key := l.dial(direct), l.dial(direct), l.keyOn(3)
-		l.must(connected.numbers.Set(l.ctx, key, 1))
+		must(l.T, connected.numbers.Set(l.ctx, key, 1))
 		l.Net.Cut(lab.IP(3), lab.ClientIP) // The requests arrive, and the responses do not.
 		once := WithIdempotencyKey("once")
-		l.wantError(errorOfCall(connected.add(l.timeout(time.Second), key, 1, once)), ErrUnknown,
-			context.DeadlineExceeded)
-		l.wantError(errorOfCall(connected.numbers.Get(l.timeout(time.Second), key)), ErrUnavailable)
+		_, err := connected.add(l.timeout(time.Second), key, 1, once)
+		wantError(l.T, err, ErrUnknown, context.DeadlineExceeded)
+		_, err = connected.numbers.Get(l.timeout(time.Second), key)
+		wantError(l.T, err, ErrUnavailable)
 		for _, err := range unconnected.callAll(l.ctx, key) {
-			l.wantError(err, ErrUnavailable)
-			l.wantText(err, lab.IP(3)+":8080")
+			wantError(l.T, err, ErrUnavailable)
+			wantErrorText(l.T, err, lab.IP(3)+":8080")
 		}
 		l.Net.Heal()
-		l.must(errorOfCall(connected.add(l.ctx, key, 1, once)))
+		_, err = connected.add(l.ctx, key, 1, once)
+		must(l.T, err)
 		l.wantNumber(unconnected, key, 2)
 	})
 }
 
 func TestTable_RefusesWritesBelowMinInSyncReplicas(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
-		l.must(a.numbers.Set(l.ctx, "key", 1))
-		l.must(l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
+		must(l.T, a.numbers.Set(l.ctx, "key", 1))
+		must(l.T, l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
 		l.Stop(3)
 		l.Await(10*time.Second, "all partitions are below the minimum", func() bool {
 			return l.kit(1).Health().BelowMinInSync == 6 && l.kit(2).Health().BelowMinInSync == 6
 		})
 		for _, err := range a.callAll(l.ctx, "key")[3:] {
-			l.wantError(err, ErrUnavailable, ErrTooFewReplicas)
+			wantError(l.T, err, ErrUnavailable, ErrTooFewReplicas)
 			if errors.Is(err, context.DeadlineExceeded) {
 				l.T.Errorf("the write was refused only at its deadline: %v", err)
 			}
-			l.wantText(err, "MinInSyncReplicas")
+			wantErrorText(l.T, err, "MinInSyncReplicas")
 		}
 		l.wantNumber(a, "key", 1)
-		l.must(l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 2}))
-		l.must(a.numbers.Set(l.ctx, "key", 2))
+		must(l.T, l.kit(1).Admin().Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 2}))
+		must(l.T, a.numbers.Set(l.ctx, "key", 2))
 	})
 }
 
@@ -258,8 +265,9 @@ func TestNew_AddsATableByRollingRestart(t *testing.T) {
 			l.awaitBalance()
 			if i == 1 {
 				early = l.keyOn(1)
-				l.must(added.Set(l.ctx, early, 7))
-				l.wantError(added.Set(l.ctx, l.keyOn(2), 1), ErrUnknownTable)
+				must(l.T, added.Set(l.ctx, early, 7))
+				err := added.Set(l.ctx, l.keyOn(2), 1)
+				wantError(l.T, err, ErrUnknownTable)
 			}
 		}
 		l.Crash(1)
@@ -285,16 +293,18 @@ func TestNew_AddsTheFirstTableByRollingRestart(t *testing.T) {
 			l.Start(i)
 			l.awaitBalance()
 			if i == 1 {
-				l.wantError(l.on(1).numbers.Set(l.ctx, l.keyOn(1), 1), ErrUnavailable, ErrUnknownTable)
+				err := l.on(1).numbers.Set(l.ctx, l.keyOn(1), 1)
+				wantError(l.T, err, ErrUnavailable, ErrUnknownTable)
 			}
 		}
 		for i := 1; i <= 3; i++ {
-			l.must(l.on(1).numbers.Set(l.ctx, l.keyOn(i), i))
+			must(l.T, l.on(1).numbers.Set(l.ctx, l.keyOn(i), i))
 			l.wantNumber(l.on(2), l.keyOn(i), i)
 		}
 		l.Stop(3)
 		updated = false
-		l.wantText(l.Try(3), "table")
+		err := l.Try(3)
+		wantErrorText(l.T, err, "table")
 	})
 }
 
@@ -303,7 +313,7 @@ func TestServer_RefusesMalformedRequests(t *testing.T) {
 		key := l.keyOn(1)
 		partition, _ := l.on(1).numbers.Partition(key)
 		conn, err := l.NewClient().DialStream(l.ctx, "node-1", requestProtocol)
-		l.must(err)
+		must(l.T, err)
 		caller := rpc.NewClient(conn)
 		ctx, cancel := context.WithCancel(l.ctx)
 		var running sync.WaitGroup
@@ -312,9 +322,9 @@ func TestServer_RefusesMalformedRequests(t *testing.T) {
 		defer cancel()
 		send := func(payload []byte) error {
 			encoded, err := caller.Call(l.timeout(time.Second), 0, payload)
-			l.must(err)
+			must(l.T, err)
 			var response protocol.Response
-			l.must(response.Decode(encoded))
+			must(l.T, response.Decode(encoded))
 			return responseError(&response)
 		}
 		target := protocol.Key{Table: "numbers", Name: key}
@@ -327,20 +337,24 @@ func TestServer_RefusesMalformedRequests(t *testing.T) {
 			}}
 		valid := request.AppendTo(nil)
 		for length := range valid {
-			l.wantError(send(valid[:length]), ErrInvalid)
+			err := send(valid[:length])
+			wantError(l.T, err, ErrInvalid)
 		}
-		l.wantText(send(append([]byte{protocol.Version + 1}, valid[1:]...)), "version")
-		l.wantError(send(append([]byte{protocol.Version, 200}, valid[2:]...)), ErrInvalid)
+		err = send(append([]byte{protocol.Version + 1}, valid[1:]...))
+		wantErrorText(l.T, err, "version")
+		err = send(append([]byte{protocol.Version, 200}, valid[2:]...))
+		wantError(l.T, err, ErrInvalid)
 		for _, op := range []protocol.Op{protocol.OpGetForUpdate, protocol.OpMethod, protocol.OpDescribe,
 			protocol.OpWrite} {
-			l.wantError(send((&protocol.Request{Op: op, PartitionCount: 6}).AppendTo(nil)), ErrInvalid)
+			err := send((&protocol.Request{Op: op, PartitionCount: 6}).AppendTo(nil))
+			wantError(l.T, err, ErrInvalid)
 		}
 		request.Partition = (partition + 1) % 6
 		if send(request.AppendTo(nil)) == nil {
 			l.T.Error("another partition accepted the key")
 		}
 		l.wantAbsent(l.on(2), key)
-		l.must(send(valid))
+		must(l.T, send(valid))
 		l.wantNumber(l.on(2), key, 1)
 	})
 }
@@ -354,7 +368,7 @@ func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTable
 		key := fmt.Sprint("blob-", i%keys)
 		blob[0] = byte(i)
 		last[key] = blob[0]
-		l.must(a.blobs.Set(l.ctx, key, blob))
+		must(l.T, a.blobs.Set(l.ctx, key, blob))
 	}
 	return func(reader *apiTables) {
 		l.T.Helper()
@@ -368,7 +382,7 @@ func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTable
 
 func TestTable_SurvivesLogRotationAndFullRestarts(t *testing.T) {
 	runAPI(t, apiConfig{options: NodeOptions{LogBytes: minLogBytes}}, func(l *apiLab) {
-		l.must(l.on(1).numbers.Set(l.ctx, "before", 1))
+		must(l.T, l.on(1).numbers.Set(l.ctx, "before", 1))
 		checkBlobs := l.writeBlobs(l.on(1), 10, 150)
 		if rotations := l.disks[1].rotations.Load(); rotations < 2 {
 			l.T.Fatalf("the log was rotated %d times", rotations)
@@ -392,18 +406,20 @@ func TestTable_MovesToNewNodesBySnapshot(t *testing.T) {
 				stopAndCheck := l.startCounting(a, 200*time.Millisecond)
 				l.Crash(3)
 				checkBlobs := l.writeBlobs(a, 12, 12)
-				l.must(errorOfCall(a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))))
+				_, err := a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))
+				must(l.T, err)
 				for i := 3; i <= 5; i++ {
 					l.Start(i)
 				}
 				l.awaitBalance()
 				for i := 1; i <= 2; i++ {
-					l.must(l.kit(i).Leave(l.timeout(time.Minute)))
+					must(l.T, l.kit(i).Leave(l.timeout(time.Minute)))
 					l.Stop(i)
 				}
 				stopAndCheck(l.on(4))
 				checkBlobs(l.on(5))
-				l.must(errorOfCall(a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))))
+				_, err = a.add(l.ctx, "once", 1, WithIdempotencyKey("once"))
+				must(l.T, err)
 				l.wantNumber(a, "once", 1)
 			})
 		})
@@ -416,19 +432,19 @@ func TestPlannedMove_FailsNoWriteOfAnIdleClient(t *testing.T) {
 	runAPI(t, apiConfig{volatile: true, options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
 		l.writeBlobs(l.on(1), 48, 48)
 		admin := l.kit(1).Admin()
-		l.must(admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partitions"))
+		must(l.T, admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partitions"))
 		l.Start(4)
 		clients := []*apiTables{l.dial(), l.dial(), l.dial(), l.dial()}
 		for _, node := range []int{1, 2, 3, 1, 2, 3} {
 			key := l.keyOn(node)
 			partition, err := l.on(1).numbers.Partition(key)
-			l.must(err)
+			must(l.T, err)
 			var writers sync.WaitGroup
 			moving, stopWriters := context.WithCancel(l.ctx)
 			for _, a := range clients {
 				writers.Go(func() { l.writeAsIdleClient(moving, a.numbers, key) })
 			}
-			l.must(admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-4"))
+			must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-4"))
 			l.Await(time.Minute, "node 4 is the primary", func() bool {
 				return l.kit(1).Snapshot().Partitions[partition].Primary == "node-4"
 			})
@@ -455,23 +471,23 @@ func TestPlannedMove_RedirectsAWriteThatCannotReachTheFormerPrimary(t *testing.T
 	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
 		key := l.keyOn(3)
 		numbers := l.dial().numbers
-		l.must(numbers.Set(l.ctx, key, 1))
+		must(l.T, numbers.Set(l.ctx, key, 1))
 		partition, err := numbers.Partition(key)
-		l.must(err)
+		must(l.T, err)
 		admin := l.kit(1).Admin()
-		l.must(admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partition"))
+		must(l.T, admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partition"))
 		l.Net.Cut(lab.ClientIP, lab.IP(3))
 		written := make(chan error, 1)
 		go func() { written <- numbers.Set(l.timeout(5*time.Second), key, 2) }()
 		synctest.Wait()
-		l.must(admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-1"))
+		must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-1"))
 		l.Await(3*time.Second, "the client knows the new primary", func() bool {
 			primary, _ := numbers.router.cluster.routes().primary(partition)
 			return primary == "node-1"
 		})
 		select {
 		case err := <-written:
-			l.must(err)
+			must(l.T, err)
 		case <-time.After(300 * time.Millisecond):
 			l.T.Fatal("the write still waits for the former primary")
 		}
@@ -495,7 +511,7 @@ func TestSplit_LosesNothingWhenANodeCrashes(t *testing.T) {
 				split.Wait()
 				l.Start(3)
 				l.awaitBalance()
-				l.must(admin.SplitPartitions(l.ctx, 12))
+				must(l.T, admin.SplitPartitions(l.ctx, 12))
 				l.restartAll(0)
 				stopAndCheck(l.on(3))
 			})
@@ -506,21 +522,23 @@ func TestSplit_LosesNothingWhenANodeCrashes(t *testing.T) {
 func TestStart_RefusesLostOrDamagedTableFiles(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		key := l.keyOn(3)
-		l.must(l.on(1).numbers.Set(l.ctx, key, 1))
+		must(l.T, l.on(1).numbers.Set(l.ctx, key, 1))
 		l.Stop(3)
 		dir := server.Dir(l.Dir(3))
 		segments, err := filepath.Glob(filepath.Join(dir, "wal", "*"))
-		l.must(err)
+		must(l.T, err)
 		for _, path := range []string{dir, filepath.Join(dir, "data"), filepath.Join(dir, "wal"), segments[0]} {
 			hidden := filepath.Join(l.Dir(3), "hidden")
-			l.must(os.Rename(path, hidden))
-			l.wantText(l.Try(3), "empty DataDir")
-			l.must(os.Rename(hidden, path))
+			must(l.T, os.Rename(path, hidden))
+			err := l.Try(3)
+			wantErrorText(l.T, err, "empty DataDir")
+			must(l.T, os.Rename(hidden, path))
 		}
-		l.must(os.WriteFile(segments[0], []byte("damaged"), 0o600))
-		l.wantText(l.Try(3), "empty DataDir")
+		must(l.T, os.WriteFile(segments[0], []byte("damaged"), 0o600))
+		err = l.Try(3)
+		wantErrorText(l.T, err, "empty DataDir")
 
-		l.must(os.RemoveAll(l.Dir(3)))
+		must(l.T, os.RemoveAll(l.Dir(3)))
 		l.Start(3)
 		l.awaitBalance()
 		l.Crash(1)
@@ -540,10 +558,11 @@ func TestVolatile_RefusesWritesAtItsBudget(t *testing.T) {
 			err = a.blobs.Set(l.ctx, fmt.Sprint(stored), blob)
 		}
 		// The outcome is unknown if the full primary transferred its role during the write.
-		l.wantError(err, ErrFull)
+		wantError(l.T, err, ErrFull)
 		for i := range stored - 1 {
-			l.must(errorOfCall(a.blobs.Get(l.ctx, fmt.Sprint(i))))
-			l.must(a.blobs.Delete(l.ctx, fmt.Sprint(i)))
+			_, err := a.blobs.Get(l.ctx, fmt.Sprint(i))
+			must(l.T, err)
+			must(l.T, a.blobs.Delete(l.ctx, fmt.Sprint(i)))
 		}
 		l.Await(time.Minute, "the deletes have made room", func() bool {
 			return a.blobs.Set(l.ctx, "key", blob) == nil
@@ -555,9 +574,9 @@ func TestVolatile_KeepsRevisionsGrowingAfterDataLoss(t *testing.T) {
 	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
 		a := l.dial()
 		var before, after uint64
-		l.must(a.numbers.Set(l.ctx, "key", 1, ReturnRevision(&before)))
+		must(l.T, a.numbers.Set(l.ctx, "key", 1, ReturnRevision(&before)))
 		l.restartAll(0)
-		l.must(a.numbers.Set(l.ctx, "key", 1, IfAbsent(), ReturnRevision(&after)))
+		must(l.T, a.numbers.Set(l.ctx, "key", 1, IfAbsent(), ReturnRevision(&after)))
 		if after <= before {
 			l.T.Errorf("the revision went from %d to %d", before, after)
 		}
@@ -582,15 +601,16 @@ func TestPrimaryOnly_ReportsPossibleLossOnlyAfterACrash(t *testing.T) {
 		}
 		key := l.keyOn(3)
 		partition, _ := tables[3].Partition(key)
-		l.must(tables[3].Set(l.ctx, key, 1))
-		l.must(l.on(3).numbers.Set(l.ctx, key, 1)) // This write also commits the earlier one.
+		must(l.T, tables[3].Set(l.ctx, key, 1))
+		must(l.T, l.on(3).numbers.Set(l.ctx, key, 1)) // This write also commits the earlier one.
 		l.isolate(3)
 		short := l.timeout(50 * time.Millisecond)
-		l.must(tables[3].Set(short, key, 2))
+		must(l.T, tables[3].Set(short, key, 2))
 		if got, err := tables[3].Update(short, key, incrementNumber); got != 3 || err != nil {
 			l.T.Errorf("Update returned %d, %v; want 3", got, err)
 		}
-		l.wantError(l.on(3).numbers.Set(short, key, 2), ErrUnknown)
+		err := l.on(3).numbers.Set(short, key, 2)
+		wantError(l.T, err, ErrUnknown)
 		l.wantNumber(&apiTables{numbers: tables[1]}, key, 1)
 		if losses[partition].Load() == 0 {
 			l.T.Error("OnPossibleLoss was not called")
@@ -678,7 +698,7 @@ func TestTable_IsLinearizableUnderMixedFaults(t *testing.T) {
 						histories[key] = append(histories[key], operation)
 						mu.Unlock()
 					} else {
-						l.wantError(err, ErrUnavailable)
+						wantError(l.T, err, ErrUnavailable)
 					}
 					time.Sleep(rand.N(60 * time.Millisecond))
 				}
@@ -709,7 +729,7 @@ func TestTable_IsLinearizableUnderMixedFaults(t *testing.T) {
 		l.Healthy()
 		for key, history := range histories {
 			final, err := dialed.callRegister(l.ctx, fmt.Sprint(key), registerCall{})
-			l.must(err)
+			must(l.T, err)
 			last := porcupine.Operation{Input: registerCall{}, Output: final, Call: clock.Add(1), Return: clock.Add(1)}
 			if len(history) < 20 || !porcupine.CheckOperations(registerModel, append(history, last)) {
 				l.T.Errorf("the history of key %d is too short or not linearizable: %v", key, history)

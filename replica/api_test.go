@@ -23,14 +23,16 @@ func TestTable_StoresZeroValuesAndOddKeys(t *testing.T) {
 		}
 		for _, key := range keys {
 			l.wantAbsent(a, key)
-			l.must(a.numbers.Set(l.ctx, key, 0))
-			l.must(a.texts.Set(l.ctx, key, ""))
-			l.must(a.blobs.Set(l.ctx, key, nil))
+			must(l.T, a.numbers.Set(l.ctx, key, 0))
+			must(l.T, a.texts.Set(l.ctx, key, ""))
+			must(l.T, a.blobs.Set(l.ctx, key, nil))
 			l.wantNumber(l.on(3), key, 0)
-			l.must(a.numbers.Delete(l.ctx, key))
+			must(l.T, a.numbers.Delete(l.ctx, key))
 			l.wantAbsent(a, key)
-			l.must(errorOfCall(a.texts.Get(l.ctx, key)))
-			l.must(errorOfCall(a.blobs.Get(l.ctx, key)))
+			_, err := a.texts.Get(l.ctx, key)
+			must(l.T, err)
+			_, err = a.blobs.Get(l.ctx, key)
+			must(l.T, err)
 		}
 	})
 }
@@ -39,13 +41,13 @@ func TestTable_SharesNoMemoryWithCallers(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		key := l.keyOn(1)
 		value := []byte("value")
-		l.must(a.blobs.Set(l.ctx, key, value))
+		must(l.T, a.blobs.Set(l.ctx, key, value))
 		clear(value)
 		_, err := a.blobs.Update(l.ctx, key, func(blob *[]byte, _ *Tx) error {
 			clear(*blob)
 			return errRefusedByTest
 		})
-		l.wantError(err, errRefusedByTest)
+		wantError(l.T, err, errRefusedByTest)
 		for range 2 {
 			got, err := a.blobs.Get(l.ctx, key)
 			if string(got) != "value" || err != nil {
@@ -61,26 +63,32 @@ func TestTable_ChecksConditions(t *testing.T) {
 		writes := map[string]func(key string, options ...WriteOption) error{
 			"set": func(key string, options ...WriteOption) error { return a.numbers.Set(l.ctx, key, 1, options...) },
 			"update": func(key string, options ...WriteOption) error {
-				return errorOfCall(a.numbers.Update(l.ctx, key, incrementNumber, options...))
+				_, err := a.numbers.Update(l.ctx, key, incrementNumber, options...)
+				return err
 			},
 		}
 		for key, write := range writes {
 			var first, second, deleted, third uint64
-			l.wantError(write(key, IfRevision(1)), ErrConditionFailed)
-			l.must(write(key, IfAbsent(), ReturnRevision(&first)))
-			l.wantError(write(key, IfAbsent()), ErrConditionFailed)
-			l.wantError(write(key, IfRevision(0)), ErrConditionFailed)
-			l.must(write(key, IfRevision(first), ReturnRevision(&second)))
-			l.wantError(write(key, IfRevision(first)), ErrConditionFailed)
-			l.wantError(a.numbers.Delete(l.ctx, key, IfRevision(first)), ErrConditionFailed)
+			err := write(key, IfRevision(1))
+			wantError(l.T, err, ErrConditionFailed)
+			must(l.T, write(key, IfAbsent(), ReturnRevision(&first)))
+			err = write(key, IfAbsent())
+			wantError(l.T, err, ErrConditionFailed)
+			err = write(key, IfRevision(0))
+			wantError(l.T, err, ErrConditionFailed)
+			must(l.T, write(key, IfRevision(first), ReturnRevision(&second)))
+			err = write(key, IfRevision(first))
+			wantError(l.T, err, ErrConditionFailed)
+			err = a.numbers.Delete(l.ctx, key, IfRevision(first))
+			wantError(l.T, err, ErrConditionFailed)
 			entry, err := a.numbers.GetEntry(l.ctx, key)
 			if entry.Revision != second || entry.Key != key || err != nil {
 				l.T.Errorf("GetEntry returned %+v, %v; want revision %d", entry, err, second)
 			}
-			l.must(a.numbers.Delete(l.ctx, key, IfRevision(second), ReturnRevision(&deleted)))
+			must(l.T, a.numbers.Delete(l.ctx, key, IfRevision(second), ReturnRevision(&deleted)))
 			unchanged := uint64(1)
-			l.must(a.numbers.Delete(l.ctx, key, ReturnRevision(&unchanged)))
-			l.must(write(key, IfRevision(0), ReturnRevision(&third)))
+			must(l.T, a.numbers.Delete(l.ctx, key, ReturnRevision(&unchanged)))
+			must(l.T, write(key, IfRevision(0), ReturnRevision(&third)))
 			if unchanged != 0 || first == 0 || first >= second || second >= deleted || deleted >= third {
 				l.T.Errorf("%s: the revisions are %v", key, []uint64{first, second, deleted, unchanged, third})
 			}
@@ -104,7 +112,7 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			errorOfCall(a.fill(l.ctx, "key", len(large))),
 			errorOfCall(a.act(l.ctx, "key", string(large))),
 		} {
-			l.wantError(err, ErrTooLarge)
+			wantError(l.T, err, ErrTooLarge)
 		}
 		for _, err := range []error{
 			a.numbers.Set(l.ctx, "key", 1, WithTTL(-1)),
@@ -115,12 +123,14 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			errorOfCall(a.add(l.ctx, "key", 1, WithTTL(time.Second))),
 			a.numbers.SetMany(l.ctx, map[string]int{"key": 1}, IfAbsent()),
 		} {
-			l.wantError(err, ErrInvalid)
+			wantError(l.T, err, ErrInvalid)
 		}
 		l.wantAbsent(a, "key")
-		l.wantError(errorOfCall(a.blobs.Get(l.ctx, "key")), ErrNotFound)
-		l.must(a.blobs.Set(l.ctx, longKey[1:], large[1:], WithIdempotencyKey(strings.Repeat("i", 256))))
-		l.must(errorOfCall(a.fill(l.ctx, longKey[1:], MaxValueBytes)))
+		_, err := a.blobs.Get(l.ctx, "key")
+		wantError(l.T, err, ErrNotFound)
+		must(l.T, a.blobs.Set(l.ctx, longKey[1:], large[1:], WithIdempotencyKey(strings.Repeat("i", 256))))
+		_, err = a.fill(l.ctx, longKey[1:], MaxValueBytes)
+		must(l.T, err)
 	})
 }
 
@@ -129,7 +139,7 @@ func TestPartition_HashesOnlyTheTag(t *testing.T) {
 		used := make(map[int]bool)
 		for i := range 50 {
 			want, err := l.on(2).texts.Partition(fmt.Sprint(i))
-			l.must(err)
+			must(l.T, err)
 			used[want] = true
 			if got, err := a.numbers.Partition(fmt.Sprintf("x{%d}y{z}", i)); got != want || err != nil {
 				l.T.Errorf("tag %d is in partition %d, %v; want %d", i, got, err, want)
@@ -152,18 +162,20 @@ func TestTable_AppliesTTLs(t *testing.T) {
 		}
 		touch := func(key string, f func(*Tx), options ...WriteOption) {
 			l.T.Helper()
-			l.must(errorOfCall(a.texts.Update(l.ctx, key, func(_ *string, tx *Tx) error {
+			_, err := a.texts.Update(l.ctx, key, func(_ *string, tx *Tx) error {
 				f(tx)
 				return nil
-			}, options...)))
+			}, options...)
+			must(l.T, err)
 		}
 		keep := func(*Tx) {}
-		l.must(a.texts.Set(l.ctx, "default", "v"))
-		l.must(a.texts.Set(l.ctx, "none", "v", WithTTL(0)))
-		l.must(a.texts.Set(l.ctx, "renewed", "v", WithTTL(2*time.Second)))
-		l.must(a.texts.SetMany(l.ctx, map[string]string{"many": "v"}, WithTTL(2*time.Second)))
-		l.must(a.texts.SetMany(l.ctx, map[string]string{"many default": "v"}))
-		l.must(errorOfCall(a.act(l.ctx, "method", "expire")))
+		must(l.T, a.texts.Set(l.ctx, "default", "v"))
+		must(l.T, a.texts.Set(l.ctx, "none", "v", WithTTL(0)))
+		must(l.T, a.texts.Set(l.ctx, "renewed", "v", WithTTL(2*time.Second)))
+		must(l.T, a.texts.SetMany(l.ctx, map[string]string{"many": "v"}, WithTTL(2*time.Second)))
+		must(l.T, a.texts.SetMany(l.ctx, map[string]string{"many default": "v"}))
+		_, err := a.act(l.ctx, "method", "expire")
+		must(l.T, err)
 		touch("created", keep)
 		touch("none", keep)
 		touch("option", keep, WithTTL(time.Minute))
@@ -176,21 +188,24 @@ func TestTable_AppliesTTLs(t *testing.T) {
 		}
 
 		time.Sleep(1500 * time.Millisecond)
-		l.must(errorOfCall(a.texts.Get(l.ctx, "many")))
+		_, err = a.texts.Get(l.ctx, "many")
+		must(l.T, err)
 		touch("renewed", keep)
 		wantTTL("renewed", 2*time.Second)
 		time.Sleep(600 * time.Millisecond)
 		l.wantAbsent(a, "method")
-		l.wantError(errorOfCall(a.texts.Get(l.ctx, "many")), ErrNotFound)
-		l.must(a.texts.Set(l.ctx, "many", "v", IfAbsent()))
-		l.must(errorOfCall(a.texts.Get(l.ctx, "renewed")))
+		_, err = a.texts.Get(l.ctx, "many")
+		wantError(l.T, err, ErrNotFound)
+		must(l.T, a.texts.Set(l.ctx, "many", "v", IfAbsent()))
+		_, err = a.texts.Get(l.ctx, "renewed")
+		must(l.T, err)
 	})
 }
 
 func TestTTL_DoesNotCountAnOutage(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
-		l.must(l.on(1).numbers.Set(l.ctx, "expired", 1, WithTTL(time.Second)))
-		l.must(l.on(1).numbers.Set(l.ctx, "lock", 1, WithTTL(15*time.Second)))
+		must(l.T, l.on(1).numbers.Set(l.ctx, "expired", 1, WithTTL(time.Second)))
+		must(l.T, l.on(1).numbers.Set(l.ctx, "lock", 1, WithTTL(15*time.Second)))
 		time.Sleep(2 * time.Second)
 		l.restartAll(time.Minute)
 		l.wantNumber(l.on(2), "lock", 1)
@@ -207,8 +222,8 @@ func TestIdempotencyKey_TakesEffectOnce(t *testing.T) {
 		repeat := func(through *apiTables) {
 			l.T.Helper()
 			var revision uint64
-			l.must(through.numbers.Delete(l.ctx, key, WithIdempotencyKey("delete")))
-			l.must(through.numbers.Set(l.ctx, key, 10, IfAbsent(), WithIdempotencyKey("set"),
+			must(l.T, through.numbers.Delete(l.ctx, key, WithIdempotencyKey("delete")))
+			must(l.T, through.numbers.Set(l.ctx, key, 10, IfAbsent(), WithIdempotencyKey("set"),
 				ReturnRevision(&revision)))
 			revisions = append(revisions, revision)
 			if got, err := through.add(l.ctx, key, 5, WithIdempotencyKey("add")); got != 15 || err != nil {
@@ -232,18 +247,23 @@ func TestIdempotencyKey_TakesEffectOnce(t *testing.T) {
 		repeat(a)
 		l.Start(3)
 		l.awaitBalance()
-		l.must(l.kit(1).Admin().SplitPartitions(l.ctx, 12))
+		must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, 12))
 		repeat(l.on(3))
 		if len(slices.Compact(revisions)) != 1 {
 			l.T.Errorf("the repetitions returned the revisions %v", revisions)
 		}
 
-		l.wantError(a.numbers.Set(l.ctx, key, 11, IfAbsent(), WithIdempotencyKey("set")), ErrKeyReused)
-		l.wantError(a.numbers.Set(l.ctx, key, 10, WithIdempotencyKey("set")), ErrKeyReused)
-		l.wantError(errorOfCall(a.add(l.ctx, key, 6, WithIdempotencyKey("add"))), ErrKeyReused)
-		l.wantError(errorOfCall(a.numbers.Update(l.ctx, key, incrementNumber, WithIdempotencyKey("add"))), ErrKeyReused)
+		err := a.numbers.Set(l.ctx, key, 11, IfAbsent(), WithIdempotencyKey("set"))
+		wantError(l.T, err, ErrKeyReused)
+		err = a.numbers.Set(l.ctx, key, 10, WithIdempotencyKey("set"))
+		wantError(l.T, err, ErrKeyReused)
+		_, err = a.add(l.ctx, key, 6, WithIdempotencyKey("add"))
+		wantError(l.T, err, ErrKeyReused)
+		_, err = a.numbers.Update(l.ctx, key, incrementNumber, WithIdempotencyKey("add"))
+		wantError(l.T, err, ErrKeyReused)
 		l.wantNumber(a, key, 16)
-		l.must(errorOfCall(a.add(l.ctx, "other", 6, WithIdempotencyKey("add"))))
+		_, err = a.add(l.ctx, "other", 6, WithIdempotencyKey("add"))
+		must(l.T, err)
 		l.wantNumber(a, "other", 6)
 	})
 }
@@ -251,8 +271,10 @@ func TestIdempotencyKey_TakesEffectOnce(t *testing.T) {
 func TestIdempotencyKey_ForgetsFailuresAndLargeResults(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		once := WithIdempotencyKey("once")
-		l.wantError(errorOfCall(a.act(l.ctx, "key", "refuse", once)), errRefusedByTest)
-		l.wantError(a.numbers.Set(l.ctx, "key", 7, IfRevision(1), once), ErrConditionFailed)
+		_, err := a.act(l.ctx, "key", "refuse", once)
+		wantError(l.T, err, errRefusedByTest)
+		err = a.numbers.Set(l.ctx, "key", 7, IfRevision(1), once)
+		wantError(l.T, err, ErrConditionFailed)
 		var callers sync.WaitGroup
 		for _, through := range []*apiTables{a, a, a, l.on(2), l.on(3)} {
 			callers.Go(func() {
@@ -266,8 +288,10 @@ func TestIdempotencyKey_ForgetsFailuresAndLargeResults(t *testing.T) {
 
 		grow := func(blob *[]byte, _ *Tx) error { *blob = append(*blob, make([]byte, 5000)...); return nil }
 		for _, want := range []error{nil, ErrAlreadyApplied} {
-			l.wantError(errorOfCall(a.fill(l.ctx, "method", 5000, once)), want)
-			l.wantError(errorOfCall(a.blobs.Update(l.ctx, "update", grow, once)), want)
+			_, err := a.fill(l.ctx, "method", 5000, once)
+			wantError(l.T, err, want)
+			_, err = a.blobs.Update(l.ctx, "update", grow, once)
+			wantError(l.T, err, want)
 		}
 		if got, err := a.blobs.Get(l.ctx, "update"); len(got) != 5000 || err != nil {
 			l.T.Errorf("the blob has %d bytes, %v; want 5000", len(got), err)
@@ -324,12 +348,12 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 			case action == "cancel" && errors.Is(err, ErrUnknown):
 				unknown++
 			case action == "cancel" && err != nil:
-				l.wantError(err, ErrUnavailable, context.Canceled)
+				wantError(l.T, err, ErrUnavailable, context.Canceled)
 			case err == nil && wantErrs[action] == nil:
 				results = append(results, got)
 				seqs = append(seqs, seq)
 			default:
-				l.wantError(err, wantErrs[action])
+				wantError(l.T, err, wantErrs[action])
 			}
 		}
 		var callers sync.WaitGroup
@@ -360,17 +384,19 @@ func TestUpdate_DoesNotWaitForABlockedFunctionBeyondItsDeadline(t *testing.T) {
 		entered, release := make(chan struct{}, 2), make(chan struct{})
 		var blocked sync.WaitGroup
 		blocked.Go(func() {
-			l.wantError(errorOfCall(a.numbers.Update(l.ctx, "key", func(n *int, _ *Tx) error {
+			_, err := a.numbers.Update(l.ctx, "key", func(n *int, _ *Tx) error {
 				entered <- struct{}{}
 				<-release
 				*n += 10
 				return nil
-			})), nil)
+			})
+			wantNoError(l.T, err)
 		})
 		<-entered
 		_, err := a.numbers.Update(l.timeout(time.Second), "key", incrementNumber)
-		l.wantError(err, ErrUnavailable, context.DeadlineExceeded)
-		l.wantError(errorOfCall(l.on(2).numbers.Update(l.timeout(time.Second), "key", incrementNumber)), nil)
+		wantError(l.T, err, ErrUnavailable, context.DeadlineExceeded)
+		_, err = l.on(2).numbers.Update(l.timeout(time.Second), "key", incrementNumber)
+		wantNoError(l.T, err)
 		close(release)
 		blocked.Wait()
 		l.wantNumber(a, "key", 11)
@@ -382,13 +408,34 @@ func TestMethod_ReportsErrorsAndChangesNothing(t *testing.T) {
 		for _, key := range []string{l.keyOn(1), l.keyOn(2)} {
 			var callers sync.WaitGroup
 			for range 10 {
-				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "")), nil) })
-				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "refuse")), errRefusedByTest) })
-				callers.Go(func() { l.wantText(errorOfCall(a.act(l.ctx, key, "refuse")), "key "+key) })
-				callers.Go(func() { l.wantText(errorOfCall(a.act(l.ctx, key, "fail")), "an ordinary error") })
-				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "panic")), ErrPanicked) })
-				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "exit")), ErrPanicked) })
-				callers.Go(func() { l.wantError(errorOfCall(a.act(l.ctx, key, "nil error")), ErrPanicked) })
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "")
+					wantNoError(l.T, err)
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "refuse")
+					wantError(l.T, err, errRefusedByTest)
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "refuse")
+					wantErrorText(l.T, err, "key "+key)
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "fail")
+					wantErrorText(l.T, err, "an ordinary error")
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "panic")
+					wantError(l.T, err, ErrPanicked)
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "exit")
+					wantError(l.T, err, ErrPanicked)
+				})
+				callers.Go(func() {
+					_, err := a.act(l.ctx, key, "nil error")
+					wantError(l.T, err, ErrPanicked)
+				})
 			}
 			callers.Wait()
 			l.wantNumber(a, key, 10)
@@ -398,7 +445,7 @@ func TestMethod_ReportsErrorsAndChangesNothing(t *testing.T) {
 
 func TestSetMany_ReportsEachKeyAndDividesLargeBatches(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
-		l.must(a.blobs.SetMany(l.ctx, nil))
+		must(l.T, a.blobs.SetMany(l.ctx, nil))
 		values := make(map[string][]byte)
 		for i := range 5 {
 			values[fmt.Sprint("{large}", i)] = bytes.Repeat([]byte{byte(i)}, MaxValueBytes)
@@ -450,15 +497,15 @@ func TestSetMany_ContinuesThroughSplits(t *testing.T) {
 		var splits sync.WaitGroup
 		defer splits.Wait()
 		splits.Go(func() {
-			l.wantError(l.kit(2).Admin().SplitPartitions(l.ctx, 12), nil)
-			l.wantError(l.kit(2).Admin().SplitPartitions(l.ctx, 24), nil)
+			wantNoError(l.T, l.kit(2).Admin().SplitPartitions(l.ctx, 12))
+			wantNoError(l.T, l.kit(2).Admin().SplitPartitions(l.ctx, 24))
 		})
 		values := make(map[string]int)
 		for round := 0; len(l.kit(1).Snapshot().Partitions) < 24 && round < 1000; round++ {
 			for i := range 50 {
 				values[fmt.Sprint(i)] = round
 			}
-			l.must(a.numbers.SetMany(l.ctx, values))
+			must(l.T, a.numbers.SetMany(l.ctx, values))
 			if got, err := a.numbers.GetMany(l.ctx, slices.Collect(maps.Keys(values))...); !maps.Equal(got, values) {
 				l.T.Fatalf("round %d: GetMany returned %v, %v", round, got, err)
 			}
@@ -470,15 +517,16 @@ func TestGetStale_IsAtMostMaxAgeBehind(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		const maxAge = 100 * time.Millisecond
 		key := l.keyOn(3)
-		l.wantError(errorOfCall(a.numbers.GetStale(l.ctx, key, maxAge)), ErrNotFound)
-		l.must(a.numbers.Set(l.ctx, key, 0))
+		_, err := a.numbers.GetStale(l.ctx, key, maxAge)
+		wantError(l.T, err, ErrNotFound)
+		must(l.T, a.numbers.Set(l.ctx, key, 0))
 		time.Sleep(maxAge)
 		var acknowledged []time.Time
 		for i := range 60 {
 			if i == 30 {
 				l.Crash(3)
 			}
-			l.must(l.on(2).numbers.Set(l.ctx, key, i))
+			must(l.T, l.on(2).numbers.Set(l.ctx, key, i))
 			acknowledged = append(acknowledged, time.Now())
 			started := time.Now()
 			got, err := a.numbers.GetStale(l.ctx, key, maxAge)
@@ -493,16 +541,17 @@ func TestGetStale_IsAtMostMaxAgeBehind(t *testing.T) {
 func TestGetStale_ReadsLocallyUntilMaxAge(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a, key := l.on(1), l.keyOn(3)
-		l.must(a.numbers.Set(l.ctx, key, 1))
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		l.Await(time.Second, "GetStale needs no round trip", func() bool {
 			started := time.Now()
 			got, err := a.numbers.GetStale(l.ctx, key, 2*time.Second)
 			return got == 1 && err == nil && time.Since(started) == 0
 		})
 		l.isolate(1)
-		l.must(l.on(2).numbers.Set(l.ctx, key, 2))
+		must(l.T, l.on(2).numbers.Set(l.ctx, key, 2))
 		time.Sleep(2 * time.Second)
-		l.wantError(errorOfCall(a.numbers.GetStale(l.timeout(time.Second), key, 2*time.Second)), ErrUnavailable)
+		_, err := a.numbers.GetStale(l.timeout(time.Second), key, 2*time.Second)
+		wantError(l.T, err, ErrUnavailable)
 		l.Net.Heal()
 	})
 }
@@ -513,29 +562,38 @@ func TestDial_ChecksTheDeclaration(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) { New[account](node, "accounts", Options{}) }
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		c := l.NewClient()
-		l.wantError(errorOfCall(Dial[int](c, "", Options{})), ErrInvalid)
-		l.wantError(errorOfCall(Dial[chan int](c, "numbers", Options{})), ErrType)
+		_, err := Dial[int](c, "", Options{})
+		wantError(l.T, err, ErrInvalid)
+		_, err = Dial[chan int](c, "numbers", Options{})
+		wantError(l.T, err, ErrType)
 		for name, want := range map[string]error{"numbers": ErrTypeMismatch, "missing": ErrUnknownTable} {
 			table, err := Dial[string](c, name, Options{})
-			l.must(err)
-			l.wantError(table.Set(l.ctx, "key", "text"), want)
-			l.wantError(table.SetMany(l.ctx, map[string]string{"key": "text"}), want)
-			l.wantError(errorOfCall(table.Get(l.ctx, "key")), want)
+			must(l.T, err)
+			err = table.Set(l.ctx, "key", "text")
+			wantError(l.T, err, want)
+			err = table.SetMany(l.ctx, map[string]string{"key": "text"})
+			wantError(l.T, err, want)
+			_, err = table.Get(l.ctx, "key")
+			wantError(l.T, err, want)
 		}
 		otherCodec, _ := Dial[int](c, "numbers", Options{Codec: JSON})
-		l.wantError(otherCodec.Set(l.ctx, "key", 1), ErrTypeMismatch)
+		err = otherCodec.Set(l.ctx, "key", 1)
+		wantError(l.T, err, ErrTypeMismatch)
 		numbers, _ := Dial[int](c, "numbers", Options{})
-		l.wantError(errorOfCall(Method[int, int, int](numbers, "missing", nil)(l.ctx, "key", 1)), ErrUnknownMethod)
-		l.wantError(errorOfCall(Method[int, string, int](numbers, "add", nil)(l.ctx, "key", "x")), ErrTypeMismatch)
+		_, err = Method[int, int, int](numbers, "missing", nil)(l.ctx, "key", 1)
+		wantError(l.T, err, ErrUnknownMethod)
+		_, err = Method[int, string, int](numbers, "add", nil)(l.ctx, "key", "x")
+		wantError(l.T, err, ErrTypeMismatch)
 		l.wantAbsent(l.on(1), "key")
 
 		accounts, _ := Dial[account](c, "accounts", Options{})
 		oldAccounts, _ := Dial[oldAccount](c, "accounts", Options{})
-		l.must(accounts.Set(l.ctx, "key", account{Name: "ann", Email: "ann@example.com"}))
-		l.must(errorOfCall(oldAccounts.Update(l.ctx, "key", func(a *oldAccount, _ *Tx) error {
+		must(l.T, accounts.Set(l.ctx, "key", account{Name: "ann", Email: "ann@example.com"}))
+		_, err = oldAccounts.Update(l.ctx, "key", func(a *oldAccount, _ *Tx) error {
 			a.Name = "bo"
 			return nil
-		})))
+		})
+		must(l.T, err)
 		if got, err := accounts.Get(l.ctx, "key"); got != (account{Name: "bo", Email: "ann@example.com"}) {
 			l.T.Errorf("after an Update by an old program, the value is %+v, %v", got, err)
 		}

@@ -15,7 +15,7 @@ import (
 func TestRoles_ApplyBehindAForwardingNode(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles}, func(l *apiLab) {
 		partition, err := l.on(1).numbers.Partition("{a}")
-		l.must(err)
+		must(l.T, err)
 		primary := nodeNumber(l.kit(1).Snapshot().Partitions[partition].Primary)
 		entry := lab.IP(primary%3+1) + ":8080"
 		onlyEntry := client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {

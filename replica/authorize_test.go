@@ -158,7 +158,7 @@ func (l *apiLab) dialAs(role string, options ...client.Option) *apiTables {
 // contextOf returns the context of a request that a node has authenticated as the role.
 func (l *apiLab) contextOf(node int, role string) (ctx context.Context) {
 	request, err := http.NewRequestWithContext(l.ctx, http.MethodGet, "/", nil)
-	l.must(err)
+	must(l.T, err)
 	request.Header.Set("Authorization", "Bearer "+tokenOf(role))
 	capture := func(_ http.ResponseWriter, r *http.Request) { ctx = r.Context() }
 	l.kit(node).Authenticate(http.HandlerFunc(capture)).ServeHTTP(nil, request)
@@ -202,7 +202,7 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 	const own, shared, hidden = "{a}/own/1", "{a}/shared/1", "{a}/hidden/1"
 	for kind, calls := range map[string]map[string]func(string) error{"read": reads, "write": writes} {
 		for name, call := range calls {
-			l.must(l.on(1).numbers.SetMany(l.ctx, map[string]int{own: 1, shared: 1, hidden: 1}))
+			must(l.T, l.on(1).numbers.SetMany(l.ctx, map[string]int{own: 1, shared: 1, hidden: 1}))
 			for key, allowed := range map[string]bool{own: true, shared: kind == "read", hidden: false} {
 				err := call(key)
 				denied := errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnavailable)
@@ -214,11 +214,16 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 			l.wantNumber(l.on(1), hidden, 1)
 		}
 	}
-	l.wantError(firstScanError(n.Scan(ctx, "")), ErrDenied)
-	l.wantError(firstScanError(n.WatchPrefix(ctx, "{a}/")), ErrDenied)
-	l.wantError(errorOfCall(n.Parked(ctx)), ErrDenied)
-	l.wantError(n.Delete(ctx, hidden, IfRevision(1)), ErrDenied)
-	l.wantError(errorOfCall(a.texts.Get(ctx, own)), ErrDenied)
+	err := firstScanError(n.Scan(ctx, ""))
+	wantError(l.T, err, ErrDenied)
+	err = firstScanError(n.WatchPrefix(ctx, "{a}/"))
+	wantError(l.T, err, ErrDenied)
+	_, err = n.Parked(ctx)
+	wantError(l.T, err, ErrDenied)
+	err = n.Delete(ctx, hidden, IfRevision(1))
+	wantError(l.T, err, ErrDenied)
+	_, err = a.texts.Get(ctx, own)
+	wantError(l.T, err, ErrDenied)
 	for key, err := range n.Keys(ctx, "{a}/shared/", After("{a}/")) {
 		if key != shared || err != nil {
 			l.T.Errorf("a scan that starts before its prefix returned %q, %v", key, err)
@@ -230,10 +235,10 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 		number, err := t.Get(own)
 		return errors.Join(err, t.Set(own, number+1))
 	}
-	l.must(n.Set(ctx, own, 0))
+	must(l.T, n.Set(ctx, own, 0))
 	for range 2 {
-		l.must(a.transact(ctx, increment, WithIdempotencyKey("once")))
-		l.must(l.on(1).transact(l.ctx, increment, WithIdempotencyKey("once")))
+		must(l.T, a.transact(ctx, increment, WithIdempotencyKey("once")))
+		must(l.T, l.on(1).transact(l.ctx, increment, WithIdempotencyKey("once")))
 	}
 	l.wantNumber(l.on(1), own, 2)
 }
@@ -250,23 +255,26 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 			if err != nil || len(list.Records) != 1 {
 				l.T.Errorf("the role sees the tables %v, %v; want only numbers", list.Records, err)
 			}
-			l.must(l.dialAs("operator").texts.Set(l.ctx, "any", "text"))
-			l.wantError(l.dial().texts.Set(l.ctx, "any", "text"), ErrDenied)
+			must(l.T, l.dialAs("operator").texts.Set(l.ctx, "any", "text"))
+			err = l.dial().texts.Set(l.ctx, "any", "text")
+			wantError(l.T, err, ErrDenied)
 		})
 	})
 	t.Run("context", func(t *testing.T) {
 		runAPI(t, config, func(l *apiLab) {
 			ctx := l.contextOf(2, "tenant")
 			l.checkTenant(ctx, l.on(2))
-			l.wantError(errorOfCall(l.on(2).numbers.CountLocal(ctx)), ErrDenied)
-			_, _, err := l.on(2).numbers.store.Export(ctx, "")
-			l.wantError(err, ErrDenied)
+			_, err := l.on(2).numbers.CountLocal(ctx)
+			wantError(l.T, err, ErrDenied)
+			_, _, err = l.on(2).numbers.store.Export(ctx, "")
+			wantError(l.T, err, ErrDenied)
 			for cursor, reader := "", l.contextOf(2, "reader"); ; {
 				var chunk []byte
 				chunk, cursor, err = l.on(2).numbers.store.Export(reader, cursor)
-				l.must(err)
+				must(l.T, err)
 				if strings.Contains(string(chunk), `"key"`) {
-					l.wantError(l.on(2).numbers.store.Import(reader, chunk), ErrDenied)
+					err := l.on(2).numbers.store.Import(reader, chunk)
+					wantError(l.T, err, ErrDenied)
 					if offsets := l.on(2).numbers.store.node.Snapshot().Offsets; offsets.Revision != 0 {
 						l.T.Errorf("the denied import has set the offsets %+v", offsets)
 					}
@@ -291,16 +299,16 @@ func TestRoles_DeniedCallOnManyKeysChangesNothing(t *testing.T) {
 		callers := map[context.Context]*apiTables{l.ctx: l.dialAs("editor"), l.contextOf(2, "editor"): l.on(2)}
 		for ctx, a := range callers {
 			stored := valuesOf(1)
-			l.must(l.on(1).numbers.SetMany(l.ctx, stored))
+			must(l.T, l.on(1).numbers.SetMany(l.ctx, stored))
 
 			err := a.numbers.SetMany(ctx, valuesOf(2))
-			l.wantError(err, ErrDenied)
+			wantError(l.T, err, ErrDenied)
 			if failed, _ := errors.AsType[KeyErrors](err); len(failed) != len(stored) {
 				l.T.Errorf("SetMany reports %d failed keys, want all %d", len(failed), len(stored))
 			}
 			for _, prefix := range []string{"", "own", "absent"} {
 				_, err = a.numbers.DeletePrefix(ctx, prefix)
-				l.wantError(err, ErrDenied)
+				wantError(l.T, err, ErrDenied)
 			}
 			for key := range stored {
 				l.wantNumber(l.on(1), key, 1)
@@ -317,10 +325,10 @@ func TestRoles_DeniedCallOnManyKeysChangesNothing(t *testing.T) {
 func TestRoles_ReadOnlyTransactionSurvivesConflicts(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles}, func(l *apiLab) {
 		attempts := 0
-		l.must(l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
+		must(l.T, l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
 			_, _ = t.Get("{a}1")
 			if attempts++; attempts <= conflictsBeforeLock {
-				l.must(l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
+				must(l.T, l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
 			}
 			_, _ = t.Get("{a}2")
 			return nil
@@ -336,10 +344,10 @@ func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
 		key := l.keyOn(1)
 		first, second := l.dialAs("small"), l.dialAs("small")
 		account := access.FromContext(l.contextOf(1, "small"))
-		l.must(first.numbers.Set(l.ctx, key, 1))
-		l.must(second.blobs.Set(l.ctx, key, make([]byte, 1<<20)))
-		l.wantError(l.dialAs("small").numbers.Set(l.timeout(time.Second), key, 1),
-			ErrUnavailable, client.ErrTooManyConnections)
+		must(l.T, first.numbers.Set(l.ctx, key, 1))
+		must(l.T, second.blobs.Set(l.ctx, key, make([]byte, 1<<20)))
+		err := l.dialAs("small").numbers.Set(l.timeout(time.Second), key, 1)
+		wantError(l.T, err, ErrUnavailable, client.ErrTooManyConnections)
 
 		var watches sync.WaitGroup
 		var refusals atomic.Int64
@@ -359,19 +367,22 @@ func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
 		if got := refusals.Load(); got != 1 {
 			l.T.Errorf("%d of 3 watches were refused, want 1", got)
 		}
-		l.must(firstScanError(l.dialAs("reader").numbers.Watch(l.ctx, key)))
+		must(l.T, firstScanError(l.dialAs("reader").numbers.Watch(l.ctx, key)))
 		cancel()
 		watches.Wait()
 
 		const held = 16<<20 - 64<<10 // Other connections hold this much.
 		account.Charge(access.Bytes, held)
-		l.wantError(first.blobs.Set(l.timeout(time.Second), key, make([]byte, 1<<20)), ErrUnavailable, ErrTooManyBytes)
-		l.wantError(errorOfCall(first.blobs.Get(l.timeout(time.Second), key)), ErrUnavailable, ErrTooManyBytes)
+		err = first.blobs.Set(l.timeout(time.Second), key, make([]byte, 1<<20))
+		wantError(l.T, err, ErrUnavailable, ErrTooManyBytes)
+		_, err = first.blobs.Get(l.timeout(time.Second), key)
+		wantError(l.T, err, ErrUnavailable, ErrTooManyBytes)
 		l.wantNumber(first, key, 1)
 		account.Release(access.Bytes, held)
-		l.must(errorOfCall(first.blobs.Get(l.ctx, key)))
+		_, err = first.blobs.Get(l.ctx, key)
+		must(l.T, err)
 
-		l.must(errors.Join(first.numbers.router.Close(), second.numbers.router.Close()))
+		must(l.T, errors.Join(first.numbers.router.Close(), second.numbers.router.Close()))
 		l.Await(time.Minute, "the client holds nothing", func() bool {
 			return account.Used(access.Connections) == 0 && account.Used(access.Watches) == 0 &&
 				account.Used(access.Bytes) == 0

@@ -221,7 +221,7 @@ func TestExport_FailsIfItsNodeLacksATable(t *testing.T) {
 		for cursor != "" {
 			_, cursor, err = l.on(1).numbers.store.Export(l.ctx, cursor)
 		}
-		l.wantError(err, ErrInvalid)
-		l.wantText(err, `"recent"`)
+		wantError(l.T, err, ErrInvalid)
+		wantErrorText(l.T, err, `"recent"`)
 	})
 }

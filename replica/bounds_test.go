@@ -77,7 +77,7 @@ func runAtBounds(t *testing.T, checks ...func(*boundsCaller)) {
 		dialed.cbor, errs[1] = Dial[string](connection, "cbor", Options{Codec: CBOR})
 		dialed.json, errs[2] = Dial[string](connection, "json", Options{Codec: JSON})
 		dialed.protobuf, errs[3] = Dial[*wrapperspb.StringValue](connection, "protobuf", Options{})
-		l.must(errors.Join(errs[:]...))
+		must(l.T, errors.Join(errs[:]...))
 		dialed.transact = func(f func(*Txn) error, options ...WriteOption) error {
 			return Transact(l.ctx, connection, "a", f, options...)
 		}
@@ -149,7 +149,7 @@ func checkKeyBound(c *boundsCaller) {
 			return c.transact(func(txn *Txn) error { return table.In(txn).Set(key, "") })
 		},
 	} {
-		c.must(table.Set(ctx, padded("{a}", 4096), ""))
+		must(c.T, table.Set(ctx, padded("{a}", 4096), ""))
 		c.wantLimit("key of "+name, 4096, ErrTooLarge, func(n int) error { return call(padded("{a}", n)) })
 	}
 }
@@ -167,7 +167,8 @@ func checkTTLBound(c *boundsCaller) {
 		return err
 	})
 	c.wantLimit("SetTTL in a method", 36_500, ErrInvalid, func(days int) error {
-		return errorOfCall(c.setTTL(c.ctx, "ttl", time.Duration(days)*day))
+		_, err := c.setTTL(c.ctx, "ttl", time.Duration(days)*day)
+		return err
 	})
 	entry, err := c.longest.GetEntry(c.ctx, "ttl")
 	if err != nil || entry.TTL.Round(day) != 36_500*day {
@@ -181,17 +182,21 @@ func checkIdempotencyBounds(c *boundsCaller) {
 	})
 	c.wantLimit("remembered result of a method", 4096, ErrAlreadyApplied, func(n int) error {
 		once := WithIdempotencyKey(fmt.Sprint("method-", n))
-		c.must(errorOfCall(c.store(c.ctx, c.name, padded("", n), once)))
-		return errorOfCall(c.store(c.ctx, c.name, padded("", n), once))
+		_, err := c.store(c.ctx, c.name, padded("", n), once)
+		must(c.T, err)
+		_, err = c.store(c.ctx, c.name, padded("", n), once)
+		return err
 	})
 	c.wantLimit("remembered result of Update", 4095, ErrAlreadyApplied, func(n int) error {
 		once := WithIdempotencyKey(fmt.Sprint("update-", n))
-		c.must(errorOfCall(c.longest.Update(c.ctx, c.name, replaceBy(padded("", n)), once)))
-		return errorOfCall(c.longest.Update(c.ctx, c.name, replaceBy(""), once))
+		_, err := c.longest.Update(c.ctx, c.name, replaceBy(padded("", n)), once)
+		must(c.T, err)
+		_, err = c.longest.Update(c.ctx, c.name, replaceBy(""), once)
+		return err
 	})
 	c.wantLimit("seconds until a repetition", 599, ErrConditionFailed, func(seconds int) error {
 		key := fmt.Sprint(c.name, seconds)
-		c.must(c.longest.Set(c.ctx, key, "", IfAbsent(), WithIdempotencyKey("once")))
+		must(c.T, c.longest.Set(c.ctx, key, "", IfAbsent(), WithIdempotencyKey("once")))
 		for _, node := range c.Running() {
 			node.App.numbers.store.server.Inspect(func(e *engine.Engine) {
 				e.AdvanceClocks(time.Duration(seconds) * time.Second)
@@ -261,10 +266,10 @@ func checkTxnReadBytes(c *boundsCaller) {
 	keys := taggedKeys("large", 64, 16)
 	value := padded("", 1<<20-16)
 	for _, key := range keys[1:] {
-		c.must(c.longest.Set(c.ctx, key, value))
+		must(c.T, c.longest.Set(c.ctx, key, value))
 	}
 	c.wantLimit("read bytes", 64<<20, ErrTooLarge, func(n int) error {
-		c.must(c.longest.Set(c.ctx, keys[0], padded("", n-63<<20-16)))
+		must(c.T, c.longest.Set(c.ctx, keys[0], padded("", n-63<<20-16)))
 		return c.transact(func(txn *Txn) error { return errorOfCall(c.longest.In(txn).GetMany(keys...)) })
 	})
 }
@@ -277,7 +282,8 @@ func checkValueBounds(c *boundsCaller) {
 	checkValueBound(c, c.protobuf, func(n int) *wrapperspb.StringValue { return wrapperspb.String(padded("", n-4)) })
 	c.wantLimit("argument, value and result", 1<<20, ErrTooLarge, func(n int) error {
 		once := WithIdempotencyKey(padded(fmt.Sprint(c.name, n), 256))
-		return errorOfCall(c.store(c.ctx, padded("method", 4096), padded("", n), once))
+		_, err := c.store(c.ctx, padded("method", 4096), padded("", n), once)
+		return err
 	})
 }
 
@@ -297,10 +303,12 @@ func checkValueBound[V any](c *boundsCaller, table *Table[V], ofSize func(int) V
 			return write(ofSize(n), WithIdempotencyKey(padded(fmt.Sprint(c.name, what, n), 256)))
 		})
 	}
-	c.must(errorOfCall(table.Get(ctx, key, WithValueLimit(1<<20))))
-	c.wantError(errorOfCall(table.Get(ctx, key, WithValueLimit(1<<20-1))), ErrTooLarge)
-	c.must(errorOfFirst(table.Scan(ctx, key)))
-	c.must(errorOfFirst(table.WatchPrefix(ctx, key)))
+	_, err := table.Get(ctx, key, WithValueLimit(1<<20))
+	must(c.T, err)
+	_, err = table.Get(ctx, key, WithValueLimit(1<<20-1))
+	wantError(c.T, err, ErrTooLarge)
+	must(c.T, errorOfFirst(table.Scan(ctx, key)))
+	must(c.T, errorOfFirst(table.WatchPrefix(ctx, key)))
 }
 
 // checkWatchCount adds to the counter of watches, because 200,000 real ones are expensive.
@@ -326,10 +334,11 @@ func checkWatchCount(c *boundsCaller) {
 func TestSplitPartitions_StopsAtBuckets(t *testing.T) {
 	config := apiConfig{volatile: true, adjust: func(o *clusterkit.Options) { o.Config.Buckets = 12 }}
 	runAPI(t, config, func(l *apiLab) {
-		l.must(l.on(1).numbers.Set(l.ctx, "key", 1))
-		l.must(l.kit(1).Admin().SplitPartitions(l.ctx, 12))
+		must(l.T, l.on(1).numbers.Set(l.ctx, "key", 1))
+		must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, 12))
 		l.Await(time.Minute, "the split is complete", func() bool { return len(l.kit(1).Snapshot().Partitions) == 12 })
-		l.wantError(l.kit(1).Admin().SplitPartitions(l.ctx, 24), ErrInvalid)
+		err := l.kit(1).Admin().SplitPartitions(l.ctx, 24)
+		wantError(l.T, err, ErrInvalid)
 		l.wantNumber(l.on(1), "key", 1)
 	})
 }
@@ -339,9 +348,9 @@ func TestCallsWithoutADeadline_EndAtTheTimeout(t *testing.T) {
 		const key = "{a}"
 		ctx, connection, standard := l.ctx, l.NewClient(), l.dial()
 		table, err := Dial[int](connection, "numbers", Options{Timeout: 3 * time.Second})
-		l.must(err)
+		must(l.T, err)
 		add := Method(table, "add", func(*int, *Tx, int) (int, error) { return 0, nil })
-		l.must(table.Set(ctx, key, 1))
+		must(l.T, table.Set(ctx, key, 1))
 		for node := range l.Running() {
 			l.cutClient(node)
 		}

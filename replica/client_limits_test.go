@@ -43,7 +43,7 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
 		const key, valueBytes = "{a}1", 800 << 10
 		texts := l.on(1).texts
-		l.must(texts.Set(l.ctx, key, strings.Repeat("\x01", valueBytes)))
+		must(l.T, texts.Set(l.ctx, key, strings.Repeat("\x01", valueBytes)))
 		ctx := l.contextOf(1, "small")
 		account := access.FromContext(ctx)
 		var held int64
@@ -64,7 +64,7 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 			"Update":      func() error { return errorOfCall(texts.Update(ctx, key, update)) },
 			"Transact":    func() error { return Transact(ctx, l.kit(1), "a", read) },
 		} {
-			l.must(call())
+			must(l.T, call())
 			synctest.Wait()
 			if held < valueBytes {
 				l.T.Errorf("%s holds a value of %d bytes, and counts %d", name, valueBytes, held)
@@ -72,7 +72,8 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 
 			const otherCalls = access.MinBytes - valueBytes + 1
 			account.Charge(access.Bytes, otherCalls)
-			l.wantError(call(), ErrTooManyBytes, ErrUnavailable)
+			err := call()
+			wantError(l.T, err, ErrTooManyBytes, ErrUnavailable)
 			account.Release(access.Bytes, otherCalls)
 			if left := account.Used(access.Bytes); left != 0 {
 				l.T.Errorf("%s still counts %d bytes after its end", name, left)
@@ -101,7 +102,7 @@ func TestLimits_CountTheChangesThatWaitForAWatch(t *testing.T) {
 			defer stop()
 			next()
 			for range 3 {
-				l.must(blobs.Set(l.ctx, key, make([]byte, valueBytes)))
+				must(l.T, blobs.Set(l.ctx, key, make([]byte, valueBytes)))
 				time.Sleep(time.Second)
 				if held := account.Used(access.Bytes); held < valueBytes || held >= 3*valueBytes {
 					l.T.Errorf("the watch counts %d bytes, want one or two values of %d", held, valueBytes)
@@ -120,8 +121,8 @@ func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
 		numbers, key := l.on(1).numbers, l.keyOn(2)
 		numbers.router.watches.Add(MaxWatches - 1)
-		watchAsNode := func() { l.must(firstScanError(numbers.Watch(l.ctx, key))) }
-		l.must(duringFirst(numbers.Watch(l.contextOf(1, "reader"), key), watchAsNode))
+		watchAsNode := func() { must(l.T, firstScanError(numbers.Watch(l.ctx, key))) }
+		must(l.T, duringFirst(numbers.Watch(l.contextOf(1, "reader"), key), watchAsNode))
 
 		unauthenticated, cancel := context.WithCancel(l.ctx)
 		defer cancel()
@@ -136,9 +137,9 @@ func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 		// The primary limits each connection.
 		routes := numbers.router.cluster.routes()
 		own, err := numbers.router.connect(l.ctx, routes, l.kit(2).GetMyNodeID())
-		l.must(err)
+		must(l.T, err)
 		forClients, err := numbers.router.connect(l.contextOf(1, "reader"), routes, l.kit(2).GetMyNodeID())
-		l.must(err)
+		must(l.T, err)
 		if own == forClients {
 			l.T.Error("the node shares its connection to a primary with its clients")
 		}

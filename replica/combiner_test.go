@@ -52,7 +52,7 @@ func runCombining(t *testing.T, test func(*combiningLab)) {
 		l.apiLab = api
 		var err error
 		l.table, err = Dial[int](l.NewClient(), "hot", Options{})
-		l.must(err)
+		must(l.T, err)
 		l.method = Method[int, int64, int](l.table, "run", nil)
 		l.Net.SetDelay(0, 0)
 		test(l)
@@ -112,7 +112,7 @@ func (l *combiningLab) checkEvents(modify modifier, key string) {
 	want := []int{1, 2, 0, 1, 2, 0, 1, 0}
 	var cursor Cursor
 	for event, err := range l.table.WatchPrefix(l.ctx, key) {
-		l.must(err)
+		must(l.T, err)
 		cursor = event.Cursor
 		break
 	}
@@ -139,7 +139,8 @@ func (l *combiningLab) checkEvents(modify modifier, key string) {
 	if !slices.Equal(got, want) {
 		l.T.Errorf("%s: the watch delivered %v, want %v", key, got, want)
 	}
-	l.wantError(errorOfCall(l.table.Get(l.ctx, key)), ErrNotFound)
+	_, err := l.table.Get(l.ctx, key)
+	wantError(l.T, err, ErrNotFound)
 }
 
 // countRuns returns incrementNumber with a counter.
@@ -155,7 +156,8 @@ func (l *combiningLab) checkRepetitions(modify modifier, key string) {
 	const count = 10
 	firstID := l.lastID.Load() + 1
 	for i := range count {
-		l.must(errorOfCall(modify(l.ctx, key, incrementNumber, WithIdempotencyKey(fmt.Sprint(i)))))
+		_, err := modify(l.ctx, key, incrementNumber, WithIdempotencyKey(fmt.Sprint(i)))
+		must(l.T, err)
 	}
 	isMethod := l.lastID.Load() >= firstID
 	repeat := func(i int) (int, error) {
@@ -167,7 +169,8 @@ func (l *combiningLab) checkRepetitions(modify modifier, key string) {
 	var runs atomic.Int64
 	l.inOneRound(modify, key, 2*count, func(i int) {
 		if i%2 == 0 {
-			l.wantError(errorOfCall(modify(l.ctx, key, countRuns(&runs))), nil)
+			_, err := modify(l.ctx, key, countRuns(&runs))
+			wantNoError(l.T, err)
 		} else if got, err := repeat(i / 2); got != i/2+1 || err != nil {
 			l.T.Errorf("%s: repetition %d returned %d, %v", key, i/2, got, err)
 		}
@@ -189,7 +192,8 @@ func (l *combiningLab) checkStaleCalls() {
 			router.hints[target] = hints
 		}
 		router.mu.Unlock()
-		l.wantError(errorOfCall(l.callMethod(l.ctx, "stale", countRuns(&runs))), nil)
+		_, err := l.callMethod(l.ctx, "stale", countRuns(&runs))
+		wantNoError(l.T, err)
 	})
 	if runs.Load() != count {
 		l.T.Errorf("%d stale calls ran the method %d times", count, runs.Load())
@@ -232,7 +236,8 @@ func (l *combiningLab) checkCancellation(modify modifier, key string) {
 			return nil
 		})
 		started := time.Now()
-		l.must(errorOfCall(modify(l.ctx, key, incrementNumber)))
+		_, err := modify(l.ctx, key, incrementNumber)
+		must(l.T, err)
 		if took := time.Since(started); took > 100*time.Millisecond {
 			l.T.Errorf("%s: a cancellation after %v has delayed the next call by %v", key, delay, took)
 		}
@@ -246,9 +251,10 @@ func (l *combiningLab) checkCanceledUpdates() {
 			cancel()
 			return result
 		})
-		l.wantError(err, ErrUnavailable, context.Canceled)
+		wantError(l.T, err, ErrUnavailable, context.Canceled)
 	}
-	l.wantError(errorOfCall(l.table.Get(l.ctx, "left")), ErrNotFound)
+	_, err := l.table.Get(l.ctx, "left")
+	wantError(l.T, err, ErrNotFound)
 
 	// The first caller leaves while the write with its failed call is pending.
 	ctx, cancel := context.WithCancel(l.ctx)
@@ -256,7 +262,7 @@ func (l *combiningLab) checkCanceledUpdates() {
 	l.inOneRound(l.table.Update, "left", 2, func(i int) {
 		if i == 0 {
 			_, err := l.table.Update(ctx, "left", func(*int, *Tx) error { return errRefusedByTest })
-			l.wantError(err, ErrUnavailable, context.Canceled)
+			wantError(l.T, err, ErrUnavailable, context.Canceled)
 			return
 		}
 		_, err := l.table.Update(l.ctx, "left", func(*int, *Tx) error {
@@ -264,12 +270,13 @@ func (l *combiningLab) checkCanceledUpdates() {
 			time.Sleep(time.Millisecond)
 			return nil
 		})
-		l.wantError(err, nil)
+		wantNoError(l.T, err)
 	})
 
 	release := l.block(l.timeout(10*time.Millisecond), l.table.Update, "overdue")
 	defer release()
-	l.wantError(errorOfCall(l.table.Update(l.timeout(100*time.Millisecond), "overdue", incrementNumber)), nil)
+	_, err = l.table.Update(l.timeout(100*time.Millisecond), "overdue", incrementNumber)
+	wantNoError(l.T, err)
 }
 
 // checkAbandonedTransactions checks that a transaction with priority stops delaying others when its caller leaves.
@@ -291,7 +298,7 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			err := increment(txn)
 			switch {
 			case runs <= conflictsBeforeLock:
-				l.wantError(l.table.Set(l.ctx, key, runs), nil)
+				wantNoError(l.T, l.table.Set(l.ctx, key, runs))
 				if runs == conflictsBeforeLock && tag == "awaits its lock" {
 					// The commit takes 2 ms, the pause less than 1 ms, and the request for the lock 2 ms.
 					time.AfterFunc(4*time.Millisecond, leave)
@@ -308,10 +315,10 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			return err
 		}
 		var caller sync.WaitGroup
-		caller.Go(func() { l.wantError(Transact(ctx, l.table.router.client, tag, abandoned), context.Canceled) })
+		caller.Go(func() { wantError(l.T, Transact(ctx, l.table.router.client, tag, abandoned), context.Canceled) })
 		<-left
 		started := time.Now()
-		l.must(Transact(l.ctx, l.table.router.client, tag, increment))
+		must(l.T, Transact(l.ctx, l.table.router.client, tag, increment))
 		if took := time.Since(started); took > 100*time.Millisecond {
 			l.T.Errorf("an abandoned transaction that %s has delayed the next one by %v", tag, took)
 		}
@@ -334,7 +341,7 @@ func (l *combiningLab) checkLargeRound() {
 
 // checkFullDisk checks that only the calls that add data fail with ErrFull.
 func (l *combiningLab) checkFullDisk() {
-	l.must(l.table.SetMany(l.ctx, map[string]int{"update": 1, "method": 1}))
+	must(l.T, l.table.SetMany(l.ctx, map[string]int{"update": 1, "method": 1}))
 	for i := range l.disks {
 		l.disks[i].full.Store(true)
 	}
@@ -346,7 +353,7 @@ func (l *combiningLab) checkFullDisk() {
 		want := []error{errRefusedByTest, nil, ErrFull}
 		l.inOneRound(modify, key, len(actions), func(i int) {
 			_, err := modify(l.ctx, key, func(n *int, tx *Tx) error { return incrementAndAct(n, tx, actions[i]) })
-			l.wantError(err, want[i])
+			wantError(l.T, err, want[i])
 		})
 	}
 }
@@ -358,7 +365,7 @@ func TestMethod_ThatBlocksStallsNeitherCallersNorStop(t *testing.T) {
 			defer l.block(l.timeout(time.Minute), l.callMethod, fmt.Sprint(tag, i))()
 		}
 		_, err := l.callMethod(l.timeout(time.Second), tag, incrementNumber)
-		l.wantError(err, ErrUnavailable, ErrOverloaded)
+		wantError(l.T, err, ErrUnavailable, ErrOverloaded)
 
 		node := l.kit(1)
 		var stopping sync.WaitGroup

@@ -16,7 +16,7 @@ func TestDial_WorksThroughBalancerWhileNodesFail(t *testing.T) {
 	const balancerIP, droppedIP, keys = "10.0.3.1", "10.0.9.9", 30
 	runNotes(t, 3, func(l notesLab) {
 		balancer, err := l.Net.Host(balancerIP).NewProxy(80, lab.IP(1)+":8080", lab.IP(2)+":8080", lab.IP(3)+":8080")
-		l.must(err)
+		must(l.T, err)
 		defer balancer.Close()
 		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 			if address != balancerIP+":80" {
@@ -26,15 +26,15 @@ func TestDial_WorksThroughBalancerWhileNodesFail(t *testing.T) {
 			return l.Net.Host(notesClientIP).DialContext(ctx, address)
 		}
 		c, err := client.New([]string{balancerIP + ":80"}, client.WithDialer(dial))
-		l.must(err)
+		must(l.T, err)
 		defer c.Close()
 		table, err := Dial[string](c, "notes", Options{})
-		l.must(err)
+		must(l.T, err)
 
 		ctx := l.T.Context()
 		firstCtx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer cancel()
-		l.must(table.Set(firstCtx, "first", "call"))
+		must(l.T, table.Set(firstCtx, "first", "call"))
 		watches := l.bothWatches(ctx, table)
 		for _, watch := range watches {
 			defer watch.stop()
@@ -42,18 +42,18 @@ func TestDial_WorksThroughBalancerWhileNodesFail(t *testing.T) {
 		check := func(phase string) {
 			l.T.Helper()
 			for i := range keys {
-				l.must(table.Set(ctx, fmt.Sprint("n", i), phase))
+				must(l.T, table.Set(ctx, fmt.Sprint("n", i), phase))
 			}
 			found := 0
 			for entry, err := range table.Scan(ctx, "n") {
-				if l.must(err); entry.Value == phase {
+				if must(l.T, err); entry.Value == phase {
 					found++
 				}
 			}
 			if found != keys {
 				l.T.Errorf("%s: the scan has %d current values, want %d", phase, found, keys)
 			}
-			l.must(table.Set(ctx, "k", phase))
+			must(l.T, table.Set(ctx, "k", phase))
 			for _, watch := range watches {
 				if event := watch.nextEvent(); event.Value != phase {
 					l.T.Errorf("%s: the watch has delivered %v %q", phase, event.Type, event.Value)

@@ -34,12 +34,12 @@ func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
 		} {
 			revisionOf := func(options ...WriteOption) uint64 {
 				revision := uint64(1)
-				l.must(call(append(options, ReturnRevision(&revision))...))
+				must(l.T, call(append(options, ReturnRevision(&revision))...))
 				return revision
 			}
 			plain := revisionOf()
 			first := revisionOf(WithIdempotencyKey(name))
-			l.must(a.numbers.Set(l.ctx, key, 1))
+			must(l.T, a.numbers.Set(l.ctx, key, 1))
 			repeated := revisionOf(WithIdempotencyKey(name))
 			if plain != 0 || first != 0 || repeated != 0 {
 				l.T.Errorf("%s of an absent key has the revisions %d, %d and %d, want 0", name, plain, first, repeated)
@@ -57,13 +57,13 @@ func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
 func TestReturnRevision_IsZeroWithoutAChangeInACombinedWrite(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		numbers := l.on(1).numbers
-		l.must(numbers.Set(l.ctx, "a", 1))
+		must(l.T, numbers.Set(l.ctx, "a", 1))
 		remove := func(options ...WriteOption) {
 			_, err := numbers.Update(l.ctx, "a", func(_ *int, tx *Tx) error {
 				tx.Delete()
 				return nil
 			}, options...)
-			l.wantError(err, nil)
+			wantNoError(l.T, err)
 		}
 		// The two deletes queue up in order while the first function runs, and form the next round.
 		var first, repeated uint64
@@ -79,7 +79,7 @@ func TestReturnRevision_IsZeroWithoutAChangeInACombinedWrite(t *testing.T) {
 			return nil
 		})
 		deletes.Wait()
-		l.must(err)
+		must(l.T, err)
 		remove(WithIdempotencyKey("once"), ReturnRevision(&repeated))
 		if first != 0 || repeated != 0 {
 			l.T.Errorf("the second delete has revision %d, and its repetition %d; want 0", first, repeated)
@@ -140,7 +140,7 @@ func TestManyPartitions_DoNotWaitForEachOther(t *testing.T) {
 	runAPI(t, config, func(l *apiLab) {
 		primaryOf := func(key string) int {
 			partition, err := jobs.Partition(key)
-			l.must(err)
+			must(l.T, err)
 			return nodeNumber(l.kit(1).Snapshot().Partitions[partition].Primary)
 		}
 		const prefix = "key-"
@@ -155,7 +155,7 @@ func TestManyPartitions_DoNotWaitForEachOther(t *testing.T) {
 				reachable[key] = i
 			}
 		}
-		l.must(l.on(1).numbers.SetMany(l.ctx, all))
+		must(l.T, l.on(1).numbers.SetMany(l.ctx, all))
 		used := l.dial(client.WithForwarding(client.ForwardNever))
 		unused := l.dial(client.WithForwarding(client.ForwardNever))
 		l.cutClient(unreachable)
@@ -188,7 +188,7 @@ func TestManyPartitions_DoNotWaitForEachOther(t *testing.T) {
 
 		l.Net.SetDelay(5*time.Millisecond, 5*time.Millisecond)
 		_, err := jobs.Parked(l.ctx)
-		l.must(err)
+		must(l.T, err)
 	})
 }
 
@@ -222,7 +222,7 @@ func TestServeMode_KeepsReadsAndUnreplicatedWrites(t *testing.T) {
 // checkServeMode isolates node 3, whose PrimaryOnly table is views.
 func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 	isolated, own, foreign := l.on(3), l.keyOn(3), l.keyOn(1)
-	l.must(isolated.numbers.Set(l.ctx, own, 1))
+	must(l.T, isolated.numbers.Set(l.ctx, own, 1))
 	for _, other := range []int{1, 2} {
 		l.Net.Cut(lab.IP(3), lab.IP(other))
 		l.Net.Cut(lab.IP(other), lab.IP(3))
@@ -232,9 +232,10 @@ func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 	})
 
 	l.wantNumber(isolated, own, 1)
-	l.wantError(errorOfCall(isolated.numbers.Get(l.timeout(time.Second), foreign)), ErrUnavailable)
-	l.must(l.kit(3).Read(l.ctx, own, func(*clusterkit.Partition) error { return nil }))
-	l.must(l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.Ownership) error { return nil }))
+	_, err := isolated.numbers.Get(l.timeout(time.Second), foreign)
+	wantError(l.T, err, ErrUnavailable)
+	must(l.T, l.kit(3).Read(l.ctx, own, func(*clusterkit.Partition) error { return nil }))
+	must(l.T, l.kit(3).Write(l.ctx, own, func(context.Context, clusterkit.Ownership) error { return nil }))
 	replicate := func(ctx context.Context, o clusterkit.Ownership) error {
 		return o.Replicate(ctx, func(context.Context, clusterkit.Node) error { return errRefusedByTest })
 	}
@@ -243,23 +244,24 @@ func checkServeMode(l *apiLab, views *Table[string], replicated bool) {
 		l.T.Errorf("Replicate returned %v", replicateErr)
 	}
 	setErr := isolated.numbers.Set(l.timeout(time.Second), own, 2)
-	l.must(views.Set(l.ctx, own, padded("", 900<<10)))
-	l.must(views.Set(l.ctx, own, padded("", 200<<10)))
+	must(l.T, views.Set(l.ctx, own, padded("", 900<<10)))
+	must(l.T, views.Set(l.ctx, own, padded("", 200<<10)))
 	backlogErr := views.Set(l.timeout(time.Second), own, "last")
 	if !replicated {
-		l.must(errors.Join(setErr, backlogErr))
+		must(l.T, errors.Join(setErr, backlogErr))
 		l.Net.Heal()
 		l.wantNumber(l.on(1), own, 2)
 		return
 	}
-	l.wantError(setErr, ErrUnknown)
-	l.wantError(backlogErr, ErrUnavailable, ErrOverloaded)
+	wantError(l.T, setErr, ErrUnknown)
+	wantError(l.T, backlogErr, ErrUnavailable, ErrOverloaded)
 
-	l.must(l.on(1).numbers.Set(l.ctx, own, 3))
+	must(l.T, l.on(1).numbers.Set(l.ctx, own, 3))
 	l.wantNumber(isolated, own, 1)
 	l.Net.Heal()
 	l.Await(time.Minute, "node 3 has returned", func() bool { return l.kit(1).Snapshot().Active("node-3") })
 	l.Healthy()
 	l.wantNumber(isolated, own, 3)
-	l.wantError(errorOfCall(views.Get(l.ctx, own)), ErrNotFound)
+	_, err = views.Get(l.ctx, own)
+	wantError(l.T, err, ErrNotFound)
 }

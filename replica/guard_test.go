@@ -65,21 +65,25 @@ func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 		},
 	}
 	runAPI(t, config, func(l *apiLab) {
-		l.wantError(errorOfCall(jobs.Update(l.ctx, "key", func(*int, *Tx) error { return nilError })), ErrPanicked)
-		l.wantError(Transact(l.ctx, l.kit(1), "tag", func(*Txn) error { return nilError }), ErrPanicked)
-		l.wantError(errorOfCall(Dial[int](l.NewClient(), "jobs", Options{Codec: namelessCodec{}})), ErrPanicked)
+		_, err := jobs.Update(l.ctx, "key", func(*int, *Tx) error { return nilError })
+		wantError(l.T, err, ErrPanicked)
+		err = Transact(l.ctx, l.kit(1), "tag", func(*Txn) error { return nilError })
+		wantError(l.T, err, ErrPanicked)
+		_, err = Dial[int](l.NewClient(), "jobs", Options{Codec: namelessCodec{}})
+		wantError(l.T, err, ErrPanicked)
 
 		canceled, cancel := context.WithCancelCause(l.ctx)
 		cancel(nilError)
-		l.wantError(jobs.SetMany(canceled, map[string]int{"key": 1}), context.Canceled)
+		err = jobs.SetMany(canceled, map[string]int{"key": 1})
+		wantError(l.T, err, context.Canceled)
 
-		l.must(jobs.SetMany(l.ctx, map[string]int{"{a}1": 1, "{a}2": 2}))
+		must(l.T, jobs.SetMany(l.ctx, map[string]int{"{a}1": 1, "{a}2": 2}))
 		l.Await(time.Minute, "Reconcile is retried", func() bool {
 			return len(l.Logged("reconciling a key failed", "failures=2")) > 0
 		})
 
 		exiting, err := Dial[int](l.NewClient(), "jobs", Options{Codec: exitingCodec{JSON}})
-		l.must(err)
+		must(l.T, err)
 		values, err := exiting.GetMany(l.ctx, "{a}1", "{a}2")
 		failed, _ := errors.AsType[KeyErrors](err)
 		if values["{a}2"] != 2 || !errors.Is(failed["{a}1"], ErrPanicked) {

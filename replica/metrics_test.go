@@ -47,7 +47,7 @@ func (l *apiLab) metricSum(name string, labels ...string) (sum float64) {
 				continue
 			}
 			value, err := strconv.ParseFloat(strings.TrimSpace(rest[strings.LastIndexByte(rest, ' '):]), 64)
-			l.must(err)
+			must(l.T, err)
 			sum += value
 		}
 	}
@@ -65,30 +65,30 @@ func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
 func (l *apiLab) tableReport(node int) (report topology.TableReport) {
 	l.T.Helper()
 	time.Sleep(max(reportMaxAge, minSizeAge))
-	l.must(json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
+	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
 	return report
 }
 
 func TestMetrics_CountEachRequestOnce(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		for i := range 20 {
-			l.must(a.numbers.Set(l.ctx, "key"+strconv.Itoa(i), i))
+			must(l.T, a.numbers.Set(l.ctx, "key"+strconv.Itoa(i), i))
 		}
 		for range 3 {
 			_, err := a.add(l.ctx, "key0", 1)
-			l.must(err)
+			must(l.T, err)
 		}
 		_, err := a.numbers.Update(l.ctx, "key1", func(*int, *Tx) error { return nil })
-		l.must(err)
-		l.must(a.numbers.Delete(l.ctx, "key2"))
+		must(l.T, err)
+		must(l.T, a.numbers.Delete(l.ctx, "key2"))
 		if _, err := a.numbers.Get(l.ctx, "key2"); !errors.Is(err, ErrNotFound) {
 			l.T.Fatalf("Get = %v, want ErrNotFound", err)
 		}
 		if err := a.numbers.Set(l.ctx, "key3", 0, IfAbsent()); !errors.Is(err, ErrConditionFailed) {
 			l.T.Fatalf("Set = %v, want ErrConditionFailed", err)
 		}
-		l.must(a.texts.Set(l.ctx, "short", "x", WithTTL(time.Second), WithIdempotencyKey("once")))
-		l.must(a.texts.Set(l.ctx, "long", "value"))
+		must(l.T, a.texts.Set(l.ctx, "short", "x", WithTTL(time.Second), WithIdempotencyKey("once")))
+		must(l.T, a.texts.Set(l.ctx, "long", "value"))
 		time.Sleep(2 * time.Second)
 
 		const numbers = `table="numbers"`
@@ -112,10 +112,10 @@ func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a := l.on(1)
 		attempts := 0
-		l.must(Transact(l.ctx, l.kit(1), "tag", func(txn *Txn) error {
+		must(l.T, Transact(l.ctx, l.kit(1), "tag", func(txn *Txn) error {
 			_, _ = a.numbers.In(txn).Get("{tag}a") // It is absent at first.
 			if attempts++; attempts == 1 {
-				l.must(a.numbers.Set(l.ctx, "{tag}a", 1))
+				must(l.T, a.numbers.Set(l.ctx, "{tag}a", 1))
 			}
 			return errors.Join(a.numbers.In(txn).Set("{tag}a", 2), a.texts.In(txn).Set("{tag}b", "b"))
 		}))
@@ -166,7 +166,7 @@ func TestMetrics_AreWellFormedAndCoverTheRulesAndDocs(t *testing.T) {
 	}
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		for i := range 50 {
-			l.must(l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i))
+			must(l.T, l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i))
 		}
 		exported := getFromNode(l.T, l.kit(1), "/metrics")
 		if problems, err := promlint.New(strings.NewReader(exported)).Lint(); err != nil || len(problems) > 0 {
@@ -174,11 +174,11 @@ func TestMetrics_AreWellFormedAndCoverTheRulesAndDocs(t *testing.T) {
 		}
 		name := regexp.MustCompile(`\bclusterkit_(table|replica)_[a-z0-9_]+:?`)
 		files, err := filepath.Glob("../deploy/monitoring/*.[yj]*")
-		l.must(err)
+		must(l.T, err)
 		var text []byte
 		for _, file := range append(files, "../docs/alerts.md") {
 			text, err = os.ReadFile(file)
-			l.must(err)
+			must(l.T, err)
 			for _, metric := range name.FindAllString(string(text), -1) {
 				isRecordingRule := strings.HasSuffix(metric, ":")
 				isAbsentWhenHealthy := metric == "clusterkit_replica_quarantined"
@@ -201,7 +201,7 @@ func TestMetrics_UnknownTablesAddNoSeries(t *testing.T) {
 		c := l.NewClient()
 		for i := range 10 {
 			table, err := Dial[int](c, "unknown"+strconv.Itoa(i), Options{})
-			l.must(err)
+			must(l.T, err)
 			table.verified.Store(true) // Like a client that skips the check of the declaration.
 			if err := table.Set(l.ctx, "key", 1); !errors.Is(err, ErrUnknownTable) {
 				l.T.Fatalf("Set = %v, want ErrUnknownTable", err)
@@ -252,14 +252,14 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 		a := l.dial()
 		time.Sleep(maxSamples * sampleInterval)
 		for i := range 100 {
-			l.must(a.texts.Set(l.ctx, "secret"+strconv.Itoa(100+i), "value"))
+			must(l.T, a.texts.Set(l.ctx, "secret"+strconv.Itoa(100+i), "value"))
 		}
 		for range 300 {
 			_, err := a.texts.Get(l.ctx, "secret100")
-			l.must(err)
+			must(l.T, err)
 		}
 		hot, err := a.texts.Partition("secret100")
-		l.must(err)
+		must(l.T, err)
 
 		report := l.tableReport(2)
 		if len(report.Tables) != 3 || len(report.Nodes) != 3 || len(report.Unreachable) != 0 {

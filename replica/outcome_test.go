@@ -25,16 +25,18 @@ func TestReturnRevision_IdentifiesTheValueOfAConcurrentCall(t *testing.T) {
 		l.Net.SetDelay(time.Millisecond, 0)
 		for name, increment := range map[string]func(string, WriteOption) error{
 			"update": func(key string, option WriteOption) error {
-				return errorOfCall(a.numbers.Update(l.ctx, key, incrementNumber, option))
+				_, err := a.numbers.Update(l.ctx, key, incrementNumber, option)
+				return err
 			},
 			"method": func(key string, option WriteOption) error {
-				return errorOfCall(a.act(l.ctx, key, "sleep", option))
+				_, err := a.act(l.ctx, key, "sleep", option)
+				return err
 			},
 		} {
 			var revisions [8]uint64
 			var callers sync.WaitGroup
 			for i := range revisions {
-				callers.Go(func() { l.wantNoError(increment(name, ReturnRevision(&revisions[i]))) })
+				callers.Go(func() { wantNoError(l.T, increment(name, ReturnRevision(&revisions[i]))) })
 			}
 			callers.Wait()
 			seen := make(map[uint64]bool)
@@ -49,34 +51,28 @@ func TestReturnRevision_IdentifiesTheValueOfAConcurrentCall(t *testing.T) {
 	})
 }
 
-func (l *apiLab) wantNoError(err error) {
-	l.T.Helper()
-	if err != nil {
-		l.T.Error(err)
-	}
-}
-
 // An errgroup cancels its context with the error of another call.
 func TestCall_DoesNotReportTheOutcomeOfAnotherCall(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		key := l.keyOn(2)
-		l.must(a.numbers.Set(l.ctx, key, 1))
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		l.disks[2].delay.Store(int64(20 * time.Millisecond))
 		for _, cause := range []error{ErrUnavailable, ErrNotFound, ErrConditionFailed} {
 			for name, call := range map[string]func(context.Context) error{
 				"Set": func(ctx context.Context) error { return a.numbers.Set(ctx, key, 2) },
 				"Update": func(ctx context.Context) error {
-					return errorOfCall(a.numbers.Update(ctx, key, incrementNumber))
+					_, err := a.numbers.Update(ctx, key, incrementNumber)
+					return err
 				},
 			} {
 				ctx, cancel := context.WithCancelCause(l.ctx)
 				time.AfterFunc(10*time.Millisecond, func() { cancel(cause) })
 				err := call(ctx)
-				l.wantError(err, ErrUnknown, context.Canceled)
+				wantError(l.T, err, ErrUnknown, context.Canceled)
 				if errors.Is(err, cause) {
 					l.T.Errorf("%s may have taken effect, and its error matches %q", name, cause)
 				}
-				l.must(a.numbers.Set(l.ctx, key, 1))
+				must(l.T, a.numbers.Set(l.ctx, key, 1))
 			}
 		}
 		ctx, cancel := context.WithCancelCause(l.ctx)
@@ -112,14 +108,15 @@ func TestGetStale_RespectsMaxAgeForUncommittedPrimaryOnlyWrites(t *testing.T) {
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		const maxAge = 50 * time.Millisecond
 		key := l.keyOn(1)
-		l.must(l.on(1).numbers.Set(l.ctx, key, 1))
+		must(l.T, l.on(1).numbers.Set(l.ctx, key, 1))
 		for _, follower := range []int{2, 3} {
 			l.disks[follower].stuck.Store(true)
 			defer l.disks[follower].stuck.Store(false)
 		}
-		l.must(views[1].Set(l.ctx, key, 7))
+		must(l.T, views[1].Set(l.ctx, key, 7))
 		time.Sleep(2 * maxAge)
-		l.must(errorOfCall(l.on(1).numbers.GetStale(l.ctx, key, maxAge)))
+		_, err := l.on(1).numbers.GetStale(l.ctx, key, maxAge)
+		must(l.T, err)
 		for range 3 {
 			if got, err := views[1].GetStale(l.ctx, key, maxAge); got != 7 || err != nil {
 				l.T.Errorf("GetStale = %d, %v; want 7", got, err)
@@ -135,7 +132,7 @@ func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 		routes := a.numbers.router.cluster.routes()
 		partition := routes.locate(key)
 		_, epoch := routes.primary(partition)
-		l.must(a.numbers.Set(l.ctx, key, 1))
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		since := a.numbers.router.hintsFor(routes, shard{partition: partition, count: 6}).since
 		request := protocol.Request{
 			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.version() + 100,
@@ -191,21 +188,22 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 	}
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		jobs, err := Dial[int](l.NewClient(), "jobs", Options{})
-		l.must(err)
+		must(l.T, err)
 		key := protocol.Key{Table: suspectTable("jobs"), Name: "key"}
 		_, err = jobs.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 			Calls:     []protocol.Call{jobs.router.newCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},
 		}})
-		l.wantError(err, ErrDenied)
-		l.must(errorOfCall(jobs.Parked(l.ctx)))
+		wantError(l.T, err, ErrDenied)
+		_, err = jobs.Parked(l.ctx)
+		must(l.T, err)
 	})
 }
 
 func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
-		l.must(l.kit(1).Admin().SplitPartitions(l.ctx, 12))
-		l.must(l.kit(1).Admin().SplitPartitions(l.ctx, 24))
+		must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, 12))
+		must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, 24))
 		l.awaitBalance()
 		a := l.dial(client.WithDialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 			if !strings.HasPrefix(addr, lab.IP(1)+":") {
@@ -213,13 +211,14 @@ func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 			}
 			return l.Net.Host(lab.ClientIP).DialContext(ctx, addr)
 		}))
-		l.must(errorOfCall(a.numbers.Update(l.ctx, l.keyOn(1), incrementNumber))) // It verifies the table.
+		_, err := a.numbers.Update(l.ctx, l.keyOn(1), incrementNumber)
+		must(l.T, err) // It verifies the table.
 		missing := make(map[string]bool)
 		for i := range 200 {
 			key := fmt.Sprint("listed-", i)
-			l.must(l.on(1).numbers.Set(l.ctx, key, 1))
+			must(l.T, l.on(1).numbers.Set(l.ctx, key, 1))
 			partition, err := l.on(1).numbers.Partition(key)
-			l.must(err)
+			must(l.T, err)
 			if l.kit(1).Snapshot().Partitions[partition].Primary == "node-1" {
 				missing[key] = true
 			}
@@ -269,9 +268,10 @@ func TestCombiner_ReleasesAnAbandonedCallWhileItsKeyIsBlocked(t *testing.T) {
 func TestGetStale_AsksThePrimaryIfAReplicaIsSilent(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a, key := l.dial(), l.keyOn(1)
-		l.must(a.numbers.Set(l.ctx, key, 1))
+		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		for range 6 {
-			l.must(errorOfCall(a.numbers.GetStale(l.ctx, key, time.Hour)))
+			_, err := a.numbers.GetStale(l.ctx, key, time.Hour)
+			must(l.T, err)
 		}
 		l.cutClient(3)
 		defer l.Net.Heal()
@@ -311,10 +311,13 @@ func TestReturnRevision_CannotBeAddedToARepetition(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		once := WithIdempotencyKey("once")
 		var revision uint64
-		l.must(errorOfCall(a.numbers.Update(l.ctx, "update", incrementNumber, once)))
-		_, err := a.numbers.Update(l.ctx, "update", incrementNumber, once, ReturnRevision(&revision))
-		l.wantError(err, ErrKeyReused)
-		l.must(errorOfCall(a.add(l.ctx, "method", 1, once)))
-		l.wantError(errorOfCall(a.add(l.ctx, "method", 1, once, ReturnRevision(&revision))), ErrKeyReused)
+		_, err := a.numbers.Update(l.ctx, "update", incrementNumber, once)
+		must(l.T, err)
+		_, err = a.numbers.Update(l.ctx, "update", incrementNumber, once, ReturnRevision(&revision))
+		wantError(l.T, err, ErrKeyReused)
+		_, err = a.add(l.ctx, "method", 1, once)
+		must(l.T, err)
+		_, err = a.add(l.ctx, "method", 1, once, ReturnRevision(&revision))
+		wantError(l.T, err, ErrKeyReused)
 	})
 }

@@ -27,7 +27,7 @@ func redeploy[A any](l *lab.Lab[A]) {
 func (l notesLab) dialFollowing() (*Table[string], *client.Client) {
 	c := l.NewClient(client.WithFollowNewCluster(nil))
 	table, err := Dial[string](c, "notes", Options{})
-	l.must(err)
+	must(l.T, err)
 	return table, c
 }
 
@@ -107,7 +107,7 @@ func TestRedeploy_CallNeverSpansBothClusters(t *testing.T) {
 		table, c := l.dialFollowing()
 		switchCluster := func() {
 			redeploy(l.Lab)
-			l.must(table.Set(ctx, "other", "new")) // The client has now followed.
+			must(l.T, table.Set(ctx, "other", "new")) // The client has now followed.
 		}
 
 		err := Transact(ctx, c, "t", func(txn *Txn) error {
@@ -150,7 +150,7 @@ func TestRedeploy_UncertainWriteIsNotRepeated(t *testing.T) {
 		ctx, cancel := context.WithTimeout(l.T.Context(), time.Hour)
 		defer cancel()
 		table, _ := l.dialFollowing()
-		l.must(table.Set(ctx, "k", "first"))
+		must(l.T, table.Set(ctx, "k", "first"))
 		l.Net.Cut(lab.IP(1), lab.ClientIP)
 		result := make(chan error)
 		go func() { result <- table.Set(ctx, "k", "second") }()
@@ -172,7 +172,7 @@ func TestRedeploy_FollowingWatchesResync(t *testing.T) {
 		table, _ := l.dialFollowing()
 		watches := l.bothWatches(ctx, table)
 		redeploy(l.Lab)
-		l.must(l.table().Set(ctx, "k", "new"))
+		must(l.T, l.table().Set(ctx, "k", "new"))
 		for _, watch := range watches {
 			defer watch.stop()
 			if event := watch.nextEvent(); event.Type != EventResync {

@@ -74,13 +74,6 @@ func releaseOrderOf(key string) releaseOrder {
 	return releaseOrder{Customer: key, Items: []string{"tea", "milk"}, Cents: 1999}
 }
 
-func mustSucceed(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestReleases_OpenTheirDataDirs(t *testing.T) {
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join(releasesDir, "*.tar.gz"))
@@ -90,7 +83,7 @@ func TestReleases_OpenTheirDataDirs(t *testing.T) {
 	for _, name := range archives {
 		t.Run(filepath.Base(name), func(t *testing.T) {
 			archive, err := os.ReadFile(name)
-			mustSucceed(t, err)
+			must(t, err)
 			checkDataDirs(t, archive)
 		})
 	}
@@ -116,7 +109,7 @@ func checkDataDirs(t *testing.T, archive []byte) {
 			l.Start(i)
 		}
 		for _, node := range l.Running() {
-			mustSucceed(t, node.Kit.WaitReady(ctx))
+			must(t, node.Kit.WaitReady(ctx))
 			for _, key := range []string{"in-the-snapshot", "after-the-snapshot"} {
 				if got, _ := node.Kit.GetCustomData(key); string(got) != "value "+key {
 					t.Errorf("the custom data %q is %q", key, got)
@@ -141,9 +134,9 @@ func writeGroup(t *testing.T, tables releaseTables, group string) {
 	ctx := t.Context()
 	for i := range releaseKeys {
 		key := releaseKey(group, i)
-		mustSucceed(t, tables.orders.Set(ctx, key, releaseOrderOf(key)))
+		must(t, tables.orders.Set(ctx, key, releaseOrderOf(key)))
 	}
-	mustSucceed(t,
+	must(t,
 		tables.notes.Set(ctx, group+"/expiring", group, WithTTL(releaseTTL)),
 		tables.notes.Set(ctx, group+"/once", "first", WithIdempotencyKey(group)),
 		tables.notes.Set(ctx, group+"/once", "second"),
@@ -160,7 +153,7 @@ func checkGroup(t *testing.T, tables releaseTables, group string) {
 			t.Fatalf("got %+v, %v; want the order %s", entry, err, key)
 		}
 		var revision uint64
-		mustSucceed(t, tables.orders.Set(ctx, key, entry.Value, IfRevision(entry.Revision), ReturnRevision(&revision)))
+		must(t, tables.orders.Set(ctx, key, entry.Value, IfRevision(entry.Revision), ReturnRevision(&revision)))
 		if revision <= entry.Revision {
 			t.Errorf("%s: the revision went from %d to %d", key, entry.Revision, revision)
 		}
@@ -176,7 +169,7 @@ func checkGroup(t *testing.T, tables releaseTables, group string) {
 	if _, err := tables.notes.Get(ctx, group+"/deleted"); !errors.Is(err, ErrNotFound) {
 		t.Errorf("%s/deleted: got %v, want ErrNotFound", group, err)
 	}
-	mustSucceed(t, tables.notes.Set(ctx, group+"/once", "first", WithIdempotencyKey(group)))
+	must(t, tables.notes.Set(ctx, group+"/once", "first", WithIdempotencyKey(group)))
 	if got, err := tables.notes.Get(ctx, group+"/once"); got != "second" || err != nil {
 		t.Errorf("%s/once: got %q, %v; the idempotency key was forgotten", group, got, err)
 	}
@@ -212,17 +205,17 @@ func writeDataDirs(l *releaseLab) []byte {
 	}
 
 	// The size of the Raft log triggers a snapshot.
-	mustSucceed(t, node.Kit.SetCustomData(ctx, "in-the-snapshot", []byte("value in-the-snapshot")),
+	must(t, node.Kit.SetCustomData(ctx, "in-the-snapshot", []byte("value in-the-snapshot")),
 		node.Kit.SetCustomData(ctx, "filler", make([]byte, 800<<10)), node.Kit.DeleteCustomData(ctx, "filler"))
 	l.Await(time.Minute, "each node has a Raft snapshot", func() bool {
 		return countContaining(filesOf("snapshots/*/state.bin"), "in-the-snapshot") >= releaseNodes
 	})
-	mustSucceed(t, node.Kit.SetCustomData(ctx, "after-the-snapshot", []byte("value after-the-snapshot")))
+	must(t, node.Kit.SetCustomData(ctx, "after-the-snapshot", []byte("value after-the-snapshot")))
 
 	// The log reuses a segment only after pebble has flushed its entries.
 	writeGroup(t, node.App, inPebble)
 	l.Await(time.Minute, "the log has been overwritten", func() bool {
-		mustSucceed(t, node.App.notes.Set(ctx, "filler", strings.Repeat("x", 16<<10)))
+		must(t, node.App.notes.Set(ctx, "filler", strings.Repeat("x", 16<<10)))
 		return countContaining(filesOf("replica/wal/*"), inPebble) == 0
 	})
 
@@ -246,7 +239,7 @@ func archiveDataDirs(t *testing.T, root string) []byte {
 	files := readTree(t, root)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		info, err := os.Stat(filepath.Join(root, name))
-		mustSucceed(t, err)
+		must(t, err)
 		// A node creates its token when it starts, and the repository should hold nothing that looks like a secret.
 		if info.IsDir() || path.Base(name) == localauth.TokenFile {
 			continue
@@ -254,25 +247,26 @@ func archiveDataDirs(t *testing.T, root string) []byte {
 		if strings.Contains(files[name], root) {
 			t.Fatalf("%s contains the path of the test's directory", name)
 		}
-		mustSucceed(t, writer.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name]))}))
-		mustSucceed(t, errorOfCall(io.WriteString(writer, files[name])))
+		must(t, writer.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name]))}))
+		_, err = io.WriteString(writer, files[name])
+		must(t, err)
 	}
-	mustSucceed(t, writer.Close(), compressor.Close())
+	must(t, writer.Close(), compressor.Close())
 	return archive.Bytes()
 }
 
 func extractDataDirs(t *testing.T, archive []byte, root string) {
 	decompressor, err := gzip.NewReader(bytes.NewReader(archive))
-	mustSucceed(t, err)
+	must(t, err)
 	reader := tar.NewReader(decompressor)
 	for {
 		header, err := reader.Next()
 		if err == io.EOF {
 			return
 		}
-		mustSucceed(t, err)
+		must(t, err)
 		content, err := io.ReadAll(reader)
 		name := filepath.Join(root, header.Name)
-		mustSucceed(t, err, os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, content, 0o600))
+		must(t, err, os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, content, 0o600))
 	}
 }

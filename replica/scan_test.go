@@ -44,17 +44,10 @@ func (l notesLab) dial() (*Table[string], *client.Client) {
 		client.WithDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 			return host.DialContext(ctx, address)
 		}))
-	l.must(err)
+	must(l.T, err)
 	table, err := Dial[string](c, "notes", Options{})
-	l.must(err)
+	must(l.T, err)
 	return table, c
-}
-
-func (l notesLab) must(err error) {
-	l.T.Helper()
-	if err != nil {
-		l.T.Fatal(err)
-	}
 }
 
 // fill stores n keys with the prefix, and returns them in order.
@@ -63,7 +56,7 @@ func (l notesLab) fill(prefix string, n int, value string) []string {
 	for i := range n {
 		values[fmt.Sprintf("%s%05d", prefix, i)] = value
 	}
-	l.must(l.table().SetMany(l.T.Context(), values))
+	must(l.T, l.table().SetMany(l.T.Context(), values))
 	return slices.Sorted(maps.Keys(values))
 }
 
@@ -81,7 +74,7 @@ func (l notesLab) wantKeys(keys iter.Seq2[string, error], want []string) {
 	l.T.Helper()
 	var got []string
 	for key, err := range keys {
-		l.must(err)
+		must(l.T, err)
 		got = append(got, key)
 	}
 	if !slices.Equal(got, want) {
@@ -140,7 +133,7 @@ func TestScan_ReturnsEachKeyOnceThroughFaultsAndOverwrites(t *testing.T) {
 		pending := l.disturbances()
 		var got []string
 		for entry, err := range remote.Scan(ctx, "") {
-			l.must(err)
+			must(l.T, err)
 			if entry.Value != "temporary" {
 				got = append(got, entry.Key)
 			}
@@ -189,7 +182,7 @@ func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
 		keys = l.fill("big", 12, strings.Repeat("v", scanBufferBytes/96))
 		var got []string
 		for entry, err := range l.table().Scan(ctx, "big") {
-			l.must(err)
+			must(l.T, err)
 			got = append(got, entry.Key)
 		}
 		if !slices.Equal(got, keys) {
@@ -204,10 +197,10 @@ func TestScan_FetchesLittleForSmallLimit(t *testing.T) {
 		l.fill("", 2000, strings.Repeat("v", valueBytes))
 		remote, c := l.dial()
 		defer c.Close()
-		l.must(firstScanError(remote.Keys(l.T.Context(), "")))
+		must(l.T, firstScanError(remote.Keys(l.T.Context(), "")))
 		before := l.Net.SentTo(notesClientIP)
 		for _, err := range remote.Scan(l.T.Context(), "", Limit(10)) {
-			l.must(err)
+			must(l.T, err)
 		}
 		if received := l.Net.SentTo(notesClientIP) - before; received > 60*valueBytes {
 			l.T.Errorf("received %d bytes for 10 values of %d bytes", received, valueBytes)

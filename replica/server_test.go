@@ -73,7 +73,7 @@ func TestLearners_DoNotOccupyTheHookWorkers(t *testing.T) {
 	}
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		for count := 12; count <= partitions; count *= 2 {
-			l.must(l.kit(1).Admin().SplitPartitions(l.ctx, count))
+			must(l.T, l.kit(1).Admin().SplitPartitions(l.ctx, count))
 			l.awaitBalance()
 		}
 		learners.Store(0)
@@ -110,14 +110,14 @@ func TestSnapshotInstall_SurvivesAFullDisk(t *testing.T) {
 		key := l.keyOn(1)
 		l.Stop(3)
 		for range 4 {
-			l.must(l.on(1).blobs.Set(l.ctx, key, make([]byte, 900<<10)))
+			must(l.T, l.on(1).blobs.Set(l.ctx, key, make([]byte, 900<<10)))
 		}
 		disk := &noSpaceForIngest{FS: vfs.Default}
 		l.disks[3].FS = disk
 		l.Start(3)
 		l.Await(time.Minute, "the install has failed", func() bool { return disk.target.Load() != nil })
 		l.Healthy()
-		l.must(l.kit(3).Err())
+		must(l.T, l.kit(3).Err())
 	})
 }
 
@@ -140,9 +140,9 @@ func TestPipelinedReads_HoldLimitedMemory(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		const valueBytes, reads = 1000 << 10, 150
 		blobs, key := l.on(1).blobs, l.keyOn(1)
-		l.must(blobs.Set(l.ctx, key, make([]byte, valueBytes)))
+		must(l.T, blobs.Set(l.ctx, key, make([]byte, valueBytes)))
 		partition, err := blobs.Partition(key)
-		l.must(err)
+		must(l.T, err)
 		request := protocol.Request{
 			Op: protocol.OpGet, Partition: partition, PartitionCount: 6, Keys: []protocol.Key{blobs.key(key)},
 		}
@@ -181,32 +181,33 @@ func TestBlockedDrains_DoNotOccupyTheHookWorkers(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		admin, numbers := l.kit(1).Admin(), l.on(1).numbers
 		for count := 12; count <= 96; count *= 2 {
-			l.must(admin.SplitPartitions(l.ctx, count))
+			must(l.T, admin.SplitPartitions(l.ctx, count))
 			l.awaitBalance()
 		}
-		l.must(admin.Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
-		l.must(admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the roles"))
+		must(l.T, admin.Configure(l.ctx, clusterkit.Settings{MinInSyncReplicas: 3}))
+		must(l.T, admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the roles"))
 		keys := make(map[int]string)
 		for i := 0; i < 10000 && len(keys) <= hookWorkers; i++ {
 			key := strconv.Itoa(i)
 			partition, err := numbers.Partition(key)
-			l.must(err)
+			must(l.T, err)
 			if l.kit(1).Snapshot().Partitions[partition].Primary == "node-1" {
 				keys[partition] = key
 			}
 		}
 		partitions := slices.Sorted(maps.Keys(keys))
 		for _, key := range keys {
-			l.must(numbers.Set(l.ctx, key, 1))
+			must(l.T, numbers.Set(l.ctx, key, 1))
 		}
 
 		l.disks[3].stuck.Store(true)
 		defer l.disks[3].stuck.Store(false)
 		for _, partition := range partitions[:hookWorkers] {
-			l.wantError(numbers.Set(l.timeout(10*time.Millisecond), keys[partition], 2), ErrUnknown)
+			err := numbers.Set(l.timeout(10*time.Millisecond), keys[partition], 2)
+			wantError(l.T, err, ErrUnknown)
 		}
 		for _, partition := range partitions {
-			l.must(admin.MovePartition(l.ctx, topology.PartitionID(partition), "node-1", "node-2"))
+			must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "node-1", "node-2"))
 		}
 		l.Await(3*time.Second, "the idle partition has its new primary", func() bool {
 			return l.kit(1).Snapshot().Partitions[partitions[hookWorkers]].Primary == "node-2"

@@ -58,17 +58,10 @@ func runTracing(t *testing.T, test func(l *tracingLab)) {
 	})
 }
 
-func (l *tracingLab) must(err error) {
-	l.T.Helper()
-	if err != nil {
-		l.T.Fatal(err)
-	}
-}
-
 func (l *tracingLab) dial(options ...client.Option) (*client.Client, tracedTables) {
 	c := l.NewClient(options...)
 	numbers, err := Dial[int](c, "numbers", Options{})
-	l.must(err)
+	must(l.T, err)
 	return c, newTracedTables(numbers)
 }
 
@@ -76,7 +69,7 @@ func (l *tracingLab) dial(options ...client.Option) (*client.Client, tracedTable
 func (l *tracingLab) trace(f func(ctx context.Context) error) []string {
 	l.T.Helper()
 	ctx, root := l.provider.Tracer("test").Start(l.T.Context(), "root")
-	l.must(f(ctx))
+	must(l.T, f(ctx))
 	return l.paths(root.SpanContext())
 }
 
@@ -147,11 +140,11 @@ func TestTracing_CommitIsOnThePrimaryAndWithinItsRequest(t *testing.T) {
 	runTracing(t, func(l *tracingLab) {
 		_, a := l.dial(client.WithTracerProvider(l.provider))
 		time.Sleep(time.Minute) // The planner balances the primaries.
-		l.must(a.numbers.Set(l.T.Context(), "key", 1))
+		must(l.T, a.numbers.Set(l.T.Context(), "key", 1))
 		spans := l.exporter.GetSpans().Snapshots()
 		commit, request := spans[len(spans)-3], spans[len(spans)-2]
 		partition, err := a.numbers.Partition("key")
-		l.must(err)
+		must(l.T, err)
 		primary := attributeNode.String(l.Primary(partition).Kit.GetMyNodeID())
 		if commit.Name() != "commit" || !slices.Contains(commit.Attributes(), primary) ||
 			commit.StartTime().Before(request.StartTime()) || commit.EndTime().After(request.EndTime()) {

@@ -162,7 +162,7 @@ func TestWatchPrefix_ManyWatchesShareTheirPolls(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for i := range watches {
-			l.must(l.table().Set(ctx, prefix(i)+"k", "1"))
+			must(l.T, l.table().Set(ctx, prefix(i)+"k", "1"))
 		}
 		time.Sleep(time.Second)
 		cancel()
@@ -180,7 +180,7 @@ func TestWatchPrefix_ManyWatchesShareTheirPolls(t *testing.T) {
 		// The cursor has kept up in the partitions that had no event.
 		resumed := l.read(remote.WatchPrefix(l.T.Context(), prefix(0), ResumeFrom(mirrors[0].cursor)))
 		defer resumed.stop()
-		l.must(l.table().Set(l.T.Context(), prefix(0)+"k", "2"))
+		must(l.T, l.table().Set(l.T.Context(), prefix(0)+"k", "2"))
 		resumed.want(EventPut, prefix(0)+"k", "2")
 	})
 }
@@ -197,7 +197,7 @@ func TestWatchPrefix_StalledSubscriberDelaysNoOther(t *testing.T) {
 		write := func(from, to int) {
 			for i := from; i < to; i++ {
 				value := fmt.Sprintf("%01000d", i)
-				l.must(table.Set(ctx, "{t}", value))
+				must(l.T, table.Set(ctx, "{t}", value))
 				current.want(EventPut, "{t}", value)
 			}
 		}
@@ -230,12 +230,12 @@ func TestWatchPrefix_SubscriberReportsOutageAndClose(t *testing.T) {
 		watch.want(EventSynced, "", "")
 		l.Net.Isolate(notesClientIP)
 		_ = watch.wantUnavailable(15 * time.Second)
-		l.must(l.table().Set(ctx, "k", "1"))
+		must(l.T, l.table().Set(ctx, "k", "1"))
 		l.Net.Heal()
 		if event := watch.nextEvent(); event.Value != "1" {
 			l.T.Errorf("got %+v, want the write during the outage", event)
 		}
-		l.must(c.Close())
+		must(l.T, c.Close())
 		_, err, _ := watch.next()
 		for errors.Is(err, ErrUnavailable) {
 			_, err, _ = watch.next()

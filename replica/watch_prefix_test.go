@@ -165,8 +165,8 @@ func watchThroughFaults(t *testing.T, prepare func(...*Table[string])) {
 		stopWriting()
 		writer.Wait()
 		model["{t}00000"] = "1"
-		l.must(l.table().Delete(watching, "{t}00000"))
-		l.must(l.table().Set(watching, "{t}00000", "1"))
+		must(l.T, l.table().Delete(watching, "{t}00000"))
+		must(l.T, l.table().Set(watching, "{t}00000", "1"))
 		time.Sleep(time.Minute) // The slow consumer needs at most that for the remaining events.
 		stopWatching()
 		consumers.Wait()
@@ -195,7 +195,7 @@ func (l notesLab) overflowLog() {
 func TestWatchPrefix_ResyncsOnlyWhenBehind(t *testing.T) {
 	runNotes(t, 3, func(l notesLab) {
 		ctx, table := l.T.Context(), l.table()
-		l.must(table.Set(ctx, "k", "1"))
+		must(l.T, table.Set(ctx, "k", "1"))
 		stalled, current := l.read(table.WatchPrefix(ctx, "k")), l.read(table.WatchPrefix(ctx, "k"))
 		defer stalled.stop()
 		defer current.stop()
@@ -210,7 +210,7 @@ func TestWatchPrefix_ResyncsOnlyWhenBehind(t *testing.T) {
 			l.overflowLog()
 			time.Sleep(minPrefixPollTimeout)
 			l.Crash(3)
-			l.must(table.Set(ctx, "k", "2"))
+			must(l.T, table.Set(ctx, "k", "2"))
 		})
 		current.want(EventPut, "k", "2")
 
@@ -231,7 +231,7 @@ func TestWatchPrefix_FinishesListingThatOutlastsTheLog(t *testing.T) {
 		m := newMirror(l.T)
 		count := 0
 		for event, err := range l.table().WatchPrefix(l.T.Context(), "{t}0") {
-			l.must(err)
+			must(l.T, err)
 			m.apply(event)
 			if m.synced || m.resyncs > 0 {
 				break

@@ -45,17 +45,17 @@ func TestWatch_ReportsStateAndChanges(t *testing.T) {
 			key := l.read(table.Watch(ctx, "k"))
 			defer key.stop()
 			key.want(EventDelete, "k", "")
-			l.must(table.Set(ctx, "k", "1"))
+			must(l.T, table.Set(ctx, "k", "1"))
 			key.want(EventPut, "k", "1")
 
 			prefix := l.read(table.WatchPrefix(ctx, "k"))
 			defer prefix.stop()
 			prefix.want(EventPut, "k", "1")
 			prefix.want(EventSynced, "", "")
-			l.must(table.Set(ctx, "other", "1"))
-			l.must(table.Delete(ctx, "k"))
+			must(l.T, table.Set(ctx, "other", "1"))
+			must(l.T, table.Delete(ctx, "k"))
 			key.want(EventDelete, "k", "")
-			l.must(table.Set(ctx, "k", "2", WithTTL(time.Second)))
+			must(l.T, table.Set(ctx, "k", "2", WithTTL(time.Second)))
 			key.want(EventPut, "k", "2")
 			key.want(EventDelete, "k", "")
 			prefix.want(EventDelete, "k", "")
@@ -74,12 +74,12 @@ func TestWatch_RepeatsDeleteIfKeyExistedInBetween(t *testing.T) {
 		key := l.read(table.Watch(ctx, "{k}"))
 		defer key.stop()
 		key.want(EventDelete, "{k}", "")
-		l.must(table.Set(ctx, "{k}", "1"))
-		l.must(table.Delete(ctx, "{k}"))
+		must(l.T, table.Set(ctx, "{k}", "1"))
+		must(l.T, table.Delete(ctx, "{k}"))
 		key.want(EventDelete, "{k}", "")
 
 		// Writes to other keys of the partition do not repeat it.
-		l.must(table.Set(ctx, "{k}other", "1"))
+		must(l.T, table.Set(ctx, "{k}other", "1"))
 		var writer sync.WaitGroup
 		defer writer.Wait() // The event can arrive before Set returns.
 		writer.Go(func() {
@@ -108,7 +108,7 @@ func (r eventReader) nextEvent() Event[string] {
 	r.l.T.Helper()
 	for range 10 {
 		if event, err, _ := r.next(); !errors.Is(err, ErrUnavailable) {
-			r.l.must(err)
+			must(r.l.T, err)
 			return event
 		}
 	}
@@ -144,7 +144,7 @@ func TestWatch_ReportsOutageAndResumes(t *testing.T) {
 					defer watch.stop()
 					_ = watch.wantUnavailable(15 * time.Second)
 				}
-				l.must(l.table().Set(ctx, "k", "1"))
+				must(l.T, l.table().Set(ctx, "k", "1"))
 				l.Net.Heal()
 				for _, watch := range watches {
 					if event := watch.nextEvent(); event.Type != EventPut || event.Value != "1" {
@@ -165,7 +165,7 @@ func TestWatch_ReportsLostQuorum(t *testing.T) {
 			_ = watch.wantUnavailable(15 * time.Second)
 		}
 		l.Net.Heal()
-		l.must(l.Running()[2].App.Set(l.T.Context(), "k", "1"))
+		must(l.T, l.Running()[2].App.Set(l.T.Context(), "k", "1"))
 		for _, watch := range watches {
 			if event := watch.nextEvent(); event.Type != EventPut {
 				l.T.Errorf("got %+v, want the put", event)
@@ -219,10 +219,10 @@ func TestWatch_NoticesRecreatedCluster(t *testing.T) {
 		cursor := old.want(EventSynced, "", "").Cursor
 		old.stop()
 		l.Stop(1)
-		l.must(os.RemoveAll(l.Dir(1)))
+		must(l.T, os.RemoveAll(l.Dir(1)))
 		l.Start(1)
 		l.Healthy()
-		l.must(l.table().Set(ctx, "k", "new"))
+		must(l.T, l.table().Set(ctx, "k", "new"))
 
 		// A client stays with its cluster.
 		for _, watch := range watches {
@@ -250,7 +250,7 @@ func TestWatch_RefusesMoreThanTheLimit(t *testing.T) {
 			}
 			break
 		}
-		l.must(firstScanError(table.Watch(ctx, "b")))
+		must(l.T, firstScanError(table.Watch(ctx, "b")))
 	})
 }
 
@@ -281,7 +281,7 @@ func TestWatch_ManyWatchesDelayNothingAndFreeTheirMemory(t *testing.T) {
 			}
 			started.Add(1)
 			began := time.Now()
-			l.must(remote.Set(ctx, prefix+"7", "x"))
+			must(l.T, remote.Set(ctx, prefix+"7", "x"))
 			started.Wait()
 			if elapsed := time.Since(began); elapsed > 50*time.Millisecond {
 				l.T.Errorf("a write and its event took %v", elapsed)
