@@ -310,8 +310,8 @@ func (x *exchange) attempt(ctx context.Context, routes routes) step {
 		return next
 	}
 	_, epoch := routes.primary(x.target.partition)
-	isOneTooMany := len(x.silentNodes) >= maxSilentNodes && !slices.Contains(x.silentNodes, node)
-	if request.Op == protocol.OpMethod && isOneTooMany {
+	exceedsNodeLimit := len(x.silentNodes) >= maxSilentNodes && !slices.Contains(x.silentNodes, node)
+	if request.Op == protocol.OpMethod && exceedsNodeLimit {
 		x.cause = fmt.Errorf("nodes %v failed while they ran the method, so it is not sent to another one",
 			x.silentNodes)
 		return stepGiveUp
