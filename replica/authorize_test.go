@@ -177,15 +177,15 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 		"Get":         func(key string) error { return errorOfCall(n.Get(ctx, key)) },
 		"GetStale":    func(key string) error { return errorOfCall(n.GetStale(ctx, key, time.Hour)) },
 		"GetMany":     func(key string) error { return errorOfCall(n.GetMany(ctx, key)) },
-		"Scan":        func(key string) error { return firstScanError(n.Scan(ctx, key)) },
-		"Keys":        func(key string) error { return firstScanError(n.Keys(ctx, key)) },
-		"Watch":       func(key string) error { return firstScanError(n.Watch(ctx, key)) },
-		"WatchPrefix": func(key string) error { return firstScanError(n.WatchPrefix(ctx, key)) },
+		"Scan":        func(key string) error { return errorOfFirst(n.Scan(ctx, key)) },
+		"Keys":        func(key string) error { return errorOfFirst(n.Keys(ctx, key)) },
+		"Watch":       func(key string) error { return errorOfFirst(n.Watch(ctx, key)) },
+		"WatchPrefix": func(key string) error { return errorOfFirst(n.WatchPrefix(ctx, key)) },
 		"Transact Get": func(key string) error {
 			return a.transact(ctx, func(t TxnTable[int]) error { return errorOfCall(t.Get(key)) })
 		},
 		"Transact Scan": func(key string) error {
-			return a.transact(ctx, func(t TxnTable[int]) error { return firstScanError(t.Scan(key)) })
+			return a.transact(ctx, func(t TxnTable[int]) error { return errorOfFirst(t.Scan(key)) })
 		},
 	}
 	writes := map[string]func(key string) error{
@@ -214,9 +214,9 @@ func (l *apiLab) checkTenant(ctx context.Context, a *apiTables) {
 			l.wantNumber(l.on(1), hidden, 1)
 		}
 	}
-	err := firstScanError(n.Scan(ctx, ""))
+	err := errorOfFirst(n.Scan(ctx, ""))
 	wantError(l.T, err, ErrDenied)
-	err = firstScanError(n.WatchPrefix(ctx, "{a}/"))
+	err = errorOfFirst(n.WatchPrefix(ctx, "{a}/"))
 	wantError(l.T, err, ErrDenied)
 	_, err = n.Parked(ctx)
 	wantError(l.T, err, ErrDenied)
@@ -367,7 +367,7 @@ func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
 		if got := refusals.Load(); got != 1 {
 			l.T.Errorf("%d of 3 watches were refused, want 1", got)
 		}
-		must(l.T, firstScanError(l.dialAs("reader").numbers.Watch(l.ctx, key)))
+		must(l.T, errorOfFirst(l.dialAs("reader").numbers.Watch(l.ctx, key)))
 		cancel()
 		watches.Wait()
 

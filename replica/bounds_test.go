@@ -102,14 +102,6 @@ func (c *boundsCaller) wantLimit(what string, limit int, beyond error, call func
 	}
 }
 
-// errorOfFirst returns the error of the first element of a sequence.
-func errorOfFirst[T any](sequence func(yield func(T, error) bool)) error {
-	for _, err := range sequence {
-		return err
-	}
-	return nil
-}
-
 func replaceBy[V any](next V) func(*V, *Tx) error {
 	return func(value *V, _ *Tx) error {
 		*value = next

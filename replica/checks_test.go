@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -44,3 +45,11 @@ func wantErrorText(t *testing.T, err error, text string) {
 
 // errorOfCall drops the result of a call, so that the call fits in one row of a test table.
 func errorOfCall[T any](_ T, err error) error { return err }
+
+// errorOfFirst returns the error of the first element of a sequence.
+func errorOfFirst[T any](sequence iter.Seq2[T, error]) error {
+	for _, err := range sequence {
+		return err
+	}
+	return nil
+}

@@ -121,7 +121,7 @@ func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
 		numbers, key := l.on(1).numbers, l.keyOn(2)
 		numbers.router.watches.Add(MaxWatches - 1)
-		watchAsNode := func() { must(l.T, firstScanError(numbers.Watch(l.ctx, key))) }
+		watchAsNode := func() { must(l.T, errorOfFirst(numbers.Watch(l.ctx, key))) }
 		must(l.T, duringFirst(numbers.Watch(l.contextOf(1, "reader"), key), watchAsNode))
 
 		unauthenticated, cancel := context.WithCancel(l.ctx)

@@ -82,13 +82,6 @@ func (l notesLab) wantKeys(keys iter.Seq2[string, error], want []string) {
 	}
 }
 
-func firstScanError[T any](sequence iter.Seq2[T, error]) error {
-	for _, err := range sequence {
-		return err
-	}
-	return nil
-}
-
 func TestScan_SelectsKeysInOrder(t *testing.T) {
 	runNotes(t, 3, func(l notesLab) {
 		ctx := l.T.Context()
@@ -102,7 +95,7 @@ func TestScan_SelectsKeysInOrder(t *testing.T) {
 			l.wantKeys(table.Keys(ctx, "b"), nil)
 			l.wantKeys(table.Keys(ctx, "a/", After(plain[9]), Limit(7)), plain[10:17])
 			l.wantKeys(table.Keys(ctx, "a/", After(plain[4990]), Limit(100)), plain[4991:])
-			if err := firstScanError(table.Scan(ctx, "", Limit(-1))); !errors.Is(err, ErrInvalid) {
+			if err := errorOfFirst(table.Scan(ctx, "", Limit(-1))); !errors.Is(err, ErrInvalid) {
 				l.T.Errorf("negative limit: %v, want ErrInvalid", err)
 			}
 		}
@@ -197,7 +190,7 @@ func TestScan_FetchesLittleForSmallLimit(t *testing.T) {
 		l.fill("", 2000, strings.Repeat("v", valueBytes))
 		remote, c := l.dial()
 		defer c.Close()
-		must(l.T, firstScanError(remote.Keys(l.T.Context(), "")))
+		must(l.T, errorOfFirst(remote.Keys(l.T.Context(), "")))
 		before := l.Net.SentTo(notesClientIP)
 		for _, err := range remote.Scan(l.T.Context(), "", Limit(10)) {
 			must(l.T, err)

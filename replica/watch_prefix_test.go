@@ -292,7 +292,7 @@ func TestWatchPrefix_ResumesFromEveryEventAcrossSplit(t *testing.T) {
 				l.T.Errorf("cursor %d: got %q, want %q", i, got, want)
 			}
 		}
-		if err := firstScanError(table.WatchPrefix(ctx, "other", ResumeFrom(cursors[0]))); !errors.Is(err, ErrInvalid) {
+		if err := errorOfFirst(table.WatchPrefix(ctx, "other", ResumeFrom(cursors[0]))); !errors.Is(err, ErrInvalid) {
 			l.T.Errorf("cursor of another prefix: %v, want ErrInvalid", err)
 		}
 	})

@@ -241,16 +241,16 @@ func TestWatch_RefusesMoreThanTheLimit(t *testing.T) {
 	runNotes(t, 1, func(l notesLab) {
 		ctx, table := l.T.Context(), l.table()
 		table.router.watches.Add(MaxWatches - 1)
-		if err := firstScanError(table.WatchPrefix(ctx, "")); !errors.Is(err, ErrTooManyWatches) {
+		if err := errorOfFirst(table.WatchPrefix(ctx, "")); !errors.Is(err, ErrTooManyWatches) {
 			l.T.Errorf("watch of all partitions: %v, want ErrTooManyWatches", err)
 		}
 		for range table.Watch(ctx, "a") {
-			if err := firstScanError(table.Watch(ctx, "b")); !errors.Is(err, ErrTooManyWatches) {
+			if err := errorOfFirst(table.Watch(ctx, "b")); !errors.Is(err, ErrTooManyWatches) {
 				l.T.Errorf("second watch: %v, want ErrTooManyWatches", err)
 			}
 			break
 		}
-		must(l.T, firstScanError(table.Watch(ctx, "b")))
+		must(l.T, errorOfFirst(table.Watch(ctx, "b")))
 	})
 }
 
