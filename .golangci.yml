@@ -36,7 +36,7 @@ linters:
         pure:
           list-mode: lax
           files:
-            - ${base-path}/{topology,internal/control/fsm,internal/version,ring,rebalance/placement}/**
+            - ${base-path}/{topology,http/api,internal/control/fsm,internal/version,ring,rebalance/placement}/**
             - ${base-path}/internal/control/{admission,membership}/**
             - ${base-path}/replica/internal/{engine,kv,protocol,replog,wire}/**
             - "!$test"
@@ -140,6 +140,7 @@ linters:
           allow:
             - github.com/skshohagmiah/clusterkit/client
             - github.com/skshohagmiah/clusterkit/examples
+            - github.com/skshohagmiah/clusterkit/http/api
             - github.com/skshohagmiah/clusterkit/replica
             - github.com/skshohagmiah/clusterkit/ring
             - github.com/skshohagmiah/clusterkit/topology
@@ -211,7 +212,7 @@ linters:
         path: _test\.go$|^(bench|examples)/
       - linters: [forbidigo]
         text: "pure-clock:"
-        path-except: ^(topology|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
+        path-except: ^(topology|http/api|internal/version|internal/control/(admission|fsm|membership)|ring|rebalance/placement|replica/internal/(engine|kv|protocol|replog|wire))/
       - linters: [forbidigo]
         text: "wall-(clock|timestamp):"
         path: ^(cmd|lab|internal/testutil)/ # No node runs this code.

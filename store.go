@@ -8,10 +8,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Store is application data that opens and closes together with a node. A store may keep
@@ -112,7 +112,7 @@ type commandProposer interface {
 
 // tableReporter is a Store that provides the response of GET /tables. Package replica implements it.
 type tableReporter interface {
-	TableReport(context.Context) (topology.TableReport, error)
+	TableReport(context.Context) (api.TableReport, error)
 }
 
 // keyServer is a Store that serves /tables/{table}/keys of the HTTP API. Package replica implements it.

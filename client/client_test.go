@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -23,7 +24,7 @@ import (
 type fakeCluster struct {
 	*httptest.Server
 	mu               sync.Mutex
-	doc              topology.Document
+	doc              api.Document
 	changed          chan struct{}
 	fetches          atomic.Int64 // requests for the topology, except long polls
 	downloads        atomic.Int64 // responses that contained a topology
@@ -56,11 +57,11 @@ func startFakeCluster(partitions int, primaries ...string) *fakeCluster {
 func newFakeCluster(partitions int, primaries ...string) *fakeCluster {
 	c := &fakeCluster{changed: make(chan struct{})}
 	c.doc.Cluster.ID, c.doc.Cluster.Version = "c1", 1
-	c.doc.HashConfig = topology.HashDocument{
+	c.doc.HashConfig = api.HashDocument{
 		Algorithm: "xxhash64", Encoding: "uint64", Modulo: partitions, Format: "partition-%d",
 	}
 	for _, id := range []string{"a", "b", "c"} {
-		c.doc.Cluster.Nodes = append(c.doc.Cluster.Nodes, topology.NodeDocument{
+		c.doc.Cluster.Nodes = append(c.doc.Cluster.Nodes, api.NodeDocument{
 			ID: id, Status: "active", Services: map[string]string{"kv": "kv-" + id},
 		})
 	}
@@ -87,10 +88,10 @@ func (c *fakeCluster) setPrimaries(primaries ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.doc.Cluster.Version++
-	parts := make(map[string]topology.PartitionDocument)
+	parts := make(map[string]api.PartitionDocument)
 	for i := range c.doc.HashConfig.Modulo {
 		id := topology.PartitionID(i)
-		p := topology.PartitionDocument{
+		p := api.PartitionDocument{
 			ID: id, PrimaryNode: primaries[i%len(primaries)], Epoch: c.doc.Cluster.Version, State: "healthy",
 		}
 		for _, n := range []string{"a", "b", "c"} {

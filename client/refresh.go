@@ -13,12 +13,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
 	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -333,7 +333,7 @@ func (c *Client) fetch(ctx context.Context, from source, wait time.Duration, onR
 
 // parseRoutes decodes the response of GET /cluster.
 func parseRoutes(body []byte, service string) (*Routes, error) {
-	var doc topology.Document
+	var doc api.Document
 	err := json.Unmarshal(body, &doc)
 	if errors.Is(err, version.ErrIncompatible) {
 		return nil, &permanentError{fmt.Errorf("client: %w", err)}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -109,7 +110,7 @@ func incompatibleError(format string, args ...any) error {
 
 // newRoutes builds the routing table from a topology document. It rejects a document with an unknown
 // hash or a missing partition, because guessing could send a write to the wrong partition.
-func newRoutes(doc *topology.Document, service string) (*Routes, error) {
+func newRoutes(doc *api.Document, service string) (*Routes, error) {
 	if doc.Cluster.ID == "" {
 		return nil, errNoTopology
 	}

@@ -6,13 +6,13 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/http/api"
 )
 
 // goldenTopology returns the server's golden response for GET /cluster.
 func goldenTopology(t testing.TB) []byte {
 	t.Helper()
-	b, err := os.ReadFile("../topology/testdata/cluster.json")
+	b, err := os.ReadFile("../http/api/testdata/cluster.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,17 +52,17 @@ func TestParseRoutes_OnlyAClusterIsIncompatible(t *testing.T) {
 // A client that guessed how to route could send a write to the wrong partition.
 func TestNewRoutes_RejectsUnsupportedTopology(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*topology.Document){
-		"unknown hash":       func(d *topology.Document) { d.HashConfig.Algorithm = "crc32" },
-		"no hash":            func(d *topology.Document) { d.HashConfig.Algorithm = "" },
-		"unknown encoding":   func(d *topology.Document) { d.HashConfig.Encoding = "little_endian" },
-		"nonzero seed":       func(d *topology.Document) { d.HashConfig.Seed = 7 },
-		"unknown ID format":  func(d *topology.Document) { d.HashConfig.Format = "shard-%d" },
-		"too few partitions": func(d *topology.Document) { d.HashConfig.Modulo = 7 },
-		"no partitions":      func(d *topology.Document) { d.HashConfig.Modulo = 0 },
-		"no cluster":         func(d *topology.Document) { d.Cluster.ID = "" },
+	for name, change := range map[string]func(*api.Document){
+		"unknown hash":       func(d *api.Document) { d.HashConfig.Algorithm = "crc32" },
+		"no hash":            func(d *api.Document) { d.HashConfig.Algorithm = "" },
+		"unknown encoding":   func(d *api.Document) { d.HashConfig.Encoding = "little_endian" },
+		"nonzero seed":       func(d *api.Document) { d.HashConfig.Seed = 7 },
+		"unknown ID format":  func(d *api.Document) { d.HashConfig.Format = "shard-%d" },
+		"too few partitions": func(d *api.Document) { d.HashConfig.Modulo = 7 },
+		"no partitions":      func(d *api.Document) { d.HashConfig.Modulo = 0 },
+		"no cluster":         func(d *api.Document) { d.Cluster.ID = "" },
 	} {
-		var d topology.Document
+		var d api.Document
 		if err := json.Unmarshal(goldenTopology(t), &d); err != nil {
 			t.Fatal(err)
 		}

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // BackupService exports and imports the application data that the nodes store, for backup and restore.
@@ -71,7 +71,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 // suit this cluster. It responds with the settings that are then in effect.
 func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	var in struct {
-		Settings topology.SettingsDocument `json:"settings"`
+		Settings api.SettingsDocument `json:"settings"`
 	}
 	if err := decodeJSON(w, r, &in, maxJSON); err != nil {
 		return err
@@ -88,7 +88,7 @@ func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	t = h.node.Topology()
-	return writeOK(w, map[string]any{"version": t.Version, "settings": t.EffectiveSettings().Document()})
+	return writeOK(w, map[string]any{"version": t.Version, "settings": api.NewSettingsDocument(t.EffectiveSettings())})
 }
 
 // importBackup serves POST /archive. Each request counts as one chunk toward the client's byte limit.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -21,7 +22,7 @@ func (h *Handler) serveCluster(w http.ResponseWriter, r *http.Request) error {
 	if !newer {
 		return h.writeNotModified(w)
 	}
-	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any { return t.Document(h.node.Encoding()) })
+	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any { return api.NewDocument(t, h.node.Encoding()) })
 }
 
 // checkNotModified sets the ETag and requires clients to revalidate. If If-None-Match matches the tag,

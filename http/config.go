@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -49,7 +50,7 @@ type Node interface {
 	CollectStores(chan<- prometheus.Metric)
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.
-	Tables(context.Context) (topology.TableReport, error)
+	Tables(context.Context) (api.TableReport, error)
 	// Conflicts describes the placement rules that cannot be satisfied.
 	Conflicts() []string
 	// IsNodeRequest reports whether the request presented a node certificate. Without TLS nodes cannot be

@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
@@ -37,16 +38,16 @@ type fakeNode struct {
 	historyLimit    int // number of topologies to retain; 0 means 1,000
 	lease           func() Lease
 	certs           map[string]time.Duration
-	tables          topology.TableReport
+	tables          api.TableReport
 	keys            func(w http.ResponseWriter, r *http.Request, table string) // nil without tables
 	callerIsNotNode bool                                                       // requests have no node certificate
 	Operator
 	Forwarder
 }
 
-func (f *fakeNode) Tables(context.Context) (topology.TableReport, error) {
+func (f *fakeNode) Tables(context.Context) (api.TableReport, error) {
 	if f.tables.Tables == nil {
-		return topology.NewTableReport(), nil
+		return api.NewTableReport(), nil
 	}
 	return f.tables, nil
 }

@@ -3,6 +3,7 @@ package http
 import (
 	"net/http"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -18,8 +19,8 @@ type JoinInfo struct {
 	GossipAddrs []string `json:"gossip_addrs"`
 	// Config and Hash are the settings that the cluster was bootstrapped with. They are nil and "" until
 	// the node has a topology.
-	Config *topology.ConfigDocument `json:"config,omitempty"`
-	Hash   string                   `json:"hash,omitempty"`
+	Config *api.ConfigDocument `json:"config,omitempty"`
+	Hash   string              `json:"hash,omitempty"`
 	// ClusterVersion is the cluster version in the node's topology, or 0 until it has one.
 	ClusterVersion int `json:"cluster_version,omitempty"`
 }
@@ -38,7 +39,7 @@ func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	if t := h.node.Topology(); t.Bootstrapped() {
 		info.ClusterID, info.Hash = t.ClusterID, t.Hash
 		info.ClusterVersion = t.ClusterVersion
-		info.Config = &topology.ConfigDocument{
+		info.Config = &api.ConfigDocument{
 			ClusterName: t.Config.ClusterName, PartitionCount: t.Config.PartitionCount,
 			ReplicationFactor: t.Config.ReplicationFactor,
 		}

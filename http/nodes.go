@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -75,8 +76,8 @@ type plannedMoveJSON struct {
 }
 
 // effectiveSettings returns the response to GET /settings: the cluster settings currently in effect.
-func effectiveSettings(t *topology.Topology) topology.SettingsDocument {
-	return t.EffectiveSettings().Document()
+func effectiveSettings(t *topology.Topology) api.SettingsDocument {
+	return api.NewSettingsDocument(t.EffectiveSettings())
 }
 
 // rebalanceJSON is the response to GET /rebalance.

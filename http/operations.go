@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
@@ -165,7 +166,7 @@ func (h *Handler) splitPartitions(r *http.Request, in struct {
 	return h.node.SplitPartitions(r.Context(), *in.Count)
 }
 
-func (h *Handler) configure(r *http.Request, in topology.SettingsDocument) error {
+func (h *Handler) configure(r *http.Request, in api.SettingsDocument) error {
 	s := in.Settings()
 	if err := s.Validate(); err != nil {
 		return codeInvalidParam.errorf("%v", err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -59,17 +60,17 @@ func newShopNode() *shopNode {
 	return &shopNode{fakeNode: f}
 }
 
-func (n *shopNode) Tables(context.Context) (topology.TableReport, error) {
+func (n *shopNode) Tables(context.Context) (api.TableReport, error) {
 	wave := 1 + 0.2*math.Sin(float64(n.reports.Add(1))/3)
-	table := func(name, codec string, keys, bytes int64, reads, writes, p99 float64) topology.TableStats {
-		return topology.TableStats{
+	table := func(name, codec string, keys, bytes int64, reads, writes, p99 float64) api.TableStats {
+		return api.TableStats{
 			Name: name, Codec: codec, Keys: keys, Bytes: bytes, P99Seconds: p99,
 			RequestsPerSecond: (reads + writes) * wave, ReadsPerSecond: reads * wave, WritesPerSecond: writes * wave,
 		}
 	}
-	report := topology.NewTableReport()
+	report := api.NewTableReport()
 	report.WindowSeconds = 10
-	report.Tables = []topology.TableStats{
+	report.Tables = []api.TableStats{
 		table("carts", "cbor", 184_210, 61<<20, 5200, 1340, 0.0031),
 		table("orders", "protobuf", 2_418_977, 1630<<20, 910, 215, 0.0048),
 		table("sessions", "raw", 96_402, 23<<20, 8400, 620, 0.0012),
@@ -82,18 +83,18 @@ func (n *shopNode) Tables(context.Context) (topology.TableReport, error) {
 			rate = hot * wave
 		}
 		rates[p.Primary] += rate
-		report.Partitions = append(report.Partitions, topology.PartitionStats{
+		report.Partitions = append(report.Partitions, api.PartitionStats{
 			ID: p.ID, Index: i, Primary: p.Primary, RequestsPerSecond: rate, Keys: 56_000, Bytes: int64(33+i%6) << 20,
 		})
 	}
 	for i, id := range slices.Sorted(maps.Keys(rates)) {
-		report.Nodes = append(report.Nodes, topology.NodeStats{
-			ID: id, RequestsPerSecond: rates[id], DiskBytes: int64(590+17*i) << 20, Condition: topology.ConditionOK,
+		report.Nodes = append(report.Nodes, api.NodeStats{
+			ID: id, RequestsPerSecond: rates[id], DiskBytes: int64(590+17*i) << 20, Condition: api.ConditionOK,
 		})
 	}
-	report.Nodes[2].Condition = topology.ConditionSlow
+	report.Nodes[2].Condition = api.ConditionSlow
 	report.Nodes[2].Reason = "fsync takes 340 ms at the 99th percentile"
-	report.Unreachable = []topology.MissingNode{{ID: "node-5", Error: "the node is down"}}
+	report.Unreachable = []api.MissingNode{{ID: "node-5", Error: "the node is down"}}
 	return report, nil
 }
 

@@ -4,13 +4,14 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // partitionJSON is a partition with all its replicas.
 type partitionJSON struct {
-	topology.PartitionDocument
+	api.PartitionDocument
 	Replicas []replicaJSON `json:"replicas"`
 	Move     *moveJSON     `json:"move,omitempty"`
 	// Version is the topology version of the partition's last change.
@@ -32,7 +33,7 @@ type moveJSON struct {
 
 func describePartition(t *topology.Topology, p *topology.Partition) partitionJSON {
 	out := partitionJSON{
-		PartitionDocument: p.Document(t.Config.ReplicationFactor), Version: p.Version,
+		PartitionDocument: api.NewPartitionDocument(p, t.Config.ReplicationFactor), Version: p.Version,
 		Replicas: make([]replicaJSON, len(p.Replicas)),
 	}
 	for i, r := range p.Replicas {
@@ -57,13 +58,13 @@ func (h *Handler) servePartitions(w http.ResponseWriter, r *http.Request) error 
 
 // keyJSON is the response of GET /partitions/key.
 type keyJSON struct {
-	Key       string                  `json:"key"`
-	Table     string                  `json:"table,omitempty"`
-	HashTag   string                  `json:"hash_tag,omitempty"`
-	Partition partitionJSON           `json:"partition"`
-	Epoch     uint64                  `json:"epoch"`
-	Primary   *topology.NodeDocument  `json:"primary"`
-	Replicas  []topology.NodeDocument `json:"replicas"`
+	Key       string             `json:"key"`
+	Table     string             `json:"table,omitempty"`
+	HashTag   string             `json:"hash_tag,omitempty"`
+	Partition partitionJSON      `json:"partition"`
+	Epoch     uint64             `json:"epoch"`
+	Primary   *api.NodeDocument  `json:"primary"`
+	Replicas  []api.NodeDocument `json:"replicas"`
 	// TablePartition and Note are set if the key has a hash tag, but the request names no table.
 	TablePartition string `json:"table_partition,omitempty"`
 	Note           string `json:"note,omitempty"`
@@ -129,16 +130,16 @@ func (h *Handler) locate(t *topology.Topology, text string) (*topology.Partition
 func (k *keyJSON) setPartition(t *topology.Topology, p *topology.Partition) {
 	k.Partition = describePartition(t, p)
 	k.Epoch = p.Epoch
-	k.Replicas = []topology.NodeDocument{}
+	k.Replicas = []api.NodeDocument{}
 	for _, replica := range p.Replicas {
 		n := t.Node(replica.Node)
 		switch {
 		case n == nil:
 		case replica.Node == p.Primary:
-			primary := n.Document()
+			primary := api.NewNodeDocument(n)
 			k.Primary = &primary
 		case replica.State == topology.ReplicaInSync:
-			k.Replicas = append(k.Replicas, n.Document())
+			k.Replicas = append(k.Replicas, api.NewNodeDocument(n))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -66,7 +67,7 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 
 // nodeRecord is the committed record of a node, including the details that only operators need.
 type nodeRecord struct {
-	topology.NodeDocument
+	api.NodeDocument
 	UUID        string `json:"uuid"`
 	Incarnation uint64 `json:"incarnation"`
 	RaftAddr    string `json:"raft_addr"`
@@ -80,7 +81,7 @@ type nodeRecord struct {
 
 func newNodeRecord(n *topology.Node) nodeRecord {
 	return nodeRecord{
-		NodeDocument: n.Document(), UUID: n.UUID, Incarnation: n.Incarnation,
+		NodeDocument: api.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
 		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -39,7 +40,7 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 		suspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
 	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{reportProtocol: {
-		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []topology.PartitionStats{{}},
+		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
 		Quarantined: []string{"node-2"}, Full: true, Stalled: true,
 	}})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -62,7 +63,7 @@ func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
 }
 
 // tableReport returns a response of GET /tables that is newer than the call.
-func (l *apiLab) tableReport(node int) (report topology.TableReport) {
+func (l *apiLab) tableReport(node int) (report api.TableReport) {
 	l.T.Helper()
 	time.Sleep(max(reportMaxAge, minSizeAge))
 	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
@@ -151,7 +152,7 @@ func TestMetrics_CountConflictsWatchersAndErrors(t *testing.T) {
 		}
 		l.wantMetric(1, "table_failed_calls_total", `table="numbers"`, `outcome="unavailable"`)
 		for _, node := range l.tableReport(1).Nodes {
-			if node.Condition != topology.ConditionFull || node.Reason == "" {
+			if node.Condition != api.ConditionFull || node.Reason == "" {
 				l.T.Errorf("got %+v, want a full node with a reason", node)
 			}
 		}
@@ -311,13 +312,13 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 func TestTableReport_NamesASlowNode(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		l.disks[3].delay.Store(int64(300 * time.Millisecond))
-		var nodes []topology.NodeStats
+		var nodes []api.NodeStats
 		l.Await(2*time.Minute, "node-3 is reported as slow", func() bool {
 			for i := range 10 {
 				_ = l.on(1).numbers.Set(l.ctx, strconv.Itoa(i), i) // It may fail while the roles move.
 			}
 			nodes = l.tableReport(1).Nodes
-			return len(nodes) == 3 && nodes[2].Condition == topology.ConditionSlow
+			return len(nodes) == 3 && nodes[2].Condition == api.ConditionSlow
 		})
 		if nodes[2].Reason == "" || nodes[2].FsyncP99Seconds < 0.25 || nodes[0].FsyncP99Seconds > 0.25 {
 			l.T.Errorf("got %+v, want a reason and a high fsync latency only for node-3", nodes)

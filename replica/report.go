@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -30,13 +31,13 @@ const (
 	maxReportBytes = 32 << 20
 )
 
-// nodeReport is one node's share of a topology.TableReport.
+// nodeReport is one node's share of a api.TableReport.
 type nodeReport struct {
-	WindowSeconds float64            `json:"window_seconds"`
-	Node          topology.NodeStats `json:"node"`
-	Tables        []tableReport      `json:"tables"`
+	WindowSeconds float64       `json:"window_seconds"`
+	Node          api.NodeStats `json:"node"`
+	Tables        []tableReport `json:"tables"`
 	// Partitions has those that the node is the primary of, or has served requests for.
-	Partitions []topology.PartitionStats `json:"partitions"`
+	Partitions []api.PartitionStats `json:"partitions"`
 	// Quarantined lists the nodes that this one keeps out of its in-sync sets.
 	Quarantined []string `json:"quarantined"`
 	Full        bool     `json:"full"`
@@ -46,20 +47,20 @@ type nodeReport struct {
 
 // tableReport has a histogram in the place of P99Seconds, because percentiles cannot be added.
 type tableReport struct {
-	topology.TableStats
+	api.TableStats
 	Latency bucketCounts `json:"latency"`
 }
 
 // reportCache holds the latest report of the cluster.
 type reportCache struct {
 	refresher refresher
-	report    atomic.Pointer[topology.TableReport]
+	report    atomic.Pointer[api.TableReport]
 }
 
 // TableReport returns the response of GET /tables. The caller must not modify it.
-func (s *store) TableReport(ctx context.Context) (topology.TableReport, error) {
+func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
 	if !s.running.Load() {
-		return topology.TableReport{}, fmt.Errorf("%w: node %s has not started", ErrUnavailable, s.nodeID)
+		return api.TableReport{}, fmt.Errorf("%w: node %s has not started", ErrUnavailable, s.nodeID)
 	}
 	s.reports.refresher.await(ctx, s.router, func() time.Duration {
 		report := s.gatherReports()
@@ -67,16 +68,16 @@ func (s *store) TableReport(ctx context.Context) (topology.TableReport, error) {
 		return reportMaxAge
 	})
 	if s.router.ctx.Err() != nil {
-		return topology.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, s.nodeID)
+		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, s.nodeID)
 	}
 	if ctx.Err() != nil {
-		return topology.TableReport{}, fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+		return api.TableReport{}, fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
 	}
 	return *s.reports.report.Load(), nil
 }
 
 // gatherReports asks all nodes for their reports, and merges them.
-func (s *store) gatherReports() topology.TableReport {
+func (s *store) gatherReports() api.TableReport {
 	ctx, cancel := context.WithTimeout(s.router.ctx, reportTimeout)
 	defer cancel()
 	t := s.node.Snapshot()
@@ -149,7 +150,7 @@ func (s *store) localReport() nodeReport {
 	storage := s.server.Storage().Stats()
 	report := nodeReport{
 		WindowSeconds: recent.period.Seconds(),
-		Node: topology.NodeStats{
+		Node: api.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
 			ReplicationLagSeconds: replicationLag(&status).Seconds(),
 			QueuedBytes:           int64(status.QueuedBytes),
@@ -163,13 +164,13 @@ func (s *store) localReport() nodeReport {
 	}
 	for index, requests := range recent.partitions {
 		if requests > 0 {
-			partition := topology.PartitionStats{Index: index, RequestsPerSecond: recent.perSecond(requests)}
+			partition := api.PartitionStats{Index: index, RequestsPerSecond: recent.perSecond(requests)}
 			report.Node.RequestsPerSecond += partition.RequestsPerSecond
 			report.Partitions = append(report.Partitions, partition)
 		}
 	}
 	for index, tables := range sizes {
-		partition := topology.PartitionStats{Index: index}
+		partition := api.PartitionStats{Index: index}
 		for _, size := range tables {
 			partition.Keys += size.Keys
 			partition.Bytes += size.Bytes
@@ -185,7 +186,7 @@ func (s *store) tableReports(recent *load, sizes map[string]engine.Size) (report
 			continue
 		}
 		load := recent.tables[name]
-		reports = append(reports, tableReport{Latency: load.latency, TableStats: topology.TableStats{
+		reports = append(reports, tableReport{Latency: load.latency, TableStats: api.TableStats{
 			Name:            tableLabel(name),
 			Codec:           table.format.Name(),
 			TTLSeconds:      table.options.TTL.Seconds(),
@@ -209,10 +210,10 @@ type reportResponse struct {
 }
 
 // mergeReports adds up the responses of the nodes, which are sorted by ID.
-func mergeReports(t *topology.Topology, responses []reportResponse) topology.TableReport {
-	merged := topology.NewTableReport()
+func mergeReports(t *topology.Topology, responses []reportResponse) api.TableReport {
+	merged := api.NewTableReport()
 	for index, p := range t.Partitions {
-		partition := topology.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
+		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
 		merged.Partitions = append(merged.Partitions, partition)
 	}
 	quarantinedBy := make(map[string][]string)
@@ -225,7 +226,7 @@ func mergeReports(t *topology.Topology, responses []reportResponse) topology.Tab
 	for _, response := range responses {
 		id, report := response.node.ID, &response.report
 		if response.err != nil {
-			merged.Unreachable = append(merged.Unreachable, topology.MissingNode{ID: id, Error: response.err.Error()})
+			merged.Unreachable = append(merged.Unreachable, api.MissingNode{ID: id, Error: response.err.Error()})
 			continue
 		}
 		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
@@ -259,7 +260,7 @@ func (t *tableReport) add(other tableReport) {
 }
 
 // addPartitions adds one node's figures to sums, which has every partition in index order.
-func addPartitions(sums, partitions []topology.PartitionStats) {
+func addPartitions(sums, partitions []api.PartitionStats) {
 	for _, partition := range partitions {
 		if partition.Index < 0 || partition.Index >= len(sums) {
 			continue // The node has applied a split earlier than this one.
@@ -273,20 +274,20 @@ func addPartitions(sums, partitions []topology.PartitionStats) {
 }
 
 // conditionOf returns the most serious condition of a node, and its reason.
-func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string) (topology.NodeCondition, string) {
+func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string) (api.NodeCondition, string) {
 	switch {
 	case report.Full || node.Impairment == topology.ImpairmentDiskFull:
-		return topology.ConditionFull, "the storage is full, so the node refuses writes that add data"
+		return api.ConditionFull, "the storage is full, so the node refuses writes that add data"
 	case node.Impairment == topology.ImpairmentDiskStuck:
-		return topology.ConditionSlow, "the disk does not complete its reads or writes"
+		return api.ConditionSlow, "the disk does not complete its reads or writes"
 	case node.Impairment == topology.ImpairmentDiskSlow:
-		return topology.ConditionSlow, "the disk is much slower than those of the other replicas"
+		return api.ConditionSlow, "the disk is much slower than those of the other replicas"
 	case len(quarantinedBy) > 0:
-		return topology.ConditionSlow, "the node has delayed the commits of " + strings.Join(quarantinedBy, ", ")
+		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(quarantinedBy, ", ")
 	case node.Unreachable:
-		return topology.ConditionSlow, "most primaries cannot replicate their writes to the node"
+		return api.ConditionSlow, "most primaries cannot replicate their writes to the node"
 	case report.Stalled:
-		return topology.ConditionSlow, "writes wait for the storage to flush or compact its files"
+		return api.ConditionSlow, "writes wait for the storage to flush or compact its files"
 	}
-	return topology.ConditionOK, ""
+	return api.ConditionOK, ""
 }

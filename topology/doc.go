@@ -1,5 +1,5 @@
 // Package topology defines the read-only view of a cluster: its nodes, partitions, replicas and moves. It also defines
-// the JSON documents that describe a cluster to clients, and the errors that every ClusterKit package returns.
+// the errors that every ClusterKit package returns. Package http/api has the JSON form that clients receive.
 //
 // A [Topology] is the state that Raft replicates, at one version. It is immutable, and so is everything that it points
 // to. Any number of goroutines may read it without locks, and callers must not modify it. Each committed change

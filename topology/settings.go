@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 )
 
@@ -115,48 +114,4 @@ func (t *Topology) EffectiveSettings() Settings {
 	s.ReplicationFactor = t.Config.ReplicationFactor
 	s.MinInSyncReplicas = t.MinInSyncReplicas()
 	return s
-}
-
-// SettingsDocument is the JSON form of [Settings]. Durations are in seconds, and an absent field is unset.
-type SettingsDocument struct {
-	HealAfter         float64 `json:"heal_after_seconds,omitempty"`
-	CopyTimeout       float64 `json:"copy_timeout_seconds,omitempty"`
-	NodeCopies        int     `json:"node_copies,omitempty"`
-	ClusterCopies     int     `json:"cluster_copies,omitempty"`
-	MaxVoters         int     `json:"max_voters,omitempty"`
-	ReplicationFactor int     `json:"replication_factor,omitempty"`
-	MinInSyncReplicas int     `json:"min_in_sync_replicas,omitempty"`
-}
-
-// Document returns the JSON form of the settings.
-func (s Settings) Document() SettingsDocument {
-	return SettingsDocument{
-		HealAfter:         s.HealAfter.Seconds(),
-		CopyTimeout:       s.CopyTimeout.Seconds(),
-		NodeCopies:        s.NodeCopies,
-		ClusterCopies:     s.ClusterCopies,
-		MaxVoters:         s.MaxVoters,
-		ReplicationFactor: s.ReplicationFactor,
-		MinInSyncReplicas: s.MinInSyncReplicas,
-	}
-}
-
-// Settings is the inverse of Settings.Document.
-func (d SettingsDocument) Settings() Settings {
-	seconds := func(n float64) time.Duration {
-		// The longest duration rounds up to a number that does not convert back.
-		if n >= time.Duration(math.MaxInt64).Seconds() {
-			return math.MaxInt64
-		}
-		return time.Duration(n * float64(time.Second))
-	}
-	return Settings{
-		HealAfter:         seconds(d.HealAfter),
-		CopyTimeout:       seconds(d.CopyTimeout),
-		NodeCopies:        d.NodeCopies,
-		ClusterCopies:     d.ClusterCopies,
-		MaxVoters:         d.MaxVoters,
-		ReplicationFactor: d.ReplicationFactor,
-		MinInSyncReplicas: d.MinInSyncReplicas,
-	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
@@ -214,7 +215,7 @@ func (d *demo) timeFailover(ctx context.Context, victim *cluster.Node, key strin
 		served = time.Now()
 		writeErr <- err
 	}()
-	isUp := func(doc *topology.Document) bool { return cluster.Status(doc, victim.ID) != topology.NodeDown.String() }
+	isUp := func(doc *api.Document) bool { return cluster.Status(doc, victim.ID) != topology.NodeDown.String() }
 	err := watcher.Wait(ctx, "new primaries", func(v cluster.Views) bool {
 		if committed.IsZero() && !v.All(isUp) {
 			committed = time.Now()

@@ -8,9 +8,9 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/report"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // formPollInterval is long, because every poll of a changing topology takes CPU time from the nodes.
@@ -89,7 +89,7 @@ func waitFormed(ctx context.Context, c *cluster.Cluster) error {
 		if running := len(c.Running()); running < len(nodes) {
 			return fmt.Errorf("%d nodes have exited: see their logs", len(nodes)-running)
 		}
-		var doc topology.Document
+		var doc api.Document
 		if nodes[0].Get(ctx, "/cluster", &doc) != nil {
 			continue
 		}

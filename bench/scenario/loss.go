@@ -12,11 +12,11 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/bench/command"
 	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 	"github.com/skshohagmiah/clusterkit/ring"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var lossCommand = command.Command{
@@ -125,7 +125,7 @@ type loss struct {
 
 // expectLosslessFailover declares that the next failover of a node's partitions must lose nothing.
 // Call it after measure, and kill the node before the next write.
-func (c *lossChecker) expectLosslessFailover(doc *topology.Document, node string) {
+func (c *lossChecker) expectLosslessFailover(doc *api.Document, node string) {
 	for id, p := range doc.Cluster.PartitionMap.Partitions {
 		if p.PrimaryNode == node {
 			c.counted[id]++

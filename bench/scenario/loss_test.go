@@ -5,15 +5,15 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/http/api"
 )
 
 // firstLetter is the partition of a key in these tests.
 func firstLetter(key string) string { return key[:1] }
 
 func TestLoss_AllowsOnlyReportedLosses(t *testing.T) {
-	var doc topology.Document
-	doc.Cluster.PartitionMap.Partitions = map[string]topology.PartitionDocument{
+	var doc api.Document
+	doc.Cluster.PartitionMap.Partitions = map[string]api.PartitionDocument{
 		"a": {PrimaryNode: "survivor"}, "b": {PrimaryNode: "victim"},
 	}
 	for name, c := range map[string]struct {

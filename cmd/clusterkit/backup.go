@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -208,7 +209,7 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 		}
 		var begun struct {
 			operationResult
-			Settings topology.SettingsDocument `json:"settings"`
+			Settings api.SettingsDocument `json:"settings"`
 		}
 		if err := c.post(e.ctx, "archive/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
 			return err

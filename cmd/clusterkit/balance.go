@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -106,7 +107,7 @@ func (c *moveCmd) waitForMove(e *env) error {
 	if err != nil {
 		return err
 	}
-	var doc topology.Document
+	var doc api.Document
 	if err := c.get(e.ctx, "cluster", nil, &doc); err != nil {
 		return err
 	}

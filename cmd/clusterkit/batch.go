@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -32,7 +32,7 @@ type batchClient struct{ apiClient }
 
 // pinCluster makes nodes of other clusters reject all later requests. It returns the cluster's ID.
 func (c *batchClient) pinCluster(ctx context.Context) (string, error) {
-	var document topology.Document
+	var document api.Document
 	if err := c.get(ctx, "cluster", nil, &document); err != nil {
 		return "", err
 	}

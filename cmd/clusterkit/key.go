@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"text/tabwriter"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -26,9 +27,9 @@ type keyJSON struct {
 		ID    string `json:"id"`
 		State string `json:"state"`
 	} `json:"partition"`
-	Epoch    uint64                  `json:"epoch"`
-	Primary  *topology.NodeDocument  `json:"primary"`
-	Replicas []topology.NodeDocument `json:"replicas"`
+	Epoch    uint64             `json:"epoch"`
+	Primary  *api.NodeDocument  `json:"primary"`
+	Replicas []api.NodeDocument `json:"replicas"`
 	// TablePartition is set if the key has a hash tag, but the request names no table.
 	TablePartition string `json:"table_partition,omitempty"`
 }
@@ -84,7 +85,7 @@ func printKey(out io.Writer, k keyJSON) {
 }
 
 // formatNode returns a node's ID and address, followed by its status unless it is active.
-func formatNode(n topology.NodeDocument) string {
+func formatNode(n api.NodeDocument) string {
 	if n.Status != topology.NodeActive.String() {
 		return fmt.Sprintf("%s %s (%s)", n.ID, n.IP, n.Status)
 	}

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // startProcessCluster starts a cluster of three voters, each in its own process.
@@ -214,7 +214,7 @@ func rejoinWithEmptyDisk(t *testing.T, ctx context.Context, c *cluster.Cluster, 
 		t.Fatal(err)
 	}
 	err := c.Wait(ctx, "node-2 to hold a replica of every partition", func(v cluster.Views) bool {
-		return len(v) == 2 && v.AllPartitions(func(p topology.PartitionDocument) bool {
+		return len(v) == 2 && v.AllPartitions(func(p api.PartitionDocument) bool {
 			return p.PrimaryNode == "node-2" || slices.Contains(p.ReplicaNodes, "node-2")
 		})
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/cmd/clusterkit/internal/backupfile"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -41,7 +42,7 @@ func TestRestore_ProtectsTheTarget(t *testing.T) {
 
 	t.Run("settings and epochs", func(t *testing.T) {
 		before := ck.Snapshot()
-		settings := topology.SettingsDocument{ReplicationFactor: 2, MinInSyncReplicas: 2}
+		settings := api.SettingsDocument{ReplicationFactor: 2, MinInSyncReplicas: 2}
 		code, output := restoreHeader(t, addr, backupfile.Header{Settings: settings})
 		if code != exitOK {
 			t.Fatal(output)

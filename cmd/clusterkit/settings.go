@@ -6,6 +6,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -34,7 +35,7 @@ func (c *settingsCmd) Run(e *env) error {
 	}
 	if change != (topology.Settings{}) {
 		var ignored struct{}
-		if err := c.post(e.ctx, "settings", change.Document(), &ignored); err != nil {
+		if err := c.post(e.ctx, "settings", api.NewSettingsDocument(change), &ignored); err != nil {
 			return err
 		}
 	}
@@ -52,7 +53,7 @@ func (c *settingsCmd) Run(e *env) error {
 			safePrintf(e.stderr, "%s\n", conflict)
 		}
 	}
-	var doc topology.SettingsDocument
+	var doc api.SettingsDocument
 	if err := c.get(e.ctx, "settings", nil, &doc); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -16,7 +17,7 @@ func TestSettings_AppliesFlagsAndPrintsResult(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if r.Method == http.MethodPost {
-			var change topology.SettingsDocument
+			var change api.SettingsDocument
 			if err := json.NewDecoder(r.Body).Decode(&change); err != nil {
 				t.Error(err)
 			}
@@ -24,7 +25,7 @@ func TestSettings_AppliesFlagsAndPrintsResult(t *testing.T) {
 			_, _ = w.Write([]byte("{}"))
 			return
 		}
-		_ = json.NewEncoder(w).Encode(stored.WithDefaults().Document())
+		_ = json.NewEncoder(w).Encode(api.NewSettingsDocument(stored.WithDefaults()))
 	}))
 	defer node.Close()
 	addr := strings.TrimPrefix(node.URL, "http://")

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -94,7 +95,7 @@ type distribution struct {
 
 // fetch collects the status with several requests. The responses may reflect different topology versions.
 func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
-	var cluster topology.Document
+	var cluster api.Document
 	var nodes struct {
 		Nodes []statusNode `json:"nodes"`
 	}

@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/http/api"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 // getTableReport fetches GET /tables.
-func (a apiClient) getTableReport(ctx context.Context) (report topology.TableReport, err error) {
+func (a apiClient) getTableReport(ctx context.Context) (report api.TableReport, err error) {
 	if err := a.get(ctx, "tables", nil, &report); err != nil {
 		return report, err
 	}
@@ -131,7 +131,7 @@ func (c *tableTopCmd) Run(e *env) error {
 }
 
 // printReport prints one report with a single write, so that a terminal does not flicker.
-func (c *tableTopCmd) printReport(e *env, report topology.TableReport, repeats bool) error {
+func (c *tableTopCmd) printReport(e *env, report api.TableReport, repeats bool) error {
 	if c.wantsJSON() {
 		return printJSONLine(e.stdout, report)
 	}
@@ -141,7 +141,7 @@ func (c *tableTopCmd) printReport(e *env, report topology.TableReport, repeats b
 	}
 	safePrintf(&out, "%s, rates and percentiles of the last %.0f s\n\n", e.now().Format(time.TimeOnly),
 		report.WindowSeconds)
-	lists := []func(io.Writer, topology.TableReport){printTopTables, printTopNodes, printTopPartitions}
+	lists := []func(io.Writer, api.TableReport){printTopTables, printTopNodes, printTopPartitions}
 	for _, printList := range lists {
 		w := tabwriter.NewWriter(&out, 0, 0, columnGap, ' ', 0)
 		printList(w, report)
@@ -163,8 +163,8 @@ func busiestFirst[T any](rows []T, rate func(T) float64) []T {
 	return slices.SortedStableFunc(slices.Values(rows), func(a, b T) int { return cmp.Compare(rate(b), rate(a)) })
 }
 
-func printTopTables(w io.Writer, report topology.TableReport) {
-	tables := busiestFirst(report.Tables, func(t topology.TableStats) float64 { return t.RequestsPerSecond })
+func printTopTables(w io.Writer, report api.TableReport) {
+	tables := busiestFirst(report.Tables, func(t api.TableStats) float64 { return t.RequestsPerSecond })
 	safePrintf(w, "TABLE\tREADS/S\tWRITES/S\tERRORS/S\tP99\tKEYS\tSIZE\tWATCHERS\n")
 	for _, t := range tables[:min(len(tables), topRows)] {
 		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\n", t.Name, formatRate(t.ReadsPerSecond),
@@ -173,11 +173,11 @@ func printTopTables(w io.Writer, report topology.TableReport) {
 	}
 }
 
-func printTopNodes(w io.Writer, report topology.TableReport) {
-	nodes := busiestFirst(report.Nodes, func(n topology.NodeStats) float64 { return n.RequestsPerSecond })
+func printTopNodes(w io.Writer, report api.TableReport) {
+	nodes := busiestFirst(report.Nodes, func(n api.NodeStats) float64 { return n.RequestsPerSecond })
 	safePrintf(w, "NODE\tREQUESTS/S\tFSYNC P99\tLAG\tDISK\tFREE\tCONDITION\n")
 	for i, n := range nodes {
-		if i >= topRows && n.Condition == topology.ConditionOK {
+		if i >= topRows && n.Condition == api.ConditionOK {
 			continue
 		}
 		condition := string(n.Condition)
@@ -193,8 +193,8 @@ func printTopNodes(w io.Writer, report topology.TableReport) {
 	}
 }
 
-func printTopPartitions(w io.Writer, report topology.TableReport) {
-	rate := func(p topology.PartitionStats) float64 { return p.RequestsPerSecond }
+func printTopPartitions(w io.Writer, report api.TableReport) {
+	rate := func(p api.PartitionStats) float64 { return p.RequestsPerSecond }
 	partitions := busiestFirst(report.Partitions, rate)
 	safePrintf(w, "PARTITION\tPRIMARY\tKEYS\tSIZE\tREQUESTS/S\t\n")
 	for _, p := range partitions[:min(len(partitions), topRows)] {

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 type testUser struct {
@@ -257,20 +257,20 @@ func TestTablePut_ChecksAgainAfterAConcurrentWrite(t *testing.T) {
 
 func TestTableListAndTop_ShowTheReport(t *testing.T) {
 	t.Parallel()
-	report, err := json.Marshal(topology.TableReport{
+	report, err := json.Marshal(api.TableReport{
 		WindowSeconds: 10,
-		Tables: []topology.TableStats{
+		Tables: []api.TableStats{
 			{Name: "idle\x1b[2J", Codec: "raw"},
 			{Name: "users", Codec: "cbor", TTLSeconds: 90, Keys: 1200, Bytes: 96 << 10, RequestsPerSecond: 1950.5,
 				ReadsPerSecond: 1900, WritesPerSecond: 50.5, P99Seconds: 0.0021},
 		},
-		Partitions: []topology.PartitionStats{
+		Partitions: []api.PartitionStats{
 			{ID: "partition-0"}, {ID: "partition-1", Primary: "a", RequestsPerSecond: 8},
 		},
-		Nodes: []topology.NodeStats{
-			{ID: "a", DiskFreeBytes: -1, Condition: topology.ConditionFull, Reason: "the disk has no space"},
+		Nodes: []api.NodeStats{
+			{ID: "a", DiskFreeBytes: -1, Condition: api.ConditionFull, Reason: "the disk has no space"},
 		},
-		Unreachable: []topology.MissingNode{{ID: "b", Error: "the node is down"}},
+		Unreachable: []api.MissingNode{{ID: "b", Error: "the node is down"}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -168,7 +169,7 @@ func TestFailover_ResumedPrimaryRejectsWrites(t *testing.T) {
 func TestMove_SurvivesNodeKill(t *testing.T) {
 	ctx, c := form(t, 5, 8)
 	w := startWriters(ctx, t, c, 20*time.Second)
-	notMoving := func(p topology.PartitionDocument) bool { return p.State != string(topology.StateMoving) }
+	notMoving := func(p api.PartitionDocument) bool { return p.State != string(topology.StateMoving) }
 	for _, role := range []string{"source", "target", "leader"} {
 		must(t, c.WaitSettled(ctx))
 		doc, err := c.Topology(ctx)
@@ -191,7 +192,7 @@ func TestMove_SurvivesNodeKill(t *testing.T) {
 }
 
 // chooseMove returns a partition, its primary, and a node that has no replica of it.
-func chooseMove(t *testing.T, doc *topology.Document) (id, from, to string) {
+func chooseMove(t *testing.T, doc *api.Document) (id, from, to string) {
 	t.Helper()
 	for _, id := range slices.Sorted(maps.Keys(doc.Cluster.PartitionMap.Partitions)) {
 		p := doc.Cluster.PartitionMap.Partitions[id]
@@ -258,7 +259,7 @@ func TestPlannedMovesUnderLoad(t *testing.T) {
 	var took []time.Duration
 	for round := range 40 {
 		id := topology.PartitionID(round % 8)
-		var p topology.PartitionDocument
+		var p api.PartitionDocument
 		var start time.Time
 		// On a busy machine, the target can leave the in-sync set before the request arrives.
 		must(t, cluster.Poll(ctx, "a move of "+id, func() error {
@@ -274,7 +275,7 @@ func TestPlannedMovesUnderLoad(t *testing.T) {
 			target := p.ReplicaNodes[round%len(p.ReplicaNodes)]
 			return c.Post(ctx, "/partitions/"+id+"/move", map[string]string{"to": target})
 		}))
-		moved := func(doc *topology.Document) bool { return doc.Cluster.PartitionMap.Partitions[id].Epoch != p.Epoch }
+		moved := func(doc *api.Document) bool { return doc.Cluster.PartitionMap.Partitions[id].Epoch != p.Epoch }
 		must(t, c.Wait(ctx, id+" to have its new primary", func(v cluster.Views) bool { return v.All(moved) }))
 		took = append(took, time.Since(start))
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -244,7 +245,7 @@ func TestRestart_ReportsStoredTopologyAsUnknown(t *testing.T) {
 		if got := node.GetNodes(p); len(got) != tc.wantNodes {
 			t.Errorf("incarnation %d (registered: %d): %s is held by %v", tc.incarnation, registered, p.ID, got)
 		}
-		shown := apiNode{node}.Topology().Document("").Cluster
+		shown := api.NewDocument(apiNode{node}.Topology(), "").Cluster
 		status, state := shown.Nodes[0].Status, shown.PartitionMap.Partitions[p.ID].State
 		if status != tc.wantStatus || state != string(tc.wantState) {
 			t.Errorf("incarnation %d (registered: %d): node status = %s, partition state = %s",
@@ -439,7 +440,7 @@ func TestJoin_DoesNotPersistUnconfirmedClusterID(t *testing.T) {
 		realConfig := first.Topology().Config
 		_ = json.NewEncoder(w).Encode(ckhttp.JoinInfo{
 			NodeID: "node-1", ClusterID: "invented", GossipAddrs: []string{"127.0.0.1:1"}, Hash: first.Topology().Hash,
-			Config: &topology.ConfigDocument{
+			Config: &api.ConfigDocument{
 				ClusterName: realConfig.ClusterName, PartitionCount: realConfig.PartitionCount,
 				ReplicationFactor: realConfig.ReplicationFactor,
 			},
@@ -526,7 +527,7 @@ func TestHTTP_ReportsNodeState(t *testing.T) {
 		}
 		return resp.StatusCode
 	}
-	var doc topology.Document
+	var doc api.Document
 	if code := get("/cluster", &doc); code != 200 || doc.Cluster.Nodes[0].Services["kv"] != "127.0.0.1:7000" ||
 		doc.HashConfig.Algorithm != "xxhash64" || doc.HashConfig.Modulo != 16 {
 		t.Errorf("/cluster: %d %+v", code, doc)

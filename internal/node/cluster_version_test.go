@@ -13,6 +13,7 @@ import (
 	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -33,7 +34,7 @@ func wantIncompatibleVersion(t *testing.T, err error, clusterVersion int, suppor
 // serveNewerCluster starts a server that describes a cluster with an unsupported version, and returns its address.
 func serveNewerCluster(t *testing.T, clusterID, hash string, partitions int) string {
 	t.Helper()
-	settings := &topology.ConfigDocument{ClusterName: "newer", PartitionCount: partitions, ReplicationFactor: 1}
+	settings := &api.ConfigDocument{ClusterName: "newer", PartitionCount: partitions, ReplicationFactor: 1}
 	seed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(ckhttp.JoinInfo{
 			NodeID: "node-9", ClusterID: clusterID, GossipAddrs: []string{"127.0.0.1:1"}, Hash: hash,

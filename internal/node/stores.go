@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -46,7 +47,7 @@ type Store struct {
 	// Collect is nil if the store has no metrics.
 	Collect func(chan<- prometheus.Metric)
 	// TableReport is nil unless the store holds the tables of package replica.
-	TableReport func(context.Context) (topology.TableReport, error)
+	TableReport func(context.Context) (api.TableReport, error)
 	// ReplicatedNames is nil if the store has no data sets that every node must have.
 	ReplicatedNames func() []string
 	// ServeKeys is nil unless the store holds the node's tables. See the method of that name in package http.
@@ -102,13 +103,13 @@ func (n *Node) registeredStores() []Store {
 }
 
 // Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.
-func (n *Node) Tables(ctx context.Context) (topology.TableReport, error) {
+func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
 	for _, store := range n.registeredStores() {
 		if store.TableReport != nil {
 			return store.TableReport(ctx)
 		}
 	}
-	return topology.NewTableReport(), nil
+	return api.NewTableReport(), nil
 }
 
 // ServeKeys passes an authorized HTTP request to the store that holds the tables.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -65,18 +66,18 @@ func TestLedger_DetectsOverlappingClaims(t *testing.T) {
 }
 
 func TestLedger_DetectsDivergentTopologies(t *testing.T) {
-	doc := func(version, epoch uint64, primary string) *topology.Document {
-		d := &topology.Document{}
+	doc := func(version, epoch uint64, primary string) *api.Document {
+		d := &api.Document{}
 		d.Cluster.Version = version
-		d.Cluster.PartitionMap.Partitions = map[string]topology.PartitionDocument{
+		d.Cluster.PartitionMap.Partitions = map[string]api.PartitionDocument{
 			"p": {Epoch: epoch, PrimaryNode: primary},
 		}
 		return d
 	}
 	restarted := doc(3, 2, "")
-	restarted.Cluster.Nodes = []topology.NodeDocument{{ID: "a", Status: topology.NodeUnknown.String()}}
+	restarted.Cluster.Nodes = []api.NodeDocument{{ID: "a", Status: topology.NodeUnknown.String()}}
 	l := NewLedger()
-	for _, d := range []*topology.Document{doc(1, 1, "a"), doc(1, 1, "a"), doc(2, 2, "b"), doc(3, 2, ""), restarted} {
+	for _, d := range []*api.Document{doc(1, 1, "a"), doc(1, 1, "a"), doc(2, 2, "b"), doc(3, 2, ""), restarted} {
 		l.AddTopology("n", d)
 	}
 	if _, epochs := l.Counts(); l.Err() != nil || epochs != 2 {

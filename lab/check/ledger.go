@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -83,7 +84,7 @@ func (l *Ledger) AddClaim(claim Claim) {
 }
 
 // AddTopology records a topology that a node has applied.
-func (l *Ledger) AddTopology(node string, doc *topology.Document) {
+func (l *Ledger) AddTopology(node string, doc *api.Document) {
 	encoded, _ := json.Marshal(doc) // a Document is always encodable
 	digest := sha256.Sum256(encoded)
 	l.mu.Lock()
@@ -162,7 +163,7 @@ func (l *Ledger) observeNode(ctx context.Context, n *cluster.Node) {
 		}
 		process := fmt.Sprintf("%s (process %d)", n.ID, pid)
 		l.AddClaim(Claim{Process: process, Sent: sent, Received: time.Now(), Primaries: ownership.Primaries})
-		var doc topology.Document
+		var doc api.Document
 		if ownership.Version != version && n.Get(ctx, "/cluster", &doc) == nil {
 			l.AddTopology(n.ID, &doc)
 			version = doc.Cluster.Version

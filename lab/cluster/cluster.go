@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/http/api"
 )
 
 // Cluster is a set of ClusterKit nodes that read their options from the environment, as the
@@ -229,8 +229,8 @@ func retryable(err error) bool {
 }
 
 // Topology returns the topology of any running node.
-func (c *Cluster) Topology(ctx context.Context) (*topology.Document, error) {
-	var doc topology.Document
+func (c *Cluster) Topology(ctx context.Context) (*api.Document, error) {
+	var doc api.Document
 	return &doc, c.Get(ctx, "/cluster", &doc)
 }
 
@@ -254,8 +254,8 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 }
 
 // Locate returns the partition of a key. It hashes the whole key; see ring.HashTag for the keys of tables.
-func (c *Cluster) Locate(ctx context.Context, key string) (topology.PartitionDocument, error) {
-	var response struct{ Partition topology.PartitionDocument }
+func (c *Cluster) Locate(ctx context.Context, key string) (api.PartitionDocument, error) {
+	var response struct{ Partition api.PartitionDocument }
 	err := c.Get(ctx, "/partitions/key?key="+url.QueryEscape(key), &response)
 	return response.Partition, err
 }
@@ -291,7 +291,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // WaitMember waits until the node is active in its own topology.
 func (n *Node) WaitMember(ctx context.Context) error {
 	return Poll(ctx, n.ID+" to become a member", func() error {
-		var doc topology.Document
+		var doc api.Document
 		err := n.Get(ctx, "/cluster", &doc)
 		if err == nil && Status(&doc, n.ID) != active {
 			return fmt.Errorf("its status is %q", Status(&doc, n.ID))

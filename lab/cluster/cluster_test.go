@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -117,13 +118,13 @@ func TestPoll_ReportsLastError(t *testing.T) {
 
 func TestViews_Predicates(t *testing.T) {
 	a, b := &Node{ID: "a"}, &Node{ID: "b"}
-	doc := func(version uint64, primaries ...string) *topology.Document {
-		d := &topology.Document{}
+	doc := func(version uint64, primaries ...string) *api.Document {
+		d := &api.Document{}
 		d.Cluster.Version = version
-		d.Cluster.Nodes = []topology.NodeDocument{{ID: "a", Status: active}, {ID: "b", Status: active}}
-		d.Cluster.PartitionMap.Partitions = make(map[string]topology.PartitionDocument)
+		d.Cluster.Nodes = []api.NodeDocument{{ID: "a", Status: active}, {ID: "b", Status: active}}
+		d.Cluster.PartitionMap.Partitions = make(map[string]api.PartitionDocument)
 		for i, id := range primaries {
-			d.Cluster.PartitionMap.Partitions[string(rune('0'+i))] = topology.PartitionDocument{
+			d.Cluster.PartitionMap.Partitions[string(rune('0'+i))] = api.PartitionDocument{
 				PrimaryNode: id, State: string(topology.StateHealthy),
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -20,10 +21,10 @@ var active = topology.NodeActive.String()
 
 // Views maps each observed node to its latest topology, which is nil before its first response.
 // The predicates on Views are false if it is empty or a topology is missing.
-type Views map[*Node]*topology.Document
+type Views map[*Node]*api.Document
 
 // All reports whether every topology satisfies the condition.
-func (v Views) All(condition func(*topology.Document) bool) bool {
+func (v Views) All(condition func(*api.Document) bool) bool {
 	for _, doc := range v {
 		if doc == nil || !condition(doc) {
 			return false
@@ -33,8 +34,8 @@ func (v Views) All(condition func(*topology.Document) bool) bool {
 }
 
 // AllPartitions reports whether every partition of every topology satisfies the condition.
-func (v Views) AllPartitions(condition func(topology.PartitionDocument) bool) bool {
-	return v.All(func(doc *topology.Document) bool {
+func (v Views) AllPartitions(condition func(api.PartitionDocument) bool) bool {
+	return v.All(func(doc *api.Document) bool {
 		for _, p := range doc.Cluster.PartitionMap.Partitions {
 			if !condition(p) {
 				return false
@@ -46,7 +47,7 @@ func (v Views) AllPartitions(condition func(topology.PartitionDocument) bool) bo
 
 // Agree reports whether all nodes have the same version, in which all of them are active.
 func (v Views) Agree() bool {
-	return v.All(func(doc *topology.Document) bool {
+	return v.All(func(doc *api.Document) bool {
 		for n, other := range v {
 			if other == nil || other.Cluster.Version != doc.Cluster.Version || Status(doc, n.ID) != active {
 				return false
@@ -58,7 +59,7 @@ func (v Views) Agree() bool {
 
 // Healthy reports whether every partition is healthy.
 func (v Views) Healthy() bool {
-	return v.AllPartitions(func(p topology.PartitionDocument) bool { return p.State == string(topology.StateHealthy) })
+	return v.AllPartitions(func(p api.PartitionDocument) bool { return p.State == string(topology.StateHealthy) })
 }
 
 // Settled reports whether the nodes agree on a healthy, balanced topology.
@@ -66,20 +67,20 @@ func (v Views) Settled() bool { return v.Agree() && v.Healthy() && v.All(Balance
 
 // Replaced reports whether every partition has a primary other than the given nodes.
 func (v Views) Replaced(nodes ...*Node) bool {
-	return v.AllPartitions(func(p topology.PartitionDocument) bool {
+	return v.AllPartitions(func(p api.PartitionDocument) bool {
 		return p.PrimaryNode != "" && !slices.ContainsFunc(nodes, func(n *Node) bool { return n.ID == p.PrimaryNode })
 	})
 }
 
 // NoMoves reports whether no partition is moving or has learners.
 func (v Views) NoMoves() bool {
-	return v.AllPartitions(func(p topology.PartitionDocument) bool {
+	return v.AllPartitions(func(p api.PartitionDocument) bool {
 		return p.State != string(topology.StateMoving) && len(p.Learners) == 0
 	})
 }
 
 // Status returns a node's status in a topology, or "" if it is not a member.
-func Status(doc *topology.Document, id string) string {
+func Status(doc *api.Document, id string) string {
 	for _, n := range doc.Cluster.Nodes {
 		if n.ID == id {
 			return n.Status
@@ -89,7 +90,7 @@ func Status(doc *topology.Document, id string) string {
 }
 
 // Loads returns the numbers of primaries and of in-sync copies by node ID. Every active node has an entry.
-func Loads(doc *topology.Document) (primaries, copies map[string]int) {
+func Loads(doc *api.Document) (primaries, copies map[string]int) {
 	primaries = make(map[string]int)
 	for _, n := range doc.Cluster.Nodes {
 		if n.Status == active {
@@ -108,7 +109,7 @@ func Loads(doc *topology.Document) (primaries, copies map[string]int) {
 }
 
 // Balanced reports whether the Loads of any two nodes differ by at most one.
-func Balanced(doc *topology.Document) bool {
+func Balanced(doc *api.Document) bool {
 	even := func(load map[string]int) bool {
 		counts := slices.Collect(maps.Values(load))
 		return len(counts) > 0 && slices.Max(counts)-slices.Min(counts) <= 1
@@ -118,7 +119,7 @@ func Balanced(doc *topology.Document) bool {
 }
 
 // Holders returns the sorted IDs of the nodes that hold each partition, including learners.
-func Holders(doc *topology.Document) map[string][]string {
+func Holders(doc *api.Document) map[string][]string {
 	holders := make(map[string][]string)
 	for id, p := range doc.Cluster.PartitionMap.Partitions {
 		holders[id] = slices.Concat(p.ReplicaNodes, p.Learners)
@@ -164,7 +165,7 @@ func (w *Watcher) poll(ctx context.Context, n *Node) {
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	for ; ctx.Err() == nil; <-ticker.C {
-		var doc topology.Document
+		var doc api.Document
 		request, cancel := context.WithTimeout(ctx, time.Second)
 		responseHeader, err := n.do(request, http.MethodGet, HTTP, "/cluster", header.Clone(), nil, &doc)
 		cancel()
@@ -189,7 +190,7 @@ func (w *Watcher) Wait(ctx context.Context, description string, condition func(V
 		w.mu.Lock()
 		views := maps.Clone(w.views)
 		w.mu.Unlock()
-		maps.DeleteFunc(views, func(n *Node, _ *topology.Document) bool { return !n.Running() })
+		maps.DeleteFunc(views, func(n *Node, _ *api.Document) bool { return !n.Running() })
 		if condition(views) {
 			return nil
 		}

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func readdress(t *trial, nodes ...*cluster.Node) {
@@ -22,8 +22,8 @@ func readdress(t *trial, nodes ...*cluster.Node) {
 	}
 	t.must(t.heal())
 	started := time.Now()
-	outdated := func(member topology.NodeDocument) bool { return member.IP != t.Node(member.ID).Addr(cluster.HTTP) }
-	current := func(doc *topology.Document) bool { return !slices.ContainsFunc(doc.Cluster.Nodes, outdated) }
+	outdated := func(member api.NodeDocument) bool { return member.IP != t.Node(member.ID).Addr(cluster.HTTP) }
+	current := func(doc *api.Document) bool { return !slices.ContainsFunc(doc.Cluster.Nodes, outdated) }
 	t.must(t.within(15*time.Second, func(ctx context.Context) error {
 		return t.Wait(ctx, "the new addresses", func(v cluster.Views) bool { return v.Agree() && v.All(current) })
 	}))

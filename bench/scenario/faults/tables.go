@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -43,7 +43,7 @@ func forSample(t *trial, timeout time.Duration, f func(ctx context.Context, key 
 }
 
 // isExcluded reports whether a node is neither a primary nor an in-sync replica.
-func isExcluded(doc *topology.Document, n *cluster.Node) bool {
+func isExcluded(doc *api.Document, n *cluster.Node) bool {
 	_, copies := cluster.Loads(doc)
 	return copies[n.ID] == 0
 }
@@ -54,7 +54,7 @@ func waitExcluded(t *trial, n *cluster.Node) {
 	defer watcher.Stop()
 	t.must(t.within(sickNodeTimeout-time.Since(t.start), func(ctx context.Context) error {
 		return watcher.Wait(ctx, n.ID+" to leave all in-sync sets", func(v cluster.Views) bool {
-			return v.All(func(doc *topology.Document) bool { return isExcluded(doc, n) })
+			return v.All(func(doc *api.Document) bool { return isExcluded(doc, n) })
 		})
 	}))
 	t.addDuration("excluded", time.Since(t.start))

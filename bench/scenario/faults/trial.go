@@ -10,12 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/fault"
 	"github.com/skshohagmiah/clusterkit/lab/report"
 	"github.com/skshohagmiah/clusterkit/lab/workload"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -202,7 +202,7 @@ func (t *trial) waitFailover(timeout time.Duration, victims ...*cluster.Node) {
 	t.addDuration("failover", time.Since(t.start))
 }
 
-func (t *trial) topology() *topology.Document {
+func (t *trial) topology() *api.Document {
 	doc, err := t.Topology(t.ctx)
 	t.must(err)
 	return doc
@@ -230,7 +230,7 @@ func (t *trial) randomNode(nodes []*cluster.Node) *cluster.Node { return nodes[t
 // describeNodes returns a line for each running node, for failure messages.
 func (t *trial) describeNodes() (text string) {
 	for _, n := range t.Running() {
-		var doc topology.Document
+		var doc api.Document
 		if err := n.Get(t.ctx, "/cluster", &doc); err != nil {
 			text += fmt.Sprintf("\n  %s: %v", n.ID, err)
 			continue

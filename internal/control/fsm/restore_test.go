@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -111,7 +112,7 @@ func TestRestoreSettings_NeitherWeakensNorBlocksTheCluster(t *testing.T) {
 				p.Replicas = append(p.Replicas, topology.Replica{Node: fmt.Sprint(i), State: topology.ReplicaInSync})
 			}
 		}
-		got := RestoreSettings(target, test.backup.WithDefaults().Document().Settings()).Settings
+		got := RestoreSettings(target, api.NewSettingsDocument(test.backup.WithDefaults()).Settings()).Settings
 		if got != test.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
 		}

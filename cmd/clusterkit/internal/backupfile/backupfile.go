@@ -15,8 +15,8 @@ import (
 	"hash"
 	"io"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/version"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // formatVersion is the version that this package writes, and the only one that it reads.
@@ -34,11 +34,11 @@ var (
 // Header is the first value in a file. It omits nodes, partition assignments and Raft state, so
 // that the backup can be restored into any cluster.
 type Header struct {
-	Format    int                       `json:"format"` // set by NewWriter; 0 in a legacy file
-	ClusterID string                    `json:"cluster_id"`
-	Version   uint64                    `json:"version"` // topology version
-	Settings  topology.SettingsDocument `json:"settings"`
-	Data      map[string][]byte         `json:"data"` // the replicated metadata
+	Format    int                  `json:"format"` // set by NewWriter; 0 in a legacy file
+	ClusterID string               `json:"cluster_id"`
+	Version   uint64               `json:"version"` // topology version
+	Settings  api.SettingsDocument `json:"settings"`
+	Data      map[string][]byte    `json:"data"` // the replicated metadata
 }
 
 // Chunk is one page of the data of a clusterkit.BackupStore.

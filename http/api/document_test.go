@@ -1,10 +1,11 @@
-package topology_test
+package api_test
 
 import (
 	"encoding/json"
 	"os"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 )
@@ -12,7 +13,7 @@ import (
 // Clients in other languages parse this JSON, so its format must not change.
 func TestDocument_MatchesGoldenFile(t *testing.T) {
 	t.Parallel()
-	snapshot, err := os.ReadFile("../internal/control/fsm/testdata/log/v1/snapshot")
+	snapshot, err := os.ReadFile("../../internal/control/fsm/testdata/log/v1/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +21,7 @@ func TestDocument_MatchesGoldenFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := json.MarshalIndent(sample.Document("uint64"), "", "  ")
+	got, err := json.MarshalIndent(api.NewDocument(sample, "uint64"), "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}

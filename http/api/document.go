@@ -1,10 +1,14 @@
-package topology
+// Package api defines the JSON documents of a node's HTTP API: the topology ([Document]), the settings
+// ([SettingsDocument]) and the statistics of tables ([TableReport]). A Go program can decode responses into them
+// without linking the server. docs/api.md lists the endpoints.
+package api
 
 import (
 	"cmp"
 	"encoding/json"
 
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // DocumentFormat is the value of Document.Format in this release. A new field does not change it. It increases only if
@@ -44,7 +48,8 @@ type ClusterDocument struct {
 	Config       ConfigDocument       `json:"config"`
 }
 
-// NodeDocument is one node of a Document. IP is the host:port of its HTTP server, and Status is its [NodeState].
+// NodeDocument is one node of a Document. IP is the host:port of its HTTP server, and Status is its
+// [topology.NodeState].
 type NodeDocument struct {
 	ID       string            `json:"id"`
 	Name     string            `json:"name"`
@@ -90,9 +95,9 @@ type HashDocument struct {
 	Format    string `json:"format"`
 }
 
-// Document returns the public form of the topology. encoding names the way in which the hash of a key is converted to
+// NewDocument returns the public form of a topology. encoding names the way in which the hash of a key is converted to
 // an integer; package ring defines the names.
-func (t *Topology) Document(encoding string) Document {
+func NewDocument(t *topology.Topology, encoding string) Document {
 	d := Document{
 		Format: DocumentFormat,
 		Cluster: ClusterDocument{
@@ -109,16 +114,16 @@ func (t *Topology) Document(encoding string) Document {
 		},
 	}
 	for i, n := range t.Nodes {
-		d.Cluster.Nodes[i] = n.Document()
+		d.Cluster.Nodes[i] = NewNodeDocument(n)
 	}
 	for _, p := range t.Partitions {
-		d.Cluster.PartitionMap.Partitions[p.ID] = p.Document(t.Config.ReplicationFactor)
+		d.Cluster.PartitionMap.Partitions[p.ID] = NewPartitionDocument(p, t.Config.ReplicationFactor)
 	}
 	return d
 }
 
-// Document returns the public form of the node.
-func (n *Node) Document() NodeDocument {
+// NewNodeDocument returns the public form of a node. It shares n.Services, which callers must not modify.
+func NewNodeDocument(n *topology.Node) NodeDocument {
 	services := n.Services
 	if services == nil {
 		services = map[string]string{}
@@ -128,8 +133,8 @@ func (n *Node) Document() NodeDocument {
 	}
 }
 
-// Document returns the public form of the partition in a cluster with the given replication factor.
-func (p *Partition) Document(replicationFactor int) PartitionDocument {
+// NewPartitionDocument returns the public form of a partition in a cluster with the given replication factor.
+func NewPartitionDocument(p *topology.Partition, replicationFactor int) PartitionDocument {
 	d := PartitionDocument{
 		ID: p.ID, PrimaryNode: p.Primary, ReplicaNodes: []string{}, Epoch: p.Epoch,
 		State: string(p.State(replicationFactor)),
@@ -137,9 +142,9 @@ func (p *Partition) Document(replicationFactor int) PartitionDocument {
 	for _, r := range p.Replicas {
 		switch {
 		case r.Node == p.Primary: // already listed as PrimaryNode
-		case r.State == ReplicaInSync:
+		case r.State == topology.ReplicaInSync:
 			d.ReplicaNodes = append(d.ReplicaNodes, r.Node)
-		case r.State == ReplicaLearner:
+		case r.State == topology.ReplicaLearner:
 			d.Learners = append(d.Learners, r.Node)
 		}
 	}
