@@ -1,7 +1,6 @@
 package clusterkit
 
 import (
-	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -51,7 +50,3 @@ var (
 	// the operation is idempotent, as all Admin operations are.
 	ErrUnknown = topology.ErrUnknown
 )
-
-// ErrForbidden is for Options.Authorize to return or wrap when a client is authenticated but not
-// authorized. The response then has status 403 instead of 401.
-var ErrForbidden = ckhttp.ErrForbidden

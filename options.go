@@ -147,7 +147,7 @@ type Options struct {
 	// command uses that file when it runs on the node's machine.
 	AuthToken string
 	// Authorize replaces the AuthToken check. It returns nil to accept a request. An error that wraps
-	// ErrForbidden results in status 403 and any other error in 401, with the error's message.
+	// ErrDenied results in status 403 and any other error in 401, with the error's message.
 	// The node calls it concurrently for each request that needs authorization. It must not read
 	// the request body. See BearerTokens.
 	Authorize func(*http.Request) error

@@ -9,7 +9,8 @@ import (
 )
 
 // ErrDenied means that a client's role lacks a permission. The request had no effect. Packages client
-// and replica use the same value.
+// and replica use the same value. Options.Authorize returns it for a client that is authenticated
+// but not authorized.
 var ErrDenied = access.ErrDenied
 
 // ClientRole is a named set of permissions for clients; see Options.Roles and docs/security.md. It denies

@@ -21,7 +21,7 @@ import (
 // the handshake of package localauth or with the token that OwnerToken returns.
 type Access struct {
 	// Authorize is called for every request that needs permission: operations and, if ProtectReads is set,
-	// most reads. It returns nil to allow the request. An error that wraps ErrForbidden results in status 403,
+	// most reads. It returns nil to allow the request. An error that wraps access.ErrDenied results in status 403,
 	// and any other error in 401. The client receives the error text. Authorize is called concurrently and
 	// must not read the body.
 	// Default: only the owner has permission.
@@ -41,9 +41,6 @@ type Access struct {
 	// AllowAnyone allows every client to run operations. It has no effect if Authorize is set.
 	AllowAnyone bool
 }
-
-// ErrForbidden means that the caller is authenticated but lacks the permission.
-var ErrForbidden = errors.New("forbidden")
 
 // BearerTokens returns an Authorize function for [Access] that allows requests whose "Authorization:
 // Bearer" header contains one of the tokens. Empty tokens are ignored. The comparison takes constant
@@ -211,7 +208,7 @@ func (a Access) authenticate(r *http.Request, required permission, public bool) 
 		return nil, errInternal // The client is unauthenticated, so it gets no details.
 	}
 	code := codeUnauthorized
-	if err == errNotOperator || errors.Is(err, ErrForbidden) {
+	if err == errNotOperator || errors.Is(err, access.ErrDenied) {
 		code = codeForbidden
 	}
 

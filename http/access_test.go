@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
 )
 
@@ -230,7 +231,7 @@ func TestAccess_AuthorizeResultSetsStatus(t *testing.T) {
 	for _, tc := range []struct {
 		err    error
 		status int
-	}{{nil, 200}, {errors.New("unknown user"), 401}, {fmt.Errorf("read-only user: %w", ErrForbidden), 403}} {
+	}{{nil, 200}, {errors.New("unknown user"), 401}, {fmt.Errorf("read-only user: %w", access.ErrDenied), 403}} {
 		result = tc.err
 		w := post(h, "/rebalance", "")
 		if w.Code != tc.status || (tc.err != nil && !strings.Contains(w.Body.String(), tc.err.Error())) {
