@@ -170,9 +170,9 @@ func (c *Client) sources() []source {
 	c.mu.Unlock()
 
 	var sources []source
-	add := func(api apiClient, isSeed bool, addrs []string) {
+	add := func(client apiClient, isSeed bool, addrs []string) {
 		for _, addr := range addrs {
-			sources = append(sources, source{addr: addr, api: api, isSeed: isSeed})
+			sources = append(sources, source{addr: addr, api: client, isSeed: isSeed})
 		}
 	}
 	first := addrs[:min(len(addrs), nodesBeforeSeeds)]
@@ -253,9 +253,9 @@ func (c *Client) url(addr, path string) string {
 
 // send sends a request to a node's HTTP API, and adds the token if the node requires it. It must not
 // be used for other services, which must not see the token.
-func (c *Client) send(api apiClient, req *http.Request) (*http.Response, error) {
+func (c *Client) send(client apiClient, req *http.Request) (*http.Response, error) {
 	// The URL says nothing about the path of a tunnel. openTunnel has checked that path.
-	resp, err := httpauth.DoWithToken(api.Client, req, c.opts.token, c.opts.insecureToken || api.isTunnel)
+	resp, err := httpauth.DoWithToken(client.Client, req, c.opts.token, c.opts.insecureToken || client.isTunnel)
 	if errors.Is(err, httpauth.ErrPlaintext) {
 		return nil, &permanentError{errPlaintextToken}
 	}

@@ -22,7 +22,9 @@ func (h *Handler) serveCluster(w http.ResponseWriter, r *http.Request) error {
 	if !newer {
 		return h.writeNotModified(w)
 	}
-	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any { return api.NewDocument(t, h.node.Encoding()) })
+	return h.serveCached(w, r, "cluster", func(t *topology.Topology) any {
+		return api.NewDocument(t, h.node.Encoding())
+	})
 }
 
 // checkNotModified sets the ETag and requires clients to revalidate. If If-None-Match matches the tag,

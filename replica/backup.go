@@ -41,7 +41,6 @@ var _ clusterkit.BackupStore = (*store)(nil)
 type valueFormat interface {
 	Name() string
 	Compatible(schema []byte) error
-	FromLegacy(stored []byte) ([]byte, error)
 }
 
 // backupChunk holds some entries of one table. Durations are in nanoseconds.
@@ -61,21 +60,6 @@ type backupEntry struct {
 	Value     []byte        `json:"value"`
 	TTL       time.Duration `json:"ttl,omitempty"`
 	Remaining time.Duration `json:"remaining,omitempty"`
-}
-
-// legacyChunk is a chunk of the first table engine. Durations are in milliseconds.
-type legacyChunk struct {
-	Seq   uint64 `json:"seq"`
-	Clock uint64 `json:"clock"`
-	Keys  []struct {
-		Table string `json:"table"`
-		// Bytes replaces a Key that is not UTF-8.
-		Key     string `json:"key"`
-		Bytes   []byte `json:"bytes"`
-		Value   []byte `json:"value"`
-		Maps    []byte `json:"maps"`
-		Expires uint64 `json:"expires"`
-	} `json:"keys"`
 }
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)
@@ -194,8 +178,7 @@ type restoration struct {
 }
 
 // Import implements clusterkit.BackupStore. It checks the whole chunk before it writes anything.
-// It also accepts {"legacy": chunk} for a chunk of the first table engine, and {"check": data}, which
-// only checks data.
+// It also accepts {"check": data}, which only checks data.
 func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 	if !s.running.Load() {
 		return errNotStarted
@@ -257,22 +240,16 @@ func decodeChunk(data []byte, into any) error {
 
 func (s *store) parseChunk(data []byte) (*restoration, error) {
 	var envelope struct {
-		Format int          `json:"format"`
-		Legacy *legacyChunk `json:"legacy"`
+		Format int `json:"format"`
 	}
-	err := decodeChunk(data, &envelope)
+	if err := decodeChunk(data, &envelope); err != nil {
+		return nil, err
+	}
+	if err := version.Only(backupFormat).Check("the backup's tables have format version", envelope.Format); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
 	content := &restoration{mutations: make(map[string][]protocol.Mutation)}
-	switch {
-	case err != nil:
-	case envelope.Legacy != nil:
-		err = s.addLegacyChunk(content, envelope.Legacy)
-	case envelope.Format == backupFormat:
-		err = s.addChunk(content, data)
-	default:
-		err = fmt.Errorf("%w: %w", ErrInvalid,
-			version.Only(backupFormat).Check("the backup's tables have format version", envelope.Format))
-	}
-	if err != nil {
+	if err := s.addChunk(content, data); err != nil {
 		return nil, err
 	}
 	return content, content.validate()
@@ -298,38 +275,6 @@ func (s *store) addChunk(content *restoration, data []byte) error {
 		content.add(chunk.Table, entry)
 	}
 	return nil
-}
-
-func (s *store) addLegacyChunk(content *restoration, chunk *legacyChunk) error {
-	content.floor = topology.Offsets{Revision: chunk.Seq, Clock: fromMilliseconds(chunk.Clock)}
-	for _, old := range chunk.Keys {
-		key := old.Key + string(old.Bytes)
-		if len(old.Maps) > 0 {
-			return fmt.Errorf("%w: key %q of table %q has a replica.Map, which no longer exists: "+
-				"move its elements to keys of their own with the old program", ErrInvalid, key, old.Table)
-		}
-		table, err := s.backupTable(old.Table)
-		if err != nil {
-			return err
-		}
-		if len(old.Value) == 0 {
-			continue // The key was deleted during the backup.
-		}
-		entry := backupEntry{Key: []byte(key), Remaining: fromMilliseconds(old.Expires)}
-		if entry.Remaining > 0 {
-			entry.TTL = max(table.options.TTL, entry.Remaining) // The backup lacks the setting.
-		}
-		if entry.Value, err = table.format.FromLegacy(old.Value); err != nil {
-			return fmt.Errorf("%w: key %q of table %q: %w", ErrInvalid, key, old.Table, err)
-		}
-		content.add(old.Table, entry)
-	}
-	return nil
-}
-
-// fromMilliseconds converts a legacy duration, and limits it to protocol.MaxTTL.
-func fromMilliseconds(ms uint64) time.Duration {
-	return time.Duration(min(ms, uint64(protocol.MaxTTL/time.Millisecond))) * time.Millisecond //#nosec G115 -- limited
 }
 
 func (c *restoration) add(table string, entry backupEntry) {
@@ -369,7 +314,7 @@ func (s *store) raiseOffsets(ctx context.Context, floor topology.Offsets) error 
 	defer cancel()
 	current := s.node.Snapshot().Offsets
 	var commands []fsm.Command
-	// POST /archive/begin has raised the tokens already, unless the caller only imports chunks.
+	// POST /backup/begin has raised the tokens already, unless the caller only imports chunks.
 	if current.Epoch == 0 || current.Revision < floor.Revision {
 		commands = append(commands, fsm.RaiseTokens{Revision: floor.Revision})
 	}

@@ -130,24 +130,22 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 			data, _ := json.Marshal(chunk)
 			return string(data)
 		}
-		const legacy = `{"legacy":{"seq":9,"keys":[{"table":"notes","key":"k","value":"YXg="},%s]}}`
 		for want, chunk := range map[string]string{
-			"format version 2":   changed(func(c *backupChunk) { c.Format = 2 }),
-			`table "unknown"`:    changed(func(c *backupChunk) { c.Table = "unknown" }),
-			"another type":       changed(func(c *backupChunk) { c.Schema = node.App.store.tables["empty"].schema }),
-			"out of range":       changed(func(c *backupChunk) { c.Revision = 1<<64 - 1 }),
-			"length of the key":  changed(func(c *backupChunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
-			"malformed":          changed(func(c *backupChunk) { c.Entries[1].Key = []byte("k") }),
-			"not from a backup":  `[]`,
-			"replica.Map, which": fmt.Sprintf(legacy, `{"table":"notes","key":"m","maps":"AQ=="}`),
-			`key "number"`:       fmt.Sprintf(legacy, `{"table":"notes","key":"number","value":"AQ=="}`),
+			"format version 2":  changed(func(c *backupChunk) { c.Format = 2 }),
+			`table "unknown"`:   changed(func(c *backupChunk) { c.Table = "unknown" }),
+			"another type":      changed(func(c *backupChunk) { c.Schema = node.App.store.tables["empty"].schema }),
+			"out of range":      changed(func(c *backupChunk) { c.Revision = 1<<64 - 1 }),
+			"length of the key": changed(func(c *backupChunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
+			"malformed":         changed(func(c *backupChunk) { c.Entries[1].Key = []byte("k") }),
+			"format version 0":  `{}`,
+			"not from a backup": `[]`,
 		} {
 			err := node.App.store.Import(t.Context(), []byte(chunk))
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
 		}
-		for _, chunk := range []string{`{"check":` + changed(func(*backupChunk) {}) + `}`, `{"legacy":{"keys":null}}`} {
+		for _, chunk := range []string{`{"check":` + changed(func(*backupChunk) {}) + `}`, `{"format":1}`} {
 			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
 				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
 			}
@@ -162,7 +160,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 	})
 }
 
-func TestStart_RefusesDataDirOfFirstEngine(t *testing.T) {
+func TestStart_RefusesUnknownStoreLayout(t *testing.T) {
 	tables := []string{"stores/replica", "replica/log/segment"}
 	log := []string{"stores/log-events", "log-events/log/segment"}
 	for name, files := range map[string][]string{"tables": tables, "log": log, "both": append(log, tables...)} {
@@ -181,8 +179,8 @@ func TestStart_RefusesDataDirOfFirstEngine(t *testing.T) {
 					t.Fatal(err)
 				}
 				before := readTree(t, dir)
-				if err := l.Try(1); err == nil || !strings.Contains(err.Error(), "clusterkit restore --legacy") {
-					t.Errorf("Start: %v; want the advice to migrate by backup", err)
+				if err := l.Try(1); err == nil || !strings.Contains(err.Error(), dir) {
+					t.Errorf("Start: %v; want an error that names the DataDir", err)
 				}
 				if !maps.Equal(before, readTree(t, dir)) {
 					t.Error("Start has changed the DataDir")

@@ -136,8 +136,7 @@ func (c *backupCmd) getValue(ctx context.Context, key string, version uint64) ([
 // restoreCmd loads a backup into a cluster.
 type restoreCmd struct {
 	batchClient
-	File   string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
-	Legacy bool   `help:"Accept a backup from an earlier build, which has no checksum."`
+	File string `arg:"" type:"existingfile" help:"File written by \"clusterkit backup\", or - for standard input."`
 }
 
 // Help implements kong.HelpProvider.
@@ -147,9 +146,6 @@ func (*restoreCmd) Help() string {
 		"It raises all fencing tokens, and skips settings that would weaken the cluster or block its writes. " +
 		"A failed restore is safe to retry."
 }
-
-// firstEngineKey is the metadata key in which the first table engine described its own cluster.
-const firstEngineKey = "replica/restored"
 
 // Run verifies the backup. It then restores the settings, the metadata and the application data.
 func (c *restoreCmd) Run(e *env) error {
@@ -235,12 +231,9 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 		return importer.post(e.ctx, "archive", chunk, &result)
 	}
 	if err == nil {
-		err = backupfile.Read(file, c.Legacy, restoreHeader, restoreChunk)
+		err = backupfile.Read(file, restoreHeader, restoreChunk)
 	}
 	progress.clear()
-	if errors.Is(err, backupfile.ErrLegacy) {
-		return fmt.Errorf("%w: if an earlier build wrote it and you trust this copy, add --legacy", err)
-	}
 	if err != nil {
 		return err
 	}
@@ -271,9 +264,7 @@ func describeKeptSettings(cluster, backup topology.Settings) []string {
 // planMetadata returns the metadata keys to restore, or an error if they do not fit with the existing ones. Values
 // that shrink come first, so that no intermediate state exceeds the limit.
 func planMetadata(header backupfile.Header, existing keyListing) ([]string, error) {
-	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool {
-		return key == fsm.LegacyOffsetsKey || (header.Format == 0 && key == firstEngineKey)
-	})
+	keys := slices.DeleteFunc(sortedKeys(header.Data), func(key string) bool { return key == fsm.LegacyOffsetsKey })
 	sizes := make(map[string]int)
 	for _, entry := range existing.Keys {
 		sizes[entry.Key] = len(entry.Key) + entry.Bytes
@@ -315,7 +306,7 @@ func (c *restoreCmd) checkChunks(ctx context.Context, file io.ReadSeeker, progre
 		checkedStores[chunk.Store] = true
 		return c.post(ctx, "archive", map[string]string{"store": chunk.Store}, new(operationResult))
 	}
-	err := backupfile.Read(file, c.Legacy, func(backupfile.Header) error { return nil }, checkChunk)
+	err := backupfile.Read(file, func(backupfile.Header) error { return nil }, checkChunk)
 	return chunks, err
 }
 

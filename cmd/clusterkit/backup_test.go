@@ -70,13 +70,13 @@ func (n *backupNode) wantWrites(t *testing.T, want ...string) {
 	n.writes = nil
 }
 
-func (n *backupNode) restore(t *testing.T, content string, flags ...string) (code int, stderr string) {
+func (n *backupNode) restore(t *testing.T, content string) (code int, stderr string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "backup")
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	code, _, stderr = runCLI(t.Context(), append([]string{"restore", file, "--addr", n.addr}, flags...)...)
+	code, _, stderr = runCLI(t.Context(), "restore", file, "--addr", n.addr)
 	return code, stderr
 }
 
@@ -119,19 +119,4 @@ func TestRestore_RefusesUnknownStoreBeforeItWrites(t *testing.T) {
 	_, stderr = n.restore(t, backup)
 	wantContains(t, "the error", stderr, "no backup store")
 	n.wantWrites(t)
-}
-
-func TestRestore_NeedsFlagForLegacyFile(t *testing.T) {
-	t.Parallel()
-	n := startBackupNode(t)
-	const file = `{"cluster_id":"c","data":{"replica/restored":"MQ=="},"pieces":true}
-{"store":"replica.core","data":{"seq":1}}`
-	_, stderr := n.restore(t, file)
-	wantContains(t, "the error", stderr, "--legacy")
-	n.wantWrites(t)
-	if code, stderr := n.restore(t, file, "--legacy"); code != exitOK {
-		t.Errorf("exit %d, %s", code, stderr)
-	}
-	n.wantWrites(t, `/archive "replica"{"check":{"legacy":{"seq":1}}}`,
-		"/archive/begin ", `/archive "replica"{"legacy":{"seq":1}}`)
 }

@@ -182,45 +182,35 @@ func TestBackup_RestoresTables(t *testing.T) {
 	}
 }
 
-// Commit 836e9dd wrote the file. It has the tables "carts" and "names", and the metadata key "flag".
-func TestRestore_ChecksAndConvertsLegacyTables(t *testing.T) {
+func TestRestore_WritesNothingIfATableIsMissing(t *testing.T) {
 	t.Parallel()
-	type cart struct {
-		Owner string
-		Items []string
-		Seq   uint64
-	}
-	restore := func(ck *clusterkit.ClusterKit) (code int, out, stderr string) {
-		return runCLI(t.Context(), "restore", "--legacy", filepath.Join("testdata", "tables-836e9dd.backup"),
-			"--addr", ck.Snapshot().Node("node-1").IP)
-	}
-	var carts *replica.Table[cart]
-	var names *replica.Table[string]
-	declareCarts := func(ck *clusterkit.ClusterKit) { carts = replica.New[cart](ck, "carts", replica.Options{}) }
+	var carts, names *replica.Table[string]
+	declareCarts := func(ck *clusterkit.ClusterKit) { carts = replica.New[string](ck, "carts", replica.Options{}) }
 	declareNames := func(ck *clusterkit.ClusterKit) { names = replica.New[string](ck, "names", replica.Options{}) }
+	ctx := t.Context()
+	source := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts, declareNames)
+	err := errors.Join(carts.Set(ctx, "ann", "tea"), names.Set(ctx, "ann", "Ann"),
+		source.SetCustomData(ctx, "flag", []byte("on")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	code, backup, stderr := runCLI(ctx, "backup", "--addr", source.Snapshot().Node("node-1").IP)
+	if code != exitOK {
+		t.Fatalf("backup: exit %d, %s", code, stderr)
+	}
+	file := filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(file, []byte(backup), 0o600); err != nil {
+		t.Fatal(err)
+	}
 
-	incomplete := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts)
-	if code, _, stderr := restore(incomplete); code != exitFailed || !strings.Contains(stderr, `table "names"`) {
+	target := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts)
+	code, _, stderr = runCLI(ctx, "restore", file, "--addr", target.Snapshot().Node("node-1").IP)
+	if code != exitFailed || !strings.Contains(stderr, `table "names"`) {
 		t.Errorf("restore without a table: exit %d, %s; want an error that names it", code, stderr)
 	}
-	_, hasFlag := incomplete.GetCustomData("flag")
-	if _, err := carts.Get(t.Context(), "ann"); hasFlag || !errors.Is(err, replica.ErrNotFound) {
+	_, hasFlag := target.GetCustomData("flag")
+	if _, err := carts.Get(ctx, "ann"); hasFlag || !errors.Is(err, replica.ErrNotFound) {
 		t.Errorf("the refused restore has written data: metadata %v, Get returns %v", hasFlag, err)
-	}
-
-	complete := startNode(t, clusterkit.Options{NodeID: "node-1"}, declareCarts, declareNames)
-	if code, _, stderr := restore(complete); code != exitOK {
-		t.Fatalf("exit %d, %s", code, stderr)
-	}
-	ann, err := carts.GetEntry(t.Context(), "ann")
-	if err != nil || ann.Value.Owner != "Ann" || ann.Value.Seq == 0 || ann.Revision <= ann.Value.Seq || ann.TTL != 0 {
-		t.Errorf("got %+v, %v; want Ann's cart with a revision above its Seq, and no TTL", ann, err)
-	}
-	for key, want := range map[string]string{"bob": "Bob", "\xff\xfe": "binary"} {
-		entry, err := names.GetEntry(t.Context(), key)
-		if err != nil || entry.Value != want || entry.TTL < 50*time.Minute || entry.TTL > time.Hour {
-			t.Errorf("got %+v, %v; want %q with almost an hour left", entry, err, want)
-		}
 	}
 }
 

@@ -26,9 +26,6 @@ import (
 // maxStoreNameBytes is the maximum length of a store's name in bytes.
 const maxStoreNameBytes = 128
 
-// legacyLogPrefix starts the store name of a replica.Log, which only the first table engine had.
-const legacyLogPrefix = "log-"
-
 // Store describes application data that opens and closes together with the node.
 // Package clusterkit documents the functions in its Store interface and the optional interfaces.
 type Store struct {
@@ -147,19 +144,12 @@ func (n *Node) readStoreMarkers() error {
 	}
 	for _, marker := range markers {
 		name := marker.Name()
-		switch {
-		case slices.Contains(n.storeNames, name):
-			n.storesOnDisk = append(n.storesOnDisk, name)
-		case strings.HasPrefix(name, legacyLogPrefix):
-			return fmt.Errorf("clusterkit: DataDir %s has the replica.Log %q of the first table engine, and nothing "+
-				"was changed: with the old program, copy the Log's data to a table, remove the Log, and run "+
-				"\"clusterkit backup\"; then start a new cluster with empty DataDirs, and run "+
-				"\"clusterkit restore --legacy\"", n.config.DataDir, strings.TrimPrefix(name, legacyLogPrefix))
-		default:
+		if !slices.Contains(n.storeNames, name) {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
 				"or register it before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
 				"DataDir", n.config.DataDir, name)
 		}
+		n.storesOnDisk = append(n.storesOnDisk, name)
 	}
 	return nil
 }

@@ -334,33 +334,6 @@ func (t *Typed[V]) parseJSON(body []byte, current *V) (v V, err error) {
 	return v, nil
 }
 
-// FromLegacy converts a value of the first table engine, which always used CBOR, to this encoding.
-// It returns ErrTypeMismatch or ErrType if the conversion would lose data.
-func (t *Typed[V]) FromLegacy(stored []byte) ([]byte, error) {
-	legacy, err := For[V](CBOR)
-	if err != nil {
-		return nil, fmt.Errorf("legacy values are CBOR: %w", err)
-	}
-	v, err := legacy.Decode(stored)
-	if err != nil {
-		// The first engine stored a replica.Map as its length, which no map type accepts.
-		return nil, fmt.Errorf("%w: declare the table with its original type; "+
-			"values with a replica.Map cannot be restored", err)
-	}
-	known, err := legacy.Encode(v)
-	if err != nil {
-		return nil, err
-	}
-	if t.format == cborFormat {
-		return bytes.Clone(stored), nil
-	}
-	if cborFormat.hasUnknown(legacy.shape, stored, known) {
-		return nil, fmt.Errorf("%w: the legacy value has fields that %T lacks: add them, or use the CBOR codec",
-			ErrTypeMismatch, v)
-	}
-	return t.Encode(v)
-}
-
 func (t *Typed[V]) difference(a, b *V) (path string, differs bool) {
 	c := comparison{format: t.format}
 	return c.difference(reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem())

@@ -301,28 +301,6 @@ func TestFromJSON_RejectsInvalidBodies(t *testing.T) {
 	}
 }
 
-func TestFromLegacy_ConvertsOrRefuses(t *testing.T) {
-	got, err := mustFor[string](t, nil).FromLegacy([]byte("\x63ann"))
-	if err != nil || string(got) != "ann" {
-		t.Errorf("string: got %q, %v", got, err)
-	}
-	const item = "\xa2\x61N\x01\x65Extra\x02"
-	got, err = mustFor[oldItem](t, nil).FromLegacy([]byte(item))
-	if err != nil || string(got) != item {
-		t.Errorf("CBOR: got %q, %v", got, err)
-	}
-	got, err = mustFor[newItem](t, JSON).FromLegacy([]byte(item))
-	if err != nil || string(got) != `{"N":1,"Extra":2}` {
-		t.Errorf("JSON: got %q, %v", got, err)
-	}
-	_, err = mustFor[oldItem](t, JSON).FromLegacy([]byte(item))
-	wantError(t, err, ErrTypeMismatch)
-	_, err = mustFor[struct{ N map[string]int }](t, nil).FromLegacy([]byte(item))
-	if !errors.Is(err, ErrTypeMismatch) || !strings.Contains(err.Error(), "replica.Map") {
-		t.Errorf("got %v, want an error that names replica.Map", err)
-	}
-}
-
 // Whatever Decode accepts, Reencode must leave readable and unchanged.
 func FuzzDecode(f *testing.F) {
 	f.Add(encode(f, CBOR, sampleOrder()))

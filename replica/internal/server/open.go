@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -147,17 +146,6 @@ func checkDir(dataDir string) error {
 	dir := Dir(dataDir)
 	if err := checkFormat(dir); err != nil {
 		return err
-	}
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, entry := range entries {
-		if entry.Name() == "log" || strings.HasPrefix(entry.Name(), "partition-") {
-			return fmt.Errorf("%s holds tables in the format of the first table engine, and nothing was changed: "+
-				"run \"clusterkit backup\" with the old program, start a new cluster with empty DataDirs, "+
-				"and run \"clusterkit restore --legacy\"", dir)
-		}
 	}
 	if _, err := os.Stat(markerPath(dataDir)); err != nil {
 		return nil // The node has not stored tables yet.

@@ -2,7 +2,6 @@
 //
 // A file is a sequence of JSON values, one per line: a header, any number of chunks, and a trailer.
 // The trailer holds the number of metadata keys and chunks, and the SHA-256 of all preceding lines.
-// A legacy file, as commit 836e9dd wrote it, has no format version and no trailer.
 package backupfile
 
 import (
@@ -25,16 +24,14 @@ const formatVersion = 1
 var (
 	// ErrDamaged means that a file is truncated, corrupt or not a backup.
 	ErrDamaged = errors.New("the backup is truncated or corrupt")
-	// ErrUnsupported means that a file has a version or a content that this build cannot restore.
+	// ErrUnsupported means that a file has a version that this build cannot restore.
 	ErrUnsupported = errors.New("this build cannot restore the backup")
-	// ErrLegacy means that a file is a legacy file, and that the caller did not allow those.
-	ErrLegacy = errors.New("the backup has no format version and no checksum")
 )
 
 // Header is the first value in a file. It omits nodes, partition assignments and Raft state, so
 // that the backup can be restored into any cluster.
 type Header struct {
-	Format    int                  `json:"format"` // set by NewWriter; 0 in a legacy file
+	Format    int                  `json:"format"` // set by NewWriter
 	ClusterID string               `json:"cluster_id"`
 	Version   uint64               `json:"version"` // topology version
 	Settings  api.SettingsDocument `json:"settings"`
@@ -85,41 +82,30 @@ func (w *Writer) Finish() error {
 
 // Read verifies the whole file. Only then does it call onHeader, followed by onChunk for each
 // chunk. It holds one chunk in memory at a time, and stops at the first error of a callback.
-// An invalid file results in ErrDamaged, ErrUnsupported or ErrLegacy.
-//
-// If allowLegacy is true, Read also accepts a legacy file. It passes each table chunk of such a
-// file to the store "replica" as {"legacy": chunk}.
-func Read(file io.ReadSeeker, allowLegacy bool, onHeader func(Header) error, onChunk func(Chunk) error) error {
-	err := scan(file, allowLegacy, func(Header) error { return nil }, func(Chunk) error { return nil })
+// An invalid file results in ErrDamaged or ErrUnsupported.
+func Read(file io.ReadSeeker, onHeader func(Header) error, onChunk func(Chunk) error) error {
+	err := scan(file, func(Header) error { return nil }, func(Chunk) error { return nil })
 	if err != nil {
 		return err
 	}
-	return scan(file, allowLegacy, onHeader, onChunk)
+	return scan(file, onHeader, onChunk)
 }
 
 // scan makes one pass over the file.
-func scan(file io.ReadSeeker, allowLegacy bool, onHeader func(Header) error, onChunk func(Chunk) error) error {
+func scan(file io.ReadSeeker, onHeader func(Header) error, onChunk func(Chunk) error) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	// The header of a legacy file spans several lines, so the first value is not read as a line.
-	decoder := json.NewDecoder(file)
 	var first json.RawMessage
-	if err := decoder.Decode(&first); err != nil {
+	if err := json.NewDecoder(file).Decode(&first); err != nil {
 		return notBackup(err)
 	}
 	header, err := parseHeader(first)
 	if err != nil {
 		return err
 	}
-	if header.Format == 0 && !allowLegacy {
-		return ErrLegacy
-	}
 	if err := onHeader(header); err != nil {
 		return err
-	}
-	if header.Format == 0 {
-		return scanLegacy(first, decoder, onChunk)
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -134,7 +120,10 @@ func parseHeader(data []byte) (Header, error) {
 	if err := json.Unmarshal(data, &versioned); err != nil {
 		return Header{}, notBackup(err)
 	}
-	if versioned.Format != 0 && versioned.Format != formatVersion {
+	if versioned.Format == 0 {
+		return Header{}, notBackup(errors.New("it has no format version"))
+	}
+	if versioned.Format != formatVersion {
 		return Header{}, fmt.Errorf("%w: %s",
 			ErrUnsupported, version.Only(formatVersion).Refusal("it has format version", versioned.Format))
 	}
@@ -148,7 +137,7 @@ func parseHeader(data []byte) (Header, error) {
 	return header, nil
 }
 
-// scanLines reads a file of the current format from its beginning.
+// scanLines reads a file from its beginning.
 func scanLines(r *bufio.Reader, keys int, onChunk func(Chunk) error) error {
 	sum := sha256.New()
 	found := trailer{Keys: keys}
