@@ -119,9 +119,9 @@ func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
 		method, path, body string
 		want               int
 	}{
-		"Authorize": {"POST", "/archive/export", `{}`, http.StatusInternalServerError},
-		"Export":    {"POST", "/archive/export", `{}`, http.StatusInternalServerError},
-		"Import":    {"POST", "/archive", `{"store":"app","data":1}`, http.StatusInternalServerError},
+		"Authorize": {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
+		"Export":    {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
+		"Import":    {"POST", "/backup", `{"store":"app","data":1}`, http.StatusInternalServerError},
 		"Collect":   {"GET", "/metrics", "", http.StatusOK},
 		"Logger":    {"GET", "/health", "", http.StatusOK},
 	} {

@@ -163,11 +163,11 @@ func TestBackupStore_IdentifiedByRegisteredName(t *testing.T) {
 		}
 		return response.Body.String()
 	}
-	if got := call("/archive/export", "{}"); !strings.Contains(got, `"stable.name"`) {
+	if got := call("/backup/export", "{}"); !strings.Contains(got, `"stable.name"`) {
 		t.Errorf("exported %s, want the store name stable.name", got)
 	}
-	call("/archive", `{"store":"stable.name"}`) // Without data, the request only checks the name.
-	call("/archive", `{"store":"stable.name","data":"old"}`)
+	call("/backup", `{"store":"stable.name"}`) // Without data, the request only checks the name.
+	call("/backup", `{"store":"stable.name","data":"old"}`)
 	if len(store.imported) != 1 || store.imported[0] != `"old"` {
 		t.Errorf(`imported %v, want ["old"]`, store.imported)
 	}

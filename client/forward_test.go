@@ -319,7 +319,7 @@ func TestForwarding_GrantsNoRightsOfTheForwardingNode(t *testing.T) {
 		if addr, _ := source.Load().(string); !strings.HasPrefix(addr, siteClient+":") {
 			t.Errorf("Authorize saw the source %q, want the client's address", addr)
 		}
-		if status, _, err := get(ctx, withToken, "https://10.0.0.2:8080/entrance"); status != http.StatusForbidden {
+		if status, _, err := get(ctx, withToken, "https://10.0.0.2:8080/join-info"); status != http.StatusForbidden {
 			t.Errorf("an endpoint for nodes returned %d, %v, want 403", status, err)
 		}
 

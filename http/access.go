@@ -30,7 +30,7 @@ type Access struct {
 	// grants every permission. Default: no operator token.
 	OwnerToken func() string
 	// ProtectReads requires permission for reads too. /health, /ready, /openapi.yaml and the dashboard's static
-	// files are exempt, because they do not reveal the topology. /entrance is exempt because it checks for
+	// files are exempt, because they do not reveal the topology. /join-info is exempt because it checks for
 	// a node certificate itself.
 	ProtectReads bool
 	// Certificate returns the identity in the request's client certificate, or false if it has no valid one.
@@ -105,15 +105,15 @@ func requiredPermission(method, path string) permission {
 		return permNone
 	case path == streams.Path || path == tunnel.Path || path == keysPath:
 		return permData
-	case path == "/archive/export":
+	case path == "/backup/export":
 		return permExport
-	case path == "/archive" || path == "/archive/begin":
+	case path == "/backup" || path == "/backup/begin":
 		return permImport
 	case method != http.MethodGet && method != http.MethodHead:
 		return permOperate
 	case strings.HasPrefix(path, "/debug/"):
 		return permOperate
-	case path == "/entrance" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
+	case path == "/join-info" || path == "/health" || path == "/ready" || path == "/openapi.yaml" || path == "/ui" ||
 		strings.HasPrefix(path, "/ui/"):
 		return permNone
 	case path == "/data":

@@ -129,13 +129,13 @@ func TestBearerTokens_SupportsRotation(t *testing.T) {
 	}
 }
 
-// TestAccess_ReadsOptionRequiresToken checks that only probes, /entrance and static files stay public.
+// TestAccess_ReadsOptionRequiresToken checks that only probes, /join-info and static files stay public.
 func TestAccess_ReadsOptionRequiresToken(t *testing.T) {
 	t.Parallel()
 	h := newHandlerWithAccess(&recordingOperator{}, Access{Authorize: BearerTokens(testToken), ProtectReads: true})
 	h.Close() // so that /events returns immediately
 	public := map[string]bool{
-		"/entrance": true, "/health": true, "/ready": true, "/openapi.yaml": true, "/ui": true, "/ui/app.js": true,
+		"/join-info": true, "/health": true, "/ready": true, "/openapi.yaml": true, "/ui": true, "/ui/app.js": true,
 		"/identity": true,
 	}
 	gets, _ := listEndpoints(h)
@@ -314,12 +314,12 @@ func TestJoinInfo_RequiresNodeCertificate(t *testing.T) {
 	h := New(Config{
 		Node: f, Started: time.Now(), Access: Access{Authorize: BearerTokens(testToken), ProtectReads: true},
 	})
-	w := do(h, "GET", "/entrance", "", "Authorization", "Bearer "+testToken)
+	w := do(h, "GET", "/join-info", "", "Authorization", "Bearer "+testToken)
 	if w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), "gossip_addrs") {
 		t.Errorf("client with the token: got %d %s, want 403", w.Code, w.Body)
 	}
 	f.callerIsNotNode = false
-	w = do(h, "GET", "/entrance", "")
+	w = do(h, "GET", "/join-info", "")
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "gossip_addrs") {
 		t.Errorf("node: got %d %s, want 200 with gossip_addrs", w.Code, w.Body)
 	}

@@ -35,7 +35,7 @@ const maxBackupChunkBytes = 8 << 20
 // importTimeout replaces the server's WriteTimeout for an import, which can write to thousands of partitions.
 const importTimeout = 5 * time.Minute
 
-// exportBackup serves POST /archive/export. It uses POST because a cursor can contain a whole key,
+// exportBackup serves POST /backup/export. It uses POST because a cursor can contain a whole key,
 // which may be too long for a URL. Each request counts as one chunk toward the client's byte limit.
 func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	release, err := reserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
@@ -67,7 +67,7 @@ func (h *Handler) exportBackup(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// beginRestore serves POST /archive/begin. It raises the fencing tokens, and applies those settings of a backup that
+// beginRestore serves POST /backup/begin. It raises the fencing tokens, and applies those settings of a backup that
 // suit this cluster. It responds with the settings that are then in effect.
 func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	var in struct {
@@ -91,7 +91,7 @@ func (h *Handler) beginRestore(w http.ResponseWriter, r *http.Request) error {
 	return writeOK(w, map[string]any{"version": t.Version, "settings": api.NewSettingsDocument(t.EffectiveSettings())})
 }
 
-// importBackup serves POST /archive. Each request counts as one chunk toward the client's byte limit.
+// importBackup serves POST /backup. Each request counts as one chunk toward the client's byte limit.
 func (h *Handler) importBackup(w http.ResponseWriter, r *http.Request) error {
 	release, err := reserveBytes(access.FromContext(r.Context()), maxBackupChunkBytes)
 	if err != nil {

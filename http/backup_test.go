@@ -21,7 +21,7 @@ func TestExport_RefusesAChunkThatIsTooLargeToRestore(t *testing.T) {
 	for _, size := range []int{largest, largest + 1} {
 		chunk := BackupChunk{Store: "s", Data: []byte(`"` + strings.Repeat("x", size) + `"`)}
 		h := &Handler{node: exportingNode{chunk: chunk}}
-		err := h.exportBackup(httptest.NewRecorder(), httptest.NewRequest("POST", "/archive/export", nil))
+		err := h.exportBackup(httptest.NewRecorder(), httptest.NewRequest("POST", "/backup/export", nil))
 		if (err == nil) != (size == largest) {
 			t.Errorf("%d bytes: got the error %v", size, err)
 		}

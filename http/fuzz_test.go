@@ -45,7 +45,7 @@ func FuzzHandler(f *testing.F) {
 	f.Add("HEAD", "/events", "", "Last-Event-ID", "4", "")
 	f.Add("GET", "/cluster", "", "Sec-Fetch-Site", "cross-site", "")
 	f.Add("POST", "/nodes/node-1/drain", "", "Sec-Fetch-Site", "cross-site", "")
-	f.Add("POST", "/entrance", "", "Content-Type", "application/json", `{"id":"x"}`)
+	f.Add("POST", "/join-info", "", "Content-Type", "application/json", `{"id":"x"}`)
 	for path, bodies := range map[string][]string{
 		"/nodes/node-1/restart-intent": {`{"ttl":"2m"}`, `{"ttl":"-2m"}`, `{"ttl":7}`, `{`},
 		"/nodes/node-1/weight":         {`{"weight":3}`, `{"weight":1e99}`, `{"weight":-1}`, `[]`},

@@ -130,7 +130,7 @@ func (h *Handler) readRoutes() []route {
 		{"/data", h.serveData, []string{"key"}},
 		{"/consensus/leader", h.serveConsensusLeader, nil},
 		{"/consensus/stats", h.serveConsensusStats, nil},
-		{"/entrance", h.serveJoinInfo, nil},
+		{"/join-info", h.serveJoinInfo, nil},
 		{tunnel.IdentityPath, h.serveIdentity, []string{"cluster", "node"}},
 		{"/health", h.serveHealth, anyQuery},
 		{"/health/detailed", h.serveHealthDetailed, nil},

@@ -274,7 +274,7 @@ func TestResponses_MatchGoldenFiles(t *testing.T) {
 		{newTestHandler(offline), "/partitions/key?key=x", "partitions_key_offline"},
 		{h, "/consensus/leader", "consensus_leader"},
 		{h, "/consensus/stats", "consensus_stats"},
-		{h, "/entrance", "entrance"},
+		{h, "/join-info", "join_info"},
 		{h, "/nodes", "nodes"},
 		{h, "/upgrade", "upgrade"},
 		{h, "/health", "health"},

@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// JoinInfo is the response to GET /entrance. It contains the minimum that a joining node needs to
+// JoinInfo is the response to GET /join-info. It contains the minimum that a joining node needs to
 // reach the cluster through gossip.
 type JoinInfo struct {
 	// NodeID is the ID of the responding node.
@@ -25,7 +25,7 @@ type JoinInfo struct {
 	ClusterVersion int `json:"cluster_version,omitempty"`
 }
 
-// serveJoinInfo serves GET /entrance. It requires no bearer token, so that a joining node never sends
+// serveJoinInfo serves GET /join-info. It requires no bearer token, so that a joining node never sends
 // its token to an unverified address.
 func (h *Handler) serveJoinInfo(w http.ResponseWriter, r *http.Request) error {
 	if !h.node.IsNodeRequest(r) {

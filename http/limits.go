@@ -77,7 +77,7 @@ func newRateLimiters() rateLimiters {
 }
 
 // isProbe reports whether path serves health checks or joining nodes.
-func isProbe(path string) bool { return path == "/health" || path == "/ready" || path == "/entrance" }
+func isProbe(path string) bool { return path == "/health" || path == "/ready" || path == "/join-info" }
 
 // throttle applies the rate limit of a route to an unauthenticated request.
 func (h *Handler) throttle(r *http.Request, path string) error {

@@ -8,7 +8,7 @@ info:
     version that it has applied afterwards. An operation whose outcome is unknown can be retried. No endpoint adds a
     node: nodes join through gossip, and the leader admits them. Operations require the header Authorization: Bearer
     TOKEN, with either the cluster's token or the node's own, which is in the file operator-token in its DataDir.
-    A cluster can also require the token for reads, except for /health, /ready, /entrance, /openapi.yaml and /ui.
+    A cluster can also require the token for reads, except for /health, /ready, /join-info, /openapi.yaml and /ui.
 security: [{}, {token: []}]
 paths:
   /:
@@ -520,7 +520,7 @@ paths:
       responses:
         "200": {description: The result, content: {application/json: {schema: {type: object, required: [match], properties: {match: {type: boolean}}}}}}
         "400": {$ref: "#/components/responses/Error"}
-  /archive/export:
+  /backup/export:
     post:
       security: [{token: []}]
       summary: Export one chunk of the application data, for a backup
@@ -535,7 +535,7 @@ paths:
         "429": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
-  /archive/begin:
+  /backup/begin:
     post:
       security: [{token: []}]
       summary: Start a restore
@@ -548,7 +548,7 @@ paths:
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
-  /archive:
+  /backup:
     post:
       security: [{token: []}]
       summary: Restore one chunk of a backup, into the same or another cluster
@@ -559,7 +559,7 @@ paths:
         "404": {$ref: "#/components/responses/Error"}
         "501": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
-  /entrance:
+  /join-info:
     get:
       summary: The information that a node needs to join through this node
       description: If the cluster uses TLS, the caller must present a node certificate; a token is not sufficient. HTTPAddr accepts TLS connections for this purpose regardless of TLS.HTTP.
@@ -739,7 +739,7 @@ components:
       required: [store]
       properties:
         store: {type: string, description: The store that owns the data; empty if the application has no store}
-        data: {description: "Data in a format that the store defines. Without data, POST /archive only checks that the store exists."}
+        data: {description: "Data in a format that the store defines. Without data, POST /backup only checks that the store exists."}
         next: {type: string, description: The cursor of the next chunk}
     Settings:
       type: object

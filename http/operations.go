@@ -45,9 +45,9 @@ func (h *Handler) operationRoutes() []route {
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},
 		{streams.Path, h.serveStreamUpgrade, nil},
 		{tunnel.Path, h.serveForward, []string{"node", "service"}},
-		{"/archive", h.importBackup, nil},
-		{"/archive/begin", h.beginRestore, nil},
-		{"/archive/export", h.exportBackup, nil},
+		{"/backup", h.importBackup, nil},
+		{"/backup/begin", h.beginRestore, nil},
+		{"/backup/export", h.exportBackup, nil},
 	}
 }
 

@@ -44,7 +44,7 @@ func TestRoles_DataCredentialsCannotOperate(t *testing.T) {
 	_, posts := listEndpoints(h)
 	for _, credential := range [][]string{{"Authorization", "Bearer writer"}, {"Test-Certificate", "writer"}} {
 		for _, path := range posts {
-			if path == "/streams" || path == "/forward" || path == "/archive/export" {
+			if path == "/streams" || path == "/forward" || path == "/backup/export" {
 				continue
 			}
 			wantError(t, path, post(h, path, `{}`, credential...), http.StatusForbidden, codeDenied)
@@ -62,12 +62,12 @@ func TestRoles_Permissions(t *testing.T) {
 	t.Parallel()
 	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: rolePolicy(), ProtectReads: true})
 	for line, allowed := range map[string]string{
-		"GET /cluster":         "tenant backup writer ops admin",
-		"GET /data":            "backup writer ops admin",
-		"POST /rebalance":      "ops admin",
-		"POST /archive/export": "backup writer admin",
-		"POST /archive/begin":  "admin",
-		"POST /archive":        "admin",
+		"GET /cluster":        "tenant backup writer ops admin",
+		"GET /data":           "backup writer ops admin",
+		"POST /rebalance":     "ops admin",
+		"POST /backup/export": "backup writer admin",
+		"POST /backup/begin":  "admin",
+		"POST /backup":        "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {
@@ -136,7 +136,7 @@ func TestBackup_CountsTowardByteLimit(t *testing.T) {
 	}
 	const otherRequests = (256 - 8) << 20
 	client.Charge(access.Bytes, otherRequests)
-	for _, path := range []string{"/archive/export", "/archive"} {
+	for _, path := range []string{"/backup/export", "/backup"} {
 		w := post(h, path, `{}`, "Test-Certificate", "admin")
 		if held := client.Used(access.Bytes) - otherRequests; w.Code != http.StatusOK || held != 0 {
 			t.Errorf("%s: got status %d and %d held bytes, want 200 and none", path, w.Code, held)

@@ -100,7 +100,7 @@ func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
 			backupfile.Chunk
 			Next string `json:"next"` // empty in the last page
 		}
-		if err := c.post(e.ctx, "archive/export", map[string]string{"from": cursor}, &page); err != nil {
+		if err := c.post(e.ctx, "backup/export", map[string]string{"from": cursor}, &page); err != nil {
 			return err
 		}
 		if len(page.Data) > 0 { // A node without backup stores returns one empty page.
@@ -207,7 +207,7 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 			operationResult
 			Settings api.SettingsDocument `json:"settings"`
 		}
-		if err := c.post(e.ctx, "archive/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
+		if err := c.post(e.ctx, "backup/begin", map[string]any{"settings": header.Settings}, &begun); err != nil {
 			return err
 		}
 		result = begun.operationResult
@@ -228,7 +228,7 @@ func (c *restoreCmd) restore(e *env, file io.ReadSeeker) error {
 	restoreChunk := func(chunk backupfile.Chunk) error {
 		progress.update("restored %d of %d chunks (%d%%)", chunks, total, 100*chunks/max(total, 1))
 		chunks++
-		return importer.post(e.ctx, "archive", chunk, &result)
+		return importer.post(e.ctx, "backup", chunk, &result)
 	}
 	if err == nil {
 		err = backupfile.Read(file, restoreHeader, restoreChunk)
@@ -298,13 +298,13 @@ func (c *restoreCmd) checkChunks(ctx context.Context, file io.ReadSeeker, progre
 		chunks++
 		if chunk.Store == topology.TableStore {
 			chunk.Data = fmt.Appendf(nil, `{"check":%s}`, chunk.Data)
-			return c.post(ctx, "archive", chunk, new(operationResult))
+			return c.post(ctx, "backup", chunk, new(operationResult))
 		}
 		if checkedStores[chunk.Store] {
 			return nil
 		}
 		checkedStores[chunk.Store] = true
-		return c.post(ctx, "archive", map[string]string{"store": chunk.Store}, new(operationResult))
+		return c.post(ctx, "backup", map[string]string{"store": chunk.Store}, new(operationResult))
 	}
 	err := backupfile.Read(file, func(backupfile.Header) error { return nil }, checkChunk)
 	return chunks, err

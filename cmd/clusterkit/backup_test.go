@@ -31,9 +31,9 @@ func startBackupNode(t *testing.T) *backupNode {
 		key := r.URL.Query().Get("key")
 		response := "{}"
 		switch {
-		case r.URL.Path == "/archive/export" && bytes.Contains(body, []byte("second")):
+		case r.URL.Path == "/backup/export" && bytes.Contains(body, []byte("second")):
 			response = `{"store":"fake","data":"two"}`
-		case r.URL.Path == "/archive/export":
+		case r.URL.Path == "/backup/export":
 			response = `{"store":"fake","data":"one","next":"fake/second"}`
 		case r.Method == http.MethodPost:
 			var chunk struct{ Store, Data json.RawMessage }
@@ -55,7 +55,7 @@ func startBackupNode(t *testing.T) *backupNode {
 		respondWith(http.StatusOK, "application/json", response)(w, r)
 	}
 	n.addr = startFakeNode(t, map[string]http.HandlerFunc{
-		"/settings": serve, "/data": serve, "/archive": serve, "/archive/begin": serve, "/archive/export": serve,
+		"/settings": serve, "/data": serve, "/backup": serve, "/backup/begin": serve, "/backup/export": serve,
 	})
 	return n
 }
@@ -91,7 +91,7 @@ func TestRestore_VerifiesBeforeItWrites(t *testing.T) {
 		strings.Replace(backup, `"two"`, `"too"`, 1):           nil,
 		strings.Replace(backup, `"format":1`, `"format":2`, 1): nil,
 
-		backup: {"/archive/begin ", "/data flag", `/archive "fake""one"`, `/archive "fake""two"`},
+		backup: {"/backup/begin ", "/data flag", `/backup "fake""one"`, `/backup "fake""two"`},
 	} {
 		if code, stderr := n.restore(t, content); (code == exitOK) != (writes != nil) {
 			t.Errorf("restore from a file: exit %d, %s", code, stderr)

@@ -85,7 +85,7 @@ func TestInitialMembers_AmbiguousResponsePreventsBootstrap(t *testing.T) {
 		{"a fresh node", `{"node_id":"node-2","cluster_id":""}`, true},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/entrance" || tc.response == "" {
+			if r.URL.Path != "/join-info" || tc.response == "" {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return
 			}

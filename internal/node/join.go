@@ -326,7 +326,7 @@ func (j *joiner) queryMember(ctx context.Context, addr string) (ckhttp.JoinInfo,
 	bootstrap := fsm.Bootstrap{ClusterID: info.ClusterID, Config: clusterConfig(info), Hash: info.Hash}
 	if err := bootstrap.Validate(); err != nil {
 		// A newer cluster may have settings that this release rejects.
-		invalid := fmt.Errorf("GET /entrance: %w: is this a ClusterKit HTTP address?", err)
+		invalid := fmt.Errorf("GET /join-info: %w: is this a ClusterKit HTTP address?", err)
 		return info, cmp.Or(checkClusterVersion(info, addr), invalid)
 	}
 	return info, nil
@@ -341,7 +341,7 @@ func clusterConfig(info ckhttp.JoinInfo) topology.Config {
 	}
 }
 
-// fetchJoinInfo sends GET /entrance to addr. A node with certificates uses mutual TLS. The request
+// fetchJoinInfo sends GET /join-info to addr. A node with certificates uses mutual TLS. The request
 // carries no bearer token, because the server may be untrusted. It follows no redirects, so that
 // the node dials only addresses that the operator configured.
 func (j *joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.JoinInfo, err error) {
@@ -361,7 +361,7 @@ func (j *joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 		scheme = "https://"
 		transport.TLSClientConfig = store.ClientConfig()
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+"/entrance", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+"/join-info", nil)
 	if err != nil {
 		return info, err
 	}
@@ -378,10 +378,11 @@ func (j *joiner) fetchJoinInfo(ctx context.Context, addr string) (info ckhttp.Jo
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		return info, errSeedUnavailable
 	case resp.StatusCode != http.StatusOK:
-		return info, fmt.Errorf("GET /entrance returned %d: is this the HTTPAddr of a member?", resp.StatusCode)
+		return info, fmt.Errorf("GET /join-info returned %d: is this the HTTPAddr of a member "+
+			"with a compatible release?", resp.StatusCode)
 	}
 	if err := json.Unmarshal(body, &info); err != nil {
-		return info, fmt.Errorf("GET /entrance: %w: is this the HTTPAddr of a member?", err)
+		return info, fmt.Errorf("GET /join-info: %w: is this the HTTPAddr of a member?", err)
 	}
 	if info.NodeID == "" {
 		return info, errSeedUnavailable

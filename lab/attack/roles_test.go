@@ -48,7 +48,7 @@ func TestRoleClient_StaysWithinItsGrants(t *testing.T) {
 		{cluster.HTTP, "GET /tables/kv/keys", "", asTenant, 403},
 		{cluster.HTTP, "GET /tables/kv/keys?watch=true", "", asTenant, 403},
 		{cluster.HTTP, "DELETE /tables/kv/keys?all=true", "", asTenant, 403},
-		{cluster.HTTP, "POST /archive/export", "{}", asTenant, 403},
+		{cluster.HTTP, "POST /backup/export", "{}", asTenant, 403},
 		{cluster.KV, "GET /kv/get?key=other/1", "", asOperator, 200},
 	} {
 		method, path, _ := strings.Cut(step.line, " ")
@@ -100,11 +100,11 @@ func TestRoleClient_CannotOperateOrJoin(t *testing.T) {
 	}
 	for line, want := range map[string]int{
 		"GET /tables/kv/keys?prefix=tenant/": http.StatusOK,
-		"GET /entrance":                      http.StatusForbidden,
+		"GET /join-info":                     http.StatusForbidden,
 		"POST /nodes/node-1/drain":           http.StatusForbidden,
 		"POST /settings":                     http.StatusForbidden,
 		"POST /data?key=k":                   http.StatusForbidden,
-		"POST /archive":                      http.StatusForbidden,
+		"POST /backup":                       http.StatusForbidden,
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		if code, body := s.request(attacker, method, n.URL(cluster.HTTP, path), "", asTenant); code != want {
