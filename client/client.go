@@ -65,7 +65,6 @@ type Client struct {
 	reachedDirectly atomic.Bool  // a node has responded at its advertised address
 
 	clusterChanged atomic.Pointer[ClusterChangedError] // see Err
-	formerClusters map[string]bool                     // the clusters that it has left; only for pollLoop
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -99,9 +98,6 @@ type options struct {
 	pollOnly       bool
 	tracerProvider trace.TracerProvider
 	forwarding     Forwarding
-
-	followNewCluster bool
-	onNewCluster     func(oldID, newID string)
 }
 
 // Option configures a Client. Pass options to New.
@@ -245,7 +241,6 @@ func New(seeds []string, opts ...Option) (*Client, error) {
 		seeds:          slices.Clone(seeds),
 		refresh:        make(chan struct{}, 1),
 		createdAt:      time.Now(),
-		formerClusters: make(map[string]bool),
 		changed:        make(chan struct{}),
 		breakers:       make(map[string]*circuitBreaker),
 		budget:         retryBudget{tokens: maxRetryTokens},
@@ -361,10 +356,8 @@ func (c *Client) Ready(ctx context.Context) (*Routes, error) {
 	return c.WaitVersion(ctx, 0)
 }
 
-// WaitVersion is like Ready, but waits for routes with at least the given topology version. The versions of
-// two clusters are unrelated, so it also returns ErrClusterChanged if the client follows a new cluster while it waits.
+// WaitVersion is like Ready, but waits for routes with at least the given topology version.
 func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Routes, error) {
-	first := c.routes.Load()
 	for {
 		c.mu.Lock()
 		changed := c.changed
@@ -374,9 +367,6 @@ func (c *Client) WaitVersion(ctx context.Context, version uint64) (*Routes, erro
 			return nil, err
 		}
 		routes := c.routes.Load()
-		if version > 0 && first != nil && first.ClusterID != routes.ClusterID {
-			return nil, &ClusterChangedError{OldID: first.ClusterID, NewID: routes.ClusterID}
-		}
 		if routes != nil && routes.Version >= version {
 			return routes, nil
 		}
@@ -431,7 +421,7 @@ func (c *Client) publish(routes *Routes) error {
 	defer c.mu.Unlock()
 	old := c.routes.Load()
 	if old != nil && old.ClusterID != routes.ClusterID {
-		return &otherClusterError{routes: routes, want: old.ClusterID}
+		return &otherClusterError{got: routes.ClusterID, want: old.ClusterID}
 	}
 	if old != nil && routes.Version <= old.Version {
 		return nil

@@ -23,7 +23,7 @@
 //
 // A client needs to reach only one address, such as a load balancer or a published port. If the nodes' own
 // addresses are unreachable, the node at that address forwards its connections; see [Forwarding]. If the cluster
-// is redeployed with a new ID, calls fail with [ErrClusterChanged], unless the client has [WithFollowNewCluster].
+// is redeployed with a new ID, calls fail with [ErrClusterChanged], and the application must create a new client.
 //
 // The client builds its [Routes] from GET /cluster of any node, and long-polls that endpoint for
 // changes. docs/client.md specifies the protocol for other languages. The test vectors are in

@@ -195,18 +195,3 @@ func ExampleWithForwarding() {
 	fmt.Println(len(routes.Nodes), "nodes", err)
 	// Output: 3 nodes <nil>
 }
-
-func ExampleWithFollowNewCluster() {
-	seed, stop := exampleCluster()
-	defer stop()
-	c, err := client.New([]string{seed}, client.WithFollowNewCluster(func(oldID, newID string) {
-		log.Printf("cluster %s has replaced %s: dropping the cache", newID, oldID)
-	}))
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-	routes, err := c.Ready(context.Background())
-	fmt.Println("using cluster", routes.ClusterID, err)
-	// Output: using cluster c1 <nil>
-}

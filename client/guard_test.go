@@ -32,14 +32,6 @@ func TestClient_SurvivesPanicsInItsCallbacks(t *testing.T) {
 				t.Errorf("%s: Ready returned %v, want the panic", name, err)
 			}
 		}
-
-		follow := client.WithFollowNewCluster(func(string, string) { panic("a bug") })
-		c := s.connect(unchanged, client.WithAuthToken(siteToken), follow)
-		s.deploy(nil)
-		got, err := write(t.Context(), c)
-		if want := s.nodes[0].Snapshot().ClusterID; got != want || err != nil {
-			t.Errorf("Do used cluster %s, %v, want %s", got, err, want)
-		}
 	})
 }
 

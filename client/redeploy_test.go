@@ -21,26 +21,23 @@ func write(ctx context.Context, c *client.Client) (clusterID string, err error) 
 	return clusterID, err
 }
 
-func TestRedeploy_IsReportedOrFollowed(t *testing.T) {
+func TestRedeploy_IsReported(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		ctx := t.Context()
 		s.deploy(nil)
 		oldID := s.nodes[0].Snapshot().ClusterID
-		notified := make(chan [2]string, 10)
-		follow := client.WithFollowNewCluster(func(oldID, newID string) { notified <- [2]string{oldID, newID} })
-		var staying, following []*client.Client
+		var clients []*client.Client
 		for _, route := range []func(string) string{unchanged, everythingTo(refused)} {
 			// Without long polls, the clients know nothing until their next request.
 			options := []client.Option{
 				client.WithAuthToken(siteToken), client.WithoutEvents(), client.WithPollInterval(time.Hour),
 			}
-			staying = append(staying, s.connect(route, options...))
-			following = append(following, s.connect(route, append(options, follow)...))
+			clients = append(clients, s.connect(route, options...))
 		}
 		s.deploy(nil)
 		newID := s.nodes[0].Snapshot().ClusterID
 
-		for _, c := range staying {
+		for _, c := range clients {
 			_, err := write(ctx, c)
 			changed, ok := errors.AsType[*client.ClusterChangedError](err)
 			if !ok || changed.OldID != oldID || changed.NewID != newID || !errors.Is(err, client.ErrUnavailable) {
@@ -50,21 +47,13 @@ func TestRedeploy_IsReportedOrFollowed(t *testing.T) {
 				t.Errorf("DialStream: got %v, want ErrClusterChanged", err)
 			}
 		}
-		for _, c := range following {
-			if got, err := write(ctx, c); got != newID || err != nil {
-				t.Fatalf("Do used cluster %s, %v, want %s", got, err, newID)
-			}
-			if got := <-notified; got != [2]string{oldID, newID} {
-				t.Errorf("the notification is %v, want %s and %s", got, oldID, newID)
-			}
-		}
 	})
 }
 
 func TestRedeploy_DoesNotRepeatUncertainWriteInNewCluster(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		c := s.connect(unchanged, client.WithFollowNewCluster(nil))
+		c := s.connect(unchanged)
 		request := client.Request{Key: "k", Write: true, Idempotent: true}
 		err := c.Do(t.Context(), request, func(_ context.Context, to client.Target) error {
 			if to.Attempt > 1 {
@@ -81,13 +70,13 @@ func TestRedeploy_DoesNotRepeatUncertainWriteInNewCluster(t *testing.T) {
 	})
 }
 
-// A seed that leads to another cluster proves nothing while the client's own nodes respond. A client that has
-// followed a new cluster never returns to the old one.
-func TestRedeploy_NeverAlternatesBetweenClusters(t *testing.T) {
+// A seed that leads to another cluster proves nothing while the client's own nodes respond. The error ends
+// when they respond again.
+func TestRedeploy_NeverSwitchesToAnotherCluster(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
-		blue := s.nodes[0].Snapshot().ClusterID
-		green := s.startLoneNode("10.0.8.1").Snapshot().ClusterID
+		wantID := s.nodes[0].Snapshot().ClusterID
+		s.startLoneNode("10.0.8.1")
 		var entry atomic.Value
 		entry.Store("10.0.0.1:8080")
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -96,10 +85,10 @@ func TestRedeploy_NeverAlternatesBetweenClusters(t *testing.T) {
 			}
 			return s.network.Host(siteClient).DialContext(ctx, addr)
 		}
-		c, err := client.New([]string{siteEntry}, client.WithDialer(dial), client.WithFollowNewCluster(nil))
+		c, err := client.New([]string{siteEntry}, client.WithDialer(dial))
 		s.must(err)
 		defer c.Close()
-		step := func(entryAddr string, unreachable []string, wantID string, wantErr error) {
+		step := func(entryAddr string, unreachable []string, wantErr error) {
 			t.Helper()
 			entry.Store(entryAddr)
 			s.network.Heal()
@@ -111,10 +100,9 @@ func TestRedeploy_NeverAlternatesBetweenClusters(t *testing.T) {
 				t.Fatalf("the client uses cluster %s with error %v, want %s with %v", id, err, wantID, wantErr)
 			}
 		}
-		step("10.0.0.1:8080", nil, blue, nil)
-		step("10.0.8.1:8080", []string{"10.0.0.1"}, blue, nil)
-		step("10.0.8.1:8080", []string{"10.0.0.1", "10.0.0.2"}, green, nil)
-		step("10.0.0.1:8080", []string{"10.0.8.1"}, green, client.ErrClusterChanged)
-		step("10.0.0.1:8080", nil, green, nil)
+		step("10.0.0.1:8080", nil, nil)
+		step("10.0.8.1:8080", []string{"10.0.0.1"}, nil)
+		step("10.0.8.1:8080", []string{"10.0.0.1", "10.0.0.2"}, client.ErrClusterChanged)
+		step("10.0.0.1:8080", nil, nil)
 	})
 }

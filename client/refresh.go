@@ -59,7 +59,7 @@ func (c *Client) pollLoop() {
 	for c.ctx.Err() == nil {
 		from, err := c.fetchHedged(c.sources())
 		if replaced, ok := errors.AsType[replacedError](err); ok {
-			err = c.handleReplacement(replaced.routes)
+			err = c.reportReplacement(replaced)
 		} else if err == nil {
 			c.clusterChanged.Store(nil)
 		}

@@ -58,8 +58,7 @@ type Target struct {
 //   - ErrUnknown if a write may have taken effect.
 //   - ErrNoRoutes or ErrClosed.
 //
-// If the cluster was replaced, ErrUnavailable and ErrUnknown come with ErrClusterChanged. A client with
-// WithFollowNewCluster continues in the new cluster, unless a write may have taken effect in the old one.
+// If the cluster was replaced, ErrUnavailable and ErrUnknown come with ErrClusterChanged.
 //
 // If ctx ended the request, the error also wraps the context's cause.
 func (c *Client) Do(ctx context.Context, request Request, fn func(context.Context, Target) error) error {
@@ -187,11 +186,7 @@ func (c *call) awaitRetry(ctx context.Context, routes *Routes) (*Routes, error) 
 	if err := c.client.Err(); err != nil {
 		return nil, c.finalError(err)
 	}
-	latest := c.client.routes.Load()
-	if latest.ClusterID != routes.ClusterID && c.unknownErr != nil {
-		return nil, c.finalError(&ClusterChangedError{OldID: routes.ClusterID, NewID: latest.ClusterID})
-	}
-	return latest, nil
+	return c.client.routes.Load(), nil
 }
 
 // finalError returns the error of a request that got no response. cause may be nil.

@@ -113,8 +113,7 @@ func authorizeCall(ctx context.Context, op protocol.Op, key protocol.Key) error 
 // writeGrants is what a node has told a table of Dial about the role of its client. The roles of a node change
 // only with a restart, so the grants are valid for one version of the routes.
 type writeGrants struct {
-	clusterID string
-	version   uint64
+	version uint64
 	// prefixes has the writable prefixes as the names of its records.
 	prefixes []protocol.Record
 }
@@ -130,14 +129,14 @@ func (t *Table[V]) writeGrants(ctx context.Context, name string) (*writeGrants, 
 		return nil, err
 	}
 	grants := t.grants.Load()
-	if grants != nil && grants.clusterID == routes.clusterID() && grants.version == routes.version() {
+	if grants != nil && grants.version == routes.version() {
 		return grants, nil
 	}
 	response, err := t.send(ctx, name, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}})
 	if err != nil {
 		return nil, err
 	}
-	grants = &writeGrants{clusterID: routes.clusterID(), version: routes.version(), prefixes: response.Records}
+	grants = &writeGrants{version: routes.version(), prefixes: response.Records}
 	t.grants.Store(grants)
 	return grants, nil
 }

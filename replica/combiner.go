@@ -84,8 +84,6 @@ type modification struct {
 	call protocol.Call
 	// deadline is zero if there is none.
 	deadline time.Time
-	// clusterID is the cluster that the call is pinned to, or "". The members of a round have the same one.
-	clusterID string
 	// routing has the routing fields for the requests, if send does not set them.
 	routing routing
 	// needsRevision makes a successful modification the last of its round. The response to a write, and to
@@ -265,7 +263,7 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 		m.round = r
 	}
 	r.active = len(r.members)
-	ctx, cancel := context.WithCancelCause(withPin(context.Background(), r.members[0].clusterID))
+	ctx, cancel := context.WithCancelCause(context.Background())
 	r.cancel = cancel
 	if !slices.ContainsFunc(r.members, func(m *modification) bool { return !m.forClient }) {
 		ctx = markForClient(ctx)
@@ -285,7 +283,7 @@ func selectMembers(queue []*modification) (members, rest []*modification) {
 		if m.stage == stageDone {
 			continue
 		}
-		if len(members) > 0 && (m.clusterID != members[0].clusterID || m.spared != members[0].spared) {
+		if len(members) > 0 && m.spared != members[0].spared {
 			break
 		}
 		hasRetry = hasRetry || m.call.Attempt > 0

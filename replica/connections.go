@@ -64,9 +64,8 @@ type connectionKey struct {
 
 // connection is the router's connection to one node, or its attempt to make one.
 type connection struct {
-	clusterID string
-	address   string
-	close     context.CancelFunc
+	address string
+	close   context.CancelFunc
 	// dialed is closed when the dial has ended. Then either client or err is set.
 	dialed chan struct{}
 	client atomic.Pointer[rpc.Client]
@@ -88,9 +87,6 @@ func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.
 	if c == nil {
 		return nil, r.closedErr
 	}
-	if c.clusterID != routes.clusterID() {
-		return nil, errRoutesChanged // The caller or the connection is outdated. followRoutes closes the latter.
-	}
 	if client := c.client.Load(); client != nil {
 		return client, nil
 	}
@@ -107,7 +103,7 @@ func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.
 // startConnection dials a node in the background. The caller holds r.mu.
 func (r *router) startConnection(routes routes, key connectionKey) *connection {
 	ctx, cancel := context.WithCancel(r.ctx)
-	c := &connection{clusterID: routes.clusterID(), close: cancel, dialed: make(chan struct{})}
+	c := &connection{close: cancel, dialed: make(chan struct{})}
 	c.address, _ = routes.address(key.node)
 	r.connections[key] = c
 	r.tasks.Go(func() {
@@ -126,10 +122,6 @@ func (r *router) runConnection(ctx context.Context, node string, c *connection) 
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	conn, err := r.cluster.dial(dialCtx, node)
 	cancel()
-	if err == nil && r.cluster.routes().clusterID() != c.clusterID {
-		_ = conn.Close() // The dial may have used the routes of the new cluster.
-		err = errRoutesChanged
-	}
 	if err != nil {
 		c.err = err
 		close(c.dialed)
@@ -166,7 +158,6 @@ var requestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // callers that wait for new routes.
 func (r *router) followRoutes() {
 	var version uint64
-	var clusterID string
 	for r.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(r.ctx, reviewInterval)
 		if err := r.cluster.waitVersion(ctx, version+1); err != nil {
@@ -177,8 +168,8 @@ func (r *router) followRoutes() {
 		if routes == nil {
 			continue
 		}
-		changed := routes.version() != version || routes.clusterID() != clusterID
-		version, clusterID = routes.version(), routes.clusterID()
+		changed := routes.version() != version
+		version = routes.version()
 		waiting := r.reviewConnections(routes, changed)
 		if waiting && !changed {
 			r.refreshRoutes() // The node that sends the routes may hang too.
@@ -196,7 +187,7 @@ func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
 	}
 	for key, c := range connections {
 		address, active := routes.address(key.node)
-		if !active || address != c.address || c.clusterID != routes.clusterID() {
+		if !active || address != c.address {
 			c.close()
 			delete(r.connections, key)
 		}

@@ -184,10 +184,6 @@ func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...
 	}
 	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
-	ctx, err = t.pin(ctx)
-	if err != nil {
-		return err
-	}
 	run := t.newBatchRun()
 	mutations := make([]protocol.Mutation, 0, len(values))
 	for key, value := range values {
@@ -213,10 +209,6 @@ func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (_ map[string]V,
 	}
 	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
-	ctx, err = t.pin(ctx)
-	if err != nil {
-		return nil, err
-	}
 	run := t.newBatchRun()
 	valid := make([]protocol.Key, 0, len(keys))
 	for _, key := range keys {

@@ -133,7 +133,7 @@ func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 		partition := routes.locate(key)
 		_, epoch := routes.primary(partition)
 		must(l.T, a.numbers.Set(l.ctx, key, 1))
-		since := a.numbers.router.hintsFor(routes, shard{partition: partition, count: 6}).since
+		since := a.numbers.router.hintsFor(shard{partition: partition, count: 6}).since
 		request := protocol.Request{
 			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.version() + 100,
 			Keys:   []protocol.Key{a.numbers.key(key)},

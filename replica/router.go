@@ -80,7 +80,6 @@ type shard struct {
 
 // partitionHints is what the router has learned from the responses of a partition's primaries.
 type partitionHints struct {
-	clusterID string
 	// epoch and since are the values for the next protocol.Call.
 	epoch uint64
 	since replog.Position
@@ -88,7 +87,7 @@ type partitionHints struct {
 
 // tableShard is the part of a table in one partition.
 type tableShard struct {
-	clusterID, table string
+	table string
 	shard
 }
 
@@ -230,9 +229,6 @@ func (x *exchange) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := r.checkPin(ctx, routes); err != nil {
-			return x.giveUp(err)
-		}
 		if routes.partitionCount() != target.count {
 			return errSplit
 		}
@@ -255,7 +251,7 @@ func (r *router) pause(ctx context.Context, used routes, delay time.Duration) {
 	r.mu.Lock()
 	routesChanged := r.routesChanged
 	r.mu.Unlock()
-	if latest := r.cluster.routes(); latest.version() != used.version() || latest.clusterID() != used.clusterID() {
+	if r.cluster.routes().version() != used.version() {
 		return
 	}
 	// An attempt just before the deadline would be cut off, and turn a refusal into an unknown outcome.
@@ -317,7 +313,7 @@ func (x *exchange) attempt(ctx context.Context, routes routes) step {
 		return stepGiveUp
 	}
 	if len(request.Write.Calls) > 0 {
-		hints := r.hintsFor(routes, x.target)
+		hints := r.hintsFor(x.target)
 		for i := range request.Write.Calls {
 			call := &request.Write.Calls[i]
 			call.Epoch = max(epoch, hints.epoch)
@@ -329,7 +325,7 @@ func (x *exchange) attempt(ctx context.Context, routes routes) step {
 	if err := r.sendToNode(ctx, routes, node, x.target, request, x.response); err != nil {
 		return x.handleFailure(ctx, routes, node, err)
 	}
-	return x.handleResponse(routes)
+	return x.handleResponse()
 }
 
 // choosePrimary returns the node for the next attempt. If there is none, it returns "" and the next step.
@@ -395,10 +391,10 @@ func (x *exchange) handleFailure(ctx context.Context, routes routes, node string
 	return stepBackOff
 }
 
-func (x *exchange) handleResponse(routes routes) step {
+func (x *exchange) handleResponse() step {
 	response := x.response
 	if len(x.request.Write.Calls) > 0 || x.request.Op == protocol.OpGetForUpdate {
-		x.router.learn(routes, x.target, response)
+		x.router.learn(x.target, response)
 	}
 	isRefusal := response.Status == protocol.StatusFull || response.Status == protocol.StatusTooFewReplicas
 	if !isRefusal || response.Epoch != x.refusedEpoch {
@@ -484,27 +480,20 @@ func (r *router) explain(cause, reason error) error {
 	return combined
 }
 
-func (r *router) hintsFor(routes routes, target shard) partitionHints {
+func (r *router) hintsFor(target shard) partitionHints {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.hintsLocked(routes, target)
-}
-
-func (r *router) hintsLocked(routes routes, target shard) partitionHints {
-	if hints := r.hints[target]; hints.clusterID == routes.clusterID() {
-		return hints
-	}
-	return partitionHints{clusterID: routes.clusterID()}
+	return r.hints[target]
 }
 
 // learn records the epoch and the position in a primary's response.
-func (r *router) learn(routes routes, target shard, response *protocol.Response) {
+func (r *router) learn(target shard, response *protocol.Response) {
 	if response.Position == (replog.Position{}) || response.Status == protocol.StatusRedirect {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if hints := r.hintsLocked(routes, target); response.Position.Compare(hints.since) > 0 {
+	if hints := r.hints[target]; response.Position.Compare(hints.since) > 0 {
 		// The position of an open primary is in its own epoch.
 		hints.epoch = response.Position.Epoch
 		hints.since = response.Position
@@ -523,13 +512,13 @@ func (r *router) sendStale(
 	}
 	name := request.Keys[0].Name
 	target := shard{partition: routes.locate(name), count: routes.partitionCount()}
-	part := tableShard{clusterID: routes.clusterID(), table: request.Keys[0].Table, shard: target}
+	part := tableShard{table: request.Keys[0].Table, shard: target}
 	r.mu.Lock()
 	fresh := r.fresh[part]
 	r.mu.Unlock()
 	replicas := routes.inSync(target.partition)
 	isFresh := time.Since(fresh.at) < maxAge
-	if isFresh && len(replicas) > 0 && request.Validate() == nil && r.checkPin(ctx, routes) == nil {
+	if isFresh && len(replicas) > 0 && request.Validate() == nil {
 		node := replicas[r.lastCall.Add(1)%uint64(len(replicas))]
 		if r.local != nil && slices.Contains(replicas, r.local.nodeID) {
 			node = r.local.nodeID
@@ -562,4 +551,12 @@ func (r *router) sendStale(
 		r.fresh[part] = freshness{position: position, at: started}
 	}
 	return nil
+}
+
+// replacement returns client.ErrClusterChanged if another cluster has replaced the router's.
+func (r *router) replacement() error {
+	if r.client == nil {
+		return nil
+	}
+	return r.client.Err()
 }

@@ -107,9 +107,7 @@ func (t *Table[V]) scanRecords(
 		var err error
 		ctx, span := t.router.startCall(ctx, "Scan", t.name)
 		defer span.end(&err)
-		if ctx, err = t.pin(ctx); err == nil {
-			err = t.check(ctx, keys.Prefix, t.options.Timeout)
-		}
+		err = t.check(ctx, keys.Prefix, t.options.Timeout)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -126,7 +124,7 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 	if err := authorizeCall(ctx, protocol.OpScan, t.key(name)); err != nil {
 		return err
 	}
-	if t.err != nil || t.isVerified() {
+	if t.err != nil || t.verified.Load() {
 		return cmp.Or(t.err, checkKey(name))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -136,8 +134,8 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 		defer func() { <-t.checking }()
 	case <-ctx.Done(): // The request reports it.
 	}
-	ctx, err := t.pin(ctx)
-	if err == nil && !t.isVerified() {
+	var err error
+	if !t.verified.Load() {
 		err = t.verifyOnAnyNode(ctx, name)
 	}
 	return cmp.Or(err, checkKey(name))
@@ -150,8 +148,8 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 func (t *Table[V]) DeletePrefix(ctx context.Context, prefix string) (deleted int, err error) {
 	ctx, span := t.router.startCall(ctx, "DeletePrefix", t.name)
 	defer span.end(&err)
-	if ctx, err = t.pin(ctx); err != nil {
-		return 0, err
+	if t.err != nil {
+		return 0, t.err
 	}
 	deleted, _, err = t.deleteKeys(ctx, prefix)
 	return deleted, err

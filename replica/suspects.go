@@ -51,9 +51,8 @@ func suspectTable(table string) string {
 // because it crashed the process. To unpark a key, write or delete it. The error is [ErrUnknownTable] if
 // the table has no Reconcile function. Options.Timeout applies as in [Table.Scan].
 func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
-	ctx, err := t.pin(ctx)
-	if err != nil {
-		return nil, err
+	if t.err != nil {
+		return nil, t.err
 	}
 	var keys []string
 	for record, err := range t.router.scan(ctx, protocol.Range{Table: suspectTable(t.name)}, t.options.Timeout) {

@@ -37,8 +37,6 @@ type Table[V any] struct {
 	err error
 	// verified is true once a table of Dial is known to match the declaration on the nodes.
 	verified atomic.Bool
-	// verifiedIn holds the ID of the cluster in which that was checked, if the client follows new clusters.
-	verifiedIn atomic.Value
 	// checking is a lock that lets one scan or watch verify the table for all others.
 	checking chan struct{}
 	// grants caches the result of writeGrants.
@@ -126,8 +124,7 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 // does not allow them.
 //
 // If the cluster is redeployed with a new ID, calls fail with client.ErrClusterChanged, together with
-// [ErrUnavailable] or [ErrUnknown]. With client.WithFollowNewCluster, only the calls, scans and transactions
-// that have started in the old cluster do, and watches deliver [EventResync].
+// [ErrUnavailable] or [ErrUnknown]. To use the new cluster, create a new client.
 func Dial[V any](c *client.Client, name string, options Options) (*Table[V], error) {
 	t := newTable[V](name, options)
 	if t.err != nil {
@@ -162,10 +159,6 @@ func (t *Table[V]) begin(ctx context.Context, name string) (_ context.Context, c
 		return ctx, func() {}, t.err
 	}
 	ctx, cancel = t.withTimeout(ctx)
-	ctx, err := t.pin(ctx)
-	if err != nil {
-		return ctx, cancel, err
-	}
 	return ctx, cancel, t.verify(ctx, name)
 }
 
@@ -179,14 +172,14 @@ func (t *Table[V]) withTimeout(ctx context.Context) (context.Context, context.Ca
 
 // verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
 func (t *Table[V]) verify(ctx context.Context, name string) error {
-	if t.isVerified() {
+	if t.verified.Load() {
 		return nil
 	}
 	response, err := t.send(ctx, name, t.describeRequest())
 	if err != nil {
 		return err
 	}
-	return t.verifySchema(ctx, response.Result)
+	return t.verifySchema(response.Result)
 }
 
 // verifyFallbackDelay is how long verifyOnAnyNode waits for the first node before it asks the others.
@@ -202,7 +195,7 @@ func (t *Table[V]) verifyOnAnyNode(ctx context.Context, name string) error {
 	ask := func(target shard) {
 		var response protocol.Response
 		err := t.router.sendToShard(ctx, target, t.describeRequest(), &response)
-		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(ctx, response.Result) == nil {
+		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(response.Result) == nil {
 			cancel()
 		}
 	}
@@ -219,7 +212,7 @@ func (t *Table[V]) verifyOnAnyNode(ctx context.Context, name string) error {
 			}
 		}
 	})
-	if err := t.verify(ctx, name); !t.isVerified() {
+	if err := t.verify(ctx, name); !t.verified.Load() {
 		return err
 	}
 	return nil
@@ -230,11 +223,10 @@ func (t *Table[V]) describeRequest() *protocol.Request {
 }
 
 // verifySchema marks the table as verified if it is compatible with a node's declaration.
-func (t *Table[V]) verifySchema(ctx context.Context, schema []byte) error {
+func (t *Table[V]) verifySchema(schema []byte) error {
 	if err := t.codec.Compatible(schema); err != nil {
 		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
 	}
-	t.verifiedIn.Store(pinnedCluster(ctx))
 	t.verified.Store(true)
 	return nil
 }

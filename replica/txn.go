@@ -114,10 +114,6 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
 	}
-	ctx, err = r.pin(ctx, defaultTimeout)
-	if err != nil {
-		return err
-	}
 	options.idempotencyKey = tagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
 		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))

@@ -34,7 +34,7 @@ func (v TxnTable[V]) check(name string) error {
 	if tag, tagged := protocol.HashTag(name); !tagged || tag != txn.tag {
 		return txn.fail(fmt.Errorf("%w: %q does not have the tag {%s}", ErrCrossPartition, name, txn.tag))
 	}
-	if t.isVerified() {
+	if t.verified.Load() {
 		return nil
 	}
 	return txn.fail(t.verify(txn.ctx, name))

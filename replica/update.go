@@ -245,7 +245,6 @@ func (r *router) modifyOnCaller(
 		return skip(cmp.Or(causeOf(ctx), context.Canceled))
 	}
 	m.deadline, _ = ctx.Deadline()
-	m.clusterID = pinnedCluster(ctx)
 	if ctx.Err() != nil {
 		return modificationOutcome{sendErr: outcomeError(false, causeOf(ctx))}
 	}

@@ -8,11 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
 // MaxWatches is the number of watches that one node or client can run, on all tables together. A watch of a
@@ -38,9 +36,6 @@ const (
 	// pollQueueTimeout is how long a request that has not failed yet may wait for that limit.
 	pollQueueTimeout = 30 * time.Second
 )
-
-// errOtherCluster means that the cluster was replaced by a new one while a watch was running.
-var errOtherCluster = errors.New("the cluster has been recreated")
 
 // EventType is the kind of an [Event].
 type EventType uint8
@@ -102,8 +97,6 @@ func changeEvent(record protocol.Record, cursor Cursor) recordEvent {
 // key's primary is unreachable. A value that cannot be decoded comes as an EventPut without a Value.
 // Any other error is the last one: the cause of ctx, clusterkit.ErrStopped, client.ErrClosed,
 // [ErrTooManyWatches], [ErrIncompatible], client.ErrClusterChanged, or an error about the table or the key.
-// If the client follows a redeployed cluster, the watch delivers EventResync and then the key's state there, with
-// unrelated revisions.
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
@@ -127,10 +120,6 @@ func (t *Table[V]) decodeEvents(
 			if t.router.watchEnded(ctx) != nil {
 				yield(Event[V]{}, t.router.watchEnded(ctx))
 				return
-			}
-			isFollowed := t.router.followsNewCluster() && t.router.replacement() == nil
-			if isFollowed && errors.Is(err, client.ErrClusterChanged) {
-				continue // The consumer has got nothing from the old cluster.
 			}
 			if !yield(Event[V]{}, err) || !errors.Is(err, context.DeadlineExceeded) {
 				return
@@ -160,35 +149,24 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 		defer r.removeWatches(ctx, 1)
 		held := newReservation(ctx)
 		defer held.release()
-		// The consumer knows the key at request.Revision in the cluster with the ID known.
-		known := ""
+		// After the first event, the consumer knows the key at request.Revision.
+		first := true
 		request := protocol.Request{Op: protocol.OpWatchKey, Keys: []protocol.Key{key}}
 		for {
 			held.release()
 			var response protocol.Response
 			routes, err := r.watchRoutes(ctx)
-			first := err == nil && routes.clusterID() != known
-			if first && known != "" {
-				known = ""
-				if !yield(recordEvent{kind: EventResync}, nil) {
-					return
-				}
-			}
-			if first {
-				request.Revision = 0
-				request.After = replog.Position{}
-			}
 			if err == nil {
 				request.NoWait = first
 				target := shard{partition: routes.locate(key.Name), count: routes.partitionCount()}
-				err = r.poll(ctx, routes.clusterID(), target, &request, &response, keyPollTimeout)
+				err = r.poll(ctx, target, &request, &response, keyPollTimeout)
 			}
 			if err == nil {
 				request.After = response.Position
 				err = held.grow(recordsSize(response.Records))
 			}
 			switch {
-			case err == errSplit || err == errOtherCluster:
+			case err == errSplit:
 			case err != nil:
 				if !yield(recordEvent{}, err) || !isUnreachable(err) {
 					return
@@ -199,7 +177,7 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 					record = response.Records[0]
 				}
 				record.Name = key.Name
-				known = routes.clusterID()
+				first = false
 				request.Revision = record.Revision
 				if !yield(changeEvent(record, Cursor{}), nil) {
 					return
@@ -284,9 +262,9 @@ func (r *router) watchRoutes(ctx context.Context) (routes, error) {
 // poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
 // ask for an immediate response, because only that tells an idle partition from an unreachable one.
 //
-// The error is errSplit, errOtherCluster, errCompacted, an unreachableError, or one that ends the watch.
+// The error is errSplit, errCompacted, an unreachableError, or one that ends the watch.
 func (r *router) poll(
-	ctx context.Context, clusterID string, target shard, request *protocol.Request, response *protocol.Response,
+	ctx context.Context, target shard, request *protocol.Request, response *protocol.Response,
 	timeout time.Duration,
 ) error {
 	if request.NoWait {
@@ -299,8 +277,6 @@ func (r *router) poll(
 		switch {
 		case err != nil:
 			return err
-		case routes.clusterID() != clusterID:
-			return errOtherCluster
 		case routes.partitionCount() != target.count:
 			return errSplit
 		case x.failures > 0 && time.Since(failingSince) >= unreachableTimeout:

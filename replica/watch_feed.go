@@ -215,7 +215,7 @@ func (f *feed) run() {
 		}
 		var response protocol.Response
 		set.mu.Unlock()
-		err := f.router.poll(ctx, f.key.clusterID, f.key.shard, &request, &response, timeout)
+		err := f.router.poll(ctx, f.key.shard, &request, &response, timeout)
 		slices.SortStableFunc(response.Records, compareChanges)
 		set.mu.Lock()
 		f.interrupt = nil

@@ -51,7 +51,7 @@ func ResumeFrom(cursor Cursor) WatchOption {
 // and in order, even before EventSynced. Changes to keys in different partitions have no order.
 //
 // A slow consumer never delays writers. If it falls behind by more than a partition's share of
-// NodeOptions.RetainBytes, or if the cluster has lost data or was recreated, it gets EventResync and a new listing.
+// NodeOptions.RetainBytes, or if the cluster has lost data, it gets EventResync and a new listing.
 // It never misses a change silently.
 //
 // The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
@@ -170,7 +170,7 @@ func (w *prefixWatch) handleError(err error) error {
 	switch {
 	case err == errSplit:
 		return nil
-	case err == errOtherCluster || errors.Is(err, errCompacted):
+	case errors.Is(err, errCompacted):
 		w.progress = nil
 		return w.emit(recordEvent{kind: EventResync}, nil)
 	case !isUnreachable(err):
@@ -204,7 +204,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
-			router: w.router, clusterID: w.clusterID, keys: w.keys, target: shards[i], index: i,
+			router: w.router, keys: w.keys, target: shards[i], index: i,
 			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
 			batches: batches, listings: listings, slots: slots, outages: &outages, held: w.held,
 		}
@@ -245,7 +245,7 @@ func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.position, revision: last.revision,
 	}
-	part := tableShard{clusterID: w.clusterID, table: w.keys.Table, shard: target}
+	part := tableShard{table: w.keys.Table, shard: target}
 	if err := w.router.subscribe(feedKey{tableShard: part, keysOnly: w.keys.KeysOnly}, s); err != nil {
 		return err
 	}
@@ -317,7 +317,7 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
 		w.progress = []watchProgress{{listing: true}}
 	}
 	if w.clusterID != routes.clusterID() {
-		return nil, errOtherCluster
+		return nil, errCompacted // The cursor belongs to another cluster.
 	}
 	shards := shardsOf(routes, w.keys.Prefix)
 	if len(shards) < len(w.progress) {
@@ -395,13 +395,12 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 
 // partitionFollower reads the listing and the changes of one partition.
 type partitionFollower struct {
-	router    *router
-	clusterID string
-	keys      protocol.Range
-	target    shard
-	index     int
-	progress  watchProgress
-	timeout   time.Duration
+	router   *router
+	keys     protocol.Range
+	target   shard
+	index    int
+	progress watchProgress
+	timeout  time.Duration
 	// caughtUp means that progress was at the end of the log in the last response, whose Revision is revision.
 	caughtUp bool
 	revision uint64
@@ -468,7 +467,7 @@ func (f *partitionFollower) probe(ctx context.Context) error {
 	request.Range.Limit = 1
 	request.Range.KeysOnly = true
 	var response protocol.Response
-	err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, 0)
+	err := f.router.poll(ctx, f.target, &request, &response, 0)
 	if err == nil {
 		f.needsProbe = false
 		return nil
@@ -528,7 +527,7 @@ func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, er
 	request.Range.Start = p.nextKey
 	request.Range.Limit = listingPageRecords
 	var response protocol.Response
-	if err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, 0); err != nil {
+	if err := f.router.poll(ctx, f.target, &request, &response, 0); err != nil {
 		return nil, err
 	}
 	if p.position == (replog.Position{}) {
@@ -552,7 +551,7 @@ func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record,
 	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.position}
 	request.NoWait = p.behindPage() || f.hasSlot
 	var response protocol.Response
-	if err := f.router.poll(ctx, f.clusterID, f.target, &request, &response, f.timeout); err != nil {
+	if err := f.router.poll(ctx, f.target, &request, &response, f.timeout); err != nil {
 		return nil, 0, err
 	}
 	changes := response.Records

@@ -14,7 +14,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/adapters/valkeyriestore"
-	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
@@ -88,7 +87,7 @@ func TestWatch_DoesNotReportARedeploymentAsADelete(t *testing.T) {
 		ctx := t.Context()
 		var dataDir string
 		c := replicatest.NewCluster(t, 1, newStore, func(_ int, o *clusterkit.Options) { dataDir = o.DataDir })
-		connection := c.Client(client.WithFollowNewCluster(nil))
+		connection := c.Client()
 		values, err := replica.Dial[[]byte](connection, "values", replica.Options{})
 		require.NoError(t, err)
 		locks, err := replica.Dial[string](connection, "locks", replica.Options{})
@@ -100,19 +99,16 @@ func TestWatch_DoesNotReportARedeploymentAsADelete(t *testing.T) {
 		require.NoError(t, err)
 		pairs, err := kv.Watch(ctx, "key", nil)
 		require.NoError(t, err)
-		// The watch blocks on its first pair, so it cannot see the new cluster before the key exists there.
-		time.Sleep(time.Second)
+		require.Equal(t, before, <-pairs)
 
 		require.NoError(t, c.App(0).Close())
 		c.Kill(0)
 		require.NoError(t, os.RemoveAll(dataDir))
 		c.Restart(0)
 		defer c.App(0).Close()
-		_, after, err := c.App(0).AtomicPut(ctx, "key", []byte("after"), nil, nil)
-		require.NoError(t, err)
 
-		require.Equal(t, before, <-pairs)
-		require.Equal(t, after, <-pairs)
+		_, open := <-pairs
+		require.False(t, open)
 	})
 }
 

@@ -20,7 +20,7 @@ func (s *Store) Watch(ctx context.Context, key string, _ *store.ReadOptions) (<-
 	err := s.start(ctx, func(ctx context.Context) {
 		defer close(pairs)
 		for event, err := range s.values.Watch(ctx, key) {
-			if errors.Is(err, replica.ErrUnavailable) || event.Type == replica.EventResync {
+			if errors.Is(err, replica.ErrUnavailable) {
 				continue
 			}
 			pair := &store.KVPair{Key: key}

@@ -54,11 +54,6 @@ func NewClient(seeds []string, opts ...sdk.Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if topology.FollowsNewCluster() {
-		err := errors.New("client: WithFollowNewCluster is not supported, because the client caches the replicas " +
-			"of each partition: create a new client after ErrClusterChanged")
-		return nil, errors.Join(err, topology.Close())
-	}
 	c := &Client{topology: topology, peers: register.NewPeers(topology.DialStream)}
 	c.configs = &configCache{client: c, byPartition: make(map[int]register.Config)}
 	c.coordinator = register.NewCoordinator(c.configs, c.peers)
