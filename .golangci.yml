@@ -80,6 +80,16 @@ linters:
             - {pkg: github.com/skshohagmiah/clusterkit/raftstore$, desc: *component}
             - {pkg: github.com/skshohagmiah/clusterkit/rebalance$, desc: *component}
 
+        raftstore-parts:
+          files: ["${base-path}/raftstore/internal/**"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/raftstore, desc: disk and transport are independent; connect them in raftstore}
+        raft-log-owner:
+          files: ["${base-path}/raftstore/**", "!$test", "!${base-path}/raftstore/internal/disk/**"]
+          deny:
+            - {pkg: github.com/hashicorp/raft-boltdb, desc: &bolt only raftstore/internal/disk opens the log file}
+            - {pkg: go.etcd.io/bbolt, desc: *bolt}
+
         # One package wraps each third-party library. Benchmarks use such libraries to build other systems.
         raft-owner:
           files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/raftstore/**"]
@@ -232,7 +242,7 @@ linters:
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^(http/status|internal/auth/certs/issue|internal/node/peer_handler|raftstore/(backup|recover)|rebalance/loop)\.go
+        path: ^(http/status|internal/auth/certs/issue|internal/node/peer_handler|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"

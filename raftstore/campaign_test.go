@@ -212,8 +212,8 @@ func TestTransferLeadership_SucceedsToLoserOfElection(t *testing.T) {
 		c.waitUntil("the winner leads", winner.IsLeader)
 		c.net.setPartitioned(loser.config.Address, false)
 		c.waitUntil("the loser has the winner's log", func() bool {
-			progress, _ := winner.transport.peers.get(loser.id)
-			return progress.match == winner.raft.LastIndex()
+			progress, _ := winner.transport.Peers.Get(loser.id)
+			return progress.Match == winner.raft.LastIndex()
 		})
 		if state := loser.raft.State(); state != raft.Candidate {
 			t.Fatalf("after the election: got state %v, want Candidate", state)

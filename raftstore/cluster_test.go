@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -132,7 +133,7 @@ func newMember(t *testing.T, n *memNet, name string) *member {
 // start opens the member's DataDir and runs its Store.
 func (m *member) start() {
 	m.t.Helper()
-	id, err := LoadIdentity(m.dir, m.name)
+	id, err := beginRun(m.dir, m.name)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -329,5 +330,40 @@ func copyFile(t *testing.T, from, to string) {
 	}
 	if err := os.WriteFile(to, b, 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// beginRun reads an identity and increments its incarnation, as a starting node does.
+func beginRun(dir, nodeID string) (*Identity, error) {
+	id, err := ReadIdentity(dir, nodeID)
+	if err != nil {
+		return nil, err
+	}
+	if err := id.BeginRun(); err != nil {
+		return nil, errors.Join(err, id.Close())
+	}
+	return id, nil
+}
+
+// loadAndClose loads or creates an identity, and releases the DataDir again.
+func loadAndClose(t *testing.T, dir, node string) (*Identity, error) {
+	t.Helper()
+	id, err := beginRun(dir, node)
+	if err == nil {
+		err = id.Close()
+	}
+	return id, err
+}
+
+// wantError checks that err is not nil and contains all the given substrings.
+func wantError(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	if err == nil {
+		t.Fatalf("got no error, want one that contains %q", parts)
+	}
+	for _, p := range parts {
+		if !strings.Contains(err.Error(), p) {
+			t.Errorf("error %q does not contain %q", err, p)
+		}
 	}
 }

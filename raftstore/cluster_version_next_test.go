@@ -5,6 +5,7 @@ package raftstore
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -64,7 +65,12 @@ func TestNextBuild_UsesNewFormatOnlyAfterRaise(t *testing.T) {
 		if err != nil || len(snapshots) == 0 {
 			t.Fatalf("got %d snapshots, %v; want the leader's", len(snapshots), err)
 		}
-		_, state, err := absent.store.snapshots.load(snapshots[0].ID)
+		_, reader, err := absent.store.snapshots.Open(snapshots[0].ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = reader.Close() }()
+		state, err := io.ReadAll(reader)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ func wantIncompatible(t *testing.T, err error) {
 	}
 }
 
-func TestLoadIdentity_RefusesNewerClusterVersionUnchanged(t *testing.T) {
+func TestReadIdentity_RefusesNewerClusterVersionUnchanged(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), identityFile)
 	content := fmt.Sprintf(`{"format":2,"cluster_version":%d,"field_of_that_version":true}`, futureVersion)
@@ -41,26 +41,15 @@ func TestLoadIdentity_RefusesNewerClusterVersionUnchanged(t *testing.T) {
 	}
 }
 
-func TestLoadIdentity_RefusesDataDirOfDevelopmentVersion(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	copyFile(t, filepath.Join("testdata", "identity-1.json"), filepath.Join(dir, identityFile))
-	_, err := loadAndClose(t, dir, "node-7")
-	wantError(t, err, "format 1", "supports 2", "before 0.1.0", "take a backup")
-	if !errors.Is(err, topology.ErrIncompatibleVersion) {
-		t.Errorf("got %v, want ErrIncompatibleVersion", err)
-	}
-}
-
 // storeEntry and storeSnapshot pass data of the given cluster version to a member's storage, as Raft does.
 func storeEntry(m *member, clusterVersion int) error {
-	m.store.guard.running.Store(false) // The failure must not exit the test's goroutine.
+	m.store.health.SetRunning(false) // The failure must not exit the test's goroutine.
 	entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: []byte{byte(clusterVersion)}}
-	return m.store.versionedLog().StoreLog(entry)
+	return m.store.disk.StoreLog(entry)
 }
 
 func storeSnapshot(m *member, clusterVersion int) error {
-	sink, err := m.store.versionedSnapshots().Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
+	sink, err := m.store.snapshots.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
 	if err != nil {
 		return err
 	}
@@ -110,11 +99,12 @@ func TestStorage_AdoptsClusterVersionOfNewData(t *testing.T) {
 func TestRaft_DoesNotStoreEntryOfNewerVersion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		m := newCluster(t, 1, tuning{}).leader()
-		before := m.store.disk.tail.Load()
+		before := m.store.LastIndex()
 		m.store.raft.Apply([]byte{byte(futureVersion)}, 0)
-		<-m.store.guard.ctx.Done()
+		<-m.store.health.Context().Done()
 		wantIncompatible(t, m.store.Err())
-		if after := m.store.disk.tail.Load(); after != before {
+		m.crash()
+		if after := readState(t, m.dir).LastIndex; after != before {
 			t.Errorf("the log grew from index %d to %d", before, after)
 		}
 	})

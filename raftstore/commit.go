@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -129,7 +130,8 @@ func (s *Store) bootstrap(ctx context.Context, cmd fsm.Bootstrap) error {
 	case (knownClusterID != "" && knownClusterID != cmd.ClusterID) || s.Topology().Bootstrapped():
 		return ErrHasState
 	case !s.hasState():
-		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: serverAddress(s.id, s.config.Address)}}
+		addr := transport.ServerAddress(s.id, s.config.Address)
+		servers := []raft.Server{{Suffrage: raft.Voter, ID: s.id, Address: addr}}
 		err := s.runCall(ctx, func() error {
 			return s.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error()
 		})

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// compactionBytes is how many bytes of entries trigger a snapshot. Raft's own trigger counts entries and
-	// ignores their size. If the last snapshot is larger, its size is the threshold instead, so that
-	// snapshots at most double the bytes written to disk.
+	// compactionBytes is how many bytes of entries trigger a snapshot. Raft's own trigger counts entries and ignores
+	// their size. If the last snapshot is larger, its size is the threshold instead, so that snapshots at most double
+	// the bytes written to disk. The log's headroom in package disk must stay several times larger.
 	compactionBytes = 1 << 20
 	// defaultTrailingLogs is how many entries stay in the log after a snapshot, so that a slightly lagging
 	// follower can catch up without one. Raft's default of 10,240 entries could take gigabytes.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 )
 
 // Server is a member of the Raft configuration.
@@ -54,7 +55,7 @@ func fromRaftServers(servers []raft.Server) []Server {
 	out := make([]Server, len(servers))
 	for i, server := range servers {
 		out[i] = Server{
-			UUID: string(server.ID), Address: hostPort(server.ID, server.Address),
+			UUID: string(server.ID), Address: transport.HostPort(server.ID, server.Address),
 			Voter: server.Suffrage == raft.Voter,
 		}
 	}

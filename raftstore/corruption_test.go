@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
@@ -57,7 +57,7 @@ func newSweepDataDir(t *testing.T) string {
 		}
 		c.waitUntil("two snapshots", func() bool {
 			s, _ := os.ReadDir(filepath.Join(m.dir, snapshotDir))
-			return len(s) >= retainedSnapshots && c.converged()
+			return len(s) >= 2 && c.converged()
 		})
 		m.crash()
 		if err := os.CopyFS(out, os.DirFS(m.dir)); err != nil {
@@ -70,7 +70,7 @@ func newSweepDataDir(t *testing.T) string {
 // readDurableState starts and stops a node on the DataDir, without peers, and returns its state.
 func readDurableState(dir string) (_ durableState, err error) {
 	var state durableState
-	id, err := LoadIdentity(dir, "node-1")
+	id, err := beginRun(dir, "node-1")
 	if err != nil {
 		return state, err
 	}
@@ -158,7 +158,7 @@ func TestCorruptionSweep(t *testing.T) {
 	}
 	var files []string
 	_ = fs.WalkDir(os.DirFS(intactDir), ".", func(path string, e fs.DirEntry, err error) error {
-		if !e.IsDir() && path != lockFile {
+		if !e.IsDir() && path != "lock" {
 			files = append(files, path)
 		}
 		return err
@@ -243,7 +243,7 @@ func payloadBytes(logs, conf *bbolt.Bucket) ([]payloadByte, error) {
 	}
 	logsErr := logs.ForEach(func(key, value []byte) error {
 		var entry raft.Log
-		_, dec := newCodec(io.Discard, bytes.NewReader(value))
+		dec := codec.NewDecoderBytes(value, new(codec.MsgpackHandle))
 		if err := dec.Decode(&entry); err != nil {
 			return err
 		}

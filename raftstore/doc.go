@@ -1,9 +1,9 @@
 // Package raftstore replicates the cluster topology with Raft. It is internal to ClusterKit, and may change
 // in any release.
 //
-// The package runs hashicorp/raft on a bbolt log in the DataDir. It contains the state machine that applies
-// log entries, the snapshot store, the Raft transport, the node's identity file, cluster bootstrap and voter
-// selection. It never runs user code and never assigns partitions.
+// The package runs hashicorp/raft. It contains the state machine that applies log entries, cluster bootstrap,
+// elections and voter selection. It never runs user code and never assigns partitions. Package [disk] stores the
+// identity, the log and the snapshots, and package [transport] carries the requests. Neither imports the other.
 //
 // # Lifecycle
 //
@@ -21,9 +21,7 @@
 //
 // # Guarantees
 //
-// A node either has everything that it ever acknowledged, or refuses to start. Log entries, the term, the vote,
-// the identity and snapshot metadata carry checksums. The log records its last index, the index of the newest
-// snapshot, and the UUID of its owner, so [Open] detects a truncated, emptied or swapped file.
+// A node either has everything that it ever acknowledged, or refuses to start.
 //
 // A storage error stops the node, but never panics the process that embeds it. A leader whose log write stalls
 // stops sending requests, so that the other voters elect a new leader.

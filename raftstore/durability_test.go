@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 )
 
 // stallWrites blocks the log writes of the given stores until resume is called.
@@ -33,7 +35,7 @@ func (c *cluster) startCommit(leader *member) <-chan error {
 }
 
 func TestStoreLogs_ReturnsOnlyAfterTheWrite(t *testing.T) {
-	for _, kind := range currentProtocol.entryTypes {
+	for _, kind := range []raft.LogType{raft.LogCommand, raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		t.Run(kind.String(), func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				c, stores := newFaultyCluster(t)
@@ -50,7 +52,7 @@ func TestStoreLogs_ReturnsOnlyAfterTheWrite(t *testing.T) {
 				if err := <-stored; err != nil {
 					t.Fatal(err)
 				}
-				if err := m.store.disk.store.GetLog(entry.Index, new(raft.Log)); err != nil {
+				if err := stores[m].GetLog(entry.Index, new(raft.Log)); err != nil {
 					t.Errorf("the entry is not in the database after StoreLog returned: %v", err)
 				}
 			})
@@ -73,7 +75,7 @@ func TestCommit_WaitsForDisks(t *testing.T) {
 				}
 				resume := stallWrites(stalled...)
 				done := c.startCommit(leader)
-				time.Sleep(stallTimeout / 2)
+				time.Sleep(disk.StallTimeout / 2)
 				if len(done) != 0 {
 					t.Error("the commit returned while the writes were stalled")
 				}

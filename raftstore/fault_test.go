@@ -3,11 +3,8 @@ package raftstore
 import (
 	"bytes"
 	"errors"
-	"io"
-	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,12 +12,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// faultyStore is a logStore that stalls, fails or panics on demand.
+// faultyStore is a disk.Backend that stalls, fails or panics on demand.
 type faultyStore struct {
-	logStore
+	disk.Backend
 	stall   atomic.Pointer[chan struct{}] // if set, StoreLogs blocks until the channel is closed
 	failing atomic.Pointer[error]
 	panics  atomic.Bool
@@ -33,7 +31,7 @@ func (s *faultyStore) StoreLogs(logs []*raft.Log) error {
 	if err := s.failing.Load(); err != nil {
 		return *err
 	}
-	return s.logStore.StoreLogs(logs)
+	return s.Backend.StoreLogs(logs)
 }
 
 func (s *faultyStore) Set(key, v []byte) error {
@@ -43,15 +41,15 @@ func (s *faultyStore) Set(key, v []byte) error {
 	if err := s.failing.Load(); err != nil {
 		return *err
 	}
-	return s.logStore.Set(key, v)
+	return s.Backend.Set(key, v)
 }
 
 // newFaultyCluster returns a three-node cluster and each member's faultyStore.
 func newFaultyCluster(t *testing.T) (*cluster, map[*member]*faultyStore) {
 	t.Helper()
 	var created []*faultyStore
-	c := newCluster(t, 3, tuning{wrap: func(inner logStore) logStore {
-		s := &faultyStore{logStore: inner}
+	c := newCluster(t, 3, tuning{wrap: func(inner disk.Backend) disk.Backend {
+		s := &faultyStore{Backend: inner}
 		created = append(created, s)
 		return s
 	}})
@@ -78,7 +76,7 @@ func TestDiskStall_LeaderIsReplaced(t *testing.T) {
 		start := time.Now()
 		c.waitUntil("a new leader", func() bool { l := c.leader(); return l != nil && l != oldLeader })
 		// Allow two election timeouts, each of which Raft may randomize up to double.
-		if d := time.Since(start); d > stallTimeout+4*heartbeatTimeout {
+		if d := time.Since(start); d > disk.StallTimeout+4*heartbeatTimeout {
 			t.Errorf("electing a new leader took %v", d)
 		}
 		if oldLeader.store.IsLeader() {
@@ -114,7 +112,7 @@ func TestDiskStall_FailsNodeAfterTimeout(t *testing.T) {
 			_, err := c.commitName(leader, "hung")
 			done <- err
 		}()
-		<-leader.store.guard.ctx.Done()
+		<-leader.store.health.Context().Done()
 		wantError(t, leader.store.Err(), "disk stalled", logFile)
 		if err := <-done; !errors.Is(err, topology.ErrUnknown) {
 			t.Errorf("the hung commit: %v, want ErrUnknown", err)
@@ -158,7 +156,7 @@ func TestStorageError_StopsNodeWithoutPanic(t *testing.T) {
 				} else if _, err := c.commitName(leader, "x"); !errors.Is(err, topology.ErrUnknown) {
 					t.Errorf("commit on a failing disk: %v, want ErrUnknown", err)
 				}
-				<-leader.store.guard.ctx.Done()
+				<-leader.store.health.Context().Done()
 				advice := map[string]string{"no space": "free some space", "panic": "wipe"}
 				wantError(t, leader.store.Err(), logFile, advice[name])
 				if leader.store.IsLeader() {
@@ -189,7 +187,7 @@ func TestApply_UndecodableEntryStopsNode(t *testing.T) {
 		c := newCluster(t, 3, tuning{})
 		leader := c.leader()
 		_ = leader.store.raft.Apply([]byte{1, 1, 2}, 0).Error() // a known version, but not JSON
-		<-leader.store.guard.ctx.Done()
+		<-leader.store.health.Context().Done()
 		// The next leader commits the entry and fails too. The third node fails only if it learns the commit
 		// index.
 		c.waitUntil("a second node fails", func() bool {
@@ -236,7 +234,7 @@ func newDataDir(t *testing.T) string {
 // reopen opens and closes the DataDir of node-1, and returns any error.
 func reopen(t *testing.T, dir string) error {
 	t.Helper()
-	id, err := LoadIdentity(dir, "node-1")
+	id, err := beginRun(dir, "node-1")
 	if err != nil {
 		return err
 	}
@@ -309,7 +307,7 @@ func TestPreamble_RejectsOtherCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
 		m := newMember(t, c.net, "node-2")
-		id, err := LoadIdentity(m.dir, m.name)
+		id, err := beginRun(m.dir, m.name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -350,47 +348,6 @@ func TestPreamble_WipedNodeRejectsOldUUID(t *testing.T) {
 	})
 }
 
-// A length that overflowed its byte would make the preamble name a different server.
-func TestPreamble_RejectsOverlongID(t *testing.T) {
-	t.Parallel()
-	_, err := encodePreamble(strings.Repeat("u", 256), "")
-	if err == nil || !strings.Contains(err.Error(), "256 bytes, at most 255") {
-		t.Errorf("got %v, want a length error", err)
-	}
-}
-
-func TestServe_ClosesConnectionOnPartialRequest(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, tuning{})
-		m := c.members[0]
-		client := c.net.listen("client:1")
-		preambleBytes, err := encodePreamble(m.id.UUID(), "c-1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for name, send := range map[string][]byte{
-			"nothing":       nil,
-			"half preamble": preambleBytes[:5],
-			"half request":  append(bytes.Clone(preambleBytes), 0, 0x8a),
-			"junk":          []byte("GET / HTTP/1.1\r\n\r\n"),
-		} {
-			conn, err := client.Dial(t.Context(), m.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			start := time.Now()
-			go func() { _, _ = conn.Write(send) }()
-			if _, err := io.Copy(io.Discard, conn); err != nil && !errors.Is(err, net.ErrClosed) {
-				t.Errorf("%s: %v", name, err)
-			}
-			if d := time.Since(start); d > readTimeout+time.Second {
-				t.Errorf("%s: the connection stayed open for %v", name, d)
-			}
-			_ = conn.Close()
-		}
-	})
-}
-
 func TestCommit_RejectsOversizedEntry(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, tuning{})
@@ -425,5 +382,23 @@ func TestHealth_RequiresLeaderContact(t *testing.T) {
 		}
 		c.net.setPartitioned(isolated.addr, false)
 		c.waitUntil("the node is healthy again", isolated.store.Healthy)
+	})
+}
+
+func TestSetDiskStuck_DetectsStallSooner(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, stores := newFaultyCluster(t)
+		leader := c.leader()
+		gate := make(chan struct{})
+		defer close(gate)
+		stores[leader].stall.Store(&gate)
+		go func() { _, _ = c.commitName(leader, "stalled") }()
+		time.Sleep(200 * time.Millisecond) // twice the timeout of a stuck disk
+		for _, stuck := range []bool{false, true, false} {
+			leader.store.SetDiskStuck(stuck)
+			if healthy := leader.store.Healthy(); healthy == stuck {
+				t.Errorf("SetDiskStuck(%t): Healthy = %t", stuck, healthy)
+			}
+		}
 	})
 }

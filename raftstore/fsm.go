@@ -9,20 +9,17 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// maxSnapshotBytes limits the size of a snapshot in memory. It is several times the largest possible
-// topology.
-const maxSnapshotBytes = 1 << 30
 
 // stateMachine implements raft.FSM. It decodes each entry, applies it to the topology, and publishes the
 // result. It never runs user code. Raft calls Apply, Snapshot, Restore and StoreConfiguration from one
 // goroutine.
 type stateMachine struct {
-	guard *guard
-	disk  *disk
-	// adoptClusterVersion is Identity.adoptClusterVersion.
+	health  *disk.Health
+	logPath string // for error messages
+	// adoptClusterVersion is Identity.AdoptClusterVersion.
 	adoptClusterVersion func(int) error
 
 	topology    atomic.Pointer[topology.Topology]
@@ -33,10 +30,10 @@ type stateMachine struct {
 
 var _ raft.ConfigurationStore = (*stateMachine)(nil)
 
-func newStateMachine(disk *disk, adoptClusterVersion func(int) error) *stateMachine {
+func newStateMachine(health *disk.Health, logPath string, adoptClusterVersion func(int) error) *stateMachine {
 	m := &stateMachine{
-		guard:      disk.guard,
-		disk:       disk,
+		health:     health,
+		logPath:    logPath,
 		compaction: compactionTrigger{limit: compactionBytes, due: make(chan struct{}, 1)},
 
 		adoptClusterVersion: adoptClusterVersion,
@@ -47,21 +44,21 @@ func newStateMachine(disk *disk, adoptClusterVersion func(int) error) *stateMach
 
 // Apply implements raft.FSM. It returns an fsm.Result, or an error if this node has failed.
 func (m *stateMachine) Apply(entry *raft.Log) any {
-	if err := m.guard.failure(); err != nil {
+	if err := m.health.Err(); err != nil {
 		return err
 	}
 	decoded, err := fsm.DecodeEntry(entry.Data)
 	if err != nil {
 		// Skipping an entry that other nodes apply would make this node's topology diverge permanently.
 		err = fmt.Errorf("raftstore: entry %d of %s: %w: upgrade this node to the version of the others; "+
-			"if no newer version wrote it, %s", entry.Index, m.disk.path, err, wipeAdvice)
-		m.guard.fail(err)
+			"if no newer version wrote it, %s", entry.Index, m.logPath, err, disk.WipeAdvice)
+		m.health.Fail(err)
 		return err
 	}
 	next, outcomes := fsm.Apply(m.topology.Load(), entry.Index, decoded)
 	// The rest of the node may use the formats of a cluster version as soon as it is published.
 	if err := m.adoptClusterVersion(next.ClusterVersion); err != nil {
-		m.guard.fail(err)
+		m.health.Fail(err)
 		return err
 	}
 	m.publish(next)
@@ -87,7 +84,7 @@ func (m *stateMachine) StoreConfiguration(index uint64, c raft.Configuration) {
 
 // Snapshot implements raft.FSM. Topologies are immutable, so it only captures the pointer.
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
-	if err := m.guard.failure(); err != nil {
+	if err := m.health.Err(); err != nil {
 		return nil, err
 	}
 	m.compaction.reset()
@@ -96,18 +93,18 @@ func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM: the snapshot replaces the topology.
 func (m *stateMachine) Restore(r io.ReadCloser) error {
-	b, err := io.ReadAll(io.LimitReader(r, maxSnapshotBytes))
+	b, err := io.ReadAll(io.LimitReader(r, disk.MaxSnapshotBytes))
 	if err != nil {
 		return fmt.Errorf("raftstore: read snapshot: %w", err)
 	}
 	t, err := fsm.DecodeSnapshot(b)
 	if err != nil {
 		err = fmt.Errorf("raftstore: snapshot: %w: upgrade this node to the version of the others; "+
-			"if no newer version wrote it, %s", err, wipeAdvice)
-		if m.guard.running.Load() {
+			"if no newer version wrote it, %s", err, disk.WipeAdvice)
+		if m.health.Running() {
 			// The leader sent this snapshot, and would resend it indefinitely. During Open the error is not
 			// fatal, because Raft falls back to the previous snapshot.
-			m.guard.fail(err)
+			m.health.Fail(err)
 		}
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -50,9 +52,9 @@ func (s *Store) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return s.guard.failure() // nil unless the storage failed first
+			return s.health.Err() // nil unless the storage failed first
 		case <-s.ctx.Done():
-			return s.guard.failure()
+			return s.health.Err()
 		case leading := <-s.raft.LeaderCh():
 			r.onLeadershipChange(leading)
 		case err := <-r.barrierDone:
@@ -65,7 +67,7 @@ func (s *Store) Run(ctx context.Context) error {
 			topologyChanged = s.bindClusterID(topologyChanged)
 		case <-s.fsm.compaction.due:
 			s.compact()
-		case <-s.guard.writeStarted:
+		case <-s.health.WriteStarted():
 			if r.diskCheck == nil {
 				r.diskCheck = time.After(diskCheckInterval)
 			}
@@ -94,7 +96,7 @@ func (r *runLoop) onLeadershipChange(leading bool) {
 func (r *runLoop) startBarrier(pause time.Duration) {
 	s := r.store
 	r.barrierTerm = s.raft.CurrentTerm()
-	s.transport.peers.beginTerm(r.barrierTerm)
+	s.transport.Peers.BeginTerm(r.barrierTerm)
 	r.barrierDone = s.goCall(func() error {
 		wakeup.Sleep(s.ctx, pause)
 		return s.awaitFuture(s.raft.Barrier(0))
@@ -129,7 +131,7 @@ func (s *Store) bindClusterID(topologyChanged <-chan struct{}) <-chan struct{} {
 		return topologyChanged
 	}
 	if err := s.config.Identity.SetClusterID(t.ClusterID); err != nil {
-		s.guard.fail(err)
+		s.health.Fail(err)
 	}
 	return nil
 }
@@ -139,13 +141,13 @@ func (s *Store) bindClusterID(topologyChanged <-chan struct{}) <-chan struct{} {
 func (r *runLoop) checkDisk() {
 	s := r.store
 	stalled := false
-	elapsed := s.guard.writeDuration()
+	elapsed := s.health.WriteDuration()
 	switch {
 	case elapsed > stallFailureTimeout:
-		s.guard.fail(fmt.Errorf("raftstore: a write to %s has not returned for %v: disk stalled: "+
-			"stop the process and check the disk", s.disk.path, elapsed.Round(time.Second)))
-	case elapsed > stallTimeout:
-		s.log.Warn("log write stalled; suspending Raft requests", "file", s.disk.path, "since", elapsed)
+		s.health.Fail(fmt.Errorf("raftstore: a write to %s has not returned for %v: disk stalled: "+
+			"stop the process and check the disk", s.disk.Path(), elapsed.Round(time.Second)))
+	case elapsed > disk.StallTimeout:
+		s.log.Warn("log write stalled; suspending Raft requests", "file", s.disk.Path(), "since", elapsed)
 		stalled = true
 	}
 	if stalled || r.stalled {
@@ -153,7 +155,7 @@ func (r *runLoop) checkDisk() {
 	}
 	r.stalled = stalled
 	r.diskCheck = nil
-	if s.guard.writeStart.Load() != nil {
+	if s.health.Writing() {
 		r.diskCheck = time.After(diskCheckInterval)
 	}
 }
@@ -172,7 +174,7 @@ func (s *Store) rpcHeader() raft.RPCHeader {
 // already have elected a new leader.
 func (s *Store) Leading() (term uint64, ok bool) {
 	term = s.leaderTerm.Load()
-	if term == 0 || s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term || s.guard.checkHealth() != nil {
+	if term == 0 || s.raft.State() != raft.Leader || s.raft.CurrentTerm() != term || s.health.Check() != nil {
 		return 0, false
 	}
 	return term, true
@@ -181,7 +183,7 @@ func (s *Store) Leading() (term uint64, ok bool) {
 // Leader returns the UUID and Raft address of the current leader, or empty strings if this node knows none.
 func (s *Store) Leader() (uuid, addr string) {
 	leaderAddr, id := s.raft.LeaderWithID()
-	if id == s.id && s.guard.checkHealth() != nil {
+	if id == s.id && s.health.Check() != nil {
 		return "", ""
 	}
 	return string(id), string(leaderAddr)
@@ -248,10 +250,13 @@ func (s *Store) transferExcluding(ctx context.Context, excluded map[raft.ServerI
 func (s *Store) pickSuccessor(excluded map[raft.ServerID]bool) (best raft.Server, found bool) {
 	var bestMatch uint64
 	for _, server := range s.otherVoters() {
-		progress, _ := s.transport.peers.get(server.ID)
-		if !excluded[server.ID] && progress.responsive() && (!found || progress.match > bestMatch) {
-			best, bestMatch, found = server, progress.match, true
+		progress, _ := s.transport.Peers.Get(server.ID)
+		if !excluded[server.ID] && isResponsive(progress) && (!found || progress.Match > bestMatch) {
+			best, bestMatch, found = server, progress.Match, true
 		}
 	}
 	return best, found
 }
+
+// isResponsive reports whether a peer has responded within heartbeatTimeout.
+func isResponsive(p transport.Progress) bool { return time.Since(p.LastContact) <= heartbeatTimeout }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -73,12 +74,12 @@ func (s *Store) voterState(live func(uuid string) bool) VoterState {
 	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
 		alive := n.State == topology.NodeActive && live(n.UUID)
-		progress, silence := s.transport.peers.get(raft.ServerID(n.UUID))
+		progress, silence := s.transport.Peers.Get(raft.ServerID(n.UUID))
 		isVoter := func(server Server) bool { return server.UUID == n.UUID && server.Voter }
 		if retired[n.ID] && silence >= voterFailureTimeout && !slices.ContainsFunc(state.Servers, isVoter) {
 			continue // PlanVoters removes the server, so that Raft stops calling it.
 		}
-		caughtUp := alive && progress.responsive() && progress.match+maxCaughtUpLag >= lastIndex
+		caughtUp := alive && isResponsive(progress) && progress.Match+maxCaughtUpLag >= lastIndex
 		restartAnnounced := n.RestartTTL != 0
 		drained := !n.InService() && !t.HasReplicas(n.ID) // a drain can still be canceled while the node holds replicas
 		state.Nodes = append(state.Nodes, VoterNode{
@@ -110,7 +111,7 @@ func (s *Store) configIndex() uint64 {
 // newest configuration.
 func (s *Store) changeVoters(ctx context.Context, c VoterChange, index uint64) error {
 	id := raft.ServerID(c.UUID)
-	addr := serverAddress(id, c.Address)
+	addr := transport.ServerAddress(id, c.Address)
 	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
 	return s.runCall(ctx, func() error {

@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -115,7 +117,7 @@ func (s *StoppedStore) Recover(plan RecoveryPlan, now time.Time) (backup string,
 		return "", errors.New("raftstore: the recovery plan has no voters: list at least one survivor")
 	}
 	before := s.state
-	backup, err = backUp(s.id.dir, now)
+	backup, err = disk.BackUp(s.id.Dir(), now)
 	if err != nil {
 		return "", err
 	}
@@ -129,52 +131,23 @@ func (s *StoppedStore) Recover(plan RecoveryPlan, now time.Time) (backup string,
 	}
 	if err != nil {
 		return backup, fmt.Errorf("raftstore: recover %s: %w: the previous state is in %s: "+
-			"to roll back, copy its files over those of the DataDir", s.id.dir, err, backup)
+			"to roll back, copy its files over those of the DataDir", s.id.Dir(), err, backup)
 	}
 	return backup, nil
 }
 
-// writeRecoverySnapshot writes the recovered topology and the new configuration as a snapshot at index. It
-// then empties the log, so that no older configuration remains in it.
-func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now time.Time) (err error) {
-	if err := s.id.adoptClusterVersion(s.state.Topology.ClusterVersion); err != nil {
-		return err
-	}
-	db, err := openBolt(s.id)
-	if err != nil {
-		return err
-	}
-	logs, err := newDisk(db, s.id.path(logFile), newGuard(func(error) {}), false)
-	if err != nil {
-		return errors.Join(err, db.Close())
-	}
-	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := newSnapshotStore(s.id.dir, newRaftLogger(s.log, nil, nil), logs.recordSnapshotIndex)
-	if err != nil {
-		return err
-	}
+// writeRecoverySnapshot replaces the log with a snapshot at index of the recovered topology and the new voters.
+func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now time.Time) error {
 	var conf raft.Configuration
 	for _, v := range voters {
+		id := raft.ServerID(v.UUID)
 		conf.Servers = append(conf.Servers, raft.Server{
-			Suffrage: raft.Voter, ID: raft.ServerID(v.UUID), Address: serverAddress(raft.ServerID(v.UUID), v.Address),
+			Suffrage: raft.Voter, ID: id, Address: transport.ServerAddress(id, v.Address),
 		})
 	}
-	// Create needs a transport only to encode addresses in a legacy metadata field.
-	_, addressEncoder := raft.NewInmemTransport("")
-	const confIndex = 1 // the log index that the snapshot records for its configuration
-	sink, err := snaps.Create(raft.SnapshotVersionMax, index, s.state.LastTerm, conf, confIndex, addressEncoder)
-	if err != nil {
-		return err
-	}
+	meta := raft.SnapshotMeta{Index: index, Term: s.state.LastTerm, Configuration: conf, ConfigurationIndex: 1}
 	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli()), new(compactionTrigger)}
-	if err := recovered.Persist(sink); err != nil {
-		return err
-	}
-	first, err := logs.FirstIndex()
-	if err != nil || first == 0 {
-		return err
-	}
-	return logs.DeleteRange(first, s.state.LastIndex)
+	return disk.ReplaceLog(s.id, meta, recovered, s.log)
 }
 
 // verifyRecovery checks that the state read back after a recovery has the intended voters, index and term.

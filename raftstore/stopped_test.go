@@ -170,7 +170,7 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 	}{
 		"locked by another process": {prepare: func(t *testing.T) (string, []string) {
 			dir := newDataDir(t)
-			id, err := LoadIdentity(dir, "node-1")
+			id, err := beginRun(dir, "node-1")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -224,11 +224,10 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 		}},
 		"another cluster's identity": {prepare: func(t *testing.T) (string, []string) {
 			dir := newDataDir(t)
-			id, err := LoadIdentity(dir, "node-1")
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := errors.Join(id.update(func(f *identityRecord) { f.ClusterID = "c-9" }), id.Close()); err != nil {
+			s := mustOpenStopped(t, dir)
+			s.state.Topology.ClusterID = "c-9"
+			err := s.writeRecoverySnapshot(s.state.Servers, s.state.LastIndex+1, time.Now())
+			if err := errors.Join(err, s.Close()); err != nil {
 				t.Fatal(err)
 			}
 			return dir, []string{identityFile, "c-9", "c-1"}
@@ -340,7 +339,7 @@ func TestOpenStopped_SkipsCorruptSnapshot(t *testing.T) {
 // newestSnapshot returns the directory of the snapshot that Raft would restore.
 func newestSnapshot(t *testing.T, dir string) string {
 	t.Helper()
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, nil)
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

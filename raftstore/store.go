@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/transport"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -32,13 +33,17 @@ const (
 	leaderContactTimeout = 3 * heartbeatTimeout
 	// voterFailureTimeout is how long a voter must be unreachable before the leader replaces it.
 	voterFailureTimeout = 10 * time.Second
-	// retainedSnapshots is the number of snapshots on disk: the newest one and a fallback.
-	retainedSnapshots = 2
 	// logCacheEntries is the number of recent log entries that are cached in memory.
 	logCacheEntries = 64
 	// closeTimeout limits how long Close waits for a stalled disk.
 	closeTimeout = 5 * time.Second
 )
+
+// Identity is the persistent identity of a node, and the lock on its DataDir.
+type Identity = disk.Identity
+
+// ReadIdentity locks the DataDir and reads or creates its identity, as [disk.ReadIdentity] describes.
+func ReadIdentity(dir, nodeID string) (*Identity, error) { return disk.ReadIdentity(dir, nodeID) }
 
 // Config configures a Store. Identity, Streams and Address are required. The callbacks must be safe for
 // concurrent use and must not block.
@@ -47,7 +52,7 @@ type Config struct {
 	// after closing the Store.
 	Identity *Identity
 	// Streams accepts and dials Raft connections. The Store closes it.
-	Streams Streams
+	Streams transport.Streams
 	// Address is the host:port at which the other nodes reach Streams.
 	Address string
 	// Resolve returns the newest known address of a server. It lets Raft reach a node that has moved before
@@ -76,7 +81,7 @@ type tuning struct {
 	snapshotThreshold uint64
 	snapshotInterval  time.Duration
 	compactionBytes   int64
-	wrap              func(logStore) logStore
+	wrap              func(disk.Backend) disk.Backend
 }
 
 // raftConfig returns the configuration for hashicorp/raft.
@@ -109,10 +114,10 @@ type Store struct {
 	config    Config
 	log       *slog.Logger
 	id        raft.ServerID
-	guard     *guard
-	disk      *disk
-	snapshots *snapshotStore
-	transport *transport
+	health    *disk.Health
+	disk      *disk.Log
+	snapshots *disk.Snapshots
+	transport *transport.Transport
 	fsm       *stateMachine
 	raft      *raft.Raft
 
@@ -150,26 +155,19 @@ func Open(c Config) (*Store, error) {
 		broadcastNeeded: make(chan struct{}, 1),
 		stopped:         make(chan struct{}),
 	}
-	s.guard = newGuard(s.onFailure)
-	s.ctx, s.cancel = context.WithCancelCause(s.guard.ctx)
-	db, err := openBolt(c.Identity)
+	s.health = disk.NewHealth(s.onFailure)
+	s.ctx, s.cancel = context.WithCancelCause(s.health.Context())
+	var err error
+	s.disk, err = disk.OpenLog(c.Identity, s.health, c.tune.wrap)
 	if err != nil {
 		return nil, errors.Join(err, c.Streams.Close())
 	}
-	var store logStore = db
-	if c.tune.wrap != nil {
-		store = c.tune.wrap(db)
-	}
-	s.disk, err = newDisk(store, c.Identity.path(logFile), s.guard, false)
-	if err != nil {
-		return nil, errors.Join(withAdvice(err), c.Streams.Close(), store.Close())
-	}
-	s.fsm = newStateMachine(s.disk, c.Identity.adoptClusterVersion)
+	s.fsm = newStateMachine(s.health, s.disk.Path(), c.Identity.AdoptClusterVersion)
 	s.fsm.compaction.limit = cmp.Or(c.tune.compactionBytes, compactionBytes)
 	if err := s.start(); err != nil {
 		return nil, errors.Join(err, c.Streams.Close(), s.disk.Close())
 	}
-	s.guard.running.Store(true)
+	s.health.SetRunning(true)
 	return s, nil
 }
 
@@ -196,36 +194,44 @@ func (s *Store) mentionsStoppedPeer(text string) bool {
 // start opens the snapshot store, and starts the transport and Raft.
 func (s *Store) start() (err error) {
 	log := newRaftLogger(s.log.With("component", "raft"), s.replaceUUIDs, s.mentionsStoppedPeer)
-	dir := s.config.Identity.dir
-	s.snapshots, err = newSnapshotStore(dir, log, s.disk.recordSnapshotIndex)
+	dir := s.config.Identity.Dir()
+	s.snapshots, err = disk.OpenSnapshots(s.disk, s.log, log)
 	if err != nil {
-		return fmt.Errorf("raftstore: open %s: %w: DataDir must be writable", filepath.Join(dir, snapshotDir), err)
-	}
-	if err := s.snapshots.verifyAndPrune(s.disk, s.log); err != nil {
 		return err
 	}
-	s.transport = newTransport(&s.config, s.guard, s.broadcastNeeded, log)
+	s.transport = transport.New(transport.Config{
+		Identity:       s.config.Identity,
+		Health:         s.health,
+		Streams:        s.config.Streams,
+		Address:        s.config.Address,
+		Stored:         s.broadcastNeeded,
+		Logger:         log,
+		Resolve:        s.config.Resolve,
+		AliveElsewhere: s.config.AliveElsewhere,
+		AuthorizePeer:  s.config.AuthorizePeer,
+		LeaderSilent:   s.config.LeaderSilent,
+	})
 	defer func() {
 		// A panic during startup must not crash the process that embeds this node.
 		if p := recover(); p != nil {
-			err = fmt.Errorf("raftstore: start raft on %s: %v: %s", dir, p, adviceFor(p))
+			err = fmt.Errorf("raftstore: start raft on %s: %v: %s", dir, p, disk.AdviceFor(p))
 		}
 		if err != nil {
 			err = errors.Join(err, s.transport.Close())
-			s.transport.handlers.Wait()
+			s.transport.Wait()
 		}
 	}()
-	cached, err := raft.NewLogCache(logCacheEntries, s.versionedLog())
+	cached, err := raft.NewLogCache(logCacheEntries, s.disk)
 	if err != nil {
 		return fmt.Errorf("raftstore: log cache: %w", err)
 	}
 	conf := s.config.raftConfig(log)
-	trans := retryingTransport{transport: s.transport, shouldRetry: s.isUnreachableFollower}
-	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.versionedSnapshots(), trans)
+	trans := transport.Retrying{Transport: s.transport, ShouldRetry: s.isUnreachableFollower}
+	s.raft, err = raft.NewRaft(conf, s.fsm, cached, s.disk, s.snapshots, trans)
 	if err != nil {
-		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, adviceFor(err))
+		return fmt.Errorf("raftstore: start raft on %s: %w: %s", dir, err, disk.AdviceFor(err))
 	}
-	s.transport.beforeTimeoutNow.Store(new(s.abandonElection))
+	s.transport.BeforeTimeoutNow(s.abandonElection)
 	s.raft.RegisterObserver(raft.NewObserver(s.leaderChanges, false, func(o *raft.Observation) bool {
 		change, ok := o.Data.(raft.LeaderObservation)
 		if ok && change.LeaderID != "" && change.LeaderID != s.id {
@@ -247,14 +253,14 @@ func (s *Store) onFailure(err error) {
 
 // Err returns the failure of this node's storage or state machine, or nil. After a failure, the caller must
 // stop the node.
-func (s *Store) Err() error { return s.guard.failure() }
+func (s *Store) Err() error { return s.health.Err() }
 
 // Healthy reports whether this node can keep up with the cluster's decisions. It returns false if the storage has
 // failed, if a log write has been stalled for 2 s, or if a leader last contacted it over 12 s ago. The last
 // condition detects a one-way network partition, in which the node can still reach its peers but would act on
 // a stale topology.
 func (s *Store) Healthy() bool {
-	if s.guard.checkHealth() != nil {
+	if s.health.Check() != nil {
 		return false
 	}
 	lastContact := s.raft.LastContact()
@@ -262,16 +268,16 @@ func (s *Store) Healthy() bool {
 }
 
 // StorageErr returns an error if the storage has failed or a log write is stalled.
-func (s *Store) StorageErr() error { return s.guard.checkHealth() }
+func (s *Store) StorageErr() error { return s.health.Check() }
 
 // StallWrites blocks all log writes until release is closed. The tests of other packages use it to simulate a stuck
 // disk.
-func (s *Store) StallWrites(release <-chan struct{}) { s.disk.writeGate.Store(&release) }
+func (s *Store) StallWrites(release <-chan struct{}) { s.disk.StallWrites(release) }
 
 // SetDiskStuck records whether the application has found the disk to be stuck. While it is, a log write counts as
 // stalled after 100 ms instead of 2 s. The node then loses its lease and the leadership sooner. It cannot transfer
 // them, because that requires log writes.
-func (s *Store) SetDiskStuck(stuck bool) { s.guard.diskStuck.Store(stuck) }
+func (s *Store) SetDiskStuck(stuck bool) { s.health.SetStuck(stuck) }
 
 // Topology returns the newest applied topology, at the cost of one atomic load. The result is never nil. It
 // is empty until this node has applied the bootstrap entry. The caller must not modify it.
@@ -335,7 +341,7 @@ func (s *Store) close() error {
 		err := shutdown.Error()
 		close(s.stopped)
 		s.calls.Wait()
-		s.transport.handlers.Wait()
+		s.transport.Wait()
 		shutdownDone <- errors.Join(err, s.disk.Close())
 	})
 	select {
@@ -344,6 +350,6 @@ func (s *Store) close() error {
 		return errors.Join(err, shutdownErr)
 	case <-time.After(closeTimeout):
 		return errors.Join(err, fmt.Errorf("raftstore: close %s: raft did not stop within %v: disk stalled: "+
-			"stop the process", s.disk.path, closeTimeout))
+			"stop the process", s.disk.Path(), closeTimeout))
 	}
 }

@@ -90,34 +90,6 @@ func TestCommit_ReachesFollowersImmediately(t *testing.T) {
 	})
 }
 
-// Responses may arrive out of order, and responses from an earlier term must be ignored.
-func TestProgressTracker_HandlesReorderedResponses(t *testing.T) {
-	t.Parallel()
-	var p progressTracker
-	p.beginTerm(2)
-	p.recordResponse("b", 2, 11, 9)
-	p.recordResponse("b", 2, 10, 10)
-	for _, step := range []struct {
-		term, commit uint64
-		want         bool
-	}{
-		{2, 12, false}, // the peer does not have the entry
-		{3, 11, false}, // no progress is recorded for that term
-		{2, 10, false}, // the peer already has this commit index
-		{2, 11, true},
-		{2, 11, false}, // the previous step claimed it
-	} {
-		if got := p.claimCommitNotice("b", step.term, step.commit); got != step.want {
-			t.Errorf("term %d, commit %d: got %v, want %v", step.term, step.commit, got, step.want)
-		}
-	}
-	p.recordResponse("b", 3, 5, 5)
-	p.recordResponse("b", 2, 12, 12)
-	if got, _ := p.get("b"); got.match != 5 {
-		t.Errorf("got %+v after a response from an earlier term, want match 5", got)
-	}
-}
-
 // Followers must learn the commit index even if the caller stopped waiting, or if another commit was in
 // flight and then failed.
 func TestCommit_BroadcastsWithoutWaitingCaller(t *testing.T) {

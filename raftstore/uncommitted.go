@@ -23,7 +23,7 @@ func (s *Store) UnappliedNodes() map[string]*topology.Node {
 	last := s.raft.LastIndex()
 	for index := first; index <= last; index++ {
 		var entry raft.Log
-		if err := s.disk.readEntry(index, &entry); err != nil {
+		if err := s.disk.ReadEntry(index, &entry); err != nil {
 			break // Raft reports a corrupt entry itself, and a deleted entry is not needed
 		}
 		if entry.Type != raft.LogCommand {

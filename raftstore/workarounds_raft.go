@@ -3,14 +3,10 @@ package raftstore
 import (
 	"context"
 	"reflect"
-	"runtime"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // This file adds features that hashicorp/raft lacks as of v1.7.3. Each workaround names the upstream code,
@@ -28,22 +24,6 @@ func (s *Store) awaitFuture(f raft.Future) error {
 		}
 	}
 	return f.Error()
-}
-
-// stop handles a fatal storage error on one of Raft's goroutines. The error must stop this node, but not the
-// process that embeds it. stop records the failure and exits the goroutine, so the node never votes or
-// appends again. The goroutine's deferred calls run, so Raft counts it as finished.
-//
-// During Open, the current goroutine belongs to the application, so stop returns the error instead.
-//
-// Upstream: Config in config.go. Remove this when Config has a callback for fatal errors.
-func (g *guard) stop(err error) error {
-	if !g.running.Load() {
-		return err
-	}
-	g.fail(err)
-	runtime.Goexit()
-	return err
 }
 
 // broadcastCommitIndex sends the commit index to every follower that has the newest committed entry. It uses
@@ -64,7 +44,7 @@ func (s *Store) broadcastCommitIndex() {
 		return
 	}
 	for _, server := range s.servers() {
-		if server.ID == s.id || !s.transport.peers.claimCommitNotice(server.ID, term, commit) {
+		if server.ID == s.id || !s.transport.Peers.ClaimCommitNotice(server.ID, term, commit) {
 			continue
 		}
 		s.goCall(func() error {
@@ -94,35 +74,13 @@ func (s *Store) setHeartbeatInterval(leading bool) {
 	}
 }
 
-// maxAppendBytes is the approximate size limit of the entries in one AppendEntries request. A failed request
-// is resent in full, so small requests lose less progress on a slow network.
-const maxAppendBytes = 512 << 10
-
-// limitBatchSize truncates the entries of a request to maxAppendBytes, and returns their size in bytes. It
-// always keeps the first entry. After a successful response, Raft continues after the last entry that remains
-// in the request.
-//
-// Upstream: Config.MaxAppendEntries limits the number of entries, not their size. Remove this when Config has
-// a limit in bytes.
-func limitBatchSize(args *raft.AppendEntriesRequest) (size int) {
-	for i, e := range args.Entries {
-		if size+len(e.Data) > maxAppendBytes && i > 0 {
-			args.Entries = args.Entries[:i]
-			args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.Entries[i-1].Index)
-			break
-		}
-		size += len(e.Data)
-	}
-	return size
-}
-
 // inject passes a request to the local Raft instance as if a peer had sent it. TimeoutNow makes Raft start an
 // election, and RequestVote makes it enter a later term.
 //
 // Upstream: api.go has no method for either. Remove this when a voter can be told to campaign.
 func (s *Store) inject(ctx context.Context, req raft.WithRPCHeader) error {
 	return s.runCall(ctx, func() error {
-		resp, ok := s.transport.dispatch(raft.RPC{Command: req})
+		resp, ok := s.transport.Dispatch(raft.RPC{Command: req})
 		if !ok {
 			return raft.ErrRaftShutdown
 		}
@@ -154,39 +112,6 @@ func (s *Store) logIndexes() (last, lastTerm, snapshot uint64) {
 	return number("last_log_index"), number("last_log_term"), number("last_snapshot_index")
 }
 
-// retryingTransport is the transport that Raft uses. It retries AppendEntries to an unreachable server until
-// the server returns. If Raft saw the failures, it would back off for up to 10 s, even after the server
-// responds to heartbeats again. A restarted node would have no topology during that time.
-//
-// Upstream: https://github.com/hashicorp/raft/pull/494 limits the backoff only for heartbeats;
-// findings/raft-follower-returns.sh shows the delay. Remove this when a successful heartbeat ends the
-// backoff.
-type retryingTransport struct {
-	*transport
-	// shouldRetry reports whether a failed request of the given term to the server should be retried.
-	shouldRetry func(id raft.ServerID, term uint64) bool
-}
-
-// maxRetryInterval limits the backoff between retries of AppendEntries.
-const maxRetryInterval = 500 * time.Millisecond
-
-// minRetryInterval is the initial backoff between retries of AppendEntries.
-const minRetryInterval = maxRetryInterval / 32
-
-// AppendEntries implements raft.Transport. It does not retry heartbeats.
-func (t retryingTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
-	resp *raft.AppendEntriesResponse) error {
-	for failures := 1; ; failures++ {
-		err := t.transport.AppendEntries(id, addr, args, resp)
-		if err == nil || isHeartbeat(raft.RPC{Command: args}) || !t.shouldRetry(id, args.Term) {
-			return err
-		}
-		if !wakeup.Sleep(t.ctx, wakeup.Backoff(failures, minRetryInterval, maxRetryInterval)) {
-			return err
-		}
-	}
-}
-
 // isUnreachableFollower reports whether this node leads in the given term and the server is a member that has
 // not responded recently. Requests to a responsive server are not retried, because it may be the target of a
 // leadership transfer, which must fail quickly.
@@ -194,6 +119,7 @@ func (s *Store) isUnreachableFollower(id raft.ServerID, term uint64) bool {
 	if leaderTerm, ok := s.Leading(); !ok || leaderTerm != term {
 		return false
 	}
-	p, _ := s.transport.peers.get(id)
-	return !p.responsive() && slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return server.ID == id })
+	p, _ := s.transport.Peers.Get(id)
+	return !isResponsive(p) &&
+		slices.ContainsFunc(s.servers(), func(server raft.Server) bool { return server.ID == id })
 }

@@ -1,0 +1,30 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestStorageError_FullDiskNeverAdvisesWipe(t *testing.T) {
+	unwrapped := fmt.Errorf("file resize error: %s", syscall.ENOSPC.Error())
+	for _, cause := range []error{syscall.ENOSPC, syscall.EDQUOT, unwrapped} {
+		for _, err := range []error{new(Log).wrapFailure("write", cause), openError(logFile, cause)} {
+			if text := err.Error(); strings.Contains(text, "wipe") || !strings.Contains(text, freeSpaceAdvice) {
+				t.Errorf("got %q, want the advice to free space", text)
+			}
+		}
+	}
+}
+
+func TestStorageError_NewerLogNeverAdvisesWipe(t *testing.T) {
+	err := withAdvice(version.Only(logFormat).Check("the log has format version", logFormat+1))
+	if !errors.Is(err, topology.ErrIncompatibleVersion) || strings.Contains(err.Error(), "wipe") {
+		t.Errorf("got %q, want ErrIncompatibleVersion without the advice to wipe", err)
+	}
+}

@@ -1,0 +1,164 @@
+package disk
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+	bbolterrors "go.etcd.io/bbolt/errors"
+)
+
+// openBolt verifies and opens the log file, or creates it, and binds it to the identity.
+func openBolt(id *Identity) (db *raftboltdb.BoltStore, err error) {
+	path := id.path(logFile)
+	if isNonEmptyFile(path) {
+		err = catchPanic(func() error { return verifyLogFile(path) })
+	}
+	if err != nil && !id.hasLog() && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, fs.ErrPermission) {
+		// The node's first start was interrupted while it created the file, so the file holds no data.
+		err = os.Remove(path)
+	}
+	if err == nil {
+		err = catchPanic(func() error {
+			db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(false)})
+			return err
+		})
+	}
+	if err != nil {
+		return nil, openError(path, err)
+	}
+	if err := catchPanic(func() error { return bindLogToIdentity(db, id, path) }); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return db, nil
+}
+
+// boltOptions returns the options for the log file. The free list is stored in the file, so that
+// verifyLogFile can check it.
+func boltOptions(readOnly bool) *bbolt.Options {
+	return &bbolt.Options{
+		Timeout:      lockTimeout, // the default of 0 would wait indefinitely
+		FreelistType: bbolt.FreelistMapType,
+		ReadOnly:     readOnly,
+	}
+}
+
+func openError(path string, err error) error {
+	if errors.Is(err, bbolterrors.ErrTimeout) {
+		return fmt.Errorf("raftstore: open %s: another process uses this DataDir: stop it, or choose another DataDir",
+			path)
+	}
+	if isDiskFull(err) {
+		return fmt.Errorf("raftstore: open %s: %w: %s", path, err, freeSpaceAdvice)
+	}
+	return fmt.Errorf("raftstore: open %s: %w: the file must be writable and undamaged; if it is damaged, %s",
+		path, err, WipeAdvice)
+}
+
+// verifyLogFile checks the log file without changing it. It checks the pages, then the keys, and then runs
+// bbolt's own consistency check.
+func verifyLogFile(path string) (err error) {
+	db, err := bbolt.Open(path, dbMode, boltOptions(true))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	file, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
+	if err != nil {
+		return err
+	}
+	if err := catchPanic(func() error { return verifyPages(file) }); err != nil {
+		return err
+	}
+	tx, err := db.Begin(false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, tx.Rollback()) }()
+	if err := tx.ForEach(verifyBucketKeys); err != nil {
+		return err
+	}
+	for problem := range tx.Check() {
+		err = errors.Join(err, problem)
+	}
+	return err
+}
+
+// verifyBucketKeys returns an error if the bucket has a key that ClusterKit never writes.
+func verifyBucketKeys(name []byte, b *bbolt.Bucket) error {
+	return b.ForEach(func(k, v []byte) error {
+		if v == nil || !isKnownKey(string(name), k) {
+			return fmt.Errorf("bucket %.64q holds the unknown key %.64q", name, k)
+		}
+		return nil
+	})
+}
+
+// isKnownKey reports whether key is valid in the given raft-boltdb bucket.
+func isKnownKey(bucket string, key []byte) bool {
+	switch bucket {
+	case "logs":
+		return len(key) == 8 // a big-endian uint64 index
+	case "conf":
+		return slices.ContainsFunc([][]byte{keyTerm, keyVoteTerm, keyVotedFor, keyUUID, keyFormat, keySnapshot},
+			func(k []byte) bool { return bytes.Equal(k, key) })
+	}
+	return false
+}
+
+// bindLogToIdentity writes the identity's UUID into a new log. It rejects a log that has another UUID. It
+// also rejects a log without a UUID if the identity has had a log before.
+func bindLogToIdentity(db *raftboltdb.BoltStore, id *Identity, path string) error {
+	owner, err := db.Get(keyUUID)
+	if isStoreFailure(err) {
+		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, WipeAdvice)
+	}
+	last, err := db.LastIndex()
+	if err != nil {
+		return fmt.Errorf("raftstore: read %s: %w: %s", path, err, WipeAdvice)
+	}
+	switch {
+	case string(owner) == id.UUID():
+		return id.markLogCreated()
+	case owner != nil || id.hasLog():
+		return lostLogError(path)
+	case last != 0:
+		return fmt.Errorf("raftstore: %s holds entries of an unknown node: "+
+			"wipe the whole DataDir to join as a new node", path)
+	}
+	if err := db.Set(keyUUID, []byte(id.UUID())); err != nil {
+		return fmt.Errorf("raftstore: write %s: %w: DataDir must have free space", path, err)
+	}
+	return id.markLogCreated()
+}
+
+// openBoltReadOnly verifies an existing log file and opens it read-only.
+func openBoltReadOnly(id *Identity) (db *raftboltdb.BoltStore, err error) {
+	path := id.path(logFile)
+	var owner []byte
+	err = catchPanic(func() error {
+		if err := verifyLogFile(path); err != nil {
+			return err
+		}
+		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})
+		if err == nil {
+			owner, _ = db.Get(keyUUID) // a missing owner fails the comparison below
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, bbolterrors.ErrTimeout):
+		return nil, openError(path, err)
+	case err != nil:
+		return nil, fmt.Errorf("raftstore: open %s: %w: %s", path, err, keepAdvice)
+	case string(owner) != id.UUID():
+		return nil, errors.Join(fmt.Errorf("raftstore: %s is not the log that node %s wrote under this identity: "+
+			"restore the DataDir from one copy", path, id.NodeID()), db.Close())
+	}
+	return db, nil
+}

@@ -1,0 +1,182 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// ReadExistingIdentity locks a DataDir and reads its identity. Unlike ReadIdentity, it creates only the lock file. An
+// empty nodeID matches any node.
+func ReadExistingIdentity(dir, nodeID string) (*Identity, error) {
+	path := filepath.Join(dir, identityFile)
+	// Check before locking, so that no lock file is left in an unrelated directory.
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("raftstore: %s is not a DataDir: it has no %s: "+
+			"name the DataDir of a node that has been a member", dir, identityFile)
+	} else if err != nil {
+		return nil, fmt.Errorf("raftstore: read %s: %w: run as the node's OS user", path, err)
+	}
+	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, keepAdvice) })
+}
+
+// State is the content of a DataDir, as if all its entries were committed.
+type State struct {
+	Term                uint64             // the newest term that the node has taken part in
+	LastIndex, LastTerm uint64             // the newest entry
+	SnapshotIndex       uint64             // the last index in the newest usable snapshot, or 0
+	Topology            *topology.Topology // the state after LastIndex
+	Configuration       raft.Configuration // the newest Raft configuration
+	SkippedSnapshots    []string           // one message for each unusable snapshot
+}
+
+// ReadState reads the newest usable snapshot and replays the entries after it. It changes no file. The log must not
+// be open. It returns an error if the DataDir is corrupt or has no cluster state.
+func ReadState(id *Identity, logger hclog.Logger) (_ State, err error) {
+	dir := id.dir
+	path := filepath.Join(dir, logFile)
+	snapshots := filepath.Join(dir, snapshotDir)
+	if !id.hasLog() {
+		return State{}, noStateError(dir)
+	}
+	db, err := openBoltReadOnly(id)
+	if err != nil {
+		return State{}, err
+	}
+	logs, err := newLog(db, id, NewHealth(func(error) {}), true)
+	if err != nil {
+		return State{}, errors.Join(fmt.Errorf("%w: %s", err, keepAdvice), db.Close())
+	}
+	defer func() { err = errors.Join(err, logs.Close()) }()
+	state := State{Topology: &topology.Topology{}}
+	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // the node may never have taken a snapshot
+		snaps, err := newSnapshots(logs, logger)
+		if err != nil {
+			return State{}, fmt.Errorf("raftstore: open %s: %w: run as the node's OS user", snapshots, err)
+		}
+		if err := state.restoreSnapshot(snaps); err != nil {
+			return State{}, err
+		}
+	}
+	if err := state.replay(logs); err != nil {
+		return State{}, err
+	}
+	if err := verifyCoverage(state.SnapshotIndex, logs); err != nil {
+		return State{}, fmt.Errorf("raftstore: %s and %s are inconsistent: %w: %s", path, snapshots, err, keepAdvice)
+	}
+	state.Term, err = logs.GetUint64(keyTerm)
+	if isStoreFailure(err) {
+		return State{}, err
+	}
+	identityClusterID := id.ClusterID()
+	switch {
+	case state.LastIndex == 0 || !state.Topology.Bootstrapped():
+		return State{}, noStateError(dir)
+	case identityClusterID != "" && identityClusterID != state.Topology.ClusterID:
+		return State{}, fmt.Errorf("raftstore: %s names cluster %s, but %s belongs to cluster %s: "+
+			"one file was replaced: restore the DataDir from one copy",
+			filepath.Join(dir, identityFile), identityClusterID, path, state.Topology.ClusterID)
+	}
+	return state, nil
+}
+
+// restoreSnapshot initializes s from the newest usable snapshot.
+func (s *State) restoreSnapshot(snaps *Snapshots) error {
+	scan, err := snaps.scan()
+	if err != nil {
+		return err
+	}
+	s.SkippedSnapshots = scan.problems
+	if len(s.SkippedSnapshots) > 0 && scan.meta.Index == 0 {
+		return fmt.Errorf("raftstore: no snapshot can be read: %s: %s",
+			strings.Join(s.SkippedSnapshots, "; "), keepAdvice)
+	}
+	s.Topology = scan.topology
+	s.Configuration = scan.meta.Configuration
+	s.SnapshotIndex = scan.meta.Index
+	s.LastIndex, s.LastTerm = scan.meta.Index, scan.meta.Term
+	return nil
+}
+
+// replay applies every entry after the snapshot.
+func (s *State) replay(logs *Log) error {
+	last, err := logs.LastIndex()
+	if err != nil {
+		return err
+	}
+	for index := s.SnapshotIndex + 1; index <= last; index++ {
+		var entry raft.Log
+		err := logs.ReadEntry(index, &entry)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			err = errors.New("the entry is missing")
+		}
+		if err != nil {
+			return fmt.Errorf("raftstore: read entry %d of %s (last index %d): %w: %s",
+				index, logs.path, last, err, keepAdvice)
+		}
+		switch entry.Type {
+		case raft.LogCommand:
+			decoded, err := fsm.DecodeEntry(entry.Data)
+			if err != nil {
+				return fmt.Errorf("raftstore: entry %d of %s: %w: use the same clusterkit version as the node",
+					index, logs.path, err)
+			}
+			s.Topology, _ = fsm.Apply(s.Topology, index, decoded)
+			if err := checkNotNewer(s.Topology.ClusterVersion); err != nil {
+				return err
+			}
+		case raft.LogConfiguration:
+			// ReadEntry has verified the checksum, so the data can be decoded.
+			s.Configuration = raft.DecodeConfiguration(entry.Data)
+		}
+		s.LastIndex, s.LastTerm = entry.Index, entry.Term
+	}
+	return nil
+}
+
+func noStateError(dir string) error {
+	return fmt.Errorf("raftstore: DataDir %s holds no state of a cluster: there is nothing to recover: "+
+		"choose a node that was a member, or let this one join", dir)
+}
+
+// ReplaceLog writes a snapshot with the indexes, term and configuration in meta. It then empties the log, so that no
+// older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
+func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot, logger hclog.Logger) (err error) {
+	db, err := openBolt(id)
+	if err != nil {
+		return err
+	}
+	logs, err := newLog(db, id, NewHealth(func(error) {}), false)
+	if err != nil {
+		return errors.Join(err, db.Close())
+	}
+	defer func() { err = errors.Join(err, logs.Close()) }()
+	snaps, err := newSnapshots(logs, logger)
+	if err != nil {
+		return err
+	}
+	// Create needs a transport only to encode addresses in a legacy metadata field.
+	_, addressEncoder := raft.NewInmemTransport("")
+	sink, err := snaps.Create(raft.SnapshotVersionMax, meta.Index, meta.Term, meta.Configuration,
+		meta.ConfigurationIndex, addressEncoder)
+	if err != nil {
+		return err
+	}
+	if err := snapshot.Persist(sink); err != nil {
+		return err
+	}
+	first, err := logs.FirstIndex()
+	if err != nil || first == 0 {
+		return err
+	}
+	return logs.DeleteRange(first, logs.tail.Load())
+}

@@ -1,0 +1,187 @@
+package transport
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+// Config configures a Transport. The callbacks are optional, and all other fields are required.
+type Config struct {
+	// Identity identifies this server. Its cluster ID is empty until it is known.
+	Identity interface {
+		UUID() string
+		ClusterID() string
+	}
+	// Health reports the state of the storage. The Transport sends no request while Check returns an error, and
+	// no response from Raft once Err does.
+	Health interface {
+		Check() error
+		Err() error
+	}
+	Streams Streams       // closed by Transport.Close
+	Address string        // the host:port at which the other nodes reach Streams
+	Stored  chan struct{} // signaled when a peer has stored entries; capacity 1
+	Logger  hclog.Logger
+
+	// raftstore.Config documents the callbacks.
+	Resolve        func(uuid string) (addr string, ok bool)
+	AliveElsewhere func(uuid, addr string) bool
+	AuthorizePeer  func(conn net.Conn, uuids ...string) error
+	LeaderSilent   func(term uint64) bool
+}
+
+// Transport implements raft.Transport. It is safe for concurrent use.
+type Transport struct {
+	// Peers holds the progress that the responses to this node's requests have reported.
+	Peers Tracker
+
+	config           Config
+	requests         chan raft.RPC                  // incoming requests, consumed by Raft
+	heartbeatHandler atomic.Pointer[func(raft.RPC)] // Raft's fast path for heartbeats; initially nil
+	ctx              context.Context                // canceled by Close
+	cancel           context.CancelFunc
+
+	beforeTimeoutNow atomic.Pointer[func(context.Context) error] // nil until Raft has started
+
+	mu       sync.Mutex
+	idle     []*stream      // the connection pool, most recently used last
+	handlers sync.WaitGroup // the accept loop and the goroutines that serve connections
+}
+
+var (
+	_ raft.Transport   = (*Transport)(nil)
+	_ raft.WithPreVote = (*Transport)(nil)
+	_ raft.WithClose   = (*Transport)(nil)
+)
+
+// New returns a Transport that accepts connections until Close.
+func New(c Config) *Transport {
+	t := &Transport{config: c, requests: make(chan raft.RPC)}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.handlers.Go(t.acceptLoop)
+	return t
+}
+
+// Close implements raft.WithClose. It closes the listener and every connection, and may be called more than
+// once. It does not block.
+func (t *Transport) Close() error {
+	t.cancel()
+	return t.config.Streams.Close()
+}
+
+// Wait blocks until the Transport's goroutines have exited. Call Close first.
+func (t *Transport) Wait() { t.handlers.Wait() }
+
+// BeforeTimeoutNow sets a function that runs before Raft receives a peer's TimeoutNow request. Its error rejects the
+// request.
+func (t *Transport) BeforeTimeoutNow(prepare func(context.Context) error) {
+	t.beforeTimeoutNow.Store(&prepare)
+}
+
+// resolveAddress returns the newest known address of a server, in the form of ServerAddress.
+func (t *Transport) resolveAddress(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {
+	if string(id) == t.config.Identity.UUID() {
+		return ServerAddress(id, t.config.Address)
+	}
+	if t.config.Resolve != nil {
+		if addr, ok := t.config.Resolve(string(id)); ok && addr != "" {
+			return ServerAddress(id, addr)
+		}
+	}
+	return ServerAddress(id, HostPort(id, fallback))
+}
+
+// AppendEntries implements raft.Transport. It may send only a prefix of the entries; see limitBatchSize.
+func (t *Transport) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	size := limitBatchSize(args)
+	err := t.call(id, addr, rpcAppendEntries, args, resp, size)
+	if err == nil && resp.Success {
+		match := args.PrevLogEntry
+		if n := len(args.Entries); n > 0 {
+			match = args.Entries[n-1].Index
+		}
+		t.Peers.recordResponse(id, args.Term, match, args.LeaderCommitIndex)
+		if len(args.Entries) > 0 {
+			wakeup.Signal(t.config.Stored)
+		}
+	}
+	return err
+}
+
+// RequestVote implements raft.Transport.
+func (t *Transport) RequestVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
+	return t.call(id, addr, rpcRequestVote, args, resp, 0)
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
+	return t.call(id, addr, rpcRequestPreVote, args, resp, 0)
+}
+
+// TimeoutNow implements raft.Transport.
+func (t *Transport) TimeoutNow(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
+	return t.call(id, addr, rpcTimeoutNow, args, resp, 0)
+}
+
+// InstallSnapshot implements raft.Transport. It uses a dedicated connection.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	state io.Reader,
+) error {
+	if err := t.config.Health.Check(); err != nil {
+		return err
+	}
+	s, err := t.dial(id, t.resolveAddress(id, addr))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.Close() }()
+	_, err = s.roundTrip(rpcInstallSnapshot, args, resp, state, int(args.Size))
+	if err == nil && resp.Success {
+		t.Peers.recordResponse(id, args.Term, args.LastLogIndex, 0)
+	}
+	return err
+}
+
+// AppendEntriesPipeline implements raft.Transport. Pipelining is disabled, so that a follower with a stalled
+// disk cannot delay the others.
+func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+// LocalAddr implements raft.Transport.
+func (t *Transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.config.Address) }
+
+// EncodePeer implements raft.Transport. It encodes this node as its plain host:port, which peers report as
+// the leader's address. It leaves other addresses unchanged.
+func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
+	if string(id) == t.config.Identity.UUID() {
+		return []byte(t.config.Address)
+	}
+	return []byte(addr)
+}
+
+// DecodePeer implements raft.Transport.
+func (t *Transport) DecodePeer(addr []byte) raft.ServerAddress { return raft.ServerAddress(addr) }
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) { t.heartbeatHandler.Store(&handler) }

@@ -1,0 +1,188 @@
+package transport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/transport/timelimit"
+)
+
+// healthyNode is the identity and the storage of server u-1.
+type healthyNode struct{}
+
+func (healthyNode) UUID() string      { return "u-1" }
+func (healthyNode) ClusterID() string { return "c-1" }
+func (healthyNode) Check() error      { return nil }
+func (healthyNode) Err() error        { return nil }
+
+// loopback is a Streams that accepts the connections that it dials.
+type loopback chan net.Conn
+
+func (l loopback) Dial(context.Context, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	l <- server
+	return client, nil
+}
+
+func (l loopback) Accept() (net.Conn, error) {
+	if conn, ok := <-l; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l loopback) Close() error {
+	close(l)
+	return nil
+}
+
+func (loopback) Addr() net.Addr { return nil }
+
+// newLoopback returns a Transport that is its own peer and grants every pre-vote.
+func newLoopback(t *testing.T) (*Transport, Streams) {
+	streams := make(loopback)
+	trans := New(Config{
+		Identity: healthyNode{}, Health: healthyNode{}, Streams: streams, Address: "a:1",
+		Logger: hclog.NewNullLogger(), LeaderSilent: func(uint64) bool { return true },
+	})
+	t.Cleanup(func() {
+		_ = trans.Close()
+		trans.Wait()
+	})
+	return trans, streams
+}
+
+// A pooled connection closes after idleTimeout, and the next request transparently opens a new one.
+func TestConnPool_ClosesIdleConnections(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		from, _ := newLoopback(t)
+		poolSize := func() int {
+			from.mu.Lock()
+			defer from.mu.Unlock()
+			return len(from.idle)
+		}
+		for range 3 {
+			req := &raft.RequestPreVoteRequest{RPCHeader: testHeader}
+			if err := from.RequestPreVote("u-1", "a:1", req, new(raft.RequestPreVoteResponse)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(idleTimeout - time.Millisecond)
+			if n := poolSize(); n != 1 {
+				t.Errorf("got %d pooled connections, want 1", n)
+			}
+			time.Sleep(2 * time.Millisecond)
+			if n := poolSize(); n != 0 {
+				t.Errorf("got %d pooled connections after idleTimeout, want 0", n)
+			}
+		}
+	})
+}
+
+// A client that sends one byte per second is disconnected. A client that sends at twice the minimum rate is
+// never disconnected.
+func TestInbound_EnforcesMinimumRate(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		for _, tc := range []struct {
+			name         string
+			chunkSize    int
+			interval     time.Duration
+			timeoutAfter time.Duration // when the read should time out; 0 for never
+		}{
+			{"a byte at a time", 1, time.Second, readTimeout + time.Second},
+			{"a slow network", 2 * timelimit.MinBytesPerSecond, time.Second, 0},
+		} {
+			local, remote := net.Pipe()
+			in := &inbound{Conn: local}
+			start := time.Now()
+			readErr := make(chan error, 1)
+			go func() {
+				_, err := io.Copy(io.Discard, in)
+				_ = local.Close()
+				readErr <- err
+			}()
+			chunk := make([]byte, tc.chunkSize)
+			var writeErr error
+			for writeErr == nil && time.Since(start) < 10*time.Minute {
+				_, writeErr = remote.Write(chunk)
+				time.Sleep(tc.interval)
+			}
+			if tc.timeoutAfter == 0 {
+				_ = remote.Close()
+			}
+			err := <-readErr
+			wantTimeout := tc.timeoutAfter != 0
+			if (err != nil) != wantTimeout || (wantTimeout && time.Since(start) > tc.timeoutAfter+2*tc.interval) {
+				t.Errorf("%s: got %v after %v, want timeout = %v", tc.name, err, time.Since(start), wantTimeout)
+			}
+			_ = remote.Close()
+		}
+	})
+}
+
+// The size limit depends on the request type. InstallSnapshot has the largest.
+func TestInbound_EnforcesSizeLimit(t *testing.T) {
+	t.Parallel()
+	for kind, limit := range map[byte]int{
+		rpcAppendEntries:   maxRequestBytes,
+		rpcRequestVote:     maxRequestBytes,
+		rpcInstallSnapshot: maxSnapshotRequestBytes,
+	} {
+		local, remote := net.Pipe()
+		in := &inbound{Conn: local}
+		go func() {
+			_, _ = remote.Write([]byte{kind})
+			_, _ = remote.Write([]byte{kind})
+		}()
+		b := make([]byte, 1)
+		if _, err := in.Read(b); err != nil || in.remaining != limit-1 {
+			t.Errorf("type %d: got %d remaining bytes, %v; want the limit minus one", kind, in.remaining, err)
+		}
+		in.remaining = 0
+		if _, err := in.Read(b); err == nil {
+			t.Errorf("type %d: read a byte beyond the limit", kind)
+		}
+		_, _ = local.Close(), remote.Close()
+	}
+}
+
+func TestServe_ClosesConnectionOnPartialRequest(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		_, client := newLoopback(t)
+		preambleBytes, err := encodePreamble("u-1", "c-1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, send := range map[string][]byte{
+			"nothing":       nil,
+			"half preamble": preambleBytes[:5],
+			"half request":  append(bytes.Clone(preambleBytes), 0, 0x8a),
+			"junk":          []byte("GET / HTTP/1.1\r\n\r\n"),
+		} {
+			conn, err := client.Dial(t.Context(), "a:1")
+			if err != nil {
+				t.Fatal(err)
+			}
+			start := time.Now()
+			go func() { _, _ = conn.Write(send) }()
+			if _, err := io.Copy(io.Discard, conn); err != nil && !errors.Is(err, net.ErrClosed) {
+				t.Errorf("%s: %v", name, err)
+			}
+			if d := time.Since(start); d > readTimeout+time.Second {
+				t.Errorf("%s: the connection stayed open for %v", name, d)
+			}
+			_ = conn.Close()
+		}
+	})
+}
