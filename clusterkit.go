@@ -59,7 +59,7 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 
 // Stop shuts the node down gracefully. The node remains a member of the cluster. Before it stops, it
 // transfers its primary roles and the Raft leadership. It also transfers its Raft vote, if another
-// node can become a voter. Its replicas stay assigned to it for Options.HealAfter.
+// node can become a voter. Its replicas stay assigned to it for Config.HealAfter.
 // To remove a node permanently, use Leave.
 //
 // Stop returns within ten seconds, even without a quorum. By then the node's goroutines have exited,

@@ -14,10 +14,12 @@ func ExampleClusterKit_Authenticate() {
 	const token = "read-this-token-from-a-secret"
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:8080",
-		Roles: []clusterkit.ClientRole{{
-			Name: "acme", Tokens: []string{token},
-			Grants: []clusterkit.Grant{{Table: "files", Prefix: "acme/"}},
-		}},
+		Security: clusterkit.Security{
+			Roles: []clusterkit.ClientRole{{
+				Name: "acme", Tokens: []string{token},
+				Grants: []clusterkit.Grant{{Table: "files", Prefix: "acme/"}},
+			}},
+		},
 	})
 	if err != nil {
 		log.Fatal(err)

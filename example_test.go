@@ -82,10 +82,11 @@ func ExampleNewClusterKit() {
 func ExampleOptions_authToken() {
 	// HTTP operations require the token. With AuthReads, HTTP reads require it too.
 	_, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: ":8080", AuthToken: "secret", AuthReads: true,
+		NodeID: "node-1", HTTPAddr: ":8080",
+		Security: clusterkit.Security{AuthToken: "secret", AuthReads: true},
 	})
 	fmt.Println(err)
-	// Output: clusterkit: Options.AuthToken has 6 characters: use 16 to 512, for example from: head -c 32 /dev/urandom | base64
+	// Output: clusterkit: Options.Security.AuthToken has 6 characters: use 16 to 512, for example from: head -c 32 /dev/urandom | base64
 }
 
 func ExampleBearerTokens() {
@@ -99,7 +100,7 @@ func ExampleBearerTokens() {
 	// Output:
 	// <nil>
 	// <nil>
-	// invalid token: it must match Options.AuthToken or a token in Options.Roles
+	// invalid token: it must match Security.AuthToken or a token in Security.Roles
 }
 
 func ExampleClusterKit_DialStream() {

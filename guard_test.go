@@ -77,11 +77,14 @@ func (a *faultyApp) Unregister(prometheus.Collector) bool { panic("on purpose") 
 func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
 	ip := fmt.Sprint("10.0.0.", i)
 	options := clusterkit.Options{
-		NodeID: fmt.Sprint("node-", i), HTTPAddr: ip + ":8080", DataDir: a.dir + "/" + ip, Insecure: true,
+		NodeID: fmt.Sprint("node-", i), HTTPAddr: ip + ":8080", DataDir: a.dir + "/" + ip,
 		Config:  &clusterkit.Config{ClusterName: "faults", PartitionCount: 2, ReplicationFactor: 2},
 		Network: a.network.Host(ip), Clock: a, Logger: slog.New(slog.NewTextHandler(a, nil)),
 		RaftAddr: ip + ":9001", GossipAddr: ip + ":10001", Registerer: a,
-		Authorize: func(*http.Request) error { return a.enter("Authorize") },
+		Security: clusterkit.Security{
+			Insecure:  true,
+			Authorize: func(*http.Request) error { return a.enter("Authorize") },
+		},
 	}
 	if i > 1 {
 		options.JoinAddr = "10.0.0.1:8080"

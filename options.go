@@ -32,15 +32,8 @@ type Options struct {
 	// GossipAddr is the host:port for gossip, over both UDP and TCP. Default: the host of RaftAddr
 	// with its port plus 1000.
 	GossipAddr string
-	// HTTPBindAddr, RaftBindAddr and GossipBindAddr are the host:port addresses that the node listens on,
-	// if they differ from HTTPAddr, RaftAddr and GossipAddr, which it advertises. Set them behind published
-	// ports or 1:1 NAT. The port numbers may differ, and ":9001" listens on all interfaces. Crash links prove
-	// nothing through NAT, so failover waits for the lease; see docs/networking.md.
-	//
-	// Default: the advertised address. If AllowedCIDRs is set and this machine does not have the advertised
-	// IP address, the default is the same port on all interfaces. With RaftBindAddr, GossipBindAddr defaults
-	// to its host and the port of GossipAddr, or to its port plus 1000 if GossipAddr is not set.
-	HTTPBindAddr, RaftBindAddr, GossipBindAddr string
+	// Bind holds the addresses that the node listens on, if they differ from the three that it advertises.
+	Bind Bind
 	// JoinAddr is a comma-separated list of HTTP addresses of the cluster to join. An address may
 	// be that of any member, or a DNS name for all members including this node. A node that has
 	// joined before can rejoin without it.
@@ -65,20 +58,13 @@ type Options struct {
 	// Services maps the name of each service of the application to its address on this node.
 	// Other nodes and clients read it from Node.Services.
 	Services map[string]string
-	// ForwardServices names the Services that every authenticated client may reach through HTTPAddr, if it
-	// cannot reach their addresses; see docs/networking.md. The service sees a connection from this node,
-	// so list only services that authenticate their clients. Operators may reach all Services. Default: none.
-	ForwardServices []string
 	// Zone is the node's failure domain. The planner spreads the replicas of each partition
 	// across zones. Default: none.
 	Zone string
 	// Weight is the node's share of replicas and primaries, relative to other nodes. Default: 1.
 	Weight int
-	// Hash is the function that maps keys to partitions: "xxhash64", "fnv1a" or "md5".
-	// It cannot change after bootstrap. Default: "xxhash64".
-	Hash string
 	// Config holds the parameters for bootstrapping the cluster. A joining node adopts the
-	// cluster's values. If it sets ClusterName or PartitionCount, they must match the cluster.
+	// cluster's values. If it sets ClusterName, PartitionCount or Hash, they must match the cluster.
 	Config *Config
 
 	// Volatile declares that the application loses its data when the process exits, as an
@@ -86,93 +72,16 @@ type Options struct {
 	// of a partition restart, the partition loses its data. OnDataLoss, the log and the metric
 	// clusterkit_data_losses_total report that. Default: false, which means that the data is durable.
 	Volatile bool
-	// HealAfter is how long a node may be down before its replicas are reassigned. A negative value
-	// means never. It only initializes the cluster-wide setting; change that with Admin.Configure.
-	// Default: 60 s.
-	HealAfter time.Duration
-	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. Like HealAfter,
-	// it only initializes the cluster-wide setting. Default: 5.
-	MaxVoters int
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps
 	// serving while load balancers detect this and stop sending it requests. Set it to their probe
 	// interval times their failure threshold. The maximum is 4.5 s, so that Stop still returns
 	// within ten seconds. Default: 0.
 	Withdraw time.Duration
-	// MinLease is the lease duration while all nodes respond quickly, from 50 ms to 1.5 s. Leases
-	// grow automatically when responses are slow. A node that hangs, stalls or is partitioned is
-	// replaced after about 1.25 times the lease. Leases are renewed twice per duration, which is
-	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
-	// all nodes. Default: 400 ms.
-	MinLease time.Duration
-	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
-	Profile Profile
-	// CrashLinksOff disables crash links, the idle TCP connections whose closing reveals a crashed
-	// process within tens of milliseconds. Failover after a crash then waits for the lease to expire;
-	// see MinLease. Set it only if a transparent proxy between the nodes terminates connections
-	// and spoofs the addresses and ports of both ends. Other proxies and firewalls are harmless.
-	CrashLinksOff bool
-
-	// TLS secures the cluster port, and optionally the HTTP API. It is required if RaftAddr is not
-	// a loopback address, unless Insecure is set. Without TLS, nodes on one machine authenticate
-	// by proving that they can read each other's DataDir, so they must run as the same OS user.
-	TLS *TLS
-	// GossipKeys are AES keys of 16, 24 or 32 bytes that encrypt and authenticate gossip. The first
-	// key encrypts, and all keys decrypt. Any holder of a key can affect cluster membership. Keys
-	// are required if GossipAddr is not a loopback address, unless Insecure is set. Default: a key
-	// derived from the cluster ID, which is not secret.
-	GossipKeys [][]byte
-	// AllowedCIDRs lists the networks of the nodes, such as "10.0.0.0/8". A node accepts any
-	// advertised address within them, and never dials a node outside them. It must be the same on
-	// all nodes. By default, an advertised address must equal the source address of its connection,
-	// and must not be link-local, multicast or unspecified.
-	AllowedCIDRs []string
-	// Insecure allows non-loopback addresses without TLS or GossipKeys, and disables authentication
-	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken
-	// nor Authorize is set, the HTTP API also accepts operations from any client.
-	//
-	// With both Insecure and TLS, the node also talks to nodes without certificates. This lets a
-	// running cluster enable TLS by rolling restarts. Insecure must be the same on all nodes.
-	// The node logs a warning at each start and sets the metric clusterkit_insecure to 1.
-	Insecure bool
-
-	// OnQuorumLoss selects how the node behaves without a lease, that is, while it cannot reach
-	// a Raft quorum. Default: Fence.
-	OnQuorumLoss QuorumLoss
-
-	// AuthToken is the secret that HTTP operations must send as "Authorization: Bearer TOKEN".
-	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
-	// "head -c 32 /dev/urandom | base64". Default: none.
-	//
-	// The node also accepts the token in the file operator-token in DataDir. The clusterkit
-	// command uses that file when it runs on the node's machine.
-	AuthToken string
-	// Authorize replaces the AuthToken check. It returns nil to accept a request. An error that wraps
-	// ErrDenied results in status 403 and any other error in 401, with the error's message.
-	// The node calls it concurrently for each request that needs authorization. It must not read
-	// the request body. See BearerTokens.
-	Authorize func(*http.Request) error
-	// HTTPNames lists additional host names of the HTTP API, such as those of a load balancer, a proxy
-	// or a server that mounts Handler. The machine's name and the hosts in these options are always
-	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
-	// HTTPS requests are exempt.
-	HTTPNames []string
-	// AuthReads requires authorization for HTTP reads too. /health, /ready and the dashboard's
-	// static page are exempt. It needs AuthToken, Authorize or Roles. Default: false.
-	AuthReads bool
-	// Roles give tokens and client certificates a part of the data, without the rights of an operator.
-	// They must be the same on all nodes. If there is any role, a client certificate that names no role
-	// has the role "client", and is denied unless that role is defined. Default: none, which lets every
-	// client certificate read and write all data.
-	Roles []ClientRole
-	// ClientLimits bound what one client holds on this node, unless its role has other limits.
-	// Default: 4,096 connections, 250,000 watches and 256 MiB.
-	ClientLimits ClientLimits
-	// TotalClientLimits bound what all clients together hold on this node.
-	// Default: 16,384 connections, 1,000,000 watches and 1 GiB.
-	TotalClientLimits ClientLimits
-	// Profiling serves Go runtime profiles at /debug/pprof/ to clients that may operate the
-	// cluster. Default: false.
-	Profiling bool
+	// Failover tunes failure detection, and selects what the node does without a quorum.
+	Failover Failover
+	// Security configures encryption, authentication and the limits of clients. A node whose RaftAddr
+	// is not a loopback address needs Security.TLS and Security.GossipKeys, or Security.Insecure.
+	Security Security
 
 	// Logger receives the node's log. The node logs nothing after Stop has returned. It logs a
 	// repeated message at most once a minute, with a count. Default: slog.Default().
@@ -213,6 +122,52 @@ type Config struct {
 	// PartitionCount times a power of two, and at most 65,536. Default: the smallest such number that
 	// is at least 1,024 and allows four splits, within that limit.
 	Buckets int
+	// Hash is the function that maps keys to partitions: "xxhash64", "fnv1a" or "md5".
+	// It cannot change after bootstrap. Default: "xxhash64".
+	Hash string
+	// HealAfter is how long a node may be down before its replicas are reassigned. A negative value
+	// means never. It only initializes the cluster-wide setting; change that with Admin.Configure.
+	// Default: 60 s.
+	HealAfter time.Duration
+	// MaxVoters is the maximum number of Raft voters. It must be odd and at most 9. Like HealAfter,
+	// it only initializes the cluster-wide setting. Default: 5.
+	MaxVoters int
+}
+
+// Bind holds the host:port addresses that a node listens on. Set them behind published ports or 1:1 NAT.
+// The port numbers may differ from the advertised ones, and ":9001" listens on all interfaces. Crash links
+// prove nothing through NAT, so failover waits for the lease; see docs/networking.md.
+//
+// Each field defaults to the field of [Options] with the same name. If Security.AllowedCIDRs is set and this
+// machine does not have the advertised IP address, the default is the same port on all interfaces.
+type Bind struct {
+	// HTTPAddr is the listen address of the HTTP API.
+	HTTPAddr string
+	// RaftAddr is the listen address of the cluster port.
+	RaftAddr string
+	// GossipAddr is the listen address for gossip. If Bind.RaftAddr is set, the default is its host with
+	// the port of Options.GossipAddr, or with its port plus 1000 if Options.GossipAddr is not set.
+	GossipAddr string
+}
+
+// Failover configures failure detection and leases. A zero field selects its default.
+type Failover struct {
+	// MinLease is the lease duration while all nodes respond quickly, from 50 ms to 1.5 s. Leases
+	// grow automatically when responses are slow. A node that hangs, stalls or is partitioned is
+	// replaced after about 1.25 times the lease. Leases are renewed twice per duration, which is
+	// most of the work of an idle node. The Raft leader's value applies, so use the same value on
+	// all nodes. Default: 400 ms.
+	MinLease time.Duration
+	// Profile selects the timeouts of gossip's failure detector. Default: ProfileLAN.
+	Profile Profile
+	// CrashLinksOff disables crash links, the idle TCP connections whose closing reveals a crashed
+	// process within tens of milliseconds. Failover after a crash then waits for the lease to expire;
+	// see MinLease. Set it only if a transparent proxy between the nodes terminates connections
+	// and spoofs the addresses and ports of both ends. Other proxies and firewalls are harmless.
+	CrashLinksOff bool
+	// OnQuorumLoss selects how the node behaves without a lease, that is, while it cannot reach
+	// a Raft quorum. Default: Fence.
+	OnQuorumLoss QuorumLoss
 }
 
 // QuorumLoss selects how a primary behaves while it has no lease.
@@ -246,12 +201,78 @@ const (
 	ProfileWAN Profile = "wan"
 )
 
+// Security configures how a node authenticates other nodes and clients, and what clients may do.
+// The zero value works only for nodes on one machine. See docs/security.md.
+type Security struct {
+	// TLS secures the cluster port, and optionally the HTTP API. It is required if RaftAddr is not
+	// a loopback address, unless Insecure is set. Without TLS, nodes on one machine authenticate
+	// by proving that they can read each other's DataDir, so they must run as the same OS user.
+	TLS *TLS
+	// GossipKeys are AES keys of 16, 24 or 32 bytes that encrypt and authenticate gossip. The first
+	// key encrypts, and all keys decrypt. Any holder of a key can affect cluster membership. Keys
+	// are required if GossipAddr is not a loopback address, unless Insecure is set. Default: a key
+	// derived from the cluster ID, which is not secret.
+	GossipKeys [][]byte
+	// AllowedCIDRs lists the networks of the nodes, such as "10.0.0.0/8". A node accepts any
+	// advertised address within them, and never dials a node outside them. It must be the same on
+	// all nodes. By default, an advertised address must equal the source address of its connection,
+	// and must not be link-local, multicast or unspecified.
+	AllowedCIDRs []string
+	// Insecure allows non-loopback addresses without TLS or GossipKeys, and disables authentication
+	// between nodes. Any host that can reach the node then controls the cluster. If neither AuthToken
+	// nor Authorize is set, the HTTP API also accepts operations from any client.
+	//
+	// With both Insecure and TLS, the node also talks to nodes without certificates. This lets a
+	// running cluster enable TLS by rolling restarts. Insecure must be the same on all nodes.
+	// The node logs a warning at each start and sets the metric clusterkit_insecure to 1.
+	Insecure bool
+
+	// AuthToken is the secret that HTTP operations must send as "Authorization: Bearer TOKEN".
+	// It has 16 to 512 characters and must be the same on all nodes. Generate one with
+	// "head -c 32 /dev/urandom | base64". Default: none.
+	//
+	// The node also accepts the token in the file operator-token in DataDir. The clusterkit
+	// command uses that file when it runs on the node's machine.
+	AuthToken string
+	// Authorize replaces the AuthToken check. It returns nil to accept a request. An error that wraps
+	// ErrDenied results in status 403 and any other error in 401, with the error's message.
+	// The node calls it concurrently for each request that needs authorization. It must not read
+	// the request body. See BearerTokens.
+	Authorize func(*http.Request) error
+	// HTTPNames lists additional host names of the HTTP API, such as those of a load balancer, a proxy
+	// or a server that mounts Handler. The machine's name and the hosts in Options are always
+	// allowed. Requests for other names are rejected, to prevent DNS rebinding. Health probes and
+	// HTTPS requests are exempt.
+	HTTPNames []string
+	// AuthReads requires authorization for HTTP reads too. /health, /ready and the dashboard's
+	// static page are exempt. It needs AuthToken, Authorize or Roles. Default: false.
+	AuthReads bool
+	// Roles give tokens and client certificates a part of the data, without the rights of an operator.
+	// They must be the same on all nodes. If there is any role, a client certificate that names no role
+	// has the role "client", and is denied unless that role is defined. Default: none, which lets every
+	// client certificate read and write all data.
+	Roles []ClientRole
+	// ClientLimits bound what one client holds on this node, unless its role has other limits.
+	// Default: 4,096 connections, 250,000 watches and 256 MiB.
+	ClientLimits ClientLimits
+	// TotalClientLimits bound what all clients together hold on this node.
+	// Default: 16,384 connections, 1,000,000 watches and 1 GiB.
+	TotalClientLimits ClientLimits
+	// Profiling serves Go runtime profiles at /debug/pprof/ to clients that may operate the
+	// cluster. Default: false.
+	Profiling bool
+	// ForwardServices names the Services that every authenticated client may reach through HTTPAddr, if it
+	// cannot reach their addresses; see docs/networking.md. The service sees a connection from this node,
+	// so list only services that authenticate their clients. Operators may reach all Services. Default: none.
+	ForwardServices []string
+}
+
 // TLS configures mutual TLS 1.3 on the cluster port. Both ends of a connection present a
 // certificate from a trusted CA with the name node.<Domain>. A certificate with names of the form
 // <NodeID>.node.<Domain> is valid only for those nodes. "clusterkit cert" creates the files.
 //
 // Either all nodes of a cluster use TLS or none does, except during the rolling restarts that
-// enable or disable it; see Options.Insecure.
+// enable or disable it; see Security.Insecure.
 //
 // The node reloads the files when they change, and new connections use the new contents.
 // If they are unusable, the node logs the error and keeps the previous certificates.
@@ -303,10 +324,10 @@ type Network interface {
 	DialContext(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// BearerTokens returns a function for Options.Authorize. It accepts a request that has the header
+// BearerTokens returns a function for Security.Authorize. It accepts a request that has the header
 // "Authorization: Bearer TOKEN" with one of the tokens. An empty token matches no request.
 // The comparison takes constant time.
 //
 // To rotate a token, first let every node accept both tokens. Then switch all clients and
-// Options.AuthToken to the new token. Finally remove the old one.
+// Security.AuthToken to the new token. Finally remove the old one.
 func BearerTokens(tokens ...string) func(*http.Request) error { return ckhttp.BearerTokens(tokens...) }

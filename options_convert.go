@@ -17,46 +17,51 @@ func internalOptions(o Options) config.Options {
 		NodeName:        o.NodeName,
 		RaftAddr:        o.RaftAddr,
 		GossipAddr:      o.GossipAddr,
-		HTTPBindAddr:    o.HTTPBindAddr,
-		RaftBindAddr:    o.RaftBindAddr,
-		GossipBindAddr:  o.GossipBindAddr,
+		HTTPBindAddr:    o.Bind.HTTPAddr,
+		RaftBindAddr:    o.Bind.RaftAddr,
+		GossipBindAddr:  o.Bind.GossipAddr,
 		JoinAddr:        o.JoinAddr,
 		Bootstrap:       o.Bootstrap,
 		InitialMembers:  o.InitialMembers,
 		BootstrapExpect: o.BootstrapExpect,
 		DataDir:         o.DataDir,
 		Services:        o.Services,
-		ForwardServices: o.ForwardServices,
+		ForwardServices: o.Security.ForwardServices,
 		Zone:            o.Zone,
 		Weight:          o.Weight,
-		Hash:            o.Hash,
-		Config:          (*topology.Config)(o.Config),
 		Volatile:        o.Volatile,
-		HealAfter:       o.HealAfter,
-		MaxVoters:       o.MaxVoters,
 		Withdraw:        o.Withdraw,
-		MinLease:        o.MinLease,
-		Profile:         config.Profile(o.Profile),
-		CrashLinksOff:   o.CrashLinksOff,
-		GossipKeys:      o.GossipKeys,
-		AllowedCIDRs:    o.AllowedCIDRs,
-		Insecure:        o.Insecure,
-		OnQuorumLoss:    config.QuorumLoss(o.OnQuorumLoss),
-		AuthToken:       o.AuthToken,
-		Authorize:       o.Authorize,
-		HTTPNames:       o.HTTPNames,
-		AuthReads:       o.AuthReads,
-		Profiling:       o.Profiling,
+		MinLease:        o.Failover.MinLease,
+		Profile:         config.Profile(o.Failover.Profile),
+		CrashLinksOff:   o.Failover.CrashLinksOff,
+		GossipKeys:      o.Security.GossipKeys,
+		AllowedCIDRs:    o.Security.AllowedCIDRs,
+		Insecure:        o.Security.Insecure,
+		OnQuorumLoss:    config.QuorumLoss(o.Failover.OnQuorumLoss),
+		AuthToken:       o.Security.AuthToken,
+		Authorize:       o.Security.Authorize,
+		HTTPNames:       o.Security.HTTPNames,
+		AuthReads:       o.Security.AuthReads,
+		Profiling:       o.Security.Profiling,
 		Logger:          o.Logger,
 		Registerer:      o.Registerer,
 		TracerProvider:  o.TracerProvider,
 		Network:         o.Network,
 		Clock:           o.Clock,
 	}
-	converted.Roles = convertEach(o.Roles, internalRole)
-	converted.ClientLimits = access.Limits(o.ClientLimits)
-	converted.TotalClientLimits = access.Limits(o.TotalClientLimits)
-	if t := o.TLS; t != nil {
+	converted.Roles = convertEach(o.Security.Roles, internalRole)
+	converted.ClientLimits = access.Limits(o.Security.ClientLimits)
+	converted.TotalClientLimits = access.Limits(o.Security.TotalClientLimits)
+	if c := o.Config; c != nil {
+		converted.Config = &topology.Config{
+			ClusterName: c.ClusterName, PartitionCount: c.PartitionCount, ReplicationFactor: c.ReplicationFactor,
+			AllowUncleanPromotion: c.AllowUncleanPromotion, Buckets: c.Buckets,
+		}
+		converted.Hash = c.Hash
+		converted.HealAfter = c.HealAfter
+		converted.MaxVoters = c.MaxVoters
+	}
+	if t := o.Security.TLS; t != nil {
 		converted.TLS = &config.TLS{
 			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: t.Domain, HTTP: config.HTTPSecurity(t.HTTP),
 		}
@@ -72,47 +77,56 @@ func publicOptions(o config.Options) Options {
 		NodeName:        o.NodeName,
 		RaftAddr:        o.RaftAddr,
 		GossipAddr:      o.GossipAddr,
-		HTTPBindAddr:    o.HTTPBindAddr,
-		RaftBindAddr:    o.RaftBindAddr,
-		GossipBindAddr:  o.GossipBindAddr,
 		JoinAddr:        o.JoinAddr,
 		Bootstrap:       o.Bootstrap,
 		InitialMembers:  o.InitialMembers,
 		BootstrapExpect: o.BootstrapExpect,
 		DataDir:         o.DataDir,
 		Services:        o.Services,
-		ForwardServices: o.ForwardServices,
 		Zone:            o.Zone,
 		Weight:          o.Weight,
-		Hash:            o.Hash,
-		Config:          (*Config)(o.Config),
 		Volatile:        o.Volatile,
-		HealAfter:       o.HealAfter,
-		MaxVoters:       o.MaxVoters,
 		Withdraw:        o.Withdraw,
-		MinLease:        o.MinLease,
-		Profile:         Profile(o.Profile),
-		CrashLinksOff:   o.CrashLinksOff,
-		GossipKeys:      o.GossipKeys,
-		AllowedCIDRs:    o.AllowedCIDRs,
-		Insecure:        o.Insecure,
-		OnQuorumLoss:    QuorumLoss(o.OnQuorumLoss),
-		AuthToken:       o.AuthToken,
-		Authorize:       o.Authorize,
-		HTTPNames:       o.HTTPNames,
-		AuthReads:       o.AuthReads,
-		Profiling:       o.Profiling,
 		Logger:          o.Logger,
 		Registerer:      o.Registerer,
 		TracerProvider:  o.TracerProvider,
 		Network:         o.Network,
 		Clock:           o.Clock,
+		Bind: Bind{
+			HTTPAddr:   o.HTTPBindAddr,
+			RaftAddr:   o.RaftBindAddr,
+			GossipAddr: o.GossipBindAddr,
+		},
+		Security: Security{
+			ForwardServices: o.ForwardServices,
+			GossipKeys:      o.GossipKeys,
+			AllowedCIDRs:    o.AllowedCIDRs,
+			Insecure:        o.Insecure,
+			AuthToken:       o.AuthToken,
+			Authorize:       o.Authorize,
+			HTTPNames:       o.HTTPNames,
+			AuthReads:       o.AuthReads,
+			Profiling:       o.Profiling,
+		},
+		Failover: Failover{
+			MinLease:      o.MinLease,
+			Profile:       Profile(o.Profile),
+			CrashLinksOff: o.CrashLinksOff,
+			OnQuorumLoss:  QuorumLoss(o.OnQuorumLoss),
+		},
 	}
-	converted.Roles = convertEach(o.Roles, publicRole)
-	converted.ClientLimits = ClientLimits(o.ClientLimits)
-	converted.TotalClientLimits = ClientLimits(o.TotalClientLimits)
+	converted.Security.Roles = convertEach(o.Roles, publicRole)
+	converted.Security.ClientLimits = ClientLimits(o.ClientLimits)
+	converted.Security.TotalClientLimits = ClientLimits(o.TotalClientLimits)
+	if c := o.Config; c != nil {
+		converted.Config = &Config{
+			ClusterName: c.ClusterName, PartitionCount: c.PartitionCount, ReplicationFactor: c.ReplicationFactor,
+			AllowUncleanPromotion: c.AllowUncleanPromotion, Buckets: c.Buckets,
+			Hash: o.Hash, HealAfter: o.HealAfter, MaxVoters: o.MaxVoters,
+		}
+	}
 	if t := o.TLS; t != nil {
-		converted.TLS = &TLS{
+		converted.Security.TLS = &TLS{
 			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: t.Domain, HTTP: HTTPSecurity(t.HTTP),
 		}
 	}

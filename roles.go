@@ -9,17 +9,17 @@ import (
 )
 
 // ErrDenied means that a client's role lacks a permission. The request had no effect. Packages client
-// and replica use the same value. Options.Authorize returns it for a client that is authenticated
+// and replica use the same value. Security.Authorize returns it for a client that is authenticated
 // but not authorized.
 var ErrDenied = access.ErrDenied
 
-// ClientRole is a named set of permissions for clients; see Options.Roles and docs/security.md. It denies
+// ClientRole is a named set of permissions for clients; see Security.Roles and docs/security.md. It denies
 // whatever it does not list, except reading the topology, which every client needs for routing.
 type ClientRole struct {
 	// Name has 1 to 63 characters from a-z, 0-9 and inner hyphens, and is not "node".
 	// "clusterkit cert client NAME --role ROLE" issues a certificate for a role. Required.
 	Name string
-	// Tokens are bearer tokens that have the role. Each has the form of Options.AuthToken, and counts as
+	// Tokens are bearer tokens that have the role. Each has the form of Security.AuthToken, and counts as
 	// one client. Default: only certificates have the role.
 	Tokens []string
 	// Grants list the data that the role may access. A backup needs a grant for all tables and keys.
@@ -30,7 +30,7 @@ type ClientRole struct {
 	// Streams lists the protocols of ListenClients that the role may open, or "*" for all. Grants do not
 	// apply within such a stream. Tables need no entry.
 	Streams []string
-	// Limits apply to each client of the role. Default: Options.ClientLimits.
+	// Limits apply to each client of the role. Default: Security.ClientLimits.
 	Limits ClientLimits
 }
 

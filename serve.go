@@ -7,7 +7,7 @@ import (
 
 // Serve runs the application's own HTTP server on l, with the protections of the node's API:
 //
-//   - With Options.TLS, the listener uses the node's certificate and reloads it when the files
+//   - With Security.TLS, the listener uses the node's certificate and reloads it when the files
 //     change. TLS.HTTP decides whether clients must use TLS and present a certificate.
 //     Request.TLS is set for requests that arrive over TLS.
 //   - At most 2,048 connections without a client certificate stay open, or fewer if the process
@@ -15,11 +15,11 @@ import (
 //   - A cross-origin browser request that could change state gets status 403.
 //   - A plain HTTP request for an unknown host name gets status 421, which prevents DNS rebinding.
 //     Known hosts are IP addresses, names without a dot, this machine's name, and the hosts in
-//     server.Addr, Options.HTTPNames and Options.Services.
+//     server.Addr, Security.HTTPNames and Options.Services.
 //   - A request with a client certificate passes through [ClusterKit.Authenticate], so tables
 //     and [CheckAccess] apply the certificate's role.
 //
-// Serve does not check Options.AuthToken and sets no timeouts. It wraps server.Handler and
+// Serve does not check Security.AuthToken and sets no timeouts. It wraps server.Handler and
 // server.ConnContext, so call it only once for each server. You may call it before Start.
 //
 // Serve blocks and closes l before it returns. Stopping the node does not stop the server.

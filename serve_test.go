@@ -20,8 +20,9 @@ func serveApplication(t *testing.T, files *clusterkit.TLS) (addr string, result 
 	t.Helper()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
-		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), TLS: files,
-		HTTPNames: []string{"balancer.example"}, Services: map[string]string{"kv": "kv.example:80"},
+		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		Services: map[string]string{"kv": "kv.example:80"},
+		Security: clusterkit.Security{TLS: files, HTTPNames: []string{"balancer.example"}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -21,12 +21,12 @@ const testAuthToken = "token-for-these-tests"
 func newTestNode(t *testing.T) *clusterkit.ClusterKit {
 	t.Helper()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID:    "node-1",
-		HTTPAddr:  "127.0.0.1:8080",
-		DataDir:   t.TempDir(),
-		AuthToken: testAuthToken,
-		Network:   simnet.New(1).Host("127.0.0.1"),
-		Logger:    slog.New(slog.DiscardHandler),
+		NodeID:   "node-1",
+		HTTPAddr: "127.0.0.1:8080",
+		DataDir:  t.TempDir(),
+		Network:  simnet.New(1).Host("127.0.0.1"),
+		Logger:   slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{AuthToken: testAuthToken},
 	})
 	if err != nil {
 		t.Fatal(err)

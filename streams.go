@@ -30,9 +30,9 @@ func (c *ClusterKit) ListenStream(protocol string) (net.Listener, error) {
 // They connect to Options.HTTPAddr with DialStream of package client. The NodeID of their streams
 // is empty.
 //
-// A client must present Options.AuthToken or a client certificate, or prove that it can read this
-// node's DataDir. With Options.Insecure and no AuthToken, any client may connect. A client with one
-// of Options.Roles may connect only if ClientRole.Streams lists the protocol.
+// A client must present Security.AuthToken or a client certificate, or prove that it can read this
+// node's DataDir. With Security.Insecure and no AuthToken, any client may connect. A client with one
+// of Security.Roles may connect only if ClientRole.Streams lists the protocol.
 func (c *ClusterKit) ListenClients(protocol string) (net.Listener, error) {
 	return c.node.ListenClients(protocol)
 }

@@ -1,6 +1,7 @@
 package clusterkit
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -10,7 +11,9 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace/noop"
@@ -19,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // go doc shows no fields for an alias, so its comment must list them. An alias may only refer to
@@ -143,25 +147,53 @@ func checkAllFieldsSet(t *testing.T, value any) {
 
 func TestOptions_ConversionKeepsEveryField(t *testing.T) {
 	want := Options{
-		Authorize:      func(*http.Request) error { return nil },
 		Logger:         slog.Default(),
 		Registerer:     prometheus.NewRegistry(),
 		TracerProvider: noop.NewTracerProvider(),
 		Network:        simnet.New(1).Host("127.0.0.1"),
 		Clock:          lease.BootClock(),
+		Security:       Security{Authorize: func(*http.Request) error { return nil }},
 	}
 	fillNonZero(reflect.ValueOf(&want).Elem(), "Options")
 	internal := internalOptions(want)
 	checkAllFieldsSet(t, internal)
 	checkAllFieldsSet(t, *internal.TLS)
-	got := publicOptions(internal)
-	checkAllFieldsSet(t, got)
+	checkAllFieldsSet(t, *internal.Config)
+	checkCopied(t, reflect.ValueOf(want), internal)
+}
 
-	// DeepEqual cannot compare functions.
-	got.Authorize = nil
-	want.Authorize = nil
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("round trip = %+v, want %+v", got, want)
+// checkCopied checks that each field of Options, or of one of its groups, has the same value in internal.
+func checkCopied(t *testing.T, group reflect.Value, internal config.Options) {
+	t.Helper()
+	for field, want := range group.Fields() {
+		name := field.Name
+		if slices.Contains([]string{"Bind", "Config", "Failover", "Security"}, name) {
+			checkCopied(t, reflect.Indirect(want), internal)
+			continue
+		}
+		if group.Type() == reflect.TypeFor[Bind]() {
+			name = strings.Replace(name, "Addr", "BindAddr", 1)
+		}
+		got := reflect.ValueOf(internal).FieldByName(name)
+		if !got.IsValid() {
+			got = reflect.ValueOf(*internal.Config).FieldByName(name)
+		}
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%s = %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestOptions_ConfigWithOnlySettingsMatchesAnyCluster(t *testing.T) {
+	c, err := config.New(internalOptions(Options{
+		NodeID: "node-2", HTTPAddr: ":8081", JoinAddr: "127.0.0.1:8080", Config: &Config{HealAfter: time.Hour},
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mismatches := c.Mismatches(topology.Config{ClusterName: "shop", PartitionCount: 7, ReplicationFactor: 2}, "md5")
+	if len(mismatches) > 0 || c.Settings != (Settings{HealAfter: time.Hour}) {
+		t.Errorf("got the mismatches %v and the settings %+v, want only HealAfter", mismatches, c.Settings)
 	}
 }
 

@@ -128,7 +128,7 @@ func WithCertificates(ca, cert, key, domain string) Option {
 	return func(o *options) { o.loadTLS = load }
 }
 
-// WithAuthToken sets the cluster's Options.AuthToken. The client sends it only to a node's HTTP API,
+// WithAuthToken sets the cluster's Security.AuthToken. The client sends it only to a node's HTTP API,
 // only when the node requires it, and only over TLS or to the local machine. It may also be the token of a role.
 // If a node rejects it, calls fail with ErrDenied, and the client tries no other credentials. Default: none.
 func WithAuthToken(token string) Option { return func(o *options) { o.token = token } }

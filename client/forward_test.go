@@ -61,8 +61,9 @@ func (s *site) deploy(change func(*clusterkit.Options)) {
 		id, ip := fmt.Sprint("node-", i), fmt.Sprint("10.0.0.", i)
 		o := clusterkit.Options{
 			NodeID: id, HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", DataDir: s.t.TempDir(),
-			Services: map[string]string{"web": ip + ":80"}, AuthToken: siteToken, Insecure: true,
-			Network: s.network.Host(ip), Clock: s, Logger: slog.New(slog.DiscardHandler),
+			Services: map[string]string{"web": ip + ":80"},
+			Network:  s.network.Host(ip), Clock: s, Logger: slog.New(slog.DiscardHandler),
+			Security: clusterkit.Security{AuthToken: siteToken, Insecure: true},
 		}
 		if i > 1 {
 			o.JoinAddr = "10.0.0.1:8080"
@@ -102,8 +103,9 @@ func (s *site) startNode(o clusterkit.Options) *clusterkit.ClusterKit {
 func (s *site) startLoneNode(ip string) *clusterkit.ClusterKit {
 	s.t.Helper()
 	return s.startNode(clusterkit.Options{
-		NodeID: "node-2", Bootstrap: true, HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", Insecure: true,
+		NodeID: "node-2", Bootstrap: true, HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001",
 		DataDir: s.t.TempDir(), Network: s.network.Host(ip), Clock: s, Logger: slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{Insecure: true},
 	})
 }
 
@@ -195,7 +197,7 @@ func wantEverythingWorks(t *testing.T, what string, c *client.Client) {
 
 func TestForwarding_NeedsNoConfiguration(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
-		s.deploy(func(o *clusterkit.Options) { o.AuthReads = o.NodeID == "node-2" })
+		s.deploy(func(o *clusterkit.Options) { o.Security.AuthReads = o.NodeID == "node-2" })
 		s.network.Cut(siteClient, "10.0.8.1")
 		var leaks atomic.Int64
 		s.serve("10.0.8.2", func(w http.ResponseWriter, r *http.Request) {
@@ -268,7 +270,7 @@ func TestForwarding_Modes(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		var tunnels, directDials atomic.Int64
 		s.deploy(func(o *clusterkit.Options) {
-			o.Authorize = func(r *http.Request) error {
+			o.Security.Authorize = func(r *http.Request) error {
 				if r.URL.Path == "/forward" {
 					tunnels.Add(1)
 				}
@@ -302,9 +304,9 @@ func TestForwarding_GrantsNoRightsOfTheForwardingNode(t *testing.T) {
 		ca, cert, key := files.Paths("ops")
 		var source atomic.Value
 		s.deploy(func(o *clusterkit.Options) {
-			o.TLS = files.TLS(o.NodeID, clusterkit.HTTPS)
+			o.Security.TLS = files.TLS(o.NodeID, clusterkit.HTTPS)
 			if o.NodeID == "node-2" {
-				o.Authorize = func(r *http.Request) error {
+				o.Security.Authorize = func(r *http.Request) error {
 					source.Store(r.RemoteAddr)
 					return errors.New("node-2 accepts no token")
 				}
@@ -338,7 +340,9 @@ func TestForwarding_AppliesRole(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		const token = "the-token-of-a-role"
 		s.deploy(func(o *clusterkit.Options) {
-			o.Roles = []clusterkit.ClientRole{{Name: "names", Tokens: []string{token}, Streams: []string{"name"}}}
+			o.Security.Roles = []clusterkit.ClientRole{
+				{Name: "names", Tokens: []string{token}, Streams: []string{"name"}},
+			}
 		})
 		c := s.connect(everythingTo(refused), client.WithAuthToken(token))
 		if name, err := streamName(t.Context(), c, "node-2"); name != "node-2" {
@@ -358,9 +362,9 @@ func TestForwarding_ReachesOnlyListedServices(t *testing.T) {
 		files := certstest.New(t, "node-1", "node-2")
 		ca, cert, key := files.Paths("ops")
 		s.deploy(func(o *clusterkit.Options) {
-			o.TLS = files.TLS(o.NodeID, clusterkit.HTTPS)
+			o.Security.TLS = files.TLS(o.NodeID, clusterkit.HTTPS)
 			if o.NodeID == "node-1" {
-				o.ForwardServices = []string{"web"}
+				o.Security.ForwardServices = []string{"web"}
 			}
 		})
 		c := s.connect(everythingTo(refused), client.WithCertificates(ca, cert, key, ""))

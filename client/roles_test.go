@@ -27,11 +27,14 @@ const echoToken = "the-token-of-echo-0123"
 func roleOptions(t *testing.T, files certstest.Files) clusterkit.Options {
 	return clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
-		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), TLS: files.TLS("node-1", clusterkit.HTTPSMutual),
-		Roles: []clusterkit.ClientRole{
-			{Name: "tenant", Grants: []clusterkit.Grant{{Table: "files", Prefix: "a/"}}},
-			{Name: "echo", Streams: []string{"echo"}, Tokens: []string{echoToken}},
-			{Name: "small", Streams: []string{"echo"}, Limits: clusterkit.ClientLimits{Connections: 2}},
+		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{
+			TLS: files.TLS("node-1", clusterkit.HTTPSMutual),
+			Roles: []clusterkit.ClientRole{
+				{Name: "tenant", Grants: []clusterkit.Grant{{Table: "files", Prefix: "a/"}}},
+				{Name: "echo", Streams: []string{"echo"}, Tokens: []string{echoToken}},
+				{Name: "small", Streams: []string{"echo"}, Limits: clusterkit.ClientLimits{Connections: 2}},
+			},
 		},
 	}
 }
@@ -40,7 +43,7 @@ func TestDialStream_AppliesRoles(t *testing.T) {
 	t.Parallel()
 	files := certstest.New(t, "node-1")
 	o := roleOptions(t, files)
-	o.AuthReads = true
+	o.Security.AuthReads = true
 	addr := startEchoNode(t, o)
 	// Hide the token file, which another OS user could not read.
 	if err := os.Rename(filepath.Join(o.DataDir, "operator-token"), filepath.Join(o.DataDir, "moved")); err != nil {

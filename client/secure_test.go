@@ -44,10 +44,14 @@ func TestReady_RequiresCertificateAndToken(t *testing.T) {
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", Bootstrap: true,
 		DataDir: path("data"),
-		TLS: &clusterkit.TLS{
-			CA: path("ca.pem"), Cert: path("node.pem"), Key: path("node-key.pem"), HTTP: clusterkit.HTTPSMutual,
+		Logger:  slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{
+			TLS: &clusterkit.TLS{
+				CA: path("ca.pem"), Cert: path("node.pem"), Key: path("node-key.pem"), HTTP: clusterkit.HTTPSMutual,
+			},
+			AuthToken: token,
+			AuthReads: true,
 		},
-		AuthToken: token, AuthReads: true, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

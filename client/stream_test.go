@@ -31,55 +31,55 @@ func TestDialStream_Authentication(t *testing.T) {
 	withoutStreams := []clusterkit.ClientRole{{Name: "tenant", Tokens: []string{token}}}
 	allStreams := clusterkit.ClientRole{Name: "client", Streams: []string{"*"}}
 	for name, tc := range map[string]struct {
-		node      clusterkit.Options
+		node      clusterkit.Security
 		otherUser bool // the client cannot read the node's DataDir
 		options   []client.Option
 		want      error
 	}{
 		"same OS user":              {},
-		"same OS user, TLS":         {node: clusterkit.Options{TLS: tls}, options: []client.Option{caOnly}},
+		"same OS user, TLS":         {node: clusterkit.Security{TLS: tls}, options: []client.Option{caOnly}},
 		"same OS user, forwarded":   {options: []client.Option{always}},
 		"no credentials, forwarded": {otherUser: true, options: []client.Option{always}, want: client.ErrDenied},
 		"no credentials":            {otherUser: true, want: client.ErrDenied},
-		"insecure node":             {node: clusterkit.Options{Insecure: true}, otherUser: true},
+		"insecure node":             {node: clusterkit.Security{Insecure: true}, otherUser: true},
 		"correct token": {
-			node: clusterkit.Options{AuthToken: token}, otherUser: true,
+			node: clusterkit.Security{AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithAuthToken(token)},
 		},
 		"wrong token": {
-			node: clusterkit.Options{AuthToken: token}, otherUser: true,
+			node: clusterkit.Security{AuthToken: token}, otherUser: true,
 			options: []client.Option{wrongToken}, want: client.ErrDenied,
 		},
 		"wrong token, same OS user": {
-			node: clusterkit.Options{AuthToken: token}, options: []client.Option{wrongToken}, want: client.ErrDenied,
+			node: clusterkit.Security{AuthToken: token}, options: []client.Option{wrongToken}, want: client.ErrDenied,
 		},
 		"token for a node without tokens, same OS user": {options: []client.Option{wrongToken}, want: client.ErrDenied},
 		"wrong token and client certificate": {
-			node:    clusterkit.Options{TLS: tls, AuthToken: token},
+			node:    clusterkit.Security{TLS: tls, AuthToken: token},
 			options: []client.Option{client.WithCertificates(ca, cert, key, ""), wrongToken}, want: client.ErrDenied,
 		},
 		"rejected certificate, same OS user": {
-			node:    clusterkit.Options{TLS: tls, Roles: withoutStreams},
+			node:    clusterkit.Security{TLS: tls, Roles: withoutStreams},
 			options: []client.Option{client.WithCertificates(ca, cert, key, "")}, want: client.ErrDenied,
 		},
 		"token with fewer rights than the certificate": {
-			node:    clusterkit.Options{TLS: tls, Roles: append(withoutStreams, allStreams)},
+			node:    clusterkit.Security{TLS: tls, Roles: append(withoutStreams, allStreams)},
 			options: []client.Option{client.WithCertificates(ca, cert, key, ""), client.WithAuthToken(token)},
 			want:    client.ErrDenied,
 		},
-		"token, insecure node": {node: clusterkit.Options{Insecure: true}, options: []client.Option{wrongToken}},
+		"token, insecure node": {node: clusterkit.Security{Insecure: true}, options: []client.Option{wrongToken}},
 		"client certificate": {
-			node: clusterkit.Options{TLS: tls, AuthToken: token}, otherUser: true,
+			node: clusterkit.Security{TLS: tls, AuthToken: token}, otherUser: true,
 			options: []client.Option{client.WithCertificates(ca, cert, key, "")},
 		},
 		"TLS without a client certificate": {
-			node: clusterkit.Options{TLS: tls}, otherUser: true, options: []client.Option{caOnly},
+			node: clusterkit.Security{TLS: tls}, otherUser: true, options: []client.Option{caOnly},
 			want: client.ErrDenied,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := tc.node
+			o := clusterkit.Options{Security: tc.node}
 			o.NodeID = "node-1"
 			o.HTTPAddr, o.RaftAddr, o.GossipAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 			o.DataDir = t.TempDir()

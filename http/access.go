@@ -71,7 +71,7 @@ func BearerTokens(tokens ...string) func(*http.Request) error {
 
 var (
 	errNoToken    = errors.New("this request needs the cluster's token: send Authorization: Bearer TOKEN")
-	errWrongToken = errors.New("invalid token: it must match Options.AuthToken or a token in Options.Roles")
+	errWrongToken = errors.New("invalid token: it must match Security.AuthToken or a token in Security.Roles")
 )
 
 // bearerToken returns the token in the Authorization header, and whether there is one.
@@ -348,4 +348,5 @@ func (a Access) metricLabel(p permission) string {
 
 var errNotOperator = codeForbidden.errorf("operator permission required: run clusterkit on the node's machine "+
 	"as the node's OS user, or send Authorization: Bearer with the contents of %s in its DataDir; "+
-	"set AuthToken on every node to allow remote operators, or Insecure to allow all clients", localauth.TokenFile)
+	"set Security.AuthToken on every node to allow remote operators, or Security.Insecure to allow all clients",
+	localauth.TokenFile)

@@ -118,7 +118,7 @@ type Config struct {
 	ForwardServices []string
 	// Profiles serves Go runtime profiles to operators under /debug/pprof/. Default: false.
 	Profiles bool
-	// Insecure is true if Options.Insecure leaves the cluster port or gossip unprotected. The handler only
+	// Insecure is true if Security.Insecure leaves the cluster port or gossip unprotected. The handler only
 	// exports it as a metric.
 	Insecure bool
 	// Logger receives panics in endpoints. Default: they are not logged.

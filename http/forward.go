@@ -61,7 +61,7 @@ func (h *Handler) dialDestination(w http.ResponseWriter, r *http.Request) (net.C
 	if !slices.Contains(h.config.ForwardServices, service) {
 		if _, err := h.config.Access.check(w, r, permOperate); err != nil {
 			return nil, codeFor(err).errorf("only operators may reach the service %s through a node: "+
-				"if it authenticates its clients, add it to Options.ForwardServices", quoted(service))
+				"if it authenticates its clients, add it to Security.ForwardServices", quoted(service))
 		}
 	}
 	conn, err := h.node.DialService(r.Context(), service)

@@ -133,7 +133,7 @@ func (s scrape) collectProcess() {
 		ready[check.Name] = boolToFloat(check.OK)
 	}
 	gauges(s, "ready", "1 if the named readiness check passes.", "check", ready)
-	s.gauge("insecure", "1 if Options.Insecure leaves the cluster port or gossip unprotected.",
+	s.gauge("insecure", "1 if Security.Insecure leaves the cluster port or gossip unprotected.",
 		boolToFloat(s.handler.config.Insecure))
 	for action, p := range map[string]permission{"read": permRead, "operate": permOperate} {
 		s.send(prometheus.GaugeValue, "http_access", "Always 1; the labels show which clients may read or operate: "+

@@ -498,7 +498,7 @@ paths:
       summary: Upgrade the connection to a tunnel to a member's API, or to a service of this node
       description: >
         It needs the same credentials as /streams. The member at the end of the tunnel authenticates the client again. A service
-        needs the permission to operate, unless Options.ForwardServices lists it.
+        needs the permission to operate, unless Security.ForwardServices lists it.
       parameters:
         - {name: node, in: query, description: The ID of the member, schema: {type: string}}
         - {name: service, in: query, description: The name of the service; it excludes node, schema: {type: string}}
@@ -649,7 +649,7 @@ paths:
         "200": {description: Metrics, content: {text/plain: {}}}
   /debug/pprof/{profile}:
     get:
-      summary: A Go runtime profile for go tool pprof; requires Options.Profiling and the token
+      summary: A Go runtime profile for go tool pprof; requires Security.Profiling and the token
       security: [{token: []}]
       parameters:
         - {name: profile, in: path, required: true, schema: {enum: [profile, trace, heap, allocs, goroutine, block, mutex, threadcreate]}}
@@ -671,7 +671,7 @@ paths:
         "200": {description: A page, content: {text/html: {}}}
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer, description: The nodes' Options.AuthToken or a token of Options.Roles}
+    token: {type: http, scheme: bearer, description: The nodes' Security.AuthToken or a token of Security.Roles}
   parameters:
     id: {name: id, in: path, required: true, schema: {type: string}}
     offset: {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}

@@ -149,7 +149,7 @@ func (g *writeGrants) authorize(ctx context.Context, key protocol.Key) error {
 	covers := func(prefix protocol.Record) bool { return strings.HasPrefix(key.Name, prefix.Name) }
 	if g != nil && !slices.ContainsFunc(g.prefixes, covers) {
 		return fmt.Errorf("%w: the client's role may not write the key or prefix %.100q of table %q: "+
-			"use other credentials, or extend the role in Options.Roles", ErrDenied, key.Name, key.Table)
+			"use other credentials, or extend the role in Security.Roles", ErrDenied, key.Name, key.Table)
 	}
 	return authorizeCall(ctx, protocol.OpWrite, key)
 }

@@ -133,8 +133,8 @@ func tokenOf(role string) string { return "the-token-of-the-role-" + role }
 
 // configureRoles defines roles for apiTables and webShop. The operator's token is that of "operator".
 func configureRoles(o *clusterkit.Options) {
-	o.AuthToken = tokenOf("operator")
-	o.Roles = []clusterkit.ClientRole{
+	o.Security.AuthToken = tokenOf("operator")
+	o.Security.Roles = []clusterkit.ClientRole{
 		{Name: "tenant", Grants: []clusterkit.Grant{
 			{Table: "numbers", Prefix: "{a}/own/", Write: true}, {Table: "numbers", Prefix: "{a}/shared/"},
 			{Table: "orders", Prefix: "{a}/own/", Write: true}, {Table: "orders", Prefix: "{a}/shared/"},
@@ -146,8 +146,8 @@ func configureRoles(o *clusterkit.Options) {
 			Limits: clusterkit.ClientLimits{Connections: 2, Watches: 2, Bytes: 16 << 20},
 		},
 	}
-	for i := range o.Roles {
-		o.Roles[i].Tokens = []string{tokenOf(o.Roles[i].Name)}
+	for i := range o.Security.Roles {
+		o.Security.Roles[i].Tokens = []string{tokenOf(o.Security.Roles[i].Name)}
 	}
 }
 

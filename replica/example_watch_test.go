@@ -20,8 +20,9 @@ func startPrices() (prices *replica.Table[int], stop func()) {
 		log.Fatal(err)
 	}
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: dir, Volatile: true, Insecure: true,
+		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: dir, Volatile: true,
 		Network: simnet.New(1).Host("10.0.0.1"), Logger: slog.New(slog.DiscardHandler),
+		Security: clusterkit.Security{Insecure: true},
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -207,7 +207,7 @@ func TestServeMode_KeepsReadsAndUnreplicatedWrites(t *testing.T) {
 			config := apiConfig{
 				volatile: test.volatile,
 				adjust: func(o *clusterkit.Options) {
-					o.OnQuorumLoss = clusterkit.Serve
+					o.Failover.OnQuorumLoss = clusterkit.Serve
 					o.Config.ReplicationFactor = test.replicas
 				},
 				declare: func(node *clusterkit.ClusterKit) {

@@ -55,7 +55,7 @@ type releaseLab = lab.Lab[releaseTables]
 
 // runReleaseLab runs a test with the given number of started nodes. They use the default timers, as in production.
 func runReleaseLab(t *testing.T, nodes int, test func(*releaseLab)) {
-	adjust := func(o *clusterkit.Options) { o.Profile = clusterkit.ProfileLAN }
+	adjust := func(o *clusterkit.Options) { o.Failover.Profile = clusterkit.ProfileLAN }
 	declare := func(node *clusterkit.ClusterKit) releaseTables {
 		return releaseTables{notes: declareSmallNotes(node), orders: New[releaseOrder](node, "orders", Options{})}
 	}

@@ -33,8 +33,10 @@ func runCrashNode(t *testing.T, args []string) {
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: filepath.Base(args[0]), DataDir: args[0], Volatile: args[1] == "true",
 		HTTPAddr: args[2], RaftAddr: args[3], GossipAddr: args[4], JoinAddr: args[5],
-		Config:  &clusterkit.Config{PartitionCount: 3, ReplicationFactor: 3},
-		Profile: clusterkit.ProfileLocal, Insecure: true, Logger: slog.New(slog.DiscardHandler),
+		Config:   &clusterkit.Config{PartitionCount: 3, ReplicationFactor: 3},
+		Logger:   slog.New(slog.DiscardHandler),
+		Failover: clusterkit.Failover{Profile: clusterkit.ProfileLocal},
+		Security: clusterkit.Security{Insecure: true},
 	})
 	if err != nil {
 		t.Fatal(err)

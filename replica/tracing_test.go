@@ -261,9 +261,10 @@ func TestDecodeSpanContext_IgnoresMalformedInput(t *testing.T) {
 func startLoneNode(tb testing.TB, provider trace.TracerProvider) *Table[int] {
 	tb.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true, Insecure: true,
+		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true,
 		Config:  &clusterkit.Config{ReplicationFactor: 1},
 		Network: simnet.New(1).Host("10.0.0.1"), Logger: slog.New(slog.DiscardHandler), TracerProvider: provider,
+		Security: clusterkit.Security{Insecure: true},
 	})
 	if err != nil {
 		tb.Fatal(err)

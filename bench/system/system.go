@@ -177,17 +177,17 @@ func readEnvironment(o *clusterkit.Options) error {
 	o.RaftAddr = os.Getenv("RAFT_ADDR")
 	o.GossipAddr = os.Getenv("GOSSIP_ADDR")
 	o.JoinAddr = os.Getenv("JOIN_ADDR")
-	o.AuthToken = os.Getenv("AUTH_TOKEN")
-	o.Insecure = os.Getenv("INSECURE") == "true"
-	o.Profiling = os.Getenv("PROFILING") == "true"
+	o.Security.AuthToken = os.Getenv("AUTH_TOKEN")
+	o.Security.Insecure = os.Getenv("INSECURE") == "true"
+	o.Security.Profiling = os.Getenv("PROFILING") == "true"
 	var keyErr error
 	if ca := os.Getenv("TLS_CA"); ca != "" {
-		o.TLS = &clusterkit.TLS{
+		o.Security.TLS = &clusterkit.TLS{
 			CA: ca, Cert: os.Getenv("TLS_CERT"), Key: os.Getenv("TLS_KEY"),
 			HTTP: clusterkit.HTTPSecurity(os.Getenv("TLS_HTTP")),
 		}
-		o.GossipKeys = make([][]byte, 1)
-		o.GossipKeys[0], keyErr = base64.StdEncoding.DecodeString(os.Getenv("GOSSIP_KEYS"))
+		o.Security.GossipKeys = make([][]byte, 1)
+		o.Security.GossipKeys[0], keyErr = base64.StdEncoding.DecodeString(os.Getenv("GOSSIP_KEYS"))
 	}
 	partitions, partitionsErr := strconv.Atoi(os.Getenv("PARTITION_COUNT"))
 	replicas, replicasErr := strconv.Atoi(os.Getenv("REPLICATION_FACTOR"))

@@ -23,7 +23,9 @@ var (
 	// TableVolatile keeps the table in memory.
 	TableVolatile = tableSystem("table-volatile", "memory of 3 nodes", clusterkit.Options{Volatile: true})
 	// TableShortLease fails over sooner.
-	TableShortLease = tableSystem("table-short-lease", "3 disks", clusterkit.Options{MinLease: 60 * time.Millisecond})
+	TableShortLease = tableSystem("table-short-lease", "3 disks", clusterkit.Options{
+		Failover: clusterkit.Failover{MinLease: 60 * time.Millisecond},
+	})
 )
 
 func tableSystem(name, durability string, options clusterkit.Options) cluster.System {

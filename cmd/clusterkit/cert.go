@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// certCmd groups the commands that create the files for Options.TLS.
+// certCmd groups the commands that create the files for Security.TLS.
 type certCmd struct {
 	CA     certCACmd     `cmd:"" help:"Create the certificate authority (CA) of a cluster."`
 	Node   certNodeCmd   `cmd:"" help:"Issue a node certificate."`
@@ -31,8 +31,8 @@ func (*certCmd) Help() string {
     clusterkit cert client billing-1 --role billing
     clusterkit keys generate
 
-` + "Install ca.pem, node-1.pem and node-1-key.pem on node-1 (Options.TLS), and the gossip key on every node " +
-		"(Options.GossipKeys). Keep ca-key.pem private: it can issue node certificates, and no node needs it. " +
+` + "Install ca.pem, node-1.pem and node-1-key.pem on node-1 (Security.TLS), and the gossip key on every node " +
+		"(Security.GossipKeys). Keep ca-key.pem private: it can issue node certificates, and no node needs it. " +
 		"The commands never overwrite existing files."
 }
 
@@ -140,7 +140,7 @@ func (c *certCACmd) Run(e *env) error {
 type issueFlags struct {
 	certDir
 	Host   []string `placeholder:"HOST" help:"Host name or IP address at which browsers reach the HTTP API. Repeatable. Not needed between nodes."`
-	Domain string   `default:"clusterkit" help:"DNS suffix of the role names in certificates (Options.TLS.Domain)."`
+	Domain string   `default:"clusterkit" help:"DNS suffix of the role names in certificates (Security.TLS.Domain)."`
 	Days   int      `default:"365" help:"Validity period in days."`
 }
 
@@ -202,7 +202,7 @@ func (c *certNodeCmd) Run(e *env) error {
 type certClientCmd struct {
 	issueFlags
 	Name string `arg:"" help:"Display name of the client, also used for its file names."`
-	Role string `placeholder:"ROLE" help:"Role in Options.Roles that the certificate has. Without it, the certificate has the role \"client\", which may read and write all data if the nodes define no roles."`
+	Role string `placeholder:"ROLE" help:"Role in Security.Roles that the certificate has. Without it, the certificate has the role \"client\", which may read and write all data if the nodes define no roles."`
 }
 
 // Run issues the certificate. Its files are named after the client.

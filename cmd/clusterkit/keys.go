@@ -10,7 +10,7 @@ const gossipKeyBytes = 32
 
 // keysCmd groups the commands for gossip encryption keys.
 type keysCmd struct {
-	Generate keysGenerateCmd `cmd:"" help:"Print a new random key for Options.GossipKeys."`
+	Generate keysGenerateCmd `cmd:"" help:"Print a new random key for Security.GossipKeys."`
 }
 
 type keysGenerateCmd struct{}

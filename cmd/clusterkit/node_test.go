@@ -64,10 +64,11 @@ func runNode() error {
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: os.Getenv("NODE_ID"), HTTPAddr: os.Getenv("HTTP_ADDR"), RaftAddr: os.Getenv("RAFT_ADDR"),
 		GossipAddr: os.Getenv("GOSSIP_ADDR"),
-		JoinAddr:   join, Bootstrap: os.Getenv("BOOTSTRAP") == "true", DataDir: dir, Profile: clusterkit.ProfileLocal,
+		JoinAddr:   join, Bootstrap: os.Getenv("BOOTSTRAP") == "true", DataDir: dir,
 		Services: map[string]string{"kv": kvAddr},
 		Config:   &clusterkit.Config{PartitionCount: partitionCount, ReplicationFactor: replicationFactor},
 		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Failover: clusterkit.Failover{Profile: clusterkit.ProfileLocal},
 	})
 	if err != nil {
 		return err

@@ -254,7 +254,10 @@ func TestPost_RequiresLocalAccessOrToken(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef-for-tests"
 	dir := t.TempDir()
-	ck := startNode(t, clusterkit.Options{NodeID: "node-1", DataDir: dir, AuthToken: token})
+	ck := startNode(t, clusterkit.Options{
+		NodeID: "node-1", DataDir: dir,
+		Security: clusterkit.Security{AuthToken: token},
+	})
 	cordon := func(want int, args ...string) string {
 		t.Helper()
 		code, out, stderr := runCLI(t.Context(),

@@ -24,16 +24,18 @@ func TestCommands_ApplyTheRoleOfTheToken(t *testing.T) {
 	everything := []clusterkit.Grant{{Table: "*", Write: true}}
 	options := clusterkit.Options{
 		NodeID: "node-1", Config: &clusterkit.Config{PartitionCount: 2, ReplicationFactor: 1},
-		Roles: []clusterkit.ClientRole{
-			{Name: "tenant", Grants: []clusterkit.Grant{{Table: "notes", Prefix: "a/", Write: true}}},
-			{Name: "backup", Grants: []clusterkit.Grant{{Table: "*"}}},
-			{Name: "on-call", Operate: true},
-			{Name: "admin", Operate: true, Grants: everything},
+		Security: clusterkit.Security{
+			Roles: []clusterkit.ClientRole{
+				{Name: "tenant", Grants: []clusterkit.Grant{{Table: "notes", Prefix: "a/", Write: true}}},
+				{Name: "backup", Grants: []clusterkit.Grant{{Table: "*"}}},
+				{Name: "on-call", Operate: true},
+				{Name: "admin", Operate: true, Grants: everything},
+			},
 		},
 	}
 	const tokenPrefix = "the-token-of-the-role-"
-	for i, role := range options.Roles {
-		options.Roles[i].Tokens = []string{tokenPrefix + role.Name}
+	for i, role := range options.Security.Roles {
+		options.Security.Roles[i].Tokens = []string{tokenPrefix + role.Name}
 	}
 	node := startNode(t, options, func(node *clusterkit.ClusterKit) {
 		replica.New[string](node, "notes", replica.Options{Timeout: 30 * time.Second})
@@ -74,7 +76,8 @@ func TestCommands_WithACertificateDoNotContinueAsTheLocalUser(t *testing.T) {
 	files := certstest.New(t, "node-1")
 	dir := t.TempDir()
 	node := startNode(t, clusterkit.Options{
-		NodeID: "node-1", DataDir: dir, TLS: files.TLS("node-1", clusterkit.HTTPSMutual),
+		NodeID: "node-1", DataDir: dir,
+		Security: clusterkit.Security{TLS: files.TLS("node-1", clusterkit.HTTPSMutual)},
 	})
 	ca, cert, key := files.Paths("ops")
 	args := []string{"pause", "--addr", node.Snapshot().Node("node-1").IP, "--ca", ca, "--cert", cert, "--key", key}

@@ -6,6 +6,6 @@ global:
 rule_files: [alerts.yml]
 scrape_configs:
   - job_name: clusterkit
-    # If reads require Options.AuthToken, add: authorization: {credentials_file: /etc/prometheus/clusterkit-token}
+    # If reads require Security.AuthToken, add: authorization: {credentials_file: /etc/prometheus/clusterkit-token}
     static_configs:
       - targets: ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"] # HTTPAddr of every node

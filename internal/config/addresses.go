@@ -54,8 +54,8 @@ func (a Allowed) CheckAdvertised(ip netip.Addr, source, local netip.Addr, isOwn 
 		return fmt.Errorf("other machines cannot reach a loopback address: set RaftAddr (and GossipAddr) to "+
 			"an address that other nodes can dial, such as %s", source)
 	}
-	return fmt.Errorf("it was told from %s: for nodes behind NAT or with several addresses, set AllowedCIDRs on "+
-		"every node", source)
+	return fmt.Errorf("it was told from %s: for nodes behind NAT or with several addresses, "+
+		"set Security.AllowedCIDRs on every node", source)
 }
 
 // IsOwnAddress reports whether a network interface of this machine has the address.
@@ -107,7 +107,7 @@ func (c *Config) CheckGossipRecord(gossip netip.Addr, raftAddr string) error {
 	sameHost := ip.Unmap() == gossip.Unmap() || (ip.IsLoopback() && gossip.IsLoopback())
 	if len(c.Allowed) == 0 && !sameHost {
 		return fmt.Errorf("RaftAddr %s differs from the gossip address %s: for nodes with several addresses, "+
-			"set AllowedCIDRs on every node", raftAddr, gossip)
+			"set Security.AllowedCIDRs on every node", raftAddr, gossip)
 	}
 	return c.Allowed.CheckDialable(ip)
 }
@@ -117,7 +117,7 @@ func (c *Config) setAllowed(reject rejectFunc) {
 	for i, text := range c.AllowedCIDRs {
 		p, err := netip.ParsePrefix(text)
 		if err != nil {
-			reject("AllowedCIDRs[%d] %q: use a network such as 10.0.0.0/8", i, text)
+			reject("Security.AllowedCIDRs[%d] %q: use a network such as 10.0.0.0/8", i, text)
 			continue
 		}
 		c.Allowed = append(c.Allowed, p.Masked())

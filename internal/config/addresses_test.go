@@ -119,7 +119,7 @@ func TestNew_ExposedAddressesRequireSecurity(t *testing.T) {
 		{
 			"no TLS and no keys", Options{RaftAddr: "10.0.0.5:9001"}, []string{
 				"TLS is required: RaftAddr 10.0.0.5:9001", "clusterkit cert",
-				"GossipKeys are required: GossipAddr 10.0.0.5:10001", "Insecure: true",
+				"GossipKeys are required: GossipAddr 10.0.0.5:10001", "set Security.Insecure",
 			},
 		},
 		{"host name", Options{RaftAddr: "db-1:9001"}, []string{"RaftAddr db-1:9001"}},

@@ -37,15 +37,15 @@ func (c *Config) setBindAddresses(gossipIsDefault bool, reject rejectFunc) {
 		bindPort, err := parsePort(*option.bind)
 		switch {
 		case err != nil:
-			reject("%sBindAddr %q: %w", option.name, *option.bind, err)
+			reject("Bind.%sAddr %q: %w", option.name, *option.bind, err)
 		case bindPort == 0 && advertisedPort != 0:
-			reject("%sBindAddr %q: no port mapping can lead to a random port: use the port to which %s is mapped",
+			reject("Bind.%sAddr %q: no port mapping can lead to a random port: use the port to which %s is mapped",
 				option.name, *option.bind, option.advertised)
 		}
 	}
 }
 
-// defaultGossipBindAddr derives GossipBindAddr from RaftBindAddr. It returns "" if that is unset or invalid.
+// defaultGossipBindAddr derives Bind.GossipAddr from Bind.RaftAddr. It returns "" if that is unset or invalid.
 func (c *Config) defaultGossipBindAddr(gossipIsDefault bool) string {
 	raftPort, raftErr := parsePort(c.RaftBindAddr)
 	port, gossipErr := parsePort(c.GossipAddr)
@@ -73,7 +73,7 @@ func exposedOption(prefix, advertised, bind string) string {
 	case IsExposed(advertised):
 		return prefix + "Addr " + advertised
 	case IsExposed(cmp.Or(bind, advertised)):
-		return prefix + "BindAddr " + bind
+		return "Bind." + prefix + "Addr " + bind
 	}
 	return ""
 }

@@ -22,15 +22,15 @@ func TestBindAddresses_DefaultsAndErrors(t *testing.T) {
 			},
 			wantGossip: "10.0.0.1:7946",
 		},
-		"no port":     {options: Options{HTTPBindAddr: "10.0.0.1"}, wantErr: `HTTPBindAddr "10.0.0.1": use host:port`},
+		"no port":     {options: Options{HTTPBindAddr: "10.0.0.1"}, wantErr: `Bind.HTTPAddr "10.0.0.1": use host:port`},
 		"random port": {options: Options{HTTPBindAddr: ":0"}, wantErr: "random port"},
 		"exposed cluster port": {
-			options: Options{RaftBindAddr: ":9001"}, wantErr: "TLS is required: RaftBindAddr :9001",
+			options: Options{RaftBindAddr: ":9001"}, wantErr: "TLS is required: Bind.RaftAddr :9001",
 		},
 		"exposed gossip port": {
-			options: Options{GossipBindAddr: "0.0.0.0:10001"}, wantErr: "GossipKeys are required: GossipBindAddr",
+			options: Options{GossipBindAddr: "0.0.0.0:10001"}, wantErr: "GossipKeys are required: Bind.GossipAddr",
 		},
-		"wildcard RaftAddr": {options: Options{RaftAddr: "0.0.0.0:9001"}, wantErr: "set RaftBindAddr"},
+		"wildcard RaftAddr": {options: Options{RaftAddr: "0.0.0.0:9001"}, wantErr: "set Bind.RaftAddr"},
 	} {
 		tc.options.NodeID, tc.options.HTTPAddr = "node-1", "127.0.0.1:8080"
 		c, err := New(tc.options)
@@ -40,7 +40,7 @@ func TestBindAddresses_DefaultsAndErrors(t *testing.T) {
 				t.Errorf("%s: got %v, want an error with %q", name, err, tc.wantErr)
 			}
 		case err != nil || c.GossipBindAddr != tc.wantGossip:
-			t.Errorf("%s: got GossipBindAddr %q, %v, want %q", name, c.GossipBindAddr, err, tc.wantGossip)
+			t.Errorf("%s: got Bind.GossipAddr %q, %v, want %q", name, c.GossipBindAddr, err, tc.wantGossip)
 		}
 	}
 }

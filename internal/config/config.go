@@ -81,15 +81,15 @@ func New(o Options) (*Config, error) {
 		reject("Withdraw %v: use at most %v", o.Withdraw, maxWithdraw)
 	}
 	if o.MinLease != 0 && (o.MinLease < lease.MinDuration || o.MinLease > lease.MaxDuration) {
-		reject("MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)
+		reject("Failover.MinLease %v: use %v to %v", o.MinLease, lease.MinDuration, lease.MaxDuration)
 	}
 	c.Profile = cmp.Or(o.Profile, ProfileLAN)
 	if !slices.Contains([]Profile{ProfileLocal, ProfileLAN, ProfileWAN}, c.Profile) {
-		reject("Profile %q: use local, lan or wan", o.Profile)
+		reject("Failover.Profile %q: use local, lan or wan", o.Profile)
 	}
 	c.OnQuorumLoss = cmp.Or(o.OnQuorumLoss, Fence)
 	if c.OnQuorumLoss != Fence && c.OnQuorumLoss != Serve {
-		reject("OnQuorumLoss %q: use fence or serve", o.OnQuorumLoss)
+		reject("Failover.OnQuorumLoss %q: use fence or serve", o.OnQuorumLoss)
 	}
 	if c.Clock == nil {
 		c.Clock = lease.BootClock()
@@ -97,7 +97,7 @@ func New(o Options) (*Config, error) {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.Settings = topology.Settings{HealAfter: o.HealAfter, MaxVoters: o.MaxVoters}
 	if err := c.Settings.Validate(); err != nil {
-		reject("%w", err)
+		reject("Config.%w", err)
 	}
 	c.setSecurity(reject)
 	c.setAllowed(reject)
@@ -131,7 +131,7 @@ func (c *Config) setAddresses(reject rejectFunc) {
 	}
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		reject("RaftAddr %q: no host is specified: use an address that other nodes can dial, such as "+
-			"10.0.0.5:%d, and set RaftBindAddr to listen on all interfaces", c.RaftAddr, raftPort)
+			"10.0.0.5:%d, and set Bind.RaftAddr to listen on all interfaces", c.RaftAddr, raftPort)
 		return
 	}
 	if c.GossipAddr == "" {
@@ -179,7 +179,7 @@ func (c *Config) setIdentity(reject rejectFunc) {
 	c.ForwardServices = slices.Clone(c.ForwardServices)
 	for _, name := range c.ForwardServices {
 		if _, ok := c.Services[name]; !ok {
-			reject("ForwardServices has the unknown service %q: use a key of Services", name)
+			reject("Security.ForwardServices has the unknown service %q: use a key of Services", name)
 		}
 	}
 	if validateNodeID(c.NodeID) != nil {
@@ -215,7 +215,7 @@ func (c *Config) setCluster(reject rejectFunc) {
 		reject("Config.%w", err)
 	}
 	if _, err := ring.ParseHash(c.Hash); err != nil {
-		reject("Hash: %w", err)
+		reject("Config.Hash: %w", err)
 	}
 }
 
@@ -284,7 +284,7 @@ func (c *Config) Mismatches(cluster topology.Config, hash string) []error {
 			"; clusterkit split doubles it")
 	}
 	if c.Hash != "" && c.Hash != hash {
-		addMismatch("Hash", c.Hash, hash, "")
+		addMismatch("Config.Hash", c.Hash, hash, "")
 	}
 	return errs
 }

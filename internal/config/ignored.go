@@ -21,7 +21,7 @@ type IgnoredOption struct {
 type Leader struct {
 	// IsSelf is true if the node is the leader.
 	IsSelf bool
-	// MinLease is the leader's effective Options.MinLease, or 0 if it is unknown.
+	// MinLease is the leader's effective Failover.MinLease, or 0 if it is unknown.
 	MinLease time.Duration
 }
 
@@ -39,7 +39,7 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 	addIfIgnored(&list, "Config.AllowUncleanPromotion", want.AllowUncleanPromotion, t.Config.AllowUncleanPromotion,
 		fixed)
 	addIfIgnored(&list, "Config.Buckets", want.Buckets, t.Buckets, fixed)
-	addIfIgnored(&list, "Hash", c.Hash, t.Hash, fixed)
+	addIfIgnored(&list, "Config.Hash", c.Hash, t.Hash, fixed)
 
 	const setting = "it only initializes the cluster's setting; change that with clusterkit settings or Admin.Configure"
 	settings := t.Settings
@@ -47,11 +47,11 @@ func (c *Config) IgnoredOptions(t *topology.Topology, leader Leader) []IgnoredOp
 		settings = settings.Or(c.Settings) // The leader is about to commit the settings that are not set yet.
 	}
 	settings = settings.WithDefaults()
-	addIfIgnored(&list, "HealAfter", c.HealAfter, settings.HealAfter, setting)
-	addIfIgnored(&list, "MaxVoters", c.MaxVoters, settings.MaxVoters, setting)
+	addIfIgnored(&list, "Config.HealAfter", c.HealAfter, settings.HealAfter, setting)
+	addIfIgnored(&list, "Config.MaxVoters", c.MaxVoters, settings.MaxVoters, setting)
 
 	if leader.MinLease != 0 {
-		addIfIgnored(&list, "MinLease", c.MinLease, leader.MinLease,
+		addIfIgnored(&list, "Failover.MinLease", c.MinLease, leader.MinLease,
 			"the value of the Raft leader applies; use the same value on all nodes")
 	}
 	if self := t.Node(c.NodeID); self != nil && self.WeightSet && c.Weight != defaultWeight {

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Options mirrors clusterkit.Options, which documents the fields. Internal packages cannot import
+// Options is the flat form of clusterkit.Options, which documents the fields. Internal packages cannot import
 // the root package, so the root converts between the two types.
 type Options struct {
 	NodeID          string

@@ -22,11 +22,11 @@ const (
 // validateAuth validates the options that control access to the HTTP API.
 func (c *Config) validateAuth(reject rejectFunc) {
 	if c.AuthToken != "" {
-		validateToken("AuthToken", c.AuthToken, reject)
+		validateToken("Security.AuthToken", c.AuthToken, reject)
 	}
 	c.validateRoles(reject)
 	if c.AuthReads && c.AuthToken == "" && c.Authorize == nil && len(c.Roles) == 0 {
-		reject("AuthReads needs AuthToken, Authorize or Roles: without one, remote clients could not read")
+		reject("Security.AuthReads needs AuthToken, Authorize or Roles: without one, remote clients could not read")
 	}
 }
 
@@ -44,26 +44,26 @@ func validateToken(field, token string, reject rejectFunc) {
 // validateRoles validates Roles and the limits of clients.
 func (c *Config) validateRoles(reject rejectFunc) {
 	if err := c.ClientLimits.Validate(); err != nil {
-		reject("ClientLimits: %w", err)
+		reject("Security.ClientLimits: %w", err)
 	}
 	if err := c.TotalClientLimits.Validate(); err != nil {
-		reject("TotalClientLimits: %w", err)
+		reject("Security.TotalClientLimits: %w", err)
 	}
 	if len(c.Roles) > 0 && c.Insecure && c.AuthToken == "" && c.Authorize == nil {
-		reject("Roles have no effect, because Insecure makes every client an operator: set AuthToken")
+		reject("Security.Roles have no effect, because Insecure makes every client an operator: set Security.AuthToken")
 	}
 	names := make(map[string]bool)
-	fieldOfToken := map[string]string{c.AuthToken: "AuthToken"}
+	fieldOfToken := map[string]string{c.AuthToken: "Security.AuthToken"}
 	for i, role := range c.Roles {
 		if err := role.Validate(); err != nil {
-			reject("Roles[%d]: %w", i, err)
+			reject("Security.Roles[%d]: %w", i, err)
 		}
 		if names[role.Name] {
-			reject("Roles[%d] repeats the name %q: define each role once", i, role.Name)
+			reject("Security.Roles[%d] repeats the name %q: define each role once", i, role.Name)
 		}
 		names[role.Name] = true
 		for j, token := range role.Tokens {
-			field := fmt.Sprintf("Roles[%d].Tokens[%d]", i, j)
+			field := fmt.Sprintf("Security.Roles[%d].Tokens[%d]", i, j)
 			validateToken(field, token, reject)
 			if other, taken := fieldOfToken[token]; taken && token != "" {
 				reject("%s equals %s: give each role its own tokens", field, other)
@@ -82,7 +82,7 @@ func (c *Config) setSecurity(reject rejectFunc) {
 	keys := make([][]byte, len(c.GossipKeys))
 	for i, k := range c.GossipKeys {
 		if n := len(k); n != 16 && n != 24 && n != 32 {
-			reject("GossipKeys[%d] has %d bytes: use 16, 24 or 32 random bytes", i, n)
+			reject("Security.GossipKeys[%d] has %d bytes: use 16, 24 or 32 random bytes", i, n)
 		}
 		keys[i] = bytes.Clone(k)
 	}
@@ -91,14 +91,14 @@ func (c *Config) setSecurity(reject rejectFunc) {
 		return
 	}
 	if exposed := exposedOption("Raft", c.RaftAddr, c.RaftBindAddr); c.TLS == nil && exposed != "" {
-		reject("TLS is required: %s is not a loopback address, so other hosts could write to the Raft "+
-			"log: create certificates with `clusterkit cert` and set TLS, or set Insecure: true on a trusted network",
+		reject("Security.TLS is required: %s is not a loopback address, so other hosts could write to the Raft "+
+			"log: create certificates with `clusterkit cert` and set Security.TLS, or set Security.Insecure on a trusted network",
 			exposed)
 	}
 	if exposed := exposedOption("Gossip", c.GossipAddr, c.GossipBindAddr); len(c.GossipKeys) == 0 && exposed != "" {
-		reject("GossipKeys are required: %s is not a loopback address, so other hosts could declare "+
-			"nodes dead: create a key with `clusterkit keys generate` and set GossipKeys, "+
-			"or set Insecure: true on a trusted network",
+		reject("Security.GossipKeys are required: %s is not a loopback address, so other hosts could declare "+
+			"nodes dead: create a key with `clusterkit keys generate` and set Security.GossipKeys, "+
+			"or set Security.Insecure on a trusted network",
 			exposed)
 	}
 }
@@ -107,18 +107,18 @@ func (c *Config) setSecurity(reject rejectFunc) {
 func (c *Config) setTLS(t TLS, reject rejectFunc) {
 	for _, f := range []struct{ name, file string }{{"CA", t.CA}, {"Cert", t.Cert}, {"Key", t.Key}} {
 		if f.file == "" {
-			reject("TLS.%s is required: use the path of a PEM file, such as one from `clusterkit cert`", f.name)
+			reject("Security.TLS.%s is required: use the path of a PEM file, such as one from `clusterkit cert`", f.name)
 		}
 	}
 	t.Domain = cmp.Or(t.Domain, certs.DefaultDomain)
 	c.TLS = &t
 	if err := certs.ValidateDomain(t.Domain); err != nil {
-		reject("TLS.Domain: %w", err)
+		reject("Security.TLS.Domain: %w", err)
 	}
 	switch t.HTTP {
 	case HTTPPlain, HTTPS, HTTPSMutual:
 	default:
-		reject("TLS.HTTP %q: use https or mutual, or leave it empty", t.HTTP)
+		reject("Security.TLS.HTTP %q: use https or mutual, or leave it empty", t.HTTP)
 	}
 }
 

@@ -31,18 +31,18 @@ type portNetwork struct {
 
 // httpNetwork returns the network of the HTTP API.
 func httpNetwork(network config.Network, c *config.Config) *portNetwork {
-	return &portNetwork{Network: network, local: network, option: "HTTPBindAddr", bind: c.HTTPBindAddr}
+	return &portNetwork{Network: network, local: network, option: "Bind.HTTPAddr", bind: c.HTTPBindAddr}
 }
 
 // clusterPortNetwork returns the network of the cluster port.
 func clusterPortNetwork(network config.Network, c *config.Config) *portNetwork {
-	return &portNetwork{Network: peerNetwork(network, c), local: network, option: "RaftBindAddr", bind: c.RaftBindAddr}
+	return &portNetwork{Network: peerNetwork(network, c), local: network, option: "Bind.RaftAddr", bind: c.RaftBindAddr}
 }
 
 // gossipNetwork returns the network of the gossip port. memberlist can advertise only an IP address.
 func gossipNetwork(network config.Network, c *config.Config) *portNetwork {
 	return &portNetwork{
-		Network: peerNetwork(network, c), local: network, option: "GossipBindAddr", bind: c.GossipBindAddr,
+		Network: peerNetwork(network, c), local: network, option: "Bind.GossipAddr", bind: c.GossipBindAddr,
 		needsIP: true,
 	}
 }

@@ -82,8 +82,8 @@ func TestBindAddr_DefaultsToAllInterfacesWithAllowedCIDRs(t *testing.T) {
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	awaitCondition(t, "a readiness check that names RaftBindAddr", func() bool {
-		return strings.Contains(fmt.Sprint(node.Ready()), "RaftBindAddr")
+	awaitCondition(t, "a readiness check that names Bind.RaftAddr", func() bool {
+		return strings.Contains(fmt.Sprint(node.Ready()), "Bind.RaftAddr")
 	})
 	o.AllowedCIDRs = []string{"192.0.2.0/24"}
 	c, err := config.New(config.Options{

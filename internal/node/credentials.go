@@ -26,7 +26,7 @@ type credentials struct {
 	localAuth atomic.Pointer[localauth.Authenticator] // authenticates callers that can read DataDir
 }
 
-// openCerts loads the certificates if Options.TLS is set.
+// openCerts loads the certificates if Security.TLS is set.
 func (c *credentials) openCerts(logger *slog.Logger) error {
 	if c.config.TLS == nil {
 		return nil
@@ -39,13 +39,13 @@ func (c *credentials) openCerts(logger *slog.Logger) error {
 	return nil
 }
 
-// loadCerts opens a new store for the files in Options.TLS, which must not be nil.
+// loadCerts opens a new store for the files in Security.TLS, which must not be nil.
 func loadCerts(c *config.Config, logger *slog.Logger) (*certs.Store, error) {
 	store, err := certs.Open(certs.Config{
 		CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key, Domain: c.TLS.Domain, NodeID: c.NodeID, Logger: logger,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("clusterkit: Options.TLS: %w", err)
+		return nil, fmt.Errorf("clusterkit: Options.Security.TLS: %w", err)
 	}
 	return store, nil
 }
@@ -61,7 +61,7 @@ func (c *credentials) openLocalAuth() error {
 }
 
 // listenClusterPort opens RaftAddr. With TLS, peers authenticate by certificate. Without TLS, they
-// must prove that they can read a node's DataDir. Options.Insecure also admits unauthenticated peers.
+// must prove that they can read a node's DataDir. Security.Insecure also admits unauthenticated peers.
 func (c *credentials) listenClusterPort(
 	network config.Network, clusterID string, logger *slog.Logger,
 ) (*peer.Port, error) {
@@ -107,11 +107,11 @@ func (c *credentials) httpAccess() ckhttp.Access {
 	return settings
 }
 
-// authorize calls Options.Authorize, and logs a fault.
+// authorize calls Security.Authorize, and logs a fault.
 func (c *credentials) authorize(r *http.Request) error {
 	err := guard.Isolate(func() error { return c.config.Authorize(r) })
 	if guard.FaultOf(err) != nil {
-		c.logger.Error("Options.Authorize panicked", "error", guard.WithStack(err))
+		c.logger.Error("Security.Authorize panicked", "error", guard.WithStack(err))
 	}
 	return err
 }

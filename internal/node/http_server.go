@@ -28,7 +28,7 @@ func (n *Node) serveHTTP() error {
 	case err == nil:
 		boundAddr = listener.Addr().String()
 	case isAwaitingAddress(err):
-		n.logger.Warn("HTTPAddr is not an address of this machine yet, retrying: behind NAT, set HTTPBindAddr",
+		n.logger.Warn("HTTPAddr is not an address of this machine yet, retrying: behind NAT, set Bind.HTTPAddr",
 			"http_addr", addr, "error", err)
 	default:
 		return fmt.Errorf("clusterkit: listen on HTTPAddr %s: %w (is another process using it? choose another "+
@@ -101,10 +101,10 @@ func (n *Node) IsNodeRequest(r *http.Request) bool {
 	return n.config.TLS == nil || (store != nil && store.RequestHasRole(r, certs.Node))
 }
 
-// warnIfInsecure logs the addresses that Options.Insecure leaves unprotected.
+// warnIfInsecure logs the addresses that Security.Insecure leaves unprotected.
 func (n *Node) warnIfInsecure() {
 	if unprotected := n.config.SecurityRisks(); unprotected != nil {
-		n.logger.Warn("Options.Insecure is set: any client that can reach this node controls the cluster",
+		n.logger.Warn("Security.Insecure is set: any client that can reach this node controls the cluster",
 			"open", strings.Join(unprotected, "; "))
 	}
 }
@@ -119,16 +119,17 @@ func (n *Node) logHTTPExposure() {
 	access := n.credentials.httpAccess()
 	switch {
 	case n.config.AuthToken != "" && !encrypted:
-		n.logger.Warn("AuthToken crosses the network unencrypted: set TLS.HTTP, or listen on loopback behind a "+
-			"TLS proxy", "http", n.httpAddr)
-	case n.credentials.policy.HasTokens() && !encrypted:
-		n.logger.Warn("the tokens of Roles cross the network unencrypted: set TLS.HTTP, or listen on loopback "+
+		n.logger.Warn("AuthToken crosses the network unencrypted: set Security.TLS.HTTP, or listen on loopback "+
 			"behind a TLS proxy", "http", n.httpAddr)
+	case n.credentials.policy.HasTokens() && !encrypted:
+		n.logger.Warn("the tokens of Roles cross the network unencrypted: set Security.TLS.HTTP, or listen on "+
+			"loopback behind a TLS proxy", "http", n.httpAddr)
 	case access.Authorize != nil: // The API is protected.
 	case access.AllowAnyone:
-		n.logger.Warn("any client that reaches HTTPAddr can operate the cluster: set AuthToken", "http", n.httpAddr)
+		n.logger.Warn("any client that reaches HTTPAddr can operate the cluster: set Security.AuthToken",
+			"http", n.httpAddr)
 	default:
-		n.logger.Info("operations over HTTP need read access to DataDir: set AuthToken to allow others",
+		n.logger.Info("operations over HTTP need read access to DataDir: set Security.AuthToken to allow others",
 			"http", n.httpAddr)
 	}
 }

@@ -30,7 +30,7 @@ func TestInsecure_ReportedInLogAndMetrics(t *testing.T) {
 		if err := node.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Contains(output.String(), "level=WARN msg=\"Options.Insecure is set"); got != insecure {
+		if got := strings.Contains(output.String(), "level=WARN msg=\"Security.Insecure is set"); got != insecure {
 			t.Errorf("Insecure %v: log = %q", insecure, output.String())
 		}
 		want := "clusterkit_insecure 0"

@@ -122,7 +122,7 @@ func (j *joiner) checkOwnAddresses() error {
 			_ = l.Close()
 		} else if isAwaitingAddress(err) {
 			return fmt.Errorf("%s %s: %w (waiting for it to become an address of this machine; "+
-				"behind NAT, set RaftBindAddr and GossipBindAddr)",
+				"behind NAT, set Bind.RaftAddr and Bind.GossipAddr)",
 				option.name, option.addr, err)
 		}
 	}

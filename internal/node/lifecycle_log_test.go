@@ -45,11 +45,11 @@ func (r *logRecorder) expect(t *testing.T, count int, part string) {
 	}
 }
 
-// expectNoWarnings ignores the warnings about Options.Insecure, which the simulated network needs.
+// expectNoWarnings ignores the warnings about Security.Insecure, which the simulated network needs.
 func (r *logRecorder) expectNoWarnings(t *testing.T) {
 	t.Helper()
 	for line := range strings.Lines(r.String()) {
-		insecure := strings.Contains(line, "Insecure") || strings.Contains(line, "set AuthToken")
+		insecure := strings.Contains(line, "Insecure") || strings.Contains(line, "set Security.AuthToken")
 		if !insecure && !strings.Contains(line, "level=INFO") {
 			t.Errorf("unexpected warning: %s", line)
 		}

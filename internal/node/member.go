@@ -78,7 +78,7 @@ var (
 	_ lease.Topology = (*member)(nil)
 )
 
-// defaultHash is the hash function of a new cluster unless Options.Hash is set.
+// defaultHash is the hash function of a new cluster unless Config.Hash is set.
 const defaultHash = "xxhash64"
 
 var gossipProfiles = map[config.Profile]gossip.Profile{

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// warningRecorder collects logged warnings and errors, except those about Options.Insecure.
+// warningRecorder collects logged warnings and errors, except those about Security.Insecure.
 type warningRecorder struct {
 	slog.Handler // unused; all methods are overridden
 	mu           sync.Mutex
@@ -26,7 +26,7 @@ func (w *warningRecorder) WithGroup(string) slog.Handler                { return
 func (w *warningRecorder) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(a slog.Attr) bool { text += " " + a.String(); return true })
-	if !strings.Contains(text, "Insecure") && !strings.Contains(text, "set AuthToken") {
+	if !strings.Contains(text, "Insecure") && !strings.Contains(text, "set Security.AuthToken") {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.texts = append(w.texts, r.Level.String()+" "+text)

@@ -66,7 +66,7 @@ func guardApplication(guard *httpauth.Guard, next http.Handler) http.Handler {
 		err := guard.Check(r, r.TLS != nil)
 		switch {
 		case errors.Is(err, httpauth.ErrUnknownHost):
-			http.Error(w, err.Error()+": use an IP address or localhost, or add the name to Options.HTTPNames",
+			http.Error(w, err.Error()+": use an IP address or localhost, or add the name to Security.HTTPNames",
 				http.StatusMisdirectedRequest)
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusForbidden)

@@ -102,8 +102,9 @@ func TestSettings_LogsIgnoredOptions(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{
-			"option=Config.ReplicationFactor asked_for=5 cluster=3", "option=HealAfter asked_for=1h0m0s cluster=1m0s",
-			"option=MinLease asked_for=1s cluster=400ms",
+			"option=Config.ReplicationFactor asked_for=5 cluster=3",
+			"option=Config.HealAfter asked_for=1h0m0s cluster=1m0s",
+			"option=Failover.MinLease asked_for=1s cluster=400ms",
 		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("%q is missing in the log:\n%s", want, log.String())

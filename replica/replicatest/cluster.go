@@ -214,10 +214,10 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 		Bootstrap:  i == 0,
 		DataDir:    filepath.Join(c.dir, id),
 		Config:     &clusterkit.Config{PartitionCount: partitionCount},
-		Insecure:   true,
 		Logger:     slog.New(slog.DiscardHandler),
 		Network:    network,
 		Clock:      clock{started: c.started},
+		Security:   clusterkit.Security{Insecure: true},
 	}
 	if i > 0 {
 		options.JoinAddr = httpAddr(0)

@@ -72,13 +72,18 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	e := Env{KVAddr: get("KV_ADDR"), Get: get, Options: clusterkit.Options{
 		NodeID: get("NODE_ID"), NodeName: get("NODE_NAME"), HTTPAddr: get("HTTP_ADDR"), RaftAddr: get("RAFT_ADDR"),
 		GossipAddr: get("GOSSIP_ADDR"), JoinAddr: get("JOIN_ADDR"), DataDir: get("DATA_DIR"), Zone: get("ZONE"),
-		Weight: number("WEIGHT"), Hash: get("HASH"), AuthToken: secret("AUTH_TOKEN"),
-		HTTPBindAddr: get("HTTP_BIND_ADDR"), RaftBindAddr: get("RAFT_BIND_ADDR"),
-		GossipBindAddr: get("GOSSIP_BIND_ADDR"),
-		OnQuorumLoss:   clusterkit.QuorumLoss(get("ON_QUORUM_LOSS")),
+		Weight: number("WEIGHT"),
 		Config: &clusterkit.Config{
 			PartitionCount: number("PARTITION_COUNT"), ReplicationFactor: number("REPLICATION_FACTOR"),
+			Hash: get("HASH"),
 		},
+		Security: clusterkit.Security{AuthToken: secret("AUTH_TOKEN")},
+		Bind: clusterkit.Bind{
+			HTTPAddr:   get("HTTP_BIND_ADDR"),
+			RaftAddr:   get("RAFT_BIND_ADDR"),
+			GossipAddr: get("GOSSIP_BIND_ADDR"),
+		},
+		Failover: clusterkit.Failover{OnQuorumLoss: clusterkit.QuorumLoss(get("ON_QUORUM_LOSS"))},
 	}}
 	for _, name := range []string{"NODE_ID", "HTTP_ADDR"} {
 		if get(name) == "" {
@@ -94,27 +99,27 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 		errs = append(errs, fmt.Errorf("WITHDRAW %q: use a duration such as 4s, or 0s", get("WITHDRAW")))
 	}
 	if v := get("HTTP_NAMES"); v != "" {
-		e.Options.HTTPNames = strings.Split(v, ",")
+		e.Options.Security.HTTPNames = strings.Split(v, ",")
 	}
 	if v := get("ALLOWED_CIDRS"); v != "" {
-		e.Options.AllowedCIDRs = strings.Split(v, ",")
+		e.Options.Security.AllowedCIDRs = strings.Split(v, ",")
 	}
 	if v := get("FORWARD_SERVICES"); v != "" {
-		e.Options.ForwardServices = strings.Split(v, ",")
+		e.Options.Security.ForwardServices = strings.Split(v, ",")
 	}
 	e.Options.Bootstrap = boolean("BOOTSTRAP")
-	e.Options.Insecure = boolean("INSECURE")
-	e.Options.AuthReads = boolean("AUTH_READS")
-	e.Options.Profiling = boolean("PROFILING")
-	e.Options.TLS = tlsFiles(get)
-	if e.Options.GossipKeys, err = parseGossipKeys(secret("GOSSIP_KEYS")); err != nil {
+	e.Options.Security.Insecure = boolean("INSECURE")
+	e.Options.Security.AuthReads = boolean("AUTH_READS")
+	e.Options.Security.Profiling = boolean("PROFILING")
+	e.Options.Security.TLS = tlsFiles(get)
+	if e.Options.Security.GossipKeys, err = parseGossipKeys(secret("GOSSIP_KEYS")); err != nil {
 		errs = append(errs, err)
 	}
-	if err := parseJSON(secret("ROLES"), &e.Options.Roles); err != nil {
+	if err := parseJSON(secret("ROLES"), &e.Options.Security.Roles); err != nil {
 		errs = append(errs, fmt.Errorf("ROLES: %w: use a JSON array of roles, as in docs/security.md", err))
 	}
 	for name, limits := range map[string]*clusterkit.ClientLimits{
-		"CLIENT_LIMITS": &e.Options.ClientLimits, "TOTAL_CLIENT_LIMITS": &e.Options.TotalClientLimits,
+		"CLIENT_LIMITS": &e.Options.Security.ClientLimits, "TOTAL_CLIENT_LIMITS": &e.Options.Security.TotalClientLimits,
 	} {
 		if err := parseJSON(get(name), limits); err != nil {
 			errs = append(errs, fmt.Errorf(`%s: %w: use JSON such as {"connections":100}`, name, err))
@@ -125,7 +130,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 			errs = append(errs, fmt.Errorf("LOG_LEVEL %q: use debug, info, warn or error", v))
 		}
 	}
-	if e.Options.TLS == nil && !e.Options.Insecure {
+	if e.Options.Security.TLS == nil && !e.Options.Security.Insecure {
 		errs = append(errs, e.restrictToLoopback())
 	}
 	return e, errors.Join(errs...)
@@ -134,7 +139,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 // restrictToLoopback protects a node without certificates. It binds addresses that have no host
 // to 127.0.0.1, and returns an error if other machines could still reach the store.
 func (e *Env) restrictToLoopback() error {
-	for _, addr := range []*string{&e.Options.HTTPAddr, &e.Options.HTTPBindAddr, &e.KVAddr} {
+	for _, addr := range []*string{&e.Options.HTTPAddr, &e.Options.Bind.HTTPAddr, &e.KVAddr} {
 		if host, port, err := net.SplitHostPort(*addr); err == nil && host == "" {
 			*addr = net.JoinHostPort("127.0.0.1", port)
 		}
@@ -215,7 +220,7 @@ func parseGossipKeys(text string) (keys [][]byte, err error) {
 // resolveKVAddrs sets the defaults of KVAddr and KVAdvertise, and validates both.
 func (e *Env) resolveKVAddrs() (errs []error) {
 	if e.KVAddr == "" {
-		e.KVAddr = defaultKVAddr(cmp.Or(e.Options.HTTPBindAddr, e.Options.HTTPAddr))
+		e.KVAddr = defaultKVAddr(cmp.Or(e.Options.Bind.HTTPAddr, e.Options.HTTPAddr))
 	}
 	if e.KVAddr != "" {
 		if err := validateAddr(e.KVAddr); err != nil {

@@ -39,13 +39,16 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 	if err != nil || o.NodeID != "node-2" || o.NodeName != "two" || o.HTTPAddr != ":8081" ||
 		o.RaftAddr != "127.0.0.1:9002" ||
 		o.GossipAddr != "127.0.0.1:10002" || o.JoinAddr != "127.0.0.1:8080" || o.Bootstrap || o.DataDir != "/tmp/x" ||
-		o.Config.PartitionCount != 64 || o.Config.ReplicationFactor != 2 || o.Hash != "fnv1a" || o.Zone != "z" ||
-		o.Weight != 3 || o.OnQuorumLoss != clusterkit.Serve ||
-		o.TLS == nil ||
-		*o.TLS != (clusterkit.TLS{CA: "ca.pem", Cert: "n.pem", Key: "n-key.pem", HTTP: clusterkit.HTTPSMutual}) ||
-		!o.Insecure || len(o.GossipKeys) != 2 || string(o.GossipKeys[1]) != "fedcba9876543210" ||
-		o.AuthToken != "0123456789abcdef" || !o.AuthReads || !o.Profiling || e.KVAddr != ":8181" ||
-		e.Level != slog.LevelWarn {
+		o.Config.PartitionCount != 64 || o.Config.ReplicationFactor != 2 || o.Config.Hash != "fnv1a" || o.Zone != "z" ||
+		o.Weight != 3 || o.Failover.OnQuorumLoss != clusterkit.Serve ||
+		o.Security.TLS == nil ||
+		*o.Security.TLS != (clusterkit.TLS{
+			CA: "ca.pem", Cert: "n.pem", Key: "n-key.pem", HTTP: clusterkit.HTTPSMutual,
+		}) ||
+		!o.Security.Insecure || len(o.Security.GossipKeys) != 2 ||
+		string(o.Security.GossipKeys[1]) != "fedcba9876543210" ||
+		o.Security.AuthToken != "0123456789abcdef" || !o.Security.AuthReads || !o.Security.Profiling ||
+		e.KVAddr != ":8181" || e.Level != slog.LevelWarn {
 		t.Errorf("got %+v, %v", e, err)
 	}
 	_, err = ReadEnv(env("BOOTSTRAP=maybe", "WEIGHT=-1", "PARTITION_COUNT=many", "KV_ADDR=8181", "LOG_LEVEL=loud",
@@ -69,8 +72,8 @@ func TestReadEnv_ParsesAndValidates(t *testing.T) {
 	e, err = ReadEnv(env("NODE_ID=n", "INSECURE=true", "HTTP_ADDR=192.0.2.7:80", "HTTP_BIND_ADDR=:8080",
 		"RAFT_ADDR=192.0.2.7:7001", "RAFT_BIND_ADDR=:9001", "GOSSIP_BIND_ADDR=:7946",
 		"ALLOWED_CIDRS=192.0.2.0/24,10.0.0.0/8", "FORWARD_SERVICES=kv"))
-	if o := e.Options; err != nil || o.HTTPBindAddr != ":8080" || o.RaftBindAddr != ":9001" ||
-		o.GossipBindAddr != ":7946" || len(o.AllowedCIDRs) != 2 || len(o.ForwardServices) != 1 ||
+	if o := e.Options; err != nil || o.Bind.HTTPAddr != ":8080" || o.Bind.RaftAddr != ":9001" ||
+		o.Bind.GossipAddr != ":7946" || len(o.Security.AllowedCIDRs) != 2 || len(o.Security.ForwardServices) != 1 ||
 		e.KVAddr != ":10080" || e.KVAdvertise != "192.0.2.7:10080" {
 		t.Errorf("behind NAT: got %+v, %v", e, err)
 	}
@@ -117,9 +120,9 @@ func TestReadEnv_SecretFiles(t *testing.T) {
 		return ReadEnv(func(name string) (string, bool) { v, ok := more[name]; return v, ok })
 	}
 	e, err := read(map[string]string{"AUTH_TOKEN_FILE": token, "GOSSIP_KEYS_FILE": keys})
-	if err != nil || e.Options.AuthToken != "0123456789abcdef" || len(e.Options.GossipKeys) != 1 ||
-		string(e.Options.GossipKeys[0]) != "0123456789abcdef" {
-		t.Errorf("got %q, %q, %v", e.Options.AuthToken, e.Options.GossipKeys, err)
+	if err != nil || e.Options.Security.AuthToken != "0123456789abcdef" || len(e.Options.Security.GossipKeys) != 1 ||
+		string(e.Options.Security.GossipKeys[0]) != "0123456789abcdef" {
+		t.Errorf("got %q, %q, %v", e.Options.Security.AuthToken, e.Options.Security.GossipKeys, err)
 	}
 	for want, env := range map[string]map[string]string{
 		"both set": {"AUTH_TOKEN": "0123456789abcdef", "AUTH_TOKEN_FILE": token},
@@ -218,7 +221,7 @@ func TestReadEnv_Roles(t *testing.T) {
 	}
 	e, err := read(`[{"name":"app","grants":[{"table":"kv","prefix":"a/","write":true}]}]`)
 	want := clusterkit.Grant{Table: "kv", Prefix: "a/", Write: true}
-	if o := e.Options; err != nil || o.Roles[0].Grants[0] != want || o.ClientLimits.Watches != 5 {
+	if o := e.Options; err != nil || o.Security.Roles[0].Grants[0] != want || o.Security.ClientLimits.Watches != 5 {
 		t.Errorf("got %+v, %v", o, err)
 	}
 	for _, roles := range []string{`[{"name":"app","grants":[{"table":"kv","prefx":"a/"}]}]`, `[] []`, `{}`} {

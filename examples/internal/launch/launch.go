@@ -131,7 +131,7 @@ func Run(ctx context.Context, open OpenFunc, prepare ...PrepareFunc) error {
 		return errors.Join(err, listener.Close())
 	}
 	handler := app.Handler()
-	if len(env.Options.Roles) > 0 {
+	if len(env.Options.Security.Roles) > 0 {
 		handler = ck.Authenticate(handler) // Otherwise a client could escape its role by sending no credentials.
 	}
 	server := &http.Server{

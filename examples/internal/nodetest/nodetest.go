@@ -19,7 +19,7 @@ func Start(t *testing.T, o clusterkit.Options, declare func(*clusterkit.ClusterK
 	o.NodeID = cmp.Or(o.NodeID, "node-1")
 	o.DataDir = cmp.Or(o.DataDir, t.TempDir())
 	o.HTTPAddr, o.RaftAddr, o.GossipAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	o.Profile = clusterkit.ProfileLocal
+	o.Failover.Profile = clusterkit.ProfileLocal
 	o.Logger = slog.New(slog.DiscardHandler)
 	ck, err := clusterkit.NewClusterKit(o)
 	if err != nil {

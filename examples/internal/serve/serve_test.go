@@ -18,7 +18,8 @@ func newNode(t *testing.T, httpAddr string) *clusterkit.ClusterKit {
 	t.Helper()
 	ck, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: httpAddr, RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
-		DataDir: t.TempDir(), Profile: clusterkit.ProfileLocal, Logger: slog.New(slog.DiscardHandler),
+		DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		Failover: clusterkit.Failover{Profile: clusterkit.ProfileLocal},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -145,13 +145,13 @@ func TestLimits_ApplyPerClientAndPerNode(t *testing.T) {
 	}
 	connect("a", "")
 	connect("a", "")
-	connect("a", "Options.ClientLimits")
+	connect("a", "Security.ClientLimits")
 	connect("b", "")
-	connect("b", "Options.TotalClientLimits")
+	connect("b", "Security.TotalClientLimits")
 	_ = conns[0].Close()
 	_ = conns[0].Close()
 	connect("b", "")
-	connect("a", "Options.TotalClientLimits")
+	connect("a", "Security.TotalClientLimits")
 	if got := OfConn(conns[1]).Used(Connections); got != 1 {
 		t.Errorf("client a holds %d connections, want 1", got)
 	}

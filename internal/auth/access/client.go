@@ -65,7 +65,7 @@ func (c *Client) CanOperate() bool { return c == nil || c.role.Operate }
 // Denial returns the message for an action that the client may not perform. The message repeats only what the
 // client has sent, so it reveals nothing about the data.
 func (c *Client) Denial(action string) string {
-	return fmt.Sprintf("the role %q may not %s: use other credentials, or extend the role in Options.Roles",
+	return fmt.Sprintf("the role %q may not %s: use other credentials, or extend the role in Security.Roles",
 		c.identity.Role, action)
 }
 

@@ -104,12 +104,12 @@ func (c *Client) Reserve(r Resource, n int64) error {
 	}
 	if !c.own.reserve(r, n) {
 		return fmt.Errorf("one client may hold %d %s on a node: use fewer, or raise the role's Limits or "+
-			"Options.ClientLimits", c.own.limit[r], r)
+			"Security.ClientLimits", c.own.limit[r], r)
 	}
 	if !c.total.reserve(r, n) {
 		c.own.used[r].Add(-n)
 		return fmt.Errorf("all clients together may hold %d %s on a node: try again later, or raise "+
-			"Options.TotalClientLimits", c.total.limit[r], r)
+			"Security.TotalClientLimits", c.total.limit[r], r)
 	}
 	return nil
 }

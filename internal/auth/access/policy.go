@@ -112,12 +112,12 @@ func (p *Policy) IdentifyToken(token string) (identity Identity, found bool) {
 func (p *Policy) Client(id Identity) (*Client, error) {
 	role := p.roles[id.Role]
 	if role == nil && id.Role == DefaultRole {
-		return nil, fmt.Errorf("%w: the node has Options.Roles, and the client certificate names no role: issue one "+
+		return nil, fmt.Errorf("%w: the node has Security.Roles, and the client certificate names no role: issue one "+
 			"with \"clusterkit cert client NAME --role ROLE\", or define the role %q for such certificates",
 			ErrDenied, DefaultRole)
 	}
 	if role == nil {
-		return nil, fmt.Errorf("%w: the node does not define the role %q: add it to Options.Roles on every node",
+		return nil, fmt.Errorf("%w: the node does not define the role %q: add it to Security.Roles on every node",
 			ErrDenied, id.Role)
 	}
 	p.mu.Lock()

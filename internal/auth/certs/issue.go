@@ -30,7 +30,7 @@ type Request struct {
 	Domain string
 	// NodeIDs restricts a node certificate to these nodes. If it is empty, any node may use it.
 	NodeIDs []string
-	// ClientRole restricts a client certificate to this role of Options.Roles. It may be empty.
+	// ClientRole restricts a client certificate to this role of Security.Roles. It may be empty.
 	ClientRole string
 	// Hosts lists the host names and IP addresses at which browsers reach the HTTP API.
 	Hosts []string

@@ -30,7 +30,7 @@ type World struct {
 	start     time.Time
 	clockRate func(node int) int    // returns the Clock.Rate of a node; nil means no drift
 	zone      func(node int) string // returns the zone of a node; nil means no zones
-	minLease  time.Duration         // Options.MinLease of all nodes
+	minLease  time.Duration         // Failover.MinLease of all nodes
 	// skipChecks selects the nodes whose topologies are not checked. If it is nil, all are checked.
 	skipChecks func(node int) bool
 	nodes      map[int]*Node
@@ -147,8 +147,10 @@ func (w *World) options(i int, host *simnet.Host) clusterkit.Options {
 		HTTPAddr: nodeIP(i) + ":8080", RaftAddr: nodeIP(i) + ":9001", GossipAddr: nodeIP(i) + ":10001",
 		DataDir: filepath.Join(w.dir, NodeID(i)), Config: &config, Zone: zone, Network: host, Clock: clock,
 		Logger:   w.logger.With("node", NodeID(i)),
-		Volatile: w.volatile, MinLease: w.minLease,
-		Insecure: true, // only the nodes can access the simulated network
+		Volatile: w.volatile,
+		// only the nodes can access the simulated network,
+		Failover: clusterkit.Failover{MinLease: w.minLease},
+		Security: clusterkit.Security{Insecure: true},
 	}
 	if i > 1 {
 		o.JoinAddr = nodeIP(1) + ":8080"

@@ -192,7 +192,7 @@ func (p *Port) dispatch(s *stream) {
 var (
 	errUnknownKind     = errors.New("not a ClusterKit stream")
 	errUnauthenticated = errors.New("the caller did not prove that it can read this node's DataDir: " +
-		"run all nodes on a machine as the same OS user, or set TLS or Insecure on all of them")
+		"run all nodes on a machine as the same OS user, or set Security.TLS or Insecure on all of them")
 )
 
 // expiredDeadline is a time in the past. Setting it as a deadline interrupts a blocked read.

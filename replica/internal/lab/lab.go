@@ -115,8 +115,10 @@ func (l *Lab[A]) Try(i int) error {
 		NodeID: fmt.Sprintf("node-%d", i), HTTPAddr: ip + ":8080", RaftAddr: ip + ":9001", GossipAddr: ip + ":10001",
 		DataDir: l.Dir(i),
 		Config:  &clusterkit.Config{ClusterName: "lab", PartitionCount: 6, ReplicationFactor: 3},
-		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile, Insecure: true, Profile: clusterkit.ProfileLocal,
-		Logger: slog.New(slog.NewTextHandler(&l.log, nil)).With("on", fmt.Sprintf("node-%d", i)),
+		Network: l.Net.Host(ip), Clock: l, Volatile: l.Volatile,
+		Logger:   slog.New(slog.NewTextHandler(&l.log, nil)).With("on", fmt.Sprintf("node-%d", i)),
+		Security: clusterkit.Security{Insecure: true},
+		Failover: clusterkit.Failover{Profile: clusterkit.ProfileLocal},
 	}
 	if i > 1 {
 		o.JoinAddr = "10.0.0.1:8080"
