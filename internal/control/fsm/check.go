@@ -14,13 +14,13 @@ import (
 func Check(t *topology.Topology) error {
 	if !t.Bootstrapped() {
 		if len(t.Nodes) != 0 || len(t.Partitions) != 0 {
-			return errors.New("topology: holds nodes or partitions but was never bootstrapped")
+			return errors.New("fsm: the topology holds nodes or partitions but was never bootstrapped")
 		}
 		return nil
 	}
 	// A corrupt snapshot can contain anything, so first verify the structure that the other checks rely on.
 	if err := checkShape(t); err != nil {
-		return fmt.Errorf("topology: %w", err)
+		return fmt.Errorf("fsm: %w", err)
 	}
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -237,14 +237,14 @@ func moveViolation(t *topology.Topology, p *topology.Partition) string {
 // replication factor, and in its partition count through splits.
 func CheckStep(before, after *topology.Topology) error {
 	if after.Version < before.Version {
-		return fmt.Errorf("topology: version went back from %d to %d", before.Version, after.Version)
+		return fmt.Errorf("fsm: topology version went back from %d to %d", before.Version, after.Version)
 	}
 	if after.ClusterVersion < before.ClusterVersion {
-		return fmt.Errorf("topology: cluster version went back from %d to %d",
+		return fmt.Errorf("fsm: cluster version went back from %d to %d",
 			before.ClusterVersion, after.ClusterVersion)
 	}
 	if before.Bootstrapped() && !isAllowedConfigChange(before, after) {
-		return errors.New("topology: identity or configuration changed")
+		return errors.New("fsm: identity or configuration changed")
 	}
 	var errs []error
 	for _, change := range topology.Diff(before, after) {

@@ -60,27 +60,27 @@ func EncodeEntry(e Entry) ([]byte, error) { return EncodeEntryAt(firstClusterVer
 // It fails if the ID is invalid, a command is nil, or the JSON would exceed MaxEntryBytes.
 func EncodeEntryAt(clusterVersion int, e Entry) ([]byte, error) {
 	if !textcheck.IsPrintable(e.ID, maxEntryIDBytes) {
-		return nil, fmt.Errorf("topology: encode entry: ID %.80q: use at most %d printable bytes",
+		return nil, fmt.Errorf("fsm: encode entry: ID %.80q: use at most %d printable bytes",
 			e.ID, maxEntryIDBytes)
 	}
 	wire := wireEntry{ID: e.ID, At: e.At, Commands: make([]wireCommand, len(e.Commands))}
 	for i, c := range e.Commands {
 		if c == nil {
-			return nil, fmt.Errorf("topology: encode entry: command %d is nil", i)
+			return nil, fmt.Errorf("fsm: encode entry: command %d is nil", i)
 		}
 		kind := kindsByType[reflect.TypeOf(c)]
 		body, err := json.Marshal(c)
 		if err != nil {
-			return nil, fmt.Errorf("topology: encode %s: %w", kind, err)
+			return nil, fmt.Errorf("fsm: encode %s: %w", kind, err)
 		}
 		wire.Commands[i] = wireCommand{Kind: kind, Body: body}
 	}
 	b, err := json.Marshal(wire)
 	if err != nil {
-		return nil, fmt.Errorf("topology: encode entry: %w", err)
+		return nil, fmt.Errorf("fsm: encode entry: %w", err)
 	}
 	if len(b) >= MaxEntryBytes {
-		return nil, fmt.Errorf("topology: encode entry: %d bytes, at most %d: split it", len(b)+1, MaxEntryBytes)
+		return nil, fmt.Errorf("fsm: encode entry: %d bytes, at most %d: split it", len(b)+1, MaxEntryBytes)
 	}
 	return encodeVersioned(clusterVersion, "entry", b)
 }
@@ -93,19 +93,19 @@ func DecodeEntry(b []byte) (Entry, error) {
 		return Entry{}, err
 	}
 	if !textcheck.IsPrintable(wire.ID, maxEntryIDBytes) {
-		return Entry{}, fmt.Errorf("topology: decode entry: ID %.80q: at most %d printable bytes",
+		return Entry{}, fmt.Errorf("fsm: decode entry: ID %.80q: at most %d printable bytes",
 			wire.ID, maxEntryIDBytes)
 	}
 	e := Entry{ID: wire.ID, At: wire.At, Commands: make([]Command, len(wire.Commands))}
 	for i, c := range wire.Commands {
 		prototype, ok := commandsByKind[c.Kind]
 		if !ok {
-			return Entry{}, fmt.Errorf("topology: decode entry: unknown command kind %.80q: "+
+			return Entry{}, fmt.Errorf("fsm: decode entry: unknown command kind %.80q: "+
 				"upgrade this node", c.Kind)
 		}
 		command := reflect.New(reflect.TypeOf(prototype))
 		if err := decodeStrict(c.Body, command.Interface()); err != nil {
-			return Entry{}, fmt.Errorf("topology: decode %s: %w", c.Kind, err)
+			return Entry{}, fmt.Errorf("fsm: decode %s: %w", c.Kind, err)
 		}
 		e.Commands[i] = command.Elem().Interface().(Command)
 	}
@@ -165,7 +165,7 @@ type wireSnapshot struct {
 func EncodeSnapshot(t *topology.Topology) ([]byte, error) {
 	b, err := json.Marshal(wireSnapshot{*t, receiptsOf(t)})
 	if err != nil {
-		return nil, fmt.Errorf("topology: encode snapshot: %w", err)
+		return nil, fmt.Errorf("fsm: encode snapshot: %w", err)
 	}
 	return encodeVersioned(t.ClusterVersion, "snapshot", b)
 }
@@ -182,10 +182,10 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 		deriveBuckets(t)
 	}
 	if err := Check(t); err != nil {
-		return nil, fmt.Errorf("topology: decode snapshot: %w", err)
+		return nil, fmt.Errorf("fsm: decode snapshot: %w", err)
 	}
 	if ClusterVersionOf(b) != max(t.ClusterVersion, firstClusterVersion) {
-		return nil, fmt.Errorf("topology: decode snapshot: it has format version %d, but cluster version %d",
+		return nil, fmt.Errorf("fsm: decode snapshot: it has format version %d, but cluster version %d",
 			ClusterVersionOf(b), t.ClusterVersion)
 	}
 	return t, nil
@@ -195,13 +195,13 @@ func DecodeSnapshot(b []byte) (*topology.Topology, error) {
 func encodeVersioned(clusterVersion int, what string, body []byte) ([]byte, error) {
 	clusterVersion = max(clusterVersion, firstClusterVersion)
 	if !decodableVersions().Contains(clusterVersion) {
-		return nil, OutcomeIncompatibleVersion.Errorf("topology: encode %s: %s",
+		return nil, OutcomeIncompatibleVersion.Errorf("fsm: encode %s: %s",
 			what, decodableVersions().Refusal("the cluster has version", clusterVersion))
 	}
 	if encoding, ok := encodings[clusterVersion]; ok {
 		var err error
 		if body, err = encoding.pack(body); err != nil {
-			return nil, fmt.Errorf("topology: encode %s: %w", what, err)
+			return nil, fmt.Errorf("fsm: encode %s: %w", what, err)
 		}
 	}
 	return append([]byte{byte(clusterVersion)}, body...), nil //#nosec G115 -- the range was checked above
@@ -215,21 +215,21 @@ func decodableVersions() version.Range {
 // decodeVersioned checks the version byte and decodes the body after it into v. what names the value in errors.
 func decodeVersioned(b []byte, what string, v any) error {
 	if len(b) == 0 {
-		return fmt.Errorf("topology: decode %s: no bytes", what)
+		return fmt.Errorf("fsm: decode %s: no bytes", what)
 	}
 	clusterVersion, body := ClusterVersionOf(b), b[1:]
 	if !decodableVersions().Contains(clusterVersion) {
-		return OutcomeIncompatibleVersion.Errorf("topology: decode %s: %s",
+		return OutcomeIncompatibleVersion.Errorf("fsm: decode %s: %s",
 			what, decodableVersions().Refusal("it has format version", clusterVersion))
 	}
 	if encoding, ok := encodings[clusterVersion]; ok {
 		var err error
 		if body, err = encoding.unpack(body); err != nil {
-			return fmt.Errorf("topology: decode %s: %w", what, err)
+			return fmt.Errorf("fsm: decode %s: %w", what, err)
 		}
 	}
 	if err := decodeStrict(body, v); err != nil {
-		return fmt.Errorf("topology: decode %s: %w", what, err)
+		return fmt.Errorf("fsm: decode %s: %w", what, err)
 	}
 	return nil
 }

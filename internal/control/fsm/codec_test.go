@@ -313,7 +313,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		e, err := DecodeEntry(b)
 		fuzz.CheckAllocations(t, len(b), 200, func() { _, _ = DecodeEntry(b) })
 		if err != nil {
-			if !strings.HasPrefix(err.Error(), "topology: decode ") {
+			if !strings.HasPrefix(err.Error(), "fsm: decode ") {
 				t.Errorf("got error %q, want the decode prefix", err)
 			}
 			return
@@ -357,7 +357,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		topo, err := DecodeSnapshot(b)
 		fuzz.CheckAllocations(t, len(b), 400, func() { _, _ = DecodeSnapshot(b) })
 		if err != nil {
-			if !strings.HasPrefix(err.Error(), "topology: decode snapshot: ") {
+			if !strings.HasPrefix(err.Error(), "fsm: decode snapshot: ") {
 				t.Errorf("got error %q, want the decode prefix", err)
 			}
 			return

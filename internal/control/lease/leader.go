@@ -137,7 +137,7 @@ func (l *Leases) step(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 	l.allowForPause(now)
 	l.leader.mu.Unlock()
-	l.advance()
+	l.advanceRounds()
 	l.reportEnded()
 }
 
@@ -155,9 +155,9 @@ func (l *Leases) allowForPause(now time.Duration) {
 	wakeup.Signal(l.leader.wake)
 }
 
-// advance sends the grants for confirmed rounds, starts the next round if it is due, and sets the
+// advanceRounds sends the grants for confirmed rounds, starts the next round if it is due, and sets the
 // timer. Both runLeader and the goroutines that read pongs call it, so a grant needs no extra wakeup.
-func (l *Leases) advance() {
+func (l *Leases) advanceRounds() {
 	for {
 		l.leader.mu.Lock()
 		g, round := l.leader.granter, l.leader.round
@@ -389,7 +389,7 @@ func (l *Leases) handlePong(nodeLink *link, f frame) {
 	batching := l.leader.schedule.shouldBatch()
 	l.leader.mu.Unlock()
 	if !batching {
-		l.advance()
+		l.advanceRounds()
 	}
 }
 

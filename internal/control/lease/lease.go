@@ -175,10 +175,10 @@ func (l *Leases) acknowledgeRound(leaderTerm uint64, d time.Duration) (term uint
 	return term, l.record.priorRemaining(leaderTerm, now)
 }
 
-// report returns a frame that states how long leases of terms before this node's current one may still
+// priorLeaseReport returns a frame that states how long leases of terms before this node's current one may still
 // last. It reads the term before the record, so the record covers every round of those terms that this
 // node has confirmed.
-func (l *Leases) report() frame {
+func (l *Leases) priorLeaseReport() frame {
 	term := l.config.Consensus.Term()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -310,7 +310,7 @@ func (l *Leases) serveStream(ctx context.Context, conn net.Conn) {
 		return // only a voter can be the leader
 	}
 	if hello.node != l.config.Self {
-		_, _ = conn.Write(l.report().append(nil)) // after a failure, the leader dials again
+		_, _ = conn.Write(l.priorLeaseReport().append(nil)) // after a failure, the leader dials again
 		return
 	}
 	reply := frame{kind: frameHello, node: l.config.Self, padded: hello.padded}

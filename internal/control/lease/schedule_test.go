@@ -135,11 +135,11 @@ func TestLeader_StaleOwnTermConfirmsNothing(t *testing.T) {
 		startRound()
 		l.leader.granter.HandlePong(cluster.nodes[2].id, 1, l.leader.round, 0, 0, leader.Now())
 	}
-	l.advance()
+	l.advanceRounds()
 	if r := l.leader.granter.holders[cluster.nodes[1].id]; r.lastRequest.number != 1 || r.grantedRound != 0 {
 		t.Errorf("holder state = %+v, want a request but no grant, because the term was read before the round", *r)
 	}
-	l.advance()
+	l.advanceRounds()
 	if !l.leader.granter.deposed {
 		t.Error("leader is not deposed after reading its higher term")
 	}

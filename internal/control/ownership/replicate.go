@@ -148,16 +148,16 @@ func (o Owned) markOutOfSync(ctx context.Context, nodeID string, sendErr error) 
 // session, or Mark returns topology.ErrConflict. Mark commits nothing if the caller adds a replica
 // that is already in-sync, or if the replica is leaving or in the error state.
 func (m *Manager) Mark(ctx context.Context, token Token, nodeID string, session uint64, inSync bool) error {
-	return m.mark(ctx, token, fsm.MarkReplica{Node: nodeID, Session: session, InSync: inSync})
+	return m.markReplica(ctx, token, fsm.MarkReplica{Node: nodeID, Session: session, InSync: inSync})
 }
 
 // MarkDisconnected removes a replica like Mark, but the removal does not count toward the node's unreachable mark.
 func (m *Manager) MarkDisconnected(ctx context.Context, token Token, nodeID string) error {
-	return m.mark(ctx, token, fsm.MarkReplica{Node: nodeID, Transient: true})
+	return m.markReplica(ctx, token, fsm.MarkReplica{Node: nodeID, Transient: true})
 }
 
-// mark checks a command against the topology, sets its partition, epoch and session, and commits it.
-func (m *Manager) mark(ctx context.Context, token Token, command fsm.MarkReplica) error {
+// markReplica checks a command against the topology, sets its partition, epoch and session, and commits it.
+func (m *Manager) markReplica(ctx context.Context, token Token, command fsm.MarkReplica) error {
 	t := m.Topology()
 	if token.Partition < 0 || token.Partition >= len(t.Partitions) {
 		return fmt.Errorf("%w: the token names no partition: take it from Token or Acquire", topology.ErrInvalid)

@@ -226,7 +226,7 @@ func (e *Engine) Tick() {
 			continue
 		}
 		hasLease := e.hasLease(p)
-		e.reviewMembers(p, hasLease)
+		e.checkMembers(p, hasLease)
 		e.expireKeyLocks(p)
 		e.advanceClock(p, hasLease)
 		e.continueSweep(p)
@@ -235,18 +235,18 @@ func (e *Engine) Tick() {
 		if scanTimeouts {
 			e.expireOperations(p, hasLease)
 		}
-		e.update(p)
+		e.scheduleWork(p)
 	}
 	e.admitBlocked()
-	e.reviewSelf()
+	e.checkOwnHealth()
 	e.wakePeers()
 }
 
-// update schedules the work that a change of the partition has made possible.
-func (e *Engine) update(p *partition) {
+// scheduleWork schedules the work that a change of the partition has made possible.
+func (e *Engine) scheduleWork(p *partition) {
 	e.updateRole(p)
 	e.scheduleLogWrite(p)
-	e.account(p)
+	e.updateUsage(p)
 	if !e.mayDelayApply(p) {
 		e.scheduleApply(p)
 	}
@@ -265,8 +265,8 @@ func (e *Engine) update(p *partition) {
 	}
 }
 
-// account updates the node's usage with that of the partition.
-func (e *Engine) account(p *partition) {
+// updateUsage updates the node's usage with that of the partition.
+func (e *Engine) updateUsage(p *partition) {
 	log := p.log()
 	next := usage{
 		retained:  log.Bytes(log.Base().Index, p.applied.Index),

@@ -167,8 +167,8 @@ func (r *entryReader) nextChange() (c change, ok bool) {
 	return c, r.Err() == nil
 }
 
-// nextLastingChange is like nextChange, but skips each change that the following one overwrites.
-func (r *entryReader) nextLastingChange() (c change, ok bool) {
+// nextEffectiveChange is like nextChange, but skips each change that the following one overwrites.
+func (r *entryReader) nextEffectiveChange() (c change, ok bool) {
 	c, ok = r.nextChange()
 	for ok && r.More() {
 		ahead := *r

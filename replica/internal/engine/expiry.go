@@ -62,13 +62,13 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 	if !e.canCommit(p) || !e.hasLogRoom() {
 		return false
 	}
-	l := p.primary
+	primary := p.primary
 	entry := e.newEntry(p, nil)
 	for i := 0; i < len(stored) && len(entry.data) < protocol.MaxWriteBytes; i++ {
-		if current := l.overlay.current(keys[i], stored[i]); current.isOverdue(l.clock) {
+		if current := primary.overlay.current(keys[i], stored[i]); current.isOverdue(primary.clock) {
 			entry.remove(changeExpire, keys[i], current.record)
 			// A read may name a key twice. propose replaces this placeholder.
-			l.overlay.put(keys[i], record{}, p.lastIndex()+1)
+			primary.overlay.put(keys[i], record{}, p.lastIndex()+1)
 		}
 	}
 	if entry.changes > 0 {
@@ -80,11 +80,11 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 // checkpointClock logs the clock of an idle partition that has records with a TTL. A failover resumes at
 // the clock of the last entry, so this limits how much it extends them.
 func (e *Engine) checkpointClock(p *partition) {
-	l := p.primary
-	if l.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canCommit(p) || !e.hasLogRoom() {
+	primary := p.primary
+	if primary.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canCommit(p) || !e.hasLogRoom() {
 		return
 	}
-	if l.clock-l.loggedClock >= max(minClockCheckpoint, (l.expiry.next-l.clock)/64) {
+	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (primary.expiry.next-primary.clock)/64) {
 		e.propose(p, e.newEntry(p, nil))
 	}
 }
@@ -117,35 +117,35 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 	e.propose(p, e.newEntry(p, nil))
 	position := p.log().Last()
 	e.continueSweep(p)
-	e.update(p)
+	e.scheduleWork(p)
 	return position, true
 }
 
 // continueSweep starts the next page of the sweep, or a new sweep if a deadline has passed.
 func (e *Engine) continueSweep(p *partition) {
-	l := p.primary
-	x := &l.expiry
-	isDue := x.sweep != nil || l.isSweepDue()
-	if !isDue || x.running || x.lastIndex > p.applied.Index || !e.canCommit(p) || !e.hasLogRoom() {
+	primary := p.primary
+	expiry := &primary.expiry
+	isDue := expiry.sweep != nil || primary.isSweepDue()
+	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canCommit(p) || !e.hasLogRoom() {
 		return
 	}
-	if x.sweep == nil {
+	if expiry.sweep == nil {
 		first, last := e.layout.ordinals(p.index)
-		x.sweep = &sweepLookup{
-			span: e.layout.span(p.index), lastOrdinal: last, from: x.next, through: l.sweepHorizon(),
-			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, x.next),
+		expiry.sweep = &sweepLookup{
+			span: e.layout.span(p.index), lastOrdinal: last, from: expiry.next, through: primary.sweepHorizon(),
+			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, expiry.next),
 		}
-		if l.pause != nil {
-			l.pause.sweptAt = l.pause.elapsed
+		if primary.pause != nil {
+			primary.pause.sweptAt = primary.pause.elapsed
 		}
 		// Storage may not have the index entries of the overlay yet.
-		x.next = never
-		for _, r := range l.overlay.records {
-			x.observe(r.deadline)
+		expiry.next = never
+		for _, r := range primary.overlay.records {
+			expiry.observe(r.deadline)
 		}
 	}
-	x.running = true
-	page := *x.sweep
+	expiry.running = true
+	page := *expiry.sweep
 	e.startLookup(p, &Lookup{sweep: &page})
 }
 
@@ -214,30 +214,30 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 
 // finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
 func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
-	l := p.primary
-	x := &l.expiry
-	x.running = false
+	primary := p.primary
+	expiry := &primary.expiry
+	expiry.running = false
 	if !e.canCommit(p) || !e.hasLogRoom() {
 		return
 	}
 	entry := e.newEntry(p, nil)
 	for _, due := range page.due {
-		current := l.overlay.current(due.key, due.stored)
+		current := primary.overlay.current(due.key, due.stored)
 		switch {
 		case current.deadline != due.deadline:
 			entry.add(changeDelete, expiryKey(due.key, due.deadline)) // The record was replaced.
-		case l.maySweep(due.key, due.deadline):
+		case primary.maySweep(due.key, due.deadline):
 			entry.remove(changeExpire, due.key, current.record)
 		default:
-			x.observe(due.deadline)
+			expiry.observe(due.deadline)
 		}
 	}
 	if entry.changes > 0 {
-		x.lastIndex = e.propose(p, entry)
+		expiry.lastIndex = e.propose(p, entry)
 	}
-	x.observe(page.next)
-	x.sweep.resume = page.resume
+	expiry.observe(page.next)
+	expiry.sweep.resume = page.resume
 	if page.resume == nil {
-		x.sweep = nil
+		expiry.sweep = nil
 	}
 }

@@ -35,9 +35,9 @@ const (
 	outlierDelay    = 400 * time.Millisecond
 	// Packet loss, or a fault of the primary's own network, makes each follower in turn the slowest one.
 	// A follower is therefore blamed only if its recent lag is at least outlierRatio times that of a typical
-	// follower. Lag counts less as it ages, with the time constant lagMemory.
+	// follower. Lag counts less as it ages, with the time constant lagDecayTime.
 	outlierRatio = 8
-	lagMemory    = 5 * time.Second
+	lagDecayTime = 5 * time.Second
 
 	// An outlier is quarantined for minQuarantine. The time doubles with each relapse, up to maxQuarantine.
 	// It starts at the minimum again after the node has been healthy for maxQuarantine.
@@ -138,14 +138,14 @@ func (e *Engine) recordLag(peer *peer, sample lagSample, baseline time.Duration)
 func (e *Engine) decayLag() {
 	for _, id := range e.peerOrder {
 		record := &e.peers[id].outlier
-		record.recentLag -= record.recentLag / (lagMemory / TickInterval)
+		record.recentLag -= record.recentLag / (lagDecayTime / TickInterval)
 	}
 }
 
-// standsOut reports whether a replica has lagged much more than the median of this node's other followers.
-// The argument ongoing is a lag that is not recorded yet. This node's own replica always stands out, because
+// isLagOutlier reports whether a replica has lagged much more than the median of this node's other followers.
+// The argument ongoing is a lag that is not recorded yet. This node's own replica always qualifies, because
 // the network cannot delay it.
-func (e *Engine) standsOut(m *member, ongoing time.Duration) bool {
+func (e *Engine) isLagOutlier(m *member, ongoing time.Duration) bool {
 	if m.peer == nil {
 		return true
 	}
@@ -267,15 +267,15 @@ func (e *Engine) measureLag(p *partition) {
 		if sample.index == 0 && m.match < last {
 			*sample = lagSample{index: last, started: e.uptime}
 		}
-		if sample.index != 0 && !sample.othersDone && othersHave(members, m, sample.index) {
+		if sample.index != 0 && !sample.othersDone && othersHaveStored(members, m, sample.index) {
 			sample.othersDone = true
 			sample.othersDoneAt = e.uptime
 		}
 	}
 }
 
-// othersHave reports whether there are required replicas other than m, and all have stored an index.
-func othersHave(members []*member, m *member, index uint64) bool {
+// othersHaveStored reports whether there are required replicas other than m, and all have stored an index.
+func othersHaveStored(members []*member, m *member, index uint64) bool {
 	lowest := uint64(math.MaxUint64)
 	for _, other := range members {
 		if other != m && other.isRequired() {
@@ -315,7 +315,7 @@ func (e *Engine) finishSample(p *partition, m *member) {
 		return
 	}
 	record.baseline = baseline
-	if record.addDelay(sample.othersDoneAt, e.uptime, e.config.SlowThreshold) && e.standsOut(m, 0) {
+	if record.addDelay(sample.othersDoneAt, e.uptime, e.config.SlowThreshold) && e.isLagOutlier(m, 0) {
 		e.quarantine(p, m, topology.ImpairmentDiskSlow)
 	}
 }
@@ -330,7 +330,7 @@ func (e *Engine) outlierRecord(m *member) *outlierRecord {
 // quarantine marks the node of a replica as an outlier. The reason applies if that is this node.
 func (e *Engine) quarantine(p *partition, m *member, reason topology.Impairment) {
 	if m.peer == nil {
-		e.impair(reason)
+		e.quarantineSelf(reason)
 		return
 	}
 	if record := &m.peer.outlier; record.startQuarantine(e.uptime) {
@@ -338,8 +338,8 @@ func (e *Engine) quarantine(p *partition, m *member, reason topology.Impairment)
 	}
 }
 
-// impair starts or extends the quarantine of this node. Within one quarantine, the reason can only get worse.
-func (e *Engine) impair(reason topology.Impairment) {
+// quarantineSelf starts or extends the quarantine of this node. Within one quarantine, the reason can only get worse.
+func (e *Engine) quarantineSelf(reason topology.Impairment) {
 	starts := e.self.startQuarantine(e.uptime)
 	worsens := reason == topology.ImpairmentDiskStuck && e.impairment != reason
 	if starts || worsens {
@@ -360,7 +360,7 @@ func (e *Engine) measureLogWrite(started timestamp) {
 	}
 	isSlow := e.uptime-started > max(e.config.SlowThreshold, 3*e.self.baseline/2)
 	if isSlow && e.self.addDelay(started, e.uptime, e.config.SlowThreshold) {
-		e.impair(topology.ImpairmentDiskSlow)
+		e.quarantineSelf(topology.ImpairmentDiskSlow)
 	}
 }
 
@@ -391,15 +391,15 @@ func (e *Engine) isStorageStuck() bool {
 	return writeStuck || readStuck
 }
 
-// reviewSelf detects blocked storage, and ends this node's quarantine.
-func (e *Engine) reviewSelf() {
+// checkOwnHealth detects blocked storage, and ends this node's quarantine.
+func (e *Engine) checkOwnHealth() {
 	logStuck := e.wal.inFlight != nil && e.uptime-e.wal.inFlight.started >= replicaLagTimeout
 	quarantined := e.self.isQuarantined(e.uptime)
 	// A disk that all nodes share can block every log. The node blames its own only if it is behind other nodes.
 	isBehind := quarantined || e.isMarkedUnreachable()
 	switch {
 	case e.isStorageStuck() || (logStuck && isBehind):
-		e.impair(topology.ImpairmentDiskStuck)
+		e.quarantineSelf(topology.ImpairmentDiskStuck)
 	case !quarantined && e.impairment != topology.ImpairmentNone:
 		e.impairment = topology.ImpairmentNone
 		e.effects.StateChanged = true
@@ -429,8 +429,8 @@ func (e *Engine) Impairment() topology.Impairment {
 	return e.impairment
 }
 
-// reviewMembers probes silent followers, and evicts the replicas that delay commits.
-func (e *Engine) reviewMembers(p *partition, hasLease bool) {
+// checkMembers probes silent followers, and evicts the replicas that delay commits.
+func (e *Engine) checkMembers(p *partition, hasLease bool) {
 	own := p.primary.members[0]
 	for _, m := range p.primary.members {
 		waiting := m.sample.index != 0
@@ -471,7 +471,7 @@ func (e *Engine) isStalled(m, own *member) bool {
 	if m.sample.index != 0 && m.match < own.match {
 		lag = max(lag, e.uptime-m.progressAt)
 	}
-	return lag >= openTimeout || (lag >= replicaLagTimeout && e.standsOut(m, lag))
+	return lag >= openTimeout || (lag >= replicaLagTimeout && e.isLagOutlier(m, lag))
 }
 
 // isBlocking reports whether commits have been waiting for a replica that makes no progress.
@@ -479,10 +479,10 @@ func (e *Engine) isBlocking(m *member) bool {
 	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
 }
 
-// isSick reports whether a node has reported a slow or stuck disk, or this node has quarantined it. The report
+// isSlowOrStuck reports whether a node has reported a slow or stuck disk, or this node has quarantined it. The report
 // spares a new primary the time to detect the same fault again.
-func (e *Engine) isSick(peer *peer) bool {
-	return peer.diskSick || peer.outlier.isQuarantined(e.uptime)
+func (e *Engine) isSlowOrStuck(peer *peer) bool {
+	return peer.diskSlowOrStuck || peer.outlier.isQuarantined(e.uptime)
 }
 
 func (e *Engine) shouldEvict(p *partition, m *member) bool {
@@ -494,7 +494,7 @@ func (e *Engine) shouldEvict(p *partition, m *member) bool {
 		return true
 	}
 	isFull := m.peer.diskFull && !e.diskFull
-	if !isFull && !e.isSick(m.peer) {
+	if !isFull && !e.isSlowOrStuck(m.peer) {
 		return false
 	}
 	if !m.follower.InSync {
@@ -528,9 +528,9 @@ func (e *Engine) needsReplica(p *partition) bool {
 	return working < e.topology.MinInSyncReplicas()
 }
 
-// isPaused reports whether the primary withholds entries from a learner whose disk is full. It does not
+// isReplicationPaused reports whether the primary withholds entries from a learner whose disk is full. It does not
 // if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
-func (e *Engine) isPaused(p *partition, m *member) bool {
+func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
 	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
 }
 
@@ -543,7 +543,7 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
 		isFull := m.peer.diskFull && !e.diskFull
-		if (!isFull && !e.isSick(m.peer)) || e.needsReplica(p) {
+		if (!isFull && !e.isSlowOrStuck(m.peer)) || e.needsReplica(p) {
 			p.replica.Require(f)
 			m.retainLog = false
 			m.sample = lagSample{}

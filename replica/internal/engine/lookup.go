@@ -164,6 +164,6 @@ func (e *Engine) LookupDone(l *Lookup) {
 	}
 	l.primary.overlay.unpin(l.index)
 	l.primary.overlay.prune(p.applied.Index)
-	e.update(p)
+	e.scheduleWork(p)
 	e.admitBlocked()
 }

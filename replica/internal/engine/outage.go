@@ -29,8 +29,8 @@ const (
 	causeSlow quarantineCause = iota
 	// causeShortOutage means that an outage explains all delays so far. Evictions are transient.
 	causeShortOutage
-	// causeLastingFault follows causeShortOutage when the follower does not recover within outageGrace.
-	causeLastingFault
+	// causePersistentFault follows causeShortOutage when the follower does not recover within outageGrace.
+	causePersistentFault
 )
 
 // silenceOf returns how long the primary has waited for any response from a follower, or 0 if it expects none.
@@ -52,7 +52,7 @@ func (e *Engine) observeSilence(m *member) {
 		record.recoveringUntil = e.uptime + outageGrace
 	}
 	if silence >= outageGrace && record.cause == causeShortOutage {
-		record.cause = causeLastingFault
+		record.cause = causePersistentFault
 	}
 }
 
@@ -65,7 +65,7 @@ func (r *outlierRecord) updateCause(starts bool, now timestamp) {
 	case starts:
 		r.cause = causeSlow
 	case !recovering && r.cause == causeShortOutage:
-		r.cause = causeLastingFault
+		r.cause = causePersistentFault
 	}
 }
 
@@ -74,10 +74,10 @@ func (e *Engine) isQuarantinedFor(peer *peer, cause quarantineCause) bool {
 	return peer.outlier.isQuarantined(e.uptime) && peer.outlier.cause == cause
 }
 
-// mustRepeatEviction reports whether a learner has a lasting fault that the cluster has not counted yet.
+// mustRepeatEviction reports whether a learner has a persistent fault that the cluster has not counted yet.
 func (e *Engine) mustRepeatEviction(p *partition, m *member) bool {
 	record := &m.peer.outlier
-	if record.cause != causeLastingFault {
+	if record.cause != causePersistentFault {
 		return false
 	}
 	// A silent learner does not extend its quarantine, which can thus end while Raft has no leader.

@@ -26,8 +26,8 @@ type primary struct {
 	// clock is the partition's clock as of the uptime clockAt. loggedClock is that of the last entry.
 	clock, loggedClock time.Duration
 	clockAt            timestamp
-	// roomAt is when the partition last had room for a write.
-	roomAt timestamp
+	// lastRoomAt is when the partition last had room for a write.
+	lastRoomAt timestamp
 	// pause is nil unless a full disk refuses to renew keys.
 	pause *clockPause
 	// revision is the last revision that was issued.
@@ -59,11 +59,11 @@ type primary struct {
 	expiry   expiry
 }
 
-func (l *primary) followers() []*member { return l.members[1:] }
+func (pr *primary) followers() []*member { return pr.members[1:] }
 
 // member returns the record of the follower on a node, or nil.
-func (l *primary) member(node string) *member {
-	for _, m := range l.followers() {
+func (pr *primary) member(node string) *member {
+	for _, m := range pr.followers() {
 		if m.peer.id == node {
 			return m
 		}
@@ -73,8 +73,8 @@ func (l *primary) member(node string) *member {
 
 // updateRole ends or starts this node's role as the primary, if the replica's role has changed.
 func (e *Engine) updateRole(p *partition) {
-	if l := p.primary; l != nil && (!p.replica.IsPrimary() || l.epoch != p.replica.Epoch()) {
-		e.abortOperations(l)
+	if primary := p.primary; primary != nil && (!p.replica.IsPrimary() || primary.epoch != p.replica.Epoch()) {
+		e.abortOperations(primary)
 		p.primary = nil
 	}
 	if p.primary == nil && p.replica.IsPrimary() {
@@ -84,31 +84,31 @@ func (e *Engine) updateRole(p *partition) {
 }
 
 // abortOperations ends all operations of a primary that loses its role.
-func (e *Engine) abortOperations(l *primary) {
-	l.keyLocks = keyLocks{}
-	for l.operations.Len() > 0 {
-		e.abort(l.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
+func (e *Engine) abortOperations(primary *primary) {
+	primary.keyLocks = keyLocks{}
+	for primary.operations.Len() > 0 {
+		e.abort(primary.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
 	}
 }
 
 // updatePrimary applies a change of the partition's assignment within the epoch.
 func (e *Engine) updatePrimary(p *partition, assignment *topology.Partition) {
-	l := p.primary
-	members := []*member{l.members[0]}
+	primary := p.primary
+	members := []*member{primary.members[0]}
 	for _, f := range p.replica.Followers() {
-		m := l.member(f.Node)
+		m := primary.member(f.Node)
 		if m == nil || m.follower != f {
 			m = &member{follower: f, peer: e.peer(f.Node)}
 		}
 		members = append(members, m)
 	}
-	l.members = members
+	primary.members = members
 
 	revoked := assignment.Serving() != e.config.NodeID
-	if revoked && !l.revoked {
-		l.revokedAt = e.uptime
+	if revoked && !primary.revoked {
+		primary.revokedAt = e.uptime
 	}
-	l.revoked = revoked
+	primary.revoked = revoked
 }
 
 func (e *Engine) hasLease(p *partition) bool { return e.config.HasLease(p.index, p.primary.epoch) }
@@ -132,32 +132,32 @@ func (e *Engine) canCommit(p *partition) bool {
 // advanceClock adds the time since the last call to the partition's clock. Time in which no client could
 // have renewed a key does not count.
 func (e *Engine) advanceClock(p *partition, hasLease bool) {
-	l := p.primary
-	if e.uptime == l.clockAt {
+	primary := p.primary
+	if e.uptime == primary.clockAt {
 		return
 	}
 	if e.hasRoomFor(p, 0) {
-		l.roomAt = e.uptime
+		primary.lastRoomAt = e.uptime
 	}
-	if l.pause != nil && (l.pause.elapsed >= l.pause.end || e.fullNode(p) == "") {
-		l.pause = nil
+	if primary.pause != nil && (primary.pause.elapsed >= primary.pause.end || e.fullNode(p) == "") {
+		primary.pause = nil
 	}
 	switch {
 	case !hasLease || !e.canCommit(p) || e.areWritesStuck(p):
-	case l.pause != nil:
-		l.pause.elapsed += e.uptime - l.clockAt
+	case primary.pause != nil:
+		primary.pause.elapsed += e.uptime - primary.clockAt
 	default:
-		l.clock += e.uptime - l.clockAt
+		primary.clock += e.uptime - primary.clockAt
 	}
-	l.clockAt = e.uptime
+	primary.clockAt = e.uptime
 }
 
 // areWritesStuck reports whether writes have been unable to pass one of their stages: admission, the logs of the
 // required replicas, or storage.
 func (e *Engine) areWritesStuck(p *partition) bool {
-	l := p.primary
-	admitsNothing := e.uptime-l.roomAt >= replicaLagTimeout || !e.hasRevisions(l)
-	return admitsNothing || slices.ContainsFunc(l.members, e.isBlocking) || e.isStorageStuck()
+	primary := p.primary
+	admitsNothing := e.uptime-primary.lastRoomAt >= replicaLagTimeout || !e.hasRevisions(primary)
+	return admitsNothing || slices.ContainsFunc(primary.members, e.isBlocking) || e.isStorageStuck()
 }
 
 // newEntry starts an entry. It consumes one revision for each call, and at least one.
@@ -166,56 +166,56 @@ func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
 	return &e.builder
 }
 
-// propose appends an entry to the log and returns its index. The caller must call update.
+// propose appends an entry to the log and returns its index. The caller must call scheduleWork.
 func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
-	l := p.primary
-	l.revision = b.revision
-	l.loggedClock = b.clock
+	primary := p.primary
+	primary.revision = b.revision
+	primary.loggedClock = b.clock
 	data := b.finish()
 	index := p.replica.Propose(data).Index
 
 	r := readEntry(data)
-	for c, ok := r.nextLastingChange(); ok; c, ok = r.nextLastingChange() {
+	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
 		if c.key[ordinalBytes] != kindExpiry {
 			record := c.record()
-			l.overlay.put(c.key, record, index)
-			l.expiry.observe(record.deadline)
+			primary.overlay.put(c.key, record, index)
+			primary.expiry.observe(record.deadline)
 		}
 		if c.kind == changeExpire {
 			e.countExpiration(c.key)
 		}
 	}
-	e.account(p)
+	e.updateUsage(p)
 	return index
 }
 
 // handleApplied continues the operations that wait for the given entries.
 func (e *Engine) handleApplied(p *partition, entries []replog.Entry) {
-	l := p.primary
-	if !l.open {
+	primary := p.primary
+	if !primary.open {
 		e.openIfReady(p)
 		return
 	}
-	l.overlay.prune(p.applied.Index)
-	l.mixed = slices.DeleteFunc(l.mixed, func(index uint64) bool { return index <= p.applied.Index })
-	e.release(&l.awaitingApply, p.applied.Index)
+	primary.overlay.prune(p.applied.Index)
+	primary.mixed = slices.DeleteFunc(primary.mixed, func(index uint64) bool { return index <= p.applied.Index })
+	e.resumeThrough(&primary.awaitingApply, p.applied.Index)
 	e.wakeWatchers(p, entries)
 	e.continueSweep(p)
 }
 
 func (e *Engine) openIfReady(p *partition) {
-	l := p.primary
+	primary := p.primary
 	if p.applied.Index < p.replica.Mark() {
 		return
 	}
-	l.open = true
-	l.clock = p.applied.clock
-	l.loggedClock = p.applied.clock
-	l.clockAt = e.uptime
-	l.roomAt = e.uptime
-	l.revision = p.applied.revision
-	waiting := l.opening
-	l.opening = nil
+	primary.open = true
+	primary.clock = p.applied.clock
+	primary.loggedClock = p.applied.clock
+	primary.clockAt = e.uptime
+	primary.lastRoomAt = e.uptime
+	primary.revision = p.applied.revision
+	waiting := primary.opening
+	primary.opening = nil
 	for _, op := range waiting {
 		if op.state != operationDone {
 			e.start(op)
@@ -315,7 +315,7 @@ func (e *Engine) Submit(op *Operation) {
 		return
 	}
 	e.start(op)
-	e.update(p)
+	e.scheduleWork(p)
 }
 
 // locateKeys sets op.keys. It reports whether all keys of the request belong to its partition.
@@ -397,16 +397,18 @@ func (e *Engine) await(op *Operation, state operationState, index uint64) {
 	switch {
 	case index <= p.applied.Index:
 		e.resume(op)
-	case op.PrimaryOnly && state != operationRetrying && p.primary.mayRevealEarly(index):
+	case op.PrimaryOnly && state != operationRetrying && p.primary.mayRespondBeforeApply(index):
 		p.primary.awaitingLog = append(p.primary.awaitingLog, op)
 	default:
 		p.primary.awaitingApply = append(p.primary.awaitingApply, op)
 	}
 }
 
-// mayRevealEarly reports whether a response may depend on an unapplied entry. It must not imply a Mixed write,
+// mayRespondBeforeApply reports whether a response may depend on an unapplied entry. It must not imply a Mixed write,
 // because the readers of that write's other tables do not see it yet.
-func (l *primary) mayRevealEarly(index uint64) bool { return len(l.mixed) == 0 || index < l.mixed[0] }
+func (pr *primary) mayRespondBeforeApply(index uint64) bool {
+	return len(pr.mixed) == 0 || index < pr.mixed[0]
+}
 
 func (e *Engine) resume(op *Operation) {
 	if op.state == operationRetrying {
@@ -416,8 +418,8 @@ func (e *Engine) resume(op *Operation) {
 	}
 }
 
-// release resumes the operations in a list that wait for entries up to index.
-func (e *Engine) release(operations *[]*Operation, index uint64) {
+// resumeThrough resumes the operations in a list that wait for entries up to index.
+func (e *Engine) resumeThrough(operations *[]*Operation, index uint64) {
 	waiting := *operations
 	*operations = nil // resume may add operations
 	remaining := waiting[:0]
@@ -437,19 +439,19 @@ func (e *Engine) release(operations *[]*Operation, index uint64) {
 // releasePrimaryOnly acknowledges the operations whose entries are on the primary's disk. Admission
 // limits how many of them are uncommitted. Without a lease a successor may exist, so they wait for the commit.
 func (e *Engine) releasePrimaryOnly(p *partition) {
-	l := p.primary
-	if len(l.awaitingLog) == 0 {
+	primary := p.primary
+	if len(primary.awaitingLog) == 0 {
 		return
 	}
 	index := p.replica.Commit()
 	if e.hasLease(p) && e.canCommit(p) {
 		index = p.replica.Stored()
-	} else if e.hasLease(p) && l.open && !l.revoked {
+	} else if e.hasLease(p) && primary.open && !primary.revoked {
 		e.releaseLoggedReads(p)
 	}
-	if index > l.releasedIndex || l.awaitingLog[len(l.awaitingLog)-1].waitIndex <= index {
-		l.releasedIndex = index
-		e.release(&l.awaitingLog, index)
+	if index > primary.releasedIndex || primary.awaitingLog[len(primary.awaitingLog)-1].waitIndex <= index {
+		primary.releasedIndex = index
+		e.resumeThrough(&primary.awaitingLog, index)
 	}
 }
 
@@ -470,22 +472,22 @@ func (e *Engine) Cancel(op *Operation) {
 	}
 	e.abort(op, protocol.StatusOverloaded, "the request was canceled")
 	if op.element != nil {
-		e.update(op.partition)
+		e.scheduleWork(op.partition)
 	}
 }
 
 // expireOperations completes the operations whose timeout has passed, and the watches that have to end.
 func (e *Engine) expireOperations(p *partition, hasLease bool) {
-	l := p.primary
+	primary := p.primary
 	var due []*Operation
-	for element := l.operations.Front(); element != nil; element = element.Next() {
+	for element := primary.operations.Front(); element != nil; element = element.Next() {
 		op := element.Value.(*Operation)
 		margin := time.Duration(0)
 		if op.state == operationParked {
 			margin = 2 * timeoutScanInterval
 		}
 		timedOut := op.Timeout > 0 && e.now-op.submitted+margin >= op.Timeout
-		if timedOut || (op.state == operationParked && !hasLease && !l.revoked) {
+		if timedOut || (op.state == operationParked && !hasLease && !primary.revoked) {
 			due = append(due, op)
 		}
 	}
@@ -499,10 +501,11 @@ func (e *Engine) expireOperations(p *partition, hasLease bool) {
 		}
 	}
 	isDone := func(op *Operation) bool { return op.state == operationDone }
-	for _, operations := range []*[]*Operation{&l.opening, &l.queue, &l.awaitingApply, &l.awaitingLog} {
+	lists := []*[]*Operation{&primary.opening, &primary.queue, &primary.awaitingApply, &primary.awaitingLog}
+	for _, operations := range lists {
 		*operations = slices.DeleteFunc(*operations, isDone)
 	}
-	l.pruneRetries(p.lastIndex())
+	primary.pruneRetries(p.lastIndex())
 }
 
 // abort fails an operation at any stage. If it has an entry in the log, the outcome is unknown.

@@ -77,13 +77,13 @@ func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record)
 // finishUncommittedRead responds with the newest records, which may not be committed yet.
 func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	p := op.partition
-	l := p.primary
+	primary := p.primary
 	records := lookup.records
 	e.expireOverdue(p, op.keys, records)
 	var dependency uint64
 	size := 0
 	for i := range records {
-		current := l.overlay.current(op.keys[i], records[i])
+		current := primary.overlay.current(op.keys[i], records[i])
 		records[i] = current.record
 		dependency = max(dependency, current.index)
 		valueBytes := len(current.value)
@@ -101,8 +101,8 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 			break
 		}
 	}
-	e.setRecords(op, records, p.lastIndex(), l.clock)
-	op.Response.Revision = e.lastRevision(l)
+	e.setRecords(op, records, p.lastIndex(), primary.clock)
+	op.Response.Revision = e.lastRevision(primary)
 	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
 		// The transaction reads committed records next. They must include the writes of earlier locks.
 		dependency = p.lastIndex()
@@ -160,9 +160,9 @@ type lockGrant struct {
 func (e *Engine) acquireKeyLock(op *Operation) {
 	keyLocks := &op.partition.primary.keyLocks
 	key := op.Request.Keys[0]
-	if t := keyLocks.byKey[key]; t != nil {
-		t.waiting = append(t.waiting, op)
-		op.awaitedLock = t
+	if lock := keyLocks.byKey[key]; lock != nil {
+		lock.waiting = append(lock.waiting, op)
+		op.awaitedLock = lock
 		return
 	}
 	if keyLocks.byKey == nil {
@@ -176,13 +176,13 @@ func (e *Engine) acquireKeyLock(op *Operation) {
 // which never conflict and so never take a lock, could starve a slow one.
 func (e *Engine) startWrite(op *Operation) {
 	w := &op.Request.Write
-	t := op.partition.primary.keyLocks.byKey[w.Scope]
-	if t != nil && t.id != w.LockID && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
+	lock := op.partition.primary.keyLocks.byKey[w.Scope]
+	if lock != nil && lock.id != w.LockID && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
 		size := w.Size()
 		if e.requireQueueRoom(op, size) {
 			e.setQueuedBytes(op, size)
-			t.waiting = append(t.waiting, op)
-			op.awaitedLock = t
+			lock.waiting = append(lock.waiting, op)
+			op.awaitedLock = lock
 		}
 		return
 	}
@@ -190,25 +190,25 @@ func (e *Engine) startWrite(op *Operation) {
 }
 
 func (e *Engine) grantKeyLock(op *Operation) {
-	l := op.partition.primary
+	primary := op.partition.primary
 	key := op.Request.Keys[0]
 	e.lastLockID++
 	op.lockID = cmp.Or(op.Request.LockID, e.lastLockID)
 	op.Response.LockID = op.lockID
-	l.keyLocks.byKey[key].id = op.lockID
-	l.keyLocks.granted = append(l.keyLocks.granted, lockGrant{key: key, id: op.lockID, at: e.uptime})
+	primary.keyLocks.byKey[key].id = op.lockID
+	primary.keyLocks.granted = append(primary.keyLocks.granted, lockGrant{key: key, id: op.lockID, at: e.uptime})
 	e.lookUpKeys(op)
 }
 
 // stopAwaitingLock removes an operation from the lock that it waits for, if there is one.
 func (op *Operation) stopAwaitingLock() {
-	t := op.awaitedLock
-	if t == nil {
+	lock := op.awaitedLock
+	if lock == nil {
 		return
 	}
 	op.awaitedLock = nil
-	i := slices.Index(t.waiting, op)
-	t.waiting = slices.Delete(t.waiting, i, i+1)
+	i := slices.Index(lock.waiting, op)
+	lock.waiting = slices.Delete(lock.waiting, i, i+1)
 }
 
 // releaseKeyLockOf ends the lock that a write completes, or that a failed OpGetForUpdate was granted.
@@ -222,16 +222,16 @@ func (e *Engine) releaseKeyLockOf(op *Operation) {
 }
 
 // releaseKeyLock gives the key to the next waiting operation, if the lock with the given ID still holds it.
-func (e *Engine) releaseKeyLock(l *primary, key protocol.Key, id uint64) {
-	t := l.keyLocks.byKey[key]
-	if t == nil || t.id != id {
+func (e *Engine) releaseKeyLock(primary *primary, key protocol.Key, id uint64) {
+	lock := primary.keyLocks.byKey[key]
+	if lock == nil || lock.id != id {
 		return
 	}
-	t.id = 0 // A write that starts below may end the same lock again.
-	for len(t.waiting) > 0 {
-		next := t.waiting[0]
-		t.waiting[0] = nil
-		t.waiting = t.waiting[1:]
+	lock.id = 0 // A write that starts below may end the same lock again.
+	for len(lock.waiting) > 0 {
+		next := lock.waiting[0]
+		lock.waiting[0] = nil
+		lock.waiting = lock.waiting[1:]
 		next.awaitedLock = nil
 		if next.Request.Op != protocol.OpWrite {
 			e.grantKeyLock(next)
@@ -240,7 +240,7 @@ func (e *Engine) releaseKeyLock(l *primary, key protocol.Key, id uint64) {
 		e.releaseAdmission(next)
 		e.enqueueWrite(next)
 	}
-	delete(l.keyLocks.byKey, key)
+	delete(primary.keyLocks.byKey, key)
 }
 
 func (e *Engine) expireKeyLocks(p *partition) {

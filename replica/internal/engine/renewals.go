@@ -33,36 +33,36 @@ type clockPause struct {
 func renewalSlot(key []byte) uint32 { return crc32.ChecksumIEEE(key) % renewalSlots }
 
 // recordRefusedRenewal pauses the clock for the TTL that a storage key would have received.
-func (l *primary) recordRefusedRenewal(key []byte, ttl time.Duration) {
-	if l.pause == nil {
-		l.pause = &clockPause{renewedUntil: make(map[uint32]time.Duration)}
+func (pr *primary) recordRefusedRenewal(key []byte, ttl time.Duration) {
+	if pr.pause == nil {
+		pr.pause = &clockPause{renewedUntil: make(map[uint32]time.Duration)}
 	}
 	slot := renewalSlot(key)
-	until := l.pause.elapsed + ttl
-	l.pause.renewedUntil[slot] = max(l.pause.renewedUntil[slot], until)
-	l.pause.end = max(l.pause.end, until)
+	until := pr.pause.elapsed + ttl
+	pr.pause.renewedUntil[slot] = max(pr.pause.renewedUntil[slot], until)
+	pr.pause.end = max(pr.pause.end, until)
 }
 
 // sweepHorizon returns the latest deadline that a sweep may expire.
-func (l *primary) sweepHorizon() time.Duration {
-	if l.pause == nil {
-		return l.clock
+func (pr *primary) sweepHorizon() time.Duration {
+	if pr.pause == nil {
+		return pr.clock
 	}
-	return l.clock + l.pause.elapsed
+	return pr.clock + pr.pause.elapsed
 }
 
 // isSweepDue reports whether a new sweep should start.
-func (l *primary) isSweepDue() bool {
-	if l.pause != nil && l.pause.elapsed-l.pause.sweptAt < pausedSweepInterval {
+func (pr *primary) isSweepDue() bool {
+	if pr.pause != nil && pr.pause.elapsed-pr.pause.sweptAt < pausedSweepInterval {
 		return false
 	}
-	return l.expiry.next <= l.sweepHorizon()
+	return pr.expiry.next <= pr.sweepHorizon()
 }
 
 // maySweep reports whether a sweep may expire the record with the given storage key and deadline.
-func (l *primary) maySweep(key []byte, deadline time.Duration) bool {
-	if l.pause != nil && l.pause.elapsed < l.pause.renewedUntil[renewalSlot(key)] {
-		return deadline <= l.clock
+func (pr *primary) maySweep(key []byte, deadline time.Duration) bool {
+	if pr.pause != nil && pr.pause.elapsed < pr.pause.renewedUntil[renewalSlot(key)] {
+		return deadline <= pr.clock
 	}
-	return deadline <= l.sweepHorizon()
+	return deadline <= pr.sweepHorizon()
 }

@@ -28,8 +28,8 @@ type peer struct {
 	// incarnation identifies the process that the outlier record is about.
 	incarnation uint64
 	diskFull    bool
-	// diskSick means that the node reports a slow or stuck disk.
-	diskSick bool
+	// diskSlowOrStuck means that the node reports a slow or stuck disk.
+	diskSlowOrStuck bool
 	// isFollower means that the node has a replica of a partition that this node is the primary of.
 	isFollower bool
 	outlier    outlierRecord
@@ -65,7 +65,7 @@ func (e *Engine) updatePeers() {
 		peer := e.peer(n.ID)
 		peer.isFollower = false
 		peer.diskFull = n.Impairment == topology.ImpairmentDiskFull
-		peer.diskSick = n.Impairment != topology.ImpairmentNone && !peer.diskFull
+		peer.diskSlowOrStuck = n.Impairment != topology.ImpairmentNone && !peer.diskFull
 		// The control plane handles a node that is down. Its silence must not delay its return.
 		if peer.incarnation != n.Incarnation || n.State == topology.NodeDown {
 			peer.incarnation = n.Incarnation
@@ -164,7 +164,7 @@ func (e *Engine) isWithheld(p *partition, m *member) bool {
 
 func (e *Engine) scheduleAppend(p *partition, m *member) {
 	switch {
-	case e.isPaused(p, m):
+	case e.isReplicationPaused(p, m):
 	case p.replica.HasEntriesFor(m.follower, e.sendLimit(p, m), e.config.maxBatchBytes()):
 		m.peer.pending.push(p.index)
 		e.wakePeer(m.peer)
@@ -208,7 +208,7 @@ func appendMessageHeader(b []byte, p *partition, kind byte) []byte {
 
 func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte {
 	m := p.primary.member(peer.id)
-	if m == nil || e.isPaused(p, m) {
+	if m == nil || e.isReplicationPaused(p, m) {
 		return b
 	}
 	through, window := e.sendLimit(p, m), e.config.maxBatchBytes()
@@ -271,7 +271,7 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		case messageProbeRequest:
 			p.probe(node)
 		}
-		e.update(p)
+		e.scheduleWork(p)
 	}
 	return d.Err()
 }
@@ -361,7 +361,7 @@ func (e *Engine) PeerReset(node string) {
 		if p.follower.primary == node {
 			e.requestProbe(p, node)
 		}
-		e.update(p)
+		e.scheduleWork(p)
 	}
 }
 
@@ -418,7 +418,7 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	s.member.snapshot = nil
 	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
-	e.update(p)
+	e.scheduleWork(p)
 }
 
 // retainsForSnapshot reports whether a follower will need the entries that follow a snapshot.
@@ -484,7 +484,7 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.trimmed = trimmedReceipts{}
 	p.replica.Restore(s.state.Position)
 	e.requestProbe(p, p.follower.primary)
-	e.update(p)
+	e.scheduleWork(p)
 	e.applyAssignment(p.index)
 	e.resumeWaitingWork()
 }

@@ -7,26 +7,26 @@ import "github.com/skshohagmiah/clusterkit/internal/control/fsm"
 // its epoch comes from a later topology.
 
 // lastRevision returns a revision that no earlier write of the partition exceeds, even a lost or restored one.
-func (e *Engine) lastRevision(l *primary) uint64 {
-	first, _ := fsm.RevisionRange(e.offsets, l.epoch)
-	return max(l.revision, first)
+func (e *Engine) lastRevision(primary *primary) uint64 {
+	first, _ := fsm.RevisionRange(e.offsets, primary.epoch)
+	return max(primary.revision, first)
 }
 
 // usedRevisions returns how much of its epoch's range a primary has issued, and the size of that range.
-func (e *Engine) usedRevisions(l *primary) (used, size uint64) {
-	first, size := fsm.RevisionRange(e.offsets, l.epoch)
-	return max(l.revision, first) - first, size
+func (e *Engine) usedRevisions(primary *primary) (used, size uint64) {
+	first, size := fsm.RevisionRange(e.offsets, primary.epoch)
+	return max(primary.revision, first) - first, size
 }
 
 // hasRevisions reports whether a primary may evaluate a write. The last quarter of the range is for expiries.
-func (e *Engine) hasRevisions(l *primary) bool {
-	used, size := e.usedRevisions(l)
+func (e *Engine) hasRevisions(primary *primary) bool {
+	used, size := e.usedRevisions(primary)
 	return used < size-size/4
 }
 
 // requestRevisions asks for a new range when a primary has used half of its range.
-func (e *Engine) requestRevisions(l *primary) {
-	if used, size := e.usedRevisions(l); used >= size/2 && e.NeededRevisionOffset() == 0 {
+func (e *Engine) requestRevisions(primary *primary) {
+	if used, size := e.usedRevisions(primary); used >= size/2 && e.NeededRevisionOffset() == 0 {
 		e.neededOffset = e.offsets.Revision + used
 		e.effects.StateChanged = true
 	}

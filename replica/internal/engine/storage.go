@@ -71,7 +71,7 @@ func (batch *StorageBatch) Entries(yield func(partition int, entry replog.Entry)
 
 func applyEntry(w kv.Writer, span kv.Span, data []byte) error {
 	r := readEntry(data)
-	for c, ok := r.nextLastingChange(); ok; c, ok = r.nextLastingChange() {
+	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
 		switch {
 		case !span.Contains(c.key):
 			// The entry precedes a split, and the key belongs to the other child.
@@ -167,7 +167,7 @@ func (e *Engine) StorageWritten() {
 		p := e.partitions[a.index]
 		p.applied = a.state
 		p.applying = false
-		e.account(p)
+		e.updateUsage(p)
 		if p.afterApply != nil {
 			p.afterApply()
 			p.afterApply = nil
@@ -175,7 +175,7 @@ func (e *Engine) StorageWritten() {
 		if p.primary != nil {
 			e.handleApplied(p, a.entries)
 		}
-		e.update(p)
+		e.scheduleWork(p)
 	}
 	e.effects.StorageReady = e.storage.applicable.len() > 0
 	e.trimLogs()
@@ -206,10 +206,10 @@ func (e *Engine) trimLogs() {
 		return
 	}
 	budget := e.config.RetainBytes
-	spareSnapshots := e.usage.retained < 4*budget
+	keepForSnapshots := e.usage.retained < 4*budget
 	var candidates []*partition
 	for _, p := range e.partitions {
-		if p != nil && !(spareSnapshots && p.retainsForSnapshot()) {
+		if p != nil && !(keepForSnapshots && p.retainsForSnapshot()) {
 			candidates = append(candidates, p)
 		}
 	}
@@ -221,7 +221,7 @@ func (e *Engine) trimLogs() {
 		if excess := p.usage.retained - share; excess > 0 {
 			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
 			p.trim(oldest[len(oldest)-1].Index)
-			e.account(p)
+			e.updateUsage(p)
 		}
 		available -= p.usage.retained
 	}

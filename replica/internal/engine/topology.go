@@ -96,7 +96,7 @@ func (e *Engine) continueLayoutChange() {
 		if p.state == partitionActive {
 			e.suspend(p)
 			p.replica.CommitAll()
-			e.update(p)
+			e.scheduleWork(p)
 		}
 		ready = ready && p.state == partitionActive && p.applied.Index == p.lastIndex()
 	}
@@ -229,7 +229,7 @@ func (e *Engine) applyAssignment(index int) {
 		p.follower = followerRole{}
 		e.requestProbe(p, assignment.Primary)
 	}
-	e.update(p)
+	e.scheduleWork(p)
 }
 
 // CopyAllowed reports that Config.MayCopy has become true for a partition.

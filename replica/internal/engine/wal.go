@@ -174,7 +174,7 @@ func (e *Engine) LogWritten(remaining int) {
 	for _, r := range batch.records {
 		if p := r.partition; p == e.partition(p.index) {
 			p.replica.MarkStored()
-			e.update(p)
+			e.scheduleWork(p)
 		}
 	}
 	e.effects.LogReady = e.wal.unwritten.len() > 0
@@ -300,5 +300,5 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 
 func (e *Engine) addPartition(p *partition) {
 	e.partitions[p.index] = p
-	e.update(p)
+	e.scheduleWork(p)
 }

@@ -101,7 +101,7 @@ func (e *Engine) admitBlocked() {
 		default:
 			served = append(served, p.index)
 		}
-		e.update(p)
+		e.scheduleWork(p)
 	}
 	for _, index := range served {
 		e.blocked.push(index)
@@ -109,12 +109,12 @@ func (e *Engine) admitBlocked() {
 }
 
 func (e *Engine) admitQueued(p *partition) {
-	l := p.primary
+	primary := p.primary
 	// A partition that cannot commit needs no room to refuse its writes.
-	for len(l.queue) > 0 && (e.hasRoomFor(p, l.queue[0].queuedBytes) || !e.canCommit(p)) {
-		op := l.queue[0]
-		l.queue[0] = nil
-		l.queue = l.queue[1:]
+	for len(primary.queue) > 0 && (e.hasRoomFor(p, primary.queue[0].queuedBytes) || !e.canCommit(p)) {
+		op := primary.queue[0]
+		primary.queue[0] = nil
+		primary.queue = primary.queue[1:]
 		switch {
 		case op.state == operationDone:
 		case op.Timeout > 0 && e.now-op.submitted > op.Timeout/2:
@@ -134,7 +134,7 @@ func (e *Engine) releaseAdmission(op *Operation) {
 	if op.reservedBytes > 0 {
 		op.partition.primary.reservedBytes -= op.reservedBytes
 		op.reservedBytes = 0
-		e.account(op.partition)
+		e.updateUsage(op.partition)
 	}
 }
 
@@ -142,7 +142,7 @@ func (e *Engine) releaseAdmission(op *Operation) {
 // checkSpace is going to refuse it.
 func (e *Engine) admit(op *Operation, size int) {
 	p := op.partition
-	p.primary.roomAt = e.uptime
+	p.primary.lastRoomAt = e.uptime
 	hasSpace := e.fullNode(p) == ""
 	mutations := op.Request.Write.Mutations
 	var missing [][]byte
@@ -164,7 +164,7 @@ func (e *Engine) admit(op *Operation, size int) {
 	}
 	op.reservedBytes = size
 	p.primary.reservedBytes += size
-	e.account(p)
+	e.updateUsage(p)
 	e.startLookup(p, &Lookup{op: op, keys: keyLookup{keys: missing}})
 }
 
@@ -321,8 +321,8 @@ type retry struct {
 }
 
 // pruneRetries forgets the calls whose attempts are all refused because their Since is too old.
-func (l *primary) pruneRetries(last uint64) {
-	maps.DeleteFunc(l.retries, func(_ protocol.CallID, r retry) bool { return last-r.since > maxSearchEntries })
+func (pr *primary) pruneRetries(last uint64) {
+	maps.DeleteFunc(pr.retries, func(_ protocol.CallID, r retry) bool { return last-r.since > maxSearchEntries })
 }
 
 // forgetRetries makes room for new retries. The primary then refuses all attempts of the calls that have
@@ -335,21 +335,21 @@ func (e *Engine) forgetRetries(p *partition) {
 // checkAttempt ensures that at most one attempt of a call takes effect.
 func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 	p := v.partition
-	l := p.primary
-	if call.Epoch != l.epoch {
+	primary := p.primary
+	if call.Epoch != primary.epoch {
 		return v.refuse(protocol.StatusStaleCall, "the epoch has changed")
 	}
 	if v.op.ReadOnly {
-		return true // The room in l.retries is for calls that can take effect.
+		return true // The room in primary.retries is for calls that can take effect.
 	}
-	if call.Attempt < l.retries[call.ID].attempt {
+	if call.Attempt < primary.retries[call.ID].attempt {
 		return v.refuse(protocol.StatusForgotten, "a later attempt of the call has arrived first")
 	}
 	// The entry of an attempt always has a higher index than Since, even if a loss of data has replaced the log.
 	last, since := p.lastIndex(), call.Since.Index
-	searchable := max(p.receiptsAfter(), l.retriesFrom) <= since && since <= last
+	searchable := max(p.receiptsAfter(), primary.retriesFrom) <= since && since <= last
 	if call.Attempt == 0 {
-		tooOld := since < l.retriesFrom || since > last || last-since > maxFirstAttemptLag
+		tooOld := since < primary.retriesFrom || since > last || last-since > maxFirstAttemptLag
 		if tooOld || (!searchable && v.write.Size() <= maxResendBytes) {
 			return v.refuse(protocol.StatusStaleCall, "the position of the call is too old")
 		}
@@ -367,14 +367,14 @@ func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 	if found || !searchable {
 		return v.refuse(protocol.StatusForgotten, "the log no longer has the outcome of the write")
 	}
-	if len(l.retries) >= maxRetries {
+	if len(primary.retries) >= maxRetries {
 		v.engine.forgetRetries(p)
 		return v.refuse(protocol.StatusForgotten, "the primary tracks too many retried writes")
 	}
-	if l.retries == nil {
-		l.retries = make(map[protocol.CallID]retry)
+	if primary.retries == nil {
+		primary.retries = make(map[protocol.CallID]retry)
 	}
-	l.retries[call.ID] = retry{attempt: call.Attempt, since: call.Since.Index}
+	primary.retries[call.ID] = retry{attempt: call.Attempt, since: call.Since.Index}
 	return true
 }
 
@@ -538,17 +538,17 @@ func (v *evaluation) checkConditions() bool {
 
 func (v *evaluation) checkSpace() bool {
 	node := v.engine.fullNode(v.partition)
-	l := v.partition.primary
+	primary := v.partition.primary
 	if node == "" {
-		l.pause = nil
+		primary.pause = nil
 		return true
 	}
 	if !v.addsData() {
 		return true
 	}
 	for i, stored := range v.stored[:min(len(v.stored), len(v.write.Mutations))] {
-		if ttl := l.overlay.current(v.op.keys[i], stored).ttl; ttl > 0 {
-			l.recordRefusedRenewal(v.op.keys[i], max(ttl, v.write.Mutations[i].TTL))
+		if ttl := primary.overlay.current(v.op.keys[i], stored).ttl; ttl > 0 {
+			primary.recordRefusedRenewal(v.op.keys[i], max(ttl, v.write.Mutations[i].TTL))
 		}
 	}
 	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")

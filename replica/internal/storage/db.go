@@ -4,7 +4,7 @@
 // crash the store holds a prefix of the committed batches that reaches at least to the last Flush.
 //
 // Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
-// that: DB.admit applies backpressure, DB.replace orders ingests, and guardFS handles I/O errors.
+// that: DB.admit applies backpressure, DB.replaceSpan orders ingests, and guardFS handles I/O errors.
 package storage
 
 import (
@@ -157,7 +157,7 @@ func (db *DB) open() error {
 		return cmp.Or(db.Err(), err)
 	}
 	db.pebble = store
-	db.refresh()
+	db.refreshStatus()
 	return db.Err()
 }
 
@@ -240,25 +240,25 @@ func (db *DB) Failed() <-chan struct{} { return db.failed }
 func (db *DB) Err() error {
 	select {
 	case <-db.failed:
-		return db.stopped()
+		return db.stopError()
 	default:
 		return nil
 	}
 }
 
-// stopped returns the failure, or ErrClosed, or nil while the store works.
-func (db *DB) stopped() error { return context.Cause(db.ctx) }
+// stopError returns the failure, or ErrClosed, or nil while the store works.
+func (db *DB) stopError() error { return context.Cause(db.ctx) }
 
 // fail stops the store, unless it has stopped already. It returns the reason for the stop.
 func (db *DB) fail(cause error) error {
 	db.failOnce.Do(func() {
 		db.cancel(fmt.Errorf("storage failed: %w", cause))
-		if !errors.Is(db.stopped(), ErrClosed) {
+		if !errors.Is(db.stopError(), ErrClosed) {
 			close(db.failed)
 			db.config.Logger.Error("storage failed", "dir", db.config.Dir, "error", cause)
 		}
 	})
-	return db.stopped()
+	return db.stopError()
 }
 
 // backgroundError handles an error of a flush or a compaction. A full disk is not a failure.
@@ -268,26 +268,26 @@ func (db *DB) backgroundError(err error) {
 	}
 }
 
-// enter keeps pebble open until the caller calls db.calls.Done.
-func (db *DB) enter() error {
+// beginCall keeps pebble open until the caller calls db.calls.Done.
+func (db *DB) beginCall() error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	if db.ctx.Err() != nil {
-		return db.stopped()
+		return db.stopError()
 	}
 	db.calls.Add(1)
 	return nil
 }
 
-// track makes Close close the resource, unless release does so first.
-func (db *DB) track(resource io.Closer) {
+// trackResource makes Close close the resource, unless closeResource does so first.
+func (db *DB) trackResource(resource io.Closer) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.resources[resource] = struct{}{}
 }
 
-// release closes a tracked resource, unless Close is responsible for it.
-func (db *DB) release(resource io.Closer) error {
+// closeResource closes a tracked resource, unless Close is responsible for it.
+func (db *DB) closeResource(resource io.Closer) error {
 	db.mu.Lock()
 	if db.closed {
 		db.mu.Unlock()
@@ -306,9 +306,9 @@ func receive[T any](ctx context.Context, db *DB, c <-chan T) (value T, err error
 	case value = <-c:
 		return value, nil
 	case <-db.ctx.Done():
-		return value, db.stopped()
+		return value, db.stopError()
 	case <-ctx.Done():
-		return value, cmp.Or(db.stopped(), ctx.Err())
+		return value, cmp.Or(db.stopError(), ctx.Err())
 	}
 }
 
@@ -320,7 +320,7 @@ func (db *DB) sleep(duration time.Duration) error {
 
 // Get implements kv.Reader.
 func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
-	if err := db.enter(); err != nil {
+	if err := db.beginCall(); err != nil {
 		return nil, false, err
 	}
 	defer db.calls.Done()
@@ -344,7 +344,7 @@ func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
 	if bytes.Compare(span.Start, span.End) > 0 {
 		return nil, invalidSpan(span)
 	}
-	if err := db.enter(); err != nil {
+	if err := db.beginCall(); err != nil {
 		return nil, err
 	}
 	defer db.calls.Done()
@@ -356,7 +356,7 @@ func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
 	if err != nil {
 		return nil, db.fail(err)
 	}
-	db.track(iter)
+	db.trackResource(iter)
 	return &iterator{db: db, iter: iter}, nil
 }
 
@@ -383,7 +383,7 @@ func (it *iterator) move(step func() bool) bool {
 	if it.err != nil || it.iter == nil {
 		return false
 	}
-	it.err = it.db.enter()
+	it.err = it.db.beginCall()
 	if it.err != nil {
 		return false
 	}
@@ -402,7 +402,7 @@ func (it *iterator) move(step func() bool) bool {
 
 func (it *iterator) Close() error {
 	if it.iter != nil {
-		err := it.db.release(it.iter)
+		err := it.db.closeResource(it.iter)
 		it.iter, it.err = nil, cmp.Or(it.err, err)
 	}
 	return it.err

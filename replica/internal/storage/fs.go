@@ -104,7 +104,7 @@ type guardFS struct {
 
 // writeTable runs a write unless the store has stopped, and records a full disk.
 func (db *DB) writeTable(write func() error) error {
-	if err := db.stopped(); err != nil {
+	if err := db.stopError(); err != nil {
 		return err
 	}
 	err := write()
@@ -195,13 +195,13 @@ func (fs guardFS) Rename(from, to string) error {
 }
 
 func (fs guardFS) Remove(name string) error {
-	if fs.db.stopped() != nil {
+	if fs.db.stopError() != nil {
 		return nil
 	}
 	return fs.FS.Remove(name)
 }
 
-// pauseRead limits the rate of reads after a failure. It does not delay DB.replace, which must return promptly.
+// pauseRead limits the rate of reads after a failure. It does not delay DB.replaceSpan, which must return promptly.
 func (db *DB) pauseRead() {
 	if db.Err() != nil && len(db.replaceLock) > 0 {
 		db.pauseIfStopped(10 * time.Millisecond)
@@ -255,7 +255,7 @@ func (f metadataFile) Write(p []byte) (int, error) {
 // Sync fails the store even if the error is ENOSPC. The kernel may drop the data after a failed
 // sync, so a second sync proves nothing.
 func (f metadataFile) Sync() error {
-	if f.db.stopped() == nil {
+	if f.db.stopError() == nil {
 		if err := f.File.Sync(); err != nil {
 			_ = f.db.fail(err)
 		}

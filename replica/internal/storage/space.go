@@ -70,7 +70,7 @@ func (db *DB) Stats() Stats {
 // EstimateBytes estimates the size of the flushed data of a span on disk. It may read from disk. It
 // returns 0 if the span is empty, or the store has failed or is closed.
 func (db *DB) EstimateBytes(span kv.Span) int64 {
-	if bytes.Compare(span.Start, span.End) >= 0 || db.enter() != nil {
+	if bytes.Compare(span.Start, span.End) >= 0 || db.beginCall() != nil {
 		return 0
 	}
 	defer db.calls.Done()
@@ -134,13 +134,13 @@ func (db *DB) monitor() {
 		case <-timer.C:
 			timer.Reset(idleInterval)
 		}
-		db.refresh()
+		db.refreshStatus()
 		db.scheduler.resume()
 	}
 }
 
-// refresh takes a new status. It may wait for the disk.
-func (db *DB) refresh() {
+// refreshStatus takes a new status. It may wait for the disk.
+func (db *DB) refreshStatus() {
 	counted := db.uncounted.Load()
 	metrics := db.pebble.Metrics()
 	next := &status{
@@ -187,7 +187,7 @@ func (db *DB) updateSpace(free, headroom int64) {
 	if free < db.memtableSize {
 		db.releaseReserve()
 	}
-	if !full && !s.hasReserve && db.config.ReserveBytes > 0 && db.stopped() == nil {
+	if !full && !s.hasReserve && db.config.ReserveBytes > 0 && db.stopError() == nil {
 		err := db.createReserve()
 		s.hasReserve = true
 		if err != nil {
@@ -317,7 +317,7 @@ func successor(key []byte) []byte { return append(bytes.Clone(key), 0) }
 // part. Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the
 // file and deletes nothing, because the store has no range keys.
 func (db *DB) markVirtualTables() error {
-	// The lock keeps the marks from entering a memtable between the flush and the ingest of replace.
+	// The lock keeps the marks from entering a memtable between the flush and the ingest of replaceSpan.
 	if _, err := receive(db.ctx, db, db.replaceLock); err != nil {
 		return err
 	}
@@ -352,7 +352,7 @@ func (s *scheduler) acquire() bool {
 	if !s.db.opened.Load() {
 		return false // On a full disk, a compaction would make Open fail.
 	}
-	return s.db.stopped() == nil && s.db.retryDelay() < -noSpaceHold && s.busy.CompareAndSwap(false, true)
+	return s.db.stopError() == nil && s.db.retryDelay() < -noSpaceHold && s.busy.CompareAndSwap(false, true)
 }
 
 // resume starts a compaction that TrySchedule refused.

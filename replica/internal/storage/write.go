@@ -64,7 +64,7 @@ func (b *Batch) Commit() error {
 	}
 	b.err = errCommitted
 	db := b.db
-	if err := db.enter(); err != nil {
+	if err := db.beginCall(); err != nil {
 		return err
 	}
 	defer db.calls.Done()
@@ -86,7 +86,7 @@ func (b *Batch) Commit() error {
 		return db.fail(err)
 	}
 	db.deletes.Add(b.deletes)
-	return errors.Join(b.batch.Close(), db.stopped())
+	return errors.Join(b.batch.Close(), db.stopError())
 }
 
 // admit accounts for a write. It waits while the store is stalled, or while the status is so old
@@ -123,7 +123,7 @@ func (db *DB) admit(size int64) error {
 // Flush makes durable every batch that was committed before the call. It does not block commits. On
 // a full disk it waits until there is space or ctx ends.
 func (db *DB) Flush(ctx context.Context) error {
-	if err := db.enter(); err != nil {
+	if err := db.beginCall(); err != nil {
 		return err
 	}
 	defer db.calls.Done()
@@ -135,7 +135,7 @@ func (db *DB) Flush(ctx context.Context) error {
 		return err
 	}
 	// After the store has stopped, pebble completes flushes that are not durable.
-	return db.stopped()
+	return db.stopError()
 }
 
 // startFlush first waits for the previous flush, because every flush allocates a memtable.
@@ -164,7 +164,7 @@ func (db *DB) Drop(ctx context.Context, span kv.Span) error {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return invalidSpan(span)
 	}
-	return db.replace(ctx, span, nil)
+	return db.replaceSpan(ctx, span, nil)
 }
 
 // Install replaces the span of a finished snapshot file with its contents, with the guarantees of
@@ -176,7 +176,7 @@ func (db *DB) Install(ctx context.Context, file *SnapshotFile) error {
 	if !errors.Is(file.err, errFinished) {
 		return file.err
 	}
-	if err := db.replace(ctx, file.span, file.paths); err != nil {
+	if err := db.replaceSpan(ctx, file.span, file.paths); err != nil {
 		return err
 	}
 	file.paths, file.err = nil, errDiscarded
@@ -205,12 +205,12 @@ func (db *DB) setFence(f *fence) {
 	db.fence = f
 }
 
-// replace replaces a span with the given files.
+// replaceSpan replaces a span with the given files.
 //
 // It flushes first, so that earlier batches become durable before the ingest, and so that ctx can cancel
 // the wait for space. The fence keeps the span out of the memtables from the flush to the ingest.
-func (db *DB) replace(ctx context.Context, span kv.Span, paths []string) error {
-	if err := db.enter(); err != nil {
+func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) error {
+	if err := db.beginCall(); err != nil {
 		return err
 	}
 	defer db.calls.Done()
@@ -238,12 +238,12 @@ func (db *DB) replace(ctx context.Context, span kv.Span, paths []string) error {
 	if err != nil {
 		return db.writeError(err)
 	}
-	return db.stopped()
+	return db.stopError()
 }
 
 // writeError returns ErrFull if err reports a full disk. Any other error fails the store.
 func (db *DB) writeError(err error) error {
-	if fsutil.IsDiskFull(err) && db.stopped() == nil {
+	if fsutil.IsDiskFull(err) && db.stopError() == nil {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return db.fail(err)
@@ -266,7 +266,7 @@ func (db *DB) NewSnapshotFile(span kv.Span) (*SnapshotFile, error) {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return nil, invalidSpan(span)
 	}
-	if err := db.stopped(); err != nil {
+	if err := db.stopError(); err != nil {
 		return nil, err
 	}
 	return &SnapshotFile{db: db, span: kv.Span{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}}, nil
@@ -289,7 +289,7 @@ func (f *SnapshotFile) add(key, value []byte) error {
 		return fmt.Errorf("snapshot key %x follows %x; add keys in ascending order", key, f.lastKey)
 	}
 	db := f.db
-	if err := db.enter(); err != nil {
+	if err := db.beginCall(); err != nil {
 		return err
 	}
 	defer db.calls.Done()
@@ -326,15 +326,15 @@ func (f *SnapshotFile) openWriter() error {
 	options := db.options.MakeWriterOptions(len(db.options.Levels)-1, db.pebble.TableFormat())
 	f.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(file), options)
 	f.paths, f.size = append(f.paths, path), 0
-	db.track(f.writer)
+	db.trackResource(f.writer)
 	return nil
 }
 
 func (f *SnapshotFile) closeWriter() error {
 	if f.writer == nil {
-		return f.db.stopped()
+		return f.db.stopError()
 	}
-	err := f.db.release(f.writer)
+	err := f.db.closeResource(f.writer)
 	f.writer = nil
 	if err != nil {
 		return f.db.writeError(err)
