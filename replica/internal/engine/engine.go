@@ -242,6 +242,16 @@ func (e *Engine) Tick() {
 	e.wakePeers()
 }
 
+// Stop ends all primary roles, which completes their operations. A stale read completes when the driver
+// cancels it. The driver must not call SetTopology afterwards.
+func (e *Engine) Stop() {
+	for _, p := range e.partitions {
+		if p != nil && p.primary != nil {
+			e.suspend(p)
+		}
+	}
+}
+
 // scheduleWork schedules the work that a change of the partition has made possible.
 func (e *Engine) scheduleWork(p *partition) {
 	e.updateRole(p)

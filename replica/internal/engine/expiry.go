@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -75,6 +76,37 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 		e.propose(p, entry)
 	}
 	return true
+}
+
+// advanceClock adds the time since the last call to the partition's clock. Time in which no client could
+// have renewed a key does not count.
+func (e *Engine) advanceClock(p *partition, hasLease bool) {
+	primary := p.primary
+	if e.uptime == primary.clockAt {
+		return
+	}
+	if e.hasRoomFor(p, 0) {
+		primary.lastRoomAt = e.uptime
+	}
+	if primary.pause != nil && (primary.pause.elapsed >= primary.pause.end || e.fullNode(p) == "") {
+		primary.pause = nil
+	}
+	switch {
+	case !hasLease || !e.canCommit(p) || e.areWritesStuck(p):
+	case primary.pause != nil:
+		primary.pause.elapsed += e.uptime - primary.clockAt
+	default:
+		primary.clock += e.uptime - primary.clockAt
+	}
+	primary.clockAt = e.uptime
+}
+
+// areWritesStuck reports whether writes have been unable to pass one of their stages: admission, the logs of the
+// required replicas, or storage.
+func (e *Engine) areWritesStuck(p *partition) bool {
+	primary := p.primary
+	admitsNothing := e.uptime-primary.lastRoomAt >= replicaLagTimeout || !e.hasRevisions(primary)
+	return admitsNothing || slices.ContainsFunc(primary.members, e.isBlocking) || e.isStorageStuck()
 }
 
 // checkpointClock logs the clock of an idle partition that has records with a TTL. A failover resumes at

@@ -2,14 +2,26 @@ package engine
 
 import (
 	"bytes"
+	"maps"
 	"math"
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// maxTrimmedReceipts is how many receipts a partition keeps of entries that it has trimmed.
-const maxTrimmedReceipts = 1024
+const (
+	// maxSearchEntries is how far back the primary searches its log, for a retry or to validate a read.
+	maxSearchEntries = 1 << 16
+	// maxFirstAttemptLag is how many entries Call.Since may be behind in a first attempt. The margin to
+	// maxSearchEntries leaves time for retries.
+	maxFirstAttemptLag = maxSearchEntries / 4
+	// maxResendBytes is the size above which refreshing a trimmed Call.Since is not worth resending the write.
+	maxResendBytes = 16 << 10
+	// maxRetries limits the number of retried calls that a primary remembers.
+	maxRetries = 1 << 14
+	// maxTrimmedReceipts is how many receipts a partition keeps of entries that it has trimmed.
+	maxTrimmedReceipts = 1024
+)
 
 // receipt shows that a call has taken effect.
 type receipt struct {
@@ -92,4 +104,69 @@ func (p *partition) findReceipt(id protocol.CallID, after uint64) (receipt, bool
 		return p.trimmed.receipts[i], true
 	}
 	return receipt{}, false
+}
+
+// retry is the primary's record of a call that it has seen more than one attempt of.
+type retry struct {
+	attempt int
+	// since is the index of Call.Since.
+	since uint64
+}
+
+// pruneRetries forgets the calls whose attempts are all refused because their Since is too old.
+func (pr *primary) pruneRetries(last uint64) {
+	maps.DeleteFunc(pr.retries, func(_ protocol.CallID, r retry) bool { return last-r.since > maxSearchEntries })
+}
+
+// forgetRetries makes room for new retries. The primary then refuses all attempts of the calls that have
+// started so far. It appends an entry, which gives later calls a higher Since.
+func (e *Engine) forgetRetries(p *partition) {
+	p.primary.retries = nil
+	p.primary.retriesFrom = e.propose(p, e.newEntry(p, nil))
+}
+
+// checkAttempt ensures that at most one attempt of a call takes effect.
+func (v *evaluation) checkAttempt(call *protocol.Call) bool {
+	p := v.partition
+	primary := p.primary
+	if call.Epoch != primary.epoch {
+		return v.refuse(protocol.StatusStaleCall, "the epoch has changed")
+	}
+	if v.op.ReadOnly {
+		return true // The room in primary.retries is for calls that can take effect.
+	}
+	if call.Attempt < primary.retries[call.ID].attempt {
+		return v.refuse(protocol.StatusForgotten, "a later attempt of the call has arrived first")
+	}
+	// The entry of an attempt always has a higher index than Since, even if a loss of data has replaced the log.
+	last, since := p.lastIndex(), call.Since.Index
+	searchable := max(p.receiptsAfter(), primary.retriesFrom) <= since && since <= last
+	if call.Attempt == 0 {
+		tooOld := since < primary.retriesFrom || since > last || last-since > maxFirstAttemptLag
+		if tooOld || (!searchable && v.write.Size() <= maxResendBytes) {
+			return v.refuse(protocol.StatusStaleCall, "the position of the call is too old")
+		}
+		return true
+	}
+
+	earlier, found := p.findReceipt(call.ID, since)
+	if found && !earlier.resultDropped {
+		v.dependency = max(v.dependency, earlier.index)
+		v.op.Response.Retried = true
+		v.op.Response.Result = earlier.result
+		v.op.Response.Revision = earlier.revision
+		return v.refuse(protocol.StatusDuplicate, "")
+	}
+	if found || !searchable {
+		return v.refuse(protocol.StatusForgotten, "the log no longer has the outcome of the write")
+	}
+	if len(primary.retries) >= maxRetries {
+		v.engine.forgetRetries(p)
+		return v.refuse(protocol.StatusForgotten, "the primary tracks too many retried writes")
+	}
+	if primary.retries == nil {
+		primary.retries = make(map[protocol.CallID]retry)
+	}
+	primary.retries[call.ID] = retry{attempt: call.Attempt, since: call.Since.Index}
+	return true
 }

@@ -1,18 +1,13 @@
 package engine
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// snapshotRetryInterval is the minimum time between two snapshots of one replica.
-const snapshotRetryInterval = 250 * time.Millisecond
 
 // A packet between nodes is FormatVersion followed by messages. A message is a partition's index,
 // one of these kinds, and a body.
@@ -363,128 +358,4 @@ func (e *Engine) PeerReset(node string) {
 		}
 		e.scheduleWork(p)
 	}
-}
-
-// SnapshotHeader precedes the keys of a snapshot.
-type SnapshotHeader struct {
-	Partition int
-	// Session is the session of the receiving replica.
-	Session uint64
-	Span    kv.Span
-}
-
-// AppendTo appends the encoded header to b.
-func (h *SnapshotHeader) AppendTo(b []byte) []byte {
-	b = wire.AppendInt(append(b, FormatVersion), h.Partition)
-	b = wire.AppendUint(b, h.Session)
-	return wire.AppendBytes(wire.AppendBytes(b, h.Span.Start), h.Span.End)
-}
-
-// OutgoingSnapshot asks the driver to send the header and all keys in its span to a node. The driver
-// must read them with one iterator, which it opens at any later time. Whatever the outcome, it calls
-// SnapshotSent after the receiver has installed or refused the snapshot, or after the transfer has failed.
-type OutgoingSnapshot struct {
-	SnapshotHeader
-	Node string
-
-	member *member
-}
-
-func (e *Engine) startSnapshot(p *partition, m *member) {
-	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot {
-		return
-	}
-	m.snapshot = &OutgoingSnapshot{
-		SnapshotHeader: SnapshotHeader{Partition: p.index, Session: m.follower.Session, Span: e.layout.span(p.index)},
-		Node:           m.peer.id,
-		member:         m,
-	}
-	m.retainLog = true
-	e.effects.Snapshots = append(e.effects.Snapshots, m.snapshot)
-}
-
-// SnapshotWanted reports whether the transfer is still useful. The driver should abort it otherwise.
-func (e *Engine) SnapshotWanted(s *OutgoingSnapshot) bool {
-	p := e.partition(s.Partition)
-	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
-}
-
-// SnapshotSent reports that the transfer has ended, successfully or not.
-func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
-	if !e.SnapshotWanted(s) {
-		return
-	}
-	p := e.partitions[s.Partition]
-	s.member.snapshot = nil
-	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
-	p.replica.Probe(s.member.follower)
-	e.scheduleWork(p)
-}
-
-// retainsForSnapshot reports whether a follower will need the entries that follow a snapshot.
-func (p *partition) retainsForSnapshot() bool {
-	return p.primary != nil && slices.ContainsFunc(p.primary.followers(), func(m *member) bool { return m.retainLog })
-}
-
-// IncomingSnapshot is a snapshot that the driver receives. The driver stores its keys in a temporary
-// place and passes each to Observe. It then calls OfferSnapshot.
-type IncomingSnapshot struct {
-	SnapshotHeader
-	// Context is for the driver's own use.
-	Context any
-
-	state appliedState
-}
-
-// NewIncomingSnapshot decodes a SnapshotHeader. The error is version.ErrIncompatible or wire.ErrMalformed.
-func NewIncomingSnapshot(header []byte) (*IncomingSnapshot, error) {
-	d := wire.NewDecoder(bytes.Clone(header))
-	if err := checkVersion(&d); err != nil {
-		return nil, err
-	}
-	h := SnapshotHeader{Partition: d.Int(), Session: d.Uint(), Span: kv.Span{Start: d.Bytes(), End: d.Bytes()}}
-	return &IncomingSnapshot{SnapshotHeader: h}, d.Finish()
-}
-
-// Observe looks at one key of the snapshot. The error is wire.ErrMalformed.
-func (s *IncomingSnapshot) Observe(key, value []byte) (err error) {
-	isState := len(key) == keyPrefixBytes && key[ordinalBytes] == kindState
-	if isState && bytes.HasPrefix(s.Span.Start, key[:ordinalBytes]) {
-		s.state, err = decodeAppliedState(value)
-	}
-	return err
-}
-
-// OfferSnapshot reports whether the engine accepts a completely received snapshot. If so, the snapshot
-// appears in Effects.Installs, now or later. The driver then replaces the span atomically and durably,
-// and calls SnapshotInstalled.
-func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
-	p := e.partition(s.Partition)
-	if p == nil || p.state != partitionActive || s.Session == 0 {
-		return false
-	}
-	if !p.replica.AcceptsSnapshot(s.Session, s.state.Position) {
-		return false
-	}
-	if span := e.layout.span(p.index); !bytes.Equal(span.Start, s.Span.Start) || !bytes.Equal(span.End, s.Span.End) {
-		return false
-	}
-	p.state = partitionInstalling
-	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
-	return true
-}
-
-// SnapshotInstalled reports that an element of Effects.Installs is durable.
-func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
-	p := e.partitions[s.Partition]
-	p.state = partitionActive
-	p.applied = s.state
-	p.loggedCommit = s.state.Index
-	p.recoveredCommit = 0
-	p.trimmed = trimmedReceipts{}
-	p.replica.Restore(s.state.Position)
-	e.requestProbe(p, p.follower.primary)
-	e.scheduleWork(p)
-	e.applyAssignment(p.index)
-	e.resumeWaitingWork()
 }

@@ -1,0 +1,152 @@
+package engine
+
+import "github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+
+// enqueueWrite makes a write wait until its partition has room.
+func (e *Engine) enqueueWrite(op *Operation) {
+	p := op.partition
+	size := op.Request.Write.Size()
+	if len(p.primary.queue) == 0 && e.blocked.len() == 0 && e.hasRoomFor(p, size) {
+		e.admit(op, size)
+		return
+	}
+	if !e.requireWritable(op) {
+		return
+	}
+	if !e.requireQueueRoom(op, size) {
+		return
+	}
+	e.setQueuedBytes(op, size)
+	p.primary.queue = append(p.primary.queue, op)
+	e.blocked.push(p.index)
+	e.admitQueued(p)
+}
+
+// requireQueueRoom fails a write that does not fit in the node's queues. When they are full, a partition may
+// still queue one write, so that others cannot starve it. Clients leave a quarter of the room to the nodes.
+func (e *Engine) requireQueueRoom(op *Operation, size int) bool {
+	limit := e.config.QueueBytes
+	if op.Request.ForClient {
+		limit -= limit / 4
+	}
+	if e.queuedBytes+size <= limit || op.partition.primary.queuedBytes == 0 {
+		return true
+	}
+	e.fail(op, protocol.StatusOverloaded, "the write queue of node "+e.config.NodeID+" is full")
+	return false
+}
+
+// setQueuedBytes sets the bytes that a write counts against Config.QueueBytes.
+func (e *Engine) setQueuedBytes(op *Operation, size int) {
+	e.queuedBytes += size - op.queuedBytes
+	op.partition.primary.queuedBytes += size - op.queuedBytes
+	op.queuedBytes = size
+}
+
+// hasRoomFor reports whether the partition may admit a write of the given size. A small write to a partition
+// that uses little of the log has a higher limit, so that large writes elsewhere do not delay it.
+//
+// Both limits leave room for the entries of other primaries. Nodes whose logs are full of their own entries
+// would wait for each other forever.
+func (e *Engine) hasRoomFor(p *partition, size int) bool {
+	used := p.usage.unapplied
+	nodeLimit := e.config.maxProposedBytes()
+	if e.topology.MinInSyncReplicas() > 2 {
+		// sendLimit does not order the entries of a partition that is below the minimum, so those of all
+		// primaries must fit in each log together.
+		nodeLimit = min(nodeLimit, e.config.maxUnappliedBytes()/(3*len(e.topology.Nodes)))
+	}
+	if used+size < e.config.quantumBytes()/8 {
+		nodeLimit *= 2
+	}
+	return e.hasLogRoom() && e.usage.proposed < nodeLimit && used < e.config.maxPartitionBytes()
+}
+
+// admitBlocked gives each partition with queued writes a chance to admit them. Those that have admitted
+// some go behind those that have not.
+func (e *Engine) admitBlocked() {
+	var served []int
+	for range e.blocked.len() {
+		p := e.partition(e.blocked.pop())
+		if p == nil || p.primary == nil {
+			continue
+		}
+		queued := len(p.primary.queue)
+		e.admitQueued(p)
+		switch len(p.primary.queue) {
+		case 0:
+		case queued:
+			e.blocked.push(p.index)
+		default:
+			served = append(served, p.index)
+		}
+		e.scheduleWork(p)
+	}
+	for _, index := range served {
+		e.blocked.push(index)
+	}
+}
+
+func (e *Engine) admitQueued(p *partition) {
+	primary := p.primary
+	// A partition that cannot commit needs no room to refuse its writes.
+	for len(primary.queue) > 0 && (e.hasRoomFor(p, primary.queue[0].queuedBytes) || !e.canCommit(p)) {
+		op := primary.queue[0]
+		primary.queue[0] = nil
+		primary.queue = primary.queue[1:]
+		switch {
+		case op.state == operationDone:
+		case op.Timeout > 0 && e.now-op.submitted > op.Timeout/2:
+			// Load shedding. Otherwise every write in a long queue would finish just after its caller has left.
+			e.fail(op, protocol.StatusOverloaded, "the write waited for more than half of its timeout")
+		default:
+			size := op.queuedBytes
+			e.releaseAdmission(op)
+			e.admit(op, size)
+		}
+	}
+}
+
+// releaseAdmission returns the bytes that a write has queued or reserved.
+func (e *Engine) releaseAdmission(op *Operation) {
+	e.setQueuedBytes(op, 0)
+	if op.reservedBytes > 0 {
+		op.partition.primary.reservedBytes -= op.reservedBytes
+		op.reservedBytes = 0
+		e.updateUsage(op.partition)
+	}
+}
+
+// admit looks up the records that a write depends on. A plain put without a TTL depends on none, unless
+// checkSpace is going to refuse it.
+func (e *Engine) admit(op *Operation, size int) {
+	p := op.partition
+	p.primary.lastRoomAt = e.uptime
+	hasSpace := e.fullNode(p) == ""
+	mutations := op.Request.Write.Mutations
+	var missing [][]byte
+	for i, key := range op.keys {
+		if key == nil || (hasSpace && i < len(mutations) && isBlind(&mutations[i])) {
+			continue
+		}
+		if missing == nil {
+			missing = make([][]byte, len(op.keys))
+		}
+		missing[i] = key
+	}
+	if missing == nil {
+		e.evaluateWrite(op, nil)
+		return
+	}
+	if !e.requireWritable(op) {
+		return
+	}
+	op.reservedBytes = size
+	p.primary.reservedBytes += size
+	e.updateUsage(p)
+	e.startLookup(p, &Lookup{op: op, keys: keyLookup{keys: missing}})
+}
+
+func isBlind(m *protocol.Mutation) bool {
+	return !m.Delete && m.Condition == protocol.Always && m.TTL <= 0
+}

@@ -1,0 +1,160 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// MembershipChange asks the driver to add a replica to the in-sync set or to remove it. The change must be
+// conditional on Epoch, and an addition also on Session. The driver may drop it; the engine repeats it.
+type MembershipChange struct {
+	Partition      int
+	Epoch, Session uint64
+	Node           string
+	InSync         bool
+	// Transient marks a removal that must not count against the node; see outage.go.
+	Transient bool
+}
+
+// checkMembers probes silent followers, and evicts the replicas that delay commits.
+func (e *Engine) checkMembers(p *partition, hasLease bool) {
+	own := p.primary.members[0]
+	for _, m := range p.primary.members {
+		waiting := m.sample.index != 0
+		if m.follower != nil && waiting && e.uptime-max(m.progressAt, m.probedAt) >= probeInterval {
+			m.probedAt = e.uptime
+			p.probe(m.peer.id)
+		}
+		if waiting && e.uptime-m.sample.started > catchUpLatency {
+			m.caughtUp = false
+		}
+		if !hasLease && !p.primary.revoked {
+			// This node may be the one that is cut off, so it does not blame the others.
+			m.sample = lagSample{}
+			continue
+		}
+		e.observeSilence(m)
+		if m.isRequired() && e.isStalled(m, own) {
+			e.quarantine(p, m, topology.ImpairmentDiskStuck)
+		}
+	}
+	// Followers that block commits go first, because MinInSyncReplicas may not allow evicting all.
+	for _, blocking := range []bool{true, false} {
+		for _, m := range p.primary.followers() {
+			if e.isBlocking(m) == blocking && e.shouldEvict(p, m) {
+				e.requestMembership(p, m, false)
+			}
+		}
+	}
+}
+
+// isStalled reports whether a replica has been behind all others, or behind this node's own replica without any
+// progress, for replicaLagTimeout. While other followers lag as well, it has openTimeout instead.
+func (e *Engine) isStalled(m, own *member) bool {
+	var lag time.Duration
+	if m.sample.othersDone {
+		lag = e.uptime - m.sample.othersDoneAt
+	}
+	if m.sample.index != 0 && m.match < own.match {
+		lag = max(lag, e.uptime-m.progressAt)
+	}
+	return lag >= openTimeout || (lag >= replicaLagTimeout && e.isLagOutlier(m, lag))
+}
+
+// isBlocking reports whether commits have been waiting for a replica that makes no progress.
+func (e *Engine) isBlocking(m *member) bool {
+	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
+}
+
+// isSlowOrStuck reports whether a node has reported a slow or stuck disk, or this node has quarantined it. The report
+// spares a new primary the time to detect the same fault again.
+func (e *Engine) isSlowOrStuck(peer *peer) bool {
+	return peer.diskSlowOrStuck || peer.outlier.isQuarantined(e.uptime)
+}
+
+func (e *Engine) shouldEvict(p *partition, m *member) bool {
+	if !m.follower.Required {
+		return e.mustRepeatEviction(p, m)
+	}
+	// Commits cannot continue until the snapshot is installed, and it may wait for a commit.
+	if m.follower.State == replog.NeedsSnapshot {
+		return true
+	}
+	isFull := m.peer.diskFull && !e.diskFull
+	if !isFull && !e.isSlowOrStuck(m.peer) {
+		return false
+	}
+	if !m.follower.InSync {
+		return e.isBlocking(m) || !e.needsReplica(p)
+	}
+	remaining := 1
+	for _, other := range p.primary.followers() {
+		if other != m && other.follower.InSync && !e.isEvicting(other) {
+			remaining++
+		}
+	}
+	return remaining >= e.topology.MinInSyncReplicas() || e.blocksReads(p, m)
+}
+
+// blocksReads reports whether a follower has kept the partition from serving for openTimeout.
+// A partition serves nothing until its epoch mark is committed, or while its revoked primary drains.
+func (e *Engine) blocksReads(p *partition, m *member) bool {
+	opening := p.replica.Commit() < p.replica.Mark()
+	draining := p.primary.revoked && e.uptime-p.primary.revokedAt >= openTimeout
+	return (opening || draining) && m.sample.index != 0 && e.uptime-m.progressAt >= openTimeout
+}
+
+// needsReplica reports whether the partition lacks MinInSyncReplicas replicas that make progress.
+func (e *Engine) needsReplica(p *partition) bool {
+	working := 1
+	for _, m := range p.primary.followers() {
+		if m.follower.InSync && !e.isBlocking(m) {
+			working++
+		}
+	}
+	return working < e.topology.MinInSyncReplicas()
+}
+
+// isReplicationPaused reports whether the primary withholds entries from a learner whose disk is full. It does not
+// if the partition needs that replica or refuses to grow anyway, because deletes must reach the replica.
+func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
+	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
+}
+
+// promoteIfReady adds a learner to the in-sync set in two steps. Commits first start to wait for it.
+// The primary requests the topology change when the learner has all committed entries.
+func (e *Engine) promoteIfReady(p *partition, m *member) {
+	f := m.follower
+	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating {
+		return
+	}
+	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
+		isFull := m.peer.diskFull && !e.diskFull
+		if (!isFull && !e.isSlowOrStuck(m.peer)) || e.needsReplica(p) {
+			p.replica.Require(f)
+			m.retainLog = false
+			m.sample = lagSample{}
+		}
+	}
+	if p.replica.CanPromote(f) {
+		e.requestMembership(p, m, true)
+	}
+}
+
+// isEvicting reports whether the removal of a replica may be in flight.
+func (e *Engine) isEvicting(m *member) bool { return m.evicting && e.uptime < m.nextRequest }
+
+func (e *Engine) requestMembership(p *partition, m *member, inSync bool) {
+	repeats := m.evicting != inSync
+	if repeats && e.uptime < m.nextRequest {
+		return
+	}
+	m.evicting = !inSync
+	m.nextRequest = e.uptime + membershipRetryInterval
+	change := MembershipChange{Partition: p.index, Epoch: p.primary.epoch, Node: m.peer.id, InSync: inSync}
+	change.Session = e.topology.Partitions[p.index].Replica(m.peer.id).Session
+	change.Transient = !inSync && e.isQuarantinedFor(m.peer, causeShortOutage)
+	e.effects.Memberships = append(e.effects.Memberships, change)
+}
