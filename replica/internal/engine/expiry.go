@@ -60,7 +60,7 @@ func (e *Engine) countExpiration(key []byte) {
 // expireOverdue appends an entry that expires the overdue records among keys, if there are any. stored
 // holds the result of a pinned lookup. It reports false if the partition cannot append entries.
 func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) bool {
-	if !e.canCommit(p) || !e.hasLogRoom() {
+	if !e.canPropose(p) {
 		return false
 	}
 	primary := p.primary
@@ -113,7 +113,7 @@ func (e *Engine) areWritesStuck(p *partition) bool {
 // the clock of the last entry, so this limits how much it extends them.
 func (e *Engine) checkpointClock(p *partition) {
 	primary := p.primary
-	if primary.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canCommit(p) || !e.hasLogRoom() {
+	if primary.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
 		return
 	}
 	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (primary.expiry.next-primary.clock)/64) {
@@ -122,27 +122,17 @@ func (e *Engine) checkpointClock(p *partition) {
 }
 
 // AdvanceClocks moves the clocks of the partitions that this node is the primary of. It is for tests of TTLs.
-// It returns the number of partitions whose clock it could not move.
-func (e *Engine) AdvanceClocks(d time.Duration) (skipped int) {
-	for _, p := range e.partitions {
-		if p == nil || p.primary == nil {
-			continue
-		}
-		if _, ok := e.AdvanceClock(p.index, d); !ok {
-			skipped++
-		}
+func (e *Engine) AdvanceClocks(d time.Duration) {
+	for index := range e.partitions {
+		e.AdvanceClock(index, d)
 	}
-	return skipped
 }
 
 // AdvanceClock moves the clock of one partition, for tests of TTLs. It returns the position of the entry that
 // records the new time. It reports false if this node cannot append to the partition's log.
 func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, bool) {
-	if partition >= len(e.partitions) {
-		return replog.Position{}, false
-	}
-	p := e.partitions[partition]
-	if p == nil || p.primary == nil || !e.canCommit(p) || !e.hasLogRoom() {
+	p := e.partition(partition)
+	if p == nil || p.primary == nil || !e.canPropose(p) {
 		return replog.Position{}, false
 	}
 	p.primary.clock += d
@@ -158,7 +148,7 @@ func (e *Engine) continueSweep(p *partition) {
 	primary := p.primary
 	expiry := &primary.expiry
 	isDue := expiry.sweep != nil || primary.isSweepDue()
-	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canCommit(p) || !e.hasLogRoom() {
+	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canPropose(p) {
 		return
 	}
 	if expiry.sweep == nil {
@@ -249,7 +239,7 @@ func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
 	primary := p.primary
 	expiry := &primary.expiry
 	expiry.running = false
-	if !e.canCommit(p) || !e.hasLogRoom() {
+	if !e.canPropose(p) {
 		return
 	}
 	entry := e.newEntry(p, nil)

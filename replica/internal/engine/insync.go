@@ -68,10 +68,10 @@ func (e *Engine) isBlocking(m *member) bool {
 	return m.isRequired() && m.sample.index != 0 && e.uptime-m.progressAt >= replicaLagTimeout
 }
 
-// isSlowOrStuck reports whether a node has reported a slow or stuck disk, or this node has quarantined it. The report
-// spares a new primary the time to detect the same fault again.
-func (e *Engine) isSlowOrStuck(peer *peer) bool {
-	return peer.diskSlowOrStuck || peer.outlier.isQuarantined(e.uptime)
+// isUnhealthy reports whether a node should stay out of the in-sync sets. A full disk counts only if this node's
+// disk has space, because the partition cannot grow otherwise.
+func (e *Engine) isUnhealthy(peer *peer) bool {
+	return (peer.diskFull && !e.diskFull) || peer.diskSlowOrStuck || peer.outlier.isQuarantined(e.uptime)
 }
 
 func (e *Engine) shouldEvict(p *partition, m *member) bool {
@@ -82,8 +82,7 @@ func (e *Engine) shouldEvict(p *partition, m *member) bool {
 	if m.follower.State == replog.NeedsSnapshot {
 		return true
 	}
-	isFull := m.peer.diskFull && !e.diskFull
-	if !isFull && !e.isSlowOrStuck(m.peer) {
+	if !e.isUnhealthy(m.peer) {
 		return false
 	}
 	if !m.follower.InSync {
@@ -131,8 +130,7 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
-		isFull := m.peer.diskFull && !e.diskFull
-		if (!isFull && !e.isSlowOrStuck(m.peer)) || e.needsReplica(p) {
+		if !e.isUnhealthy(m.peer) || e.needsReplica(p) {
 			p.replica.Require(f)
 			m.retainLog = false
 			m.sample = lagSample{}

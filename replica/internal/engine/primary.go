@@ -128,6 +128,9 @@ func (e *Engine) canCommit(p *partition) bool {
 	return p.primary.open && !p.primary.revoked && p.replica.InSync() >= e.topology.MinInSyncReplicas()
 }
 
+// canPropose reports whether the primary may append an entry that bypasses admission, such as an expiry.
+func (e *Engine) canPropose(p *partition) bool { return e.canCommit(p) && e.hasLogRoom() }
+
 // newEntry starts an entry. It consumes one revision for each call, and at least one.
 func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
 	e.builder.reset(p.primary.clock, e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)

@@ -111,7 +111,14 @@ func (c *cluster) clone() *cluster {
 
 func (c *cluster) latest() topology { return c.topologies[len(c.topologies)-1] }
 
-func (c *cluster) follower(i, k int) *Follower { return c.node[i].replica.Follower(nodeNames[k : k+1]) }
+func (c *cluster) follower(i, k int) *Follower {
+	for _, f := range c.node[i].replica.Followers() {
+		if f.Node == nodeNames[k:k+1] {
+			return f
+		}
+	}
+	return nil
+}
 
 // event is one step of a history. It concerns node, and possibly peer.
 type event struct {

@@ -1,7 +1,5 @@
 package replog
 
-import "slices"
-
 // Append is the message from a primary to a follower.
 type Append struct {
 	// Epoch is the primary's epoch, and Session is the follower's session.
@@ -74,14 +72,6 @@ func (f *Follower) restartAt(index uint64) {
 
 // Followers returns the primary's followers, in the order of View.Members.
 func (r *Replica) Followers() []*Follower { return r.followers }
-
-// Follower returns the follower on the given node, or nil.
-func (r *Replica) Follower(node string) *Follower {
-	if i := slices.IndexFunc(r.followers, func(f *Follower) bool { return f.Node == node }); i >= 0 {
-		return r.followers[i]
-	}
-	return nil
-}
 
 // HasEntriesFor reports whether the follower is due an Append that should not be delayed. The primary
 // keeps at most about window bytes unacknowledged, and sends no entry after the index through.
