@@ -2,6 +2,27 @@ package engine
 
 import "github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 
+// Backpressure
+//
+// An entry stays in memory until it is applied, and a log rotation must fit all such entries in one segment.
+// Admission therefore limits the unapplied bytes at three levels:
+//
+//	maxPartitionBytes   one partition, so that a busy or stalled one leaves room for the others
+//	maxProposedBytes    all primaries of the node, so that they leave room for its followers
+//	maxUnappliedBytes   all replicas of the node
+//
+// Without the second limit, nodes whose logs are full of their own entries would wait for each other forever.
+//
+// A write that finds no room waits in primary.queue, and admitBlocked serves those queues in round-robin order when
+// storage has made progress. The write fails with StatusOverloaded if the queues are full, or if it has used half of
+// its timeout. A follower has no queue. It drops the entries that it has no room for, and resumeStarved requests them
+// again. Meanwhile its primary cannot commit, so the backpressure reaches the writers.
+//
+// Invariant: a write counts as unapplied from its admission on, so concurrent lookups cannot claim the same room.
+// The engine tests a limit before it adds the bytes, so one write may cross it; Config.SegmentBytes allows for that.
+//
+// A failover redirects the queued writes. Proposed entries keep their room until they are applied or discarded.
+
 // enqueueWrite makes a write wait until its partition has room.
 func (e *Engine) enqueueWrite(op *Operation) {
 	p := op.partition
@@ -45,9 +66,6 @@ func (e *Engine) setQueuedBytes(op *Operation, size int) {
 
 // hasRoomFor reports whether the partition may admit a write of the given size. A small write to a partition
 // that uses little of the log has a higher limit, so that large writes elsewhere do not delay it.
-//
-// Both limits leave room for the entries of other primaries. Nodes whose logs are full of their own entries
-// would wait for each other forever.
 func (e *Engine) hasRoomFor(p *partition, size int) bool {
 	used := p.usage.unapplied
 	nodeLimit := e.config.maxProposedBytes()

@@ -21,19 +21,14 @@
 // The driver pulls the first three when it is ready for them. Work therefore forms batches under load,
 // and a slow disk or peer causes no queue. If log or storage work fails, the driver discards the engine.
 //
-// # Life of a write
+// # Overviews
 //
-// The primary admits the write when its partition has room, and looks up the records that it depends
-// on. It evaluates the write against those records and against the overlay, which holds the effects of
-// the entries that storage may not have yet. It appends the resulting puts and deletes to the log as
-// one entry. Every replica applies committed entries without making any decision. The primary responds
-// when it has applied the entry. Storage therefore holds only committed data, and holds every
-// acknowledged write.
+// Each mechanism has one overview next to its code. docs/design/tables.md records why it was chosen.
 //
-// # Durability
-//
-// Storage has no log of its own. Each storage batch includes the position of its last entry, and
-// Recover replays the shared log from there. The log has two segments. When one is full, the engine
-// starts the other with all unapplied entries and flushes storage. After the flush it may overwrite
-// the first segment.
+//	write pipeline       primary.go     log rotation             wal.go
+//	backpressure         admission.go   catch-up and snapshots   snapshot.go
+//	overlay              overlay.go     outlier detection        health.go
+//	retry receipts       receipts.go    expiry                   expiry.go
+//	read validation      write.go       watches                  watch.go
+//	advisory key locks   keylocks.go    splits                   topology.go
 package engine

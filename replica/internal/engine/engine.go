@@ -61,7 +61,7 @@ func (c *Config) maxPartitionBytes() int { return c.SegmentBytes / 32 }
 // that a primary sends to a follower without an acknowledgement.
 func (c *Config) maxBatchBytes() int { return c.SegmentBytes / 16 }
 
-// quantumBytes is how much one partition adds to a batch or message before the next one has its turn.
+// quantumBytes is how much one partition adds to a batch or message in one round-robin pass.
 // The upper limit keeps a packet within the size that a connection carries and that the smallest log accepts.
 func (c *Config) quantumBytes() int { return min(c.SegmentBytes/128, 1<<20) }
 
@@ -121,8 +121,10 @@ type Engine struct {
 	impairment topology.Impairment
 	diskFull   bool
 
+	// usage is the sum of partition.usage over all local replicas; setUsage maintains it. The engine limits
+	// unapplied, because a rotation copies every unapplied entry into the new segment.
 	usage usage
-	// queuedBytes is the size of the writes that wait for admission.
+	// queuedBytes is the sum of primary.queuedBytes over all local primaries.
 	queuedBytes int
 	// trimThreshold is the value of usage.retained at which the logs are trimmed next.
 	trimThreshold int
@@ -140,6 +142,7 @@ type usage struct {
 	// retained are applied entries. unapplied are the other entries and the admitted writes.
 	retained, unapplied int
 	// proposed is the part of unapplied that belongs to primaries with enough in-sync replicas.
+	// Invariant: proposed <= unapplied.
 	proposed int
 }
 
@@ -165,6 +168,8 @@ type partition struct {
 	follower followerRole
 
 	trimmed trimmedReceipts
+	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
+	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
 	applied appliedState
 	// applying is true while the storage batch in flight has entries of this partition.
 	applying bool

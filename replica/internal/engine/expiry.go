@@ -11,8 +11,28 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
-// A record expires only through a log entry, so all replicas and watchers agree on it. The primary
-// appends that entry when an operation finds the record overdue, or when a sweep of the expiry index does.
+// Expiry
+//
+// A key with a TTL may be a lock. It must not expire early, must not expire while its holder cannot renew it, and must
+// not reappear. Wall clocks guarantee none of that, so a deadline is a value of the partition's own clock:
+//
+//  1. advanceClock adds the primary's uptime to the clock, but only while the partition accepts writes. Every entry
+//     except an epoch mark records the clock. For a full disk, see clockPause.
+//  2. A put stores the deadline in the record, and adds a key to the expiry index, which sorts a bucket by deadline.
+//  3. The primary appends an entry that removes the record when an operation finds it overdue (expireOverdue), or
+//     when a sweep of the index does (continueSweep).
+//
+// Invariants:
+//
+//   - The clock never decreases along the log, and runs no faster than the primary's monotonic time.
+//   - A record expires only through an entry, so all replicas and watchers agree. A read waits for that entry. If the
+//     primary cannot append it, the read returns the overdue record.
+//   - Every record with a deadline is in the index. The index may also have obsolete keys, because a blind put does
+//     not read the old deadline. A sweep therefore checks the record before it expires it.
+//
+// A failover sets the clock back to that of the last entry, which can only delay an expiry. A record that a read had
+// merely hidden would reappear then. The new primary knows no deadlines, so it starts with a sweep.
+
 const (
 	// never is a deadline that the clock does not reach.
 	never = time.Duration(math.MaxInt64)
@@ -78,8 +98,7 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 	return true
 }
 
-// advanceClock adds the time since the last call to the partition's clock. Time in which no client could
-// have renewed a key does not count.
+// advanceClock adds the time since the last call to the partition's clock, if clients could renew their keys.
 func (e *Engine) advanceClock(p *partition, hasLease bool) {
 	primary := p.primary
 	if e.uptime == primary.clockAt {

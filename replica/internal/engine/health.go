@@ -10,9 +10,32 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// A commit waits for every in-sync replica, so one slow replica slows down the whole partition. The
-// primary therefore compares each replica, including its own, with the others. It removes a persistent
-// outlier from the in-sync set, or transfers its role if it is the outlier itself.
+// Outlier detection
+//
+// A commit waits for every in-sync replica, so one slow replica slows down the whole partition. A fixed latency limit
+// cannot tell a faulty node from a busy cluster. The primary therefore compares each replica, including its own, with
+// the others:
+//
+//  1. measureLag times one entry at a time for each replica. The replica's lag starts when all other required
+//     replicas have stored the entry, because from then on it alone delays the commit.
+//  2. finishSample counts the lag as a delay if it exceeds both Config.SlowThreshold and twice the latency of the
+//     others. One outlierRecord collects the delays of a node from all partitions.
+//  3. Repeated delays start a quarantine, if isLagOutlier confirms that the other followers lag much less. A replica
+//     that stops finishes no sample, so checkMembers also tests isStalled on each tick.
+//  4. The primary evicts a quarantined follower from the in-sync sets (insync.go). The follower continues as a
+//     learner, and further delays extend its quarantine. If the outlier is this node, it reports an Impairment,
+//     and the cluster moves its primary roles.
+//
+// Invariants:
+//
+//   - The detector only requests changes. Commits wait for a follower until the topology removes it, so a wrong
+//     decision loses no committed write.
+//   - The primary does not evict an outlier that it needs for MinInSyncReplicas, unless blocksReads is true.
+//
+// The records are local and in memory. updatePeers resets that of a node that restarts or is down. After a failover,
+// the new primary has only its own measurements and the impairments in the topology, and may have to detect the
+// outlier again.
+
 const (
 	// replicaLagTimeout is how long a required replica may make no progress.
 	replicaLagTimeout = time.Second

@@ -122,8 +122,7 @@ func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
 	return m.peer.diskFull && !m.follower.Required && !e.diskFull && !e.needsReplica(p)
 }
 
-// promoteIfReady adds a learner to the in-sync set in two steps. Commits first start to wait for it.
-// The primary requests the topology change when the learner has all committed entries.
+// promoteIfReady adds a learner to the in-sync set. It is the last step of a catch-up; see snapshot.go.
 func (e *Engine) promoteIfReady(p *partition, m *member) {
 	f := m.follower
 	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating {

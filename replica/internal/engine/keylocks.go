@@ -11,16 +11,32 @@ import (
 // keyLockTimeout is how long a caller may hold its lock on a key before the next one gets it.
 const keyLockTimeout = 250 * time.Millisecond
 
-// locks lets the read-modify-write cycles on each key run one at a time, in the order of their arrival.
-// Without locks, callers on the primary's node would win almost every conflict. The zero value is empty.
+// keyLocks holds the advisory locks of a partition. The zero value is empty.
+//
+// checkReads lets the fastest read-modify-write cycle win, so callers on the primary's node would starve distant ones.
+// A lock runs the cycles on one key in the order of their arrival:
+//
+//  1. An OpGetForUpdate acquires the lock or waits for it. It then reads the key, including uncommitted writes.
+//  2. The caller runs its function, and sends a write with the lock's ID.
+//  3. The primary releases the lock when it has evaluated that write, so the next cycle overlaps the commit.
+//     If no write arrives, the lock expires after keyLockTimeout.
+//
+// The lock on a key delays only other OpGetForUpdate requests. The lock on a hash tag also delays the writes of the
+// tag's other transactions. Fast transactions never conflict and so never lock, and could otherwise starve a slow one.
+//
+// Correctness never depends on a lock, because checkReads validates the holder's write like any other. Locks are
+// therefore not replicated. A failover drops them, and redirects the operations that wait.
 type keyLocks struct {
+	// byKey has exactly the locks that are held.
 	byKey map[protocol.Key]*keyLock
-	// granted lists the locks of the last keyLockTimeout, oldest first.
+	// granted lists the grants of the last keyLockTimeout, oldest first. It includes released ones.
 	granted []lockGrant
 }
 
 type keyLock struct {
-	id      uint64
+	// id identifies the current grant. A late release or expiry has another ID, and does nothing.
+	id uint64
+	// waiting has exactly the operations whose awaitedLock is this lock, oldest first.
 	waiting []*Operation
 }
 
@@ -45,8 +61,7 @@ func (e *Engine) acquireKeyLock(op *Operation) {
 	e.grantKeyLock(op)
 }
 
-// startWrite makes a transaction wait while another one has the lock of its tag. Otherwise fast transactions,
-// which never conflict and so never take a lock, could starve a slow one.
+// startWrite passes a write to admission, unless another transaction holds the lock of its tag.
 func (e *Engine) startWrite(op *Operation) {
 	w := &op.Request.Write
 	lock := op.partition.primary.keyLocks.byKey[w.Scope]
@@ -84,7 +99,7 @@ func (op *Operation) stopAwaitingLock() {
 	lock.waiting = slices.Delete(lock.waiting, i, i+1)
 }
 
-// releaseKeyLockOf ends the lock that a write completes, or that a failed OpGetForUpdate was granted.
+// releaseKeyLockOf releases the lock that a write names, or that a failed OpGetForUpdate was granted.
 func (e *Engine) releaseKeyLockOf(op *Operation) {
 	switch w := &op.Request.Write; {
 	case w.LockID != 0:
@@ -94,13 +109,13 @@ func (e *Engine) releaseKeyLockOf(op *Operation) {
 	}
 }
 
-// releaseKeyLock gives the key to the next waiting operation, if the lock with the given ID still holds it.
+// releaseKeyLock passes a lock to the next waiting operation, if id is that of its current grant.
 func (e *Engine) releaseKeyLock(primary *primary, key protocol.Key, id uint64) {
 	lock := primary.keyLocks.byKey[key]
 	if lock == nil || lock.id != id {
 		return
 	}
-	lock.id = 0 // A write that starts below may end the same lock again.
+	lock.id = 0 // A write that starts below may release the same lock again.
 	for len(lock.waiting) > 0 {
 		next := lock.waiting[0]
 		lock.waiting[0] = nil

@@ -4,9 +4,19 @@ import "slices"
 
 // overlay holds the newest state of each key that a recent entry has changed. The zero value is empty.
 //
-// A lookup that started when storage had applied index i returns, for each key, its state at i or
-// later. The overlay keeps every change after i until that lookup has been evaluated. So the current
-// state of a key is in the overlay, or else it is the result of the lookup.
+// The result of a lookup can be stale for two reasons: storage lacks the unapplied entries, and it may apply further
+// entries between the read and LookupDone. A lookup that starts at the applied index i returns, for each key, its
+// state at i or later. The overlay supplies the rest:
+//
+//  1. propose puts the records of each new entry. A delete puts the zero record, which hides the stored one.
+//  2. startLookup pins i, and LookupDone unpins it after it has used the result.
+//  3. prune removes the changes that are applied and that no pin needs.
+//
+// Invariant: the overlay has every record that changed after the lowest pin, or after the applied index if there is
+// no pin. So the current state of a key is in the overlay, or else it is the result of the lookup.
+//
+// After a failover the overlay is empty. That is correct, because the new primary applies its whole log before it
+// serves requests. LookupDone ignores the lookups of an earlier epoch.
 type overlay struct {
 	records map[string]overlayRecord
 	// changes lists the keys in the order of their entries.
@@ -17,7 +27,7 @@ type overlay struct {
 
 type overlayRecord struct {
 	record
-	// index is the entry that has written the record.
+	// index is the entry that has written the record. It is 0 for a record that comes from storage.
 	index uint64
 }
 

@@ -10,7 +10,32 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// primary is the state of a partition during one epoch in which this node is its primary.
+// primary is the state of a partition during one epoch in which this node is its primary. It runs the write pipeline.
+//
+// Each write must see all earlier writes. Waiting for their commits would limit a partition to one write per round
+// trip. The primary therefore evaluates a write against uncommitted state, and delays only the response:
+//
+//  1. enqueueWrite holds the write until the log has room for it.
+//  2. admit looks up the records that the write depends on. Lookups finish in any order.
+//  3. evaluateWrite checks the write against those records and the overlay. It calls propose, which adds the
+//     resulting puts and deletes to the log and to the overlay. This step orders the writes.
+//  4. The primary and its followers store the entry in parallel, and package replog commits it.
+//  5. Storage applies the entry, and handleApplied completes the operation.
+//
+// Invariants:
+//
+//   - Step 3 runs within one input, so no other write comes between the checks and the entry.
+//   - A response waits until the last entry that has influenced it is applied. That includes a refusal: "the key
+//     exists" would be false if a failover discarded the entry that has created the key.
+//   - The primary's storage therefore has every acknowledged write, and nothing uncommitted. A linearizable read
+//     needs only a lookup, and a lease that is valid after the lookup.
+//
+// There are two exceptions. A PrimaryOnly operation may respond once the entry is in the primary's own log, so its
+// reads use the overlay too. OpGetForUpdate returns an uncommitted record, and the write that follows waits for it.
+//
+// A failover discards this struct. An operation that has proposed an entry fails with StatusUnknown, because the
+// successor may commit or discard the entry. All others have had no effect, and fail with StatusRedirect. The
+// successor serves nothing until it has applied its epoch mark, and with it all entries that it has inherited.
 type primary struct {
 	epoch uint64
 	// open is true once the epoch mark is applied. Until then, operations wait in the list opening.
@@ -23,6 +48,7 @@ type primary struct {
 	members []*member
 
 	// clock is the partition's clock as of the uptime clockAt. loggedClock is that of the last entry.
+	// Invariant: loggedClock <= clock.
 	clock, loggedClock time.Duration
 	clockAt            timestamp
 	// lastRoomAt is when the partition last had room for a write.
@@ -35,12 +61,12 @@ type primary struct {
 	// operations has every operation that is not complete. The slices and maps below may also hold
 	// complete operations, which their users skip.
 	operations list.List
-	// queue holds the writes that wait for admission. reservedBytes is the size of the admitted writes
-	// that have not been evaluated.
-	queue         []*Operation
-	reservedBytes int
-	// queuedBytes is the size of the writes that wait for admission or for a lock.
-	queuedBytes int
+	// queue holds the writes that wait for admission, oldest first. Unless it is empty, Engine.blocked has the
+	// partition.
+	queue []*Operation
+	// reservedBytes is the size of the admitted writes that wait for their lookups. queuedBytes is the size of those
+	// that wait for admission or for a key lock. Each is the sum of the same field over all operations.
+	reservedBytes, queuedBytes int
 	// awaitingApply wait until an entry is applied. awaitingLog wait until it is on this node's disk.
 	awaitingApply, awaitingLog []*Operation
 	// releasedIndex is the index up to which awaitingLog was last released.

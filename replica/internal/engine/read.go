@@ -53,8 +53,7 @@ func tooLargeResponse(size, limit int) protocol.Response {
 }
 
 // retryAfterExpiry reports whether a read has found an overdue record. The read then starts again after
-// the expiry is applied. It cannot simply omit the record, because a failover sets the clock back to
-// that of the last entry, and the record would reappear.
+// the expiry is applied.
 func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record) bool {
 	p := op.partition
 	var overdueKeys [][]byte
@@ -102,7 +101,7 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	e.setRecords(op, records, p.lastIndex(), primary.clock)
 	op.Response.Revision = e.lastRevision(primary)
 	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
-		// The transaction reads committed records next. They must include the writes of earlier locks.
+		// The transaction reads committed records next. They must include the writes of earlier lock holders.
 		dependency = p.lastIndex()
 	} else if op.Request.Op == protocol.OpGetForUpdate {
 		e.complete(op) // The write that follows waits for the dependency.

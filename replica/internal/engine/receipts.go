@@ -9,6 +9,25 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
+// Retry receipts
+//
+// A sender that gets no response cannot tell whether its write has taken effect, so it sends another attempt. The
+// earlier attempt may be in the log, lost, or still in flight. checkAttempt lets at most one of them take effect:
+//
+//  1. An entry has a receipt for each of its calls. The receipt is committed or discarded with the changes.
+//  2. A first attempt needs no search. Its Call.Since must be recent, so that a retry can search from there.
+//  3. A retry searches the receipts after Call.Since. If it finds its own, it gets the recorded result.
+//  4. Otherwise the primary evaluates the retry, and notes its number in primary.retries. From then on it refuses
+//     the earlier attempts, which may still arrive.
+//
+// Invariant: the primary evaluates a retry only if it has all receipts after Call.Since, and has forgotten no attempt
+// since then. Both memories are bounded. Beyond them the response is StatusForgotten, and the outcome stays unknown.
+// A write that appends no entry has no receipt. It has had no effect, so its retry is evaluated again.
+//
+// A failover keeps the receipts, because followers retain applied entries too. It loses primary.retries. That is safe,
+// because an attempt is valid only in its Call.Epoch. A replica has no receipts from before its last snapshot, and
+// after a restart it has only those in the two log segments.
+
 const (
 	// maxSearchEntries is how far back the primary searches its log, for a retry or to validate a read.
 	maxSearchEntries = 1 << 16

@@ -9,6 +9,30 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
+// Catch-up and snapshots
+//
+// A new or returning replica must reach the end of the log while writes continue. It starts as a learner, which
+// commits do not wait for:
+//
+//  1. The primary probes the learner. If the retained log reaches back far enough, it sends the missing entries.
+//  2. Otherwise startSnapshot has the driver send the partition's span of storage. The span includes the
+//     appliedState, so the snapshot carries its own position, and the primary need not pause. trimLogs keeps the
+//     later entries, up to four times Config.RetainBytes.
+//  3. The learner replaces its span atomically, and restarts its log at that position. Whether or not the transfer
+//     has succeeded, the primary returns to step 1.
+//  4. When the learner keeps up, promoteIfReady makes commits wait for it. Once it has all committed entries, the
+//     primary asks the cluster to add it to the in-sync set.
+//
+// Invariants:
+//
+//   - Commits wait for a learner before the topology calls it in-sync. In the other order, a failover could
+//     promote a replica that lacks an acknowledged write.
+//   - An install starts after the partition's storage batch in flight. Until it ends, the replica applies no
+//     entries and ignores messages, so nothing older overwrites the snapshot.
+//
+// After a failover, the new primary starts at step 1. The old one aborts its transfer (SnapshotWanted), and a learner
+// that has seen the new epoch refuses it. The cluster refuses a MembershipChange from the old epoch.
+
 // snapshotRetryInterval is the minimum time between two snapshots of one replica.
 const snapshotRetryInterval = 250 * time.Millisecond
 

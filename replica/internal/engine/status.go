@@ -9,7 +9,7 @@ import (
 // Status is a summary of the engine's state, for metrics and tests.
 type Status struct {
 	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
-	// QueuedBytes is the size of the writes that wait for admission.
+	// QueuedBytes is the size of the writes that wait for admission or for a key lock.
 	RetainedBytes, UnappliedBytes, QueuedBytes int
 	// Quarantined lists the other nodes that this node treats as outliers.
 	Quarantined []string

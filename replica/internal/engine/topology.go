@@ -77,12 +77,23 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 
 // continueLayoutChange advances the split that nextTopology requires, if there is one.
 //
-// The cluster splits only when every replica is in-sync and every primary has drained. The whole log of
-// each replica is therefore committed. The engine applies it, and then stores the state of the children
-// and the new layout in one durable batch. After a crash, the engine finds either layout and continues.
+// A split moves no data (see layout), but it turns one log into two. All replicas must do so at the same entry,
+// although they learn of the split at different times:
 //
-// A replica that was removed before the split may apply uncommitted entries here. If the node gets that
-// partition again, the primary does not have those entries and sends a snapshot.
+//  1. The cluster revokes all primaries. It commits the split only when every replica is in-sync and every primary
+//     has drained; see fsm.Split. The replicas of a partition then have the same log, and all of it is committed.
+//  2. The engine suspends its replicas and applies their whole logs. Submit redirects all requests meanwhile.
+//  3. One durable batch stores the new layout, and the parent's appliedState for each child.
+//  4. finishLayoutChange creates the children and applies the topology, which starts a new epoch in each.
+//
+// Invariants:
+//
+//   - Storage has either the old layout, or the new one with all children. A restart continues from either.
+//   - A replica accepts no entry of a child before step 4, because the split changes all sessions.
+//
+// A failover during step 1 aborts the split, and no engine sees the new layout. A later one is an ordinary failover of
+// the children. A replica that was removed before the split may apply uncommitted entries in step 2. If the node gets
+// that partition again, the primary does not have those entries and sends a snapshot.
 func (e *Engine) continueLayoutChange() {
 	writing := e.storage.layoutBatch != nil || (e.storage.inFlight != nil && e.storage.inFlight.Flush)
 	if e.nextTopology == nil || writing {

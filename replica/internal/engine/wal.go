@@ -27,6 +27,22 @@ const (
 )
 
 // walState is the state of the node's shared log.
+//
+// Storage has no log of its own, so a crash loses the batches since its last flush. Each batch includes the position
+// of its last entry, and Recovery continues from there with the shared log. That log has two segments. The engine must
+// reuse them without waiting for commits, because one partition may be unable to commit for a long time:
+//
+//  1. NextLogBatch appends to the current segment until the next entries do not fit.
+//  2. rotate overwrites the older segment. Its first batch repeats all unapplied entries, which admission keeps
+//     small enough to fit. It also asks storage to flush.
+//  3. Flushed frees the previous segment, because each of its entries is now repeated or durable in storage.
+//     If the new segment fills up first, log writes wait.
+//
+// Invariant: a stored entry that a replica still needs is durable in storage, or is in a segment that is not free.
+//
+// After a restart, the engine does not know whether the last flush has finished. It applies the recovered commits and
+// flushes again before it frees the older segment. A failover rewrites nothing on disk. A follower that truncates its
+// log appends a logRecord with an earlier prev, and Replay repeats the truncation.
 type walState struct {
 	// unwritten are the partitions with entries to write. committed are those with a new commit index,
 	// which is written only together with entries.
@@ -151,8 +167,7 @@ func (e *Engine) addCommitIndexes(batch *LogBatch) {
 	}
 }
 
-// rotate makes batch the start of a new segment. The batch repeats all unapplied entries, so the
-// current segment is obsolete once storage has flushed the applied ones.
+// rotate makes batch the start of a new segment. The older segment must be free.
 func (e *Engine) rotate(batch *LogBatch) {
 	batch.Rotate = true
 	for _, p := range e.partitions {

@@ -10,8 +10,25 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
-// A watch is a long poll. The primary keeps no state for it between two polls, so a slow consumer costs
-// nothing and a failover loses nothing.
+// Watches
+//
+// A watcher must not miss a change, and a slow one must not use the primary's memory. A watch is therefore a long
+// poll whose request says what the watcher has seen. OpWatchKey has a revision, and reads the key's latest state from
+// storage. OpChanges has a log position, and reads every later change under a prefix from the retained log.
+//
+//  1. If there is something new, the primary responds immediately. Otherwise it parks the operation in watchers.
+//  2. wakeWatchers starts the operation again when storage has applied a matching change.
+//  3. Shortly before the timeout, endIdleWatch responds with the applied position. The position of an idle watch
+//     thus follows the log while other keys change.
+//
+// Invariants:
+//
+//   - A watch reports only applied entries, so a failover to an in-sync replica never undoes an event.
+//   - No applied entry has a change that a parked operation still has to report. startChanges reads the log and parks
+//     within one input. finishKeyWatch repeats its lookup if the key may have changed in the meantime.
+//
+// A failover redirects the parked operations. Revisions and positions are the same on all replicas, so the watcher
+// repeats its request at the new primary. If a log lacks the position, OpChanges fails with StatusCompacted.
 
 // maxSkippedEntries is how many entries one OpChanges examines. It bounds the duration of one input.
 const maxSkippedEntries = 1024

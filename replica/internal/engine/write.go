@@ -210,8 +210,21 @@ func (v *evaluation) checkFence(fence protocol.Fence) bool {
 		fmt.Sprintf("epoch %d of partition %d has ended", fence.Epoch, fence.Partition))
 }
 
-// checkReads ensures that no entry has changed a key since the write's function read it. As in
-// FoundationDB, the check uses the recent log and not the revisions, so it also covers absent keys and ranges.
+// checkReads ensures that no entry has changed a key since the write's function read it.
+//
+// The function of an update or a transaction runs outside the engine, while other writes continue. The engine uses
+// optimistic concurrency control, and keeps no record of the reads:
+//
+//  1. Each read returns a Response.ReadIndex. Its result includes all entries up to that index.
+//  2. The write lists the keys and ranges that the function has read, each with its index.
+//  3. checkReads searches the later entries, including uncommitted ones, for a change to any of them.
+//
+// Invariant: if the check succeeds, all reads would have the same results at the end of the log, where the write's
+// entry goes. The log order is thus a serial order of the transactions. The check may report a needless conflict: a
+// lookup can see entries after its index, and a read from before the retained log cannot be validated.
+//
+// A failover makes all earlier reads conflict. A read may have seen an uncommitted entry, and the new primary may
+// have a different entry at that index.
 func (v *evaluation) checkReads() bool {
 	reads := v.write.Reads
 	if len(reads) == 0 {
