@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -46,7 +47,7 @@ type Node struct {
 
 	config      *config.Config
 	logger      *slog.Logger
-	logFilter   *logFilter
+	logFilter   *logfilter.Filter
 	network     config.Network
 	names       *dial.Resolver // resolves and caches host names
 	credentials credentials
@@ -94,7 +95,7 @@ func New(c *config.Config) *Node {
 	if n.network == nil {
 		n.network = hostNetwork{names: n.names}
 	}
-	n.logger, n.logFilter = newFilteredLogger(guard.Logger(c.Logger))
+	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
 	n.credentials.logger = n.logger
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
@@ -329,7 +330,7 @@ func (n *Node) cleanUp() {
 	if n.Err() == nil {
 		n.logger.Info("node stopped", "node", n.config.NodeID)
 	}
-	n.logFilter.close()
+	n.logFilter.Close()
 	close(n.done)
 }
 

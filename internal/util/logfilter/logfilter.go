@@ -1,4 +1,5 @@
-package node
+// Package logfilter protects an application's logger from repeated lines, and from lines after a node has stopped.
+package logfilter
 
 import (
 	"context"
@@ -14,14 +15,14 @@ const (
 	// arriving, the interval doubles up to maxRepeatInterval, so that a lasting fault cannot fill the disk.
 	minRepeatInterval = time.Minute
 	maxRepeatInterval = time.Hour
-	// maxTrackedLines limits how many distinct lines a logFilter remembers.
+	// maxTrackedLines limits how many distinct lines a Filter remembers.
 	maxTrackedLines = 1000
 )
 
-// logFilter rate-limits duplicate log lines, and drops all lines after the node has stopped.
-// Some goroutines of memberlist and Raft log briefly after that, when Options.Logger may no longer be
+// Filter rate-limits duplicate log lines, and drops all lines after Close. It is safe for concurrent use.
+// Some goroutines of memberlist and Raft log briefly after a node has stopped, when Options.Logger may no longer be
 // usable, as in a finished test. A logger shares its filter with all loggers derived from it.
-type logFilter struct {
+type Filter struct {
 	mu       sync.Mutex
 	closed   bool
 	inFlight sync.WaitGroup // calls into the underlying handler
@@ -35,14 +36,14 @@ type lineHistory struct {
 	suppressed  int           // duplicates since lastWritten
 }
 
-// newFilteredLogger returns a logger that writes to l through a new filter.
-func newFilteredLogger(l *slog.Logger) (*slog.Logger, *logFilter) {
-	filter := &logFilter{}
+// New returns a logger that writes to l through a new filter.
+func New(l *slog.Logger) (*slog.Logger, *Filter) {
+	filter := &Filter{}
 	return slog.New(filteredHandler{Handler: l.Handler(), filter: filter}), filter
 }
 
 // beginCall returns false if the filter is closed. Otherwise the caller must call inFlight.Done.
-func (f *logFilter) beginCall() bool {
+func (f *Filter) beginCall() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
@@ -52,8 +53,8 @@ func (f *logFilter) beginCall() bool {
 	return true
 }
 
-// close blocks further calls into the underlying handler, and waits for those in flight. It is idempotent.
-func (f *logFilter) close() {
+// Close blocks further calls into the underlying handler, and waits for those in flight. It is idempotent.
+func (f *Filter) Close() {
 	f.mu.Lock()
 	f.closed = true
 	f.mu.Unlock()
@@ -61,7 +62,7 @@ func (f *logFilter) close() {
 }
 
 // allow reports whether to write a line now. If so, it also returns how many duplicates it has suppressed.
-func (f *logFilter) allow(key string, now time.Time) (suppressed int, ok bool) {
+func (f *Filter) allow(key string, now time.Time) (suppressed int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	line := f.lines[key]
@@ -86,10 +87,10 @@ func (f *logFilter) allow(key string, now time.Time) (suppressed int, ok bool) {
 	return suppressed, true
 }
 
-// filteredHandler is a slog.Handler that applies a logFilter.
+// filteredHandler is a slog.Handler that applies a Filter.
 type filteredHandler struct {
 	slog.Handler
-	filter *logFilter
+	filter *Filter
 	scope  string // the arguments of WithAttrs and WithGroup, as text
 }
 
