@@ -80,6 +80,15 @@ linters:
             - {pkg: github.com/skshohagmiah/clusterkit/raftstore$, desc: *component}
             - {pkg: github.com/skshohagmiah/clusterkit/rebalance$, desc: *component}
 
+        node-parts:
+          files: [$all, "!${base-path}/internal/node/**"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node/, desc: only internal/node uses its subpackages}
+        node-order:
+          files: ["${base-path}/internal/node/{join,listen}/**"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node$, desc: &node imports point from node to join to listen}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node/join, desc: *node}
         raftstore-parts:
           files: ["${base-path}/raftstore/internal/**"]
           deny:

@@ -90,7 +90,7 @@ test-portable: export CLUSTERKIT_RAW_TCP := off
 test-portable:
 	@echo "tests without io_uring and raw TCP calls"
 	@$(GO) test -count=1 -short -vet=off -timeout 10m \
-		./replica ./replica/internal/{wal,server} ./internal/transport/rawconn ./internal/node ./client
+		./replica ./replica/internal/{wal,server} ./internal/transport/rawconn ./internal/node/... ./client
 	@$(GO) test -count=1 -vet=off -timeout 10m ./cmd/clusterkit
 
 # The dependencies of bench/peers take minutes to compile, so make test leaves that module out.

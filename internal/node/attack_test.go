@@ -61,7 +61,7 @@ type attacker struct {
 func newAttacker(node *Node, credentials *attackerTLS) attacker {
 	return attacker{
 		clusterID: node.Topology().ClusterID, victim: node.member.Load().record,
-		network: node.network, credentials: credentials,
+		network: node.ports.Network, credentials: credentials,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -80,7 +81,7 @@ func (m *member) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller, a
 	if err != nil {
 		return fsm.OutcomeInvalid.Errorf("%w", err)
 	}
-	ips, fresh, err := m.names.Resolve(ctx, host)
+	ips, fresh, err := m.ports.Names.Resolve(ctx, host)
 	if err != nil {
 		return fmt.Errorf("resolve it: %w", err)
 	}
@@ -88,14 +89,14 @@ func (m *member) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller, a
 	for _, ip := range ips {
 		err := m.config.Allowed.CheckAdvertised(ip, caller.Source, caller.Local, config.IsOwnAddress)
 		if err == nil {
-			return nil // peerNetwork checks the remaining addresses when they are dialed.
+			return nil // Package listen checks the remaining addresses when they are dialed.
 		}
 		rejections = append(rejections, err)
 	}
 	if !fresh {
 		return fmt.Errorf("DNS is unavailable, and the cached address is not allowed: %w", errors.Join(rejections...))
 	}
-	if dependsOnDNS(addr) {
+	if listen.DependsOnDNS(addr) {
 		return fmt.Errorf("waiting for the leader's DNS, which may be stale, to change from %v: %w", ips,
 			errors.Join(rejections...))
 	}

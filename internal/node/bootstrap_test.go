@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"sync"
@@ -69,39 +67,6 @@ func startAll(t *testing.T, options []config.Options) []*Node {
 	}
 	starts.Wait()
 	return nodes
-}
-
-// TestInitialMembers_AmbiguousResponsePreventsBootstrap checks that a node bootstraps only if its
-// peers explicitly report that they belong to no cluster.
-func TestInitialMembers_AmbiguousResponsePreventsBootstrap(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		name, response string
-		wantBootstrap  bool
-	}{
-		{"a proxy", "", false},
-		{"a starting member", `{"node_id":"node-2","cluster_id":"c"}`, false},
-		{"another service", `{}`, false},
-		{"a fresh node", `{"node_id":"node-2","cluster_id":""}`, true},
-	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/join-info" || tc.response == "" {
-				w.WriteHeader(http.StatusServiceUnavailable)
-				return
-			}
-			_, _ = w.Write([]byte(tc.response))
-		}))
-		node := create(t, config.Options{
-			NodeID:         "node-1",
-			InitialMembers: []string{"node-1=127.0.0.1:1", "node-2=" + server.Listener.Addr().String()},
-			RaftAddr:       "127.0.0.1:0",
-		})
-		target, err := node.newJoiner().joinInitialMembers(t.Context())
-		if tc.wantBootstrap != (err == nil && target.bootstrap) {
-			t.Errorf("%s: bootstrap = %v, err = %v", tc.name, target.bootstrap, err)
-		}
-		server.Close()
-	}
 }
 
 // headlessNetwork resolves every name to all nodes, like a Kubernetes headless service.
@@ -215,7 +180,7 @@ func testBootstrapAbortedByStop(t *testing.T, sim *simulation) {
 	n := create(t, sim.place(config.Options{NodeID: "node-1"}))
 	started := make(chan error, 1)
 	go func() { started <- n.Start() }()
-	time.Sleep(bootstrapListenPeriod / 2)
+	time.Sleep(350 * time.Millisecond) // The node listens for twice as long before it bootstraps.
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}

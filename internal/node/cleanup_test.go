@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -70,7 +70,7 @@ func TestFailure_ClosedListenerClosesConnections(t *testing.T) {
 		t.Run(port, func(t *testing.T) {
 			t.Parallel()
 			network := &recordingNetwork{
-				Network:   hostNetwork{names: dial.NewResolver(dial.SystemLookup)},
+				Network:   listen.New(&config.Config{}, nil).Network,
 				listeners: make(map[string]net.Listener),
 			}
 			node := start(t, config.Options{NodeID: "node-1", Network: network, Insecure: true})

@@ -77,7 +77,7 @@ func formCluster(t *testing.T, n int, place func(config.Options) config.Options)
 // newHTTPClient returns a client on the node's network. It uses the given TLS configuration for HTTPS.
 func newHTTPClient(node *Node, tlsConfig *tls.Config) *http.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return node.network.DialContext(ctx, addr)
+		return node.ports.Network.DialContext(ctx, addr)
 	}
 	return &http.Client{
 		Transport: &http.Transport{DialContext: dial, TLSClientConfig: tlsConfig, DisableKeepAlives: true},

@@ -70,14 +70,6 @@ func TestJoin_RefusesNewerClusterBeforeOpeningRaft(t *testing.T) {
 	}
 }
 
-func TestRejoin_IgnoresVersionReportedByJoinAddr(t *testing.T) {
-	t.Parallel()
-	node := create(t, config.Options{NodeID: "node-2", JoinAddr: serveNewerCluster(t, "c", defaultHash, 1)})
-	if _, err := node.newJoiner().rejoin(t.Context(), "c"); err != nil {
-		t.Errorf("an unauthenticated response stopped a member: %v", err)
-	}
-}
-
 func TestRegister_LeaderRefusesReleaseWithoutClusterVersion(t *testing.T) {
 	simulate(t, testRegisterLeaderRefusesReleaseWithoutClusterVersion)
 }

@@ -2,13 +2,12 @@ package node
 
 import (
 	"context"
-	"errors"
-	"sync"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -36,55 +35,13 @@ func (u *unappliedRecords) refresh(store *raftstore.Store) {
 // alone may find none, because all peers may have changed their addresses while this node was down.
 func (m *member) discoverPeers(ctx context.Context, unapplied *unappliedRecords) {
 	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && m.nextLivePeer() == ""; delay *= 2 {
-		m.requestSeeds(ctx, unapplied)
+		unapplied.refresh(m.store)
+		m.joiner.RequestSeeds(ctx, m.client, m.candidateServerAddrs(unapplied), m.gossip.AddSeeds)
 	}
-}
-
-// requestSeeds requests gossip addresses from the Raft servers and from the nodes in the options.
-// Requests to stale addresses can hang, so they all run concurrently and each response is used immediately.
-func (m *member) requestSeeds(ctx context.Context, unapplied *unappliedRecords) {
-	unapplied.refresh(m.store)
-	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
-	defer cancel()
-	var requests sync.WaitGroup
-	defer requests.Wait()
-	for addr := range m.candidateServerAddrs(unapplied) {
-		requests.Go(func() {
-			identity, err := m.client.Identity(ctx, addr)
-			if errors.Is(err, version.ErrIncompatible) {
-				m.logIncompatiblePeer(addr, err)
-			}
-			if err == nil && identity.GossipAddr != "" {
-				m.gossip.AddSeeds([]string{identity.GossipAddr})
-			}
-		})
-	}
-	for _, addr := range m.config.SeedAddrs() {
-		requests.Go(func() {
-			info, err := m.joiner.fetchJoinInfo(ctx, addr)
-			if err != nil {
-				return
-			}
-			// Accept seeds even from a node without a topology. Gossip rejects other clusters itself.
-			m.gossip.AddSeeds(info.GossipAddrs)
-			if err := checkClusterVersion(info, addr); err != nil && info.ClusterID == m.identity.ClusterID() {
-				m.logIncompatiblePeer(addr, err)
-			}
-		})
-	}
-}
-
-// logIncompatiblePeer explains once why this node may find no peers. Only the Raft leader can refuse a member, but
-// the leader cannot reach it if a newer version has changed the protocols. The report may be unauthenticated, so the
-// node keeps trying.
-func (m *member) logIncompatiblePeer(addr string, err error) {
-	m.incompatibleLogged.Do(func() {
-		m.logger.Warn("a member reports an incompatible version", "addr", addr, "error", err)
-	})
 }
 
 // candidateServerAddrs returns the set of addresses at which the other Raft servers may be listening.
-func (m *member) candidateServerAddrs(unapplied *unappliedRecords) map[string]bool {
+func (m *member) candidateServerAddrs(unapplied *unappliedRecords) []string {
 	addrs := make(map[string]bool)
 	for _, server := range m.store.Servers() {
 		if server.UUID == m.record.UUID {
@@ -95,7 +52,7 @@ func (m *member) candidateServerAddrs(unapplied *unappliedRecords) map[string]bo
 			addrs[n.RaftAddr] = true
 		}
 	}
-	return addrs
+	return slices.Collect(maps.Keys(addrs))
 }
 
 // serverAddr returns the latest known address of a Raft server.

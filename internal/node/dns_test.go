@@ -67,8 +67,8 @@ func testDNSClusterSurvivesOutage(t *testing.T, sim *simulation) {
 			o.JoinAddr = "node-1:8080"
 		}
 		node := create(t, o)
-		node.names = dial.NewResolver(lookUp)
-		node.network = resolvingHost{o.Network.(*simnet.Host), node.names}
+		node.ports.Names = dial.NewResolver(lookUp)
+		node.ports.Network = resolvingHost{o.Network.(*simnet.Host), node.ports.Names}
 		time.AfterFunc(startTimeout/2, func() { dns.Store(working) }) // the names resolve only after a delay
 		if err := node.Start(); err != nil {
 			t.Fatalf("%s: %v", id, err)
@@ -105,10 +105,10 @@ func testDNSMovedNodeWaitsForStaleRecord(t *testing.T, sim *simulation) {
 	record.Store("10.0.0.3")
 	startWithDNS := func(o config.Options, lookUp func() string) *Node {
 		node := create(t, o)
-		node.names = dial.NewResolver(func(context.Context, string) ([]netip.Addr, error) {
+		node.ports.Names = dial.NewResolver(func(context.Context, string) ([]netip.Addr, error) {
 			return []netip.Addr{netip.MustParseAddr(lookUp())}, nil
 		})
-		node.network = resolvingHost{o.Network.(*simnet.Host), node.names}
+		node.ports.Network = resolvingHost{o.Network.(*simnet.Host), node.ports.Names}
 		if err := node.Start(); err != nil {
 			t.Fatalf("%s: %v", o.NodeID, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/node/join"
 )
 
 // Sentinel errors. Package clusterkit exports them and documents how to handle each one.
@@ -11,7 +12,7 @@ var (
 	ErrNotReady  = ownership.ErrNotReady
 	ErrStarted   = errors.New("clusterkit: already started")
 	ErrStopped   = ownership.ErrStopped
-	ErrRefused   = errors.New("clusterkit: the cluster refuses this node")
+	ErrRefused   = join.ErrRefused
 	ErrCompacted = errors.New("clusterkit: the version has been compacted: watch from a Snapshot")
 	ErrLeft      = errors.New("clusterkit: the node has left the cluster")
 

@@ -43,7 +43,7 @@ func (n *Node) DialService(ctx context.Context, name string) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
-	return n.network.DialContext(ctx, addr)
+	return n.ports.Network.DialContext(ctx, addr)
 }
 
 // Relay copies data between a client and its destination, until either disconnects or the node terminates.

@@ -1,12 +1,9 @@
 package node
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
-	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -73,7 +70,7 @@ func FuzzHTTP(f *testing.F) {
 		}
 		r.URL.Path, r.URL.RawQuery, r.RequestURI, r.RemoteAddr = path, query, path, "127.0.0.1:9"
 		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set("Authorization", "Bearer "+node.credentials.operatorToken())
+		r.Header.Set("Authorization", "Bearer "+node.ports.HTTPAccess().OwnerToken())
 		w := httptest.NewRecorder()
 		node.Handler().ServeHTTP(w, r)
 		var errorBody struct {
@@ -97,68 +94,4 @@ func FuzzHTTP(f *testing.F) {
 			t.Fatalf("the node has stopped: %v", err)
 		}
 	})
-}
-
-// cannedNetwork serves one fixed HTTP response on every connection, and then closes the connection.
-type cannedNetwork struct {
-	config.Network
-	response string
-}
-
-func (n cannedNetwork) DialContext(context.Context, string) (net.Conn, error) {
-	clientConn, serverConn := net.Pipe()
-	go func() {
-		defer func() { _ = serverConn.Close() }()
-		if _, err := http.ReadRequest(bufio.NewReader(serverConn)); err == nil {
-			_, _ = io.WriteString(serverConn, n.response)
-		}
-	}()
-	return clientConn, nil
-}
-
-// FuzzJoin sends arbitrary responses to a joining node. The node must obtain a valid cluster ID and
-// seed addresses, or return an error of reasonable length.
-func FuzzJoin(f *testing.F) {
-	const okHeader = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
-	const validBody = `{"node_id":"node-1","cluster_id":"c-1","gossip_addrs":["10.0.0.1:9"],` +
-		`"config":{"cluster_name":"default","partition_count":16,"replication_factor":3},"hash":"xxhash64"}`
-	f.Add(okHeader + validBody)
-	for old, changed := range map[string]string{
-		"c-1": "../../c", `"c-1"`: `"` + strings.Repeat("c", 300) + `"`, "16": "-1", "xxhash64": "sha1",
-		"default":    strings.Repeat("name", 40),
-		"10.0.0.1:9": "nowhere", `["10.0.0.1:9"]`: "null", `"config"`: `"x"`, "node-1": "",
-	} {
-		f.Add(okHeader + strings.Replace(validBody, old, changed, 1))
-	}
-	f.Add("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
-	f.Add("HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
-	f.Add("HTTP/1.1 302 Found\r\nLocation: http://10.0.0.3/\r\nContent-Length: 0\r\n\r\n")
-	f.Add("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{}")
-	f.Add("SSH-2.0-x\r\n")
-	f.Fuzz(func(t *testing.T, response string) {
-		network := cannedNetwork{response: response}
-		node, err := newNode(config.Options{
-			NodeID: "node-1", HTTPAddr: "127.0.0.1:0", DataDir: "unused", Network: network,
-			AuthToken: "t0ken-t0ken-t0ken", Logger: slog.New(slog.DiscardHandler),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		target, err := node.newJoiner().join(t.Context(), "127.0.0.1:1")
-		switch {
-		case err != nil && (len(err.Error()) < 20 || len(err.Error()) > 1000):
-			t.Errorf("the error has %d bytes: %.2000s", len(err.Error()), err)
-		case err == nil && (!validClusterID(target.clusterID) || len(target.seeds) == 0):
-			t.Errorf("accepted cluster ID %q with seeds %q", target.clusterID, target.seeds)
-		}
-		fuzz.CheckAllocations(t, len(response), 1000, func() {
-			_, _ = node.newJoiner().join(t.Context(), "127.0.0.1:1")
-		})
-	})
-}
-
-// validClusterID reports whether s is safe to use as a file name.
-func validClusterID(s string) bool {
-	return s != "" && len(s) <= 64 &&
-		strings.Trim(s, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == ""
 }

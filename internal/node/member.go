@@ -18,7 +18,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/lease"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/node/join"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -34,8 +35,8 @@ type member struct {
 	config    *config.Config
 	logger    *slog.Logger
 	identity  *raftstore.Identity
-	names     *dial.Resolver
-	joiner    *joiner
+	ports     *listen.Ports
+	joiner    *join.Joiner
 	ownership *ownership.Manager
 	splitter  *splitter
 	positions *positionSource
@@ -66,10 +67,9 @@ type member struct {
 	// registrationError is the error of the latest registration attempt, if it was logged as a warning.
 	registrationError atomic.Pointer[string]
 
-	unapplied          lockedUnappliedRecords // used by serverName
-	joinedLogged       sync.Once
-	readyLogged        sync.Once
-	incompatibleLogged sync.Once
+	unapplied    lockedUnappliedRecords // used by serverName
+	joinedLogged sync.Once
+	readyLogged  sync.Once
 }
 
 var (
@@ -89,14 +89,14 @@ var gossipProfiles = map[config.Profile]gossip.Profile{
 
 // startMember opens the cluster port, gossip and the Raft log, and starts the member's tasks.
 // If it fails, it closes what it has opened.
-func (n *Node) startMember(j *joiner, target joinTarget) error {
-	n.identity.ExpectCluster(target.clusterID)
-	if target.bootstrap {
-		if err := n.identity.SetClusterID(target.clusterID); err != nil {
+func (n *Node) startMember(j *join.Joiner, target join.Target) error {
+	n.identity.ExpectCluster(target.ClusterID)
+	if target.Bootstrap {
+		if err := n.identity.SetClusterID(target.ClusterID); err != nil {
 			return fmt.Errorf("clusterkit: %w", err)
 		}
 	}
-	port, err := n.credentials.listenClusterPort(n.network, target.clusterID, n.logger)
+	port, err := n.ports.ListenCluster(target.ClusterID, n.logger)
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
@@ -104,7 +104,7 @@ func (n *Node) startMember(j *joiner, target joinTarget) error {
 		config:      n.config,
 		logger:      n.logger,
 		identity:    n.identity,
-		names:       n.names,
+		ports:       n.ports,
 		joiner:      j,
 		ownership:   &n.Manager,
 		splitter:    &n.splitter,
@@ -121,7 +121,7 @@ func (n *Node) startMember(j *joiner, target joinTarget) error {
 	m.revokeAcks = newAckBatcher(m.commitAcks)
 	m.copyAcks = newAckBatcher(m.commitAcks)
 	m.copyAcks.linger = func() time.Duration { return copyAckLinger(len(m.store.Topology().Nodes)) }
-	if err := m.openGossip(n.network, target); err != nil {
+	if err := m.openGossip(target); err != nil {
 		port.Close()
 		return err
 	}
@@ -160,9 +160,11 @@ func (n *Node) startMember(j *joiner, target joinTarget) error {
 	n.hooks.SetSelf(m.record.UUID, m.record.Incarnation, m)
 	n.member.Store(m)
 	n.startMemberTasks(m)
-	if target.bootstrap {
-		n.startTask("bootstrap", func(ctx context.Context) error { return m.bootstrap(ctx, target.clusterID) })
-		n.startTask("second cluster", m.yieldToExistingCluster)
+	if target.Bootstrap {
+		n.startTask("bootstrap", func(ctx context.Context) error { return m.bootstrap(ctx, target.ClusterID) })
+		n.startTask("second cluster", func(ctx context.Context) error {
+			return j.WatchForSplitBrain(ctx, m.port, m.topology)
+		})
 	}
 	return nil
 }
@@ -193,15 +195,15 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 }
 
 // openGossip opens the gossip port, and stores its bound address in the node's record.
-func (m *member) openGossip(network config.Network, target joinTarget) error {
+func (m *member) openGossip(target join.Target) error {
 	gossipConfig := gossip.Config{
 		Self:       fsm.MemberOf(&m.record),
-		ClusterID:  target.clusterID,
+		ClusterID:  target.ClusterID,
 		Profile:    gossipProfiles[m.config.Profile],
-		Seeds:      target.seeds,
+		Seeds:      target.Seeds,
 		Keys:       m.config.GossipKeys,
-		Network:    gossipNetwork(network, m.config),
-		Resolve:    hostNetwork{names: m.names}.LookupHost,
+		Network:    m.ports.GossipNetwork(),
+		Resolve:    m.ports.LookupHost,
 		CheckAddrs: m.config.CheckGossipRecord,
 		Changed:    m.clusterChanged.Wake,
 		Logger:     m.logger,
@@ -221,7 +223,7 @@ func (m *member) openGossip(network config.Network, target joinTarget) error {
 }
 
 // openRaft opens the Raft log, and resolves a mismatch between JoinAddr and DataDir.
-func (m *member) openRaft(target joinTarget) error {
+func (m *member) openRaft(target join.Target) error {
 	var err error
 	m.store, err = raftstore.Open(raftstore.Config{
 		Identity:       m.identity,
@@ -237,14 +239,14 @@ func (m *member) openRaft(target joinTarget) error {
 	if err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if target.clusterMismatch == nil {
+	if target.ClusterMismatch == nil {
 		return nil
 	}
 	if len(m.store.Servers()) <= 1 {
-		return errors.Join(target.clusterMismatch, m.store.Close())
+		return errors.Join(target.ClusterMismatch, m.store.Close())
 	}
 	m.logger.Warn("JoinAddr is a member of another cluster; rejoining the cluster in DataDir",
-		"error", target.clusterMismatch)
+		"error", target.ClusterMismatch)
 	return nil
 }
 
@@ -275,7 +277,9 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("rebalance", m.rebalancer.Run)
 	n.startTask("voters", m.reconcileVoters)
 	n.startTask("register", m.maintainMembership)
-	n.startTask("recall", m.recallMissingMembers)
+	n.startTask("recall", join.Recaller{
+		Self: m.record.UUID, Port: m.port, Gossip: m.gossip, Store: m.store, Changed: &m.clusterChanged,
+	}.Run)
 	n.startTask("elect", m.runElector)
 	n.startTask("impairment", m.avoidImpairedLeadership)
 	n.startTask("membership log", m.logMembership)

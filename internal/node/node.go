@@ -12,17 +12,18 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
-	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/node/join"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -45,12 +46,10 @@ type Node struct {
 	// lookup follows no extra pointer.
 	ownership.Manager
 
-	config      *config.Config
-	logger      *slog.Logger
-	logFilter   *logfilter.Filter
-	network     config.Network
-	names       *dial.Resolver // resolves and caches host names
-	credentials credentials
+	config    *config.Config
+	logger    *slog.Logger
+	logFilter *logfilter.Filter
+	ports     *listen.Ports
 
 	handler       *ckhttp.Handler
 	httpAddr      string           // the advertised address, once the HTTP listener is open
@@ -84,19 +83,13 @@ type Node struct {
 // New returns a node that has not started. It uses neither the network nor the disk.
 func New(c *config.Config) *Node {
 	n := &Node{
-		config:      c,
-		network:     c.Network,
-		names:       dial.NewResolver(dial.SystemLookup),
-		credentials: credentials{config: c, policy: access.NewPolicy(c.Roles, c.ClientLimits, c.TotalClientLimits)},
-		httpAddr:    c.HTTPAddr,
-		tunnels:     tunnel.NewListener(),
-		done:        make(chan struct{}),
-	}
-	if n.network == nil {
-		n.network = hostNetwork{names: n.names}
+		config:   c,
+		httpAddr: c.HTTPAddr,
+		tunnels:  tunnel.NewListener(),
+		done:     make(chan struct{}),
 	}
 	n.logger, n.logFilter = logfilter.New(guard.Logger(c.Logger))
-	n.credentials.logger = n.logger
+	n.ports = listen.New(c, n.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop.init(n.ctx)
 	n.Manager.Init(n.ctx, ownership.Config{
@@ -108,7 +101,7 @@ func New(c *config.Config) *Node {
 	})
 	n.hooks = hooks.New(hooks.Config{NodeID: c.NodeID, Source: n, Logger: n.logger})
 	n.handler = ckhttp.New(ckhttp.Config{
-		Node: apiNode{n}, Access: n.credentials.httpAccess(), Names: c.HostNames(), Profiles: c.Profiling,
+		Node: apiNode{n}, Access: n.ports.HTTPAccess(), Names: c.HostNames(), Profiles: c.Profiling,
 		ForwardServices: c.ForwardServices,
 		Insecure:        c.SecurityRisks() != nil, Logger: n.logger, Started: time.Now(),
 	})
@@ -149,7 +142,7 @@ func (n *Node) start() error {
 		return err
 	}
 	n.warnIfInsecure()
-	if err := n.credentials.openCerts(n.logger); err != nil {
+	if err := n.ports.LoadCerts(); err != nil {
 		return err
 	}
 	if err := n.loadIdentity(); err != nil {
@@ -162,22 +155,22 @@ func (n *Node) start() error {
 	if err := n.identity.BeginRun(); err != nil {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if err := n.credentials.openLocalAuth(); err != nil {
+	if err := n.ports.LoadOperatorToken(); err != nil {
 		return err
 	}
-	if store := n.credentials.certs.Load(); store != nil {
+	if store := n.ports.Certs(); store != nil {
 		n.startTask("certificates", store.Run)
 	}
 	if err := n.serveHTTP(); err != nil {
 		return err
 	}
 	n.logStarted()
-	n.logBindAddresses()
+	n.ports.LogBindAddresses()
 	if len(n.config.BootstrapMembers) > 0 {
 		n.startTask("isolation", n.watchIsolation)
 	}
 
-	j := n.newJoiner()
+	j := join.New(n.config, n.ports, n.identity, n.logger)
 	if permanent, err := n.joinCluster(n.ctx, j); err != nil {
 		if permanent {
 			return err
@@ -203,27 +196,20 @@ func (n *Node) loadIdentity() error {
 	return nil
 }
 
-// newJoiner returns a joiner that uses the node's network, credentials and identity.
-func (n *Node) newJoiner() *joiner {
-	return &joiner{
-		config: n.config, network: n.network, credentials: &n.credentials, identity: n.identity, logger: n.logger,
-	}
-}
-
 // joinCluster makes one attempt to find the cluster and start the member.
 // It reports whether an error is permanent, which means that waiting cannot fix it.
-func (n *Node) joinCluster(ctx context.Context, j *joiner) (permanent bool, err error) {
-	target, err := j.findCluster(ctx)
+func (n *Node) joinCluster(ctx context.Context, j *join.Joiner) (permanent bool, err error) {
+	target, err := j.FindCluster(ctx)
 	if err != nil {
-		return isPermanentJoinError(err), err
+		return join.IsPermanent(err), err
 	}
 	err = n.startMember(j, target)
-	return err != nil && !isAwaitingAddress(err), err
+	return err != nil && !listen.IsAwaitingAddress(err), err
 }
 
 // retryJoin looks for the cluster with exponential backoff, until it succeeds or fails permanently.
 // An unreachable cluster never makes the node bootstrap a cluster of its own.
-func (n *Node) retryJoin(ctx context.Context, j *joiner) error {
+func (n *Node) retryJoin(ctx context.Context, j *join.Joiner) error {
 	started := time.Now()
 	for failures := 1; backOff(ctx, failures); failures++ {
 		permanent, err := n.joinCluster(ctx, j)
@@ -326,7 +312,7 @@ func (n *Node) cleanUp() {
 			n.logger.Warn("cannot release DataDir", "error", err)
 		}
 	}
-	n.names.Close()
+	n.ports.Names.Close()
 	if n.Err() == nil {
 		n.logger.Info("node stopped", "node", n.config.NodeID)
 	}
@@ -340,3 +326,15 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // Err returns why the node terminated itself, such as ErrLeft after it has left the cluster.
 // It returns nil if the node is running, or if Stop terminated it.
 func (n *Node) Err() error { return n.lifecycle.err() }
+
+const (
+	// joinBackoffMin and joinBackoffMax bound the delay between join attempts.
+	joinBackoffMin = 100 * time.Millisecond
+	joinBackoffMax = 5 * time.Second
+)
+
+// backOff sleeps for a delay that grows with the number of consecutive failures.
+// It returns false if ctx is canceled first.
+func backOff(ctx context.Context, failures int) bool {
+	return wakeup.Sleep(ctx, wakeup.Backoff(failures, joinBackoffMin, joinBackoffMax))
+}

@@ -364,7 +364,7 @@ func testHTTPOperatesCluster(t *testing.T, sim *simulation) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set("Authorization", "Bearer "+nodes[1].credentials.operatorToken())
+		r.Header.Set("Authorization", "Bearer "+nodes[1].ports.HTTPAccess().OwnerToken())
 		resp, err := httpClient.Do(r)
 		if err != nil {
 			t.Fatal(err)

@@ -98,7 +98,7 @@ func (m *member) updateGossipPeers(t *topology.Topology, previous peerList) peer
 			Active: n.State == topology.NodeActive,
 		}
 		host, _, _ := net.SplitHostPort(n.RaftAddr)
-		m.names.Prefetch(host)
+		m.ports.Names.Prefetch(host)
 	}
 	m.gossip.SetPeers(peers, leader, voters)
 	return peerList{nodes: nodes, leader: leader, voters: voters}

@@ -11,7 +11,6 @@ import (
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
 	"github.com/skshohagmiah/clusterkit/internal/auth/httpauth"
-	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/transport/connlimit"
 )
 
@@ -22,13 +21,9 @@ const maxApplicationConns = 2048
 // and request checks. ClusterKit.Serve documents the details.
 func (n *Node) Serve(server *http.Server, l net.Listener) error {
 	l = connlimit.NewListener(l, "application", maxApplicationConns, n.logger)
-	if tlsOptions := n.config.TLS; tlsOptions != nil {
-		// Open a separate certificate store, because Start, which opens the node's, may not have run yet.
-		store, err := loadCerts(n.config, n.logger)
-		if err != nil {
-			return errors.Join(err, l.Close())
-		}
-		l = store.Listener(l, tlsOptions.HTTP == config.HTTPPlain, tlsOptions.HTTP == config.HTTPSMutual)
+	l, err := n.ports.SecureApplication(l)
+	if err != nil {
+		return err
 	}
 
 	connContext := server.ConnContext
@@ -46,14 +41,14 @@ func (n *Node) Serve(server *http.Server, l net.Listener) error {
 	if handler == nil {
 		handler = http.DefaultServeMux //nolint:forbidigo // the application chose this mux by leaving Handler nil
 	}
-	handler = n.credentials.httpAccess().AuthenticateCertificates(handler)
+	handler = n.ports.HTTPAccess().AuthenticateCertificates(handler)
 	server.Handler = guardApplication(httpauth.NewGuard(hosts...), handler)
 	return server.Serve(l)
 }
 
 // Authenticate wraps an application's handler. ClusterKit.Authenticate documents the details.
 func (n *Node) Authenticate(next http.Handler) http.Handler {
-	return n.credentials.httpAccess().Authenticate(next)
+	return n.ports.HTTPAccess().Authenticate(next)
 }
 
 // guardApplication sets Request.TLS and rejects the requests that fail the guard's checks.

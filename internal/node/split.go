@@ -159,13 +159,22 @@ func (m *member) collectSplitVotes(ctx context.Context) []admission.SplitVote {
 	active := slices.DeleteFunc(slices.Clone(m.store.Topology().Nodes), func(n *topology.Node) bool {
 		return n.State != topology.NodeActive
 	})
-	return mapConcurrently(active, func(n *topology.Node) admission.SplitVote {
-		if n.UUID == m.record.UUID {
-			return admission.SplitVote{NodeID: n.ID, Incarnation: m.record.Incarnation, CanSplit: m.prepareForSplit()}
-		}
-		response, err := m.client.Identity(ctx, n.RaftAddr)
-		return admission.SplitVote{NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Err: err}
-	})
+	votes := make([]admission.SplitVote, len(active))
+	var requests sync.WaitGroup
+	for i, n := range active {
+		requests.Go(func() { votes[i] = m.requestSplitVote(ctx, n) })
+	}
+	requests.Wait()
+	return votes
+}
+
+// requestSplitVote asks one node whether it can split its data.
+func (m *member) requestSplitVote(ctx context.Context, n *topology.Node) admission.SplitVote {
+	if n.UUID == m.record.UUID {
+		return admission.SplitVote{NodeID: n.ID, Incarnation: m.record.Incarnation, CanSplit: m.prepareForSplit()}
+	}
+	response, err := m.client.Identity(ctx, n.RaftAddr)
+	return admission.SplitVote{NodeID: n.ID, Incarnation: response.Incarnation, CanSplit: response.Splits, Err: err}
 }
 
 // SplitPartitions raises the partition count to count by splitting every partition, and waits for

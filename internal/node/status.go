@@ -18,7 +18,7 @@ func (a apiNode) Topology() *topology.Topology { return a.ConfirmedTopology() }
 
 // Certificates returns the remaining validity of the node's certificates, or nil without TLS.
 func (n *Node) Certificates() map[string]time.Duration {
-	store := n.credentials.certs.Load()
+	store := n.ports.Certs()
 	if store == nil {
 		return nil
 	}

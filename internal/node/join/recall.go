@@ -1,7 +1,4 @@
-package node
-
-// This file keeps a node with an empty DataDir from bootstrapping a second cluster. The voters of a
-// cluster recall their missing members, and a bootstrap node listens for recalls before it bootstraps.
+package join
 
 import (
 	"context"
@@ -12,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
@@ -29,20 +27,29 @@ const (
 	// recallWait is how much longer the node listens after the first call from another cluster, to
 	// learn which members that cluster expects at this address.
 	recallWait = 3 * recallInterval
-	// suspiciousListenPeriod replaces bootstrapListenPeriod once a cluster has called without a recall.
+	// leaderlessListenPeriod replaces bootstrapListenPeriod once a cluster has called without a recall.
 	// Such a cluster has no leader, so its nodes may be restarting.
-	suspiciousListenPeriod = 15 * time.Second
+	leaderlessListenPeriod = 15 * time.Second
 )
 
 // errRecalled means that an existing cluster expects this node at its address.
 var errRecalled = errors.New("this node would start a second cluster")
 
-// recallMissingMembers sends the recalls while this node is a voter.
-func (m *member) recallMissingMembers(ctx context.Context) error {
-	changed, unsubscribe := m.clusterChanged.Subscribe()
+// Recaller sends the recalls of a running node. All fields are required.
+type Recaller struct {
+	Self    string // the node's UUID
+	Port    *peer.Port
+	Gossip  *gossip.Gossip
+	Store   *raftstore.Store
+	Changed *wakeup.Set // signaled when the topology, the Raft configuration or gossip may have changed
+}
+
+// Run recalls the missing members whenever this node is a voter. It returns nil when ctx is canceled.
+func (r Recaller) Run(ctx context.Context) error {
+	changed, unsubscribe := r.Changed.Subscribe()
 	defer unsubscribe()
 	for ctx.Err() == nil {
-		due := m.dueRecalls()
+		due := r.dueRecalls()
 		if len(due) == 0 {
 			wakeup.Wait(ctx, changed)
 			continue
@@ -51,7 +58,7 @@ func (m *member) recallMissingMembers(ctx context.Context) error {
 		var recalls sync.WaitGroup
 		for _, recall := range due {
 			// An error is the normal result, because usually no process has the address.
-			recalls.Go(func() { _ = m.port.Recall(round, recall.addr, recall.member) })
+			recalls.Go(func() { _ = r.Port.Recall(round, recall.addr, recall.member) })
 		}
 		<-round.Done()
 		cancel()
@@ -67,18 +74,18 @@ type recall struct {
 }
 
 // dueRecalls returns the recalls that this node must send.
-func (m *member) dueRecalls() []recall {
-	if !m.store.IsVoter() {
+func (r Recaller) dueRecalls() []recall {
+	if !r.Store.IsVoter() {
 		return nil
 	}
-	t := m.store.Topology()
+	t := r.Store.Topology()
 	var due []recall
-	for _, member := range m.missingMembers() {
+	for _, member := range r.missingMembers() {
 		due = append(due, recall{member.RaftAddr, peer.NewMemberTag(t.Config.ClusterName, member.ID)})
 	}
 	// A restarted voter applies its log only when there is a leader. Until then it knows only Raft's addresses.
-	for _, server := range m.store.Servers() {
-		if server.UUID != m.record.UUID && t.NodeByUUID(server.UUID) == nil && !m.isAlive(server.UUID) {
+	for _, server := range r.Store.Servers() {
+		if server.UUID != r.Self && t.NodeByUUID(server.UUID) == nil && !r.isAlive(server.UUID) {
 			due = append(due, recall{addr: server.Address})
 		}
 	}
@@ -86,17 +93,17 @@ func (m *member) dueRecalls() []recall {
 }
 
 // isAlive reports whether gossip considers a node to be running.
-func (m *member) isAlive(uuid string) bool {
-	gossiped, _ := m.gossip.Member(uuid)
+func (r Recaller) isAlive(uuid string) bool {
+	gossiped, _ := r.Gossip.Member(uuid)
 	return gossiped.State == fsm.MemberAlive
 }
 
 // missingMembers returns the nodes of the topology that a voter recalls.
-func (m *member) missingMembers() []topology.NodeAddress {
-	return membership.RecallTargets(m.store.Topology(), membership.RecallObservation{
-		IsAlive: m.isAlive,
+func (r Recaller) missingMembers() []topology.NodeAddress {
+	return membership.RecallTargets(r.Store.Topology(), membership.RecallObservation{
+		IsAlive: r.isAlive,
 		IsRaftServer: func(uuid string) bool {
-			return slices.ContainsFunc(m.store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
+			return slices.ContainsFunc(r.Store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
 		},
 	})
 }
@@ -104,8 +111,8 @@ func (m *member) missingMembers() []topology.NodeAddress {
 // listenForRecalls listens on the cluster port, and returns nil if the node may bootstrap the cluster with
 // the given ID. It returns errRecalled if a cluster expects this node. A cluster that expects only other
 // nodes is no obstacle, because addresses are reused.
-func (j *joiner) listenForRecalls(ctx context.Context, clusterID string) error {
-	port, err := j.credentials.listenClusterPort(j.network, clusterID, slog.New(slog.DiscardHandler))
+func (j *Joiner) listenForRecalls(ctx context.Context, clusterID string) error {
+	port, err := j.ports.ListenCluster(clusterID, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return fmt.Errorf("%w: %w", errCannotJoin, err)
 	}
@@ -118,7 +125,7 @@ func (j *joiner) listenForRecalls(ctx context.Context, clusterID string) error {
 	timer := time.NewTimer(bootstrapListenPeriod)
 	defer timer.Stop()
 	if j.calledWithoutRecall {
-		timer.Reset(suspiciousListenPeriod)
+		timer.Reset(leaderlessListenPeriod)
 	}
 	bestCalls := make(map[peer.ClusterTag]peer.OtherClusterCall) // a recall if there was one, or else any call
 	for {
@@ -142,7 +149,7 @@ func (j *joiner) listenForRecalls(ctx context.Context, clusterID string) error {
 }
 
 // checkCallers returns a retryable error if a cluster has called without saying which node it expects.
-func (j *joiner) checkCallers(bestCalls map[peer.ClusterTag]peer.OtherClusterCall) error {
+func (j *Joiner) checkCallers(bestCalls map[peer.ClusterTag]peer.OtherClusterCall) error {
 	for _, call := range bestCalls {
 		if !call.IsRecall() {
 			j.calledWithoutRecall = true
@@ -161,13 +168,13 @@ func (j *joiner) checkCallers(bestCalls map[peer.ClusterTag]peer.OtherClusterCal
 }
 
 // memberTag returns the tag by which a cluster recalls a node with these options.
-func (j *joiner) memberTag() peer.MemberTag {
+func (j *Joiner) memberTag() peer.MemberTag {
 	return peer.NewMemberTag(j.config.Cluster.ClusterName, j.config.NodeID)
 }
 
 // describeExistingCluster explains that an existing cluster has recalled this bootstrap node,
 // and how to fix that.
-func (j *joiner) describeExistingCluster(from string) string {
+func (j *Joiner) describeExistingCluster(from string) string {
 	advice := "to join it as a new node, set JoinAddr to the HTTP address of one of its members, instead of " +
 		"Bootstrap (the default of node-1)"
 	if len(j.config.BootstrapMembers) > 0 {
@@ -179,27 +186,28 @@ func (j *joiner) describeExistingCluster(from string) string {
 		j.config.DataDir, from, j.config.NodeID, j.config.RaftAddr, advice)
 }
 
-// yieldToExistingCluster terminates a node that has just bootstrapped a cluster, is still alone in it,
-// and is recalled by another cluster. The node was a member of that cluster and has lost its DataDir.
-// If it kept running, both clusters would own every partition (split brain).
-func (m *member) yieldToExistingCluster(ctx context.Context) error {
+// WatchForSplitBrain returns ErrRefused if this node has just bootstrapped a cluster, is still alone in it, and is
+// recalled by another cluster. The node was a member of that cluster and has lost its DataDir. If it kept running, both
+// clusters would own every partition (split brain). current returns the node's topology. The function returns nil when
+// ctx is canceled, or after it has logged a recall that came too late.
+func (j *Joiner) WatchForSplitBrain(ctx context.Context, port *peer.Port, current func() *topology.Topology) error {
 	for {
 		var call peer.OtherClusterCall
 		select {
-		case call = <-m.port.OtherClusterCalls():
+		case call = <-port.OtherClusterCalls():
 		case <-ctx.Done():
 			return nil
 		}
-		if call.Recalled != m.joiner.memberTag() {
+		if call.Recalled != j.memberTag() {
 			continue
 		}
-		if m.identity.Incarnation() > 1 || len(m.topology().Nodes) > 1 {
-			m.logger.Error("another cluster with the same name expects this node: there may be two clusters "+
+		if j.identity.Incarnation() > 1 || len(current().Nodes) > 1 {
+			j.logger.Error("another cluster with the same name expects this node: there may be two clusters "+
 				"where there should be one", "from", call.From)
 			return nil
 		}
 		reason := "this node has bootstrapped a second cluster: first wipe its DataDir, which belongs to that " +
-			"cluster. At startup: " + m.joiner.describeExistingCluster(call.From)
-		return errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), m.identity.MarkLeft(reason))
+			"cluster. At startup: " + j.describeExistingCluster(call.From)
+		return errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), j.identity.MarkLeft(reason))
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package listen
 
 import (
 	"context"
@@ -29,21 +29,24 @@ type portNetwork struct {
 	advertised, bound string
 }
 
-// httpNetwork returns the network of the HTTP API.
-func httpNetwork(network config.Network, c *config.Config) *portNetwork {
-	return &portNetwork{Network: network, local: network, option: "Bind.HTTPAddr", bind: c.HTTPBindAddr}
+// HTTPNetwork returns a network for one listener of the HTTP API. Pass it the advertised address.
+func (p *Ports) HTTPNetwork() config.Network {
+	return &portNetwork{Network: p.Network, local: p.Network, option: "Bind.HTTPAddr", bind: p.config.HTTPBindAddr}
 }
 
 // clusterPortNetwork returns the network of the cluster port.
-func clusterPortNetwork(network config.Network, c *config.Config) *portNetwork {
-	return &portNetwork{Network: peerNetwork(network, c), local: network, option: "Bind.RaftAddr", bind: c.RaftBindAddr}
+func (p *Ports) clusterPortNetwork() config.Network {
+	return &portNetwork{
+		Network: peerNetwork(p.Network, p.config), local: p.Network,
+		option: "Bind.RaftAddr", bind: p.config.RaftBindAddr,
+	}
 }
 
-// gossipNetwork returns the network of the gossip port. memberlist can advertise only an IP address.
-func gossipNetwork(network config.Network, c *config.Config) *portNetwork {
+// GossipNetwork is like HTTPNetwork for the gossip port. Its listener reports an IP address, as memberlist requires.
+func (p *Ports) GossipNetwork() config.Network {
 	return &portNetwork{
-		Network: peerNetwork(network, c), local: network, option: "Bind.GossipAddr", bind: c.GossipBindAddr,
-		needsIP: true,
+		Network: peerNetwork(p.Network, p.config), local: p.Network,
+		option: "Bind.GossipAddr", bind: p.config.GossipBindAddr, needsIP: true,
 	}
 }
 
@@ -112,17 +115,17 @@ type advertisedListener struct {
 // Addr implements net.Listener.
 func (l advertisedListener) Addr() net.Addr { return l.addr }
 
-// logBindAddresses logs the ports that listen on another address than the one that they advertise.
-func (n *Node) logBindAddresses() {
+// LogBindAddresses logs the ports that listen on another address than the one that they advertise.
+func (p *Ports) LogBindAddresses() {
 	var attrs []any
 	for _, port := range []struct{ name, bind string }{
-		{"http", n.config.HTTPBindAddr}, {"raft", n.config.RaftBindAddr}, {"gossip", n.config.GossipBindAddr},
+		{"http", p.config.HTTPBindAddr}, {"raft", p.config.RaftBindAddr}, {"gossip", p.config.GossipBindAddr},
 	} {
 		if port.bind != "" {
 			attrs = append(attrs, port.name, port.bind)
 		}
 	}
 	if attrs != nil {
-		n.logger.Info("listening on bind addresses that differ from the advertised ones", attrs...)
+		p.logger.Info("listening on bind addresses that differ from the advertised ones", attrs...)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package listen
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
@@ -26,17 +25,6 @@ type hostNetwork struct {
 	// control can reject a resolved address before it is dialed. It is optional.
 	control func(network, addr string, c syscall.RawConn) error
 }
-
-// resolver is implemented by a Network that can resolve host names.
-type resolver interface {
-	// LookupHost returns all addresses of a host.
-	LookupHost(ctx context.Context, host string) ([]netip.Addr, error)
-}
-
-var (
-	_ config.Network = hostNetwork{}
-	_ resolver       = hostNetwork{}
-)
 
 // Listen implements config.Network.
 func (h hostNetwork) Listen(addr string) (net.Listener, error) {
@@ -70,7 +58,7 @@ func (h hostNetwork) DialContext(ctx context.Context, addr string) (net.Conn, er
 	return rawconn.Wrap(conn), nil
 }
 
-// LookupHost implements resolver. The result may come from the cache.
+// LookupHost returns all addresses of a host. The result may come from the cache.
 func (h hostNetwork) LookupHost(ctx context.Context, host string) ([]netip.Addr, error) {
 	ips, _, err := h.names.Resolve(ctx, host)
 	return ips, err
@@ -117,27 +105,16 @@ func peerNetwork(network config.Network, c *config.Config) config.Network {
 	return host
 }
 
-// dependsOnDNS reports whether the host in addr is a name whose address can change.
-func dependsOnDNS(addr string) bool {
+// DependsOnDNS reports whether the host in addr is a name whose address can change.
+func DependsOnDNS(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	_, err := netip.ParseAddr(host)
 	return err != nil && host != "" && host != "localhost"
 }
 
-// isAwaitingAddress reports whether waiting could fix an error from opening a socket. The host name may
+// IsAwaitingAddress reports whether waiting could fix an error from opening a socket. The host name may
 // be unknown or point to the node's previous host, or the network interface may not have its address yet.
-func isAwaitingAddress(err error) bool {
+func IsAwaitingAddress(err error) bool {
 	_, unresolved := errors.AsType[*net.DNSError](err)
 	return unresolved || errors.Is(err, netutil.ErrAddrUnavailable)
-}
-
-// mapConcurrently calls f for all items concurrently, and returns the results in the order of items.
-func mapConcurrently[T, R any](items []T, f func(T) R) []R {
-	results := make([]R, len(items))
-	var calls sync.WaitGroup
-	for i, item := range items {
-		calls.Go(func() { results[i] = f(item) })
-	}
-	calls.Wait()
-	return results
 }

@@ -1,0 +1,138 @@
+package listen
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+
+	ckhttp "github.com/skshohagmiah/clusterkit/http"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/auth/certs"
+	"github.com/skshohagmiah/clusterkit/internal/auth/localauth"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+)
+
+// LoadCerts loads the certificates if Security.TLS is set.
+func (p *Ports) LoadCerts() error {
+	if p.config.TLS == nil {
+		return nil
+	}
+	store, err := p.openCertStore()
+	if err != nil {
+		return err
+	}
+	p.certs.Store(store)
+	return nil
+}
+
+// Certs returns the node's certificates. It returns nil without TLS, and before LoadCerts.
+func (p *Ports) Certs() *certs.Store { return p.certs.Load() }
+
+// openCertStore opens a new store for the files in Security.TLS, which must not be nil.
+func (p *Ports) openCertStore() (*certs.Store, error) {
+	files := p.config.TLS
+	store, err := certs.Open(certs.Config{
+		CA: files.CA, Cert: files.Cert, Key: files.Key, Domain: files.Domain, NodeID: p.config.NodeID, Logger: p.logger,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("clusterkit: Options.Security.TLS: %w", err)
+	}
+	return store, nil
+}
+
+// LoadOperatorToken loads or creates the operator token in DataDir.
+func (p *Ports) LoadOperatorToken() error {
+	localAuth, err := localauth.Open(p.config.DataDir)
+	if err != nil {
+		return fmt.Errorf("clusterkit: open the operator token: %w", err)
+	}
+	p.localAuth.Store(localAuth)
+	return nil
+}
+
+// ListenCluster opens RaftAddr. With TLS, peers authenticate by certificate. Without TLS, they
+// must prove that they can read a node's DataDir. Security.Insecure also admits unauthenticated peers.
+func (p *Ports) ListenCluster(clusterID string, logger *slog.Logger) (*peer.Port, error) {
+	portConfig := peer.Config{
+		Network: p.clusterPortNetwork(), Addr: p.config.RaftAddr, ClusterID: clusterID, Logger: logger,
+		// Another node may forward all its clients to this one.
+		Limits: peer.Limits{Tunnels: p.policy.TotalConnections()},
+	}
+	if store := p.certs.Load(); store != nil {
+		portConfig.Security = store
+		portConfig.AllowPlaintext = p.config.Insecure
+	} else if !p.config.Insecure {
+		portConfig.LocalAuth = p.localAuth.Load()
+	}
+	return peer.Listen(portConfig)
+}
+
+// SecureHTTP adds local authentication and TLS to the listener of the HTTP API. A node with
+// certificates accepts TLS even if its API is plain HTTP, because joining nodes use mutual TLS.
+func (p *Ports) SecureHTTP(l net.Listener) net.Listener {
+	l = p.localAuth.Load().Listener(l)
+	store := p.certs.Load()
+	if store == nil {
+		return l
+	}
+	return store.Listener(l, p.config.TLS.HTTP == config.HTTPPlain, p.config.TLS.HTTP == config.HTTPSMutual)
+}
+
+// SecureApplication adds TLS to the listener of an application's server, if the node has certificates.
+// It loads them itself, so it works before LoadCerts. On error, it closes l.
+func (p *Ports) SecureApplication(l net.Listener) (net.Listener, error) {
+	if p.config.TLS == nil {
+		return l, nil
+	}
+	store, err := p.openCertStore()
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return store.Listener(l, p.config.TLS.HTTP == config.HTTPPlain, p.config.TLS.HTTP == config.HTTPSMutual), nil
+}
+
+// HTTPAccess returns the access policy of the HTTP API.
+func (p *Ports) HTTPAccess() ckhttp.Access {
+	settings := ckhttp.Access{
+		ProtectReads: p.config.AuthReads,
+		AllowAnyone:  p.config.Insecure,
+		OwnerToken:   p.operatorToken,
+		Policy:       p.policy,
+		Certificate:  p.identifyCertificate,
+	}
+	if p.config.Authorize != nil {
+		settings.Authorize = p.authorize
+	} else if p.config.AuthToken != "" {
+		settings.Authorize = ckhttp.BearerTokens(p.config.AuthToken)
+	}
+	return settings
+}
+
+// authorize calls Security.Authorize, and logs a fault.
+func (p *Ports) authorize(r *http.Request) error {
+	err := guard.Isolate(func() error { return p.config.Authorize(r) })
+	if guard.FaultOf(err) != nil {
+		p.logger.Error("Security.Authorize panicked", "error", guard.WithStack(err))
+	}
+	return err
+}
+
+// identifyCertificate returns the identity in the client or node certificate of a request, if it has a valid one.
+func (p *Ports) identifyCertificate(r *http.Request) (access.Identity, bool) {
+	if p.config.TLS == nil {
+		return access.Identity{}, false
+	}
+	return certs.Identify(r, p.config.TLS.Domain)
+}
+
+// operatorToken returns the token that is stored in DataDir, or "" before Start.
+func (p *Ports) operatorToken() string {
+	if localAuth := p.localAuth.Load(); localAuth != nil {
+		return localAuth.Token()
+	}
+	return ""
+}
