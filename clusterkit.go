@@ -7,12 +7,19 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/node"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
 // ClusterKit is one node of a cluster. Create it with NewClusterKit, then call Start and finally
 // Stop. A stopped node cannot be started again. All methods may be called concurrently, including
 // from hooks.
-type ClusterKit struct{ node *node.Node }
+type ClusterKit struct {
+	node *node.Node
+	tableHandle
+}
+
+// tableHandle lets package replica reach the node. The alias keeps the embedded field unexported.
+type tableHandle = tablehost.Handle
 
 // NewClusterKit validates the options, fills in their defaults, and returns a node that has not
 // started. It does not use the network or the disk. The error lists every invalid field and how
@@ -22,7 +29,8 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ClusterKit{node: node.New(c)}, nil
+	n := node.New(c)
+	return &ClusterKit{node: n, tableHandle: tablehost.NewHandle(n.TableHost())}, nil
 }
 
 // Start opens the node's listeners and stores, and bootstraps or joins a cluster. Register hooks and
@@ -66,7 +74,7 @@ func (c *ClusterKit) WaitReady(ctx context.Context) error {
 // except that those of memberlist may need a moment longer. The error reports an earlier failure of
 // the node (see Err), or that the node did not stop in time.
 //
-// The handover gets 4.5 s. If that cuts off OnTransition hooks, including those of package replica,
+// The handover gets 4.5 s. If that cuts off OnTransition hooks or the writes of tables,
 // the error is ErrShutdownIncomplete. Use Shutdown if the hooks need more time.
 //
 // Stop may be called more than once, before Start, and from a hook. It cancels the contexts of the
@@ -142,13 +150,6 @@ func (c *ClusterKit) Leave(ctx context.Context) error {
 // See Admin for the other errors.
 func (c *ClusterKit) ReportImpairment(ctx context.Context, impairment Impairment) error {
 	return c.node.ReportImpairment(ctx, impairment)
-}
-
-// Incarnation returns the Node.Incarnation of this process, or 0 before it is known. It is known
-// before the node applies its first topology. A topology knows this process if this node's record has
-// the same value. Incarnation does not block.
-func (c *ClusterKit) Incarnation() uint64 {
-	return c.node.Incarnation()
 }
 
 // Health returns the health of the cluster according to this node's latest topology. On a node that

@@ -55,20 +55,14 @@ func (a *faultyApp) enter(name string) error {
 
 func (a *faultyApp) Now() time.Duration                            { return time.Since(a.started) }
 func (a *faultyApp) Write(line []byte) (int, error)                { return len(line), a.enter("Logger") }
-func (a *faultyApp) Open(clusterkit.Options) error                 { return a.enter("Open") }
+func (a *faultyApp) Open(clusterkit.StoreConfig) error             { return a.enter("Open") }
 func (a *faultyApp) Run(context.Context) error                     { return a.enter("Run") }
-func (a *faultyApp) Collect(chan<- prometheus.Metric)              { _ = a.enter("Collect") }
 func (a *faultyApp) Register(prometheus.Collector) error           { return a.enter("Register") }
 func (a *faultyApp) MustRegister(...prometheus.Collector)          {}
 func (a *faultyApp) Import(context.Context, json.RawMessage) error { return a.enter("Import") }
 
 func (a *faultyApp) Export(context.Context, string) (json.RawMessage, string, error) {
 	return nil, "", a.enter("Export")
-}
-
-func (a *faultyApp) ReplicatedNames() []string {
-	_ = a.enter("ReplicatedNames")
-	return nil
 }
 
 // Unregister panics, because it is the last call of its goroutine, where runtime.Goexit is harmless.
@@ -100,7 +94,7 @@ func (a *faultyApp) newNode(i int) *clusterkit.ClusterKit {
 }
 
 func TestApplicationFault_StopsTheNodeIfItsDataIsUncertain(t *testing.T) {
-	for _, name := range []string{"Register", "ReplicatedNames", "Open", "Run", "OnSplit"} {
+	for _, name := range []string{"Register", "Open", "Run", "OnSplit"} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {
 			ck := a.newNode(1)
 			if ck.Start() == nil && ck.WaitReady(t.Context()) == nil {
@@ -125,7 +119,6 @@ func TestApplicationFault_FailsAtMostOneRequest(t *testing.T) {
 		"Authorize": {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
 		"Export":    {"POST", "/backup/export", `{}`, http.StatusInternalServerError},
 		"Import":    {"POST", "/backup", `{"store":"app","data":1}`, http.StatusInternalServerError},
-		"Collect":   {"GET", "/metrics", "", http.StatusOK},
 		"Logger":    {"GET", "/health", "", http.StatusOK},
 	} {
 		runFaultyApp(t, name, func(t *testing.T, a *faultyApp) {

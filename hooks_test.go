@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
@@ -129,7 +130,7 @@ func checkRestartHooks(t *testing.T, c *replicatest.Cluster[*lifecycle]) {
 	time.Sleep(downtime)
 	c.Restart(2)
 	back := hooks.rejoins.await(t, "OnNodeRejoin", func(e clusterkit.NodeRejoin) bool { return e.Node.ID == "node-2" })
-	if back.Node.Incarnation != c.Node(2).Incarnation() || back.Offline < downtime ||
+	if back.Node.Incarnation != tablehost.Of(c.Node(2)).Incarnation() || back.Offline < downtime ||
 		!slices.Equal(back.PartitionsBefore, replicas) {
 		t.Errorf("OnNodeRejoin got %+v, want the new incarnation, %v offline and %v", back, downtime, replicas)
 	}

@@ -69,81 +69,10 @@ func internalOptions(o Options) config.Options {
 	return converted
 }
 
-// publicOptions is the inverse of internalOptions.
-func publicOptions(o config.Options) Options {
-	converted := Options{
-		NodeID:          o.NodeID,
-		HTTPAddr:        o.HTTPAddr,
-		NodeName:        o.NodeName,
-		RaftAddr:        o.RaftAddr,
-		GossipAddr:      o.GossipAddr,
-		JoinAddr:        o.JoinAddr,
-		Bootstrap:       o.Bootstrap,
-		InitialMembers:  o.InitialMembers,
-		BootstrapExpect: o.BootstrapExpect,
-		DataDir:         o.DataDir,
-		Services:        o.Services,
-		Zone:            o.Zone,
-		Weight:          o.Weight,
-		Volatile:        o.Volatile,
-		Withdraw:        o.Withdraw,
-		Logger:          o.Logger,
-		Registerer:      o.Registerer,
-		TracerProvider:  o.TracerProvider,
-		Network:         o.Network,
-		Clock:           o.Clock,
-		Bind: Bind{
-			HTTPAddr:   o.HTTPBindAddr,
-			RaftAddr:   o.RaftBindAddr,
-			GossipAddr: o.GossipBindAddr,
-		},
-		Security: Security{
-			ForwardServices: o.ForwardServices,
-			GossipKeys:      o.GossipKeys,
-			AllowedCIDRs:    o.AllowedCIDRs,
-			Insecure:        o.Insecure,
-			AuthToken:       o.AuthToken,
-			Authorize:       o.Authorize,
-			HTTPNames:       o.HTTPNames,
-			AuthReads:       o.AuthReads,
-			Profiling:       o.Profiling,
-		},
-		Failover: Failover{
-			MinLease:      o.MinLease,
-			Profile:       Profile(o.Profile),
-			CrashLinksOff: o.CrashLinksOff,
-			OnQuorumLoss:  QuorumLoss(o.OnQuorumLoss),
-		},
-	}
-	converted.Security.Roles = convertEach(o.Roles, publicRole)
-	converted.Security.ClientLimits = ClientLimits(o.ClientLimits)
-	converted.Security.TotalClientLimits = ClientLimits(o.TotalClientLimits)
-	if c := o.Config; c != nil {
-		converted.Config = &Config{
-			ClusterName: c.ClusterName, PartitionCount: c.PartitionCount, ReplicationFactor: c.ReplicationFactor,
-			AllowUncleanPromotion: c.AllowUncleanPromotion, Buckets: c.Buckets,
-			Hash: o.Hash, HealAfter: o.HealAfter, MaxVoters: o.MaxVoters,
-		}
-	}
-	if t := o.TLS; t != nil {
-		converted.Security.TLS = &TLS{
-			CA: t.CA, Cert: t.Cert, Key: t.Key, Domain: t.Domain, HTTP: HTTPSecurity(t.HTTP),
-		}
-	}
-	return converted
-}
-
 func internalRole(r ClientRole) access.Role {
 	return access.Role{
 		Name: r.Name, Tokens: r.Tokens, Operate: r.Operate, Streams: r.Streams, Limits: access.Limits(r.Limits),
 		Grants: convertEach(r.Grants, func(g Grant) access.Grant { return access.Grant(g) }),
-	}
-}
-
-func publicRole(r access.Role) ClientRole {
-	return ClientRole{
-		Name: r.Name, Tokens: r.Tokens, Operate: r.Operate, Streams: r.Streams, Limits: ClientLimits(r.Limits),
-		Grants: convertEach(r.Grants, func(g access.Grant) Grant { return Grant(g) }),
 	}
 }
 

@@ -4,29 +4,36 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
+	"log/slog"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/node"
 )
 
 // Store is application data that opens and closes together with a node. A store may keep
 // files in its own subdirectory of Options.DataDir. Add one with [ClusterKit.RegisterStore].
 //
-// A store may also implement [BackupStore], [MetricsStore] and [ReplicatedStore].
+// A store may also implement [BackupStore].
 type Store interface {
 	// Open prepares the store. Start calls it after it has locked DataDir and before the node
-	// joins its cluster. The options have their defaults filled in; do not modify their maps
-	// or slices. If Open fails, Start returns the error.
-	Open(Options) error
+	// joins its cluster. If Open fails, Start returns the error.
+	Open(StoreConfig) error
 	// Run does the store's background work. Start calls it on a new goroutine after Open.
 	// The node cancels ctx at the end of Stop. Run must close its files before it returns,
 	// because the node then unlocks DataDir. An error stops the node; see [ClusterKit.Err].
 	Run(ctx context.Context) error
+}
+
+// StoreConfig holds the options of a node that a Store needs, with their defaults filled in.
+type StoreConfig struct {
+	// NodeID is Options.NodeID.
+	NodeID string
+	// DataDir is the node's directory, which exists and is locked. The subdirectory "replica" belongs to tables.
+	DataDir string
+	// Volatile is Options.Volatile. If it is set, the cluster assumes that the store starts empty.
+	Volatile bool
+	// Logger is the node's logger. It is never nil.
+	Logger *slog.Logger
 }
 
 // BackupStore is a Store whose data is included in "clusterkit backup" and restored with it.
@@ -44,29 +51,12 @@ type BackupStore interface {
 	Import(ctx context.Context, chunk json.RawMessage) error
 }
 
-// MetricsStore is a Store that adds metrics to GET /metrics and to Options.Registerer.
-type MetricsStore interface {
-	Store
-	// Collect sends the current samples, as in prometheus.Collector. It runs on every scrape, possibly
-	// concurrently and before Open, and must return promptly.
-	Collect(chan<- prometheus.Metric)
-}
-
-// ReplicatedStore is a Store with data sets that every node of the cluster must have.
-// Package replica implements it for its tables.
-type ReplicatedStore interface {
-	Store
-	// ReplicatedNames returns the names of the data sets. The node publishes them in
-	// Node.Stores. Once all nodes have a data set, the cluster refuses a node without it.
-	// The result must not change after Start.
-	ReplicatedNames() []string
-}
-
 // RegisterStore adds a store that Start opens and Stop closes. Stores open in the order
 // of their registration.
 //
 // The name identifies the store in backups, so it must be the same on all nodes and in all
-// versions of the program. It has 1 to 128 bytes and contains no slash.
+// versions of the program. It has 1 to 128 bytes and contains no slash. The name "replica" is always
+// taken, because backups use it for tables.
 //
 // The error is ErrInvalid for a bad name or a nil store, ErrConflict if the name is taken,
 // ErrStarted after Start, and ErrStopped after Stop.
@@ -75,59 +65,15 @@ func (c *ClusterKit) RegisterStore(name string, store Store) error {
 		return fmt.Errorf("%w: store %q is nil", ErrInvalid, name)
 	}
 	entry := node.Store{
-		Name:  name,
-		Value: store,
-		Open:  func(o config.Options) error { return store.Open(publicOptions(o)) },
-		Run:   store.Run,
+		Name: name,
+		Open: func(o config.Options) error {
+			return store.Open(StoreConfig{NodeID: o.NodeID, DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger})
+		},
+		Run: store.Run,
 	}
 	if backup, ok := store.(BackupStore); ok {
 		entry.Export = backup.Export
 		entry.Import = backup.Import
 	}
-	if metrics, ok := store.(MetricsStore); ok {
-		entry.Collect = metrics.Collect
-	}
-	if replicated, ok := store.(ReplicatedStore); ok {
-		entry.ReplicatedNames = replicated.ReplicatedNames
-	}
-	if finisher, ok := store.(copyFinisher); ok {
-		entry.FinishCopy = finisher.FinishCopy
-	}
-	if reporter, ok := store.(tableReporter); ok {
-		entry.TableReport = reporter.TableReport
-	}
-	if server, ok := store.(keyServer); ok {
-		entry.ServeKeys = server.ServeKeys
-	}
-	if proposer, ok := store.(commandProposer); ok {
-		proposer.SetOperate(c.node.Operate)
-	}
 	return c.node.RegisterStore(entry)
-}
-
-// commandProposer is a Store that commits commands which the public API does not offer. Package replica implements it.
-type commandProposer interface {
-	SetOperate(func(context.Context, ...fsm.Command) error)
-}
-
-// tableReporter is a Store that provides the response of GET /tables. Package replica implements it.
-type tableReporter interface {
-	TableReport(context.Context) (api.TableReport, error)
-}
-
-// keyServer is a Store that serves /tables/{table}/keys of the HTTP API. Package replica implements it.
-type keyServer interface {
-	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
-}
-
-// copyFinisher is a Store whose primaries decide when a learner is in-sync. Package replica implements it.
-// See node.Store.FinishCopy.
-type copyFinisher interface {
-	FinishCopy(partition int, session uint64) bool
-}
-
-// LookupStore returns the store that is registered under name, and whether there is one.
-func (c *ClusterKit) LookupStore(name string) (Store, bool) {
-	store, ok := c.node.LookupStore(name).(Store)
-	return store, ok
 }

@@ -54,7 +54,7 @@ type fakeStore struct {
 	imported []string
 }
 
-func (s *fakeStore) Open(o clusterkit.Options) error {
+func (s *fakeStore) Open(o clusterkit.StoreConfig) error {
 	if _, err := os.Stat(o.DataDir); err != nil {
 		return err
 	}
@@ -98,10 +98,10 @@ func TestRegisterStore_Errors(t *testing.T) {
 			t.Errorf("RegisterStore(%q) = %v, want %v", name, err, want)
 		}
 	}
-	first := new(fakeStore)
-	check("first", first, nil)
+	check("first", new(fakeStore), nil)
 	check("same-type", new(fakeStore), nil)
 	check("first", new(fakeStore), clusterkit.ErrConflict)
+	check("replica", new(fakeStore), clusterkit.ErrConflict)
 	check("", new(fakeStore), clusterkit.ErrInvalid)
 	check("a/b", new(fakeStore), clusterkit.ErrInvalid)
 	check(strings.Repeat("x", 129), new(fakeStore), clusterkit.ErrInvalid)
@@ -112,13 +112,6 @@ func TestRegisterStore_Errors(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("late", new(fakeStore), clusterkit.ErrStopped)
-
-	if got, ok := ck.LookupStore("first"); !ok || got != first {
-		t.Errorf(`LookupStore("first") = %p, %v, want %p, true`, got, ok, first)
-	}
-	if _, ok := ck.LookupStore("late"); ok {
-		t.Error("LookupStore found a store that was rejected")
-	}
 }
 
 func TestStore_OpenErrorFailsStart(t *testing.T) {

@@ -112,7 +112,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectConsensus(h.node.Consensus())
 	s.collectPartitions(t)
 	s.collectOperations(t)
-	h.node.CollectStores(out)
+	h.node.CollectTables(out)
 }
 
 func (s scrape) collectProcess() {

@@ -275,7 +275,7 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 				if strings.Contains(string(chunk), `"key"`) {
 					err := l.on(2).numbers.store.Import(reader, chunk)
 					wantError(l.T, err, ErrDenied)
-					if offsets := l.on(2).numbers.store.node.Snapshot().Offsets; offsets.Revision != 0 {
+					if offsets := l.on(2).numbers.store.node.Topology().Offsets; offsets.Revision != 0 {
 						l.T.Errorf("the denied import has set the offsets %+v", offsets)
 					}
 				}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -34,8 +33,6 @@ const (
 	// maxRestoredRevision leaves room for the revisions that follow a restore.
 	maxRestoredRevision = 1 << 63
 )
-
-var _ clusterkit.BackupStore = (*store)(nil)
 
 // valueFormat is the part of a table's codec that a restore needs.
 type valueFormat interface {
@@ -64,7 +61,7 @@ type backupEntry struct {
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)
 
-// Export implements clusterkit.BackupStore. Each key has a value that it held during the export.
+// Export implements tablehost.Service. Each key has a value that it held during the export.
 // The error is ErrInvalid if a primary declares a table that this node does not.
 func (s *store) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
 	if !s.running.Load() {
@@ -149,7 +146,7 @@ func (s *store) backupTable(name string) (*declaration, error) {
 
 func (s *store) fillChunk(ctx context.Context, chunk *backupChunk, walk *tableWalk) error {
 	chunk.Schema = s.tables[walk.Table].schema
-	chunk.Revision = fsm.OffsetsOf(s.node.Snapshot()).Revision
+	chunk.Revision = fsm.OffsetsOf(s.node.Topology()).Revision
 	started := time.Now()
 	for size := 0; size < chunkBytes && !walk.done() && time.Since(started) < chunkFillTime; {
 		page, err := walk.nextPage(ctx, s.router)
@@ -177,7 +174,7 @@ type restoration struct {
 	mutations map[string][]protocol.Mutation // by table
 }
 
-// Import implements clusterkit.BackupStore. It checks the whole chunk before it writes anything.
+// Import implements tablehost.Service. It checks the whole chunk before it writes anything.
 // It also accepts {"check": data}, which only checks data.
 func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 	if !s.running.Load() {
@@ -216,7 +213,7 @@ func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 // write of its own. Each step has its own timeout, so that the import fails only if it makes no progress.
 func (s *store) writeInSteps(ctx context.Context, mutations []protocol.Mutation) error {
 	stepKeys := len(mutations)
-	if len(s.node.Snapshot().Partitions) > importStepWrites {
+	if len(s.node.Topology().Partitions) > importStepWrites {
 		stepKeys = importStepWrites
 	}
 	for step := range slices.Chunk(mutations, stepKeys) {
@@ -312,7 +309,7 @@ func (c *restoration) validate() error {
 func (s *store) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
-	current := s.node.Snapshot().Offsets
+	current := s.node.Topology().Offsets
 	var commands []fsm.Command
 	// POST /backup/begin has raised the tokens already, unless the caller only imports chunks.
 	if current.Epoch == 0 || current.Revision < floor.Revision {
@@ -322,12 +319,12 @@ func (s *store) raiseOffsets(ctx context.Context, floor topology.Offsets) error 
 		commands = append(commands, fsm.RaiseOffsets{Clock: floor.Clock.Truncate(time.Second) + time.Second})
 	}
 	if len(commands) > 0 {
-		if err := s.operate(ctx, commands...); err != nil {
+		if err := s.node.Operate(ctx, commands...); err != nil {
 			return err
 		}
 	}
 	// If another node has raised the clock first, this node may not have applied that yet.
-	for t := s.node.Snapshot(); t.Offsets.Clock < floor.Clock; t = s.node.Snapshot() {
+	for t := s.node.Topology(); t.Offsets.Clock < floor.Clock; t = s.node.Topology() {
 		if err := s.node.WaitVersion(ctx, t.Version+1); err != nil {
 			return err
 		}

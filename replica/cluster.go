@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/ring"
@@ -48,10 +48,10 @@ type routes interface {
 }
 
 // nodeCluster is the cluster as one of its nodes sees it.
-type nodeCluster struct{ node *clusterkit.ClusterKit }
+type nodeCluster struct{ node tablehost.Host }
 
 func (c nodeCluster) routes() routes {
-	if t := c.node.Snapshot(); t.Bootstrapped() {
+	if t := c.node.Topology(); t.Bootstrapped() {
 		return (*topologyRoutes)(t)
 	}
 	return nil
@@ -70,14 +70,14 @@ func (c nodeCluster) dial(ctx context.Context, node string) (net.Conn, error) {
 var errNoQuorum = errors.New("this node cannot reach a quorum of the cluster")
 
 func (c nodeCluster) diagnose() error {
-	t := c.node.Snapshot()
+	t := c.node.Topology()
 	if !t.Bootstrapped() {
 		return errors.New("this node has not joined a cluster yet: call Start and WaitReady first")
 	}
 	if n := t.NodeWithoutStore(topology.TableStore); n != nil {
 		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it", ErrUnknownTable, n.ID)
 	}
-	if c.node.Health().NoQuorum {
+	if !c.node.HasQuorum() {
 		return errNoQuorum
 	}
 	return nil

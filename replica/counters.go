@@ -246,7 +246,7 @@ func (in *incoming) countOtherTables(failure failure, latency time.Duration) {
 // countPartition counts a request for its partition, unless its routing is wrong.
 func (s *store) countPartition(request *protocol.Request) {
 	partitions := s.counters.partitions.Load()
-	if count := request.PartitionCount; count > len(*partitions) && count == len(s.node.Snapshot().Partitions) {
+	if count := request.PartitionCount; count > len(*partitions) && count == len(s.node.Topology().Partitions) {
 		grown := make([]atomic.Int64, count)
 		s.counters.partitions.CompareAndSwap(partitions, &grown)
 		partitions = s.counters.partitions.Load()

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Error is an error that keeps its identity when a [Method] returns it to another process. Its text
@@ -26,15 +27,15 @@ func (e Error) Error() string { return string(e) }
 var (
 	// ErrUnavailable means that the call had no effect, and may succeed later.
 	// It is the same value as clusterkit.ErrUnavailable.
-	ErrUnavailable = clusterkit.ErrUnavailable
+	ErrUnavailable = topology.ErrUnavailable
 	// ErrUnknown means that the write may or may not have taken effect.
 	// It is the same value as clusterkit.ErrUnknown.
-	ErrUnknown = clusterkit.ErrUnknown
+	ErrUnknown = topology.ErrUnknown
 	// ErrInvalid means that an argument or option is invalid. It is the same value as clusterkit.ErrInvalid.
-	ErrInvalid = clusterkit.ErrInvalid
+	ErrInvalid = topology.ErrInvalid
 	// ErrDenied means that the client's role does not allow the call, or that a node has rejected the client's
 	// credentials. It is the same value as clusterkit.ErrDenied and client.ErrDenied.
-	ErrDenied = clusterkit.ErrDenied
+	ErrDenied = access.ErrDenied
 	// ErrIncompatible means that this program and a node have no protocol version in common, or that a backup or
 	// a Cursor has a format that this release cannot read. The message has both versions. A call does not retry it.
 	// It is the same value as client.ErrIncompatible.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // nodeAPIKey is the context key that marks a request to the node's own HTTP API.
@@ -30,7 +30,7 @@ func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) e
 	table := s.tables[name]
 	if table == nil || table.format == nil {
 		return fmt.Errorf("%w: node %s does not declare the table %.130q: GET /tables lists the tables",
-			clusterkit.ErrNotFound, s.nodeID, name)
+			topology.ErrNotFound, s.nodeID, name)
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	if err := table.serveKeys(w, r.WithContext(context.WithValue(r.Context(), nodeAPIKey{}, true))); err != nil {

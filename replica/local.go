@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // LocalStats describes the storage and the replication of all tables on one node.
@@ -34,8 +34,7 @@ type FollowerStats struct {
 // Stats returns the current statistics of a node. It reads no keys, and the caller owns the result.
 // The error is clusterkit.ErrNotReady before Start, and ErrInvalid if the node declares no table.
 func Stats(node *clusterkit.ClusterKit) (LocalStats, error) {
-	registered, _ := node.LookupStore(topology.TableStore)
-	s, _ := registered.(*store)
+	s, _ := tablehost.Of(node).Service().(*store)
 	if err := s.checkRunning(); err != nil {
 		return LocalStats{}, err
 	}
@@ -87,7 +86,7 @@ func (s *store) checkRunning() error {
 		return fmt.Errorf("%w: there are no local tables: use a node that declares a table with New", ErrInvalid)
 	}
 	if !s.running.Load() {
-		return clusterkit.ErrNotReady
+		return tablehost.ErrNotReady
 	}
 	return nil
 }

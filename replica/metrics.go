@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -17,9 +16,7 @@ import (
 // hotPartitions is the number of partitions per node that have a series of their own.
 const hotPartitions = 5
 
-var _ clusterkit.MetricsStore = (*store)(nil)
-
-// Collect implements clusterkit.MetricsStore. docs/alerts.md describes the metrics.
+// Collect implements tablehost.Service. docs/alerts.md describes the metrics.
 func (s *store) Collect(out chan<- prometheus.Metric) {
 	if !s.running.Load() || s.router.ctx.Err() != nil {
 		return

@@ -11,11 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -74,7 +75,7 @@ const (
 // A crash of a Volatile node destroys its replicas. Such a node therefore starts no calls while it has the
 // only in-sync replica of a partition, unless the cluster setting MinInSyncReplicas is 1.
 func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (again time.Duration, err error)) {
-	if t.err != nil && !errors.Is(t.err, clusterkit.ErrStarted) {
+	if t.err != nil && !errors.Is(t.err, tablehost.ErrStarted) {
 		return // Start reports the error.
 	}
 	if t.store == nil {
@@ -218,7 +219,7 @@ func (r *reconciler) followTopology(ctx context.Context) {
 	node := r.store.node
 	leading := make(map[shard]context.CancelFunc)
 	for version := uint64(0); node.WaitVersion(ctx, version+1) == nil; {
-		t := node.Snapshot()
+		t := node.Topology()
 		version = t.Version
 		r.suspended.Store(r.store.volatile && r.hasOnlyReplica(t))
 		for target, cancel := range leading {
@@ -239,22 +240,23 @@ func (r *reconciler) followTopology(ctx context.Context) {
 }
 
 // hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
-func (r *reconciler) hasOnlyReplica(t *clusterkit.Topology) bool {
-	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *clusterkit.Partition) bool {
+func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
+	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
 		return p.Primary == r.store.nodeID && len((*topologyRoutes)(t).inSync(p.Index)) < 2
 	})
 }
 
 // lead runs the primary terms of a partition until ctx is done or the partition is split.
-func (r *reconciler) lead(ctx context.Context, p *clusterkit.Partition, target shard) {
+func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target shard) {
 	for {
-		token, owned, err := r.store.node.Acquire(ctx, p)
+		token, err := r.store.node.Acquire(ctx, p)
 		if err != nil {
 			return
 		}
+		owned := token.Context()
 		fence := clusterFence{
 			Fence:     protocol.Fence{Partition: p.Index, Epoch: token.Epoch},
-			clusterID: r.store.node.Snapshot().ClusterID,
+			clusterID: r.store.node.Topology().ClusterID,
 		}
 		fenced, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), fenceKey{}, fence))
 		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}

@@ -80,7 +80,7 @@ func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
 func (s *store) gatherReports() api.TableReport {
 	ctx, cancel := context.WithTimeout(s.router.ctx, reportTimeout)
 	defer cancel()
-	t := s.node.Snapshot()
+	t := s.node.Topology()
 	responses := make([]reportResponse, len(t.Nodes))
 	var requests sync.WaitGroup
 	for i, node := range t.Nodes {

@@ -117,7 +117,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 			t.Fatal(err)
 		}
 		target := shard{partition: routes.locate("k"), count: routes.partitionCount()}
-		first, size := fsm.RevisionRange(s.node.Snapshot().Offsets, 0)
+		first, size := fsm.RevisionRange(s.node.Topology().Offsets, 0)
 		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
 		for range size / 2 / protocol.MaxItems {
 			for i := range calls {
@@ -132,6 +132,6 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l.Await(time.Second, "a higher offset", func() bool { return s.node.Snapshot().Offsets.Revision > first })
+		l.Await(time.Second, "a higher offset", func() bool { return s.node.Topology().Offsets.Revision > first })
 	})
 }

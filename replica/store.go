@@ -11,21 +11,18 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// store holds all tables of one node. It is a clusterkit.Store.
+// store holds all tables of one node. It is a tablehost.Service.
 type store struct {
-	node   *clusterkit.ClusterKit
+	node   tablehost.Host
 	nodeID string
 	router *router
-	// operate commits commands, and waits until this node has applied them.
-	operate func(context.Context, ...fsm.Command) error
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls combiner
 	// isolatedCallRunning is set while a Reconcile function runs for a suspect.
@@ -75,33 +72,24 @@ type declaration struct {
 	serveKeys func(http.ResponseWriter, *http.Request) error
 }
 
-var (
-	_ clusterkit.ReplicatedStore = (*store)(nil)
+var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers before Start", tablehost.ErrStarted)
 
-	errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers before Start", clusterkit.ErrStarted)
-)
+func newStore(node tablehost.Host) tablehost.Service {
+	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
+	s.router = newRouter(nodeCluster{node}, tablehost.ErrStopped)
+	s.router.local = s
+	s.methodCalls.init(s.spawnForMethods, s.sendToEngine)
+	s.methodCalls.slots = s.methodSlots
+	return s
+}
 
-// storeOf returns the node's store, and registers it if necessary.
-func storeOf(node *clusterkit.ClusterKit) (*store, error) {
-	registered, found := node.LookupStore(topology.TableStore)
-	if !found {
-		s := &store{node: node, nodeID: node.GetMyNodeID(), tables: make(map[string]*declaration)}
-		s.router = newRouter(nodeCluster{node}, clusterkit.ErrStopped)
-		s.router.local = s
-		s.methodCalls.init(s.spawnForMethods, s.sendToEngine)
-		s.methodCalls.slots = s.methodSlots
-		// ErrConflict means that a concurrent call was first.
-		if err := node.RegisterStore(topology.TableStore, s); err != nil && !errors.Is(err, clusterkit.ErrConflict) {
-			return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
-		}
-		registered, _ = node.LookupStore(topology.TableStore)
+// storeOf returns the node's store, and attaches it if necessary.
+func storeOf(node tablehost.Node) (*store, error) {
+	service, err := node.Attach(newStore)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
 	}
-	s, ok := registered.(*store)
-	if !ok {
-		return nil, fmt.Errorf("%w: the application has registered a store named %q: use another name",
-			clusterkit.ErrConflict, topology.TableStore)
-	}
-	return s, nil
+	return service.(*store), nil
 }
 
 // declare calls add, which changes the declarations, unless the node has started. It returns the error of
@@ -122,7 +110,7 @@ func (s *store) declare(add func() error) error {
 // Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
 // declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
 func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
-	s, err := storeOf(node)
+	s, err := storeOf(tablehost.Of(node))
 	if err != nil {
 		return err
 	}
@@ -135,31 +123,20 @@ func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 	})
 }
 
-// SetOperate receives the function that commits commands. RegisterStore calls it.
-func (s *store) SetOperate(operate func(context.Context, ...fsm.Command) error) { s.operate = operate }
-
-// ReplicatedNames implements clusterkit.ReplicatedStore.
-func (*store) ReplicatedNames() []string { return []string{topology.TableStore} }
-
-// FinishCopy starts to copy the tables to a learner, after the application's hooks have copied their data.
-func (s *store) FinishCopy(partition int, session uint64) bool {
-	return s.server.FinishCopy(partition, session)
-}
-
-// Open implements clusterkit.Store.
-func (s *store) Open(nodeOptions clusterkit.Options) error {
+// Open implements tablehost.Service.
+func (s *store) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened = true
 	if err := s.open(nodeOptions); err != nil {
 		s.closeListeners()
-		return errors.Join(err, s.router.Close())
+		return nil, errors.Join(err, s.router.Close())
 	}
 	s.running.Store(true)
-	return nil
+	return s.server, nil
 }
 
-func (s *store) open(nodeOptions clusterkit.Options) error {
+func (s *store) open(nodeOptions tablehost.Config) error {
 	options, err := s.options.withDefaults()
 	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
 		return err
@@ -180,9 +157,8 @@ func (s *store) open(nodeOptions clusterkit.Options) error {
 	s.counters.init(s.tables)
 	s.router.setTracerProvider(nodeOptions.TracerProvider)
 	config := server.Config{
-		Node:    s.node,
+		Host:    s.node,
 		Options: nodeOptions,
-		Operate: s.operate,
 		Storage: storage.Config{
 			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
 		},
@@ -208,7 +184,7 @@ func (s *store) closeListeners() {
 	}
 }
 
-// Run implements clusterkit.Store.
+// Run implements tablehost.Service.
 func (s *store) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
 		s.router.spawn(func() { s.accept(listener) })

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
@@ -92,7 +93,7 @@ func newTable[V any](name string, options Options) *Table[V] {
 // A cluster's first tables start to work when every node declares one.
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
 	t := newTable[V](name, options)
-	s, err := storeOf(node)
+	s, err := storeOf(tablehost.Of(node))
 	if err != nil {
 		t.err = err
 		return t
@@ -145,7 +146,7 @@ func (t *Table[V]) Partition(key string) (int, error) {
 	}
 	routes := t.router.cluster.routes()
 	if routes == nil {
-		return 0, clusterkit.ErrNotReady
+		return 0, tablehost.ErrNotReady
 	}
 	return routes.locate(key), nil
 }

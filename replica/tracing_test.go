@@ -284,7 +284,7 @@ func startLoneNode(tb testing.TB, provider trace.TracerProvider) *Table[int] {
 func instrumentation(ctx context.Context, table *Table[int]) (tracing, metrics func()) {
 	s := table.store
 	in := newLocalIncoming(&protocol.Request{
-		Op: protocol.OpGet, Keys: []protocol.Key{table.key("key")}, PartitionCount: len(s.node.Snapshot().Partitions),
+		Op: protocol.OpGet, Keys: []protocol.Key{table.key("key")}, PartitionCount: len(s.node.Topology().Partitions),
 	})
 	tracing = func() {
 		var err error

@@ -10,10 +10,10 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // ErrCrossPartition means that a transaction has used a key or a prefix without its hash tag.
@@ -88,8 +88,7 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 	if c, ok := any(cluster).(*client.Client); ok {
 		return clientRouter(c).transact(ctx, tag, f, collectWriteOptions(options))
 	}
-	registered, _ := any(cluster).(*clusterkit.ClusterKit).LookupStore(topology.TableStore)
-	s, ok := registered.(*store)
+	s, ok := tablehost.Of(any(cluster).(*clusterkit.ClusterKit)).Service().(*store)
 	if !ok {
 		return fmt.Errorf("%w: the node has no tables: declare them with New", ErrInvalid)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -33,10 +34,12 @@ func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 // positionSource holds the application's OnPosition callback. It is safe for concurrent use.
 type positionSource struct {
 	callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
+	// tables is set before the node joins, if it has durable tables.
+	tables tablehost.Replicas
 }
 
 // isSet reports whether the application has called OnPosition.
-func (s *positionSource) isSet() bool { return s.callback.Load() != nil }
+func (s *positionSource) isSet() bool { return s.callback.Load() != nil || s.tables != nil }
 
 // isRequested reports whether the callback is set and t requests a position from the node.
 func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
@@ -48,12 +51,16 @@ func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
 // collect returns the positions that t requests from the node, by partition. The callback must be set.
 // It omits the partitions for which the callback fails, and returns the last such fault.
 func (s *positionSource) collect(t *topology.Topology, nodeID string) (_ map[int]topology.Position, fault error) {
-	callback := *s.callback.Load()
 	positions := make(map[int]topology.Position)
 	for i, p := range t.Partitions {
 		if !p.NeedsPosition(nodeID) {
 			continue
 		}
+		if s.tables != nil {
+			positions[i] = s.tables.Position(i)
+			continue
+		}
+		callback := *s.callback.Load()
 		err := guard.Run(func() {
 			epoch, sequence := callback(i)
 			positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -40,8 +41,8 @@ type member struct {
 	ownership *ownership.Manager
 	splitter  *splitter
 	positions *positionSource
-	stores    []Store
-	lifetime  context.Context // canceled when the node terminates
+	tables    tablehost.Replicas // nil if the program declares no tables
+	lifetime  context.Context    // canceled when the node terminates
 
 	record     topology.Node // the record that this node registers
 	port       *peer.Port
@@ -109,7 +110,7 @@ func (n *Node) startMember(j *join.Joiner, target join.Target) error {
 		ownership:   &n.Manager,
 		splitter:    &n.splitter,
 		positions:   &n.positions,
-		stores:      n.registeredStores(),
+		tables:      n.tableReplicas,
 		lifetime:    n.ctx,
 		record:      n.newRecord(port.Addr()),
 		port:        port,

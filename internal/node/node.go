@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/transport/tunnel"
@@ -71,8 +72,11 @@ type Node struct {
 	mu           sync.Mutex
 	identity     *raftstore.Identity // set once by Start, under mu
 	stores       []Store             // guarded by mu
-	storeNames   []string            // the result of replicatedStoreNames during Start
+	storeNames   []string            // the value of Node.Stores, set during Start
 	storesOnDisk []string            // the names of the stores that have data in DataDir
+
+	tables        tablehost.Service  // guarded by mu; nil if the program declares no tables
+	tableReplicas tablehost.Replicas // set during Start, if there are tables
 
 	ctx    context.Context // canceled when the node terminates
 	cancel context.CancelCauseFunc

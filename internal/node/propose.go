@@ -129,20 +129,19 @@ func checkResponder(response error, responderAddr, leaderAddr string) error {
 }
 
 // Ack implements hooks.Acker. Before it acknowledges that this node has given up a primary role,
-// it waits for the partition's in-flight writes. It does not acknowledge a copy that a store takes over.
+// it waits for the partition's in-flight writes. It does not acknowledge a copy that the tables take over.
 func (m *member) Ack(ctx context.Context, ack fsm.Ack) error {
 	if ack.Step == fsm.AckRevoked {
+		if m.tables != nil {
+			if err := m.tables.Drain(ctx, ack.Partition, m.topology().Version); err != nil {
+				return err
+			}
+		}
 		m.ownership.DrainWrites(ctx, ack.Partition)
 		m.releases.record(m.topology().Partitions[ack.Partition], ack.Session)
 	}
-	for _, store := range m.stores {
-		if ack.Step != fsm.AckCopied || store.FinishCopy == nil {
-			continue
-		}
-		takenOver := store.FinishCopy(ack.Partition, ack.Session)
-		if takenOver {
-			return nil
-		}
+	if ack.Step == fsm.AckCopied && m.tables != nil && m.tables.FinishCopy(ack.Partition, ack.Session) {
+		return nil
 	}
 	_, err := m.propose(ctx, ack)
 	return err

@@ -164,21 +164,13 @@ func TestRetire_EmptyNodeDoesNotBlockNewStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			nodes[i] = create(t, restartOptions(old))
-			err := nodes[i].RegisterStore(Store{
-				Name:            "new",
-				Open:            func(config.Options) error { return nil },
-				Run:             func(ctx context.Context) error { <-ctx.Done(); return nil },
-				ReplicatedNames: func() []string { return []string{"new"} },
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			attachTables(t, nodes[i], &fakeTables{})
 			if err := nodes[i].Start(); err != nil {
 				t.Fatal(err)
 			}
 			awaitReady(t, nodes[i])
 		}
-		if n := nodes[2].Topology().NodeWithoutStore("new"); n != nil {
+		if n := nodes[2].Topology().NodeWithoutStore(topology.TableStore); n != nil {
 			t.Fatalf("%s keeps the store from being enabled", n.ID)
 		}
 		outdated := create(t, restartOptions(nodes[3]))

@@ -92,7 +92,8 @@ func (n *Node) Stop() error {
 	if err := n.failure(); err != nil {
 		return err
 	}
-	if report := n.stop.report.Load(); report != nil && report.announced && n.hooks.HasTransitionHooks() {
+	needsHandover := n.hooks.HasTransitionHooks() || n.attachedTables() != nil
+	if report := n.stop.report.Load(); report != nil && report.announced && needsHandover {
 		return report.err()
 	}
 	return nil

@@ -6,16 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -27,12 +23,10 @@ import (
 const maxStoreNameBytes = 128
 
 // Store describes application data that opens and closes together with the node.
-// Package clusterkit documents the functions in its Store interface and the optional interfaces.
+// Package clusterkit documents the functions in its Store and BackupStore interfaces.
 type Store struct {
 	// Name identifies the store in backups.
 	Name string
-	// Value is the result of LookupStore. The node does not use it otherwise.
-	Value any
 
 	// Open and Run are required.
 	Open func(config.Options) error
@@ -41,17 +35,6 @@ type Store struct {
 	// Export and Import are nil if backups do not include the store.
 	Export func(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
 	Import func(ctx context.Context, chunk json.RawMessage) error
-	// Collect is nil if the store has no metrics.
-	Collect func(chan<- prometheus.Metric)
-	// TableReport is nil unless the store holds the tables of package replica.
-	TableReport func(context.Context) (api.TableReport, error)
-	// ReplicatedNames is nil if the store has no data sets that every node must have.
-	ReplicatedNames func() []string
-	// ServeKeys is nil unless the store holds the node's tables. See the method of that name in package http.
-	ServeKeys func(w http.ResponseWriter, r *http.Request, table string) error
-	// FinishCopy, if set, is called repeatedly once all hooks have succeeded for the session of a local learner.
-	// If it returns true, the store marks the learner as in-sync later, and the node does not. It must not block.
-	FinishCopy func(partition int, session uint64) bool
 }
 
 // RegisterStore adds a store that Start opens. It fails if the name is invalid or taken, or if
@@ -64,24 +47,23 @@ func (n *Node) RegisterStore(store Store) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	current := n.lifecycle.state()
-	switch {
-	case current.wasStopCalled():
-		return fmt.Errorf("%w: cannot register store %q", ErrStopped, store.Name)
-	case current != stateNew:
-		return fmt.Errorf("%w: cannot register store %q: call RegisterStore before Start", ErrStarted, store.Name)
-	case indexOfStore(n.stores, store.Name) >= 0:
-		return fmt.Errorf("%w: store %q is already registered: use another name", topology.ErrConflict, store.Name)
+	if err := n.checkNotStarted(); err != nil {
+		return fmt.Errorf("%w: cannot register store %q: call RegisterStore before Start", err, store.Name)
+	}
+	if store.Name == topology.TableStore || indexOfStore(n.stores, store.Name) >= 0 {
+		return fmt.Errorf("%w: the store name %q is taken: use another name", topology.ErrConflict, store.Name)
 	}
 	n.stores = append(n.stores, store)
 	return nil
 }
 
-// LookupStore returns the Value of the named store, or nil if there is no such store.
-func (n *Node) LookupStore(name string) any {
-	stores := n.registeredStores()
-	if i := indexOfStore(stores, name); i >= 0 {
-		return stores[i].Value
+// checkNotStarted returns ErrStopped or ErrStarted unless the node is new.
+func (n *Node) checkNotStarted() error {
+	switch current := n.lifecycle.state(); {
+	case current.wasStopCalled():
+		return ErrStopped
+	case current != stateNew:
+		return ErrStarted
 	}
 	return nil
 }
@@ -99,38 +81,6 @@ func (n *Node) registeredStores() []Store {
 	return n.stores
 }
 
-// Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.
-func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
-	for _, store := range n.registeredStores() {
-		if store.TableReport != nil {
-			return store.TableReport(ctx)
-		}
-	}
-	return api.NewTableReport(), nil
-}
-
-// ServeKeys passes an authorized HTTP request to the store that holds the tables.
-func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
-	for _, store := range n.registeredStores() {
-		if store.ServeKeys != nil {
-			return store.ServeKeys(w, r, table)
-		}
-	}
-	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
-}
-
-// replicatedStoreNames returns the sorted names of the data sets that every node must have.
-func (n *Node) replicatedStoreNames() []string {
-	var names []string
-	for _, store := range n.registeredStores() {
-		if store.ReplicatedNames != nil {
-			names = append(names, store.ReplicatedNames()...)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // readStoreMarkers finds the replicated data sets that DataDir holds. Each one creates a marker
 // file when the cluster enables it. The program must declare all of them. Otherwise the local
 // replicas would miss writes while the cluster still counts them as in-sync.
@@ -139,14 +89,14 @@ func (n *Node) readStoreMarkers() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clusterkit: %w", err)
 	}
-	if err := guard.Run(func() { n.storeNames = n.replicatedStoreNames() }); err != nil {
-		return fmt.Errorf("clusterkit: ReplicatedNames of a store: %w", guard.WithStack(err))
+	if n.attachedTables() != nil {
+		n.storeNames = []string{topology.TableStore}
 	}
 	for _, marker := range markers {
 		name := marker.Name()
 		if !slices.Contains(n.storeNames, name) {
 			return fmt.Errorf("clusterkit: DataDir %s has the store %q, which the program lacks: declare its tables "+
-				"or register it before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
+				"before Start; to discard it, stop all nodes and delete %[2]s and stores/%[2]s in each "+
 				"DataDir", n.config.DataDir, name)
 		}
 		n.storesOnDisk = append(n.storesOnDisk, name)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
@@ -233,7 +234,7 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 		c.t.Fatalf("replicatest: create %s: %v", id, err)
 	}
 	app := c.setup(node)
-	if owner, ok := server.OwnerOf(node); ok {
+	if owner, ok := server.OwnerOf(tablehost.Of(node)); ok {
 		owner.AdjustServer(server.SkipAllocation)
 	}
 	return &process[A]{node: node, app: app, network: network}

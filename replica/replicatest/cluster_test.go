@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func declareSessions(node *clusterkit.ClusterKit) *replica.Table[string] {
@@ -151,7 +151,7 @@ func TestNewCluster_ServesHooksWithoutTables(t *testing.T) {
 			return &roles
 		})
 		for i := range cluster.Len() {
-			if _, found := cluster.Node(i).LookupStore(topology.TableStore); found {
+			if tablehost.Of(cluster.Node(i)).Service() != nil {
 				t.Errorf("node %d declares tables", i)
 			}
 			for partition := range 6 {

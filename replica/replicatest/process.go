@@ -92,7 +92,7 @@ func (n *processNetwork) DialContext(ctx context.Context, addr string) (net.Conn
 // killSwitch is a clusterkit.Store that fails when its process crashes. The node then stops without a handover.
 type killSwitch struct{ crashed <-chan struct{} }
 
-func (killSwitch) Open(clusterkit.Options) error { return nil }
+func (killSwitch) Open(clusterkit.StoreConfig) error { return nil }
 
 func (k killSwitch) Run(ctx context.Context) error {
 	select {

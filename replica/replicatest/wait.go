@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -78,7 +79,8 @@ func (c *Cluster[A]) checkHealth(ctx context.Context) error {
 		t = own
 		admin = node.Admin()
 		record := t.Node(id)
-		if record == nil || record.State != topology.NodeActive || record.Incarnation != node.Incarnation() {
+		incarnation := tablehost.Of(node).Incarnation()
+		if record == nil || record.State != topology.NodeActive || record.Incarnation != incarnation {
 			return fmt.Errorf("%s is not active", id)
 		}
 	}
@@ -145,7 +147,7 @@ func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, c.advanced)
 	}
 	c.advanced += d
-	if _, ok := server.OwnerOf(c.Node(0)); !ok {
+	if tablehost.Of(c.Node(0)).Service() == nil {
 		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
 	partitions := 0
@@ -164,7 +166,7 @@ func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 	var position replog.Position
 	c.await(fmt.Sprintf("partition %d to accept writes", partition), func(context.Context) error {
 		for _, node := range c.reachable() {
-			owner, ok := server.OwnerOf(node)
+			owner, ok := server.OwnerOf(tablehost.Of(node))
 			if !ok {
 				continue
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -131,7 +132,7 @@ func (l *Lab[A]) Try(i int) error {
 		return err
 	}
 	app := l.setup(kit)
-	if owner, ok := server.OwnerOf(kit); ok {
+	if owner, ok := server.OwnerOf(tablehost.Of(kit)); ok {
 		owner.AdjustServer(server.SkipAllocation)
 	}
 	if err := kit.Start(); err != nil {

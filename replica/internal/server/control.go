@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -23,28 +23,29 @@ const (
 )
 
 func (s *Server) hasLease(partition int, epoch uint64) bool {
-	t := s.config.Node.Snapshot()
+	t := s.config.Host.Topology()
 	return partition < len(t.Partitions) && t.Partitions[partition].Epoch == epoch &&
-		s.config.Node.IsPrimary(t.Partitions[partition])
+		s.config.Host.IsPrimary(t.Partitions[partition])
 }
 
-func (s *Server) position(partition int) (epoch, sequence uint64) {
+// Position implements tablehost.Replicas.
+func (s *Server) Position(partition int) topology.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	position := s.engine.Position(partition)
-	return position.Epoch, position.Index
+	return topology.Position{Known: true, Epoch: position.Epoch, Sequence: position.Index}
 }
 
 // followTopology passes each new topology to the engine. It starts when the cluster has registered this
 // process and every node declares tables. Before that, the tables are empty on all nodes.
 func (s *Server) followTopology() {
-	node := s.config.Node
+	node := s.config.Host
 	following := false
 	for version := uint64(0); node.WaitVersion(s.ctx, version+1) == nil; {
-		t := node.Snapshot()
+		t := node.Topology()
 		version = t.Version
 		if !following {
-			self := t.Node(s.config.Options.NodeID)
+			self := t.Node(s.config.Host.ID())
 			if self == nil || self.Incarnation != node.Incarnation() || t.NodeWithoutStore(topology.TableStore) != nil {
 				continue
 			}
@@ -71,7 +72,7 @@ func (s *Server) enable() error {
 	return nil
 }
 
-func (s *Server) setTopology(t *clusterkit.Topology) error {
+func (s *Server) setTopology(t *topology.Topology) error {
 	s.lock()
 	defer s.unlock()
 	if s.stopped {
@@ -85,19 +86,18 @@ func (s *Server) setTopology(t *clusterkit.Topology) error {
 // tablesEnabled reports whether every node declares tables. Until then there is no table data. Learners start
 // a new session when the last node declares tables.
 func (s *Server) tablesEnabled() bool {
-	return s.config.Node.Snapshot().NodeWithoutStore(topology.TableStore) == nil
+	return s.config.Host.Topology().NodeWithoutStore(topology.TableStore) == nil
 }
 
-// handleTransition is the node's OnTransition hook. The engine learns its roles from the topology,
-// so the hook only delays the transfer of a primary role until the engine has drained.
-func (s *Server) handleTransition(ctx context.Context, t clusterkit.Transition) error {
-	if t.After != clusterkit.RoleRevoked || !s.tablesEnabled() {
+// Drain implements tablehost.Replicas.
+func (s *Server) Drain(ctx context.Context, partition int, version uint64) error {
+	if !s.tablesEnabled() {
 		return nil
 	}
-	// After an error the node serves other partitions, and then calls the hook again.
+	// After an error the node serves other partitions, and then calls Drain again.
 	ctx, cancel := context.WithTimeout(ctx, drainAttemptTimeout)
 	defer cancel()
-	drained := func() bool { return s.engine.TopologyVersion() >= t.Version && s.engine.Drained(t.Partition) }
+	drained := func() bool { return s.engine.TopologyVersion() >= version && s.engine.Drained(partition) }
 	if err := s.await(ctx, drained); err != nil {
 		return fmt.Errorf("wait until the replicas have stored the writes in flight: %w", err)
 	}
@@ -137,19 +137,17 @@ func (s *Server) changeMembership(change engine.MembershipChange) {
 
 	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 	defer cancel()
-	token := clusterkit.FencingToken{
-		PartitionID: topology.PartitionID(change.Partition), Partition: change.Partition, Epoch: change.Epoch,
-	}
+	token := ownership.Token{Partition: change.Partition, Epoch: change.Epoch}
 	var err error
 	switch {
 	case change.InSync:
-		err = s.config.Node.MarkInSync(ctx, token, change.Node, change.Session)
+		err = s.config.Host.Mark(ctx, token, change.Node, change.Session, true)
 	case change.Transient:
-		err = s.config.Node.MarkDisconnected(ctx, token, change.Node)
+		err = s.config.Host.MarkDisconnected(ctx, token, change.Node)
 	default:
-		err = s.config.Node.MarkOutOfSync(ctx, token, change.Node)
+		err = s.config.Host.Mark(ctx, token, change.Node, 0, false)
 	}
-	obsolete := errors.Is(err, clusterkit.ErrNotPrimary) || errors.Is(err, clusterkit.ErrConflict)
+	obsolete := errors.Is(err, topology.ErrNotPrimary) || errors.Is(err, topology.ErrConflict)
 	if err != nil && !obsolete && s.ctx.Err() == nil {
 		s.logger.Warn("changing the in-sync set failed",
 			"partition", change.Partition, "node", change.Node, "in_sync", change.InSync, "error", err)
@@ -174,12 +172,12 @@ func (s *Server) reportImpairments() {
 		if s.topology == nil {
 			return false
 		}
-		self := s.config.Node.Snapshot().Node(s.config.Options.NodeID)
+		self := s.config.Host.Topology().Node(s.config.Host.ID())
 		return self != nil && self.State == topology.NodeActive && self.Impairment != impairment
 	}
 	for s.await(s.ctx, differs) == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
-		err := s.config.Node.ReportImpairment(ctx, impairment)
+		err := s.config.Host.ReportImpairment(ctx, impairment)
 		cancel()
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("reporting the state of the disk failed", "impairment", impairment, "error", err)
@@ -199,7 +197,7 @@ func (s *Server) reserveRevisions() {
 	}
 	for s.await(s.ctx, isNeeded) == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
-		err := s.config.Operate(ctx, fsm.RaiseOffsets{Revision: offset})
+		err := s.config.Host.Operate(ctx, fsm.RaiseOffsets{Revision: offset})
 		cancel()
 		if err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("reserving revisions failed", "error", err)

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
@@ -75,7 +75,7 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 		return s.engine.AppendMessages(node, buffer)
 	}
 	for failures := 1; ; failures++ {
-		conn, err := s.config.Node.DialStream(ctx, node, replicationProtocol)
+		conn, err := s.config.Host.DialStream(ctx, node, replicationProtocol)
 		if err == nil {
 			connected := time.Now()
 			s.Inspect(func(e *engine.Engine) { e.PeerReset(node) })
@@ -104,18 +104,18 @@ func (s *Server) logConnectionError(message, node string, err error) {
 }
 
 // accept handles each stream of a listener on its own goroutine.
-func (s *Server) accept(listener net.Listener, handle func(clusterkit.Stream)) {
+func (s *Server) accept(listener net.Listener, handle func(tablehost.Stream)) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return // Accept fails only after the listener or the node has stopped.
 		}
-		s.tasks.Go(func() { handle(conn.(clusterkit.Stream)) })
+		s.tasks.Go(func() { handle(conn.(tablehost.Stream)) })
 	}
 }
 
 // receivePackets passes a node's packets to the engine. The stream replaces an earlier one from that node.
-func (s *Server) receivePackets(stream clusterkit.Stream) {
+func (s *Server) receivePackets(stream tablehost.Stream) {
 	node := stream.NodeID()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -39,8 +38,8 @@ func Dir(dataDir string) string { return filepath.Join(dataDir, topology.TableSt
 // markerPath returns the file whose existence tells the node that its cluster uses tables.
 func markerPath(dataDir string) string { return filepath.Join(dataDir, "stores", topology.TableStore) }
 
-// Open recovers the node's tables from disk, and registers its hooks and listeners. Call it from
-// clusterkit.Store.Open. After it has succeeded, the caller must call Run.
+// Open recovers the node's tables from disk, and opens its listeners.
+// After it has succeeded, the caller must call Run.
 func Open(config Config) (*Server, error) {
 	s := &Server{
 		config:          config,
@@ -61,13 +60,6 @@ func Open(config Config) (*Server, error) {
 		return nil, errors.Join(err, s.closeAfterError())
 	}
 	s.ctx, s.fail = context.WithCancelCause(context.Background())
-
-	config.Node.OnTransition(s.handleTransition)
-	// The engine splits its replicas when it sees the new topology.
-	config.Node.OnSplit(func(context.Context, clusterkit.Split) error { return nil })
-	if !config.Options.Volatile {
-		config.Node.OnPosition(s.position)
-	}
 	return s, nil
 }
 
@@ -75,7 +67,7 @@ func (s *Server) open() (err error) {
 	options := s.config.Options
 	dir := Dir(options.DataDir)
 	engineConfig := engine.Config{
-		NodeID:        options.NodeID,
+		NodeID:        s.config.Host.ID(),
 		HasLease:      s.hasLease,
 		MayCopy:       s.mayCopy,
 		Volatile:      options.Volatile,
@@ -104,10 +96,10 @@ func (s *Server) open() (err error) {
 	if s.engine, err = recovery.Finish(engineConfig, s.storage, remaining); err != nil {
 		return fmt.Errorf("recover the tables in %s: %w", dir, err)
 	}
-	if s.replicationListener, err = s.config.Node.ListenStream(replicationProtocol); err != nil {
+	if s.replicationListener, err = s.config.Host.ListenStream(replicationProtocol); err != nil {
 		return err
 	}
-	s.snapshotListener, err = s.config.Node.ListenStream(snapshotProtocol)
+	s.snapshotListener, err = s.config.Host.ListenStream(snapshotProtocol)
 	return err
 }
 

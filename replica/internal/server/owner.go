@@ -3,8 +3,7 @@ package server
 import (
 	"cmp"
 
-	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/topology"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 )
 
 // Owner is the store that runs a node's Server. It gives test support access to the server.
@@ -17,9 +16,8 @@ type Owner interface {
 }
 
 // OwnerOf returns the Owner of a node's server. It reports false if the node declares no tables.
-func OwnerOf(node *clusterkit.ClusterKit) (Owner, bool) {
-	store, _ := node.LookupStore(topology.TableStore)
-	owner, ok := store.(Owner)
+func OwnerOf(node tablehost.Node) (Owner, bool) {
+	owner, ok := node.Service().(Owner)
 	return owner, ok
 }
 

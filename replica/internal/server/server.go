@@ -17,11 +17,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -42,11 +42,9 @@ type Log interface {
 
 // Config holds the parameters of a Server.
 type Config struct {
-	// Node is the node that the server belongs to, and Options are its options with their defaults.
-	Node    *clusterkit.ClusterKit
-	Options clusterkit.Options
-	// Operate commits commands, and waits until Node has applied them.
-	Operate func(context.Context, ...fsm.Command) error
+	// Host is the node that the server belongs to, and Options are its options.
+	Host    tablehost.Host
+	Options tablehost.Config
 	// Storage configures pebble. Open sets its Dir, Volatile and Logger.
 	Storage storage.Config
 	// LogBytes is the size of a new log.
@@ -93,7 +91,7 @@ type Server struct {
 	mu     sync.Mutex
 	engine *engine.Engine
 	// topology is the last topology that the engine was given, or nil.
-	topology *clusterkit.Topology
+	topology *topology.Topology
 	stopped  bool
 	// early holds the operations that wait for a topology. earlyVersion is the engine's version when they
 	// were last examined.
@@ -216,7 +214,7 @@ func (s *Server) submitEarly() {
 		case op.Request.TopologyVersion <= version:
 			s.engine.Submit(op.Operation)
 		case time.Since(op.arrived) >= topologyTimeout:
-			s.engine.Refuse(op.Operation, "node "+s.config.Options.NodeID+" has not applied the current topology")
+			s.engine.Refuse(op.Operation, "node "+s.config.Host.ID()+" has not applied the current topology")
 		default:
 			return false
 		}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -83,7 +83,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 		return ctx.Err()
 	}
 	defer func() { <-s.snapshotSlots }()
-	conn, err := s.config.Node.DialStream(ctx, snapshot.Node, snapshotProtocol)
+	conn, err := s.config.Host.DialStream(ctx, snapshot.Node, snapshotProtocol)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ type pendingInstall struct {
 	done chan struct{}
 }
 
-func (s *Server) receiveSnapshot(stream clusterkit.Stream) {
+func (s *Server) receiveSnapshot(stream tablehost.Stream) {
 	defer stream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
 	err := s.storeSnapshot(stream)

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// tableHost adapts a Node for its tables.
+type tableHost struct{ *Node }
+
+// TableHost returns the node as its tables see it.
+func (n *Node) TableHost() tablehost.Node { return tableHost{n} }
+
+// HasQuorum implements tablehost.Host.
+func (h tableHost) HasQuorum() bool { return h.hasLease() }
+
+// DialStream implements tablehost.Host.
+func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error) {
+	stream, err := h.Node.DialStream(ctx, nodeID, protocol)
+	if err != nil {
+		return nil, err
+	}
+	return stream, nil
+}
+
+// Attach implements tablehost.Node. The tables open, close and appear in backups like a store.
+func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tablehost.Service, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.tables != nil {
+		return h.tables, nil
+	}
+	if err := h.checkNotStarted(); err != nil {
+		return nil, err
+	}
+	h.tables = create(h)
+	h.stores = append(h.stores, Store{
+		Name: topology.TableStore, Open: h.openTables, Run: h.tables.Run,
+		Export: h.tables.Export, Import: h.tables.Import,
+	})
+	return h.tables, nil
+}
+
+// Service implements tablehost.Node.
+func (h tableHost) Service() tablehost.Service { return h.attachedTables() }
+
+// attachedTables returns the node's tables, or nil if the program declares none.
+func (n *Node) attachedTables() tablehost.Service {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.tables
+}
+
+func (n *Node) openTables(o config.Options) (err error) {
+	n.tableReplicas, err = n.attachedTables().Open(tablehost.Config{
+		DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger, TracerProvider: o.TracerProvider,
+	})
+	if !o.Volatile {
+		n.positions.tables = n.tableReplicas
+	}
+	return err
+}
+
+// Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.
+func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
+	if tables := n.attachedTables(); tables != nil {
+		return tables.TableReport(ctx)
+	}
+	return api.NewTableReport(), nil
+}
+
+// ServeKeys passes an authorized HTTP request to the tables.
+func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
+	if tables := n.attachedTables(); tables != nil {
+		return tables.ServeKeys(w, r, table)
+	}
+	return fmt.Errorf("%w: this node's program has no tables: declare them with replica.New", topology.ErrNotFound)
+}
+
+// CollectTables sends the metrics of the tables.
+func (n *Node) CollectTables(out chan<- prometheus.Metric) {
+	if tables := n.attachedTables(); tables != nil {
+		// After a fault the scrape continues with the node's own metrics.
+		_ = n.callStore(topology.TableStore, func() error {
+			tables.Collect(out)
+			return nil
+		})
+	}
+}

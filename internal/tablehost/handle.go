@@ -1,0 +1,23 @@
+package tablehost
+
+// Node is a Host that a Service can be attached to.
+type Node interface {
+	Host
+	// Attach returns the node's Service. If there is none, it attaches the result of create, which must not
+	// block or call Attach or Service. It returns ErrStarted or ErrStopped if it is too late for that.
+	Attach(create func(Host) Service) (Service, error)
+	// Service returns the attached Service, or nil.
+	Service() Service
+}
+
+// Handle refers to a Node. It has no exported methods, so clusterkit.ClusterKit embeds it without adding to
+// the public API.
+type Handle struct{ node Node }
+
+// NewHandle returns a Handle for a node.
+func NewHandle(node Node) Handle { return Handle{node: node} }
+
+func (h Handle) tableNode() Node { return h.node }
+
+// Of returns the Node of a *clusterkit.ClusterKit.
+func Of(kit interface{ tableNode() Node }) Node { return kit.tableNode() }

@@ -1,0 +1,134 @@
+// Package tablehost declares the contract between a node and its tables. Package internal/node implements
+// [Host], and package replica implements [Service]. Neither side uses anything else of the other.
+//
+// Tables take none of the application's hooks. The node calls the hooks and the tables separately, so a
+// program can keep its own storage next to its tables.
+package tablehost
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Errors about the state of the node. Package clusterkit exports and documents them.
+var (
+	ErrNotReady = ownership.ErrNotReady
+	ErrStarted  = errors.New("clusterkit: already started")
+	ErrStopped  = ownership.ErrStopped
+)
+
+// Config holds the node's options that tables use, with their defaults filled in.
+type Config struct {
+	DataDir  string
+	Volatile bool
+	Logger   *slog.Logger
+	// TracerProvider is nil if tracing is off.
+	TracerProvider trace.TracerProvider
+}
+
+// Service is what a node needs from its tables. The node calls Open and Run once. It calls the other methods
+// concurrently and at any time, even before Open.
+type Service interface {
+	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
+	Open(Config) (Replicas, error)
+	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
+	Run(ctx context.Context) error
+
+	// TableReport returns the response of GET /tables. The caller must not modify it.
+	TableReport(ctx context.Context) (api.TableReport, error)
+	// ServeKeys serves an authorized request for /tables/{table}/keys. After an error it has not responded.
+	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
+	// Collect sends the current metrics.
+	Collect(chan<- prometheus.Metric)
+
+	// Export and Import work as in clusterkit.BackupStore. Backups use the name topology.TableStore.
+	Export(ctx context.Context, cursor string) (chunk json.RawMessage, next string, err error)
+	Import(ctx context.Context, chunk json.RawMessage) error
+}
+
+// Replicas is the part of an open Service that takes part in moves and elections. Tables learn their roles and
+// splits from the topology, so the node only asks them before it reports progress to the cluster.
+// The methods may be called concurrently.
+type Replicas interface {
+	// Drain waits until the tables have applied the topology version, and the other replicas have stored the
+	// partition's writes in flight. The node calls it until it succeeds, and only then gives up a primary role.
+	Drain(ctx context.Context, partition int, version uint64) error
+	// FinishCopy is called repeatedly once all hooks have succeeded for the session of a local learner. If it
+	// returns true, the tables mark the learner as in-sync later, and the node does not. It must not block.
+	FinishCopy(partition int, session uint64) bool
+	// Position returns the last write in the local replica of a partition.
+	Position(partition int) topology.Position
+}
+
+// Host is what tables need from their node. Its methods may be called concurrently, and before the node starts.
+// Package clusterkit documents the errors of the methods that it also has.
+type Host interface {
+	View
+	Leases
+	Streams
+	Control
+}
+
+// View is what a node knows about itself and its cluster.
+type View interface {
+	// ID returns the ID of the node.
+	ID() string
+	// Incarnation returns the Node.Incarnation of this process. It is known before the first topology arrives.
+	Incarnation() uint64
+	// Topology returns the latest topology. It is immutable and never nil. The call takes no lock.
+	Topology() *topology.Topology
+	// WaitVersion blocks until the node has applied a topology version, the node stops, or ctx is done.
+	WaitVersion(ctx context.Context, version uint64) error
+	// HasQuorum reports whether a quorum has recently confirmed the node.
+	HasQuorum() bool
+}
+
+// Leases tells which partitions a node owns.
+type Leases interface {
+	// IsPrimary reports whether the node owns a partition now. It takes no lock and does not allocate.
+	IsPrimary(p *topology.Partition) bool
+	// Acquire waits until the node owns a partition. The token's context ends with that ownership.
+	Acquire(ctx context.Context, p *topology.Partition) (ownership.Token, error)
+}
+
+// Streams connects a node to other nodes and to clients. Each accepted connection is a [Stream].
+type Streams interface {
+	// ListenStream accepts the streams that nodes open with DialStream.
+	ListenStream(protocol string) (net.Listener, error)
+	// ListenClients accepts the streams of programs outside the cluster.
+	ListenClients(protocol string) (net.Listener, error)
+	// DialStream opens a stream to a node. The caller must close it.
+	DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error)
+}
+
+// Stream is an accepted connection.
+type Stream interface {
+	net.Conn
+	// NodeID returns the ID of the remote node, or "" for a client.
+	NodeID() string
+}
+
+// Control changes the topology. Each method returns when its change is committed.
+type Control interface {
+	// Mark adds a replica to the in-sync set of the token's partition, or removes it. A nonzero session must be
+	// the replica's current one.
+	Mark(ctx context.Context, token ownership.Token, nodeID string, session uint64, inSync bool) error
+	// MarkDisconnected removes a replica like Mark, but does not count toward the node's unreachable mark.
+	MarkDisconnected(ctx context.Context, token ownership.Token, nodeID string) error
+	// ReportImpairment publishes the state of the node's disk.
+	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
+	// Operate commits commands, and waits until this node has applied them.
+	Operate(ctx context.Context, commands ...fsm.Command) error
+}
