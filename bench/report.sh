@@ -76,7 +76,7 @@ step scale-100 bin/bench scale -nodes 100 -kills 4 -idle 5s
 
 # Further systems, and the outages with which the nightly build compares.
 step compare-others $peers compare -faults= -duration 1500ms -rounds 1 \
-	-system $table,table-volatile,redis-wait,nats,nats-sync,memberlist-raft
+	-system $table,table-volatile,redis-wait,nats,nats-sync
 step outages $peers compare -duration 0 -system table,etcd-fast
 
 for name in "$@"; do

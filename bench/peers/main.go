@@ -15,6 +15,6 @@ import (
 )
 
 func main() {
-	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, recipeSystems, natsSystems, redisSystems)
+	systems := slices.Concat(system.All(), etcdSystems, dragonboatSystems, natsSystems, redisSystems)
 	command.Main(append(scenario.All(), ycsbCommand), systems)
 }

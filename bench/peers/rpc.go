@@ -25,9 +25,9 @@ func shardOf(key string, shards int) int { return int(crc32.ChecksumIEEE([]byte(
 
 // nodeConfig is the only argument of a node, in JSON. Index is its position in the address lists.
 type nodeConfig struct {
-	Index             int
-	Dir               string
-	RPC, Raft, Gossip []string
+	Index     int
+	Dir       string
+	RPC, Raft []string
 }
 
 // librarySystem completes a system whose nodes run this binary, which calls serve.
@@ -45,7 +45,7 @@ func librarySystem(
 		program, programErr := os.Executable()
 		config, err := json.Marshal(nodeConfig{
 			Index: slices.Index(all, n), Dir: n.DataPath(), RPC: cluster.Addrs(all, cluster.KV),
-			Raft: cluster.Addrs(all, cluster.Raft), Gossip: cluster.Addrs(all, cluster.Gossip),
+			Raft: cluster.Addrs(all, cluster.Raft),
 		})
 		n.Args = []string{program, string(config)}
 		n.Setenv(cluster.ServeVariable, system.Name)

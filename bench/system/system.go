@@ -120,7 +120,7 @@ func seeds(c *cluster.Cluster) []string { return cluster.Addrs(c.Running(), clus
 func clientOptions(c *cluster.Cluster) []client.Option {
 	var options []client.Option
 	if token := c.Spec.Env["AUTH_TOKEN"]; token != "" {
-		options = append(options, client.WithAuthToken(token), withInsecureToken())
+		options = append(options, client.WithAuthToken(token), client.WithInsecureToken())
 	}
 	if c.Spec.TLS {
 		options = append(options, client.WithTLS(c.TLSConfig()))

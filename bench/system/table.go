@@ -41,11 +41,6 @@ func tableSystem(name, durability string, options clusterkit.Options) cluster.Sy
 	}, dialTable)
 }
 
-type tableClient struct {
-	connection *client.Client
-	table      *replica.Table[string]
-}
-
 func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 	return dialNamedTable(c, tableName)
 }
@@ -54,12 +49,8 @@ func dialTable(_ context.Context, c *cluster.Cluster) (cluster.Client, error) {
 func DialExampleTable(c *cluster.Cluster) (cluster.Client, error) { return dialNamedTable(c, "kv") }
 
 // DialForwarded returns a client of a table system that connects only to the first node, which forwards for it.
-// The error is errors.ErrUnsupported in a commit without forwarding.
 func DialForwarded(c *cluster.Cluster) (cluster.Client, error) {
-	forwarding, err := withForwarding()
-	if err != nil {
-		return nil, err
-	}
+	forwarding := client.WithForwarding(client.ForwardAlways)
 	return dialTableAt(seeds(c)[:1], tableName, append(clientOptions(c), forwarding))
 }
 
@@ -74,15 +65,7 @@ func dialTableAt(addrs []string, name string, options []client.Option) (cluster.
 	}
 	table, err := replica.Dial[string](connection, name, replica.Options{})
 	if err != nil {
-		return nil, errors.Join(err, closeClient(connection))
+		return nil, errors.Join(err, connection.Close())
 	}
 	return tableClient{connection, table}, nil
-}
-
-func (c tableClient) Set(ctx context.Context, key, value string) error {
-	return markNotApplied(c.table.Set(ctx, key, value))
-}
-
-func (c tableClient) Close() error {
-	return closeClient(c.connection)
 }

@@ -13,7 +13,6 @@ import (
 const maxForwardingSlowdown = 2
 
 // Forwarding alternates between two clients of one cluster, so that other load on the machine affects both.
-// A commit without forwarding reports only the direct client.
 var Forwarding = define("forwarding", "compare a client that goes through one node with a direct client",
 	options{keys: 10_000, valueSize: 100, workers: 64, runs: 5, duration: 2 * time.Second}, measureForwarding)
 
@@ -25,11 +24,10 @@ func measureForwarding(ctx context.Context, t *trial) error {
 		return err
 	}
 	forwardedClient, err := clusterkit.DialForwarded(t.Cluster)
-	if err == nil {
-		defer func() { _ = forwardedClient.Close() }()
-	} else if !errors.Is(err, errors.ErrUnsupported) {
+	if err != nil {
 		return err
 	}
+	defer func() { _ = forwardedClient.Close() }()
 	var failures []error
 	for range t.runs {
 		for _, load := range []struct {
@@ -42,9 +40,6 @@ func measureForwarding(ctx context.Context, t *trial) error {
 			direct := workload.Run(ctx, t.load(), load.mix.Func(t.Client))
 			t.AddGain("direct "+load.name, "ops/s", direct.PerSecond())
 			failures = append(failures, direct.Err())
-			if forwardedClient == nil {
-				continue
-			}
 			forwarded := workload.Run(ctx, t.load(), load.mix.Func(forwardedClient))
 			t.AddGain("forwarded "+load.name, "ops/s", forwarded.PerSecond())
 			t.AddLimited("direct / forwarded "+load.name, "×", maxForwardingSlowdown,

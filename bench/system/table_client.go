@@ -11,13 +11,18 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-// This file wraps the calls that differ in earlier commits. bench/baseline has its replacements.
+type tableClient struct {
+	connection *client.Client
+	table      *replica.Table[string]
+}
 
-func withInsecureToken() client.Option { return client.WithInsecureToken() }
+func (c tableClient) Close() error {
+	return c.connection.Close()
+}
 
-func withForwarding() (client.Option, error) { return client.WithForwarding(client.ForwardAlways), nil }
-
-func closeClient(c *client.Client) error { return c.Close() }
+func (c tableClient) Set(ctx context.Context, key, value string) error {
+	return markNotApplied(c.table.Set(ctx, key, value))
+}
 
 func (c tableClient) Get(ctx context.Context, key string) (string, error) {
 	value, err := c.table.Get(ctx, key)
