@@ -137,11 +137,6 @@ func WithAuthToken(token string) Option { return func(o *options) { o.token = to
 // An eavesdropper on the network can then read it.
 func WithInsecureToken() Option { return func(o *options) { o.insecureToken = true } }
 
-// WithTokenInClear is the former name of WithInsecureToken.
-//
-// Deprecated: Use [WithInsecureToken].
-func WithTokenInClear() Option { return WithInsecureToken() }
-
 // WithProxy sends HTTP requests through the proxy that the function selects, for example
 // http.ProxyFromEnvironment. Client.HTTP does not use forwarding for such requests. Default: no proxy.
 func WithProxy(proxy func(*http.Request) (*url.URL, error)) Option {

@@ -32,21 +32,3 @@ func TestWithProxy_ReachesOtherwiseUnreachableHosts(t *testing.T) {
 		}
 	})
 }
-
-func TestWithTokenInClear_SendsTokenWithoutTLS(t *testing.T) {
-	withVirtualCluster(t, func(t *testing.T, c *fakeCluster, opts []client.Option) {
-		c.token = "secret"
-		cl, err := client.New([]string{"10.0.0.1:80"},
-			append(opts, client.WithAuthToken(c.token), client.WithTokenInClear())...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = cl.Close() }()
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if _, err := cl.Ready(ctx); err != nil {
-			t.Errorf("fetch the routes: %v", err)
-		}
-	})
-}

@@ -91,9 +91,6 @@ type Split struct {
 	Locate func(key string) int
 }
 
-// Moves reports whether key belongs to the new partition after the split.
-func (s Split) Moves(key string) bool { return s.Locate(key) == s.Into }
-
 // ChangeFunc is a hook that reports that copyTo must obtain a partition's data from copyFrom.
 // copyFrom is an active in-sync replica, or nil if there is none. The hook may keep or modify both
 // nodes.

@@ -133,8 +133,8 @@ func TestDB_WorksInParallelBubbles(t *testing.T) {
 				if string(value) != "new" || !found || err != nil {
 					t.Errorf("Get = %q, %v, %v", value, found, err)
 				}
-				if db.EstimateBytes(buckets(1, 2)) == 0 || db.Full() {
-					t.Errorf("EstimateBytes = %d, Full = %v", db.EstimateBytes(buckets(1, 2)), db.Full())
+				if db.Full() {
+					t.Error("the store is full")
 				}
 				empty, err := db.NewIterator(kv.Span{})
 				check(t, err)

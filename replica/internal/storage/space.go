@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
 const (
@@ -65,21 +63,6 @@ func (db *DB) Stats() Stats {
 		stats.FreeBytes = -1
 	}
 	return stats
-}
-
-// EstimateBytes estimates the size of the flushed data of a span on disk. It may read from disk. It
-// returns 0 if the span is empty, or the store has failed or is closed.
-func (db *DB) EstimateBytes(span kv.Span) int64 {
-	if bytes.Compare(span.Start, span.End) >= 0 || db.beginCall() != nil {
-		return 0
-	}
-	defer db.calls.Done()
-	size, err := db.pebble.EstimateDiskUsage(span.Start, span.End)
-	if err != nil {
-		_ = db.fail(err)
-		return 0
-	}
-	return byteCount(size)
 }
 
 // Full reports whether the caller should refuse writes that add data. It becomes true while the
