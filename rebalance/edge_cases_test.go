@@ -54,7 +54,7 @@ func TestBalance_NotBlockedByOfflinePartition(t *testing.T) {
 	sim.converge()
 	sim.apply(fsm.ExpectRestart{Node: survivors[0]})
 	sim.converge()
-	primaries := sim.topo.PrimaryCounts()
+	primaries := fsm.PrimaryCounts(sim.topo)
 	if d := primaries[survivors[0]] - primaries[survivors[1]]; d < -1 || d > 1 {
 		t.Errorf("primaries = %v, want a difference of at most 1", primaries)
 	}

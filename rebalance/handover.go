@@ -64,7 +64,7 @@ func planHandovers(in *Input, out *Output) []fsm.Command {
 		if in.onProbation(n) {
 			out.replanAfter(probationPeriod - in.age(probationFact(n)))
 		}
-		if n.State == topology.NodeActive && !debounced.CanStayPrimary() {
+		if n.State == topology.NodeActive && !fsm.CanStayPrimary(&debounced) {
 			mustHandOver[n.ID] = true
 		}
 	}
@@ -111,11 +111,11 @@ func (s *successorPicker) handOver(p *topology.Partition, reason topology.MoveRe
 // in-sync replica that is not impaired. The role cannot bounce back, because no node picks an impaired one.
 func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
 	if s.primaries == nil {
-		s.primaries = s.topo.PrimaryCounts()
+		s.primaries = fsm.PrimaryCounts(s.topo)
 	}
 	impaired := s.topo.Node(p.Primary).Impaired()
-	return s.topo.BestPrimary(p, s.primaries, func(r *topology.Replica, n *topology.Node) bool {
-		suitable := n.CanBecomePrimary() || (impaired && !n.Impaired())
+	return fsm.BestPrimary(s.topo, p, s.primaries, func(r *topology.Replica, n *topology.Node) bool {
+		suitable := fsm.CanBecomePrimary(n) || (impaired && !n.Impaired())
 		return r.State == topology.ReplicaInSync && r.Node != p.Primary && suitable
 	})
 }

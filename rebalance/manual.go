@@ -40,7 +40,7 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 	case !target.Eligible():
 		return invalidMove("to: node %q is %s, with intent %q: it accepts no new replicas",
 			to, target.State, target.Intent)
-	case from == p.Primary && !target.CanBecomePrimary():
+	case from == p.Primary && !fsm.CanBecomePrimary(target):
 		return invalidMove("to: node %q is about to restart, flapping, impaired or unreachable: "+
 			"it cannot become primary until it is stable", to)
 	case targetReplica == nil:

@@ -146,7 +146,7 @@ func (s *scheduler) balancePrimaries() {
 				continue
 			}
 			n := s.model.nodes[nodeIndex]
-			if r.Node == part.Primary || (n.CanBecomePrimary() && !s.in.onProbation(n)) {
+			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n)) {
 				candidates = append(candidates, nodeIndex)
 			}
 		}

@@ -43,7 +43,7 @@ func newPlacementModel(in *Input) *placementModel {
 		m.nodes = append(m.nodes, n)
 		m.problem.Nodes = append(m.problem.Nodes, placement.Node{
 			Key: n.ID, Zone: n.Zone, Weight: n.Weight, Cordoned: down || slow[n.ID] || !n.Eligible(),
-			NoPrimary: down || !debounced.CanBecomePrimary(),
+			NoPrimary: down || !fsm.CanBecomePrimary(&debounced),
 		})
 	}
 	m.problem.ReplicationFactor = t.Config.ReplicationFactor
@@ -130,7 +130,8 @@ func (m *placementModel) setIdealOwners(in *Input) {
 // so the bootstrap node receives all partitions.
 func planInitialPlacement(in *Input) []fsm.Command {
 	t := in.Topology
-	if !slices.ContainsFunc(t.Partitions, t.Placeable) {
+	placeable := func(p *topology.Partition) bool { return fsm.Placeable(t, p) }
+	if !slices.ContainsFunc(t.Partitions, placeable) {
 		return nil
 	}
 	model := newPlacementModel(in)
@@ -141,7 +142,7 @@ func planInitialPlacement(in *Input) []fsm.Command {
 	placed := placement.Place(model.problem)
 	var cmds []fsm.Command
 	for i, p := range t.Partitions {
-		if !t.Placeable(p) || placed.Primary[i] < 0 {
+		if !placeable(p) || placed.Primary[i] < 0 {
 			continue
 		}
 		primary := model.nodes[placed.Primary[i]].ID

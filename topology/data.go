@@ -1,11 +1,8 @@
 package topology
 
 import (
-	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 )
 
 // Limits on custom data, the key-value pairs that an application stores in the topology. Every node keeps all custom
@@ -17,8 +14,6 @@ const (
 	MaxDataValue = 1 << 20
 	// MaxDataBytes is the maximum total size of all keys and values, in bytes.
 	MaxDataBytes = 32 << 20
-
-	maxDataKeyBytes = 256
 )
 
 // Datum is one key-value pair of the custom data. It is immutable: callers must not modify Value.
@@ -38,15 +33,4 @@ func (t *Topology) Datum(key string) *Datum {
 		return nil
 	}
 	return t.Data[i]
-}
-
-// ValidateDatum returns an error unless key has 1 to 256 printable bytes and value has at most MaxDataValue bytes.
-func ValidateDatum(key string, value []byte) error {
-	switch {
-	case key == "" || !textcheck.IsPrintable(key, maxDataKeyBytes):
-		return fmt.Errorf("custom data key %.80q: use 1 to %d printable bytes", key, maxDataKeyBytes)
-	case len(value) > MaxDataValue:
-		return fmt.Errorf("custom data value of %.80q has %d bytes: use at most %d", key, len(value), MaxDataValue)
-	}
-	return nil
 }

@@ -2,8 +2,6 @@ package topology
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 )
 
@@ -153,23 +151,5 @@ func (n *Node) Draining() bool { return n.Intent == IntentDrain || n.Intent == I
 // InService reports whether the node is active and not draining. A cordoned node qualifies.
 func (n *Node) InService() bool { return n.State == NodeActive && !n.Draining() }
 
-// CanBecomePrimary reports whether the node should be assigned new primary roles.
-func (n *Node) CanBecomePrimary() bool { return n.Eligible() && n.CanStayPrimary() }
-
-// CanStayPrimary reports whether the node should keep its current primary roles.
-func (n *Node) CanStayPrimary() bool {
-	return n.InService() && n.RestartTTL == 0 && !n.Flapping && !n.Unreachable && !n.Impaired()
-}
-
 // Service returns the address of the named service on the node, or "" if the node does not offer it.
 func (n *Node) Service(name string) string { return n.Services[name] }
-
-// SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
-// overridden the weight of n.
-func (n *Node) SameRecord(other *Node) bool {
-	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
-		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
-		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
-		n.Release == other.Release && n.clusterVersions() == other.clusterVersions() &&
-		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores)
-}

@@ -191,15 +191,6 @@ func (p *Partition) Serving() string {
 	return p.Primary
 }
 
-// Successor returns the ID of the node that will be the primary in the next epoch, if a move has revoked the current
-// primary. Otherwise it returns "".
-func (p *Partition) Successor() string {
-	if p.Move != nil && p.Move.Stage == StageRevoke {
-		return p.Move.To
-	}
-	return ""
-}
-
 // NeedsPosition reports whether the partition is offline and needs the node to report the Position of its
 // in-sync replica. It assumes that the node is active.
 func (p *Partition) NeedsPosition(nodeID string) bool {

@@ -30,7 +30,7 @@ type Config struct {
 	// A leaving replica is preferred over a learner. The default is false.
 	AllowUncleanPromotion bool
 	// Buckets sets Topology.Buckets. It must be PartitionCount times a power of two, and at most 65,536. The default is
-	// [DefaultBuckets]. This field is always 0 in Topology.Config.
+	// that of clusterkit.Config.Buckets. This field is always 0 in Topology.Config.
 	Buckets int `json:",omitempty"`
 }
 
@@ -182,12 +182,6 @@ func (t *Topology) WriteTargets(p *Partition) []Node {
 		}
 	}
 	return targets
-}
-
-// Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
-// had data before, an operator must have accepted the loss, or the cluster must allow unclean promotion.
-func (t *Topology) Placeable(p *Partition) bool {
-	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost || t.Config.AllowUncleanPromotion)
 }
 
 // Unconfirmed returns a copy of t in which the state of every node and partition is unknown.

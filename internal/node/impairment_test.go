@@ -41,7 +41,7 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 		t.Error("the impaired node is still the Raft leader")
 	}
 	awaitTopology(t, observer, "the roles to move", func(topo *topology.Topology) bool {
-		return topo.PrimaryCounts()[victim.ID()] == 0 && healthy(topo, 3)
+		return fsm.PrimaryCounts(topo)[victim.ID()] == 0 && healthy(topo, 3)
 	})
 	if took := time.Since(started); took > 500*time.Millisecond {
 		t.Errorf("the transfer took %v", took)
@@ -66,7 +66,7 @@ func testReportImpairment(t *testing.T, sim *simulation, leader bool) {
 	report(t, recovered, topology.ImpairmentNone)
 	awaitCondition(t, "the recovered node to take over", func() bool {
 		topo := recovered.Topology()
-		return recovered.member.Load().isLeader() && topo.PrimaryCounts()[recovered.ID()] == len(topo.Partitions)
+		return recovered.member.Load().isLeader() && fsm.PrimaryCounts(topo)[recovered.ID()] == len(topo.Partitions)
 	})
 }
 
@@ -97,7 +97,7 @@ func testStuckRaftLog(t *testing.T, sim *simulation, leader, writing bool) {
 	started := time.Now()
 	report(t, victim, topology.ImpairmentDiskStuck)
 	awaitTopology(t, observer, "the roles to move", func(topo *topology.Topology) bool {
-		return topo.PrimaryCounts()[victim.ID()] == 0 && healthy(topo, 2)
+		return fsm.PrimaryCounts(topo)[victim.ID()] == 0 && healthy(topo, 2)
 	})
 	if took := time.Since(started); took > 800*time.Millisecond {
 		t.Errorf("the failover took %v", took)

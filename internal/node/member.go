@@ -296,7 +296,7 @@ func (m *member) bootstrap(ctx context.Context, clusterID string) error {
 		ClusterID: clusterID, Config: m.config.Cluster, Hash: cmp.Or(m.config.Hash, defaultHash),
 		ClusterVersion: m.record.MaxClusterVersion,
 	}
-	cmd.Config.Buckets = cmp.Or(cmd.Config.Buckets, topology.DefaultBuckets(cmd.Config.PartitionCount))
+	cmd.Config.Buckets = cmp.Or(cmd.Config.Buckets, fsm.DefaultBuckets(cmd.Config.PartitionCount))
 	for failures := 1; ; failures++ {
 		err := m.store.Bootstrap(ctx, cmd)
 		if err == nil || errors.Is(err, raftstore.ErrHasState) || ctx.Err() != nil {

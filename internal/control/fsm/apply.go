@@ -179,7 +179,7 @@ func (c Place) apply(d *draft) Outcome {
 	if len(p.Replicas) != 0 {
 		return unchanged("the partition is already placed")
 	}
-	if !d.next.Placeable(p) {
+	if !Placeable(&d.next, p) {
 		return invalid("every replica is lost: accept the loss with AllowUncleanPromotion, or RemoveNode with Force")
 	}
 	if len(c.Replicas) == 0 || len(c.Replicas) > topology.MaxReplicationFactor {

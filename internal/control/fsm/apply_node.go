@@ -98,7 +98,7 @@ func inheritOverrides(n, old *topology.Node) {
 
 // updateNodeRecord handles a repeated registration of an active incarnation. The node's replicas are not affected.
 func (d *draft) updateNodeRecord(n, old *topology.Node) Outcome {
-	if old.SameRecord(n) {
+	if SameRecord(old, n) {
 		return unchanged("already registered")
 	}
 	n.StateIndex = old.StateIndex
@@ -288,4 +288,14 @@ func (d *draft) removeAllReplicas(nodeID string, lossAccepted bool) {
 			p.Lost = true
 		}
 	}
+}
+
+// SameRecord reports whether registering other would leave n unchanged. It ignores Weight if an operator has
+// overridden the weight of n.
+func SameRecord(n, other *topology.Node) bool {
+	return n.ID == other.ID && n.UUID == other.UUID && n.Incarnation == other.Incarnation &&
+		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
+		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
+		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
+		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores)
 }

@@ -2,6 +2,22 @@ package fsm
 
 import "github.com/skshohagmiah/clusterkit/topology"
 
+const (
+	minDefaultBuckets = 1024
+	defaultSplits     = 4 // the number of splits for which the default leaves room
+)
+
+// DefaultBuckets returns the default of Config.Buckets for a partition count from 1 to MaxPartitions. It doubles the
+// count until the result is at least 1,024 and allows four splits, or until another doubling would exceed MaxBuckets.
+func DefaultBuckets(partitions int) int {
+	target := max(minDefaultBuckets, partitions<<defaultSplits)
+	buckets := max(partitions, 1)
+	for buckets < target && 2*buckets <= topology.MaxBuckets {
+		buckets *= 2
+	}
+	return buckets
+}
+
 // deriveBuckets sets InitialPartitions and Buckets in a topology from a log or snapshot that does not record them.
 //
 // One node may replay the log from the bootstrap, while another restores a snapshot from after a split. Both must
@@ -12,7 +28,7 @@ func deriveBuckets(t *topology.Topology) {
 		odd /= 2
 	}
 	t.InitialPartitions = odd
-	t.Buckets = max(topology.DefaultBuckets(odd), t.Config.PartitionCount)
+	t.Buckets = max(DefaultBuckets(odd), t.Config.PartitionCount)
 }
 
 // checkBuckets verifies that splits lead from InitialPartitions to the partition count, and from there to Buckets.

@@ -44,7 +44,7 @@ func (c RaiseClusterVersion) apply(d *draft) Outcome {
 func describeBlockers(t *topology.Topology, v int) string {
 	var blockers []string
 	for _, n := range t.Nodes {
-		if !n.SupportsClusterVersion(v) {
+		if !clusterVersions(n).Contains(v) {
 			blockers = append(blockers, fmt.Sprintf("%s (%s, release %s, supports %v)",
 				n.ID, n.State, n.Release, supportedBy(n)))
 		}
@@ -63,7 +63,7 @@ func supportedBy(n *topology.Node) version.Range {
 // CheckClusterVersion returns an error that matches [topology.ErrIncompatibleVersion] unless n supports the version of
 // a bootstrapped cluster. The message has both versions and the way forward.
 func CheckClusterVersion(t *topology.Topology, n *topology.Node) error {
-	if !t.Bootstrapped() || n.SupportsClusterVersion(t.ClusterVersion) {
+	if !t.Bootstrapped() || clusterVersions(n).Contains(t.ClusterVersion) {
 		return nil
 	}
 	refusal := supportedBy(n).RefusalBy(n.Release, "the cluster has version", t.ClusterVersion)
@@ -77,8 +77,13 @@ func checkClusterVersion(t *topology.Topology, report reportFunc) {
 		return
 	}
 	for _, n := range t.Nodes {
-		if !n.SupportsClusterVersion(t.ClusterVersion) {
+		if !clusterVersions(n).Contains(t.ClusterVersion) {
 			report("node %s does not support cluster version %d", n.ID, t.ClusterVersion)
 		}
 	}
+}
+
+// clusterVersions returns the range of cluster versions that the node supports.
+func clusterVersions(n *topology.Node) version.Range {
+	return version.Range{Min: max(n.MinClusterVersion, 1), Max: max(n.MaxClusterVersion, 1)}
 }

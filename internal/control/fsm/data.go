@@ -6,15 +6,19 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
+
+// maxDataKeyBytes is the maximum length of a key of the custom data.
+const maxDataKeyBytes = 256
 
 // CheckDataChange returns topology.ErrInvalid if cmd is a change of the custom data that no node may propose.
 func CheckDataChange(cmd Command) error {
 	var key string
 	switch cmd := cmd.(type) {
 	case PutData:
-		if err := topology.ValidateDatum(cmd.Key, cmd.Value); err != nil {
+		if err := validateDatum(cmd.Key, cmd.Value); err != nil {
 			return fmt.Errorf("%w: %w", topology.ErrInvalid, err)
 		}
 		key = cmd.Key
@@ -31,7 +35,7 @@ func (c PutData) apply(d *draft) Outcome {
 	if !d.next.Bootstrapped() {
 		return conflict(reasonNotBootstrapped)
 	}
-	if err := topology.ValidateDatum(c.Key, c.Value); err != nil {
+	if err := validateDatum(c.Key, c.Value); err != nil {
 		return invalid(err.Error())
 	}
 	i, found := findDatum(&d.next, c.Key)
@@ -89,7 +93,7 @@ func checkData(t *topology.Topology, report reportFunc) {
 		if i > 0 && t.Data[i-1].Key >= datum.Key {
 			report("custom data is not sorted at %.80q", datum.Key)
 		}
-		if err := topology.ValidateDatum(datum.Key, datum.Value); err != nil {
+		if err := validateDatum(datum.Key, datum.Value); err != nil {
 			report("%w", err)
 		}
 		if datum.Version > t.Version {
@@ -106,4 +110,16 @@ func findDatum(t *topology.Topology, key string) (int, bool) {
 	return slices.BinarySearchFunc(t.Data, key, func(d *topology.Datum, key string) int {
 		return strings.Compare(d.Key, key)
 	})
+}
+
+// validateDatum returns an error unless key has 1 to 256 printable bytes and value has at most MaxDataValue bytes.
+func validateDatum(key string, value []byte) error {
+	switch {
+	case key == "" || !textcheck.IsPrintable(key, maxDataKeyBytes):
+		return fmt.Errorf("custom data key %.80q: use 1 to %d printable bytes", key, maxDataKeyBytes)
+	case len(value) > topology.MaxDataValue:
+		return fmt.Errorf("custom data value of %.80q has %d bytes: use at most %d",
+			key, len(value), topology.MaxDataValue)
+	}
+	return nil
 }

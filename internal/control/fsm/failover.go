@@ -6,7 +6,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 // clearPrimary keep the counts current. An entry that fails many nodes therefore needs only one count.
 func (d *draft) primaryCounts() map[string]int {
 	if d.cachedPrimaryCounts == nil {
-		d.cachedPrimaryCounts = d.next.PrimaryCounts()
+		d.cachedPrimaryCounts = PrimaryCounts(&d.next)
 	}
 	return d.cachedPrimaryCounts
 }
@@ -44,7 +44,7 @@ func (d *draft) electPrimary(p *topology.Partition, allowUnclean bool) {
 		preference = preference[:1] // only ReplicaInSync
 	}
 	for _, state := range preference {
-		best := d.next.BestPrimary(p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
+		best := BestPrimary(&d.next, p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
 			return r.State == state && n.State == topology.NodeActive
 		})
 		if best == nil {

@@ -588,7 +588,7 @@ func checkFailoverAgainstModel(before, after *topology.Topology, failedNode stri
 					continue
 				}
 				load := big.NewRat(primaries[r.Node]+1, int64(before.Node(r.Node).Weight))
-				if !before.Node(r.Node).CanBecomePrimary() {
+				if !CanBecomePrimary(before.Node(r.Node)) {
 					load.Add(load, big.NewRat(1<<40, 1)) // Choose this node only as a last resort.
 				}
 				if lowestLoad == nil || load.Cmp(lowestLoad) < 0 {

@@ -171,7 +171,7 @@ func TestFailover_ChoosesImpairedNodeLast(t *testing.T) {
 	c.apply(SetFlapping{Node: "n2", Flapping: true})
 	for _, step := range []struct{ failed, successor string }{{"n0", "n2"}, {"n2", "n1"}} {
 		c.apply(FailNode{Node: step.failed, UUID: step.failed, Incarnation: 1})
-		if counts := c.topo.PrimaryCounts(); counts[step.successor] != 4 {
+		if counts := PrimaryCounts(c.topo); counts[step.successor] != 4 {
 			t.Errorf("after %s failed: got primaries %v, want all on %s", step.failed, counts, step.successor)
 		}
 	}

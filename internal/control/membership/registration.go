@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -118,7 +119,7 @@ func (r *Registrar) HandleAttempt(a Attempt) AttemptVerdict {
 // IsRegistered reports whether the node is active in t, with a record that matches self.
 func IsRegistered(t *topology.Topology, self *topology.Node) bool {
 	n := t.Node(self.ID)
-	return n != nil && n.State == topology.NodeActive && n.SameRecord(self)
+	return n != nil && n.State == topology.NodeActive && fsm.SameRecord(n, self)
 }
 
 // WasRegistered reports whether t contains this incarnation of the node, in any state.

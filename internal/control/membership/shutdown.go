@@ -3,6 +3,7 @@ package membership
 import (
 	"slices"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -127,7 +128,7 @@ func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied 
 		}
 		total++
 		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.State == topology.ReplicaLearner && !r.CopyFailed() && t.Node(r.Node).CanBecomePrimary()
+			return r.State == topology.ReplicaLearner && !r.CopyFailed() && fsm.CanBecomePrimary(t.Node(r.Node))
 		}) {
 			beingCopied++
 		}
@@ -148,5 +149,5 @@ func CountTransferablePrimaries(t *topology.Topology, nodeID string) int {
 
 // isTransferable reports whether another in-sync replica could take over the primary role of p.
 func isTransferable(t *topology.Topology, p *topology.Partition) bool {
-	return slices.ContainsFunc(t.Sources(p, p.Primary), (*topology.Node).CanBecomePrimary)
+	return slices.ContainsFunc(t.Sources(p, p.Primary), fsm.CanBecomePrimary)
 }

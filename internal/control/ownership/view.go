@@ -151,9 +151,18 @@ func (v *view) hasLease() bool {
 func (v *view) notPrimaryError(partition int) *topology.NotPrimaryError {
 	p := v.topology.Partitions[partition]
 	err := &topology.NotPrimaryError{PartitionID: p.ID, Version: v.topology.Version}
-	primary := v.topology.Node(cmp.Or(p.Serving(), p.Successor()))
+	primary := v.topology.Node(cmp.Or(p.Serving(), successor(p)))
 	if primary != nil && primary.ID != v.nodeID && v.confirmed {
 		err.Primary = primary
 	}
 	return err
+}
+
+// successor returns the ID of the node that will be the primary in the next epoch, if a move has revoked the current
+// primary. Otherwise it returns "".
+func successor(p *topology.Partition) string {
+	if p.Move != nil && p.Move.Stage == topology.StageRevoke {
+		return p.Move.To
+	}
+	return ""
 }

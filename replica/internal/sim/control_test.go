@@ -262,8 +262,8 @@ func (s *simulation) planPartition(p *topology.Partition) {
 		if p.Move.Stage == topology.StageSettle {
 			s.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
 		}
-	case !t.Node(p.Primary).CanStayPrimary() && !s.keepRoles:
-		if to := pick(s, p.Replicas...).Node; t.Node(to).CanBecomePrimary() {
+	case !fsm.CanStayPrimary(t.Node(p.Primary)) && !s.keepRoles:
+		if to := pick(s, p.Replicas...).Node; fsm.CanBecomePrimary(t.Node(to)) {
 			s.transferRole(p, to)
 		}
 	case len(p.Replicas) < s.replicationFactor:

@@ -1,0 +1,71 @@
+package fsm
+
+import "github.com/skshohagmiah/clusterkit/topology"
+
+// PrimaryCounts returns the number of primaries on each node, by node ID. Nodes without a primary are omitted.
+func PrimaryCounts(t *topology.Topology) map[string]int {
+	counts := make(map[string]int, len(t.Nodes))
+	for _, p := range t.Partitions {
+		if p.Primary != "" {
+			counts[p.Primary]++
+		}
+	}
+	return counts
+}
+
+// BestPrimary returns the best primary for p among the replicas that eligible accepts, or nil if it accepts none.
+// primaryCounts is the number of primaries on each node, as returned by [PrimaryCounts].
+//
+// The criteria, in order, are:
+//
+//  1. The most advanced Position.
+//  2. A node that is not impaired.
+//  3. A node for which [CanBecomePrimary] is true.
+//  4. The fewest primaries relative to the node's weight.
+//  5. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
+func BestPrimary(
+	t *topology.Topology, p *topology.Partition, primaryCounts map[string]int,
+	eligible func(*topology.Replica, *topology.Node) bool,
+) *topology.Node {
+	var best *topology.Node
+	var bestPosition topology.Position
+	for k := range p.Replicas {
+		r := &p.Replicas[(k+p.Index)%len(p.Replicas)]
+		n := t.Node(r.Node)
+		if n == nil || !eligible(r, n) {
+			continue
+		}
+		order := r.Position.Compare(bestPosition)
+		if best == nil || order > 0 || (order == 0 && isBetterPrimary(n, best, primaryCounts)) {
+			best = n
+			bestPosition = r.Position
+		}
+	}
+	return best
+}
+
+// isBetterPrimary reports whether a is a strictly better primary than b, given equally up-to-date replicas.
+func isBetterPrimary(a, b *topology.Node, primaryCounts map[string]int) bool {
+	if a.Impaired() != b.Impaired() {
+		return b.Impaired()
+	}
+	if CanBecomePrimary(a) != CanBecomePrimary(b) {
+		return CanBecomePrimary(a)
+	}
+	// Compare (primaries+1)/weight by cross-multiplying. MaxPartitions * MaxWeight needs 36 bits, hence int64.
+	return int64(primaryCounts[a.ID]+1)*int64(b.Weight) < int64(primaryCounts[b.ID]+1)*int64(a.Weight)
+}
+
+// CanBecomePrimary reports whether the node should be assigned new primary roles.
+func CanBecomePrimary(n *topology.Node) bool { return n.Eligible() && CanStayPrimary(n) }
+
+// CanStayPrimary reports whether the node should keep its current primary roles.
+func CanStayPrimary(n *topology.Node) bool {
+	return n.InService() && n.RestartTTL == 0 && !n.Flapping && !n.Unreachable && !n.Impaired()
+}
+
+// Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
+// had data before, an operator must have accepted the loss, or the cluster must allow unclean promotion.
+func Placeable(t *topology.Topology, p *topology.Partition) bool {
+	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost || t.Config.AllowUncleanPromotion)
+}
