@@ -251,7 +251,7 @@ linters:
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"
-        path: ^(http/status|internal/auth/certs/issue|internal/node/peer_handler|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
+        path: ^(http/status|internal/auth/certs/issue|internal/node/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"
@@ -264,7 +264,7 @@ linters:
       # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
         text: "wall-timestamp:"
-        path: ^(topology/|internal/control/fsm/|(hooks/events|http/nodes|internal/node/peer_handler)\.go)
+        path: ^(topology/|internal/control/fsm/|(hooks/events|http/nodes|internal/node/committer)\.go)
       # A new leader decides whether earlier failures were a mass failure. An error here only pauses copies.
       - linters: [forbidigo]
         text: "wall-timestamp:"

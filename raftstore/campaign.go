@@ -8,6 +8,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Raft notices a dead leader only after heartbeatTimeout, which is too slow for a failover. The node's failure
+// detectors know sooner, so they start the election:
+//
+//  1. A voter that knows of the leader's crash calls CampaignInTerm. One that only suspects it calls PreVote, which
+//     campaigns if a majority has lost the leader too.
+//  2. campaign passes TimeoutNow to the local Raft instance. The other voters treat the election as a leadership
+//     transfer, so they vote although they have heard from a leader recently.
+//  3. The winner applies a Barrier before it acts as the leader (see runLoop).
+//
+// These steps change only when an election starts. Raft still counts the votes and compares the logs, so a wrong
+// decision costs an election but no data. If the candidate crashes, another voter or Raft's own timeout starts the
+// next.
+
 // campaign starts an election immediately, as if the leader had transferred leadership to this voter. Call it
 // only when the leader is known to be dead: it is always safe, but it deposes a healthy leader. It returns
 // once the election has started. On a leader it does nothing.

@@ -1,9 +1,16 @@
 // Package node runs one ClusterKit node. It connects the components (gossip, Raft, leases, hooks,
 // the rebalancer and the HTTP API) and owns their goroutines. Package clusterkit is its public API.
 //
-// A [Node] exists from New until Stop, and its state is defined in lifecycle.go. Start uses a joiner
-// (join.go) to find or bootstrap a cluster. The node then creates a member (member.go), which holds
-// everything that needs a cluster ID.
+// These files follow the life of a [Node], whose states lifecycle.go defines:
+//
+//  1. node.go creates the parts that need no I/O: ownership, the hook dispatchers and the HTTP handler.
+//  2. start.go opens DataDir and the HTTP port (package listen), and finds the cluster (package join).
+//  3. wiring.go creates and runs the member, which holds everything that needs a cluster ID.
+//  4. register.go adds the node to the topology, and publish.go passes each topology on to the application.
+//  5. stop.go hands the node's roles over, and terminates it.
+//
+// Every long-running goroutine is a task (Node.startTask), and closes its own resources. An error from any task
+// terminates the node: it releases its lease, cancels all tasks, waits for them, and finally unlocks DataDir.
 //
 // The loops in this package collect observations and execute actions. The decisions are made in
 // three packages under internal/control:

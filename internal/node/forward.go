@@ -18,7 +18,7 @@ func (n *Node) DialTunnel(ctx context.Context, header tunnel.Header) (net.Conn, 
 	if m == nil || target == nil {
 		return nil, fmt.Errorf("%s does not know that node", n.config.NodeID)
 	}
-	addr, _ := m.resolveRaftAddr(target.UUID) // A registered node always has an address.
+	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
 	ctx, cancel := context.WithTimeout(ctx, tunnel.HandshakeTimeout)
 	defer cancel()
 	conn, err := m.port.Dial(ctx, peer.Tunnel, addr)

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// yieldTimeout limits the wait for a leadership transfer, which continues in the background. On a stuck disk
+	// stepDownTimeout limits the wait for a leadership transfer, which continues in the background. On a stuck disk
 	// the transfer never reports its end, because the old leader cannot store the new term.
-	yieldTimeout = 150 * time.Millisecond
-	// yieldRetryInterval is the delay between the attempts of an impaired leader to transfer the leadership.
-	yieldRetryInterval = time.Second
+	stepDownTimeout = 150 * time.Millisecond
+	// stepDownRetryInterval is the delay between the attempts of an impaired leader to transfer the leadership.
+	stepDownRetryInterval = time.Second
 	// reportAttemptTimeout limits the first attempt to commit an impairment. This node may still be the leader,
 	// and its own log write may never return.
 	reportAttemptTimeout = 250 * time.Millisecond
@@ -35,7 +35,7 @@ func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairm
 	defer cancel()
 	m.store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
 	if impairment != topology.ImpairmentNone {
-		m.yieldLeadership(ctx)
+		m.stepDownImpaired(ctx)
 	}
 	report := fsm.ReportImpairment{Node: m.record.ID, Incarnation: m.record.Incarnation, Impairment: impairment}
 	result, err := m.proposeWithin(ctx, reportAttemptTimeout, report)
@@ -45,12 +45,12 @@ func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairm
 	return result.Err()
 }
 
-// yieldLeadership transfers the Raft leadership to a voter that is not impaired, if this node has it.
-func (m *member) yieldLeadership(ctx context.Context) {
+// stepDownImpaired transfers the Raft leadership to a voter that is not impaired, if this node has it.
+func (m *member) stepDownImpaired(ctx context.Context) {
 	if !m.isLeader() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	if err := m.store.TransferToUnimpaired(ctx); err != nil {
 		m.logger.Debug("impaired leader has not transferred the leadership yet", "error", err)
@@ -65,8 +65,8 @@ func (m *member) avoidImpairedLeadership(ctx context.Context) error {
 	for ctx.Err() == nil {
 		self := m.store.Topology().Node(m.record.ID)
 		if self != nil && self.Process() == m.record.Process() && self.Impaired() && m.isLeader() {
-			m.yieldLeadership(ctx)
-			wakeup.Sleep(ctx, yieldRetryInterval)
+			m.stepDownImpaired(ctx)
+			wakeup.Sleep(ctx, stepDownRetryInterval)
 			continue
 		}
 		select {
@@ -75,21 +75,4 @@ func (m *member) avoidImpairedLeadership(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// logImpairments logs each node whose impairment differs between two topologies.
-func (m *member) logImpairments(before, after *topology.Topology) {
-	for _, n := range after.Nodes {
-		previous := topology.ImpairmentNone
-		if old := before.Node(n.ID); old != nil {
-			previous = old.Impairment
-		}
-		switch n.Impairment {
-		case previous:
-		case topology.ImpairmentNone:
-			m.logger.Info("node is no longer impaired", "node", n.ID, "version", after.Version)
-		default:
-			m.logger.Warn("node is impaired", "node", n.ID, "reason", string(n.Impairment), "version", after.Version)
-		}
-	}
 }

@@ -30,7 +30,7 @@ func (n *Node) watchIsolation(ctx context.Context) error {
 			}
 			// An isolated node keeps that status when it sees a peer. Its DNS name must stay
 			// published until the cluster has formed.
-			if m.nextLivePeer() != "" && !isolated.Load() {
+			if m.peers.nextLivePeer() != "" && !isolated.Load() {
 				lastSawPeer = time.Now()
 			}
 		}

@@ -5,10 +5,14 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -30,56 +34,52 @@ func (n *Node) logStarted() {
 		"gossip", n.config.GossipAddr, "data_dir", n.config.DataDir, "dashboard", scheme+n.httpAddr+"/ui")
 }
 
+// lifecycleLog logs the changes of a member and its peers. It only observes, and is safe for concurrent use.
+type lifecycleLog struct {
+	logger         *slog.Logger
+	self           *topology.Node
+	ownership      *ownership.Manager
+	store          *raftstore.Store
+	peers          *directory
+	clusterChanged *wakeup.Set
+
+	joinedLogged sync.Once
+	readyLogged  sync.Once
+}
+
 // logJoined logs that the node is a member of t. Only the first call logs.
-func (m *member) logJoined(t *topology.Topology) {
-	m.joinedLogged.Do(func() {
-		m.logger.Info("node joined the cluster", "node", m.record.ID, "cluster", t.Config.ClusterName,
+func (l *lifecycleLog) logJoined(t *topology.Topology) {
+	l.joinedLogged.Do(func() {
+		l.logger.Info("node joined the cluster", "node", l.self.ID, "cluster", t.Config.ClusterName,
 			"nodes", len(t.Nodes))
 	})
 }
 
 // logReady logs that the node is ready. Only the first call logs.
-func (m *member) logReady() {
-	m.readyLogged.Do(func() {
-		m.logJoined(m.topology()) // Make sure that the join is logged first.
-		m.logger.Info("node is ready", "node", m.record.ID)
+func (l *lifecycleLog) logReady() {
+	l.readyLogged.Do(func() {
+		l.logJoined(l.ownership.Topology()) // Make sure that the join is logged first.
+		l.logger.Info("node is ready", "node", l.self.ID)
 	})
-}
-
-// pollReadiness calls Ready, so that the node logs "node is ready" even if no probe calls it.
-//
-// Once Ready has passed, it never checks the node's replicas again. A node that has just registered
-// has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
-// before pollReadiness calls Ready.
-func (n *Node) pollReadiness(ctx context.Context) error {
-	passedBefore := false
-	for !n.readiness.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
-		passed := allPass(n.readinessChecks())
-		if passed && passedBefore {
-			n.Ready()
-		}
-		passedBefore = passed
-	}
-	return nil
 }
 
 // logMembership logs when this node joins, and from then on when a peer goes down or returns,
 // and when the impairment of a node changes.
-func (m *member) logMembership(ctx context.Context) error {
-	published, unsubscribe := m.ownership.Subscribe()
+func (l *lifecycleLog) logMembership(ctx context.Context) error {
+	published, unsubscribe := l.ownership.Subscribe()
 	defer unsubscribe()
 	var previous *topology.Topology // the last topology examined; nil until the node has joined
 	for {
-		t := m.topology()
+		t := l.ownership.Topology()
 		switch {
 		case previous != nil:
-			for _, event := range peerEvents(previous, t, m.record.ID) {
-				m.logger.LogAttrs(ctx, slog.LevelInfo, event.message, event.attrs()...)
+			for _, event := range peerEvents(previous, t, l.self.ID) {
+				l.logger.LogAttrs(ctx, slog.LevelInfo, event.message, event.attrs()...)
 			}
-			m.logImpairments(previous, t)
+			l.logImpairments(previous, t)
 			previous = t
-		case m.isRegistered(t):
-			m.logJoined(t)
+		case membership.IsRegistered(t, l.self):
+			l.logJoined(t)
 			previous = t
 		}
 		select {
@@ -150,8 +150,8 @@ func peerEvents(before, after *topology.Topology, self string) []peerEvent {
 }
 
 // logQuorum warns when the node waits for peers to form a quorum, and logs when the wait is over.
-func (m *member) logQuorum(ctx context.Context) error {
-	changed, unsubscribe := m.clusterChanged.Subscribe()
+func (l *lifecycleLog) logQuorum(ctx context.Context) error {
+	changed, unsubscribe := l.clusterChanged.Subscribe()
 	defer unsubscribe()
 	var (
 		waitingSince time.Time // zero while the node does not wait
@@ -159,7 +159,7 @@ func (m *member) logQuorum(ctx context.Context) error {
 	)
 	for {
 		var poll <-chan time.Time
-		if wait := m.quorumWait(); wait.needed > 0 {
+		if wait := l.peers.quorumWait(); wait.needed > 0 {
 			if waitingSince.IsZero() {
 				waitingSince = time.Now()
 			}
@@ -167,21 +167,49 @@ func (m *member) logQuorum(ctx context.Context) error {
 				poll = time.After(lifecyclePollInterval)
 			} else if !slices.Equal(wait.peers, warnedAbout) {
 				warnedAbout = wait.peers
-				m.logger.Warn("no quorum, waiting for peers: start them, or check the network",
-					"peers", strings.Join(wait.peers, ","), "needed", wait.needed, "term", m.store.Term())
+				l.logger.Warn("no quorum, waiting for peers: start them, or check the network",
+					"peers", strings.Join(wait.peers, ","), "needed", wait.needed, "term", l.store.Term())
 			}
 		} else {
 			waitingSince = time.Time{}
 		}
-		if leader, _ := m.store.Leader(); leader != "" && warnedAbout != nil {
+		if leader, _ := l.store.Leader(); leader != "" && warnedAbout != nil {
 			warnedAbout = nil
-			m.logger.Info("quorum restored", "term", m.store.Term())
+			l.logger.Info("quorum restored", "term", l.store.Term())
 		}
 		select {
 		case <-changed:
 		case <-poll:
 		case <-ctx.Done():
 			return nil
+		}
+	}
+}
+
+// logImpairments logs each node whose impairment differs between two topologies.
+func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
+	for _, n := range after.Nodes {
+		previous := topology.ImpairmentNone
+		if old := before.Node(n.ID); old != nil {
+			previous = old.Impairment
+		}
+		switch n.Impairment {
+		case previous:
+		case topology.ImpairmentNone:
+			l.logger.Info("node is no longer impaired", "node", n.ID, "version", after.Version)
+		default:
+			l.logger.Warn("node is impaired", "node", n.ID, "reason", string(n.Impairment), "version", after.Version)
+		}
+	}
+}
+
+// logDataLoss logs each partition that this node now serves from a replica that may be missing
+// acknowledged writes.
+func (l *lifecycleLog) logDataLoss(before, after *topology.Topology) {
+	for _, p := range topology.Losses(before, after) {
+		if p.Primary == l.self.ID {
+			l.logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
+				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}
 }

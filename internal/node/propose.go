@@ -105,7 +105,7 @@ func (m *member) proposeOnce(
 		_, addr = m.store.Leader()
 	}
 	if addr == "" {
-		addr = m.nextLivePeer()
+		addr = m.peers.nextLivePeer()
 	}
 	if addr == "" || addr == m.record.RaftAddr {
 		return fsm.Result{}, &fsm.NotLeaderError{}

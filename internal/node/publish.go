@@ -13,6 +13,11 @@ import (
 
 // publishTopologies passes each topology that Raft applies on to lookups, watchers and gossip.
 // If several topologies arrive together, it publishes only the latest.
+//
+// A split runs user code, which must not block Raft. So the node has two topologies: the applied one in the Raft store,
+// and the published one, which can lag. Only this task publishes. It splits the local data first, so a lookup never
+// returns a partition that the data lacks. The leader's loops use the applied topology, and can fail nodes over
+// meanwhile.
 func (n *Node) publishTopologies(ctx context.Context, m *member) error {
 	applied, unsubscribe := m.store.Subscribe()
 	defer unsubscribe()
@@ -55,21 +60,10 @@ func (n *Node) publishTopology(ctx context.Context, m *member, t *topology.Topol
 	}
 	n.lifecycle.apply(topologyEvent(t, &m.record))
 	if previous.Bootstrapped() {
-		m.logDataLoss(previous, t)
+		m.lifecycleLog.logDataLoss(previous, t)
 	}
 	n.NotifySubscribers()
 	return nil
-}
-
-// logDataLoss logs each partition that this node now serves from a replica that may be missing
-// acknowledged writes.
-func (m *member) logDataLoss(before, after *topology.Topology) {
-	for _, p := range topology.Losses(before, after) {
-		if p.Primary == m.record.ID {
-			m.logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
-				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
-		}
-	}
 }
 
 // peerList is what gossip needs to know about the topology and the Raft configuration.

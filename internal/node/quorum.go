@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/raftstore"
@@ -37,43 +36,37 @@ func (w quorumWait) String() string {
 
 // quorumWait returns the voters that this node waits for. It waits for none while it knows
 // a leader, or while gossip reports enough live voters to elect one.
-func (m *member) quorumWait() quorumWait {
-	if leader, _ := m.store.Leader(); leader != "" {
+func (d *directory) quorumWait() quorumWait {
+	if leader, _ := d.store.Leader(); leader != "" {
 		return quorumWait{}
 	}
 	voters := 0
 	var unreachable []string
-	for _, server := range m.store.Servers() {
+	for _, server := range d.store.Servers() {
 		if !server.Voter {
 			continue
 		}
 		voters++
-		gossiped, _ := m.gossip.Member(server.UUID)
-		if server.UUID != m.record.UUID && gossiped.State != fsm.MemberAlive {
-			unreachable = append(unreachable, m.serverName(server))
+		gossiped, _ := d.gossip.Member(server.UUID)
+		if server.UUID != d.self && gossiped.State != fsm.MemberAlive {
+			unreachable = append(unreachable, d.serverName(server))
 		}
 	}
 	return newQuorumWait(voters, unreachable)
 }
 
-// lockedUnappliedRecords is an unappliedRecords that is safe for concurrent use.
-type lockedUnappliedRecords struct {
-	mu      sync.Mutex
-	records unappliedRecords
-}
-
 // serverName returns the NodeID of a Raft server, or its address if the ID is unknown.
 // A restarted node applies no entries before a leader exists, so the ID may be only in its log.
-func (m *member) serverName(server raftstore.Server) string {
-	if n := m.topology().NodeByUUID(server.UUID); n != nil {
+func (d *directory) serverName(server raftstore.Server) string {
+	if n := d.topology().NodeByUUID(server.UUID); n != nil {
 		return n.ID
 	}
-	m.unapplied.mu.Lock()
-	defer m.unapplied.mu.Unlock()
-	if m.lifetime.Err() == nil { // A stopped node has closed its Raft log.
-		m.unapplied.records.refresh(m.store)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.lifetime.Err() == nil { // A stopped node has closed its Raft log.
+		d.unapplied.refresh(d.store)
 	}
-	if n := m.unapplied.records.byUUID[server.UUID]; n != nil {
+	if n := d.unapplied.byUUID[server.UUID]; n != nil {
 		return n.ID
 	}
 	return server.Address

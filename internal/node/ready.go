@@ -1,12 +1,14 @@
 package node
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -22,7 +24,7 @@ func (n *Node) Ready() []ckhttp.Check {
 	if n.readiness.isolated.Load() {
 		detail := "no other node in InitialMembers can be reached: they may be waiting until this node is ready"
 		if m := n.member.Load(); m != nil {
-			if wait := m.quorumWait(); wait.needed > 0 {
+			if wait := m.peers.quorumWait(); wait.needed > 0 {
 				detail += "; " + wait.String()
 			}
 		}
@@ -30,7 +32,7 @@ func (n *Node) Ready() []ckhttp.Check {
 	}
 	checks := n.readinessChecks()
 	if allPass(checks) {
-		n.member.Load().logReady()
+		n.member.Load().lifecycleLog.logReady()
 		n.readiness.wasReady.Store(true)
 	}
 	return checks
@@ -94,7 +96,7 @@ func leaderCheck(m *member, serving bool) ckhttp.Check {
 		return check
 	}
 	leader, _ := m.store.Leader()
-	wait := m.quorumWait()
+	wait := m.peers.quorumWait()
 	switch {
 	case wait.needed > 0:
 		check.Detail = wait.String()
@@ -188,4 +190,21 @@ func mustWaitForVote(t *topology.Topology, nodeID string, voters []string) bool 
 		}
 	}
 	return t.EffectiveSettings().MaxVoters > 1 && liveVoters-1 <= len(voters)/2
+}
+
+// pollReadiness calls Ready, so that the node logs "node is ready" even if no probe calls it.
+//
+// Once Ready has passed, it never checks the node's replicas again. A node that has just registered
+// has no replicas yet, so it could pass too early. The checks must therefore pass twice in a row
+// before pollReadiness calls Ready.
+func (n *Node) pollReadiness(ctx context.Context) error {
+	passedBefore := false
+	for !n.readiness.wasReady.Load() && wakeup.Sleep(ctx, lifecyclePollInterval) {
+		passed := allPass(n.readinessChecks())
+		if passed && passedBefore {
+			n.Ready()
+		}
+		passedBefore = passed
+	}
+	return nil
 }

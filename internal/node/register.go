@@ -24,6 +24,14 @@ const (
 
 // maintainMembership executes the decisions of a membership.Departure and a membership.Registrar.
 // It returns ErrLeft when the node has left the cluster, and ErrRefused if the cluster rejects it.
+//
+// A node can serve only while the topology lists its current incarnation as active. It loses that state when it
+// restarts, and when the leader declares it failed. The loop therefore compares each topology with the node's record.
+// It continues a departure if one is due, or else registers the node, or else reports the requested log positions.
+// A step that a failover interrupts is still due in the next iteration.
+//
+// A node that has left must not return as a new member. It writes a marker to DataDir after its removal. If it crashes
+// before that, it finds the leave request in its log, and registers only if its record still exists.
 func (m *member) maintainMembership(ctx context.Context) error {
 	changed, unsubscribe := m.ownership.Subscribe()
 	defer unsubscribe()
@@ -102,7 +110,7 @@ func (r *registration) attempt(ctx context.Context) error {
 		Started:    started,
 		Finished:   time.Since(r.started),
 		Err:        err,
-		QuorumLost: err != nil && m.quorumWait().needed > 0,
+		QuorumLost: err != nil && m.peers.quorumWait().needed > 0,
 	})
 	switch verdict {
 	case membership.AttemptRefused:
@@ -131,7 +139,7 @@ func (r *registration) submit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
 	r.refreshLeaveRequest()
 	var discovery sync.WaitGroup
-	discovery.Go(func() { m.discoverPeers(ctx, &r.unapplied) })
+	discovery.Go(func() { r.discoverPeers(ctx) })
 	defer func() {
 		cancel()
 		discovery.Wait()
@@ -156,7 +164,7 @@ func (r *registration) submit(ctx context.Context) error {
 			return m.isRegistered(t) || t.Version >= result.Index, nil
 		})
 	}
-	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && m.nextLivePeer() == "" {
+	if gossipErr := m.gossip.LastJoinError(); err != nil && gossipErr != nil && m.peers.nextLivePeer() == "" {
 		return fmt.Errorf("%w: and gossip reaches no member from GossipAddr %s: open the members' GossipAddr to all "+
 			"nodes, by UDP and by TCP, and compare GossipKeys: %w",
 			err, m.record.GossipAddr, gossipErr)
@@ -213,5 +221,19 @@ func (m *member) logIgnoredOptions(ctx context.Context) {
 	for _, ignored := range m.config.IgnoredOptions(m.topology(), leader) {
 		m.logger.Warn("an option has no effect", "option", ignored.Name, "asked_for", ignored.Requested,
 			"cluster", ignored.Effective, "reason", ignored.Reason)
+	}
+}
+
+// discoveryDelay is how long a node lets gossip find a member before it searches for one itself.
+// The delay doubles after each search.
+const discoveryDelay = 300 * time.Millisecond
+
+// discoverPeers searches for gossip seeds until a live peer is known or ctx is canceled. Gossip
+// alone may find none, because all peers may have changed their addresses while this node was down.
+func (r *registration) discoverPeers(ctx context.Context) {
+	m := r.member
+	for delay := discoveryDelay; wakeup.Sleep(ctx, delay) && m.peers.nextLivePeer() == ""; delay *= 2 {
+		r.unapplied.refresh(m.store)
+		m.joiner.RequestSeeds(ctx, m.client, m.peers.candidateServerAddrs(&r.unapplied), m.gossip.AddSeeds)
 	}
 }

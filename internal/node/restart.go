@@ -26,23 +26,6 @@ func (n *Node) AnnounceRestart(ctx context.Context, ttl time.Duration) error {
 	}, func() string { return fmt.Sprintf("this node still leads %d partitions", remaining) })
 }
 
-// approveRestart checks a restart announcement on the leader. On success it holds restartLock, and
-// the caller must call unlock once the commit has finished or failed. Each check thus sees the
-// previous announcement, and two nodes cannot both use the same spare replica or vote.
-func (m *member) approveRestart(ctx context.Context, cmd fsm.ExpectRestart) (unlock func(), err error) {
-	select {
-	case m.restartLock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, fsm.OutcomeUnavailable.Errorf("another restart is awaiting approval: %w", ctx.Err())
-	}
-	unlock = func() { <-m.restartLock }
-	if err := admission.CheckRestart(m.store.Topology(), m.store.Voters(), cmd); err != nil {
-		unlock()
-		return nil, err
-	}
-	return unlock, nil
-}
-
 // SafeToStop reports whether the cluster would keep all partitions and its Raft quorum if the given
 // node stopped now. It treats nodes that have announced a restart as already stopped.
 func (n *Node) SafeToStop(nodeID string) topology.StopCheck {

@@ -36,8 +36,8 @@ const handoverPollInterval = 10 * time.Millisecond
 type stopSignals struct {
 	requested chan struct{} // closed by the first caller
 	// handoverCtx is canceled when the time of any caller is up, or when the node terminates.
-	handoverCtx context.Context
-	cutHandover context.CancelFunc
+	handoverCtx    context.Context
+	cancelHandover context.CancelFunc
 
 	report        atomic.Pointer[handoverReport] // nil if the node has had no handover
 	handoverEnded chan struct{}                  // closed after report is set
@@ -47,7 +47,7 @@ type stopSignals struct {
 func (s *stopSignals) init(lifetime context.Context) {
 	s.requested = make(chan struct{})
 	s.handoverEnded = make(chan struct{})
-	s.handoverCtx, s.cutHandover = context.WithCancel(lifetime)
+	s.handoverCtx, s.cancelHandover = context.WithCancel(lifetime)
 }
 
 // handoverReport is the result of a handover.
@@ -80,7 +80,7 @@ func (r *handoverReport) err() error {
 // Stop returns within stopTimeout, and may be called more than once.
 func (n *Node) Stop() error {
 	n.requestStop()
-	defer time.AfterFunc(stopHandoverTimeout, n.stop.cutHandover).Stop()
+	defer time.AfterFunc(stopHandoverTimeout, n.stop.cancelHandover).Stop()
 	deadline := time.NewTimer(stopTimeout)
 	defer deadline.Stop()
 	select {
@@ -104,7 +104,7 @@ func (n *Node) Stop() error {
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.requestStop()
 	if !n.awaitDone(ctx) {
-		n.stop.cutHandover()
+		n.stop.cancelHandover()
 		wakeup.Wait(n.ctx, n.stop.handoverEnded)
 		return errors.Join(n.stop.report.Load().err(),
 			fmt.Errorf("%w: the node is still stopping: %w", ErrShutdownIncomplete, ctx.Err()))
@@ -167,6 +167,15 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 
 // shutDown executes the steps of a membership.Shutdown. Afterwards the cluster can continue without
 // waiting for a failure detector.
+//
+//  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
+//  2. It waits for that handover, and for load balancers to notice that it is not ready.
+//  3. It releases its lease, and stops its hooks.
+//  4. It commits that it is down, and leaves gossip. Any remaining primary roles fail over.
+//
+// Step 3 must precede step 4, because that commit promotes new primaries without waiting for the lease to expire.
+// The announcement is in the topology, so a new leader continues the handover. If the node crashes or has no quorum,
+// the cluster handles the stop as an ordinary failure.
 func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
 	defer withdrawTimer.Stop()

@@ -59,7 +59,7 @@ func (n *Node) DialStream(ctx context.Context, nodeID, protocol string) (*stream
 	if target == nil {
 		return nil, fmt.Errorf("%w: there is no node %q: Snapshot lists the nodes", topology.ErrNotFound, nodeID)
 	}
-	addr, _ := m.resolveRaftAddr(target.UUID) // A registered node always has an address.
+	addr, _ := m.peers.resolveRaftAddr(target.UUID) // A registered node always has an address.
 	ctx, cancel := context.WithTimeout(ctx, streams.HandshakeTimeout)
 	defer cancel()
 	conn, err := m.port.Dial(ctx, peer.App, addr)

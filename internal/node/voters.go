@@ -100,7 +100,7 @@ func (m *member) reportCrashToVoters(ctx context.Context, crash fsm.CrashReport)
 			continue
 		}
 		reports.Go(func() {
-			_ = m.client.Crash(ctx, m.serverAddr(server), crash) // Other witnesses also report the crash.
+			_ = m.client.Crash(ctx, m.peers.serverAddr(server), crash) // Other witnesses also report the crash.
 		})
 	}
 	reports.Wait()

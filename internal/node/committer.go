@@ -1,0 +1,281 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/admission"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/lease"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/node/listen"
+	"github.com/skshohagmiah/clusterkit/internal/transport/dial"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/rebalance"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// reachabilityTimeout limits the leader's request to a registering node. It leaves time to return
+// an error before the registration attempt times out.
+const reachabilityTimeout = membership.RegistrationTimeout / 4
+
+// ackCommitTimeout limits the commit of one batch of acknowledgements, which blocks the next batch.
+// The senders time out and retry sooner than this.
+const ackCommitTimeout = 5 * proposeTimeout
+
+// committer admits and commits proposals while this node is the Raft leader. It is safe for concurrent use.
+//
+// Any node can propose an entry, but only the leader can commit it, and its response can be lost. An entry must still
+// take effect at most once:
+//
+//  1. The proposer gives the entry a random ID, and resends it until it has a final response (member.propose).
+//  2. The leader checks each command. These checks may use gossip, DNS and requests to other nodes, which the state
+//     machine cannot, because it must be deterministic.
+//  3. The leader commits the entry. The topology keeps receipts for recent IDs, so a retry gets the earlier result.
+//     Acknowledgements are idempotent, and share log entries instead (ackBatcher).
+//
+// A failover loses only the proposals in flight. Their proposers resend them to the new leader. It has applied all
+// entries of earlier terms before it accepts a proposal, so it has their receipts.
+type committer struct {
+	nodeID     string
+	allowed    config.Allowed
+	names      *dial.Resolver
+	client     *peer.Client
+	gossip     *gossip.Gossip
+	store      *raftstore.Store
+	leases     *lease.Leases
+	rebalancer *rebalance.Loop
+	lifetime   context.Context // canceled when the node terminates
+
+	collectSplitVotes func(context.Context) []admission.SplitVote
+
+	revokeAcks  *ackBatcher
+	copyAcks    *ackBatcher
+	restartLock chan struct{} // a semaphore of size 1; see approveRestart
+}
+
+// submit admits and commits an entry from this node or
+// from a peer. An entry without commands is not committed; it makes the rebalancer plan immediately.
+func (c *committer) submit(ctx context.Context, entry fsm.Entry) (fsm.Result, error) {
+	if _, leading := c.store.Leading(); !leading {
+		_, leaderAddr := c.store.Leader()
+		return fsm.Result{}, &fsm.NotLeaderError{Leader: leaderAddr}
+	}
+	if len(entry.Commands) == 0 {
+		c.rebalancer.PlanNow()
+		return fsm.Result{}, nil
+	}
+
+	entry.Commands = slices.Clone(entry.Commands) // A local caller reuses its slice for retries.
+	for i, cmd := range entry.Commands {
+		if err := c.admit(ctx, cmd); err != nil {
+			return fsm.Result{}, err
+		}
+		if restart, ok := cmd.(fsm.ExpectRestart); ok && restart.TTL > 0 {
+			unlock, err := c.approveRestart(ctx, restart)
+			if err != nil {
+				return fsm.Result{}, err
+			}
+			defer unlock()
+			restart.Force = false // The flag matters only for admission.
+			entry.Commands[i] = restart
+		}
+		if split, ok := cmd.(fsm.Split); ok && split.Count > len(c.store.Topology().Partitions) {
+			incarnations, err := admission.CheckSplit(c.collectSplitVotes(ctx))
+			if err != nil {
+				return fsm.Result{}, err
+			}
+			split.CapableNodes = incarnations
+			entry.Commands[i] = split
+		}
+	}
+
+	if containsOnlyAcks(entry.Commands) {
+		if slices.ContainsFunc(entry.Commands, isRevocationAck) {
+			return c.revokeAcks.send(ctx, entry.Commands)
+		}
+		return c.copyAcks.send(ctx, entry.Commands)
+	}
+	return c.commitOnce(ctx, entry)
+}
+
+// admit returns an error unless the caller in ctx may propose cmd.
+func (c *committer) admit(ctx context.Context, cmd fsm.Command) error {
+	remoteCaller, isRemote := peer.CallerOf(ctx)
+	var caller admission.Caller // nil for this node's own proposals
+	if isRemote {
+		caller = remoteCaller
+	}
+	if err := admission.Check(c.store.Topology(), caller, cmd); err != nil {
+		return err
+	}
+	register, ok := cmd.(fsm.RegisterNode)
+	switch {
+	case !ok:
+		return nil
+	case isRemote:
+		return c.admitPeerRegistration(ctx, remoteCaller, register.Node)
+	}
+	return c.checkRegistration(register.Node)
+}
+
+// admitPeerRegistration checks a peer's record, and confirms that the peer is reachable at its RaftAddr.
+// A response from that address also proves that the peer is alive, even if gossip still reports otherwise.
+func (c *committer) admitPeerRegistration(ctx context.Context, caller peer.Caller, record topology.Node) error {
+	if err := c.verifyAdvertisedAddr(ctx, caller, record.RaftAddr); err != nil {
+		return fmt.Errorf("RaftAddr %s: %w", record.RaftAddr, err)
+	}
+	if err := c.verifyAdvertisedAddr(ctx, caller, record.GossipAddr); err != nil {
+		return fmt.Errorf("GossipAddr %s: %w", record.GossipAddr, err)
+	}
+	err := c.checkRegistration(record)
+	if err != nil && !errors.Is(err, rebalance.ErrNotSeen) {
+		return err
+	}
+	if reachErr := c.verifyReachable(ctx, record); reachErr != nil {
+		return cmp.Or(err, reachErr)
+	}
+	if err == nil {
+		return nil
+	}
+	if revived := c.gossip.MarkVerified(fsm.MemberOf(&record)); revived {
+		return c.checkRegistration(record)
+	}
+	return err
+}
+
+// checkRegistration returns an error if the record conflicts with another node, or if gossip has
+// not reported the node as alive. Only topology.ErrInvalid and topology.ErrConflict are final.
+func (c *committer) checkRegistration(record topology.Node) error {
+	err := rebalance.Admit(c.store.Topology(), c.gossip.Members(), record)
+	if err == nil {
+		return nil
+	}
+	if inUse, ok := errors.AsType[rebalance.InUseError](err); ok {
+		isAboutToExit := inUse.Holder.RestartTTL != 0 || inUse.Holder.Intent == topology.IntentLeave
+		if c.leases.StateOf(inUse.Holder).Renewing && !isAboutToExit {
+			return fsm.OutcomeConflict.Errorf("%w", err)
+		}
+		return fmt.Errorf("%w: %w", rebalance.ErrPreviousIncarnation, err)
+	}
+	if errors.Is(err, rebalance.ErrNotSeen) {
+		// The request shows that the node is back, for example after a network partition.
+		// Probe now, because gossip alone can take ten seconds to find it again.
+		c.gossip.RequestRejoin()
+		return fmt.Errorf("%w at GossipAddr %s: is that open to all nodes, by UDP and by TCP?", err,
+			record.GossipAddr)
+	}
+	return fsm.OutcomeInvalid.Errorf("%w", err)
+}
+
+// verifyReachable calls a registering node at its advertised RaftAddr, and checks that the same
+// process responds. Its errors are retryable.
+func (c *committer) verifyReachable(ctx context.Context, record topology.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, reachabilityTimeout)
+	defer cancel()
+	responder, err := c.client.Identity(ctx, record.RaftAddr)
+	if err != nil {
+		// Do not wrap err. The node would mistake it for the outcome of its own proposal.
+		return fmt.Errorf("the leader %s cannot reach this node at its RaftAddr %s: open that port to all nodes, "+
+			"for packets of every size, or set RaftAddr to an address that they can reach: %v",
+			c.nodeID, record.RaftAddr, err)
+	}
+	if responder.UUID != record.UUID || responder.Incarnation != record.Incarnation {
+		return fmt.Errorf("at RaftAddr %s the leader %s finds node %s and not this one: correct DNS, or set "+
+			"RaftAddr to the address at which other nodes reach this one",
+			record.RaftAddr, c.nodeID, responder.NodeID)
+	}
+	return nil
+}
+
+// verifyAdvertisedAddr resolves an address that the caller advertises, and checks that the caller may
+// use it. It returns topology.ErrInvalid for a forbidden IP address. For a host name the error is
+// retryable, because DNS may still have the previous address of a node that has moved.
+func (c *committer) verifyAdvertisedAddr(ctx context.Context, caller peer.Caller, addr string) error {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return fsm.OutcomeInvalid.Errorf("%w", err)
+	}
+	ips, fresh, err := c.names.Resolve(ctx, host)
+	if err != nil {
+		return fmt.Errorf("resolve it: %w", err)
+	}
+	var rejections []error
+	for _, ip := range ips {
+		err := c.allowed.CheckAdvertised(ip, caller.Source, caller.Local, config.IsOwnAddress)
+		if err == nil {
+			return nil // Package listen checks the remaining addresses when they are dialed.
+		}
+		rejections = append(rejections, err)
+	}
+	if !fresh {
+		return fmt.Errorf("DNS is unavailable, and the cached address is not allowed: %w", errors.Join(rejections...))
+	}
+	if listen.DependsOnDNS(addr) {
+		return fmt.Errorf("waiting for the leader's DNS, which may be stale, to change from %v: %w", ips,
+			errors.Join(rejections...))
+	}
+	return fsm.OutcomeInvalid.Errorf("%w", errors.Join(rejections...))
+}
+
+// approveRestart checks a restart announcement on the leader. On success it holds restartLock, and
+// the caller must call unlock once the commit has finished or failed. Each check thus sees the
+// previous announcement, and two nodes cannot both use the same spare replica or vote.
+func (c *committer) approveRestart(ctx context.Context, cmd fsm.ExpectRestart) (unlock func(), err error) {
+	select {
+	case c.restartLock <- struct{}{}:
+	case <-ctx.Done():
+		return nil, fsm.OutcomeUnavailable.Errorf("another restart is awaiting approval: %w", ctx.Err())
+	}
+	unlock = func() { <-c.restartLock }
+	if err := admission.CheckRestart(c.store.Topology(), c.store.Voters(), cmd); err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
+}
+
+// commitOnce commits an entry. If an earlier attempt with the same ID has already changed the
+// topology, it returns the result of that attempt instead.
+func (c *committer) commitOnce(ctx context.Context, entry fsm.Entry) (fsm.Result, error) {
+	if earlier, ok := c.earlierResult(entry.ID); ok {
+		return earlier, nil
+	}
+	result, err := c.commit(ctx, entry)
+	// An earlier attempt may have been in flight during the first check.
+	if earlier, ok := c.earlierResult(entry.ID); ok && err == nil && !result.Changed() {
+		return earlier, nil
+	}
+	return result, err
+}
+
+// earlierResult returns the result of an applied entry with the given ID, if that entry changed the topology.
+func (c *committer) earlierResult(entryID string) (fsm.Result, bool) {
+	receipt, ok := fsm.FindReceipt(c.store.Topology(), entryID)
+	if !ok || !receipt.Changed {
+		return fsm.Result{}, false
+	}
+	return fsm.Result{Index: receipt.Index, Outcomes: []fsm.Outcome{{Kind: fsm.OutcomeChanged}}}, true
+}
+
+// commit timestamps an entry, appends it to the Raft log, and waits until it is applied.
+func (c *committer) commit(ctx context.Context, entry fsm.Entry) (fsm.Result, error) {
+	entry.At = time.Now().UnixMilli()
+	return c.store.Commit(ctx, entry)
+}
+
+// commitAcks commits a batch of acknowledgements. The batch belongs to several senders, so the
+// commit uses the node's context instead of one of theirs.
+func (c *committer) commitAcks(cmds []fsm.Command) (fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(c.lifetime, ackCommitTimeout)
+	defer cancel()
+	return c.commit(ctx, fsm.Entry{Commands: cmds})
+}

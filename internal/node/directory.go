@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/skshohagmiah/clusterkit/gossip"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/transport/peer"
+	"github.com/skshohagmiah/clusterkit/raftstore"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// directory looks up the addresses, the IDs and the liveness of the other nodes. It is safe for concurrent use.
+//
+// No single source has them. The Raft configuration keeps the address at which a server was added. The topology has the
+// registered one, but it advances only while there is a leader. After a full restart at new addresses, the voters
+// must find each other before they can elect one. For an address, the directory therefore prefers gossip, then the
+// topology, and then the Raft configuration. A stale result is safe, because a Raft connection names its receiver.
+type directory struct {
+	self     string // this node's UUID
+	port     *peer.Port
+	topology func() *topology.Topology // the topology that lookups use
+	lifetime context.Context           // canceled when the node terminates
+
+	// Gossip and Raft call the directory, so openGossip and openRaft set these fields later.
+	gossip *gossip.Gossip
+	store  *raftstore.Store
+
+	peerCursor atomic.Uint64 // the round-robin position of nextLivePeer
+
+	mu        sync.Mutex
+	unapplied unappliedRecords // used by serverName; guarded by mu
+}
+
+// unappliedRecords caches the node records of log entries that are not applied yet.
+// A restarted node applies no entries until a leader contacts it.
+type unappliedRecords struct {
+	byUUID    map[string]*topology.Node
+	lastIndex uint64 // the log's last index when byUUID was read
+}
+
+// refresh reads the log again if it has changed.
+func (u *unappliedRecords) refresh(store *raftstore.Store) {
+	if last := store.LastIndex(); last != u.lastIndex {
+		u.byUUID = store.UnappliedNodes()
+		u.lastIndex = last
+	}
+}
+
+// candidateServerAddrs returns the set of addresses at which the other Raft servers may be listening.
+func (d *directory) candidateServerAddrs(unapplied *unappliedRecords) []string {
+	addrs := make(map[string]bool)
+	for _, server := range d.store.Servers() {
+		if server.UUID == d.self {
+			continue
+		}
+		addrs[d.serverAddr(server)] = true
+		if n, ok := unapplied.byUUID[server.UUID]; ok {
+			addrs[n.RaftAddr] = true
+		}
+	}
+	return slices.Collect(maps.Keys(addrs))
+}
+
+// serverAddr returns the latest known address of a Raft server.
+// The Raft configuration holds only the address that the server had when it was added.
+func (d *directory) serverAddr(server raftstore.Server) string {
+	if addr, ok := d.resolveRaftAddr(server.UUID); ok {
+		return addr
+	}
+	return server.Address
+}
+
+// resolveRaftAddr returns a node's RaftAddr from gossip if the node is alive, or else from the topology.
+func (d *directory) resolveRaftAddr(uuid string) (string, bool) {
+	if peer, ok := d.gossip.Member(uuid); ok && peer.State == fsm.MemberAlive {
+		return peer.RaftAddr, true
+	}
+	if n := d.topology().NodeByUUID(uuid); n != nil {
+		return n.RaftAddr, true
+	}
+	return "", false
+}
+
+// hasMoved reports whether gossip knows the node to be alive at a RaftAddr other than addr.
+func (d *directory) hasMoved(uuid, addr string) bool {
+	peer, ok := d.gossip.Member(uuid)
+	return ok && peer.State == fsm.MemberAlive && peer.RaftAddr != addr
+}
+
+// nextLivePeer returns the RaftAddr of a peer that gossip reports as alive, or "" if there is none.
+// Successive calls rotate through the peers.
+func (d *directory) nextLivePeer() string {
+	var addrs []string
+	for _, peer := range d.gossip.Members() {
+		if peer.State == fsm.MemberAlive && peer.UUID != d.self {
+			addrs = append(addrs, peer.RaftAddr)
+		}
+	}
+	if len(addrs) == 0 {
+		return ""
+	}
+	return addrs[d.peerCursor.Add(1)%uint64(len(addrs))]
+}
+
+// authenticateConn calls authenticateCaller for the remote end of a stream.
+func (d *directory) authenticateConn(conn net.Conn, uuids ...string) error {
+	return d.authenticateCaller(d.port.RemoteCaller(conn), uuids...)
+}
+
+// authenticateCaller returns an error unless the caller's certificate is valid for one of the
+// nodes with the given UUIDs. A caller without node IDs in its certificate may act for any node.
+// Unknown UUIDs are skipped, so the check passes if all of them are unknown.
+func (d *directory) authenticateCaller(caller peer.Caller, uuids ...string) error {
+	if len(caller.NodeIDs) == 0 {
+		return nil
+	}
+	var err error
+	for _, uuid := range uuids {
+		nodeID, known := d.nodeIDOf(uuid)
+		if !known {
+			continue
+		}
+		err = caller.Authorize(nodeID)
+		if err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// nodeIDOf looks up a UUID in the topology, and then in gossip.
+func (d *directory) nodeIDOf(uuid string) (nodeID string, known bool) {
+	if n := d.store.Topology().NodeByUUID(uuid); n != nil {
+		return n.ID, true
+	}
+	gossiped, known := d.gossip.Member(uuid)
+	return gossiped.NodeID, known
+}
