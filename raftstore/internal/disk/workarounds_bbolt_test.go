@@ -91,7 +91,7 @@ func writeRandomKeys(tx *bbolt.Tx, rng *rand.Rand) error {
 		if err != nil {
 			return err
 		}
-		key := fmt.Appendf(nil, "key-%0*l", 1+rng.IntN(30), rng.IntN(500))
+		key := fmt.Appendf(nil, "key-%0*d", 1+rng.IntN(30), rng.IntN(500))
 		switch rng.IntN(5) {
 		case 0:
 			err = b.Delete(key)
