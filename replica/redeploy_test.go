@@ -95,7 +95,7 @@ func TestRedeploy_UncertainWriteIsNotRepeated(t *testing.T) {
 		table, c := l.dial()
 		defer c.Close()
 		must(l.T, table.Set(ctx, "k", "first"))
-		l.Net.Cut(lab.IP(1), lab.ClientIP)
+		l.Net.Cut(lab.IP(1), notesClientIP)
 		result := make(chan error)
 		go func() { result <- table.Set(ctx, "k", "second") }()
 		time.Sleep(10 * time.Second) // The client closes the silent connection, which loses the response.
