@@ -120,10 +120,7 @@ func parseHeader(data []byte) (Header, error) {
 	if err := json.Unmarshal(data, &versioned); err != nil {
 		return Header{}, notBackup(err)
 	}
-	if versioned.Format == 0 {
-		return Header{}, notBackup(errors.New("it has no format version"))
-	}
-	if versioned.Format != formatVersion {
+	if versioned.Format != 0 && versioned.Format != formatVersion {
 		return Header{}, fmt.Errorf("%w: %s",
 			ErrUnsupported, version.Only(formatVersion).Refusal("it has format version", versioned.Format))
 	}
@@ -133,6 +130,9 @@ func parseHeader(data []byte) (Header, error) {
 	}
 	if header.ClusterID == "" {
 		return Header{}, notBackup(errors.New("cluster_id is missing"))
+	}
+	if header.Format == 0 {
+		return Header{}, notBackup(errors.New("it has no format version"))
 	}
 	return header, nil
 }

@@ -92,3 +92,10 @@ func TestRead_RefusesUnknownVersion(t *testing.T) {
 		t.Errorf("got %v, want ErrUnsupported with %q", err, want)
 	}
 }
+
+func TestRead_RefusesFileWithoutVersion(t *testing.T) {
+	_, _, err := read(t, `{"cluster_id":"c"}`)
+	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "no format version") {
+		t.Errorf("got %v, want ErrDamaged because of the missing version", err)
+	}
+}
