@@ -18,8 +18,8 @@ type ClusterKit struct {
 	tableHandle
 }
 
-// tableHandle lets package replica reach the node. The alias keeps the embedded field unexported.
-type tableHandle = tablehost.Handle
+// tableHandle lets package replica reach the node. The new name keeps the embedded field unexported.
+type tableHandle tablehost.Handle
 
 // NewClusterKit validates the options, fills in their defaults, and returns a node that has not
 // started. It does not use the network or the disk. The error lists every invalid field and how

@@ -12,12 +12,14 @@ type Node interface {
 
 // Handle refers to a Node. It has no exported methods, so clusterkit.ClusterKit embeds it without adding to
 // the public API.
-type Handle struct{ node Node }
+type Handle interface{ tableNode() Node }
+
+type handle struct{ node Node }
+
+func (h handle) tableNode() Node { return h.node }
 
 // NewHandle returns a Handle for a node.
-func NewHandle(node Node) Handle { return Handle{node: node} }
-
-func (h Handle) tableNode() Node { return h.node }
+func NewHandle(node Node) Handle { return handle{node: node} }
 
 // Of returns the Node of a *clusterkit.ClusterKit.
-func Of(kit interface{ tableNode() Node }) Node { return kit.tableNode() }
+func Of(kit Handle) Node { return kit.tableNode() }
