@@ -57,6 +57,7 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // When all replicas of a partition have stopped, as in a power failure, the one with the highest
 // position becomes the primary. A node that was restored from an old backup therefore cannot roll
 // the data back. Without this function, the first node that returns becomes the primary.
+// If the program also has tables, the new primary first receives the newest replica of those.
 //
 // A returning node calls the function for each partition that has no primary and for which the
 // node was in-sync. The function may block on disk reads. Register it before Start. A later

@@ -106,6 +106,7 @@ type Partition = topology.Partition
 //   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
 //   - Position topology.Position: the result of OnPosition. It is set only while the partition
 //     has no primary and waits for its newest replica.
+//   - TablePosition topology.Position: the same for tables, if the program also has OnPosition.
 type Replica = topology.Replica
 
 // ReplicaState is the state of a replica: ReplicaLearner, ReplicaInSync, ReplicaLeaving or ReplicaError.

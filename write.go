@@ -167,6 +167,8 @@ func (c *ClusterKit) MarkDisconnected(ctx context.Context, token FencingToken, n
 // Pass the Replica.Session in which the learner caught up. If the learner has restarted its copy
 // since then, the error is ErrConflict. A session of 0 skips this check. The other errors are those
 // of MarkOutOfSync.
+//
+// In a program with tables the error is ErrInvalid, because a learner copies them after its hooks.
 func (c *ClusterKit) MarkInSync(ctx context.Context, token FencingToken, nodeID string, session uint64) error {
-	return c.node.Mark(ctx, internalToken(token), nodeID, session, true)
+	return c.node.MarkInSync(ctx, internalToken(token), nodeID, session)
 }

@@ -10,7 +10,8 @@ import (
 // OfflineGroup describes partitions that are offline for the same reason, and the nodes that can bring them back.
 type OfflineGroup struct {
 	// AwaitedNodes lists the nodes that the partitions wait for. Each has an in-sync replica, and is down or has
-	// not yet reported its Position. The list is empty if every in-sync replica is lost.
+	// not yet reported its Position. While the in-sync replicas exchange table data, the list has all of them.
+	// It is empty if every in-sync replica is lost.
 	AwaitedNodes []string `json:"for"`
 	// Since is the time at which the last of those nodes went down, in Unix milliseconds by the leader's wall clock.
 	// It is 0 if unknown.
@@ -28,6 +29,7 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 		return OfflineGroup{}, false
 	}
 	status = OfflineGroup{AwaitedNodes: []string{}, Candidates: []string{}, Partitions: []string{p.ID}}
+	inSync := []string{}
 	for _, r := range p.Replicas {
 		n := t.Node(r.Node)
 		if n.State == NodeActive {
@@ -36,12 +38,16 @@ func (t *Topology) OfflineStatus(p *Partition) (status OfflineGroup, offline boo
 		if r.State != ReplicaInSync {
 			continue
 		}
+		inSync = append(inSync, r.Node)
 		if n.State != NodeActive {
 			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
 			status.Since = max(status.Since, n.Since)
 		} else if !r.Position.Known {
 			status.AwaitedNodes = append(status.AwaitedNodes, r.Node)
 		}
+	}
+	if len(status.AwaitedNodes) == 0 {
+		status.AwaitedNodes = inSync
 	}
 	return status, true
 }
@@ -75,9 +81,13 @@ func (g OfflineGroup) String() string {
 		subject = fmt.Sprintf("%d partitions wait", len(g.Partitions))
 	}
 	var text string
-	if len(g.AwaitedNodes) == 0 {
+	isDown := func(node string) bool { return !slices.Contains(g.Candidates, node) }
+	switch {
+	case len(g.AwaitedNodes) == 0:
 		text = subject + " for an operator: every in-sync replica is lost"
-	} else {
+	case !slices.ContainsFunc(g.AwaitedNodes, isDown):
+		text = subject + " for " + strings.Join(g.AwaitedNodes, " and ") + " to find the newest data"
+	default:
 		text = subject + " for " + strings.Join(g.AwaitedNodes, " or ")
 		if g.Since != 0 {
 			text += ", down since " + formatTimeOfDay(g.Since)

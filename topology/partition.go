@@ -45,6 +45,9 @@ type Replica struct {
 	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
 	// up-to-date replica.
 	Position Position `json:",omitzero"`
+	// TablePosition is the last write to the replica's tables, if the program has both tables and OnPosition.
+	// Position is then the result of OnPosition. A program with only one of the two sets only Position.
+	TablePosition Position `json:",omitzero"`
 }
 
 // TakesWrites reports whether the replica is in-sync or a learner. Such a replica must receive every write while its

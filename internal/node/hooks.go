@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -31,43 +32,57 @@ func (n *Node) OnPosition(f func(partition int) (epoch, sequence uint64)) {
 	n.positions.callback.Store(&f)
 }
 
-// positionSource holds the application's OnPosition callback. It is safe for concurrent use.
+// positionSource provides the positions of the application's data and of the tables. It is safe for concurrent use.
 type positionSource struct {
 	callback atomic.Pointer[func(partition int) (epoch, sequence uint64)]
-	// tables is set before the node joins, if it has durable tables.
-	tables tablehost.Replicas
+	// These fields are set before the node joins, if the program declares tables.
+	tables        tablehost.Replicas
+	durableTables bool
 }
 
-// isSet reports whether the application has called OnPosition.
-func (s *positionSource) isSet() bool { return s.callback.Load() != nil || s.tables != nil }
+// isSet reports whether the node reports positions.
+func (s *positionSource) isSet() bool { return s.callback.Load() != nil || s.durableTables }
 
-// isRequested reports whether the callback is set and t requests a position from the node.
+// isRequested reports whether the node reports positions, and t waits for one.
 func (s *positionSource) isRequested(t *topology.Topology, nodeID string) bool {
 	return s.isSet() && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		return p.NeedsPosition(nodeID)
+		return fsm.AwaitsPositions(t, p, nodeID)
 	})
 }
 
-// collect returns the positions that t requests from the node, by partition. The callback must be set.
-// It omits the partitions for which the callback fails, and returns the last such fault.
-func (s *positionSource) collect(t *topology.Topology, nodeID string) (_ map[int]topology.Position, fault error) {
-	positions := make(map[int]topology.Position)
+// collect returns the positions that t requests from the node. It requires isSet. It omits the partitions that are
+// still receiving their tables. It also omits those for which the callback fails, and returns the last such fault.
+func (s *positionSource) collect(t *topology.Topology, nodeID string) (_ fsm.ReportPositions, fault error) {
+	callback := s.callback.Load()
+	application := make(map[int]topology.Position)
+	tables := make(map[int]topology.Position)
 	for i, p := range t.Partitions {
-		if !p.NeedsPosition(nodeID) {
+		if !fsm.AwaitsPositions(t, p, nodeID) {
 			continue
 		}
 		if s.tables != nil {
-			positions[i] = s.tables.Position(i)
+			position := s.tables.Position(i)
+			if position.Compare(fsm.PendingTableTransfer(t, p).Position) < 0 {
+				continue
+			}
+			tables[i] = position
+		}
+		if callback == nil {
 			continue
 		}
-		callback := *s.callback.Load()
 		err := guard.Run(func() {
-			epoch, sequence := callback(i)
-			positions[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
+			epoch, sequence := (*callback)(i)
+			application[i] = topology.Position{Known: true, Epoch: epoch, Sequence: sequence}
 		})
 		if err != nil {
 			fault = err
 		}
 	}
-	return positions, fault
+	switch {
+	case callback == nil:
+		return fsm.ReportPositions{Node: nodeID, Positions: tables}, nil
+	case s.tables == nil:
+		return fsm.ReportPositions{Node: nodeID, Positions: application}, fault
+	}
+	return fsm.ReportPositions{Node: nodeID, Positions: application, TablePositions: tables}, fault
 }

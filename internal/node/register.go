@@ -186,19 +186,18 @@ func (r *registration) refreshLeaveRequest() {
 
 // reportPositions proposes the log positions that t requests from this node.
 func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
-	positions, err := m.positions.collect(t, m.record.ID)
+	report, err := m.positions.collect(t, m.record.ID)
 	if err != nil {
 		m.logger.Error("OnPosition failed; the partition waits until it succeeds", "error", err)
 	}
-	if len(positions) == 0 {
+	if len(report.Positions) == 0 {
 		wakeup.Sleep(ctx, membershipRetryInterval)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
 	defer cancel()
-	result, err := m.propose(ctx, fsm.ReportPositions{
-		Node: m.record.ID, Incarnation: m.record.Incarnation, Positions: positions,
-	})
+	report.Incarnation = m.record.Incarnation
+	result, err := m.propose(ctx, report)
 	if err == nil && result.Changed() {
 		err = m.WaitVersion(ctx, result.Index)
 	}

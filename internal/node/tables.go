@@ -64,10 +64,19 @@ func (n *Node) openTables(o config.Options) (err error) {
 	n.tableReplicas, err = n.attachedTables().Open(tablehost.Config{
 		DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger, TracerProvider: o.TracerProvider,
 	})
-	if !o.Volatile {
-		n.positions.tables = n.tableReplicas
-	}
+	n.positions.tables = n.tableReplicas
+	n.positions.durableTables = !o.Volatile
 	return err
+}
+
+// MarkInSync adds a learner to the in-sync set for the application. That set also covers the tables, and the
+// application cannot know whether the learner has them.
+func (n *Node) MarkInSync(ctx context.Context, token Token, nodeID string, session uint64) error {
+	if n.attachedTables() != nil {
+		return fmt.Errorf("%w: the learner must also copy the tables: instead of calling MarkInSync, "+
+			"return from its hook when it has caught up", topology.ErrInvalid)
+	}
+	return n.Mark(ctx, token, nodeID, session, true)
 }
 
 // Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.

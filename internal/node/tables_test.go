@@ -2,8 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -11,17 +16,90 @@ import (
 // fakeTables is a Service without data.
 type fakeTables struct {
 	tablehost.Service
+	// While copying or writing is set, a learner or a revoked primary is not done.
+	copying, writing atomic.Bool
+	// copies and drains count the calls of FinishCopy and Drain.
+	copies, drains atomic.Int64
 }
 
 func (f *fakeTables) Open(tablehost.Config) (tablehost.Replicas, error) { return f, nil }
 func (f *fakeTables) Run(context.Context) error                         { return nil }
-func (f *fakeTables) Drain(context.Context, int, uint64) error          { return nil }
-func (f *fakeTables) FinishCopy(int, uint64) bool                       { return false }
 func (f *fakeTables) Position(int) topology.Position                    { return topology.Position{Known: true} }
+
+func (f *fakeTables) FinishCopy(int, uint64) bool {
+	f.copies.Add(1)
+	return f.copying.Load()
+}
+
+func (f *fakeTables) Drain(context.Context, int, uint64) error {
+	f.drains.Add(1)
+	if f.writing.Load() {
+		return errors.New("writes are in flight")
+	}
+	return nil
+}
 
 func attachTables(t *testing.T, n *Node, tables *fakeTables) {
 	t.Helper()
 	if _, err := n.TableHost().Attach(func(tablehost.Host) tablehost.Service { return tables }); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// startWithTables starts a node whose hook fails twice for a role. The tables must not be called before it succeeds.
+func startWithTables(t *testing.T, o config.Options, tables *fakeTables, role topology.Role) *Node {
+	t.Helper()
+	o.Config = &topology.Config{ClusterName: "tables", PartitionCount: 1, ReplicationFactor: 2}
+	n := create(t, o)
+	attachTables(t, n, tables)
+	var succeeded atomic.Bool
+	n.OnTransition(func(_ context.Context, transition hooks.Transition) error {
+		if transition.After != role || succeeded.Load() {
+			return nil
+		}
+		if tables.copies.Load()+tables.drains.Load() > 0 {
+			t.Errorf("the node called the tables before the hook for the role %s had succeeded", role)
+		}
+		if transition.Attempt <= 2 {
+			return errors.New("not yet")
+		}
+		succeeded.Store(true)
+		return nil
+	})
+	if err := n.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func TestMove_WaitsForHooksAndTables(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		var source, target fakeTables
+		source.writing.Store(true)
+		target.copying.Store(true)
+		first := startWithTables(t, sim.place(config.Options{NodeID: "node-1"}), &source, topology.RoleRevoked)
+		options := sim.place(config.Options{NodeID: "node-2", JoinAddr: first.httpAddr})
+		startWithTables(t, options, &target, topology.RoleLearner)
+		partition := func() *topology.Partition { return first.Topology().Partitions[0] }
+
+		awaitCondition(t, "repeated calls of FinishCopy", func() bool { return target.copies.Load() >= 3 })
+		if partition().InSync() != 1 {
+			t.Fatal("the learner is in-sync before it has copied the tables")
+		}
+		target.copying.Store(false)
+		awaitCondition(t, "two in-sync replicas", func() bool { return partition().InSync() == 2 })
+
+		err := first.Operate(t.Context(), fsm.SetIntent{
+			Node: "node-1", UUID: first.identity.UUID(), Intent: topology.IntentDrain,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		awaitCondition(t, "repeated calls of Drain", func() bool { return source.drains.Load() >= 3 })
+		if partition().Primary != "node-1" {
+			t.Fatal("the primary role has moved before the tables have drained")
+		}
+		source.writing.Store(false)
+		awaitCondition(t, "a new primary", func() bool { return partition().Primary == "node-2" })
+	})
 }

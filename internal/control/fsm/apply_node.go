@@ -123,7 +123,7 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		switch {
 		case r.State == topology.ReplicaInSync && !lostData:
-			r.Position = topology.Position{}
+			clearPositions(r)
 		case r.State == topology.ReplicaInSync, r.State == topology.ReplicaError:
 			resetToLearner(r, d.index)
 		default:
@@ -155,13 +155,17 @@ func (c ReportPositions) apply(d *draft) Outcome {
 	outcome := conflict("no partition waits for the node's positions")
 	for _, i := range slices.Sorted(maps.Keys(c.Positions)) {
 		p, ok := d.lookupPartition(i)
-		if !ok || !p.NeedsPosition(c.Node) {
+		if !ok || !AwaitsPositions(&d.next, p, c.Node) {
 			continue
 		}
 		position := c.Positions[i]
 		position.Known = true
 		p = d.mutablePartition(i)
 		p.Replica(c.Node).Position = position
+		if tablePosition, ok := c.TablePositions[i]; ok {
+			tablePosition.Known = true
+			p.Replica(c.Node).TablePosition = tablePosition
+		}
 		d.tryBringOnline(p, onlineOptions{})
 		d.cancelMoveIfInvalid(p)
 		outcome = changed()

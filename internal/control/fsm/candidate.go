@@ -18,7 +18,7 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 //
 // The criteria, in order, are:
 //
-//  1. The most advanced Position.
+//  1. The most advanced position of the application's data, and then of the tables.
 //  2. A node that is not impaired.
 //  3. A node for which [CanBecomePrimary] is true.
 //  4. The fewest primaries relative to the node's weight.
@@ -28,17 +28,17 @@ func BestPrimary(
 	eligible func(*topology.Replica, *topology.Node) bool,
 ) *topology.Node {
 	var best *topology.Node
-	var bestPosition topology.Position
+	var bestPositions positions
 	for k := range p.Replicas {
 		r := &p.Replicas[(k+p.Index)%len(p.Replicas)]
 		n := t.Node(r.Node)
 		if n == nil || !eligible(r, n) {
 			continue
 		}
-		order := r.Position.Compare(bestPosition)
+		order := compareBoth(positionsOf(t, r), bestPositions)
 		if best == nil || order > 0 || (order == 0 && isBetterPrimary(n, best, primaryCounts)) {
 			best = n
-			bestPosition = r.Position
+			bestPositions = positionsOf(t, r)
 		}
 	}
 	return best

@@ -122,6 +122,9 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if r.Position != (topology.Position{}) && (p.Primary != "" || r.State != topology.ReplicaInSync) {
 			report("%s has a position, but is not an in-sync replica of an offline partition", r.Node)
 		}
+		if r.TablePosition.Known && !r.Position.Known {
+			report("%s has only a table position", r.Node)
+		}
 		if r.Missed && r.State == topology.ReplicaInSync {
 			report("%s is in-sync, but has missed a write", r.Node)
 		}
@@ -182,7 +185,7 @@ func checkOffline(t *topology.Topology, p *topology.Partition, report reportFunc
 		}
 		promotable = r.Node
 	}
-	if promotable != "" {
+	if promotable != "" && PendingTableTransfer(t, p) == (TableTransfer{}) {
 		report("offline, although %s is in-sync and active and no replica is awaited", promotable)
 	}
 }

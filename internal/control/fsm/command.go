@@ -84,6 +84,8 @@ type ReportPositions struct {
 	Node        string
 	Incarnation uint64
 	Positions   map[int]topology.Position // by partition index
+	// TablePositions is set only by a program that has both tables and OnPosition. See Replica.TablePosition.
+	TablePositions map[int]topology.Position `json:",omitzero"`
 }
 
 // ReportImpairment sets Node.Impairment of the registered incarnation. The planner then moves the node's primary roles.

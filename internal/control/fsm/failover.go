@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
 
 // primaryCounts returns the number of primaries on each node. The draft counts them once, and setPrimary and
 // clearPrimary keep the counts current. An entry that fails many nodes therefore needs only one count.
@@ -19,7 +23,7 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	p.PrimaryIncarnation = d.next.Node(nodeID).Incarnation
 	// Positions are needed only while the partition is offline.
 	for i := range p.Replicas {
-		p.Replicas[i].Position = topology.Position{}
+		clearPositions(&p.Replicas[i])
 	}
 	if d.cachedPrimaryCounts != nil {
 		d.cachedPrimaryCounts[nodeID]++
@@ -68,6 +72,7 @@ func (d *draft) restartCopies(p *topology.Partition, match func(topology.Replica
 		if match(r) {
 			p.Replicas[i].State = topology.ReplicaLearner
 			p.Replicas[i].Session = d.index
+			clearPositions(&p.Replicas[i])
 		}
 	}
 }
@@ -83,15 +88,13 @@ type onlineOptions struct {
 // An in-sync replica can lose unsynced writes in a power failure. The partition therefore waits until all in-sync
 // replicas have reported their positions. The most advanced replica becomes the primary, and the others copy from it.
 func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
-	inSync := p.InSync()
 	activeInSync := d.next.ActiveInSync(p)
-	reported := 0
-	for _, r := range p.Replicas {
-		if r.State == topology.ReplicaInSync && r.Position.Known && d.next.Active(r.Node) {
-			reported++
-		}
+	awaited := isAwaited(&d.next)
+	if activeInSync > 0 && p.InSync() > 1 && slices.ContainsFunc(p.Replicas, awaited) && !opts.skipWait {
+		return
 	}
-	if activeInSync > 0 && inSync > 1 && reported < inSync && !opts.skipWait {
+	if neededTableTransfer(&d.next, p) != (TableTransfer{}) {
+		d.restartCopies(p, awaited) // The transfer starts when no replica is awaited.
 		return
 	}
 	d.electPrimary(p, opts.allowUnclean)

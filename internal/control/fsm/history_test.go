@@ -302,13 +302,18 @@ func (h *history) randomRegistration(id string) Command {
 }
 
 func (h *history) randomPositionReport(id string) Command {
-	c := ReportPositions{Node: id, Positions: map[int]topology.Position{}}
+	c := ReportPositions{
+		Node: id, Positions: map[int]topology.Position{}, TablePositions: map[int]topology.Position{},
+	}
 	if n := h.topo.Node(id); n != nil {
 		c.Incarnation = n.Incarnation
 	}
 	for i := range h.topo.Partitions {
 		if h.pick(3) != 0 {
 			c.Positions[i] = topology.Position{Epoch: uint64(h.pick(2)), Sequence: uint64(h.pick(3))}
+		}
+		if h.pick(2) == 0 {
+			c.TablePositions[i] = topology.Position{Sequence: uint64(h.pick(3))}
 		}
 	}
 	return c

@@ -26,7 +26,7 @@ import (
 //	         [volatile] [leaving]                set Node.Volatile, RegisterNode.Leaving
 //	         [stores=x,y] [enabled=x,y]          set Node.Stores, Node.EnabledStores
 //	         [positions]                         set RegisterNode.ReportsPositions
-//	position a 5                                 a reports sequence 5 for partition 0
+//	position a 5 [tables=7]                      a reports sequence 5 for partition 0
 //	fail a [reason] [inc=1]
 //	fail-together a b                            FailNodes
 //	place 0 a b c
@@ -177,12 +177,14 @@ func (s *script) parse(line string) []Command {
 	}
 	if words[0] == "position" {
 		sequence, _ := strconv.ParseUint(words[2], 10, 64)
-		return []Command{
-			ReportPositions{
-				Node: words[1], Incarnation: s.node(words[1]).Incarnation,
-				Positions: map[int]topology.Position{0: {Sequence: sequence}},
-			},
+		report := ReportPositions{
+			Node: words[1], Incarnation: s.node(words[1]).Incarnation,
+			Positions: map[int]topology.Position{0: {Sequence: sequence}},
 		}
+		if tables := number("tables", 0); tables > 0 {
+			report.TablePositions = map[int]topology.Position{0: {Sequence: tables}}
+		}
+		return []Command{report}
 	}
 	if words[0] == "fail-together" {
 		var c FailNodes

@@ -166,6 +166,7 @@ type partition struct {
 	// primary is nil unless this node is the primary. follower is used otherwise.
 	primary  *primary
 	follower followerRole
+	transfer transferState
 
 	trimmed trimmedReceipts
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
@@ -228,6 +229,7 @@ func (e *Engine) Tick() {
 		}
 		e.scheduleApply(p)
 		if p.primary == nil {
+			e.continueTransfer(p)
 			continue
 		}
 		hasLease := e.hasLease(p)

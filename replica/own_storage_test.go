@@ -1,0 +1,152 @@
+package replica_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica"
+	"github.com/skshohagmiah/clusterkit/replica/replicatest"
+)
+
+// mixedCluster has three nodes. Its program keeps a version number in a table and in its own storage.
+type mixedCluster struct {
+	*replicatest.Cluster[*replica.Table[uint64]]
+	t         *testing.T
+	tableDirs [3]string
+	// disks is the program's own storage: a version for each node and partition. It survives restarts.
+	disks map[string]*[6]atomic.Uint64
+}
+
+// mixedKeys is enough keys to reach every partition.
+const mixedKeys = 40
+
+func newMixedCluster(t *testing.T) *mixedCluster {
+	c := &mixedCluster{t: t, disks: map[string]*[6]atomic.Uint64{"node-0": {}, "node-1": {}, "node-2": {}}}
+	c.Cluster = replicatest.NewCluster(t, 3, c.setUp, func(i int, options *clusterkit.Options) {
+		c.tableDirs[i] = filepath.Join(options.DataDir, "replica")
+	})
+	return c
+}
+
+func (c *mixedCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *mixedCluster) setUp(node *clusterkit.ClusterKit) *replica.Table[uint64] {
+	disk := c.disks[node.GetMyNodeID()]
+	node.OnPosition(func(partition int) (epoch, sequence uint64) { return 1, disk[partition].Load() })
+	node.OnTransition(func(_ context.Context, t clusterkit.Transition) error {
+		if t.After == clusterkit.RoleLearner && t.Primary != nil {
+			disk[t.Partition].Store(c.disks[t.Primary.ID][t.Partition].Load())
+		}
+		return nil
+	})
+	c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
+	return replica.New[uint64](node, "versions", replica.Options{})
+}
+
+func (c *mixedCluster) writeTable(version uint64) {
+	for key := range mixedKeys {
+		c.must(c.App(0).Set(c.t.Context(), fmt.Sprint(key), version))
+	}
+}
+
+func (c *mixedCluster) writeStorage(nodes []int, version uint64) {
+	for _, node := range nodes {
+		disk := c.disks[c.Node(node).GetMyNodeID()]
+		for partition := range disk {
+			disk[partition].Store(version)
+		}
+	}
+}
+
+// backUpTables copies the table files of nodes. The result puts them back while the nodes are down.
+func (c *mixedCluster) backUpTables(nodes []int) (restore func()) {
+	synctest.Wait() // No goroutine writes a file until virtual time advances.
+	for _, node := range nodes {
+		c.must(os.CopyFS(c.tableDirs[node]+".old", os.DirFS(c.tableDirs[node])))
+	}
+	return func() {
+		for _, node := range nodes {
+			c.must(os.RemoveAll(c.tableDirs[node]))
+			c.must(os.CopyFS(c.tableDirs[node], os.DirFS(c.tableDirs[node]+".old")))
+		}
+	}
+}
+
+func (c *mixedCluster) checkVersion(nodes []int, want uint64) {
+	for key := range mixedKeys {
+		got, err := c.App(0).Get(c.t.Context(), fmt.Sprint(key))
+		if err != nil || got != want {
+			c.t.Fatalf("table key %d = %d, %v; want %d", key, got, err, want)
+		}
+	}
+	for _, node := range nodes {
+		disk := c.disks[c.Node(node).GetMyNodeID()]
+		for partition := range disk {
+			if got := disk[partition].Load(); got != want {
+				c.t.Fatalf("own storage of node %d, partition %d = %d, want %d", node, partition, got, want)
+			}
+		}
+	}
+}
+
+func TestOwnStorage_FullRestartKeepsTheNewestOfBoth(t *testing.T) {
+	all := []int{0, 1, 2}
+	for name, test := range map[string]struct{ staleTables, staleStorage, returning []int }{
+		"stale storage":             {staleStorage: []int{0, 1}, returning: all},
+		"stale tables":              {staleTables: []int{0}, returning: all},
+		"newest on different nodes": {staleTables: []int{0}, staleStorage: []int{1, 2}, returning: all},
+		"one node stays down":       {staleTables: []int{0}, staleStorage: []int{1}, returning: []int{0, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newMixedCluster(t)
+				c.writeTable(1)
+				restoreTables := c.backUpTables(test.staleTables)
+				c.writeTable(2)
+				c.writeStorage(all, 2)
+				c.Kill(all...)
+				restoreTables()
+				c.writeStorage(test.staleStorage, 1)
+
+				c.Restart(test.returning...)
+				c.WaitHealthy()
+
+				c.checkVersion(test.returning, 2)
+			})
+		})
+	}
+}
+
+func TestOwnStorage_NeitherSideDecidesForTheOther(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newMixedCluster(t)
+		node := c.Node(0)
+
+		err := node.Admin().SplitPartitions(t.Context(), 12)
+		if !errors.Is(err, clusterkit.ErrConflict) {
+			t.Errorf("SplitPartitions without OnSplit = %v, want ErrConflict", err)
+		}
+
+		partitions := node.Snapshot().Partitions
+		token, err := node.Token(partitions[slices.IndexFunc(partitions, node.IsPrimary)])
+		c.must(err)
+		err = node.MarkInSync(t.Context(), token, "node-1", 0)
+		if !errors.Is(err, clusterkit.ErrInvalid) {
+			t.Errorf("MarkInSync with tables = %v, want ErrInvalid", err)
+		}
+	})
+}
