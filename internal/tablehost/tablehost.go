@@ -109,7 +109,7 @@ type Streams interface {
 	ListenStream(protocol string) (net.Listener, error)
 	// ListenClients accepts the streams of programs outside the cluster.
 	ListenClients(protocol string) (net.Listener, error)
-	// DialStream opens a stream to a node. The caller must close it.
+	// DialStream opens a stream to a node, and times out by itself. The caller must close it.
 	DialStream(ctx context.Context, nodeID, protocol string) (net.Conn, error)
 }
 

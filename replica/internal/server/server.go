@@ -4,6 +4,33 @@
 // One mutex serializes the inputs of the engine. The goroutine that has an input delivers it, and no
 // goroutine blocks or runs application code while it holds the mutex. All slow work runs on other
 // goroutines, which report their results as further inputs.
+//
+// # Inputs and effects
+//
+// Every input follows the same steps. lock advances the engine's clock, and the goroutine calls the engine. unlock then
+// takes the engine's effects, wakes the goroutines that perform them, and releases the mutex. Only after that does it
+// complete operations, so a Completer may submit the next one.
+//
+// One goroutine writes the log, one writes storage, and one sends to each other node. Each takes its next batch from
+// the engine when it has finished the last one. Batches therefore grow with the load, and need no timer.
+//
+// # The node
+//
+// The server reaches its node only through tablehost.Host, and implements tablehost.Replicas for it. Invariants:
+//
+//   - The engine sees no topology until the cluster has registered this process. Earlier ones have the roles of
+//     an earlier process.
+//   - A marker file is durable before the engine sees a topology. A node whose tables have disappeared then refuses
+//     to start, instead of returning as an empty in-sync replica.
+//   - A learner ignores its primary until FinishCopy names its current session. The primary can therefore mark it as
+//     in-sync only after the application's hooks have copied their data too.
+//
+// # Failures
+//
+// A failover is only another topology. A request that arrives before its topology waits for up to topologyTimeout.
+// A broken connection may have lost packets, so both ends reset the peer in the engine, which probes the logs again.
+// An error of the log or of storage ends Run, which completes every operation. The node then stops, and its
+// partitions fail over.
 package server
 
 import (

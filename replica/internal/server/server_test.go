@@ -1,0 +1,212 @@
+package server
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func wantStatus(t *testing.T, response protocol.Response, want protocol.Status) {
+	t.Helper()
+	if response.Status != want {
+		t.Fatalf("got status %v (%s), want %v", response.Status, response.Message, want)
+	}
+}
+
+func wantValue(t *testing.T, response protocol.Response, want string) {
+	t.Helper()
+	wantStatus(t, response, protocol.StatusOK)
+	if got := string(response.Records[0].Value); got != want {
+		t.Fatalf("got the value %q, want %q", got, want)
+	}
+}
+
+// startPrimary starts nodeA as the only replica, and writes the value "first".
+func (f *fixture) startPrimary() *fakeHost {
+	a := f.start(nodeA)
+	f.commit(fsm.Place{Replicas: []string{nodeA}})
+	response := a.call(f.setRequest("first"))
+	wantStatus(f.t, response, protocol.StatusOK)
+	return a
+}
+
+func (f *fixture) startLearner() *fakeHost {
+	b := f.start(nodeB)
+	f.commit(fsm.MoveStart{Version: f.partition().Version, To: nodeB})
+	return b
+}
+
+func (f *fixture) isReplicated() bool { return f.partition().InSync() == 2 }
+
+func (h *fakeHost) finishCopy() {
+	h.t.Helper()
+	takenOver := h.server.FinishCopy(0, h.partition().Replica(h.id).Session)
+	if !takenOver || !becomes(h.isReplicated) {
+		h.t.Fatalf("FinishCopy = %v with replicas %+v, want true and two in-sync", takenOver, h.partition().Replicas)
+	}
+}
+
+// startWriteInFlight starts two replicas and cuts their link. Only the primary then stores the value "second".
+func (f *fixture) startWriteInFlight() (a, b *fakeHost, await func() protocol.Response) {
+	a, b = f.startPrimary(), f.startLearner()
+	b.finishCopy()
+	f.network.Cut(nodeA, nodeB)
+	before := a.server.Position(0)
+	await = a.submit(f.setRequest("second"))
+	if !becomes(func() bool { return a.server.Position(0) != before }) {
+		f.t.Fatal("the primary has not stored the write")
+	}
+	return a, b, await
+}
+
+func TestOpen_RecoversDataAndPosition(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a := f.startPrimary()
+		before := a.server.Position(0)
+		f.fail(a)
+
+		a = f.start(nodeA)
+
+		if got := a.server.Position(0); before.Sequence == 0 || got.Compare(before) < 0 {
+			t.Errorf("the position went from %+v to %+v", before, got)
+		}
+		response := a.call(getRequest())
+		wantValue(t, response, "first")
+	})
+}
+
+func TestOpen_RefusesALostLog(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		f.fail(f.startPrimary())
+		if err := os.RemoveAll(filepath.Join(Dir(filepath.Join(f.dir, nodeA)), "wal")); err != nil {
+			t.Fatal(err)
+		}
+
+		_, err := f.open(nodeA)
+
+		if err == nil || !strings.Contains(err.Error(), rejoinAdvice) {
+			t.Errorf("Open = %v, want the advice to rejoin", err)
+		}
+	})
+}
+
+func TestSubmit_WaitsForTheSendersTopology(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start(nodeA)
+		request := getRequest()
+		request.TopologyVersion = a.Topology().Version + 1
+
+		response := a.call(request)
+		wantStatus(t, response, protocol.StatusRedirect)
+
+		await := a.submit(request)
+		f.commit(fsm.Place{Replicas: []string{nodeA}})
+		wantStatus(t, await(), protocol.StatusOK)
+	})
+}
+
+func TestSubmit_ReadNeedsALease(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a := f.startPrimary()
+		a.leaseLost.Store(true)
+
+		response := a.call(getRequest())
+
+		wantStatus(t, response, protocol.StatusNoLease)
+	})
+}
+
+func TestRun_LogFailureEndsAllOperations(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a := f.startPrimary()
+		a.logFails.Store(true)
+
+		response := a.call(f.setRequest("second"))
+		wantStatus(t, response, protocol.StatusUnknown)
+
+		if err := a.stop(); !errors.Is(err, errDisk) {
+			t.Errorf("Run = %v, want %v", err, errDisk)
+		}
+		response = a.call(getRequest())
+		wantStatus(t, response, protocol.StatusRedirect)
+	})
+}
+
+func TestFinishCopy_LetsOnlyTheCurrentSessionCopy(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a, b := f.startPrimary(), f.startLearner()
+
+		b.server.FinishCopy(0, f.partition().Replica(nodeB).Session-1)
+		if becomes(f.isReplicated) {
+			t.Fatal("the learner is in-sync before its hooks have succeeded")
+		}
+
+		b.finishCopy()
+		f.fail(a)
+		response := b.call(getRequest())
+		wantValue(t, response, "first")
+	})
+}
+
+func TestDrain_WaitsForWritesInFlight(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a, _, await := f.startWriteInFlight()
+		f.commit(fsm.MoveStart{Version: f.partition().Version, From: nodeA, To: nodeB, RoleOnly: true})
+
+		if err := a.server.Drain(t.Context(), 0, a.Topology().Version); err == nil {
+			t.Fatal("Drain succeeded with a write in flight")
+		}
+
+		f.network.Heal()
+		wantStatus(t, await(), protocol.StatusOK)
+		if err := a.server.Drain(t.Context(), 0, a.Topology().Version); err != nil {
+			t.Errorf("Drain after the write = %v, want nil", err)
+		}
+	})
+}
+
+func (h *fakeHost) reportPositions(application uint64) {
+	h.commit(fsm.ReportPositions{
+		Node: h.id, Incarnation: h.incarnation,
+		Positions:      map[int]topology.Position{0: {Sequence: application}},
+		TablePositions: map[int]topology.Position{0: h.server.Position(0)},
+	})
+}
+
+func TestTableTransfer_SendsTheUncommittedEntriesOfAnEarlierEpoch(t *testing.T) {
+	runFixture(t, func(t *testing.T, f *fixture) {
+		a, b, _ := f.startWriteInFlight()
+		if err := a.stop(); err != nil {
+			t.Fatal(err)
+		}
+		// An aborted move starts an epoch that no log has.
+		f.commit(fsm.MoveStart{Version: f.partition().Version, From: nodeA, To: nodeB, RoleOnly: true})
+		f.commit(fsm.MoveAbort{Session: f.partition().Move.Session})
+		f.fail(a, b)
+		a, b = f.start(nodeA), f.start(nodeB)
+		hasArrived := func() bool { return b.server.Position(0) == a.server.Position(0) }
+
+		a.reportPositions(1)
+		b.reportPositions(2)
+		if becomes(hasArrived) || f.partition().Primary != "" {
+			t.Fatal("the election has advanced while the link is cut")
+		}
+		response := a.call(protocol.Request{Op: protocol.OpGetStale, Keys: []protocol.Key{testKey}})
+		wantStatus(t, response, protocol.StatusRedirect)
+
+		f.network.Heal()
+		if !becomes(hasArrived) {
+			t.Fatal("the tables have not arrived")
+		}
+		b.reportPositions(2)
+		response = b.call(getRequest())
+		wantValue(t, response, "second")
+		a.finishCopy()
+	})
+}
