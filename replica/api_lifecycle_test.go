@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -325,7 +326,7 @@ func TestServer_RefusesMalformedRequests(t *testing.T) {
 			must(l.T, err)
 			var response protocol.Response
 			must(l.T, response.Decode(encoded))
-			return responseError(&response)
+			return tableerr.FromResponse(&response)
 		}
 		target := protocol.Key{Table: "numbers", Name: key}
 		request := protocol.Request{Op: protocol.OpWrite, Partition: partition, PartitionCount: 6,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // authorize returns why a client may not send a request, or "" if it may. It is the only access check of tables.
@@ -105,7 +106,7 @@ func authorizeCall(ctx context.Context, op protocol.Op, key protocol.Key) error 
 		request.Keys = []protocol.Key{key}
 	}
 	if denial := authorize(c, &request); denial != "" {
-		return statusError(protocol.StatusDenied, denial)
+		return tableerr.FromStatus(protocol.StatusDenied, denial)
 	}
 	return nil
 }
@@ -222,7 +223,7 @@ func (in *incoming) admitClient() bool {
 
 	size := int64(len(in.remote.Payload) + decodedBytes(request))
 	resource, units, refusal := access.Bytes, size+requestOverhead, protocol.StatusTooManyBytes
-	if request.Op == protocol.OpWatchKey || request.Op == protocol.OpChanges {
+	if request.Op.IsWatch() {
 		// A long key counts as several watches, so that their number also bounds their memory.
 		resource, units, refusal = access.Watches, 1+size/requestOverhead, protocol.StatusTooManyWatches
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -181,7 +182,7 @@ func (s *store) Import(ctx context.Context, data json.RawMessage) error {
 		return errNotStarted
 	}
 	if c := access.FromContext(ctx); c != nil && !c.CanWrite(access.Any, "") {
-		return statusError(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
+		return tableerr.FromStatus(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
 	}
 	var request struct {
 		Check json.RawMessage `json:"check"`
@@ -355,10 +356,10 @@ func (s *store) askPrimaries(ctx context.Context, request *protocol.Request) ([]
 		var response protocol.Response
 		target := shard{partition: partition, count: routes.partitionCount()}
 		err := s.router.sendToShard(ctx, target, request, &response)
-		if errors.Is(err, errSplit) {
+		if errors.Is(err, tableerr.ErrSplit) {
 			return s.askPrimaries(ctx, request)
 		}
-		if err := cmp.Or(err, responseError(&response)); err != nil {
+		if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 			return nil, err
 		}
 		responses = append(responses, response)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // A node works for a client in two ways. It handles the requests on the client's streams, which admitClient and
@@ -38,7 +39,7 @@ func (r *reservation) grow(bytes int) error {
 		return nil
 	}
 	if err := r.client.Reserve(access.Bytes, int64(bytes)); err != nil {
-		return outcomeError(false, fmt.Errorf("%w: %w", ErrTooManyBytes, err))
+		return tableerr.Outcome(false, fmt.Errorf("%w: %w", ErrTooManyBytes, err))
 	}
 	r.bytes.Add(int64(bytes))
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // This file runs the functions of a round, and builds its write from their results.
@@ -122,7 +123,7 @@ func (c *combiner) applyInSlot(ctx context.Context, d *draft) {
 		}
 		m := d.pending[0]
 		d.pending = d.pending[1:]
-		d.add(m, nil, nil, newMethodError(faultAsPanicked(err)))
+		d.add(m, nil, nil, tableerr.NewMethodError(tableerr.FromFault(err)))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // This file sends the requests of a round, and gives each member its outcome.
@@ -107,7 +108,7 @@ func (c *combiner) readAndWrite(
 	request.LockID = lockID
 	read := c.exchange(ctx, r, key.Name, &request)
 	if read.sendErr == nil && read.response.Status == protocol.StatusOK {
-		_, read.sendErr = onlyRecord(&read.response)
+		_, read.sendErr = read.response.OnlyRecord()
 	}
 	if read.sendErr != nil || read.response.Status != protocol.StatusOK {
 		c.finishAll(r.members, read)
@@ -210,7 +211,7 @@ func (c *combiner) distribute(applied []*modification, calls []protocol.Call, wr
 // a member whose function has failed, because it has no effect even if the write has one. It is also safe for
 // a delete after ErrFull, unless an earlier attempt may have succeeded.
 func (c *combiner) distributeFailure(applied []*modification, write modificationOutcome) {
-	err := cmp.Or(write.sendErr, responseError(&write.response))
+	err := cmp.Or(write.sendErr, tableerr.FromResponse(&write.response))
 	isFull := errors.Is(err, ErrFull) && !errors.Is(err, ErrUnknown)
 	isConcerned := func(m *modification) bool { return m.applyErr == nil && (m.addsData || !isFull) }
 	concernsAll := !slices.ContainsFunc(applied, isConcerned)

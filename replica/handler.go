@@ -281,7 +281,7 @@ func (c *requestConnection) handle(remote *rpc.Request) {
 		return
 	}
 	kind := "requests"
-	if in.Request.Op == protocol.OpWatchKey || in.Request.Op == protocol.OpChanges {
+	if in.Request.Op.IsWatch() {
 		in.budget = &c.watchBudget
 		kind = "watches"
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
@@ -102,7 +103,7 @@ func parsePage(query url.Values, defaultLimit, maxLimit int) (limit int, start s
 
 // pageCursor returns the cursor of the page that follows lastKey.
 func pageCursor(lastKey string) string {
-	return base64.RawURLEncoding.EncodeToString([]byte(keyAfter(lastKey)))
+	return base64.RawURLEncoding.EncodeToString([]byte(protocol.KeyAfter(lastKey)))
 }
 
 func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -170,7 +171,7 @@ func (t *Table[V]) serveDeletePrefix(w http.ResponseWriter, r *http.Request, que
 	}
 	deleted, lastKey, err := t.deleteKeys(r.Context(), query.Get("prefix"), page)
 	if err != nil && deleted > 0 {
-		return outcomeError(true, fmt.Errorf("at least %d keys were deleted: %w", deleted, err))
+		return tableerr.Outcome(true, fmt.Errorf("at least %d keys were deleted: %w", deleted, err))
 	}
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 type webCart struct {
@@ -273,11 +274,11 @@ func TestServeHTTP_OnlyOneOfConcurrentConditionalPutsSucceeds(t *testing.T) {
 
 func TestServeHTTP_TellsNoEffectFromAnUnknownOutcome(t *testing.T) {
 	for err, want := range map[error]int{
-		outcomeError(true, ErrFull):                   504,
-		outcomeError(false, ErrFull):                  507,
-		outcomeError(false, ErrOverloaded):            429,
-		outcomeError(false, context.DeadlineExceeded): 503,
-		errors.New("other"):                           500,
+		tableerr.Outcome(true, ErrFull):                   504,
+		tableerr.Outcome(false, ErrFull):                  507,
+		tableerr.Outcome(false, ErrOverloaded):            429,
+		tableerr.Outcome(false, context.DeadlineExceeded): 503,
+		errors.New("other"):                               500,
 	} {
 		recorder := httptest.NewRecorder()
 		writeError(recorder, err)

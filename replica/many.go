@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
@@ -19,21 +18,6 @@ const (
 	// maxBatchBytes is the size at which a write of many keys is divided.
 	maxBatchBytes = 512 << 10
 )
-
-// KeyErrors is the error of a call that concerns many keys. It maps each key that failed to its error.
-// The other keys have succeeded. Use errors.As to get it; errors.Is matches any of its errors.
-type KeyErrors map[string]error
-
-func (e KeyErrors) Error() string {
-	if len(e) == 0 {
-		return "replica: no key failed"
-	}
-	first := slices.Min(slices.Collect(maps.Keys(e)))
-	return fmt.Sprintf("replica: %d keys failed, such as %q: %v", len(e), first, e[first])
-}
-
-// Unwrap returns the errors of all keys.
-func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
 
 // batchRun runs the requests of a call that concerns many keys, and collects their errors.
 type batchRun struct {
@@ -144,26 +128,18 @@ func (b *batchRun) writeToShard(ctx context.Context, target shard, call protocol
 	}}
 	var response protocol.Response
 	err := b.router.sendToShard(ctx, target, &request, &response)
-	if err == errSplit {
+	if err == tableerr.ErrSplit {
 		// Both children have the parent's log, so each finds an earlier attempt of the call.
 		forEachShard(ctx, b, mutations, mutationName, func(child shard, group []protocol.Mutation) {
 			b.writeToShard(ctx, child, request.Write.Calls[0], group)
 		})
 		return
 	}
-	if err := cmp.Or(err, responseError(&response)); err != nil {
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		for i := range mutations {
 			b.fail(mutations[i].Key.Name, err)
 		}
 	}
-}
-
-// checkKey returns ErrTooLarge for a key that would make the primary refuse a whole batch.
-func checkKey(key string) error {
-	if len(key) > MaxKeyBytes {
-		return fmt.Errorf("%w: the key has %d bytes, and the limit is %d", ErrTooLarge, len(key), MaxKeyBytes)
-	}
-	return nil
 }
 
 // SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
@@ -188,7 +164,7 @@ func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...
 	mutations := make([]protocol.Mutation, 0, len(values))
 	for key, value := range values {
 		encoded, err := t.codec.Encode(value)
-		if err := cmp.Or(err, checkKey(key), checkSize("value", encoded)); err != nil {
+		if err := cmp.Or(err, tableerr.CheckKey(key), tableerr.CheckSize("value", encoded)); err != nil {
 			run.fail(key, err)
 			continue
 		}
@@ -212,7 +188,7 @@ func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (_ map[string]V,
 	run := t.newBatchRun()
 	valid := make([]protocol.Key, 0, len(keys))
 	for _, key := range keys {
-		if err := checkKey(key); err != nil {
+		if err := tableerr.CheckKey(key); err != nil {
 			run.fail(key, err)
 			continue
 		}
@@ -240,11 +216,11 @@ func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func
 			request := protocol.Request{Op: protocol.OpGet, Keys: group[:min(len(group), protocol.MaxItems)]}
 			var response protocol.Response
 			err := b.router.sendToShard(ctx, target, &request, &response)
-			if err == errSplit {
+			if err == tableerr.ErrSplit {
 				b.readKeys(ctx, group, found)
 				return
 			}
-			err = cmp.Or(err, responseError(&response))
+			err = cmp.Or(err, tableerr.FromResponse(&response))
 			if err == nil && (len(response.Records) == 0 || len(response.Records) > len(request.Keys)) {
 				err = fmt.Errorf("replica: the response has %d records for %d keys",
 					len(response.Records), len(request.Keys))
@@ -273,7 +249,7 @@ func (b *batchRun) reportRecords(keys []protocol.Key, records []protocol.Record,
 			}
 		})
 		if err != nil {
-			b.fail(keys[next].Name, faultAsPanicked(err))
+			b.fail(keys[next].Name, tableerr.FromFault(err))
 		}
 	}
 }

@@ -12,10 +12,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
-
-// maxErrorBytes limits the text of a method's error.
-const maxErrorBytes = 64 << 10
 
 // methodStopTime is how long a stopping node waits for the running methods.
 const methodStopTime = 2 * time.Second
@@ -111,7 +109,7 @@ func (m *method[V, A, R]) run(key string, state *keyState, call protocol.Method)
 			return err
 		}
 		encodedResult, err = m.results.Encode(result)
-		return cmp.Or(err, checkSize("result", encodedResult))
+		return cmp.Or(err, tableerr.CheckSize("result", encodedResult))
 	})
 	if err != nil {
 		return nil, err
@@ -211,7 +209,7 @@ func (s *store) startMethod(in *incoming) disposition {
 			return err
 		})
 		if err != nil {
-			return nil, newMethodError(faultAsPanicked(err))
+			return nil, tableerr.NewMethodError(tableerr.FromFault(err))
 		}
 		return result, nil
 	}
@@ -228,10 +226,10 @@ func (in *incoming) finishMethod(outcome modificationOutcome) {
 	in.Response.Call = 0
 	in.Response.Records = nil
 	if err := cmp.Or(outcome.applyErr, outcome.sendErr); err != nil {
-		failure := newMethodError(err)
+		failure := tableerr.NewMethodError(err)
 		in.Response.Status = protocol.StatusMethodFailed
-		in.Response.Message = failure.message
-		in.Response.Result = []byte(failure.identity)
+		in.Response.Message = failure.Message
+		in.Response.Result = []byte(failure.Identity)
 	}
 	in.Complete()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -95,7 +96,7 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 			again, err = f(ctx, key, entry.Value)
 			return err
 		})
-		return again, faultAsPanicked(err)
+		return again, tableerr.FromFault(err)
 	}
 	err := s.declare(func() error {
 		if f == nil || s.tables[r.suspects] != nil {
@@ -278,7 +279,7 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 	var position replog.Position
 	for r.waitForRoom(term.ctx) {
 		response, err := r.send(term, &request)
-		if errors.Is(err, errCompacted) {
+		if errors.Is(err, tableerr.ErrCompacted) {
 			request = scan
 			continue
 		}
@@ -291,7 +292,7 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 			position = response.Position
 		}
 		if request.Op == protocol.OpScan && response.More {
-			request.Range.Start = startAfter(response.Records)
+			request.Range.Start = response.NextStart()
 			continue
 		}
 		request = protocol.Request{Op: protocol.OpChanges, Range: scan.Range, After: position}
@@ -304,7 +305,7 @@ func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protoco
 	defer cancel()
 	var response protocol.Response
 	err := r.store.router.sendToShard(ctx, term.shard, request, &response)
-	if err := cmp.Or(err, responseError(&response)); err != nil {
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return response, err
 	}
 	if response.Epoch != term.epoch {

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 func TestImport_NeverReissuesAFencingToken(t *testing.T) {
@@ -128,7 +129,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 			}}
 			var response protocol.Response
 			err := s.router.sendToShard(ctx, target, &request, &response)
-			if err := cmp.Or(err, responseError(&response)); err != nil {
+			if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -171,7 +172,7 @@ func (r *router) routes(ctx context.Context) (routes, error) {
 	routes := r.cluster.routes()
 	if routes == nil {
 		if err := r.cluster.waitVersion(ctx, 1); err != nil {
-			return nil, outcomeError(false, r.explain(err, causeOf(ctx)))
+			return nil, tableerr.Outcome(false, r.explain(err, tableerr.Cause(ctx)))
 		}
 		routes = r.cluster.routes()
 	}
@@ -193,7 +194,7 @@ func (r *router) sendByKey(
 			return err
 		}
 		x.target = shard{partition: routes.locate(name), count: routes.partitionCount()}
-		if err := x.run(ctx); err != errSplit {
+		if err := x.run(ctx); err != tableerr.ErrSplit {
 			return err
 		}
 	}
@@ -202,7 +203,7 @@ func (r *router) sendByKey(
 // sendToShard sends a request to a partition's primary until a response decides it. It sets the routing
 // fields of the request and of its calls. The caller must check the status of the response.
 //
-// The error is errSplit if the number of partitions has changed. The caller then sends the same calls to
+// The error is tableerr.ErrSplit if the number of partitions has changed. The caller then sends the same calls to
 // the children, which ensures that they take effect at most once. Other errors are ErrUnknown, ErrUnavailable,
 // or those of an invalid request.
 func (r *router) sendToShard(
@@ -212,15 +213,15 @@ func (r *router) sendToShard(
 	return x.run(ctx)
 }
 
-// run implements sendToShard. After errSplit it may run again with a new target.
+// run implements sendToShard. After tableerr.ErrSplit it may run again with a new target.
 func (x *exchange) run(ctx context.Context) error {
 	r, target := x.router, x.target
 	if err := x.request.Validate(); err != nil {
-		return statusError(err.Status, err.Message)
+		return tableerr.FromStatus(err.Status, err.Message)
 	}
 	for {
 		if ctx.Err() != nil {
-			return x.giveUp(causeOf(ctx))
+			return x.giveUp(tableerr.Cause(ctx))
 		}
 		if r.ctx.Err() != nil {
 			return x.giveUp(r.closedErr)
@@ -230,7 +231,7 @@ func (x *exchange) run(ctx context.Context) error {
 			return err
 		}
 		if routes.partitionCount() != target.count {
-			return errSplit
+			return tableerr.ErrSplit
 		}
 		switch x.attempt(ctx, routes) {
 		case stepDone:
@@ -433,7 +434,7 @@ func (x *exchange) handleResponse() step {
 	default:
 		return stepDone
 	}
-	x.cause = responseError(response)
+	x.cause = tableerr.FromResponse(response)
 	return next
 }
 
@@ -455,7 +456,7 @@ func (x *exchange) mayHaveApplied() bool {
 
 // giveUp returns the error of the exchange. reason is what has interrupted it, or nil.
 func (x *exchange) giveUp(reason error) error {
-	err := outcomeError(x.mayHaveApplied(), x.router.explain(x.cause, reason))
+	err := tableerr.Outcome(x.mayHaveApplied(), x.router.explain(x.cause, reason))
 	x.router.local.countFailedCall(x.request, err)
 	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
@@ -23,8 +24,6 @@ const (
 	maxPagesInFlight = 16
 	// firstPageRecords is small, so that a caller who stops early fetches little. Later pages grow.
 	firstPageRecords = 128
-	// bufferedRecordBytes is the memory of a record without its name and value.
-	bufferedRecordBytes = 96
 	// scanStreamBytes is the memory of a scan for each partition, without its pages.
 	scanStreamBytes = 128
 	// DeletePrefix deletes its keys together when it has deleteBatchKeys keys or deleteBatchBytes of them.
@@ -37,16 +36,13 @@ type ScanOption func(*protocol.Range)
 
 // After skips the keys up to and including key. Pass the last key of a page to get the next page.
 func After(key string) ScanOption {
-	return func(r *protocol.Range) { r.Start = keyAfter(key) }
+	return func(r *protocol.Range) { r.Start = protocol.KeyAfter(key) }
 }
 
 // Limit ends a scan after n keys. Zero means no limit, and a negative n is [ErrInvalid].
 func Limit(n int) ScanOption {
 	return func(r *protocol.Range) { r.Limit = n }
 }
-
-// keyAfter returns the smallest key that is greater than key.
-func keyAfter(key string) string { return key + "\x00" }
 
 // Scan returns the entries whose keys start with prefix, in the byte order of the keys. It fetches them in
 // pages, and its memory does not depend on the size of the table. If the prefix contains a complete hash tag,
@@ -125,7 +121,7 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 		return err
 	}
 	if t.err != nil || t.verified.Load() {
-		return cmp.Or(t.err, checkKey(name))
+		return cmp.Or(t.err, tableerr.CheckKey(name))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -138,7 +134,7 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 	if !t.verified.Load() {
 		err = t.verifyOnAnyNode(ctx, name)
 	}
-	return cmp.Or(err, checkKey(name))
+	return cmp.Or(err, tableerr.CheckKey(name))
 }
 
 // DeletePrefix deletes the keys that [Table.Keys] finds for the prefix, and returns their number. An empty prefix
@@ -218,7 +214,7 @@ func (r *router) scan(
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}
 		s.held = newReservation(ctx)
 		err := s.merge(ctx, yield)
-		for err == errSplit {
+		for err == tableerr.ErrSplit {
 			err = s.merge(ctx, yield)
 		}
 		if err != nil {
@@ -286,7 +282,7 @@ func (h *streamHeap) Pop() any {
 	return last
 }
 
-// merge yields the remaining records. After errSplit it may be called again.
+// merge yields the remaining records. After tableerr.ErrSplit it may be called again.
 func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error) bool) error {
 	defer s.held.release()
 	var fetchers sync.WaitGroup
@@ -303,7 +299,7 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 	}
 	for len(streams) > 0 && s.remaining > 0 {
 		if ctx.Err() != nil {
-			return outcomeError(false, causeOf(ctx))
+			return tableerr.Outcome(false, tableerr.Cause(ctx))
 		}
 		stream := streams[0]
 		switch {
@@ -355,7 +351,7 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	s.fetches = make(chan func(), len(shards))
 	first := scanPage{more: true, start: s.keys.Start, limit: firstPageRecords}
 	if s.last != nil {
-		first.start = keyAfter(s.last.Name)
+		first.start = protocol.KeyAfter(s.last.Name)
 	}
 	streams := make(streamHeap, len(shards))
 	for i, target := range shards {
@@ -384,7 +380,7 @@ func (s *scanner) requestPage(ctx context.Context, stream *scanStream) {
 	stream.next = next
 	s.fetches <- func() {
 		page := s.fetch(ctx, stream.target, keys, awaited)
-		page.size = recordsSize(page.records)
+		page.size = protocol.RecordsSize(page.records)
 		if err := s.held.grow(page.size); err != nil {
 			page = scanPage{err: err}
 		}
@@ -405,7 +401,7 @@ func (s *scanner) fetch(ctx context.Context, target shard, keys protocol.Range, 
 	defer cancel()
 	var response protocol.Response
 	err := s.router.sendToShard(ctx, target, &protocol.Request{Op: protocol.OpScan, Range: keys}, &response)
-	if err := cmp.Or(err, responseError(&response)); err != nil {
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return scanPage{err: err}
 	}
 	records := response.Records
@@ -414,7 +410,7 @@ func (s *scanner) fetch(ctx context.Context, target shard, keys protocol.Range, 
 	}
 	size := 0
 	for i := range records {
-		size += recordSize(&records[i])
+		size += records[i].Size()
 		if size <= s.share || (awaited && records[i].Name == keys.Start) {
 			continue
 		}
@@ -429,19 +425,7 @@ func (s *scanner) fetch(ctx context.Context, target shard, keys protocol.Range, 
 	return scanPage{
 		records: records,
 		more:    response.More,
-		start:   keyAfter(records[len(records)-1].Name),
+		start:   response.NextStart(),
 		limit:   max(min(4*len(records), fitting-fitting/8), 1),
 	}
-}
-
-func recordSize(record *protocol.Record) int {
-	return bufferedRecordBytes + len(record.Name) + len(record.Value)
-}
-
-func recordsSize(records []protocol.Record) int {
-	size := 0
-	for i := range records {
-		size += recordSize(&records[i])
-	}
-	return size
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // This file keeps a value that crashes its Reconcile function from crashing the cluster forever.
@@ -117,7 +118,7 @@ func (r *reconciler) writeCrashRecord(
 	}}
 	var response protocol.Response
 	err := router.sendByKey(ctx, key, &request, &response)
-	return cmp.Or(err, responseError(&response))
+	return cmp.Or(err, tableerr.FromResponse(&response))
 }
 
 // reconcileKey reads a key and calls the function, unless the key is absent or parked.

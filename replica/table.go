@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Table is a replicated map from string keys to values of type V. Create it with [New] on the nodes,
@@ -69,7 +70,7 @@ func newTable[V any](name string, options Options) *Table[V] {
 	t.checking = make(chan struct{}, 1)
 	t.options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
 	var typed *codec.Typed[V]
-	err := faultAsPanicked(guard.Call(func() (err error) {
+	err := tableerr.FromFault(guard.Call(func() (err error) {
 		typed, err = codec.For[V](options.Codec)
 		return err
 	}))
@@ -238,7 +239,7 @@ func (t *Table[V]) send(ctx context.Context, name string, request *protocol.Requ
 	if err := t.router.sendByKey(ctx, name, request, &response); err != nil {
 		return response, err
 	}
-	return response, responseError(&response)
+	return response, tableerr.FromResponse(&response)
 }
 
 // entry decodes a record. The error is ErrNotFound if the record does not exist.
@@ -251,14 +252,6 @@ func (t *Table[V]) entry(key string, record *protocol.Record) (Entry[V], error) 
 		return Entry[V]{}, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
 	}
 	return Entry[V]{Key: key, Value: value, Revision: record.Revision, TTL: record.Remaining}, nil
-}
-
-// onlyRecord returns the record in a successful response to a request for one key.
-func onlyRecord(response *protocol.Response) (*protocol.Record, error) {
-	if len(response.Records) != 1 {
-		return nil, fmt.Errorf("replica: the response has %d records instead of 1", len(response.Records))
-	}
-	return &response.Records[0], nil
 }
 
 // ReadOption changes one call of Get, GetEntry or GetStale.
@@ -316,10 +309,10 @@ func (t *Table[V]) read(
 	} else {
 		err = t.router.sendByKey(ctx, key, &request, &response)
 	}
-	if err := cmp.Or(err, responseError(&response)); err != nil {
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return Entry[V]{}, err
 	}
-	record, err := onlyRecord(&response)
+	record, err := response.OnlyRecord()
 	if err != nil {
 		return Entry[V]{}, err
 	}

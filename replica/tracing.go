@@ -151,18 +151,14 @@ func (r *router) spanOf(ctx context.Context) trace.Span {
 
 // traceRetry records why a call waits before its next attempt.
 func (r *router) traceRetry(ctx context.Context, request *protocol.Request, cause error) {
-	if span := r.spanOf(ctx); span != nil && !isWatch(request) {
+	if span := r.spanOf(ctx); span != nil && !request.Op.IsWatch() {
 		guardTracing(func() { span.AddEvent("retry", trace.WithAttributes(attributeCause.String(cause.Error()))) })
 	}
 }
 
-func isWatch(request *protocol.Request) bool {
-	return request.Op == protocol.OpWatchKey || request.Op == protocol.OpChanges
-}
-
 // injectTrace makes a request continue the trace of ctx. A watch would add spans without end, so it has none.
 func (r *router) injectTrace(ctx context.Context, request *protocol.Request) {
-	if span := r.spanOf(ctx); span != nil && !isWatch(request) {
+	if span := r.spanOf(ctx); span != nil && !request.Op.IsWatch() {
 		request.Trace = encodeSpanContext(spanContextOf(span))
 	}
 }

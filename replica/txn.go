@@ -14,10 +14,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // ErrCrossPartition means that a transaction has used a key or a prefix without its hash tag.
-const ErrCrossPartition = Error("replica: the key is outside the transaction's hash tag")
+const ErrCrossPartition = tableerr.ErrCrossPartition
 
 const (
 	// conflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
@@ -132,8 +133,8 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 		select {
 		case <-time.After(wakeup.Backoff(conflicts+1, minConflictDelay, maxConflictDelay)):
 		case <-ctx.Done():
-			return outcomeError(false,
-				fmt.Errorf("%d attempts failed, the last with a %s: %w", conflicts+1, err.Error(), causeOf(ctx)))
+			return tableerr.Outcome(false,
+				fmt.Errorf("%d attempts failed, the last with a %s: %w", conflicts+1, err.Error(), tableerr.Cause(ctx)))
 		}
 	}
 }
@@ -168,11 +169,11 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 		}()
 	}
 	if txn.err == nil {
-		err = faultAsPanicked(guard.Call(func() error { return f(txn) }))
+		err = tableerr.FromFault(guard.Call(func() error { return f(txn) }))
 	}
 	interruption := txn.err
 	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", ErrInvalid)
-	if interruption == errConflict {
+	if interruption == tableerr.ErrConflict {
 		return true, interruption
 	}
 	if errors.Is(interruption, ErrUnavailable) {
@@ -197,7 +198,7 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 		}
 		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
 	}
-	if err := responseError(&response); err != nil {
+	if err := tableerr.FromResponse(&response); err != nil {
 		return response.Status == protocol.StatusConflict, err
 	}
 	if failure != nil && response.Status != protocol.StatusDuplicate {
@@ -217,12 +218,12 @@ func (txn *Txn) fail(err error) error {
 func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
 	var response protocol.Response
 	err := txn.router.sendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
-	if err := cmp.Or(err, responseError(&response)); err != nil {
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return nil, txn.fail(err)
 	}
 	// Log indexes of different epochs are not comparable.
 	if txn.readRequests > 0 && response.Epoch != txn.write.ReadEpoch {
-		return nil, txn.fail(errConflict)
+		return nil, txn.fail(tableerr.ErrConflict)
 	}
 	txn.readRequests++
 	txn.write.ReadEpoch = response.Epoch
@@ -247,13 +248,13 @@ func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
 	txn.readRecords++
 	txn.readBytes += len(record.Name) + len(record.Value)
 	if txn.readRecords > protocol.MaxItems {
-		txn.readBytes += bufferedRecordBytes // Nothing else limits the number of records that scans return.
+		txn.readBytes += protocol.RecordOverhead // Nothing else limits the number of records that scans return.
 	}
 	if txn.readBytes > maxTxnReadBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
 			ErrTooLarge, maxTxnReadBytes))
 	}
-	if err := txn.held.grow(recordSize(&record)); err != nil {
+	if err := txn.held.grow(record.Size()); err != nil {
 		return txn.fail(err)
 	}
 	return nil

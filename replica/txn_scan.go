@@ -71,7 +71,7 @@ func (txn *Txn) scan(keys protocol.Range, yield func(*protocol.Record) bool) err
 		if end == "" || txn.err != nil {
 			return txn.err
 		}
-		keys.Start = keyAfter(end)
+		keys.Start = protocol.KeyAfter(end)
 	}
 }
 

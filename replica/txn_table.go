@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // TxnTable is a table as a transaction sees it. Its reads include the transaction's own writes.
@@ -24,7 +25,7 @@ func (t *Table[V]) In(txn *Txn) TxnTable[V] { return TxnTable[V]{table: t, txn: 
 // check returns an error unless the transaction may use the key or prefix.
 func (v TxnTable[V]) check(name string) error {
 	t, txn := v.table, v.txn
-	if err := cmp.Or(txn.err, t.err, checkKey(name)); err != nil {
+	if err := cmp.Or(txn.err, t.err, tableerr.CheckKey(name)); err != nil {
 		return txn.fail(err)
 	}
 	if t.router != txn.router {
@@ -111,7 +112,7 @@ func (v TxnTable[V]) Set(key string, value V, options ...WriteOption) error {
 	} else {
 		encoded, err = v.table.codec.Encode(value)
 	}
-	if err := cmp.Or(err, checkSize("value", encoded)); err != nil {
+	if err := cmp.Or(err, tableerr.CheckSize("value", encoded)); err != nil {
 		return v.txn.fail(fmt.Errorf("replica: write key %q of table %q: %w", key, v.table.name, err))
 	}
 	return v.txn.buffer(protocol.Mutation{Key: qualified, Value: encoded, TTL: o.ttl})

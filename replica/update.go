@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Tx describes the key to the function of an Update or a Method, and lets it delete the key or change its
@@ -71,21 +72,13 @@ func (t *Table[V]) modify(key string, state *keyState, f func(*V, *Tx) error) (v
 	} else {
 		next.value, err = t.codec.Encode(value)
 	}
-	if err := cmp.Or(err, checkSize("value", next.value)); err != nil {
+	if err := cmp.Or(err, tableerr.CheckSize("value", next.value)); err != nil {
 		return value, fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
 	}
 	next.exists = true
 	next.ttl = tx.ttl
 	*state = next
 	return value, nil
-}
-
-func checkSize(what string, encoded []byte) error {
-	if len(encoded) > MaxValueBytes {
-		return fmt.Errorf("%w: the %s has %d bytes, and the limit is %d",
-			ErrTooLarge, what, len(encoded), MaxValueBytes)
-	}
-	return nil
 }
 
 // checkCondition evaluates IfAbsent and IfRevision within a round.
@@ -182,12 +175,12 @@ func (t *Table[V]) Update(
 	response := &outcome.response
 	if outcome.abandonErr != nil {
 		cause := t.router.explain(errWaitingForUpdates, outcome.abandonErr)
-		return zero, outcomeError(response.Status == protocol.StatusUnknown, cause)
+		return zero, tableerr.Outcome(response.Status == protocol.StatusUnknown, cause)
 	}
 	if outcome.sendErr == nil && response.Status == protocol.StatusTooManyBytes {
-		return zero, outcomeError(false, responseError(response))
+		return zero, tableerr.Outcome(false, tableerr.FromResponse(response))
 	}
-	if err := cmp.Or(outcome.sendErr, outcome.applyErr, responseError(response)); err != nil {
+	if err := cmp.Or(outcome.sendErr, outcome.applyErr, tableerr.FromResponse(response)); err != nil {
 		return zero, err
 	}
 	o.setRevision(response.Revision)
@@ -229,7 +222,7 @@ func (r *router) modifyOnCaller(
 		select {
 		case states <- state:
 		case <-ctx.Done():
-			return skip(causeOf(ctx))
+			return skip(tableerr.Cause(ctx))
 		}
 		// The call has no effect in the write of an earlier round, so this one is not a retry of it.
 		m.call.ID = r.newCallID()
@@ -242,20 +235,20 @@ func (r *router) modifyOnCaller(
 		case <-r.ctx.Done():
 			return skip(r.closedErr)
 		}
-		return skip(cmp.Or(causeOf(ctx), context.Canceled))
+		return skip(cmp.Or(tableerr.Cause(ctx), context.Canceled))
 	}
 	m.deadline, _ = ctx.Deadline()
 	if ctx.Err() != nil {
-		return modificationOutcome{sendErr: outcomeError(false, causeOf(ctx))}
+		return modificationOutcome{sendErr: tableerr.Outcome(false, tableerr.Cause(ctx))}
 	}
 	if !r.updates.enqueue(m) {
-		return modificationOutcome{sendErr: outcomeError(false, r.closedErr)}
+		return modificationOutcome{sendErr: tableerr.Outcome(false, r.closedErr)}
 	}
 
 	applyAndReport := func(state *keyState) {
 		applied := applyResult{err: errSkipped} // The round continues if the function calls runtime.Goexit.
 		defer func() { results <- applied }()
-		applied.err = faultAsPanicked(guard.Call(func() (err error) {
+		applied.err = tableerr.FromFault(guard.Call(func() (err error) {
 			applied.result, err = apply(state)
 			return err
 		}))
@@ -267,7 +260,7 @@ func (r *router) modifyOnCaller(
 		case outcome := <-outcomes:
 			return outcome
 		case <-ctx.Done():
-			r.updates.abandon(m, causeOf(ctx))
+			r.updates.abandon(m, tableerr.Cause(ctx))
 			return <-outcomes
 		}
 	}

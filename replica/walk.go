@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // tableWalk reads a table one partition after another. A key that exists during the whole walk appears
@@ -36,7 +37,7 @@ func (w *tableWalk) done() bool { return w.Count > 0 && w.Next >= w.Count && len
 func (w *tableWalk) nextPage(ctx context.Context, r *router) (protocol.Response, error) {
 	var page protocol.Response
 	if err := r.cluster.waitVersion(ctx, w.Version); err != nil {
-		return page, outcomeError(false, err)
+		return page, tableerr.Outcome(false, err)
 	}
 	for {
 		routes, err := r.routes(ctx)
@@ -58,24 +59,21 @@ func (w *tableWalk) nextPage(ctx context.Context, r *router) (protocol.Response,
 			Op: protocol.OpScan, Range: protocol.Range{Table: w.Table, Start: string(current.Start)},
 		}
 		err = r.sendToShard(ctx, shard{partition: current.Partition, count: current.Count}, &request, &page)
-		if errors.Is(err, errSplit) {
+		if errors.Is(err, tableerr.ErrSplit) {
 			w.Pending[last].Count *= 2
 			sibling := w.Pending[last]
 			sibling.Partition += current.Count
 			w.Pending = append(w.Pending, sibling)
 			continue
 		}
-		if err := cmp.Or(err, responseError(&page)); err != nil {
+		if err := cmp.Or(err, tableerr.FromResponse(&page)); err != nil {
 			return page, err
 		}
 		if page.More && len(page.Records) > 0 {
-			w.Pending[last].Start = []byte(startAfter(page.Records))
+			w.Pending[last].Start = []byte(page.NextStart())
 		} else {
 			w.Pending = w.Pending[:last]
 		}
 		return page, nil
 	}
 }
-
-// startAfter returns the smallest key that follows a page of a scan. The page must not be empty.
-func startAfter(page []protocol.Record) string { return page[len(page)-1].Name + "\x00" }

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // MaxWatches is the number of watches that one node or client can run, on all tables together. A watch of a
@@ -20,7 +21,7 @@ const MaxWatches = 200_000
 
 // ErrTooManyWatches means that a watch would exceed [MaxWatches] or a node's clusterkit.ClientLimits.
 // A watch of Dial reports the latter as the cause of ErrUnavailable, and continues when the node has room.
-const ErrTooManyWatches = Error("replica: too many watches")
+const ErrTooManyWatches = tableerr.ErrTooManyWatches
 
 const (
 	// keyPollTimeout is the duration of the long poll for a key. Heartbeats detect a dead connection earlier.
@@ -163,10 +164,10 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 			}
 			if err == nil {
 				request.After = response.Position
-				err = held.grow(recordsSize(response.Records))
+				err = held.grow(protocol.RecordsSize(response.Records))
 			}
 			switch {
-			case err == errSplit:
+			case err == tableerr.ErrSplit:
 			case err != nil:
 				if !yield(recordEvent{}, err) || !isUnreachable(err) {
 					return
@@ -229,7 +230,7 @@ func isUnreachable(err error) bool {
 // watchEnded returns the last error of a watch if ctx is done or the router is closed, and otherwise nil.
 func (r *router) watchEnded(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return causeOf(ctx)
+		return tableerr.Cause(ctx)
 	}
 	if r.ctx.Err() != nil {
 		return r.closedErr
@@ -262,7 +263,7 @@ func (r *router) watchRoutes(ctx context.Context) (routes, error) {
 // poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
 // ask for an immediate response, because only that tells an idle partition from an unreachable one.
 //
-// The error is errSplit, errCompacted, an unreachableError, or one that ends the watch.
+// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an unreachableError, or one that ends the watch.
 func (r *router) poll(
 	ctx context.Context, target shard, request *protocol.Request, response *protocol.Response,
 	timeout time.Duration,
@@ -278,7 +279,7 @@ func (r *router) poll(
 		case err != nil:
 			return err
 		case routes.partitionCount() != target.count:
-			return errSplit
+			return tableerr.ErrSplit
 		case x.failures > 0 && time.Since(failingSince) >= unreachableTimeout:
 			return unreachableError{x.giveUp(nil)}
 		}
@@ -292,7 +293,7 @@ func (r *router) poll(
 		release()
 		switch next {
 		case stepDone:
-			return responseError(response)
+			return tableerr.FromResponse(response)
 		case stepGiveUp:
 			return x.cause
 		case stepRetry, stepBackOff:
@@ -336,7 +337,7 @@ func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
 	case slots <- struct{}{}:
 		return func() { <-slots }, nil
 	case <-ctx.Done():
-		return nil, causeOf(ctx)
+		return nil, tableerr.Cause(ctx)
 	case <-timer.C:
 		return nil, unreachableError{x.giveUp(errors.New("other watches are waiting for the same partition"))}
 	}

@@ -75,7 +75,7 @@ type subscription struct {
 	// revision separates the changes up to the subscriber's position from the later ones.
 	revision uint64
 
-	// changes follow changesAfter, and wait for the watch. size is the sum of their recordSize.
+	// changes follow changesAfter, and wait for the watch. size is the sum of their sizes.
 	changes      []protocol.Record
 	changesAfter replog.Position
 	size         int
@@ -319,7 +319,7 @@ func (f *feed) match(changes []protocol.Record, lengths []int) map[*subscription
 func (s *subscription) offer(changes []*protocol.Record) bool {
 	size := s.size
 	for _, change := range changes {
-		size += recordSize(change)
+		size += change.Size()
 	}
 	if size > smallBatchBytes {
 		return false

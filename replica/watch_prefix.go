@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
@@ -168,9 +169,9 @@ func (w *prefixWatch) emit(event recordEvent, err error) error {
 // handleError returns nil if the watch can continue.
 func (w *prefixWatch) handleError(err error) error {
 	switch {
-	case err == errSplit:
+	case err == tableerr.ErrSplit:
 		return nil
-	case errors.Is(err, errCompacted):
+	case errors.Is(err, tableerr.ErrCompacted):
 		w.progress = nil
 		return w.emit(recordEvent{kind: EventResync}, nil)
 	case !isUnreachable(err):
@@ -219,7 +220,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	for err == nil {
 		select {
 		case <-ctx.Done():
-			return causeOf(ctx)
+			return tableerr.Cause(ctx)
 		case batch := <-batches:
 			w.refreshCursor()
 			if batch.handover {
@@ -317,7 +318,7 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
 		w.progress = []watchProgress{{listing: true}}
 	}
 	if w.clusterID != routes.clusterID() {
-		return nil, errCompacted // The cursor belongs to another cluster.
+		return nil, tableerr.ErrCompacted // The cursor belongs to another cluster.
 	}
 	shards := shardsOf(routes, w.keys.Prefix)
 	if len(shards) < len(w.progress) {
@@ -326,11 +327,11 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
 		defer cancel()
 		w.router.refreshRoutes()
 		if w.router.cluster.waitVersion(waitCtx, routes.version()+1) == nil || w.router.watchEnded(ctx) != nil {
-			return nil, errSplit
+			return nil, tableerr.ErrSplit
 		}
 	}
 	if len(shards)%len(w.progress) != 0 {
-		return nil, errCompacted
+		return nil, tableerr.ErrCompacted
 	}
 	w.progress = slices.Repeat(w.progress, len(shards)/len(w.progress))
 	w.unlisted = 0
@@ -486,7 +487,7 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 	batch := watchBatch{index: f.index}
 	if f.progress.listing && !f.progress.behindPage() {
 		batch.records, batch.err = f.readPage(ctx)
-		batch.size = recordsSize(batch.records)
+		batch.size = protocol.RecordsSize(batch.records)
 	} else {
 		batch.records, batch.size, batch.err = f.readChanges(ctx)
 	}
@@ -540,7 +541,7 @@ func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, er
 	f.caughtUp = p.position == response.Position
 	f.revision = response.Revision
 	if n := len(response.Records); n > 0 {
-		p.nextKey = keyAfter(response.Records[n-1].Name)
+		p.nextKey = protocol.KeyAfter(response.Records[n-1].Name)
 	}
 	return response.Records, nil
 }
@@ -555,7 +556,7 @@ func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record,
 		return nil, 0, err
 	}
 	changes := response.Records
-	size := recordsSize(changes)
+	size := protocol.RecordsSize(changes)
 	if size > smallBatchBytes && !f.hasSlot {
 		f.hasSlot = true
 		select {

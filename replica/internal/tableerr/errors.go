@@ -1,0 +1,63 @@
+// Package tableerr defines the errors of tables, and derives them from responses, contexts and panics.
+// Package replica exports and documents the errors that reach applications.
+package tableerr
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Error is an error whose text identifies it, so that it can travel between processes.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// Errors that tables share with other packages.
+var (
+	ErrUnavailable  = topology.ErrUnavailable
+	ErrUnknown      = topology.ErrUnknown
+	ErrInvalid      = topology.ErrInvalid
+	ErrDenied       = access.ErrDenied
+	ErrIncompatible = version.ErrIncompatible
+	ErrType         = codec.ErrType
+	ErrTypeMismatch = codec.ErrTypeMismatch
+)
+
+// Errors of tables. Their texts are part of the protocol.
+const (
+	ErrNotFound        = Error("replica: the key does not exist")
+	ErrConditionFailed = Error("replica: the condition does not hold")
+	ErrTooLarge        = Error("replica: the request is too large")
+	ErrUnknownTable    = Error("replica: unknown table")
+	ErrUnknownMethod   = Error("replica: unknown method")
+	ErrKeyReused       = Error("replica: the idempotency key belongs to a different request")
+	ErrFenced          = Error("replica: another node reconciles the key now")
+	ErrPanicked        = Error("replica: the function panicked")
+	ErrAlreadyApplied  = Error("replica: the call has already taken effect, and its result was not kept")
+	ErrTooFewReplicas  = Error("replica: too few in-sync replicas")
+	ErrFull            = Error("replica: the storage is full")
+	ErrOverloaded      = Error("replica: the primary is overloaded")
+	ErrTooManyBytes    = Error("replica: too many bytes in flight")
+	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")
+	ErrTooManyWatches  = Error("replica: too many watches")
+)
+
+// KeyErrors maps each failed key of a call to its error.
+type KeyErrors map[string]error
+
+func (e KeyErrors) Error() string {
+	if len(e) == 0 {
+		return "replica: no key failed"
+	}
+	first := slices.Min(slices.Collect(maps.Keys(e)))
+	return fmt.Sprintf("replica: %d keys failed, such as %q: %v", len(e), first, e[first])
+}
+
+// Unwrap returns the errors of all keys.
+func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
