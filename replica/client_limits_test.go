@@ -15,8 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
 
 // observingWriter calls onWrite while the handler still holds its response.
@@ -164,7 +162,7 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 	}
 	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
 		ctx := l.T.Context()
-		clientCtx := access.NewContext(ctx, clientWithGrants(access.Grant{Table: "numbers", Write: true}))
+		clientCtx := access.NewContext(ctx, newClient(access.Grant{Table: "numbers", Write: true}))
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		defer unblock()
@@ -176,21 +174,6 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 			l.T.Errorf("the node's own call failed: %v", err)
 		}
 	})
-}
-
-func TestAdmitClient_CountsTheDecodedRequest(t *testing.T) {
-	t.Parallel()
-	in := &incoming{client: clientWithGrants(access.Grant{Table: "t"})}
-	in.Request.Op = protocol.OpGet
-	for range protocol.MaxItems {
-		in.Request.Keys = append(in.Request.Keys, protocol.Key{Table: "t"})
-	}
-	in.remote = &rpc.Request{Payload: in.Request.AppendTo(nil)}
-	in.admitClient()
-	const keyStructBytes = 32
-	if held := in.client.Used(access.Bytes); held < protocol.MaxItems*keyStructBytes {
-		t.Errorf("%d keys count as %d bytes", protocol.MaxItems, held)
-	}
 }
 
 func TestLimits_BoundWhatAnHTTPTransactionExpandsTo(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -266,7 +267,7 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	r.cancel = cancel
 	if !slices.ContainsFunc(r.members, func(m *modification) bool { return !m.forClient }) {
-		ctx = markForClient(ctx)
+		ctx = policy.MarkForClient(ctx)
 	}
 	return r, roundContext{Context: ctx, deadline: r.lastDeadline()}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
@@ -76,7 +77,7 @@ var errRoutesChanged = errors.New("the routes changed during the dial")
 
 // connect returns the client for a node. It dials the node if necessary.
 func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.Client, error) {
-	key := connectionKey{node: node, forClients: r.local != nil && isForClient(ctx)}
+	key := connectionKey{node: node, forClients: r.local != nil && policy.IsForClient(ctx)}
 	r.mu.Lock()
 	c := r.connections[key]
 	if c == nil && r.ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
@@ -309,4 +310,62 @@ func (c *requestConnection) submit() {
 	}
 	clear(c.batch)
 	c.batch = c.batch[:0]
+}
+
+// admitClient applies the role and the limits of the client that has sent a valid request. It refuses the request
+// and reports false unless they allow it.
+func (in *incoming) admitClient() bool {
+	request := &in.Request
+	if denial := policy.Denial(in.client, request); denial != "" {
+		in.refuse(protocol.StatusDenied, denial)
+		return false
+	}
+	request.ForClient = request.ForClient || in.client != nil
+	in.ReadOnly = in.client.IsReadOnly()
+	if request.Op == protocol.OpWrite && request.Write.Scope.IsTagScope() {
+		for i := range request.Write.Calls {
+			call := &request.Write.Calls[i]
+			call.IdempotencyKey = policy.TagIdempotencyKey(in.client, call.IdempotencyKey)
+		}
+	}
+
+	size := int64(len(in.remote.Payload) + decodedBytes(request))
+	resource, units, refusal := access.Bytes, size+requestOverhead, protocol.StatusTooManyBytes
+	if request.Op.IsWatch() {
+		// A long key counts as several watches, so that their number also bounds their memory.
+		resource, units, refusal = access.Watches, 1+size/requestOverhead, protocol.StatusTooManyWatches
+	}
+	if err := in.client.Reserve(resource, units); err != nil {
+		in.refuse(refusal, err.Error())
+		return false
+	}
+	in.resource = resource
+	in.units = units
+	return true
+}
+
+// hasRoomForResponse reports whether the connection and its client may queue a response of size bytes.
+func (in *incoming) hasRoomForResponse(size int) bool {
+	return in.remote.UnsentBytes() <= maxUnsentBytes && in.client.HasRoom(access.Bytes, int64(size))
+}
+
+// decodedItemBytes is about the memory of a decoded key, read, mutation or call, without its strings.
+const decodedItemBytes = 128
+
+// decodedBytes returns the memory that a request needs in addition to its encoding. The decoder copies the keys,
+// and the values point into the encoding.
+func decodedBytes(request *protocol.Request) int {
+	write := &request.Write
+	size := decodedItemBytes * (len(request.Keys) + len(write.Reads) + len(write.Mutations) + len(write.Calls))
+	for _, key := range request.Keys {
+		size += len(key.Name)
+	}
+	for i := range write.Reads {
+		read := &write.Reads[i]
+		size += len(read.Key.Name) + len(read.Start) + len(read.End)
+	}
+	for i := range write.Mutations {
+		size += len(write.Mutations[i].Key.Name)
+	}
+	return size
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 )
 
 // maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
@@ -59,7 +60,7 @@ func (t *Table[V]) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key 
 	if key == "" && !query.Has("watch") {
 		bytes = maxListBytes
 	}
-	release, err := reserveBytes(r.Context(), bytes)
+	release, err := policy.ReserveBytes(r.Context(), bytes)
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func (t *Table[V]) serveGet(w http.ResponseWriter, r *http.Request, key string, 
 	if err != nil {
 		return err
 	}
-	release, err := reserveBytes(r.Context(), int64(len(body)))
+	release, err := policy.ReserveBytes(r.Context(), int64(len(body)))
 	if err != nil {
 		return err
 	}

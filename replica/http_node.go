@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -23,7 +24,7 @@ func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) e
 		writeAPIError(w, errNotStarted)
 		return nil
 	}
-	if err := authorizeCall(r.Context(), protocol.OpDescribe, protocol.Key{Table: name}); err != nil {
+	if err := policy.Authorize(r.Context(), protocol.OpDescribe, protocol.Key{Table: name}); err != nil {
 		writeAPIError(w, err)
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -142,7 +143,7 @@ func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.V
 		lastKey = record.Name
 	}
 	// The request has reserved maxListBytes, and the last entry may exceed that.
-	release, err := reserveBytes(r.Context(), int64(max(size-maxListBytes, 0)))
+	release, err := policy.ReserveBytes(r.Context(), int64(max(size-maxListBytes, 0)))
 	if err != nil {
 		return err
 	}
@@ -274,7 +275,7 @@ func (t *Table[V]) streamEvents(
 	}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
-	ctx, cancel := context.WithCancel(markForClient(r.Context()))
+	ctx, cancel := context.WithCancel(policy.MarkForClient(r.Context()))
 	defer cancel()
 	stream.cancel = cancel
 	heartbeats.Go(func() { stream.sendHeartbeats(ctx) })
@@ -288,7 +289,7 @@ func (t *Table[V]) streamEvents(
 			break
 		}
 		text := t.formatEvent(ctx, event, err, maxIDBytes)
-		release, err := reserveBytes(ctx, int64(len(text)))
+		release, err := policy.ReserveBytes(ctx, int64(len(text)))
 		if err != nil {
 			stream.send(t.formatEvent(ctx, Event[V]{}, err, maxIDBytes))
 			break

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -135,7 +136,7 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return fmt.Errorf("%w: the Content-Type is %q: use application/json", ErrInvalid, mediaType)
 	}
-	release, err := reserveBytes(r.Context(), bodyBytes(r))
+	release, err := policy.ReserveBytes(r.Context(), bodyBytes(r))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -60,7 +61,7 @@ func (t *Table[V]) CountLocal(ctx context.Context) (map[int]int, error) {
 	if err := t.store.checkRunning(); err != nil {
 		return nil, err
 	}
-	if err := authorizeCall(ctx, protocol.OpScan, t.key("")); err != nil {
+	if err := policy.Authorize(ctx, protocol.OpScan, t.key("")); err != nil {
 		return nil, err
 	}
 	spans := make(map[int]kv.Span)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -268,7 +269,7 @@ func (s *store) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
 ) error {
 	s.router.injectTrace(ctx, request)
-	request.ForClient = isForClient(ctx)
+	request.ForClient = policy.IsForClient(ctx)
 	in := newLocalIncoming(request)
 	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.
 	s.runLocal(ctx, in, response)

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
@@ -349,11 +350,11 @@ func (r *router) sendToNode(
 	ctx context.Context, routes routes, node string, target shard,
 	request *protocol.Request, response *protocol.Response,
 ) error {
-	if denial := authorize(access.FromContext(ctx), request); denial != "" {
+	if denial := policy.Denial(access.FromContext(ctx), request); denial != "" {
 		*response = protocol.Response{Status: protocol.StatusDenied, Message: denial}
 		return nil
 	}
-	request.ForClient = isForClient(ctx)
+	request.ForClient = policy.IsForClient(ctx)
 	request.Partition = target.partition
 	request.PartitionCount = target.count
 	request.TopologyVersion = routes.version()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -117,7 +118,7 @@ func (t *Table[V]) scanRecords(
 
 // check is begin for a call that outlasts its timeout.
 func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration) error {
-	if err := authorizeCall(ctx, protocol.OpScan, t.key(name)); err != nil {
+	if err := policy.Authorize(ctx, protocol.OpScan, t.key(name)); err != nil {
 		return err
 	}
 	if t.err != nil || t.verified.Load() {
@@ -212,7 +213,7 @@ func (r *router) scan(
 			return
 		}
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}
-		s.held = newReservation(ctx)
+		s.held = policy.NewReservation(ctx)
 		err := s.merge(ctx, yield)
 		for err == tableerr.ErrSplit {
 			err = s.merge(ctx, yield)
@@ -235,7 +236,7 @@ type scanner struct {
 	// share is the memory for one page of one partition.
 	share int
 	// held counts the streams and their pages.
-	held *reservation
+	held *policy.Reservation
 	// fetches queues the requests for pages. It has room for one of each partition.
 	fetches chan func()
 }
@@ -284,7 +285,7 @@ func (h *streamHeap) Pop() any {
 
 // merge yields the remaining records. After tableerr.ErrSplit it may be called again.
 func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error) bool) error {
-	defer s.held.release()
+	defer s.held.Release()
 	var fetchers sync.WaitGroup
 	defer fetchers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -294,7 +295,7 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 		return err
 	}
 	defer close(s.fetches)
-	for range min(len(streams), prefetchLimit(ctx, maxPagesInFlight)) {
+	for range min(len(streams), policy.PrefetchLimit(ctx, maxPagesInFlight)) {
 		fetchers.Go(s.runFetches)
 	}
 	for len(streams) > 0 && s.remaining > 0 {
@@ -315,7 +316,7 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 			}
 			if len(stream.records) == 0 {
 				stream.records = nil // An empty slice would keep the page.
-				s.held.shrink(stream.size)
+				s.held.Shrink(stream.size)
 			}
 		case stream.more:
 			s.requestPage(ctx, stream)
@@ -342,7 +343,7 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 		return nil, err
 	}
 	shards := shardsOf(routes, s.keys.Prefix)
-	if err := s.held.grow(len(shards) * scanStreamBytes); err != nil {
+	if err := s.held.Grow(len(shards) * scanStreamBytes); err != nil {
 		return nil, err
 	}
 	// The current and the next pages together take at most an eighth of a client's limit.
@@ -381,7 +382,7 @@ func (s *scanner) requestPage(ctx context.Context, stream *scanStream) {
 	s.fetches <- func() {
 		page := s.fetch(ctx, stream.target, keys, awaited)
 		page.size = protocol.RecordsSize(page.records)
-		if err := s.held.grow(page.size); err != nil {
+		if err := s.held.Grow(page.size); err != nil {
 			page = scanPage{err: err}
 		}
 		next <- page

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -51,7 +52,7 @@ type Txn struct {
 	readRequests, readRecords, scans int
 	readBytes, writeBytes            int
 	// held counts the records that were read toward the limit of the client in ctx.
-	held *reservation
+	held *policy.Reservation
 	// err makes the attempt fail, whatever the function returns.
 	err error
 }
@@ -114,11 +115,11 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
 	}
-	options.idempotencyKey = tagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
+	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
 		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
-			ctx: ctx, router: r, tag: tag, held: newReservation(ctx),
+			ctx: ctx, router: r, tag: tag, held: policy.NewReservation(ctx),
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
@@ -158,7 +159,7 @@ func (txn *Txn) releaseKeyLock() {
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
 func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict bool, err error) {
-	defer txn.held.release()
+	defer txn.held.Release()
 	lockReleased := false
 	if txn.write.LockID != 0 {
 		stop := context.AfterFunc(txn.ctx, txn.releaseKeyLock)
@@ -254,7 +255,7 @@ func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
 		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
 			ErrTooLarge, maxTxnReadBytes))
 	}
-	if err := txn.held.grow(record.Size()); err != nil {
+	if err := txn.held.Grow(record.Size()); err != nil {
 		return txn.fail(err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -154,7 +155,7 @@ func (t *Table[V]) Update(
 		return zero, err
 	}
 	// A round combines the calls of different clients, so its requests carry none of them.
-	if err := authorizeCall(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
+	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
 		return zero, err
 	}
 
@@ -210,7 +211,7 @@ func (r *router) modifyOnCaller(
 		call:          r.newCall(ctx, options.idempotencyKey, options.roundFingerprint("update", nil)),
 		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
 		span:          r.spanOf(ctx),
-		forClient:     isForClient(ctx),
+		forClient:     policy.IsForClient(ctx),
 		client:        access.FromContext(ctx),
 	}
 	// skip lets the round continue without the caller, whose function may still be running.

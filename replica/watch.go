@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
@@ -148,13 +149,13 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 			return
 		}
 		defer r.removeWatches(ctx, 1)
-		held := newReservation(ctx)
-		defer held.release()
+		held := policy.NewReservation(ctx)
+		defer held.Release()
 		// After the first event, the consumer knows the key at request.Revision.
 		first := true
 		request := protocol.Request{Op: protocol.OpWatchKey, Keys: []protocol.Key{key}}
 		for {
-			held.release()
+			held.Release()
 			var response protocol.Response
 			routes, err := r.watchRoutes(ctx)
 			if err == nil {
@@ -164,7 +165,7 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 			}
 			if err == nil {
 				request.After = response.Position
-				err = held.grow(protocol.RecordsSize(response.Records))
+				err = held.Grow(protocol.RecordsSize(response.Records))
 			}
 			switch {
 			case err == tableerr.ErrSplit:
@@ -190,7 +191,7 @@ func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recor
 
 // watchCount returns the counter for the watches of ctx.
 func (r *router) watchCount(ctx context.Context) *atomic.Int64 {
-	if isForClient(ctx) {
+	if policy.IsForClient(ctx) {
 		return &r.clientWatches
 	}
 	return &r.watches
@@ -321,7 +322,7 @@ func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
 		return func() {}, nil
 	}
 	r := x.router
-	key := pollSlotsKey{partition: x.target.partition, forClients: isForClient(ctx)}
+	key := pollSlotsKey{partition: x.target.partition, forClients: policy.IsForClient(ctx)}
 	semaphore, ok := r.pollSlots.Load(key)
 	if !ok {
 		semaphore, _ = r.pollSlots.LoadOrStore(key, make(chan struct{}, maxImmediatePolls))

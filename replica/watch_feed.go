@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -80,7 +81,7 @@ type subscription struct {
 	changesAfter replog.Position
 	size         int
 	// held is the reservation of the watch. It counts the changes until the watch has delivered them.
-	held *reservation
+	held *policy.Reservation
 	// err is an unreachableError, or nil.
 	err error
 }
@@ -324,7 +325,7 @@ func (s *subscription) offer(changes []*protocol.Record) bool {
 	if size > smallBatchBytes {
 		return false
 	}
-	if err := s.held.grow(size - s.size); err != nil {
+	if err := s.held.Grow(size - s.size); err != nil {
 		return false // The watch reports the limit if its own poll reaches it too.
 	}
 	s.changesAfter = s.takenPosition()

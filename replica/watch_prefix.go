@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -68,7 +69,7 @@ func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...Wa
 // watchPrefix is Table.WatchPrefix without the decoding. It uses the Table, Prefix and KeysOnly of the range.
 func (r *router) watchPrefix(ctx context.Context, keys protocol.Range, from Cursor) iter.Seq2[recordEvent, error] {
 	return func(yield func(recordEvent, error) bool) {
-		w := prefixWatch{router: r, keys: keys, yield: yield, held: newReservation(ctx)}
+		w := prefixWatch{router: r, keys: keys, yield: yield, held: policy.NewReservation(ctx)}
 		err := w.resume(from)
 		for err == nil {
 			err = w.handleError(w.run(ctx))
@@ -87,7 +88,7 @@ type prefixWatch struct {
 	keys   protocol.Range
 	yield  func(recordEvent, error) bool
 	// held counts the records that the followers and the feeds have read, until the consumer has got them.
-	held *reservation
+	held *policy.Reservation
 
 	clusterID string
 	// progress is what the consumer has got of each partition. It is nil before a listing.
@@ -193,15 +194,15 @@ func (w *prefixWatch) run(ctx context.Context) error {
 		return err
 	}
 	defer w.router.removeWatches(ctx, int64(len(shards)))
-	defer w.held.release()
+	defer w.held.Release()
 
 	var followers sync.WaitGroup
 	followCtx, cancel := context.WithCancel(ctx)
 	defer followers.Wait()
 	defer cancel()
 	batches := make(chan watchBatch)
-	listings := make(chan struct{}, prefetchLimit(ctx, maxConcurrentListings))
-	slots := make(chan struct{}, prefetchLimit(ctx, maxLargeBatches))
+	listings := make(chan struct{}, policy.PrefetchLimit(ctx, maxConcurrentListings))
+	slots := make(chan struct{}, policy.PrefetchLimit(ctx, maxLargeBatches))
 	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
@@ -358,7 +359,7 @@ func (w *prefixWatch) resetCursor() {
 
 // deliver yields the events of a batch. An error stops the followers.
 func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
-	defer w.held.shrink(batch.size)
+	defer w.held.Shrink(batch.size)
 	if isUnreachable(batch.err) {
 		return w.handleError(batch.err)
 	}
@@ -409,7 +410,7 @@ type partitionFollower struct {
 	subscribeAt time.Time
 
 	batches chan<- watchBatch
-	held    *reservation
+	held    *policy.Reservation
 	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
 	listings, slots chan struct{}
 	hasSlot         bool
@@ -491,7 +492,7 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 	} else {
 		batch.records, batch.size, batch.err = f.readChanges(ctx)
 	}
-	if err := f.held.grow(batch.size); err != nil {
+	if err := f.held.Grow(batch.size); err != nil {
 		batch = watchBatch{index: f.index, err: err}
 	}
 	batch.progress = f.progress
