@@ -125,7 +125,7 @@ func clientRouter(c *client.Client) *router {
 	return resources.GetOrCreate(c, func() *router {
 		r := newRouter(clientCluster{c}, client.ErrClosed)
 		r.client = c
-		r.setTracerProvider(c.TracerProvider())
+		r.Tracer().SetProvider(c.TracerProvider())
 		return r
 	})
 }

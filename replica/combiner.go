@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
 // combiner runs read-modify-write cycles. Update uses it in the calling process, and Method on the primary.
@@ -359,4 +360,16 @@ func (c *combiner) setStage(m *modification, next stage) bool {
 	}
 	m.stage = next
 	return true
+}
+
+// withSpan returns the context for the requests of a round. They continue the trace of the first sampled member.
+func (r *round) withSpan(ctx context.Context) context.Context {
+	var parent trace.Span
+	for _, m := range r.members {
+		parent = tracing.Join(parent, m.span)
+	}
+	if parent == nil {
+		return ctx
+	}
+	return trace.ContextWithSpan(ctx, parent)
 }

@@ -46,7 +46,7 @@ func (t *Table[V]) serve(w http.ResponseWriter, r *http.Request) error {
 	if t.err != nil {
 		return fmt.Errorf("the table is declared incorrectly: %s", t.err.Error()) // The client is not at fault.
 	}
-	r = t.router.continueTrace(r)
+	r = t.router.Tracer().ContinueHTTP(r)
 	query, err := parseQuery(r)
 	if err != nil {
 		return err

@@ -116,7 +116,7 @@ type transactionHandler struct {
 }
 
 func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if err := h.serve(w, h.router.continueTrace(r)); err != nil {
+	if err := h.serve(w, h.router.Tracer().ContinueHTTP(r)); err != nil {
 		writeError(w, err)
 	}
 }

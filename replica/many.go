@@ -146,8 +146,8 @@ func (b *batchRun) writeToShard(ctx context.Context, target shard, call protocol
 // calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
 // stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
 func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) (err error) {
-	ctx, span := t.router.startCall(ctx, "SetMany", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "SetMany", t.name)
+	defer span.End(&err)
 	o := collectWriteOptions(options)
 	if o.condition != protocol.Always || o.idempotencyKey != "" || o.revisionOut != nil {
 		return fmt.Errorf("%w: SetMany has an option other than WithTTL: use Set or Transact", ErrInvalid)
@@ -178,8 +178,8 @@ func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...
 // GetMany returns the values of the keys that exist. It reads all partitions concurrently. Each key is read
 // as by Get, but the result is not a snapshot. If the error is a [KeyErrors], the result has the other keys.
 func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (_ map[string]V, err error) {
-	ctx, span := t.router.startCall(ctx, "GetMany", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "GetMany", t.name)
+	defer span.End(&err)
 	if t.err != nil {
 		return nil, t.err
 	}

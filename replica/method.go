@@ -119,8 +119,8 @@ func (m *method[V, A, R]) run(key string, state *keyState, call protocol.Method)
 }
 
 func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, options ...WriteOption) (_ R, err error) {
-	ctx, span := m.table.router.startCall(ctx, m.name, m.table.name)
-	defer span.end(&err)
+	ctx, span := m.table.router.Tracer().StartCall(ctx, m.name, m.table.name)
+	defer span.End(&err)
 	var zero R
 	o := collectWriteOptions(options)
 	if err := cmp.Or(m.err, o.err); err != nil {
@@ -268,7 +268,7 @@ func (s *store) awaitMethods() {
 func (s *store) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
 ) error {
-	s.router.injectTrace(ctx, request)
+	s.router.Tracer().Inject(ctx, request)
 	request.ForClient = policy.IsForClient(ctx)
 	in := newLocalIncoming(request)
 	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.

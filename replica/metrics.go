@@ -3,9 +3,7 @@ package replica
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -45,20 +43,12 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 	return lag
 }
 
-// tableLabel returns a table's name as valid UTF-8, which Prometheus and JSON require.
-func tableLabel(name string) string {
-	if utf8.ValidString(name) {
-		return name
-	}
-	return strconv.Quote(name)
-}
-
 func (s *store) collectTables(out metricWriter, status *engine.Status) {
 	sizes := sumByTable(s.partitionSizes())
 	for name, table := range s.counters.tables {
-		label := []string{"table", tableLabel(name)}
+		label := []string{"table", name}
 		for op := range operationCount {
-			collectOperation(out, tableLabel(name), op, &table.operations[op])
+			collectOperation(out, name, op, &table.operations[op])
 		}
 		if name == "" {
 			continue
@@ -76,16 +66,16 @@ func (s *store) collectTables(out metricWriter, status *engine.Status) {
 			table.failedConditions.Load(), label...)
 		const help = "Calls of this process that gave up with ErrUnavailable or ErrUnknown, after their retries."
 		out.counter("table_failed_calls_total", help, table.unavailableCalls.Load(),
-			"table", tableLabel(name), "outcome", "unavailable")
+			"table", name, "outcome", "unavailable")
 		out.counter("table_failed_calls_total", help, table.unknownCalls.Load(),
-			"table", tableLabel(name), "outcome", "unknown")
+			"table", name, "outcome", "unknown")
 	}
 	for _, r := range s.reconcilers {
 		r.mu.Lock()
 		parked := r.parked
 		r.mu.Unlock()
 		out.gauge("replica_parked_keys", "Keys that this node is the primary of, and whose Reconcile function "+
-			"crashes the process.", float64(parked), "table", tableLabel(r.table))
+			"crashes the process.", float64(parked), "table", r.table)
 	}
 }
 

@@ -187,7 +187,7 @@ func (s *store) tableReports(recent *load, sizes map[string]engine.Size) (report
 		}
 		load := recent.tables[name]
 		reports = append(reports, tableReport{Latency: load.latency, TableStats: api.TableStats{
-			Name:            tableLabel(name),
+			Name:            name,
 			Codec:           table.format.Name(),
 			TTLSeconds:      table.options.TTL.Seconds(),
 			PrimaryOnly:     table.options.PrimaryOnly,

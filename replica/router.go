@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -56,8 +57,7 @@ type router struct {
 	// following is true once followRoutes runs.
 	following atomic.Bool
 	updates   combiner
-	// tracer is nil while tracing is off.
-	tracer atomic.Pointer[tracer]
+	tracer    tracing.Tracer
 	// watches counts the process's own watches, and clientWatches those that it runs for clients; see MaxWatches.
 	watches, clientWatches atomic.Int64
 	// pollSlots maps a pollSlotsKey to its semaphore; see maxImmediatePolls.
@@ -112,6 +112,14 @@ func newRouter(c cluster, closedErr error) *router {
 	rand.Read(r.callPrefix[:]) //#nosec G104 -- it never returns an error
 	r.updates.init(r.spawn, r.sendByKey)
 	return r
+}
+
+// Tracer returns the tracer of the router's calls. It returns nil if the receiver is nil.
+func (r *router) Tracer() *tracing.Tracer {
+	if r == nil {
+		return nil
+	}
+	return &r.tracer
 }
 
 // Close fails all calls and waits for the router's goroutines.
@@ -241,7 +249,7 @@ func (x *exchange) run(ctx context.Context) error {
 			return x.giveUp(nil)
 		case stepBackOff:
 			x.failures++
-			r.traceRetry(ctx, x.request, x.cause)
+			r.tracer.RecordRetry(ctx, x.request, x.cause)
 			r.pause(ctx, routes, wakeup.Backoff(x.failures, minRetryDelay, maxRetryDelay))
 		case stepRetry:
 		}
@@ -358,7 +366,7 @@ func (r *router) sendToNode(
 	request.Partition = target.partition
 	request.PartitionCount = target.count
 	request.TopologyVersion = routes.version()
-	r.injectTrace(ctx, request)
+	r.tracer.Inject(ctx, request)
 	if r.local != nil && node == r.local.nodeID {
 		r.local.handleLocal(ctx, request, response)
 		return nil

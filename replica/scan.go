@@ -102,8 +102,8 @@ func (t *Table[V]) scanRecords(
 	}
 	return func(yield func(*protocol.Record, error) bool) {
 		var err error
-		ctx, span := t.router.startCall(ctx, "Scan", t.name)
-		defer span.end(&err)
+		ctx, span := t.router.Tracer().StartCall(ctx, "Scan", t.name)
+		defer span.End(&err)
 		err = t.check(ctx, keys.Prefix, t.options.Timeout)
 		if err != nil {
 			yield(nil, err)
@@ -143,8 +143,8 @@ func (t *Table[V]) check(ctx context.Context, name string, timeout time.Duration
 // may be a [KeyErrors], the number counts the keys that are known to be deleted, and the call may be repeated.
 // Options.Timeout applies to each batch of keys. A role must be allowed to write the whole prefix.
 func (t *Table[V]) DeletePrefix(ctx context.Context, prefix string) (deleted int, err error) {
-	ctx, span := t.router.startCall(ctx, "DeletePrefix", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "DeletePrefix", t.name)
+	defer span.End(&err)
 	if t.err != nil {
 		return 0, t.err
 	}

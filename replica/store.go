@@ -155,7 +155,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		return err
 	}
 	s.counters.init(s.tables)
-	s.router.setTracerProvider(nodeOptions.TracerProvider)
+	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
 		Host:    s.node,
 		Options: nodeOptions,

@@ -289,8 +289,8 @@ func (t *Table[V]) read(
 	if maxAge > 0 {
 		operation = "GetStale"
 	}
-	ctx, span := t.router.startCall(ctx, operation, t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, operation, t.name)
+	defer span.End(&err)
 	ctx, cancel, err := t.begin(ctx, key)
 	defer cancel()
 	if err != nil {
@@ -322,8 +322,8 @@ func (t *Table[V]) read(
 // Set stores a value under a key, and restarts the key's TTL. The zero value is an ordinary value.
 // The error is [ErrConditionFailed], [ErrTooLarge], [ErrType] or [ErrKeyReused] if the write is refused.
 func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) (err error) {
-	ctx, span := t.router.startCall(ctx, "Set", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "Set", t.name)
+	defer span.End(&err)
 	if t.err != nil {
 		return t.err
 	}
@@ -337,8 +337,8 @@ func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...Writ
 // Delete removes a key. Deleting a key that does not exist is not an error. Delete works on a full disk.
 // The error is [ErrConditionFailed] or [ErrKeyReused] if the write is refused.
 func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOption) (err error) {
-	ctx, span := t.router.startCall(ctx, "Delete", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "Delete", t.name)
+	defer span.End(&err)
 	return t.write(ctx, protocol.Mutation{Key: t.key(key), Delete: true}, collectWriteOptions(options))
 }
 

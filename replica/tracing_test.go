@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -145,7 +146,7 @@ func TestTracing_CommitIsOnThePrimaryAndWithinItsRequest(t *testing.T) {
 		commit, request := spans[len(spans)-3], spans[len(spans)-2]
 		partition, err := a.numbers.Partition("key")
 		must(l.T, err)
-		primary := attributeNode.String(l.Primary(partition).Kit.GetMyNodeID())
+		primary := attribute.String("clusterkit.node", l.Primary(partition).Kit.GetMyNodeID())
 		if commit.Name() != "commit" || !slices.Contains(commit.Attributes(), primary) ||
 			commit.StartTime().Before(request.StartTime()) || commit.EndTime().After(request.EndTime()) {
 			l.T.Errorf("got %+v in %+v", tracetest.SpanStubFromReadOnlySpan(commit),
@@ -245,18 +246,6 @@ func TestTracing_ReportsRetriesAndErrors(t *testing.T) {
 	})
 }
 
-func TestDecodeSpanContext_IgnoresMalformedInput(t *testing.T) {
-	t.Parallel()
-	for _, encoded := range []string{"", "short", string(make([]byte, traceStateOffset))} {
-		if decodeSpanContext(encoded).IsValid() {
-			t.Errorf("%q is a valid span context", encoded)
-		}
-	}
-	if c := decodeSpanContext(strings.Repeat("x", traceStateOffset) + "no state"); c.TraceState().Len() != 0 {
-		t.Errorf("got the tracestate %q, want none", c.TraceState())
-	}
-}
-
 // startLoneNode starts a Volatile node in real time. Its table has the key "key".
 func startLoneNode(tb testing.TB, provider trace.TracerProvider) *Table[int] {
 	tb.Helper()
@@ -288,9 +277,9 @@ func instrumentation(ctx context.Context, table *Table[int]) (tracing, metrics f
 	})
 	tracing = func() {
 		var err error
-		ctx, span := s.router.startCall(ctx, "Get", table.name)
-		defer span.end(&err)
-		s.router.injectTrace(ctx, &in.Request)
+		ctx, span := s.router.Tracer().StartCall(ctx, "Get", table.name)
+		defer span.End(&err)
+		s.router.Tracer().Inject(ctx, &in.Request)
 		s.startSpan(in, trace.SpanKindServer)
 		in.endSpan()
 	}

@@ -98,8 +98,8 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 }
 
 func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, options writeOptions) (err error) {
-	ctx, span := r.startCall(ctx, "Transact", "")
-	defer span.end(&err)
+	ctx, span := r.Tracer().StartCall(ctx, "Transact", "")
+	defer span.End(&err)
 	if options.err != nil {
 		return options.err
 	}

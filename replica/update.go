@@ -142,8 +142,8 @@ func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
 func (t *Table[V]) Update(
 	ctx context.Context, key string, f func(value *V, tx *Tx) error, options ...WriteOption,
 ) (_ V, err error) {
-	ctx, span := t.router.startCall(ctx, "Update", t.name)
-	defer span.end(&err)
+	ctx, span := t.router.Tracer().StartCall(ctx, "Update", t.name)
+	defer span.End(&err)
 	var zero V
 	o := collectWriteOptions(options)
 	if o.err != nil {
@@ -210,7 +210,7 @@ func (r *router) modifyOnCaller(
 		needsRevision: options.revisionOut != nil,
 		call:          r.newCall(ctx, options.idempotencyKey, options.roundFingerprint("update", nil)),
 		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
-		span:          r.spanOf(ctx),
+		span:          r.Tracer().SpanOf(ctx),
 		forClient:     policy.IsForClient(ctx),
 		client:        access.FromContext(ctx),
 	}

@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
+)
+
+// startSpan starts the span of a valid request, if its sender traces it.
+func (s *store) startSpan(in *incoming, kind trace.SpanKind) {
+	if in.Request.Trace == "" || !s.running.Load() {
+		return
+	}
+	operation, table := classify(&in.Request)
+	name := operationNames[operation]
+	if in.Request.Op == protocol.OpDescribe {
+		name = "describe"
+	}
+	if s.tables[table] == nil {
+		table = "" // A client must not choose the names of spans.
+	}
+	in.store = s
+	in.span = s.router.Tracer().StartRequest(kind, tracing.Request{
+		Parent: in.Request.Trace, Node: s.nodeID, Operation: name, Table: table, Partition: in.Request.Partition,
+	})
+}
+
+// endSpan ends the span of a request that has its response.
+func (in *incoming) endSpan() {
+	if in.span == nil {
+		return
+	}
+	s := in.store
+	failure := failureNames[failureOf(in.Response.Status)]
+	// The engine is pure and holds a mutex, so it only notes the time of the proposal.
+	if in.ProposedIndex != 0 {
+		s.router.Tracer().RecordCommit(in.span, tracing.Commit{
+			Node:      s.nodeID,
+			Partition: in.Request.Partition,
+			Position:  replog.Position{Epoch: in.Response.Epoch, Index: in.ProposedIndex},
+			Proposed:  time.Now().Add(in.ProposedAt - s.server.Now()),
+		}, failure)
+	}
+	tracing.EndRequest(in.span, in.Response.Status, failure)
+}
