@@ -15,7 +15,10 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -23,6 +26,8 @@ const errRefusedByTest = Error("the test refuses")
 
 // apiTables is the application of the tests of the single-key API, on a node or in a client.
 type apiTables struct {
+	// client is nil on a node.
+	client  *client.Client
 	numbers *Table[int]
 	// texts has a TTL of one hour.
 	texts *Table[string]
@@ -179,7 +184,7 @@ func (l *apiLab) kit(node int) *clusterkit.ClusterKit { return l.Running()[node]
 // dial returns the tables of a new client, with empty options.
 func (l *apiLab) dial(options ...client.Option) *apiTables {
 	c := l.NewClient(options...)
-	var a apiTables
+	a := apiTables{client: c}
 	var errs [4]error
 	a.numbers, errs[0] = Dial[int](c, "numbers", Options{})
 	a.texts, errs[1] = Dial[string](c, "texts", Options{})
@@ -283,4 +288,43 @@ func (l *apiLab) startCounting(a *apiTables, interval time.Duration) (stopAndChe
 			l.wantNumber(reader, fmt.Sprint("counter-", i), count)
 		}
 	}
+}
+
+// sinceTransport replaces the log position in the first request of each call.
+type sinceTransport struct {
+	Transport
+	since replog.Position
+	seen  sync.Map
+}
+
+func (t *sinceTransport) Send(
+	ctx context.Context, node string, request *protocol.Request, response *protocol.Response,
+) error {
+	for i, call := range request.Write.Calls {
+		if _, seen := t.seen.LoadOrStore(call.ID, true); !seen {
+			request.Write.Calls[i].Since = t.since
+		}
+	}
+	return t.Transport.Send(ctx, node, request, response)
+}
+
+// dialWithPosition returns a table of a new client that starts each call with the given log position.
+func (l *apiLab) dialWithPosition(name string, since replog.Position) *Table[int] {
+	c := l.NewClient()
+	config := ClientConfig(c)
+	config.Transport = &sinceTransport{Transport: config.Transport, since: since}
+	resources.GetOrCreate(c, func() *DB { return NewDB(newRouter(config)) })
+	table, err := Dial[int](c, name, Options{})
+	must(l.T, err)
+	_, err = table.Get(l.ctx, "absent")
+	wantError(l.T, err, ErrNotFound)
+	return table
+}
+
+// occupyWatches counts n watches of the table's process until the returned function is called.
+func occupyWatches[V any](t *testing.T, table *Table[V], n int64) (release func()) {
+	t.Helper()
+	watches := table.db.watches
+	must(t, watches.addWatches(t.Context(), n))
+	return func() { watches.removeWatches(t.Context(), n) }
 }

@@ -18,10 +18,12 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -163,7 +165,7 @@ func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
 		l.Stop(3)
 		closed := l.dial()
 		l.wantAbsent(closed, "key")
-		must(l.T, closed.numbers.router.cluster.(clientCluster).client.Close())
+		must(l.T, closed.client.Close())
 		canceled, cancel := context.WithCancel(l.ctx)
 		cancel()
 
@@ -313,7 +315,7 @@ func TestServer_RefusesMalformedRequests(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		key := l.keyOn(1)
 		partition, _ := l.on(1).numbers.Partition(key)
-		conn, err := l.NewClient().DialStream(l.ctx, "node-1", requestProtocol)
+		conn, err := l.NewClient().DialStream(l.ctx, "node-1", access.TableProtocol)
 		must(l.T, err)
 		caller := rpc.NewClient(conn)
 		ctx, cancel := context.WithCancel(l.ctx)
@@ -435,15 +437,18 @@ func TestPlannedMove_FailsNoWriteOfAnIdleClient(t *testing.T) {
 		admin := l.kit(1).Admin()
 		must(l.T, admin.PauseRebalancing(l.ctx, time.Hour, "the test moves the partitions"))
 		l.Start(4)
-		clients := []*apiTables{l.dial(), l.dial(), l.dial(), l.dial()}
+		var idleClients [4]*Table[int]
+		for i := range idleClients {
+			idleClients[i] = l.dialWithPosition("numbers", replog.Position{})
+		}
 		for _, node := range []int{1, 2, 3, 1, 2, 3} {
 			key := l.keyOn(node)
 			partition, err := l.on(1).numbers.Partition(key)
 			must(l.T, err)
 			var writers sync.WaitGroup
 			moving, stopWriters := context.WithCancel(l.ctx)
-			for _, a := range clients {
-				writers.Go(func() { l.writeAsIdleClient(moving, a.numbers, key) })
+			for _, table := range idleClients {
+				writers.Go(func() { l.writeUntilDone(moving, table, key) })
 			}
 			must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-4"))
 			l.Await(time.Minute, "node 4 is the primary", func() bool {
@@ -455,12 +460,9 @@ func TestPlannedMove_FailsNoWriteOfAnIdleClient(t *testing.T) {
 	})
 }
 
-// writeAsIdleClient writes a key until ctx ends. The router forgets its log positions before each write.
-func (l *apiLab) writeAsIdleClient(ctx context.Context, table *Table[int], key string) {
+// writeUntilDone writes a key until ctx ends.
+func (l *apiLab) writeUntilDone(ctx context.Context, table *Table[int], key string) {
 	for ctx.Err() == nil {
-		table.router.mu.Lock()
-		clear(table.router.hints)
-		table.router.mu.Unlock()
 		if err := table.Set(l.ctx, key, 1); err != nil {
 			l.T.Errorf("write during a planned move: %v", err)
 			return
@@ -483,7 +485,7 @@ func TestPlannedMove_RedirectsAWriteThatCannotReachTheFormerPrimary(t *testing.T
 		synctest.Wait()
 		must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-1"))
 		l.Await(3*time.Second, "the client knows the new primary", func() bool {
-			primary, _ := numbers.router.cluster.routes().primary(partition)
+			primary, _ := numbers.router.Cluster().routes().primary(partition)
 			return primary == "node-1"
 		})
 		select {

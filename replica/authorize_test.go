@@ -56,7 +56,7 @@ func (l *apiLab) contextOf(node int, role string) (ctx context.Context) {
 
 func (a *apiTables) transact(ctx context.Context, f func(TxnTable[int]) error, options ...WriteOption) error {
 	run := func(txn *Txn) error { return f(a.numbers.In(txn)) }
-	return a.numbers.router.transact(ctx, "a", run, collectWriteOptions(options))
+	return a.numbers.db.transact(ctx, "a", run, collectWriteOptions(options))
 }
 
 // checkTenant calls every operation on a key that the role "tenant" may write, may read, and may not see.
@@ -271,7 +271,7 @@ func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
 		_, err = first.blobs.Get(l.ctx, key)
 		must(l.T, err)
 
-		must(l.T, errors.Join(first.numbers.router.Close(), second.numbers.router.Close()))
+		must(l.T, errors.Join(first.numbers.db.Close(), second.numbers.db.Close()))
 		l.Await(time.Minute, "the client holds nothing", func() bool {
 			return account.Used(access.Connections) == 0 && account.Used(access.Watches) == 0 &&
 				account.Used(access.Bytes) == 0

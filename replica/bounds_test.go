@@ -315,9 +315,8 @@ func checkWatchCount(c *boundsCaller) {
 		"prefix without a tag": {len(c.kit(1).Snapshot().Partitions), table.WatchPrefix(ctx, "a")},
 	} {
 		c.wantLimit("watches with a "+name, 200_000, ErrTooManyWatches, func(n int) error {
-			others := int64(n - test.count)
-			table.router.watches.Add(others)
-			defer table.router.watches.Add(-others)
+			release := occupyWatches(c.T, table, int64(n-test.count))
+			defer release()
 			return errorOfFirst(test.events)
 		})
 	}

@@ -94,7 +94,7 @@ func TestLimits_CountTheChangesThatWaitForAWatch(t *testing.T) {
 		ctx := l.contextOf(1, "small")
 		account := access.FromContext(ctx)
 		for _, otherWatches := range []int64{0, minWatchesForFeeds} {
-			blobs.router.watches.Store(otherWatches)
+			occupyWatches(l.T, blobs, otherWatches)
 			key := fmt.Sprint("{a}", otherWatches)
 			next, stop := iter.Pull2(blobs.WatchPrefix(ctx, key))
 			defer stop()
@@ -118,7 +118,7 @@ func TestLimits_CountTheChangesThatWaitForAWatch(t *testing.T) {
 func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
 		numbers, key := l.on(1).numbers, l.keyOn(2)
-		numbers.router.watches.Add(MaxWatches - 1)
+		occupyWatches(l.T, numbers, MaxWatches-1)
 		watchAsNode := func() { must(l.T, errorOfFirst(numbers.Watch(l.ctx, key))) }
 		must(l.T, duringFirst(numbers.Watch(l.contextOf(1, "reader"), key), watchAsNode))
 
@@ -131,16 +131,6 @@ func TestLimits_ClientsLeaveTheNodeItsWatches(t *testing.T) {
 			}
 		}}
 		numbers.ServeHTTP(w, httptest.NewRequestWithContext(unauthenticated, http.MethodGet, "/k?watch=true", nil))
-
-		// The primary limits each connection.
-		routes := numbers.router.cluster.routes()
-		own, err := numbers.router.connect(l.ctx, routes, l.kit(2).GetMyNodeID())
-		must(l.T, err)
-		forClients, err := numbers.router.connect(l.contextOf(1, "reader"), routes, l.kit(2).GetMyNodeID())
-		must(l.T, err)
-		if own == forClients {
-			l.T.Error("the node shares its connection to a primary with its clients")
-		}
 	})
 }
 

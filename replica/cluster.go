@@ -4,19 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
-	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// requestProtocol is the name of the stream protocol that carries requests, from both nodes and clients.
-const requestProtocol = access.TableProtocol
 
 // cluster is the router's access to a cluster. A node and a client provide it.
 type cluster interface {
@@ -26,14 +21,15 @@ type cluster interface {
 	waitVersion(ctx context.Context, version uint64) error
 	// refresh signals that the routes may be stale. It does not block.
 	refresh()
-	// dial opens a stream for requests.
-	dial(ctx context.Context, node string) (net.Conn, error)
+	// err returns an error while no attempt can succeed, because another cluster has replaced this one.
+	err() error
 	// diagnose returns a problem of the whole cluster that explains a failed call, or nil.
 	diagnose() error
 }
 
 // routes is one version of the topology. It is immutable.
 type routes interface {
+	// clusterID returns the same value in all routes of one Cluster.
 	clusterID() string
 	version() uint64
 	partitionCount() int
@@ -47,12 +43,27 @@ type routes interface {
 	address(node string) (address string, active bool)
 }
 
+// NodeConfig returns the configuration for the router of a node, with new Tasks and a Pool. The node must wrap
+// the Transport to serve its own requests.
+func NodeConfig(node tablehost.Host) Config {
+	view, group := nodeCluster{node}, tasks.NewGroup(tablehost.ErrStopped)
+	pool := NewPool(PoolConfig{Cluster: view, Dial: node.DialStream, Tasks: group, SeparateClients: true})
+	return Config{Cluster: view, Transport: pool, Tasks: group, LocalNode: node.ID()}
+}
+
+// ClientConfig returns the configuration for the router of a client, with new Tasks and a Pool.
+func ClientConfig(c *client.Client) Config {
+	view, group := clientCluster{c}, tasks.NewGroup(client.ErrClosed)
+	pool := NewPool(PoolConfig{Cluster: view, Dial: c.DialStream, Tasks: group})
+	return Config{Cluster: view, Transport: pool, Tasks: group}
+}
+
 // nodeCluster is the cluster as one of its nodes sees it.
-type nodeCluster struct{ node tablehost.Host }
+type nodeCluster struct{ node tablehost.View }
 
 func (c nodeCluster) routes() routes {
 	if t := c.node.Topology(); t.Bootstrapped() {
-		return (*topologyRoutes)(t)
+		return RoutesOf(t)
 	}
 	return nil
 }
@@ -63,9 +74,7 @@ func (c nodeCluster) waitVersion(ctx context.Context, version uint64) error {
 
 func (nodeCluster) refresh() {}
 
-func (c nodeCluster) dial(ctx context.Context, node string) (net.Conn, error) {
-	return c.node.DialStream(ctx, node, requestProtocol)
-}
+func (nodeCluster) err() error { return nil }
 
 var errNoQuorum = errors.New("this node cannot reach a quorum of the cluster")
 
@@ -82,6 +91,9 @@ func (c nodeCluster) diagnose() error {
 	}
 	return nil
 }
+
+// RoutesOf returns the routes of a bootstrapped topology.
+func RoutesOf(t *topology.Topology) routes { return (*topologyRoutes)(t) }
 
 type topologyRoutes topology.Topology
 
@@ -120,16 +132,6 @@ func (t *topologyRoutes) address(node string) (string, bool) {
 // clientCluster is the cluster as a program outside of it sees it.
 type clientCluster struct{ client *client.Client }
 
-// clientRouter returns the router that all tables of a client share. Closing the client closes it.
-func clientRouter(c *client.Client) *router {
-	return resources.GetOrCreate(c, func() *router {
-		r := newRouter(clientCluster{c}, client.ErrClosed)
-		r.client = c
-		r.Tracer().SetProvider(c.TracerProvider())
-		return r
-	})
-}
-
 func (c clientCluster) routes() routes {
 	if r := c.client.Routes(); r != nil {
 		return (*clientRoutes)(r)
@@ -144,9 +146,7 @@ func (c clientCluster) waitVersion(ctx context.Context, version uint64) error {
 
 func (c clientCluster) refresh() { c.client.Refresh() }
 
-func (c clientCluster) dial(ctx context.Context, node string) (net.Conn, error) {
-	return c.client.DialStream(ctx, node, requestProtocol)
-}
+func (c clientCluster) err() error { return c.client.Err() }
 
 func (clientCluster) diagnose() error { return nil }
 

@@ -32,12 +32,7 @@ import (
 //   - The requests carry no member's context, and last as long as any member waits. A round that ends without
 //     a write releases its lock.
 type combiner struct {
-	spawn func(task func()) bool
-	// send delivers a request to the primary of a key, as router.sendByKey does.
-	send func(ctx context.Context, name string, request *protocol.Request, response *protocol.Response) error
-	// slots is nil if the functions run on their callers' goroutines. Otherwise it returns the semaphore that
-	// a round holds while it runs the functions of a table.
-	slots func(table string, forClients bool) chan struct{}
+	config combinerConfig
 	// idle signals that queues has become empty.
 	idle chan struct{}
 
@@ -47,13 +42,20 @@ type combiner struct {
 	queues map[protocol.Key][]*modification
 }
 
-func (c *combiner) init(
-	spawn func(func()) bool, send func(context.Context, string, *protocol.Request, *protocol.Response) error,
-) {
-	c.spawn = spawn
-	c.send = send
-	c.idle = make(chan struct{}, 1)
-	c.queues = make(map[protocol.Key][]*modification)
+// combinerConfig holds the dependencies of a combiner.
+type combinerConfig struct {
+	// Spawn runs a task on a new goroutine. It reports false if the combiner's owner is closed.
+	Spawn func(task func()) bool
+	// Send delivers a request to the primary of a key, as Router.SendByKey does.
+	Send func(ctx context.Context, name string, request *protocol.Request, response *protocol.Response) error
+	// Slots is nil if the functions run on their callers' goroutines. Otherwise it returns the semaphore that
+	// a round holds while it runs the functions of a table.
+	Slots func(table string, forClients bool) chan struct{}
+}
+
+// newCombiner returns an idle combiner.
+func newCombiner(config combinerConfig) *combiner {
+	return &combiner{config: config, idle: make(chan struct{}, 1), queues: make(map[protocol.Key][]*modification)}
 }
 
 // keyState is the state of a key during a round.
@@ -156,7 +158,7 @@ func (c *combiner) enqueue(m *modification) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	queue, running := c.queues[m.key]
-	if !running && !c.spawn(func() { c.run(m.key) }) {
+	if !running && !c.config.Spawn(func() { c.run(m.key) }) {
 		return false
 	}
 	c.queues[m.key] = append(queue, m)

@@ -109,7 +109,7 @@ func (c *combiner) applyMembers(d *draft) {
 // applyInSlot is applyMembers for functions that have no goroutine of their own. One guard for the round
 // costs less than one for each function.
 func (c *combiner) applyInSlot(ctx context.Context, d *draft) {
-	slots := c.slots(d.write.Scope.Table, policy.IsForClient(ctx))
+	slots := c.config.Slots(d.write.Scope.Table, policy.IsForClient(ctx))
 	if !acquireSlot(ctx, slots) {
 		c.finishAll(d.pending, modificationOutcome{response: protocol.Response{
 			Status: protocol.StatusOverloaded, Message: "too many methods of the table are running: make them faster",

@@ -23,7 +23,7 @@ func (c *combiner) exchange(
 	ctx context.Context, r *round, name string, request *protocol.Request,
 ) (outcome modificationOutcome) {
 	c.setSending(r, true)
-	outcome.sendErr = c.send(ctx, name, request, &outcome.response)
+	outcome.sendErr = c.config.Send(ctx, name, request, &outcome.response)
 	c.setSending(r, false)
 	return outcome
 }
@@ -123,7 +123,7 @@ func (c *combiner) readAndWrite(
 	defer charged.Release(access.Bytes, valueBytes)
 
 	d := newDraft(key, r.members, &read.response)
-	if c.slots == nil {
+	if c.config.Slots == nil {
 		c.applyMembers(d)
 	} else {
 		c.applyInSlot(ctx, d)
@@ -168,7 +168,7 @@ func newLockID() uint64 {
 // releaseKeyLock releases a lock with an empty write, in the background. Otherwise the next rounds or transactions
 // of all processes would wait for its timeout.
 func (c *combiner) releaseKeyLock(key protocol.Key, route routing, lockID uint64) {
-	c.spawn(func() {
+	c.config.Spawn(func() {
 		// The metrics would count an exceeded deadline as a failed call of the application.
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -176,7 +176,7 @@ func (c *combiner) releaseKeyLock(key protocol.Key, route routing, lockID uint64
 		request := route.request()
 		request.Op = protocol.OpWrite
 		request.Write = protocol.Write{Scope: key, LockID: lockID, Calls: []protocol.Call{{Failed: true}}}
-		_ = c.send(ctx, key.Name, &request, &protocol.Response{}) // After an error the lock times out.
+		_ = c.config.Send(ctx, key.Name, &request, &protocol.Response{}) // After an error the lock times out.
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
@@ -23,6 +24,7 @@ type combiningLab struct {
 	*apiLab
 	functions sync.Map
 	lastID    atomic.Int64
+	client    *client.Client
 	table     *Table[int]
 	method    Call[int64, int]
 }
@@ -51,7 +53,8 @@ func runCombining(t *testing.T, test func(*combiningLab)) {
 	runAPI(t, apiConfig{declare: l.declare}, func(api *apiLab) {
 		l.apiLab = api
 		var err error
-		l.table, err = Dial[int](l.NewClient(), "hot", Options{})
+		l.client = l.NewClient()
+		l.table, err = Dial[int](l.client, "hot", Options{})
 		must(l.T, err)
 		l.method = Method[int, int64, int](l.table, "run", nil)
 		l.Net.SetDelay(0, 0)
@@ -183,16 +186,12 @@ func (l *combiningLab) checkRepetitions(modify modifier, key string) {
 func (l *combiningLab) checkStaleCalls() {
 	const count = 20
 	var runs atomic.Int64
-	router := l.table.router
+	outdated := l.dialWithPosition("hot", replog.Position{Index: 1 << 30})
+	run := Method[int, int64, int](outdated, "run", nil)
+	id := l.lastID.Add(1)
+	l.functions.Store(id, countRuns(&runs))
 	l.inOneRound(l.callMethod, "stale", count, func(int) {
-		// The position is in an old epoch, so the next response replaces it.
-		router.mu.Lock()
-		for target, hints := range router.hints {
-			hints.since = replog.Position{Index: 1 << 30}
-			router.hints[target] = hints
-		}
-		router.mu.Unlock()
-		_, err := l.callMethod(l.ctx, "stale", countRuns(&runs))
+		_, err := run(l.ctx, "stale", id)
 		wantNoError(l.T, err)
 	})
 	if runs.Load() != count {
@@ -315,10 +314,10 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			return err
 		}
 		var caller sync.WaitGroup
-		caller.Go(func() { wantError(l.T, Transact(ctx, l.table.router.client, tag, abandoned), context.Canceled) })
+		caller.Go(func() { wantError(l.T, Transact(ctx, l.client, tag, abandoned), context.Canceled) })
 		<-left
 		started := time.Now()
-		must(l.T, Transact(l.ctx, l.table.router.client, tag, increment))
+		must(l.T, Transact(l.ctx, l.client, tag, increment))
 		if took := time.Since(started); took > 100*time.Millisecond {
 			l.T.Errorf("an abandoned transaction that %s has delayed the next one by %v", tag, took)
 		}

@@ -5,16 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 const (
@@ -22,8 +25,6 @@ const (
 	// redialDelay is how long callers share the error of a failed dial. When a node dies, all its callers
 	// retry together, and the other nodes need the CPU for the failover.
 	redialDelay = 50 * time.Millisecond
-	// reviewInterval is how often the router reviews the requests in flight while the routes do not change.
-	reviewInterval = time.Second
 	// formerPrimaryTimeout is how long a request waits for an active node that has transferred its primary role.
 	// Such a node waits for no disk or replica. It responds within a round trip, unless it runs a slow Method.
 	formerPrimaryTimeout = 250 * time.Millisecond
@@ -56,14 +57,41 @@ func laneOf(request *protocol.Request) int {
 	return lane
 }
 
-// connectionKey identifies a connection of a router. A primary limits the requests and watches of each connection,
+// PoolConfig holds the dependencies of a Pool.
+type PoolConfig struct {
+	Cluster cluster
+	// Dial opens a stream with the given protocol to a node.
+	Dial func(ctx context.Context, node, protocol string) (net.Conn, error)
+	// Tasks runs the connections. Closing it closes them.
+	Tasks *tasks.Group
+	// SeparateClients sends the requests of clients on connections of their own. Nodes set it.
+	SeparateClients bool
+}
+
+// Pool is a Transport that dials each node on first use, and shares the connection among all calls.
+type Pool struct {
+	config PoolConfig
+
+	mu          sync.Mutex
+	connections map[connectionKey]*connection
+	// version is that of the last reviewed routes. routesChanged is closed and replaced when it changes.
+	version       uint64
+	routesChanged chan struct{}
+}
+
+// NewPool returns a pool without connections.
+func NewPool(config PoolConfig) *Pool {
+	return &Pool{config: config, connections: make(map[connectionKey]*connection), routesChanged: make(chan struct{})}
+}
+
+// connectionKey identifies a connection of a pool. A primary limits the requests and watches of each connection,
 // so a node sends those of its clients on a second one.
 type connectionKey struct {
 	node       string
 	forClients bool
 }
 
-// connection is the router's connection to one node, or its attempt to make one.
+// connection is a pool's connection to one node, or its attempt to make one.
 type connection struct {
 	address string
 	close   context.CancelFunc
@@ -76,17 +104,17 @@ type connection struct {
 var errRoutesChanged = errors.New("the routes changed during the dial")
 
 // connect returns the client for a node. It dials the node if necessary.
-func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.Client, error) {
-	key := connectionKey{node: node, forClients: r.local != nil && policy.IsForClient(ctx)}
-	r.mu.Lock()
-	c := r.connections[key]
-	if c == nil && r.ctx.Err() == nil {
-		c = r.startConnection(routes, key)
-	}
-	routesChanged := r.routesChanged
-	r.mu.Unlock()
+func (p *Pool) connect(ctx context.Context, node string) (*rpc.Client, error) {
+	key := connectionKey{node: node, forClients: p.config.SeparateClients && policy.IsForClient(ctx)}
+	p.mu.Lock()
+	c := p.connections[key]
 	if c == nil {
-		return nil, r.closedErr
+		c = p.startConnection(key)
+	}
+	routesChanged := p.routesChanged
+	p.mu.Unlock()
+	if c == nil {
+		return nil, p.config.Tasks.Err()
 	}
 	if client := c.client.Load(); client != nil {
 		return client, nil
@@ -101,27 +129,30 @@ func (r *router) connect(ctx context.Context, routes routes, node string) (*rpc.
 	}
 }
 
-// startConnection dials a node in the background. The caller holds r.mu.
-func (r *router) startConnection(routes routes, key connectionKey) *connection {
-	ctx, cancel := context.WithCancel(r.ctx)
+// startConnection dials a node in the background. It returns nil if the pool is closed. The caller holds p.mu.
+func (p *Pool) startConnection(key connectionKey) *connection {
+	ctx, cancel := context.WithCancel(p.config.Tasks.Context())
 	c := &connection{close: cancel, dialed: make(chan struct{})}
-	c.address, _ = routes.address(key.node)
-	r.connections[key] = c
-	r.tasks.Go(func() {
+	c.address, _ = p.config.Cluster.routes().address(key.node)
+	started := p.config.Tasks.Go(func() {
 		defer cancel()
-		r.runConnection(ctx, key.node, c)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.connections[key] == c {
-			delete(r.connections, key)
+		p.runConnection(ctx, key.node, c)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.connections[key] == c {
+			delete(p.connections, key)
 		}
 	})
+	if !started {
+		return nil
+	}
+	p.connections[key] = c
 	return c
 }
 
-func (r *router) runConnection(ctx context.Context, node string, c *connection) {
+func (p *Pool) runConnection(ctx context.Context, node string, c *connection) {
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-	conn, err := r.cluster.dial(dialCtx, node)
+	conn, err := p.config.Dial(dialCtx, node, access.TableProtocol)
 	cancel()
 	if err != nil {
 		c.err = err
@@ -135,11 +166,9 @@ func (r *router) runConnection(ctx context.Context, node string, c *connection) 
 	_ = client.Run(ctx) // The calls in flight return the error.
 }
 
-// call sends a request to another process. An error that matches rpc.ErrNotSent means that it did not arrive.
-func (r *router) call(
-	ctx context.Context, routes routes, node string, request *protocol.Request, response *protocol.Response,
-) error {
-	client, err := r.connect(ctx, routes, node)
+// Send implements Transport.
+func (p *Pool) Send(ctx context.Context, node string, request *protocol.Request, response *protocol.Response) error {
+	client, err := p.connect(ctx, node)
 	if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrNotSent, err)
 	}
@@ -155,45 +184,23 @@ func (r *router) call(
 
 var requestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// followRoutes ends the requests that wait for a node that is no longer their primary, and wakes the
-// callers that wait for new routes.
-func (r *router) followRoutes() {
-	var version uint64
-	for r.ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(r.ctx, reviewInterval)
-		if err := r.cluster.waitVersion(ctx, version+1); err != nil {
-			wakeup.Sleep(ctx, redialDelay)
-		}
-		cancel()
-		routes := r.cluster.routes()
-		if routes == nil {
-			continue
-		}
-		changed := routes.version() != version
-		version = routes.version()
-		waiting := r.reviewConnections(routes, changed)
-		if waiting && !changed {
-			r.refreshRoutes() // The node that sends the routes may hang too.
-		}
-	}
-}
-
-// reviewConnections reports whether any request other than a watch is in flight.
-func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
-	r.mu.Lock()
-	connections := maps.Clone(r.connections)
-	if changed {
-		close(r.routesChanged)
-		r.routesChanged = make(chan struct{})
+// Review implements Transport. It also closes the connections to nodes that have failed or moved.
+func (p *Pool) Review(routes routes) (waiting bool) {
+	p.mu.Lock()
+	connections := maps.Clone(p.connections)
+	if routes.version() != p.version {
+		p.version = routes.version()
+		close(p.routesChanged)
+		p.routesChanged = make(chan struct{})
 	}
 	for key, c := range connections {
 		address, active := routes.address(key.node)
 		if !active || address != c.address {
 			c.close()
-			delete(r.connections, key)
+			delete(p.connections, key)
 		}
 	}
-	r.mu.Unlock()
+	p.mu.Unlock()
 
 	for key, c := range connections {
 		node := key.node
@@ -212,7 +219,7 @@ func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
 			return false
 		})
 		if awaitsFormerPrimary {
-			r.spawn(func() { r.abortAfterTimeout(routes, node, client) })
+			p.config.Tasks.Go(func() { p.abortAfterTimeout(routes, node, client) })
 		}
 	}
 	return waiting
@@ -221,11 +228,11 @@ func (r *router) reviewConnections(routes routes, changed bool) (waiting bool) {
 // abortAfterTimeout ends the requests to which a former primary does not respond in time. Its response tells
 // whether a write has taken effect. The new primary cannot always tell that, because it may have started from a
 // snapshot.
-func (r *router) abortAfterTimeout(reviewed routes, node string, client *rpc.Client) {
-	if !wakeup.Sleep(r.ctx, formerPrimaryTimeout) {
+func (p *Pool) abortAfterTimeout(reviewed routes, node string, client *rpc.Client) {
+	if !wakeup.Sleep(p.config.Tasks.Context(), formerPrimaryTimeout) {
 		return
 	}
-	current := r.cluster.routes()
+	current := p.config.Cluster.routes()
 	client.Abort(func(lane int) bool {
 		return needsOtherNode(reviewed, node, lane) && needsOtherNode(current, node, lane)
 	})
@@ -239,17 +246,4 @@ func needsOtherNode(routes routes, node string, lane int) bool {
 	}
 	primary, _ := routes.primary(partition)
 	return primary != node
-}
-
-// refreshRoutes asks for new routes, at most once per redialDelay.
-func (r *router) refreshRoutes() {
-	r.mu.Lock()
-	due := time.Since(r.refreshedAt) >= redialDelay
-	if due {
-		r.refreshedAt = time.Now()
-	}
-	r.mu.Unlock()
-	if due {
-		r.cluster.refresh()
-	}
 }

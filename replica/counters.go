@@ -257,9 +257,8 @@ func (s *store) countPartition(request *protocol.Request) {
 }
 
 // countFailedCall counts a request that this node's router has given up. No other node may have seen it.
-// The receiver is nil in a client.
 func (s *store) countFailedCall(request *protocol.Request, err error) {
-	if s == nil || !s.running.Load() || errors.Is(err, context.Canceled) {
+	if !s.running.Load() || errors.Is(err, context.Canceled) {
 		return
 	}
 	switch operation, table := classify(request); {

@@ -28,12 +28,8 @@ const (
 	maxInflatedCursorBytes = 16 * topology.MaxPartitions
 )
 
-// Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
-// through failovers, moves and splits, and in other processes. It is immutable and cheap to copy. Its text
-// grows with the number of partitions, and may contain keys.
-//
-// The zero Cursor is the place before the listing. Its text is empty.
-type Cursor struct {
+// rawCursor is an immutable place in the events of a prefix watch. The zero value is the place before the listing.
+type rawCursor struct {
 	// A cursor is a complete base and a short list of updates, so that an event does not copy all offsets.
 	base    *cursorBase
 	updates *cursorUpdate
@@ -71,29 +67,34 @@ func (o *logOffset) covers(change protocol.Record) bool {
 	return compareChanges(change, protocol.Record{Revision: o.revision, Name: o.name}) <= 0
 }
 
-// IsZero reports whether c is the zero Cursor.
-func (c Cursor) IsZero() bool { return c.base == nil }
+// NewCursor returns the cursor of a watch that has one offset for each of its partitions. It keeps the slice.
+func NewCursor(clusterID string, keys protocol.Range, offsets []logOffset) rawCursor {
+	return rawCursor{base: &cursorBase{clusterID: clusterID, table: keys.Table, prefix: keys.Prefix, offsets: offsets}}
+}
+
+// IsZero reports whether c is the zero rawCursor.
+func (c rawCursor) IsZero() bool { return c.base == nil }
 
 // with returns a cursor in which one offset differs.
-func (c Cursor) with(index int, offset logOffset) Cursor {
+func (c rawCursor) with(index int, offset logOffset) rawCursor {
 	update := &cursorUpdate{index: index, offset: offset, previous: c.updates, length: 1}
 	if c.updates != nil {
 		update.length += c.updates.length
 	}
-	return Cursor{base: c.base, updates: update}
+	return rawCursor{base: c.base, updates: update}
 }
 
 // compacted returns an equal cursor with a bounded list of updates. It takes amortized constant time.
-func (c Cursor) compacted() Cursor {
+func (c rawCursor) compacted() rawCursor {
 	if c.updates == nil || c.updates.length < len(c.base.offsets) {
 		return c
 	}
 	base := *c.base
 	base.offsets = c.offsets()
-	return Cursor{base: &base}
+	return rawCursor{base: &base}
 }
 
-func (c Cursor) offsets() []logOffset {
+func (c rawCursor) offsets() []logOffset {
 	offsets := slices.Clone(c.base.offsets)
 	updated := make([]bool, len(offsets))
 	for update := c.updates; update != nil; update = update.previous {
@@ -105,8 +106,8 @@ func (c Cursor) offsets() []logOffset {
 	return offsets
 }
 
-// String returns the text of MarshalText.
-func (c Cursor) String() string {
+// String returns a text that is safe in a URL. It is empty for the zero value.
+func (c rawCursor) String() string {
 	if c.IsZero() {
 		return ""
 	}
@@ -120,7 +121,7 @@ var cursorCompressors = sync.Pool{New: func() any {
 
 // compressedString returns another text that UnmarshalText accepts. With many partitions, it is shorter than
 // that of String. c must not be zero.
-func (c Cursor) compressedString() string {
+func (c rawCursor) compressedString() string {
 	b := c.encode()
 	if len(b) > maxInflatedCursorBytes {
 		return c.String()
@@ -144,7 +145,7 @@ func cursorBytes(text []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(b)), maxInflatedCursorBytes))
 }
 
-func (c Cursor) encode() []byte {
+func (c rawCursor) encode() []byte {
 	b := []byte{cursorVersion}
 	for _, text := range []string{c.base.clusterID, c.base.table, c.base.prefix} {
 		b = wire.AppendBytes(b, text)
@@ -159,13 +160,10 @@ func (c Cursor) encode() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// MarshalText implements encoding.TextMarshaler. The text is safe in a URL. The error is always nil.
-func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
-
-// UnmarshalText implements encoding.TextUnmarshaler. The error is [ErrInvalid] if the text is malformed.
-func (c *Cursor) UnmarshalText(text []byte) error {
+// UnmarshalText implements encoding.TextUnmarshaler. The error is ErrInvalid if the text is malformed.
+func (c *rawCursor) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
-		*c = Cursor{}
+		*c = rawCursor{}
 		return nil
 	}
 	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", ErrInvalid)
@@ -192,6 +190,15 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 	if d.Finish() != nil || len(base.offsets) == 0 {
 		return malformed
 	}
-	*c = Cursor{base: base}
+	*c = rawCursor{base: base}
+	return nil
+}
+
+// Check returns ErrInvalid if the cursor belongs to a watch of another table or prefix.
+func (c rawCursor) Check(table, prefix string) error {
+	if !c.IsZero() && (c.base.table != table || c.base.prefix != prefix) {
+		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
+			ErrInvalid, c.base.prefix, c.base.table)
+	}
 	return nil
 }

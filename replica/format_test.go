@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +21,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -43,18 +41,6 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
 		Quarantined: []string{"node-2"}, Full: true, Stalled: true,
 	}})
-}
-
-func TestCursor_MatchesTheGoldenFile(t *testing.T) {
-	t.Parallel()
-	want := Cursor{base: &cursorBase{clusterID: "c-1", table: "notes", prefix: "a/", offsets: []logOffset{
-		{position: replog.Position{Epoch: 2, Index: 300}, revision: 9, name: "a/b"},
-	}}}
-	var got Cursor
-	err := got.UnmarshalText(golden.Format(t, "testdata/v1-cursor.golden", []byte(want.String())))
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v; want %+v", got.base, err, want.base)
-	}
 }
 
 func TestCallJournal_MatchesTheGoldenFile(t *testing.T) {

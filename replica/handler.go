@@ -189,6 +189,22 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 	return unknown, ok
 }
 
+// localTransport serves the requests for this node without a connection, and passes the others on.
+type localTransport struct {
+	Transport
+	store *store
+}
+
+func (t localTransport) Send(
+	ctx context.Context, node string, request *protocol.Request, response *protocol.Response,
+) error {
+	if node != t.store.nodeID {
+		return t.Transport.Send(ctx, node, request, response)
+	}
+	t.store.handleLocal(ctx, request, response)
+	return nil
+}
+
 // handleLocal handles a request of this node's router. It returns when the request is complete, which is
 // promptly after ctx is done. The byte slices of the response must not be modified.
 func (s *store) handleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
@@ -216,7 +232,7 @@ func (s *store) runLocal(ctx context.Context, in *incoming, response *protocol.R
 		*response = in.Response
 		return
 	case <-ctx.Done():
-	case <-s.router.ctx.Done():
+	case <-s.tasks.Context().Done():
 	}
 	select {
 	case <-in.done:
@@ -234,7 +250,7 @@ func (s *store) accept(listener net.Listener) {
 		if err != nil {
 			return
 		}
-		if !s.router.spawn(func() { s.serve(conn) }) {
+		if !s.tasks.Go(func() { s.serve(conn) }) {
 			_ = conn.Close() // The node is stopping.
 		}
 	}
@@ -255,7 +271,7 @@ func (s *store) serve(conn net.Conn) {
 	c := &requestConnection{store: s, client: access.OfConn(conn)}
 	c.requestBudget.Store(maxConnectionRequestBytes)
 	c.watchBudget.Store(maxConnectionWatchBytes)
-	err := rpc.Serve(s.router.ctx, conn, rpc.Handler{Handle: c.handle, EndBatch: c.submit, Client: c.client})
+	err := rpc.Serve(s.tasks.Context(), conn, rpc.Handler{Handle: c.handle, EndBatch: c.submit, Client: c.client})
 	if errors.Is(err, ErrIncompatible) || errors.Is(err, rpc.ErrProtocol) {
 		s.logger.Warn("closed a table connection", "remote", conn.RemoteAddr(), "error", err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -177,6 +178,7 @@ func checkHTTPEntries(t *testing.T, shop webShop) {
 	}
 
 	other := newTable[int]("carts", Options{})
+	other.db = shop.carts.db
 	other.router = shop.carts.router
 	other.verified.Store(true)
 	expectTxnError(t, "Set", other.Set(t.Context(), "number", 1), nil)
@@ -235,13 +237,13 @@ func checkHTTPIdempotencyKeys(t *testing.T, shop webShop) {
 }
 
 // cursorWithWrites returns a cursor for partitions that have each had up to the given number of writes.
-func cursorWithWrites(partitions int, writes uint64) Cursor {
+func cursorWithWrites(partitions int, writes uint64) rawCursor {
 	random := rand.New(rand.NewPCG(1, 2))
 	offsets := make([]logOffset, partitions)
 	for i := range offsets {
 		offsets[i].position = replog.Position{Epoch: 1, Index: 1 + random.Uint64N(writes+1)}
 	}
-	return Cursor{base: &cursorBase{clusterID: "c-1", table: "orders", offsets: offsets}}
+	return NewCursor("c-1", protocol.Range{Table: "orders"}, offsets)
 }
 
 func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
@@ -265,13 +267,13 @@ func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 		if len(id) > limit || (id != resyncEventID) != test.resumes {
 			t.Errorf("%+v: got the ID %.20s with %d bytes", test, id, len(id))
 		}
-		var got Cursor
+		var got rawCursor
 		if err := got.UnmarshalText([]byte(id)); test.resumes && !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v: the ID is not the cursor: %v", test, err)
 		}
 	}
 	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).compressedString()
-	expectTxnError(t, "UnmarshalText", new(Cursor).UnmarshalText([]byte(tooMany)), ErrInvalid)
+	expectTxnError(t, "UnmarshalText", new(rawCursor).UnmarshalText([]byte(tooMany)), ErrInvalid)
 }
 
 func TestServeHTTP_SendsNoCursorThatTheServerWouldRefuse(t *testing.T) {

@@ -226,7 +226,7 @@ func maxEventIDBytes(r *http.Request) int {
 
 // eventID returns the ID for an event with a cursor. If the cursor needs more than maxBytes, the ID starts a new
 // listing instead. Otherwise the server would refuse every attempt to reconnect.
-func eventID(cursor Cursor, maxBytes int) string {
+func eventID(cursor rawCursor, maxBytes int) string {
 	id := cursor.String()
 	if len(id) > min(maxPlainEventIDBytes, maxBytes) {
 		id = cursor.compressedString()
@@ -249,8 +249,7 @@ func (t *Table[V]) serveWatchPrefix(w http.ResponseWriter, r *http.Request, quer
 			return err
 		}
 	}
-	probe := prefixWatch{keys: protocol.Range{Table: t.name, Prefix: prefix}}
-	if err := cmp.Or(probe.resume(cursor), t.check(r.Context(), prefix, t.options.Timeout)); err != nil {
+	if err := cmp.Or(cursor.raw.Check(t.name, prefix), t.check(r.Context(), prefix, t.options.Timeout)); err != nil {
 		return err
 	}
 	// A client that lost its connection during a listing has no cursor, and must drop what it has received.
@@ -316,7 +315,7 @@ func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, m
 	if event.Type == EventResync {
 		text = fmt.Appendf(text, "id: %s\n", resyncEventID)
 	} else if !event.Cursor.IsZero() {
-		text = fmt.Appendf(text, "id: %s\n", eventID(event.Cursor, maxIDBytes))
+		text = fmt.Appendf(text, "id: %s\n", eventID(event.Cursor.raw, maxIDBytes))
 	}
 	return append(text, '\n')
 }

@@ -233,6 +233,7 @@ func TestServeHTTP_WritesKeepWhatGetDoesNotShow(t *testing.T) {
 			Coupon string   `json:"coupon"`
 		}
 		newer := newTable[newerCart]("carts", Options{})
+		newer.db = shop.carts.db
 		newer.router = shop.carts.router
 		newer.verified.Store(true)
 		expectTxnError(t, "Set", newer.Set(ctx, "{a}new", newerCart{Coupon: "kept"}, WithTTL(time.Hour)), nil)

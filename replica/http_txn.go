@@ -17,12 +17,12 @@ type AnyTable interface {
 	// Name returns the name of the table.
 	Name() string
 
-	usableRouter() (*router, error)
+	usableDB() (*DB, error)
 	checkInTxn(txn *Txn, key string) error
 	writeInTxn(txn *Txn, write *mutationJSON) error
 }
 
-func (t *Table[V]) usableRouter() (*router, error) { return t.router, t.err }
+func (t *Table[V]) usableDB() (*DB, error) { return t.db, t.err }
 
 func (t *Table[V]) checkInTxn(txn *Txn, key string) error { return t.In(txn).check(key) }
 
@@ -96,12 +96,12 @@ func TransactionHandler(tables ...AnyTable) (http.Handler, error) {
 	}
 	h := &transactionHandler{tables: make(map[string]AnyTable)}
 	for _, table := range tables {
-		r, err := table.usableRouter()
+		r, err := table.usableDB()
 		if err != nil {
 			return nil, err
 		}
-		h.router = cmp.Or(h.router, r)
-		if r != h.router || h.tables[table.Name()] != nil {
+		h.db = cmp.Or(h.db, r)
+		if r != h.db || h.tables[table.Name()] != nil {
 			return nil, fmt.Errorf("%w: table %q is repeated or has another owner: pass tables of one node or client",
 				ErrInvalid, table.Name())
 		}
@@ -111,12 +111,12 @@ func TransactionHandler(tables ...AnyTable) (http.Handler, error) {
 }
 
 type transactionHandler struct {
-	router *router
+	db     *DB
 	tables map[string]AnyTable
 }
 
 func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if err := h.serve(w, h.router.Tracer().ContinueHTTP(r)); err != nil {
+	if err := h.serve(w, h.db.router.Tracer().ContinueHTTP(r)); err != nil {
 		writeError(w, err)
 	}
 }
@@ -156,7 +156,7 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 		Revision uint64 `json:"revision,string"`
 	}
 	options := collectWriteOptions(append(idempotencyOptions(r, body), ReturnRevision(&result.Revision)))
-	err = h.router.transact(r.Context(), request.Tag, func(txn *Txn) error { return h.run(txn, request) }, options)
+	err = h.db.transact(r.Context(), request.Tag, func(txn *Txn) error { return h.run(txn, request) }, options)
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (s *store) sampleLoad() {
 		h.mu.Lock()
 		h.samples = append(h.samples[max(0, len(h.samples)-maxSamples+1):], sample)
 		h.mu.Unlock()
-		if !wakeup.Sleep(s.router.ctx, sampleInterval) {
+		if !wakeup.Sleep(s.tasks.Context(), sampleInterval) {
 			return
 		}
 	}

@@ -169,9 +169,9 @@ func (s *store) startMethod(in *incoming) disposition {
 		return completed
 	}
 	// A request with wrong routing must not join the round of valid ones.
-	routes := s.router.cluster.routes()
+	routes := s.router.Cluster().routes()
 	target := shard{partition: request.Partition, count: request.PartitionCount}
-	if routes == nil || target != (shard{partition: routes.locate(key.Name), count: routes.partitionCount()}) {
+	if routes == nil || target != ShardOf(routes, key.Name) {
 		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
 		return completed
 	}
@@ -246,7 +246,7 @@ func (s *store) methodSlots(table string, forClients bool) chan struct{} {
 // spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
 // a method that never returns would block Stop. awaitMethods waits for them instead.
 func (s *store) spawnForMethods(task func()) bool {
-	if s.router.ctx.Err() != nil {
+	if s.tasks.Err() != nil {
 		return false
 	}
 	var running sync.WaitGroup

@@ -16,7 +16,7 @@ const hotPartitions = 5
 
 // Collect implements tablehost.Service. docs/alerts.md describes the metrics.
 func (s *store) Collect(out chan<- prometheus.Metric) {
-	if !s.running.Load() || s.router.ctx.Err() != nil {
+	if !s.running.Load() || s.tasks.Err() != nil {
 		return
 	}
 	status := s.engineStatus()

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
-	"weak"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
@@ -129,15 +127,16 @@ func TestGetStale_RespectsMaxAgeForUncommittedPrimaryOnlyWrites(t *testing.T) {
 func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a, key := l.on(1), l.keyOn(1)
-		routes := a.numbers.router.cluster.routes()
+		routes := a.numbers.router.Cluster().routes()
 		partition := routes.locate(key)
 		_, epoch := routes.primary(partition)
 		must(l.T, a.numbers.Set(l.ctx, key, 1))
-		since := a.numbers.router.hintsFor(shard{partition: partition, count: 6}).since
+		read, err := a.numbers.send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
+		must(l.T, err)
 		request := protocol.Request{
 			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.version() + 100,
 			Keys:   []protocol.Key{a.numbers.key(key)},
-			Write:  protocol.Write{Calls: []protocol.Call{{Epoch: epoch, Since: since}}},
+			Write:  protocol.Write{Calls: []protocol.Call{{Epoch: epoch, Since: read.Position}}},
 			Method: protocol.Method{Name: "add", Argument: []byte{1}},
 		}
 		var response protocol.Response
@@ -240,29 +239,6 @@ func TestUpdate_ReportsAnUnreadableFirstResultAsAlreadyApplied(t *testing.T) {
 	if !errors.Is(err, ErrAlreadyApplied) {
 		t.Errorf("got the error %v, want ErrAlreadyApplied", err)
 	}
-}
-
-// The budget of a connection no longer counts a canceled call, so a blocked key must not keep its argument.
-func TestCombiner_ReleasesAnAbandonedCallWhileItsKeyIsBlocked(t *testing.T) {
-	var c combiner
-	c.init(func(func()) bool { return true }, nil)
-	enqueueAndAbandon := func() weak.Pointer[[MaxValueBytes]byte] {
-		payload := new([MaxValueBytes]byte)
-		m := &modification{
-			call:   protocol.Call{Result: payload[:1]},
-			apply:  func(*keyState) ([]byte, error) { return payload[:], nil },
-			finish: func(modificationOutcome) { _ = fmt.Sprint(payload[0]) },
-		}
-		c.enqueue(m)
-		c.abandon(m, context.Canceled)
-		return weak.Make(payload)
-	}
-	payload := enqueueAndAbandon()
-	runtime.GC()
-	if payload.Value() != nil {
-		t.Error("the queue keeps the request of an abandoned call")
-	}
-	runtime.KeepAlive(&c)
 }
 
 func TestGetStale_AsksThePrimaryIfAReplicaIsSilent(t *testing.T) {

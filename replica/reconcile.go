@@ -183,8 +183,8 @@ func (r *reconciler) run(ctx context.Context) error {
 		return fmt.Errorf("open the journal of the Reconcile calls of table %q: %w", r.table, err)
 	}
 	defer r.journal.close()
-	r.store.router.spawn(func() { r.followTopology(ctx) })
-	r.store.router.spawn(func() { r.reportSuspects(ctx) })
+	r.store.tasks.Go(func() { r.followTopology(ctx) })
+	r.store.tasks.Go(func() { r.reportSuspects(ctx) })
 
 	// The calls are not tasks of the router, because a function that ignores its context would block Stop.
 	var calls sync.WaitGroup
@@ -234,7 +234,7 @@ func (r *reconciler) followTopology(ctx context.Context) {
 			if p.Primary == r.store.nodeID && leading[target] == nil {
 				leadCtx, cancel := context.WithCancel(ctx)
 				leading[target] = cancel
-				r.store.router.spawn(func() { r.lead(leadCtx, p, target) })
+				r.store.tasks.Go(func() { r.lead(leadCtx, p, target) })
 			}
 		}
 	}
@@ -243,7 +243,7 @@ func (r *reconciler) followTopology(ctx context.Context) {
 // hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
 func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
 	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		return p.Primary == r.store.nodeID && len((*topologyRoutes)(t).inSync(p.Index)) < 2
+		return p.Primary == r.store.nodeID && len(RoutesOf(t).inSync(p.Index)) < 2
 	})
 }
 
@@ -255,11 +255,9 @@ func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target sha
 			return
 		}
 		owned := token.Context()
-		fence := clusterFence{
-			Fence:     protocol.Fence{Partition: p.Index, Epoch: token.Epoch},
-			clusterID: r.store.node.Topology().ClusterID,
-		}
-		fenced, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), fenceKey{}, fence))
+		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
+		clusterID := r.store.node.Topology().ClusterID
+		fenced, cancel := context.WithCancelCause(WithFence(context.WithoutCancel(ctx), clusterID, fence))
 		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
 		var followers sync.WaitGroup
 		followers.Go(func() { r.follow(term, r.table) })

@@ -62,12 +62,12 @@ func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
 	if !s.running.Load() {
 		return api.TableReport{}, fmt.Errorf("%w: node %s has not started", ErrUnavailable, s.nodeID)
 	}
-	s.reports.refresher.await(ctx, s.router, func() time.Duration {
+	s.reports.refresher.await(ctx, s.tasks, func() time.Duration {
 		report := s.gatherReports()
 		s.reports.report.Store(&report)
 		return reportMaxAge
 	})
-	if s.router.ctx.Err() != nil {
+	if s.tasks.Err() != nil {
 		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, s.nodeID)
 	}
 	if ctx.Err() != nil {
@@ -78,7 +78,7 @@ func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
 
 // gatherReports asks all nodes for their reports, and merges them.
 func (s *store) gatherReports() api.TableReport {
-	ctx, cancel := context.WithTimeout(s.router.ctx, reportTimeout)
+	ctx, cancel := context.WithTimeout(s.tasks.Context(), reportTimeout)
 	defer cancel()
 	t := s.node.Topology()
 	responses := make([]reportResponse, len(t.Nodes))
@@ -131,12 +131,12 @@ func (s *store) serveReports(listener net.Listener) {
 			return
 		}
 		send := func() {
-			ctx, cancel := context.WithTimeout(s.router.ctx, reportTimeout)
+			ctx, cancel := context.WithTimeout(s.tasks.Context(), reportTimeout)
 			defer cancel()
 			defer closeWhenDone(ctx, conn)()
 			_ = json.NewEncoder(conn).Encode(s.localReport()) // The other node reports a failure.
 		}
-		if !s.router.spawn(send) {
+		if !s.tasks.Go(send) {
 			_ = conn.Close() // The node is stopping.
 		}
 	}

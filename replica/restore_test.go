@@ -117,7 +117,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		target := shard{partition: routes.locate("k"), count: routes.partitionCount()}
+		target := ShardOf(routes, "k")
 		first, size := fsm.RevisionRange(s.node.Topology().Offsets, 0)
 		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
 		for range size / 2 / protocol.MaxItems {

@@ -10,9 +10,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 // scriptedCluster is a cluster whose nodes pass each request to handle.
@@ -37,22 +40,30 @@ func (scriptedRoutes) locate(string) int             { return 0 }
 func (scriptedRoutes) address(string) (string, bool) { return "", true }
 
 func (c *scriptedCluster) routes() routes  { return scriptedRoutes{c.current.Load()} }
+func (c *scriptedCluster) err() error      { return nil }
 func (c *scriptedCluster) refresh()        {}
 func (c *scriptedCluster) diagnose() error { return nil }
 
 func (c *scriptedCluster) waitVersion(context.Context, uint64) error { return errors.New("poll again") }
 
-func (c *scriptedCluster) dial(_ context.Context, node string) (net.Conn, error) {
+func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, error) {
 	near, far := net.Pipe()
 	handler := rpc.Handler{Handle: func(request *rpc.Request) { c.handle(node, request, far) }}
 	go func() { _ = rpc.Serve(context.Background(), far, handler) }()
 	return near, nil
 }
 
+// newRouter returns a router with a Pool. The test closes it.
+func (c *scriptedCluster) newRouter(t *testing.T) *router {
+	group := tasks.NewGroup(client.ErrClosed)
+	t.Cleanup(group.Close)
+	pool := NewPool(PoolConfig{Cluster: c, Dial: c.dial, Tasks: group})
+	return newRouter(Config{Cluster: c, Transport: pool, Tasks: group})
+}
+
 // callMethod sends one call of a method, and returns the error of the router.
 func (c *scriptedCluster) callMethod(t *testing.T) error {
-	r := newRouter(c, client.ErrClosed)
-	defer r.Close()
+	r := c.newRouter(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	request := protocol.Request{Op: protocol.OpMethod, Keys: []protocol.Key{{Table: "t", Name: "k"}}}
@@ -108,4 +119,59 @@ func TestRouter_RetriesEachPeriodOfRefusals(t *testing.T) {
 			}
 		})
 	}
+}
+
+// dialingHost is a node that can only dial.
+type dialingHost struct {
+	tablehost.Host
+	cluster *scriptedCluster
+}
+
+func (dialingHost) ID() string { return "local" }
+
+func (h dialingHost) DialStream(ctx context.Context, node, protocol string) (net.Conn, error) {
+	return h.cluster.dial(ctx, node, protocol)
+}
+
+// The primary limits each connection, so clients could otherwise use up the share of the node.
+func TestNodeConfig_GivesClientsTheirOwnConnection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := new(scriptedCluster)
+		config := NodeConfig(dialingHost{cluster: c})
+		defer config.Tasks.Close()
+		pool := config.Transport.(*Pool)
+		pool.config.Cluster = c
+
+		own, ownErr := pool.connect(t.Context(), "a")
+		forClients, err := pool.connect(policy.MarkForClient(t.Context()), "a")
+		if err := errors.Join(ownErr, err); err != nil || own == forClients {
+			t.Errorf("got the connections %p and %p, %v; want two", own, forClients, err)
+		}
+	})
+}
+
+func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const valueBytes = 1000
+		keys := []string{"a", "b", "c", "d", "e"}
+		var response protocol.Response
+		for _, key := range keys {
+			record := protocol.Record{Name: key, Exists: true, Value: make([]byte, valueBytes)}
+			response.Records = append(response.Records, record)
+		}
+		c := new(scriptedCluster)
+		c.assign(1, "a", 1)
+		c.handle = func(_ string, request *rpc.Request, _ net.Conn) { request.Respond(response.AppendTo(nil)) }
+		for _, test := range []struct {
+			share   int
+			awaited bool
+			want    int
+		}{{4 * valueBytes, false, 3}, {valueBytes / 2, false, 0}, {valueBytes / 2, true, 1}} {
+			s := scanner{router: c.newRouter(t), timeout: time.Second, share: test.share}
+			page := s.fetch(t.Context(), shard{count: 1}, protocol.Range{Table: "t", Start: keys[0]}, test.awaited)
+			if len(page.records) != test.want || !page.more || page.start != keys[test.want] {
+				t.Errorf("%+v: got %d records, and the next page starts at %q", test, len(page.records), page.start)
+			}
+		}
+	})
 }

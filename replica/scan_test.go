@@ -151,28 +151,12 @@ func liveHeapBytes() int {
 	return int(stats.HeapAlloc)
 }
 
-func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
+func TestScan_ReturnsValuesThatExceedTheirShareOfMemory(t *testing.T) {
 	runNotes(t, 1, func(l notesLab) {
 		ctx := l.T.Context()
-		const valueBytes = 1000
-		keys := l.fill("{t}", 20, strings.Repeat("v", valueBytes))
-		r := l.table().router
-		target := shardsOf(r.cluster.routes(), "{t}")[0]
-		for _, test := range []struct {
-			share   int
-			awaited bool
-			want    int
-		}{{4 * valueBytes, false, 3}, {valueBytes / 2, false, 0}, {valueBytes / 2, true, 1}} {
-			s := scanner{router: r, timeout: time.Second, share: test.share}
-			page := s.fetch(ctx, target, protocol.Range{Table: "notes", Prefix: "{t}", Start: keys[0]}, test.awaited)
-			if len(page.records) != test.want || !page.more || page.start != keys[test.want] {
-				l.T.Errorf("%+v: got %d records, and the next page starts at %q", test, len(page.records), page.start)
-			}
-		}
-
-		// Each value exceeds the share of its partition.
+		// Each value exceeds its partition's share of the scan's 32 MiB.
 		l.split(4)
-		keys = l.fill("big", 12, strings.Repeat("v", scanBufferBytes/96))
+		keys := l.fill("big", 12, strings.Repeat("v", (32<<20)/96))
 		var got []string
 		for entry, err := range l.table().Scan(ctx, "big") {
 			must(l.T, err)

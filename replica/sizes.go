@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 const (
@@ -30,11 +31,11 @@ type refresher struct {
 }
 
 // await returns when the cache is current or ctx is done. If necessary, it calls refresh on a goroutine of the
-// router. The result of refresh is how long the cache stays current.
-func (f *refresher) await(ctx context.Context, r *router, refresh func() time.Duration) {
+// group. The result of refresh is how long the cache stays current.
+func (f *refresher) await(ctx context.Context, group *tasks.Group, refresh func() time.Duration) {
 	f.mu.Lock()
 	if f.done == nil && !time.Now().Before(f.expires) {
-		if r.spawn(func() { f.finish(refresh()) }) {
+		if group.Go(func() { f.finish(refresh()) }) {
 			f.done = make(chan struct{})
 		}
 	}
@@ -130,9 +131,9 @@ func (s *store) partitionSizes() map[int]map[string]engine.Size {
 			break
 		}
 	}
-	ctx, cancel := context.WithTimeout(s.router.ctx, sizeWait)
+	ctx, cancel := context.WithTimeout(s.tasks.Context(), sizeWait)
 	defer cancel()
-	s.sizes.refresher.await(ctx, s.router, func() time.Duration { return s.estimateSizes(primaries) })
+	s.sizes.refresher.await(ctx, s.tasks, func() time.Duration { return s.estimateSizes(primaries) })
 
 	sizes := make(map[int]map[string]engine.Size, len(primaries))
 	for index, current := range primaries {

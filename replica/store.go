@@ -11,20 +11,25 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 // store holds all tables of one node. It is a tablehost.Service.
 type store struct {
 	node   tablehost.Host
 	nodeID string
+	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
+	tasks  *tasks.Group
 	router *router
+	db     *DB
 	// methodCalls combines the calls of methods that run on this node.
-	methodCalls combiner
+	methodCalls *combiner
 	// isolatedCallRunning is set while a Reconcile function runs for a suspect.
 	isolatedCallRunning atomic.Bool
 	// possibleLosses counts the warnings about lost writes of PrimaryOnly tables.
@@ -76,10 +81,13 @@ var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers be
 
 func newStore(node tablehost.Host) tablehost.Service {
 	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
-	s.router = newRouter(nodeCluster{node}, tablehost.ErrStopped)
-	s.router.local = s
-	s.methodCalls.init(s.spawnForMethods, s.sendToEngine)
-	s.methodCalls.slots = s.methodSlots
+	config := NodeConfig(node)
+	config.Transport = localTransport{Transport: config.Transport, store: s}
+	config.OnGiveUp = s.countFailedCall
+	s.tasks = config.Tasks
+	s.router = newRouter(config)
+	s.db = NewDB(s.router)
+	s.methodCalls = newCombiner(combinerConfig{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }
 
@@ -130,7 +138,8 @@ func (s *store) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
 	s.opened = true
 	if err := s.open(nodeOptions); err != nil {
 		s.closeListeners()
-		return nil, errors.Join(err, s.router.Close())
+		s.tasks.Close()
+		return nil, err
 	}
 	s.running.Store(true)
 	return s.server, nil
@@ -145,7 +154,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	s.dataDir = nodeOptions.DataDir
 	s.volatile = nodeOptions.Volatile
 	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
-		listener, err := listen(requestProtocol)
+		listener, err := listen(access.TableProtocol)
 		if err != nil {
 			return err
 		}
@@ -187,19 +196,19 @@ func (s *store) closeListeners() {
 // Run implements tablehost.Service.
 func (s *store) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
-		s.router.spawn(func() { s.accept(listener) })
+		s.tasks.Go(func() { s.accept(listener) })
 	}
-	s.router.spawn(func() { s.serveReports(s.reportListener) })
-	s.router.spawn(s.sampleLoad)
+	s.tasks.Go(func() { s.serveReports(s.reportListener) })
+	s.tasks.Go(s.sampleLoad)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var reconcileErr error
-	s.router.spawn(func() { reconcileErr = s.runReconcilers(s.router.ctx, stop) })
+	s.tasks.Go(func() { reconcileErr = s.runReconcilers(s.tasks.Context(), stop) })
 	err := s.server.Run(ctx)
 	s.closeListeners()
-	closeErr := s.router.Close() // It waits for the reconcilers.
+	s.tasks.Close() // It waits for the reconcilers.
 	s.awaitMethods()
-	return errors.Join(err, closeErr, reconcileErr)
+	return errors.Join(err, reconcileErr)
 }
 
 func (s *store) handleNotice(notice engine.Notice) {

@@ -210,7 +210,7 @@ func (r *reconciler) runIsolated(
 		}
 		// The write has no fence, because the call must not count if the node has merely lost the partition.
 		// After an error the key gets another isolated call.
-		_ = r.writeCrashRecord(r.store.router.ctx, key, after, protocol.Always)
+		_ = r.writeCrashRecord(r.store.tasks.Context(), key, after, protocol.Always)
 	})
 	defer endIsolation()
 	defer time.AfterFunc(isolationTime, endIsolation).Stop()

@@ -133,7 +133,7 @@ func startCrashCluster(t *testing.T, size int, volatile bool) *crashCluster {
 			return false
 		}
 		c.client.Refresh()
-		routes := c.jobs.router.cluster.routes()
+		routes := c.jobs.router.Cluster().routes()
 		isIncomplete := func(partition int) bool { return len(routes.inSync(partition)) < size }
 		return !slices.ContainsFunc([]int{0, 1, 2}, isIncomplete)
 	})

@@ -32,6 +32,7 @@ import (
 type Table[V any] struct {
 	*declaration
 	codec  *codec.Typed[V]
+	db     *DB
 	router *router
 	// store is nil in a table of Dial.
 	store *store
@@ -100,6 +101,7 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 		return t
 	}
 	t.store = s
+	t.db = s.db
 	t.router = s.router
 	t.methodSlots = make(chan struct{}, max(8, 2*runtime.GOMAXPROCS(0)))
 	t.clientMethodSlots = make(chan struct{}, cap(t.methodSlots))
@@ -132,7 +134,8 @@ func Dial[V any](c *client.Client, name string, options Options) (*Table[V], err
 	if t.err != nil {
 		return nil, t.err
 	}
-	t.router = clientRouter(c)
+	t.db = ClientDB(c)
+	t.router = t.db.router
 	return t, nil
 }
 
@@ -145,7 +148,7 @@ func (t *Table[V]) Partition(key string) (int, error) {
 	if t.err != nil {
 		return 0, t.err
 	}
-	routes := t.router.cluster.routes()
+	routes := t.router.Cluster().routes()
 	if routes == nil {
 		return 0, tablehost.ErrNotReady
 	}

@@ -39,9 +39,9 @@ const (
 // Txn is one attempt of a transaction; see [Transact] and [Table.In]. It is valid only until the function
 // returns, and is not safe for concurrent use.
 type Txn struct {
-	ctx    context.Context
-	router *router
-	tag    string
+	ctx context.Context
+	db  *DB
+	tag string
 	// write collects the reads, and receives the mutations at the end.
 	write protocol.Write
 	// records has the state of each key that the attempt has read or written.
@@ -88,17 +88,17 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 		return fmt.Errorf("%w: the cluster is nil: pass a node or a client", ErrInvalid)
 	}
 	if c, ok := any(cluster).(*client.Client); ok {
-		return clientRouter(c).transact(ctx, tag, f, collectWriteOptions(options))
+		return ClientDB(c).transact(ctx, tag, f, collectWriteOptions(options))
 	}
 	s, ok := tablehost.Of(any(cluster).(*clusterkit.ClusterKit)).Service().(*store)
 	if !ok {
 		return fmt.Errorf("%w: the node has no tables: declare them with New", ErrInvalid)
 	}
-	return s.router.transact(ctx, tag, f, collectWriteOptions(options))
+	return s.db.transact(ctx, tag, f, collectWriteOptions(options))
 }
 
-func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, options writeOptions) (err error) {
-	ctx, span := r.Tracer().StartCall(ctx, "Transact", "")
+func (db *DB) transact(ctx context.Context, tag string, f func(*Txn) error, options writeOptions) (err error) {
+	ctx, span := db.router.Tracer().StartCall(ctx, "Transact", "")
 	defer span.End(&err)
 	if options.err != nil {
 		return options.err
@@ -117,9 +117,9 @@ func (r *router) transact(ctx context.Context, tag string, f func(*Txn) error, o
 	}
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
-		call := r.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
+		call := db.router.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
-			ctx: ctx, router: r, tag: tag, held: policy.NewReservation(ctx),
+			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx),
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
@@ -154,7 +154,7 @@ func (txn *Txn) acquireKeyLock() {
 
 // releaseKeyLock releases the lock without a commit. It may run concurrently with the transaction's function.
 func (txn *Txn) releaseKeyLock() {
-	txn.router.updates.releaseKeyLock(txn.write.Scope, routing{}, txn.write.LockID)
+	txn.db.updates.ReleaseKeyLock(txn.write.Scope, txn.write.LockID)
 }
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
@@ -194,7 +194,7 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 	// A single read is linearizable without validation.
 	isConsistent := txn.readRequests <= 1 && len(write.Reads) <= 1
 	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.LockID != 0 {
-		if err := txn.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
+		if err := txn.db.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
 			return false, err
 		}
 		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
@@ -218,7 +218,7 @@ func (txn *Txn) fail(err error) error {
 // send sends a read request to the primary of the tag.
 func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
 	var response protocol.Response
-	err := txn.router.sendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
+	err := txn.db.router.sendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return nil, txn.fail(err)
 	}

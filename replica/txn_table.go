@@ -28,7 +28,7 @@ func (v TxnTable[V]) check(name string) error {
 	if err := cmp.Or(txn.err, t.err, tableerr.CheckKey(name)); err != nil {
 		return txn.fail(err)
 	}
-	if t.router != txn.router {
+	if t.db != txn.db {
 		return txn.fail(fmt.Errorf("%w: table %q belongs to another node or client: pass that one to Transact",
 			ErrInvalid, t.name))
 	}

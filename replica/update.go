@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -160,7 +157,11 @@ func (t *Table[V]) Update(
 	}
 
 	var value V
-	outcome := t.router.modifyOnCaller(ctx, t.key(key), &o, func(state *keyState) (result []byte, err error) {
+	update := keyUpdate{
+		Key: t.key(key), NeedsRevision: o.revisionOut != nil,
+		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
+	}
+	response, err := t.db.updates.Update(ctx, update, func(state *keyState) (result []byte, err error) {
 		if err := o.checkCondition(state); err != nil {
 			return nil, err
 		}
@@ -173,15 +174,7 @@ func (t *Table[V]) Update(
 		}
 		return encodeUpdateResult(state), nil
 	})
-	response := &outcome.response
-	if outcome.abandonErr != nil {
-		cause := t.router.explain(errWaitingForUpdates, outcome.abandonErr)
-		return zero, tableerr.Outcome(response.Status == protocol.StatusUnknown, cause)
-	}
-	if outcome.sendErr == nil && response.Status == protocol.StatusTooManyBytes {
-		return zero, tableerr.Outcome(false, tableerr.FromResponse(response))
-	}
-	if err := cmp.Or(outcome.sendErr, outcome.applyErr, tableerr.FromResponse(response)); err != nil {
+	if err != nil {
 		return zero, err
 	}
 	o.setRevision(response.Revision)
@@ -189,80 +182,4 @@ func (t *Table[V]) Update(
 		return t.decodeUpdateResult(response.Result)
 	}
 	return value, nil
-}
-
-var errWaitingForUpdates = errors.New("the call was waiting for its function or for other Updates of the key")
-
-// modifyOnCaller runs a modification whose function is called on the calling goroutine. The function
-// therefore never runs after modifyOnCaller has returned.
-func (r *router) modifyOnCaller(
-	ctx context.Context, key protocol.Key, options *writeOptions, apply func(*keyState) ([]byte, error),
-) modificationOutcome {
-	type applyResult struct {
-		result []byte
-		err    error
-	}
-	states := make(chan *keyState)
-	results := make(chan applyResult, 1)
-	outcomes := make(chan modificationOutcome, 1)
-	m := &modification{
-		key:           key,
-		needsRevision: options.revisionOut != nil,
-		call:          r.newCall(ctx, options.idempotencyKey, options.roundFingerprint("update", nil)),
-		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
-		span:          r.Tracer().SpanOf(ctx),
-		forClient:     policy.IsForClient(ctx),
-		client:        access.FromContext(ctx),
-	}
-	// skip lets the round continue without the caller, whose function may still be running.
-	skip := func(reason error) ([]byte, error) {
-		r.updates.abandon(m, reason)
-		return nil, errSkipped
-	}
-	m.apply = func(state *keyState) ([]byte, error) {
-		select {
-		case states <- state:
-		case <-ctx.Done():
-			return skip(tableerr.Cause(ctx))
-		}
-		// The call has no effect in the write of an earlier round, so this one is not a retry of it.
-		m.call.ID = r.newCallID()
-		select {
-		case applied := <-results:
-			if applied.err != errSkipped && ctx.Err() == nil {
-				return applied.result, applied.err
-			}
-		case <-ctx.Done():
-		case <-r.ctx.Done():
-			return skip(r.closedErr)
-		}
-		return skip(cmp.Or(tableerr.Cause(ctx), context.Canceled))
-	}
-	m.deadline, _ = ctx.Deadline()
-	if ctx.Err() != nil {
-		return modificationOutcome{sendErr: tableerr.Outcome(false, tableerr.Cause(ctx))}
-	}
-	if !r.updates.enqueue(m) {
-		return modificationOutcome{sendErr: tableerr.Outcome(false, r.closedErr)}
-	}
-
-	applyAndReport := func(state *keyState) {
-		applied := applyResult{err: errSkipped} // The round continues if the function calls runtime.Goexit.
-		defer func() { results <- applied }()
-		applied.err = tableerr.FromFault(guard.Call(func() (err error) {
-			applied.result, err = apply(state)
-			return err
-		}))
-	}
-	for {
-		select {
-		case state := <-states:
-			applyAndReport(state)
-		case outcome := <-outcomes:
-			return outcome
-		case <-ctx.Done():
-			r.updates.abandon(m, tableerr.Cause(ctx))
-			return <-outcomes
-		}
-	}
 }

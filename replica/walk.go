@@ -36,7 +36,7 @@ func (w *tableWalk) done() bool { return w.Count > 0 && w.Next >= w.Count && len
 // nextPage returns the next page, which may be empty. The walk must not be done.
 func (w *tableWalk) nextPage(ctx context.Context, r *router) (protocol.Response, error) {
 	var page protocol.Response
-	if err := r.cluster.waitVersion(ctx, w.Version); err != nil {
+	if err := r.Cluster().waitVersion(ctx, w.Version); err != nil {
 		return page, tableerr.Outcome(false, err)
 	}
 	for {

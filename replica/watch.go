@@ -3,41 +3,20 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"sync/atomic"
-	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/auth/access"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// MaxWatches is the number of watches that one node or client can run, on all tables together. A watch of a
-// prefix without a hash tag counts once for each partition. The watches that a node runs for its clients count
-// toward clusterkit.ClientLimits instead.
-const MaxWatches = 200_000
+// MaxWatches is the number of watches that one node or client can run, on all tables together: 200,000. A watch
+// of a prefix without a hash tag counts once for each partition. The watches that a node runs for its clients
+// count toward clusterkit.ClientLimits instead.
+const MaxWatches = maxOwnWatches
 
 // ErrTooManyWatches means that a watch would exceed [MaxWatches] or a node's clusterkit.ClientLimits.
 // A watch of Dial reports the latter as the cause of ErrUnavailable, and continues when the node has room.
 const ErrTooManyWatches = tableerr.ErrTooManyWatches
-
-const (
-	// keyPollTimeout is the duration of the long poll for a key. Heartbeats detect a dead connection earlier.
-	keyPollTimeout = 5 * time.Minute
-	// unreachableTimeout is how long the requests of a watch may fail before the consumer gets an error.
-	unreachableTimeout = 4 * time.Second
-	// The pause between two attempts of a watch is longer than that of a call, because there may be many watches.
-	minPollDelay = 20 * time.Millisecond
-	maxPollDelay = time.Second
-	// maxImmediatePolls limits the requests of watches to one partition that do not wait for a change. Without it,
-	// many watches that start or resume together would delay other calls, time out together, and retry forever.
-	maxImmediatePolls = 32
-	// pollQueueTimeout is how long a request that has not failed yet may wait for that limit.
-	pollQueueTimeout = 30 * time.Second
-)
 
 // EventType is the kind of an [Event].
 type EventType uint8
@@ -45,24 +24,19 @@ type EventType uint8
 // The types of events. An event that comes with an error has the type 0, unless only its value is unreadable.
 const (
 	// EventPut reports the value of a key.
-	EventPut EventType = iota + 1
+	EventPut = EventType(kindPut)
 	// EventDelete reports that a key does not exist. The event has no value.
-	EventDelete
+	EventDelete = EventType(kindDelete)
 	// EventExpire reports that the TTL of a key has ended. The event has no value.
-	EventExpire
+	EventExpire = EventType(kindExpire)
 	// EventSynced ends a listing. The events so far add up to the entries of the prefix.
-	EventSynced
+	EventSynced = EventType(kindSynced)
 	// EventResync means that changes were missed. The consumer must drop its state. A new listing follows.
-	EventResync
+	EventResync = EventType(kindResync)
 )
 
 // String returns "put", "delete", "expire", "synced" or "resync".
-func (t EventType) String() string {
-	if t < EventPut || t > EventResync {
-		return fmt.Sprintf("EventType(%d)", uint8(t))
-	}
-	return [...]string{"put", "delete", "expire", "synced", "resync"}[t-EventPut]
-}
+func (t EventType) String() string { return eventKind(t).String() }
 
 // Event is what a watch delivers.
 type Event[V any] struct {
@@ -71,23 +45,6 @@ type Event[V any] struct {
 	Entry[V]
 	// Cursor is the place after this event. [Table.WatchPrefix] sets it from EventSynced on, until an EventResync.
 	Cursor Cursor
-}
-
-// recordEvent is an event whose value is not decoded.
-type recordEvent struct {
-	kind   EventType
-	record protocol.Record
-	cursor Cursor
-}
-
-func changeEvent(record protocol.Record, cursor Cursor) recordEvent {
-	event := recordEvent{kind: EventDelete, record: record, cursor: cursor}
-	if record.Exists {
-		event.kind = EventPut
-	} else if record.Expired {
-		event.kind = EventExpire
-	}
-	return event
 }
 
 // Watch follows one key. The first event is its current state: EventPut, or EventDelete if it does not exist.
@@ -102,7 +59,7 @@ func changeEvent(record protocol.Record, cursor Cursor) recordEvent {
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
-	return t.decodeEvents(ctx, key, t.router.watchKey(ctx, t.key(key)))
+	return t.decodeEvents(ctx, key, t.watches().watchKey(ctx, t.key(key)))
 }
 
 // decodeEvents checks the table, and then decodes the events of a watch of the key or prefix name.
@@ -119,8 +76,8 @@ func (t *Table[V]) decodeEvents(
 			if err == nil {
 				break
 			}
-			if t.router.watchEnded(ctx) != nil {
-				yield(Event[V]{}, t.router.watchEnded(ctx))
+			if t.db.watches.watchEnded(ctx) != nil {
+				yield(Event[V]{}, t.db.watches.watchEnded(ctx))
 				return
 			}
 			if !yield(Event[V]{}, err) || !errors.Is(err, context.DeadlineExceeded) {
@@ -128,8 +85,8 @@ func (t *Table[V]) decodeEvents(
 			}
 		}
 		for raw, err := range events {
-			event := Event[V]{Type: raw.kind, Cursor: raw.cursor}
-			if raw.kind == EventPut {
+			event := Event[V]{Type: EventType(raw.kind), Cursor: Cursor{raw.cursor}}
+			if raw.kind == kindPut {
 				event.Entry, err = t.namedEntry(&raw.record)
 			} else {
 				event.Entry = Entry[V]{Key: raw.record.Name, Revision: raw.record.Revision}
@@ -141,205 +98,61 @@ func (t *Table[V]) decodeEvents(
 	}
 }
 
-// watchKey is Table.Watch without the decoding.
-func (r *router) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recordEvent, error] {
-	return func(yield func(recordEvent, error) bool) {
-		if err := r.addWatches(ctx, 1); err != nil {
-			yield(recordEvent{}, err)
-			return
-		}
-		defer r.removeWatches(ctx, 1)
-		held := policy.NewReservation(ctx)
-		defer held.Release()
-		// After the first event, the consumer knows the key at request.Revision.
-		first := true
-		request := protocol.Request{Op: protocol.OpWatchKey, Keys: []protocol.Key{key}}
-		for {
-			held.Release()
-			var response protocol.Response
-			routes, err := r.watchRoutes(ctx)
-			if err == nil {
-				request.NoWait = first
-				target := shard{partition: routes.locate(key.Name), count: routes.partitionCount()}
-				err = r.poll(ctx, target, &request, &response, keyPollTimeout)
-			}
-			if err == nil {
-				request.After = response.Position
-				err = held.Grow(protocol.RecordsSize(response.Records))
-			}
-			switch {
-			case err == tableerr.ErrSplit:
-			case err != nil:
-				if !yield(recordEvent{}, err) || !isUnreachable(err) {
-					return
-				}
-			case first || len(response.Records) > 0:
-				var record protocol.Record
-				if len(response.Records) > 0 {
-					record = response.Records[0]
-				}
-				record.Name = key.Name
-				first = false
-				request.Revision = record.Revision
-				if !yield(changeEvent(record, Cursor{}), nil) {
-					return
-				}
-			}
-		}
-	}
+// A WatchOption changes where [Table.WatchPrefix] starts.
+type WatchOption func(*watchOptions)
+
+type watchOptions struct {
+	from Cursor
 }
 
-// watchCount returns the counter for the watches of ctx.
-func (r *router) watchCount(ctx context.Context) *atomic.Int64 {
-	if policy.IsForClient(ctx) {
-		return &r.clientWatches
-	}
-	return &r.watches
+// ResumeFrom continues with the event after the one that had the cursor, without a listing or an EventSynced.
+// If the cursor is too old or belongs to another cluster, the first event is EventResync. A cursor of another
+// table or prefix is [ErrInvalid]. The zero Cursor has no effect: start with an empty state.
+func ResumeFrom(cursor Cursor) WatchOption {
+	return func(o *watchOptions) { o.from = cursor }
 }
 
-// addWatches counts n more watches. Their limit is that of the client in ctx, or else MaxWatches. If it succeeds,
-// the caller must call removeWatches later.
-func (r *router) addWatches(ctx context.Context, n int64) error {
-	c := access.FromContext(ctx)
-	if err := c.Reserve(access.Watches, n); err != nil {
-		return fmt.Errorf("%w: %w", ErrTooManyWatches, err)
-	}
-	count := r.watchCount(ctx).Add(n)
-	if c == nil && count > MaxWatches {
-		r.removeWatches(ctx, n)
-		return fmt.Errorf("%w: the limit is %d: end other watches, or watch a common prefix",
-			ErrTooManyWatches, MaxWatches)
-	}
-	return nil
-}
-
-func (r *router) removeWatches(ctx context.Context, n int64) {
-	r.watchCount(ctx).Add(-n)
-	access.FromContext(ctx).Release(access.Watches, n)
-}
-
-// unreachableError is an ErrUnavailable after which a watch can continue.
-type unreachableError struct{ error }
-
-func (e unreachableError) Unwrap() error { return e.error }
-
-func isUnreachable(err error) bool {
-	_, ok := errors.AsType[unreachableError](err)
-	return ok
-}
-
-// watchEnded returns the last error of a watch if ctx is done or the router is closed, and otherwise nil.
-func (r *router) watchEnded(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return tableerr.Cause(ctx)
-	}
-	if r.ctx.Err() != nil {
-		return r.closedErr
-	}
-	return nil
-}
-
-// watchRoutes is routes with the errors of a watch.
-func (r *router) watchRoutes(ctx context.Context) (routes, error) {
-	if err := r.watchEnded(ctx); err != nil {
-		return nil, err
-	}
-	if r.cluster.routes() != nil {
-		return r.routes(ctx)
-	}
-	waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
-	defer cancel()
-	routes, err := r.routes(waitCtx)
-	switch {
-	case err == nil:
-		return routes, nil
-	case r.watchEnded(ctx) != nil:
-		return nil, r.watchEnded(ctx)
-	case waitCtx.Err() != nil:
-		return nil, unreachableError{err}
-	}
-	return nil, err
-}
-
-// poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
-// ask for an immediate response, because only that tells an idle partition from an unreachable one.
+// WatchPrefix follows the keys that start with prefix. It lists the current entries as EventPut, in no particular
+// order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
+// and in order, even before EventSynced. Changes to keys in different partitions have no order.
 //
-// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an unreachableError, or one that ends the watch.
-func (r *router) poll(
-	ctx context.Context, target shard, request *protocol.Request, response *protocol.Response,
-	timeout time.Duration,
-) error {
-	if request.NoWait {
-		timeout = unreachableTimeout
+// A slow consumer never delays writers. If it falls behind by more than a partition's share of
+// NodeOptions.RetainBytes, or if the cluster has lost data, it gets EventResync and a new listing.
+// It never misses a change silently.
+//
+// The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
+// It may delay the start of their listings by a few seconds.
+func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Event[V], error] {
+	var o watchOptions
+	for _, option := range options {
+		option(&o)
 	}
-	x := exchange{router: r, target: target, request: request, response: response}
-	var failingSince time.Time
-	for {
-		routes, err := r.watchRoutes(ctx)
-		switch {
-		case err != nil:
-			return err
-		case routes.partitionCount() != target.count:
-			return tableerr.ErrSplit
-		case x.failures > 0 && time.Since(failingSince) >= unreachableTimeout:
-			return unreachableError{x.giveUp(nil)}
-		}
-		release, err := x.admitPoll(ctx)
-		if err != nil {
-			return err
-		}
-		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
-		next := x.attempt(attemptCtx, routes)
-		cancel()
-		release()
-		switch next {
-		case stepDone:
-			return tableerr.FromResponse(response)
-		case stepGiveUp:
-			return x.cause
-		case stepRetry, stepBackOff:
-		}
-		if x.failures == 0 {
-			failingSince = time.Now()
-		}
-		x.failures++
-		request.NoWait = true
-		timeout = unreachableTimeout
-		r.pause(ctx, routes, wakeup.Backoff(x.failures, minPollDelay, maxPollDelay))
-	}
+	return t.decodeEvents(ctx, prefix, t.watches().watchPrefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from.raw))
 }
 
-// pollSlotsKey identifies a semaphore for maxImmediatePolls.
-type pollSlotsKey struct {
-	partition  int
-	forClients bool
-}
+// Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
+// through failovers, moves and splits, and in other processes. It is immutable and cheap to copy. Its text
+// grows with the number of partitions, and may contain keys.
+//
+// The zero Cursor is the place before the listing. Its text is empty.
+type Cursor struct{ raw rawCursor }
 
-// admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
-func (x *exchange) admitPoll(ctx context.Context) (release func(), _ error) {
-	// Feeds are few, and their subscribers must not wait for the watches that start.
-	if isFeed := len(x.request.Filter.Lengths) > 0; isFeed || !x.request.NoWait {
-		return func() {}, nil
+// IsZero reports whether c is the zero Cursor.
+func (c Cursor) IsZero() bool { return c.raw.IsZero() }
+
+// String returns the text of MarshalText.
+func (c Cursor) String() string { return c.raw.String() }
+
+// MarshalText implements encoding.TextMarshaler. The text is safe in a URL. The error is always nil.
+func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler. The error is [ErrInvalid] if the text is malformed.
+func (c *Cursor) UnmarshalText(text []byte) error { return c.raw.UnmarshalText(text) }
+
+// watches returns nil in a table with an invalid declaration.
+func (t *Table[V]) watches() *watchSet {
+	if t.db == nil {
+		return nil
 	}
-	r := x.router
-	key := pollSlotsKey{partition: x.target.partition, forClients: policy.IsForClient(ctx)}
-	semaphore, ok := r.pollSlots.Load(key)
-	if !ok {
-		semaphore, _ = r.pollSlots.LoadOrStore(key, make(chan struct{}, maxImmediatePolls))
-	}
-	slots := semaphore.(chan struct{})
-	timeout := pollQueueTimeout
-	if x.failures > 0 {
-		timeout = unreachableTimeout
-	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case slots <- struct{}{}:
-		return func() { <-slots }, nil
-	case <-ctx.Done():
-		return nil, tableerr.Cause(ctx)
-	case <-timer.C:
-		return nil, unreachableError{x.giveUp(errors.New("other watches are waiting for the same partition"))}
-	}
+	return t.db.watches
 }

@@ -20,7 +20,7 @@ import (
 // goes back to its own polls. The synced and unsynced watchers of etcd work alike.
 
 const (
-	// minWatchesForFeeds is the number of a router's watches from which they subscribe to feeds. A primary finds a
+	// minWatchesForFeeds is the number of a set's watches from which they subscribe to feeds. A primary finds a
 	// poll for one prefix in an index, but tests each change against each feed, so small clients use no feeds.
 	minWatchesForFeeds = 256
 	// maxFeedSubscribers bounds the size of a feed's requests, and the cost of a change to its subscribers.
@@ -29,11 +29,12 @@ const (
 
 // feedKey identifies the feeds that a watch may subscribe to.
 type feedKey struct {
-	tableShard
+	table    string
+	shard    shard
 	keysOnly bool
 }
 
-// feedSet holds the feeds of a router. The zero value is empty.
+// feedSet holds the feeds of a Set. The zero value is empty.
 type feedSet struct {
 	// mu also guards all feeds and subscriptions.
 	mu    sync.Mutex
@@ -42,8 +43,8 @@ type feedSet struct {
 
 // feed follows the changes to many prefixes in one partition. It runs until its last subscriber has left.
 type feed struct {
-	router *router
-	key    feedKey
+	set *watchSet
+	key feedKey
 
 	subscribers int
 	byPrefix    map[string][]*subscription
@@ -120,30 +121,30 @@ func (s *subscription) take() (changes []protocol.Record, err error) {
 }
 
 // subscribe adds a subscription with an ownPosition and a revision to a feed. It fails if the router is closed.
-func (r *router) subscribe(key feedKey, s *subscription) error {
-	set := &r.feeds
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	for _, f := range set.byKey[key] {
-		if f.hasRoomFor(s.prefix) {
-			f.add(s)
+func (s *watchSet) subscribe(key feedKey, subscriber *subscription) error {
+	feeds := &s.feeds
+	feeds.mu.Lock()
+	defer feeds.mu.Unlock()
+	for _, f := range feeds.byKey[key] {
+		if f.hasRoomFor(subscriber.prefix) {
+			f.add(subscriber)
 			return nil
 		}
 	}
-	f := newFeed(r, key)
-	if !r.spawn(f.run) {
-		return r.closedErr
+	f := newFeed(s, key)
+	if !s.router.Tasks().Go(f.run) {
+		return s.router.Tasks().Err()
 	}
-	if set.byKey == nil {
-		set.byKey = make(map[feedKey][]*feed)
+	if feeds.byKey == nil {
+		feeds.byKey = make(map[feedKey][]*feed)
 	}
-	set.byKey[key] = append(set.byKey[key], f)
-	f.add(s)
+	feeds.byKey[key] = append(feeds.byKey[key], f)
+	f.add(subscriber)
 	return nil
 }
 
-func newFeed(r *router, key feedKey) *feed {
-	return &feed{router: r, key: key, byPrefix: make(map[string][]*subscription), lengths: make(map[int]int)}
+func newFeed(set *watchSet, key feedKey) *feed {
+	return &feed{set: set, key: key, byPrefix: make(map[string][]*subscription), lengths: make(map[int]int)}
 }
 
 func (f *feed) hasRoomFor(prefix string) bool {
@@ -197,9 +198,9 @@ func (f *feed) all() []*subscription {
 
 // run polls while there are subscribers. It holds the mutex except during a poll.
 func (f *feed) run() {
-	set := &f.router.feeds
-	set.mu.Lock()
-	defer set.mu.Unlock()
+	feeds := &f.set.feeds
+	feeds.mu.Lock()
+	defer feeds.mu.Unlock()
 	var request protocol.Request
 	timeout := minPrefixPollTimeout
 	for f.subscribers > 0 {
@@ -215,10 +216,10 @@ func (f *feed) run() {
 			f.interrupt = cancel
 		}
 		var response protocol.Response
-		set.mu.Unlock()
-		err := f.router.poll(ctx, f.key.shard, &request, &response, timeout)
+		feeds.mu.Unlock()
+		err := f.set.poll(ctx, f.key.shard, &request, &response, timeout)
 		slices.SortStableFunc(response.Records, compareChanges)
-		set.mu.Lock()
+		feeds.mu.Lock()
 		f.interrupt = nil
 		if err == nil {
 			timeout = nextPollTimeout(timeout, response.Position == f.position)
@@ -228,9 +229,9 @@ func (f *feed) run() {
 		}
 		cancel()
 	}
-	set.byKey[f.key] = slices.DeleteFunc(set.byKey[f.key], func(other *feed) bool { return other == f })
-	if len(set.byKey[f.key]) == 0 {
-		delete(set.byKey, f.key)
+	feeds.byKey[f.key] = slices.DeleteFunc(feeds.byKey[f.key], func(other *feed) bool { return other == f })
+	if len(feeds.byKey[f.key]) == 0 {
+		delete(feeds.byKey, f.key)
 	}
 }
 

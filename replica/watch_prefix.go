@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"sync"
@@ -34,42 +33,11 @@ const (
 	resubscribeDelay = 4 * time.Second
 )
 
-// A WatchOption changes where [Table.WatchPrefix] starts.
-type WatchOption func(*watchOptions)
-
-type watchOptions struct {
-	from Cursor
-}
-
-// ResumeFrom continues with the event after the one that had the cursor, without a listing or an EventSynced.
-// If the cursor is too old or belongs to another cluster, the first event is EventResync. A cursor of another
-// table or prefix is [ErrInvalid]. The zero Cursor has no effect: start with an empty state.
-func ResumeFrom(cursor Cursor) WatchOption {
-	return func(o *watchOptions) { o.from = cursor }
-}
-
-// WatchPrefix follows the keys that start with prefix. It lists the current entries as EventPut, in no particular
-// order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
-// and in order, even before EventSynced. Changes to keys in different partitions have no order.
-//
-// A slow consumer never delays writers. If it falls behind by more than a partition's share of
-// NodeOptions.RetainBytes, or if the cluster has lost data, it gets EventResync and a new listing.
-// It never misses a change silently.
-//
-// The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
-// It may delay the start of their listings by a few seconds.
-func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Event[V], error] {
-	var o watchOptions
-	for _, option := range options {
-		option(&o)
-	}
-	return t.decodeEvents(ctx, prefix, t.router.watchPrefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from))
-}
-
-// watchPrefix is Table.WatchPrefix without the decoding. It uses the Table, Prefix and KeysOnly of the range.
-func (r *router) watchPrefix(ctx context.Context, keys protocol.Range, from Cursor) iter.Seq2[recordEvent, error] {
+// watchPrefix follows a range while the caller ranges over the result. replica.Table.WatchPrefix describes the
+// events and errors. It uses the Table, Prefix and KeysOnly of the range.
+func (s *watchSet) watchPrefix(ctx context.Context, keys protocol.Range, from rawCursor) iter.Seq2[recordEvent, error] {
 	return func(yield func(recordEvent, error) bool) {
-		w := prefixWatch{router: r, keys: keys, yield: yield, held: policy.NewReservation(ctx)}
+		w := prefixWatch{set: s, keys: keys, yield: yield, held: policy.NewReservation(ctx)}
 		err := w.resume(from)
 		for err == nil {
 			err = w.handleError(w.run(ctx))
@@ -84,9 +52,9 @@ var errConsumerLeft = errors.New("the consumer has left the loop")
 
 // prefixWatch delivers the batches of one follower or one feed per partition. It runs in the consumer's goroutine.
 type prefixWatch struct {
-	router *router
-	keys   protocol.Range
-	yield  func(recordEvent, error) bool
+	set   *watchSet
+	keys  protocol.Range
+	yield func(recordEvent, error) bool
 	// held counts the records that the followers and the feeds have read, until the consumer has got them.
 	held *policy.Reservation
 
@@ -95,7 +63,7 @@ type prefixWatch struct {
 	progress []watchProgress
 	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
 	unlisted int
-	cursor   Cursor
+	cursor   rawCursor
 	// reportedAt is when the consumer last got an unreachableError.
 	reportedAt time.Time
 
@@ -145,13 +113,9 @@ type watchBatch struct {
 	err      error
 }
 
-func (w *prefixWatch) resume(from Cursor) error {
-	if from.IsZero() {
-		return nil
-	}
-	if from.base.table != w.keys.Table || from.base.prefix != w.keys.Prefix {
-		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
-			ErrInvalid, from.base.prefix, from.base.table)
+func (w *prefixWatch) resume(from rawCursor) error {
+	if err := from.Check(w.keys.Table, w.keys.Prefix); err != nil || from.IsZero() {
+		return err
 	}
 	w.clusterID = from.base.clusterID
 	for _, offset := range from.offsets() {
@@ -174,7 +138,7 @@ func (w *prefixWatch) handleError(err error) error {
 		return nil
 	case errors.Is(err, tableerr.ErrCompacted):
 		w.progress = nil
-		return w.emit(recordEvent{kind: EventResync}, nil)
+		return w.emit(recordEvent{kind: kindResync}, nil)
 	case !isUnreachable(err):
 		return err
 	case time.Since(w.reportedAt) < unreachableTimeout:
@@ -190,10 +154,10 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := w.router.addWatches(ctx, int64(len(shards))); err != nil {
+	if err := w.set.addWatches(ctx, int64(len(shards))); err != nil {
 		return err
 	}
-	defer w.router.removeWatches(ctx, int64(len(shards)))
+	defer w.set.removeWatches(ctx, int64(len(shards)))
 	defer w.held.Release()
 
 	var followers sync.WaitGroup
@@ -206,7 +170,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
-			router: w.router, keys: w.keys, target: shards[i], index: i,
+			set: w.set, keys: w.keys, target: shards[i], index: i,
 			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
 			batches: batches, listings: listings, slots: slots, outages: &outages, held: w.held,
 		}
@@ -247,8 +211,8 @@ func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.position, revision: last.revision,
 	}
-	part := tableShard{table: w.keys.Table, shard: target}
-	if err := w.router.subscribe(feedKey{tableShard: part, keysOnly: w.keys.KeysOnly}, s); err != nil {
+	key := feedKey{table: w.keys.Table, shard: target, keysOnly: w.keys.KeysOnly}
+	if err := w.set.subscribe(key, s); err != nil {
 		return err
 	}
 	w.subscriptions[last.index] = s
@@ -257,8 +221,8 @@ func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int
 
 // unsubscribe ends all subscriptions, and keeps their positions.
 func (w *prefixWatch) unsubscribe() {
-	w.router.feeds.mu.Lock()
-	defer w.router.feeds.mu.Unlock()
+	w.set.feeds.mu.Lock()
+	defer w.set.feeds.mu.Unlock()
 	w.adoptPositions()
 	for _, s := range w.subscriptions {
 		if s != nil && s.feed != nil {
@@ -282,9 +246,9 @@ func (w *prefixWatch) refreshCursor() {
 		return
 	}
 	w.refreshedAt = time.Now()
-	w.router.feeds.mu.Lock()
+	w.set.feeds.mu.Lock()
 	w.adoptPositions()
-	w.router.feeds.mu.Unlock()
+	w.set.feeds.mu.Unlock()
 	w.resetCursor()
 }
 
@@ -293,7 +257,7 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 	s := w.subscriptions[index]
 	batch := watchBatch{index: index}
 	var outage error
-	w.router.feeds.mu.Lock()
+	w.set.feeds.mu.Lock()
 	w.progress[index].logOffset = logOffset{position: s.takenPosition()}
 	batch.progress.position = s.position()
 	batch.size = s.size
@@ -301,7 +265,7 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 	if s.feed == nil {
 		w.subscriptions[index] = nil
 	}
-	w.router.feeds.mu.Unlock()
+	w.set.feeds.mu.Unlock()
 	if err := w.deliver(ctx, &batch); err != nil || outage == nil {
 		return err
 	}
@@ -310,7 +274,7 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 
 // assignShards returns the current partitions, and gives each the progress of its ancestor.
 func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
-	routes, err := w.router.watchRoutes(ctx)
+	routes, err := w.set.watchRoutes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -326,8 +290,8 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
 		// The cursor comes from a process that already knows of a split.
 		waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
 		defer cancel()
-		w.router.refreshRoutes()
-		if w.router.cluster.waitVersion(waitCtx, routes.version()+1) == nil || w.router.watchEnded(ctx) != nil {
+		w.set.router.refreshRoutes()
+		if w.set.router.Cluster().waitVersion(waitCtx, routes.version()+1) == nil || w.set.watchEnded(ctx) != nil {
 			return nil, tableerr.ErrSplit
 		}
 	}
@@ -346,7 +310,7 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
 }
 
 func (w *prefixWatch) resetCursor() {
-	w.cursor = Cursor{}
+	w.cursor = rawCursor{}
 	if w.unlisted > 0 {
 		return
 	}
@@ -354,7 +318,7 @@ func (w *prefixWatch) resetCursor() {
 	for i := range w.progress {
 		offsets[i] = w.progress[i].logOffset
 	}
-	w.cursor.base = &cursorBase{clusterID: w.clusterID, table: w.keys.Table, prefix: w.keys.Prefix, offsets: offsets}
+	w.cursor = NewCursor(w.clusterID, w.keys, offsets)
 }
 
 // deliver yields the events of a batch. An error stops the followers.
@@ -372,7 +336,7 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 		w.cursor = w.cursor.with(batch.index, batch.progress.logOffset).compacted()
 	}
 	for i, record := range batch.records {
-		if err := w.router.watchEnded(ctx); err != nil {
+		if err := w.set.watchEnded(ctx); err != nil {
 			return err
 		}
 		cursor := w.cursor
@@ -392,12 +356,12 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 		return nil
 	}
 	w.resetCursor()
-	return w.emit(recordEvent{kind: EventSynced, cursor: w.cursor}, nil)
+	return w.emit(recordEvent{kind: kindSynced, cursor: w.cursor}, nil)
 }
 
 // partitionFollower reads the listing and the changes of one partition.
 type partitionFollower struct {
-	router   *router
+	set      *watchSet
 	keys     protocol.Range
 	target   shard
 	index    int
@@ -469,7 +433,7 @@ func (f *partitionFollower) probe(ctx context.Context) error {
 	request.Range.Limit = 1
 	request.Range.KeysOnly = true
 	var response protocol.Response
-	err := f.router.poll(ctx, f.target, &request, &response, 0)
+	err := f.set.poll(ctx, f.target, &request, &response, 0)
 	if err == nil {
 		f.needsProbe = false
 		return nil
@@ -511,7 +475,7 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 
 // shouldHandOver reports whether a feed should continue after the current batch. A feed takes no large batches.
 func (f *partitionFollower) shouldHandOver() bool {
-	watches := f.router.watches.Load() + f.router.clientWatches.Load()
+	watches := f.set.watches.Load() + f.set.clientWatches.Load()
 	isWorthwhile := watches >= minWatchesForFeeds && !f.hasSlot && time.Now().After(f.subscribeAt)
 	return isWorthwhile && f.caughtUp && f.progress.listed()
 }
@@ -529,7 +493,7 @@ func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, er
 	request.Range.Start = p.nextKey
 	request.Range.Limit = listingPageRecords
 	var response protocol.Response
-	if err := f.router.poll(ctx, f.target, &request, &response, 0); err != nil {
+	if err := f.set.poll(ctx, f.target, &request, &response, 0); err != nil {
 		return nil, err
 	}
 	if p.position == (replog.Position{}) {
@@ -553,7 +517,7 @@ func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record,
 	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.position}
 	request.NoWait = p.behindPage() || f.hasSlot
 	var response protocol.Response
-	if err := f.router.poll(ctx, f.target, &request, &response, f.timeout); err != nil {
+	if err := f.set.poll(ctx, f.target, &request, &response, f.timeout); err != nil {
 		return nil, 0, err
 	}
 	changes := response.Records

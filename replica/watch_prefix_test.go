@@ -105,18 +105,18 @@ func (l notesLab) fillModel(model map[string]string, prefix string, n int) {
 }
 
 func TestWatchPrefix_DeliversEveryChangeOnceThroughFaults(t *testing.T) {
-	t.Run("own polls", func(t *testing.T) { watchThroughFaults(t, func(...*Table[string]) {}) })
+	t.Run("own polls", func(t *testing.T) { watchThroughFaults(t, func(*testing.T, ...*Table[string]) {}) })
 	t.Run("feeds", func(t *testing.T) { watchThroughFaults(t, useFeeds) })
 }
 
-func watchThroughFaults(t *testing.T, prepare func(...*Table[string])) {
+func watchThroughFaults(t *testing.T, prepare func(*testing.T, ...*Table[string])) {
 	runNotes(t, 3, func(l notesLab) {
 		model := make(map[string]string)
 		l.fillModel(model, "k", 4000)
 		l.fillModel(model, "{t}", 1200)
 		remote, c := l.dial()
 		defer c.Close()
-		prepare(l.table(), remote)
+		prepare(l.T, l.table(), remote)
 		var writer, consumers sync.WaitGroup
 		writing, stopWriting := context.WithCancel(l.T.Context())
 		watching, stopWatching := context.WithCancel(l.T.Context())
@@ -318,17 +318,4 @@ func TestWatchPrefix_PollsRarelyWhileIdle(t *testing.T) {
 		cancel()
 		consumers.Wait()
 	})
-}
-
-func TestCursor_RejectsDamagedText(t *testing.T) {
-	text := Cursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]logOffset, 3)}}.String()
-	damaged := []string{"!", text + "A", Cursor{base: &cursorBase{}}.String()}
-	for i := 1; i < len(text); i++ {
-		damaged = append(damaged, text[:i], text[:i-1]+"_"+text[i:])
-	}
-	for _, other := range damaged {
-		if err := new(Cursor).UnmarshalText([]byte(other)); other != text && !errors.Is(err, ErrInvalid) {
-			t.Errorf("%q: %v, want ErrInvalid", other, err)
-		}
-	}
 }

@@ -202,9 +202,9 @@ func TestWatch_EndsWithContextClientOrNode(t *testing.T) {
 			time.Sleep(time.Second)
 			test.end()
 			consumers.Wait()
-			if n := test.table.router.watches.Load(); n != 0 {
-				l.T.Errorf("%d watches are still counted", n)
-			}
+			// No watch is still counted, so there is room for the maximum.
+			release := occupyWatches(l.T, test.table, MaxWatches)
+			release()
 		}
 	})
 }
@@ -240,7 +240,7 @@ func TestWatch_NoticesRecreatedCluster(t *testing.T) {
 func TestWatch_RefusesMoreThanTheLimit(t *testing.T) {
 	runNotes(t, 1, func(l notesLab) {
 		ctx, table := l.T.Context(), l.table()
-		table.router.watches.Add(MaxWatches - 1)
+		occupyWatches(l.T, table, MaxWatches-1)
 		if err := errorOfFirst(table.WatchPrefix(ctx, "")); !errors.Is(err, ErrTooManyWatches) {
 			l.T.Errorf("watch of all partitions: %v, want ErrTooManyWatches", err)
 		}

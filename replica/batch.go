@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+const (
+	// maxConcurrentRequests limits the requests that one call has in flight to one node. A limit for all
+	// nodes together would let an unreachable node delay the keys of the others.
+	maxConcurrentRequests = 64
+	// maxBatchBytes is the size at which a write of many keys is divided.
+	maxBatchBytes = 512 << 10
+)
+
+// batchRun runs the requests of a call that concerns many keys, and collects their errors.
+type batchRun struct {
+	router *router
+	// verify, if set, must succeed for one key of a partition before the partition gets a request.
+	// An unreachable primary therefore fails only its own keys.
+	verify func(ctx context.Context, name string) error
+
+	mu   sync.Mutex
+	errs KeyErrors
+}
+
+// newBatchRun returns a batch without errors.
+func newBatchRun(r *router) *batchRun {
+	return &batchRun{router: r, errs: make(KeyErrors)}
+}
+
+// fail records the error of a key. It may be called concurrently.
+func (b *batchRun) fail(key string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.errs[key] = err
+}
+
+// Failed returns the number of keys that have failed.
+func (b *batchRun) Failed() int { return len(b.errs) }
+
+// err returns a tableerr.KeyErrors, or nil if no key has failed.
+func (b *batchRun) err() error {
+	if len(b.errs) == 0 {
+		return nil
+	}
+	return b.errs
+}
+
+// forEachShard groups items by partition, and calls handle concurrently for each group. It returns when all
+// calls have returned.
+func forEachShard[T any](
+	ctx context.Context, b *batchRun, items []T, nameOf func(*T) string, handle func(shard, []T),
+) {
+	routes, err := b.router.routes(ctx)
+	if err != nil {
+		for i := range items {
+			b.fail(nameOf(&items[i]), err)
+		}
+		return
+	}
+	groups := make(map[int][]T)
+	for i := range items {
+		partition := routes.locate(nameOf(&items[i]))
+		groups[partition] = append(groups[partition], items[i])
+	}
+	verifyAndHandle := func(target shard, group []T) {
+		if b.verify != nil {
+			if err := b.verify(ctx, nameOf(&group[0])); err != nil {
+				for i := range group {
+					b.fail(nameOf(&group[i]), err)
+				}
+				return
+			}
+		}
+		handle(target, group)
+	}
+	byPrimary := make(map[string][]int)
+	for partition := range groups {
+		node, _ := routes.primary(partition)
+		byPrimary[node] = append(byPrimary[node], partition)
+	}
+	var running sync.WaitGroup
+	for _, partitions := range byPrimary {
+		queue := make(chan int, len(partitions))
+		for _, partition := range partitions {
+			queue <- partition
+		}
+		close(queue)
+		for range min(len(partitions), maxConcurrentRequests) {
+			running.Go(func() {
+				for partition := range queue {
+					verifyAndHandle(shard{partition: partition, count: routes.partitionCount()}, groups[partition])
+				}
+			})
+		}
+	}
+	running.Wait()
+}
+
+// writeMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
+func (b *batchRun) writeMutations(ctx context.Context, mutations []protocol.Mutation) {
+	forEachShard(ctx, b, mutations, mutationName, func(target shard, group []protocol.Mutation) {
+		for len(group) > 0 {
+			count, size := 0, 0
+			for ; count < min(len(group), protocol.MaxItems) && size < maxBatchBytes; count++ {
+				size += group[count].Size()
+			}
+			b.writeToShard(ctx, target, b.router.newCall(ctx, "", 0), group[:count])
+			group = group[count:]
+		}
+	})
+}
+
+func mutationName(m *protocol.Mutation) string { return m.Key.Name }
+
+func (b *batchRun) writeToShard(ctx context.Context, target shard, call protocol.Call, mutations []protocol.Mutation) {
+	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Calls: []protocol.Call{call}, Scope: mutations[0].Key, Mutations: mutations,
+	}}
+	var response protocol.Response
+	err := b.router.sendToShard(ctx, target, &request, &response)
+	if err == tableerr.ErrSplit {
+		// Both children have the parent's log, so each finds an earlier attempt of the call.
+		forEachShard(ctx, b, mutations, mutationName, func(child shard, group []protocol.Mutation) {
+			b.writeToShard(ctx, child, request.Write.Calls[0], group)
+		})
+		return
+	}
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
+		for i := range mutations {
+			b.fail(mutations[i].Key.Name, err)
+		}
+	}
+}
+
+// readKeys calls found concurrently for the keys that exist.
+func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func(string, *protocol.Record)) {
+	nameOf := func(key *protocol.Key) string { return key.Name }
+	forEachShard(ctx, b, keys, nameOf, func(target shard, group []protocol.Key) {
+		for len(group) > 0 {
+			request := protocol.Request{Op: protocol.OpGet, Keys: group[:min(len(group), protocol.MaxItems)]}
+			var response protocol.Response
+			err := b.router.sendToShard(ctx, target, &request, &response)
+			if err == tableerr.ErrSplit {
+				b.readKeys(ctx, group, found)
+				return
+			}
+			err = cmp.Or(err, tableerr.FromResponse(&response))
+			if err == nil && (len(response.Records) == 0 || len(response.Records) > len(request.Keys)) {
+				err = fmt.Errorf("replica: the response has %d records for %d keys",
+					len(response.Records), len(request.Keys))
+			}
+			if err != nil {
+				for _, key := range group {
+					b.fail(key.Name, err)
+				}
+				return
+			}
+			b.reportRecords(group, response.Records, found)
+			group = group[len(response.Records):]
+		}
+	})
+}
+
+// reportRecords calls found for the records that exist. found decodes them with the application's code, and
+// a fault there fails only that key.
+func (b *batchRun) reportRecords(keys []protocol.Key, records []protocol.Record, found func(string, *protocol.Record)) {
+	for next := 0; next < len(records); next++ {
+		err := guard.Run(func() {
+			for ; next < len(records); next++ {
+				if records[next].Exists {
+					found(keys[next].Name, &records[next])
+				}
+			}
+		})
+		if err != nil {
+			b.fail(keys[next].Name, tableerr.FromFault(err))
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package replica
+
+import (
+	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+)
+
+// DB holds what all tables of one node or one client share. Its methods may be called concurrently.
+type DB struct {
+	router  *router
+	updates *updater
+	watches *watchSet
+}
+
+// NewDB returns a DB whose tables send their requests through r.
+func NewDB(r *router) *DB {
+	return &DB{router: r, updates: newUpdater(r), watches: newWatchSet(r)}
+}
+
+// ClientDB returns the DB of a client. Closing the client closes it.
+func ClientDB(c *client.Client) *DB {
+	return resources.GetOrCreate(c, func() *DB {
+		r := newRouter(ClientConfig(c))
+		r.Tracer().SetProvider(c.TracerProvider())
+		return NewDB(r)
+	})
+}
+
+// Close fails all calls and waits for the router's tasks. The error is always nil.
+func (db *DB) Close() error {
+	db.router.Tasks().Close()
+	return nil
+}

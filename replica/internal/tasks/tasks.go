@@ -1,0 +1,55 @@
+// Package tasks ties the goroutines of tables to the lifetime of their node or client.
+package tasks
+
+import (
+	"context"
+	"sync"
+)
+
+// Group is a set of goroutines that end together. Its methods may be called concurrently.
+type Group struct {
+	ctx       context.Context
+	cancel    context.CancelFunc
+	closedErr error
+
+	// mu orders Go and Close, so that no goroutine starts after Close has begun to wait.
+	mu      sync.Mutex
+	running sync.WaitGroup
+}
+
+// NewGroup returns an empty group. Err returns closedErr after Close.
+func NewGroup(closedErr error) *Group {
+	g := &Group{closedErr: closedErr}
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	return g
+}
+
+// Context returns a context that Close cancels.
+func (g *Group) Context() context.Context { return g.ctx }
+
+// Err returns nil until Close, and then the error that was passed to NewGroup.
+func (g *Group) Err() error {
+	if g.ctx.Err() != nil {
+		return g.closedErr
+	}
+	return nil
+}
+
+// Go runs a task on a new goroutine. It reports false, and runs nothing, if the group is closed.
+func (g *Group) Go(task func()) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.ctx.Err() != nil {
+		return false
+	}
+	g.running.Go(task)
+	return true
+}
+
+// Close cancels the context and waits for all tasks. It may be called more than once, but not by a task.
+func (g *Group) Close() {
+	g.mu.Lock()
+	g.cancel()
+	g.mu.Unlock()
+	g.running.Wait()
+}

@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+)
+
+// staleReadTimeout is how long a stale read waits for a replica before it asks the primary.
+const staleReadTimeout = 500 * time.Millisecond
+
+// tableShard is the part of a table in one partition.
+type tableShard struct {
+	table string
+	shard
+}
+
+// freshness says that every write to a tableShard that was acknowledged before at is at or before position.
+type freshness struct {
+	position replog.Position
+	at       time.Time
+}
+
+// sendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than
+// maxAge ago. If it knows of none, it asks the primary, and learns from that what the replicas must have.
+func (r *router) sendStale(
+	ctx context.Context, maxAge time.Duration, request *protocol.Request, response *protocol.Response,
+) error {
+	routes, err := r.routes(ctx)
+	if err != nil {
+		return err
+	}
+	name := request.Keys[0].Name
+	target := ShardOf(routes, name)
+	part := tableShard{table: request.Keys[0].Table, shard: target}
+	r.mu.Lock()
+	fresh := r.fresh[part]
+	r.mu.Unlock()
+	replicas := routes.inSync(target.partition)
+	isFresh := time.Since(fresh.at) < maxAge
+	if isFresh && len(replicas) > 0 && request.Validate() == nil {
+		node := replicas[r.lastCall.Add(1)%uint64(len(replicas))]
+		if slices.Contains(replicas, r.localNode) {
+			node = r.localNode
+		}
+		stale := protocol.Request{Op: protocol.OpGetStale, Keys: request.Keys, After: fresh.position}
+		stale.ValueLimit = request.ValueLimit
+		timeout := staleReadTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			timeout = min(timeout, time.Until(deadline)/2)
+		}
+		staleCtx, cancel := context.WithTimeout(ctx, timeout)
+		err := r.sendToNode(staleCtx, routes, node, target, &stale, response)
+		cancel()
+		if err == nil && response.Status == protocol.StatusOK {
+			return nil
+		}
+	}
+
+	started := time.Now()
+	if err := r.sendByKey(ctx, name, request, response); err != nil || response.Status != protocol.StatusOK {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// Followers learn of a commit late, so a position that is renewed too often would never be reached.
+	if request.PartitionCount == target.count && started.Sub(r.fresh[part].at) > maxAge/2 {
+		// A PrimaryOnly table acknowledges writes beyond the committed position. ReadIndex covers them.
+		position := response.Position
+		position.Index = max(position.Index, response.ReadIndex)
+		r.fresh[part] = freshness{position: position, at: started}
+	}
+	return nil
+}
