@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
@@ -292,7 +293,7 @@ func (l *apiLab) startCounting(a *apiTables, interval time.Duration) (stopAndChe
 
 // sinceTransport replaces the log position in the first request of each call.
 type sinceTransport struct {
-	Transport
+	router.Transport
 	since replog.Position
 	seen  sync.Map
 }
@@ -311,9 +312,9 @@ func (t *sinceTransport) Send(
 // dialWithPosition returns a table of a new client that starts each call with the given log position.
 func (l *apiLab) dialWithPosition(name string, since replog.Position) *Table[int] {
 	c := l.NewClient()
-	config := ClientConfig(c)
+	config := router.ClientConfig(c)
 	config.Transport = &sinceTransport{Transport: config.Transport, since: since}
-	resources.GetOrCreate(c, func() *DB { return NewDB(newRouter(config)) })
+	resources.GetOrCreate(c, func() *DB { return NewDB(router.New(config)) })
 	table, err := Dial[int](c, name, Options{})
 	must(l.T, err)
 	_, err = table.Get(l.ctx, "absent")

@@ -26,19 +26,19 @@ func (t *Table[V]) writeGrants(ctx context.Context, name string) (*writeGrants, 
 	if t.store != nil {
 		return nil, nil
 	}
-	routes, err := t.router.routes(ctx)
+	routes, err := t.router.Routes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	grants := t.grants.Load()
-	if grants != nil && grants.version == routes.version() {
+	if grants != nil && grants.version == routes.Version() {
 		return grants, nil
 	}
 	response, err := t.send(ctx, name, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}})
 	if err != nil {
 		return nil, err
 	}
-	grants = &writeGrants{version: routes.version(), prefixes: response.Records}
+	grants = &writeGrants{version: routes.Version(), prefixes: response.Records}
 	t.grants.Store(grants)
 	return grants, nil
 }
@@ -67,7 +67,7 @@ func (t *Table[V]) authorizePrefix(ctx context.Context, prefix string) error {
 	return grants.authorize(ctx, t.key(prefix))
 }
 
-// verifyMutations returns a batchRun.verify that also denies every partition if one of the mutations is denied.
+// verifyMutations returns a router.Batch.verify that also denies every partition if one of the mutations is denied.
 // The first primary that responds decides for all, so an unreachable one fails only its own keys.
 func (t *Table[V]) verifyMutations(mutations []protocol.Mutation) func(context.Context, string) error {
 	var decide sync.Once

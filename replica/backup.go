@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -219,10 +220,10 @@ func (s *store) writeInSteps(ctx context.Context, mutations []protocol.Mutation)
 	}
 	for step := range slices.Chunk(mutations, stepKeys) {
 		stepCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
-		run := newBatchRun(s.router)
-		run.writeMutations(stepCtx, step)
+		run := router.NewBatch(s.router)
+		run.WriteMutations(stepCtx, step)
 		cancel()
-		if err := run.err(); err != nil {
+		if err := run.Err(); err != nil {
 			return err
 		}
 	}
@@ -341,21 +342,21 @@ func (s *store) waitForPrimaries(ctx context.Context) error {
 
 // askPrimaries sends a request to each node that is a primary, and returns the responses.
 func (s *store) askPrimaries(ctx context.Context, request *protocol.Request) ([]protocol.Response, error) {
-	routes, err := s.router.routes(ctx)
+	routes, err := s.router.Routes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var responses []protocol.Response
 	asked := make(map[string]bool)
-	for partition := range routes.partitionCount() {
-		node, _ := routes.primary(partition)
+	for partition := range routes.PartitionCount() {
+		node, _ := routes.Primary(partition)
 		if asked[node] {
 			continue
 		}
 		asked[node] = true
 		var response protocol.Response
-		target := shard{partition: partition, count: routes.partitionCount()}
-		err := s.router.sendToShard(ctx, target, request, &response)
+		target := router.Shard{Partition: partition, Count: routes.PartitionCount()}
+		err := s.router.SendToShard(ctx, target, request, &response)
 		if errors.Is(err, tableerr.ErrSplit) {
 			return s.askPrimaries(ctx, request)
 		}

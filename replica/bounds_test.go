@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -12,10 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
 
 // The tests in this file use each limit of docs/tables.md at its value and just above it. They spell the values
@@ -381,37 +377,6 @@ func TestCallsWithoutADeadline_EndAtTheTimeout(t *testing.T) {
 			return table.Set(l.timeout(5*time.Second), key, 1)
 		})
 	})
-}
-
-func TestRefusedWrites_AreRetriedForTheDocumentedTime(t *testing.T) {
-	for _, test := range []struct {
-		status   protocol.Status
-		want     error
-		duration time.Duration
-	}{
-		{protocol.StatusFull, ErrFull, 2 * time.Second},
-		{protocol.StatusTooFewReplicas, ErrTooFewReplicas, 2 * time.Second},
-		{protocol.StatusOverloaded, ErrOverloaded, time.Minute}, // the deadline of callMethod
-		{protocol.StatusForgotten, ErrUnknown, 0},
-	} {
-		bubble.Test(t, func(t *testing.T) {
-			c := new(scriptedCluster)
-			c.assign(1, "a", 1)
-			c.handle = func(_ string, request *rpc.Request, _ net.Conn) {
-				response := protocol.Response{Status: test.status, Epoch: 1}
-				request.Respond(response.AppendTo(nil))
-			}
-			started := time.Now()
-			err := c.callMethod(t)
-			took := time.Since(started)
-			if !errors.Is(err, test.want) || errors.Is(err, ErrUnavailable) == errors.Is(err, ErrUnknown) {
-				t.Errorf("got the error %v, want %v and one outcome", err, test.want)
-			}
-			if took < test.duration || took > test.duration+500*time.Millisecond {
-				t.Errorf("got %v after %v, want it after %v", test.want, took, test.duration)
-			}
-		})
-	}
 }
 
 func TestValidateName_AcceptsOnlyPrintableText(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
@@ -121,12 +122,12 @@ type modification struct {
 
 // routing holds the fields of a protocol.Request that select its partition.
 type routing struct {
-	shard
+	router.Shard
 	topologyVersion uint64
 }
 
 func (r routing) request() protocol.Request {
-	return protocol.Request{Partition: r.partition, PartitionCount: r.count, TopologyVersion: r.topologyVersion}
+	return protocol.Request{Partition: r.Partition, PartitionCount: r.Count, TopologyVersion: r.topologyVersion}
 }
 
 var errSkipped = errors.New("the modification was skipped")

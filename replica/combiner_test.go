@@ -211,7 +211,7 @@ func (l *combiningLab) checkRetryThatExits() {
 	request := protocol.Request{
 		Op:     protocol.OpMethod,
 		Keys:   []protocol.Key{l.table.key("retried")},
-		Write:  protocol.Write{Calls: []protocol.Call{l.table.router.newCall(l.ctx, "", 0)}},
+		Write:  protocol.Write{Calls: []protocol.Call{l.table.router.NewCall(l.ctx, "", 0)}},
 		Method: protocol.Method{Name: "run", Argument: []byte(cborZero)},
 	}
 	for attempt := range 2 {

@@ -37,7 +37,7 @@ type rawCursor struct {
 
 type cursorBase struct {
 	clusterID, table, prefix string
-	// offsets has an element for each result of shardsOf.
+	// offsets has an element for each result of router.ShardsOf.
 	offsets []logOffset
 }
 

@@ -3,24 +3,25 @@ package replica
 import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
 
 // DB holds what all tables of one node or one client share. Its methods may be called concurrently.
 type DB struct {
-	router  *router
+	router  *router.Router
 	updates *updater
 	watches *watchSet
 }
 
 // NewDB returns a DB whose tables send their requests through r.
-func NewDB(r *router) *DB {
+func NewDB(r *router.Router) *DB {
 	return &DB{router: r, updates: newUpdater(r), watches: newWatchSet(r)}
 }
 
 // ClientDB returns the DB of a client. Closing the client closes it.
 func ClientDB(c *client.Client) *DB {
 	return resources.GetOrCreate(c, func() *DB {
-		r := newRouter(ClientConfig(c))
+		r := router.New(router.ClientConfig(c))
 		r.Tracer().SetProvider(c.TracerProvider())
 		return NewDB(r)
 	})

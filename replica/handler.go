@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 )
 
@@ -191,7 +192,7 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 
 // localTransport serves the requests for this node without a connection, and passes the others on.
 type localTransport struct {
-	Transport
+	router.Transport
 	store *store
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -28,19 +29,19 @@ func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...
 	}
 	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
-	run := newBatchRun(t.router)
+	run := router.NewBatch(t.router)
 	mutations := make([]protocol.Mutation, 0, len(values))
 	for key, value := range values {
 		encoded, err := t.codec.Encode(value)
 		if err := cmp.Or(err, tableerr.CheckKey(key), tableerr.CheckSize("value", encoded)); err != nil {
-			run.fail(key, err)
+			run.Fail(key, err)
 			continue
 		}
 		mutations = append(mutations, protocol.Mutation{Key: t.key(key), Value: encoded, TTL: o.ttl})
 	}
-	run.verify = t.verifyMutations(mutations)
-	run.writeMutations(ctx, mutations)
-	return run.err()
+	run.Verify = t.verifyMutations(mutations)
+	run.WriteMutations(ctx, mutations)
+	return run.Err()
 }
 
 // GetMany returns the values of the keys that exist. It reads all partitions concurrently. Each key is read
@@ -53,27 +54,27 @@ func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (_ map[string]V,
 	}
 	ctx, cancel := t.withTimeout(ctx)
 	defer cancel()
-	run := newBatchRun(t.router)
-	run.verify = t.verify
+	run := router.NewBatch(t.router)
+	run.Verify = t.verify
 	valid := make([]protocol.Key, 0, len(keys))
 	for _, key := range keys {
 		if err := tableerr.CheckKey(key); err != nil {
-			run.fail(key, err)
+			run.Fail(key, err)
 			continue
 		}
 		valid = append(valid, t.key(key))
 	}
 	var mu sync.Mutex
 	values := make(map[string]V, len(keys))
-	run.readKeys(ctx, valid, func(key string, record *protocol.Record) {
+	run.ReadKeys(ctx, valid, func(key string, record *protocol.Record) {
 		entry, err := t.entry(key, record)
 		if err != nil {
-			run.fail(key, err)
+			run.Fail(key, err)
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		values[key] = entry.Value
 	})
-	return values, run.err()
+	return values, run.Err()
 }

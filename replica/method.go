@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -139,7 +140,7 @@ func (m *method[V, A, R]) call(ctx context.Context, key string, argument A, opti
 	if err != nil {
 		return zero, err
 	}
-	call := t.router.newCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+m.name, encoded))
+	call := t.router.NewCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+m.name, encoded))
 	response, err := t.send(ctx, key, &protocol.Request{
 		Op:     protocol.OpMethod,
 		Keys:   []protocol.Key{t.key(key)},
@@ -169,14 +170,14 @@ func (s *store) startMethod(in *incoming) disposition {
 		return completed
 	}
 	// A request with wrong routing must not join the round of valid ones.
-	routes := s.router.Cluster().routes()
-	target := shard{partition: request.Partition, count: request.PartitionCount}
-	if routes == nil || target != ShardOf(routes, key.Name) {
+	routes := s.router.Cluster().Routes()
+	target := router.Shard{Partition: request.Partition, Count: request.PartitionCount}
+	if routes == nil || target != router.ShardOf(routes, key.Name) {
 		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
 		return completed
 	}
 	// The caller may know of an epoch that fences later writes.
-	if routes.version() < request.TopologyVersion {
+	if routes.Version() < request.TopologyVersion {
 		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
 		return completed
 	}
@@ -184,7 +185,7 @@ func (s *store) startMethod(in *incoming) disposition {
 	m := &modification{
 		key:           key,
 		call:          request.Write.Calls[0],
-		routing:       routing{shard: target, topologyVersion: routes.version()},
+		routing:       routing{Shard: target, topologyVersion: routes.Version()},
 		needsRevision: request.Method.NeedsRevision,
 		finish:        in.finishMethod,
 		span:          in.span,

@@ -127,14 +127,14 @@ func TestGetStale_RespectsMaxAgeForUncommittedPrimaryOnlyWrites(t *testing.T) {
 func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a, key := l.on(1), l.keyOn(1)
-		routes := a.numbers.router.Cluster().routes()
-		partition := routes.locate(key)
-		_, epoch := routes.primary(partition)
+		routes := a.numbers.router.Cluster().Routes()
+		partition := routes.Locate(key)
+		_, epoch := routes.Primary(partition)
 		must(l.T, a.numbers.Set(l.ctx, key, 1))
 		read, err := a.numbers.send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
 		must(l.T, err)
 		request := protocol.Request{
-			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.version() + 100,
+			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.Version() + 100,
 			Keys:   []protocol.Key{a.numbers.key(key)},
 			Write:  protocol.Write{Calls: []protocol.Call{{Epoch: epoch, Since: read.Position}}},
 			Method: protocol.Method{Name: "add", Argument: []byte{1}},
@@ -190,7 +190,7 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 		must(l.T, err)
 		key := protocol.Key{Table: suspectTable("jobs"), Name: "key"}
 		_, err = jobs.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-			Calls:     []protocol.Call{jobs.router.newCall(l.ctx, "", 0)},
+			Calls:     []protocol.Call{jobs.router.NewCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},
 		}})
 		wantError(l.T, err, ErrDenied)

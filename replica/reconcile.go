@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -137,7 +138,7 @@ type reconciler struct {
 type primaryTerm struct {
 	// ctx has the fence. It ends with the cause ErrFenced.
 	ctx   context.Context
-	shard shard
+	shard router.Shard
 	epoch uint64
 	// tasks is the subset of reconciler.tasks that belongs to the term. reconciler.mu guards it.
 	tasks map[*reconcileTask]struct{}
@@ -218,19 +219,19 @@ func (r *reconciler) run(ctx context.Context) error {
 // followTopology runs lead for each partition whose primary is this node.
 func (r *reconciler) followTopology(ctx context.Context) {
 	node := r.store.node
-	leading := make(map[shard]context.CancelFunc)
+	leading := make(map[router.Shard]context.CancelFunc)
 	for version := uint64(0); node.WaitVersion(ctx, version+1) == nil; {
 		t := node.Topology()
 		version = t.Version
 		r.suspended.Store(r.store.volatile && r.hasOnlyReplica(t))
 		for target, cancel := range leading {
-			if target.count != len(t.Partitions) || t.Partitions[target.partition].Primary != r.store.nodeID {
+			if target.Count != len(t.Partitions) || t.Partitions[target.Partition].Primary != r.store.nodeID {
 				cancel()
 				delete(leading, target)
 			}
 		}
 		for _, p := range t.Partitions {
-			target := shard{partition: p.Index, count: len(t.Partitions)}
+			target := router.Shard{Partition: p.Index, Count: len(t.Partitions)}
 			if p.Primary == r.store.nodeID && leading[target] == nil {
 				leadCtx, cancel := context.WithCancel(ctx)
 				leading[target] = cancel
@@ -243,12 +244,12 @@ func (r *reconciler) followTopology(ctx context.Context) {
 // hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
 func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
 	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		return p.Primary == r.store.nodeID && len(RoutesOf(t).inSync(p.Index)) < 2
+		return p.Primary == r.store.nodeID && len(router.RoutesOf(t).InSync(p.Index)) < 2
 	})
 }
 
 // lead runs the primary terms of a partition until ctx is done or the partition is split.
-func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target shard) {
+func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target router.Shard) {
 	for {
 		token, err := r.store.node.Acquire(ctx, p)
 		if err != nil {
@@ -257,7 +258,7 @@ func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target sha
 		owned := token.Context()
 		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
 		clusterID := r.store.node.Topology().ClusterID
-		fenced, cancel := context.WithCancelCause(WithFence(context.WithoutCancel(ctx), clusterID, fence))
+		fenced, cancel := context.WithCancelCause(router.WithFence(context.WithoutCancel(ctx), clusterID, fence))
 		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
 		var followers sync.WaitGroup
 		followers.Go(func() { r.follow(term, r.table) })
@@ -302,7 +303,7 @@ func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protoco
 	ctx, cancel := context.WithTimeout(term.ctx, reconcilePollTime)
 	defer cancel()
 	var response protocol.Response
-	err := r.store.router.sendToShard(ctx, term.shard, request, &response)
+	err := r.store.router.SendToShard(ctx, term.shard, request, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return response, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -113,11 +114,11 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 		if err := s.Import(ctx, []byte(`{"format":1}`)); err != nil {
 			t.Fatal(err)
 		}
-		routes, err := s.router.routes(ctx)
+		routes, err := s.router.Routes(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		target := ShardOf(routes, "k")
+		target := router.ShardOf(routes, "k")
 		first, size := fsm.RevisionRange(s.node.Topology().Offsets, 0)
 		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
 		for range size / 2 / protocol.MaxItems {
@@ -128,7 +129,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.key("k"), TTL: protocol.NoTTL}},
 			}}
 			var response protocol.Response
-			err := s.router.sendToShard(ctx, target, &request, &response)
+			err := s.router.SendToShard(ctx, target, &request, &response)
 			if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 				t.Fatal(err)
 			}

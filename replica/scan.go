@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -94,7 +95,7 @@ func (t *Table[V]) scanRecords(
 			yield(nil, err)
 			return
 		}
-		t.router.scan(ctx, keys, t.options.Timeout)(func(record *protocol.Record, scanErr error) bool {
+		t.router.Scan(ctx, keys, t.options.Timeout)(func(record *protocol.Record, scanErr error) bool {
 			err = scanErr
 			return yield(record, scanErr)
 		})
@@ -149,12 +150,12 @@ func (t *Table[V]) deleteKeys(
 	flush := func() error {
 		ctx, cancel := context.WithTimeout(ctx, t.options.Timeout)
 		defer cancel()
-		run := newBatchRun(t.router)
-		run.writeMutations(ctx, batch)
+		run := router.NewBatch(t.router)
+		run.WriteMutations(ctx, batch)
 		deleted += len(batch) - run.Failed()
 		batch = nil
 		batchBytes = 0
-		return run.err()
+		return run.Err()
 	}
 	for key, err := range t.Keys(ctx, prefix, options...) {
 		if err != nil {

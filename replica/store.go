@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
@@ -26,7 +27,7 @@ type store struct {
 	nodeID string
 	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
 	tasks  *tasks.Group
-	router *router
+	router *router.Router
 	db     *DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner
@@ -81,11 +82,11 @@ var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers be
 
 func newStore(node tablehost.Host) tablehost.Service {
 	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
-	config := NodeConfig(node)
+	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, store: s}
 	config.OnGiveUp = s.countFailedCall
 	s.tasks = config.Tasks
-	s.router = newRouter(config)
+	s.router = router.New(config)
 	s.db = NewDB(s.router)
 	s.methodCalls = newCombiner(combinerConfig{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s

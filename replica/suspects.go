@@ -56,7 +56,7 @@ func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
 		return nil, t.err
 	}
 	var keys []string
-	for record, err := range t.router.scan(ctx, protocol.Range{Table: suspectTable(t.name)}, t.options.Timeout) {
+	for record, err := range t.router.Scan(ctx, protocol.Range{Table: suspectTable(t.name)}, t.options.Timeout) {
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", t.name, err)
 		}
@@ -111,13 +111,12 @@ func (r *reconciler) writeCrashRecord(
 	if crashes != nil {
 		mutation.Value, _ = json.Marshal(crashes) // The type always has a JSON form.
 	}
-	router := r.store.router
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-		Calls: []protocol.Call{router.newCall(ctx, "", 0)},
+		Calls: []protocol.Call{r.store.router.NewCall(ctx, "", 0)},
 		Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
 	}}
 	var response protocol.Response
-	err := router.sendByKey(ctx, key, &request, &response)
+	err := r.store.router.SendByKey(ctx, key, &request, &response)
 	return cmp.Or(err, tableerr.FromResponse(&response))
 }
 

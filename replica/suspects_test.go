@@ -133,8 +133,8 @@ func startCrashCluster(t *testing.T, size int, volatile bool) *crashCluster {
 			return false
 		}
 		c.client.Refresh()
-		routes := c.jobs.router.Cluster().routes()
-		isIncomplete := func(partition int) bool { return len(routes.inSync(partition)) < size }
+		routes := c.jobs.router.Cluster().Routes()
+		isIncomplete := func(partition int) bool { return len(routes.InSync(partition)) < size }
 		return !slices.ContainsFunc([]int{0, 1, 2}, isIncomplete)
 	})
 	return c

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -33,7 +34,7 @@ type Table[V any] struct {
 	*declaration
 	codec  *codec.Typed[V]
 	db     *DB
-	router *router
+	router *router.Router
 	// store is nil in a table of Dial.
 	store *store
 	// err is the error of the declaration. Every call returns it.
@@ -148,11 +149,11 @@ func (t *Table[V]) Partition(key string) (int, error) {
 	if t.err != nil {
 		return 0, t.err
 	}
-	routes := t.router.Cluster().routes()
+	routes := t.router.Cluster().Routes()
 	if routes == nil {
 		return 0, tablehost.ErrNotReady
 	}
-	return routes.locate(key), nil
+	return routes.Locate(key), nil
 }
 
 func (t *Table[V]) key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
@@ -197,21 +198,21 @@ func (t *Table[V]) verifyOnAnyNode(ctx context.Context, name string) error {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer cancel()
-	ask := func(target shard) {
+	ask := func(target router.Shard) {
 		var response protocol.Response
-		err := t.router.sendToShard(ctx, target, t.describeRequest(), &response)
+		err := t.router.SendToShard(ctx, target, t.describeRequest(), &response)
 		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(response.Result) == nil {
 			cancel()
 		}
 	}
 	others.Go(func() {
-		routes, err := t.router.routes(ctx)
+		routes, err := t.router.Routes(ctx)
 		if err != nil || !wakeup.Sleep(ctx, verifyFallbackDelay) {
 			return
 		}
 		asked := make(map[string]bool)
-		for _, target := range shardsOf(routes, "") {
-			if node, _ := routes.primary(target.partition); !asked[node] {
+		for _, target := range router.ShardsOf(routes, "") {
+			if node, _ := routes.Primary(target.Partition); !asked[node] {
 				asked[node] = true
 				others.Go(func() { ask(target) })
 			}
@@ -239,7 +240,7 @@ func (t *Table[V]) verifySchema(schema []byte) error {
 // send sends a request to the primary of a key, and converts the response's status to an error.
 func (t *Table[V]) send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
 	var response protocol.Response
-	if err := t.router.sendByKey(ctx, name, request, &response); err != nil {
+	if err := t.router.SendByKey(ctx, name, request, &response); err != nil {
 		return response, err
 	}
 	return response, tableerr.FromResponse(&response)
@@ -308,9 +309,9 @@ func (t *Table[V]) read(
 	}
 	var response protocol.Response
 	if maxAge > 0 {
-		err = t.router.sendStale(ctx, maxAge, &request, &response)
+		err = t.router.SendStale(ctx, maxAge, &request, &response)
 	} else {
-		err = t.router.sendByKey(ctx, key, &request, &response)
+		err = t.router.SendByKey(ctx, key, &request, &response)
 	}
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return Entry[V]{}, err
@@ -361,7 +362,7 @@ func (t *Table[V]) write(ctx context.Context, mutation protocol.Mutation, option
 	if mutation.Delete {
 		kind = "delete"
 	}
-	call := t.router.newCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
+	call := t.router.NewCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
 	response, err := t.send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
 	}})

@@ -117,7 +117,7 @@ func (db *DB) transact(ctx context.Context, tag string, f func(*Txn) error, opti
 	}
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
-		call := db.router.newCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
+		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
 			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx),
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
@@ -194,7 +194,7 @@ func (txn *Txn) attempt(f func(*Txn) error, options *writeOptions) (conflict boo
 	// A single read is linearizable without validation.
 	isConsistent := txn.readRequests <= 1 && len(write.Reads) <= 1
 	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.LockID != 0 {
-		if err := txn.db.router.sendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
+		if err := txn.db.router.SendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
 			return false, err
 		}
 		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
@@ -218,7 +218,7 @@ func (txn *Txn) fail(err error) error {
 // send sends a read request to the primary of the tag.
 func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
 	var response protocol.Response
-	err := txn.db.router.sendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
+	err := txn.db.router.SendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return nil, txn.fail(err)
 	}

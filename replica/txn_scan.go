@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
 
 // Scan returns the entries whose keys start with prefix, in key order. The prefix must contain the whole tag.
@@ -45,7 +46,7 @@ func (txn *Txn) scan(keys protocol.Range, yield func(*protocol.Record) bool) err
 	}
 	remaining := cmp.Or(keys.Limit, math.MaxInt)
 	readSlot := len(txn.write.Reads)
-	for pageRecords := firstPageRecords; ; pageRecords = min(4*pageRecords, 1<<16) {
+	for pageRecords := router.FirstPageRecords; ; pageRecords = min(4*pageRecords, 1<<16) {
 		keys.Limit = min(pageRecords, remaining)
 		names, end, err := txn.readPage(keys, readSlot)
 		if err != nil {

@@ -9,19 +9,20 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // updater combines the updates of one process. It runs their functions on their callers' goroutines, and
 // retries through a router. Its methods may be called concurrently.
 type updater struct {
-	router   *router
+	router   *router.Router
 	combiner *combiner
 }
 
 // newUpdater returns an updater that works until the router's tasks are closed.
-func newUpdater(r *router) *updater {
-	return &updater{router: r, combiner: newCombiner(combinerConfig{Spawn: r.Tasks().Go, Send: r.sendByKey})}
+func newUpdater(r *router.Router) *updater {
+	return &updater{router: r, combiner: newCombiner(combinerConfig{Spawn: r.Tasks().Go, Send: r.SendByKey})}
 }
 
 // keyUpdate describes one call of Updater.Update.
@@ -43,7 +44,7 @@ func (u *updater) Update(
 	outcome := u.modifyOnCaller(ctx, update, apply)
 	response := outcome.response
 	if outcome.abandonErr != nil {
-		cause := u.router.explain(errWaitingForUpdates, outcome.abandonErr)
+		cause := u.router.Explain(errWaitingForUpdates, outcome.abandonErr)
 		return response, tableerr.Outcome(response.Status == protocol.StatusUnknown, cause)
 	}
 	if outcome.sendErr == nil && response.Status == protocol.StatusTooManyBytes {
@@ -75,7 +76,7 @@ func (u *updater) modifyOnCaller(
 	m := &modification{
 		key:           update.Key,
 		needsRevision: update.NeedsRevision,
-		call:          r.newCall(ctx, update.IdempotencyKey, update.Fingerprint),
+		call:          r.NewCall(ctx, update.IdempotencyKey, update.Fingerprint),
 		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
 		span:          r.Tracer().SpanOf(ctx),
 		forClient:     policy.IsForClient(ctx),
@@ -93,7 +94,7 @@ func (u *updater) modifyOnCaller(
 			return skip(tableerr.Cause(ctx))
 		}
 		// The call has no effect in the write of an earlier round, so this one is not a retry of it.
-		m.call.ID = r.newCallID()
+		m.call.ID = r.NewCallID()
 		select {
 		case applied := <-results:
 			if applied.err != errSkipped && ctx.Err() == nil {

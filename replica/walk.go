@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -34,31 +35,31 @@ type walkRange struct {
 func (w *tableWalk) done() bool { return w.Count > 0 && w.Next >= w.Count && len(w.Pending) == 0 }
 
 // nextPage returns the next page, which may be empty. The walk must not be done.
-func (w *tableWalk) nextPage(ctx context.Context, r *router) (protocol.Response, error) {
+func (w *tableWalk) nextPage(ctx context.Context, r *router.Router) (protocol.Response, error) {
 	var page protocol.Response
-	if err := r.Cluster().waitVersion(ctx, w.Version); err != nil {
+	if err := r.Cluster().WaitVersion(ctx, w.Version); err != nil {
 		return page, tableerr.Outcome(false, err)
 	}
 	for {
-		routes, err := r.routes(ctx)
+		routes, err := r.Routes(ctx)
 		if err != nil {
 			return page, err
 		}
-		w.Version = routes.version()
-		w.Count = cmp.Or(w.Count, routes.partitionCount())
+		w.Version = routes.Version()
+		w.Count = cmp.Or(w.Count, routes.PartitionCount())
 		if len(w.Pending) == 0 {
 			w.Pending = append(w.Pending, walkRange{Partition: w.Next, Count: w.Count})
 			w.Next++
 		}
 		last := len(w.Pending) - 1
 		current := w.Pending[last]
-		if current.Partition < 0 || current.Partition >= current.Count || routes.partitionCount()%current.Count != 0 {
+		if current.Partition < 0 || current.Partition >= current.Count || routes.PartitionCount()%current.Count != 0 {
 			return page, fmt.Errorf("%w: the cursor does not belong to this cluster: start again", ErrInvalid)
 		}
 		request := protocol.Request{
 			Op: protocol.OpScan, Range: protocol.Range{Table: w.Table, Start: string(current.Start)},
 		}
-		err = r.sendToShard(ctx, shard{partition: current.Partition, count: current.Count}, &request, &page)
+		err = r.SendToShard(ctx, router.Shard{Partition: current.Partition, Count: current.Count}, &request, &page)
 		if errors.Is(err, tableerr.ErrSplit) {
 			w.Pending[last].Count *= 2
 			sibling := w.Pending[last]

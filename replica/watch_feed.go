@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
 
 // A prefix watch starts with one goroutine and one long poll for each partition. With thousands of those, renewing
@@ -30,7 +31,7 @@ const (
 // feedKey identifies the feeds that a watch may subscribe to.
 type feedKey struct {
 	table    string
-	shard    shard
+	shard    router.Shard
 	keysOnly bool
 }
 

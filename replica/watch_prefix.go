@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -206,7 +207,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 }
 
 // subscribe lets a feed continue after the last batch of a follower.
-func (w *prefixWatch) subscribe(target shard, last *watchBatch, ready chan<- int) error {
+func (w *prefixWatch) subscribe(target router.Shard, last *watchBatch, ready chan<- int) error {
 	s := &subscription{
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.position, revision: last.revision,
@@ -273,25 +274,25 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 }
 
 // assignShards returns the current partitions, and gives each the progress of its ancestor.
-func (w *prefixWatch) assignShards(ctx context.Context) ([]shard, error) {
+func (w *prefixWatch) assignShards(ctx context.Context) ([]router.Shard, error) {
 	routes, err := w.set.watchRoutes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if w.progress == nil {
-		w.clusterID = routes.clusterID()
+		w.clusterID = routes.ClusterID()
 		w.progress = []watchProgress{{listing: true}}
 	}
-	if w.clusterID != routes.clusterID() {
+	if w.clusterID != routes.ClusterID() {
 		return nil, tableerr.ErrCompacted // The cursor belongs to another cluster.
 	}
-	shards := shardsOf(routes, w.keys.Prefix)
+	shards := router.ShardsOf(routes, w.keys.Prefix)
 	if len(shards) < len(w.progress) {
 		// The cursor comes from a process that already knows of a split.
 		waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
 		defer cancel()
-		w.set.router.refreshRoutes()
-		if w.set.router.Cluster().waitVersion(waitCtx, routes.version()+1) == nil || w.set.watchEnded(ctx) != nil {
+		w.set.router.RefreshRoutes()
+		if w.set.router.Cluster().WaitVersion(waitCtx, routes.Version()+1) == nil || w.set.watchEnded(ctx) != nil {
 			return nil, tableerr.ErrSplit
 		}
 	}
@@ -363,7 +364,7 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 type partitionFollower struct {
 	set      *watchSet
 	keys     protocol.Range
-	target   shard
+	target   router.Shard
 	index    int
 	progress watchProgress
 	timeout  time.Duration

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -36,7 +37,7 @@ const maxOwnWatches = 200_000
 
 // watchSet runs the watches of one node or client. Its methods may be called concurrently.
 type watchSet struct {
-	router *router
+	router *router.Router
 	// watches counts the process's own watches, and clientWatches those that it runs for clients.
 	watches, clientWatches atomic.Int64
 	// pollSlots maps a pollSlotsKey to its semaphore; see maxImmediatePolls.
@@ -45,7 +46,7 @@ type watchSet struct {
 }
 
 // newWatchSet returns a set whose watches end when the router's tasks are closed.
-func newWatchSet(r *router) *watchSet { return &watchSet{router: r} }
+func newWatchSet(r *router.Router) *watchSet { return &watchSet{router: r} }
 
 // eventKind is the type of an event. It is 0 in the event that comes with an error.
 type eventKind uint8
@@ -104,7 +105,7 @@ func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[rec
 			routes, err := s.watchRoutes(ctx)
 			if err == nil {
 				request.NoWait = first
-				target := ShardOf(routes, key.Name)
+				target := router.ShardOf(routes, key.Name)
 				err = s.poll(ctx, target, &request, &response, keyPollTimeout)
 			}
 			if err == nil {
@@ -182,16 +183,16 @@ func (s *watchSet) watchEnded(ctx context.Context) error {
 }
 
 // watchRoutes is Router.Routes with the errors of a watch.
-func (s *watchSet) watchRoutes(ctx context.Context) (routes, error) {
+func (s *watchSet) watchRoutes(ctx context.Context) (router.Routes, error) {
 	if err := s.watchEnded(ctx); err != nil {
 		return nil, err
 	}
-	if s.router.Cluster().routes() != nil {
-		return s.router.routes(ctx)
+	if s.router.Cluster().Routes() != nil {
+		return s.router.Routes(ctx)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
 	defer cancel()
-	routes, err := s.router.routes(waitCtx)
+	routes, err := s.router.Routes(waitCtx)
 	switch {
 	case err == nil:
 		return routes, nil
@@ -208,7 +209,7 @@ func (s *watchSet) watchRoutes(ctx context.Context) (routes, error) {
 //
 // The error is tableerr.ErrSplit, tableerr.ErrCompacted, an unreachableError, or one that ends the watch.
 func (s *watchSet) poll(
-	ctx context.Context, target shard, request *protocol.Request, response *protocol.Response,
+	ctx context.Context, target router.Shard, request *protocol.Request, response *protocol.Response,
 	timeout time.Duration,
 ) error {
 	if request.NoWait {
@@ -222,28 +223,28 @@ func (s *watchSet) poll(
 		switch {
 		case err != nil:
 			return err
-		case routes.partitionCount() != target.count:
+		case routes.PartitionCount() != target.Count:
 			return tableerr.ErrSplit
 		case failures > 0 && time.Since(failingSince) >= unreachableTimeout:
-			return unreachableError{x.giveUp(nil)}
+			return unreachableError{x.GiveUp(nil)}
 		}
 		release, err := s.admitPoll(ctx, target, request, failures > 0)
 		if err == errPollQueue {
-			return unreachableError{x.giveUp(err)}
+			return unreachableError{x.GiveUp(err)}
 		}
 		if err != nil {
 			return err
 		}
 		attemptCtx, cancel := context.WithTimeout(ctx, timeout)
-		next := x.attempt(attemptCtx, routes)
+		next := x.Attempt(attemptCtx, routes)
 		cancel()
 		release()
 		switch next {
-		case stepDone:
+		case router.StepDone:
 			return tableerr.FromResponse(response)
-		case stepGiveUp:
+		case router.StepGiveUp:
 			return x.Cause()
-		case stepRetry, stepBackOff:
+		case router.StepRetry, router.StepBackOff:
 		}
 		if failures == 0 {
 			failingSince = time.Now()
@@ -251,7 +252,7 @@ func (s *watchSet) poll(
 		failures++
 		request.NoWait = true
 		timeout = unreachableTimeout
-		s.router.pause(ctx, routes, wakeup.Backoff(failures, minPollDelay, maxPollDelay))
+		s.router.Pause(ctx, routes, wakeup.Backoff(failures, minPollDelay, maxPollDelay))
 	}
 }
 
@@ -265,13 +266,13 @@ var errPollQueue = errors.New("other watches are waiting for the same partition"
 
 // admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
 func (s *watchSet) admitPoll(
-	ctx context.Context, target shard, request *protocol.Request, isRetry bool,
+	ctx context.Context, target router.Shard, request *protocol.Request, isRetry bool,
 ) (release func(), _ error) {
 	// Feeds are few, and their subscribers must not wait for the watches that start.
 	if isFeed := len(request.Filter.Lengths) > 0; isFeed || !request.NoWait {
 		return func() {}, nil
 	}
-	key := pollSlotsKey{partition: target.partition, forClients: policy.IsForClient(ctx)}
+	key := pollSlotsKey{partition: target.Partition, forClients: policy.IsForClient(ctx)}
 	semaphore, ok := s.pollSlots.Load(key)
 	if !ok {
 		semaphore, _ = s.pollSlots.LoadOrStore(key, make(chan struct{}, maxImmediatePolls))

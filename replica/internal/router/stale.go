@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"context"
@@ -15,7 +15,7 @@ const staleReadTimeout = 500 * time.Millisecond
 // tableShard is the part of a table in one partition.
 type tableShard struct {
 	table string
-	shard
+	Shard
 }
 
 // freshness says that every write to a tableShard that was acknowledged before at is at or before position.
@@ -24,22 +24,22 @@ type freshness struct {
 	at       time.Time
 }
 
-// sendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than
+// SendStale sends an OpGet for one key to a replica that has every write that was acknowledged more than
 // maxAge ago. If it knows of none, it asks the primary, and learns from that what the replicas must have.
-func (r *router) sendStale(
+func (r *Router) SendStale(
 	ctx context.Context, maxAge time.Duration, request *protocol.Request, response *protocol.Response,
 ) error {
-	routes, err := r.routes(ctx)
+	routes, err := r.Routes(ctx)
 	if err != nil {
 		return err
 	}
 	name := request.Keys[0].Name
 	target := ShardOf(routes, name)
-	part := tableShard{table: request.Keys[0].Table, shard: target}
+	part := tableShard{table: request.Keys[0].Table, Shard: target}
 	r.mu.Lock()
 	fresh := r.fresh[part]
 	r.mu.Unlock()
-	replicas := routes.inSync(target.partition)
+	replicas := routes.InSync(target.Partition)
 	isFresh := time.Since(fresh.at) < maxAge
 	if isFresh && len(replicas) > 0 && request.Validate() == nil {
 		node := replicas[r.lastCall.Add(1)%uint64(len(replicas))]
@@ -61,13 +61,13 @@ func (r *router) sendStale(
 	}
 
 	started := time.Now()
-	if err := r.sendByKey(ctx, name, request, response); err != nil || response.Status != protocol.StatusOK {
+	if err := r.SendByKey(ctx, name, request, response); err != nil || response.Status != protocol.StatusOK {
 		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Followers learn of a commit late, so a position that is renewed too often would never be reached.
-	if request.PartitionCount == target.count && started.Sub(r.fresh[part].at) > maxAge/2 {
+	if request.PartitionCount == target.Count && started.Sub(r.fresh[part].at) > maxAge/2 {
 		// A PrimaryOnly table acknowledges writes beyond the committed position. ReadIndex covers them.
 		position := response.Position
 		position.Index = max(position.Index, response.ReadIndex)

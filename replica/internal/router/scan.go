@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"bytes"
@@ -23,20 +23,20 @@ const (
 	scanBufferBytes = 32 << 20
 	// maxPagesInFlight limits the concurrent requests of a scan.
 	maxPagesInFlight = 16
-	// firstPageRecords is small, so that a caller who stops early fetches little. Later pages grow.
-	firstPageRecords = 128
+	// FirstPageRecords is small, so that a caller who stops early fetches little. Later pages grow.
+	FirstPageRecords = 128
 	// scanStreamBytes is the memory of a scan for each partition, without its pages.
 	scanStreamBytes = 128
 )
 
-// scan returns the records of a range in key order. The limit of the range applies to the whole scan, and the
+// Scan returns the records of a range in key order. The limit of the range applies to the whole scan, and the
 // timeout to each page. An error ends the sequence. The caller must not modify the records.
-func (r *router) scan(
+func (r *Router) Scan(
 	ctx context.Context, keys protocol.Range, timeout time.Duration,
 ) iter.Seq2[*protocol.Record, error] {
 	return func(yield func(*protocol.Record, error) bool) {
 		if keys.Limit < 0 {
-			yield(nil, fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", ErrInvalid, keys.Limit))
+			yield(nil, fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", tableerr.ErrInvalid, keys.Limit))
 			return
 		}
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}
@@ -53,7 +53,7 @@ func (r *router) scan(
 
 // scanner merges the pages of partitions.
 type scanner struct {
-	router  *router
+	router  *Router
 	keys    protocol.Range
 	timeout time.Duration
 	// remaining is the number of records that the caller still wants, and last is the latest that it got.
@@ -83,7 +83,7 @@ type scanPage struct {
 
 // scanStream is the progress of a scan in one partition.
 type scanStream struct {
-	target shard
+	target Shard
 	scanPage
 	// next receives the next page. It is nil until that page is requested.
 	next chan scanPage
@@ -165,11 +165,11 @@ func (s *scanner) merge(ctx context.Context, yield func(*protocol.Record, error)
 func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	routesCtx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	routes, err := s.router.routes(routesCtx)
+	routes, err := s.router.Routes(routesCtx)
 	if err != nil {
 		return nil, err
 	}
-	shards := shardsOf(routes, s.keys.Prefix)
+	shards := ShardsOf(routes, s.keys.Prefix)
 	if err := s.held.Grow(len(shards) * scanStreamBytes); err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 	bufferBytes := min(scanBufferBytes, access.FromContext(ctx).Limit(access.Bytes)/16)
 	s.share = int(bufferBytes) / len(shards)
 	s.fetches = make(chan func(), len(shards))
-	first := scanPage{more: true, start: s.keys.Start, limit: firstPageRecords}
+	first := scanPage{more: true, start: s.keys.Start, limit: FirstPageRecords}
 	if s.last != nil {
 		first.start = protocol.KeyAfter(s.last.Name)
 	}
@@ -186,9 +186,9 @@ func (s *scanner) openStreams(ctx context.Context) (streamHeap, error) {
 		streams[i] = &scanStream{target: target, scanPage: first}
 	}
 	// The margin makes it likely that one page per partition reaches a small limit.
-	average := min(s.remaining/len(shards), firstPageRecords)
+	average := min(s.remaining/len(shards), FirstPageRecords)
 	for _, stream := range streams {
-		stream.limit = min(2*average+4, firstPageRecords)
+		stream.limit = min(2*average+4, FirstPageRecords)
 		s.requestPage(ctx, stream)
 	}
 	return streams, nil
@@ -224,11 +224,11 @@ func (s *scanner) runFetches() {
 
 // fetch reads a page, and cuts it to the partition's share of the memory. If awaited is true, a record at the
 // start of the range is kept whatever its size is, so that the scan makes progress.
-func (s *scanner) fetch(ctx context.Context, target shard, keys protocol.Range, awaited bool) scanPage {
+func (s *scanner) fetch(ctx context.Context, target Shard, keys protocol.Range, awaited bool) scanPage {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	var response protocol.Response
-	err := s.router.sendToShard(ctx, target, &protocol.Request{Op: protocol.OpScan, Range: keys}, &response)
+	err := s.router.SendToShard(ctx, target, &protocol.Request{Op: protocol.OpScan, Range: keys}, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		return scanPage{err: err}
 	}

@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"cmp"
@@ -19,34 +19,34 @@ const (
 	maxBatchBytes = 512 << 10
 )
 
-// batchRun runs the requests of a call that concerns many keys, and collects their errors.
-type batchRun struct {
-	router *router
+// Batch runs the requests of a call that concerns many keys, and collects their errors.
+type Batch struct {
+	router *Router
 	// verify, if set, must succeed for one key of a partition before the partition gets a request.
 	// An unreachable primary therefore fails only its own keys.
-	verify func(ctx context.Context, name string) error
+	Verify func(ctx context.Context, name string) error
 
 	mu   sync.Mutex
-	errs KeyErrors
+	errs tableerr.KeyErrors
 }
 
-// newBatchRun returns a batch without errors.
-func newBatchRun(r *router) *batchRun {
-	return &batchRun{router: r, errs: make(KeyErrors)}
+// NewBatch returns a batch without errors.
+func NewBatch(r *Router) *Batch {
+	return &Batch{router: r, errs: make(tableerr.KeyErrors)}
 }
 
-// fail records the error of a key. It may be called concurrently.
-func (b *batchRun) fail(key string, err error) {
+// Fail records the error of a key. It may be called concurrently.
+func (b *Batch) Fail(key string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.errs[key] = err
 }
 
 // Failed returns the number of keys that have failed.
-func (b *batchRun) Failed() int { return len(b.errs) }
+func (b *Batch) Failed() int { return len(b.errs) }
 
-// err returns a tableerr.KeyErrors, or nil if no key has failed.
-func (b *batchRun) err() error {
+// Err returns a tableerr.KeyErrors, or nil if no key has failed.
+func (b *Batch) Err() error {
 	if len(b.errs) == 0 {
 		return nil
 	}
@@ -56,25 +56,25 @@ func (b *batchRun) err() error {
 // forEachShard groups items by partition, and calls handle concurrently for each group. It returns when all
 // calls have returned.
 func forEachShard[T any](
-	ctx context.Context, b *batchRun, items []T, nameOf func(*T) string, handle func(shard, []T),
+	ctx context.Context, b *Batch, items []T, nameOf func(*T) string, handle func(Shard, []T),
 ) {
-	routes, err := b.router.routes(ctx)
+	routes, err := b.router.Routes(ctx)
 	if err != nil {
 		for i := range items {
-			b.fail(nameOf(&items[i]), err)
+			b.Fail(nameOf(&items[i]), err)
 		}
 		return
 	}
 	groups := make(map[int][]T)
 	for i := range items {
-		partition := routes.locate(nameOf(&items[i]))
+		partition := routes.Locate(nameOf(&items[i]))
 		groups[partition] = append(groups[partition], items[i])
 	}
-	verifyAndHandle := func(target shard, group []T) {
-		if b.verify != nil {
-			if err := b.verify(ctx, nameOf(&group[0])); err != nil {
+	verifyAndHandle := func(target Shard, group []T) {
+		if b.Verify != nil {
+			if err := b.Verify(ctx, nameOf(&group[0])); err != nil {
 				for i := range group {
-					b.fail(nameOf(&group[i]), err)
+					b.Fail(nameOf(&group[i]), err)
 				}
 				return
 			}
@@ -83,7 +83,7 @@ func forEachShard[T any](
 	}
 	byPrimary := make(map[string][]int)
 	for partition := range groups {
-		node, _ := routes.primary(partition)
+		node, _ := routes.Primary(partition)
 		byPrimary[node] = append(byPrimary[node], partition)
 	}
 	var running sync.WaitGroup
@@ -96,7 +96,7 @@ func forEachShard[T any](
 		for range min(len(partitions), maxConcurrentRequests) {
 			running.Go(func() {
 				for partition := range queue {
-					verifyAndHandle(shard{partition: partition, count: routes.partitionCount()}, groups[partition])
+					verifyAndHandle(Shard{Partition: partition, Count: routes.PartitionCount()}, groups[partition])
 				}
 			})
 		}
@@ -104,15 +104,15 @@ func forEachShard[T any](
 	running.Wait()
 }
 
-// writeMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
-func (b *batchRun) writeMutations(ctx context.Context, mutations []protocol.Mutation) {
-	forEachShard(ctx, b, mutations, mutationName, func(target shard, group []protocol.Mutation) {
+// WriteMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
+func (b *Batch) WriteMutations(ctx context.Context, mutations []protocol.Mutation) {
+	forEachShard(ctx, b, mutations, mutationName, func(target Shard, group []protocol.Mutation) {
 		for len(group) > 0 {
 			count, size := 0, 0
 			for ; count < min(len(group), protocol.MaxItems) && size < maxBatchBytes; count++ {
 				size += group[count].Size()
 			}
-			b.writeToShard(ctx, target, b.router.newCall(ctx, "", 0), group[:count])
+			b.writeToShard(ctx, target, b.router.NewCall(ctx, "", 0), group[:count])
 			group = group[count:]
 		}
 	})
@@ -120,36 +120,36 @@ func (b *batchRun) writeMutations(ctx context.Context, mutations []protocol.Muta
 
 func mutationName(m *protocol.Mutation) string { return m.Key.Name }
 
-func (b *batchRun) writeToShard(ctx context.Context, target shard, call protocol.Call, mutations []protocol.Mutation) {
+func (b *Batch) writeToShard(ctx context.Context, target Shard, call protocol.Call, mutations []protocol.Mutation) {
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Calls: []protocol.Call{call}, Scope: mutations[0].Key, Mutations: mutations,
 	}}
 	var response protocol.Response
-	err := b.router.sendToShard(ctx, target, &request, &response)
+	err := b.router.SendToShard(ctx, target, &request, &response)
 	if err == tableerr.ErrSplit {
 		// Both children have the parent's log, so each finds an earlier attempt of the call.
-		forEachShard(ctx, b, mutations, mutationName, func(child shard, group []protocol.Mutation) {
+		forEachShard(ctx, b, mutations, mutationName, func(child Shard, group []protocol.Mutation) {
 			b.writeToShard(ctx, child, request.Write.Calls[0], group)
 		})
 		return
 	}
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 		for i := range mutations {
-			b.fail(mutations[i].Key.Name, err)
+			b.Fail(mutations[i].Key.Name, err)
 		}
 	}
 }
 
-// readKeys calls found concurrently for the keys that exist.
-func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func(string, *protocol.Record)) {
+// ReadKeys calls found concurrently for the keys that exist.
+func (b *Batch) ReadKeys(ctx context.Context, keys []protocol.Key, found func(string, *protocol.Record)) {
 	nameOf := func(key *protocol.Key) string { return key.Name }
-	forEachShard(ctx, b, keys, nameOf, func(target shard, group []protocol.Key) {
+	forEachShard(ctx, b, keys, nameOf, func(target Shard, group []protocol.Key) {
 		for len(group) > 0 {
 			request := protocol.Request{Op: protocol.OpGet, Keys: group[:min(len(group), protocol.MaxItems)]}
 			var response protocol.Response
-			err := b.router.sendToShard(ctx, target, &request, &response)
+			err := b.router.SendToShard(ctx, target, &request, &response)
 			if err == tableerr.ErrSplit {
-				b.readKeys(ctx, group, found)
+				b.ReadKeys(ctx, group, found)
 				return
 			}
 			err = cmp.Or(err, tableerr.FromResponse(&response))
@@ -159,7 +159,7 @@ func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func
 			}
 			if err != nil {
 				for _, key := range group {
-					b.fail(key.Name, err)
+					b.Fail(key.Name, err)
 				}
 				return
 			}
@@ -171,7 +171,7 @@ func (b *batchRun) readKeys(ctx context.Context, keys []protocol.Key, found func
 
 // reportRecords calls found for the records that exist. found decodes them with the application's code, and
 // a fault there fails only that key.
-func (b *batchRun) reportRecords(keys []protocol.Key, records []protocol.Record, found func(string, *protocol.Record)) {
+func (b *Batch) reportRecords(keys []protocol.Key, records []protocol.Record, found func(string, *protocol.Record)) {
 	for next := 0; next < len(records); next++ {
 		err := guard.Run(func() {
 			for ; next < len(records); next++ {
@@ -181,7 +181,7 @@ func (b *batchRun) reportRecords(keys []protocol.Key, records []protocol.Record,
 			}
 		})
 		if err != nil {
-			b.fail(keys[next].Name, tableerr.FromFault(err))
+			b.Fail(keys[next].Name, tableerr.FromFault(err))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"context"
@@ -27,24 +27,24 @@ const (
 	maxSilentNodes = 2
 )
 
-// step is what follows an attempt.
-type step uint8
+// Step is what follows an attempt.
+type Step uint8
 
 const (
-	// stepDone means that the response decides the request.
-	stepDone step = iota
-	// stepRetry means that the next attempt may follow immediately.
-	stepRetry
-	// stepBackOff means that the next attempt must follow a pause.
-	stepBackOff
-	// stepGiveUp means that no further attempt can help.
-	stepGiveUp
+	// StepDone means that the response decides the request.
+	StepDone Step = iota
+	// StepRetry means that the next attempt may follow immediately.
+	StepRetry
+	// StepBackOff means that the next attempt must follow a pause.
+	StepBackOff
+	// StepGiveUp means that no further attempt can help.
+	StepGiveUp
 )
 
-// exchange is the state of one request across its attempts.
-type exchange struct {
-	router   *router
-	target   shard
+// Exchange is the state of one request across its attempts.
+type Exchange struct {
+	router   *Router
+	target   Shard
 	request  *protocol.Request
 	response *protocol.Response
 
@@ -62,60 +62,60 @@ type exchange struct {
 }
 
 // NewExchange returns an exchange for a caller that has its own retry loop. The request must be valid.
-func (r *router) NewExchange(target shard, request *protocol.Request, response *protocol.Response) *exchange {
-	return &exchange{router: r, target: target, request: request, response: response}
+func (r *Router) NewExchange(target Shard, request *protocol.Request, response *protocol.Response) *Exchange {
+	return &Exchange{router: r, target: target, request: request, response: response}
 }
 
 // Cause returns why the last attempt failed.
-func (x *exchange) Cause() error { return x.cause }
+func (x *Exchange) Cause() error { return x.cause }
 
-// run implements sendToShard. After tableerr.ErrSplit it may run again with a new target.
-func (x *exchange) run(ctx context.Context) error {
+// run implements SendToShard. After tableerr.ErrSplit it may run again with a new target.
+func (x *Exchange) run(ctx context.Context) error {
 	r, target := x.router, x.target
 	if err := x.request.Validate(); err != nil {
 		return tableerr.FromStatus(err.Status, err.Message)
 	}
 	for {
 		if ctx.Err() != nil {
-			return x.giveUp(tableerr.Cause(ctx))
+			return x.GiveUp(tableerr.Cause(ctx))
 		}
 		if r.tasks.Err() != nil {
-			return x.giveUp(r.tasks.Err())
+			return x.GiveUp(r.tasks.Err())
 		}
-		routes, err := r.routes(ctx)
+		routes, err := r.Routes(ctx)
 		if err != nil {
 			return err
 		}
-		if routes.partitionCount() != target.count {
+		if routes.PartitionCount() != target.Count {
 			return tableerr.ErrSplit
 		}
-		switch x.attempt(ctx, routes) {
-		case stepDone:
+		switch x.Attempt(ctx, routes) {
+		case StepDone:
 			return nil
-		case stepGiveUp:
-			return x.giveUp(nil)
-		case stepBackOff:
+		case StepGiveUp:
+			return x.GiveUp(nil)
+		case StepBackOff:
 			x.failures++
 			r.tracer.RecordRetry(ctx, x.request, x.cause)
-			r.pause(ctx, routes, wakeup.Backoff(x.failures, minRetryDelay, maxRetryDelay))
-		case stepRetry:
+			r.Pause(ctx, routes, wakeup.Backoff(x.failures, minRetryDelay, maxRetryDelay))
+		case StepRetry:
 		}
 	}
 }
 
-// attempt sends the request once. The routes must have the partition count of the target.
-func (x *exchange) attempt(ctx context.Context, routes routes) step {
+// Attempt sends the request once. The routes must have the partition count of the target.
+func (x *Exchange) Attempt(ctx context.Context, routes Routes) Step {
 	r, request := x.router, x.request
 	node, next := x.choosePrimary(routes)
 	if node == "" {
 		return next
 	}
-	_, epoch := routes.primary(x.target.partition)
+	_, epoch := routes.Primary(x.target.Partition)
 	exceedsNodeLimit := len(x.silentNodes) >= maxSilentNodes && !slices.Contains(x.silentNodes, node)
 	if request.Op == protocol.OpMethod && exceedsNodeLimit {
 		x.cause = fmt.Errorf("nodes %v failed while they ran the method, so it is not sent to another one",
 			x.silentNodes)
-		return stepGiveUp
+		return StepGiveUp
 	}
 	if len(request.Write.Calls) > 0 {
 		hints := r.hintsFor(x.target)
@@ -134,22 +134,22 @@ func (x *exchange) attempt(ctx context.Context, routes routes) step {
 }
 
 // choosePrimary returns the node for the next attempt. If there is none, it returns "" and the next step.
-func (x *exchange) choosePrimary(routes routes) (string, step) {
-	if err := x.router.cluster.err(); err != nil {
+func (x *Exchange) choosePrimary(routes Routes) (string, Step) {
+	if err := x.router.cluster.Err(); err != nil {
 		x.cause = err
-		return "", stepGiveUp
+		return "", StepGiveUp
 	}
-	node, _ := routes.primary(x.target.partition)
+	node, _ := routes.Primary(x.target.Partition)
 	if node == "" {
 		x.cause = fmt.Errorf("%s has no primary: \"clusterkit status\" shows which nodes it waits for",
-			topology.PartitionID(x.target.partition))
-		x.router.refreshRoutes() // These may be the last routes of a cluster that has been replaced.
+			topology.PartitionID(x.target.Partition))
+		x.router.RefreshRoutes() // These may be the last routes of a cluster that has been replaced.
 	}
-	return node, stepBackOff
+	return node, StepBackOff
 }
 
 // handleFailure handles an attempt without a response.
-func (x *exchange) handleFailure(ctx context.Context, routes routes, node string, err error) step {
+func (x *Exchange) handleFailure(ctx context.Context, routes Routes, node string, err error) Step {
 	x.refusedSince = time.Time{}
 	if !errors.Is(err, rpc.ErrNotSent) {
 		x.markUnknown()
@@ -158,24 +158,24 @@ func (x *exchange) handleFailure(ctx context.Context, routes routes, node string
 		}
 	}
 	if ctx.Err() != nil && x.cause != nil {
-		return stepRetry // The earlier failure explains the timeout better.
+		return StepRetry // The earlier failure explains the timeout better.
 	}
 	if errors.Is(err, streams.ErrNoListener) {
-		err = fmt.Errorf("%w: the node declares no tables: %w", ErrUnknownTable, err)
+		err = fmt.Errorf("%w: the node declares no tables: %w", tableerr.ErrUnknownTable, err)
 	}
-	address, _ := routes.address(node)
+	address, _ := routes.Address(node)
 	x.cause = fmt.Errorf("no response from %s at %s, the primary of %s: %w",
-		node, address, topology.PartitionID(x.target.partition), err)
-	for _, permanent := range []error{ErrDenied, ErrIncompatible, rpc.ErrTooLarge} {
+		node, address, topology.PartitionID(x.target.Partition), err)
+	for _, permanent := range []error{tableerr.ErrDenied, tableerr.ErrIncompatible, rpc.ErrTooLarge} {
 		if errors.Is(err, permanent) {
-			return stepGiveUp
+			return StepGiveUp
 		}
 	}
-	x.router.refreshRoutes()
-	return stepBackOff
+	x.router.RefreshRoutes()
+	return StepBackOff
 }
 
-func (x *exchange) handleResponse() step {
+func (x *Exchange) handleResponse() Step {
 	response := x.response
 	if len(x.request.Write.Calls) > 0 || x.request.Op == protocol.OpGetForUpdate {
 		x.router.learn(x.target, response)
@@ -184,17 +184,17 @@ func (x *exchange) handleResponse() step {
 	if !isRefusal || response.Epoch != x.refusedEpoch {
 		x.refusedSince = time.Time{}
 	}
-	next := stepBackOff
+	next := StepBackOff
 	switch response.Status {
 	case protocol.StatusUnknown:
 		x.markUnknown()
-		x.router.refreshRoutes()
+		x.router.RefreshRoutes()
 	case protocol.StatusRedirect, protocol.StatusNoLease:
-		x.router.refreshRoutes()
+		x.router.RefreshRoutes()
 	case protocol.StatusOverloaded, protocol.StatusTooManyWatches, protocol.StatusTooManyBytes:
 	case protocol.StatusStaleCall:
 		if !x.wasStale {
-			next = stepRetry
+			next = StepRetry
 		}
 		x.wasStale = true
 	case protocol.StatusFull, protocol.StatusTooFewReplicas:
@@ -202,33 +202,33 @@ func (x *exchange) handleResponse() step {
 			x.refusedSince = time.Now()
 			x.refusedEpoch = response.Epoch
 		} else if time.Since(x.refusedSince) >= refusalRetryTime {
-			next = stepGiveUp
+			next = StepGiveUp
 		}
 	case protocol.StatusForgotten:
 		x.markUnknown()
-		next = stepGiveUp
+		next = StepGiveUp
 	case protocol.StatusInvalid, protocol.StatusTooLarge, protocol.StatusUnknownTable, protocol.StatusUnknownMethod,
 		protocol.StatusDenied:
 		// The node has not looked for an earlier attempt.
 		if !x.mayHaveApplied() {
-			return stepDone
+			return StepDone
 		}
-		next = stepGiveUp
+		next = StepGiveUp
 	default:
-		return stepDone
+		return StepDone
 	}
 	x.cause = tableerr.FromResponse(response)
 	return next
 }
 
-func (x *exchange) markUnknown() {
+func (x *Exchange) markUnknown() {
 	for i := range x.request.Write.Calls {
 		x.request.Write.Calls[i].Attempt++
 	}
 }
 
 // mayHaveApplied reports whether an attempt with an unknown outcome could have changed something.
-func (x *exchange) mayHaveApplied() bool {
+func (x *Exchange) mayHaveApplied() bool {
 	w := &x.request.Write
 	if len(w.Calls) == 0 || w.Calls[0].Attempt == 0 {
 		return false
@@ -237,9 +237,9 @@ func (x *exchange) mayHaveApplied() bool {
 	return x.request.Op == protocol.OpMethod || len(w.Mutations) > 0 || slices.ContainsFunc(w.Calls, isRemembered)
 }
 
-// giveUp returns the error of the exchange. reason is what has interrupted it, or nil.
-func (x *exchange) giveUp(reason error) error {
-	err := tableerr.Outcome(x.mayHaveApplied(), x.router.explain(x.cause, reason))
+// GiveUp returns the error of the exchange. reason is what has interrupted it, or nil.
+func (x *Exchange) GiveUp(reason error) error {
+	err := tableerr.Outcome(x.mayHaveApplied(), x.router.Explain(x.cause, reason))
 	if x.router.onGiveUp != nil {
 		x.router.onGiveUp(x.request, err)
 	}

@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"context"
@@ -32,12 +32,12 @@ type Transport interface {
 	// Review ends the calls of Send that wait for a node that cannot serve them under the given routes. It reports
 	// whether any request other than a watch is in flight. The router calls it when the routes change, and at
 	// least once per second.
-	Review(latest routes) (waiting bool)
+	Review(latest Routes) (waiting bool)
 }
 
 // Config holds the dependencies of a router. The first three fields are required.
 type Config struct {
-	Cluster   cluster
+	Cluster   Cluster
 	Transport Transport
 	// Tasks runs the router's goroutines. Closing it fails all calls.
 	Tasks *tasks.Group
@@ -47,10 +47,10 @@ type Config struct {
 	OnGiveUp func(request *protocol.Request, err error)
 }
 
-// router sends requests to the primaries of their partitions, and retries them. All tables of a node or
+// Router sends requests to the primaries of their partitions, and retries them. All tables of a node or
 // a client share one. Its methods may be called concurrently.
-type router struct {
-	cluster   cluster
+type Router struct {
+	cluster   Cluster
 	transport Transport
 	tasks     *tasks.Group
 	localNode string
@@ -67,30 +67,30 @@ type router struct {
 	// routesChanged is closed and replaced when the routes change.
 	routesChanged chan struct{}
 	refreshedAt   time.Time
-	hints         map[shard]partitionHints
+	hints         map[Shard]partitionHints
 	fresh         map[tableShard]freshness
 }
 
-// shard identifies a partition until the next split.
-type shard struct {
-	// partition is an index below Count, the number of partitions.
-	partition, count int
+// Shard identifies a partition until the next split.
+type Shard struct {
+	// Partition is an index below Count, the number of partitions.
+	Partition, Count int
 }
 
 // ShardOf returns the partition of a key.
-func ShardOf(routes routes, name string) shard {
-	return shard{partition: routes.locate(name), count: routes.partitionCount()}
+func ShardOf(routes Routes, name string) Shard {
+	return Shard{Partition: routes.Locate(name), Count: routes.PartitionCount()}
 }
 
-// shardsOf returns the partitions that may have keys with the prefix.
-func shardsOf(routes routes, prefix string) []shard {
-	count := routes.partitionCount()
+// ShardsOf returns the partitions that may have keys with the prefix.
+func ShardsOf(routes Routes, prefix string) []Shard {
+	count := routes.PartitionCount()
 	if _, tagged := protocol.HashTag(prefix); tagged {
-		return []shard{{partition: routes.locate(prefix), count: count}}
+		return []Shard{{Partition: routes.Locate(prefix), Count: count}}
 	}
-	shards := make([]shard, count)
+	shards := make([]Shard, count)
 	for partition := range shards {
-		shards[partition] = shard{partition: partition, count: count}
+		shards[partition] = Shard{Partition: partition, Count: count}
 	}
 	return shards
 }
@@ -102,16 +102,16 @@ type partitionHints struct {
 	since replog.Position
 }
 
-// newRouter returns a router. It starts no goroutine before its first request.
-func newRouter(config Config) *router {
-	r := &router{
+// New returns a router. It starts no goroutine before its first request.
+func New(config Config) *Router {
+	r := &Router{
 		cluster:       config.Cluster,
 		transport:     config.Transport,
 		tasks:         config.Tasks,
 		localNode:     config.LocalNode,
 		onGiveUp:      config.OnGiveUp,
 		routesChanged: make(chan struct{}),
-		hints:         make(map[shard]partitionHints),
+		hints:         make(map[Shard]partitionHints),
 		fresh:         make(map[tableShard]freshness),
 	}
 	rand.Read(r.callPrefix[:]) //#nosec G104 -- it never returns an error
@@ -119,13 +119,13 @@ func newRouter(config Config) *router {
 }
 
 // Cluster returns Config.Cluster.
-func (r *router) Cluster() cluster { return r.cluster }
+func (r *Router) Cluster() Cluster { return r.cluster }
 
 // Tasks returns Config.Tasks.
-func (r *router) Tasks() *tasks.Group { return r.tasks }
+func (r *Router) Tasks() *tasks.Group { return r.tasks }
 
 // Tracer returns the tracer of the router's calls. It returns nil if the receiver is nil.
-func (r *router) Tracer() *tracing.Tracer {
+func (r *Router) Tracer() *tracing.Tracer {
 	if r == nil {
 		return nil
 	}
@@ -146,40 +146,40 @@ func WithFence(ctx context.Context, clusterID string, fence protocol.Fence) cont
 	return context.WithValue(ctx, fenceKey{}, clusterFence{Fence: fence, clusterID: clusterID})
 }
 
-// newCall returns a call with a new ID and the fence of ctx.
-func (r *router) newCall(ctx context.Context, idempotencyKey string, fingerprint uint64) protocol.Call {
+// NewCall returns a call with a new ID and the fence of ctx.
+func (r *Router) NewCall(ctx context.Context, idempotencyKey string, fingerprint uint64) protocol.Call {
 	return protocol.Call{
-		ID: r.newCallID(), IdempotencyKey: idempotencyKey, Fingerprint: fingerprint, Fence: r.fenceOf(ctx),
+		ID: r.NewCallID(), IdempotencyKey: idempotencyKey, Fingerprint: fingerprint, Fence: r.fenceOf(ctx),
 	}
 }
 
 // fenceOf returns the fence of ctx, unless the router is known to write to another cluster.
-func (r *router) fenceOf(ctx context.Context) protocol.Fence {
+func (r *Router) fenceOf(ctx context.Context) protocol.Fence {
 	fence, ok := ctx.Value(fenceKey{}).(clusterFence)
 	if !ok {
 		return protocol.Fence{}
 	}
-	if routes, err := r.routes(ctx); err == nil && routes.clusterID() != fence.clusterID {
+	if routes, err := r.Routes(ctx); err == nil && routes.ClusterID() != fence.clusterID {
 		return protocol.Fence{}
 	}
 	return fence.Fence
 }
 
-// newCallID returns an ID that no other call in any process has.
-func (r *router) newCallID() (id protocol.CallID) {
+// NewCallID returns an ID that no other call in any process has.
+func (r *Router) NewCallID() (id protocol.CallID) {
 	copy(id[:], r.callPrefix[:])
 	binary.BigEndian.PutUint64(id[len(r.callPrefix):], r.lastCall.Add(1))
 	return id
 }
 
-// routes returns the latest routes. It waits for the first ones.
-func (r *router) routes(ctx context.Context) (routes, error) {
-	routes := r.cluster.routes()
+// Routes returns the latest routes. It waits for the first ones.
+func (r *Router) Routes(ctx context.Context) (Routes, error) {
+	routes := r.cluster.Routes()
 	if routes == nil {
-		if err := r.cluster.waitVersion(ctx, 1); err != nil {
-			return nil, tableerr.Outcome(false, r.explain(err, tableerr.Cause(ctx)))
+		if err := r.cluster.WaitVersion(ctx, 1); err != nil {
+			return nil, tableerr.Outcome(false, r.Explain(err, tableerr.Cause(ctx)))
 		}
-		routes = r.cluster.routes()
+		routes = r.cluster.Routes()
 	}
 	// No goroutine starts earlier, because nothing closes the router of a node that never starts.
 	if !r.following.Load() && r.following.CompareAndSwap(false, true) {
@@ -188,13 +188,13 @@ func (r *router) routes(ctx context.Context) (routes, error) {
 	return routes, nil
 }
 
-// sendByKey sends a request to the partition of a key. See sendToShard.
-func (r *router) sendByKey(
+// SendByKey sends a request to the partition of a key. See SendToShard.
+func (r *Router) SendByKey(
 	ctx context.Context, name string, request *protocol.Request, response *protocol.Response,
 ) error {
-	x := exchange{router: r, request: request, response: response}
+	x := Exchange{router: r, request: request, response: response}
 	for {
-		routes, err := r.routes(ctx)
+		routes, err := r.Routes(ctx)
 		if err != nil {
 			return err
 		}
@@ -205,25 +205,25 @@ func (r *router) sendByKey(
 	}
 }
 
-// sendToShard sends a request to a partition's primary until a response decides it. It sets the routing
+// SendToShard sends a request to a partition's primary until a response decides it. It sets the routing
 // fields of the request and of its calls. The caller must check the status of the response.
 //
 // The error is tableerr.ErrSplit if the number of partitions has changed. The caller then sends the same calls to
 // the children, which ensures that they take effect at most once. Other errors are ErrUnknown, ErrUnavailable,
 // or those of an invalid request.
-func (r *router) sendToShard(
-	ctx context.Context, target shard, request *protocol.Request, response *protocol.Response,
+func (r *Router) SendToShard(
+	ctx context.Context, target Shard, request *protocol.Request, response *protocol.Response,
 ) error {
-	x := exchange{router: r, target: target, request: request, response: response}
+	x := Exchange{router: r, target: target, request: request, response: response}
 	return x.run(ctx)
 }
 
-// pause waits for the delay, or until the routes change.
-func (r *router) pause(ctx context.Context, used routes, delay time.Duration) {
+// Pause waits for the delay, or until the routes change.
+func (r *Router) Pause(ctx context.Context, used Routes, delay time.Duration) {
 	r.mu.Lock()
 	routesChanged := r.routesChanged
 	r.mu.Unlock()
-	if r.cluster.routes().version() != used.version() {
+	if r.cluster.Routes().Version() != used.Version() {
 		return
 	}
 	// An attempt just before the deadline would be cut off, and turn a refusal into an unknown outcome.
@@ -242,8 +242,8 @@ func (r *router) pause(ctx context.Context, used routes, delay time.Duration) {
 }
 
 // sendToNode makes one attempt.
-func (r *router) sendToNode(
-	ctx context.Context, routes routes, node string, target shard,
+func (r *Router) sendToNode(
+	ctx context.Context, routes Routes, node string, target Shard,
 	request *protocol.Request, response *protocol.Response,
 ) error {
 	if denial := policy.Denial(access.FromContext(ctx), request); denial != "" {
@@ -251,19 +251,19 @@ func (r *router) sendToNode(
 		return nil
 	}
 	request.ForClient = policy.IsForClient(ctx)
-	request.Partition = target.partition
-	request.PartitionCount = target.count
-	request.TopologyVersion = routes.version()
+	request.Partition = target.Partition
+	request.PartitionCount = target.Count
+	request.TopologyVersion = routes.Version()
 	r.tracer.Inject(ctx, request)
 	return r.transport.Send(ctx, node, request, response)
 }
 
-// explain combines the problem of the cluster, the last failure and the reason for an interruption.
+// Explain combines the problem of the cluster, the last failure and the reason for an interruption.
 // The last two may be nil, but not both.
-func (r *router) explain(cause, reason error) error {
+func (r *Router) Explain(cause, reason error) error {
 	var problem error
 	if !errors.Is(reason, context.Canceled) && r.tasks.Err() == nil {
-		problem = r.cluster.diagnose()
+		problem = r.cluster.Diagnose()
 	}
 	var combined error
 	for _, err := range []error{problem, cause, reason} {
@@ -278,14 +278,14 @@ func (r *router) explain(cause, reason error) error {
 	return combined
 }
 
-func (r *router) hintsFor(target shard) partitionHints {
+func (r *Router) hintsFor(target Shard) partitionHints {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.hints[target]
 }
 
 // learn records the epoch and the position in a primary's response.
-func (r *router) learn(target shard, response *protocol.Response) {
+func (r *Router) learn(target Shard, response *protocol.Response) {
 	if response.Position == (replog.Position{}) || response.Status == protocol.StatusRedirect {
 		return
 	}
@@ -301,33 +301,33 @@ func (r *router) learn(target shard, response *protocol.Response) {
 
 // followRoutes ends the requests that wait for a node that is no longer their primary, and wakes the
 // callers that wait for new routes.
-func (r *router) followRoutes() {
+func (r *Router) followRoutes() {
 	var version uint64
 	for r.tasks.Err() == nil {
 		ctx, cancel := context.WithTimeout(r.tasks.Context(), reviewInterval)
-		if err := r.cluster.waitVersion(ctx, version+1); err != nil {
+		if err := r.cluster.WaitVersion(ctx, version+1); err != nil {
 			wakeup.Sleep(ctx, redialDelay)
 		}
 		cancel()
-		routes := r.cluster.routes()
+		routes := r.cluster.Routes()
 		if routes == nil {
 			continue
 		}
 		waiting := r.transport.Review(routes)
-		if routes.version() != version {
-			version = routes.version()
+		if routes.Version() != version {
+			version = routes.Version()
 			r.mu.Lock()
 			close(r.routesChanged)
 			r.routesChanged = make(chan struct{})
 			r.mu.Unlock()
 		} else if waiting {
-			r.refreshRoutes() // The node that sends the routes may hang too.
+			r.RefreshRoutes() // The node that sends the routes may hang too.
 		}
 	}
 }
 
-// refreshRoutes asks for new routes, at most once per redialDelay.
-func (r *router) refreshRoutes() {
+// RefreshRoutes asks for new routes, at most once per redialDelay.
+func (r *Router) RefreshRoutes() {
 	r.mu.Lock()
 	due := time.Since(r.refreshedAt) >= redialDelay
 	if due {
@@ -335,6 +335,6 @@ func (r *router) refreshRoutes() {
 	}
 	r.mu.Unlock()
 	if due {
-		r.cluster.refresh()
+		r.cluster.Refresh()
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"context"
@@ -15,18 +15,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
 // scriptedCluster is a cluster whose nodes pass each request to handle.
 type scriptedCluster struct {
-	current atomic.Pointer[clientRoutes]
+	current atomic.Pointer[client.Routes]
 	handle  func(node string, request *rpc.Request, conn net.Conn)
 }
 
 // assign makes one node the primary of all partitions.
 func (c *scriptedCluster) assign(version uint64, node string, partitions int) {
-	routes := &clientRoutes{Version: version}
+	routes := &client.Routes{Version: version}
 	for range partitions {
 		routes.Partitions = append(routes.Partitions, client.Partition{Primary: &client.Node{ID: node}})
 	}
@@ -34,17 +35,17 @@ func (c *scriptedCluster) assign(version uint64, node string, partitions int) {
 }
 
 // scriptedRoutes has all keys in partition 0, and considers all nodes active.
-type scriptedRoutes struct{ *clientRoutes }
+type scriptedRoutes struct{ clientRoutes }
 
-func (scriptedRoutes) locate(string) int             { return 0 }
-func (scriptedRoutes) address(string) (string, bool) { return "", true }
+func (scriptedRoutes) Locate(string) int             { return 0 }
+func (scriptedRoutes) Address(string) (string, bool) { return "", true }
 
-func (c *scriptedCluster) routes() routes  { return scriptedRoutes{c.current.Load()} }
-func (c *scriptedCluster) err() error      { return nil }
-func (c *scriptedCluster) refresh()        {}
-func (c *scriptedCluster) diagnose() error { return nil }
+func (c *scriptedCluster) Routes() Routes  { return scriptedRoutes{clientRoutes{c.current.Load()}} }
+func (c *scriptedCluster) Err() error      { return nil }
+func (c *scriptedCluster) Refresh()        {}
+func (c *scriptedCluster) Diagnose() error { return nil }
 
-func (c *scriptedCluster) waitVersion(context.Context, uint64) error { return errors.New("poll again") }
+func (c *scriptedCluster) WaitVersion(context.Context, uint64) error { return errors.New("poll again") }
 
 func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, error) {
 	near, far := net.Pipe()
@@ -53,12 +54,12 @@ func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, err
 	return near, nil
 }
 
-// newRouter returns a router with a Pool. The test closes it.
-func (c *scriptedCluster) newRouter(t *testing.T) *router {
+// New returns a router with a Pool. The test closes it.
+func (c *scriptedCluster) newRouter(t *testing.T) *Router {
 	group := tasks.NewGroup(client.ErrClosed)
 	t.Cleanup(group.Close)
 	pool := NewPool(PoolConfig{Cluster: c, Dial: c.dial, Tasks: group})
-	return newRouter(Config{Cluster: c, Transport: pool, Tasks: group})
+	return New(Config{Cluster: c, Transport: pool, Tasks: group})
 }
 
 // callMethod sends one call of a method, and returns the error of the router.
@@ -67,8 +68,8 @@ func (c *scriptedCluster) callMethod(t *testing.T) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	request := protocol.Request{Op: protocol.OpMethod, Keys: []protocol.Key{{Table: "t", Name: "k"}}}
-	request.Write.Calls = []protocol.Call{r.newCall(ctx, "", 0)}
-	return r.sendByKey(ctx, "k", &request, new(protocol.Response))
+	request.Write.Calls = []protocol.Call{r.NewCall(ctx, "", 0)}
+	return r.SendByKey(ctx, "k", &request, new(protocol.Response))
 }
 
 func TestRouter_RemembersSilentNodesAcrossSplits(t *testing.T) {
@@ -82,7 +83,7 @@ func TestRouter_RemembersSilentNodesAcrossSplits(t *testing.T) {
 			_ = conn.Close()
 		}
 		err := c.callMethod(t)
-		if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "not sent to another") ||
+		if !errors.Is(err, tableerr.ErrUnknown) || !strings.Contains(err.Error(), "not sent to another") ||
 			crashes.Load() != maxSilentNodes {
 			t.Errorf("got %v after %d crashes", err, crashes.Load())
 		}
@@ -99,7 +100,7 @@ func TestRouter_RetriesEachPeriodOfRefusals(t *testing.T) {
 		periods []period
 		want    error
 	}{
-		"uninterrupted":  {[]period{full, full}, ErrFull},
+		"uninterrupted":  {[]period{full, full}, tableerr.ErrFull},
 		"another status": {[]period{full, {protocol.StatusNoLease, 1}, full}, nil},
 		"new primary":    {[]period{full, {protocol.StatusTooFewReplicas, 2}}, nil},
 	} {
@@ -168,10 +169,41 @@ func TestScan_CutsPagesToItsShareOfMemory(t *testing.T) {
 			want    int
 		}{{4 * valueBytes, false, 3}, {valueBytes / 2, false, 0}, {valueBytes / 2, true, 1}} {
 			s := scanner{router: c.newRouter(t), timeout: time.Second, share: test.share}
-			page := s.fetch(t.Context(), shard{count: 1}, protocol.Range{Table: "t", Start: keys[0]}, test.awaited)
+			page := s.fetch(t.Context(), Shard{Count: 1}, protocol.Range{Table: "t", Start: keys[0]}, test.awaited)
 			if len(page.records) != test.want || !page.more || page.start != keys[test.want] {
 				t.Errorf("%+v: got %d records, and the next page starts at %q", test, len(page.records), page.start)
 			}
 		}
 	})
+}
+
+func TestRefusedWrites_AreRetriedForTheDocumentedTime(t *testing.T) {
+	for _, test := range []struct {
+		status   protocol.Status
+		want     error
+		duration time.Duration
+	}{
+		{protocol.StatusFull, tableerr.ErrFull, 2 * time.Second},
+		{protocol.StatusTooFewReplicas, tableerr.ErrTooFewReplicas, 2 * time.Second},
+		{protocol.StatusOverloaded, tableerr.ErrOverloaded, time.Minute}, // the deadline of callMethod
+		{protocol.StatusForgotten, tableerr.ErrUnknown, 0},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			c := new(scriptedCluster)
+			c.assign(1, "a", 1)
+			c.handle = func(_ string, request *rpc.Request, _ net.Conn) {
+				response := protocol.Response{Status: test.status, Epoch: 1}
+				request.Respond(response.AppendTo(nil))
+			}
+			started := time.Now()
+			err := c.callMethod(t)
+			took := time.Since(started)
+			if !errors.Is(err, test.want) || errors.Is(err, tableerr.ErrUnavailable) == errors.Is(err, tableerr.ErrUnknown) {
+				t.Errorf("got the error %v, want %v and one outcome", err, test.want)
+			}
+			if took < test.duration || took > test.duration+500*time.Millisecond {
+				t.Errorf("got %v after %v, want it after %v", test.want, took, test.duration)
+			}
+		})
+	}
 }

@@ -1,4 +1,4 @@
-package replica
+package router
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func laneOf(request *protocol.Request) int {
 
 // PoolConfig holds the dependencies of a Pool.
 type PoolConfig struct {
-	Cluster cluster
+	Cluster Cluster
 	// Dial opens a stream with the given protocol to a node.
 	Dial func(ctx context.Context, node, protocol string) (net.Conn, error)
 	// Tasks runs the connections. Closing it closes them.
@@ -133,7 +133,7 @@ func (p *Pool) connect(ctx context.Context, node string) (*rpc.Client, error) {
 func (p *Pool) startConnection(key connectionKey) *connection {
 	ctx, cancel := context.WithCancel(p.config.Tasks.Context())
 	c := &connection{close: cancel, dialed: make(chan struct{})}
-	c.address, _ = p.config.Cluster.routes().address(key.node)
+	c.address, _ = p.config.Cluster.Routes().Address(key.node)
 	started := p.config.Tasks.Go(func() {
 		defer cancel()
 		p.runConnection(ctx, key.node, c)
@@ -185,16 +185,16 @@ func (p *Pool) Send(ctx context.Context, node string, request *protocol.Request,
 var requestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Review implements Transport. It also closes the connections to nodes that have failed or moved.
-func (p *Pool) Review(routes routes) (waiting bool) {
+func (p *Pool) Review(routes Routes) (waiting bool) {
 	p.mu.Lock()
 	connections := maps.Clone(p.connections)
-	if routes.version() != p.version {
-		p.version = routes.version()
+	if routes.Version() != p.version {
+		p.version = routes.Version()
 		close(p.routesChanged)
 		p.routesChanged = make(chan struct{})
 	}
 	for key, c := range connections {
-		address, active := routes.address(key.node)
+		address, active := routes.Address(key.node)
 		if !active || address != c.address {
 			c.close()
 			delete(p.connections, key)
@@ -228,22 +228,22 @@ func (p *Pool) Review(routes routes) (waiting bool) {
 // abortAfterTimeout ends the requests to which a former primary does not respond in time. Its response tells
 // whether a write has taken effect. The new primary cannot always tell that, because it may have started from a
 // snapshot.
-func (p *Pool) abortAfterTimeout(reviewed routes, node string, client *rpc.Client) {
+func (p *Pool) abortAfterTimeout(reviewed Routes, node string, client *rpc.Client) {
 	if !wakeup.Sleep(p.config.Tasks.Context(), formerPrimaryTimeout) {
 		return
 	}
-	current := p.config.Cluster.routes()
+	current := p.config.Cluster.Routes()
 	client.Abort(func(lane int) bool {
 		return needsOtherNode(reviewed, node, lane) && needsOtherNode(current, node, lane)
 	})
 }
 
 // needsOtherNode reports whether the requests on a lane need a primary that is not the given node.
-func needsOtherNode(routes routes, node string, lane int) bool {
+func needsOtherNode(routes Routes, node string, lane int) bool {
 	partition := lane &^ laneWatch >> laneTableBits
-	if lane&laneAnyReplica != 0 || partition >= routes.partitionCount() {
+	if lane&laneAnyReplica != 0 || partition >= routes.PartitionCount() {
 		return false
 	}
-	primary, _ := routes.primary(partition)
+	primary, _ := routes.Primary(partition)
 	return primary != node
 }
