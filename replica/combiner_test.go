@@ -306,7 +306,7 @@ func (l *combiningLab) checkAbandonedTransactions() {
 				leave()
 			case tag == "blocks":
 				leave()
-				time.Sleep(releaseTimeout)
+				time.Sleep(250 * time.Millisecond) // the lock timeout
 			case tag == "exits":
 				close(left)
 				runtime.Goexit()

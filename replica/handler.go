@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -34,7 +35,7 @@ type incoming struct {
 	engine.Operation
 	store *store
 	// method is set while the request is a call of a method.
-	method *modification
+	method *combiner.Modification
 	// span is nil unless the request is traced.
 	span        trace.Span
 	measurement measurement
@@ -95,7 +96,7 @@ func (in *incoming) refuse(status protocol.Status, message string) {
 func (in *incoming) cancel() {
 	in.measurement.canceled.Store(true)
 	if in.method != nil {
-		in.store.methodCalls.abandon(in.method, context.Canceled)
+		in.store.methodCalls.Abandon(in.method, context.Canceled)
 		return
 	}
 	in.store.server.Cancel(&in.Operation)

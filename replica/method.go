@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
@@ -29,7 +30,7 @@ const methodStopTime = 2 * time.Second
 type Call[A, R any] func(ctx context.Context, key string, argument A, options ...WriteOption) (R, error)
 
 // methodFunc runs a method with encoded values. After an error the state is unchanged.
-type methodFunc func(key string, state *keyState, call protocol.Method) (result []byte, err error)
+type methodFunc func(key string, state *combiner.State, call protocol.Method) (result []byte, err error)
 
 // Method declares a function that changes a value on the key's primary, and returns the Call that runs it.
 // Unlike Update, a call needs one round trip and does not transfer the value. The function has the same
@@ -96,7 +97,7 @@ func (m *method[V, A, R]) declare() error {
 	})
 }
 
-func (m *method[V, A, R]) run(key string, state *keyState, call protocol.Method) (encodedResult []byte, err error) {
+func (m *method[V, A, R]) run(key string, state *combiner.State, call protocol.Method) (encodedResult []byte, err error) {
 	if call.Codecs != "" && call.Codecs != m.codecs {
 		return nil, fmt.Errorf("%w: method %q uses the codecs %s, but the caller uses %.40s: declare the same types",
 			ErrTypeMismatch, m.name, m.codecs, call.Codecs)
@@ -182,28 +183,28 @@ func (s *store) startMethod(in *incoming) disposition {
 		return completed
 	}
 
-	m := &modification{
-		key:           key,
-		call:          request.Write.Calls[0],
-		routing:       routing{Shard: target, topologyVersion: routes.Version()},
-		needsRevision: request.Method.NeedsRevision,
-		finish:        in.finishMethod,
-		span:          in.span,
-		forClient:     request.ForClient,
-		client:        in.client,
+	m := &combiner.Modification{
+		Key:           key,
+		Call:          request.Write.Calls[0],
+		Routing:       combiner.Routing{Shard: target, TopologyVersion: routes.Version()},
+		NeedsRevision: request.Method.NeedsRevision,
+		Finish:        in.finishMethod,
+		Span:          in.span,
+		ForClient:     request.ForClient,
+		Client:        in.client,
 	}
 	arrived := time.Now()
 	if in.Timeout > 0 {
-		m.deadline = arrived.Add(in.Timeout)
+		m.Deadline = arrived.Add(in.Timeout)
 	}
 	call := request.Method
-	m.apply = func(state *keyState) ([]byte, error) {
+	m.Apply = func(state *combiner.State) ([]byte, error) {
 		if in.Timeout > 0 && time.Since(arrived) > in.Timeout/2 {
 			// Load shedding. Otherwise every call in a long queue would finish just after its caller has left.
-			s.methodCalls.finish(m, modificationOutcome{response: protocol.Response{
+			s.methodCalls.Finish(m, combiner.Outcome{Response: protocol.Response{
 				Status: protocol.StatusOverloaded, Message: "the call waited for more than half of its timeout",
 			}})
-			return nil, errSkipped
+			return nil, combiner.ErrSkipped
 		}
 		var result []byte
 		err := guard.Call(func() (err error) {
@@ -216,18 +217,18 @@ func (s *store) startMethod(in *incoming) disposition {
 		return result, nil
 	}
 	in.method = m
-	if !s.methodCalls.enqueue(m) {
+	if !s.methodCalls.Enqueue(m) {
 		in.refuse(protocol.StatusRedirect, "the node has stopped")
 		return completed
 	}
 	return started
 }
 
-func (in *incoming) finishMethod(outcome modificationOutcome) {
-	in.Response = outcome.response
+func (in *incoming) finishMethod(outcome combiner.Outcome) {
+	in.Response = outcome.Response
 	in.Response.Call = 0
 	in.Response.Records = nil
-	if err := cmp.Or(outcome.applyErr, outcome.sendErr); err != nil {
+	if err := cmp.Or(outcome.ApplyErr, outcome.SendErr); err != nil {
 		failure := tableerr.NewMethodError(err)
 		in.Response.Status = protocol.StatusMethodFailed
 		in.Response.Message = failure.Message
@@ -259,7 +260,7 @@ func (s *store) spawnForMethods(task func()) bool {
 func (s *store) awaitMethods() {
 	ctx, cancel := context.WithTimeout(context.Background(), methodStopTime)
 	defer cancel()
-	if !s.methodCalls.awaitIdle(ctx) {
+	if !s.methodCalls.AwaitIdle(ctx) {
 		s.logger.Warn("a method is still running at shutdown; methods should not block")
 	}
 }

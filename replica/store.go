@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -30,7 +31,7 @@ type store struct {
 	router *router.Router
 	db     *DB
 	// methodCalls combines the calls of methods that run on this node.
-	methodCalls *combiner
+	methodCalls *combiner.Combiner
 	// isolatedCallRunning is set while a Reconcile function runs for a suspect.
 	isolatedCallRunning atomic.Bool
 	// possibleLosses counts the warnings about lost writes of PrimaryOnly tables.
@@ -88,7 +89,7 @@ func newStore(node tablehost.Host) tablehost.Service {
 	s.tasks = config.Tasks
 	s.router = router.New(config)
 	s.db = NewDB(s.router)
-	s.methodCalls = newCombiner(combinerConfig{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
+	s.methodCalls = combiner.New(combiner.Config{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -142,7 +143,7 @@ func (db *DB) transact(ctx context.Context, tag string, f func(*Txn) error, opti
 
 // acquireKeyLock acquires the advisory lock of the tag. The primary then delays the other transactions of the tag.
 func (txn *Txn) acquireKeyLock() {
-	lockID := newLockID()
+	lockID := combiner.NewLockID()
 	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, LockID: lockID}
 	_, err := txn.send(&request)
 	if errors.Is(err, ErrDenied) {
@@ -307,7 +308,7 @@ func (txn *Txn) checkCondition(key protocol.Key, options *writeOptions) error {
 		return err
 	}
 	record := txn.records[key]
-	return options.checkCondition(&keyState{exists: record.Exists, revision: record.Revision})
+	return options.checkCondition(&combiner.State{Exists: record.Exists, Revision: record.Revision})
 }
 
 // txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
@@ -46,46 +47,46 @@ func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = ttlSetting(ttl) }
 
 // modify calls f with the value in state, and stores the result there. After an error state is unchanged.
 // The caller guards the call.
-func (t *Table[V]) modify(key string, state *keyState, f func(*V, *Tx) error) (value V, err error) {
-	if state.exists {
-		if value, err = t.codec.Decode(state.value); err != nil {
+func (t *Table[V]) modify(key string, state *combiner.State, f func(*V, *Tx) error) (value V, err error) {
+	if state.Exists {
+		if value, err = t.codec.Decode(state.Value); err != nil {
 			return value, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
 		}
 	}
 	tx := Tx{
-		Key: key, Seq: state.seq, Clock: state.clock, exists: state.exists, ttl: state.ttl, revision: state.revision,
+		Key: key, Seq: state.Seq, Clock: state.Clock, exists: state.Exists, ttl: state.TTL, revision: state.Revision,
 	}
 	if err := cmp.Or(f(&value, &tx), tx.err); err != nil {
 		return value, err
 	}
-	next := keyState{seq: state.seq, clock: state.clock}
+	next := combiner.State{Seq: state.Seq, Clock: state.Clock}
 	if tx.deleted {
 		*state = next
 		var zero V
 		return zero, nil
 	}
 
-	if state.exists {
-		next.value, err = t.codec.Reencode(state.value, value)
+	if state.Exists {
+		next.Value, err = t.codec.Reencode(state.Value, value)
 	} else {
-		next.value, err = t.codec.Encode(value)
+		next.Value, err = t.codec.Encode(value)
 	}
-	if err := cmp.Or(err, tableerr.CheckSize("value", next.value)); err != nil {
+	if err := cmp.Or(err, tableerr.CheckSize("value", next.Value)); err != nil {
 		return value, fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
 	}
-	next.exists = true
-	next.ttl = tx.ttl
+	next.Exists = true
+	next.TTL = tx.ttl
 	*state = next
 	return value, nil
 }
 
 // checkCondition evaluates IfAbsent and IfRevision within a round.
-func (o *writeOptions) checkCondition(state *keyState) error {
+func (o *writeOptions) checkCondition(state *combiner.State) error {
 	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
 	switch {
-	case wantsAbsent && state.exists:
+	case wantsAbsent && state.Exists:
 		return fmt.Errorf("%w: the key exists", ErrConditionFailed)
-	case o.condition == protocol.IfRevision && state.revision != o.revision:
+	case o.condition == protocol.IfRevision && state.Revision != o.revision:
 		return fmt.Errorf("%w: the key does not have revision %d", ErrConditionFailed, o.revision)
 	}
 	return nil
@@ -98,14 +99,14 @@ const (
 	updateTooLarge        // the value was too large to remember
 )
 
-func encodeUpdateResult(state *keyState) []byte {
+func encodeUpdateResult(state *combiner.State) []byte {
 	switch {
-	case !state.exists:
+	case !state.Exists:
 		return []byte{updateDeleted}
-	case len(state.value) >= protocol.MaxRememberedResultBytes:
+	case len(state.Value) >= protocol.MaxRememberedResultBytes:
 		return []byte{updateTooLarge}
 	}
-	return append([]byte{updateStored}, state.value...)
+	return append([]byte{updateStored}, state.Value...)
 }
 
 func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
@@ -157,11 +158,11 @@ func (t *Table[V]) Update(
 	}
 
 	var value V
-	update := keyUpdate{
+	update := combiner.Update{
 		Key: t.key(key), NeedsRevision: o.revisionOut != nil,
 		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
 	}
-	response, err := t.db.updates.Update(ctx, update, func(state *keyState) (result []byte, err error) {
+	response, err := t.db.updates.Update(ctx, update, func(state *combiner.State) (result []byte, err error) {
 		if err := o.checkCondition(state); err != nil {
 			return nil, err
 		}

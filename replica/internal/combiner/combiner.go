@@ -1,4 +1,4 @@
-package replica
+package combiner
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
-// combiner runs read-modify-write cycles. Update uses it in the calling process, and Method on the primary.
+// Combiner runs read-modify-write cycles. Update uses it in the calling process, and Method on the primary.
 //
 // The modifications that wait for one key form a round: one read, each function in the order of arrival,
 // and one write. The read acquires the advisory key lock, so the rounds of different processes rarely conflict.
@@ -32,19 +32,19 @@ import (
 //   - A failed write fails only the members that would have failed alone; see distributeFailure.
 //   - The requests carry no member's context, and last as long as any member waits. A round that ends without
 //     a write releases its lock.
-type combiner struct {
-	config combinerConfig
+type Combiner struct {
+	config Config
 	// idle signals that queues has become empty.
 	idle chan struct{}
 
 	// mu guards queues, and the stage and round of all modifications.
 	mu sync.Mutex
 	// queues has an entry for each key whose goroutine runs.
-	queues map[protocol.Key][]*modification
+	queues map[protocol.Key][]*Modification
 }
 
-// combinerConfig holds the dependencies of a combiner.
-type combinerConfig struct {
+// Config holds the dependencies of a combiner.
+type Config struct {
 	// Spawn runs a task on a new goroutine. It reports false if the combiner's owner is closed.
 	Spawn func(task func()) bool
 	// Send delivers a request to the primary of a key, as Router.SendByKey does.
@@ -54,22 +54,22 @@ type combinerConfig struct {
 	Slots func(table string, forClients bool) chan struct{}
 }
 
-// newCombiner returns an idle combiner.
-func newCombiner(config combinerConfig) *combiner {
-	return &combiner{config: config, idle: make(chan struct{}, 1), queues: make(map[protocol.Key][]*modification)}
+// New returns an idle combiner.
+func New(config Config) *Combiner {
+	return &Combiner{config: config, idle: make(chan struct{}, 1), queues: make(map[protocol.Key][]*Modification)}
 }
 
-// keyState is the state of a key during a round.
-type keyState struct {
-	exists bool
-	value  []byte
-	// ttl is as in protocol.Mutation.
-	ttl time.Duration
-	// revision is that of the stored value, or 0 if the round has replaced it.
-	revision uint64
-	// seq and clock are the values for Tx.
-	seq   uint64
-	clock time.Duration
+// State is the state of a key during a round.
+type State struct {
+	Exists bool
+	Value  []byte
+	// TTL is as in protocol.Mutation.
+	TTL time.Duration
+	// Revision is that of the stored value, or 0 if the round has replaced it.
+	Revision uint64
+	// Seq and clock are the values for Tx.
+	Seq   uint64
+	Clock time.Duration
 }
 
 // stage is the progress of a modification.
@@ -83,33 +83,33 @@ const (
 	stageDone
 )
 
-// modification is one read-modify-write of a key.
-type modification struct {
-	key  protocol.Key
-	call protocol.Call
-	// deadline is zero if there is none.
-	deadline time.Time
-	// routing has the routing fields for the requests, if send does not set them.
-	routing routing
-	// needsRevision makes a successful modification the last of its round. The response to a write, and to
+// Modification is one read-modify-write of a key.
+type Modification struct {
+	Key  protocol.Key
+	Call protocol.Call
+	// Deadline is zero if there is none.
+	Deadline time.Time
+	// Routing has the routing fields for the requests, if send does not set them.
+	Routing Routing
+	// NeedsRevision makes a successful modification the last of its round. The response to a write, and to
 	// a repetition of its calls, has only the last revision. That revision is also below every later Tx.Seq.
-	needsRevision bool
-	// apply changes the state and returns the call's result.
-	// The error errSkipped means that the modification is done.
-	apply func(state *keyState) (result []byte, err error)
-	// finish receives the outcome. It is called once, and must not block.
-	finish func(modificationOutcome)
-	// span is that of the call, or nil.
-	span trace.Span
-	// forClient means that a client has caused the call. client is set if this node has authenticated it.
-	forClient bool
-	client    *access.Client
+	NeedsRevision bool
+	// Apply changes the state and returns the call's result.
+	// The error ErrSkipped means that the modification is done.
+	Apply func(state *State) (result []byte, err error)
+	// Finish receives the outcome. It is called once, and must not block.
+	Finish func(Outcome)
+	// Span is that of the call, or nil.
+	Span trace.Span
+	// ForClient means that a client has caused the call. client is set if this node has authenticated it.
+	ForClient bool
+	Client    *access.Client
 
 	stage stage
 	round *round
 	// abandonErr is set if abandon has interrupted the round.
 	abandonErr error
-	// applyErr is the error of apply in the current round.
+	// ApplyErr is the error of apply in the current round.
 	applyErr error
 	// changesKey and addsData describe the effect of apply in the current round.
 	changesKey, addsData bool
@@ -120,33 +120,33 @@ type modification struct {
 	spared bool
 }
 
-// routing holds the fields of a protocol.Request that select its partition.
-type routing struct {
+// Routing holds the fields of a protocol.Request that select its partition.
+type Routing struct {
 	router.Shard
-	topologyVersion uint64
+	TopologyVersion uint64
 }
 
-func (r routing) request() protocol.Request {
-	return protocol.Request{Partition: r.Partition, PartitionCount: r.Count, TopologyVersion: r.topologyVersion}
+func (r Routing) request() protocol.Request {
+	return protocol.Request{Partition: r.Partition, PartitionCount: r.Count, TopologyVersion: r.TopologyVersion}
 }
 
-var errSkipped = errors.New("the modification was skipped")
+var ErrSkipped = errors.New("the modification was skipped")
 
-// modificationOutcome is the result of a modification. At most one of its errors is set.
-type modificationOutcome struct {
-	// response has the status. If that is StatusOK or StatusDuplicate, it also has Result and Revision.
-	response protocol.Response
-	// applyErr is the error of apply. The primary has confirmed that the state that caused it was current.
-	applyErr error
-	// sendErr is the error of send.
-	sendErr error
+// Outcome is the result of a modification. At most one of its errors is set.
+type Outcome struct {
+	// Response has the status. If that is StatusOK or StatusDuplicate, it also has Result and Revision.
+	Response protocol.Response
+	// ApplyErr is the error of apply. The primary has confirmed that the state that caused it was current.
+	ApplyErr error
+	// SendErr is the error of send.
+	SendErr error
 	// abandonErr is the reason for abandon. The status is then StatusUnknown or StatusOverloaded.
 	abandonErr error
 }
 
 // round is one read and one write.
 type round struct {
-	members []*modification
+	members []*Modification
 	// active counts the members that are not done.
 	active int
 	// sending is true while the round waits for the primary. Canceling the round ends that promptly.
@@ -154,21 +154,21 @@ type round struct {
 	cancel  context.CancelCauseFunc
 }
 
-// enqueue starts a modification. It reports false if the router is closed.
-func (c *combiner) enqueue(m *modification) bool {
+// Enqueue starts a modification. It reports false if the router is closed.
+func (c *Combiner) Enqueue(m *Modification) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	queue, running := c.queues[m.key]
-	if !running && !c.config.Spawn(func() { c.run(m.key) }) {
+	queue, running := c.queues[m.Key]
+	if !running && !c.config.Spawn(func() { c.run(m.Key) }) {
 		return false
 	}
-	c.queues[m.key] = append(queue, m)
+	c.queues[m.Key] = append(queue, m)
 	return true
 }
 
-// abandon finishes a modification promptly, because its caller has left. If no other caller waits for
+// Abandon finishes a modification promptly, because its caller has left. If no other caller waits for
 // its round, abandon interrupts the round instead, so that the outcome is as precise as possible.
-func (c *combiner) abandon(m *modification, reason error) {
+func (c *Combiner) Abandon(m *Modification, reason error) {
 	c.mu.Lock()
 	if m.stage != stageDone && m.round != nil && m.round.active == 1 && m.round.sending {
 		m.round.cancel(reason)
@@ -176,18 +176,18 @@ func (c *combiner) abandon(m *modification, reason error) {
 		c.mu.Unlock()
 		return
 	}
-	outcome := modificationOutcome{abandonErr: reason}
-	outcome.response = protocol.Response{Status: protocol.StatusOverloaded, Message: "the request was canceled"}
+	outcome := Outcome{abandonErr: reason}
+	outcome.Response = protocol.Response{Status: protocol.StatusOverloaded, Message: "the request was canceled"}
 	if m.stage == stageApplied {
-		outcome.response.Status = protocol.StatusUnknown
+		outcome.Response.Status = protocol.StatusUnknown
 	}
 	wasActive := c.markDone(m)
-	finish := m.finish
+	finish := m.Finish
 	if m.round == nil {
 		// The queue keeps m while a function blocks the key. It must not keep the request too.
-		m.call = protocol.Call{}
-		m.apply = nil
-		m.finish = nil
+		m.Call = protocol.Call{}
+		m.Apply = nil
+		m.Finish = nil
 	}
 	c.mu.Unlock()
 	if wasActive {
@@ -196,7 +196,7 @@ func (c *combiner) abandon(m *modification, reason error) {
 }
 
 // markDone reports false if the modification was done already. The caller holds c.mu.
-func (c *combiner) markDone(m *modification) bool {
+func (c *Combiner) markDone(m *Modification) bool {
 	if m.stage == stageDone {
 		return false
 	}
@@ -210,24 +210,24 @@ func (c *combiner) markDone(m *modification) bool {
 	return true
 }
 
-func (c *combiner) finish(m *modification, outcome modificationOutcome) {
+func (c *Combiner) Finish(m *Modification, outcome Outcome) {
 	c.mu.Lock()
 	wasActive := c.markDone(m)
-	finish := m.finish
+	finish := m.Finish
 	c.mu.Unlock()
 	if wasActive {
 		finish(outcome)
 	}
 }
 
-func (c *combiner) finishAll(members []*modification, outcome modificationOutcome) {
+func (c *Combiner) finishAll(members []*Modification, outcome Outcome) {
 	for _, m := range members {
-		c.finish(m, outcome)
+		c.Finish(m, outcome)
 	}
 }
 
 // run executes the rounds of a key until its queue is empty.
-func (c *combiner) run(key protocol.Key) {
+func (c *Combiner) run(key protocol.Key) {
 	for {
 		r, ctx := c.startRound(key)
 		if r == nil {
@@ -239,8 +239,8 @@ func (c *combiner) run(key protocol.Key) {
 	}
 }
 
-// awaitIdle waits until no round runs. It reports false if ctx is done first.
-func (c *combiner) awaitIdle(ctx context.Context) bool {
+// AwaitIdle waits until no round runs. It reports false if ctx is done first.
+func (c *Combiner) AwaitIdle(ctx context.Context) bool {
 	for {
 		c.mu.Lock()
 		isIdle := len(c.queues) == 0
@@ -252,7 +252,7 @@ func (c *combiner) awaitIdle(ctx context.Context) bool {
 }
 
 // startRound takes the next modifications from the queue. If there are none, it removes the queue.
-func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
+func (c *Combiner) startRound(key protocol.Key) (*round, context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &round{}
@@ -270,7 +270,7 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 	r.active = len(r.members)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	r.cancel = cancel
-	if !slices.ContainsFunc(r.members, func(m *modification) bool { return !m.forClient }) {
+	if !slices.ContainsFunc(r.members, func(m *Modification) bool { return !m.ForClient }) {
 		ctx = policy.MarkForClient(ctx)
 	}
 	return r, roundContext{Context: ctx, deadline: r.lastDeadline()}
@@ -279,7 +279,7 @@ func (c *combiner) startRound(key protocol.Key) (*round, context.Context) {
 // selectMembers divides a queue into the members of the next round and the rest. It drops those that are done.
 // A repetition of a member waits, because the primary must see the member's outcome before it evaluates that.
 // The calls of the members fit in one write, which screen relies on.
-func selectMembers(queue []*modification) (members, rest []*modification) {
+func selectMembers(queue []*Modification) (members, rest []*Modification) {
 	idempotencyKeys := make(map[string]bool)
 	hasRetry := false
 	size := 0
@@ -291,17 +291,17 @@ func selectMembers(queue []*modification) (members, rest []*modification) {
 		if len(members) > 0 && m.spared != members[0].spared {
 			break
 		}
-		hasRetry = hasRetry || m.call.Attempt > 0
-		hasSameID := func(other *modification) bool { return other.call.ID == m.call.ID }
-		if idempotencyKeys[m.call.IdempotencyKey] || (hasRetry && slices.ContainsFunc(members, hasSameID)) {
+		hasRetry = hasRetry || m.Call.Attempt > 0
+		hasSameID := func(other *Modification) bool { return other.Call.ID == m.Call.ID }
+		if idempotencyKeys[m.Call.IdempotencyKey] || (hasRetry && slices.ContainsFunc(members, hasSameID)) {
 			rest = append(rest, m)
 			continue
 		}
-		if m.call.IdempotencyKey != "" {
-			idempotencyKeys[m.call.IdempotencyKey] = true
+		if m.Call.IdempotencyKey != "" {
+			idempotencyKeys[m.Call.IdempotencyKey] = true
 		}
 		members = append(members, m)
-		size += m.call.Size(m.key)
+		size += m.Call.Size(m.Key)
 	}
 	if len(rest) == 0 {
 		return members, queue
@@ -311,11 +311,11 @@ func selectMembers(queue []*modification) (members, rest []*modification) {
 
 func (r *round) lastDeadline() (last time.Time) {
 	for _, m := range r.members {
-		if m.deadline.IsZero() {
+		if m.Deadline.IsZero() {
 			return time.Time{}
 		}
-		if m.deadline.After(last) {
-			last = m.deadline
+		if m.Deadline.After(last) {
+			last = m.Deadline
 		}
 	}
 	return last
@@ -331,8 +331,8 @@ type roundContext struct {
 func (c roundContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
 // endRound puts the members that are not done back at the front of the queue.
-func (c *combiner) endRound(key protocol.Key, r *round) {
-	var again, left []*modification
+func (c *Combiner) endRound(key protocol.Key, r *round) {
+	var again, left []*Modification
 	c.mu.Lock()
 	for _, m := range r.members {
 		m.round = nil
@@ -350,12 +350,12 @@ func (c *combiner) endRound(key protocol.Key, r *round) {
 	}
 	c.mu.Unlock()
 	for _, m := range left {
-		c.abandon(m, m.abandonErr)
+		c.Abandon(m, m.abandonErr)
 	}
 }
 
 // setStage reports false, and changes nothing, if the modification is done.
-func (c *combiner) setStage(m *modification, next stage) bool {
+func (c *Combiner) setStage(m *Modification, next stage) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m.stage == stageDone {
@@ -369,7 +369,7 @@ func (c *combiner) setStage(m *modification, next stage) bool {
 func (r *round) withSpan(ctx context.Context) context.Context {
 	var parent trace.Span
 	for _, m := range r.members {
-		parent = tracing.Join(parent, m.span)
+		parent = tracing.Join(parent, m.Span)
 	}
 	if parent == nil {
 		return ctx

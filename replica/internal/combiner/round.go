@@ -1,4 +1,4 @@
-package replica
+package combiner
 
 import (
 	"cmp"
@@ -19,31 +19,31 @@ import (
 const releaseTimeout = 250 * time.Millisecond
 
 // exchange sends a request for a round.
-func (c *combiner) exchange(
+func (c *Combiner) exchange(
 	ctx context.Context, r *round, name string, request *protocol.Request,
-) (outcome modificationOutcome) {
+) (outcome Outcome) {
 	c.setSending(r, true)
-	outcome.sendErr = c.config.Send(ctx, name, request, &outcome.response)
+	outcome.SendErr = c.config.Send(ctx, name, request, &outcome.Response)
 	c.setSending(r, false)
 	return outcome
 }
 
-func (c *combiner) setSending(r *round, sending bool) {
+func (c *Combiner) setSending(r *round, sending bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.sending = sending
 }
 
-func (c *combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
-	newest := slices.MaxFunc(r.members, func(a, b *modification) int {
-		return cmp.Compare(a.routing.topologyVersion, b.routing.topologyVersion)
+func (c *Combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
+	newest := slices.MaxFunc(r.members, func(a, b *Modification) int {
+		return cmp.Compare(a.Routing.TopologyVersion, b.Routing.TopologyVersion)
 	})
-	if !c.screen(ctx, key, r, newest.routing) {
+	if !c.screen(ctx, key, r, newest.Routing) {
 		return
 	}
-	lockID := newLockID()
-	if !c.readAndWrite(ctx, key, r, newest.routing, lockID) {
-		c.releaseKeyLock(key, newest.routing, lockID)
+	lockID := NewLockID()
+	if !c.readAndWrite(ctx, key, r, newest.Routing, lockID) {
+		c.releaseKeyLock(key, newest.Routing, lockID)
 	}
 }
 
@@ -55,16 +55,16 @@ func mayBeRefused(call *protocol.Call) bool {
 
 // screen asks the primary which members it would refuse, and finishes those. It reports whether the round
 // should continue. Correctness does not depend on it, because the primary checks the write too.
-func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route routing) bool {
+func (c *Combiner) screen(ctx context.Context, key protocol.Key, r *round, route Routing) bool {
 	if len(r.members) == 1 {
 		return true
 	}
 	request := route.request()
 	request.Op = protocol.OpWrite
 	request.Write.Scope = key
-	var checked []*modification
+	var checked []*Modification
 	for _, m := range r.members {
-		if !m.screened && mayBeRefused(&m.call) {
+		if !m.screened && mayBeRefused(&m.Call) {
 			checked = append(checked, m)
 		}
 	}
@@ -73,13 +73,13 @@ func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route
 	}
 	request.Write.Calls = make([]protocol.Call, len(checked))
 	for i, m := range checked {
-		request.Write.Calls[i] = m.call
+		request.Write.Calls[i] = m.Call
 		request.Write.Calls[i].Failed = true
 		request.Write.Calls[i].Result = nil
 	}
 	check := c.exchange(ctx, r, key.Name, &request)
-	response := &check.response
-	if check.sendErr != nil || (response.Status != protocol.StatusOK && !response.Status.ConcernsCall()) {
+	response := &check.Response
+	if check.SendErr != nil || (response.Status != protocol.StatusOK && !response.Status.ConcernsCall()) {
 		c.finishAll(checked, check)
 		return false
 	}
@@ -87,7 +87,7 @@ func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route
 		if refusal.Call >= len(checked) {
 			continue
 		}
-		c.finish(checked[refusal.Call], modificationOutcome{response: protocol.Response{
+		c.Finish(checked[refusal.Call], Outcome{Response: protocol.Response{
 			Status: refusal.Status, Message: refusal.Message, Result: refusal.Result, Revision: refusal.Revision,
 			TopologyVersion: response.TopologyVersion, Epoch: response.Epoch, Position: response.Position,
 		}})
@@ -99,30 +99,30 @@ func (c *combiner) screen(ctx context.Context, key protocol.Key, r *round, route
 }
 
 // readAndWrite performs the read, the functions and the write. It reports false if the round may still hold its lock.
-func (c *combiner) readAndWrite(
-	ctx context.Context, key protocol.Key, r *round, route routing, lockID uint64,
+func (c *Combiner) readAndWrite(
+	ctx context.Context, key protocol.Key, r *round, route Routing, lockID uint64,
 ) (lockReleased bool) {
 	request := route.request()
 	request.Op = protocol.OpGetForUpdate
 	request.Keys = []protocol.Key{key}
 	request.LockID = lockID
 	read := c.exchange(ctx, r, key.Name, &request)
-	if read.sendErr == nil && read.response.Status == protocol.StatusOK {
-		_, read.sendErr = read.response.OnlyRecord()
+	if read.SendErr == nil && read.Response.Status == protocol.StatusOK {
+		_, read.SendErr = read.Response.OnlyRecord()
 	}
-	if read.sendErr != nil || read.response.Status != protocol.StatusOK {
+	if read.SendErr != nil || read.Response.Status != protocol.StatusOK {
 		c.finishAll(r.members, read)
-		return read.sendErr == nil
+		return read.SendErr == nil
 	}
 
-	valueBytes := int64(len(read.response.Records[0].Value))
+	valueBytes := int64(len(read.Response.Records[0].Value))
 	charged, ok := c.reserveValue(r, valueBytes)
 	if !ok {
 		return false
 	}
 	defer charged.Release(access.Bytes, valueBytes)
 
-	d := newDraft(key, r.members, &read.response)
+	d := newDraft(key, r.members, &read.Response)
 	if c.config.Slots == nil {
 		c.applyMembers(d)
 	} else {
@@ -137,37 +137,37 @@ func (c *combiner) readAndWrite(
 	request.Keys = nil
 	request.Write = d.write
 	written := c.exchange(ctx, r, key.Name, &request)
-	if written.response.Status.ConcernsCall() {
+	if written.Response.Status.ConcernsCall() {
 		for _, m := range r.members {
 			m.screened = false // The primary reports only the first refused call, and there may be others.
 		}
 	}
 	c.distribute(d.applied, d.write.Calls, written)
-	return written.sendErr == nil
+	return written.SendErr == nil
 }
 
 // reserveValue counts the value that a round has read toward the limit of the first member whose client has room,
 // and returns that client. It refuses the members before that one, and reports false if none is left.
-func (c *combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
+func (c *Combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
 	for _, m := range r.members {
-		err := m.client.Reserve(access.Bytes, bytes)
+		err := m.Client.Reserve(access.Bytes, bytes)
 		if err == nil {
-			return m.client, true
+			return m.Client, true
 		}
 		refusal := protocol.Response{Status: protocol.StatusTooManyBytes, Message: err.Error()}
-		c.finish(m, modificationOutcome{response: refusal})
+		c.Finish(m, Outcome{Response: refusal})
 	}
 	return nil, false
 }
 
-// newLockID returns a value for protocol.Request.LockID.
-func newLockID() uint64 {
+// NewLockID returns a value for protocol.Request.LockID.
+func NewLockID() uint64 {
 	return rand.Uint64() //#nosec G404 -- the lock is advisory
 }
 
 // releaseKeyLock releases a lock with an empty write, in the background. Otherwise the next rounds or transactions
 // of all processes would wait for its timeout.
-func (c *combiner) releaseKeyLock(key protocol.Key, route routing, lockID uint64) {
+func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64) {
 	c.config.Spawn(func() {
 		// The metrics would count an exceeded deadline as a failed call of the application.
 		ctx, cancel := context.WithCancel(context.Background())
@@ -181,26 +181,26 @@ func (c *combiner) releaseKeyLock(key protocol.Key, route routing, lockID uint64
 }
 
 // distribute finishes the members that the outcome of a write decides. The others run again.
-func (c *combiner) distribute(applied []*modification, calls []protocol.Call, write modificationOutcome) {
-	response := &write.response
+func (c *Combiner) distribute(applied []*Modification, calls []protocol.Call, write Outcome) {
+	response := &write.Response
 	status := response.Status
 	// If send has retried the write, finding one of its calls in the log means that the whole write is there.
-	if write.sendErr == nil && response.Retried && calls[0].Attempt > applied[0].call.Attempt {
+	if write.SendErr == nil && response.Retried && calls[0].Attempt > applied[0].Call.Attempt {
 		status = protocol.StatusOK
 	}
 	switch {
-	case write.sendErr == nil && status == protocol.StatusConflict:
-	case write.sendErr == nil && status.ConcernsCall() && response.Call < len(applied):
-		c.finish(applied[response.Call], write)
-	case write.sendErr == nil && status == protocol.StatusOK:
+	case write.SendErr == nil && status == protocol.StatusConflict:
+	case write.SendErr == nil && status.ConcernsCall() && response.Call < len(applied):
+		c.Finish(applied[response.Call], write)
+	case write.SendErr == nil && status == protocol.StatusOK:
 		for i, m := range applied {
-			outcome := modificationOutcome{applyErr: m.applyErr, response: *response}
-			outcome.response.Status = protocol.StatusOK
-			outcome.response.Result = calls[i].Result
+			outcome := Outcome{ApplyErr: m.applyErr, Response: *response}
+			outcome.Response.Status = protocol.StatusOK
+			outcome.Response.Result = calls[i].Result
 			if !m.changesKey {
-				outcome.response.Revision = 0
+				outcome.Response.Revision = 0
 			}
-			c.finish(m, outcome)
+			c.Finish(m, outcome)
 		}
 	default:
 		c.distributeFailure(applied, write)
@@ -210,14 +210,14 @@ func (c *combiner) distribute(applied []*modification, calls []protocol.Call, wr
 // distributeFailure finishes the members that a failed write concerns. The others run again. That is safe for
 // a member whose function has failed, because it has no effect even if the write has one. It is also safe for
 // a delete after ErrFull, unless an earlier attempt may have succeeded.
-func (c *combiner) distributeFailure(applied []*modification, write modificationOutcome) {
-	err := cmp.Or(write.sendErr, tableerr.FromResponse(&write.response))
-	isFull := errors.Is(err, ErrFull) && !errors.Is(err, ErrUnknown)
-	isConcerned := func(m *modification) bool { return m.applyErr == nil && (m.addsData || !isFull) }
+func (c *Combiner) distributeFailure(applied []*Modification, write Outcome) {
+	err := cmp.Or(write.SendErr, tableerr.FromResponse(&write.Response))
+	isFull := errors.Is(err, tableerr.ErrFull) && !errors.Is(err, tableerr.ErrUnknown)
+	isConcerned := func(m *Modification) bool { return m.applyErr == nil && (m.addsData || !isFull) }
 	concernsAll := !slices.ContainsFunc(applied, isConcerned)
 	for _, m := range applied {
 		if concernsAll || isConcerned(m) {
-			c.finish(m, write)
+			c.Finish(m, write)
 		} else {
 			m.spared = true
 		}

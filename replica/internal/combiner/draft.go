@@ -1,4 +1,4 @@
-package replica
+package combiner
 
 import (
 	"cmp"
@@ -26,29 +26,29 @@ const (
 // draft is the write of a round while its functions run.
 type draft struct {
 	// state is what the next function starts with.
-	state keyState
+	state State
 	write protocol.Write
 	// size is write.Size().
 	size int
 	// applied has the member of each call in write. pending are the members whose functions may still run.
-	applied, pending []*modification
+	applied, pending []*Modification
 }
 
-func newDraft(key protocol.Key, members []*modification, read *protocol.Response) *draft {
+func newDraft(key protocol.Key, members []*Modification, read *protocol.Response) *draft {
 	record := read.Records[0]
 	d := &draft{pending: members}
-	d.state = keyState{
-		exists: record.Exists, value: record.Value, revision: record.Revision,
-		seq: read.Revision + 1, clock: read.Clock,
+	d.state = State{
+		Exists: record.Exists, Value: record.Value, Revision: record.Revision,
+		Seq: read.Revision + 1, Clock: read.Clock,
 	}
 	if record.Exists {
-		d.state.ttl = cmp.Or(record.TTL, protocol.NoTTL)
+		d.state.TTL = cmp.Or(record.TTL, protocol.NoTTL)
 	}
 	d.write = protocol.Write{
 		Scope: key, LockID: read.LockID, ReadEpoch: read.Epoch,
 		Reads: []protocol.Read{{Key: key, Index: read.ReadIndex}},
 	}
-	if !members[0].needsRevision {
+	if !members[0].NeedsRevision {
 		expected := min(len(members), 1+maxRoundBytes/(1+len(record.Value)))
 		d.write.Calls = make([]protocol.Call, 0, expected)
 		d.write.Mutations = make([]protocol.Mutation, 0, expected)
@@ -57,9 +57,9 @@ func newDraft(key protocol.Key, members []*modification, read *protocol.Response
 }
 
 // add adds the call of a member whose function has produced next and result, or err.
-func (d *draft) add(m *modification, next *keyState, result []byte, err error) {
+func (d *draft) add(m *Modification, next *State, result []byte, err error) {
 	key := d.write.Scope
-	call := m.call
+	call := m.Call
 	call.Result = result
 	call.Failed = err != nil
 	d.write.Calls = append(d.write.Calls, call)
@@ -67,40 +67,40 @@ func (d *draft) add(m *modification, next *keyState, result []byte, err error) {
 	d.size += call.Size(key)
 
 	m.applyErr = err
-	m.changesKey = err == nil && (d.state.exists || next.exists)
-	m.addsData = err == nil && (next.exists || (!m.changesKey && call.IdempotencyKey != ""))
+	m.changesKey = err == nil && (d.state.Exists || next.Exists)
+	m.addsData = err == nil && (next.Exists || (!m.changesKey && call.IdempotencyKey != ""))
 	if m.changesKey {
-		mutation := protocol.Mutation{Key: key, Delete: !next.exists, Value: next.value, TTL: next.ttl}
+		mutation := protocol.Mutation{Key: key, Delete: !next.Exists, Value: next.Value, TTL: next.TTL}
 		d.write.Mutations = append(d.write.Mutations, mutation)
 		d.size += mutation.Size()
 		d.state = *next
 	}
-	d.state.seq++
-	if d.size > maxRoundBytes || (m.needsRevision && err == nil) {
+	d.state.Seq++
+	if d.size > maxRoundBytes || (m.NeedsRevision && err == nil) {
 		d.pending = nil
 	}
 }
 
 // applyMembers runs the pending functions until the draft is complete. A member stays at the front of d.pending
 // while its function runs.
-func (c *combiner) applyMembers(d *draft) {
+func (c *Combiner) applyMembers(d *draft) {
 	started := time.Now()
 	for len(d.pending) > 0 && (len(d.applied) == 0 || time.Since(started) <= maxRoundTime) {
 		m := d.pending[0]
 		next := d.state
 		var result []byte
-		err := errSkipped
+		err := ErrSkipped
 		if c.setStage(m, stageWaiting) {
-			result, err = m.apply(&next)
+			result, err = m.Apply(&next)
 		}
 		d.pending = d.pending[1:]
-		changesNothing := err == nil && !d.state.exists && !next.exists
-		if changesNothing && m.needsRevision && len(d.write.Mutations) > 0 {
+		changesNothing := err == nil && !d.state.Exists && !next.Exists
+		if changesNothing && m.NeedsRevision && len(d.write.Mutations) > 0 {
 			// A repetition would report the revision of the other members' changes, so m starts the next round.
 			d.pending = nil
 			return
 		}
-		if err != errSkipped && (err != nil || c.setStage(m, stageApplied)) {
+		if err != ErrSkipped && (err != nil || c.setStage(m, stageApplied)) {
 			d.add(m, &next, result, err)
 		}
 	}
@@ -108,10 +108,10 @@ func (c *combiner) applyMembers(d *draft) {
 
 // applyInSlot is applyMembers for functions that have no goroutine of their own. One guard for the round
 // costs less than one for each function.
-func (c *combiner) applyInSlot(ctx context.Context, d *draft) {
+func (c *Combiner) applyInSlot(ctx context.Context, d *draft) {
 	slots := c.config.Slots(d.write.Scope.Table, policy.IsForClient(ctx))
 	if !acquireSlot(ctx, slots) {
-		c.finishAll(d.pending, modificationOutcome{response: protocol.Response{
+		c.finishAll(d.pending, Outcome{Response: protocol.Response{
 			Status: protocol.StatusOverloaded, Message: "too many methods of the table are running: make them faster",
 		}})
 		return

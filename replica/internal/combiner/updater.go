@@ -1,4 +1,4 @@
-package replica
+package combiner
 
 import (
 	"cmp"
@@ -13,20 +13,20 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// updater combines the updates of one process. It runs their functions on their callers' goroutines, and
+// Updater combines the updates of one process. It runs their functions on their callers' goroutines, and
 // retries through a router. Its methods may be called concurrently.
-type updater struct {
+type Updater struct {
 	router   *router.Router
-	combiner *combiner
+	combiner *Combiner
 }
 
-// newUpdater returns an updater that works until the router's tasks are closed.
-func newUpdater(r *router.Router) *updater {
-	return &updater{router: r, combiner: newCombiner(combinerConfig{Spawn: r.Tasks().Go, Send: r.SendByKey})}
+// NewUpdater returns an updater that works until the router's tasks are closed.
+func NewUpdater(r *router.Router) *Updater {
+	return &Updater{router: r, combiner: New(Config{Spawn: r.Tasks().Go, Send: r.SendByKey})}
 }
 
-// keyUpdate describes one call of Updater.Update.
-type keyUpdate struct {
+// Update describes one call of Updater.Update.
+type Update struct {
 	Key protocol.Key
 	// IdempotencyKey and Fingerprint are as in protocol.Call.
 	IdempotencyKey string
@@ -38,66 +38,66 @@ type keyUpdate struct {
 // Update changes a key atomically with apply, which may run several times. The result of apply is remembered with
 // the idempotency key. A successful response has StatusOK, or StatusDuplicate and the result of the earlier call.
 // After any error other than ErrUnknown and ErrAlreadyApplied, the call has had no effect.
-func (u *updater) Update(
-	ctx context.Context, update keyUpdate, apply func(*keyState) (result []byte, err error),
+func (u *Updater) Update(
+	ctx context.Context, update Update, apply func(*State) (result []byte, err error),
 ) (protocol.Response, error) {
 	outcome := u.modifyOnCaller(ctx, update, apply)
-	response := outcome.response
+	response := outcome.Response
 	if outcome.abandonErr != nil {
 		cause := u.router.Explain(errWaitingForUpdates, outcome.abandonErr)
 		return response, tableerr.Outcome(response.Status == protocol.StatusUnknown, cause)
 	}
-	if outcome.sendErr == nil && response.Status == protocol.StatusTooManyBytes {
+	if outcome.SendErr == nil && response.Status == protocol.StatusTooManyBytes {
 		return response, tableerr.Outcome(false, tableerr.FromResponse(&response))
 	}
-	return response, cmp.Or(outcome.sendErr, outcome.applyErr, tableerr.FromResponse(&response))
+	return response, cmp.Or(outcome.SendErr, outcome.ApplyErr, tableerr.FromResponse(&response))
 }
 
 // ReleaseKeyLock releases an advisory lock in the background. Transactions use it for the locks of their tags.
-func (u *updater) ReleaseKeyLock(key protocol.Key, lockID uint64) {
-	u.combiner.releaseKeyLock(key, routing{}, lockID)
+func (u *Updater) ReleaseKeyLock(key protocol.Key, lockID uint64) {
+	u.combiner.releaseKeyLock(key, Routing{}, lockID)
 }
 
 var errWaitingForUpdates = errors.New("the call was waiting for its function or for other Updates of the key")
 
 // modifyOnCaller runs a modification whose function is called on the calling goroutine. The function
 // therefore never runs after modifyOnCaller has returned.
-func (u *updater) modifyOnCaller(
-	ctx context.Context, update keyUpdate, apply func(*keyState) ([]byte, error),
-) modificationOutcome {
+func (u *Updater) modifyOnCaller(
+	ctx context.Context, update Update, apply func(*State) ([]byte, error),
+) Outcome {
 	type applyResult struct {
 		result []byte
 		err    error
 	}
 	r := u.router
-	states := make(chan *keyState)
+	states := make(chan *State)
 	results := make(chan applyResult, 1)
-	outcomes := make(chan modificationOutcome, 1)
-	m := &modification{
-		key:           update.Key,
-		needsRevision: update.NeedsRevision,
-		call:          r.NewCall(ctx, update.IdempotencyKey, update.Fingerprint),
-		finish:        func(outcome modificationOutcome) { outcomes <- outcome },
-		span:          r.Tracer().SpanOf(ctx),
-		forClient:     policy.IsForClient(ctx),
-		client:        access.FromContext(ctx),
+	outcomes := make(chan Outcome, 1)
+	m := &Modification{
+		Key:           update.Key,
+		NeedsRevision: update.NeedsRevision,
+		Call:          r.NewCall(ctx, update.IdempotencyKey, update.Fingerprint),
+		Finish:        func(outcome Outcome) { outcomes <- outcome },
+		Span:          r.Tracer().SpanOf(ctx),
+		ForClient:     policy.IsForClient(ctx),
+		Client:        access.FromContext(ctx),
 	}
 	// skip lets the round continue without the caller, whose function may still be running.
 	skip := func(reason error) ([]byte, error) {
-		u.combiner.abandon(m, reason)
-		return nil, errSkipped
+		u.combiner.Abandon(m, reason)
+		return nil, ErrSkipped
 	}
-	m.apply = func(state *keyState) ([]byte, error) {
+	m.Apply = func(state *State) ([]byte, error) {
 		select {
 		case states <- state:
 		case <-ctx.Done():
 			return skip(tableerr.Cause(ctx))
 		}
 		// The call has no effect in the write of an earlier round, so this one is not a retry of it.
-		m.call.ID = r.NewCallID()
+		m.Call.ID = r.NewCallID()
 		select {
 		case applied := <-results:
-			if applied.err != errSkipped && ctx.Err() == nil {
+			if applied.err != ErrSkipped && ctx.Err() == nil {
 				return applied.result, applied.err
 			}
 		case <-ctx.Done():
@@ -106,16 +106,16 @@ func (u *updater) modifyOnCaller(
 		}
 		return skip(cmp.Or(tableerr.Cause(ctx), context.Canceled))
 	}
-	m.deadline, _ = ctx.Deadline()
+	m.Deadline, _ = ctx.Deadline()
 	if ctx.Err() != nil {
-		return modificationOutcome{sendErr: tableerr.Outcome(false, tableerr.Cause(ctx))}
+		return Outcome{SendErr: tableerr.Outcome(false, tableerr.Cause(ctx))}
 	}
-	if !u.combiner.enqueue(m) {
-		return modificationOutcome{sendErr: tableerr.Outcome(false, r.Tasks().Err())}
+	if !u.combiner.Enqueue(m) {
+		return Outcome{SendErr: tableerr.Outcome(false, r.Tasks().Err())}
 	}
 
-	applyAndReport := func(state *keyState) {
-		applied := applyResult{err: errSkipped} // The round continues if the function calls runtime.Goexit.
+	applyAndReport := func(state *State) {
+		applied := applyResult{err: ErrSkipped} // The round continues if the function calls runtime.Goexit.
 		defer func() { results <- applied }()
 		applied.err = tableerr.FromFault(guard.Call(func() (err error) {
 			applied.result, err = apply(state)
@@ -129,7 +129,7 @@ func (u *updater) modifyOnCaller(
 		case outcome := <-outcomes:
 			return outcome
 		case <-ctx.Done():
-			u.combiner.abandon(m, tableerr.Cause(ctx))
+			u.combiner.Abandon(m, tableerr.Cause(ctx))
 			return <-outcomes
 		}
 	}

@@ -1,4 +1,4 @@
-package replica
+package combiner
 
 import (
 	"context"
@@ -12,16 +12,16 @@ import (
 
 // The budget of a connection no longer counts a canceled call, so a blocked key must not keep its argument.
 func TestCombiner_ReleasesAnAbandonedCallWhileItsKeyIsBlocked(t *testing.T) {
-	c := newCombiner(combinerConfig{Spawn: func(func()) bool { return true }})
-	enqueueAndAbandon := func() weak.Pointer[[MaxValueBytes]byte] {
-		payload := new([MaxValueBytes]byte)
-		m := &modification{
-			call:   protocol.Call{Result: payload[:1]},
-			apply:  func(*keyState) ([]byte, error) { return payload[:], nil },
-			finish: func(modificationOutcome) { _ = fmt.Sprint(payload[0]) },
+	c := New(Config{Spawn: func(func()) bool { return true }})
+	enqueueAndAbandon := func() weak.Pointer[[protocol.MaxValueBytes]byte] {
+		payload := new([protocol.MaxValueBytes]byte)
+		m := &Modification{
+			Call:   protocol.Call{Result: payload[:1]},
+			Apply:  func(*State) ([]byte, error) { return payload[:], nil },
+			Finish: func(Outcome) { _ = fmt.Sprint(payload[0]) },
 		}
-		c.enqueue(m)
-		c.abandon(m, context.Canceled)
+		c.Enqueue(m)
+		c.Abandon(m, context.Canceled)
 		return weak.Make(payload)
 	}
 	payload := enqueueAndAbandon()
