@@ -326,6 +326,6 @@ func (l *apiLab) dialWithPosition(name string, since replog.Position) *Table[int
 func occupyWatches[V any](t *testing.T, table *Table[V], n int64) (release func()) {
 	t.Helper()
 	watches := table.db.watches
-	must(t, watches.addWatches(t.Context(), n))
-	return func() { watches.removeWatches(t.Context(), n) }
+	must(t, watches.Reserve(t.Context(), n))
+	return func() { watches.Release(t.Context(), n) }
 }

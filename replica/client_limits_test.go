@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // observingWriter calls onWrite while the handler still holds its response.
@@ -89,11 +90,11 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 
 func TestLimits_CountTheChangesThatWaitForAWatch(t *testing.T) {
 	runAPI(t, apiConfig{adjust: configureRoles, volatile: true}, func(l *apiLab) {
-		const valueBytes = smallBatchBytes / 2
+		const valueBytes = watch.SmallBatchBytes / 2
 		blobs := l.on(1).blobs
 		ctx := l.contextOf(1, "small")
 		account := access.FromContext(ctx)
-		for _, otherWatches := range []int64{0, minWatchesForFeeds} {
+		for _, otherWatches := range []int64{0, watch.MinWatchesForFeeds} {
 			occupyWatches(l.T, blobs, otherWatches)
 			key := fmt.Sprint("{a}", otherWatches)
 			next, stop := iter.Pull2(blobs.WatchPrefix(ctx, key))

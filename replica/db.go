@@ -5,18 +5,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // DB holds what all tables of one node or one client share. Its methods may be called concurrently.
 type DB struct {
 	router  *router.Router
 	updates *combiner.Updater
-	watches *watchSet
+	watches *watch.Set
 }
 
 // NewDB returns a DB whose tables send their requests through r.
 func NewDB(r *router.Router) *DB {
-	return &DB{router: r, updates: combiner.NewUpdater(r), watches: newWatchSet(r)}
+	return &DB{router: r, updates: combiner.NewUpdater(r), watches: watch.NewSet(r)}
 }
 
 // ClientDB returns the DB of a client. Closing the client closes it.

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -237,13 +238,13 @@ func checkHTTPIdempotencyKeys(t *testing.T, shop webShop) {
 }
 
 // cursorWithWrites returns a cursor for partitions that have each had up to the given number of writes.
-func cursorWithWrites(partitions int, writes uint64) rawCursor {
+func cursorWithWrites(partitions int, writes uint64) watch.Cursor {
 	random := rand.New(rand.NewPCG(1, 2))
-	offsets := make([]logOffset, partitions)
+	offsets := make([]watch.Offset, partitions)
 	for i := range offsets {
-		offsets[i].position = replog.Position{Epoch: 1, Index: 1 + random.Uint64N(writes+1)}
+		offsets[i].Position = replog.Position{Epoch: 1, Index: 1 + random.Uint64N(writes+1)}
 	}
-	return NewCursor("c-1", protocol.Range{Table: "orders"}, offsets)
+	return watch.NewCursor("c-1", protocol.Range{Table: "orders"}, offsets)
 }
 
 func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
@@ -267,13 +268,13 @@ func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 		if len(id) > limit || (id != resyncEventID) != test.resumes {
 			t.Errorf("%+v: got the ID %.20s with %d bytes", test, id, len(id))
 		}
-		var got rawCursor
+		var got watch.Cursor
 		if err := got.UnmarshalText([]byte(id)); test.resumes && !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v: the ID is not the cursor: %v", test, err)
 		}
 	}
-	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).compressedString()
-	expectTxnError(t, "UnmarshalText", new(rawCursor).UnmarshalText([]byte(tooMany)), ErrInvalid)
+	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).CompressedString()
+	expectTxnError(t, "UnmarshalText", new(watch.Cursor).UnmarshalText([]byte(tooMany)), ErrInvalid)
 }
 
 func TestServeHTTP_SendsNoCursorThatTheServerWouldRefuse(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 const (
@@ -226,10 +227,10 @@ func maxEventIDBytes(r *http.Request) int {
 
 // eventID returns the ID for an event with a cursor. If the cursor needs more than maxBytes, the ID starts a new
 // listing instead. Otherwise the server would refuse every attempt to reconnect.
-func eventID(cursor rawCursor, maxBytes int) string {
+func eventID(cursor watch.Cursor, maxBytes int) string {
 	id := cursor.String()
 	if len(id) > min(maxPlainEventIDBytes, maxBytes) {
-		id = cursor.compressedString()
+		id = cursor.CompressedString()
 	}
 	if len(id) > maxBytes {
 		return resyncEventID

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // If two calls got one revision, IfRevision would let the first caller overwrite the second one's change.
@@ -84,7 +85,7 @@ func TestCall_DoesNotReportTheOutcomeOfAnotherCall(t *testing.T) {
 func TestWatch_EndsIfAnotherWatchHasCanceledItsContext(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
 		ctx, cancel := context.WithCancelCause(l.ctx)
-		cancel(unreachableError{ErrUnavailable})
+		cancel(watch.UnreachableError{Err: ErrUnavailable})
 		for _, err := range a.numbers.Watch(ctx, "key") {
 			if !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnavailable) {
 				l.T.Fatalf("Watch yields %v, want only context.Canceled", err)

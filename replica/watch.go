@@ -7,12 +7,13 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // MaxWatches is the number of watches that one node or client can run, on all tables together: 200,000. A watch
 // of a prefix without a hash tag counts once for each partition. The watches that a node runs for its clients
 // count toward clusterkit.ClientLimits instead.
-const MaxWatches = maxOwnWatches
+const MaxWatches = watch.MaxWatches
 
 // ErrTooManyWatches means that a watch would exceed [MaxWatches] or a node's clusterkit.ClientLimits.
 // A watch of Dial reports the latter as the cause of ErrUnavailable, and continues when the node has room.
@@ -24,19 +25,19 @@ type EventType uint8
 // The types of events. An event that comes with an error has the type 0, unless only its value is unreadable.
 const (
 	// EventPut reports the value of a key.
-	EventPut = EventType(kindPut)
+	EventPut = EventType(watch.Put)
 	// EventDelete reports that a key does not exist. The event has no value.
-	EventDelete = EventType(kindDelete)
+	EventDelete = EventType(watch.Delete)
 	// EventExpire reports that the TTL of a key has ended. The event has no value.
-	EventExpire = EventType(kindExpire)
+	EventExpire = EventType(watch.Expire)
 	// EventSynced ends a listing. The events so far add up to the entries of the prefix.
-	EventSynced = EventType(kindSynced)
+	EventSynced = EventType(watch.Synced)
 	// EventResync means that changes were missed. The consumer must drop its state. A new listing follows.
-	EventResync = EventType(kindResync)
+	EventResync = EventType(watch.Resync)
 )
 
 // String returns "put", "delete", "expire", "synced" or "resync".
-func (t EventType) String() string { return eventKind(t).String() }
+func (t EventType) String() string { return watch.Kind(t).String() }
 
 // Event is what a watch delivers.
 type Event[V any] struct {
@@ -59,12 +60,12 @@ type Event[V any] struct {
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
-	return t.decodeEvents(ctx, key, t.watches().watchKey(ctx, t.key(key)))
+	return t.decodeEvents(ctx, key, t.watches().Key(ctx, t.key(key)))
 }
 
 // decodeEvents checks the table, and then decodes the events of a watch of the key or prefix name.
 func (t *Table[V]) decodeEvents(
-	ctx context.Context, name string, events iter.Seq2[recordEvent, error],
+	ctx context.Context, name string, events iter.Seq2[watch.Event, error],
 ) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
 		if t.err != nil {
@@ -72,12 +73,12 @@ func (t *Table[V]) decodeEvents(
 			return
 		}
 		for {
-			err := t.check(ctx, name, unreachableTimeout)
+			err := t.check(ctx, name, watch.UnreachableTimeout)
 			if err == nil {
 				break
 			}
-			if t.db.watches.watchEnded(ctx) != nil {
-				yield(Event[V]{}, t.db.watches.watchEnded(ctx))
+			if t.db.watches.Ended(ctx) != nil {
+				yield(Event[V]{}, t.db.watches.Ended(ctx))
 				return
 			}
 			if !yield(Event[V]{}, err) || !errors.Is(err, context.DeadlineExceeded) {
@@ -85,11 +86,11 @@ func (t *Table[V]) decodeEvents(
 			}
 		}
 		for raw, err := range events {
-			event := Event[V]{Type: EventType(raw.kind), Cursor: Cursor{raw.cursor}}
-			if raw.kind == kindPut {
-				event.Entry, err = t.namedEntry(&raw.record)
+			event := Event[V]{Type: EventType(raw.Kind), Cursor: Cursor{raw.Cursor}}
+			if raw.Kind == watch.Put {
+				event.Entry, err = t.namedEntry(&raw.Record)
 			} else {
-				event.Entry = Entry[V]{Key: raw.record.Name, Revision: raw.record.Revision}
+				event.Entry = Entry[V]{Key: raw.Record.Name, Revision: raw.Record.Revision}
 			}
 			if !yield(event, err) {
 				return
@@ -127,7 +128,7 @@ func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...Wa
 	for _, option := range options {
 		option(&o)
 	}
-	return t.decodeEvents(ctx, prefix, t.watches().watchPrefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from.raw))
+	return t.decodeEvents(ctx, prefix, t.watches().Prefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from.raw))
 }
 
 // Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
@@ -135,7 +136,7 @@ func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...Wa
 // grows with the number of partitions, and may contain keys.
 //
 // The zero Cursor is the place before the listing. Its text is empty.
-type Cursor struct{ raw rawCursor }
+type Cursor struct{ raw watch.Cursor }
 
 // IsZero reports whether c is the zero Cursor.
 func (c Cursor) IsZero() bool { return c.raw.IsZero() }
@@ -150,7 +151,7 @@ func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 func (c *Cursor) UnmarshalText(text []byte) error { return c.raw.UnmarshalText(text) }
 
 // watches returns nil in a table with an invalid declaration.
-func (t *Table[V]) watches() *watchSet {
+func (t *Table[V]) watches() *watch.Set {
 	if t.db == nil {
 		return nil
 	}

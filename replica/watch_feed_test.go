@@ -12,12 +12,13 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // useFeeds makes the next watches of the tables' routers subscribe to feeds.
 func useFeeds(t *testing.T, tables ...*Table[string]) {
 	for _, table := range tables {
-		occupyWatches(t, table, minWatchesForFeeds)
+		occupyWatches(t, table, watch.MinWatchesForFeeds)
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // mirror is a consumer for keys whose values count up by one. It fails the test on a gap or a repetition.
@@ -208,7 +210,7 @@ func TestWatchPrefix_ResyncsOnlyWhenBehind(t *testing.T) {
 		defer writer.Wait()
 		writer.Go(func() {
 			l.overflowLog()
-			time.Sleep(minPrefixPollTimeout)
+			time.Sleep(watch.MinPrefixPollTimeout)
 			l.Crash(3)
 			must(l.T, table.Set(ctx, "k", "2"))
 		})
@@ -227,7 +229,7 @@ func TestWatchPrefix_ResyncsOnlyWhenBehind(t *testing.T) {
 func TestWatchPrefix_FinishesListingThatOutlastsTheLog(t *testing.T) {
 	runNotes(t, 1, func(l notesLab) {
 		model := make(map[string]string)
-		l.fillModel(model, "{t}", 20*listingPageRecords)
+		l.fillModel(model, "{t}", 20*watch.ListingPageRecords)
 		m := newMirror(l.T)
 		count := 0
 		for event, err := range l.table().WatchPrefix(l.T.Context(), "{t}0") {
@@ -236,7 +238,7 @@ func TestWatchPrefix_FinishesListingThatOutlastsTheLog(t *testing.T) {
 			if m.synced || m.resyncs > 0 {
 				break
 			}
-			if count++; count%listingPageRecords == 0 {
+			if count++; count%watch.ListingPageRecords == 0 {
 				l.fill("{t}~", 1, strings.Repeat("x", 200<<10))
 				time.Sleep(time.Second)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // eventReader pulls the events of a watch.
@@ -68,7 +69,7 @@ func TestWatch_ReportsStateAndChanges(t *testing.T) {
 // A caller that waits for a lock to be released must hear of it, even if it never saw the lock being taken.
 func TestWatch_RepeatsDeleteIfKeyExistedInBetween(t *testing.T) {
 	runNotes(t, 3, func(l notesLab) {
-		ctx, cancel := context.WithTimeout(l.T.Context(), 3*keyPollTimeout)
+		ctx, cancel := context.WithTimeout(l.T.Context(), 3*watch.KeyPollTimeout)
 		defer cancel()
 		table := l.table()
 		key := l.read(table.Watch(ctx, "{k}"))
@@ -83,7 +84,7 @@ func TestWatch_RepeatsDeleteIfKeyExistedInBetween(t *testing.T) {
 		var writer sync.WaitGroup
 		defer writer.Wait() // The event can arrive before Set returns.
 		writer.Go(func() {
-			time.Sleep(keyPollTimeout * 3 / 2)
+			time.Sleep(watch.KeyPollTimeout * 3 / 2)
 			if err := table.Set(ctx, "{k}", "2"); err != nil {
 				l.T.Error(err)
 			}

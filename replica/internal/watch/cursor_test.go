@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"encoding/json"
@@ -8,15 +8,16 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 func TestCursor_SurvivesJSON(t *testing.T) {
-	want := rawCursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]logOffset, 3)}}
+	want := Cursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]Offset, 3)}}
 	encoded, err := json.Marshal(want)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got rawCursor
+	var got Cursor
 	err = json.Unmarshal(encoded, &got)
 	if err != nil || got.String() != want.String() {
 		t.Errorf("got %q and error %v, want %q", got, err, want)
@@ -25,10 +26,10 @@ func TestCursor_SurvivesJSON(t *testing.T) {
 
 func TestCursor_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()
-	want := rawCursor{base: &cursorBase{clusterID: "c-1", table: "notes", prefix: "a/", offsets: []logOffset{
-		{position: replog.Position{Epoch: 2, Index: 300}, revision: 9, name: "a/b"},
+	want := Cursor{base: &cursorBase{clusterID: "c-1", table: "notes", prefix: "a/", offsets: []Offset{
+		{Position: replog.Position{Epoch: 2, Index: 300}, revision: 9, name: "a/b"},
 	}}}
-	var got rawCursor
+	var got Cursor
 	err := got.UnmarshalText(golden.Format(t, "testdata/v1-cursor.golden", []byte(want.String())))
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got.base, err, want.base)
@@ -36,13 +37,13 @@ func TestCursor_MatchesTheGoldenFile(t *testing.T) {
 }
 
 func TestCursor_RejectsDamagedText(t *testing.T) {
-	text := rawCursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]logOffset, 3)}}.String()
-	damaged := []string{"!", text + "A", rawCursor{base: &cursorBase{}}.String()}
+	text := Cursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]Offset, 3)}}.String()
+	damaged := []string{"!", text + "A", Cursor{base: &cursorBase{}}.String()}
 	for i := 1; i < len(text); i++ {
 		damaged = append(damaged, text[:i], text[:i-1]+"_"+text[i:])
 	}
 	for _, other := range damaged {
-		if err := new(rawCursor).UnmarshalText([]byte(other)); other != text && !errors.Is(err, ErrInvalid) {
+		if err := new(Cursor).UnmarshalText([]byte(other)); other != text && !errors.Is(err, tableerr.ErrInvalid) {
 			t.Errorf("%q: %v, want ErrInvalid", other, err)
 		}
 	}

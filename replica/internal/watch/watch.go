@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"context"
@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// keyPollTimeout is the duration of the long poll for a key. Heartbeats detect a dead connection earlier.
-	keyPollTimeout = 5 * time.Minute
-	// unreachableTimeout is how long the requests of a watch may fail before the consumer gets an error.
-	unreachableTimeout = 4 * time.Second
+	// KeyPollTimeout is the duration of the long poll for a key. Heartbeats detect a dead connection earlier.
+	KeyPollTimeout = 5 * time.Minute
+	// UnreachableTimeout is how long the requests of a watch may fail before the consumer gets an error.
+	UnreachableTimeout = 4 * time.Second
 	// The pause between two attempts of a watch is longer than that of a call, because there may be many watches.
 	minPollDelay = 20 * time.Millisecond
 	maxPollDelay = time.Second
@@ -32,11 +32,11 @@ const (
 	pollQueueTimeout = 30 * time.Second
 )
 
-// maxOwnWatches limits the watches of a Set that no client's limit applies to.
-const maxOwnWatches = 200_000
+// MaxWatches limits the watches of a Set that no client's limit applies to.
+const MaxWatches = 200_000
 
-// watchSet runs the watches of one node or client. Its methods may be called concurrently.
-type watchSet struct {
+// Set runs the watches of one node or client. Its methods may be called concurrently.
+type Set struct {
 	router *router.Router
 	// watches counts the process's own watches, and clientWatches those that it runs for clients.
 	watches, clientWatches atomic.Int64
@@ -45,55 +45,55 @@ type watchSet struct {
 	feeds     feedSet
 }
 
-// newWatchSet returns a set whose watches end when the router's tasks are closed.
-func newWatchSet(r *router.Router) *watchSet { return &watchSet{router: r} }
+// NewSet returns a set whose watches end when the router's tasks are closed.
+func NewSet(r *router.Router) *Set { return &Set{router: r} }
 
-// eventKind is the type of an event. It is 0 in the event that comes with an error.
-type eventKind uint8
+// Kind is the type of an event. It is 0 in the event that comes with an error.
+type Kind uint8
 
 // The kinds of events. replica.EventType describes them.
 const (
-	kindPut eventKind = iota + 1
-	kindDelete
-	kindExpire
-	kindSynced
-	kindResync
+	Put Kind = iota + 1
+	Delete
+	Expire
+	Synced
+	Resync
 )
 
 // String returns the name of the kind in lower case.
-func (k eventKind) String() string {
-	if k < kindPut || k > kindResync {
+func (k Kind) String() string {
+	if k < Put || k > Resync {
 		return fmt.Sprintf("EventType(%d)", uint8(k))
 	}
-	return [...]string{"put", "delete", "expire", "synced", "resync"}[k-kindPut]
+	return [...]string{"put", "delete", "expire", "synced", "resync"}[k-Put]
 }
 
-// recordEvent is an event whose value is not decoded.
-type recordEvent struct {
-	kind   eventKind
-	record protocol.Record
-	cursor rawCursor
+// Event is an event whose value is not decoded.
+type Event struct {
+	Kind   Kind
+	Record protocol.Record
+	Cursor Cursor
 }
 
-func changeEvent(record protocol.Record, cursor rawCursor) recordEvent {
-	event := recordEvent{kind: kindDelete, record: record, cursor: cursor}
+func changeEvent(record protocol.Record, cursor Cursor) Event {
+	event := Event{Kind: Delete, Record: record, Cursor: cursor}
 	if record.Exists {
-		event.kind = kindPut
+		event.Kind = Put
 	} else if record.Expired {
-		event.kind = kindExpire
+		event.Kind = Expire
 	}
 	return event
 }
 
-// watchKey follows one key while the caller ranges over the result. replica.Table.Watch describes the events
+// Key follows one key while the caller ranges over the result. replica.Table.Watch describes the events
 // and errors.
-func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[recordEvent, error] {
-	return func(yield func(recordEvent, error) bool) {
-		if err := s.addWatches(ctx, 1); err != nil {
-			yield(recordEvent{}, err)
+func (s *Set) Key(ctx context.Context, key protocol.Key) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		if err := s.Reserve(ctx, 1); err != nil {
+			yield(Event{}, err)
 			return
 		}
-		defer s.removeWatches(ctx, 1)
+		defer s.Release(ctx, 1)
 		held := policy.NewReservation(ctx)
 		defer held.Release()
 		// After the first event, the consumer knows the key at request.Revision.
@@ -106,7 +106,7 @@ func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[rec
 			if err == nil {
 				request.NoWait = first
 				target := router.ShardOf(routes, key.Name)
-				err = s.poll(ctx, target, &request, &response, keyPollTimeout)
+				err = s.poll(ctx, target, &request, &response, KeyPollTimeout)
 			}
 			if err == nil {
 				request.After = response.Position
@@ -115,7 +115,7 @@ func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[rec
 			switch {
 			case err == tableerr.ErrSplit:
 			case err != nil:
-				if !yield(recordEvent{}, err) || !isUnreachable(err) {
+				if !yield(Event{}, err) || !isUnreachable(err) {
 					return
 				}
 			case first || len(response.Records) > 0:
@@ -126,7 +126,7 @@ func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[rec
 				record.Name = key.Name
 				first = false
 				request.Revision = record.Revision
-				if !yield(changeEvent(record, rawCursor{}), nil) {
+				if !yield(changeEvent(record, Cursor{}), nil) {
 					return
 				}
 			}
@@ -135,47 +135,48 @@ func (s *watchSet) watchKey(ctx context.Context, key protocol.Key) iter.Seq2[rec
 }
 
 // watchCount returns the counter for the watches of ctx.
-func (s *watchSet) watchCount(ctx context.Context) *atomic.Int64 {
+func (s *Set) watchCount(ctx context.Context) *atomic.Int64 {
 	if policy.IsForClient(ctx) {
 		return &s.clientWatches
 	}
 	return &s.watches
 }
 
-// addWatches counts n more watches. Their limit is that of the client in ctx, or else maxOwnWatches. If it succeeds,
-// the caller must call removeWatches later.
-func (s *watchSet) addWatches(ctx context.Context, n int64) error {
+// Reserve counts n more watches. Their limit is that of the client in ctx, or else MaxWatches. If it succeeds,
+// the caller must call Release later.
+func (s *Set) Reserve(ctx context.Context, n int64) error {
 	c := access.FromContext(ctx)
 	if err := c.Reserve(access.Watches, n); err != nil {
-		return fmt.Errorf("%w: %w", ErrTooManyWatches, err)
+		return fmt.Errorf("%w: %w", tableerr.ErrTooManyWatches, err)
 	}
 	count := s.watchCount(ctx).Add(n)
-	if c == nil && count > maxOwnWatches {
-		s.removeWatches(ctx, n)
+	if c == nil && count > MaxWatches {
+		s.Release(ctx, n)
 		return fmt.Errorf("%w: the limit is %d: end other watches, or watch a common prefix",
-			ErrTooManyWatches, maxOwnWatches)
+			tableerr.ErrTooManyWatches, MaxWatches)
 	}
 	return nil
 }
 
-// removeWatches undoes addWatches.
-func (s *watchSet) removeWatches(ctx context.Context, n int64) {
+// Release undoes Reserve.
+func (s *Set) Release(ctx context.Context, n int64) {
 	s.watchCount(ctx).Add(-n)
 	access.FromContext(ctx).Release(access.Watches, n)
 }
 
-// unreachableError is an ErrUnavailable after which a watch can continue.
-type unreachableError struct{ error }
+// UnreachableError is an ErrUnavailable after which a watch can continue.
+type UnreachableError struct{ Err error }
 
-func (e unreachableError) Unwrap() error { return e.error }
+func (e UnreachableError) Error() string { return e.Err.Error() }
+func (e UnreachableError) Unwrap() error { return e.Err }
 
 func isUnreachable(err error) bool {
-	_, ok := errors.AsType[unreachableError](err)
+	_, ok := errors.AsType[UnreachableError](err)
 	return ok
 }
 
-// watchEnded returns the last error of a watch if ctx is done or the router is closed, and otherwise nil.
-func (s *watchSet) watchEnded(ctx context.Context) error {
+// Ended returns the last error of a watch if ctx is done or the router is closed, and otherwise nil.
+func (s *Set) Ended(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return tableerr.Cause(ctx)
 	}
@@ -183,23 +184,23 @@ func (s *watchSet) watchEnded(ctx context.Context) error {
 }
 
 // watchRoutes is Router.Routes with the errors of a watch.
-func (s *watchSet) watchRoutes(ctx context.Context) (router.Routes, error) {
-	if err := s.watchEnded(ctx); err != nil {
+func (s *Set) watchRoutes(ctx context.Context) (router.Routes, error) {
+	if err := s.Ended(ctx); err != nil {
 		return nil, err
 	}
 	if s.router.Cluster().Routes() != nil {
 		return s.router.Routes(ctx)
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, UnreachableTimeout)
 	defer cancel()
 	routes, err := s.router.Routes(waitCtx)
 	switch {
 	case err == nil:
 		return routes, nil
-	case s.watchEnded(ctx) != nil:
-		return nil, s.watchEnded(ctx)
+	case s.Ended(ctx) != nil:
+		return nil, s.Ended(ctx)
 	case waitCtx.Err() != nil:
-		return nil, unreachableError{err}
+		return nil, UnreachableError{err}
 	}
 	return nil, err
 }
@@ -207,13 +208,13 @@ func (s *watchSet) watchRoutes(ctx context.Context) (router.Routes, error) {
 // poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
 // ask for an immediate response, because only that tells an idle partition from an unreachable one.
 //
-// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an unreachableError, or one that ends the watch.
-func (s *watchSet) poll(
+// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an UnreachableError, or one that ends the watch.
+func (s *Set) poll(
 	ctx context.Context, target router.Shard, request *protocol.Request, response *protocol.Response,
 	timeout time.Duration,
 ) error {
 	if request.NoWait {
-		timeout = unreachableTimeout
+		timeout = UnreachableTimeout
 	}
 	x := s.router.NewExchange(target, request, response)
 	failures := 0
@@ -225,12 +226,12 @@ func (s *watchSet) poll(
 			return err
 		case routes.PartitionCount() != target.Count:
 			return tableerr.ErrSplit
-		case failures > 0 && time.Since(failingSince) >= unreachableTimeout:
-			return unreachableError{x.GiveUp(nil)}
+		case failures > 0 && time.Since(failingSince) >= UnreachableTimeout:
+			return UnreachableError{x.GiveUp(nil)}
 		}
 		release, err := s.admitPoll(ctx, target, request, failures > 0)
 		if err == errPollQueue {
-			return unreachableError{x.GiveUp(err)}
+			return UnreachableError{x.GiveUp(err)}
 		}
 		if err != nil {
 			return err
@@ -251,7 +252,7 @@ func (s *watchSet) poll(
 		}
 		failures++
 		request.NoWait = true
-		timeout = unreachableTimeout
+		timeout = UnreachableTimeout
 		s.router.Pause(ctx, routes, wakeup.Backoff(failures, minPollDelay, maxPollDelay))
 	}
 }
@@ -265,7 +266,7 @@ type pollSlotsKey struct {
 var errPollQueue = errors.New("other watches are waiting for the same partition")
 
 // admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
-func (s *watchSet) admitPoll(
+func (s *Set) admitPoll(
 	ctx context.Context, target router.Shard, request *protocol.Request, isRetry bool,
 ) (release func(), _ error) {
 	// Feeds are few, and their subscribers must not wait for the watches that start.
@@ -280,7 +281,7 @@ func (s *watchSet) admitPoll(
 	slots := semaphore.(chan struct{})
 	timeout := pollQueueTimeout
 	if isRetry {
-		timeout = unreachableTimeout
+		timeout = UnreachableTimeout
 	}
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"context"
@@ -19,32 +19,32 @@ import (
 const (
 	// The long poll of a prefix is short, so that its position keeps up with the writes to other keys.
 	// It grows while the whole partition is idle.
-	minPrefixPollTimeout = 4 * time.Second
+	MinPrefixPollTimeout = 4 * time.Second
 	maxPrefixPollTimeout = 32 * time.Second
-	// listingPageRecords is small, because a partition's changes wait while the consumer reads a page.
-	listingPageRecords = 512
+	// ListingPageRecords is small, because a partition's changes wait while the consumer reads a page.
+	ListingPageRecords = 512
 	// maxConcurrentListings is the number of partitions that one watch lists at a time.
 	maxConcurrentListings = 4
-	// A watch holds at most maxLargeBatches batches of changes that exceed smallBatchBytes.
+	// A watch holds at most maxLargeBatches batches of changes that exceed SmallBatchBytes.
 	maxLargeBatches = 8
-	smallBatchBytes = 16 << 10
+	SmallBatchBytes = 16 << 10
 	// cursorRefreshInterval is how often a watch with events moves its cursor to the positions of its feeds.
 	cursorRefreshInterval = time.Second
 	// resubscribeDelay is how long a watch makes its own polls after a feed has dropped it.
 	resubscribeDelay = 4 * time.Second
 )
 
-// watchPrefix follows a range while the caller ranges over the result. replica.Table.WatchPrefix describes the
+// Prefix follows a range while the caller ranges over the result. replica.Table.WatchPrefix describes the
 // events and errors. It uses the Table, Prefix and KeysOnly of the range.
-func (s *watchSet) watchPrefix(ctx context.Context, keys protocol.Range, from rawCursor) iter.Seq2[recordEvent, error] {
-	return func(yield func(recordEvent, error) bool) {
+func (s *Set) Prefix(ctx context.Context, keys protocol.Range, from Cursor) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
 		w := prefixWatch{set: s, keys: keys, yield: yield, held: policy.NewReservation(ctx)}
 		err := w.resume(from)
 		for err == nil {
 			err = w.handleError(w.run(ctx))
 		}
 		if err != errConsumerLeft {
-			yield(recordEvent{}, err)
+			yield(Event{}, err)
 		}
 	}
 }
@@ -53,9 +53,9 @@ var errConsumerLeft = errors.New("the consumer has left the loop")
 
 // prefixWatch delivers the batches of one follower or one feed per partition. It runs in the consumer's goroutine.
 type prefixWatch struct {
-	set   *watchSet
+	set   *Set
 	keys  protocol.Range
-	yield func(recordEvent, error) bool
+	yield func(Event, error) bool
 	// held counts the records that the followers and the feeds have read, until the consumer has got them.
 	held *policy.Reservation
 
@@ -64,8 +64,8 @@ type prefixWatch struct {
 	progress []watchProgress
 	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
 	unlisted int
-	cursor   rawCursor
-	// reportedAt is when the consumer last got an unreachableError.
+	cursor   Cursor
+	// reportedAt is when the consumer last got an UnreachableError.
 	reportedAt time.Time
 
 	// subscriptions has an element for each partition, which is nil while a follower reads it.
@@ -79,7 +79,7 @@ type prefixWatch struct {
 // A listing alternates between a page and the changes up to the position of that page. It therefore needs only
 // the recent log, however long it takes.
 type watchProgress struct {
-	logOffset
+	Offset
 	// listing means that the keys from nextKey on are not listed yet.
 	listing bool
 	nextKey string
@@ -89,7 +89,7 @@ type watchProgress struct {
 	pageRevision uint64
 }
 
-func (p *watchProgress) behindPage() bool { return p.position.Compare(p.pagePosition) < 0 }
+func (p *watchProgress) behindPage() bool { return p.Position.Compare(p.pagePosition) < 0 }
 
 func (p *watchProgress) listed() bool { return !p.listing && !p.behindPage() }
 
@@ -114,18 +114,18 @@ type watchBatch struct {
 	err      error
 }
 
-func (w *prefixWatch) resume(from rawCursor) error {
+func (w *prefixWatch) resume(from Cursor) error {
 	if err := from.Check(w.keys.Table, w.keys.Prefix); err != nil || from.IsZero() {
 		return err
 	}
 	w.clusterID = from.base.clusterID
 	for _, offset := range from.offsets() {
-		w.progress = append(w.progress, watchProgress{logOffset: offset})
+		w.progress = append(w.progress, watchProgress{Offset: offset})
 	}
 	return nil
 }
 
-func (w *prefixWatch) emit(event recordEvent, err error) error {
+func (w *prefixWatch) emit(event Event, err error) error {
 	if !w.yield(event, err) {
 		return errConsumerLeft
 	}
@@ -139,14 +139,14 @@ func (w *prefixWatch) handleError(err error) error {
 		return nil
 	case errors.Is(err, tableerr.ErrCompacted):
 		w.progress = nil
-		return w.emit(recordEvent{kind: kindResync}, nil)
+		return w.emit(Event{Kind: Resync}, nil)
 	case !isUnreachable(err):
 		return err
-	case time.Since(w.reportedAt) < unreachableTimeout:
+	case time.Since(w.reportedAt) < UnreachableTimeout:
 		return nil // Another partition has just reported it.
 	}
 	w.reportedAt = time.Now()
-	return w.emit(recordEvent{}, err)
+	return w.emit(Event{}, err)
 }
 
 // run follows the current partitions until an error concerns the whole watch.
@@ -155,10 +155,10 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := w.set.addWatches(ctx, int64(len(shards))); err != nil {
+	if err := w.set.Reserve(ctx, int64(len(shards))); err != nil {
 		return err
 	}
-	defer w.set.removeWatches(ctx, int64(len(shards)))
+	defer w.set.Release(ctx, int64(len(shards)))
 	defer w.held.Release()
 
 	var followers sync.WaitGroup
@@ -172,7 +172,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
 			set: w.set, keys: w.keys, target: shards[i], index: i,
-			progress: w.progress[i], timeout: minPrefixPollTimeout, subscribeAt: subscribeAt,
+			progress: w.progress[i], timeout: MinPrefixPollTimeout, subscribeAt: subscribeAt,
 			batches: batches, listings: listings, slots: slots, outages: &outages, held: w.held,
 		}
 		followers.Go(func() { f.run(followCtx) })
@@ -210,7 +210,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 func (w *prefixWatch) subscribe(target router.Shard, last *watchBatch, ready chan<- int) error {
 	s := &subscription{
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
-		ownPosition: last.progress.position, revision: last.revision,
+		ownPosition: last.progress.Position, revision: last.revision,
 	}
 	key := feedKey{table: w.keys.Table, shard: target, keysOnly: w.keys.KeysOnly}
 	if err := w.set.subscribe(key, s); err != nil {
@@ -236,7 +236,7 @@ func (w *prefixWatch) unsubscribe() {
 func (w *prefixWatch) adoptPositions() {
 	for i, s := range w.subscriptions {
 		if s != nil {
-			w.progress[i].logOffset = logOffset{position: s.takenPosition()}
+			w.progress[i].Offset = Offset{Position: s.takenPosition()}
 		}
 	}
 }
@@ -259,8 +259,8 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 	batch := watchBatch{index: index}
 	var outage error
 	w.set.feeds.mu.Lock()
-	w.progress[index].logOffset = logOffset{position: s.takenPosition()}
-	batch.progress.position = s.position()
+	w.progress[index].Offset = Offset{Position: s.takenPosition()}
+	batch.progress.Position = s.position()
 	batch.size = s.size
 	batch.records, outage = s.take()
 	if s.feed == nil {
@@ -289,10 +289,10 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]router.Shard, error) 
 	shards := router.ShardsOf(routes, w.keys.Prefix)
 	if len(shards) < len(w.progress) {
 		// The cursor comes from a process that already knows of a split.
-		waitCtx, cancel := context.WithTimeout(ctx, unreachableTimeout)
+		waitCtx, cancel := context.WithTimeout(ctx, UnreachableTimeout)
 		defer cancel()
 		w.set.router.RefreshRoutes()
-		if w.set.router.Cluster().WaitVersion(waitCtx, routes.Version()+1) == nil || w.set.watchEnded(ctx) != nil {
+		if w.set.router.Cluster().WaitVersion(waitCtx, routes.Version()+1) == nil || w.set.Ended(ctx) != nil {
 			return nil, tableerr.ErrSplit
 		}
 	}
@@ -311,13 +311,13 @@ func (w *prefixWatch) assignShards(ctx context.Context) ([]router.Shard, error) 
 }
 
 func (w *prefixWatch) resetCursor() {
-	w.cursor = rawCursor{}
+	w.cursor = Cursor{}
 	if w.unlisted > 0 {
 		return
 	}
-	offsets := make([]logOffset, len(w.progress))
+	offsets := make([]Offset, len(w.progress))
 	for i := range w.progress {
-		offsets[i] = w.progress[i].logOffset
+		offsets[i] = w.progress[i].Offset
 	}
 	w.cursor = NewCursor(w.clusterID, w.keys, offsets)
 }
@@ -334,15 +334,15 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 	before := w.progress[batch.index]
 	w.progress[batch.index] = batch.progress
 	if w.unlisted == 0 {
-		w.cursor = w.cursor.with(batch.index, batch.progress.logOffset).compacted()
+		w.cursor = w.cursor.with(batch.index, batch.progress.Offset).compacted()
 	}
 	for i, record := range batch.records {
-		if err := w.set.watchEnded(ctx); err != nil {
+		if err := w.set.Ended(ctx); err != nil {
 			return err
 		}
 		cursor := w.cursor
 		if w.unlisted == 0 && i < len(batch.records)-1 {
-			partial := logOffset{position: before.position, revision: record.Revision, name: record.Name}
+			partial := Offset{Position: before.Position, revision: record.Revision, name: record.Name}
 			cursor = cursor.with(batch.index, partial)
 		}
 		if err := w.emit(changeEvent(record, cursor), nil); err != nil {
@@ -357,201 +357,5 @@ func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
 		return nil
 	}
 	w.resetCursor()
-	return w.emit(recordEvent{kind: kindSynced, cursor: w.cursor}, nil)
-}
-
-// partitionFollower reads the listing and the changes of one partition.
-type partitionFollower struct {
-	set      *watchSet
-	keys     protocol.Range
-	target   router.Shard
-	index    int
-	progress watchProgress
-	timeout  time.Duration
-	// caughtUp means that progress was at the end of the log in the last response, whose Revision is revision.
-	caughtUp bool
-	revision uint64
-	// subscribeAt is the earliest time at which the follower hands its partition over to a feed.
-	subscribeAt time.Time
-
-	batches chan<- watchBatch
-	held    *policy.Reservation
-	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
-	listings, slots chan struct{}
-	hasSlot         bool
-	// outages wakes the followers that wait for listings, when a listing has found its partition unreachable.
-	outages *wakeup.Set
-	// needsProbe means that the partition must respond before the follower waits for listings again.
-	needsProbe bool
-}
-
-var errHandedOver = errors.New("a feed follows the partition")
-
-// run sends batches until ctx is done, an error concerns the whole watch, or a feed can take over.
-func (f *partitionFollower) run(ctx context.Context) {
-	var err error
-	for err == nil || isUnreachable(err) {
-		switch {
-		case f.needsProbe:
-			err = f.probe(ctx)
-		case f.progress.listing:
-			err = f.list(ctx)
-		default:
-			err = f.sendBatch(ctx)
-		}
-	}
-}
-
-// list sends batches until the listing is complete, an error occurs, or the partition needs a probe.
-//
-// An unreachable partition holds the semaphore until its request times out. If all partitions of a failed node did
-// that in turn, the others would wait for minutes. After the first timeout, all waiting followers therefore probe
-// their partitions concurrently, and only those that get a response wait again.
-func (f *partitionFollower) list(ctx context.Context) error {
-	outage, unsubscribe := f.outages.Subscribe()
-	defer unsubscribe()
-	select {
-	case f.listings <- struct{}{}:
-		defer func() { <-f.listings }()
-	case <-outage:
-		f.needsProbe = true
-		return nil
-	}
-	var err error
-	for err == nil && f.progress.listing {
-		err = f.sendBatch(ctx)
-	}
-	if isUnreachable(err) {
-		f.needsProbe = true
-		f.outages.Wake()
-	}
-	return err
-}
-
-// probe requests the smallest page of the partition, and discards it. It sends an error as a batch.
-func (f *partitionFollower) probe(ctx context.Context) error {
-	request := protocol.Request{Op: protocol.OpScan, Range: f.keys, NoWait: true}
-	request.Range.Limit = 1
-	request.Range.KeysOnly = true
-	var response protocol.Response
-	err := f.set.poll(ctx, f.target, &request, &response, 0)
-	if err == nil {
-		f.needsProbe = false
-		return nil
-	}
-	select {
-	case f.batches <- watchBatch{index: f.index, err: err}:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// sendBatch reads and sends one batch. It returns errHandedOver, or the error of the batch or of ctx.
-func (f *partitionFollower) sendBatch(ctx context.Context) error {
-	defer f.releaseSlot()
-	batch := watchBatch{index: f.index}
-	if f.progress.listing && !f.progress.behindPage() {
-		batch.records, batch.err = f.readPage(ctx)
-		batch.size = protocol.RecordsSize(batch.records)
-	} else {
-		batch.records, batch.size, batch.err = f.readChanges(ctx)
-	}
-	if err := f.held.Grow(batch.size); err != nil {
-		batch = watchBatch{index: f.index, err: err}
-	}
-	batch.progress = f.progress
-	batch.handover = batch.err == nil && f.shouldHandOver()
-	batch.revision = f.revision
-	select {
-	case f.batches <- batch:
-		if batch.handover {
-			return errHandedOver
-		}
-		return batch.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// shouldHandOver reports whether a feed should continue after the current batch. A feed takes no large batches.
-func (f *partitionFollower) shouldHandOver() bool {
-	watches := f.set.watches.Load() + f.set.clientWatches.Load()
-	isWorthwhile := watches >= minWatchesForFeeds && !f.hasSlot && time.Now().After(f.subscribeAt)
-	return isWorthwhile && f.caughtUp && f.progress.listed()
-}
-
-func (f *partitionFollower) releaseSlot() {
-	if f.hasSlot {
-		f.hasSlot = false
-		<-f.slots
-	}
-}
-
-func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, error) {
-	p := &f.progress
-	request := protocol.Request{Op: protocol.OpScan, Range: f.keys, NoWait: true}
-	request.Range.Start = p.nextKey
-	request.Range.Limit = listingPageRecords
-	var response protocol.Response
-	if err := f.set.poll(ctx, f.target, &request, &response, 0); err != nil {
-		return nil, err
-	}
-	if p.position == (replog.Position{}) {
-		p.position = response.Position
-	}
-	p.pageStart = p.nextKey
-	p.pagePosition = response.Position
-	p.pageRevision = response.Revision
-	p.listing = response.More
-	f.caughtUp = p.position == response.Position
-	f.revision = response.Revision
-	if n := len(response.Records); n > 0 {
-		p.nextKey = protocol.KeyAfter(response.Records[n-1].Name)
-	}
-	return response.Records, nil
-}
-
-// readChanges returns the next changes, and the size of the response whose memory they share.
-func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record, int, error) {
-	p := &f.progress
-	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.position}
-	request.NoWait = p.behindPage() || f.hasSlot
-	var response protocol.Response
-	if err := f.set.poll(ctx, f.target, &request, &response, f.timeout); err != nil {
-		return nil, 0, err
-	}
-	changes := response.Records
-	size := protocol.RecordsSize(changes)
-	if size > smallBatchBytes && !f.hasSlot {
-		f.hasSlot = true
-		select {
-		case f.slots <- struct{}{}:
-		default:
-			// The consumer is behind. The changes wait in the primary's log, and not in this process.
-			response = protocol.Response{}
-			f.slots <- struct{}{}
-			return f.readChanges(ctx)
-		}
-	}
-
-	f.timeout = nextPollTimeout(f.timeout, response.Position == p.position)
-	f.caughtUp = !response.More
-	f.revision = response.Revision
-	slices.SortStableFunc(changes, compareChanges)
-	passedOffset := len(changes) > 0 && changes[len(changes)-1].Revision >= p.revision
-	changes = slices.DeleteFunc(changes, p.skips)
-	p.position = response.Position
-	if passedOffset {
-		p.logOffset = logOffset{position: response.Position}
-	}
-	return changes, size, nil
-}
-
-// nextPollTimeout returns the timeout for the poll that follows one in which the partition was idle or not.
-func nextPollTimeout(timeout time.Duration, idle bool) time.Duration {
-	if idle {
-		return min(2*timeout, maxPrefixPollTimeout)
-	}
-	return minPrefixPollTimeout
+	return w.emit(Event{Kind: Synced, Cursor: w.cursor}, nil)
 }

@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -28,8 +29,8 @@ const (
 	maxInflatedCursorBytes = 16 * topology.MaxPartitions
 )
 
-// rawCursor is an immutable place in the events of a prefix watch. The zero value is the place before the listing.
-type rawCursor struct {
+// Cursor is an immutable place in the events of a prefix watch. The zero value is the place before the listing.
+type Cursor struct {
 	// A cursor is a complete base and a short list of updates, so that an event does not copy all offsets.
 	base    *cursorBase
 	updates *cursorUpdate
@@ -38,21 +39,21 @@ type rawCursor struct {
 type cursorBase struct {
 	clusterID, table, prefix string
 	// offsets has an element for each result of router.ShardsOf.
-	offsets []logOffset
+	offsets []Offset
 }
 
 type cursorUpdate struct {
 	index  int
-	offset logOffset
+	offset Offset
 	// previous is the next older update, and length counts this one and all older ones.
 	previous *cursorUpdate
 	length   int
 }
 
-// logOffset separates the changes of one partition that a watch has delivered from those that it has not.
-type logOffset struct {
+// Offset separates the changes of one partition that a watch has delivered from those that it has not.
+type Offset struct {
 	// The changes up to position are delivered.
-	position replog.Position
+	Position replog.Position
 	// So are those up to revision and name, in the order of compareChanges.
 	revision uint64
 	name     string
@@ -63,38 +64,38 @@ func compareChanges(a, b protocol.Record) int {
 	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Name, b.Name))
 }
 
-func (o *logOffset) covers(change protocol.Record) bool {
+func (o *Offset) covers(change protocol.Record) bool {
 	return compareChanges(change, protocol.Record{Revision: o.revision, Name: o.name}) <= 0
 }
 
 // NewCursor returns the cursor of a watch that has one offset for each of its partitions. It keeps the slice.
-func NewCursor(clusterID string, keys protocol.Range, offsets []logOffset) rawCursor {
-	return rawCursor{base: &cursorBase{clusterID: clusterID, table: keys.Table, prefix: keys.Prefix, offsets: offsets}}
+func NewCursor(clusterID string, keys protocol.Range, offsets []Offset) Cursor {
+	return Cursor{base: &cursorBase{clusterID: clusterID, table: keys.Table, prefix: keys.Prefix, offsets: offsets}}
 }
 
-// IsZero reports whether c is the zero rawCursor.
-func (c rawCursor) IsZero() bool { return c.base == nil }
+// IsZero reports whether c is the zero Cursor.
+func (c Cursor) IsZero() bool { return c.base == nil }
 
 // with returns a cursor in which one offset differs.
-func (c rawCursor) with(index int, offset logOffset) rawCursor {
+func (c Cursor) with(index int, offset Offset) Cursor {
 	update := &cursorUpdate{index: index, offset: offset, previous: c.updates, length: 1}
 	if c.updates != nil {
 		update.length += c.updates.length
 	}
-	return rawCursor{base: c.base, updates: update}
+	return Cursor{base: c.base, updates: update}
 }
 
 // compacted returns an equal cursor with a bounded list of updates. It takes amortized constant time.
-func (c rawCursor) compacted() rawCursor {
+func (c Cursor) compacted() Cursor {
 	if c.updates == nil || c.updates.length < len(c.base.offsets) {
 		return c
 	}
 	base := *c.base
 	base.offsets = c.offsets()
-	return rawCursor{base: &base}
+	return Cursor{base: &base}
 }
 
-func (c rawCursor) offsets() []logOffset {
+func (c Cursor) offsets() []Offset {
 	offsets := slices.Clone(c.base.offsets)
 	updated := make([]bool, len(offsets))
 	for update := c.updates; update != nil; update = update.previous {
@@ -107,7 +108,7 @@ func (c rawCursor) offsets() []logOffset {
 }
 
 // String returns a text that is safe in a URL. It is empty for the zero value.
-func (c rawCursor) String() string {
+func (c Cursor) String() string {
 	if c.IsZero() {
 		return ""
 	}
@@ -119,9 +120,9 @@ var cursorCompressors = sync.Pool{New: func() any {
 	return w
 }}
 
-// compressedString returns another text that UnmarshalText accepts. With many partitions, it is shorter than
+// CompressedString returns another text that UnmarshalText accepts. With many partitions, it is shorter than
 // that of String. c must not be zero.
-func (c rawCursor) compressedString() string {
+func (c Cursor) CompressedString() string {
 	b := c.encode()
 	if len(b) > maxInflatedCursorBytes {
 		return c.String()
@@ -145,15 +146,15 @@ func cursorBytes(text []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(b)), maxInflatedCursorBytes))
 }
 
-func (c rawCursor) encode() []byte {
+func (c Cursor) encode() []byte {
 	b := []byte{cursorVersion}
 	for _, text := range []string{c.base.clusterID, c.base.table, c.base.prefix} {
 		b = wire.AppendBytes(b, text)
 	}
 	b = wire.AppendInt(b, len(c.base.offsets))
 	for _, offset := range c.offsets() {
-		b = wire.AppendUint(b, offset.position.Epoch)
-		b = wire.AppendUint(b, offset.position.Index)
+		b = wire.AppendUint(b, offset.Position.Epoch)
+		b = wire.AppendUint(b, offset.Position.Index)
 		b = wire.AppendUint(b, offset.revision)
 		b = wire.AppendBytes(b, offset.name)
 	}
@@ -161,12 +162,12 @@ func (c rawCursor) encode() []byte {
 }
 
 // UnmarshalText implements encoding.TextUnmarshaler. The error is ErrInvalid if the text is malformed.
-func (c *rawCursor) UnmarshalText(text []byte) error {
+func (c *Cursor) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
-		*c = rawCursor{}
+		*c = Cursor{}
 		return nil
 	}
-	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", ErrInvalid)
+	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", tableerr.ErrInvalid)
 	b, err := cursorBytes(text)
 	end := len(b) - crc32.Size
 	if err != nil || end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
@@ -174,7 +175,7 @@ func (c *rawCursor) UnmarshalText(text []byte) error {
 	}
 	d := wire.NewDecoder(b[:end])
 	if err := version.Only(cursorVersion).Check("the cursor has format version", int(d.Byte())); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
 	base := &cursorBase{clusterID: d.Text(), table: d.Text(), prefix: d.Text()}
 	const minOffsetBytes = 4
@@ -182,23 +183,23 @@ func (c *rawCursor) UnmarshalText(text []byte) error {
 	if count > topology.MaxPartitions {
 		return malformed
 	}
-	base.offsets = make([]logOffset, count)
+	base.offsets = make([]Offset, count)
 	for i := range base.offsets {
 		position := replog.Position{Epoch: d.Uint(), Index: d.Uint()}
-		base.offsets[i] = logOffset{position: position, revision: d.Uint(), name: d.Text()}
+		base.offsets[i] = Offset{Position: position, revision: d.Uint(), name: d.Text()}
 	}
 	if d.Finish() != nil || len(base.offsets) == 0 {
 		return malformed
 	}
-	*c = rawCursor{base: base}
+	*c = Cursor{base: base}
 	return nil
 }
 
 // Check returns ErrInvalid if the cursor belongs to a watch of another table or prefix.
-func (c rawCursor) Check(table, prefix string) error {
+func (c Cursor) Check(table, prefix string) error {
 	if !c.IsZero() && (c.base.table != table || c.base.prefix != prefix) {
 		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
-			ErrInvalid, c.base.prefix, c.base.table)
+			tableerr.ErrInvalid, c.base.prefix, c.base.table)
 	}
 	return nil
 }

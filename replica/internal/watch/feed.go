@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"bytes"
@@ -21,9 +21,9 @@ import (
 // goes back to its own polls. The synced and unsynced watchers of etcd work alike.
 
 const (
-	// minWatchesForFeeds is the number of a set's watches from which they subscribe to feeds. A primary finds a
+	// MinWatchesForFeeds is the number of a set's watches from which they subscribe to feeds. A primary finds a
 	// poll for one prefix in an index, but tests each change against each feed, so small clients use no feeds.
-	minWatchesForFeeds = 256
+	MinWatchesForFeeds = 256
 	// maxFeedSubscribers bounds the size of a feed's requests, and the cost of a change to its subscribers.
 	maxFeedSubscribers = 1024
 )
@@ -44,7 +44,7 @@ type feedSet struct {
 
 // feed follows the changes to many prefixes in one partition. It runs until its last subscriber has left.
 type feed struct {
-	set *watchSet
+	set *Set
 	key feedKey
 
 	subscribers int
@@ -84,7 +84,7 @@ type subscription struct {
 	size         int
 	// held is the reservation of the watch. It counts the changes until the watch has delivered them.
 	held *policy.Reservation
-	// err is an unreachableError, or nil.
+	// err is an UnreachableError, or nil.
 	err error
 }
 
@@ -122,7 +122,7 @@ func (s *subscription) take() (changes []protocol.Record, err error) {
 }
 
 // subscribe adds a subscription with an ownPosition and a revision to a feed. It fails if the router is closed.
-func (s *watchSet) subscribe(key feedKey, subscriber *subscription) error {
+func (s *Set) subscribe(key feedKey, subscriber *subscription) error {
 	feeds := &s.feeds
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
@@ -144,7 +144,7 @@ func (s *watchSet) subscribe(key feedKey, subscriber *subscription) error {
 	return nil
 }
 
-func newFeed(set *watchSet, key feedKey) *feed {
+func newFeed(set *Set, key feedKey) *feed {
 	return &feed{set: set, key: key, byPrefix: make(map[string][]*subscription), lengths: make(map[int]int)}
 }
 
@@ -203,7 +203,7 @@ func (f *feed) run() {
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
 	var request protocol.Request
-	timeout := minPrefixPollTimeout
+	timeout := MinPrefixPollTimeout
 	for f.subscribers > 0 {
 		// A poll that does not wait is never interrupted, so the feed advances however many subscribers join.
 		noWait := f.changed
@@ -317,14 +317,14 @@ func (f *feed) match(changes []protocol.Record, lengths []int) map[*subscription
 	return matches
 }
 
-// offer adds all changes, or reports false if the subscriber would then hold more than smallBatchBytes, or more
+// offer adds all changes, or reports false if the subscriber would then hold more than SmallBatchBytes, or more
 // than its client may.
 func (s *subscription) offer(changes []*protocol.Record) bool {
 	size := s.size
 	for _, change := range changes {
 		size += change.Size()
 	}
-	if size > smallBatchBytes {
+	if size > SmallBatchBytes {
 		return false
 	}
 	if err := s.held.Grow(size - s.size); err != nil {

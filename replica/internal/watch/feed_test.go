@@ -1,4 +1,4 @@
-package replica
+package watch
 
 import (
 	"slices"
@@ -45,7 +45,7 @@ func TestFeed_GivesEachSubscriberExactlyItsChanges(t *testing.T) {
 		names := rapid.StringMatching("[ab]{0,3}")
 		var log []protocol.Record
 		for i := range uint64(entries) {
-			value := make([]byte, rapid.SampledFrom([]int{0, smallBatchBytes / 4}).Draw(t, "size"))
+			value := make([]byte, rapid.SampledFrom([]int{0, SmallBatchBytes / 4}).Draw(t, "size"))
 			log = append(log, protocol.Record{Name: names.Draw(t, "name"), Revision: i + 1, Value: value})
 		}
 		f := newFeed(nil, feedKey{})
@@ -88,7 +88,7 @@ func TestFeed_GivesEachSubscriberExactlyItsChanges(t *testing.T) {
 			},
 		})
 		for _, c := range consumers {
-			if c.size > smallBatchBytes {
+			if c.size > SmallBatchBytes {
 				t.Fatalf("a subscriber holds %d bytes", c.size)
 			}
 			c.check(t, log)
