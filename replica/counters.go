@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
@@ -79,6 +81,18 @@ func classifyWrite(w *protocol.Write) (_ operation, table string) {
 	return operationSet, w.Mutations[0].Key.Table
 }
 
+// Describe returns the name of a valid request's operation, and its table. The table is "" if it names none.
+func Describe(request *protocol.Request) (name, table string) {
+	operation, table := classify(request)
+	if request.Op == protocol.OpDescribe {
+		return "describe", table
+	}
+	return operationNames[operation], table
+}
+
+// FailureName returns why a node could not serve a request with the status, or "" if it could.
+func FailureName(status protocol.Status) string { return failureNames[failureOf(status)] }
+
 // failure is the reason why a node could not serve a request.
 type failure uint8
 
@@ -118,14 +132,24 @@ func failureOf(status protocol.Status) failure {
 	return failureNone
 }
 
-// nodeCounters holds the statistics of a node's requests since its start.
+// statsTable describes one of the application's tables.
+type statsTable struct {
+	Name, Codec string
+	TTL         time.Duration
+	PrimaryOnly bool
+}
+
+// nodeCounters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
 type nodeCounters struct {
+	view     tablehost.View
+	declared []statsTable
 	// tables has the application's tables. The entry "" collects all other requests, so that a client cannot
-	// add entries. The map does not change after Open.
+	// add entries. The map never changes.
 	tables map[string]*tableCounters
 	// partitions counts the requests other than watches, by partition index. A split replaces the slice.
-	partitions atomic.Pointer[[]atomic.Int64]
-	logWrites  histogram
+	partitions     atomic.Pointer[[]atomic.Int64]
+	logWrites      histogram
+	possibleLosses atomic.Int64
 }
 
 type tableCounters struct {
@@ -143,15 +167,21 @@ type operationCounters struct {
 	failures [failureCount]atomic.Int64
 }
 
-func (c *nodeCounters) init(tables map[string]*declaration) {
-	c.tables = map[string]*tableCounters{"": {}}
-	for name, table := range tables {
-		if table.format != nil {
-			c.tables[name] = &tableCounters{}
-		}
+// newCounters returns zero counters for the tables of a node. It keeps the slice.
+func newCounters(view tablehost.View, tables []statsTable) *nodeCounters {
+	c := &nodeCounters{view: view, declared: tables, tables: map[string]*tableCounters{"": {}}}
+	for _, table := range tables {
+		c.tables[table.Name] = &tableCounters{}
 	}
 	c.partitions.Store(new([]atomic.Int64))
+	return c
 }
+
+// ObserveLogWrite records the duration of a durable write to the log.
+func (c *nodeCounters) ObserveLogWrite(d time.Duration) { c.logWrites.observe(d) }
+
+// CountPossibleLoss counts a failover that may have lost writes of a PrimaryOnly table.
+func (c *nodeCounters) CountPossibleLoss() { c.possibleLosses.Add(1) }
 
 func (c *nodeCounters) table(name string) *tableCounters {
 	if table := c.tables[name]; table != nil {
@@ -162,61 +192,57 @@ func (c *nodeCounters) table(name string) *tableCounters {
 
 // measurement is the state of a request that is counted when it completes. The zero value counts nothing.
 type measurement struct {
-	table *tableCounters
-	// arrived is a time of server.Server.Now.
+	table     *tableCounters
 	arrived   time.Duration
 	operation operation
 	// canceled is set when the caller has left.
 	canceled atomic.Bool
 }
 
-// startMeasurement makes Complete count a valid request.
-func (s *store) startMeasurement(in *incoming) {
-	if !s.running.Load() || in.Request.Op == protocol.OpDescribe {
-		return
-	}
-	operation, table := classify(&in.Request)
-	in.store = s
-	m := &in.measurement
-	m.table = s.counters.table(table)
+// Started reports whether the request must be passed to Counters.Finish.
+func (m *measurement) Started() bool { return m.table != nil }
+
+// Cancel notes that the caller has left. It may run concurrently with Counters.Finish.
+func (m *measurement) Cancel() { m.canceled.Store(true) }
+
+// Start begins to measure a valid request other than OpDescribe. now is the time of a monotonic clock.
+func (c *nodeCounters) Start(m *measurement, request *protocol.Request, now time.Duration) {
+	operation, table := classify(request)
+	m.table = c.table(table)
 	m.operation = operation
-	m.arrived = s.server.Now()
+	m.arrived = now
 	if operation == operationWatch {
 		m.table.watchers.Add(1)
 	}
 }
 
-// finishMeasurement counts a request that has its response.
-func (in *incoming) finishMeasurement() {
-	m := &in.measurement
-	if m.table == nil {
-		return
-	}
+// Finish counts a started request that has its response.
+func (c *nodeCounters) Finish(m *measurement, op *engine.Operation, now time.Duration) {
 	if m.operation == operationWatch {
 		m.table.watchers.Add(-1)
 	}
-	status := in.Response.Status
+	status := op.Response.Status
 	if status == protocol.StatusRedirect || status == protocol.StatusStaleCall {
 		return // The sender corrects the request and sends it again.
 	}
-	latency := in.store.server.Now() - m.arrived
+	latency := now - m.arrived
 	failure := failureOf(status)
-	if failure != failureNone && m.canceled.Load() && !in.hasTimedOut(latency) {
+	if failure != failureNone && m.canceled.Load() && !m.hasTimedOut(op.Timeout, latency) {
 		failure = failureNone // The caller has lost interest.
 	}
 	m.table.count(m.operation, status, failure, latency)
 	if m.operation == operationTransact {
-		in.countOtherTables(failure, latency)
+		c.countOtherTables(m, op, failure, latency)
 	}
 	if m.operation != operationWatch {
-		in.store.countPartition(&in.Request)
+		c.countPartition(&op.Request)
 	}
 }
 
 // hasTimedOut reports whether the likely reason for a cancellation is the caller's deadline. The protocol does
 // not carry the reason.
-func (in *incoming) hasTimedOut(latency time.Duration) bool {
-	return in.measurement.operation != operationWatch && in.Timeout > 0 && latency > in.Timeout/2
+func (m *measurement) hasTimedOut(timeout, latency time.Duration) bool {
+	return m.operation != operationWatch && timeout > 0 && latency > timeout/2
 }
 
 func (t *tableCounters) count(op operation, status protocol.Status, failure failure, latency time.Duration) {
@@ -232,24 +258,24 @@ func (t *tableCounters) count(op operation, status protocol.Status, failure fail
 }
 
 // countOtherTables counts a transaction once for each further table that it writes.
-func (in *incoming) countOtherTables(failure failure, latency time.Duration) {
-	counted := append(make([]*tableCounters, 0, 8), in.measurement.table)
-	mutations := in.Request.Write.Mutations
+func (c *nodeCounters) countOtherTables(m *measurement, op *engine.Operation, failure failure, latency time.Duration) {
+	counted := append(make([]*tableCounters, 0, 8), m.table)
+	mutations := op.Request.Write.Mutations
 	for i := range mutations {
-		if table := in.store.counters.table(mutations[i].Key.Table); !slices.Contains(counted, table) {
+		if table := c.table(mutations[i].Key.Table); !slices.Contains(counted, table) {
 			counted = append(counted, table)
-			table.count(operationTransact, in.Response.Status, failure, latency)
+			table.count(operationTransact, op.Response.Status, failure, latency)
 		}
 	}
 }
 
 // countPartition counts a request for its partition, unless its routing is wrong.
-func (s *store) countPartition(request *protocol.Request) {
-	partitions := s.counters.partitions.Load()
-	if count := request.PartitionCount; count > len(*partitions) && count == len(s.node.Topology().Partitions) {
+func (c *nodeCounters) countPartition(request *protocol.Request) {
+	partitions := c.partitions.Load()
+	if count := request.PartitionCount; count > len(*partitions) && count == len(c.view.Topology().Partitions) {
 		grown := make([]atomic.Int64, count)
-		s.counters.partitions.CompareAndSwap(partitions, &grown)
-		partitions = s.counters.partitions.Load()
+		c.partitions.CompareAndSwap(partitions, &grown)
+		partitions = c.partitions.Load()
 	}
 	if request.PartitionCount == len(*partitions) && request.Partition < len(*partitions) {
 		(*partitions)[request.Partition].Add(1)
@@ -257,15 +283,15 @@ func (s *store) countPartition(request *protocol.Request) {
 }
 
 // countFailedCall counts a request that this node's router has given up. No other node may have seen it.
-func (s *store) countFailedCall(request *protocol.Request, err error) {
-	if !s.running.Load() || errors.Is(err, context.Canceled) {
+func (c *nodeCounters) countFailedCall(request *protocol.Request, err error) {
+	if errors.Is(err, context.Canceled) {
 		return
 	}
 	switch operation, table := classify(request); {
 	case operation == operationWatch: // The watch polls again.
 	case errors.Is(err, ErrUnknown):
-		s.counters.table(table).unknownCalls.Add(1)
+		c.table(table).unknownCalls.Add(1)
 	default:
-		s.counters.table(table).unavailableCalls.Add(1)
+		c.table(table).unavailableCalls.Add(1)
 	}
 }

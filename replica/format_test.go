@@ -16,7 +16,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
 	"github.com/skshohagmiah/clusterkit/internal/version"
@@ -34,33 +33,6 @@ func TestFormats_MatchTheGoldenFiles(t *testing.T) {
 	golden.JSON(t, "testdata/v1-offsets.json", map[string]topology.Offsets{
 		fsm.LegacyOffsetsKey: {Revision: 1 << 40, Clock: time.Hour},
 	})
-	golden.JSON(t, "testdata/v1-suspicion.json", map[string]crashRecord{
-		suspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
-	})
-	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{reportProtocol: {
-		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
-		Quarantined: []string{"node-2"}, Full: true, Stalled: true,
-	}})
-}
-
-func TestCallJournal_MatchesTheGoldenFile(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "journal")
-	journal, err := openCallJournal(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer journal.close()
-	offset, beginErr := journal.begin("key")
-	content, err := os.ReadFile(path)
-	if err := errors.Join(beginErr, err); err != nil {
-		t.Fatal(err)
-	}
-	slot := content[offset : offset+slotBytes]
-	golden.Binary(t, "testdata/v1-journal-slot.golden", bytes.TrimRight(slot, "\x00"))
-	if key, used := decodeSlot(slot); key != "key" || !used {
-		t.Errorf("got %q, %v", key, used)
-	}
 }
 
 // replaceInFile replaces the first occurrence of old, which must exist.

@@ -94,7 +94,7 @@ func (in *incoming) refuse(status protocol.Status, message string) {
 
 // cancel completes a request that prepare has accepted, as soon as possible.
 func (in *incoming) cancel() {
-	in.measurement.canceled.Store(true)
+	in.measurement.Cancel()
 	if in.method != nil {
 		in.store.methodCalls.Abandon(in.method, context.Canceled)
 		return
@@ -123,7 +123,7 @@ func (s *store) prepare(in *incoming) disposition {
 		return completed
 	}
 	if in.Request.Op == protocol.OpDescribe && in.Request.Keys[0].Table == "" {
-		for name := s.tableAfter(""); name != ""; name = s.tableAfter(name) {
+		for _, name := range s.tableNames() {
 			if in.client.CanSee(name) {
 				in.Response.Records = append(in.Response.Records, protocol.Record{Name: name})
 			}

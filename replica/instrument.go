@@ -10,16 +10,33 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
+// startMeasurement makes Complete count a valid request.
+func (s *store) startMeasurement(in *incoming) {
+	if s.running.Load() && in.Request.Op != protocol.OpDescribe {
+		in.store = s
+		s.counters.Start(&in.measurement, &in.Request, s.server.Now())
+	}
+}
+
+// finishMeasurement counts a request that has its response.
+func (in *incoming) finishMeasurement() {
+	if in.measurement.Started() {
+		in.store.counters.Finish(&in.measurement, &in.Operation, in.store.server.Now())
+	}
+}
+
+func (s *store) countGiveUp(request *protocol.Request, err error) {
+	if s.running.Load() {
+		s.counters.countFailedCall(request, err)
+	}
+}
+
 // startSpan starts the span of a valid request, if its sender traces it.
 func (s *store) startSpan(in *incoming, kind trace.SpanKind) {
 	if in.Request.Trace == "" || !s.running.Load() {
 		return
 	}
-	operation, table := classify(&in.Request)
-	name := operationNames[operation]
-	if in.Request.Op == protocol.OpDescribe {
-		name = "describe"
-	}
+	name, table := Describe(&in.Request)
 	if s.tables[table] == nil {
 		table = "" // A client must not choose the names of spans.
 	}
@@ -35,7 +52,7 @@ func (in *incoming) endSpan() {
 		return
 	}
 	s := in.store
-	failure := failureNames[failureOf(in.Response.Status)]
+	failure := FailureName(in.Response.Status)
 	// The engine is pure and holds a mutex, so it only notes the time of the proposal.
 	if in.ProposedIndex != 0 {
 		s.router.Tracer().RecordCommit(in.span, tracing.Commit{

@@ -59,15 +59,15 @@ func (l *load) subtract(earlier *load) {
 }
 
 // totalLoad returns the load since the node has started.
-func (s *store) totalLoad() *load {
-	c := &s.counters
+func (r *reporter) totalLoad() *load {
+	c := r.counters
 	partitions := *c.partitions.Load()
 	total := &load{
-		period:      s.server.Now(),
+		period:      r.server.Now(),
 		tables:      make(map[string]tableLoad, len(c.tables)),
 		partitions:  make([]int64, len(partitions)),
 		logWrites:   c.logWrites.counts(),
-		writeStalls: s.server.Storage().Stats().WriteStalls,
+		writeStalls: r.server.Storage().Stats().WriteStalls,
 	}
 	for name, table := range c.tables {
 		total.tables[name] = table.load()
@@ -104,30 +104,30 @@ type loadSamples struct {
 	samples []*load
 }
 
-// sampleLoad takes samples until the router is closed.
-func (s *store) sampleLoad() {
-	h := &s.loadSamples
+// sampleLoad takes samples until the tasks are closed.
+func (r *reporter) sampleLoad() {
+	h := &r.loadSamples
 	for {
-		sample := s.totalLoad()
+		sample := r.totalLoad()
 		h.mu.Lock()
 		h.samples = append(h.samples[max(0, len(h.samples)-maxSamples+1):], sample)
 		h.mu.Unlock()
-		if !wakeup.Sleep(s.tasks.Context(), sampleInterval) {
+		if !wakeup.Sleep(r.tasks.Context(), sampleInterval) {
 			return
 		}
 	}
 }
 
 // recentLoad returns the load since the oldest sample. The caller owns the result.
-func (s *store) recentLoad() *load {
-	h := &s.loadSamples
+func (r *reporter) recentLoad() *load {
+	h := &r.loadSamples
 	oldest := &load{}
 	h.mu.Lock()
 	if len(h.samples) > 0 {
 		oldest = h.samples[0]
 	}
 	h.mu.Unlock()
-	recent := s.totalLoad()
+	recent := r.totalLoad()
 	recent.subtract(oldest)
 	return recent
 }

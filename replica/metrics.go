@@ -14,20 +14,17 @@ import (
 // hotPartitions is the number of partitions per node that have a series of their own.
 const hotPartitions = 5
 
-// Collect implements tablehost.Service. docs/alerts.md describes the metrics.
-func (s *store) Collect(out chan<- prometheus.Metric) {
-	if !s.running.Load() || s.tasks.Err() != nil {
-		return
-	}
-	status := s.engineStatus()
-	s.collectTables(out, &status)
-	s.collectReplication(out, &status)
-	s.collectStorage(out)
-	s.collectHotPartitions(out)
+// Collect sends the current metrics. docs/alerts.md describes the metrics.
+func (r *reporter) Collect(out chan<- prometheus.Metric) {
+	status := r.engineStatus()
+	r.collectTables(out, &status)
+	r.collectReplication(out, &status)
+	r.collectStorage(out)
+	r.collectHotPartitions(out)
 }
 
-func (s *store) engineStatus() (status engine.Status) {
-	s.server.Inspect(func(e *engine.Engine) { status = e.Status() })
+func (r *reporter) engineStatus() (status engine.Status) {
+	r.server.Inspect(func(e *engine.Engine) { status = e.Status() })
 	return status
 }
 
@@ -43,9 +40,9 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 	return lag
 }
 
-func (s *store) collectTables(out metricWriter, status *engine.Status) {
-	sizes := sumByTable(s.partitionSizes())
-	for name, table := range s.counters.tables {
+func (r *reporter) collectTables(out metricWriter, status *engine.Status) {
+	sizes := sumByTable(r.partitionSizes())
+	for name, table := range r.counters.tables {
 		label := []string{"table", name}
 		for op := range operationCount {
 			collectOperation(out, name, op, &table.operations[op])
@@ -70,13 +67,12 @@ func (s *store) collectTables(out metricWriter, status *engine.Status) {
 		out.counter("table_failed_calls_total", help, table.unknownCalls.Load(),
 			"table", name, "outcome", "unknown")
 	}
-	for _, r := range s.reconcilers {
-		r.mu.Lock()
-		parked := r.parked
-		r.mu.Unlock()
-		out.gauge("replica_parked_keys", "Keys that this node is the primary of, and whose Reconcile function "+
-			"crashes the process.", float64(parked), "table", r.table)
-	}
+}
+
+// CollectParkedKeys sends the number of keys of a table that Reconcile has parked.
+func CollectParkedKeys(out chan<- prometheus.Metric, table string, parked int) {
+	metricWriter(out).gauge("replica_parked_keys", "Keys that this node is the primary of, and whose Reconcile "+
+		"function crashes the process.", float64(parked), "table", table)
 }
 
 // collectOperation writes nothing for an operation without requests. Most tables use only a few operations.
@@ -98,12 +94,12 @@ func collectOperation(out metricWriter, table string, op operation, counters *op
 	}
 }
 
-func (s *store) collectReplication(out metricWriter, status *engine.Status) {
+func (r *reporter) collectReplication(out metricWriter, status *engine.Status) {
 	operations := 0
 	for _, partition := range status.Partitions {
 		operations += partition.Operations
 	}
-	out.histogram("replica_fsync_duration_seconds", "Duration of a durable write to the log.", &s.counters.logWrites)
+	out.histogram("replica_fsync_duration_seconds", "Duration of a durable write to the log.", &r.counters.logWrites)
 	out.gauge("replica_lag_seconds", "Longest current wait of a primary on this node for an in-sync replica.",
 		replicationLag(status).Seconds())
 	out.gauge("replica_requests_in_flight", "Requests that the primaries on this node work on, including watches.",
@@ -118,11 +114,11 @@ func (s *store) collectReplication(out metricWriter, status *engine.Status) {
 			1, "node", node)
 	}
 	out.gauge("replica_possible_losses", "Failovers to this node that may have lost writes of a PrimaryOnly table, "+
-		"counted once per table and partition since the node started.", float64(s.possibleLosses.Load()))
+		"counted once per table and partition since the node started.", float64(r.counters.possibleLosses.Load()))
 }
 
-func (s *store) collectStorage(out metricWriter) {
-	storage := s.server.Storage()
+func (r *reporter) collectStorage(out metricWriter) {
+	storage := r.server.Storage()
 	stats := storage.Stats()
 	full := 0.0
 	if storage.Full() {
@@ -145,8 +141,8 @@ func (s *store) collectStorage(out metricWriter) {
 	out.counter("replica_cache_misses_total", "Reads of a block that was not in the cache.", stats.CacheMisses)
 }
 
-func (s *store) collectHotPartitions(out metricWriter) {
-	recent := s.recentLoad()
+func (r *reporter) collectHotPartitions(out metricWriter) {
+	recent := r.recentLoad()
 	for _, index := range busiest(recent.partitions, hotPartitions) {
 		out.gauge("replica_hot_partition_requests_per_second", "Recent request rate of this node's busiest partitions.",
 			recent.perSecond(recent.partitions[index]), "partition", topology.PartitionID(index))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"math"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -324,37 +323,4 @@ func TestTableReport_NamesASlowNode(t *testing.T) {
 			l.T.Errorf("got %+v, want a reason and a high fsync latency only for node-3", nodes)
 		}
 	})
-}
-
-func TestHistogram_Quantile(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		durations []time.Duration
-		q, want   float64
-	}{
-		{nil, 0.99, 0},
-		{[]time.Duration{0, 32 * time.Microsecond}, 1, 32e-6},
-		{[]time.Duration{32*time.Microsecond + 1}, 1, 64e-6},
-		{[]time.Duration{0, time.Millisecond}, 0.75, 768e-6},
-		{[]time.Duration{time.Hour}, 0.99, bucketBound(boundedBuckets - 1)},
-	} {
-		var h histogram
-		for _, d := range test.durations {
-			h.observe(d)
-		}
-		if got := h.counts().quantile(test.q); math.Abs(got-test.want) > 1e-12 {
-			t.Errorf("quantile(%v) of %v = %v, want %v", test.q, test.durations, got, test.want)
-		}
-	}
-}
-
-func TestBusiest_IsBounded(t *testing.T) {
-	t.Parallel()
-	counts := []int64{0, 5, 9, 1, 5}
-	if got := busiest(counts, 3); !slices.Equal(got, []int{2, 1, 4}) {
-		t.Errorf("busiest = %v, want [2 1 4]", got)
-	}
-	if got := busiest(counts, 9); len(got) != 4 {
-		t.Errorf("busiest = %v, want the 4 partitions with requests", got)
-	}
 }

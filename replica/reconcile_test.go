@@ -190,11 +190,8 @@ func TestReconcile_SchedulesRepeatsAndRetries(t *testing.T) {
 				l.T.Errorf("key %q got %d calls, want %d to %d", key, got, want[0], want[1])
 			}
 		}
-		r := jobs.store.reconcilers[0]
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if len(r.tasks) != 0 {
-			l.T.Errorf("%d tasks remain for deleted keys", len(r.tasks))
+		if backlog, ok := jobs.store.reconcilers.Backlogs()[jobs.Name()]; !ok || backlog.Keys != 0 {
+			l.T.Errorf("%d tasks remain for deleted keys", backlog.Keys)
 		}
 	})
 }

@@ -15,7 +15,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -30,6 +33,29 @@ const (
 	// maxReportBytes limits a nodeReport. It has room for the highest number of partitions.
 	maxReportBytes = 32 << 20
 )
+
+// reporterHost is what a Reporter needs from its node.
+type reporterHost interface {
+	tablehost.View
+	tablehost.Streams
+}
+
+// reporter derives the metrics of a node and the report of its cluster. Its methods may be called concurrently.
+type reporter struct {
+	host     reporterHost
+	server   *server.Server
+	counters *nodeCounters
+	tasks    *tasks.Group
+
+	loadSamples loadSamples
+	sizes       sizeCache
+	reports     reportCache
+}
+
+// newReporter returns a reporter that works until the group is closed. The caller runs sampleLoad and serveReports.
+func newReporter(host reporterHost, server *server.Server, counters *nodeCounters, group *tasks.Group) *reporter {
+	return &reporter{host: host, server: server, counters: counters, tasks: group}
+}
 
 // nodeReport is one node's share of a api.TableReport.
 type nodeReport struct {
@@ -58,51 +84,48 @@ type reportCache struct {
 }
 
 // TableReport returns the response of GET /tables. The caller must not modify it.
-func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
-	if !s.running.Load() {
-		return api.TableReport{}, fmt.Errorf("%w: node %s has not started", ErrUnavailable, s.nodeID)
-	}
-	s.reports.refresher.await(ctx, s.tasks, func() time.Duration {
-		report := s.gatherReports()
-		s.reports.report.Store(&report)
+func (r *reporter) TableReport(ctx context.Context) (api.TableReport, error) {
+	r.reports.refresher.await(ctx, r.tasks, func() time.Duration {
+		report := r.gatherReports()
+		r.reports.report.Store(&report)
 		return reportMaxAge
 	})
-	if s.tasks.Err() != nil {
-		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, s.nodeID)
+	if r.tasks.Err() != nil {
+		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, r.host.ID())
 	}
 	if ctx.Err() != nil {
 		return api.TableReport{}, fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
 	}
-	return *s.reports.report.Load(), nil
+	return *r.reports.report.Load(), nil
 }
 
 // gatherReports asks all nodes for their reports, and merges them.
-func (s *store) gatherReports() api.TableReport {
-	ctx, cancel := context.WithTimeout(s.tasks.Context(), reportTimeout)
+func (r *reporter) gatherReports() api.TableReport {
+	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 	defer cancel()
-	t := s.node.Topology()
+	t := r.host.Topology()
 	responses := make([]reportResponse, len(t.Nodes))
 	var requests sync.WaitGroup
 	for i, node := range t.Nodes {
 		response := &responses[i]
 		response.node = node
 		switch {
-		case node.ID == s.nodeID:
-			requests.Go(func() { response.report = s.localReport() })
+		case node.ID == r.host.ID():
+			requests.Go(func() { response.report = r.localReport() })
 		case node.State != topology.NodeActive:
 			response.err = fmt.Errorf("the node is %s", node.State)
 		case !slices.Contains(node.Stores, topology.TableStore):
 			response.err = errors.New("the node declares no tables")
 		default:
-			requests.Go(func() { response.report, response.err = s.fetchReport(ctx, node.ID) })
+			requests.Go(func() { response.report, response.err = r.fetchReport(ctx, node.ID) })
 		}
 	}
 	requests.Wait()
 	return mergeReports(t, responses)
 }
 
-func (s *store) fetchReport(ctx context.Context, node string) (report nodeReport, _ error) {
-	conn, err := s.node.DialStream(ctx, node, reportProtocol)
+func (r *reporter) fetchReport(ctx context.Context, node string) (report nodeReport, _ error) {
+	conn, err := r.host.DialStream(ctx, node, reportProtocol)
 	if err == nil {
 		defer closeWhenDone(ctx, conn)()
 		err = json.NewDecoder(io.LimitReader(conn, maxReportBytes)).Decode(&report)
@@ -124,30 +147,30 @@ func closeWhenDone(ctx context.Context, conn net.Conn) func() {
 }
 
 // serveReports sends this node's report to each node that connects, until the listener is closed.
-func (s *store) serveReports(listener net.Listener) {
+func (r *reporter) serveReports(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return
 		}
 		send := func() {
-			ctx, cancel := context.WithTimeout(s.tasks.Context(), reportTimeout)
+			ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 			defer cancel()
 			defer closeWhenDone(ctx, conn)()
-			_ = json.NewEncoder(conn).Encode(s.localReport()) // The other node reports a failure.
+			_ = json.NewEncoder(conn).Encode(r.localReport()) // The other node reports a failure.
 		}
-		if !s.tasks.Go(send) {
+		if !r.tasks.Go(send) {
 			_ = conn.Close() // The node is stopping.
 		}
 	}
 }
 
 // localReport describes this node. It takes up to sizeWait.
-func (s *store) localReport() nodeReport {
-	sizes := s.partitionSizes()
-	recent := s.recentLoad()
-	status := s.engineStatus()
-	storage := s.server.Storage().Stats()
+func (r *reporter) localReport() nodeReport {
+	sizes := r.partitionSizes()
+	recent := r.recentLoad()
+	status := r.engineStatus()
+	storage := r.server.Storage().Stats()
 	report := nodeReport{
 		WindowSeconds: recent.period.Seconds(),
 		Node: api.NodeStats{
@@ -157,9 +180,9 @@ func (s *store) localReport() nodeReport {
 			DiskBytes:             storage.DiskBytes,
 			DiskFreeBytes:         storage.FreeBytes,
 		},
-		Tables:      s.tableReports(recent, sumByTable(sizes)),
+		Tables:      r.tableReports(recent, sumByTable(sizes)),
 		Quarantined: status.Quarantined,
-		Full:        s.server.Storage().Full(),
+		Full:        r.server.Storage().Full(),
 		Stalled:     recent.writeStalls > 0,
 	}
 	for index, requests := range recent.partitions {
@@ -180,20 +203,18 @@ func (s *store) localReport() nodeReport {
 	return report
 }
 
-func (s *store) tableReports(recent *load, sizes map[string]engine.Size) (reports []tableReport) {
-	for name, table := range s.tables {
-		if table.format == nil {
-			continue
-		}
+func (r *reporter) tableReports(recent *load, sizes map[string]engine.Size) (reports []tableReport) {
+	for _, table := range r.counters.declared {
+		name := table.Name
 		load := recent.tables[name]
 		reports = append(reports, tableReport{Latency: load.latency, TableStats: api.TableStats{
 			Name:            name,
-			Codec:           table.format.Name(),
-			TTLSeconds:      table.options.TTL.Seconds(),
-			PrimaryOnly:     table.options.PrimaryOnly,
+			Codec:           table.Codec,
+			TTLSeconds:      table.TTL.Seconds(),
+			PrimaryOnly:     table.PrimaryOnly,
 			Keys:            sizes[name].Keys,
 			Bytes:           sizes[name].Bytes,
-			Watchers:        s.counters.tables[name].watchers.Load(),
+			Watchers:        r.counters.tables[name].watchers.Load(),
 			ReadsPerSecond:  recent.perSecond(load.reads),
 			WritesPerSecond: recent.perSecond(load.writes),
 			ErrorsPerSecond: recent.perSecond(load.failures),

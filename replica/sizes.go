@@ -109,9 +109,9 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 }
 
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
-func (s *store) primaryPartitions() map[int]partitionSize {
+func (r *reporter) primaryPartitions() map[int]partitionSize {
 	primaries := make(map[int]partitionSize)
-	s.server.Inspect(func(e *engine.Engine) {
+	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			if span, ok := e.Span(partition.Index); ok && partition.Primary {
 				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied}
@@ -123,21 +123,21 @@ func (s *store) primaryPartitions() map[int]partitionSize {
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
 // A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
-func (s *store) partitionSizes() map[int]map[string]engine.Size {
-	primaries := s.primaryPartitions()
+func (r *reporter) partitionSizes() map[int]map[string]engine.Size {
+	primaries := r.primaryPartitions()
 	for index, current := range primaries {
-		if _, ok := s.sizes.get(index, current.span); !ok {
-			s.sizes.refresher.expire() // Otherwise the tables would appear to shrink after a failover.
+		if _, ok := r.sizes.get(index, current.span); !ok {
+			r.sizes.refresher.expire() // Otherwise the tables would appear to shrink after a failover.
 			break
 		}
 	}
-	ctx, cancel := context.WithTimeout(s.tasks.Context(), sizeWait)
+	ctx, cancel := context.WithTimeout(r.tasks.Context(), sizeWait)
 	defer cancel()
-	s.sizes.refresher.await(ctx, s.tasks, func() time.Duration { return s.estimateSizes(primaries) })
+	r.sizes.refresher.await(ctx, r.tasks, func() time.Duration { return r.estimateSizes(primaries) })
 
 	sizes := make(map[int]map[string]engine.Size, len(primaries))
 	for index, current := range primaries {
-		if size, ok := s.sizes.get(index, current.span); ok {
+		if size, ok := r.sizes.get(index, current.span); ok {
 			sizes[index] = size.tables
 		}
 	}
@@ -145,25 +145,23 @@ func (s *store) partitionSizes() map[int]map[string]engine.Size {
 }
 
 // estimateSizes updates the estimates of the partitions that have changed. It returns how long to reuse them.
-func (s *store) estimateSizes(primaries map[int]partitionSize) time.Duration {
+func (r *reporter) estimateSizes(primaries map[int]partitionSize) time.Duration {
 	started := time.Now()
-	s.sizes.retain(primaries)
+	r.sizes.retain(primaries)
 	for index, current := range primaries {
-		if cached, ok := s.sizes.get(index, current.span); ok && cached.applied == current.applied {
+		if cached, ok := r.sizes.get(index, current.span); ok && cached.applied == current.applied {
 			continue
 		}
 		current.tables = make(map[string]engine.Size)
-		for name, table := range s.tables {
-			if table.format == nil {
-				continue
-			}
-			size, err := engine.EstimateSize(s.server.Storage(), current.span, name)
+		for _, table := range r.counters.declared {
+			name := table.Name
+			size, err := engine.EstimateSize(r.server.Storage(), current.span, name)
 			if err != nil {
 				return minSizeAge // The storage is closed or has failed, so the node is stopping.
 			}
 			current.tables[name] = size
 		}
-		s.sizes.put(index, current)
+		r.sizes.put(index, current)
 	}
 	return max(minSizeAge, sizeAgeFactor*time.Since(started))
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -32,10 +34,6 @@ type store struct {
 	db     *DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
-	// isolatedCallRunning is set while a Reconcile function runs for a suspect.
-	isolatedCallRunning atomic.Bool
-	// possibleLosses counts the warnings about lost writes of PrimaryOnly tables.
-	possibleLosses atomic.Int64
 	// running is set when Open has succeeded. The fields below do not change after that.
 	running atomic.Bool
 
@@ -45,22 +43,18 @@ type store struct {
 	// declarationErrs make Start fail.
 	declarationErrs []error
 	tables          map[string]*declaration
-	reconcilers     []*reconciler
+	reconcileFuncs  map[string]rawReconcileFunc
 	options         NodeOptions
 	// adjustServer lets tests inject faults.
 	adjustServer func(*server.Config)
 
-	logger    *slog.Logger
-	dataDir   string
-	volatile  bool
-	server    *server.Server
-	listeners []net.Listener
-
-	// These fields serve the metrics and GET /tables.
-	counters       nodeCounters
-	loadSamples    loadSamples
-	sizes          sizeCache
-	reports        reportCache
+	logger         *slog.Logger
+	server         *server.Server
+	listeners      []net.Listener
+	reconcilers    *runner
+	counters       *nodeCounters
+	reporter       *reporter
+	backups        *backups
 	reportListener net.Listener
 }
 
@@ -83,9 +77,10 @@ var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers be
 
 func newStore(node tablehost.Host) tablehost.Service {
 	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
+	s.reconcileFuncs = make(map[string]rawReconcileFunc)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, store: s}
-	config.OnGiveUp = s.countFailedCall
+	config.OnGiveUp = s.countGiveUp
 	s.tasks = config.Tasks
 	s.router = router.New(config)
 	s.db = NewDB(s.router)
@@ -115,6 +110,25 @@ func (s *store) declare(add func() error) error {
 		s.declarationErrs = append(s.declarationErrs, err)
 	}
 	return err
+}
+
+// declareReconciler adds the Reconcile function of a table.
+func (s *store) declareReconciler(table string, call rawReconcileFunc) error {
+	return s.declare(func() error {
+		if call == nil || s.reconcileFuncs[table] != nil {
+			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil", ErrInvalid, table)
+		}
+		s.reconcileFuncs[table] = call
+		suspects := suspectTable(table)
+		s.tables[suspects] = &declaration{name: suspects}
+		return nil
+	})
+}
+
+// tableNames returns the sorted names of the application's tables.
+func (s *store) tableNames() []string {
+	names := slices.Sorted(maps.Keys(s.tables))
+	return slices.DeleteFunc(names, func(name string) bool { return s.tables[name].format == nil })
 }
 
 // Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
@@ -153,8 +167,6 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		return err
 	}
 	s.logger = nodeOptions.Logger
-	s.dataDir = nodeOptions.DataDir
-	s.volatile = nodeOptions.Volatile
 	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
 		listener, err := listen(access.TableProtocol)
 		if err != nil {
@@ -165,7 +177,18 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	if s.reportListener, err = s.node.ListenStream(reportProtocol); err != nil {
 		return err
 	}
-	s.counters.init(s.tables)
+	var described []statsTable
+	formats := make(map[string]backupFormatOf)
+	for _, name := range s.tableNames() {
+		table := s.tables[name]
+		formats[name] = table.format
+		described = append(described, statsTable{
+			Name: name, Codec: table.format.Name(), TTL: table.options.TTL, PrimaryOnly: table.options.PrimaryOnly,
+		})
+	}
+	s.counters = newCounters(s.node, described)
+	s.backups = newBackups(s.node, s.router, formats)
+	s.reconcilers = newRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
 		Host:    s.node,
@@ -177,12 +200,13 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		RetainBytes:   options.RetainBytes,
 		SlowThreshold: options.SlowReplicaThreshold,
 		OnNotice:      s.handleNotice,
-		OnLogWrite:    s.counters.logWrites.observe,
+		OnLogWrite:    s.counters.ObserveLogWrite,
 	}
 	if s.adjustServer != nil {
 		s.adjustServer(&config)
 	}
 	s.server, err = server.Open(config)
+	s.reporter = newReporter(s.node, s.server, s.counters, s.tasks)
 	return err
 }
 
@@ -200,12 +224,12 @@ func (s *store) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
 		s.tasks.Go(func() { s.accept(listener) })
 	}
-	s.tasks.Go(func() { s.serveReports(s.reportListener) })
-	s.tasks.Go(s.sampleLoad)
+	s.tasks.Go(func() { s.reporter.serveReports(s.reportListener) })
+	s.tasks.Go(s.reporter.sampleLoad)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var reconcileErr error
-	s.tasks.Go(func() { reconcileErr = s.runReconcilers(s.tasks.Context(), stop) })
+	s.tasks.Go(func() { reconcileErr = s.reconcilers.Run(s.tasks.Context(), stop) })
 	err := s.server.Run(ctx)
 	s.closeListeners()
 	s.tasks.Close() // It waits for the reconcilers.
@@ -227,7 +251,7 @@ func (s *store) handleNotice(notice engine.Notice) {
 			if !table.options.PrimaryOnly {
 				continue
 			}
-			s.possibleLosses.Add(1)
+			s.counters.CountPossibleLoss()
 			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", table.name,
 				"partition", notice.Partition, "previous_primary", notice.Node)
 			if table.options.OnPossibleLoss == nil {

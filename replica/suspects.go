@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -29,6 +30,8 @@ const (
 	maxIsolatedAttempts = 3
 	// isolationTime is how long the process must survive an isolated call that does not return.
 	isolationTime = 10 * time.Second
+	// writeTimeout limits the write of a crash record.
+	writeTimeout = 10 * time.Second
 )
 
 var errParked = errors.New("the key is parked")
@@ -48,17 +51,12 @@ func suspectTable(table string) string {
 	return fmt.Sprintf("\x01suspects-%016x", xxhash.Sum64String(table))
 }
 
-// Parked returns the sorted keys for which the cluster has stopped calling the table's Reconcile function,
-// because it crashed the process. To unpark a key, write or delete it. The error is [ErrUnknownTable] if
-// the table has no Reconcile function. Options.Timeout applies as in [Table.Scan].
-func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
-	if t.err != nil {
-		return nil, t.err
-	}
+// parkedKeys returns the sorted parked keys of a table in the whole cluster. The timeout applies to each page.
+func parkedKeys(ctx context.Context, r *router.Router, table string, timeout time.Duration) ([]string, error) {
 	var keys []string
-	for record, err := range t.router.Scan(ctx, protocol.Range{Table: suspectTable(t.name)}, t.options.Timeout) {
+	for record, err := range r.Scan(ctx, protocol.Range{Table: suspectTable(table)}, timeout) {
 		if err != nil {
-			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", t.name, err)
+			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", table, err)
 		}
 		var crashes crashRecord
 		if err := json.Unmarshal(record.Value, &crashes); err != nil {
@@ -73,9 +71,9 @@ func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
 
 // open reads the keys that were running when the last process died.
 func (r *reconciler) open() (err error) {
-	r.logger = r.store.logger.With("table", r.table)
+	r.logger = r.runner.options.Logger.With("table", r.table)
 	name := fmt.Sprintf("%016x", xxhash.Sum64String(r.table))
-	r.journal, err = openCallJournal(filepath.Join(r.store.dataDir, "reconcile", name))
+	r.journal, err = openCallJournal(filepath.Join(r.runner.options.DataDir, "reconcile", name))
 	return err
 }
 
@@ -103,7 +101,7 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 func (r *reconciler) writeCrashRecord(
 	ctx context.Context, key string, crashes *crashRecord, condition protocol.Condition,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	mutation := protocol.Mutation{
 		Key: protocol.Key{Table: r.suspects, Name: key}, Delete: crashes == nil, Condition: condition,
@@ -112,11 +110,11 @@ func (r *reconciler) writeCrashRecord(
 		mutation.Value, _ = json.Marshal(crashes) // The type always has a JSON form.
 	}
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-		Calls: []protocol.Call{r.store.router.NewCall(ctx, "", 0)},
+		Calls: []protocol.Call{r.runner.router.NewCall(ctx, "", 0)},
 		Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
 	}}
 	var response protocol.Response
-	err := r.store.router.SendByKey(ctx, key, &request, &response)
+	err := r.runner.router.SendByKey(ctx, key, &request, &response)
 	return cmp.Or(err, tableerr.FromResponse(&response))
 }
 
@@ -186,30 +184,30 @@ func (r *reconciler) reconcileSuspect(
 			"key", key, "revision", record.Revision)
 		return 0, errParked
 	}
-	if !r.store.isolatedCallRunning.CompareAndSwap(false, true) {
+	if !r.runner.isolatedCallRunning.CompareAndSwap(false, true) {
 		return minReconcileDelay, nil
 	}
 	return r.runIsolated(ctx, key, record, crashes)
 }
 
-// runIsolated calls the function for a suspect. The caller has set store.isolatedCallRunning.
+// runIsolated calls the function for a suspect. The caller has set runner.isolatedCallRunning.
 func (r *reconciler) runIsolated(
 	ctx context.Context, key string, record *protocol.Record, before crashRecord,
 ) (again time.Duration, err error) {
 	during := crashRecord{Attempts: before.Attempts + 1, Revision: record.Revision}
 	if err := r.writeCrashRecord(ctx, key, &during, protocol.Always); err != nil {
-		r.store.isolatedCallRunning.Store(false)
+		r.runner.isolatedCallRunning.Store(false)
 		return 0, err
 	}
 	endIsolation := sync.OnceFunc(func() {
-		defer r.store.isolatedCallRunning.Store(false)
+		defer r.runner.isolatedCallRunning.Store(false)
 		var after *crashRecord
 		if ctx.Err() != nil {
 			after = &before // A canceled call proves nothing.
 		}
 		// The write has no fence, because the call must not count if the node has merely lost the partition.
 		// After an error the key gets another isolated call.
-		_ = r.writeCrashRecord(r.store.tasks.Context(), key, after, protocol.Always)
+		_ = r.writeCrashRecord(r.runner.router.Tasks().Context(), key, after, protocol.Always)
 	})
 	defer endIsolation()
 	defer time.AfterFunc(isolationTime, endIsolation).Stop()

@@ -1,0 +1,189 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+type taskState uint8
+
+const (
+	taskWaiting taskState = iota
+	taskQueued
+	taskRunning
+	// taskOutdated is taskRunning after a change of the key.
+	taskOutdated
+	taskParked
+)
+
+// reconcileTask is the state of one key. It outlives its term while it runs, so calls never overlap.
+type reconcileTask struct {
+	key      string
+	term     *primaryTerm
+	timer    *time.Timer
+	failures int
+	state    taskState
+}
+
+// waitForRoom blocks while the queue is full. It reports false if ctx is done.
+func (r *reconciler) waitForRoom(ctx context.Context) bool {
+	drained, unsubscribe := r.drained.Subscribe()
+	defer unsubscribe()
+	for ctx.Err() == nil {
+		r.mu.Lock()
+		hasRoom := len(r.queue) < maxQueuedKeys
+		r.mu.Unlock()
+		if hasRoom {
+			return true
+		}
+		wakeup.Wait(ctx, drained)
+	}
+	return false
+}
+
+// enqueue requests a call for the key of each record.
+func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range records {
+		key := records[i].Name
+		task := r.tasks[key]
+		switch {
+		case task == nil:
+			task = &reconcileTask{key: key}
+			r.tasks[key] = task
+		case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
+			continue // The records are from a term that is about to end.
+		default:
+			delete(task.term.tasks, task)
+		}
+		task.term = term
+		term.tasks[task] = struct{}{}
+		switch task.state {
+		case taskRunning:
+			task.state = taskOutdated
+		case taskWaiting, taskParked:
+			r.setState(task, taskQueued)
+		}
+	}
+}
+
+// setState stops the task's timer and changes its state. The caller holds r.mu.
+func (r *reconciler) setState(task *reconcileTask, state taskState) {
+	if task.timer != nil {
+		task.timer.Stop()
+		task.timer = nil
+	}
+	if task.state == taskParked {
+		r.parked--
+	}
+	task.state = state
+	switch state {
+	case taskParked:
+		r.parked++
+	case taskQueued:
+		r.queue = append(r.queue, task)
+		wakeup.Signal(r.ready)
+	}
+}
+
+// remove forgets a task that is not in the queue. The caller holds r.mu.
+func (r *reconciler) remove(task *reconcileTask) {
+	r.setState(task, taskWaiting)
+	delete(r.tasks, task.key)
+	delete(task.term.tasks, task)
+}
+
+// dropTasks removes the idle tasks of a term that has ended. next and finish remove the others.
+func (r *reconciler) dropTasks(term *primaryTerm) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for task := range term.tasks {
+		if task.state == taskWaiting || task.state == taskParked {
+			r.remove(task)
+		}
+	}
+}
+
+// next waits for a queued task and marks it as running. It returns nil if ctx is done.
+func (r *reconciler) next(ctx context.Context) (*reconcileTask, *primaryTerm) {
+	for {
+		if task, term := r.dequeue(); task != nil {
+			return task, term
+		}
+		if !wakeup.Wait(ctx, r.ready) {
+			return nil, nil
+		}
+	}
+}
+
+func (r *reconciler) dequeue() (*reconcileTask, *primaryTerm) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.queue) > 0 {
+		task := r.queue[0]
+		r.queue[0] = nil
+		r.queue = r.queue[1:]
+		if len(r.queue) == maxQueuedKeys-1 {
+			r.drained.Wake()
+		}
+		if task.term.ctx.Err() == nil {
+			task.state = taskRunning
+			return task, task.term
+		}
+		r.remove(task)
+	}
+	return nil, nil
+}
+
+func (r *reconciler) runTask(task *reconcileTask, term *primaryTerm) {
+	again, err := r.reconcileKey(term, task.key)
+	failures := r.finish(task, again, err)
+	// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
+	if failures > 0 && failures&(failures-1) == 0 {
+		r.logger.Warn("reconciling a key failed", "key", task.key, "failures", failures, "error", err)
+	}
+}
+
+// finish schedules what follows a call. If the call has failed, it returns the number of failures in a row.
+func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error) (failures int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if task.term.ctx.Err() != nil {
+		r.remove(task)
+		return 0
+	}
+	if err != nil && err != errParked {
+		failures = task.failures + 1
+		again = wakeup.Backoff(failures, minReconcileDelay, maxReconcileDelay)
+	}
+	task.failures = failures
+	switch {
+	case task.state == taskOutdated:
+		r.setState(task, taskQueued)
+	case err == errParked:
+		r.setState(task, taskParked)
+	case again > 0:
+		r.startTimer(task, again)
+	default:
+		r.remove(task)
+	}
+	return failures
+}
+
+// startTimer queues a task after a delay. The caller holds r.mu.
+func (r *reconciler) startTimer(task *reconcileTask, delay time.Duration) {
+	r.setState(task, taskWaiting)
+	var timer *time.Timer
+	timer = time.AfterFunc(delay, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if task.timer == timer {
+			r.setState(task, taskQueued)
+		}
+	})
+	task.timer = timer
+}

@@ -1,0 +1,201 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// maxReconcileCalls limits the concurrent calls of one table's function on one node.
+	maxReconcileCalls = 64
+	// maxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
+	maxQueuedKeys = 64 << 10
+	// The pause after a failure grows from minReconcileDelay to maxReconcileDelay.
+	minReconcileDelay = 100 * time.Millisecond
+	maxReconcileDelay = 30 * time.Second
+	// reconcilePollTime is the timeout of one request for changes.
+	reconcilePollTime = time.Minute
+	// reconcileStopTime is how long a stopping node waits for the running calls.
+	reconcileStopTime = 5 * time.Second
+)
+
+// reconciler runs the Reconcile function of one table on one node. It holds only the names of the keys
+// that need a call, and reads each value just before the call.
+type reconciler struct {
+	runner *runner
+	// suspects is the name of the internal table that holds a crashRecord for some keys of table.
+	table, suspects string
+	call            rawReconcileFunc
+	logger          *slog.Logger
+	journal         *callJournal
+	// ready signals that queue has a task, and drained that it has room.
+	ready   chan struct{}
+	drained wakeup.Set
+	// suspended is set while a crash of this node would lose data.
+	suspended atomic.Bool
+
+	mu sync.Mutex
+	// tasks has the keys that are queued, running, waiting for a timer, or parked.
+	tasks  map[string]*reconcileTask
+	queue  []*reconcileTask
+	parked int
+}
+
+// primaryTerm is an uninterrupted period in which this node is the primary of a partition and has its lease.
+type primaryTerm struct {
+	// ctx has the fence. It ends with the cause ErrFenced.
+	ctx   context.Context
+	shard router.Shard
+	epoch uint64
+	// tasks is the subset of reconciler.tasks that belongs to the term. reconciler.mu guards it.
+	tasks map[*reconcileTask]struct{}
+}
+
+// run calls the function for the queued keys until ctx is done.
+func (r *reconciler) run(ctx context.Context) error {
+	if err := r.open(); err != nil {
+		return fmt.Errorf("open the journal of the Reconcile calls of table %q: %w", r.table, err)
+	}
+	defer r.journal.close()
+	r.runner.router.Tasks().Go(func() { r.followTopology(ctx) })
+	r.runner.router.Tasks().Go(func() { r.reportSuspects(ctx) })
+
+	// The calls are not tasks of the router, because a function that ignores its context would block Stop.
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, maxReconcileCalls)
+	for range maxReconcileCalls {
+		slots <- struct{}{}
+	}
+	for wakeup.Wait(ctx, slots) {
+		task, term := r.next(ctx)
+		if task == nil {
+			slots <- struct{}{}
+			break
+		}
+		calls.Go(func() {
+			defer func() { slots <- struct{}{} }()
+			r.runTask(task, term)
+		})
+	}
+
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileStopTime)
+	defer cancel()
+	for range maxReconcileCalls {
+		if !wakeup.Wait(stopping, slots) {
+			r.logger.Warn("a Reconcile function ignores the cancellation of its context")
+			break
+		}
+	}
+	return nil
+}
+
+// followTopology runs lead for each partition whose primary is this node.
+func (r *reconciler) followTopology(ctx context.Context) {
+	node := r.runner.host
+	leading := make(map[router.Shard]context.CancelFunc)
+	for version := uint64(0); node.WaitVersion(ctx, version+1) == nil; {
+		t := node.Topology()
+		version = t.Version
+		r.suspended.Store(r.runner.options.Volatile && r.hasOnlyReplica(t))
+		for target, cancel := range leading {
+			if target.Count != len(t.Partitions) || t.Partitions[target.Partition].Primary != r.runner.host.ID() {
+				cancel()
+				delete(leading, target)
+			}
+		}
+		for _, p := range t.Partitions {
+			target := router.Shard{Partition: p.Index, Count: len(t.Partitions)}
+			if p.Primary == r.runner.host.ID() && leading[target] == nil {
+				leadCtx, cancel := context.WithCancel(ctx)
+				leading[target] = cancel
+				r.runner.router.Tasks().Go(func() { r.lead(leadCtx, p, target) })
+			}
+		}
+	}
+}
+
+// hasOnlyReplica reports whether a partition should have several in-sync replicas, and has only this node's.
+func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
+	return t.MinInSyncReplicas() > 1 && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		return p.Primary == r.runner.host.ID() && len(router.RoutesOf(t).InSync(p.Index)) < 2
+	})
+}
+
+// lead runs the primary terms of a partition until ctx is done or the partition is split.
+func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target router.Shard) {
+	for {
+		token, err := r.runner.host.Acquire(ctx, p)
+		if err != nil {
+			return
+		}
+		owned := token.Context()
+		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
+		clusterID := r.runner.host.Topology().ClusterID
+		fenced, cancel := context.WithCancelCause(router.WithFence(context.WithoutCancel(ctx), clusterID, fence))
+		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
+		var followers sync.WaitGroup
+		followers.Go(func() { r.follow(term, r.table) })
+		followers.Go(func() { r.follow(term, r.suspects) })
+		<-owned.Done()
+		cancel(ErrFenced)
+		followers.Wait()
+		r.dropTasks(term)
+	}
+}
+
+// follow queues all keys that a table has in the term's partition, and then those that change.
+func (r *reconciler) follow(term *primaryTerm, table string) {
+	scan := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, KeysOnly: true}}
+	request := scan
+	// position is that of the first page of the scan, and then that of the last change.
+	var position replog.Position
+	for r.waitForRoom(term.ctx) {
+		response, err := r.send(term, &request)
+		if errors.Is(err, tableerr.ErrCompacted) {
+			request = scan
+			continue
+		}
+		if err != nil {
+			wakeup.Sleep(term.ctx, minReconcileDelay)
+			continue
+		}
+		r.enqueue(term, response.Records)
+		if request.Range.Start == "" {
+			position = response.Position
+		}
+		if request.Op == protocol.OpScan && response.More {
+			request.Range.Start = response.NextStart()
+			continue
+		}
+		request = protocol.Request{Op: protocol.OpChanges, Range: scan.Range, After: position}
+	}
+}
+
+// send sends a request to the term's partition. It fails unless the response is from the term's epoch.
+func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protocol.Response, error) {
+	ctx, cancel := context.WithTimeout(term.ctx, reconcilePollTime)
+	defer cancel()
+	var response protocol.Response
+	err := r.runner.router.SendToShard(ctx, term.shard, request, &response)
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
+		return response, err
+	}
+	if response.Epoch != term.epoch {
+		return response, ErrFenced
+	}
+	return response, nil
+}
