@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 )
 
 // valueFormat is the part of a table's codec that does not depend on the type of its values.
@@ -49,6 +50,6 @@ func (s *store) Collect(out chan<- prometheus.Metric) {
 	}
 	s.reporter.Collect(out)
 	for table, backlog := range s.reconcilers.Backlogs() {
-		CollectParkedKeys(out, table, backlog.Parked)
+		stats.CollectParkedKeys(out, table, backlog.Parked)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
+	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 )
 
 // Limits of the requests in flight on one connection. Watches have their own, so they never displace calls.
@@ -38,7 +39,7 @@ type incoming struct {
 	method *combiner.Modification
 	// span is nil unless the request is traced.
 	span        trace.Span
-	measurement measurement
+	measurement stats.Measurement
 
 	// A remote request has remote, and is charged size bytes of budget. A local one has done.
 	remote *rpc.Request

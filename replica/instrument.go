@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
@@ -27,7 +28,7 @@ func (in *incoming) finishMeasurement() {
 
 func (s *store) countGiveUp(request *protocol.Request, err error) {
 	if s.running.Load() {
-		s.counters.countFailedCall(request, err)
+		s.counters.CountFailedCall(request, err)
 	}
 }
 
@@ -36,7 +37,7 @@ func (s *store) startSpan(in *incoming, kind trace.SpanKind) {
 	if in.Request.Trace == "" || !s.running.Load() {
 		return
 	}
-	name, table := Describe(&in.Request)
+	name, table := stats.Describe(&in.Request)
 	if s.tables[table] == nil {
 		table = "" // A client must not choose the names of spans.
 	}
@@ -52,7 +53,7 @@ func (in *incoming) endSpan() {
 		return
 	}
 	s := in.store
-	failure := FailureName(in.Response.Status)
+	failure := stats.FailureName(in.Response.Status)
 	// The engine is pure and holds a mutex, so it only notes the time of the proposal.
 	if in.ProposedIndex != 0 {
 		s.router.Tracer().RecordCommit(in.span, tracing.Commit{

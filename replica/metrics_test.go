@@ -64,7 +64,7 @@ func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
 // tableReport returns a response of GET /tables that is newer than the call.
 func (l *apiLab) tableReport(node int) (report api.TableReport) {
 	l.T.Helper()
-	time.Sleep(max(reportMaxAge, minSizeAge))
+	time.Sleep(time.Second)
 	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
 	return report
 }
@@ -250,7 +250,7 @@ func TestRegisterer_HasTheMetricsWhileTheNodeRuns(t *testing.T) {
 func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a := l.dial()
-		time.Sleep(maxSamples * sampleInterval)
+		time.Sleep(10 * time.Second)
 		for i := range 100 {
 			must(l.T, a.texts.Set(l.ctx, "secret"+strconv.Itoa(100+i), "value"))
 		}
@@ -301,7 +301,7 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 		if len(report.Nodes) != 2 || len(report.Unreachable) != 1 || report.Unreachable[0].ID != "node-3" {
 			l.T.Errorf("got nodes %+v and %+v, want node-3 to be unreachable", report.Nodes, report.Unreachable)
 		}
-		time.Sleep(maxSamples * sampleInterval)
+		time.Sleep(10 * time.Second)
 		if texts := l.tableReport(2).Tables[2]; texts.RequestsPerSecond != 0 || texts.P99Seconds != 0 {
 			l.T.Errorf("got %+v, want no load after the window has passed", texts)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
@@ -52,8 +53,8 @@ type store struct {
 	server         *server.Server
 	listeners      []net.Listener
 	reconcilers    *runner
-	counters       *nodeCounters
-	reporter       *reporter
+	counters       *stats.Counters
+	reporter       *stats.Reporter
 	backups        *backups
 	reportListener net.Listener
 }
@@ -174,19 +175,19 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		}
 		s.listeners = append(s.listeners, listener)
 	}
-	if s.reportListener, err = s.node.ListenStream(reportProtocol); err != nil {
+	if s.reportListener, err = s.node.ListenStream(stats.ReportProtocol); err != nil {
 		return err
 	}
-	var described []statsTable
+	var described []stats.Table
 	formats := make(map[string]backupFormatOf)
 	for _, name := range s.tableNames() {
 		table := s.tables[name]
 		formats[name] = table.format
-		described = append(described, statsTable{
+		described = append(described, stats.Table{
 			Name: name, Codec: table.format.Name(), TTL: table.options.TTL, PrimaryOnly: table.options.PrimaryOnly,
 		})
 	}
-	s.counters = newCounters(s.node, described)
+	s.counters = stats.NewCounters(s.node, described)
 	s.backups = newBackups(s.node, s.router, formats)
 	s.reconcilers = newRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
@@ -206,7 +207,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		s.adjustServer(&config)
 	}
 	s.server, err = server.Open(config)
-	s.reporter = newReporter(s.node, s.server, s.counters, s.tasks)
+	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks)
 	return err
 }
 
@@ -224,8 +225,8 @@ func (s *store) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
 		s.tasks.Go(func() { s.accept(listener) })
 	}
-	s.tasks.Go(func() { s.reporter.serveReports(s.reportListener) })
-	s.tasks.Go(s.reporter.sampleLoad)
+	s.tasks.Go(func() { s.reporter.ServeReports(s.reportListener) })
+	s.tasks.Go(s.reporter.SampleLoad)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var reconcileErr error

@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"bytes"
@@ -109,7 +109,7 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 }
 
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
-func (r *reporter) primaryPartitions() map[int]partitionSize {
+func (r *Reporter) primaryPartitions() map[int]partitionSize {
 	primaries := make(map[int]partitionSize)
 	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
@@ -123,7 +123,7 @@ func (r *reporter) primaryPartitions() map[int]partitionSize {
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
 // A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
-func (r *reporter) partitionSizes() map[int]map[string]engine.Size {
+func (r *Reporter) partitionSizes() map[int]map[string]engine.Size {
 	primaries := r.primaryPartitions()
 	for index, current := range primaries {
 		if _, ok := r.sizes.get(index, current.span); !ok {
@@ -145,7 +145,7 @@ func (r *reporter) partitionSizes() map[int]map[string]engine.Size {
 }
 
 // estimateSizes updates the estimates of the partitions that have changed. It returns how long to reuse them.
-func (r *reporter) estimateSizes(primaries map[int]partitionSize) time.Duration {
+func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration {
 	started := time.Now()
 	r.sizes.retain(primaries)
 	for index, current := range primaries {

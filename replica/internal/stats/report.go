@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"context"
@@ -18,14 +18,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
-	// reportProtocol is the stream protocol between nodes for GET /tables. The accepting node sends one
+	// ReportProtocol is the stream protocol between nodes for GET /tables. The accepting node sends one
 	// nodeReport in JSON and closes the stream.
-	reportProtocol = "replica/report/1"
+	ReportProtocol = "replica/report/1"
 	// reportTimeout is how long a node waits for the reports of the others.
 	reportTimeout = 2 * time.Second
 	// reportMaxAge is how long a node reuses the report of the cluster.
@@ -34,17 +35,17 @@ const (
 	maxReportBytes = 32 << 20
 )
 
-// reporterHost is what a Reporter needs from its node.
-type reporterHost interface {
+// Host is what a Reporter needs from its node.
+type Host interface {
 	tablehost.View
 	tablehost.Streams
 }
 
-// reporter derives the metrics of a node and the report of its cluster. Its methods may be called concurrently.
-type reporter struct {
-	host     reporterHost
+// Reporter derives the metrics of a node and the report of its cluster. Its methods may be called concurrently.
+type Reporter struct {
+	host     Host
 	server   *server.Server
-	counters *nodeCounters
+	counters *Counters
 	tasks    *tasks.Group
 
 	loadSamples loadSamples
@@ -52,9 +53,9 @@ type reporter struct {
 	reports     reportCache
 }
 
-// newReporter returns a reporter that works until the group is closed. The caller runs sampleLoad and serveReports.
-func newReporter(host reporterHost, server *server.Server, counters *nodeCounters, group *tasks.Group) *reporter {
-	return &reporter{host: host, server: server, counters: counters, tasks: group}
+// NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad and ServeReports.
+func NewReporter(host Host, server *server.Server, counters *Counters, group *tasks.Group) *Reporter {
+	return &Reporter{host: host, server: server, counters: counters, tasks: group}
 }
 
 // nodeReport is one node's share of a api.TableReport.
@@ -84,23 +85,23 @@ type reportCache struct {
 }
 
 // TableReport returns the response of GET /tables. The caller must not modify it.
-func (r *reporter) TableReport(ctx context.Context) (api.TableReport, error) {
+func (r *Reporter) TableReport(ctx context.Context) (api.TableReport, error) {
 	r.reports.refresher.await(ctx, r.tasks, func() time.Duration {
 		report := r.gatherReports()
 		r.reports.report.Store(&report)
 		return reportMaxAge
 	})
 	if r.tasks.Err() != nil {
-		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", ErrUnavailable, r.host.ID())
+		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", tableerr.ErrUnavailable, r.host.ID())
 	}
 	if ctx.Err() != nil {
-		return api.TableReport{}, fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+		return api.TableReport{}, fmt.Errorf("%w: %w", tableerr.ErrUnavailable, ctx.Err())
 	}
 	return *r.reports.report.Load(), nil
 }
 
 // gatherReports asks all nodes for their reports, and merges them.
-func (r *reporter) gatherReports() api.TableReport {
+func (r *Reporter) gatherReports() api.TableReport {
 	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 	defer cancel()
 	t := r.host.Topology()
@@ -124,8 +125,8 @@ func (r *reporter) gatherReports() api.TableReport {
 	return mergeReports(t, responses)
 }
 
-func (r *reporter) fetchReport(ctx context.Context, node string) (report nodeReport, _ error) {
-	conn, err := r.host.DialStream(ctx, node, reportProtocol)
+func (r *Reporter) fetchReport(ctx context.Context, node string) (report nodeReport, _ error) {
+	conn, err := r.host.DialStream(ctx, node, ReportProtocol)
 	if err == nil {
 		defer closeWhenDone(ctx, conn)()
 		err = json.NewDecoder(io.LimitReader(conn, maxReportBytes)).Decode(&report)
@@ -146,8 +147,8 @@ func closeWhenDone(ctx context.Context, conn net.Conn) func() {
 	}
 }
 
-// serveReports sends this node's report to each node that connects, until the listener is closed.
-func (r *reporter) serveReports(listener net.Listener) {
+// ServeReports sends this node's report to each node that connects, until the listener is closed.
+func (r *Reporter) ServeReports(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
@@ -166,7 +167,7 @@ func (r *reporter) serveReports(listener net.Listener) {
 }
 
 // localReport describes this node. It takes up to sizeWait.
-func (r *reporter) localReport() nodeReport {
+func (r *Reporter) localReport() nodeReport {
 	sizes := r.partitionSizes()
 	recent := r.recentLoad()
 	status := r.engineStatus()
@@ -203,7 +204,7 @@ func (r *reporter) localReport() nodeReport {
 	return report
 }
 
-func (r *reporter) tableReports(recent *load, sizes map[string]engine.Size) (reports []tableReport) {
+func (r *Reporter) tableReports(recent *load, sizes map[string]engine.Size) (reports []tableReport) {
 	for _, table := range r.counters.declared {
 		name := table.Name
 		load := recent.tables[name]

@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"sync"
@@ -59,7 +59,7 @@ func (l *load) subtract(earlier *load) {
 }
 
 // totalLoad returns the load since the node has started.
-func (r *reporter) totalLoad() *load {
+func (r *Reporter) totalLoad() *load {
 	c := r.counters
 	partitions := *c.partitions.Load()
 	total := &load{
@@ -104,8 +104,8 @@ type loadSamples struct {
 	samples []*load
 }
 
-// sampleLoad takes samples until the tasks are closed.
-func (r *reporter) sampleLoad() {
+// SampleLoad takes samples until the tasks are closed.
+func (r *Reporter) SampleLoad() {
 	h := &r.loadSamples
 	for {
 		sample := r.totalLoad()
@@ -119,7 +119,7 @@ func (r *reporter) sampleLoad() {
 }
 
 // recentLoad returns the load since the oldest sample. The caller owns the result.
-func (r *reporter) recentLoad() *load {
+func (r *Reporter) recentLoad() *load {
 	h := &r.loadSamples
 	oldest := &load{}
 	h.mu.Lock()

@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // This file counts requests. Every request runs its code, so it neither allocates nor locks.
@@ -132,17 +133,17 @@ func failureOf(status protocol.Status) failure {
 	return failureNone
 }
 
-// statsTable describes one of the application's tables.
-type statsTable struct {
+// Table describes one of the application's tables.
+type Table struct {
 	Name, Codec string
 	TTL         time.Duration
 	PrimaryOnly bool
 }
 
-// nodeCounters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
-type nodeCounters struct {
+// Counters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
+type Counters struct {
 	view     tablehost.View
-	declared []statsTable
+	declared []Table
 	// tables has the application's tables. The entry "" collects all other requests, so that a client cannot
 	// add entries. The map never changes.
 	tables map[string]*tableCounters
@@ -167,9 +168,9 @@ type operationCounters struct {
 	failures [failureCount]atomic.Int64
 }
 
-// newCounters returns zero counters for the tables of a node. It keeps the slice.
-func newCounters(view tablehost.View, tables []statsTable) *nodeCounters {
-	c := &nodeCounters{view: view, declared: tables, tables: map[string]*tableCounters{"": {}}}
+// NewCounters returns zero counters for the tables of a node. It keeps the slice.
+func NewCounters(view tablehost.View, tables []Table) *Counters {
+	c := &Counters{view: view, declared: tables, tables: map[string]*tableCounters{"": {}}}
 	for _, table := range tables {
 		c.tables[table.Name] = &tableCounters{}
 	}
@@ -178,20 +179,20 @@ func newCounters(view tablehost.View, tables []statsTable) *nodeCounters {
 }
 
 // ObserveLogWrite records the duration of a durable write to the log.
-func (c *nodeCounters) ObserveLogWrite(d time.Duration) { c.logWrites.observe(d) }
+func (c *Counters) ObserveLogWrite(d time.Duration) { c.logWrites.observe(d) }
 
 // CountPossibleLoss counts a failover that may have lost writes of a PrimaryOnly table.
-func (c *nodeCounters) CountPossibleLoss() { c.possibleLosses.Add(1) }
+func (c *Counters) CountPossibleLoss() { c.possibleLosses.Add(1) }
 
-func (c *nodeCounters) table(name string) *tableCounters {
+func (c *Counters) table(name string) *tableCounters {
 	if table := c.tables[name]; table != nil {
 		return table
 	}
 	return c.tables[""]
 }
 
-// measurement is the state of a request that is counted when it completes. The zero value counts nothing.
-type measurement struct {
+// Measurement is the state of a request that is counted when it completes. The zero value counts nothing.
+type Measurement struct {
 	table     *tableCounters
 	arrived   time.Duration
 	operation operation
@@ -200,13 +201,13 @@ type measurement struct {
 }
 
 // Started reports whether the request must be passed to Counters.Finish.
-func (m *measurement) Started() bool { return m.table != nil }
+func (m *Measurement) Started() bool { return m.table != nil }
 
 // Cancel notes that the caller has left. It may run concurrently with Counters.Finish.
-func (m *measurement) Cancel() { m.canceled.Store(true) }
+func (m *Measurement) Cancel() { m.canceled.Store(true) }
 
 // Start begins to measure a valid request other than OpDescribe. now is the time of a monotonic clock.
-func (c *nodeCounters) Start(m *measurement, request *protocol.Request, now time.Duration) {
+func (c *Counters) Start(m *Measurement, request *protocol.Request, now time.Duration) {
 	operation, table := classify(request)
 	m.table = c.table(table)
 	m.operation = operation
@@ -217,7 +218,7 @@ func (c *nodeCounters) Start(m *measurement, request *protocol.Request, now time
 }
 
 // Finish counts a started request that has its response.
-func (c *nodeCounters) Finish(m *measurement, op *engine.Operation, now time.Duration) {
+func (c *Counters) Finish(m *Measurement, op *engine.Operation, now time.Duration) {
 	if m.operation == operationWatch {
 		m.table.watchers.Add(-1)
 	}
@@ -241,7 +242,7 @@ func (c *nodeCounters) Finish(m *measurement, op *engine.Operation, now time.Dur
 
 // hasTimedOut reports whether the likely reason for a cancellation is the caller's deadline. The protocol does
 // not carry the reason.
-func (m *measurement) hasTimedOut(timeout, latency time.Duration) bool {
+func (m *Measurement) hasTimedOut(timeout, latency time.Duration) bool {
 	return m.operation != operationWatch && timeout > 0 && latency > timeout/2
 }
 
@@ -258,7 +259,7 @@ func (t *tableCounters) count(op operation, status protocol.Status, failure fail
 }
 
 // countOtherTables counts a transaction once for each further table that it writes.
-func (c *nodeCounters) countOtherTables(m *measurement, op *engine.Operation, failure failure, latency time.Duration) {
+func (c *Counters) countOtherTables(m *Measurement, op *engine.Operation, failure failure, latency time.Duration) {
 	counted := append(make([]*tableCounters, 0, 8), m.table)
 	mutations := op.Request.Write.Mutations
 	for i := range mutations {
@@ -270,7 +271,7 @@ func (c *nodeCounters) countOtherTables(m *measurement, op *engine.Operation, fa
 }
 
 // countPartition counts a request for its partition, unless its routing is wrong.
-func (c *nodeCounters) countPartition(request *protocol.Request) {
+func (c *Counters) countPartition(request *protocol.Request) {
 	partitions := c.partitions.Load()
 	if count := request.PartitionCount; count > len(*partitions) && count == len(c.view.Topology().Partitions) {
 		grown := make([]atomic.Int64, count)
@@ -282,14 +283,14 @@ func (c *nodeCounters) countPartition(request *protocol.Request) {
 	}
 }
 
-// countFailedCall counts a request that this node's router has given up. No other node may have seen it.
-func (c *nodeCounters) countFailedCall(request *protocol.Request, err error) {
+// CountFailedCall counts a request that this node's router has given up. No other node may have seen it.
+func (c *Counters) CountFailedCall(request *protocol.Request, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
 	switch operation, table := classify(request); {
 	case operation == operationWatch: // The watch polls again.
-	case errors.Is(err, ErrUnknown):
+	case errors.Is(err, tableerr.ErrUnknown):
 		c.table(table).unknownCalls.Add(1)
 	default:
 		c.table(table).unavailableCalls.Add(1)

@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"math/bits"

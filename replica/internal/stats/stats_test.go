@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"math"
@@ -11,7 +11,7 @@ import (
 )
 
 func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
-	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{reportProtocol: {
+	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{ReportProtocol: {
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
 		Quarantined: []string{"node-2"}, Full: true, Stalled: true,
 	}})

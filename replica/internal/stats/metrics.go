@@ -1,4 +1,4 @@
-package replica
+package stats
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 const hotPartitions = 5
 
 // Collect sends the current metrics. docs/alerts.md describes the metrics.
-func (r *reporter) Collect(out chan<- prometheus.Metric) {
+func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	status := r.engineStatus()
 	r.collectTables(out, &status)
 	r.collectReplication(out, &status)
@@ -23,7 +23,7 @@ func (r *reporter) Collect(out chan<- prometheus.Metric) {
 	r.collectHotPartitions(out)
 }
 
-func (r *reporter) engineStatus() (status engine.Status) {
+func (r *Reporter) engineStatus() (status engine.Status) {
 	r.server.Inspect(func(e *engine.Engine) { status = e.Status() })
 	return status
 }
@@ -40,7 +40,7 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 	return lag
 }
 
-func (r *reporter) collectTables(out metricWriter, status *engine.Status) {
+func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 	sizes := sumByTable(r.partitionSizes())
 	for name, table := range r.counters.tables {
 		label := []string{"table", name}
@@ -94,7 +94,7 @@ func collectOperation(out metricWriter, table string, op operation, counters *op
 	}
 }
 
-func (r *reporter) collectReplication(out metricWriter, status *engine.Status) {
+func (r *Reporter) collectReplication(out metricWriter, status *engine.Status) {
 	operations := 0
 	for _, partition := range status.Partitions {
 		operations += partition.Operations
@@ -117,7 +117,7 @@ func (r *reporter) collectReplication(out metricWriter, status *engine.Status) {
 		"counted once per table and partition since the node started.", float64(r.counters.possibleLosses.Load()))
 }
 
-func (r *reporter) collectStorage(out metricWriter) {
+func (r *Reporter) collectStorage(out metricWriter) {
 	storage := r.server.Storage()
 	stats := storage.Stats()
 	full := 0.0
@@ -141,7 +141,7 @@ func (r *reporter) collectStorage(out metricWriter) {
 	out.counter("replica_cache_misses_total", "Reads of a block that was not in the cache.", stats.CacheMisses)
 }
 
-func (r *reporter) collectHotPartitions(out metricWriter) {
+func (r *Reporter) collectHotPartitions(out metricWriter) {
 	recent := r.recentLoad()
 	for _, index := range busiest(recent.partitions, hotPartitions) {
 		out.gauge("replica_hot_partition_requests_per_second", "Recent request rate of this node's busiest partitions.",
