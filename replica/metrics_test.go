@@ -61,10 +61,13 @@ func (l *apiLab) wantMetric(want float64, name string, labels ...string) {
 	}
 }
 
+// loadWindow is the period that the rates of GET /tables cover.
+const loadWindow = 10 * time.Second
+
 // tableReport returns a response of GET /tables that is newer than the call.
 func (l *apiLab) tableReport(node int) (report api.TableReport) {
 	l.T.Helper()
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // A node reuses a report for that long.
 	must(l.T, json.Unmarshal([]byte(getFromNode(l.T, l.kit(node), "/tables")), &report))
 	return report
 }
@@ -250,7 +253,7 @@ func TestRegisterer_HasTheMetricsWhileTheNodeRuns(t *testing.T) {
 func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a := l.dial()
-		time.Sleep(10 * time.Second)
+		time.Sleep(loadWindow)
 		for i := range 100 {
 			must(l.T, a.texts.Set(l.ctx, "secret"+strconv.Itoa(100+i), "value"))
 		}
@@ -301,7 +304,7 @@ func TestTableReport_CoversTheClusterThroughAFailure(t *testing.T) {
 		if len(report.Nodes) != 2 || len(report.Unreachable) != 1 || report.Unreachable[0].ID != "node-3" {
 			l.T.Errorf("got nodes %+v and %+v, want node-3 to be unreachable", report.Nodes, report.Unreachable)
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(loadWindow)
 		if texts := l.tableReport(2).Tables[2]; texts.RequestsPerSecond != 0 || texts.P99Seconds != 0 {
 			l.T.Errorf("got %+v, want no load after the window has passed", texts)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
@@ -189,7 +190,7 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		jobs, err := Dial[int](l.NewClient(), "jobs", Options{})
 		must(l.T, err)
-		key := protocol.Key{Table: suspectTable("jobs"), Name: "key"}
+		key := protocol.Key{Table: reconcile.SuspectTable("jobs"), Name: "key"}
 		_, err = jobs.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 			Calls:     []protocol.Call{jobs.router.NewCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -87,5 +88,5 @@ func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
 	if t.err != nil {
 		return nil, t.err
 	}
-	return parkedKeys(ctx, t.router, t.name, t.options.Timeout)
+	return reconcile.Parked(ctx, t.router, t.name, t.options.Timeout)
 }

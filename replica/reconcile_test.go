@@ -13,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 type reconcileFunc = func(ctx context.Context, key string, value int) (time.Duration, error)
@@ -172,7 +173,7 @@ func TestReconcile_SchedulesRepeatsAndRetries(t *testing.T) {
 	})
 	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
 		jobs := l.Running()[1].App
-		time.Sleep(2 * reconcilePollTime) // The changes must also arrive after an idle poll.
+		time.Sleep(2 * reconcile.PollTimeout) // The changes must also arrive after an idle poll.
 		for key := range calls {
 			setOrFail(l.T, jobs, key, 1)
 		}
@@ -212,7 +213,7 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 	}
 	lab.Run(t, 1, true, declare, func(l *lab.Lab[[2]*Table[int]]) {
 		tables := l.Running()[1].App
-		for i := range 3 * maxReconcileCalls {
+		for i := range 3 * reconcile.MaxCalls {
 			setOrFail(l.T, tables[1], fmt.Sprint(i), 1)
 		}
 		setOrFail(l.T, tables[0], "k", 1)
@@ -230,7 +231,7 @@ func TestReconcile_BlockedCallsDoNotStopOtherTables(t *testing.T) {
 }
 
 func TestReconcile_ScansMoreKeysThanTheQueueHolds(t *testing.T) {
-	const keys = maxQueuedKeys + 10_000
+	const keys = reconcile.MaxQueuedKeys + 10_000
 	var calls atomic.Int64
 	var unblocked atomic.Bool
 	declare := reconciledBy(func(ctx context.Context, _ string, _ int) (time.Duration, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
@@ -44,7 +45,7 @@ type store struct {
 	// declarationErrs make Start fail.
 	declarationErrs []error
 	tables          map[string]*declaration
-	reconcileFuncs  map[string]rawReconcileFunc
+	reconcileFuncs  map[string]reconcile.Func
 	options         NodeOptions
 	// adjustServer lets tests inject faults.
 	adjustServer func(*server.Config)
@@ -52,7 +53,7 @@ type store struct {
 	logger         *slog.Logger
 	server         *server.Server
 	listeners      []net.Listener
-	reconcilers    *runner
+	reconcilers    *reconcile.Runner
 	counters       *stats.Counters
 	reporter       *stats.Reporter
 	backups        *backups
@@ -78,7 +79,7 @@ var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers be
 
 func newStore(node tablehost.Host) tablehost.Service {
 	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
-	s.reconcileFuncs = make(map[string]rawReconcileFunc)
+	s.reconcileFuncs = make(map[string]reconcile.Func)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, store: s}
 	config.OnGiveUp = s.countGiveUp
@@ -114,13 +115,13 @@ func (s *store) declare(add func() error) error {
 }
 
 // declareReconciler adds the Reconcile function of a table.
-func (s *store) declareReconciler(table string, call rawReconcileFunc) error {
+func (s *store) declareReconciler(table string, call reconcile.Func) error {
 	return s.declare(func() error {
 		if call == nil || s.reconcileFuncs[table] != nil {
 			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil", ErrInvalid, table)
 		}
 		s.reconcileFuncs[table] = call
-		suspects := suspectTable(table)
+		suspects := reconcile.SuspectTable(table)
 		s.tables[suspects] = &declaration{name: suspects}
 		return nil
 	})
@@ -189,7 +190,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	}
 	s.counters = stats.NewCounters(s.node, described)
 	s.backups = newBackups(s.node, s.router, formats)
-	s.reconcilers = newRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
+	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
 		Host:    s.node,

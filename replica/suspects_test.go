@@ -22,6 +22,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 // crashNodeEnv holds the arguments of runCrashNode in a child process.
@@ -223,8 +224,8 @@ func TestReconcile_ParksKeyAfterQuorumHasDied(t *testing.T) {
 	c.killAll()
 	c.waitParked("{a}bad")
 	deaths := c.count("{a}bad=exit")
-	if deaths > 3+maxIsolatedAttempts {
-		t.Errorf("%d processes died, want at most %d", deaths, 3+maxIsolatedAttempts)
+	if deaths > 3+reconcile.MaxIsolatedAttempts {
+		t.Errorf("%d processes died, want at most %d", deaths, 3+reconcile.MaxIsolatedAttempts)
 	}
 
 	c.killAll()
@@ -273,7 +274,7 @@ func TestReconcile_ParksKeyThatWritesItselfBeforeItCrashes(t *testing.T) {
 func TestReconcile_DoesNotParkKeyAfterUnrelatedKills(t *testing.T) {
 	c := startCrashCluster(t, 1, false)
 	c.run("innocent", "busy")
-	for range 2*maxIsolatedAttempts + 2 {
+	for range 2*reconcile.MaxIsolatedAttempts + 2 {
 		c.killAll()
 		before := c.count("innocent=busy")
 		c.supervise("the key runs again", func() bool { return c.count("innocent=busy") >= before+3 })

@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"context"
@@ -12,19 +12,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 )
 
-// rawReconcileFunc reconciles one existing key. A positive result requests another call after that time.
+// Func reconciles one existing key. A positive result requests another call after that time.
 // The function must contain the faults of application code.
-type rawReconcileFunc func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error)
+type Func func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error)
 
-// runnerHost is what a Runner needs from its node.
-type runnerHost interface {
+// Host is what a Runner needs from its node.
+type Host interface {
 	tablehost.View
 	tablehost.Leases
 }
 
-// runner runs the reconcilers of one node.
-type runner struct {
-	host        runnerHost
+// Runner runs the reconcilers of one node.
+type Runner struct {
+	host        Host
 	options     tablehost.Config
 	router      *router.Router
 	reconcilers []*reconciler
@@ -32,13 +32,13 @@ type runner struct {
 	isolatedCallRunning atomic.Bool
 }
 
-// newRunner returns a runner for the functions, which are indexed by table. The node must serve the
-// suspectTable of each.
-func newRunner(host runnerHost, options tablehost.Config, r *router.Router, functions map[string]rawReconcileFunc) *runner {
-	n := &runner{host: host, options: options, router: r}
+// NewRunner returns a runner for the functions, which are indexed by table. The node must serve the
+// SuspectTable of each.
+func NewRunner(host Host, options tablehost.Config, r *router.Router, functions map[string]Func) *Runner {
+	n := &Runner{host: host, options: options, router: r}
 	for table, call := range functions {
 		n.reconcilers = append(n.reconcilers, &reconciler{
-			runner: n, table: table, suspects: suspectTable(table), call: call,
+			runner: n, table: table, suspects: SuspectTable(table), call: call,
 			tasks: make(map[string]*reconcileTask), ready: make(chan struct{}, 1),
 		})
 	}
@@ -46,7 +46,7 @@ func newRunner(host runnerHost, options tablehost.Config, r *router.Router, func
 }
 
 // Run runs the reconcilers until ctx is done. If one cannot start, Run calls stop, which must make ctx end.
-func (n *runner) Run(ctx context.Context, stop func()) error {
+func (n *Runner) Run(ctx context.Context, stop func()) error {
 	errs := make([]error, len(n.reconcilers))
 	var running sync.WaitGroup
 	for i, r := range n.reconcilers {
@@ -66,7 +66,7 @@ type Backlog struct {
 }
 
 // Backlogs returns the backlog of each reconciled table. It may be called concurrently.
-func (n *runner) Backlogs() map[string]Backlog {
+func (n *Runner) Backlogs() map[string]Backlog {
 	backlogs := make(map[string]Backlog, len(n.reconcilers))
 	for _, r := range n.reconcilers {
 		r.mu.Lock()

@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"context"
@@ -34,7 +34,7 @@ func (r *reconciler) waitForRoom(ctx context.Context) bool {
 	defer unsubscribe()
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		hasRoom := len(r.queue) < maxQueuedKeys
+		hasRoom := len(r.queue) < MaxQueuedKeys
 		r.mu.Unlock()
 		if hasRoom {
 			return true
@@ -127,7 +127,7 @@ func (r *reconciler) dequeue() (*reconcileTask, *primaryTerm) {
 		task := r.queue[0]
 		r.queue[0] = nil
 		r.queue = r.queue[1:]
-		if len(r.queue) == maxQueuedKeys-1 {
+		if len(r.queue) == MaxQueuedKeys-1 {
 			r.drained.Wake()
 		}
 		if task.term.ctx.Err() == nil {

@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"bytes"
@@ -12,7 +12,7 @@ import (
 
 func TestCrashRecord_MatchesTheGoldenFile(t *testing.T) {
 	golden.JSON(t, "testdata/v1-suspicion.json", map[string]crashRecord{
-		suspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
+		SuspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
 }
 

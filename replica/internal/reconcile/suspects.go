@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"cmp"
@@ -26,8 +26,8 @@ import (
 // crashed node never returns.
 
 const (
-	// maxIsolatedAttempts is the number of unfinished isolated calls after which a key is parked.
-	maxIsolatedAttempts = 3
+	// MaxIsolatedAttempts is the number of unfinished isolated calls after which a key is parked.
+	MaxIsolatedAttempts = 3
 	// isolationTime is how long the process must survive an isolated call that does not return.
 	isolationTime = 10 * time.Second
 	// writeTimeout limits the write of a crash record.
@@ -45,16 +45,16 @@ type crashRecord struct {
 	Parked   bool   `json:"parked"`
 }
 
-// suspectTable returns the name of the internal table with the crash records of a table. No application can
+// SuspectTable returns the name of the internal table with the crash records of a table. No application can
 // declare it, because it has a control character.
-func suspectTable(table string) string {
+func SuspectTable(table string) string {
 	return fmt.Sprintf("\x01suspects-%016x", xxhash.Sum64String(table))
 }
 
-// parkedKeys returns the sorted parked keys of a table in the whole cluster. The timeout applies to each page.
-func parkedKeys(ctx context.Context, r *router.Router, table string, timeout time.Duration) ([]string, error) {
+// Parked returns the sorted parked keys of a table in the whole cluster. The timeout applies to each page.
+func Parked(ctx context.Context, r *router.Router, table string, timeout time.Duration) ([]string, error) {
 	var keys []string
-	for record, err := range r.Scan(ctx, protocol.Range{Table: suspectTable(table)}, timeout) {
+	for record, err := range r.Scan(ctx, protocol.Range{Table: SuspectTable(table)}, timeout) {
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", table, err)
 		}
@@ -84,7 +84,7 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 		reports.Go(func() {
 			for failures := 1; ; failures++ {
 				err := r.writeCrashRecord(ctx, key, &crashRecord{}, protocol.IfAbsent)
-				if err == nil || errors.Is(err, ErrConditionFailed) {
+				if err == nil || errors.Is(err, tableerr.ErrConditionFailed) {
 					r.journal.forgetInterrupted(key)
 					return
 				}
@@ -122,7 +122,7 @@ func (r *reconciler) writeCrashRecord(
 func (r *reconciler) reconcileKey(term *primaryTerm, key string) (again time.Duration, err error) {
 	for r.suspended.Load() {
 		if !wakeup.Sleep(term.ctx, minReconcileDelay) {
-			return 0, ErrFenced
+			return 0, tableerr.ErrFenced
 		}
 	}
 	// This precedes the read, because reportSuspects moves the key from the journal to the table.
@@ -174,7 +174,7 @@ func (r *reconciler) reconcileSuspect(
 		}
 	// A new value gets further attempts, because it may be the fix. Their number is limited, because the
 	// function itself may write the key before it crashes.
-	case crashes.Attempts >= maxIsolatedAttempts && unchanged, crashes.Attempts >= 2*maxIsolatedAttempts:
+	case crashes.Attempts >= MaxIsolatedAttempts && unchanged, crashes.Attempts >= 2*MaxIsolatedAttempts:
 		crashes.Parked = true
 		crashes.Revision = record.Revision
 		if err := r.writeCrashRecord(ctx, key, &crashes, protocol.Always); err != nil {

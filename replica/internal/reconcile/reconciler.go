@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"cmp"
@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// maxReconcileCalls limits the concurrent calls of one table's function on one node.
-	maxReconcileCalls = 64
-	// maxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
-	maxQueuedKeys = 64 << 10
+	// MaxCalls limits the concurrent calls of one table's function on one node.
+	MaxCalls = 64
+	// MaxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
+	MaxQueuedKeys = 64 << 10
 	// The pause after a failure grows from minReconcileDelay to maxReconcileDelay.
 	minReconcileDelay = 100 * time.Millisecond
 	maxReconcileDelay = 30 * time.Second
-	// reconcilePollTime is the timeout of one request for changes.
-	reconcilePollTime = time.Minute
+	// PollTimeout is the timeout of one request for changes.
+	PollTimeout = time.Minute
 	// reconcileStopTime is how long a stopping node waits for the running calls.
 	reconcileStopTime = 5 * time.Second
 )
@@ -36,10 +36,10 @@ const (
 // reconciler runs the Reconcile function of one table on one node. It holds only the names of the keys
 // that need a call, and reads each value just before the call.
 type reconciler struct {
-	runner *runner
+	runner *Runner
 	// suspects is the name of the internal table that holds a crashRecord for some keys of table.
 	table, suspects string
-	call            rawReconcileFunc
+	call            Func
 	logger          *slog.Logger
 	journal         *callJournal
 	// ready signals that queue has a task, and drained that it has room.
@@ -76,8 +76,8 @@ func (r *reconciler) run(ctx context.Context) error {
 
 	// The calls are not tasks of the router, because a function that ignores its context would block Stop.
 	var calls sync.WaitGroup
-	slots := make(chan struct{}, maxReconcileCalls)
-	for range maxReconcileCalls {
+	slots := make(chan struct{}, MaxCalls)
+	for range MaxCalls {
 		slots <- struct{}{}
 	}
 	for wakeup.Wait(ctx, slots) {
@@ -94,7 +94,7 @@ func (r *reconciler) run(ctx context.Context) error {
 
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileStopTime)
 	defer cancel()
-	for range maxReconcileCalls {
+	for range MaxCalls {
 		if !wakeup.Wait(stopping, slots) {
 			r.logger.Warn("a Reconcile function ignores the cancellation of its context")
 			break
@@ -151,7 +151,7 @@ func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target rou
 		followers.Go(func() { r.follow(term, r.table) })
 		followers.Go(func() { r.follow(term, r.suspects) })
 		<-owned.Done()
-		cancel(ErrFenced)
+		cancel(tableerr.ErrFenced)
 		followers.Wait()
 		r.dropTasks(term)
 	}
@@ -187,7 +187,7 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 
 // send sends a request to the term's partition. It fails unless the response is from the term's epoch.
 func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protocol.Response, error) {
-	ctx, cancel := context.WithTimeout(term.ctx, reconcilePollTime)
+	ctx, cancel := context.WithTimeout(term.ctx, PollTimeout)
 	defer cancel()
 	var response protocol.Response
 	err := r.runner.router.SendToShard(ctx, term.shard, request, &response)
@@ -195,7 +195,7 @@ func (r *reconciler) send(term *primaryTerm, request *protocol.Request) (protoco
 		return response, err
 	}
 	if response.Epoch != term.epoch {
-		return response, ErrFenced
+		return response, tableerr.ErrFenced
 	}
 	return response, nil
 }

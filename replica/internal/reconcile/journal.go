@@ -1,4 +1,4 @@
-package replica
+package reconcile
 
 import (
 	"encoding/binary"
@@ -14,13 +14,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // A slot of the journal has a checksum of the rest (8 bytes), the length of a key (2 bytes), and the key.
 // It is free unless the checksum matches.
 const (
 	slotHeaderBytes = 10
-	slotBytes       = slotHeaderBytes + MaxKeyBytes
+	slotBytes       = slotHeaderBytes + protocol.MaxKeyBytes
 )
 
 // callJournal is a file that lists the keys whose Reconcile function is running. It only has to survive
@@ -52,7 +53,7 @@ func openCallJournal(path string) (*callJournal, error) {
 	j := &callJournal{file: file, running: make(map[int64]bool), interrupted: make(map[string]int64)}
 	size := int64(len(data))
 	var offset int64
-	for ; offset < size || len(j.free) < maxReconcileCalls; offset += slotBytes {
+	for ; offset < size || len(j.free) < MaxCalls; offset += slotBytes {
 		key, used := decodeSlot(data[min(offset, size):])
 		if used && !j.wasInterrupted(key) {
 			j.interrupted[key] = offset
