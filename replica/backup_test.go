@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
@@ -75,7 +76,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 	})
 	entries := 0
 	for _, data := range chunks {
-		var chunk backupChunk
+		var chunk backup.Chunk
 		if err := json.Unmarshal(data, &chunk); err != nil {
 			t.Fatal(err)
 		}
@@ -121,22 +122,22 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, node := l.T, l.Running()[1]
-		changed := func(change func(*backupChunk)) string {
-			chunk := backupChunk{
-				Format: backupFormat, Table: "notes", Schema: node.App.schema, Revision: 1 << 50,
-				Entries: []backupEntry{{Key: []byte("k")}, {Key: []byte("other")}},
+		changed := func(change func(*backup.Chunk)) string {
+			chunk := backup.Chunk{
+				Format: backup.Version, Table: "notes", Schema: node.App.schema, Revision: 1 << 50,
+				Entries: []backup.Entry{{Key: []byte("k")}, {Key: []byte("other")}},
 			}
 			change(&chunk)
 			data, _ := json.Marshal(chunk)
 			return string(data)
 		}
 		for want, chunk := range map[string]string{
-			"format version 2":  changed(func(c *backupChunk) { c.Format = 2 }),
-			`table "unknown"`:   changed(func(c *backupChunk) { c.Table = "unknown" }),
-			"another type":      changed(func(c *backupChunk) { c.Schema = node.App.store.tables["empty"].schema }),
-			"out of range":      changed(func(c *backupChunk) { c.Revision = 1<<64 - 1 }),
-			"length of the key": changed(func(c *backupChunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
-			"malformed":         changed(func(c *backupChunk) { c.Entries[1].Key = []byte("k") }),
+			"format version 2":  changed(func(c *backup.Chunk) { c.Format = 2 }),
+			`table "unknown"`:   changed(func(c *backup.Chunk) { c.Table = "unknown" }),
+			"another type":      changed(func(c *backup.Chunk) { c.Schema = node.App.store.tables["empty"].schema }),
+			"out of range":      changed(func(c *backup.Chunk) { c.Revision = 1<<64 - 1 }),
+			"length of the key": changed(func(c *backup.Chunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
+			"malformed":         changed(func(c *backup.Chunk) { c.Entries[1].Key = []byte("k") }),
 			"format version 0":  `{}`,
 			"not from a backup": `[]`,
 		} {
@@ -145,7 +146,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
 		}
-		for _, chunk := range []string{`{"check":` + changed(func(*backupChunk) {}) + `}`, `{"format":1}`} {
+		for _, chunk := range []string{`{"check":` + changed(func(*backup.Chunk) {}) + `}`, `{"format":1}`} {
 			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
 				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
 			}

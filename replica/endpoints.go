@@ -8,13 +8,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 )
 
 // valueFormat is the part of a table's codec that does not depend on the type of its values.
 type valueFormat interface {
 	Name() string
-	backupFormatOf
+	backup.Format
 }
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
@@ -56,7 +57,7 @@ type store struct {
 	reconcilers    *reconcile.Runner
 	counters       *stats.Counters
 	reporter       *stats.Reporter
-	backups        *backups
+	backups        *backup.Manager
 	reportListener net.Listener
 }
 
@@ -180,7 +181,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		return err
 	}
 	var described []stats.Table
-	formats := make(map[string]backupFormatOf)
+	formats := make(map[string]backup.Format)
 	for _, name := range s.tableNames() {
 		table := s.tables[name]
 		formats[name] = table.format
@@ -189,7 +190,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 		})
 	}
 	s.counters = stats.NewCounters(s.node, described)
-	s.backups = newBackups(s.node, s.router, formats)
+	s.backups = backup.NewManager(s.node, s.router, formats)
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{

@@ -1,4 +1,4 @@
-package replica
+package backup
 
 import (
 	"cmp"
@@ -27,7 +27,7 @@ type restoration struct {
 
 // Import restores a chunk, and may be repeated. It checks the whole chunk before it writes anything.
 // It also accepts {"check": data}, which only checks data.
-func (m *backups) Import(ctx context.Context, data json.RawMessage) error {
+func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 	if c := access.FromContext(ctx); c != nil && !c.CanWrite(access.Any, "") {
 		return tableerr.FromStatus(protocol.StatusDenied, c.Denial("restore a backup, which changes all tables"))
 	}
@@ -57,7 +57,7 @@ func (m *backups) Import(ctx context.Context, data json.RawMessage) error {
 
 // writeInSteps writes the mutations of a chunk. With many partitions, almost every key is a
 // write of its own. Each step has its own timeout, so that the import fails only if it makes no progress.
-func (m *backups) writeInSteps(ctx context.Context, mutations []protocol.Mutation) error {
+func (m *Manager) writeInSteps(ctx context.Context, mutations []protocol.Mutation) error {
 	stepKeys := max(len(mutations), 1)
 	if len(m.host.Topology().Partitions) > importStepWrites {
 		stepKeys = importStepWrites
@@ -76,20 +76,20 @@ func (m *backups) writeInSteps(ctx context.Context, mutations []protocol.Mutatio
 
 func decodeChunk(data []byte, into any) error {
 	if err := json.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("%w: the chunk is not from a backup of tables: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: the chunk is not from a backup of tables: %w", tableerr.ErrInvalid, err)
 	}
 	return nil
 }
 
-func (m *backups) parseChunk(data []byte) (*restoration, error) {
+func (m *Manager) parseChunk(data []byte) (*restoration, error) {
 	var envelope struct {
 		Format int `json:"format"`
 	}
 	if err := decodeChunk(data, &envelope); err != nil {
 		return nil, err
 	}
-	if err := version.Only(backupFormat).Check("the backup's tables have format version", envelope.Format); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	if err := version.Only(Version).Check("the backup's tables have format version", envelope.Format); err != nil {
+		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
 	content := &restoration{}
 	if err := m.addChunk(content, data); err != nil {
@@ -98,8 +98,8 @@ func (m *backups) parseChunk(data []byte) (*restoration, error) {
 	return content, content.validate()
 }
 
-func (m *backups) addChunk(content *restoration, data []byte) error {
-	var chunk backupChunk
+func (m *Manager) addChunk(content *restoration, data []byte) error {
+	var chunk Chunk
 	if err := decodeChunk(data, &chunk); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (m *backups) addChunk(content *restoration, data []byte) error {
 		return err
 	}
 	if err := table.Compatible(chunk.Schema); err != nil {
-		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w", ErrInvalid, chunk.Table, err)
+		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w", tableerr.ErrInvalid, chunk.Table, err)
 	}
 	for _, entry := range chunk.Entries {
 		content.mutations = append(content.mutations, protocol.Mutation{
@@ -127,7 +127,7 @@ func (m *backups) addChunk(content *restoration, data []byte) error {
 // validate returns an error if a primary would refuse one of the mutations.
 func (c *restoration) validate() error {
 	if c.floor.Revision > maxRestoredRevision || c.floor.Clock > protocol.MaxTTL {
-		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy", ErrInvalid)
+		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy", tableerr.ErrInvalid)
 	}
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: make([]protocol.Call, 1)}}
 	seen := make(map[string]bool, len(c.mutations))
@@ -135,10 +135,10 @@ func (c *restoration) validate() error {
 		key := one[0].Key.Name
 		request.Write.Mutations = one
 		if err := request.Validate(); err != nil {
-			return fmt.Errorf("%w: key %.100q of table %q: %s", ErrInvalid, key, c.table, err.Message)
+			return fmt.Errorf("%w: key %.100q of table %q: %s", tableerr.ErrInvalid, key, c.table, err.Message)
 		}
 		if seen[key] || (one[0].Remaining > 0 && one[0].TTL == protocol.NoTTL) {
-			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy", ErrInvalid, key, c.table)
+			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy", tableerr.ErrInvalid, key, c.table)
 		}
 		seen[key] = true
 	}
@@ -147,7 +147,7 @@ func (c *restoration) validate() error {
 
 // raiseOffsets makes all partitions issue revisions and clocks above floor. The offsets apply to all
 // partitions, because a key may have been in any partition of the source.
-func (m *backups) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
+func (m *Manager) raiseOffsets(ctx context.Context, floor topology.Offsets) error {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	current := m.host.Topology().Offsets
@@ -174,7 +174,7 @@ func (m *backups) raiseOffsets(ctx context.Context, floor topology.Offsets) erro
 }
 
 // waitForPrimaries returns when every primary has applied the topology that this node has.
-func (m *backups) waitForPrimaries(ctx context.Context) error {
+func (m *Manager) waitForPrimaries(ctx context.Context) error {
 	_, err := m.askPrimaries(ctx, &protocol.Request{Op: protocol.OpGet})
 	return err
 }

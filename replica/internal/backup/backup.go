@@ -1,4 +1,4 @@
-package replica
+package backup
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// backupFormat is the version of backupChunk.
-	backupFormat = 1
+	// Version is the version of Chunk.
+	Version = 1
 	// A chunk gets no further page once it has chunkBytes, counting chunkEntryOverhead for each entry.
 	chunkBytes         = 512 << 10
 	chunkEntryOverhead = 64
@@ -33,42 +33,42 @@ const (
 	maxRestoredRevision = 1 << 63
 )
 
-// backupFormatOf describes the type and codec of a table's values, as codec.Typed does.
-type backupFormatOf interface {
+// Format describes the type and codec of a table's values, as codec.Typed does.
+type Format interface {
 	Schema() []byte
 	Compatible(schema []byte) error
 }
 
-// backupHost is what a Manager needs from its node.
-type backupHost interface {
+// Host is what a Manager needs from its node.
+type Host interface {
 	tablehost.View
 	tablehost.Control
 }
 
-// backups exports and imports the tables of the whole cluster. Its methods may be called concurrently.
-type backups struct {
-	host   backupHost
+// Manager exports and imports the tables of the whole cluster. Its methods may be called concurrently.
+type Manager struct {
+	host   Host
 	router *router.Router
-	tables map[string]backupFormatOf
+	tables map[string]Format
 }
 
-// newBackups returns a Manager for the application's tables, which are indexed by name. The map must not change.
-func newBackups(host backupHost, r *router.Router, tables map[string]backupFormatOf) *backups {
-	return &backups{host: host, router: r, tables: tables}
+// NewManager returns a Manager for the application's tables, which are indexed by name. The map must not change.
+func NewManager(host Host, r *router.Router, tables map[string]Format) *Manager {
+	return &Manager{host: host, router: r, tables: tables}
 }
 
-// backupChunk holds some entries of one table. Durations are in nanoseconds.
-type backupChunk struct {
+// Chunk holds some entries of one table. Durations are in nanoseconds.
+type Chunk struct {
 	Format int    `json:"format"`
 	Table  string `json:"table"`
 	Schema []byte `json:"schema"`
 	// Revision and Clock are the highest that the chunk's partitions had issued, for any key of any table.
 	Revision uint64        `json:"revision"`
 	Clock    time.Duration `json:"clock"`
-	Entries  []backupEntry `json:"entries"`
+	Entries  []Entry       `json:"entries"`
 }
 
-type backupEntry struct {
+type Entry struct {
 	// Key is not a string, because JSON would change a key that is not UTF-8.
 	Key       []byte        `json:"key"`
 	Value     []byte        `json:"value"`
@@ -79,14 +79,14 @@ type backupEntry struct {
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
 // are empty. Each key has a value that it held during the export.
 // The error is ErrInvalid if a primary declares a table that this node does not.
-func (m *backups) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
+func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	walk, err := m.parseExportCursor(cursor)
 	if err != nil {
 		return nil, "", err
 	}
-	chunk := backupChunk{Format: backupFormat, Table: walk.Table}
+	chunk := Chunk{Format: Version, Table: walk.Table}
 	if walk.Table != "" {
 		if err := m.fillChunk(ctx, &chunk, &walk); err != nil {
 			return nil, "", fmt.Errorf("export table %q: %w", walk.Table, err)
@@ -110,7 +110,7 @@ func (m *backups) Export(ctx context.Context, cursor string) (data json.RawMessa
 }
 
 // checkDeclaresAllTables returns an error if a primary declares a table that this node does not.
-func (m *backups) checkDeclaresAllTables(ctx context.Context) error {
+func (m *Manager) checkDeclaresAllTables(ctx context.Context) error {
 	responses, err := m.askPrimaries(ctx, &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}})
 	if err != nil {
 		return err
@@ -125,20 +125,20 @@ func (m *backups) checkDeclaresAllTables(ctx context.Context) error {
 	return nil
 }
 
-func (m *backups) parseExportCursor(cursor string) (walk tableWalk, err error) {
+func (m *Manager) parseExportCursor(cursor string) (walk tableWalk, err error) {
 	if cursor == "" {
 		return tableWalk{Table: m.tableAfter("")}, nil
 	}
 	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
 	if err != nil || json.Unmarshal(encoded, &walk) != nil || walk.done() {
-		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", ErrInvalid)
+		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", tableerr.ErrInvalid)
 	}
 	_, err = m.formatOf(walk.Table)
 	return walk, err
 }
 
 // tableAfter returns the application's next table in the order of names, or "".
-func (m *backups) tableAfter(previous string) (next string) {
+func (m *Manager) tableAfter(previous string) (next string) {
 	for name := range m.tables {
 		if name > previous && (next == "" || name < next) {
 			next = name
@@ -148,16 +148,16 @@ func (m *backups) tableAfter(previous string) (next string) {
 }
 
 // formatOf returns the format of one of the application's tables.
-func (m *backups) formatOf(name string) (backupFormatOf, error) {
+func (m *Manager) formatOf(name string) (Format, error) {
 	table := m.tables[name]
 	if table == nil {
 		return nil, fmt.Errorf("%w: node %s does not declare the table %q: declare it on all nodes with New",
-			ErrInvalid, m.host.ID(), name)
+			tableerr.ErrInvalid, m.host.ID(), name)
 	}
 	return table, nil
 }
 
-func (m *backups) fillChunk(ctx context.Context, chunk *backupChunk, walk *tableWalk) error {
+func (m *Manager) fillChunk(ctx context.Context, chunk *Chunk, walk *tableWalk) error {
 	chunk.Schema = m.tables[walk.Table].Schema()
 	chunk.Revision = fsm.OffsetsOf(m.host.Topology()).Revision
 	started := time.Now()
@@ -169,7 +169,7 @@ func (m *backups) fillChunk(ctx context.Context, chunk *backupChunk, walk *table
 		chunk.Revision = max(chunk.Revision, page.Revision)
 		chunk.Clock = max(chunk.Clock, page.Clock)
 		for _, record := range page.Records {
-			entry := backupEntry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL}
+			entry := Entry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL}
 			if record.TTL > 0 {
 				entry.Remaining = max(record.Remaining, 1) // Zero would restart the TTL.
 			}
@@ -181,7 +181,7 @@ func (m *backups) fillChunk(ctx context.Context, chunk *backupChunk, walk *table
 }
 
 // askPrimaries sends a request to each node that is a primary, and returns the responses.
-func (m *backups) askPrimaries(ctx context.Context, request *protocol.Request) ([]protocol.Response, error) {
+func (m *Manager) askPrimaries(ctx context.Context, request *protocol.Request) ([]protocol.Response, error) {
 	routes, err := m.router.Routes(ctx)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package replica
+package backup
 
 import (
 	"cmp"
@@ -54,7 +54,7 @@ func (w *tableWalk) nextPage(ctx context.Context, r *router.Router) (protocol.Re
 		last := len(w.Pending) - 1
 		current := w.Pending[last]
 		if current.Partition < 0 || current.Partition >= current.Count || routes.PartitionCount()%current.Count != 0 {
-			return page, fmt.Errorf("%w: the cursor does not belong to this cluster: start again", ErrInvalid)
+			return page, fmt.Errorf("%w: the cursor does not belong to this cluster: start again", tableerr.ErrInvalid)
 		}
 		request := protocol.Request{
 			Op: protocol.OpScan, Range: protocol.Range{Table: w.Table, Start: string(current.Start)},
