@@ -243,7 +243,7 @@ func TestGarbage_ExpiresWithoutReadsAndLeavesNoState(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			l.Await(2*time.Second, "the engine is idle", func() bool {
 				var status engine.Status
-				l.on(i).texts.store.server.Inspect(func(e *engine.Engine) { status = e.Status() })
+				l.on(i).texts.service.Server().Inspect(func(e *engine.Engine) { status = e.Status() })
 				isBusy := func(p engine.PartitionStatus) bool { return p.Operations+p.OverlayKeys > 0 }
 				return status.RetainedBytes <= 1<<20 && status.UnappliedBytes+status.QueuedBytes == 0 &&
 					!slices.ContainsFunc(status.Partitions, isBusy)

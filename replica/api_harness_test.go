@@ -155,7 +155,7 @@ func runAPI(t *testing.T, config apiConfig, test func(l *apiLab)) {
 			config.declare(node)
 		}
 		disk := &l.disks[nodeNumber(node.GetMyNodeID())]
-		a.numbers.store.AdjustServer(func(config *server.Config) {
+		a.numbers.service.AdjustServer(func(config *server.Config) {
 			config.WrapLog = func(log server.Log) server.Log { return faultyLog{Log: log, disk: disk} }
 			config.Storage.FS = disk
 		})
@@ -325,7 +325,7 @@ func (l *apiLab) dialWithPosition(name string, since replog.Position) *Table[int
 // occupyWatches counts n watches of the table's process until the returned function is called.
 func occupyWatches[V any](t *testing.T, table *Table[V], n int64) (release func()) {
 	t.Helper()
-	watches := table.db.watches
+	watches := table.raw.DB().Watches()
 	must(t, watches.Reserve(t.Context(), n))
 	return func() { watches.Release(t.Context(), n) }
 }

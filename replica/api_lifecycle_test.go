@@ -485,7 +485,7 @@ func TestPlannedMove_RedirectsAWriteThatCannotReachTheFormerPrimary(t *testing.T
 		synctest.Wait()
 		must(l.T, admin.MovePartition(l.ctx, topology.PartitionID(partition), "", "node-1"))
 		l.Await(3*time.Second, "the client knows the new primary", func() bool {
-			primary, _ := numbers.router.Cluster().Routes().Primary(partition)
+			primary, _ := numbers.raw.DB().Router().Cluster().Routes().Primary(partition)
 			return primary == "node-1"
 		})
 		select {

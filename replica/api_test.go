@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 )
 
 func TestTable_StoresZeroValuesAndOddKeys(t *testing.T) {
@@ -333,13 +334,18 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 			ctx, cancel := context.WithCancel(l.ctx)
 			defer cancel()
 			var seq, revision uint64
-			got, err := a.numbers.Update(ctx, "key", func(n *int, tx *Tx) error {
+			change := func(n *int, tx *Tx) error {
 				seq = tx.Seq
-				revision = tx.revision // Only the first change of a write sees a stored revision.
 				if action == "cancel" {
 					cancel()
 				}
 				return incrementAndAct(n, tx, action)
+			}
+			var got int
+			_, err := a.numbers.raw.Update(ctx, "key", writeOptions{}, func(state *combiner.State) (err error) {
+				revision = state.Revision // Only the first change of a write sees a stored revision.
+				got, err = a.numbers.modify("key", state, change)
+				return err
 			})
 			mu.Lock()
 			defer mu.Unlock()

@@ -55,8 +55,8 @@ func (l *apiLab) contextOf(node int, role string) (ctx context.Context) {
 }
 
 func (a *apiTables) transact(ctx context.Context, f func(TxnTable[int]) error, options ...WriteOption) error {
-	run := func(txn *Txn) error { return f(a.numbers.In(txn)) }
-	return a.numbers.db.transact(ctx, "a", run, collectWriteOptions(options))
+	run := func(txn *rawTxn) error { return f(a.numbers.In(&Txn{txn})) }
+	return a.numbers.raw.DB().transact(ctx, "a", run, collectWriteOptions(options))
 }
 
 // checkTenant calls every operation on a key that the role "tenant" may write, may read, and may not see.
@@ -140,7 +140,7 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 			tenant := l.dialAs("tenant")
 			l.checkTenant(l.ctx, tenant)
 			describe := protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}}
-			list, err := tenant.numbers.send(l.ctx, "", &describe)
+			list, err := tenant.numbers.raw.send(l.ctx, "", &describe)
 			if err != nil || len(list.Records) != 1 {
 				l.T.Errorf("the role sees the tables %v, %v; want only numbers", list.Records, err)
 			}
@@ -155,16 +155,16 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 			l.checkTenant(ctx, l.on(2))
 			_, err := l.on(2).numbers.CountLocal(ctx)
 			wantError(l.T, err, ErrDenied)
-			_, _, err = l.on(2).numbers.store.Export(ctx, "")
+			_, _, err = l.on(2).numbers.service.Export(ctx, "")
 			wantError(l.T, err, ErrDenied)
 			for cursor, reader := "", l.contextOf(2, "reader"); ; {
 				var chunk []byte
-				chunk, cursor, err = l.on(2).numbers.store.Export(reader, cursor)
+				chunk, cursor, err = l.on(2).numbers.service.Export(reader, cursor)
 				must(l.T, err)
 				if strings.Contains(string(chunk), `"key"`) {
-					err := l.on(2).numbers.store.Import(reader, chunk)
+					err := l.on(2).numbers.service.Import(reader, chunk)
 					wantError(l.T, err, ErrDenied)
-					if offsets := l.on(2).numbers.store.node.Topology().Offsets; offsets.Revision != 0 {
+					if offsets := l.kit(2).Snapshot().Offsets; offsets.Revision != 0 {
 						l.T.Errorf("the denied import has set the offsets %+v", offsets)
 					}
 				}
@@ -271,7 +271,7 @@ func TestLimits_SpanTheConnectionsOfAClient(t *testing.T) {
 		_, err = first.blobs.Get(l.ctx, key)
 		must(l.T, err)
 
-		must(l.T, errors.Join(first.numbers.db.Close(), second.numbers.db.Close()))
+		must(l.T, errors.Join(first.numbers.raw.DB().Close(), second.numbers.raw.DB().Close()))
 		l.Await(time.Minute, "the client holds nothing", func() bool {
 			return account.Used(access.Connections) == 0 && account.Used(access.Watches) == 0 &&
 				account.Used(access.Bytes) == 0

@@ -66,7 +66,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 				}
 				deletedRevision = entry.Revision
 			}
-			chunk, next, err := l.Running()[1+len(chunks)%3].App.store.Export(ctx, cursor)
+			chunk, next, err := l.Running()[1+len(chunks)%3].App.service.Export(ctx, cursor)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -90,7 +90,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		t, ctx := l.T, l.T.Context()
 		notes := l.Running()[1].App
 		for _, chunk := range append(chunks, chunks...) {
-			if err := notes.store.Import(ctx, chunk); err != nil {
+			if err := notes.service.Import(ctx, chunk); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -122,9 +122,10 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, node := l.T, l.Running()[1]
+		otherSchema := retyped[int](t, node.App).values.Codec.Schema()
 		changed := func(change func(*backup.Chunk)) string {
 			chunk := backup.Chunk{
-				Format: backup.Version, Table: "notes", Schema: node.App.schema, Revision: 1 << 50,
+				Format: backup.Version, Table: "notes", Schema: node.App.values.Codec.Schema(), Revision: 1 << 50,
 				Entries: []backup.Entry{{Key: []byte("k")}, {Key: []byte("other")}},
 			}
 			change(&chunk)
@@ -134,14 +135,14 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 		for want, chunk := range map[string]string{
 			"format version 2":  changed(func(c *backup.Chunk) { c.Format = 2 }),
 			`table "unknown"`:   changed(func(c *backup.Chunk) { c.Table = "unknown" }),
-			"another type":      changed(func(c *backup.Chunk) { c.Schema = node.App.store.tables["empty"].schema }),
+			"another type":      changed(func(c *backup.Chunk) { c.Schema = otherSchema }),
 			"out of range":      changed(func(c *backup.Chunk) { c.Revision = 1<<64 - 1 }),
 			"length of the key": changed(func(c *backup.Chunk) { c.Entries[1].Key = make([]byte, MaxKeyBytes+1) }),
 			"malformed":         changed(func(c *backup.Chunk) { c.Entries[1].Key = []byte("k") }),
 			"format version 0":  `{}`,
 			"not from a backup": `[]`,
 		} {
-			err := node.App.store.Import(t.Context(), []byte(chunk))
+			err := node.App.service.Import(t.Context(), []byte(chunk))
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want ErrInvalid with %q", err, want)
 			}
@@ -150,7 +151,7 @@ func TestImport_RefusesChunkBeforeWriting(t *testing.T) {
 			if offsets := node.Kit.Snapshot().Offsets; offsets.Revision != 0 {
 				t.Errorf("a refused or checked chunk has set the offsets %+v", offsets)
 			}
-			if err := node.App.store.Import(t.Context(), []byte(chunk)); err != nil {
+			if err := node.App.service.Import(t.Context(), []byte(chunk)); err != nil {
 				t.Errorf("%s: %v", chunk, err)
 			}
 		}
@@ -216,9 +217,9 @@ func TestExport_FailsIfItsNodeLacksATable(t *testing.T) {
 		}
 	}
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
-		_, cursor, err := l.on(1).numbers.store.Export(l.ctx, "")
+		_, cursor, err := l.on(1).numbers.service.Export(l.ctx, "")
 		for cursor != "" {
-			_, cursor, err = l.on(1).numbers.store.Export(l.ctx, cursor)
+			_, cursor, err = l.on(1).numbers.service.Export(l.ctx, cursor)
 		}
 		wantError(l.T, err, ErrInvalid)
 		wantErrorText(l.T, err, `"recent"`)

@@ -186,7 +186,7 @@ func checkIdempotencyBounds(c *boundsCaller) {
 		key := fmt.Sprint(c.name, seconds)
 		must(c.T, c.longest.Set(c.ctx, key, "", IfAbsent(), WithIdempotencyKey("once")))
 		for _, node := range c.Running() {
-			node.App.numbers.store.server.Inspect(func(e *engine.Engine) {
+			node.App.numbers.service.Server().Inspect(func(e *engine.Engine) {
 				e.AdvanceClocks(time.Duration(seconds) * time.Second)
 			})
 		}

@@ -153,11 +153,15 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 	}
 	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
 		ctx := l.T.Context()
-		clientCtx := access.NewContext(ctx, newClient(access.Grant{Table: "numbers", Write: true}))
+		role := access.Role{Name: "writer", Grants: []access.Grant{{Table: "numbers", Write: true}}}
+		policy := access.NewPolicy([]access.Role{role}, access.Limits{}, access.Limits{})
+		writer, err := policy.Client(access.Identity{Role: role.Name})
+		must(l.T, err)
+		clientCtx := access.NewContext(ctx, writer)
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		defer unblock()
-		for i := range cap(l.Running()[1].App.methodSlots) + 1 {
+		for i := range maxRunningMethods() + 1 {
 			calls.Go(func() { _, _ = block(clientCtx, fmt.Sprint(i), 0) })
 		}
 		time.Sleep(time.Second)

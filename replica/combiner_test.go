@@ -210,13 +210,13 @@ func (l *combiningLab) checkRetryThatExits() {
 	const cborZero, cborOne = "\x00", "\x01"
 	request := protocol.Request{
 		Op:     protocol.OpMethod,
-		Keys:   []protocol.Key{l.table.key("retried")},
-		Write:  protocol.Write{Calls: []protocol.Call{l.table.router.NewCall(l.ctx, "", 0)}},
+		Keys:   []protocol.Key{l.table.raw.key("retried")},
+		Write:  protocol.Write{Calls: []protocol.Call{l.table.raw.DB().Router().NewCall(l.ctx, "", 0)}},
 		Method: protocol.Method{Name: "run", Argument: []byte(cborZero)},
 	}
 	for attempt := range 2 {
 		request.Write.Calls[0].Attempt = attempt
-		response, err := l.table.send(l.ctx, "retried", &request)
+		response, err := l.table.raw.send(l.ctx, "retried", &request)
 		if err != nil || string(response.Result) != cborOne {
 			l.T.Errorf("attempt %d returned %x, %v; want 1", attempt, response.Result, err)
 		}
@@ -360,7 +360,7 @@ func (l *combiningLab) checkFullDisk() {
 func TestMethod_ThatBlocksStallsNeitherCallersNorStop(t *testing.T) {
 	runCombining(t, func(l *combiningLab) {
 		tag := "{" + l.keyOn(1) + "}"
-		for i := range cap(l.on(1).numbers.methodSlots) {
+		for i := range maxRunningMethods() {
 			defer l.block(l.timeout(time.Minute), l.callMethod, fmt.Sprint(tag, i))()
 		}
 		_, err := l.callMethod(l.timeout(time.Second), tag, incrementNumber)

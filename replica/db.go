@@ -29,6 +29,12 @@ func ClientDB(c *client.Client) *DB {
 	})
 }
 
+// Router returns the router of all tables.
+func (db *DB) Router() *router.Router { return db.router }
+
+// Watches returns the watches of all tables.
+func (db *DB) Watches() *watch.Set { return db.watches }
+
 // Close fails all calls and waits for the router's tasks. The error is always nil.
 func (db *DB) Close() error {
 	db.router.Tasks().Close()

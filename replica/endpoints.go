@@ -4,19 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
-	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
-
-// valueFormat is the part of a table's codec that does not depend on the type of its values.
-type valueFormat interface {
-	Name() string
-	backup.Format
-}
 
 var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)
 
@@ -50,7 +51,55 @@ func (s *store) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	s.reporter.Collect(out)
-	for table, backlog := range s.reconcilers.Backlogs() {
+	for table, backlog := range s.Backlogs() {
 		stats.CollectParkedKeys(out, table, backlog.Parked)
 	}
 }
+
+// CountKeys returns the number of keys of a table in each local replica, by partition index.
+func (s *store) CountKeys(ctx context.Context, table string) (map[int]int, error) {
+	if !s.running.Load() {
+		return nil, tablehost.ErrNotReady
+	}
+	if err := policy.Authorize(ctx, protocol.OpScan, protocol.Key{Table: table}); err != nil {
+		return nil, err
+	}
+	spans := make(map[int]kv.Span)
+	s.server.Inspect(func(e *engine.Engine) {
+		for _, partition := range e.Status().Partitions {
+			spans[partition.Index], _ = e.Span(partition.Index)
+		}
+	})
+	counts := make(map[int]int, len(spans))
+	for partition, span := range spans {
+		count, err := engine.CountKeys(s.server.Storage(), span, table, ctx.Err)
+		if err != nil {
+			return nil, fmt.Errorf("%w: count the keys of table %q: %w", ErrUnavailable, table, err)
+		}
+		counts[partition] = count
+	}
+	return counts, nil
+}
+
+// ServeKeys serves /tables/{table}/keys of the node's HTTP API, which has authenticated the request.
+// It returns clusterkit.ErrNotFound, without a response, if this node does not declare the table.
+func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
+	if !s.running.Load() {
+		writeAPIError(w, errNotStarted)
+		return nil
+	}
+	if err := policy.Authorize(r.Context(), protocol.OpDescribe, protocol.Key{Table: name}); err != nil {
+		writeAPIError(w, err)
+		return nil
+	}
+	table := s.tables[name]
+	if table == nil || table.HTTP == nil {
+		return fmt.Errorf("%w: node %s does not declare the table %.130q: GET /tables lists the tables",
+			topology.ErrNotFound, s.nodeID, name)
+	}
+	table.HTTP.ServeNodeAPI(w, r)
+	return nil
+}
+
+// Backlogs returns the backlog of each table with a Reconcile function. Open must have succeeded.
+func (s *store) Backlogs() map[string]reconcile.Backlog { return s.reconcilers.Backlogs() }

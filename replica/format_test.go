@@ -164,6 +164,6 @@ const smallLogBytes = 512 << 10
 // declareSmallNotes is declareNotes with a small log.
 func declareSmallNotes(node *clusterkit.ClusterKit) *Table[string] {
 	notes := declareNotes(node)
-	notes.store.AdjustServer(func(config *server.Config) { config.LogBytes = smallLogBytes })
+	notes.service.AdjustServer(func(config *server.Config) { config.LogBytes = smallLogBytes })
 	return notes
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
 
 // exitingCodec calls runtime.Goexit when it reads the value 1.
@@ -56,11 +57,13 @@ func (faultySpan) SpanContext() trace.SpanContext {
 func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 	var nilError error = (*fs.PathError)(nil)
 	var jobs *Table[int]
+	var notify func(engine.Notice)
 	config := apiConfig{
 		adjust: func(o *clusterkit.Options) { o.TracerProvider = faultyProvider{} },
 		declare: func(node *clusterkit.ClusterKit) {
 			onLoss := func(int) { panic("on purpose") }
 			jobs = New[int](node, "jobs", Options{Codec: JSON, PrimaryOnly: true, OnPossibleLoss: onLoss})
+			jobs.service.AdjustServer(func(config *server.Config) { notify = config.OnNotice })
 			jobs.Reconcile(func(context.Context, string, int) (time.Duration, error) { return 0, nilError })
 		},
 	}
@@ -90,7 +93,7 @@ func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 			l.T.Errorf("GetMany = %v, %v; want one value and ErrPanicked", values, err)
 		}
 
-		jobs.store.handleNotice(engine.Notice{Kind: engine.NoticeUncleanFailover})
+		notify(engine.Notice{Kind: engine.NoticeUncleanFailover})
 		if len(l.Logged("OnPossibleLoss failed")) == 0 {
 			l.T.Error("the panic of OnPossibleLoss is not in the log")
 		}

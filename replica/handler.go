@@ -164,10 +164,10 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 			return 0
 		}
 		tables++
-		if table.options.PrimaryOnly {
+		if table.PrimaryOnly {
 			primaryOnly++
 		}
-		return table.options.TTL
+		return table.TTL
 	}
 	for _, key := range request.Keys {
 		if request.Op != protocol.OpGetForUpdate || !key.IsTagScope() {
@@ -270,6 +270,7 @@ type requestConnection struct {
 	batch []*engine.Operation
 }
 
+// serve handles the requests on a connection, until it fails or the node stops.
 func (s *store) serve(conn net.Conn) {
 	c := &requestConnection{store: s, client: access.OfConn(conn)}
 	c.requestBudget.Store(maxConnectionRequestBytes)

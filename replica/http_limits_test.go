@@ -3,10 +3,8 @@ package replica
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -15,10 +13,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
-	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
-	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // foreignCodec hides which codec it is.
@@ -178,10 +172,7 @@ func checkHTTPEntries(t *testing.T, shop webShop) {
 		t.Errorf("got Allow %q", got)
 	}
 
-	other := newTable[int]("carts", Options{})
-	other.db = shop.carts.db
-	other.router = shop.carts.router
-	other.verified.Store(true)
+	other := retyped[int](t, shop.carts)
 	expectTxnError(t, "Set", other.Set(t.Context(), "number", 1), nil)
 	shop.expect(t, 500, "type_mismatch", "GET /carts/number", "")
 	shop.expect(t, 500, "type_mismatch", "PUT /carts/number", "{}")
@@ -235,46 +226,6 @@ func checkHTTPIdempotencyKeys(t *testing.T, shop webShop) {
 	shop.expect(t, 204, "", "PUT /orders/j", `"a"`, "Idempotency-Key: k", "If-None-Match: *")
 	time.Sleep(2 * time.Second)
 	shop.expect(t, 412, "", "PUT /orders/j", `"a"`, "Idempotency-Key: k", "If-None-Match: *")
-}
-
-// cursorWithWrites returns a cursor for partitions that have each had up to the given number of writes.
-func cursorWithWrites(partitions int, writes uint64) watch.Cursor {
-	random := rand.New(rand.NewPCG(1, 2))
-	offsets := make([]watch.Offset, partitions)
-	for i := range offsets {
-		offsets[i].Position = replog.Position{Epoch: 1, Index: 1 + random.Uint64N(writes+1)}
-	}
-	return watch.NewCursor("c-1", protocol.Range{Table: "orders"}, offsets)
-}
-
-func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
-	for _, test := range []struct {
-		partitions int
-		writes     uint64
-		nodeAPI    bool
-		resumes    bool
-	}{
-		{2048, 1 << 20, true, true},
-		{topology.MaxPartitions, 0, true, true},
-		{4096, 1 << 30, true, false},
-		{topology.MaxPartitions, 1 << 30, false, true},
-	} {
-		ctx, limit := t.Context(), 1<<20
-		if test.nodeAPI {
-			ctx, limit = context.WithValue(ctx, nodeAPIKey{}, true), 16<<10
-		}
-		want := cursorWithWrites(test.partitions, test.writes)
-		id := eventID(want, maxEventIDBytes(httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)))
-		if len(id) > limit || (id != resyncEventID) != test.resumes {
-			t.Errorf("%+v: got the ID %.20s with %d bytes", test, id, len(id))
-		}
-		var got watch.Cursor
-		if err := got.UnmarshalText([]byte(id)); test.resumes && !reflect.DeepEqual(got, want) {
-			t.Errorf("%+v: the ID is not the cursor: %v", test, err)
-		}
-	}
-	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).CompressedString()
-	expectTxnError(t, "UnmarshalText", new(watch.Cursor).UnmarshalText([]byte(tooMany)), ErrInvalid)
 }
 
 func TestServeHTTP_SendsNoCursorThatTheServerWouldRefuse(t *testing.T) {

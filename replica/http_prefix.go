@@ -49,23 +49,27 @@ type entryJSON struct {
 	Error    *errorJSON `json:"error,omitempty"`
 }
 
-// entryToJSON converts an entry for the request of ctx. err is the error of decoding its value.
-func (t *Table[V]) entryToJSON(ctx context.Context, entry Entry[V], withValue bool, err error) entryJSON {
-	document := entryJSON{Key: entry.Key, Revision: entry.Revision, TTL: formatTTL(entry.TTL)}
-	if !utf8.ValidString(entry.Key) {
-		document.KeyBase64 = []byte(entry.Key)
+// entryToJSON converts a record with a name for the request of ctx.
+func (t *httpTable) entryToJSON(ctx context.Context, record *protocol.Record, withValue bool) entryJSON {
+	document := entryJSON{Key: record.Name, Revision: record.Revision}
+	if record.Exists {
+		document.TTL = formatTTL(record.Remaining)
+	}
+	if !utf8.ValidString(record.Name) {
+		document.KeyBase64 = []byte(record.Name)
 	}
 	if !withValue {
 		return document
 	}
-	if text, ok := any(entry.Value).(string); ok && !utf8.ValidString(text) {
-		document.ValueBase64 = []byte(text)
-	}
+	value, err := t.decode(record.Name, true, record.Value)
 	if err == nil {
-		document.Value, err = t.codec.ToJSON(entry.Value)
+		if text := value.asString(); !utf8.ValidString(text) {
+			document.ValueBase64 = []byte(text)
+		}
+		document.Value, err = value.toJSON()
 	}
 	if errors.Is(err, codec.ErrNoJSON) && isNodeAPI(ctx) {
-		document.Text = t.codec.ToText(entry.Value)
+		document.Text = value.toText()
 	}
 	if err != nil {
 		_, described := describeError(err)
@@ -75,7 +79,7 @@ func (t *Table[V]) entryToJSON(ctx context.Context, entry Entry[V], withValue bo
 }
 
 // servePrefix serves the empty path.
-func (t *Table[V]) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *httpTable) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	switch {
 	case r.Method == http.MethodDelete:
 		return t.serveDeletePrefix(w, r, query)
@@ -108,7 +112,7 @@ func pageCursor(lastKey string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(protocol.KeyAfter(lastKey)))
 }
 
-func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *httpTable) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if err := checkParameters(query, "prefix", "limit", "cursor", "keys_only"); err != nil {
 		return err
 	}
@@ -126,7 +130,7 @@ func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.V
 	}{Entries: []json.RawMessage{}}
 	lastKey := ""
 	size := 0
-	for record, err := range t.scanRecords(r.Context(), keys, nil) {
+	for record, err := range t.raw.Scan(r.Context(), keys) {
 		if err != nil {
 			return err
 		}
@@ -134,8 +138,7 @@ func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.V
 			page.Cursor = pageCursor(lastKey)
 			break
 		}
-		entry, err := t.namedEntry(record)
-		document, err := json.Marshal(t.entryToJSON(r.Context(), entry, !keys.KeysOnly, err))
+		document, err := json.Marshal(t.entryToJSON(r.Context(), record, !keys.KeysOnly))
 		if err != nil {
 			return err
 		}
@@ -152,7 +155,7 @@ func (t *Table[V]) serveList(w http.ResponseWriter, r *http.Request, query url.V
 	return writeJSON(w, http.StatusOK, page)
 }
 
-func (t *Table[V]) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *httpTable) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if err := checkParameters(query, "prefix", "all", "limit", "cursor"); err != nil {
 		return err
 	}
@@ -167,11 +170,8 @@ func (t *Table[V]) serveDeletePrefix(w http.ResponseWriter, r *http.Request, que
 	if err != nil {
 		return err
 	}
-	page := func(keys *protocol.Range) {
-		keys.Start = start
-		keys.Limit = limit
-	}
-	deleted, lastKey, err := t.deleteKeys(r.Context(), query.Get("prefix"), page)
+	page := protocol.Range{Prefix: query.Get("prefix"), Start: start, Limit: limit}
+	deleted, lastKey, err := t.raw.DeleteRange(r.Context(), page)
 	if err != nil && deleted > 0 {
 		return tableerr.Outcome(true, fmt.Errorf("at least %d keys were deleted: %w", deleted, err))
 	}
@@ -185,12 +185,12 @@ func (t *Table[V]) serveDeletePrefix(w http.ResponseWriter, r *http.Request, que
 	return writeJSON(w, http.StatusOK, result)
 }
 
-func (t *Table[V]) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
-	if err := cmp.Or(checkParameters(query, "watch"), t.check(r.Context(), key, t.options.Timeout)); err != nil {
+func (t *httpTable) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := cmp.Or(checkParameters(query, "watch"), t.raw.check(r.Context(), key, t.raw.Timeout())); err != nil {
 		return err
 	}
-	return t.streamEvents(w, r, false, func(ctx context.Context) iter.Seq2[Event[V], error] {
-		return t.Watch(ctx, key)
+	return t.streamEvents(w, r, false, func(ctx context.Context) iter.Seq2[watch.Event, error] {
+		return t.raw.Watch(ctx, key)
 	})
 }
 
@@ -238,31 +238,31 @@ func eventID(cursor watch.Cursor, maxBytes int) string {
 	return id
 }
 
-func (t *Table[V]) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *httpTable) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	prefix := query.Get("prefix")
 	if err := checkParameters(query, "watch", "prefix", "cursor"); err != nil {
 		return err
 	}
 	// A browser repeats the original URL when it reconnects, so the header is newer than the parameter.
-	var cursor Cursor
+	var cursor watch.Cursor
 	if id := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("cursor")); id != resyncEventID {
 		if err := cursor.UnmarshalText([]byte(id)); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(cursor.raw.Check(t.name, prefix), t.check(r.Context(), prefix, t.options.Timeout)); err != nil {
+	if err := cmp.Or(cursor.Check(t.raw.Name(), prefix), t.raw.check(r.Context(), prefix, t.raw.Timeout())); err != nil {
 		return err
 	}
 	// A client that lost its connection during a listing has no cursor, and must drop what it has received.
-	return t.streamEvents(w, r, cursor.IsZero(), func(ctx context.Context) iter.Seq2[Event[V], error] {
-		return t.WatchPrefix(ctx, prefix, ResumeFrom(cursor))
+	return t.streamEvents(w, r, cursor.IsZero(), func(ctx context.Context) iter.Seq2[watch.Event, error] {
+		return t.raw.WatchPrefix(ctx, prefix, cursor)
 	})
 }
 
 // streamEvents sends a watch as server-sent events until the watch ends or the client leaves. Each event counts
 // toward the client's byte limit while it is sent. If an event does not fit, the watch ends with ErrTooManyBytes.
-func (t *Table[V]) streamEvents(
-	w http.ResponseWriter, r *http.Request, resync bool, watch func(context.Context) iter.Seq2[Event[V], error],
+func (t *httpTable) streamEvents(
+	w http.ResponseWriter, r *http.Request, resync bool, events func(context.Context) iter.Seq2[watch.Event, error],
 ) error {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default.
@@ -282,16 +282,16 @@ func (t *Table[V]) streamEvents(
 
 	maxIDBytes := maxEventIDBytes(r)
 	if resync {
-		stream.send(t.formatEvent(ctx, Event[V]{Type: EventResync}, nil, maxIDBytes))
+		stream.send(t.formatEvent(ctx, watch.Event{Kind: watch.Resync}, nil, maxIDBytes))
 	}
-	for event, err := range watch(ctx) {
+	for event, err := range events(ctx) {
 		if ctx.Err() != nil {
 			break
 		}
 		text := t.formatEvent(ctx, event, err, maxIDBytes)
 		release, err := policy.ReserveBytes(ctx, int64(len(text)))
 		if err != nil {
-			stream.send(t.formatEvent(ctx, Event[V]{}, err, maxIDBytes))
+			stream.send(t.formatEvent(ctx, watch.Event{}, err, maxIDBytes))
 			break
 		}
 		stream.send(text)
@@ -300,23 +300,23 @@ func (t *Table[V]) streamEvents(
 	return nil
 }
 
-func (t *Table[V]) formatEvent(ctx context.Context, event Event[V], err error, maxIDBytes int) []byte {
-	name := event.Type.String()
+func (t *httpTable) formatEvent(ctx context.Context, event watch.Event, err error, maxIDBytes int) []byte {
+	name := event.Kind.String()
 	var document any = struct{}{}
-	switch event.Type {
-	case EventPut, EventDelete, EventExpire:
-		document = t.entryToJSON(ctx, event.Entry, event.Type == EventPut, err)
-	case EventSynced, EventResync:
+	switch event.Kind {
+	case watch.Put, watch.Delete, watch.Expire:
+		document = t.entryToJSON(ctx, &event.Record, event.Kind == watch.Put)
+	case watch.Synced, watch.Resync:
 	default:
 		name = "failure" // EventSource uses "error" for its connection.
 		_, document = describeError(err)
 	}
 	data, _ := json.Marshal(document) // The documents have only strings, numbers and valid JSON.
 	text := fmt.Appendf(nil, "event: %s\ndata: %s\n", name, data)
-	if event.Type == EventResync {
+	if event.Kind == watch.Resync {
 		text = fmt.Appendf(text, "id: %s\n", resyncEventID)
 	} else if !event.Cursor.IsZero() {
-		text = fmt.Appendf(text, "id: %s\n", eventID(event.Cursor.raw, maxIDBytes))
+		text = fmt.Appendf(text, "id: %s\n", eventID(event.Cursor, maxIDBytes))
 	}
 	return append(text, '\n')
 }

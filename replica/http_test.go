@@ -232,10 +232,7 @@ func TestServeHTTP_WritesKeepWhatGetDoesNotShow(t *testing.T) {
 			Items  []string `json:"items"`
 			Coupon string   `json:"coupon"`
 		}
-		newer := newTable[newerCart]("carts", Options{})
-		newer.db = shop.carts.db
-		newer.router = shop.carts.router
-		newer.verified.Store(true)
+		newer := retyped[newerCart](t, shop.carts)
 		expectTxnError(t, "Set", newer.Set(ctx, "{a}new", newerCart{Coupon: "kept"}, WithTTL(time.Hour)), nil)
 		expectTxnError(t, "Set", shop.carts.Set(ctx, "{a}secret", webCart{Secret: "kept"}), nil)
 		expectTxnError(t, "Set", shop.carts.Set(ctx, "{a}inf", webCart{Weight: math.Inf(1)}), nil)
@@ -365,4 +362,11 @@ func TestServeHTTP_WatchOutlivesServerTimeoutsAndResumes(t *testing.T) {
 		expectEvents(listing, "resync", "synced")
 		shop.expect(t, 400, "invalid_request", "GET /orders/?watch=true&prefix=b&cursor="+id, "")
 	})
+}
+
+// retyped returns a view of a node's table with another type, as a different release of the program has.
+func retyped[V, Old any](t *testing.T, table *Table[Old]) *Table[V] {
+	typed, err := validateTable[V](table.Name(), Options{})
+	must(t, err)
+	return newTable(table.raw, typed)
 }

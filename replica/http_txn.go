@@ -12,48 +12,29 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// AnyTable is a [*Table] with any type of values.
-type AnyTable interface {
-	// Name returns the name of the table.
-	Name() string
-
-	usableDB() (*DB, error)
-	checkInTxn(txn *Txn, key string) error
-	writeInTxn(txn *Txn, write *mutationJSON) error
-}
-
-func (t *Table[V]) usableDB() (*DB, error) { return t.db, t.err }
-
-func (t *Table[V]) checkInTxn(txn *Txn, key string) error { return t.In(txn).check(key) }
-
-// writeInTxn has the effect of a PUT or a DELETE.
-func (t *Table[V]) writeInTxn(txn *Txn, write *mutationJSON) error {
-	view := t.In(txn)
+// writeInTxn has the effect of a PUT or a DELETE. The transaction has loaded the key.
+func (t *httpTable) writeInTxn(txn *rawTxn, write *mutationJSON) error {
+	var options writeOptions
 	if write.Delete {
-		return view.Delete(write.Key)
+		return txn.Delete(t.raw, write.Key, options)
 	}
-	record, err := view.record(write.Key)
+	record := txn.Loaded(t.raw.key(write.Key))
+	current, err := t.decode(write.Key, record.Exists, record.Value)
 	if err != nil {
 		return err
 	}
-	var current *V
-	var options []WriteOption
-	if record.Exists {
-		entry, err := t.entry(write.Key, &record)
-		if err != nil {
-			return err
-		}
-		current = &entry.Value
-		options = append(options, WithTTL(record.TTL))
+	encoded, err := current.replace(write.Value)
+	if err != nil {
+		return err
 	}
 	if write.TTL != "" {
-		options = append(options, withTTLText(write.TTL))
+		if err := setTTL(&options, write.TTL); err != nil {
+			return err
+		}
+	} else if record.Exists {
+		options.SetTTL(record.TTL)
 	}
-	value, err := t.codec.FromJSON(write.Value, current)
-	if err != nil {
-		return fmt.Errorf("replica: write key %q of table %q: %w", write.Key, t.name, err)
-	}
-	return view.Set(write.Key, value, options...)
+	return txn.Set(t.raw, write.Key, options, func(protocol.Record) ([]byte, error) { return encoded, nil })
 }
 
 type transactionJSON struct {
@@ -84,39 +65,34 @@ type mutationJSON struct {
 	Delete bool            `json:"delete"`
 }
 
-// TransactionHandler returns a handler that runs transactions on the given tables, for programs in other
-// languages. A request is a POST with conditions and writes in JSON; see docs/tables-http.md. Like
-// [Table.ServeHTTP], the handler needs ClusterKit.Authenticate to check credentials and roles.
-//
-// The error is [ErrInvalid] unless there is at least one table, and all have distinct names and belong to the same
-// node or client.
-func TransactionHandler(tables ...AnyTable) (http.Handler, error) {
+// newTransactionHandler returns a handler that runs transactions on the tables. The error is ErrInvalid unless
+// there is at least one table, and all have distinct names and the same DB.
+func newTransactionHandler(tables []*httpTable) (http.Handler, error) {
 	if len(tables) == 0 {
 		return nil, fmt.Errorf("%w: TransactionHandler has no tables: pass at least one", ErrInvalid)
 	}
-	h := &transactionHandler{tables: make(map[string]AnyTable)}
+	h := &transactionHandler{tables: make(map[string]*httpTable)}
 	for _, table := range tables {
-		r, err := table.usableDB()
-		if err != nil {
+		if err := table.raw.Err(); err != nil {
 			return nil, err
 		}
-		h.db = cmp.Or(h.db, r)
-		if r != h.db || h.tables[table.Name()] != nil {
+		h.db = cmp.Or(h.db, table.raw.DB())
+		if table.raw.DB() != h.db || h.tables[table.raw.Name()] != nil {
 			return nil, fmt.Errorf("%w: table %q is repeated or has another owner: pass tables of one node or client",
-				ErrInvalid, table.Name())
+				ErrInvalid, table.raw.Name())
 		}
-		h.tables[table.Name()] = table
+		h.tables[table.raw.Name()] = table
 	}
 	return h, nil
 }
 
 type transactionHandler struct {
 	db     *DB
-	tables map[string]AnyTable
+	tables map[string]*httpTable
 }
 
 func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if err := h.serve(w, h.db.router.Tracer().ContinueHTTP(r)); err != nil {
+	if err := h.serve(w, h.db.Router().Tracer().ContinueHTTP(r)); err != nil {
 		writeError(w, err)
 	}
 }
@@ -155,8 +131,9 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 	var result struct {
 		Revision uint64 `json:"revision,string"`
 	}
-	options := collectWriteOptions(append(idempotencyOptions(r, body), ReturnRevision(&result.Revision)))
-	err = h.db.transact(r.Context(), request.Tag, func(txn *Txn) error { return h.run(txn, request) }, options)
+	options := idempotencyOptions(r, body)
+	options.revisionOut = &result.Revision
+	err = h.db.transact(r.Context(), request.Tag, func(txn *rawTxn) error { return h.run(txn, request) }, options)
 	if err != nil {
 		return err
 	}
@@ -213,12 +190,12 @@ func parseTransaction(body []byte) (*transactionJSON, error) {
 	return &request, nil
 }
 
-func (h *transactionHandler) run(txn *Txn, request *transactionJSON) error {
+func (h *transactionHandler) run(txn *rawTxn, request *transactionJSON) error {
 	if err := h.load(txn, request); err != nil {
 		return err
 	}
 	for i, condition := range request.Conditions {
-		if !condition.holds(txn.records[protocol.Key{Table: condition.Table, Name: condition.Key}]) {
+		if !condition.holds(txn.Loaded(protocol.Key{Table: condition.Table, Name: condition.Key})) {
 			return fmt.Errorf("%w: condition %d, on key %q of table %q",
 				ErrConditionFailed, i, condition.Key, condition.Table)
 		}
@@ -233,7 +210,7 @@ func (h *transactionHandler) run(txn *Txn, request *transactionJSON) error {
 }
 
 // load checks the keys of the request, and reads them in one round trip.
-func (h *transactionHandler) load(txn *Txn, request *transactionJSON) error {
+func (h *transactionHandler) load(txn *rawTxn, request *transactionJSON) error {
 	var keys []protocol.Key
 	for _, condition := range request.Conditions {
 		keys = append(keys, protocol.Key{Table: condition.Table, Name: condition.Key})
@@ -246,7 +223,7 @@ func (h *transactionHandler) load(txn *Txn, request *transactionJSON) error {
 		if table == nil {
 			return fmt.Errorf("%w: this handler does not serve the table %q", ErrInvalid, key.Table)
 		}
-		if err := table.checkInTxn(txn, key.Name); err != nil {
+		if err := txn.check(table.raw, key.Name); err != nil {
 			return err
 		}
 	}

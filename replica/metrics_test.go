@@ -205,7 +205,7 @@ func TestMetrics_UnknownTablesAddNoSeries(t *testing.T) {
 		for i := range 10 {
 			table, err := Dial[int](c, "unknown"+strconv.Itoa(i), Options{})
 			must(l.T, err)
-			table.verified.Store(true) // Like a client that skips the check of the declaration.
+			table.raw = table.raw.DB().LocalTable(table.Name(), 0) // It skips the check of the declaration.
 			if err := table.Set(l.ctx, "key", 1); !errors.Is(err, ErrUnknownTable) {
 				l.T.Fatalf("Set = %v, want ErrUnknownTable", err)
 			}

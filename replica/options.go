@@ -1,11 +1,11 @@
 package replica
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
@@ -16,15 +16,6 @@ const (
 	MaxKeyBytes = protocol.MaxKeyBytes
 	// MaxValueBytes is the maximum encoded size of a value, and of the argument or result of a Method: 1 MiB.
 	MaxValueBytes = protocol.MaxValueBytes
-)
-
-const (
-	defaultTimeout       = 10 * time.Second
-	defaultLogBytes      = 64 << 20
-	minLogBytes          = 32 << 20
-	maxLogBytes          = 2 << 30
-	defaultRetainBytes   = 32 << 20
-	defaultSlowThreshold = 50 * time.Millisecond
 )
 
 // Codec converts values to and from bytes. Its methods must be safe for concurrent use.
@@ -107,39 +98,18 @@ type NodeOptions struct {
 	SlowReplicaThreshold time.Duration
 }
 
-// withDefaults fills in the defaults that package storage does not, and validates the result.
-func (o NodeOptions) withDefaults() (NodeOptions, error) {
-	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
-	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
-	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
-	var errs []error
-	require := func(valid bool, field, advice string) {
-		if !valid {
-			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", ErrInvalid, field, advice))
-		}
+// Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
+// declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
+func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
+	s, err := storeOf(tablehost.Of(node))
+	if err != nil {
+		return err
 	}
-	require(o.CacheBytes >= 0, "CacheBytes", "a positive size")
-	require(o.LogBytes >= minLogBytes && o.LogBytes <= maxLogBytes, "LogBytes", "32 MiB to 2 GiB")
-	require(o.MemoryBytes == 0 || o.MemoryBytes >= 16<<20, "MemoryBytes", "at least 16 MiB")
-	require(o.RetainBytes >= 1<<20, "RetainBytes", "at least 1 MiB")
-	require(o.SlowReplicaThreshold > 0, "SlowReplicaThreshold", "a positive duration")
-	return o, errors.Join(errs...)
+	return s.Configure(storeOptions(options))
 }
 
 // WriteOption changes one write.
 type WriteOption func(*writeOptions)
-
-type writeOptions struct {
-	// ttl is as in protocol.Mutation.
-	ttl            time.Duration
-	condition      protocol.Condition
-	revision       uint64
-	idempotencyKey string
-	revisionOut    *uint64
-	// requestHash identifies the HTTP request that the call serves, or is 0.
-	requestHash uint64
-	err         error
-}
 
 func collectWriteOptions(options []WriteOption) writeOptions {
 	if len(options) == 0 {
@@ -152,36 +122,9 @@ func collectWriteOptions(options []WriteOption) writeOptions {
 	return collected
 }
 
-func (o *writeOptions) setRevision(revision uint64) {
-	if o.revisionOut != nil {
-		*o.revisionOut = revision
-	}
-}
-
-// ttlSetting converts a TTL of the API, where 0 means none, to one of the protocol.
-func ttlSetting(ttl time.Duration) (time.Duration, error) {
-	if ttl < 0 || ttl > protocol.MaxTTL {
-		return 0, fmt.Errorf("%w: the TTL is %v: use 0 to 100 years", ErrInvalid, ttl)
-	}
-	return cmp.Or(ttl, protocol.NoTTL), nil
-}
-
 // WithTTL gives the key its own TTL in the place of Options.TTL. With 0 the key does not expire.
 func WithTTL(ttl time.Duration) WriteOption {
-	return func(o *writeOptions) {
-		setting, err := ttlSetting(ttl)
-		o.ttl = setting
-		o.err = errors.Join(o.err, err)
-	}
-}
-
-// setCondition requires that the key has the revision, where 0 means absent.
-func (o *writeOptions) setCondition(condition protocol.Condition, revision uint64) {
-	if o.condition != protocol.Always && o.revision != revision {
-		o.err = errors.Join(o.err, fmt.Errorf("%w: two conditions contradict each other: pass only one", ErrInvalid))
-	}
-	o.condition = condition
-	o.revision = revision
+	return func(o *writeOptions) { o.SetTTL(ttl) }
 }
 
 // IfAbsent makes the write fail with ErrConditionFailed if the key exists.
@@ -204,13 +147,7 @@ func IfRevision(revision uint64) WriteOption {
 // A repetition with another value, option or argument returns ErrKeyReused. The functions of two Updates
 // cannot be compared, so any Update with the same idempotency key counts as a repetition.
 func WithIdempotencyKey(key string) WriteOption {
-	return func(o *writeOptions) {
-		o.idempotencyKey = key
-		if key == "" || len(key) > protocol.MaxIdempotencyKeyBytes {
-			o.err = errors.Join(o.err, fmt.Errorf("%w: the idempotency key has %d bytes: use 1 to %d",
-				ErrInvalid, len(key), protocol.MaxIdempotencyKeyBytes))
-		}
-	}
+	return func(o *writeOptions) { o.SetIdempotencyKey(key) }
 }
 
 // ReturnRevision stores the revision of a successful write in *revision. It stores 0 if the call changed

@@ -129,20 +129,20 @@ func TestGetStale_RespectsMaxAgeForUncommittedPrimaryOnlyWrites(t *testing.T) {
 func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a, key := l.on(1), l.keyOn(1)
-		routes := a.numbers.router.Cluster().Routes()
+		routes := a.numbers.raw.DB().Router().Cluster().Routes()
 		partition := routes.Locate(key)
 		_, epoch := routes.Primary(partition)
 		must(l.T, a.numbers.Set(l.ctx, key, 1))
-		read, err := a.numbers.send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
+		read, err := a.numbers.raw.send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
 		must(l.T, err)
 		request := protocol.Request{
 			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.Version() + 100,
-			Keys:   []protocol.Key{a.numbers.key(key)},
+			Keys:   []protocol.Key{a.numbers.raw.key(key)},
 			Write:  protocol.Write{Calls: []protocol.Call{{Epoch: epoch, Since: read.Position}}},
 			Method: protocol.Method{Name: "add", Argument: []byte{1}},
 		}
 		var response protocol.Response
-		a.numbers.store.handleLocal(l.ctx, &request, &response)
+		a.numbers.service.handleLocal(l.ctx, &request, &response)
 		if response.Status != protocol.StatusRedirect {
 			l.T.Errorf("the status is %d, want StatusRedirect", response.Status)
 		}
@@ -191,8 +191,8 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 		jobs, err := Dial[int](l.NewClient(), "jobs", Options{})
 		must(l.T, err)
 		key := protocol.Key{Table: reconcile.SuspectTable("jobs"), Name: "key"}
-		_, err = jobs.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-			Calls:     []protocol.Call{jobs.router.NewCall(l.ctx, "", 0)},
+		_, err = jobs.raw.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+			Calls:     []protocol.Call{jobs.raw.DB().Router().NewCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},
 		}})
 		wantError(l.T, err, ErrDenied)
@@ -235,12 +235,16 @@ func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 }
 
 func TestUpdate_ReportsAnUnreadableFirstResultAsAlreadyApplied(t *testing.T) {
-	table := newTable[int]("numbers", Options{})
-	const cborText = "\x61a"
-	_, err := table.decodeUpdateResult(append([]byte{updateStored}, cborText...))
-	if !errors.Is(err, ErrAlreadyApplied) {
-		t.Errorf("got the error %v, want ErrAlreadyApplied", err)
-	}
+	runNotes(t, 1, func(l notesLab) {
+		ctx, once := l.T.Context(), WithIdempotencyKey("once")
+		_, err := l.table().Update(ctx, "key", func(text *string, _ *Tx) error {
+			*text = "not a number"
+			return nil
+		}, once)
+		must(l.T, err)
+		_, err = retyped[int](l.T, l.table()).Update(ctx, "key", incrementNumber, once)
+		wantError(l.T, err, ErrAlreadyApplied)
+	})
 }
 
 func TestGetStale_AsksThePrimaryIfAReplicaIsSilent(t *testing.T) {

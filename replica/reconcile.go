@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
@@ -55,10 +55,12 @@ import (
 // A crash of a Volatile node destroys its replicas. Such a node therefore starts no calls while it has the
 // only in-sync replica of a partition, unless the cluster setting MinInSyncReplicas is 1.
 func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (again time.Duration, err error)) {
-	if t.err != nil && !errors.Is(t.err, tablehost.ErrStarted) {
+	switch err := t.raw.Err(); {
+	case errors.Is(err, clusterkit.ErrStarted):
+		panic(err)
+	case err != nil:
 		return // Start reports the error.
-	}
-	if t.store == nil {
+	case t.service == nil:
 		panic(fmt.Errorf("%w: call Reconcile on a table of New, before Start", ErrInvalid))
 	}
 	call := func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error) {
@@ -75,8 +77,8 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 	if f == nil {
 		call = nil
 	}
-	err := t.store.declareReconciler(t.name, call)
-	if errors.Is(err, errDeclaredLate) {
+	err := t.service.declareReconciler(t.Name(), call)
+	if errors.Is(err, clusterkit.ErrStarted) {
 		panic(err)
 	}
 }
@@ -85,8 +87,8 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 // because it crashed the process. To unpark a key, write or delete it. The error is [ErrUnknownTable] if
 // the table has no Reconcile function. Options.Timeout applies as in [Table.Scan].
 func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
-	if t.err != nil {
-		return nil, t.err
+	if err := t.raw.Err(); err != nil {
+		return nil, err
 	}
-	return reconcile.Parked(ctx, t.router, t.name, t.options.Timeout)
+	return reconcile.Parked(ctx, t.raw.DB().Router(), t.Name(), t.raw.Timeout())
 }

@@ -191,7 +191,7 @@ func TestReconcile_SchedulesRepeatsAndRetries(t *testing.T) {
 				l.T.Errorf("key %q got %d calls, want %d to %d", key, got, want[0], want[1])
 			}
 		}
-		if backlog, ok := jobs.store.reconcilers.Backlogs()[jobs.Name()]; !ok || backlog.Keys != 0 {
+		if backlog, ok := jobs.service.Backlogs()[jobs.Name()]; !ok || backlog.Keys != 0 {
 			l.T.Errorf("%d tasks remain for deleted keys", backlog.Keys)
 		}
 	})

@@ -46,7 +46,7 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 	for _, source := range []int{none, 0, 0, 2, 1} {
 		lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
 			time.Sleep(time.Until(end)) // Each bubble starts at the same virtual time.
-			s := l.Running()[1].App.store
+			s := l.Running()[1].App.service
 			possibleLosses.Store(0)
 			if source != none {
 				if err := s.Import(l.T.Context(), backups[source]); err != nil {
@@ -89,7 +89,7 @@ func TestImport_EndsTheEpochOfOtherStores(t *testing.T) {
 		l.Await(time.Second, "the hook for the old epoch", func() bool { return hookEpoch.Load() == before.Epoch })
 
 		err = node.Kit.Write(ctx, "k", func(context.Context, clusterkit.Ownership) error {
-			return node.App.store.Import(ctx, []byte(`{"format":1}`))
+			return node.App.service.Import(ctx, []byte(`{"format":1}`))
 		})
 		if !errors.Is(err, clusterkit.ErrUnknown) {
 			t.Errorf("got %v for a Write during the restore, want ErrUnknown", err)
@@ -110,30 +110,30 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 	}
 	lab.Run(t, 1, true, declareNotes, func(l *lab.Lab[*Table[string]]) {
 		t, ctx, notes := l.T, l.T.Context(), l.Running()[1].App
-		s := notes.store
+		s := notes.service
 		if err := s.Import(ctx, []byte(`{"format":1}`)); err != nil {
 			t.Fatal(err)
 		}
-		routes, err := s.router.Routes(ctx)
+		routes, err := s.DB().Router().Routes(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
 		target := router.ShardOf(routes, "k")
-		first, size := fsm.RevisionRange(s.node.Topology().Offsets, 0)
+		first, size := fsm.RevisionRange(l.Running()[1].Kit.Snapshot().Offsets, 0)
 		calls := make([]protocol.Call, protocol.MaxItems) // Each call consumes a revision.
 		for range size / 2 / protocol.MaxItems {
 			for i := range calls {
 				calls[i] = protocol.Call{ID: protocol.CallID{byte(i), byte(i >> 8)}, Failed: i > 0}
 			}
 			request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.key("k"), TTL: protocol.NoTTL}},
+				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.raw.key("k"), TTL: protocol.NoTTL}},
 			}}
 			var response protocol.Response
-			err := s.router.SendToShard(ctx, target, &request, &response)
+			err := s.DB().Router().SendToShard(ctx, target, &request, &response)
 			if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		l.Await(time.Second, "a higher offset", func() bool { return s.node.Topology().Offsets.Revision > first })
+		l.Await(time.Second, "a higher offset", func() bool { return l.Running()[1].Kit.Snapshot().Offsets.Revision > first })
 	})
 }

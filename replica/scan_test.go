@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // notesLab is a cluster with a table of strings, and with the least memory for its log.
@@ -189,10 +188,7 @@ func TestScan_ContinuesAfterUndecodableValue(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) *Table[int] { return New[int](node, "numbers", Options{}) }
 	lab.Run(t, 1, true, declare, func(l *lab.Lab[*Table[int]]) {
 		ctx, table := l.T.Context(), l.Running()[1].App
-		damaged := protocol.Mutation{Key: table.key("{t}a"), Value: []byte("not a number")}
-		if err := errors.Join(table.write(ctx, damaged, writeOptions{}), table.Set(ctx, "{t}b", 2)); err != nil {
-			l.T.Fatal(err)
-		}
+		must(l.T, retyped[string](l.T, table).Set(ctx, "{t}a", "not a number"), table.Set(ctx, "{t}b", 2))
 		var got []string
 		for entry, err := range table.Scan(ctx, "") {
 			got = append(got, fmt.Sprint(entry.Key, " ", entry.Value, err != nil))

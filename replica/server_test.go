@@ -144,7 +144,7 @@ func TestPipelinedReads_HoldLimitedMemory(t *testing.T) {
 		partition, err := blobs.Partition(key)
 		must(l.T, err)
 		request := protocol.Request{
-			Op: protocol.OpGet, Partition: partition, PartitionCount: 6, Keys: []protocol.Key{blobs.key(key)},
+			Op: protocol.OpGet, Partition: partition, PartitionCount: 6, Keys: []protocol.Key{blobs.raw.key(key)},
 		}
 
 		near, far := net.Pipe()
@@ -163,7 +163,7 @@ func TestPipelinedReads_HoldLimitedMemory(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Millisecond) // Virtual time advances when all calls are queued.
-		connection.Go(func() { blobs.store.serve(far) })
+		connection.Go(func() { blobs.service.serve(far) })
 		connection.Go(func() { _ = client.Run(l.ctx) })
 		time.Sleep(time.Second)
 		close(reader.released)

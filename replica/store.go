@@ -5,14 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 
-	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
@@ -45,9 +41,9 @@ type store struct {
 	opened bool
 	// declarationErrs make Start fail.
 	declarationErrs []error
-	tables          map[string]*declaration
+	tables          map[string]*servedTable
 	reconcileFuncs  map[string]reconcile.Func
-	options         NodeOptions
+	options         storeOptions
 	// adjustServer lets tests inject faults.
 	adjustServer func(*server.Config)
 
@@ -61,25 +57,8 @@ type store struct {
 	reportListener net.Listener
 }
 
-// declaration is the part of a table that does not depend on the type of its values.
-type declaration struct {
-	name    string
-	options Options
-	// schema describes the type and codec of the values.
-	schema []byte
-	// format is nil in an internal table.
-	format  valueFormat
-	methods map[string]methodFunc
-	// methodSlots is a semaphore for the table's running methods. The calls of clients use clientMethodSlots.
-	methodSlots, clientMethodSlots chan struct{}
-	// serveKeys serves the table on the node's HTTP API. It is nil in a table of Dial.
-	serveKeys func(http.ResponseWriter, *http.Request) error
-}
-
-var errDeclaredLate = fmt.Errorf("%w: declare tables, methods and reconcilers before Start", tablehost.ErrStarted)
-
 func newStore(node tablehost.Host) tablehost.Service {
-	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*declaration)}
+	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*servedTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, store: s}
@@ -91,7 +70,7 @@ func newStore(node tablehost.Host) tablehost.Service {
 	return s
 }
 
-// storeOf returns the node's store, and attaches it if necessary.
+// storeOf returns the node's service, and attaches one if necessary. The error is ErrStarted if it is too late.
 func storeOf(node tablehost.Node) (*store, error) {
 	service, err := node.Attach(newStore)
 	if err != nil {
@@ -100,54 +79,21 @@ func storeOf(node tablehost.Node) (*store, error) {
 	return service.(*store), nil
 }
 
-// declare calls add, which changes the declarations, unless the node has started. It returns the error of
-// add, which also makes Start fail.
-func (s *store) declare(add func() error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.opened {
-		return errDeclaredLate
-	}
-	err := add()
-	if err != nil {
-		s.declarationErrs = append(s.declarationErrs, err)
-	}
-	return err
+// attachedStore returns the node's service, or nil if the node declares no tables.
+func attachedStore(node tablehost.Node) *store {
+	s, _ := node.Service().(*store)
+	return s
 }
 
-// declareReconciler adds the Reconcile function of a table.
-func (s *store) declareReconciler(table string, call reconcile.Func) error {
-	return s.declare(func() error {
-		if call == nil || s.reconcileFuncs[table] != nil {
-			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil", ErrInvalid, table)
-		}
-		s.reconcileFuncs[table] = call
-		suspects := reconcile.SuspectTable(table)
-		s.tables[suspects] = &declaration{name: suspects}
+// DB returns the DB for the node's own calls.
+func (s *store) DB() *DB { return s.db }
+
+// Server returns the server, or nil until Open has succeeded.
+func (s *store) Server() *server.Server {
+	if !s.running.Load() {
 		return nil
-	})
-}
-
-// tableNames returns the sorted names of the application's tables.
-func (s *store) tableNames() []string {
-	names := slices.Sorted(maps.Keys(s.tables))
-	return slices.DeleteFunc(names, func(name string) bool { return s.tables[name].format == nil })
-}
-
-// Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
-// declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
-func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
-	s, err := storeOf(tablehost.Of(node))
-	if err != nil {
-		return err
 	}
-	return s.declare(func() error {
-		if _, err := options.withDefaults(); err != nil {
-			return err
-		}
-		s.options = options
-		return nil
-	})
+	return s.server
 }
 
 // Open implements tablehost.Service.
@@ -180,17 +126,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	if s.reportListener, err = s.node.ListenStream(stats.ReportProtocol); err != nil {
 		return err
 	}
-	var described []stats.Table
-	formats := make(map[string]backup.Format)
-	for _, name := range s.tableNames() {
-		table := s.tables[name]
-		formats[name] = table.format
-		described = append(described, stats.Table{
-			Name: name, Codec: table.format.Name(), TTL: table.options.TTL, PrimaryOnly: table.options.PrimaryOnly,
-		})
-	}
-	s.counters = stats.NewCounters(s.node, described)
-	s.backups = backup.NewManager(s.node, s.router, formats)
+	s.openStatsAndBackups()
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
@@ -211,6 +147,20 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	s.server, err = server.Open(config)
 	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks)
 	return err
+}
+
+func (s *store) openStatsAndBackups() {
+	var described []stats.Table
+	formats := make(map[string]backup.Format)
+	for _, name := range s.tableNames() {
+		table := s.tables[name]
+		formats[name] = table.Format
+		described = append(described, stats.Table{
+			Name: name, Codec: table.Format.Name(), TTL: table.TTL, PrimaryOnly: table.PrimaryOnly,
+		})
+	}
+	s.counters = stats.NewCounters(s.node, described)
+	s.backups = backup.NewManager(s.node, s.router, formats)
 }
 
 func (s *store) closeListeners() {
@@ -250,18 +200,18 @@ func (s *store) handleNotice(notice engine.Notice) {
 			"and was not restored from a backup", "node", notice.Node, "partition", notice.Partition,
 			"entries", notice.Entries)
 	case engine.NoticeUncleanFailover:
-		for _, table := range s.tables {
-			if !table.options.PrimaryOnly {
+		for name, table := range s.tables {
+			if !table.PrimaryOnly {
 				continue
 			}
 			s.counters.CountPossibleLoss()
-			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", table.name,
+			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", name,
 				"partition", notice.Partition, "previous_primary", notice.Node)
-			if table.options.OnPossibleLoss == nil {
+			if table.OnPossibleLoss == nil {
 				continue
 			}
-			if err := guard.Run(func() { table.options.OnPossibleLoss(notice.Partition) }); err != nil {
-				s.logger.Error("OnPossibleLoss failed", "table", table.name, "error", guard.WithStack(err))
+			if err := guard.Run(func() { table.OnPossibleLoss(notice.Partition) }); err != nil {
+				s.logger.Error("OnPossibleLoss failed", "table", name, "error", guard.WithStack(err))
 			}
 		}
 	}

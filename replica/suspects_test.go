@@ -134,7 +134,7 @@ func startCrashCluster(t *testing.T, size int, volatile bool) *crashCluster {
 			return false
 		}
 		c.client.Refresh()
-		routes := c.jobs.router.Cluster().Routes()
+		routes := c.jobs.raw.DB().Router().Cluster().Routes()
 		isIncomplete := func(partition int) bool { return len(routes.InSync(partition)) < size }
 		return !slices.ContainsFunc([]int{0, 1, 2}, isIncomplete)
 	})

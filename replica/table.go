@@ -3,24 +3,16 @@ package replica
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
-	"runtime"
-	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
-	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -31,20 +23,11 @@ import (
 // Every method may fail with [ErrUnavailable], and every write with [ErrUnknown]. A method retries until
 // its context is done, or for Options.Timeout if the context has no deadline.
 type Table[V any] struct {
-	*declaration
-	codec  *codec.Typed[V]
-	db     *DB
-	router *router.Router
-	// store is nil in a table of Dial.
-	store *store
-	// err is the error of the declaration. Every call returns it.
-	err error
-	// verified is true once a table of Dial is known to match the declaration on the nodes.
-	verified atomic.Bool
-	// checking is a lock that lets one scan or watch verify the table for all others.
-	checking chan struct{}
-	// grants caches the result of writeGrants.
-	grants atomic.Pointer[writeGrants]
+	raw     *rawTable
+	values  rawValues[V]
+	handler *httpTable
+	// service is nil in a table of Dial.
+	service *store
 }
 
 // Entry is a key with its value and metadata.
@@ -66,24 +49,23 @@ func validateName(kind, name string) error {
 	return nil
 }
 
-// newTable returns a table without a router. Its err is set if the declaration is invalid.
-func newTable[V any](name string, options Options) *Table[V] {
-	t := &Table[V]{declaration: &declaration{name: name, options: options, methods: make(map[string]methodFunc)}}
-	t.checking = make(chan struct{}, 1)
-	t.options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
+// validateTable checks a declaration, and returns the codec of its values.
+func validateTable[V any](name string, options Options) (*codec.Typed[V], error) {
 	var typed *codec.Typed[V]
 	err := tableerr.FromFault(guard.Call(func() (err error) {
 		typed, err = codec.For[V](options.Codec)
 		return err
 	}))
 	if err := cmp.Or(validateName("table", name), options.validate(), err); err != nil {
-		t.err = fmt.Errorf("replica: table %q: %w", name, err)
-		return t
+		return nil, fmt.Errorf("replica: table %q: %w", name, err)
 	}
-	t.codec = typed
-	t.schema = typed.Schema()
-	t.format = typed
-	return t
+	return typed, nil
+}
+
+// newTable adds types to a raw table. The codec may be nil if the raw table is invalid.
+func newTable[V any](raw *rawTable, typed *codec.Typed[V]) *Table[V] {
+	values := rawValues[V]{Table: raw.Name(), Codec: typed}
+	return &Table[V]{raw: raw, values: values, handler: newHTTPTable(raw, values)}
 }
 
 // New declares a table on a node. Call it before Start, with the same name, type and options on every node.
@@ -95,29 +77,28 @@ func newTable[V any](name string, options Options) *Table[V] {
 // A rolling restart may add tables. A call fails with [ErrUnknownTable] while its primary lacks the table.
 // A cluster's first tables start to work when every node declares one.
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
-	t := newTable[V](name, options)
+	t, err := declareTable[V](node, name, options)
+	if err != nil {
+		return newTable[V](invalidTable(name, err), nil)
+	}
+	return t
+}
+
+func declareTable[V any](node *clusterkit.ClusterKit, name string, options Options) (*Table[V], error) {
 	s, err := storeOf(tablehost.Of(node))
 	if err != nil {
-		t.err = err
-		return t
+		return nil, err
 	}
-	t.store = s
-	t.db = s.db
-	t.router = s.router
-	t.methodSlots = make(chan struct{}, max(8, 2*runtime.GOMAXPROCS(0)))
-	t.clientMethodSlots = make(chan struct{}, cap(t.methodSlots))
-	t.serveKeys = t.serveNodeAPI
-	t.verified.Store(true)
-	t.err = s.declare(func() error {
-		if s.tables[name] != nil {
-			return fmt.Errorf("%w: table %q is declared twice: share one Table", ErrInvalid, name)
-		}
-		if t.err == nil {
-			s.tables[name] = t.declaration
-		}
-		return t.err
+	typed, err := validateTable[V](name, options)
+	if err != nil {
+		return nil, s.Reject(err)
+	}
+	t := newTable(s.DB().LocalTable(name, options.Timeout), typed)
+	t.service = s
+	return t, s.DeclareTable(name, declaration{
+		Format: typed, HTTP: t.handler,
+		TTL: options.TTL, PrimaryOnly: options.PrimaryOnly, OnPossibleLoss: options.OnPossibleLoss,
 	})
-	return t
 }
 
 // Dial returns a table of the cluster that c is connected to. It does not use the network, and the table is
@@ -131,129 +112,28 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 // If the cluster is redeployed with a new ID, calls fail with client.ErrClusterChanged, together with
 // [ErrUnavailable] or [ErrUnknown]. To use the new cluster, create a new client.
 func Dial[V any](c *client.Client, name string, options Options) (*Table[V], error) {
-	t := newTable[V](name, options)
-	if t.err != nil {
-		return nil, t.err
+	typed, err := validateTable[V](name, options)
+	if err != nil {
+		return nil, err
 	}
-	t.db = ClientDB(c)
-	t.router = t.db.router
-	return t, nil
+	return newTable(ClientDB(c).RemoteTable(name, options.Timeout, typed.Compatible), typed), nil
 }
 
 // Name returns the name of the table.
-func (t *Table[V]) Name() string { return t.name }
+func (t *Table[V]) Name() string { return t.raw.Name() }
 
 // Partition returns the index of the partition that holds a key. Unlike ClusterKit.GetPartition, it respects
 // hash tags. It does not block, and fails with clusterkit.ErrNotReady until the topology is known.
-func (t *Table[V]) Partition(key string) (int, error) {
-	if t.err != nil {
-		return 0, t.err
-	}
-	routes := t.router.Cluster().Routes()
-	if routes == nil {
-		return 0, tablehost.ErrNotReady
-	}
-	return routes.Locate(key), nil
-}
-
-func (t *Table[V]) key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
-
-// begin starts a call that concerns the key or prefix name. It applies the default timeout.
-// The caller must call cancel, even after an error.
-func (t *Table[V]) begin(ctx context.Context, name string) (_ context.Context, cancel context.CancelFunc, _ error) {
-	if t.err != nil {
-		return ctx, func() {}, t.err
-	}
-	ctx, cancel = t.withTimeout(ctx)
-	return ctx, cancel, t.verify(ctx, name)
-}
-
-// withTimeout applies the default timeout to a context without a deadline.
-func (t *Table[V]) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, t.options.Timeout)
-}
-
-// verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
-func (t *Table[V]) verify(ctx context.Context, name string) error {
-	if t.verified.Load() {
-		return nil
-	}
-	response, err := t.send(ctx, name, t.describeRequest())
-	if err != nil {
-		return err
-	}
-	return t.verifySchema(response.Result)
-}
-
-// verifyFallbackDelay is how long verifyOnAnyNode waits for the first node before it asks the others.
-const verifyFallbackDelay = 500 * time.Millisecond
-
-// verifyOnAnyNode is verify for a call that must not depend on one primary. If no node confirms the table,
-// the error is that of the key's primary.
-func (t *Table[V]) verifyOnAnyNode(ctx context.Context, name string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var others sync.WaitGroup
-	defer others.Wait()
-	defer cancel()
-	ask := func(target router.Shard) {
-		var response protocol.Response
-		err := t.router.SendToShard(ctx, target, t.describeRequest(), &response)
-		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(response.Result) == nil {
-			cancel()
-		}
-	}
-	others.Go(func() {
-		routes, err := t.router.Routes(ctx)
-		if err != nil || !wakeup.Sleep(ctx, verifyFallbackDelay) {
-			return
-		}
-		asked := make(map[string]bool)
-		for _, target := range router.ShardsOf(routes, "") {
-			if node, _ := routes.Primary(target.Partition); !asked[node] {
-				asked[node] = true
-				others.Go(func() { ask(target) })
-			}
-		}
-	})
-	if err := t.verify(ctx, name); !t.verified.Load() {
-		return err
-	}
-	return nil
-}
-
-func (t *Table[V]) describeRequest() *protocol.Request {
-	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}}
-}
-
-// verifySchema marks the table as verified if it is compatible with a node's declaration.
-func (t *Table[V]) verifySchema(schema []byte) error {
-	if err := t.codec.Compatible(schema); err != nil {
-		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
-	}
-	t.verified.Store(true)
-	return nil
-}
-
-// send sends a request to the primary of a key, and converts the response's status to an error.
-func (t *Table[V]) send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
-	var response protocol.Response
-	if err := t.router.SendByKey(ctx, name, request, &response); err != nil {
-		return response, err
-	}
-	return response, tableerr.FromResponse(&response)
-}
+func (t *Table[V]) Partition(key string) (int, error) { return t.raw.Partition(key) }
 
 // entry decodes a record. The error is ErrNotFound if the record does not exist.
 func (t *Table[V]) entry(key string, record *protocol.Record) (Entry[V], error) {
 	if !record.Exists {
 		return Entry[V]{}, ErrNotFound
 	}
-	value, err := t.codec.Decode(record.Value)
+	value, err := t.values.Decode(key, record.Value)
 	if err != nil {
-		return Entry[V]{}, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
+		return Entry[V]{}, err
 	}
 	return Entry[V]{Key: key, Value: value, Revision: record.Revision, TTL: record.Remaining}, nil
 }
@@ -288,105 +168,42 @@ func (t *Table[V]) GetStale(ctx context.Context, key string, maxAge time.Duratio
 
 func (t *Table[V]) read(
 	ctx context.Context, key string, maxAge time.Duration, options []ReadOption,
-) (_ Entry[V], err error) {
-	operation := "Get"
-	if maxAge > 0 {
-		operation = "GetStale"
-	}
-	ctx, span := t.router.Tracer().StartCall(ctx, operation, t.name)
-	defer span.End(&err)
-	ctx, cancel, err := t.begin(ctx, key)
-	defer cancel()
-	if err != nil {
-		return Entry[V]{}, err
-	}
-	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.key(key)}}
+) (entry Entry[V], err error) {
+	read := rawRead{MaxAge: maxAge}
 	for _, option := range options {
-		if option.valueLimit < 0 {
-			return Entry[V]{}, fmt.Errorf("%w: the value limit is negative: use 0 for no limit", ErrInvalid)
+		if read.ValueLimit >= 0 { // A later option must not hide an invalid one.
+			read.ValueLimit = option.valueLimit
 		}
-		request.ValueLimit = min(option.valueLimit, protocol.MaxValueBytes)
 	}
-	var response protocol.Response
-	if maxAge > 0 {
-		err = t.router.SendStale(ctx, maxAge, &request, &response)
-	} else {
-		err = t.router.SendByKey(ctx, key, &request, &response)
-	}
-	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
-		return Entry[V]{}, err
-	}
-	record, err := response.OnlyRecord()
-	if err != nil {
-		return Entry[V]{}, err
-	}
-	return t.entry(key, record)
+	err = t.raw.Get(ctx, key, read, func(record *protocol.Record) (err error) {
+		entry, err = t.entry(key, record)
+		return err
+	})
+	return entry, err
 }
 
 // Set stores a value under a key, and restarts the key's TTL. The zero value is an ordinary value.
 // The error is [ErrConditionFailed], [ErrTooLarge], [ErrType] or [ErrKeyReused] if the write is refused.
-func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) (err error) {
-	ctx, span := t.router.Tracer().StartCall(ctx, "Set", t.name)
-	defer span.End(&err)
-	if t.err != nil {
-		return t.err
-	}
-	encoded, err := t.codec.Encode(value)
-	if err != nil {
-		return fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
-	}
-	return t.write(ctx, protocol.Mutation{Key: t.key(key), Value: encoded}, collectWriteOptions(options))
+func (t *Table[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) error {
+	encode := func() ([]byte, error) { return t.values.Encode(key, value, false, nil) }
+	return t.raw.Set(ctx, key, collectWriteOptions(options), encode)
 }
 
 // Delete removes a key. Deleting a key that does not exist is not an error. Delete works on a full disk.
 // The error is [ErrConditionFailed] or [ErrKeyReused] if the write is refused.
-func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOption) (err error) {
-	ctx, span := t.router.Tracer().StartCall(ctx, "Delete", t.name)
-	defer span.End(&err)
-	return t.write(ctx, protocol.Mutation{Key: t.key(key), Delete: true}, collectWriteOptions(options))
+func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOption) error {
+	return t.raw.Delete(ctx, key, collectWriteOptions(options))
 }
 
-func (t *Table[V]) write(ctx context.Context, mutation protocol.Mutation, options writeOptions) error {
-	if options.err != nil {
-		return options.err
-	}
-	ctx, cancel, err := t.begin(ctx, mutation.Key.Name)
-	defer cancel()
-	if err != nil {
-		return err
-	}
-	mutation.TTL = options.ttl
-	mutation.Condition = options.condition
-	mutation.Revision = options.revision
-	kind := "set"
-	if mutation.Delete {
-		kind = "delete"
-	}
-	call := t.router.NewCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
-	response, err := t.send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
-	}})
-	if err == nil {
-		options.setRevision(response.Revision)
-	}
-	return err
+// SetMany stores many values. It sends them to all partitions concurrently, so it is much faster than
+// calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
+// stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
+func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) error {
+	return rawSetMany(ctx, t.raw, values, collectWriteOptions(options), t.values.Codec.Encode)
 }
 
-// fingerprint hashes what a call asks for. It returns 0 if the call has no idempotency key.
-func (o *writeOptions) fingerprint(kind string, argument []byte) uint64 {
-	if o.idempotencyKey == "" {
-		return 0
-	}
-	b := binary.AppendVarint(append([]byte(kind), 0, byte(o.condition)), int64(o.ttl))
-	b = binary.AppendUvarint(b, o.revision)
-	b = binary.AppendUvarint(b, o.requestHash)
-	return xxhash.Sum64(binary.AppendUvarint(b, xxhash.Sum64(argument)))
-}
-
-// roundFingerprint is fingerprint for a call in a round. Its own revision is remembered only if it asks for it.
-func (o *writeOptions) roundFingerprint(kind string, argument []byte) uint64 {
-	if o.revisionOut != nil {
-		kind = "revision of " + kind
-	}
-	return o.fingerprint(kind, argument)
+// GetMany returns the values of the keys that exist. It reads all partitions concurrently. Each key is read
+// as by Get, but the result is not a snapshot. If the error is a [KeyErrors], the result has the other keys.
+func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (map[string]V, error) {
+	return rawGetMany(ctx, t.raw, keys, t.values.Decode)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -21,9 +20,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
-	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 type tracedTables struct {
@@ -244,88 +241,4 @@ func TestTracing_ReportsRetriesAndErrors(t *testing.T) {
 			l.T.Errorf("got the status %v and %d events, want %v and retries", span.Status(), len(span.Events()), want)
 		}
 	})
-}
-
-// startLoneNode starts a Volatile node in real time. Its table has the key "key".
-func startLoneNode(tb testing.TB, provider trace.TracerProvider) *Table[int] {
-	tb.Helper()
-	node, err := clusterkit.NewClusterKit(clusterkit.Options{
-		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true,
-		Config:  &clusterkit.Config{ReplicationFactor: 1},
-		Network: simnet.New(1).Host("10.0.0.1"), Logger: slog.New(slog.DiscardHandler), TracerProvider: provider,
-		Security: clusterkit.Security{Insecure: true},
-	})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	table := New[int](node, "numbers", Options{Timeout: time.Minute})
-	if err := node.Start(); err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { _ = node.Stop() })
-	if err := table.Set(tb.Context(), "key", 1); err != nil {
-		tb.Fatal(err)
-	}
-	return table
-}
-
-// instrumentation returns functions that run all the tracing code and all the metrics code of one Get.
-func instrumentation(ctx context.Context, table *Table[int]) (tracing, metrics func()) {
-	s := table.store
-	in := newLocalIncoming(&protocol.Request{
-		Op: protocol.OpGet, Keys: []protocol.Key{table.key("key")}, PartitionCount: len(s.node.Topology().Partitions),
-	})
-	tracing = func() {
-		var err error
-		ctx, span := s.router.Tracer().StartCall(ctx, "Get", table.name)
-		defer span.End(&err)
-		s.router.Tracer().Inject(ctx, &in.Request)
-		s.startSpan(in, trace.SpanKindServer)
-		in.endSpan()
-	}
-	metrics = func() {
-		s.startMeasurement(in)
-		in.finishMeasurement()
-	}
-	return tracing, metrics
-}
-
-func TestInstrumentation_DoesNotAllocate(t *testing.T) {
-	tracing, metrics := instrumentation(t.Context(), startLoneNode(t, nil))
-	// The result is rounded down, so the many runs hide the allocations of the node's other goroutines.
-	if allocations := testing.AllocsPerRun(200_000, func() { tracing(); metrics() }); allocations != 0 {
-		t.Errorf("metrics and disabled tracing allocate %v times per request, want 0", allocations)
-	}
-}
-
-// BenchmarkInstrumentation compares the metrics and the disabled tracing of a request with the cheapest whole call:
-// a cached Get on the primary. It times the parts separately, because noise exceeds 2 % of the whole.
-// It compares the fastest batch of each part, which other processes have not interrupted.
-func BenchmarkInstrumentation(b *testing.B) {
-	ctx := b.Context()
-	table := startLoneNode(b, nil)
-	tracing, metrics := instrumentation(ctx, table)
-	get := func() {
-		if _, err := table.Get(ctx, "key"); err != nil {
-			b.Fatal(err)
-		}
-	}
-	const batch = 100
-	tracingTime, metricsTime, getTime := time.Hour, time.Hour, time.Hour
-	timeBatch := func(f func()) time.Duration {
-		started := time.Now()
-		for range batch {
-			f()
-		}
-		return time.Since(started)
-	}
-	for b.Loop() {
-		tracingTime = min(tracingTime, timeBatch(tracing))
-		metricsTime = min(metricsTime, timeBatch(metrics))
-		getTime = min(getTime, timeBatch(get))
-	}
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(getTime)/batch, "ns/get")
-	b.ReportMetric(100*float64(tracingTime)/float64(getTime), "%tracing-off")
-	b.ReportMetric(100*float64(metricsTime)/float64(getTime), "%metrics")
 }

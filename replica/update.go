@@ -1,16 +1,12 @@
 package replica
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
-	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Tx describes the key to the function of an Update or a Method, and lets it delete the key or change its
@@ -30,8 +26,6 @@ type Tx struct {
 	exists, deleted bool
 	ttl             time.Duration
 	err             error
-	// revision is 0 if the value does not exist, or if an earlier function of the round has changed it.
-	revision uint64
 }
 
 // Exists reports whether the key existed before the function was called. If not, the function starts
@@ -49,78 +43,25 @@ func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = ttlSetting(ttl) }
 // The caller guards the call.
 func (t *Table[V]) modify(key string, state *combiner.State, f func(*V, *Tx) error) (value V, err error) {
 	if state.Exists {
-		if value, err = t.codec.Decode(state.Value); err != nil {
-			return value, fmt.Errorf("replica: read key %q of table %q: %w", key, t.name, err)
+		if value, err = t.values.Decode(key, state.Value); err != nil {
+			return value, err
 		}
 	}
-	tx := Tx{
-		Key: key, Seq: state.Seq, Clock: state.Clock, exists: state.Exists, ttl: state.TTL, revision: state.Revision,
-	}
+	tx := Tx{Key: key, Seq: state.Seq, Clock: state.Clock, exists: state.Exists, ttl: state.TTL}
 	if err := cmp.Or(f(&value, &tx), tx.err); err != nil {
 		return value, err
 	}
-	next := combiner.State{Seq: state.Seq, Clock: state.Clock}
 	if tx.deleted {
-		*state = next
+		state.Delete()
 		var zero V
 		return zero, nil
 	}
-
-	if state.Exists {
-		next.Value, err = t.codec.Reencode(state.Value, value)
-	} else {
-		next.Value, err = t.codec.Encode(value)
+	encoded, err := t.values.Encode(key, value, state.Exists, state.Value)
+	if err != nil {
+		return value, err
 	}
-	if err := cmp.Or(err, tableerr.CheckSize("value", next.Value)); err != nil {
-		return value, fmt.Errorf("replica: write key %q of table %q: %w", key, t.name, err)
-	}
-	next.Exists = true
-	next.TTL = tx.ttl
-	*state = next
+	state.Set(encoded, tx.ttl)
 	return value, nil
-}
-
-// checkCondition evaluates IfAbsent and IfRevision within a round.
-func (o *writeOptions) checkCondition(state *combiner.State) error {
-	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
-	switch {
-	case wantsAbsent && state.Exists:
-		return fmt.Errorf("%w: the key exists", ErrConditionFailed)
-	case o.condition == protocol.IfRevision && state.Revision != o.revision:
-		return fmt.Errorf("%w: the key does not have revision %d", ErrConditionFailed, o.revision)
-	}
-	return nil
-}
-
-// The result that is remembered for an Update with an idempotency key starts with one of these bytes.
-const (
-	updateStored   = iota // the value follows
-	updateDeleted         // the key was deleted
-	updateTooLarge        // the value was too large to remember
-)
-
-func encodeUpdateResult(state *combiner.State) []byte {
-	switch {
-	case !state.Exists:
-		return []byte{updateDeleted}
-	case len(state.Value) >= protocol.MaxRememberedResultBytes:
-		return []byte{updateTooLarge}
-	}
-	return append([]byte{updateStored}, state.Value...)
-}
-
-func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
-	if encoded, ok := bytes.CutPrefix(result, []byte{updateStored}); ok {
-		value, err = t.codec.Decode(encoded)
-		if err != nil {
-			return value, fmt.Errorf("%w: %s", ErrAlreadyApplied, err.Error())
-		}
-		return value, nil
-	}
-	if bytes.Equal(result, []byte{updateDeleted}) {
-		return value, nil
-	}
-	return value, ErrAlreadyApplied
 }
 
 // Update changes the value of a key atomically, and returns the new value. If the key does not exist,
@@ -139,48 +80,23 @@ func (t *Table[V]) decodeUpdateResult(result []byte) (value V, err error) {
 // If a condition does not hold, f does not run. Tx.SetTTL overrides WithTTL.
 func (t *Table[V]) Update(
 	ctx context.Context, key string, f func(value *V, tx *Tx) error, options ...WriteOption,
-) (_ V, err error) {
-	ctx, span := t.router.Tracer().StartCall(ctx, "Update", t.name)
-	defer span.End(&err)
-	var zero V
-	o := collectWriteOptions(options)
-	if o.err != nil {
-		return zero, o.err
-	}
-	ctx, cancel, err := t.begin(ctx, key)
-	defer cancel()
-	if err != nil {
-		return zero, err
-	}
-	// A round combines the calls of different clients, so its requests carry none of them.
-	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
-		return zero, err
-	}
-
-	var value V
-	update := combiner.Update{
-		Key: t.key(key), NeedsRevision: o.revisionOut != nil,
-		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
-	}
-	response, err := t.db.updates.Update(ctx, update, func(state *combiner.State) (result []byte, err error) {
-		if err := o.checkCondition(state); err != nil {
-			return nil, err
-		}
-		value, err = t.modify(key, state, func(value *V, tx *Tx) error {
-			tx.ttl = cmp.Or(o.ttl, tx.ttl)
-			return f(value, tx)
-		})
-		if err != nil || o.idempotencyKey == "" {
-			return nil, err
-		}
-		return encodeUpdateResult(state), nil
+) (V, error) {
+	var value, zero V
+	earlier, err := t.raw.Update(ctx, key, collectWriteOptions(options), func(state *combiner.State) (err error) {
+		value, err = t.modify(key, state, f)
+		return err
 	})
-	if err != nil {
+	switch {
+	case err != nil:
 		return zero, err
+	case earlier == nil:
+		return value, nil
+	case !earlier.Exists:
+		return zero, nil
 	}
-	o.setRevision(response.Revision)
-	if response.Status == protocol.StatusDuplicate {
-		return t.decodeUpdateResult(response.Result)
+	value, err = t.values.Codec.Decode(earlier.Value)
+	if err != nil {
+		return value, fmt.Errorf("%w: %s", ErrAlreadyApplied, err.Error())
 	}
 	return value, nil
 }

@@ -2,10 +2,8 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"iter"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
@@ -60,31 +58,11 @@ type Event[V any] struct {
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
-	return t.decodeEvents(ctx, key, t.watches().Key(ctx, t.key(key)))
+	return t.decodeEvents(t.raw.Watch(ctx, key))
 }
 
-// decodeEvents checks the table, and then decodes the events of a watch of the key or prefix name.
-func (t *Table[V]) decodeEvents(
-	ctx context.Context, name string, events iter.Seq2[watch.Event, error],
-) iter.Seq2[Event[V], error] {
+func (t *Table[V]) decodeEvents(events iter.Seq2[watch.Event, error]) iter.Seq2[Event[V], error] {
 	return func(yield func(Event[V], error) bool) {
-		if t.err != nil {
-			yield(Event[V]{}, t.err)
-			return
-		}
-		for {
-			err := t.check(ctx, name, watch.UnreachableTimeout)
-			if err == nil {
-				break
-			}
-			if t.db.watches.Ended(ctx) != nil {
-				yield(Event[V]{}, t.db.watches.Ended(ctx))
-				return
-			}
-			if !yield(Event[V]{}, err) || !errors.Is(err, context.DeadlineExceeded) {
-				return
-			}
-		}
 		for raw, err := range events {
 			event := Event[V]{Type: EventType(raw.Kind), Cursor: Cursor{raw.Cursor}}
 			if raw.Kind == watch.Put {
@@ -128,7 +106,7 @@ func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...Wa
 	for _, option := range options {
 		option(&o)
 	}
-	return t.decodeEvents(ctx, prefix, t.watches().Prefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, o.from.raw))
+	return t.decodeEvents(t.raw.WatchPrefix(ctx, prefix, o.from.raw))
 }
 
 // Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
@@ -149,11 +127,3 @@ func (c Cursor) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler. The error is [ErrInvalid] if the text is malformed.
 func (c *Cursor) UnmarshalText(text []byte) error { return c.raw.UnmarshalText(text) }
-
-// watches returns nil in a table with an invalid declaration.
-func (t *Table[V]) watches() *watch.Set {
-	if t.db == nil {
-		return nil
-	}
-	return t.db.watches
-}

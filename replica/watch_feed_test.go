@@ -24,7 +24,7 @@ func useFeeds(t *testing.T, tables ...*Table[string]) {
 
 // countPolls returns the number of requests that wait on the node of a table.
 func countPolls(table *Table[string]) (polls int) {
-	table.store.server.Inspect(func(e *engine.Engine) {
+	table.service.Server().Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			polls += partition.Operations
 		}

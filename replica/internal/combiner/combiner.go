@@ -72,6 +72,14 @@ type State struct {
 	Clock time.Duration
 }
 
+// Set replaces the value and the TTL setting of the key.
+func (s *State) Set(value []byte, ttl time.Duration) {
+	*s = State{Exists: true, Value: value, TTL: ttl, Seq: s.Seq, Clock: s.Clock}
+}
+
+// Delete removes the key.
+func (s *State) Delete() { *s = State{Seq: s.Seq, Clock: s.Clock} }
+
 // stage is the progress of a modification.
 type stage uint8
 

@@ -3,38 +3,73 @@ package replica
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// Scan returns the entries whose keys start with prefix, in key order. The prefix must contain the whole tag.
-// The result includes the keys that the transaction has written before the loop starts.
-//
-// The transaction runs again if another write adds, changes or removes a key in the part of the range that was
-// fetched. Use [Limit] to keep that part small. A value that cannot be decoded is reported as by [Table.Scan].
-func (v TxnTable[V]) Scan(prefix string, options ...ScanOption) iter.Seq2[Entry[V], error] {
-	return func(yield func(Entry[V], error) bool) {
-		keys := protocol.Range{Table: v.table.name, Prefix: prefix}
-		for _, option := range options {
-			option(&keys)
-		}
-		err := v.check(prefix)
-		if err == nil {
-			err = v.txn.scan(keys, func(record *protocol.Record) bool { return yield(v.table.namedEntry(record)) })
-		}
-		if err != nil {
-			yield(Entry[V]{}, err)
-		}
+// check returns an error unless the transaction may use the key or prefix.
+func (txn *rawTxn) check(t *rawTable, name string) error {
+	if err := cmp.Or(txn.err, t.err, tableerr.CheckKey(name)); err != nil {
+		return txn.fail(err)
 	}
+	if t.db != txn.db {
+		return txn.fail(fmt.Errorf("%w: table %q belongs to another node or client: pass that one to Transact",
+			ErrInvalid, t.name))
+	}
+	if tag, tagged := protocol.HashTag(name); !tagged || tag != txn.tag {
+		return txn.fail(fmt.Errorf("%w: %q does not have the tag {%s}", ErrCrossPartition, name, txn.tag))
+	}
+	if t.verified.Load() {
+		return nil
+	}
+	return txn.fail(t.verify(txn.ctx, name))
+}
+
+// Read returns the record of a key, including the attempt's own writes. The record may not exist.
+func (txn *rawTxn) Read(t *rawTable, key string) (protocol.Record, error) {
+	if err := txn.check(t, key); err != nil {
+		return protocol.Record{}, err
+	}
+	err := txn.load(t.key(key))
+	return txn.Loaded(t.key(key)), err
+}
+
+// Loaded returns the record of a key that the attempt has loaded or written, and otherwise the zero record.
+func (txn *rawTxn) Loaded(key protocol.Key) protocol.Record { return txn.records[key] }
+
+// Set stores the result of encode when the attempt commits. encode receives the result of Loaded.
+func (txn *rawTxn) Set(
+	t *rawTable, key string, options writeOptions, encode func(known protocol.Record) ([]byte, error),
+) error {
+	if err := txn.checkWrite(t, key, &options); err != nil {
+		return err
+	}
+	encoded, err := encode(txn.Loaded(t.key(key)))
+	if err != nil {
+		return txn.fail(err)
+	}
+	return txn.buffer(protocol.Mutation{Key: t.key(key), Value: encoded, TTL: options.ttl})
+}
+
+// Delete removes a key when the attempt commits.
+func (txn *rawTxn) Delete(t *rawTable, key string, options writeOptions) error {
+	if err := txn.checkWrite(t, key, &options); err != nil {
+		return err
+	}
+	return txn.buffer(protocol.Mutation{Key: t.key(key), Delete: true})
 }
 
 // scan merges the pages of a range with the attempt's writes.
-func (txn *Txn) scan(keys protocol.Range, yield func(*protocol.Record) bool) error {
+func (txn *rawTxn) scan(t *rawTable, keys protocol.Range, yield func(*protocol.Record) bool) error {
+	if err := txn.check(t, keys.Prefix); err != nil {
+		return err
+	}
+	keys.Table = t.name
 	if keys.Limit < 0 {
 		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", ErrInvalid, keys.Limit))
 	}
@@ -78,7 +113,7 @@ func (txn *Txn) scan(keys protocol.Range, yield func(*protocol.Record) bool) err
 
 // readPage adds a page to txn.records and returns its keys. end is its last key, or "" if it ends the range.
 // All pages of a scan share the read txn.write.Reads[slot], which the first page appends.
-func (txn *Txn) readPage(keys protocol.Range, slot int) (names []string, end string, err error) {
+func (txn *rawTxn) readPage(keys protocol.Range, slot int) (names []string, end string, err error) {
 	isFirst := slot == len(txn.write.Reads)
 	if isFirst {
 		txn.scans++

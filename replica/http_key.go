@@ -1,0 +1,382 @@
+package replica
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
+const maxBodyBytes = 8 << 20
+
+var errMethodNotAllowed = errors.New("the method is not allowed")
+
+// ServeHTTP serves the key that the path names, or the keys with a prefix if the path is empty.
+func (t *httpTable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-cache")
+	if err := t.serve(w, r); err != nil {
+		writeError(w, err)
+	}
+}
+
+func (t *httpTable) serve(w http.ResponseWriter, r *http.Request) error {
+	if err := t.raw.Err(); err != nil {
+		return fmt.Errorf("the table is declared incorrectly: %s", err.Error()) // The client is not at fault.
+	}
+	r = t.raw.DB().Router().Tracer().ContinueHTTP(r)
+	query, err := parseQuery(r)
+	if err != nil {
+		return err
+	}
+	return t.serveKeyOrPrefix(w, r, keyOfPath(r.URL), query)
+}
+
+// serveKeyOrPrefix serves a request for a key, or for the keys with a prefix if key is empty.
+func (t *httpTable) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	bytes := bodyBytes(r)
+	if key == "" && !query.Has("watch") {
+		bytes = maxListBytes
+	}
+	release, err := policy.ReserveBytes(r.Context(), bytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	switch {
+	case key == "":
+		return t.servePrefix(w, r, query)
+	case isRead && query.Has("watch"):
+		return t.serveWatch(w, r, key, query)
+	case isRead:
+		return t.serveGet(w, r, key, query)
+	case r.Method == http.MethodPut:
+		return t.servePut(w, r, key, query)
+	case r.Method == http.MethodDelete:
+		return t.serveDelete(w, r, key, query)
+	}
+	return methodNotAllowed(w, "GET, HEAD, PUT, DELETE")
+}
+
+// keyOfPath returns the key that a path names. A leading slash is not part of the key unless it is escaped.
+func keyOfPath(u *url.URL) string {
+	if strings.HasPrefix(u.EscapedPath(), "/") {
+		return u.Path[1:]
+	}
+	return u.Path
+}
+
+func methodNotAllowed(w http.ResponseWriter, allowed string) error {
+	w.Header().Set("Allow", allowed)
+	return fmt.Errorf("%w: use %s", errMethodNotAllowed, allowed)
+}
+
+// parseQuery is like URL.Query, but refuses malformed parameters instead of ignoring them.
+func parseQuery(r *http.Request) (url.Values, error) {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
+	}
+	return query, nil
+}
+
+// checkParameters refuses unknown and repeated query parameters, so that a typo cannot change a request's meaning.
+func checkParameters(query url.Values, known ...string) error {
+	for name, values := range query {
+		if !slices.Contains(known, name) || len(values) > 1 {
+			return fmt.Errorf("%w: the parameter %q is unknown or repeated: this request accepts %q",
+				ErrInvalid, name, known)
+		}
+		if slices.Contains([]string{"all", "entry", "keys_only", "watch"}, name) && values[0] != "true" {
+			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", ErrInvalid, name, values[0])
+		}
+	}
+	return nil
+}
+
+func (t *httpTable) serveGet(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query, "entry"); err != nil {
+		return err
+	}
+	var record protocol.Record
+	var value jsonValue
+	err := t.raw.Get(r.Context(), key, rawRead{}, func(found *protocol.Record) (err error) {
+		record = *found
+		record.Name = key
+		value, err = t.decode(key, true, found.Value)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w.Header().Set("ETag", entityTag(record.Revision))
+	if record.Remaining > 0 {
+		w.Header().Set("TTL", formatTTL(record.Remaining))
+	}
+	conditions := preconditionsOf(r)
+	if conditions.match != "" && !matchesTag(conditions.match, record.Revision) {
+		return fmt.Errorf("%w: the key does not match If-Match", ErrConditionFailed)
+	}
+	if matchesTag(conditions.noneMatch, record.Revision) {
+		w.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	var body []byte
+	if query.Has("entry") {
+		body, err = json.Marshal(t.entryToJSON(r.Context(), &record, true))
+	} else {
+		body, err = value.toJSON()
+	}
+	if err != nil {
+		return err
+	}
+	release, err := policy.ReserveBytes(r.Context(), int64(len(body)))
+	if err != nil {
+		return err
+	}
+	defer release()
+	writeBody(w, http.StatusOK, body)
+	return nil
+}
+
+func (t *httpTable) servePut(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query, "ttl"); err != nil {
+		return err
+	}
+	body, err := readBody(w, r)
+	if err != nil {
+		return err
+	}
+	options := idempotencyOptions(r, body)
+	if query.Has("ttl") {
+		if err := setTTL(&options, query.Get("ttl")); err != nil {
+			return err
+		}
+	}
+	return t.update(w, r, key, options, func(state *combiner.State, current jsonValue) error {
+		encoded, err := current.replace(body)
+		if err == nil {
+			state.Set(encoded, state.TTL)
+		}
+		return err
+	})
+}
+
+func (t *httpTable) serveDelete(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+	if err := checkParameters(query); err != nil {
+		return err
+	}
+	options := idempotencyOptions(r, nil)
+	if preconditionsOf(r) == (preconditions{}) {
+		return finishWrite(w, t.raw.Delete(r.Context(), key, options))
+	}
+	return t.update(w, r, key, options, func(state *combiner.State, _ jsonValue) error {
+		state.Delete()
+		return nil
+	})
+}
+
+// update applies a change if the request's preconditions hold, and responds.
+func (t *httpTable) update(
+	w http.ResponseWriter, r *http.Request, key string, options writeOptions,
+	change func(state *combiner.State, current jsonValue) error,
+) error {
+	conditions := preconditionsOf(r)
+	_, err := t.raw.Update(r.Context(), key, options, func(state *combiner.State) error {
+		current, err := t.decode(key, state.Exists, state.Value)
+		if err := cmp.Or(err, conditions.check(state)); err != nil {
+			return err
+		}
+		return change(state, current)
+	})
+	return finishWrite(w, err)
+}
+
+func finishWrite(w http.ResponseWriter, err error) error {
+	if err != nil && !errors.Is(err, ErrAlreadyApplied) {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// preconditions holds the lists of entity tags in If-Match and If-None-Match (RFC 9110, section 13.1).
+type preconditions struct {
+	match, noneMatch string
+}
+
+func preconditionsOf(r *http.Request) preconditions {
+	p := preconditions{
+		match:     strings.Join(r.Header.Values("If-Match"), ","),
+		noneMatch: strings.ReplaceAll(strings.Join(r.Header.Values("If-None-Match"), ","), `W/"`, `"`),
+	}
+	if p.match == "" && len(r.Header.Values("If-Match")) > 0 {
+		p.match = `""` // An empty list matches nothing. It must not make the request unconditional.
+	}
+	return p
+}
+
+func (p preconditions) check(state *combiner.State) error {
+	if p.match != "" && (!state.Exists || !matchesTag(p.match, state.Revision)) {
+		return fmt.Errorf("%w: the key does not match If-Match: read it again", ErrConditionFailed)
+	}
+	if state.Exists && matchesTag(p.noneMatch, state.Revision) {
+		return fmt.Errorf("%w: the key matches If-None-Match", ErrConditionFailed)
+	}
+	return nil
+}
+
+// matchesTag reports whether a list of entity tags names an existing value. Its revision is 0 if it has none yet.
+func matchesTag(tags string, revision uint64) bool {
+	for tag := range strings.SplitSeq(tags, ",") {
+		tag = strings.TrimSpace(tag)
+		if tag == "*" || (revision != 0 && tag == entityTag(revision)) {
+			return true
+		}
+	}
+	return false
+}
+
+func entityTag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
+
+// formatTTL rounds up to milliseconds, so that a key with a TTL never appears to have none.
+func formatTTL(ttl time.Duration) string {
+	if ttl == 0 {
+		return ""
+	}
+	milliseconds := (ttl + time.Millisecond - 1).Milliseconds()
+	return strconv.FormatFloat(float64(milliseconds)/1000, 'f', -1, 64) + "s"
+}
+
+// setTTL applies a duration from a request.
+func setTTL(options *writeOptions, text string) error {
+	ttl, err := time.ParseDuration(text)
+	if err != nil {
+		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", ErrInvalid, text)
+	}
+	options.SetTTL(ttl)
+	return nil
+}
+
+// idempotencyOptions returns the options for the Idempotency-Key header. They tell a repetition of the request
+// from a different request with the same key.
+func idempotencyOptions(r *http.Request, body []byte) (options writeOptions) {
+	if keys := r.Header.Values("Idempotency-Key"); len(keys) > 0 {
+		options.SetIdempotencyKey(keys[0])
+		summary := fmt.Sprintf("%s %q %x", r.Method, preconditionsOf(r), xxhash.Sum64(body))
+		options.requestHash = xxhash.Sum64String(summary)
+	}
+	return options
+}
+
+// bodyBytes returns the most that readBody reads of a request.
+func bodyBytes(r *http.Request) int64 {
+	if r.ContentLength < 0 {
+		return maxBodyBytes
+	}
+	return min(r.ContentLength, maxBodyBytes)
+}
+
+func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return nil, fmt.Errorf("%w: the body has more than %d bytes", ErrTooLarge, tooLarge.Limit)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: the body is incomplete: %w", ErrInvalid, err)
+	}
+	return body, nil
+}
+
+// writeBody sends a JSON document.
+func writeBody(w http.ResponseWriter, status int, body []byte) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
+	w.WriteHeader(status)
+	_, _ = w.Write(append(body, '\n')) //#nosec G705 -- it is JSON, and an error means that the client has left
+}
+
+func writeJSON(w http.ResponseWriter, status int, document any) error {
+	body, err := json.Marshal(document)
+	if err != nil {
+		return err
+	}
+	writeBody(w, status, body)
+	return nil
+}
+
+// httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
+var httpErrors = []struct {
+	err    error
+	status int
+	code   string
+}{
+	{ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
+	{ErrFull, http.StatusInsufficientStorage, "full"},
+	{ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
+	{ErrDenied, http.StatusForbidden, "denied"},
+	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrNotFound, http.StatusNotFound, "not_found"},
+	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
+	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{codec.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
+	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
+	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},
+	{ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
+	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
+	{ErrType, http.StatusBadRequest, "invalid_value"},
+	{ErrInvalid, http.StatusBadRequest, "invalid_request"},
+	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
+}
+
+type errorJSON struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+// maxMessageBytes limits the message of an error, which may repeat a part of the request. An error response does
+// not count toward the client's limit, because it may have to report that limit.
+const maxMessageBytes = 8 << 10
+
+func describeError(err error) (status int, document errorJSON) {
+	message := err.Error()
+	message = strings.Clone(message[:min(len(message), maxMessageBytes)])
+	for _, known := range httpErrors {
+		if errors.Is(err, known.err) {
+			return known.status, errorJSON{Code: known.code, Message: message}
+		}
+	}
+	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: message}
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	status, document := describeError(err)
+	setRetryAfter(w, status)
+	_ = writeJSON(w, status, document) // Two strings always have a JSON form.
+}
+
+func setRetryAfter(w http.ResponseWriter, status int) {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
+}

@@ -1,0 +1,203 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// defaultTimeout limits a call whose context has no deadline, unless its table has another timeout.
+const defaultTimeout = 10 * time.Second
+
+// rawTable is a table of encoded values. Its methods may be called concurrently.
+type rawTable struct {
+	name string
+	// err is the error of the declaration. If it is set, every call returns it, and the other fields are zero.
+	err     error
+	db      *DB
+	router  *router.Router
+	timeout time.Duration
+
+	// checkSchema compares a node's declaration with this table. It is nil in a local table.
+	checkSchema func(schema []byte) error
+	// verified is true once the table is known to match the declaration on the nodes.
+	verified atomic.Bool
+	// checking is a lock that lets one scan or watch verify the table for all others.
+	checking chan struct{}
+	// grants caches the result of writeGrants.
+	grants atomic.Pointer[writeGrants]
+}
+
+// RemoteTable returns a table for a client. Its first call passes a node's schema to checkSchema.
+// The timeout applies to calls without a deadline. Zero means 10 s.
+func (db *DB) RemoteTable(name string, timeout time.Duration, checkSchema func(schema []byte) error) *rawTable {
+	return &rawTable{
+		name: name, db: db, router: db.router, timeout: cmp.Or(timeout, defaultTimeout),
+		checkSchema: checkSchema, checking: make(chan struct{}, 1),
+	}
+}
+
+// LocalTable is like RemoteTable for a node that declares the table itself.
+func (db *DB) LocalTable(name string, timeout time.Duration) *rawTable {
+	t := db.RemoteTable(name, timeout, nil)
+	t.verified.Store(true)
+	return t
+}
+
+// invalidTable returns a table whose calls all fail with err, before they encode or decode anything.
+func invalidTable(name string, err error) *rawTable { return &rawTable{name: name, err: err} }
+
+// Name returns the name of the table.
+func (t *rawTable) Name() string { return t.name }
+
+// Err returns the error of an invalid table, or nil.
+func (t *rawTable) Err() error { return t.err }
+
+// DB returns the DB of the table, or nil if the table is invalid.
+func (t *rawTable) DB() *DB { return t.db }
+
+// Timeout returns the limit of a call without a deadline.
+func (t *rawTable) Timeout() time.Duration { return t.timeout }
+
+// key returns the key with the given name in this table.
+func (t *rawTable) key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
+
+// Partition returns the index of the partition that holds a key. It does not block.
+func (t *rawTable) Partition(key string) (int, error) {
+	if t.err != nil {
+		return 0, t.err
+	}
+	routes := t.router.Cluster().Routes()
+	if routes == nil {
+		return 0, tablehost.ErrNotReady
+	}
+	return routes.Locate(key), nil
+}
+
+// begin starts a call that concerns the key or prefix name. It applies the default timeout.
+// The caller must call cancel, even after an error.
+func (t *rawTable) begin(ctx context.Context, name string) (_ context.Context, cancel context.CancelFunc, _ error) {
+	if t.err != nil {
+		return ctx, func() {}, t.err
+	}
+	ctx, cancel = t.withTimeout(ctx)
+	return ctx, cancel, t.verify(ctx, name)
+}
+
+// withTimeout applies the default timeout to a context without a deadline.
+func (t *rawTable) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, t.timeout)
+}
+
+// send sends a request to the primary of a key, and converts the response's status to an error.
+func (t *rawTable) send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
+	var response protocol.Response
+	if err := t.router.SendByKey(ctx, name, request, &response); err != nil {
+		return response, err
+	}
+	return response, tableerr.FromResponse(&response)
+}
+
+// rawRead changes one call of Get. The zero value selects a linearizable read of any size.
+type rawRead struct {
+	// MaxAge, if positive, allows the read to miss the writes of that period.
+	MaxAge time.Duration
+	// ValueLimit is as in protocol.Request.
+	ValueLimit int
+}
+
+// Get reads a key and passes its record to decode. The error is ErrNotFound if the key does not exist.
+func (t *rawTable) Get(
+	ctx context.Context, key string, options rawRead, decode func(*protocol.Record) error,
+) (err error) {
+	operation := "Get"
+	if options.MaxAge > 0 {
+		operation = "GetStale"
+	}
+	ctx, span := t.router.Tracer().StartCall(ctx, operation, t.name)
+	defer span.End(&err)
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return err
+	}
+	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.key(key)}}
+	if options.ValueLimit < 0 {
+		return fmt.Errorf("%w: the value limit is negative: use 0 for no limit", ErrInvalid)
+	}
+	request.ValueLimit = min(options.ValueLimit, protocol.MaxValueBytes)
+	var response protocol.Response
+	if options.MaxAge > 0 {
+		err = t.router.SendStale(ctx, options.MaxAge, &request, &response)
+	} else {
+		err = t.router.SendByKey(ctx, key, &request, &response)
+	}
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
+		return err
+	}
+	record, err := response.OnlyRecord()
+	if err != nil {
+		return err
+	}
+	if !record.Exists {
+		return ErrNotFound
+	}
+	return decode(record)
+}
+
+// Set stores the result of encode under a key.
+func (t *rawTable) Set(ctx context.Context, key string, options writeOptions, encode func() ([]byte, error)) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, "Set", t.name)
+	defer span.End(&err)
+	if t.err != nil {
+		return t.err
+	}
+	encoded, err := encode()
+	if err != nil {
+		return err
+	}
+	return t.write(ctx, protocol.Mutation{Key: t.key(key), Value: encoded}, options)
+}
+
+// Delete removes a key.
+func (t *rawTable) Delete(ctx context.Context, key string, options writeOptions) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, "Delete", t.name)
+	defer span.End(&err)
+	return t.write(ctx, protocol.Mutation{Key: t.key(key), Delete: true}, options)
+}
+
+func (t *rawTable) write(ctx context.Context, mutation protocol.Mutation, options writeOptions) error {
+	if options.err != nil {
+		return options.err
+	}
+	ctx, cancel, err := t.begin(ctx, mutation.Key.Name)
+	defer cancel()
+	if err != nil {
+		return err
+	}
+	mutation.TTL = options.ttl
+	mutation.Condition = options.condition
+	mutation.Revision = options.revision
+	kind := "set"
+	if mutation.Delete {
+		kind = "delete"
+	}
+	call := t.router.NewCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
+	response, err := t.send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
+	}})
+	if err == nil {
+		options.setRevision(response.Revision)
+	}
+	return err
+}

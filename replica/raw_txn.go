@@ -1,0 +1,299 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+const (
+	// conflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
+	// The lock delays the other transactions of the tag, so a single conflict does not justify it.
+	conflictsBeforeLock = 2
+	// The pause after a conflict grows from minConflictDelay to maxConflictDelay.
+	minConflictDelay = 250 * time.Microsecond
+	maxConflictDelay = 50 * time.Millisecond
+	// maxTxnReadBytes limits the memory for the records that a transaction has read.
+	maxTxnReadBytes = 64 << 20
+	// maxTxnWriteBytes limits the sum of txnWriteSize. With keys of shortKeyBytes, the longest table name and the
+	// longest idempotency key, such a write still fits in protocol.MaxWriteBytes.
+	maxTxnWriteBytes = 3 << 20
+	shortKeyBytes    = 128
+)
+
+// rawTxn is one attempt of a transaction. It is valid only during the function, and is not safe for concurrent use.
+type rawTxn struct {
+	ctx context.Context
+	db  *DB
+	tag string
+	// write collects the reads, and receives the mutations at the end.
+	write protocol.Write
+	// records has the state of each key that the attempt has read or written.
+	records map[protocol.Key]protocol.Record
+	// mutations has the last change of each key.
+	mutations map[protocol.Key]protocol.Mutation
+
+	readRequests, readRecords, scans int
+	readBytes, writeBytes            int
+	// held counts the records that were read toward the limit of the client in ctx.
+	held *policy.Reservation
+	// err makes the attempt fail, whatever the function returns.
+	err error
+}
+
+// transact runs f as a serializable transaction on the keys with a hash tag.
+//
+// The concurrency control is optimistic. An attempt reads from the tag's primary, notes the log index of each read,
+// and buffers its writes. It then sends reads and writes as one request. The primary commits that only if no later
+// log entry has changed what was read. Otherwise f runs again.
+//
+// An attempt may read an inconsistent state, so the primary validates the reads even if f has failed or has written
+// nothing. Log indexes are comparable only within an epoch, so a failover makes the running attempts conflict.
+// A commit that is in flight during a failover is an ordinary write, which the router retries.
+func (db *DB) transact(ctx context.Context, tag string, f func(*rawTxn) error, options writeOptions) (err error) {
+	ctx, span := db.router.Tracer().StartCall(ctx, "Transact", "")
+	defer span.End(&err)
+	if options.err != nil {
+		return options.err
+	}
+	if options.condition != protocol.Always || options.ttl != 0 {
+		return fmt.Errorf("%w: Transact has a condition or a TTL: pass it to Set or Delete", ErrInvalid)
+	}
+	scope := protocol.Key{Name: "{" + tag + "}"}
+	if hashed, _ := protocol.HashTag(scope.Name); hashed != tag {
+		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key", ErrInvalid, tag)
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
+	for conflicts := 0; ; conflicts++ {
+		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
+		txn := &rawTxn{
+			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx),
+			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
+			records:   make(map[protocol.Key]protocol.Record),
+			mutations: make(map[protocol.Key]protocol.Mutation),
+		}
+		if conflicts >= conflictsBeforeLock {
+			txn.acquireKeyLock()
+		}
+		conflict, err := txn.attempt(f, &options)
+		if !conflict {
+			return err
+		}
+		select {
+		case <-time.After(wakeup.Backoff(conflicts+1, minConflictDelay, maxConflictDelay)):
+		case <-ctx.Done():
+			return tableerr.Outcome(false,
+				fmt.Errorf("%d attempts failed, the last with a %s: %w", conflicts+1, err.Error(), tableerr.Cause(ctx)))
+		}
+	}
+}
+
+// acquireKeyLock acquires the advisory lock of the tag. The primary then delays the other transactions of the tag.
+func (txn *rawTxn) acquireKeyLock() {
+	lockID := combiner.NewLockID()
+	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, LockID: lockID}
+	_, err := txn.send(&request)
+	if errors.Is(err, ErrDenied) {
+		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
+		return
+	}
+	txn.write.LockID = lockID // The primary may have granted it even if the request has failed.
+}
+
+// releaseKeyLock releases the lock without a commit. It may run concurrently with the transaction's function.
+func (txn *rawTxn) releaseKeyLock() {
+	txn.db.updates.ReleaseKeyLock(txn.write.Scope, txn.write.LockID)
+}
+
+// attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
+func (txn *rawTxn) attempt(f func(*rawTxn) error, options *writeOptions) (conflict bool, err error) {
+	defer txn.held.Release()
+	lockReleased := false
+	if txn.write.LockID != 0 {
+		stop := context.AfterFunc(txn.ctx, txn.releaseKeyLock)
+		defer func() {
+			if stop() && !lockReleased {
+				txn.releaseKeyLock()
+			}
+		}()
+	}
+	if txn.err == nil {
+		err = tableerr.FromFault(guard.Call(func() error { return f(txn) }))
+	}
+	interruption := txn.err
+	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", ErrInvalid)
+	if interruption == tableerr.ErrConflict {
+		return true, interruption
+	}
+	if errors.Is(interruption, ErrUnavailable) {
+		return false, interruption
+	}
+	failure := cmp.Or(interruption, err)
+
+	request := protocol.Request{Op: protocol.OpWrite, Write: txn.write}
+	write := &request.Write
+	write.Calls[0].Failed = failure != nil
+	if failure == nil {
+		for _, mutation := range txn.mutations {
+			write.Mutations = append(write.Mutations, mutation)
+		}
+	}
+	var response protocol.Response
+	// A single read is linearizable without validation.
+	isConsistent := txn.readRequests <= 1 && len(write.Reads) <= 1
+	if len(write.Mutations) > 0 || !isConsistent || options.idempotencyKey != "" || write.LockID != 0 {
+		if err := txn.db.router.SendByKey(txn.ctx, write.Scope.Name, &request, &response); err != nil {
+			return false, err
+		}
+		lockReleased = response.Status == protocol.StatusOK || response.Status == protocol.StatusConflict
+	}
+	if err := tableerr.FromResponse(&response); err != nil {
+		return response.Status == protocol.StatusConflict, err
+	}
+	if failure != nil && response.Status != protocol.StatusDuplicate {
+		return false, failure
+	}
+	options.setRevision(response.Revision)
+	return false, nil
+}
+
+// fail makes the attempt fail with its first error, which it returns. A nil err has no effect.
+func (txn *rawTxn) fail(err error) error {
+	txn.err = cmp.Or(txn.err, err)
+	return txn.err
+}
+
+// send sends a read request to the primary of the tag.
+func (txn *rawTxn) send(request *protocol.Request) (*protocol.Response, error) {
+	var response protocol.Response
+	err := txn.db.router.SendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
+	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
+		return nil, txn.fail(err)
+	}
+	// Log indexes of different epochs are not comparable.
+	if txn.readRequests > 0 && response.Epoch != txn.write.ReadEpoch {
+		return nil, txn.fail(tableerr.ErrConflict)
+	}
+	txn.readRequests++
+	txn.write.ReadEpoch = response.Epoch
+	return &response, nil
+}
+
+// checkReadCount fails the attempt unless it has room for count more reads.
+func (txn *rawTxn) checkReadCount(count int) error {
+	if len(txn.write.Reads)+count <= protocol.MaxItems {
+		return nil
+	}
+	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan", ErrTooLarge, protocol.MaxItems))
+}
+
+// remember stores a record that was read, unless the attempt already knows the key.
+func (txn *rawTxn) remember(key protocol.Key, record protocol.Record) error {
+	if _, known := txn.records[key]; known {
+		return nil
+	}
+	record.Name = key.Name
+	txn.records[key] = record
+	txn.readRecords++
+	txn.readBytes += len(record.Name) + len(record.Value)
+	if txn.readRecords > protocol.MaxItems {
+		txn.readBytes += protocol.RecordOverhead // Nothing else limits the number of records that scans return.
+	}
+	if txn.readBytes > maxTxnReadBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
+			ErrTooLarge, maxTxnReadBytes))
+	}
+	if err := txn.held.Grow(record.Size()); err != nil {
+		return txn.fail(err)
+	}
+	return nil
+}
+
+// load reads the keys that the attempt does not know yet, in as few requests as possible. Each must have passed Check.
+func (txn *rawTxn) load(keys ...protocol.Key) error {
+	var missing []protocol.Key
+	requested := make(map[protocol.Key]bool)
+	for _, key := range keys {
+		if _, known := txn.records[key]; !known && !requested[key] {
+			requested[key] = true
+			missing = append(missing, key)
+		}
+	}
+	if err := txn.checkReadCount(len(missing)); err != nil {
+		return err
+	}
+	for len(missing) > 0 {
+		response, err := txn.send(&protocol.Request{Op: protocol.OpGet, Keys: missing})
+		if err != nil {
+			return err
+		}
+		if len(response.Records) == 0 || len(response.Records) > len(missing) {
+			return txn.fail(fmt.Errorf("replica: the response has %d records for %d keys",
+				len(response.Records), len(missing)))
+		}
+		for i, record := range response.Records {
+			txn.write.Reads = append(txn.write.Reads, protocol.Read{Key: missing[i], Index: response.ReadIndex})
+			if err := txn.remember(missing[i], record); err != nil {
+				return err
+			}
+		}
+		missing = missing[len(response.Records):]
+	}
+	return nil
+}
+
+// checkWrite applies Check, and evaluates IfAbsent and IfRevision. The commit validates the read.
+func (txn *rawTxn) checkWrite(t *rawTable, name string, options *writeOptions) error {
+	if err := txn.check(t, name); err != nil {
+		return err
+	}
+	key := t.key(name)
+	if options.idempotencyKey != "" || options.revisionOut != nil {
+		return txn.fail(fmt.Errorf("%w: a write in a transaction has WithIdempotencyKey or ReturnRevision: "+
+			"pass it to Transact", ErrInvalid))
+	}
+	if options.err != nil || options.condition == protocol.Always {
+		return txn.fail(options.err)
+	}
+	if err := txn.load(key); err != nil {
+		return err
+	}
+	record := txn.records[key]
+	return options.checkCondition(&combiner.State{Exists: record.Exists, Revision: record.Revision})
+}
+
+// txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,
+// and has spare room only for the copies of short keys.
+func txnWriteSize(m *protocol.Mutation) int {
+	return len(m.Key.Name) + len(m.Value) + 2*max(len(m.Key.Name)-shortKeyBytes, 0)
+}
+
+// buffer adds a mutation to the attempt.
+func (txn *rawTxn) buffer(mutation protocol.Mutation) error {
+	if replaced, ok := txn.mutations[mutation.Key]; ok {
+		txn.writeBytes -= txnWriteSize(&replaced)
+	}
+	txn.writeBytes += txnWriteSize(&mutation)
+	txn.mutations[mutation.Key] = mutation
+	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
+	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
+			ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+)
+
+// Update changes a key atomically. apply runs on the calling goroutine, possibly several times, and ends with
+// State.Set or State.Delete. If the call repeats one with the same idempotency key, earlier has the Exists and the
+// Value that the first call has produced.
+func (t *rawTable) Update(
+	ctx context.Context, key string, o writeOptions, apply func(*combiner.State) error,
+) (earlier *protocol.Record, err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, "Update", t.name)
+	defer span.End(&err)
+	if o.err != nil {
+		return nil, o.err
+	}
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return nil, err
+	}
+	// A round combines the calls of different clients, so its requests carry none of them.
+	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
+		return nil, err
+	}
+
+	update := combiner.Update{
+		Key: t.key(key), NeedsRevision: o.revisionOut != nil,
+		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
+	}
+	response, err := t.db.updates.Update(ctx, update, func(state *combiner.State) (result []byte, err error) {
+		if err := o.checkCondition(state); err != nil {
+			return nil, err
+		}
+		state.TTL = cmp.Or(o.ttl, state.TTL)
+		if err := apply(state); err != nil || o.idempotencyKey == "" {
+			return nil, err
+		}
+		return encodeUpdateResult(state), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	o.setRevision(response.Revision)
+	if response.Status == protocol.StatusDuplicate {
+		return decodeUpdateResult(response.Result)
+	}
+	return nil, nil
+}
+
+// The result that is remembered for an Update with an idempotency key starts with one of these bytes.
+const (
+	updateStored   = iota // the value follows
+	updateDeleted         // the key was deleted
+	updateTooLarge        // the value was too large to remember
+)
+
+func encodeUpdateResult(state *combiner.State) []byte {
+	switch {
+	case !state.Exists:
+		return []byte{updateDeleted}
+	case len(state.Value) >= protocol.MaxRememberedResultBytes:
+		return []byte{updateTooLarge}
+	}
+	return append([]byte{updateStored}, state.Value...)
+}
+
+func decodeUpdateResult(result []byte) (*protocol.Record, error) {
+	if value, ok := bytes.CutPrefix(result, []byte{updateStored}); ok {
+		return &protocol.Record{Exists: true, Value: value}, nil
+	}
+	if bytes.Equal(result, []byte{updateDeleted}) {
+		return &protocol.Record{}, nil
+	}
+	return nil, ErrAlreadyApplied
+}
+
+// Call runs a method on the primary of a key. The caller sets the method's Name and Codecs. encode returns
+// the argument, and decode receives the result.
+func (t *rawTable) Call(
+	ctx context.Context, key string, method protocol.Method, o writeOptions,
+	encode func() ([]byte, error), decode func([]byte) error,
+) (err error) {
+	ctx, span := t.router.Tracer().StartCall(ctx, method.Name, t.name)
+	defer span.End(&err)
+	if err := cmp.Or(t.err, o.err); err != nil {
+		return err
+	}
+	if o.ttl != 0 || o.condition != protocol.Always {
+		return fmt.Errorf("%w: a method call has a TTL or a condition: use Tx in the method instead", ErrInvalid)
+	}
+	method.NeedsRevision = o.revisionOut != nil
+	method.Argument, err = encode()
+	if err != nil {
+		return fmt.Errorf("replica: encode the argument of method %q: %w", method.Name, err)
+	}
+	ctx, cancel, err := t.begin(ctx, key)
+	defer cancel()
+	if err != nil {
+		return err
+	}
+	call := t.router.NewCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+method.Name, method.Argument))
+	response, err := t.send(ctx, key, &protocol.Request{
+		Op:     protocol.OpMethod,
+		Keys:   []protocol.Key{t.key(key)},
+		Write:  protocol.Write{Calls: []protocol.Call{call}},
+		Method: method,
+	})
+	if err != nil {
+		return err
+	}
+	o.setRevision(response.Revision)
+	if err := decode(response.Result); err != nil {
+		return fmt.Errorf("%w: method %q has succeeded: %s", ErrAlreadyApplied, method.Name, err.Error())
+	}
+	return nil
+}

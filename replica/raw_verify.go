@@ -1,0 +1,183 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
+func (t *rawTable) verify(ctx context.Context, name string) error {
+	if t.verified.Load() {
+		return nil
+	}
+	response, err := t.send(ctx, name, t.describeRequest())
+	if err != nil {
+		return err
+	}
+	return t.verifySchema(response.Result)
+}
+
+// verifyFallbackDelay is how long verifyOnAnyNode waits for the first node before it asks the others.
+const verifyFallbackDelay = 500 * time.Millisecond
+
+// verifyOnAnyNode is verify for a call that must not depend on one primary. If no node confirms the table,
+// the error is that of the key's primary.
+func (t *rawTable) verifyOnAnyNode(ctx context.Context, name string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var others sync.WaitGroup
+	defer others.Wait()
+	defer cancel()
+	ask := func(target router.Shard) {
+		var response protocol.Response
+		err := t.router.SendToShard(ctx, target, t.describeRequest(), &response)
+		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(response.Result) == nil {
+			cancel()
+		}
+	}
+	others.Go(func() {
+		routes, err := t.router.Routes(ctx)
+		if err != nil || !wakeup.Sleep(ctx, verifyFallbackDelay) {
+			return
+		}
+		asked := make(map[string]bool)
+		for _, target := range router.ShardsOf(routes, "") {
+			if node, _ := routes.Primary(target.Partition); !asked[node] {
+				asked[node] = true
+				others.Go(func() { ask(target) })
+			}
+		}
+	})
+	if err := t.verify(ctx, name); !t.verified.Load() {
+		return err
+	}
+	return nil
+}
+
+func (t *rawTable) describeRequest() *protocol.Request {
+	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}}
+}
+
+// verifySchema marks the table as verified if it is compatible with a node's declaration.
+func (t *rawTable) verifySchema(schema []byte) error {
+	if err := t.checkSchema(schema); err != nil {
+		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
+	}
+	t.verified.Store(true)
+	return nil
+}
+
+// check authorizes and verifies a scan or a watch of a key or a prefix. The timeout limits only the check.
+func (t *rawTable) check(ctx context.Context, name string, timeout time.Duration) error {
+	if err := policy.Authorize(ctx, protocol.OpScan, t.key(name)); err != nil {
+		return err
+	}
+	if t.err != nil || t.verified.Load() {
+		return cmp.Or(t.err, tableerr.CheckKey(name))
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	select {
+	case t.checking <- struct{}{}:
+		defer func() { <-t.checking }()
+	case <-ctx.Done(): // The request reports it.
+	}
+	var err error
+	if !t.verified.Load() {
+		err = t.verifyOnAnyNode(ctx, name)
+	}
+	return cmp.Or(err, tableerr.CheckKey(name))
+}
+
+// writeGrants is what a node has told a remote table about the role of its client. The roles of a node change
+// only with a restart, so the grants are valid for one version of the routes.
+type writeGrants struct {
+	version uint64
+	// prefixes has the writable prefixes as the names of its records.
+	prefixes []protocol.Record
+}
+
+// writeGrants returns the grants of a remote table, and nil for the table of a node. If they are outdated, it asks
+// the primary of the key name.
+func (t *rawTable) writeGrants(ctx context.Context, name string) (*writeGrants, error) {
+	if t.checkSchema == nil {
+		return nil, nil
+	}
+	routes, err := t.router.Routes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	grants := t.grants.Load()
+	if grants != nil && grants.version == routes.Version() {
+		return grants, nil
+	}
+	response, err := t.send(ctx, name, t.describeRequest())
+	if err != nil {
+		return nil, err
+	}
+	grants = &writeGrants{version: routes.Version(), prefixes: response.Records}
+	t.grants.Store(grants)
+	return grants, nil
+}
+
+// authorize returns ErrDenied unless both the grants and the client in ctx allow writing a key or a prefix.
+// A nil receiver allows everything.
+//
+// A call that sends several writes checks all its keys first, because the nodes would deny only some of the writes.
+func (g *writeGrants) authorize(ctx context.Context, key protocol.Key) error {
+	covers := func(prefix protocol.Record) bool { return strings.HasPrefix(key.Name, prefix.Name) }
+	if g != nil && !slices.ContainsFunc(g.prefixes, covers) {
+		return fmt.Errorf("%w: the client's role may not write the key or prefix %.100q of table %q: "+
+			"use other credentials, or extend the role in Security.Roles", ErrDenied, key.Name, key.Table)
+	}
+	return policy.Authorize(ctx, protocol.OpWrite, key)
+}
+
+// authorizePrefix returns an error unless the caller may write all keys with the prefix.
+func (t *rawTable) authorizePrefix(ctx context.Context, prefix string) error {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	grants, err := t.writeGrants(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	return grants.authorize(ctx, t.key(prefix))
+}
+
+// verifyMutations returns a router.Batch.Verify that also denies every partition if one of the mutations is denied.
+// The first primary that responds decides for all, so an unreachable one fails only its own keys.
+func (t *rawTable) verifyMutations(mutations []protocol.Mutation) func(context.Context, string) error {
+	var decide sync.Once
+	var decided atomic.Bool
+	var denial error
+	return func(ctx context.Context, name string) error {
+		if err := t.verify(ctx, name); err != nil {
+			return err
+		}
+		if decided.Load() {
+			return denial
+		}
+		grants, err := t.writeGrants(ctx, name)
+		if err != nil {
+			return err
+		}
+		decide.Do(func() {
+			for i := 0; i < len(mutations) && denial == nil; i++ {
+				denial = grants.authorize(ctx, mutations[i].Key)
+			}
+			decided.Store(true)
+		})
+		return denial
+	}
+}

@@ -1,0 +1,147 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// methodStopTime is how long a stopping node waits for the running methods.
+const methodStopTime = 2 * time.Second
+
+// maxRunningMethods returns how many methods of one table run at a time for the node. Its clients get as many again.
+func maxRunningMethods() int { return max(8, 2*runtime.GOMAXPROCS(0)) }
+
+// methodFunc runs a method with encoded values. After an error the state is unchanged.
+type methodFunc func(key string, state *combiner.State, call protocol.Method) (result []byte, err error)
+
+// startMethod queues a call of a method on this node.
+func (s *store) startMethod(in *incoming) disposition {
+	request := &in.Request
+	key := request.Keys[0]
+	table := s.tables[key.Table]
+	run := table.methods[request.Method.Name]
+	if run == nil {
+		in.refuse(protocol.StatusUnknownMethod, fmt.Sprintf("node %s does not declare method %q of table %q",
+			s.nodeID, request.Method.Name, key.Table))
+		return completed
+	}
+	// A request with wrong routing must not join the round of valid ones.
+	routes := s.router.Cluster().Routes()
+	target := router.Shard{Partition: request.Partition, Count: request.PartitionCount}
+	if routes == nil || target != router.ShardOf(routes, key.Name) {
+		in.refuse(protocol.StatusRedirect, "the number of partitions has changed")
+		return completed
+	}
+	// The caller may know of an epoch that fences later writes.
+	if routes.Version() < request.TopologyVersion {
+		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" does not have the caller's topology yet")
+		return completed
+	}
+
+	m := &combiner.Modification{
+		Key:           key,
+		Call:          request.Write.Calls[0],
+		Routing:       combiner.Routing{Shard: target, TopologyVersion: routes.Version()},
+		NeedsRevision: request.Method.NeedsRevision,
+		Finish:        in.finishMethod,
+		Span:          in.span,
+		ForClient:     request.ForClient,
+		Client:        in.client,
+	}
+	arrived := time.Now()
+	if in.Timeout > 0 {
+		m.Deadline = arrived.Add(in.Timeout)
+	}
+	call := request.Method
+	m.Apply = func(state *combiner.State) ([]byte, error) {
+		if in.Timeout > 0 && time.Since(arrived) > in.Timeout/2 {
+			// Load shedding. Otherwise every call in a long queue would finish just after its caller has left.
+			s.methodCalls.Finish(m, combiner.Outcome{Response: protocol.Response{
+				Status: protocol.StatusOverloaded, Message: "the call waited for more than half of its timeout",
+			}})
+			return nil, combiner.ErrSkipped
+		}
+		var result []byte
+		err := guard.Call(func() (err error) {
+			result, err = run(key.Name, state, call)
+			return err
+		})
+		if err != nil {
+			return nil, tableerr.NewMethodError(tableerr.FromFault(err))
+		}
+		return result, nil
+	}
+	in.method = m
+	if !s.methodCalls.Enqueue(m) {
+		in.refuse(protocol.StatusRedirect, "the node has stopped")
+		return completed
+	}
+	return started
+}
+
+func (in *incoming) finishMethod(outcome combiner.Outcome) {
+	in.Response = outcome.Response
+	in.Response.Call = 0
+	in.Response.Records = nil
+	if err := cmp.Or(outcome.ApplyErr, outcome.SendErr); err != nil {
+		failure := tableerr.NewMethodError(err)
+		in.Response.Status = protocol.StatusMethodFailed
+		in.Response.Message = failure.Message
+		in.Response.Result = []byte(failure.Identity)
+	}
+	in.Complete()
+}
+
+// methodSlots is the slots function for the rounds of methods.
+func (s *store) methodSlots(table string, forClients bool) chan struct{} {
+	if forClients {
+		return s.tables[table].clientMethodSlots
+	}
+	return s.tables[table].methodSlots
+}
+
+// spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
+// a method that never returns would block Stop. awaitMethods waits for them instead.
+func (s *store) spawnForMethods(task func()) bool {
+	if s.tasks.Err() != nil {
+		return false
+	}
+	var running sync.WaitGroup
+	running.Go(task)
+	return true
+}
+
+// awaitMethods waits for the running methods after the router is closed.
+func (s *store) awaitMethods() {
+	ctx, cancel := context.WithTimeout(context.Background(), methodStopTime)
+	defer cancel()
+	if !s.methodCalls.AwaitIdle(ctx) {
+		s.logger.Warn("a method is still running at shutdown; methods should not block")
+	}
+}
+
+// sendToEngine is the send function for the rounds of methods. It makes one attempt on this node,
+// and leaves the retries to the callers of the methods.
+func (s *store) sendToEngine(
+	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
+) error {
+	s.router.Tracer().Inject(ctx, request)
+	request.ForClient = policy.IsForClient(ctx)
+	in := newLocalIncoming(request)
+	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.
+	s.runLocal(ctx, in, response)
+	return nil
+}

@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+const (
+	defaultLogBytes      = 64 << 20
+	minLogBytes          = 32 << 20
+	maxLogBytes          = 2 << 30
+	defaultRetainBytes   = 32 << 20
+	defaultSlowThreshold = 50 * time.Millisecond
+)
+
+// storeOptions configure the resources of all tables. replica.NodeOptions documents the fields.
+type storeOptions struct {
+	CacheBytes, LogBytes, ReserveBytes, MemoryBytes int64
+	RetainBytes                                     int
+	SlowReplicaThreshold                            time.Duration
+}
+
+// withDefaults fills in the defaults that package storage does not, and validates the result.
+func (o storeOptions) withDefaults() (storeOptions, error) {
+	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
+	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
+	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
+	var errs []error
+	require := func(valid bool, field, advice string) {
+		if !valid {
+			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", ErrInvalid, field, advice))
+		}
+	}
+	require(o.CacheBytes >= 0, "CacheBytes", "a positive size")
+	require(o.LogBytes >= minLogBytes && o.LogBytes <= maxLogBytes, "LogBytes", "32 MiB to 2 GiB")
+	require(o.MemoryBytes == 0 || o.MemoryBytes >= 16<<20, "MemoryBytes", "at least 16 MiB")
+	require(o.RetainBytes >= 1<<20, "RetainBytes", "at least 1 MiB")
+	require(o.SlowReplicaThreshold > 0, "SlowReplicaThreshold", "a positive duration")
+	return o, errors.Join(errs...)
+}
+
+// Configure sets the options. The error is ErrInvalid if one is out of range.
+func (s *store) Configure(options storeOptions) error {
+	return s.declare(func() error {
+		if _, err := options.withDefaults(); err != nil {
+			return err
+		}
+		s.options = options
+		return nil
+	})
+}
+
+// AdjustServer adds a function that changes the server's configuration, so that tests can inject faults.
+// Call it before Open. The functions run in the reverse order of the calls.
+func (s *store) AdjustServer(adjust func(*server.Config)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	earlier := s.adjustServer
+	s.adjustServer = func(config *server.Config) {
+		adjust(config)
+		if earlier != nil {
+			earlier(config)
+		}
+	}
+}
