@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/resources"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -314,7 +315,7 @@ func (l *apiLab) dialWithPosition(name string, since replog.Position) *Table[int
 	c := l.NewClient()
 	config := router.ClientConfig(c)
 	config.Transport = &sinceTransport{Transport: config.Transport, since: since}
-	resources.GetOrCreate(c, func() *DB { return NewDB(router.New(config)) })
+	resources.GetOrCreate(c, func() *rawtable.DB { return rawtable.NewDB(router.New(config)) })
 	table, err := Dial[int](c, name, Options{})
 	must(l.T, err)
 	_, err = table.Get(l.ctx, "absent")

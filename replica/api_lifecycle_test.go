@@ -384,7 +384,7 @@ func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTable
 }
 
 func TestTable_SurvivesLogRotationAndFullRestarts(t *testing.T) {
-	runAPI(t, apiConfig{options: NodeOptions{LogBytes: minLogBytes}}, func(l *apiLab) {
+	runAPI(t, apiConfig{options: NodeOptions{LogBytes: 32 << 20}}, func(l *apiLab) {
 		must(l.T, l.on(1).numbers.Set(l.ctx, "before", 1))
 		checkBlobs := l.writeBlobs(l.on(1), 10, 150)
 		if rotations := l.disks[1].rotations.Load(); rotations < 2 {

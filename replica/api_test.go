@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 func TestTable_StoresZeroValuesAndOddKeys(t *testing.T) {
@@ -342,7 +343,7 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 				return incrementAndAct(n, tx, action)
 			}
 			var got int
-			_, err := a.numbers.raw.Update(ctx, "key", writeOptions{}, func(state *combiner.State) (err error) {
+			_, err := a.numbers.raw.Update(ctx, "key", rawtable.WriteOptions{}, func(state *combiner.State) (err error) {
 				revision = state.Revision // Only the first change of a write sees a stored revision.
 				got, err = a.numbers.modify("key", state, change)
 				return err

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 func tokenOf(role string) string { return "the-token-of-the-role-" + role }
@@ -55,8 +56,8 @@ func (l *apiLab) contextOf(node int, role string) (ctx context.Context) {
 }
 
 func (a *apiTables) transact(ctx context.Context, f func(TxnTable[int]) error, options ...WriteOption) error {
-	run := func(txn *rawTxn) error { return f(a.numbers.In(&Txn{txn})) }
-	return a.numbers.raw.DB().transact(ctx, "a", run, collectWriteOptions(options))
+	run := func(txn *rawtable.Txn) error { return f(a.numbers.In(&Txn{txn})) }
+	return a.numbers.raw.DB().Transact(ctx, "a", run, collectWriteOptions(options))
 }
 
 // checkTenant calls every operation on a key that the role "tenant" may write, may read, and may not see.
@@ -140,7 +141,7 @@ func TestRoles_CoverEveryOperation(t *testing.T) {
 			tenant := l.dialAs("tenant")
 			l.checkTenant(l.ctx, tenant)
 			describe := protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{{}}}
-			list, err := tenant.numbers.raw.send(l.ctx, "", &describe)
+			list, err := tenant.numbers.raw.Send(l.ctx, "", &describe)
 			if err != nil || len(list.Records) != 1 {
 				l.T.Errorf("the role sees the tables %v, %v; want only numbers", list.Records, err)
 			}
@@ -216,14 +217,14 @@ func TestRoles_ReadOnlyTransactionSurvivesConflicts(t *testing.T) {
 		attempts := 0
 		must(l.T, l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
 			_, _ = t.Get("{a}1")
-			if attempts++; attempts <= conflictsBeforeLock {
+			if attempts++; attempts <= rawtable.ConflictsBeforeLock {
 				must(l.T, l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
 			}
 			_, _ = t.Get("{a}2")
 			return nil
 		}))
-		if attempts != conflictsBeforeLock+1 {
-			l.T.Errorf("got %d attempts, want %d", attempts, conflictsBeforeLock+1)
+		if attempts != rawtable.ConflictsBeforeLock+1 {
+			l.T.Errorf("got %d attempts, want %d", attempts, rawtable.ConflictsBeforeLock+1)
 		}
 	})
 }

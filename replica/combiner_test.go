@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
@@ -210,13 +211,13 @@ func (l *combiningLab) checkRetryThatExits() {
 	const cborZero, cborOne = "\x00", "\x01"
 	request := protocol.Request{
 		Op:     protocol.OpMethod,
-		Keys:   []protocol.Key{l.table.raw.key("retried")},
+		Keys:   []protocol.Key{l.table.raw.Key("retried")},
 		Write:  protocol.Write{Calls: []protocol.Call{l.table.raw.DB().Router().NewCall(l.ctx, "", 0)}},
 		Method: protocol.Method{Name: "run", Argument: []byte(cborZero)},
 	}
 	for attempt := range 2 {
 		request.Write.Calls[0].Attempt = attempt
-		response, err := l.table.raw.send(l.ctx, "retried", &request)
+		response, err := l.table.raw.Send(l.ctx, "retried", &request)
 		if err != nil || string(response.Result) != cborOne {
 			l.T.Errorf("attempt %d returned %x, %v; want 1", attempt, response.Result, err)
 		}
@@ -296,9 +297,9 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			runs++
 			err := increment(txn)
 			switch {
-			case runs <= conflictsBeforeLock:
+			case runs <= rawtable.ConflictsBeforeLock:
 				wantNoError(l.T, l.table.Set(l.ctx, key, runs))
-				if runs == conflictsBeforeLock && tag == "awaits its lock" {
+				if runs == rawtable.ConflictsBeforeLock && tag == "awaits its lock" {
 					// The commit takes 2 ms, the pause less than 1 ms, and the request for the lock 2 ms.
 					time.AfterFunc(4*time.Millisecond, leave)
 				}

@@ -98,7 +98,7 @@ func TestWriteOptions_RefuseContradictoryConditions(t *testing.T) {
 		{[]WriteOption{IfRevision(7), IfRevision(7)}, nil},
 		{[]WriteOption{IfAbsent(), IfRevision(0)}, nil},
 	} {
-		if err := collectWriteOptions(test.options).err; !errors.Is(err, test.want) {
+		if err := collectWriteOptions(test.options).Err; !errors.Is(err, test.want) {
 			t.Errorf("case %d: got the error %v, want %v", i, err, test.want)
 		}
 	}

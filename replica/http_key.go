@@ -15,10 +15,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 // maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
@@ -115,7 +115,7 @@ func (t *httpTable) serveGet(w http.ResponseWriter, r *http.Request, key string,
 	}
 	var record protocol.Record
 	var value jsonValue
-	err := t.raw.Get(r.Context(), key, rawRead{}, func(found *protocol.Record) (err error) {
+	err := t.raw.Get(r.Context(), key, rawtable.ReadOptions{}, func(found *protocol.Record) (err error) {
 		record = *found
 		record.Name = key
 		value, err = t.decode(key, true, found.Value)
@@ -193,7 +193,7 @@ func (t *httpTable) serveDelete(w http.ResponseWriter, r *http.Request, key stri
 
 // update applies a change if the request's preconditions hold, and responds.
 func (t *httpTable) update(
-	w http.ResponseWriter, r *http.Request, key string, options writeOptions,
+	w http.ResponseWriter, r *http.Request, key string, options rawtable.WriteOptions,
 	change func(state *combiner.State, current jsonValue) error,
 ) error {
 	conditions := preconditionsOf(r)
@@ -264,7 +264,7 @@ func formatTTL(ttl time.Duration) string {
 }
 
 // setTTL applies a duration from a request.
-func setTTL(options *writeOptions, text string) error {
+func setTTL(options *rawtable.WriteOptions, text string) error {
 	ttl, err := time.ParseDuration(text)
 	if err != nil {
 		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", ErrInvalid, text)
@@ -275,11 +275,11 @@ func setTTL(options *writeOptions, text string) error {
 
 // idempotencyOptions returns the options for the Idempotency-Key header. They tell a repetition of the request
 // from a different request with the same key.
-func idempotencyOptions(r *http.Request, body []byte) (options writeOptions) {
+func idempotencyOptions(r *http.Request, body []byte) (options rawtable.WriteOptions) {
 	if keys := r.Header.Values("Idempotency-Key"); len(keys) > 0 {
 		options.SetIdempotencyKey(keys[0])
 		summary := fmt.Sprintf("%s %q %x", r.Method, preconditionsOf(r), xxhash.Sum64(body))
-		options.requestHash = xxhash.Sum64String(summary)
+		options.RequestHash = xxhash.Sum64String(summary)
 	}
 	return options
 }
@@ -319,64 +319,4 @@ func writeJSON(w http.ResponseWriter, status int, document any) error {
 	}
 	writeBody(w, status, body)
 	return nil
-}
-
-// httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
-var httpErrors = []struct {
-	err    error
-	status int
-	code   string
-}{
-	{ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
-	{ErrFull, http.StatusInsufficientStorage, "full"},
-	{ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
-	{ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
-	{ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
-	{ErrDenied, http.StatusForbidden, "denied"},
-	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
-	{ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
-	{ErrNotFound, http.StatusNotFound, "not_found"},
-	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
-	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
-	{codec.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
-	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
-	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
-	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},
-	{ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
-	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
-	{ErrType, http.StatusBadRequest, "invalid_value"},
-	{ErrInvalid, http.StatusBadRequest, "invalid_request"},
-	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
-}
-
-type errorJSON struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-}
-
-// maxMessageBytes limits the message of an error, which may repeat a part of the request. An error response does
-// not count toward the client's limit, because it may have to report that limit.
-const maxMessageBytes = 8 << 10
-
-func describeError(err error) (status int, document errorJSON) {
-	message := err.Error()
-	message = strings.Clone(message[:min(len(message), maxMessageBytes)])
-	for _, known := range httpErrors {
-		if errors.Is(err, known.err) {
-			return known.status, errorJSON{Code: known.code, Message: message}
-		}
-	}
-	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: message}
-}
-
-func writeError(w http.ResponseWriter, err error) {
-	status, document := describeError(err)
-	setRetryAfter(w, status)
-	_ = writeJSON(w, status, document) // Two strings always have a JSON form.
-}
-
-func setRetryAfter(w http.ResponseWriter, status int) {
-	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
-		w.Header().Set("Retry-After", "1")
-	}
 }

@@ -111,7 +111,7 @@ func checkHTTPSizes(t *testing.T, shop webShop) {
 		shop.expect(t, 204, "", "PUT "+target+key, `""`)
 		shop.expect(t, 413, "too_large", "PUT "+target+key+"x", `""`)
 	}
-	shop.expect(t, 200, `{"entries":[]}`, "GET /orders/?cursor="+pageCursor(strings.Repeat("\xff", 4<<10)), "")
+	shop.expect(t, 200, `{"entries":[]}`, "GET /orders/?cursor="+cursorAfter(strings.Repeat("\xff", 4<<10)), "")
 	padded := `{"tag":"a"}` + strings.Repeat(" ", 8<<20)
 	shop.expect(t, 200, "revision", "POST /transactions", padded[:8<<20])
 	shop.expect(t, 413, "too_large", "POST /transactions", padded[:8<<20+1])

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/base64"
 	"math"
 	"net/http"
 	"testing"
@@ -45,10 +46,15 @@ func TestServeHTTP_DeletesAPrefixInPages(t *testing.T) {
 		for _, key := range []string{"a1", "a2", "a3", "b"} {
 			shop.expect(t, 204, "", "PUT /orders/"+key, `"placed"`)
 		}
-		shop.expect(t, 200, `{"cursor":"`+pageCursor("a2")+`","deleted":2}`, "DELETE /orders/?prefix=a&limit=2", "")
+		shop.expect(t, 200, `{"cursor":"`+cursorAfter("a2")+`","deleted":2}`, "DELETE /orders/?prefix=a&limit=2", "")
 		shop.expect(t, 204, "", "PUT /orders/a1", `"again"`)
-		shop.expect(t, 200, `{"deleted":1}`, "DELETE /orders/?prefix=a&limit=2&cursor="+pageCursor("a2"), "")
+		shop.expect(t, 200, `{"deleted":1}`, "DELETE /orders/?prefix=a&limit=2&cursor="+cursorAfter("a2"), "")
 		shop.expect(t, 200, `"again"`, "GET /orders/a1", "")
 		shop.expect(t, 200, `"placed"`, "GET /orders/b", "")
 	})
+}
+
+// cursorAfter returns the cursor of the page that follows a key.
+func cursorAfter(key string) string {
+	return base64.RawURLEncoding.EncodeToString([]byte(key + "\x00"))
 }

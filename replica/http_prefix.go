@@ -186,7 +186,7 @@ func (t *httpTable) serveDeletePrefix(w http.ResponseWriter, r *http.Request, qu
 }
 
 func (t *httpTable) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
-	if err := cmp.Or(checkParameters(query, "watch"), t.raw.check(r.Context(), key, t.raw.Timeout())); err != nil {
+	if err := cmp.Or(checkParameters(query, "watch"), t.raw.Check(r.Context(), key, t.raw.Timeout())); err != nil {
 		return err
 	}
 	return t.streamEvents(w, r, false, func(ctx context.Context) iter.Seq2[watch.Event, error] {
@@ -250,7 +250,7 @@ func (t *httpTable) serveWatchPrefix(w http.ResponseWriter, r *http.Request, que
 			return err
 		}
 	}
-	if err := cmp.Or(cursor.Check(t.raw.Name(), prefix), t.raw.check(r.Context(), prefix, t.raw.Timeout())); err != nil {
+	if err := cmp.Or(cursor.Check(t.raw.Name(), prefix), t.raw.Check(r.Context(), prefix, t.raw.Timeout())); err != nil {
 		return err
 	}
 	// A client that lost its connection during a listing has no cursor, and must drop what it has received.

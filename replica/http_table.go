@@ -1,17 +1,21 @@
 package replica
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+)
 
 // httpTable serves one table. Its methods may be called concurrently.
 type httpTable struct {
-	raw       *rawTable
+	raw       *rawtable.Table
 	valueType string
 	// decode returns the value of a key, which may not exist.
 	decode func(key string, exists bool, stored []byte) (jsonValue, error)
 }
 
 // newHTTPTable returns the handler for a table. Only its conversions depend on the type of the values.
-func newHTTPTable[V any](raw *rawTable, values rawValues[V]) *httpTable {
+func newHTTPTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *httpTable {
 	decode := func(key string, exists bool, stored []byte) (jsonValue, error) {
 		v := &typedValue[V]{values: values, key: key, stored: stored}
 		if !exists {
@@ -47,7 +51,7 @@ type jsonValue interface {
 }
 
 type typedValue[V any] struct {
-	values rawValues[V]
+	values rawtable.Values[V]
 	key    string
 	stored []byte
 	// current is nil if the key does not exist.

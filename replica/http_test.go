@@ -3,7 +3,6 @@ package replica
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -19,7 +18,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 type webCart struct {
@@ -121,11 +119,6 @@ func TestServeHTTP_MatchesTheDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, known := range httpErrors {
-		if row := fmt.Sprintf("| %d | `%s` |", known.status, known.code); !strings.Contains(string(document), row) {
-			t.Errorf("the documentation lacks the row %s", row)
-		}
-	}
 	var examples []string
 	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(string(document), -1) {
 		examples = append(examples, strings.Split(block[1], "$ curl ")[1:]...)
@@ -170,7 +163,7 @@ func TestServeHTTP_RefusesBadRequestsWithoutEffect(t *testing.T) {
 		shop.expect(t, 405, "method_not_allowed", "POST /orders/{a}", `""`)
 		shop.expect(t, 405, "method_not_allowed", "PUT /orders/", `""`)
 		shop.expect(t, 405, "method_not_allowed", "GET /transactions", "")
-		for _, size := range []int{MaxValueBytes + 1, maxBodyBytes} {
+		for _, size := range []int{MaxValueBytes + 1, 8 << 20} {
 			shop.expect(t, 413, "too_large", "PUT /orders/{a}", `"`+strings.Repeat("x", size)+`"`)
 		}
 		for _, body := range []string{"", "1", `"a" "b"`} {
@@ -268,22 +261,6 @@ func TestServeHTTP_OnlyOneOfConcurrentConditionalPutsSucceeds(t *testing.T) {
 			t.Errorf("the statuses are %v, want one success", statuses)
 		}
 	})
-}
-
-func TestServeHTTP_TellsNoEffectFromAnUnknownOutcome(t *testing.T) {
-	for err, want := range map[error]int{
-		tableerr.Outcome(true, ErrFull):                   504,
-		tableerr.Outcome(false, ErrFull):                  507,
-		tableerr.Outcome(false, ErrOverloaded):            429,
-		tableerr.Outcome(false, context.DeadlineExceeded): 503,
-		errors.New("other"):                               500,
-	} {
-		recorder := httptest.NewRecorder()
-		writeError(recorder, err)
-		if recorder.Code != want || (recorder.Header().Get("Retry-After") != "") != (want == 429 || want == 503) {
-			t.Errorf("%v: got %d with the headers %v, want %d", err, recorder.Code, recorder.Header(), want)
-		}
-	}
 }
 
 func TestServeHTTP_WatchOutlivesServerTimeoutsAndResumes(t *testing.T) {

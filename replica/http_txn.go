@@ -10,15 +10,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 // writeInTxn has the effect of a PUT or a DELETE. The transaction has loaded the key.
-func (t *httpTable) writeInTxn(txn *rawTxn, write *mutationJSON) error {
-	var options writeOptions
+func (t *httpTable) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
+	var options rawtable.WriteOptions
 	if write.Delete {
 		return txn.Delete(t.raw, write.Key, options)
 	}
-	record := txn.Loaded(t.raw.key(write.Key))
+	record := txn.Loaded(t.raw.Key(write.Key))
 	current, err := t.decode(write.Key, record.Exists, record.Value)
 	if err != nil {
 		return err
@@ -87,7 +88,7 @@ func newTransactionHandler(tables []*httpTable) (http.Handler, error) {
 }
 
 type transactionHandler struct {
-	db     *DB
+	db     *rawtable.DB
 	tables map[string]*httpTable
 }
 
@@ -132,8 +133,8 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 		Revision uint64 `json:"revision,string"`
 	}
 	options := idempotencyOptions(r, body)
-	options.revisionOut = &result.Revision
-	err = h.db.transact(r.Context(), request.Tag, func(txn *rawTxn) error { return h.run(txn, request) }, options)
+	options.RevisionOut = &result.Revision
+	err = h.db.Transact(r.Context(), request.Tag, func(txn *rawtable.Txn) error { return h.run(txn, request) }, options)
 	if err != nil {
 		return err
 	}
@@ -190,7 +191,7 @@ func parseTransaction(body []byte) (*transactionJSON, error) {
 	return &request, nil
 }
 
-func (h *transactionHandler) run(txn *rawTxn, request *transactionJSON) error {
+func (h *transactionHandler) run(txn *rawtable.Txn, request *transactionJSON) error {
 	if err := h.load(txn, request); err != nil {
 		return err
 	}
@@ -210,7 +211,7 @@ func (h *transactionHandler) run(txn *rawTxn, request *transactionJSON) error {
 }
 
 // load checks the keys of the request, and reads them in one round trip.
-func (h *transactionHandler) load(txn *rawTxn, request *transactionJSON) error {
+func (h *transactionHandler) load(txn *rawtable.Txn, request *transactionJSON) error {
 	var keys []protocol.Key
 	for _, condition := range request.Conditions {
 		keys = append(keys, protocol.Key{Table: condition.Table, Name: condition.Key})
@@ -223,9 +224,9 @@ func (h *transactionHandler) load(txn *rawTxn, request *transactionJSON) error {
 		if table == nil {
 			return fmt.Errorf("%w: this handler does not serve the table %q", ErrInvalid, key.Table)
 		}
-		if err := txn.check(table.raw, key.Name); err != nil {
+		if err := txn.Check(table.raw, key.Name); err != nil {
 			return err
 		}
 	}
-	return txn.load(keys...)
+	return txn.Load(keys...)
 }

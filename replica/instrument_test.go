@@ -14,10 +14,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 // startLoneNode starts a Volatile node in real time. Its table has the key "key".
-func startLoneNode(tb testing.TB) (*store, *rawTable) {
+func startLoneNode(tb testing.TB) (*store, *rawtable.Table) {
 	tb.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true,
@@ -39,16 +40,16 @@ func startLoneNode(tb testing.TB) (*store, *rawTable) {
 	tb.Cleanup(func() { _ = node.Stop() })
 	table := s.DB().LocalTable("blobs", time.Minute)
 	encode := func() ([]byte, error) { return []byte("value"), nil }
-	if err := table.Set(tb.Context(), "key", writeOptions{}, encode); err != nil {
+	if err := table.Set(tb.Context(), "key", rawtable.WriteOptions{}, encode); err != nil {
 		tb.Fatal(err)
 	}
 	return s, table
 }
 
 // instrumentation returns functions that run all the tracing code and all the metrics code of one Get.
-func instrumentation(ctx context.Context, s *store, table *rawTable) (tracing, metrics func()) {
+func instrumentation(ctx context.Context, s *store, table *rawtable.Table) (tracing, metrics func()) {
 	in := newLocalIncoming(&protocol.Request{
-		Op: protocol.OpGet, Keys: []protocol.Key{table.key("key")}, PartitionCount: len(s.node.Topology().Partitions),
+		Op: protocol.OpGet, Keys: []protocol.Key{table.Key("key")}, PartitionCount: len(s.node.Topology().Partitions),
 	})
 	tracing = func() {
 		var err error
@@ -82,7 +83,7 @@ func BenchmarkInstrumentation(b *testing.B) {
 	s, table := startLoneNode(b)
 	tracing, metrics := instrumentation(ctx, s, table)
 	get := func() {
-		if err := table.Get(ctx, "key", rawRead{}, func(*protocol.Record) error { return nil }); err != nil {
+		if err := table.Get(ctx, "key", rawtable.ReadOptions{}, func(*protocol.Record) error { return nil }); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 // Limits of a table. Exceeding one is ErrTooLarge.
@@ -109,13 +110,13 @@ func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 }
 
 // WriteOption changes one write.
-type WriteOption func(*writeOptions)
+type WriteOption func(*rawtable.WriteOptions)
 
-func collectWriteOptions(options []WriteOption) writeOptions {
+func collectWriteOptions(options []WriteOption) rawtable.WriteOptions {
 	if len(options) == 0 {
-		return writeOptions{}
+		return rawtable.WriteOptions{}
 	}
-	var collected writeOptions
+	var collected rawtable.WriteOptions
 	for _, option := range options {
 		option(&collected)
 	}
@@ -124,18 +125,18 @@ func collectWriteOptions(options []WriteOption) writeOptions {
 
 // WithTTL gives the key its own TTL in the place of Options.TTL. With 0 the key does not expire.
 func WithTTL(ttl time.Duration) WriteOption {
-	return func(o *writeOptions) { o.SetTTL(ttl) }
+	return func(o *rawtable.WriteOptions) { o.SetTTL(ttl) }
 }
 
 // IfAbsent makes the write fail with ErrConditionFailed if the key exists.
 func IfAbsent() WriteOption {
-	return func(o *writeOptions) { o.setCondition(protocol.IfAbsent, 0) }
+	return func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfAbsent, 0) }
 }
 
 // IfRevision makes the write fail with ErrConditionFailed unless the key has the given Entry.Revision.
 // A revision of 0 requires that the key does not exist. Two conditions that contradict each other are ErrInvalid.
 func IfRevision(revision uint64) WriteOption {
-	return func(o *writeOptions) { o.setCondition(protocol.IfRevision, revision) }
+	return func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfRevision, revision) }
 }
 
 // WithIdempotencyKey makes a call take effect once, however often the application repeats it and through
@@ -147,11 +148,11 @@ func IfRevision(revision uint64) WriteOption {
 // A repetition with another value, option or argument returns ErrKeyReused. The functions of two Updates
 // cannot be compared, so any Update with the same idempotency key counts as a repetition.
 func WithIdempotencyKey(key string) WriteOption {
-	return func(o *writeOptions) { o.SetIdempotencyKey(key) }
+	return func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }
 }
 
 // ReturnRevision stores the revision of a successful write in *revision. It stores 0 if the call changed
 // nothing, as when it deletes a key that does not exist.
 func ReturnRevision(revision *uint64) WriteOption {
-	return func(o *writeOptions) { o.revisionOut = revision }
+	return func(o *rawtable.WriteOptions) { o.RevisionOut = revision }
 }

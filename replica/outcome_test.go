@@ -133,11 +133,11 @@ func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 		partition := routes.Locate(key)
 		_, epoch := routes.Primary(partition)
 		must(l.T, a.numbers.Set(l.ctx, key, 1))
-		read, err := a.numbers.raw.send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
+		read, err := a.numbers.raw.Send(l.ctx, key, &protocol.Request{Op: protocol.OpGet})
 		must(l.T, err)
 		request := protocol.Request{
 			Op: protocol.OpMethod, Partition: partition, PartitionCount: 6, TopologyVersion: routes.Version() + 100,
-			Keys:   []protocol.Key{a.numbers.raw.key(key)},
+			Keys:   []protocol.Key{a.numbers.raw.Key(key)},
 			Write:  protocol.Write{Calls: []protocol.Call{{Epoch: epoch, Since: read.Position}}},
 			Method: protocol.Method{Name: "add", Argument: []byte{1}},
 		}
@@ -191,7 +191,7 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 		jobs, err := Dial[int](l.NewClient(), "jobs", Options{})
 		must(l.T, err)
 		key := protocol.Key{Table: reconcile.SuspectTable("jobs"), Name: "key"}
-		_, err = jobs.raw.send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+		_, err = jobs.raw.Send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 			Calls:     []protocol.Call{jobs.raw.DB().Router().NewCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},
 		}})

@@ -126,7 +126,7 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 				calls[i] = protocol.Call{ID: protocol.CallID{byte(i), byte(i >> 8)}, Failed: i > 0}
 			}
 			request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
-				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.raw.key("k"), TTL: protocol.NoTTL}},
+				Calls: calls, Mutations: []protocol.Mutation{{Key: notes.raw.Key("k"), TTL: protocol.NoTTL}},
 			}}
 			var response protocol.Response
 			err := s.DB().Router().SendToShard(ctx, target, &request, &response)

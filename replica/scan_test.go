@@ -216,7 +216,7 @@ func TestScan_AppliesTimeoutToEachPage(t *testing.T) {
 			count++
 			switch count {
 			case 1:
-				time.Sleep(2 * defaultTimeout)
+				time.Sleep(2 * l.table().raw.Timeout())
 			case 5000:
 				l.Net.Isolate(notesClientIP)
 			}

@@ -144,7 +144,7 @@ func TestPipelinedReads_HoldLimitedMemory(t *testing.T) {
 		partition, err := blobs.Partition(key)
 		must(l.T, err)
 		request := protocol.Request{
-			Op: protocol.OpGet, Partition: partition, PartitionCount: 6, Keys: []protocol.Key{blobs.raw.key(key)},
+			Op: protocol.OpGet, Partition: partition, PartitionCount: 6, Keys: []protocol.Key{blobs.raw.Key(key)},
 		}
 
 		near, far := net.Pipe()

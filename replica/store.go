@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
@@ -30,7 +31,7 @@ type store struct {
 	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
 	tasks  *tasks.Group
 	router *router.Router
-	db     *DB
+	db     *rawtable.DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
 	// running is set when Open has succeeded. The fields below do not change after that.
@@ -65,7 +66,7 @@ func newStore(node tablehost.Host) tablehost.Service {
 	config.OnGiveUp = s.countGiveUp
 	s.tasks = config.Tasks
 	s.router = router.New(config)
-	s.db = NewDB(s.router)
+	s.db = rawtable.NewDB(s.router)
 	s.methodCalls = combiner.New(combiner.Config{Spawn: s.spawnForMethods, Send: s.sendToEngine, Slots: s.methodSlots})
 	return s
 }
@@ -86,7 +87,7 @@ func attachedStore(node tablehost.Node) *store {
 }
 
 // DB returns the DB for the node's own calls.
-func (s *store) DB() *DB { return s.db }
+func (s *store) DB() *rawtable.DB { return s.db }
 
 // Server returns the server, or nil until Open has succeeded.
 func (s *store) Server() *server.Server {

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/textcheck"
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -23,8 +24,8 @@ import (
 // Every method may fail with [ErrUnavailable], and every write with [ErrUnknown]. A method retries until
 // its context is done, or for Options.Timeout if the context has no deadline.
 type Table[V any] struct {
-	raw     *rawTable
-	values  rawValues[V]
+	raw     *rawtable.Table
+	values  rawtable.Values[V]
 	handler *httpTable
 	// service is nil in a table of Dial.
 	service *store
@@ -63,8 +64,8 @@ func validateTable[V any](name string, options Options) (*codec.Typed[V], error)
 }
 
 // newTable adds types to a raw table. The codec may be nil if the raw table is invalid.
-func newTable[V any](raw *rawTable, typed *codec.Typed[V]) *Table[V] {
-	values := rawValues[V]{Table: raw.Name(), Codec: typed}
+func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
+	values := rawtable.Values[V]{Table: raw.Name(), Codec: typed}
 	return &Table[V]{raw: raw, values: values, handler: newHTTPTable(raw, values)}
 }
 
@@ -79,7 +80,7 @@ func newTable[V any](raw *rawTable, typed *codec.Typed[V]) *Table[V] {
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
 	t, err := declareTable[V](node, name, options)
 	if err != nil {
-		return newTable[V](invalidTable(name, err), nil)
+		return newTable[V](rawtable.Invalid(name, err), nil)
 	}
 	return t
 }
@@ -116,7 +117,7 @@ func Dial[V any](c *client.Client, name string, options Options) (*Table[V], err
 	if err != nil {
 		return nil, err
 	}
-	return newTable(ClientDB(c).RemoteTable(name, options.Timeout, typed.Compatible), typed), nil
+	return newTable(rawtable.ClientDB(c).RemoteTable(name, options.Timeout, typed.Compatible), typed), nil
 }
 
 // Name returns the name of the table.
@@ -169,7 +170,7 @@ func (t *Table[V]) GetStale(ctx context.Context, key string, maxAge time.Duratio
 func (t *Table[V]) read(
 	ctx context.Context, key string, maxAge time.Duration, options []ReadOption,
 ) (entry Entry[V], err error) {
-	read := rawRead{MaxAge: maxAge}
+	read := rawtable.ReadOptions{MaxAge: maxAge}
 	for _, option := range options {
 		if read.ValueLimit >= 0 { // A later option must not hide an invalid one.
 			read.ValueLimit = option.valueLimit
@@ -199,11 +200,11 @@ func (t *Table[V]) Delete(ctx context.Context, key string, options ...WriteOptio
 // calling Set for each. It is not atomic: if the error is a [KeyErrors], the keys that it does not list were
 // stored. If the caller's role denies one key, all keys fail. The only option that applies is WithTTL.
 func (t *Table[V]) SetMany(ctx context.Context, values map[string]V, options ...WriteOption) error {
-	return rawSetMany(ctx, t.raw, values, collectWriteOptions(options), t.values.Codec.Encode)
+	return rawtable.SetMany(ctx, t.raw, values, collectWriteOptions(options), t.values.Codec.Encode)
 }
 
 // GetMany returns the values of the keys that exist. It reads all partitions concurrently. Each key is read
 // as by Get, but the result is not a snapshot. If the error is a [KeyErrors], the result has the other keys.
 func (t *Table[V]) GetMany(ctx context.Context, keys ...string) (map[string]V, error) {
-	return rawGetMany(ctx, t.raw, keys, t.values.Decode)
+	return rawtable.GetMany(ctx, t.raw, keys, t.values.Decode)
 }

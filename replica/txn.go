@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -17,7 +18,7 @@ const ErrCrossPartition = tableerr.ErrCrossPartition
 
 // Txn is one attempt of a transaction; see [Transact] and [Table.In]. It is valid only until the function
 // returns, and is not safe for concurrent use.
-type Txn struct{ raw *rawTxn }
+type Txn struct{ raw *rawtable.Txn }
 
 // Transact runs f as a serializable transaction on keys that have the hash tag, in any tables of the cluster.
 // With the tag "acme", those are keys such as "{acme}/ann". The cluster is the node or the client that the
@@ -49,10 +50,10 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 	if cluster == nil {
 		return fmt.Errorf("%w: the cluster is nil: pass a node or a client", ErrInvalid)
 	}
-	var db *DB
+	var db *rawtable.DB
 	switch cluster := any(cluster).(type) {
 	case *client.Client:
-		db = ClientDB(cluster)
+		db = rawtable.ClientDB(cluster)
 	case *clusterkit.ClusterKit:
 		s := attachedStore(tablehost.Of(cluster))
 		if s == nil {
@@ -60,7 +61,7 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 		}
 		db = s.DB()
 	}
-	return db.transact(ctx, tag, func(txn *rawTxn) error { return f(&Txn{txn}) }, collectWriteOptions(options))
+	return db.Transact(ctx, tag, func(txn *rawtable.Txn) error { return f(&Txn{txn}) }, collectWriteOptions(options))
 }
 
 // TxnTable is a table as a transaction sees it. Its reads include the transaction's own writes.
@@ -70,7 +71,7 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 // for a key or a prefix without the transaction's tag.
 type TxnTable[V any] struct {
 	table *Table[V]
-	txn   *rawTxn
+	txn   *rawtable.Txn
 }
 
 // In returns the table's view for a transaction. The table must belong to the node or the client that was passed
@@ -97,12 +98,12 @@ func (v TxnTable[V]) GetEntry(key string) (Entry[V], error) {
 func (v TxnTable[V]) GetMany(keys ...string) (map[string]V, error) {
 	qualified := make([]protocol.Key, len(keys))
 	for i, key := range keys {
-		if err := v.txn.check(v.table.raw, key); err != nil {
+		if err := v.txn.Check(v.table.raw, key); err != nil {
 			return nil, err
 		}
-		qualified[i] = v.table.raw.key(key)
+		qualified[i] = v.table.raw.Key(key)
 	}
-	if err := v.txn.load(qualified...); err != nil {
+	if err := v.txn.Load(qualified...); err != nil {
 		return nil, err
 	}
 	values := make(map[string]V, len(keys))
@@ -142,7 +143,7 @@ func (v TxnTable[V]) Delete(key string, options ...WriteOption) error {
 // fetched. Use [Limit] to keep that part small. A value that cannot be decoded is reported as by [Table.Scan].
 func (v TxnTable[V]) Scan(prefix string, options ...ScanOption) iter.Seq2[Entry[V], error] {
 	return func(yield func(Entry[V], error) bool) {
-		err := v.txn.scan(v.table.raw, rangeOf(prefix, options), func(record *protocol.Record) bool {
+		err := v.txn.Scan(v.table.raw, rangeOf(prefix, options), func(record *protocol.Record) bool {
 			return yield(v.table.namedEntry(record))
 		})
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
 // Tx describes the key to the function of an Update or a Method, and lets it delete the key or change its
@@ -37,7 +38,7 @@ func (tx *Tx) Delete() { tx.deleted = true }
 
 // SetTTL changes the key's TTL setting. With 0 the key does not expire. Without SetTTL an existing key keeps
 // its setting, and a new key gets Options.TTL. Every change restarts the TTL.
-func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = ttlSetting(ttl) }
+func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = rawtable.TTLSetting(ttl) }
 
 // modify calls f with the value in state, and stores the result there. After an error state is unchanged.
 // The caller guards the call.

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -16,8 +16,8 @@ import (
 // defaultTimeout limits a call whose context has no deadline, unless its table has another timeout.
 const defaultTimeout = 10 * time.Second
 
-// rawTable is a table of encoded values. Its methods may be called concurrently.
-type rawTable struct {
+// Table is a table of encoded values. Its methods may be called concurrently.
+type Table struct {
 	name string
 	// err is the error of the declaration. If it is set, every call returns it, and the other fields are zero.
 	err     error
@@ -37,40 +37,40 @@ type rawTable struct {
 
 // RemoteTable returns a table for a client. Its first call passes a node's schema to checkSchema.
 // The timeout applies to calls without a deadline. Zero means 10 s.
-func (db *DB) RemoteTable(name string, timeout time.Duration, checkSchema func(schema []byte) error) *rawTable {
-	return &rawTable{
+func (db *DB) RemoteTable(name string, timeout time.Duration, checkSchema func(schema []byte) error) *Table {
+	return &Table{
 		name: name, db: db, router: db.router, timeout: cmp.Or(timeout, defaultTimeout),
 		checkSchema: checkSchema, checking: make(chan struct{}, 1),
 	}
 }
 
 // LocalTable is like RemoteTable for a node that declares the table itself.
-func (db *DB) LocalTable(name string, timeout time.Duration) *rawTable {
+func (db *DB) LocalTable(name string, timeout time.Duration) *Table {
 	t := db.RemoteTable(name, timeout, nil)
 	t.verified.Store(true)
 	return t
 }
 
-// invalidTable returns a table whose calls all fail with err, before they encode or decode anything.
-func invalidTable(name string, err error) *rawTable { return &rawTable{name: name, err: err} }
+// Invalid returns a table whose calls all fail with err, before they encode or decode anything.
+func Invalid(name string, err error) *Table { return &Table{name: name, err: err} }
 
 // Name returns the name of the table.
-func (t *rawTable) Name() string { return t.name }
+func (t *Table) Name() string { return t.name }
 
 // Err returns the error of an invalid table, or nil.
-func (t *rawTable) Err() error { return t.err }
+func (t *Table) Err() error { return t.err }
 
 // DB returns the DB of the table, or nil if the table is invalid.
-func (t *rawTable) DB() *DB { return t.db }
+func (t *Table) DB() *DB { return t.db }
 
 // Timeout returns the limit of a call without a deadline.
-func (t *rawTable) Timeout() time.Duration { return t.timeout }
+func (t *Table) Timeout() time.Duration { return t.timeout }
 
-// key returns the key with the given name in this table.
-func (t *rawTable) key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
+// Key returns the key with the given name in this table.
+func (t *Table) Key(name string) protocol.Key { return protocol.Key{Table: t.name, Name: name} }
 
 // Partition returns the index of the partition that holds a key. It does not block.
-func (t *rawTable) Partition(key string) (int, error) {
+func (t *Table) Partition(key string) (int, error) {
 	if t.err != nil {
 		return 0, t.err
 	}
@@ -83,7 +83,7 @@ func (t *rawTable) Partition(key string) (int, error) {
 
 // begin starts a call that concerns the key or prefix name. It applies the default timeout.
 // The caller must call cancel, even after an error.
-func (t *rawTable) begin(ctx context.Context, name string) (_ context.Context, cancel context.CancelFunc, _ error) {
+func (t *Table) begin(ctx context.Context, name string) (_ context.Context, cancel context.CancelFunc, _ error) {
 	if t.err != nil {
 		return ctx, func() {}, t.err
 	}
@@ -92,15 +92,15 @@ func (t *rawTable) begin(ctx context.Context, name string) (_ context.Context, c
 }
 
 // withTimeout applies the default timeout to a context without a deadline.
-func (t *rawTable) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+func (t *Table) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, t.timeout)
 }
 
-// send sends a request to the primary of a key, and converts the response's status to an error.
-func (t *rawTable) send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
+// Send sends a request to the primary of a key, and converts the response's status to an error.
+func (t *Table) Send(ctx context.Context, name string, request *protocol.Request) (protocol.Response, error) {
 	var response protocol.Response
 	if err := t.router.SendByKey(ctx, name, request, &response); err != nil {
 		return response, err
@@ -108,8 +108,8 @@ func (t *rawTable) send(ctx context.Context, name string, request *protocol.Requ
 	return response, tableerr.FromResponse(&response)
 }
 
-// rawRead changes one call of Get. The zero value selects a linearizable read of any size.
-type rawRead struct {
+// ReadOptions changes one call of Get. The zero value selects a linearizable read of any size.
+type ReadOptions struct {
 	// MaxAge, if positive, allows the read to miss the writes of that period.
 	MaxAge time.Duration
 	// ValueLimit is as in protocol.Request.
@@ -117,8 +117,8 @@ type rawRead struct {
 }
 
 // Get reads a key and passes its record to decode. The error is ErrNotFound if the key does not exist.
-func (t *rawTable) Get(
-	ctx context.Context, key string, options rawRead, decode func(*protocol.Record) error,
+func (t *Table) Get(
+	ctx context.Context, key string, options ReadOptions, decode func(*protocol.Record) error,
 ) (err error) {
 	operation := "Get"
 	if options.MaxAge > 0 {
@@ -131,9 +131,9 @@ func (t *rawTable) Get(
 	if err != nil {
 		return err
 	}
-	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.key(key)}}
+	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.Key(key)}}
 	if options.ValueLimit < 0 {
-		return fmt.Errorf("%w: the value limit is negative: use 0 for no limit", ErrInvalid)
+		return fmt.Errorf("%w: the value limit is negative: use 0 for no limit", tableerr.ErrInvalid)
 	}
 	request.ValueLimit = min(options.ValueLimit, protocol.MaxValueBytes)
 	var response protocol.Response
@@ -150,13 +150,13 @@ func (t *rawTable) Get(
 		return err
 	}
 	if !record.Exists {
-		return ErrNotFound
+		return tableerr.ErrNotFound
 	}
 	return decode(record)
 }
 
 // Set stores the result of encode under a key.
-func (t *rawTable) Set(ctx context.Context, key string, options writeOptions, encode func() ([]byte, error)) (err error) {
+func (t *Table) Set(ctx context.Context, key string, options WriteOptions, encode func() ([]byte, error)) (err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "Set", t.name)
 	defer span.End(&err)
 	if t.err != nil {
@@ -166,19 +166,19 @@ func (t *rawTable) Set(ctx context.Context, key string, options writeOptions, en
 	if err != nil {
 		return err
 	}
-	return t.write(ctx, protocol.Mutation{Key: t.key(key), Value: encoded}, options)
+	return t.write(ctx, protocol.Mutation{Key: t.Key(key), Value: encoded}, options)
 }
 
 // Delete removes a key.
-func (t *rawTable) Delete(ctx context.Context, key string, options writeOptions) (err error) {
+func (t *Table) Delete(ctx context.Context, key string, options WriteOptions) (err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "Delete", t.name)
 	defer span.End(&err)
-	return t.write(ctx, protocol.Mutation{Key: t.key(key), Delete: true}, options)
+	return t.write(ctx, protocol.Mutation{Key: t.Key(key), Delete: true}, options)
 }
 
-func (t *rawTable) write(ctx context.Context, mutation protocol.Mutation, options writeOptions) error {
-	if options.err != nil {
-		return options.err
+func (t *Table) write(ctx context.Context, mutation protocol.Mutation, options WriteOptions) error {
+	if options.Err != nil {
+		return options.Err
 	}
 	ctx, cancel, err := t.begin(ctx, mutation.Key.Name)
 	defer cancel()
@@ -193,7 +193,7 @@ func (t *rawTable) write(ctx context.Context, mutation protocol.Mutation, option
 		kind = "delete"
 	}
 	call := t.router.NewCall(ctx, options.idempotencyKey, options.fingerprint(kind, mutation.Value))
-	response, err := t.send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
+	response, err := t.Send(ctx, mutation.Key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 		Calls: []protocol.Call{call}, Scope: mutation.Key, Mutations: []protocol.Mutation{mutation},
 	}})
 	if err == nil {

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -12,17 +12,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// check returns an error unless the transaction may use the key or prefix.
-func (txn *rawTxn) check(t *rawTable, name string) error {
+// Check returns an error unless the transaction may use the key or prefix.
+func (txn *Txn) Check(t *Table, name string) error {
 	if err := cmp.Or(txn.err, t.err, tableerr.CheckKey(name)); err != nil {
 		return txn.fail(err)
 	}
 	if t.db != txn.db {
 		return txn.fail(fmt.Errorf("%w: table %q belongs to another node or client: pass that one to Transact",
-			ErrInvalid, t.name))
+			tableerr.ErrInvalid, t.name))
 	}
 	if tag, tagged := protocol.HashTag(name); !tagged || tag != txn.tag {
-		return txn.fail(fmt.Errorf("%w: %q does not have the tag {%s}", ErrCrossPartition, name, txn.tag))
+		return txn.fail(fmt.Errorf("%w: %q does not have the tag {%s}", tableerr.ErrCrossPartition, name, txn.tag))
 	}
 	if t.verified.Load() {
 		return nil
@@ -31,47 +31,47 @@ func (txn *rawTxn) check(t *rawTable, name string) error {
 }
 
 // Read returns the record of a key, including the attempt's own writes. The record may not exist.
-func (txn *rawTxn) Read(t *rawTable, key string) (protocol.Record, error) {
-	if err := txn.check(t, key); err != nil {
+func (txn *Txn) Read(t *Table, key string) (protocol.Record, error) {
+	if err := txn.Check(t, key); err != nil {
 		return protocol.Record{}, err
 	}
-	err := txn.load(t.key(key))
-	return txn.Loaded(t.key(key)), err
+	err := txn.Load(t.Key(key))
+	return txn.Loaded(t.Key(key)), err
 }
 
 // Loaded returns the record of a key that the attempt has loaded or written, and otherwise the zero record.
-func (txn *rawTxn) Loaded(key protocol.Key) protocol.Record { return txn.records[key] }
+func (txn *Txn) Loaded(key protocol.Key) protocol.Record { return txn.records[key] }
 
 // Set stores the result of encode when the attempt commits. encode receives the result of Loaded.
-func (txn *rawTxn) Set(
-	t *rawTable, key string, options writeOptions, encode func(known protocol.Record) ([]byte, error),
+func (txn *Txn) Set(
+	t *Table, key string, options WriteOptions, encode func(known protocol.Record) ([]byte, error),
 ) error {
 	if err := txn.checkWrite(t, key, &options); err != nil {
 		return err
 	}
-	encoded, err := encode(txn.Loaded(t.key(key)))
+	encoded, err := encode(txn.Loaded(t.Key(key)))
 	if err != nil {
 		return txn.fail(err)
 	}
-	return txn.buffer(protocol.Mutation{Key: t.key(key), Value: encoded, TTL: options.ttl})
+	return txn.buffer(protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: options.ttl})
 }
 
 // Delete removes a key when the attempt commits.
-func (txn *rawTxn) Delete(t *rawTable, key string, options writeOptions) error {
+func (txn *Txn) Delete(t *Table, key string, options WriteOptions) error {
 	if err := txn.checkWrite(t, key, &options); err != nil {
 		return err
 	}
-	return txn.buffer(protocol.Mutation{Key: t.key(key), Delete: true})
+	return txn.buffer(protocol.Mutation{Key: t.Key(key), Delete: true})
 }
 
-// scan merges the pages of a range with the attempt's writes.
-func (txn *rawTxn) scan(t *rawTable, keys protocol.Range, yield func(*protocol.Record) bool) error {
-	if err := txn.check(t, keys.Prefix); err != nil {
+// Scan merges the pages of a range with the attempt's writes.
+func (txn *Txn) Scan(t *Table, keys protocol.Range, yield func(*protocol.Record) bool) error {
+	if err := txn.Check(t, keys.Prefix); err != nil {
 		return err
 	}
 	keys.Table = t.name
 	if keys.Limit < 0 {
-		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", ErrInvalid, keys.Limit))
+		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", tableerr.ErrInvalid, keys.Limit))
 	}
 	var written []string
 	for key := range txn.mutations {
@@ -113,13 +113,13 @@ func (txn *rawTxn) scan(t *rawTable, keys protocol.Range, yield func(*protocol.R
 
 // readPage adds a page to txn.records and returns its keys. end is its last key, or "" if it ends the range.
 // All pages of a scan share the read txn.write.Reads[slot], which the first page appends.
-func (txn *rawTxn) readPage(keys protocol.Range, slot int) (names []string, end string, err error) {
+func (txn *Txn) readPage(keys protocol.Range, slot int) (names []string, end string, err error) {
 	isFirst := slot == len(txn.write.Reads)
 	if isFirst {
 		txn.scans++
 		if txn.scans > protocol.MaxPrefixReads {
 			return nil, "", txn.fail(fmt.Errorf("%w: the transaction has more than %d scans: scan a common prefix",
-				ErrTooLarge, protocol.MaxPrefixReads))
+				tableerr.ErrTooLarge, protocol.MaxPrefixReads))
 		}
 		if err := txn.checkReadCount(1); err != nil {
 			return nil, "", err

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -18,11 +18,11 @@ import (
 )
 
 // verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
-func (t *rawTable) verify(ctx context.Context, name string) error {
+func (t *Table) verify(ctx context.Context, name string) error {
 	if t.verified.Load() {
 		return nil
 	}
-	response, err := t.send(ctx, name, t.describeRequest())
+	response, err := t.Send(ctx, name, t.describeRequest())
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ const verifyFallbackDelay = 500 * time.Millisecond
 
 // verifyOnAnyNode is verify for a call that must not depend on one primary. If no node confirms the table,
 // the error is that of the key's primary.
-func (t *rawTable) verifyOnAnyNode(ctx context.Context, name string) error {
+func (t *Table) verifyOnAnyNode(ctx context.Context, name string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var others sync.WaitGroup
 	defer others.Wait()
@@ -65,12 +65,12 @@ func (t *rawTable) verifyOnAnyNode(ctx context.Context, name string) error {
 	return nil
 }
 
-func (t *rawTable) describeRequest() *protocol.Request {
-	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.key("")}}
+func (t *Table) describeRequest() *protocol.Request {
+	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.Key("")}}
 }
 
 // verifySchema marks the table as verified if it is compatible with a node's declaration.
-func (t *rawTable) verifySchema(schema []byte) error {
+func (t *Table) verifySchema(schema []byte) error {
 	if err := t.checkSchema(schema); err != nil {
 		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
 	}
@@ -78,9 +78,9 @@ func (t *rawTable) verifySchema(schema []byte) error {
 	return nil
 }
 
-// check authorizes and verifies a scan or a watch of a key or a prefix. The timeout limits only the check.
-func (t *rawTable) check(ctx context.Context, name string, timeout time.Duration) error {
-	if err := policy.Authorize(ctx, protocol.OpScan, t.key(name)); err != nil {
+// Check authorizes and verifies a scan or a watch of a key or a prefix. The timeout limits only the check.
+func (t *Table) Check(ctx context.Context, name string, timeout time.Duration) error {
+	if err := policy.Authorize(ctx, protocol.OpScan, t.Key(name)); err != nil {
 		return err
 	}
 	if t.err != nil || t.verified.Load() {
@@ -110,7 +110,7 @@ type writeGrants struct {
 
 // writeGrants returns the grants of a remote table, and nil for the table of a node. If they are outdated, it asks
 // the primary of the key name.
-func (t *rawTable) writeGrants(ctx context.Context, name string) (*writeGrants, error) {
+func (t *Table) writeGrants(ctx context.Context, name string) (*writeGrants, error) {
 	if t.checkSchema == nil {
 		return nil, nil
 	}
@@ -122,7 +122,7 @@ func (t *rawTable) writeGrants(ctx context.Context, name string) (*writeGrants, 
 	if grants != nil && grants.version == routes.Version() {
 		return grants, nil
 	}
-	response, err := t.send(ctx, name, t.describeRequest())
+	response, err := t.Send(ctx, name, t.describeRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -139,25 +139,25 @@ func (g *writeGrants) authorize(ctx context.Context, key protocol.Key) error {
 	covers := func(prefix protocol.Record) bool { return strings.HasPrefix(key.Name, prefix.Name) }
 	if g != nil && !slices.ContainsFunc(g.prefixes, covers) {
 		return fmt.Errorf("%w: the client's role may not write the key or prefix %.100q of table %q: "+
-			"use other credentials, or extend the role in Security.Roles", ErrDenied, key.Name, key.Table)
+			"use other credentials, or extend the role in Security.Roles", tableerr.ErrDenied, key.Name, key.Table)
 	}
 	return policy.Authorize(ctx, protocol.OpWrite, key)
 }
 
 // authorizePrefix returns an error unless the caller may write all keys with the prefix.
-func (t *rawTable) authorizePrefix(ctx context.Context, prefix string) error {
+func (t *Table) authorizePrefix(ctx context.Context, prefix string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	grants, err := t.writeGrants(ctx, prefix)
 	if err != nil {
 		return err
 	}
-	return grants.authorize(ctx, t.key(prefix))
+	return grants.authorize(ctx, t.Key(prefix))
 }
 
 // verifyMutations returns a router.Batch.Verify that also denies every partition if one of the mutations is denied.
 // The first primary that responds decides for all, so an unreachable one fails only its own keys.
-func (t *rawTable) verifyMutations(mutations []protocol.Mutation) func(context.Context, string) error {
+func (t *Table) verifyMutations(mutations []protocol.Mutation) func(context.Context, string) error {
 	var decide sync.Once
 	var decided atomic.Bool
 	var denial error

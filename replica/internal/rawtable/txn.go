@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// conflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
+	// ConflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
 	// The lock delays the other transactions of the tag, so a single conflict does not justify it.
-	conflictsBeforeLock = 2
+	ConflictsBeforeLock = 2
 	// The pause after a conflict grows from minConflictDelay to maxConflictDelay.
 	minConflictDelay = 250 * time.Microsecond
 	maxConflictDelay = 50 * time.Millisecond
@@ -31,8 +31,8 @@ const (
 	shortKeyBytes    = 128
 )
 
-// rawTxn is one attempt of a transaction. It is valid only during the function, and is not safe for concurrent use.
-type rawTxn struct {
+// Txn is one attempt of a transaction. It is valid only during the function, and is not safe for concurrent use.
+type Txn struct {
 	ctx context.Context
 	db  *DB
 	tag string
@@ -51,7 +51,7 @@ type rawTxn struct {
 	err error
 }
 
-// transact runs f as a serializable transaction on the keys with a hash tag.
+// Transact runs f as a serializable transaction on the keys with a hash tag.
 //
 // The concurrency control is optimistic. An attempt reads from the tag's primary, notes the log index of each read,
 // and buffers its writes. It then sends reads and writes as one request. The primary commits that only if no later
@@ -60,18 +60,18 @@ type rawTxn struct {
 // An attempt may read an inconsistent state, so the primary validates the reads even if f has failed or has written
 // nothing. Log indexes are comparable only within an epoch, so a failover makes the running attempts conflict.
 // A commit that is in flight during a failover is an ordinary write, which the router retries.
-func (db *DB) transact(ctx context.Context, tag string, f func(*rawTxn) error, options writeOptions) (err error) {
+func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, options WriteOptions) (err error) {
 	ctx, span := db.router.Tracer().StartCall(ctx, "Transact", "")
 	defer span.End(&err)
-	if options.err != nil {
-		return options.err
+	if options.Err != nil {
+		return options.Err
 	}
 	if options.condition != protocol.Always || options.ttl != 0 {
-		return fmt.Errorf("%w: Transact has a condition or a TTL: pass it to Set or Delete", ErrInvalid)
+		return fmt.Errorf("%w: Transact has a condition or a TTL: pass it to Set or Delete", tableerr.ErrInvalid)
 	}
 	scope := protocol.Key{Name: "{" + tag + "}"}
 	if hashed, _ := protocol.HashTag(scope.Name); hashed != tag {
-		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key", ErrInvalid, tag)
+		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key", tableerr.ErrInvalid, tag)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -81,13 +81,13 @@ func (db *DB) transact(ctx context.Context, tag string, f func(*rawTxn) error, o
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
 		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
-		txn := &rawTxn{
+		txn := &Txn{
 			ctx: ctx, db: db, tag: tag, held: policy.NewReservation(ctx),
 			write:     protocol.Write{Scope: scope, Calls: []protocol.Call{call}},
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
 		}
-		if conflicts >= conflictsBeforeLock {
+		if conflicts >= ConflictsBeforeLock {
 			txn.acquireKeyLock()
 		}
 		conflict, err := txn.attempt(f, &options)
@@ -104,11 +104,11 @@ func (db *DB) transact(ctx context.Context, tag string, f func(*rawTxn) error, o
 }
 
 // acquireKeyLock acquires the advisory lock of the tag. The primary then delays the other transactions of the tag.
-func (txn *rawTxn) acquireKeyLock() {
+func (txn *Txn) acquireKeyLock() {
 	lockID := combiner.NewLockID()
 	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, LockID: lockID}
 	_, err := txn.send(&request)
-	if errors.Is(err, ErrDenied) {
+	if errors.Is(err, tableerr.ErrDenied) {
 		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
 		return
 	}
@@ -116,12 +116,12 @@ func (txn *rawTxn) acquireKeyLock() {
 }
 
 // releaseKeyLock releases the lock without a commit. It may run concurrently with the transaction's function.
-func (txn *rawTxn) releaseKeyLock() {
+func (txn *Txn) releaseKeyLock() {
 	txn.db.updates.ReleaseKeyLock(txn.write.Scope, txn.write.LockID)
 }
 
 // attempt runs the function and commits. If conflict is true, the attempt had no effect and must be repeated.
-func (txn *rawTxn) attempt(f func(*rawTxn) error, options *writeOptions) (conflict bool, err error) {
+func (txn *Txn) attempt(f func(*Txn) error, options *WriteOptions) (conflict bool, err error) {
 	defer txn.held.Release()
 	lockReleased := false
 	if txn.write.LockID != 0 {
@@ -136,11 +136,11 @@ func (txn *rawTxn) attempt(f func(*rawTxn) error, options *writeOptions) (confli
 		err = tableerr.FromFault(guard.Call(func() error { return f(txn) }))
 	}
 	interruption := txn.err
-	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", ErrInvalid)
+	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", tableerr.ErrInvalid)
 	if interruption == tableerr.ErrConflict {
 		return true, interruption
 	}
-	if errors.Is(interruption, ErrUnavailable) {
+	if errors.Is(interruption, tableerr.ErrUnavailable) {
 		return false, interruption
 	}
 	failure := cmp.Or(interruption, err)
@@ -173,13 +173,13 @@ func (txn *rawTxn) attempt(f func(*rawTxn) error, options *writeOptions) (confli
 }
 
 // fail makes the attempt fail with its first error, which it returns. A nil err has no effect.
-func (txn *rawTxn) fail(err error) error {
+func (txn *Txn) fail(err error) error {
 	txn.err = cmp.Or(txn.err, err)
 	return txn.err
 }
 
 // send sends a read request to the primary of the tag.
-func (txn *rawTxn) send(request *protocol.Request) (*protocol.Response, error) {
+func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
 	var response protocol.Response
 	err := txn.db.router.SendByKey(txn.ctx, txn.write.Scope.Name, request, &response)
 	if err := cmp.Or(err, tableerr.FromResponse(&response)); err != nil {
@@ -195,15 +195,15 @@ func (txn *rawTxn) send(request *protocol.Request) (*protocol.Response, error) {
 }
 
 // checkReadCount fails the attempt unless it has room for count more reads.
-func (txn *rawTxn) checkReadCount(count int) error {
+func (txn *Txn) checkReadCount(count int) error {
 	if len(txn.write.Reads)+count <= protocol.MaxItems {
 		return nil
 	}
-	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan", ErrTooLarge, protocol.MaxItems))
+	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan", tableerr.ErrTooLarge, protocol.MaxItems))
 }
 
 // remember stores a record that was read, unless the attempt already knows the key.
-func (txn *rawTxn) remember(key protocol.Key, record protocol.Record) error {
+func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
 	if _, known := txn.records[key]; known {
 		return nil
 	}
@@ -216,7 +216,7 @@ func (txn *rawTxn) remember(key protocol.Key, record protocol.Record) error {
 	}
 	if txn.readBytes > maxTxnReadBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
-			ErrTooLarge, maxTxnReadBytes))
+			tableerr.ErrTooLarge, maxTxnReadBytes))
 	}
 	if err := txn.held.Grow(record.Size()); err != nil {
 		return txn.fail(err)
@@ -224,8 +224,8 @@ func (txn *rawTxn) remember(key protocol.Key, record protocol.Record) error {
 	return nil
 }
 
-// load reads the keys that the attempt does not know yet, in as few requests as possible. Each must have passed Check.
-func (txn *rawTxn) load(keys ...protocol.Key) error {
+// Load reads the keys that the attempt does not know yet, in as few requests as possible. Each must have passed Check.
+func (txn *Txn) Load(keys ...protocol.Key) error {
 	var missing []protocol.Key
 	requested := make(map[protocol.Key]bool)
 	for _, key := range keys {
@@ -258,19 +258,19 @@ func (txn *rawTxn) load(keys ...protocol.Key) error {
 }
 
 // checkWrite applies Check, and evaluates IfAbsent and IfRevision. The commit validates the read.
-func (txn *rawTxn) checkWrite(t *rawTable, name string, options *writeOptions) error {
-	if err := txn.check(t, name); err != nil {
+func (txn *Txn) checkWrite(t *Table, name string, options *WriteOptions) error {
+	if err := txn.Check(t, name); err != nil {
 		return err
 	}
-	key := t.key(name)
-	if options.idempotencyKey != "" || options.revisionOut != nil {
+	key := t.Key(name)
+	if options.idempotencyKey != "" || options.RevisionOut != nil {
 		return txn.fail(fmt.Errorf("%w: a write in a transaction has WithIdempotencyKey or ReturnRevision: "+
-			"pass it to Transact", ErrInvalid))
+			"pass it to Transact", tableerr.ErrInvalid))
 	}
-	if options.err != nil || options.condition == protocol.Always {
-		return txn.fail(options.err)
+	if options.Err != nil || options.condition == protocol.Always {
+		return txn.fail(options.Err)
 	}
-	if err := txn.load(key); err != nil {
+	if err := txn.Load(key); err != nil {
 		return err
 	}
 	record := txn.records[key]
@@ -284,7 +284,7 @@ func txnWriteSize(m *protocol.Mutation) int {
 }
 
 // buffer adds a mutation to the attempt.
-func (txn *rawTxn) buffer(mutation protocol.Mutation) error {
+func (txn *Txn) buffer(mutation protocol.Mutation) error {
 	if replaced, ok := txn.mutations[mutation.Key]; ok {
 		txn.writeBytes -= txnWriteSize(&replaced)
 	}
@@ -293,7 +293,7 @@ func (txn *rawTxn) buffer(mutation protocol.Mutation) error {
 	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
 	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
-			ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
+			tableerr.ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"context"
@@ -10,16 +10,16 @@ import (
 )
 
 // Watch follows one key, as watch.Set.Key does.
-func (t *rawTable) Watch(ctx context.Context, key string) iter.Seq2[watch.Event, error] {
+func (t *Table) Watch(ctx context.Context, key string) iter.Seq2[watch.Event, error] {
 	return func(yield func(watch.Event, error) bool) {
 		if t.checkWatch(ctx, key, yield) {
-			t.db.watches.Key(ctx, t.key(key))(yield)
+			t.db.watches.Key(ctx, t.Key(key))(yield)
 		}
 	}
 }
 
 // WatchPrefix follows the keys with a prefix, as watch.Set.Prefix does.
-func (t *rawTable) WatchPrefix(ctx context.Context, prefix string, from watch.Cursor) iter.Seq2[watch.Event, error] {
+func (t *Table) WatchPrefix(ctx context.Context, prefix string, from watch.Cursor) iter.Seq2[watch.Event, error] {
 	return func(yield func(watch.Event, error) bool) {
 		if t.checkWatch(ctx, prefix, yield) {
 			t.db.watches.Prefix(ctx, protocol.Range{Table: t.name, Prefix: prefix}, from)(yield)
@@ -28,13 +28,13 @@ func (t *rawTable) WatchPrefix(ctx context.Context, prefix string, from watch.Cu
 }
 
 // checkWatch repeats Check through an outage, and yields its errors. It reports whether the watch may start.
-func (t *rawTable) checkWatch(ctx context.Context, name string, yield func(watch.Event, error) bool) bool {
+func (t *Table) checkWatch(ctx context.Context, name string, yield func(watch.Event, error) bool) bool {
 	if t.err != nil {
 		yield(watch.Event{}, t.err)
 		return false
 	}
 	for {
-		err := t.check(ctx, name, watch.UnreachableTimeout)
+		err := t.Check(ctx, name, watch.UnreachableTimeout)
 		if err == nil {
 			return true
 		}

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"github.com/skshohagmiah/clusterkit/client"

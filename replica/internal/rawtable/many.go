@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -18,17 +18,17 @@ const (
 	deleteBatchBytes = 1 << 20
 )
 
-// rawSetMany stores values under their keys, which is not atomic. An error of encode fails only its key.
-func rawSetMany[V any](
-	ctx context.Context, t *rawTable, values map[string]V, o writeOptions, encode func(V) ([]byte, error),
+// SetMany stores values under their keys, which is not atomic. An error of encode fails only its key.
+func SetMany[V any](
+	ctx context.Context, t *Table, values map[string]V, o WriteOptions, encode func(V) ([]byte, error),
 ) (err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "SetMany", t.name)
 	defer span.End(&err)
-	if o.condition != protocol.Always || o.idempotencyKey != "" || o.revisionOut != nil {
-		return fmt.Errorf("%w: SetMany has an option other than WithTTL: use Set or Transact", ErrInvalid)
+	if o.condition != protocol.Always || o.idempotencyKey != "" || o.RevisionOut != nil {
+		return fmt.Errorf("%w: SetMany has an option other than WithTTL: use Set or Transact", tableerr.ErrInvalid)
 	}
-	if o.err != nil {
-		return o.err
+	if o.Err != nil {
+		return o.Err
 	}
 	if t.err != nil {
 		return t.err
@@ -43,16 +43,16 @@ func rawSetMany[V any](
 			run.Fail(key, err)
 			continue
 		}
-		mutations = append(mutations, protocol.Mutation{Key: t.key(key), Value: encoded, TTL: o.ttl})
+		mutations = append(mutations, protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: o.ttl})
 	}
 	run.Verify = t.verifyMutations(mutations)
 	run.WriteMutations(ctx, mutations)
 	return run.Err()
 }
 
-// rawGetMany returns the values of the keys that exist. It calls decode concurrently. An error there fails only its key.
-func rawGetMany[V any](
-	ctx context.Context, t *rawTable, keys []string, decode func(key string, stored []byte) (V, error),
+// GetMany returns the values of the keys that exist. It calls decode concurrently. An error there fails only its key.
+func GetMany[V any](
+	ctx context.Context, t *Table, keys []string, decode func(key string, stored []byte) (V, error),
 ) (_ map[string]V, err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "GetMany", t.name)
 	defer span.End(&err)
@@ -69,7 +69,7 @@ func rawGetMany[V any](
 			run.Fail(key, err)
 			continue
 		}
-		valid = append(valid, t.key(key))
+		valid = append(valid, t.Key(key))
 	}
 	var mu sync.Mutex
 	values := make(map[string]V, len(keys))
@@ -87,13 +87,13 @@ func rawGetMany[V any](
 }
 
 // Scan returns the records of a range in key order, as Router.Scan does. It sets the table of the range.
-func (t *rawTable) Scan(ctx context.Context, keys protocol.Range) iter.Seq2[*protocol.Record, error] {
+func (t *Table) Scan(ctx context.Context, keys protocol.Range) iter.Seq2[*protocol.Record, error] {
 	keys.Table = t.name
 	return func(yield func(*protocol.Record, error) bool) {
 		var err error
 		ctx, span := t.router.Tracer().StartCall(ctx, "Scan", t.name)
 		defer span.End(&err)
-		err = t.check(ctx, keys.Prefix, t.timeout)
+		err = t.Check(ctx, keys.Prefix, t.timeout)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -106,7 +106,7 @@ func (t *rawTable) Scan(ctx context.Context, keys protocol.Range) iter.Seq2[*pro
 }
 
 // DeleteRange deletes the keys that Scan finds. It returns how many are known to be deleted, and the last one found.
-func (t *rawTable) DeleteRange(ctx context.Context, keys protocol.Range) (deleted int, lastKey string, err error) {
+func (t *Table) DeleteRange(ctx context.Context, keys protocol.Range) (deleted int, lastKey string, err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "DeletePrefix", t.name)
 	defer span.End(&err)
 	if t.err != nil {
@@ -133,7 +133,7 @@ func (t *rawTable) DeleteRange(ctx context.Context, keys protocol.Range) (delete
 			return deleted, lastKey, err
 		}
 		lastKey = record.Name
-		batch = append(batch, protocol.Mutation{Key: t.key(lastKey), Delete: true})
+		batch = append(batch, protocol.Mutation{Key: t.Key(lastKey), Delete: true})
 		batchBytes += len(lastKey)
 		if len(batch) < deleteBatchKeys && batchBytes < deleteBatchBytes {
 			continue

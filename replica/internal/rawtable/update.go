@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"bytes"
@@ -9,18 +9,19 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Update changes a key atomically. apply runs on the calling goroutine, possibly several times, and ends with
 // State.Set or State.Delete. If the call repeats one with the same idempotency key, earlier has the Exists and the
 // Value that the first call has produced.
-func (t *rawTable) Update(
-	ctx context.Context, key string, o writeOptions, apply func(*combiner.State) error,
+func (t *Table) Update(
+	ctx context.Context, key string, o WriteOptions, apply func(*combiner.State) error,
 ) (earlier *protocol.Record, err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, "Update", t.name)
 	defer span.End(&err)
-	if o.err != nil {
-		return nil, o.err
+	if o.Err != nil {
+		return nil, o.Err
 	}
 	ctx, cancel, err := t.begin(ctx, key)
 	defer cancel()
@@ -28,12 +29,12 @@ func (t *rawTable) Update(
 		return nil, err
 	}
 	// A round combines the calls of different clients, so its requests carry none of them.
-	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.key(key)); err != nil {
+	if err := policy.Authorize(ctx, protocol.OpGetForUpdate, t.Key(key)); err != nil {
 		return nil, err
 	}
 
 	update := combiner.Update{
-		Key: t.key(key), NeedsRevision: o.revisionOut != nil,
+		Key: t.Key(key), NeedsRevision: o.RevisionOut != nil,
 		IdempotencyKey: o.idempotencyKey, Fingerprint: o.roundFingerprint("update", nil),
 	}
 	response, err := t.db.updates.Update(ctx, update, func(state *combiner.State) (result []byte, err error) {
@@ -80,24 +81,24 @@ func decodeUpdateResult(result []byte) (*protocol.Record, error) {
 	if bytes.Equal(result, []byte{updateDeleted}) {
 		return &protocol.Record{}, nil
 	}
-	return nil, ErrAlreadyApplied
+	return nil, tableerr.ErrAlreadyApplied
 }
 
 // Call runs a method on the primary of a key. The caller sets the method's Name and Codecs. encode returns
 // the argument, and decode receives the result.
-func (t *rawTable) Call(
-	ctx context.Context, key string, method protocol.Method, o writeOptions,
+func (t *Table) Call(
+	ctx context.Context, key string, method protocol.Method, o WriteOptions,
 	encode func() ([]byte, error), decode func([]byte) error,
 ) (err error) {
 	ctx, span := t.router.Tracer().StartCall(ctx, method.Name, t.name)
 	defer span.End(&err)
-	if err := cmp.Or(t.err, o.err); err != nil {
+	if err := cmp.Or(t.err, o.Err); err != nil {
 		return err
 	}
 	if o.ttl != 0 || o.condition != protocol.Always {
-		return fmt.Errorf("%w: a method call has a TTL or a condition: use Tx in the method instead", ErrInvalid)
+		return fmt.Errorf("%w: a method call has a TTL or a condition: use Tx in the method instead", tableerr.ErrInvalid)
 	}
-	method.NeedsRevision = o.revisionOut != nil
+	method.NeedsRevision = o.RevisionOut != nil
 	method.Argument, err = encode()
 	if err != nil {
 		return fmt.Errorf("replica: encode the argument of method %q: %w", method.Name, err)
@@ -108,9 +109,9 @@ func (t *rawTable) Call(
 		return err
 	}
 	call := t.router.NewCall(ctx, o.idempotencyKey, o.roundFingerprint("method "+method.Name, method.Argument))
-	response, err := t.send(ctx, key, &protocol.Request{
+	response, err := t.Send(ctx, key, &protocol.Request{
 		Op:     protocol.OpMethod,
-		Keys:   []protocol.Key{t.key(key)},
+		Keys:   []protocol.Key{t.Key(key)},
 		Write:  protocol.Write{Calls: []protocol.Call{call}},
 		Method: method,
 	})
@@ -119,7 +120,7 @@ func (t *rawTable) Call(
 	}
 	o.setRevision(response.Revision)
 	if err := decode(response.Result); err != nil {
-		return fmt.Errorf("%w: method %q has succeeded: %s", ErrAlreadyApplied, method.Name, err.Error())
+		return fmt.Errorf("%w: method %q has succeeded: %s", tableerr.ErrAlreadyApplied, method.Name, err.Error())
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package replica
+package rawtable
 
 import (
 	"cmp"
@@ -8,14 +8,14 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// rawValues converts the values of one table. Its errors name the table and the key.
-type rawValues[V any] struct {
+// Values converts the values of one table. Its errors name the table and the key.
+type Values[V any] struct {
 	Table string
 	Codec *codec.Typed[V]
 }
 
 // Decode returns the value that is stored under a key.
-func (v rawValues[V]) Decode(key string, stored []byte) (V, error) {
+func (v Values[V]) Decode(key string, stored []byte) (V, error) {
 	value, err := v.Codec.Decode(stored)
 	if err != nil {
 		return value, fmt.Errorf("replica: read key %q of table %q: %w", key, v.Table, err)
@@ -25,7 +25,7 @@ func (v rawValues[V]) Decode(key string, stored []byte) (V, error) {
 
 // Encode returns the stored form of a value. If isUpdate is true, the value derives from stored, and keeps
 // the fields of stored that V lacks.
-func (v rawValues[V]) Encode(key string, value V, isUpdate bool, stored []byte) (encoded []byte, err error) {
+func (v Values[V]) Encode(key string, value V, isUpdate bool, stored []byte) (encoded []byte, err error) {
 	if isUpdate {
 		encoded, err = v.Codec.Reencode(stored, value)
 	} else {

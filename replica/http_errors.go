@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+)
+
+// httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
+var httpErrors = []struct {
+	err    error
+	status int
+	code   string
+}{
+	{ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
+	{ErrFull, http.StatusInsufficientStorage, "full"},
+	{ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
+	{ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
+	{ErrDenied, http.StatusForbidden, "denied"},
+	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
+	{ErrNotFound, http.StatusNotFound, "not_found"},
+	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
+	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{codec.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
+	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
+	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},
+	{ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
+	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
+	{ErrType, http.StatusBadRequest, "invalid_value"},
+	{ErrInvalid, http.StatusBadRequest, "invalid_request"},
+	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
+}
+
+type errorJSON struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+// maxMessageBytes limits the message of an error, which may repeat a part of the request. An error response does
+// not count toward the client's limit, because it may have to report that limit.
+const maxMessageBytes = 8 << 10
+
+func describeError(err error) (status int, document errorJSON) {
+	message := err.Error()
+	message = strings.Clone(message[:min(len(message), maxMessageBytes)])
+	for _, known := range httpErrors {
+		if errors.Is(err, known.err) {
+			return known.status, errorJSON{Code: known.code, Message: message}
+		}
+	}
+	return http.StatusInternalServerError, errorJSON{Code: "internal", Message: message}
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	status, document := describeError(err)
+	setRetryAfter(w, status)
+	_ = writeJSON(w, status, document) // Two strings always have a JSON form.
+}
+
+func setRetryAfter(w http.ResponseWriter, status int) {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
+}

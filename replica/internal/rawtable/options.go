@@ -1,0 +1,100 @@
+package rawtable
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+)
+
+// WriteOptions change one write. Invalid settings make the write fail. The zero value selects the defaults.
+type WriteOptions struct {
+	// ttl is as in protocol.Mutation.
+	ttl            time.Duration
+	condition      protocol.Condition
+	revision       uint64
+	idempotencyKey string
+	// RevisionOut, if set, receives the revision of a successful write.
+	RevisionOut *uint64
+	// RequestHash identifies the HTTP request that the call serves, or is 0.
+	RequestHash uint64
+	// Err is the error of an invalid setting.
+	Err error
+}
+
+func (o *WriteOptions) setRevision(revision uint64) {
+	if o.RevisionOut != nil {
+		*o.RevisionOut = revision
+	}
+}
+
+// TTLSetting converts a TTL of the API, where 0 means none, to one of the protocol.
+func TTLSetting(ttl time.Duration) (time.Duration, error) {
+	if ttl < 0 || ttl > protocol.MaxTTL {
+		return 0, fmt.Errorf("%w: the TTL is %v: use 0 to 100 years", tableerr.ErrInvalid, ttl)
+	}
+	return cmp.Or(ttl, protocol.NoTTL), nil
+}
+
+// SetCondition requires that the key has the revision, where 0 means absent.
+func (o *WriteOptions) SetCondition(condition protocol.Condition, revision uint64) {
+	if o.condition != protocol.Always && o.revision != revision {
+		o.Err = errors.Join(o.Err, fmt.Errorf("%w: two conditions contradict each other: pass only one", tableerr.ErrInvalid))
+	}
+	o.condition = condition
+	o.revision = revision
+}
+
+// SetTTL gives the key its own TTL, where 0 means none.
+func (o *WriteOptions) SetTTL(ttl time.Duration) {
+	setting, err := TTLSetting(ttl)
+	o.ttl = setting
+	o.Err = errors.Join(o.Err, err)
+}
+
+// SetIdempotencyKey makes the write take effect once, however often the application repeats it.
+func (o *WriteOptions) SetIdempotencyKey(key string) {
+	o.idempotencyKey = key
+	if key == "" || len(key) > protocol.MaxIdempotencyKeyBytes {
+		o.Err = errors.Join(o.Err, fmt.Errorf("%w: the idempotency key has %d bytes: use 1 to %d",
+			tableerr.ErrInvalid, len(key), protocol.MaxIdempotencyKeyBytes))
+	}
+}
+
+// checkCondition evaluates IfAbsent and IfRevision within a round.
+func (o *WriteOptions) checkCondition(state *combiner.State) error {
+	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
+	switch {
+	case wantsAbsent && state.Exists:
+		return fmt.Errorf("%w: the key exists", tableerr.ErrConditionFailed)
+	case o.condition == protocol.IfRevision && state.Revision != o.revision:
+		return fmt.Errorf("%w: the key does not have revision %d", tableerr.ErrConditionFailed, o.revision)
+	}
+	return nil
+}
+
+// fingerprint hashes what a call asks for. It returns 0 if the call has no idempotency key.
+func (o *WriteOptions) fingerprint(kind string, argument []byte) uint64 {
+	if o.idempotencyKey == "" {
+		return 0
+	}
+	b := binary.AppendVarint(append([]byte(kind), 0, byte(o.condition)), int64(o.ttl))
+	b = binary.AppendUvarint(b, o.revision)
+	b = binary.AppendUvarint(b, o.RequestHash)
+	return xxhash.Sum64(binary.AppendUvarint(b, xxhash.Sum64(argument)))
+}
+
+// roundFingerprint is fingerprint for a call in a round. Its own revision is remembered only if it asks for it.
+func (o *WriteOptions) roundFingerprint(kind string, argument []byte) uint64 {
+	if o.RevisionOut != nil {
+		kind = "revision of " + kind
+	}
+	return o.fingerprint(kind, argument)
+}
