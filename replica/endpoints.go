@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -85,11 +86,11 @@ func (s *store) CountKeys(ctx context.Context, table string) (map[int]int, error
 // It returns clusterkit.ErrNotFound, without a response, if this node does not declare the table.
 func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
 	if !s.running.Load() {
-		writeAPIError(w, errNotStarted)
+		tablehttp.WriteAPIError(w, errNotStarted)
 		return nil
 	}
 	if err := policy.Authorize(r.Context(), protocol.OpDescribe, protocol.Key{Table: name}); err != nil {
-		writeAPIError(w, err)
+		tablehttp.WriteAPIError(w, err)
 		return nil
 	}
 	table := s.tables[name]

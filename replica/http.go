@@ -1,6 +1,10 @@
 package replica
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
+)
 
 // ServeHTTP serves the table with values in JSON, for programs in other languages. The path is the key:
 //
@@ -21,10 +25,10 @@ type AnyTable interface {
 	// Name returns the name of the table.
 	Name() string
 
-	httpHandler() *httpTable
+	httpHandler() *tablehttp.Table
 }
 
-func (t *Table[V]) httpHandler() *httpTable { return t.handler }
+func (t *Table[V]) httpHandler() *tablehttp.Table { return t.handler }
 
 // TransactionHandler returns a handler that runs transactions on the given tables, for programs in other
 // languages. A request is a POST with conditions and writes in JSON; see docs/tables-http.md. Like
@@ -33,9 +37,9 @@ func (t *Table[V]) httpHandler() *httpTable { return t.handler }
 // The error is [ErrInvalid] unless there is at least one table, and all have distinct names and belong to the same
 // node or client.
 func TransactionHandler(tables ...AnyTable) (http.Handler, error) {
-	handlers := make([]*httpTable, len(tables))
+	handlers := make([]*tablehttp.Table, len(tables))
 	for i, table := range tables {
 		handlers[i] = table.httpHandler()
 	}
-	return newTransactionHandler(handlers)
+	return tablehttp.NewTransactionHandler(handlers)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 )
 
 type webCart struct {
@@ -314,7 +315,7 @@ func TestServeHTTP_WatchOutlivesServerTimeoutsAndResumes(t *testing.T) {
 		defer stopKey()
 		expectEvents(prefix, "resync", "synced")
 		expectEvents(key, "delete")
-		for range 2 * eventWriteTimeout / heartbeatInterval {
+		for range 2 * tablehttp.EventWriteTimeout / tablehttp.HeartbeatInterval {
 			prefix(": heartbeat")
 		}
 		shop.expect(t, 204, "", "PUT /orders/a1", `"x"`)

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 )
 
 // valueFormat is the part of a table's codec that does not depend on the type of its values.
@@ -21,7 +22,7 @@ type valueFormat interface {
 type declaration struct {
 	Format valueFormat
 	// HTTP serves the table on the node's HTTP API.
-	HTTP           *httpTable
+	HTTP           *tablehttp.Table
 	TTL            time.Duration
 	PrimaryOnly    bool
 	OnPossibleLoss func(partition int)

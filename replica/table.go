@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 )
 
 // Table is a replicated map from string keys to values of type V. Create it with [New] on the nodes,
@@ -26,7 +27,7 @@ import (
 type Table[V any] struct {
 	raw     *rawtable.Table
 	values  rawtable.Values[V]
-	handler *httpTable
+	handler *tablehttp.Table
 	// service is nil in a table of Dial.
 	service *store
 }
@@ -66,7 +67,7 @@ func validateTable[V any](name string, options Options) (*codec.Typed[V], error)
 // newTable adds types to a raw table. The codec may be nil if the raw table is invalid.
 func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
 	values := rawtable.Values[V]{Table: raw.Name(), Codec: typed}
-	return &Table[V]{raw: raw, values: values, handler: newHTTPTable(raw, values)}
+	return &Table[V]{raw: raw, values: values, handler: tablehttp.NewTable(raw, values)}
 }
 
 // New declares a table on a node. Call it before Start, with the same name, type and options on every node.

@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
@@ -14,25 +15,25 @@ var httpErrors = []struct {
 	status int
 	code   string
 }{
-	{ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
-	{ErrFull, http.StatusInsufficientStorage, "full"},
-	{ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
-	{ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
-	{ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
-	{ErrDenied, http.StatusForbidden, "denied"},
-	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
-	{ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
-	{ErrNotFound, http.StatusNotFound, "not_found"},
-	{ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
-	{ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
+	{tableerr.ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
+	{tableerr.ErrFull, http.StatusInsufficientStorage, "full"},
+	{tableerr.ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
+	{tableerr.ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
+	{tableerr.ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},
+	{tableerr.ErrDenied, http.StatusForbidden, "denied"},
+	{tableerr.ErrUnavailable, http.StatusServiceUnavailable, "unavailable"},
+	{tableerr.ErrUnknownTable, http.StatusServiceUnavailable, "unavailable"},
+	{tableerr.ErrNotFound, http.StatusNotFound, "not_found"},
+	{tableerr.ErrConditionFailed, http.StatusPreconditionFailed, "condition_failed"},
+	{tableerr.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
 	{codec.ErrTooLarge, http.StatusRequestEntityTooLarge, "too_large"},
-	{ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
-	{ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
+	{tableerr.ErrKeyReused, http.StatusUnprocessableEntity, "idempotency_key_reused"},
+	{tableerr.ErrCrossPartition, http.StatusBadRequest, "cross_partition"},
 	{codec.ErrNoJSON, http.StatusInternalServerError, "no_json"},
-	{ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
+	{tableerr.ErrTypeMismatch, http.StatusInternalServerError, "type_mismatch"},
 	{codec.ErrInvalidJSON, http.StatusBadRequest, "invalid_value"},
-	{ErrType, http.StatusBadRequest, "invalid_value"},
-	{ErrInvalid, http.StatusBadRequest, "invalid_request"},
+	{tableerr.ErrType, http.StatusBadRequest, "invalid_value"},
+	{tableerr.ErrInvalid, http.StatusBadRequest, "invalid_request"},
 	{errMethodNotAllowed, http.StatusMethodNotAllowed, "method_not_allowed"},
 }
 

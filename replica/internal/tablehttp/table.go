@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"fmt"
@@ -6,16 +6,16 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
-// httpTable serves one table. Its methods may be called concurrently.
-type httpTable struct {
+// Table serves one table. Its methods may be called concurrently.
+type Table struct {
 	raw       *rawtable.Table
 	valueType string
 	// decode returns the value of a key, which may not exist.
 	decode func(key string, exists bool, stored []byte) (jsonValue, error)
 }
 
-// newHTTPTable returns the handler for a table. Only its conversions depend on the type of the values.
-func newHTTPTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *httpTable {
+// NewTable returns the handler for a table. Only its conversions depend on the type of the values.
+func NewTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *Table {
 	decode := func(key string, exists bool, stored []byte) (jsonValue, error) {
 		v := &typedValue[V]{values: values, key: key, stored: stored}
 		if !exists {
@@ -25,7 +25,7 @@ func newHTTPTable[V any](raw *rawtable.Table, values rawtable.Values[V]) *httpTa
 		v.current = &current
 		return v, err
 	}
-	return &httpTable{raw: raw, valueType: valueType[V](), decode: decode}
+	return &Table{raw: raw, valueType: valueType[V](), decode: decode}
 }
 
 // valueType tells a client that does not know V how to present its JSON form.

@@ -1,9 +1,11 @@
-package replica
+package tablehttp
 
 import (
 	"context"
 	"fmt"
 	"net/http"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // nodeAPIKey is the context key that marks a request to the node's own HTTP API.
@@ -14,14 +16,14 @@ type nodeAPIKey struct{}
 func isNodeAPI(ctx context.Context) bool { return ctx.Value(nodeAPIKey{}) != nil }
 
 // ServeNodeAPI serves an authorized request to the node's own HTTP API. The parameter "key" names the key.
-func (t *httpTable) ServeNodeAPI(w http.ResponseWriter, r *http.Request) {
+func (t *Table) ServeNodeAPI(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	if err := t.serveNodeAPI(w, r.WithContext(context.WithValue(r.Context(), nodeAPIKey{}, true))); err != nil {
-		writeAPIError(w, err)
+		WriteAPIError(w, err)
 	}
 }
 
-func (t *httpTable) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
+func (t *Table) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Value-Type", t.valueType)
 	query, err := parseQuery(r)
 	if err != nil {
@@ -29,14 +31,14 @@ func (t *httpTable) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	}
 	key := query.Get("key")
 	if query.Has("key") && (key == "" || len(query["key"]) > 1) {
-		return fmt.Errorf("%w: the parameter key is empty or repeated: give one key", ErrInvalid)
+		return fmt.Errorf("%w: the parameter key is empty or repeated: give one key", tableerr.ErrInvalid)
 	}
 	query.Del("key")
 	return t.serveKeyOrPrefix(w, r, key, query)
 }
 
-// writeAPIError sends an error in the form that all errors of the node's HTTP API have.
-func writeAPIError(w http.ResponseWriter, err error) {
+// WriteAPIError sends an error in the form that all errors of the node's HTTP API have.
+func WriteAPIError(w http.ResponseWriter, err error) {
 	status, document := describeError(err)
 	setRetryAfter(w, status)
 	_ = writeJSON(w, status, map[string]errorJSON{"error": document}) // Strings always have a JSON form.

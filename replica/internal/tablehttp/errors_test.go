@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 
 func TestServeHTTP_TellsNoEffectFromAnUnknownOutcome(t *testing.T) {
 	for err, want := range map[error]int{
-		tableerr.Outcome(true, ErrFull):                   504,
-		tableerr.Outcome(false, ErrFull):                  507,
-		tableerr.Outcome(false, ErrOverloaded):            429,
+		tableerr.Outcome(true, tableerr.ErrFull):          504,
+		tableerr.Outcome(false, tableerr.ErrFull):         507,
+		tableerr.Outcome(false, tableerr.ErrOverloaded):   429,
 		tableerr.Outcome(false, context.DeadlineExceeded): 503,
 		errors.New("other"):                               500,
 	} {

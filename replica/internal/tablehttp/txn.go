@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"cmp"
@@ -11,10 +11,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // writeInTxn has the effect of a PUT or a DELETE. The transaction has loaded the key.
-func (t *httpTable) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
+func (t *Table) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
 	var options rawtable.WriteOptions
 	if write.Delete {
 		return txn.Delete(t.raw, write.Key, options)
@@ -66,13 +67,13 @@ type mutationJSON struct {
 	Delete bool            `json:"delete"`
 }
 
-// newTransactionHandler returns a handler that runs transactions on the tables. The error is ErrInvalid unless
+// NewTransactionHandler returns a handler that runs transactions on the tables. The error is ErrInvalid unless
 // there is at least one table, and all have distinct names and the same DB.
-func newTransactionHandler(tables []*httpTable) (http.Handler, error) {
+func NewTransactionHandler(tables []*Table) (http.Handler, error) {
 	if len(tables) == 0 {
-		return nil, fmt.Errorf("%w: TransactionHandler has no tables: pass at least one", ErrInvalid)
+		return nil, fmt.Errorf("%w: TransactionHandler has no tables: pass at least one", tableerr.ErrInvalid)
 	}
-	h := &transactionHandler{tables: make(map[string]*httpTable)}
+	h := &transactionHandler{tables: make(map[string]*Table)}
 	for _, table := range tables {
 		if err := table.raw.Err(); err != nil {
 			return nil, err
@@ -80,7 +81,7 @@ func newTransactionHandler(tables []*httpTable) (http.Handler, error) {
 		h.db = cmp.Or(h.db, table.raw.DB())
 		if table.raw.DB() != h.db || h.tables[table.raw.Name()] != nil {
 			return nil, fmt.Errorf("%w: table %q is repeated or has another owner: pass tables of one node or client",
-				ErrInvalid, table.raw.Name())
+				tableerr.ErrInvalid, table.raw.Name())
 		}
 		h.tables[table.raw.Name()] = table
 	}
@@ -89,7 +90,7 @@ func newTransactionHandler(tables []*httpTable) (http.Handler, error) {
 
 type transactionHandler struct {
 	db     *rawtable.DB
-	tables map[string]*httpTable
+	tables map[string]*Table
 }
 
 func (h *transactionHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -107,11 +108,11 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 		return err
 	}
 	if preconditionsOf(r) != (preconditions{}) {
-		return fmt.Errorf("%w: a transaction has If-Match or If-None-Match: use conditions in its body", ErrInvalid)
+		return fmt.Errorf("%w: a transaction has If-Match or If-None-Match: use conditions in its body", tableerr.ErrInvalid)
 	}
 	// A form on another site cannot send this content type.
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
-		return fmt.Errorf("%w: the Content-Type is %q: use application/json", ErrInvalid, mediaType)
+		return fmt.Errorf("%w: the Content-Type is %q: use application/json", tableerr.ErrInvalid, mediaType)
 	}
 	release, err := policy.ReserveBytes(r.Context(), bodyBytes(r))
 	if err != nil {
@@ -162,7 +163,7 @@ func checkItemCount(body []byte) error {
 	_ = json.Unmarshal(body, &counts) // parseTransaction reports a malformed body.
 	if count := counts.Conditions + counts.Writes; count > maxTransactionItems {
 		return fmt.Errorf("%w: the transaction has %d conditions and writes, and the limit is %d: divide it",
-			ErrTooLarge, count, maxTransactionItems)
+			tableerr.ErrTooLarge, count, maxTransactionItems)
 	}
 	return nil
 }
@@ -170,21 +171,21 @@ func checkItemCount(body []byte) error {
 func parseTransaction(body []byte) (*transactionJSON, error) {
 	var request transactionJSON
 	if err := codec.UnmarshalStrict(body, &request); err != nil {
-		return nil, fmt.Errorf("%w: the body is not a transaction: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: the body is not a transaction: %w", tableerr.ErrInvalid, err)
 	}
 	for i, condition := range request.Conditions {
 		if (condition.Revision == nil) == (condition.Exists == nil) {
-			return nil, fmt.Errorf("%w: condition %d needs either revision or exists", ErrInvalid, i)
+			return nil, fmt.Errorf("%w: condition %d needs either revision or exists", tableerr.ErrInvalid, i)
 		}
 	}
 	written := make(map[protocol.Key]bool)
 	for i, write := range request.Writes {
 		if write.Delete == (write.Value != nil) || (write.Delete && write.TTL != "") {
-			return nil, fmt.Errorf("%w: write %d needs either a value with an optional ttl, or delete", ErrInvalid, i)
+			return nil, fmt.Errorf("%w: write %d needs either a value with an optional ttl, or delete", tableerr.ErrInvalid, i)
 		}
 		key := protocol.Key{Table: write.Table, Name: write.Key}
 		if written[key] {
-			return nil, fmt.Errorf("%w: write %d repeats a key: write each key once", ErrInvalid, i)
+			return nil, fmt.Errorf("%w: write %d repeats a key: write each key once", tableerr.ErrInvalid, i)
 		}
 		written[key] = true
 	}
@@ -198,7 +199,7 @@ func (h *transactionHandler) run(txn *rawtable.Txn, request *transactionJSON) er
 	for i, condition := range request.Conditions {
 		if !condition.holds(txn.Loaded(protocol.Key{Table: condition.Table, Name: condition.Key})) {
 			return fmt.Errorf("%w: condition %d, on key %q of table %q",
-				ErrConditionFailed, i, condition.Key, condition.Table)
+				tableerr.ErrConditionFailed, i, condition.Key, condition.Table)
 		}
 	}
 	for i := range request.Writes {
@@ -222,7 +223,7 @@ func (h *transactionHandler) load(txn *rawtable.Txn, request *transactionJSON) e
 	for _, key := range keys {
 		table := h.tables[key.Table]
 		if table == nil {
-			return fmt.Errorf("%w: this handler does not serve the table %q", ErrInvalid, key.Table)
+			return fmt.Errorf("%w: this handler does not serve the table %q", tableerr.ErrInvalid, key.Table)
 		}
 		if err := txn.Check(table.raw, key.Name); err != nil {
 			return err

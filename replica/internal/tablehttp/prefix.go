@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"cmp"
@@ -29,10 +29,10 @@ const (
 	maxDeleteKeys = 100_000
 	// maxListBytes is the size at which a page ends early.
 	maxListBytes = 4 << 20
-	// heartbeatInterval is below the idle timeouts of common proxies.
-	heartbeatInterval = 15 * time.Second
-	// eventWriteTimeout ends a watch whose client has stopped reading.
-	eventWriteTimeout = time.Minute
+	// HeartbeatInterval is below the idle timeouts of common proxies.
+	HeartbeatInterval = 15 * time.Second
+	// EventWriteTimeout ends a watch whose client has stopped reading.
+	EventWriteTimeout = time.Minute
 )
 
 // entryJSON is an entry in a listing or an event. Error replaces a value that cannot be shown.
@@ -50,7 +50,7 @@ type entryJSON struct {
 }
 
 // entryToJSON converts a record with a name for the request of ctx.
-func (t *httpTable) entryToJSON(ctx context.Context, record *protocol.Record, withValue bool) entryJSON {
+func (t *Table) entryToJSON(ctx context.Context, record *protocol.Record, withValue bool) entryJSON {
 	document := entryJSON{Key: record.Name, Revision: record.Revision}
 	if record.Exists {
 		document.TTL = formatTTL(record.Remaining)
@@ -79,7 +79,7 @@ func (t *httpTable) entryToJSON(ctx context.Context, record *protocol.Record, wi
 }
 
 // servePrefix serves the empty path.
-func (t *httpTable) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *Table) servePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	switch {
 	case r.Method == http.MethodDelete:
 		return t.serveDeletePrefix(w, r, query)
@@ -97,12 +97,12 @@ func parsePage(query url.Values, defaultLimit, maxLimit int) (limit int, start s
 	if text := query.Get("limit"); text != "" {
 		limit, err = strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > maxLimit {
-			return 0, "", fmt.Errorf("%w: the limit is %q: use 1 to %d", ErrInvalid, text, maxLimit)
+			return 0, "", fmt.Errorf("%w: the limit is %q: use 1 to %d", tableerr.ErrInvalid, text, maxLimit)
 		}
 	}
 	key, err := base64.RawURLEncoding.DecodeString(query.Get("cursor"))
 	if err != nil {
-		return 0, "", fmt.Errorf("%w: the cursor is malformed: use that of the previous page", ErrInvalid)
+		return 0, "", fmt.Errorf("%w: the cursor is malformed: use that of the previous page", tableerr.ErrInvalid)
 	}
 	return limit, string(key), nil
 }
@@ -112,7 +112,7 @@ func pageCursor(lastKey string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(protocol.KeyAfter(lastKey)))
 }
 
-func (t *httpTable) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *Table) serveList(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if err := checkParameters(query, "prefix", "limit", "cursor", "keys_only"); err != nil {
 		return err
 	}
@@ -155,16 +155,16 @@ func (t *httpTable) serveList(w http.ResponseWriter, r *http.Request, query url.
 	return writeJSON(w, http.StatusOK, page)
 }
 
-func (t *httpTable) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *Table) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if err := checkParameters(query, "prefix", "all", "limit", "cursor"); err != nil {
 		return err
 	}
 	if (query.Get("prefix") == "") != query.Has("all") {
-		return fmt.Errorf("%w: the request needs either a non-empty prefix, or all=true for every key", ErrInvalid)
+		return fmt.Errorf("%w: the request needs either a non-empty prefix, or all=true for every key", tableerr.ErrInvalid)
 	}
 	if preconditionsOf(r) != (preconditions{}) || r.Header.Get("Idempotency-Key") != "" {
 		return fmt.Errorf("%w: deleting a prefix is not atomic: remove If-Match, If-None-Match and Idempotency-Key",
-			ErrInvalid)
+			tableerr.ErrInvalid)
 	}
 	limit, start, err := parsePage(query, 0, maxDeleteKeys)
 	if err != nil {
@@ -185,7 +185,7 @@ func (t *httpTable) serveDeletePrefix(w http.ResponseWriter, r *http.Request, qu
 	return writeJSON(w, http.StatusOK, result)
 }
 
-func (t *httpTable) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+func (t *Table) serveWatch(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
 	if err := cmp.Or(checkParameters(query, "watch"), t.raw.Check(r.Context(), key, t.raw.Timeout())); err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func eventID(cursor watch.Cursor, maxBytes int) string {
 	return id
 }
 
-func (t *httpTable) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (t *Table) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	prefix := query.Get("prefix")
 	if err := checkParameters(query, "watch", "prefix", "cursor"); err != nil {
 		return err
@@ -261,7 +261,7 @@ func (t *httpTable) serveWatchPrefix(w http.ResponseWriter, r *http.Request, que
 
 // streamEvents sends a watch as server-sent events until the watch ends or the client leaves. Each event counts
 // toward the client's byte limit while it is sent. If an event does not fit, the watch ends with ErrTooManyBytes.
-func (t *httpTable) streamEvents(
+func (t *Table) streamEvents(
 	w http.ResponseWriter, r *http.Request, resync bool, events func(context.Context) iter.Seq2[watch.Event, error],
 ) error {
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -300,7 +300,7 @@ func (t *httpTable) streamEvents(
 	return nil
 }
 
-func (t *httpTable) formatEvent(ctx context.Context, event watch.Event, err error, maxIDBytes int) []byte {
+func (t *Table) formatEvent(ctx context.Context, event watch.Event, err error, maxIDBytes int) []byte {
 	name := event.Kind.String()
 	var document any = struct{}{}
 	switch event.Kind {
@@ -334,7 +334,7 @@ func (s *eventStream) send(text []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// This replaces the server's WriteTimeout. A writer without deadlines has no timeout to replace.
-	_ = s.controller.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
+	_ = s.controller.SetWriteDeadline(time.Now().Add(EventWriteTimeout))
 	_, err := s.writer.Write(text) //#nosec G705 -- the content type is text/event-stream
 	if err != nil || s.controller.Flush() != nil {
 		s.cancel()
@@ -343,7 +343,7 @@ func (s *eventStream) send(text []byte) {
 
 // sendHeartbeats also keeps the write deadline from passing while the watch is idle.
 func (s *eventStream) sendHeartbeats(ctx context.Context) {
-	ticker := time.NewTicker(heartbeatInterval)
+	ticker := time.NewTicker(HeartbeatInterval)
 	defer ticker.Stop()
 	for {
 		s.send([]byte(": heartbeat\n\n"))

@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"cmp"
@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
@@ -27,14 +28,14 @@ const maxBodyBytes = 8 << 20
 var errMethodNotAllowed = errors.New("the method is not allowed")
 
 // ServeHTTP serves the key that the path names, or the keys with a prefix if the path is empty.
-func (t *httpTable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (t *Table) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-cache")
 	if err := t.serve(w, r); err != nil {
 		writeError(w, err)
 	}
 }
 
-func (t *httpTable) serve(w http.ResponseWriter, r *http.Request) error {
+func (t *Table) serve(w http.ResponseWriter, r *http.Request) error {
 	if err := t.raw.Err(); err != nil {
 		return fmt.Errorf("the table is declared incorrectly: %s", err.Error()) // The client is not at fault.
 	}
@@ -47,7 +48,7 @@ func (t *httpTable) serve(w http.ResponseWriter, r *http.Request) error {
 }
 
 // serveKeyOrPrefix serves a request for a key, or for the keys with a prefix if key is empty.
-func (t *httpTable) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+func (t *Table) serveKeyOrPrefix(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
 	bytes := bodyBytes(r)
 	if key == "" && !query.Has("watch") {
 		bytes = maxListBytes
@@ -90,7 +91,7 @@ func methodNotAllowed(w http.ResponseWriter, allowed string) error {
 func parseQuery(r *http.Request) (url.Values, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, fmt.Errorf("%w: the query is malformed: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: the query is malformed: %w", tableerr.ErrInvalid, err)
 	}
 	return query, nil
 }
@@ -100,16 +101,16 @@ func checkParameters(query url.Values, known ...string) error {
 	for name, values := range query {
 		if !slices.Contains(known, name) || len(values) > 1 {
 			return fmt.Errorf("%w: the parameter %q is unknown or repeated: this request accepts %q",
-				ErrInvalid, name, known)
+				tableerr.ErrInvalid, name, known)
 		}
 		if slices.Contains([]string{"all", "entry", "keys_only", "watch"}, name) && values[0] != "true" {
-			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", ErrInvalid, name, values[0])
+			return fmt.Errorf("%w: the parameter %s is %q: use true, or omit it", tableerr.ErrInvalid, name, values[0])
 		}
 	}
 	return nil
 }
 
-func (t *httpTable) serveGet(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+func (t *Table) serveGet(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
 	if err := checkParameters(query, "entry"); err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (t *httpTable) serveGet(w http.ResponseWriter, r *http.Request, key string,
 	}
 	conditions := preconditionsOf(r)
 	if conditions.match != "" && !matchesTag(conditions.match, record.Revision) {
-		return fmt.Errorf("%w: the key does not match If-Match", ErrConditionFailed)
+		return fmt.Errorf("%w: the key does not match If-Match", tableerr.ErrConditionFailed)
 	}
 	if matchesTag(conditions.noneMatch, record.Revision) {
 		w.WriteHeader(http.StatusNotModified)
@@ -154,7 +155,7 @@ func (t *httpTable) serveGet(w http.ResponseWriter, r *http.Request, key string,
 	return nil
 }
 
-func (t *httpTable) servePut(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+func (t *Table) servePut(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
 	if err := checkParameters(query, "ttl"); err != nil {
 		return err
 	}
@@ -177,7 +178,7 @@ func (t *httpTable) servePut(w http.ResponseWriter, r *http.Request, key string,
 	})
 }
 
-func (t *httpTable) serveDelete(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
+func (t *Table) serveDelete(w http.ResponseWriter, r *http.Request, key string, query url.Values) error {
 	if err := checkParameters(query); err != nil {
 		return err
 	}
@@ -192,7 +193,7 @@ func (t *httpTable) serveDelete(w http.ResponseWriter, r *http.Request, key stri
 }
 
 // update applies a change if the request's preconditions hold, and responds.
-func (t *httpTable) update(
+func (t *Table) update(
 	w http.ResponseWriter, r *http.Request, key string, options rawtable.WriteOptions,
 	change func(state *combiner.State, current jsonValue) error,
 ) error {
@@ -208,7 +209,7 @@ func (t *httpTable) update(
 }
 
 func finishWrite(w http.ResponseWriter, err error) error {
-	if err != nil && !errors.Is(err, ErrAlreadyApplied) {
+	if err != nil && !errors.Is(err, tableerr.ErrAlreadyApplied) {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -233,10 +234,10 @@ func preconditionsOf(r *http.Request) preconditions {
 
 func (p preconditions) check(state *combiner.State) error {
 	if p.match != "" && (!state.Exists || !matchesTag(p.match, state.Revision)) {
-		return fmt.Errorf("%w: the key does not match If-Match: read it again", ErrConditionFailed)
+		return fmt.Errorf("%w: the key does not match If-Match: read it again", tableerr.ErrConditionFailed)
 	}
 	if state.Exists && matchesTag(p.noneMatch, state.Revision) {
-		return fmt.Errorf("%w: the key matches If-None-Match", ErrConditionFailed)
+		return fmt.Errorf("%w: the key matches If-None-Match", tableerr.ErrConditionFailed)
 	}
 	return nil
 }
@@ -267,7 +268,7 @@ func formatTTL(ttl time.Duration) string {
 func setTTL(options *rawtable.WriteOptions, text string) error {
 	ttl, err := time.ParseDuration(text)
 	if err != nil {
-		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", ErrInvalid, text)
+		return fmt.Errorf("%w: the TTL is %q: use a duration such as 90s", tableerr.ErrInvalid, text)
 	}
 	options.SetTTL(ttl)
 	return nil
@@ -295,10 +296,10 @@ func bodyBytes(r *http.Request) int64 {
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, fmt.Errorf("%w: the body has more than %d bytes", ErrTooLarge, tooLarge.Limit)
+		return nil, fmt.Errorf("%w: the body has more than %d bytes", tableerr.ErrTooLarge, tooLarge.Limit)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: the body is incomplete: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: the body is incomplete: %w", tableerr.ErrInvalid, err)
 	}
 	return body, nil
 }

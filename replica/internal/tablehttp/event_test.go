@@ -1,4 +1,4 @@
-package replica
+package tablehttp
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -52,7 +53,7 @@ func TestEventID_FitsInTheRequestThatResumes(t *testing.T) {
 		}
 	}
 	tooMany := cursorWithWrites(topology.MaxPartitions+1, 0).CompressedString()
-	if err := new(watch.Cursor).UnmarshalText([]byte(tooMany)); !errors.Is(err, ErrInvalid) {
+	if err := new(watch.Cursor).UnmarshalText([]byte(tooMany)); !errors.Is(err, tableerr.ErrInvalid) {
 		t.Errorf("got %v for too many partitions, want ErrInvalid", err)
 	}
 }
