@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
@@ -161,7 +162,7 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		defer unblock()
-		for i := range maxRunningMethods() + 1 {
+		for i := range service.MaxRunningMethods() + 1 {
 			calls.Go(func() { _, _ = block(clientCtx, fmt.Sprint(i), 0) })
 		}
 		time.Sleep(time.Second)

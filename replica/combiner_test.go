@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 // combiningLab has a table whose method calls the function that the test has registered under its argument.
@@ -361,7 +362,7 @@ func (l *combiningLab) checkFullDisk() {
 func TestMethod_ThatBlocksStallsNeitherCallersNorStop(t *testing.T) {
 	runCombining(t, func(l *combiningLab) {
 		tag := "{" + l.keyOn(1) + "}"
-		for i := range maxRunningMethods() {
+		for i := range service.MaxRunningMethods() {
 			defer l.block(l.timeout(time.Minute), l.callMethod, fmt.Sprint(tag, i))()
 		}
 		_, err := l.callMethod(l.timeout(time.Second), tag, incrementNumber)

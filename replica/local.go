@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 var errNoLocalTables = fmt.Errorf("%w: there are no local tables: use a node that declares a table with New",
@@ -35,7 +36,7 @@ type FollowerStats struct {
 // Stats returns the current statistics of a node. It reads no keys, and the caller owns the result.
 // The error is clusterkit.ErrNotReady before Start, and ErrInvalid if the node declares no table.
 func Stats(node *clusterkit.ClusterKit) (LocalStats, error) {
-	s := attachedStore(tablehost.Of(node))
+	s := service.Of(tablehost.Of(node))
 	if s == nil {
 		return LocalStats{}, errNoLocalTables
 	}

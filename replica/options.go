@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 // Limits of a table. Exceeding one is ErrTooLarge.
@@ -102,11 +103,11 @@ type NodeOptions struct {
 // Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
 // declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
 func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
-	s, err := storeOf(tablehost.Of(node))
+	s, err := service.Attach(tablehost.Of(node))
 	if err != nil {
 		return err
 	}
-	return s.Configure(storeOptions(options))
+	return s.Configure(service.Options(options))
 }
 
 // WriteOption changes one write.

@@ -142,7 +142,7 @@ func TestMethod_WaitsForTheTopologyOfItsCaller(t *testing.T) {
 			Method: protocol.Method{Name: "add", Argument: []byte{1}},
 		}
 		var response protocol.Response
-		a.numbers.service.handleLocal(l.ctx, &request, &response)
+		a.numbers.service.HandleLocal(l.ctx, &request, &response)
 		if response.Status != protocol.StatusRedirect {
 			l.T.Errorf("the status is %d, want StatusRedirect", response.Status)
 		}

@@ -77,7 +77,7 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 	if f == nil {
 		call = nil
 	}
-	err := t.service.declareReconciler(t.Name(), call)
+	err := t.service.DeclareReconciler(t.Name(), call)
 	if errors.Is(err, clusterkit.ErrStarted) {
 		panic(err)
 	}

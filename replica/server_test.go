@@ -163,7 +163,7 @@ func TestPipelinedReads_HoldLimitedMemory(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Millisecond) // Virtual time advances when all calls are queued.
-		connection.Go(func() { blobs.service.serve(far) })
+		connection.Go(func() { blobs.service.ServeConn(far) })
 		connection.Go(func() { _ = client.Run(l.ctx) })
 		time.Sleep(time.Second)
 		close(reader.released)

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 )
@@ -29,7 +30,7 @@ type Table[V any] struct {
 	values  rawtable.Values[V]
 	handler *tablehttp.Table
 	// service is nil in a table of Dial.
-	service *store
+	service *service.Service
 }
 
 // Entry is a key with its value and metadata.
@@ -87,7 +88,7 @@ func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Tabl
 }
 
 func declareTable[V any](node *clusterkit.ClusterKit, name string, options Options) (*Table[V], error) {
-	s, err := storeOf(tablehost.Of(node))
+	s, err := service.Attach(tablehost.Of(node))
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +98,7 @@ func declareTable[V any](node *clusterkit.ClusterKit, name string, options Optio
 	}
 	t := newTable(s.DB().LocalTable(name, options.Timeout), typed)
 	t.service = s
-	return t, s.DeclareTable(name, declaration{
+	return t, s.DeclareTable(name, service.Table{
 		Format: typed, HTTP: t.handler,
 		TTL: options.TTL, PrimaryOnly: options.PrimaryOnly, OnPossibleLoss: options.OnPossibleLoss,
 	})

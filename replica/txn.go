@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -55,7 +56,7 @@ func Transact[C *clusterkit.ClusterKit | *client.Client](
 	case *client.Client:
 		db = rawtable.ClientDB(cluster)
 	case *clusterkit.ClusterKit:
-		s := attachedStore(tablehost.Of(cluster))
+		s := service.Of(tablehost.Of(cluster))
 		if s == nil {
 			return fmt.Errorf("%w: the node has no tables: declare them with New", ErrInvalid)
 		}

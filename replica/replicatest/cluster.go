@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 const (
@@ -234,8 +235,8 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 		c.t.Fatalf("replicatest: create %s: %v", id, err)
 	}
 	app := c.setup(node)
-	if owner, ok := server.OwnerOf(tablehost.Of(node)); ok {
-		owner.AdjustServer(server.SkipAllocation)
+	if tables := service.Of(tablehost.Of(node)); tables != nil {
+		tables.AdjustServer(server.SkipAllocation)
 	}
 	return &process[A]{node: node, app: app, network: network}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -166,11 +167,12 @@ func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {
 	var position replog.Position
 	c.await(fmt.Sprintf("partition %d to accept writes", partition), func(context.Context) error {
 		for _, node := range c.reachable() {
-			owner, ok := server.OwnerOf(tablehost.Of(node))
-			if !ok {
+			tables := service.Of(tablehost.Of(node))
+			if tables == nil {
 				continue
 			}
-			primary = owner.Server()
+			primary = tables.Server()
+			var ok bool
 			primary.Inspect(func(e *engine.Engine) { position, ok = e.AdvanceClock(partition, d) })
 			if ok {
 				return nil

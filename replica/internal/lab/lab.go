@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
 
 // Lab is a cluster. A is the application state of one node. Nodes are numbered from 1.
@@ -132,8 +133,8 @@ func (l *Lab[A]) Try(i int) error {
 		return err
 	}
 	app := l.setup(kit)
-	if owner, ok := server.OwnerOf(tablehost.Of(kit)); ok {
-		owner.AdjustServer(server.SkipAllocation)
+	if tables := service.Of(tablehost.Of(kit)); tables != nil {
+		tables.AdjustServer(server.SkipAllocation)
 	}
 	if err := kit.Start(); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,4 +194,10 @@ func (s *Server) closeAfterError() error {
 		err = errors.Join(err, s.log.Close())
 	}
 	return err
+}
+
+// SkipAllocation makes a new node start faster in a test. Its log is sparse, and by default it has no reserve.
+func SkipAllocation(config *Config) {
+	config.SparseLog = true
+	config.Storage.ReserveBytes = cmp.Or(config.Storage.ReserveBytes, -1)
 }

@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
@@ -17,22 +18,22 @@ const (
 	defaultSlowThreshold = 50 * time.Millisecond
 )
 
-// storeOptions configure the resources of all tables. replica.NodeOptions documents the fields.
-type storeOptions struct {
+// Options configure the resources of all tables. replica.NodeOptions documents the fields.
+type Options struct {
 	CacheBytes, LogBytes, ReserveBytes, MemoryBytes int64
 	RetainBytes                                     int
 	SlowReplicaThreshold                            time.Duration
 }
 
 // withDefaults fills in the defaults that package storage does not, and validates the result.
-func (o storeOptions) withDefaults() (storeOptions, error) {
+func (o Options) withDefaults() (Options, error) {
 	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
 	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
 	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
 	var errs []error
 	require := func(valid bool, field, advice string) {
 		if !valid {
-			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", ErrInvalid, field, advice))
+			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", tableerr.ErrInvalid, field, advice))
 		}
 	}
 	require(o.CacheBytes >= 0, "CacheBytes", "a positive size")
@@ -44,7 +45,7 @@ func (o storeOptions) withDefaults() (storeOptions, error) {
 }
 
 // Configure sets the options. The error is ErrInvalid if one is out of range.
-func (s *store) Configure(options storeOptions) error {
+func (s *Service) Configure(options Options) error {
 	return s.declare(func() error {
 		if _, err := options.withDefaults(); err != nil {
 			return err
@@ -56,7 +57,7 @@ func (s *store) Configure(options storeOptions) error {
 
 // AdjustServer adds a function that changes the server's configuration, so that tests can inject faults.
 // Call it before Open. The functions run in the reverse order of the calls.
-func (s *store) AdjustServer(adjust func(*server.Config)) {
+func (s *Service) AdjustServer(adjust func(*server.Config)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	earlier := s.adjustServer

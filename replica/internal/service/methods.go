@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"cmp"
@@ -21,14 +21,14 @@ import (
 // methodStopTime is how long a stopping node waits for the running methods.
 const methodStopTime = 2 * time.Second
 
-// maxRunningMethods returns how many methods of one table run at a time for the node. Its clients get as many again.
-func maxRunningMethods() int { return max(8, 2*runtime.GOMAXPROCS(0)) }
+// MaxRunningMethods returns how many methods of one table run at a time for the node. Its clients get as many again.
+func MaxRunningMethods() int { return max(8, 2*runtime.GOMAXPROCS(0)) }
 
-// methodFunc runs a method with encoded values. After an error the state is unchanged.
-type methodFunc func(key string, state *combiner.State, call protocol.Method) (result []byte, err error)
+// Method runs a method with encoded values. After an error the state is unchanged.
+type Method func(key string, state *combiner.State, call protocol.Method) (result []byte, err error)
 
 // startMethod queues a call of a method on this node.
-func (s *store) startMethod(in *incoming) disposition {
+func (s *Service) startMethod(in *incoming) disposition {
 	request := &in.Request
 	key := request.Keys[0]
 	table := s.tables[key.Table]
@@ -106,7 +106,7 @@ func (in *incoming) finishMethod(outcome combiner.Outcome) {
 }
 
 // methodSlots is the slots function for the rounds of methods.
-func (s *store) methodSlots(table string, forClients bool) chan struct{} {
+func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	if forClients {
 		return s.tables[table].clientMethodSlots
 	}
@@ -115,7 +115,7 @@ func (s *store) methodSlots(table string, forClients bool) chan struct{} {
 
 // spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
 // a method that never returns would block Stop. awaitMethods waits for them instead.
-func (s *store) spawnForMethods(task func()) bool {
+func (s *Service) spawnForMethods(task func()) bool {
 	if s.tasks.Err() != nil {
 		return false
 	}
@@ -125,7 +125,7 @@ func (s *store) spawnForMethods(task func()) bool {
 }
 
 // awaitMethods waits for the running methods after the router is closed.
-func (s *store) awaitMethods() {
+func (s *Service) awaitMethods() {
 	ctx, cancel := context.WithTimeout(context.Background(), methodStopTime)
 	defer cancel()
 	if !s.methodCalls.AwaitIdle(ctx) {
@@ -135,7 +135,7 @@ func (s *store) awaitMethods() {
 
 // sendToEngine is the send function for the rounds of methods. It makes one attempt on this node,
 // and leaves the retries to the callers of the methods.
-func (s *store) sendToEngine(
+func (s *Service) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
 ) error {
 	s.router.Tracer().Inject(ctx, request)

@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"time"
@@ -12,9 +12,9 @@ import (
 )
 
 // startMeasurement makes Complete count a valid request.
-func (s *store) startMeasurement(in *incoming) {
+func (s *Service) startMeasurement(in *incoming) {
 	if s.running.Load() && in.Request.Op != protocol.OpDescribe {
-		in.store = s
+		in.service = s
 		s.counters.Start(&in.measurement, &in.Request, s.server.Now())
 	}
 }
@@ -22,18 +22,18 @@ func (s *store) startMeasurement(in *incoming) {
 // finishMeasurement counts a request that has its response.
 func (in *incoming) finishMeasurement() {
 	if in.measurement.Started() {
-		in.store.counters.Finish(&in.measurement, &in.Operation, in.store.server.Now())
+		in.service.counters.Finish(&in.measurement, &in.Operation, in.service.server.Now())
 	}
 }
 
-func (s *store) countGiveUp(request *protocol.Request, err error) {
+func (s *Service) countGiveUp(request *protocol.Request, err error) {
 	if s.running.Load() {
 		s.counters.CountFailedCall(request, err)
 	}
 }
 
 // startSpan starts the span of a valid request, if its sender traces it.
-func (s *store) startSpan(in *incoming, kind trace.SpanKind) {
+func (s *Service) startSpan(in *incoming, kind trace.SpanKind) {
 	if in.Request.Trace == "" || !s.running.Load() {
 		return
 	}
@@ -41,7 +41,7 @@ func (s *store) startSpan(in *incoming, kind trace.SpanKind) {
 	if s.tables[table] == nil {
 		table = "" // A client must not choose the names of spans.
 	}
-	in.store = s
+	in.service = s
 	in.span = s.router.Tracer().StartRequest(kind, tracing.Request{
 		Parent: in.Request.Trace, Node: s.nodeID, Operation: name, Table: table, Partition: in.Request.Partition,
 	})
@@ -52,7 +52,7 @@ func (in *incoming) endSpan() {
 	if in.span == nil {
 		return
 	}
-	s := in.store
+	s := in.service
 	failure := stats.FailureName(in.Response.Status)
 	// The engine is pure and holds a mutex, so it only notes the time of the proposal.
 	if in.ProposedIndex != 0 {

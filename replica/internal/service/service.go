@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"context"
@@ -24,8 +24,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
-// store holds all tables of one node. It is a tablehost.Service.
-type store struct {
+// Service holds all tables of one node. It is a tablehost.Service.
+type Service struct {
 	node   tablehost.Host
 	nodeID string
 	// tasks runs all goroutines of the tables, except those that call methods and Reconcile functions.
@@ -44,7 +44,7 @@ type store struct {
 	declarationErrs []error
 	tables          map[string]*servedTable
 	reconcileFuncs  map[string]reconcile.Func
-	options         storeOptions
+	options         Options
 	// adjustServer lets tests inject faults.
 	adjustServer func(*server.Config)
 
@@ -58,11 +58,11 @@ type store struct {
 	reportListener net.Listener
 }
 
-func newStore(node tablehost.Host) tablehost.Service {
-	s := &store{node: node, nodeID: node.ID(), tables: make(map[string]*servedTable)}
+func newService(node tablehost.Host) tablehost.Service {
+	s := &Service{node: node, nodeID: node.ID(), tables: make(map[string]*servedTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	config := router.NodeConfig(node)
-	config.Transport = localTransport{Transport: config.Transport, store: s}
+	config.Transport = localTransport{Transport: config.Transport, service: s}
 	config.OnGiveUp = s.countGiveUp
 	s.tasks = config.Tasks
 	s.router = router.New(config)
@@ -71,26 +71,26 @@ func newStore(node tablehost.Host) tablehost.Service {
 	return s
 }
 
-// storeOf returns the node's service, and attaches one if necessary. The error is ErrStarted if it is too late.
-func storeOf(node tablehost.Node) (*store, error) {
-	service, err := node.Attach(newStore)
+// Attach returns the node's service, and attaches one if necessary. The error is ErrStarted if it is too late.
+func Attach(node tablehost.Node) (*Service, error) {
+	service, err := node.Attach(newService)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDeclaredLate, err)
 	}
-	return service.(*store), nil
+	return service.(*Service), nil
 }
 
-// attachedStore returns the node's service, or nil if the node declares no tables.
-func attachedStore(node tablehost.Node) *store {
-	s, _ := node.Service().(*store)
+// Of returns the node's service, or nil if the node declares no tables.
+func Of(node tablehost.Node) *Service {
+	s, _ := node.Service().(*Service)
 	return s
 }
 
 // DB returns the DB for the node's own calls.
-func (s *store) DB() *rawtable.DB { return s.db }
+func (s *Service) DB() *rawtable.DB { return s.db }
 
 // Server returns the server, or nil until Open has succeeded.
-func (s *store) Server() *server.Server {
+func (s *Service) Server() *server.Server {
 	if !s.running.Load() {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (s *store) Server() *server.Server {
 }
 
 // Open implements tablehost.Service.
-func (s *store) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
+func (s *Service) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened = true
@@ -111,7 +111,7 @@ func (s *store) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error) {
 	return s.server, nil
 }
 
-func (s *store) open(nodeOptions tablehost.Config) error {
+func (s *Service) open(nodeOptions tablehost.Config) error {
 	options, err := s.options.withDefaults()
 	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (s *store) open(nodeOptions tablehost.Config) error {
 	return err
 }
 
-func (s *store) openStatsAndBackups() {
+func (s *Service) openStatsAndBackups() {
 	var described []stats.Table
 	formats := make(map[string]backup.Format)
 	for _, name := range s.tableNames() {
@@ -164,7 +164,7 @@ func (s *store) openStatsAndBackups() {
 	s.backups = backup.NewManager(s.node, s.router, formats)
 }
 
-func (s *store) closeListeners() {
+func (s *Service) closeListeners() {
 	for _, listener := range s.listeners {
 		_ = listener.Close() // It fails only if the node has closed it already.
 	}
@@ -174,7 +174,7 @@ func (s *store) closeListeners() {
 }
 
 // Run implements tablehost.Service.
-func (s *store) Run(ctx context.Context) error {
+func (s *Service) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
 		s.tasks.Go(func() { s.accept(listener) })
 	}
@@ -191,7 +191,7 @@ func (s *store) Run(ctx context.Context) error {
 	return errors.Join(err, reconcileErr)
 }
 
-func (s *store) handleNotice(notice engine.Notice) {
+func (s *Service) handleNotice(notice engine.Notice) {
 	switch notice.Kind {
 	case engine.NoticeQuarantined:
 		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets", "node", notice.Node,

@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 )
 
 // startLoneNode starts a Volatile node in real time. Its table has the key "key".
-func startLoneNode(tb testing.TB) (*store, *rawtable.Table) {
+func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 	tb.Helper()
 	node, err := clusterkit.NewClusterKit(clusterkit.Options{
 		NodeID: "node-1", HTTPAddr: "10.0.0.1:8080", DataDir: tb.TempDir(), Volatile: true,
@@ -29,12 +29,12 @@ func startLoneNode(tb testing.TB) (*store, *rawtable.Table) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s, attachErr := storeOf(tablehost.Of(node))
+	s, attachErr := Attach(tablehost.Of(node))
 	format, err := codec.For[[]byte](nil)
 	if err := errors.Join(attachErr, err); err != nil {
 		tb.Fatal(err)
 	}
-	if err := errors.Join(s.DeclareTable("blobs", declaration{Format: format}), node.Start()); err != nil {
+	if err := errors.Join(s.DeclareTable("blobs", Table{Format: format}), node.Start()); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = node.Stop() })
@@ -47,7 +47,7 @@ func startLoneNode(tb testing.TB) (*store, *rawtable.Table) {
 }
 
 // instrumentation returns functions that run all the tracing code and all the metrics code of one Get.
-func instrumentation(ctx context.Context, s *store, table *rawtable.Table) (tracing, metrics func()) {
+func instrumentation(ctx context.Context, s *Service, table *rawtable.Table) (tracing, metrics func()) {
 	in := newLocalIncoming(&protocol.Request{
 		Op: protocol.OpGet, Keys: []protocol.Key{table.Key("key")}, PartitionCount: len(s.node.Topology().Partitions),
 	})

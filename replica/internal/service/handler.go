@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"cmp"
@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 // Limits of the requests in flight on one connection. Watches have their own, so they never displace calls.
@@ -34,7 +35,7 @@ const (
 // incoming is a request that this node handles, from another process or from its own router.
 type incoming struct {
 	engine.Operation
-	store *store
+	service *Service
 	// method is set while the request is a call of a method.
 	method *combiner.Modification
 	// span is nil unless the request is traced.
@@ -97,10 +98,10 @@ func (in *incoming) refuse(status protocol.Status, message string) {
 func (in *incoming) cancel() {
 	in.measurement.Cancel()
 	if in.method != nil {
-		in.store.methodCalls.Abandon(in.method, context.Canceled)
+		in.service.methodCalls.Abandon(in.method, context.Canceled)
 		return
 	}
-	in.store.server.Cancel(&in.Operation)
+	in.service.server.Cancel(&in.Operation)
 }
 
 // disposition is the result of prepare.
@@ -116,8 +117,8 @@ const (
 )
 
 // prepare applies the declarations of the tables to a valid request, and handles it unless the engine does.
-func (s *store) prepare(in *incoming) disposition {
-	in.store = s
+func (s *Service) prepare(in *incoming) disposition {
+	in.service = s
 	in.Context = in
 	if !s.running.Load() {
 		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" has not started")
@@ -153,7 +154,7 @@ func (s *store) prepare(in *incoming) disposition {
 
 // applyDeclarations sets PrimaryOnly and the default TTLs. It returns the name of an unknown table and false
 // if there is one.
-func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool) {
+func (s *Service) applyDeclarations(op *engine.Operation) (unknown string, ok bool) {
 	request := &op.Request
 	ok = true
 	tables, primaryOnly := 0, 0
@@ -195,22 +196,22 @@ func (s *store) applyDeclarations(op *engine.Operation) (unknown string, ok bool
 // localTransport serves the requests for this node without a connection, and passes the others on.
 type localTransport struct {
 	router.Transport
-	store *store
+	service *Service
 }
 
 func (t localTransport) Send(
 	ctx context.Context, node string, request *protocol.Request, response *protocol.Response,
 ) error {
-	if node != t.store.nodeID {
+	if node != t.service.nodeID {
 		return t.Transport.Send(ctx, node, request, response)
 	}
-	t.store.handleLocal(ctx, request, response)
+	t.service.HandleLocal(ctx, request, response)
 	return nil
 }
 
-// handleLocal handles a request of this node's router. It returns when the request is complete, which is
+// HandleLocal handles a request of this node's router. It returns when the request is complete, which is
 // promptly after ctx is done. The byte slices of the response must not be modified.
-func (s *store) handleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
+func (s *Service) HandleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
 	in := newLocalIncoming(request)
 	in.client = access.FromContext(ctx)
 	s.startMeasurement(in)
@@ -222,8 +223,8 @@ func newLocalIncoming(request *protocol.Request) *incoming {
 	return &incoming{Operation: engine.Operation{Request: *request}, done: make(chan struct{})}
 }
 
-// runLocal is handleLocal without the metrics and the span.
-func (s *store) runLocal(ctx context.Context, in *incoming, response *protocol.Response) {
+// runLocal is HandleLocal without the metrics and the span.
+func (s *Service) runLocal(ctx context.Context, in *incoming, response *protocol.Response) {
 	if deadline, ok := ctx.Deadline(); ok {
 		in.Timeout = max(time.Until(deadline), 1)
 	}
@@ -247,13 +248,13 @@ func (s *store) runLocal(ctx context.Context, in *incoming, response *protocol.R
 }
 
 // accept serves the connections of a listener until it is closed.
-func (s *store) accept(listener net.Listener) {
+func (s *Service) accept(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return
 		}
-		if !s.tasks.Go(func() { s.serve(conn) }) {
+		if !s.tasks.Go(func() { s.ServeConn(conn) }) {
 			_ = conn.Close() // The node is stopping.
 		}
 	}
@@ -261,7 +262,7 @@ func (s *store) accept(listener net.Listener) {
 
 // requestConnection is the state of one connection that carries requests.
 type requestConnection struct {
-	store *store
+	service *Service
 	// client is nil if the peer is a node.
 	client *access.Client
 	// requestBudget and watchBudget are the bytes that the connection may still use.
@@ -270,13 +271,13 @@ type requestConnection struct {
 	batch []*engine.Operation
 }
 
-// serve handles the requests on a connection, until it fails or the node stops.
-func (s *store) serve(conn net.Conn) {
-	c := &requestConnection{store: s, client: access.OfConn(conn)}
+// ServeConn handles the requests on a connection, until it fails or the node stops.
+func (s *Service) ServeConn(conn net.Conn) {
+	c := &requestConnection{service: s, client: access.OfConn(conn)}
 	c.requestBudget.Store(maxConnectionRequestBytes)
 	c.watchBudget.Store(maxConnectionWatchBytes)
 	err := rpc.Serve(s.tasks.Context(), conn, rpc.Handler{Handle: c.handle, EndBatch: c.submit, Client: c.client})
-	if errors.Is(err, ErrIncompatible) || errors.Is(err, rpc.ErrProtocol) {
+	if errors.Is(err, tableerr.ErrIncompatible) || errors.Is(err, rpc.ErrProtocol) {
 		s.logger.Warn("closed a table connection", "remote", conn.RemoteAddr(), "error", err)
 	}
 }
@@ -296,8 +297,8 @@ func (c *requestConnection) handle(remote *rpc.Request) {
 		in.refuse(err.Status, err.Message)
 		return
 	}
-	c.store.startMeasurement(in)
-	c.store.startSpan(in, trace.SpanKindServer)
+	c.service.startMeasurement(in)
+	c.service.startSpan(in, trace.SpanKindServer)
 	if !in.admitClient() {
 		return
 	}
@@ -309,10 +310,10 @@ func (c *requestConnection) handle(remote *rpc.Request) {
 	in.size = int64(len(remote.Payload) + requestOverhead)
 	if in.budget.Add(-in.size) < 0 {
 		in.refuse(protocol.StatusOverloaded,
-			"the connection to node "+c.store.nodeID+" has too many "+kind+" in flight")
+			"the connection to node "+c.service.nodeID+" has too many "+kind+" in flight")
 		return
 	}
-	switch c.store.prepare(in) {
+	switch c.service.prepare(in) {
 	case completed:
 	case started:
 		remote.OnCancel(in.cancel)
@@ -323,7 +324,7 @@ func (c *requestConnection) handle(remote *rpc.Request) {
 
 func (c *requestConnection) submit() {
 	// A request and its cancellation may arrive together. OnCancel then calls its function immediately.
-	c.store.server.Submit(c.batch...)
+	c.service.server.Submit(c.batch...)
 	for _, op := range c.batch {
 		in := op.Context.(*incoming)
 		in.remote.OnCancel(in.cancel)

@@ -1,4 +1,4 @@
-package replica
+package service
 
 import (
 	"context"
@@ -16,14 +16,15 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
+	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-var errNotStarted = fmt.Errorf("%w: the node has not started", ErrUnavailable)
+var errNotStarted = fmt.Errorf("%w: the node has not started", tableerr.ErrUnavailable)
 
 // Export implements tablehost.Service.
-func (s *store) Export(ctx context.Context, cursor string) (json.RawMessage, string, error) {
+func (s *Service) Export(ctx context.Context, cursor string) (json.RawMessage, string, error) {
 	if !s.running.Load() {
 		return nil, "", errNotStarted
 	}
@@ -31,7 +32,7 @@ func (s *store) Export(ctx context.Context, cursor string) (json.RawMessage, str
 }
 
 // Import implements tablehost.Service.
-func (s *store) Import(ctx context.Context, chunk json.RawMessage) error {
+func (s *Service) Import(ctx context.Context, chunk json.RawMessage) error {
 	if !s.running.Load() {
 		return errNotStarted
 	}
@@ -39,7 +40,7 @@ func (s *store) Import(ctx context.Context, chunk json.RawMessage) error {
 }
 
 // TableReport implements tablehost.Service.
-func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
+func (s *Service) TableReport(ctx context.Context) (api.TableReport, error) {
 	if !s.running.Load() {
 		return api.TableReport{}, errNotStarted
 	}
@@ -47,7 +48,7 @@ func (s *store) TableReport(ctx context.Context) (api.TableReport, error) {
 }
 
 // Collect implements tablehost.Service.
-func (s *store) Collect(out chan<- prometheus.Metric) {
+func (s *Service) Collect(out chan<- prometheus.Metric) {
 	if !s.running.Load() || s.tasks.Err() != nil {
 		return
 	}
@@ -58,7 +59,7 @@ func (s *store) Collect(out chan<- prometheus.Metric) {
 }
 
 // CountKeys returns the number of keys of a table in each local replica, by partition index.
-func (s *store) CountKeys(ctx context.Context, table string) (map[int]int, error) {
+func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, error) {
 	if !s.running.Load() {
 		return nil, tablehost.ErrNotReady
 	}
@@ -75,7 +76,7 @@ func (s *store) CountKeys(ctx context.Context, table string) (map[int]int, error
 	for partition, span := range spans {
 		count, err := engine.CountKeys(s.server.Storage(), span, table, ctx.Err)
 		if err != nil {
-			return nil, fmt.Errorf("%w: count the keys of table %q: %w", ErrUnavailable, table, err)
+			return nil, fmt.Errorf("%w: count the keys of table %q: %w", tableerr.ErrUnavailable, table, err)
 		}
 		counts[partition] = count
 	}
@@ -84,7 +85,7 @@ func (s *store) CountKeys(ctx context.Context, table string) (map[int]int, error
 
 // ServeKeys serves /tables/{table}/keys of the node's HTTP API, which has authenticated the request.
 // It returns clusterkit.ErrNotFound, without a response, if this node does not declare the table.
-func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
+func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
 	if !s.running.Load() {
 		tablehttp.WriteAPIError(w, errNotStarted)
 		return nil
@@ -103,4 +104,4 @@ func (s *store) ServeKeys(w http.ResponseWriter, r *http.Request, name string) e
 }
 
 // Backlogs returns the backlog of each table with a Reconcile function. Open must have succeeded.
-func (s *store) Backlogs() map[string]reconcile.Backlog { return s.reconcilers.Backlogs() }
+func (s *Service) Backlogs() map[string]reconcile.Backlog { return s.reconcilers.Backlogs() }
