@@ -118,7 +118,7 @@ func TestFullDisk_ServesReadsAndDeletesThroughARestart(t *testing.T) {
 		must(l.T, a.numbers.Delete(l.ctx, "deleted"))
 		_, err = a.act(l.ctx, "method", "delete")
 		must(l.T, err)
-		_, err = a.numbers.Update(l.ctx, "updated", func(_ *int, tx *Tx) error { tx.Delete(); return nil })
+		_, err = a.numbers.Update(l.ctx, "updated", func(_ *int, state *KeyState) error { state.Delete(); return nil })
 		must(l.T, err)
 		for _, key := range []string{"new", "deleted", "updated", "method"} {
 			l.wantAbsent(a, key)

@@ -36,31 +36,31 @@ type apiTables struct {
 	blobs *Table[[]byte]
 	// add adds to a number, and returns the sum.
 	add Call[int, int]
-	// act increments a number, and then does what its argument says. It returns Tx.Seq.
+	// act increments a number, and then does what its argument says. It returns KeyState.Seq.
 	act Call[string, uint64]
 	// fill stores and returns a blob of the given size.
 	fill Call[int, []byte]
 }
 
 func (a *apiTables) declareMethods() {
-	a.add = Method(a.numbers, "add", func(n *int, _ *Tx, delta int) (int, error) {
+	a.add = Method(a.numbers, "add", func(n *int, _ *KeyState, delta int) (int, error) {
 		*n += delta
 		return *n, nil
 	})
-	a.act = Method(a.numbers, "act", func(n *int, tx *Tx, action string) (uint64, error) {
-		return tx.Seq, incrementAndAct(n, tx, action)
+	a.act = Method(a.numbers, "act", func(n *int, state *KeyState, action string) (uint64, error) {
+		return state.Seq, incrementAndAct(n, state, action)
 	})
-	a.fill = Method(a.blobs, "fill", func(blob *[]byte, _ *Tx, size int) ([]byte, error) {
+	a.fill = Method(a.blobs, "fill", func(blob *[]byte, _ *KeyState, size int) ([]byte, error) {
 		*blob = make([]byte, size)
 		return *blob, nil
 	})
 }
 
-func incrementAndAct(n *int, tx *Tx, action string) error {
+func incrementAndAct(n *int, state *KeyState, action string) error {
 	*n++
 	switch action {
 	case "refuse":
-		return fmt.Errorf("key %s: %w", tx.Key, errRefusedByTest)
+		return fmt.Errorf("key %s: %w", state.Key, errRefusedByTest)
 	case "fail":
 		return errors.New("an ordinary error")
 	case "panic":
@@ -70,9 +70,9 @@ func incrementAndAct(n *int, tx *Tx, action string) error {
 	case "exit":
 		runtime.Goexit()
 	case "delete":
-		tx.Delete()
+		state.Delete()
 	case "expire":
-		tx.SetTTL(time.Second)
+		state.SetTTL(time.Second)
 	case "sleep":
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -247,7 +247,7 @@ func (l *apiLab) timeout(d time.Duration) context.Context {
 	return ctx
 }
 
-func incrementNumber(n *int, _ *Tx) error {
+func incrementNumber(n *int, _ *KeyState) error {
 	*n++
 	return nil
 }

@@ -88,7 +88,7 @@ func newUnstartedNode(t *testing.T) *clusterkit.ClusterKit {
 func TestStart_RefusesInvalidDeclarations(t *testing.T) {
 	t.Parallel()
 	type kit = clusterkit.ClusterKit
-	valid := func(*int, *Tx, int) (int, error) { return 0, nil }
+	valid := func(*int, *KeyState, int) (int, error) { return 0, nil }
 	for name, test := range map[string]struct {
 		declare func(*kit, *Table[int])
 		want    error
@@ -107,7 +107,7 @@ func TestStart_RefusesInvalidDeclarations(t *testing.T) {
 			Method(table, "m", valid)
 		}, ErrInvalid},
 		"argument type": {func(_ *kit, table *Table[int]) {
-			Method(table, "m", func(*int, *Tx, chan int) (int, error) { return 0, nil })
+			Method(table, "m", func(*int, *KeyState, chan int) (int, error) { return 0, nil })
 		}, ErrType},
 	} {
 		node := newUnstartedNode(t)
@@ -159,7 +159,7 @@ func TestTable_FailsImmediatelyAfterStopCloseOrCancel(t *testing.T) {
 		wantError(l.T, err, clusterkit.ErrStarted)
 		err = Configure(node, NodeOptions{})
 		wantError(l.T, err, clusterkit.ErrStarted)
-		late := Method(stopped.numbers, "late", func(*int, *Tx, int) (int, error) { return 0, nil })
+		late := Method(stopped.numbers, "late", func(*int, *KeyState, int) (int, error) { return 0, nil })
 		_, err = late(l.ctx, "key", 1)
 		wantError(l.T, err, clusterkit.ErrStarted)
 		l.Stop(3)

@@ -45,7 +45,7 @@ func TestTable_SharesNoMemoryWithCallers(t *testing.T) {
 		value := []byte("value")
 		must(l.T, a.blobs.Set(l.ctx, key, value))
 		clear(value)
-		_, err := a.blobs.Update(l.ctx, key, func(blob *[]byte, _ *Tx) error {
+		_, err := a.blobs.Update(l.ctx, key, func(blob *[]byte, _ *KeyState) error {
 			clear(*blob)
 			return errRefusedByTest
 		})
@@ -110,7 +110,7 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			errorOfCall(a.numbers.Update(l.ctx, longKey, incrementNumber)),
 			errorOfCall(a.add(l.ctx, longKey, 1)),
 			a.blobs.Set(l.ctx, "key", large),
-			errorOfCall(a.blobs.Update(l.ctx, "key", func(blob *[]byte, _ *Tx) error { *blob = large; return nil })),
+			errorOfCall(a.blobs.Update(l.ctx, "key", func(blob *[]byte, _ *KeyState) error { *blob = large; return nil })),
 			errorOfCall(a.fill(l.ctx, "key", len(large))),
 			errorOfCall(a.act(l.ctx, "key", string(large))),
 		} {
@@ -120,7 +120,7 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			a.numbers.Set(l.ctx, "key", 1, WithTTL(-1)),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey("")),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey(strings.Repeat("i", 257))),
-			errorOfCall(a.numbers.Update(l.ctx, "key", func(_ *int, tx *Tx) error { tx.SetTTL(-1); return nil })),
+			errorOfCall(a.numbers.Update(l.ctx, "key", func(_ *int, state *KeyState) error { state.SetTTL(-1); return nil })),
 			errorOfCall(a.add(l.ctx, "key", 1, IfAbsent())),
 			errorOfCall(a.add(l.ctx, "key", 1, WithTTL(time.Second))),
 			a.numbers.SetMany(l.ctx, map[string]int{"key": 1}, IfAbsent()),
@@ -162,15 +162,15 @@ func TestTable_AppliesTTLs(t *testing.T) {
 				l.T.Errorf("key %q has the TTL %v, %v; want %v", key, entry.TTL, err, want)
 			}
 		}
-		touch := func(key string, f func(*Tx), options ...WriteOption) {
+		touch := func(key string, f func(*KeyState), options ...WriteOption) {
 			l.T.Helper()
-			_, err := a.texts.Update(l.ctx, key, func(_ *string, tx *Tx) error {
-				f(tx)
+			_, err := a.texts.Update(l.ctx, key, func(_ *string, state *KeyState) error {
+				f(state)
 				return nil
 			}, options...)
 			must(l.T, err)
 		}
-		keep := func(*Tx) {}
+		keep := func(*KeyState) {}
 		must(l.T, a.texts.Set(l.ctx, "default", "v"))
 		must(l.T, a.texts.Set(l.ctx, "none", "v", WithTTL(0)))
 		must(l.T, a.texts.Set(l.ctx, "renewed", "v", WithTTL(2*time.Second)))
@@ -181,7 +181,7 @@ func TestTable_AppliesTTLs(t *testing.T) {
 		touch("created", keep)
 		touch("none", keep)
 		touch("option", keep, WithTTL(time.Minute))
-		touch("cleared", func(tx *Tx) { tx.SetTTL(0) }, WithTTL(time.Minute))
+		touch("cleared", func(state *KeyState) { state.SetTTL(0) }, WithTTL(time.Minute))
 		for key, want := range map[string]time.Duration{
 			"default": time.Hour, "created": time.Hour, "many default": time.Hour, "option": time.Minute,
 			"none": 0, "cleared": 0, "many": 2 * time.Second,
@@ -231,7 +231,7 @@ func TestIdempotencyKey_TakesEffectOnce(t *testing.T) {
 			if got, err := through.add(l.ctx, key, 5, WithIdempotencyKey("add")); got != 15 || err != nil {
 				l.T.Errorf("the method returned %d, %v; want 15", got, err)
 			}
-			got, err := through.numbers.Update(l.ctx, key, func(n *int, _ *Tx) error {
+			got, err := through.numbers.Update(l.ctx, key, func(n *int, _ *KeyState) error {
 				if *n != 15 {
 					return errRefusedByTest // A repetition must still return the first result.
 				}
@@ -288,7 +288,7 @@ func TestIdempotencyKey_ForgetsFailuresAndLargeResults(t *testing.T) {
 		callers.Wait()
 		l.wantNumber(a, "key", 1)
 
-		grow := func(blob *[]byte, _ *Tx) error { *blob = append(*blob, make([]byte, 5000)...); return nil }
+		grow := func(blob *[]byte, _ *KeyState) error { *blob = append(*blob, make([]byte, 5000)...); return nil }
 		for _, want := range []error{nil, ErrAlreadyApplied} {
 			_, err := a.fill(l.ctx, "method", 5000, once)
 			wantError(l.T, err, want)
@@ -335,12 +335,12 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 			ctx, cancel := context.WithCancel(l.ctx)
 			defer cancel()
 			var seq, revision uint64
-			change := func(n *int, tx *Tx) error {
-				seq = tx.Seq
+			change := func(n *int, state *KeyState) error {
+				seq = state.Seq
 				if action == "cancel" {
 					cancel()
 				}
-				return incrementAndAct(n, tx, action)
+				return incrementAndAct(n, state, action)
 			}
 			var got int
 			_, err := a.numbers.raw.Update(ctx, "key", rawtable.WriteOptions{}, func(state *combiner.State) (err error) {
@@ -391,7 +391,7 @@ func TestUpdate_DoesNotWaitForABlockedFunctionBeyondItsDeadline(t *testing.T) {
 		entered, release := make(chan struct{}, 2), make(chan struct{})
 		var blocked sync.WaitGroup
 		blocked.Go(func() {
-			_, err := a.numbers.Update(l.ctx, "key", func(n *int, _ *Tx) error {
+			_, err := a.numbers.Update(l.ctx, "key", func(n *int, _ *KeyState) error {
 				entered <- struct{}{}
 				<-release
 				*n += 10
@@ -596,7 +596,7 @@ func TestDial_ChecksTheDeclaration(t *testing.T) {
 		accounts, _ := Dial[account](c, "accounts", Options{})
 		oldAccounts, _ := Dial[oldAccount](c, "accounts", Options{})
 		must(l.T, accounts.Set(l.ctx, "key", account{Name: "ann", Email: "ann@example.com"}))
-		_, err = oldAccounts.Update(l.ctx, "key", func(a *oldAccount, _ *Tx) error {
+		_, err = oldAccounts.Update(l.ctx, "key", func(a *oldAccount, _ *KeyState) error {
 			a.Name = "bo"
 			return nil
 		})

@@ -25,7 +25,7 @@ func declareNotes(node *clusterkit.ClusterKit) *Table[string] {
 // touchNote rewrites a key, and returns the clock of its partition.
 func touchNote(t *testing.T, notes *Table[string], key string) (clock time.Duration) {
 	t.Helper()
-	_, err := notes.Update(t.Context(), key, func(_ *string, tx *Tx) error { clock = tx.Clock; return nil })
+	_, err := notes.Update(t.Context(), key, func(_ *string, state *KeyState) error { clock = state.Clock; return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		if err != nil || lease.TTL > 58*time.Minute || lease.TTL < 50*time.Minute {
 			t.Errorf("got %+v, %v; want at most 58 minutes left", lease, err)
 		}
-		if _, err := notes.Update(ctx, "lease", func(v *string, _ *Tx) error { *v = "y"; return nil }); err != nil {
+		if _, err := notes.Update(ctx, "lease", func(v *string, _ *KeyState) error { *v = "y"; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if lease, err := notes.GetEntry(ctx, "lease"); err != nil || lease.TTL.Round(time.Minute) != time.Hour {

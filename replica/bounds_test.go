@@ -38,12 +38,12 @@ func padded(prefix string, length int) string {
 }
 
 func (c *boundsCaller) declareMethods() {
-	c.store = Method(c.longest, padded("", 128), func(value *string, _ *Tx, argument string) (string, error) {
+	c.store = Method(c.longest, padded("", 128), func(value *string, _ *KeyState, argument string) (string, error) {
 		*value = argument
 		return argument, nil
 	})
-	c.setTTL = Method(c.longest, "setTTL", func(_ *string, tx *Tx, ttl time.Duration) (bool, error) {
-		tx.SetTTL(ttl)
+	c.setTTL = Method(c.longest, "setTTL", func(_ *string, state *KeyState, ttl time.Duration) (bool, error) {
+		state.SetTTL(ttl)
 		return true, nil
 	})
 }
@@ -98,8 +98,8 @@ func (c *boundsCaller) wantLimit(what string, limit int, beyond error, call func
 	}
 }
 
-func replaceBy[V any](next V) func(*V, *Tx) error {
-	return func(value *V, _ *Tx) error {
+func replaceBy[V any](next V) func(*V, *KeyState) error {
+	return func(value *V, _ *KeyState) error {
 		*value = next
 		return nil
 	}
@@ -148,8 +148,8 @@ func checkTTLBound(c *boundsCaller) {
 		return c.longest.Set(c.ctx, "ttl", "", WithTTL(time.Duration(days)*day))
 	})
 	c.wantLimit("SetTTL", 36_500, ErrInvalid, func(days int) error {
-		_, err := c.longest.Update(c.ctx, "ttl", func(_ *string, tx *Tx) error {
-			tx.SetTTL(time.Duration(days) * day)
+		_, err := c.longest.Update(c.ctx, "ttl", func(_ *string, state *KeyState) error {
+			state.SetTTL(time.Duration(days) * day)
 			return nil
 		})
 		return err
@@ -336,7 +336,7 @@ func TestCallsWithoutADeadline_EndAtTheTimeout(t *testing.T) {
 		ctx, connection, standard := l.ctx, l.NewClient(), l.dial()
 		table, err := Dial[int](connection, "numbers", Options{Timeout: 3 * time.Second})
 		must(l.T, err)
-		add := Method(table, "add", func(*int, *Tx, int) (int, error) { return 0, nil })
+		add := Method(table, "add", func(*int, *KeyState, int) (int, error) { return 0, nil })
 		must(l.T, table.Set(ctx, key, 1))
 		for node := range l.Running() {
 			l.cutClient(node)

@@ -53,7 +53,7 @@ func TestLimits_CountWhatANodeBuffersForAClient(t *testing.T) {
 			observe()
 			return err
 		}
-		update := func(*string, *Tx) error {
+		update := func(*string, *KeyState) error {
 			observe()
 			return nil
 		}
@@ -144,8 +144,8 @@ func TestLimits_ClientsLeaveTheNodeItsMethodSlots(t *testing.T) {
 		numbers := New[int](node, "numbers", Options{})
 		unblocked := make(chan struct{})
 		unblock = func() { close(unblocked) }
-		block = Method(numbers, "block", func(_ *int, tx *Tx, _ int) (int, error) {
-			if tx.Key != "own" {
+		block = Method(numbers, "block", func(_ *int, state *KeyState, _ int) (int, error) {
+			if state.Key != "own" {
 				<-unblocked
 			}
 			return 0, nil

@@ -32,18 +32,18 @@ type combiningLab struct {
 }
 
 // modifier is Update, or its equivalent with a Method.
-type modifier func(ctx context.Context, key string, f func(*int, *Tx) error, options ...WriteOption) (int, error)
+type modifier func(ctx context.Context, key string, f func(*int, *KeyState) error, options ...WriteOption) (int, error)
 
 func (l *combiningLab) declare(node *clusterkit.ClusterKit) {
-	Method(New[int](node, "hot", Options{}), "run", func(n *int, tx *Tx, id int64) (int, error) {
+	Method(New[int](node, "hot", Options{}), "run", func(n *int, state *KeyState, id int64) (int, error) {
 		f, _ := l.functions.Load(id)
-		err := f.(func(*int, *Tx) error)(n, tx)
+		err := f.(func(*int, *KeyState) error)(n, state)
 		return *n, err
 	})
 }
 
 func (l *combiningLab) callMethod(
-	ctx context.Context, key string, f func(*int, *Tx) error, options ...WriteOption,
+	ctx context.Context, key string, f func(*int, *KeyState) error, options ...WriteOption,
 ) (int, error) {
 	id := l.lastID.Add(1)
 	l.functions.Store(id, f)
@@ -70,7 +70,7 @@ func (l *combiningLab) block(ctx context.Context, modify modifier, key string) (
 	enter := sync.OnceFunc(func() { close(entered) })
 	var caller sync.WaitGroup
 	caller.Go(func() {
-		_, _ = modify(ctx, key, func(*int, *Tx) error {
+		_, _ = modify(ctx, key, func(*int, *KeyState) error {
 			enter()
 			<-released
 			return errRefusedByTest
@@ -122,7 +122,7 @@ func (l *combiningLab) checkEvents(modify modifier, key string) {
 		break
 	}
 	l.inOneRound(modify, key, len(actions), func(i int) {
-		_, _ = modify(l.ctx, key, func(n *int, tx *Tx) error { return incrementAndAct(n, tx, actions[i]) })
+		_, _ = modify(l.ctx, key, func(n *int, state *KeyState) error { return incrementAndAct(n, state, actions[i]) })
 	})
 
 	var got []int
@@ -149,10 +149,10 @@ func (l *combiningLab) checkEvents(modify modifier, key string) {
 }
 
 // countRuns returns incrementNumber with a counter.
-func countRuns(runs *atomic.Int64) func(*int, *Tx) error {
-	return func(n *int, tx *Tx) error {
+func countRuns(runs *atomic.Int64) func(*int, *KeyState) error {
+	return func(n *int, state *KeyState) error {
 		runs.Add(1)
-		return incrementNumber(n, tx)
+		return incrementNumber(n, state)
 	}
 }
 
@@ -203,11 +203,11 @@ func (l *combiningLab) checkStaleCalls() {
 
 // checkRetryThatExits checks that a fault in a retry does not hide the effect of the first attempt.
 func (l *combiningLab) checkRetryThatExits() {
-	l.functions.Store(int64(0), func(n *int, tx *Tx) error {
-		if tx.Exists() {
+	l.functions.Store(int64(0), func(n *int, state *KeyState) error {
+		if state.Exists() {
 			runtime.Goexit()
 		}
-		return incrementNumber(n, tx)
+		return incrementNumber(n, state)
 	})
 	const cborZero, cborOne = "\x00", "\x01"
 	request := protocol.Request{
@@ -232,7 +232,7 @@ func (l *combiningLab) checkCancellation(modify modifier, key string) {
 	for delay := time.Millisecond / 2; delay < 8*time.Millisecond; delay += time.Millisecond {
 		ctx, cancel := context.WithCancel(l.ctx)
 		time.AfterFunc(delay, cancel)
-		_, _ = modify(ctx, key, func(*int, *Tx) error {
+		_, _ = modify(ctx, key, func(*int, *KeyState) error {
 			time.Sleep(2 * time.Millisecond)
 			return nil
 		})
@@ -248,7 +248,7 @@ func (l *combiningLab) checkCancellation(modify modifier, key string) {
 func (l *combiningLab) checkCanceledUpdates() {
 	for _, result := range []error{nil, context.Canceled} {
 		ctx, cancel := context.WithCancel(l.ctx)
-		_, err := l.table.Update(ctx, "left", func(*int, *Tx) error {
+		_, err := l.table.Update(ctx, "left", func(*int, *KeyState) error {
 			cancel()
 			return result
 		})
@@ -262,11 +262,11 @@ func (l *combiningLab) checkCanceledUpdates() {
 	defer cancel()
 	l.inOneRound(l.table.Update, "left", 2, func(i int) {
 		if i == 0 {
-			_, err := l.table.Update(ctx, "left", func(*int, *Tx) error { return errRefusedByTest })
+			_, err := l.table.Update(ctx, "left", func(*int, *KeyState) error { return errRefusedByTest })
 			wantError(l.T, err, ErrUnavailable, context.Canceled)
 			return
 		}
-		_, err := l.table.Update(l.ctx, "left", func(*int, *Tx) error {
+		_, err := l.table.Update(l.ctx, "left", func(*int, *KeyState) error {
 			cancel()
 			time.Sleep(time.Millisecond)
 			return nil
@@ -353,7 +353,7 @@ func (l *combiningLab) checkFullDisk() {
 		actions := []string{"refuse", "delete", ""}
 		want := []error{errRefusedByTest, nil, ErrFull}
 		l.inOneRound(modify, key, len(actions), func(i int) {
-			_, err := modify(l.ctx, key, func(n *int, tx *Tx) error { return incrementAndAct(n, tx, actions[i]) })
+			_, err := modify(l.ctx, key, func(n *int, state *KeyState) error { return incrementAndAct(n, state, actions[i]) })
 			wantError(l.T, err, want[i])
 		})
 	}

@@ -75,7 +75,7 @@ func ExampleTable_Update() {
 	exitOnError(node.Start())
 
 	for _, item := range []string{"tea", "milk"} {
-		cart, err := carts.Update(context.Background(), "ann", func(cart *[]string, _ *replica.Tx) error {
+		cart, err := carts.Update(context.Background(), "ann", func(cart *[]string, _ *replica.KeyState) error {
 			*cart = append(*cart, item)
 			return nil
 		})
@@ -92,7 +92,7 @@ func ExampleMethod() {
 	node, cleanUp := newExampleNode()
 	defer cleanUp()
 	stock := replica.New[int](node, "stock", replica.Options{})
-	take := replica.Method(stock, "take", func(left *int, _ *replica.Tx, count int) (int, error) {
+	take := replica.Method(stock, "take", func(left *int, _ *replica.KeyState, count int) (int, error) {
 		if *left < count {
 			return 0, errSoldOut
 		}

@@ -19,8 +19,8 @@ func TestReturnRevision_IsZeroWithoutAChange(t *testing.T) {
 	runAPI(t, apiConfig{}, func(l *apiLab) {
 		a := l.on(1)
 		const key = "{a}"
-		remove := func(_ *int, tx *Tx) error {
-			tx.Delete()
+		remove := func(_ *int, state *KeyState) error {
+			state.Delete()
 			return nil
 		}
 		for name, call := range map[string]func(...WriteOption) error{
@@ -59,8 +59,8 @@ func TestReturnRevision_IsZeroWithoutAChangeInACombinedWrite(t *testing.T) {
 		numbers := l.on(1).numbers
 		must(l.T, numbers.Set(l.ctx, "a", 1))
 		remove := func(options ...WriteOption) {
-			_, err := numbers.Update(l.ctx, "a", func(_ *int, tx *Tx) error {
-				tx.Delete()
+			_, err := numbers.Update(l.ctx, "a", func(_ *int, state *KeyState) error {
+				state.Delete()
 				return nil
 			}, options...)
 			wantNoError(l.T, err)
@@ -74,7 +74,7 @@ func TestReturnRevision_IsZeroWithoutAChangeInACombinedWrite(t *testing.T) {
 			deletes.Go(func() { remove(WithIdempotencyKey("once"), ReturnRevision(&first)) })
 			synctest.Wait()
 		})
-		_, err := numbers.Update(l.ctx, "a", func(*int, *Tx) error {
+		_, err := numbers.Update(l.ctx, "a", func(*int, *KeyState) error {
 			startDeletes()
 			return nil
 		})

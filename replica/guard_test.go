@@ -68,7 +68,7 @@ func TestApplicationFaults_FailOnlyTheirCall(t *testing.T) {
 		},
 	}
 	runAPI(t, config, func(l *apiLab) {
-		_, err := jobs.Update(l.ctx, "key", func(*int, *Tx) error { return nilError })
+		_, err := jobs.Update(l.ctx, "key", func(*int, *KeyState) error { return nilError })
 		wantError(l.T, err, ErrPanicked)
 		err = Transact(l.ctx, l.kit(1), "tag", func(*Txn) error { return nilError })
 		wantError(l.T, err, ErrPanicked)

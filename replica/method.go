@@ -31,7 +31,7 @@ type Call[A, R any] func(ctx context.Context, key string, argument A, options ..
 //
 // A call is not sent to a third node after two nodes have failed to respond to it, in case the method is
 // what crashes them. Its error is then ErrUnknown.
-func Method[V, A, R any](t *Table[V], name string, f func(value *V, tx *Tx, argument A) (R, error)) Call[A, R] {
+func Method[V, A, R any](t *Table[V], name string, f func(value *V, state *KeyState, argument A) (R, error)) Call[A, R] {
 	m := &method[V, A, R]{table: t, name: name, f: f}
 	m.err = m.declare()
 	return m.call
@@ -40,7 +40,7 @@ func Method[V, A, R any](t *Table[V], name string, f func(value *V, tx *Tx, argu
 type method[V, A, R any] struct {
 	table     *Table[V]
 	name      string
-	f         func(*V, *Tx, A) (R, error)
+	f         func(*V, *KeyState, A) (R, error)
 	arguments *codec.Typed[A]
 	results   *codec.Typed[R]
 	// codecs is the value of protocol.Method.Codecs.
@@ -75,7 +75,7 @@ func (m *method[V, A, R]) declare() error {
 	return t.service.DeclareMethod(t.Name(), m.name, m.run)
 }
 
-func (m *method[V, A, R]) run(key string, state *combiner.State, call protocol.Method) (encodedResult []byte, err error) {
+func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.Method) (encodedResult []byte, err error) {
 	if call.Codecs != "" && call.Codecs != m.codecs {
 		return nil, fmt.Errorf("%w: method %q uses the codecs %s, but the caller uses %.40s: declare the same types",
 			ErrTypeMismatch, m.name, m.codecs, call.Codecs)
@@ -84,8 +84,8 @@ func (m *method[V, A, R]) run(key string, state *combiner.State, call protocol.M
 	if err != nil {
 		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
-	_, err = m.table.modify(key, state, func(value *V, tx *Tx) error {
-		result, err := m.f(value, tx, argument)
+	_, err = m.table.modify(key, stored, func(value *V, state *KeyState) error {
+		result, err := m.f(value, state, argument)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 func TestMethod_RefusesACallerWithAnotherCodec(t *testing.T) {
 	declare := func(node *clusterkit.ClusterKit) *Table[int] {
 		table := New[int](node, "numbers", Options{})
-		Method(table, "add", func(value *int, _ *Tx, n int) (int, error) {
+		Method(table, "add", func(value *int, _ *KeyState, n int) (int, error) {
 			*value += n
 			return *value, nil
 		})

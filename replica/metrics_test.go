@@ -81,7 +81,7 @@ func TestMetrics_CountEachRequestOnce(t *testing.T) {
 			_, err := a.add(l.ctx, "key0", 1)
 			must(l.T, err)
 		}
-		_, err := a.numbers.Update(l.ctx, "key1", func(*int, *Tx) error { return nil })
+		_, err := a.numbers.Update(l.ctx, "key1", func(*int, *KeyState) error { return nil })
 		must(l.T, err)
 		must(l.T, a.numbers.Delete(l.ctx, "key2"))
 		if _, err := a.numbers.Get(l.ctx, "key2"); !errors.Is(err, ErrNotFound) {

@@ -110,34 +110,36 @@ func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 	return s.Configure(service.Options(options))
 }
 
-// WriteOption changes one write.
-type WriteOption func(*rawtable.WriteOptions)
+// WriteOption changes one write. The zero value changes nothing.
+type WriteOption struct{ apply func(*rawtable.WriteOptions) }
 
 func collectWriteOptions(options []WriteOption) rawtable.WriteOptions {
 	if len(options) == 0 {
-		return rawtable.WriteOptions{}
+		return rawtable.WriteOptions{} // The variable below is on the heap.
 	}
 	var collected rawtable.WriteOptions
 	for _, option := range options {
-		option(&collected)
+		if option.apply != nil {
+			option.apply(&collected)
+		}
 	}
 	return collected
 }
 
 // WithTTL gives the key its own TTL in the place of Options.TTL. With 0 the key does not expire.
 func WithTTL(ttl time.Duration) WriteOption {
-	return func(o *rawtable.WriteOptions) { o.SetTTL(ttl) }
+	return WriteOption{func(o *rawtable.WriteOptions) { o.SetTTL(ttl) }}
 }
 
 // IfAbsent makes the write fail with ErrConditionFailed if the key exists.
 func IfAbsent() WriteOption {
-	return func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfAbsent, 0) }
+	return WriteOption{func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfAbsent, 0) }}
 }
 
 // IfRevision makes the write fail with ErrConditionFailed unless the key has the given Entry.Revision.
 // A revision of 0 requires that the key does not exist. Two conditions that contradict each other are ErrInvalid.
 func IfRevision(revision uint64) WriteOption {
-	return func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfRevision, revision) }
+	return WriteOption{func(o *rawtable.WriteOptions) { o.SetCondition(protocol.IfRevision, revision) }}
 }
 
 // WithIdempotencyKey makes a call take effect once, however often the application repeats it and through
@@ -149,11 +151,11 @@ func IfRevision(revision uint64) WriteOption {
 // A repetition with another value, option or argument returns ErrKeyReused. The functions of two Updates
 // cannot be compared, so any Update with the same idempotency key counts as a repetition.
 func WithIdempotencyKey(key string) WriteOption {
-	return func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }
+	return WriteOption{func(o *rawtable.WriteOptions) { o.SetIdempotencyKey(key) }}
 }
 
 // ReturnRevision stores the revision of a successful write in *revision. It stores 0 if the call changed
 // nothing, as when it deletes a key that does not exist.
 func ReturnRevision(revision *uint64) WriteOption {
-	return func(o *rawtable.WriteOptions) { o.RevisionOut = revision }
+	return WriteOption{func(o *rawtable.WriteOptions) { o.RevisionOut = revision }}
 }

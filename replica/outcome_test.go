@@ -156,7 +156,7 @@ func TestMethod_IsNotSentToAThirdNode(t *testing.T) {
 	var victims sync.Map
 	setup := func(node *clusterkit.ClusterKit) *Table[int] {
 		table := New[int](node, "numbers", Options{})
-		Method(table, "crash", func(*int, *Tx, int) (int, error) {
+		Method(table, "crash", func(*int, *KeyState, int) (int, error) {
 			number := nodeNumber(node.GetMyNodeID())
 			if _, crashed := victims.LoadOrStore(number, true); !crashed {
 				cluster.Crash(number)
@@ -237,7 +237,7 @@ func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 func TestUpdate_ReportsAnUnreadableFirstResultAsAlreadyApplied(t *testing.T) {
 	runNotes(t, 1, func(l notesLab) {
 		ctx, once := l.T.Context(), WithIdempotencyKey("once")
-		_, err := l.table().Update(ctx, "key", func(text *string, _ *Tx) error {
+		_, err := l.table().Update(ctx, "key", func(text *string, _ *KeyState) error {
 			*text = "not a number"
 			return nil
 		}, once)
@@ -272,10 +272,10 @@ func TestUpdate_LogsAKeyThatIsCreatedAndDeletedTogether(t *testing.T) {
 		key := l.keyOn(2)
 		var callers sync.WaitGroup
 		var created uint64
-		steps := []func(*int, *Tx) error{
-			func(*int, *Tx) error { return ErrNotFound }, // The others queue up during this round.
-			func(_ *int, tx *Tx) error { created = tx.Seq; return nil },
-			func(_ *int, tx *Tx) error { tx.Delete(); return nil },
+		steps := []func(*int, *KeyState) error{
+			func(*int, *KeyState) error { return ErrNotFound }, // The others queue up during this round.
+			func(_ *int, state *KeyState) error { created = state.Seq; return nil },
+			func(_ *int, state *KeyState) error { state.Delete(); return nil },
 		}
 		for _, step := range steps {
 			callers.Go(func() { _, _ = a.numbers.Update(l.ctx, key, step) })

@@ -42,7 +42,7 @@ import (
 // an old call never follows a write that a newer call has made to the same partition, and that the
 // reconciled key's own partition accepts none under a new primary. Another partition may accept one
 // until the change reaches its primary. The tables of another cluster and effects outside of tables are not
-// fenced: pass them Entry.Revision or Tx.Seq.
+// fenced: pass them Entry.Revision or KeyState.Seq.
 //
 // # Values that crash the process
 //

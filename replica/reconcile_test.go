@@ -57,7 +57,7 @@ func TestReconcile_HandlesEveryValueThroughCrashes(t *testing.T) {
 			if _, retry := attempted.LoadOrStore(key, true); !retry {
 				return 0, errors.New("the first attempt fails")
 			}
-			_, err := jobs.Update(ctx, key, func(current *job, _ *Tx) error { current.Done = j.Want; return nil })
+			_, err := jobs.Update(ctx, key, func(current *job, _ *KeyState) error { current.Done = j.Want; return nil })
 			return 0, err
 		})
 		return jobs
@@ -116,7 +116,7 @@ func TestReconcile_FencesOldPrimary(t *testing.T) {
 		// A paused process has not seen the cancellation yet.
 		for _, ctx := range []context.Context{old.ctx, context.WithoutCancel(old.ctx)} {
 			for _, key := range strings.Split("kabcdef", "") {
-				_, updateErr := old.jobs.Update(ctx, key, func(n *int, _ *Tx) error { *n = -1; return nil })
+				_, updateErr := old.jobs.Update(ctx, key, func(n *int, _ *KeyState) error { *n = -1; return nil })
 				for name, err := range map[string]error{
 					"Set": old.jobs.Set(ctx, key, -1), "Delete": old.jobs.Delete(ctx, key), "Update": updateErr,
 					"SetMany": old.jobs.SetMany(ctx, map[string]int{key: -1}),

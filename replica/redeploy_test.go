@@ -54,7 +54,7 @@ func everyCall(ctx context.Context, c *client.Client, table *Table[string]) map[
 	_, errs["Get"] = table.Get(ctx, "{t}k")
 	_, errs["GetStale"] = table.GetStale(ctx, "{t}k", time.Hour)
 	_, errs["GetMany"] = table.GetMany(ctx, "a", "b")
-	_, errs["Update"] = table.Update(ctx, "{t}k", func(*string, *Tx) error { return nil })
+	_, errs["Update"] = table.Update(ctx, "{t}k", func(*string, *KeyState) error { return nil })
 	errs["Scan"] = errorOfFirst(table.Scan(ctx, ""))
 	_, errs["DeletePrefix"] = table.DeletePrefix(ctx, "a")
 	errs["Transact"] = Transact(ctx, c, "t", func(txn *Txn) error { return table.In(txn).Set("{t}k", "v") })

@@ -30,8 +30,8 @@ func TestImport_NeverReissuesAFencingToken(t *testing.T) {
 	takeLock := func(l *lab.Lab[*Table[int]]) {
 		var seq, revision uint64
 		node := l.Running()[1]
-		_, err := node.App.Update(l.T.Context(), "lock", func(_ *int, tx *Tx) error {
-			seq = tx.Seq
+		_, err := node.App.Update(l.T.Context(), "lock", func(_ *int, state *KeyState) error {
+			seq = state.Seq
 			return nil
 		}, ReturnRevision(&revision))
 		epoch := node.Kit.Snapshot().Partitions[0].Epoch

@@ -7,23 +7,25 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// A ScanOption selects a part of the keys of [Table.Scan] or [Table.Keys].
-type ScanOption func(*protocol.Range)
+// A ScanOption selects a part of the keys of [Table.Scan] or [Table.Keys]. The zero value changes nothing.
+type ScanOption struct{ apply func(*protocol.Range) }
 
 // After skips the keys up to and including key. Pass the last key of a page to get the next page.
 func After(key string) ScanOption {
-	return func(r *protocol.Range) { r.Start = protocol.KeyAfter(key) }
+	return ScanOption{func(r *protocol.Range) { r.Start = protocol.KeyAfter(key) }}
 }
 
 // Limit ends a scan after n keys. Zero means no limit, and a negative n is [ErrInvalid].
 func Limit(n int) ScanOption {
-	return func(r *protocol.Range) { r.Limit = n }
+	return ScanOption{func(r *protocol.Range) { r.Limit = n }}
 }
 
 func rangeOf(prefix string, options []ScanOption) protocol.Range {
 	keys := protocol.Range{Prefix: prefix}
 	for _, option := range options {
-		option(&keys)
+		if option.apply != nil {
+			option.apply(&keys)
+		}
 	}
 	return keys
 }

@@ -18,7 +18,7 @@ type counters struct {
 
 func declareCounters(node *clusterkit.ClusterKit) counters {
 	table := New[int](node, "counters", Options{})
-	add := Method(table, "add", func(value *int, _ *Tx, delta int) (int, error) {
+	add := Method(table, "add", func(value *int, _ *KeyState, delta int) (int, error) {
 		*value += delta
 		return *value, nil
 	})
@@ -45,7 +45,7 @@ func testCountsEveryIncrementOnce(l *lab.Lab[counters]) {
 		increments := []func() (int, error){
 			func() (int, error) { return nodes[1].App.add(ctx, fmt.Sprint(key), 1) },
 			func() (int, error) {
-				return nodes[2].App.table.Update(ctx, fmt.Sprint(key), func(n *int, _ *Tx) error { *n++; return nil })
+				return nodes[2].App.table.Update(ctx, fmt.Sprint(key), func(n *int, _ *KeyState) error { *n++; return nil })
 			},
 		}
 		for _, increment := range increments {

@@ -29,7 +29,7 @@ type tracedTables struct {
 }
 
 func newTracedTables(numbers *Table[int]) tracedTables {
-	return tracedTables{numbers, Method(numbers, "add", func(n *int, _ *Tx, delta int) (int, error) {
+	return tracedTables{numbers, Method(numbers, "add", func(n *int, _ *KeyState, delta int) (int, error) {
 		*n += delta
 		return *n, nil
 	})}
@@ -104,7 +104,7 @@ func TestTracing_FollowsEachCallToItsCommit(t *testing.T) {
 			paths := l.trace(func(ctx context.Context) error {
 				setErr := a.numbers.Set(ctx, key, 1)
 				_, getErr := a.numbers.Get(ctx, key)
-				_, updateErr := a.numbers.Update(ctx, key, func(n *int, _ *Tx) error { *n++; return nil })
+				_, updateErr := a.numbers.Update(ctx, key, func(n *int, _ *KeyState) error { *n++; return nil })
 				_, addErr := a.add(ctx, key, 1)
 				manyErr := a.numbers.SetMany(ctx, map[string]int{key: 1, "secret": 2})
 				_, getManyErr := a.numbers.GetMany(ctx, key)
@@ -194,7 +194,7 @@ func TestTracing_LinksCombinedUpdates(t *testing.T) {
 		var updates sync.WaitGroup
 		for range 10 {
 			updates.Go(func() {
-				_, err := a.numbers.Update(l.T.Context(), "key", func(*int, *Tx) error {
+				_, err := a.numbers.Update(l.T.Context(), "key", func(*int, *KeyState) error {
 					time.Sleep(time.Millisecond) // The other calls queue up for the next round.
 					return nil
 				})

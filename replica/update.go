@@ -10,9 +10,9 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 )
 
-// Tx describes the key to the function of an Update or a Method, and lets it delete the key or change its
+// KeyState describes the key to the function of an Update or a Method, and lets it delete the key or change its
 // TTL. It is valid only during that function.
-type Tx struct {
+type KeyState struct {
 	// Key is the key.
 	Key string
 	// Seq is higher than in every earlier change of the key, and at most the revision of this one.
@@ -31,37 +31,37 @@ type Tx struct {
 
 // Exists reports whether the key existed before the function was called. If not, the function starts
 // with the zero value.
-func (tx *Tx) Exists() bool { return tx.exists }
+func (s *KeyState) Exists() bool { return s.exists }
 
 // Delete makes the change remove the key, instead of storing the value.
-func (tx *Tx) Delete() { tx.deleted = true }
+func (s *KeyState) Delete() { s.deleted = true }
 
 // SetTTL changes the key's TTL setting. With 0 the key does not expire. Without SetTTL an existing key keeps
 // its setting, and a new key gets Options.TTL. Every change restarts the TTL.
-func (tx *Tx) SetTTL(ttl time.Duration) { tx.ttl, tx.err = rawtable.TTLSetting(ttl) }
+func (s *KeyState) SetTTL(ttl time.Duration) { s.ttl, s.err = rawtable.TTLSetting(ttl) }
 
-// modify calls f with the value in state, and stores the result there. After an error state is unchanged.
+// modify calls f with the value in stored, and puts the result there. After an error stored is unchanged.
 // The caller guards the call.
-func (t *Table[V]) modify(key string, state *combiner.State, f func(*V, *Tx) error) (value V, err error) {
-	if state.Exists {
-		if value, err = t.values.Decode(key, state.Value); err != nil {
+func (t *Table[V]) modify(key string, stored *combiner.State, f func(*V, *KeyState) error) (value V, err error) {
+	if stored.Exists {
+		if value, err = t.values.Decode(key, stored.Value); err != nil {
 			return value, err
 		}
 	}
-	tx := Tx{Key: key, Seq: state.Seq, Clock: state.Clock, exists: state.Exists, ttl: state.TTL}
-	if err := cmp.Or(f(&value, &tx), tx.err); err != nil {
+	state := KeyState{Key: key, Seq: stored.Seq, Clock: stored.Clock, exists: stored.Exists, ttl: stored.TTL}
+	if err := cmp.Or(f(&value, &state), state.err); err != nil {
 		return value, err
 	}
-	if tx.deleted {
-		state.Delete()
+	if state.deleted {
+		stored.Delete()
 		var zero V
 		return zero, nil
 	}
-	encoded, err := t.values.Encode(key, value, state.Exists, state.Value)
+	encoded, err := t.values.Encode(key, value, stored.Exists, stored.Value)
 	if err != nil {
 		return value, err
 	}
-	state.Set(encoded, tx.ttl)
+	stored.Set(encoded, state.ttl)
 	return value, nil
 }
 
@@ -78,13 +78,13 @@ func (t *Table[V]) modify(key string, state *combiner.State, f func(*V, *Tx) err
 // such a write. If ctx is done before f returns, nothing changes, and the error is [ErrUnavailable].
 //
 // The options may be [WithTTL], [IfAbsent], [IfRevision], [WithIdempotencyKey] and [ReturnRevision].
-// If a condition does not hold, f does not run. Tx.SetTTL overrides WithTTL.
+// If a condition does not hold, f does not run. KeyState.SetTTL overrides WithTTL.
 func (t *Table[V]) Update(
-	ctx context.Context, key string, f func(value *V, tx *Tx) error, options ...WriteOption,
+	ctx context.Context, key string, f func(value *V, state *KeyState) error, options ...WriteOption,
 ) (V, error) {
 	var value, zero V
-	earlier, err := t.raw.Update(ctx, key, collectWriteOptions(options), func(state *combiner.State) (err error) {
-		value, err = t.modify(key, state, f)
+	earlier, err := t.raw.Update(ctx, key, collectWriteOptions(options), func(stored *combiner.State) (err error) {
+		value, err = t.modify(key, stored, f)
 		return err
 	})
 	switch {

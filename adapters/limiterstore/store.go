@@ -19,7 +19,7 @@ import (
 type Window struct {
 	// Count is the number of requests in the window, including refused ones. It stops at math.MaxInt64.
 	Count int64
-	// End is the end of the window on the clock of the key's partition; see replica.Tx.Clock.
+	// End is the end of the window on the clock of the key's partition; see replica.KeyState.Clock.
 	End time.Duration
 }
 
@@ -49,17 +49,17 @@ func New(table *replica.Table[Window]) *Store {
 }
 
 // add runs on the key's primary.
-func add(window *Window, tx *replica.Tx, r request) (usage, error) {
-	if !tx.Exists() || window.End <= tx.Clock {
-		*window = Window{End: tx.Clock + r.Period}
+func add(window *Window, state *replica.KeyState, r request) (usage, error) {
+	if !state.Exists() || window.End <= state.Clock {
+		*window = Window{End: state.Clock + r.Period}
 	}
 	if r.Count > 0 && window.Count > math.MaxInt64-r.Count {
 		window.Count = math.MaxInt64
 	} else {
 		window.Count += r.Count
 	}
-	remaining := window.End - tx.Clock
-	tx.SetTTL(remaining)
+	remaining := window.End - state.Clock
+	state.SetTTL(remaining)
 	return usage{Count: window.Count, Remaining: remaining}, nil
 }
 

@@ -131,15 +131,15 @@ func (l *lock) keepAlive(ctx context.Context, owner string, expiry time.Time) {
 func (l *lock) renew(ctx context.Context, owner string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	err := l.updateIfOwner(ctx, owner, func(*replica.Tx) {})
+	err := l.updateIfOwner(ctx, owner, func(*replica.KeyState) {})
 	if err != nil || !l.options.DeleteOnUnlock {
 		return err
 	}
-	_, err = l.store.values.Update(ctx, l.key, func(_ *[]byte, tx *replica.Tx) error {
-		if !tx.Exists() {
-			tx.Delete()
+	_, err = l.store.values.Update(ctx, l.key, func(_ *[]byte, state *replica.KeyState) error {
+		if !state.Exists() {
+			state.Delete()
 		}
-		tx.SetTTL(l.options.TTL)
+		state.SetTTL(l.options.TTL)
 		return nil
 	})
 	return err
@@ -157,7 +157,7 @@ func (l *lock) Unlock(ctx context.Context) error {
 			return err
 		}
 	}
-	return l.updateIfOwner(ctx, held.owner, (*replica.Tx).Delete)
+	return l.updateIfOwner(ctx, held.owner, (*replica.KeyState).Delete)
 }
 
 // deleteValue reads the revision before it checks the owner, so that it never deletes a later owner's value.
@@ -166,7 +166,7 @@ func (l *lock) deleteValue(ctx context.Context, owner string) error {
 	if err != nil && !errors.Is(err, replica.ErrNotFound) {
 		return err
 	}
-	if err := l.updateIfOwner(ctx, owner, func(*replica.Tx) {}); err != nil {
+	if err := l.updateIfOwner(ctx, owner, func(*replica.KeyState) {}); err != nil {
 		return err
 	}
 	err = l.store.values.Delete(ctx, l.key, replica.IfRevision(entry.Revision))
@@ -177,12 +177,12 @@ func (l *lock) deleteValue(ctx context.Context, owner string) error {
 }
 
 // updateIfOwner restarts the lock's TTL and applies change, or fails with ErrNotHeld.
-func (l *lock) updateIfOwner(ctx context.Context, owner string, change func(*replica.Tx)) error {
-	_, err := l.store.locks.Update(ctx, l.key, func(current *string, tx *replica.Tx) error {
+func (l *lock) updateIfOwner(ctx context.Context, owner string, change func(*replica.KeyState)) error {
+	_, err := l.store.locks.Update(ctx, l.key, func(current *string, state *replica.KeyState) error {
 		if *current != owner {
 			return ErrNotHeld
 		}
-		change(tx)
+		change(state)
 		return nil
 	})
 	return err

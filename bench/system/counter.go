@@ -51,11 +51,11 @@ func serveCounters(ctx context.Context) error {
 // declareCounters declares the table of counters, and returns the handler that runs a CounterLoad.
 func declareCounters(ck *clusterkit.ClusterKit) http.HandlerFunc {
 	counters := replica.New[int64](ck, "counters", replica.Options{})
-	add := replica.Method(counters, "add", func(count *int64, _ *replica.Tx, amount int64) (int64, error) {
+	add := replica.Method(counters, "add", func(count *int64, _ *replica.KeyState, amount int64) (int64, error) {
 		*count += amount
 		return *count, nil
 	})
-	addSlowly := replica.Method(counters, "add slowly", func(count *int64, _ *replica.Tx, amount int64) (int64, error) {
+	addSlowly := replica.Method(counters, "add slowly", func(count *int64, _ *replica.KeyState, amount int64) (int64, error) {
 		time.Sleep(time.Millisecond)
 		*count += amount
 		return *count, nil
@@ -70,7 +70,7 @@ func declareCounters(ck *clusterkit.ClusterKit) http.HandlerFunc {
 			return err
 		},
 		ByUpdate: func(ctx context.Context, op *workload.Op) error {
-			_, err := counters.Update(ctx, op.Key, func(count *int64, _ *replica.Tx) error {
+			_, err := counters.Update(ctx, op.Key, func(count *int64, _ *replica.KeyState) error {
 				*count++
 				return nil
 			})

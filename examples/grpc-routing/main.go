@@ -85,7 +85,7 @@ func runNode(options clusterkit.Options) error {
 // newServer declares the table and registers the service, as generated code would.
 func newServer(ck *clusterkit.ClusterKit) *grpc.Server {
 	counters := replica.New[int64](ck, "counters", replica.Options{})
-	add := replica.Method(counters, "add", func(count *int64, _ *replica.Tx, delta int64) (int64, error) {
+	add := replica.Method(counters, "add", func(count *int64, _ *replica.KeyState, delta int64) (int64, error) {
 		*count += delta
 		return *count, nil
 	})

@@ -25,7 +25,7 @@ var errBucketFull = errors.New("the bucket is full")
 // limiter has one bucket per client. A bucket drains at a constant rate. Each request adds
 // to it, and a request that would overflow it is rejected.
 type limiter struct {
-	buckets  *replica.Table[time.Duration] // when each bucket will be empty, measured by Tx.Clock
+	buckets  *replica.Table[time.Duration] // when each bucket will be empty, measured by KeyState.Clock
 	burst    int                           // capacity of a bucket, in requests
 	interval time.Duration                 // time for one request to drain
 }
@@ -47,14 +47,14 @@ func newHandler(ck *clusterkit.ClusterKit, burst int, interval time.Duration) ht
 // serveRequest counts one request of a client, unless the client is over its limit.
 func (l limiter) serveRequest(w http.ResponseWriter, r *http.Request) {
 	var excess time.Duration
-	_, err := l.buckets.Update(r.Context(), r.PathValue("client"), func(emptyAt *time.Duration, tx *replica.Tx) error {
-		level := max(*emptyAt-tx.Clock, 0) + l.interval
+	_, err := l.buckets.Update(r.Context(), r.PathValue("client"), func(emptyAt *time.Duration, state *replica.KeyState) error {
+		level := max(*emptyAt-state.Clock, 0) + l.interval
 		excess = level - time.Duration(l.burst)*l.interval
 		if excess > 0 {
 			return errBucketFull // an error aborts the update
 		}
-		*emptyAt = tx.Clock + level
-		tx.SetTTL(level) // an empty bucket needs no storage
+		*emptyAt = state.Clock + level
+		state.SetTTL(level) // an empty bucket needs no storage
 		return nil
 	})
 	switch {

@@ -53,11 +53,11 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 		fmt.Fprintln(w, token) //#nosec G705 -- the token is a number
 	})
 	mux.HandleFunc("DELETE /locks/{name}", func(w http.ResponseWriter, r *http.Request) {
-		_, err := locks.Update(r.Context(), r.PathValue("name"), func(l *lock, tx *replica.Tx) error {
-			if tx.Exists() && l.Owner != r.FormValue("owner") {
+		_, err := locks.Update(r.Context(), r.PathValue("name"), func(l *lock, state *replica.KeyState) error {
+			if state.Exists() && l.Owner != r.FormValue("owner") {
 				return errHeld // only the owner releases a lock
 			}
-			tx.Delete()
+			state.Delete()
 			return nil
 		})
 		if err != nil && !errors.Is(err, errHeld) {
@@ -71,14 +71,14 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 // If owner already holds the lock, acquire renews it.
 func acquire(ctx context.Context, locks *replica.Table[lock], name, owner string, ttl time.Duration) (uint64, error) {
 	for {
-		acquired, err := locks.Update(ctx, name, func(l *lock, tx *replica.Tx) error {
-			if !tx.Exists() {
-				*l = lock{Owner: owner, Token: tx.Seq}
+		acquired, err := locks.Update(ctx, name, func(l *lock, state *replica.KeyState) error {
+			if !state.Exists() {
+				*l = lock{Owner: owner, Token: state.Seq}
 			}
 			if l.Owner != owner {
 				return errHeld
 			}
-			tx.SetTTL(ttl)
+			state.SetTTL(ttl)
 			return nil
 		})
 		if !errors.Is(err, errHeld) {

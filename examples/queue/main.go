@@ -52,7 +52,7 @@ func newHandler(ck *clusterkit.ClusterKit) http.Handler {
 // enqueue appends a job to the queue. The IDs are padded, so that the keys sort by age.
 func (s service) enqueue(w http.ResponseWriter, r *http.Request) {
 	tag := url.PathEscape(r.PathValue("queue")) // a tag must not contain braces
-	id, err := s.lastIDs.Update(r.Context(), tag, func(id *uint64, _ *replica.Tx) error {
+	id, err := s.lastIDs.Update(r.Context(), tag, func(id *uint64, _ *replica.KeyState) error {
 		*id++
 		return nil
 	})

@@ -52,9 +52,9 @@ func schedule(ck *clusterkit.ClusterKit, work workFunc) *replica.Table[job] {
 		if err := work(ctx, name, j.Run); err != nil {
 			return 0, err
 		}
-		_, err = jobs.Update(ctx, name, func(current *job, tx *replica.Tx) error {
-			if !tx.Exists() {
-				tx.Delete() // a client removed the job during the run
+		_, err = jobs.Update(ctx, name, func(current *job, state *replica.KeyState) error {
+			if !state.Exists() {
+				state.Delete() // a client removed the job during the run
 			} else if current.Run == j.Run { // otherwise a client replaced it
 				current.Next = j.Next.Add(time.Since(j.Next).Truncate(j.Every) + j.Every)
 				current.Run++
@@ -75,9 +75,9 @@ func routes(jobs *replica.Table[job]) http.Handler {
 			return
 		}
 		next := time.Now().Add(every)
-		_, err = jobs.Update(r.Context(), r.PathValue("name"), func(j *job, tx *replica.Tx) error {
-			// tx.Seq is higher than every run number of an earlier job with this name.
-			*j = job{Next: next, Every: every, Run: tx.Seq}
+		_, err = jobs.Update(r.Context(), r.PathValue("name"), func(j *job, state *replica.KeyState) error {
+			// state.Seq is higher than every run number of an earlier job with this name.
+			*j = job{Next: next, Every: every, Run: state.Seq}
 			return nil
 		})
 		if err != nil {

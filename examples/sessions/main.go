@@ -72,8 +72,8 @@ func routes(sessions *replica.Table[session]) http.Handler {
 		http.SetCookie(w, &cookie)
 	})
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		updated, err := sessions.Update(r.Context(), sessionID(r), func(s *session, tx *replica.Tx) error {
-			if !tx.Exists() {
+		updated, err := sessions.Update(r.Context(), sessionID(r), func(s *session, state *replica.KeyState) error {
+			if !state.Exists() {
 				return errNotLoggedIn // an error aborts the update, so no session is created
 			}
 			s.Visits++

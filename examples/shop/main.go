@@ -72,7 +72,7 @@ func (s service) setStock(r *http.Request) (any, error) {
 }
 
 func (s service) addToCart(r *http.Request) (any, error) {
-	return s.carts.Update(r.Context(), key(r, r.PathValue("user")), func(cart *order, _ *replica.Tx) error {
+	return s.carts.Update(r.Context(), key(r, r.PathValue("user")), func(cart *order, _ *replica.KeyState) error {
 		cart.Items = append(cart.Items, r.PathValue("item"))
 		return nil
 	})

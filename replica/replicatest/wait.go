@@ -133,7 +133,7 @@ func checkTopology(t *clusterkit.Topology, nodes map[string]*clusterkit.ClusterK
 	return nil
 }
 
-// AdvanceTime adds d to the clocks of all tables, which measure TTLs and Tx.Clock. Keys whose TTL has passed no
+// AdvanceTime adds d to the clocks of all tables, which measure TTLs and KeyState.Clock. Keys whose TTL has passed no
 // longer exist when it returns. It does not affect leases, timeouts or package time.
 //
 // AdvanceTime waits until each partition accepts writes, and calls t.Fatal after two minutes. It also calls
