@@ -110,7 +110,10 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			errorOfCall(a.numbers.Update(l.ctx, longKey, incrementNumber)),
 			errorOfCall(a.add(l.ctx, longKey, 1)),
 			a.blobs.Set(l.ctx, "key", large),
-			errorOfCall(a.blobs.Update(l.ctx, "key", func(blob *[]byte, _ *KeyState) error { *blob = large; return nil })),
+			errorOfCall(a.blobs.Update(l.ctx, "key", func(blob *[]byte, _ *KeyState) error {
+				*blob = large
+				return nil
+			})),
 			errorOfCall(a.fill(l.ctx, "key", len(large))),
 			errorOfCall(a.act(l.ctx, "key", string(large))),
 		} {
@@ -120,7 +123,10 @@ func TestTable_RefusesBadInputWithoutEffect(t *testing.T) {
 			a.numbers.Set(l.ctx, "key", 1, WithTTL(-1)),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey("")),
 			a.numbers.Set(l.ctx, "key", 1, WithIdempotencyKey(strings.Repeat("i", 257))),
-			errorOfCall(a.numbers.Update(l.ctx, "key", func(_ *int, state *KeyState) error { state.SetTTL(-1); return nil })),
+			errorOfCall(a.numbers.Update(l.ctx, "key", func(_ *int, state *KeyState) error {
+				state.SetTTL(-1)
+				return nil
+			})),
 			errorOfCall(a.add(l.ctx, "key", 1, IfAbsent())),
 			errorOfCall(a.add(l.ctx, "key", 1, WithTTL(time.Second))),
 			a.numbers.SetMany(l.ctx, map[string]int{"key": 1}, IfAbsent()),
@@ -343,7 +349,8 @@ func TestUpdate_IsolatesCombinedCalls(t *testing.T) {
 				return incrementAndAct(n, state, action)
 			}
 			var got int
-			_, err := a.numbers.raw.Update(ctx, "key", rawtable.WriteOptions{}, func(state *combiner.State) (err error) {
+			var options rawtable.WriteOptions
+			_, err := a.numbers.raw.Update(ctx, "key", options, func(state *combiner.State) (err error) {
 				revision = state.Revision // Only the first change of a write sees a stored revision.
 				got, err = a.numbers.modify("key", state, change)
 				return err

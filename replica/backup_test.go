@@ -103,7 +103,11 @@ func TestBackup_SurvivesFailoverAndSplits(t *testing.T) {
 		if err != nil || lease.TTL > 58*time.Minute || lease.TTL < 50*time.Minute {
 			t.Errorf("got %+v, %v; want at most 58 minutes left", lease, err)
 		}
-		if _, err := notes.Update(ctx, "lease", func(v *string, _ *KeyState) error { *v = "y"; return nil }); err != nil {
+		renew := func(v *string, _ *KeyState) error {
+			*v = "y"
+			return nil
+		}
+		if _, err := notes.Update(ctx, "lease", renew); err != nil {
 			t.Fatal(err)
 		}
 		if lease, err := notes.GetEntry(ctx, "lease"); err != nil || lease.TTL.Round(time.Minute) != time.Hour {

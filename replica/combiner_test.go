@@ -122,7 +122,9 @@ func (l *combiningLab) checkEvents(modify modifier, key string) {
 		break
 	}
 	l.inOneRound(modify, key, len(actions), func(i int) {
-		_, _ = modify(l.ctx, key, func(n *int, state *KeyState) error { return incrementAndAct(n, state, actions[i]) })
+		_, _ = modify(l.ctx, key, func(n *int, state *KeyState) error {
+			return incrementAndAct(n, state, actions[i])
+		})
 	})
 
 	var got []int

@@ -31,7 +31,9 @@ type Call[A, R any] func(ctx context.Context, key string, argument A, options ..
 //
 // A call is not sent to a third node after two nodes have failed to respond to it, in case the method is
 // what crashes them. Its error is then ErrUnknown.
-func Method[V, A, R any](t *Table[V], name string, f func(value *V, state *KeyState, argument A) (R, error)) Call[A, R] {
+func Method[V, A, R any](
+	t *Table[V], name string, f func(value *V, state *KeyState, argument A) (R, error),
+) Call[A, R] {
 	m := &method[V, A, R]{table: t, name: name, f: f}
 	m.err = m.declare()
 	return m.call
@@ -75,7 +77,7 @@ func (m *method[V, A, R]) declare() error {
 	return t.service.DeclareMethod(t.Name(), m.name, m.run)
 }
 
-func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.Method) (encodedResult []byte, err error) {
+func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.Method) ([]byte, error) {
 	if call.Codecs != "" && call.Codecs != m.codecs {
 		return nil, fmt.Errorf("%w: method %q uses the codecs %s, but the caller uses %.40s: declare the same types",
 			ErrTypeMismatch, m.name, m.codecs, call.Codecs)
@@ -84,6 +86,7 @@ func (m *method[V, A, R]) run(key string, stored *combiner.State, call protocol.
 	if err != nil {
 		return nil, fmt.Errorf("replica: read the argument of method %q: %w", m.name, err)
 	}
+	var encodedResult []byte
 	_, err = m.table.modify(key, stored, func(value *V, state *KeyState) error {
 		result, err := m.f(value, state, argument)
 		if err != nil {

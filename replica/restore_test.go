@@ -134,6 +134,8 @@ func TestRestoredCluster_ReservesMoreRevisions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l.Await(time.Second, "a higher offset", func() bool { return l.Running()[1].Kit.Snapshot().Offsets.Revision > first })
+		l.Await(time.Second, "a higher offset", func() bool {
+			return l.Running()[1].Kit.Snapshot().Offsets.Revision > first
+		})
 	})
 }

@@ -45,7 +45,10 @@ func testCountsEveryIncrementOnce(l *lab.Lab[counters]) {
 		increments := []func() (int, error){
 			func() (int, error) { return nodes[1].App.add(ctx, fmt.Sprint(key), 1) },
 			func() (int, error) {
-				return nodes[2].App.table.Update(ctx, fmt.Sprint(key), func(n *int, _ *KeyState) error { *n++; return nil })
+				return nodes[2].App.table.Update(ctx, fmt.Sprint(key), func(n *int, _ *KeyState) error {
+					*n++
+					return nil
+				})
 			},
 		}
 		for _, increment := range increments {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
@@ -320,4 +322,17 @@ func TestWatchPrefix_PollsRarelyWhileIdle(t *testing.T) {
 		cancel()
 		consumers.Wait()
 	})
+}
+
+func TestCursor_SurvivesJSON(t *testing.T) {
+	want := Cursor{watch.NewCursor("c", protocol.Range{Table: "t"}, make([]watch.Offset, 3))}
+	encoded, err := json.Marshal(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got Cursor
+	err = json.Unmarshal(encoded, &got)
+	if err != nil || got.String() != want.String() {
+		t.Errorf("got %q and error %v, want %q", got, err, want)
+	}
 }

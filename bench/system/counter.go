@@ -55,7 +55,9 @@ func declareCounters(ck *clusterkit.ClusterKit) http.HandlerFunc {
 		*count += amount
 		return *count, nil
 	})
-	addSlowly := replica.Method(counters, "add slowly", func(count *int64, _ *replica.KeyState, amount int64) (int64, error) {
+	addSlowly := replica.Method(counters, "add slowly", func(
+		count *int64, _ *replica.KeyState, amount int64,
+	) (int64, error) {
 		time.Sleep(time.Millisecond)
 		*count += amount
 		return *count, nil

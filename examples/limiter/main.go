@@ -47,7 +47,8 @@ func newHandler(ck *clusterkit.ClusterKit, burst int, interval time.Duration) ht
 // serveRequest counts one request of a client, unless the client is over its limit.
 func (l limiter) serveRequest(w http.ResponseWriter, r *http.Request) {
 	var excess time.Duration
-	_, err := l.buckets.Update(r.Context(), r.PathValue("client"), func(emptyAt *time.Duration, state *replica.KeyState) error {
+	client := r.PathValue("client")
+	_, err := l.buckets.Update(r.Context(), client, func(emptyAt *time.Duration, state *replica.KeyState) error {
 		level := max(*emptyAt-state.Clock, 0) + l.interval
 		excess = level - time.Duration(l.burst)*l.interval
 		if excess > 0 {

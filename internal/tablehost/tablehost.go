@@ -1,5 +1,5 @@
 // Package tablehost declares the contract between a node and its tables. Package internal/node implements
-// [Host], and package replica implements [Service]. Neither side uses anything else of the other.
+// [Host], and replica/internal/service implements [Service]. Neither side uses anything else of the other.
 //
 // Tables take none of the application's hooks. The node calls the hooks and the tables separately, so a
 // program can keep its own storage next to its tables.

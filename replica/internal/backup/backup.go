@@ -1,3 +1,11 @@
+// Package backup exports and restores tables in chunks of JSON.
+//
+// An export scans one partition of one table after another, so it is not a snapshot. Its cursor holds all its
+// state. Any node can therefore continue it, even after a failover or a split.
+//
+// A restore writes the entries as ordinary writes, so the target may have any number of partitions. The entries
+// get new revisions. Applications use revisions as fencing tokens, so the restore first raises the revisions and
+// the clocks of all partitions above those of the chunk.
 package backup
 
 import (
@@ -17,7 +25,7 @@ import (
 )
 
 const (
-	// Version is the version of Chunk.
+	// Version is the value of Chunk.Format.
 	Version = 1
 	// A chunk gets no further page once it has chunkBytes, counting chunkEntryOverhead for each entry.
 	chunkBytes         = 512 << 10
@@ -68,6 +76,7 @@ type Chunk struct {
 	Entries  []Entry       `json:"entries"`
 }
 
+// Entry is a key with its encoded value. TTL and Remaining are as in protocol.Record.
 type Entry struct {
 	// Key is not a string, because JSON would change a key that is not UTF-8.
 	Key       []byte        `json:"key"`
@@ -131,7 +140,8 @@ func (m *Manager) parseExportCursor(cursor string) (walk tableWalk, err error) {
 	}
 	encoded, err := base64.RawURLEncoding.DecodeString(cursor)
 	if err != nil || json.Unmarshal(encoded, &walk) != nil || walk.done() {
-		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk", tableerr.ErrInvalid)
+		return walk, fmt.Errorf("%w: the cursor is malformed: pass the one from the previous chunk",
+			tableerr.ErrInvalid)
 	}
 	_, err = m.formatOf(walk.Table)
 	return walk, err

@@ -113,7 +113,8 @@ func (m *Manager) addChunk(content *restoration, data []byte) error {
 		return err
 	}
 	if err := table.Compatible(chunk.Schema); err != nil {
-		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w", tableerr.ErrInvalid, chunk.Table, err)
+		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w",
+			tableerr.ErrInvalid, chunk.Table, err)
 	}
 	for _, entry := range chunk.Entries {
 		content.mutations = append(content.mutations, protocol.Mutation{
@@ -127,7 +128,8 @@ func (m *Manager) addChunk(content *restoration, data []byte) error {
 // validate returns an error if a primary would refuse one of the mutations.
 func (c *restoration) validate() error {
 	if c.floor.Revision > maxRestoredRevision || c.floor.Clock > protocol.MaxTTL {
-		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy", tableerr.ErrInvalid)
+		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy",
+			tableerr.ErrInvalid)
 	}
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: make([]protocol.Call, 1)}}
 	seen := make(map[string]bool, len(c.mutations))
@@ -138,7 +140,8 @@ func (c *restoration) validate() error {
 			return fmt.Errorf("%w: key %.100q of table %q: %s", tableerr.ErrInvalid, key, c.table, err.Message)
 		}
 		if seen[key] || (one[0].Remaining > 0 && one[0].TTL == protocol.NoTTL) {
-			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy", tableerr.ErrInvalid, key, c.table)
+			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy",
+				tableerr.ErrInvalid, key, c.table)
 		}
 		seen[key] = true
 	}

@@ -1,3 +1,8 @@
+// Package rawtable implements the calls of tables on encoded values. Package replica adds Go types and documents
+// the guarantees. Package tablehttp adds JSON.
+//
+// A call starts a span, applies the default timeout, verifies the declaration of a remote table, and then uses the
+// router. Many calls take functions that encode or decode, so that the span covers their time and their errors.
 package rawtable
 
 import (

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// DeletePrefix deletes its keys together when it has deleteBatchKeys keys or deleteBatchBytes of them.
+	// DeleteRange deletes its keys together when it has deleteBatchKeys keys or deleteBatchBytes of them.
 	deleteBatchKeys  = 4096
 	deleteBatchBytes = 1 << 20
 )

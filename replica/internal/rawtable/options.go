@@ -46,7 +46,8 @@ func TTLSetting(ttl time.Duration) (time.Duration, error) {
 // SetCondition requires that the key has the revision, where 0 means absent.
 func (o *WriteOptions) SetCondition(condition protocol.Condition, revision uint64) {
 	if o.condition != protocol.Always && o.revision != revision {
-		o.Err = errors.Join(o.Err, fmt.Errorf("%w: two conditions contradict each other: pass only one", tableerr.ErrInvalid))
+		o.Err = errors.Join(o.Err, fmt.Errorf("%w: two conditions contradict each other: pass only one",
+			tableerr.ErrInvalid))
 	}
 	o.condition = condition
 	o.revision = revision

@@ -71,7 +71,8 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 	}
 	scope := protocol.Key{Name: "{" + tag + "}"}
 	if hashed, _ := protocol.HashTag(scope.Name); hashed != tag {
-		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key", tableerr.ErrInvalid, tag)
+		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key",
+			tableerr.ErrInvalid, tag)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -199,7 +200,8 @@ func (txn *Txn) checkReadCount(count int) error {
 	if len(txn.write.Reads)+count <= protocol.MaxItems {
 		return nil
 	}
-	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan", tableerr.ErrTooLarge, protocol.MaxItems))
+	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan",
+		tableerr.ErrTooLarge, protocol.MaxItems))
 }
 
 // remember stores a record that was read, unless the attempt already knows the key.

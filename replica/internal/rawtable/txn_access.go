@@ -71,7 +71,8 @@ func (txn *Txn) Scan(t *Table, keys protocol.Range, yield func(*protocol.Record)
 	}
 	keys.Table = t.name
 	if keys.Limit < 0 {
-		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", tableerr.ErrInvalid, keys.Limit))
+		return txn.fail(fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none",
+			tableerr.ErrInvalid, keys.Limit))
 	}
 	var written []string
 	for key := range txn.mutations {

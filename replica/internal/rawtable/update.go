@@ -96,7 +96,8 @@ func (t *Table) Call(
 		return err
 	}
 	if o.ttl != 0 || o.condition != protocol.Always {
-		return fmt.Errorf("%w: a method call has a TTL or a condition: use KeyState in the method instead", tableerr.ErrInvalid)
+		return fmt.Errorf("%w: a method call has a TTL or a condition: use KeyState in the method instead",
+			tableerr.ErrInvalid)
 	}
 	method.NeedsRevision = o.RevisionOut != nil
 	method.Argument, err = encode()

@@ -19,8 +19,8 @@ const (
 	taskParked
 )
 
-// reconcileTask is the state of one key. It outlives its term while it runs, so calls never overlap.
-type reconcileTask struct {
+// keyTask is the state of one key. It outlives its term while it runs, so calls never overlap.
+type keyTask struct {
 	key      string
 	term     *primaryTerm
 	timer    *time.Timer
@@ -53,7 +53,7 @@ func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
 		task := r.tasks[key]
 		switch {
 		case task == nil:
-			task = &reconcileTask{key: key}
+			task = &keyTask{key: key}
 			r.tasks[key] = task
 		case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
 			continue // The records are from a term that is about to end.
@@ -72,7 +72,7 @@ func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
 }
 
 // setState stops the task's timer and changes its state. The caller holds r.mu.
-func (r *reconciler) setState(task *reconcileTask, state taskState) {
+func (r *reconciler) setState(task *keyTask, state taskState) {
 	if task.timer != nil {
 		task.timer.Stop()
 		task.timer = nil
@@ -91,7 +91,7 @@ func (r *reconciler) setState(task *reconcileTask, state taskState) {
 }
 
 // remove forgets a task that is not in the queue. The caller holds r.mu.
-func (r *reconciler) remove(task *reconcileTask) {
+func (r *reconciler) remove(task *keyTask) {
 	r.setState(task, taskWaiting)
 	delete(r.tasks, task.key)
 	delete(task.term.tasks, task)
@@ -109,7 +109,7 @@ func (r *reconciler) dropTasks(term *primaryTerm) {
 }
 
 // next waits for a queued task and marks it as running. It returns nil if ctx is done.
-func (r *reconciler) next(ctx context.Context) (*reconcileTask, *primaryTerm) {
+func (r *reconciler) next(ctx context.Context) (*keyTask, *primaryTerm) {
 	for {
 		if task, term := r.dequeue(); task != nil {
 			return task, term
@@ -120,7 +120,7 @@ func (r *reconciler) next(ctx context.Context) (*reconcileTask, *primaryTerm) {
 	}
 }
 
-func (r *reconciler) dequeue() (*reconcileTask, *primaryTerm) {
+func (r *reconciler) dequeue() (*keyTask, *primaryTerm) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for len(r.queue) > 0 {
@@ -139,7 +139,7 @@ func (r *reconciler) dequeue() (*reconcileTask, *primaryTerm) {
 	return nil, nil
 }
 
-func (r *reconciler) runTask(task *reconcileTask, term *primaryTerm) {
+func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
 	again, err := r.reconcileKey(term, task.key)
 	failures := r.finish(task, again, err)
 	// A key that keeps failing is logged at its 1st, 2nd, 4th and 8th failure, and so on.
@@ -149,7 +149,7 @@ func (r *reconciler) runTask(task *reconcileTask, term *primaryTerm) {
 }
 
 // finish schedules what follows a call. If the call has failed, it returns the number of failures in a row.
-func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error) (failures int) {
+func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if task.term.ctx.Err() != nil {
@@ -158,7 +158,7 @@ func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error)
 	}
 	if err != nil && err != errParked {
 		failures = task.failures + 1
-		again = wakeup.Backoff(failures, minReconcileDelay, maxReconcileDelay)
+		again = wakeup.Backoff(failures, minRetryDelay, maxRetryDelay)
 	}
 	task.failures = failures
 	switch {
@@ -175,7 +175,7 @@ func (r *reconciler) finish(task *reconcileTask, again time.Duration, err error)
 }
 
 // startTimer queues a task after a delay. The caller holds r.mu.
-func (r *reconciler) startTimer(task *reconcileTask, delay time.Duration) {
+func (r *reconciler) startTimer(task *keyTask, delay time.Duration) {
 	r.setState(task, taskWaiting)
 	var timer *time.Timer
 	timer = time.AfterFunc(delay, func() {

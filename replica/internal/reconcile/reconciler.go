@@ -24,13 +24,13 @@ const (
 	MaxCalls = 64
 	// MaxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
 	MaxQueuedKeys = 64 << 10
-	// The pause after a failure grows from minReconcileDelay to maxReconcileDelay.
-	minReconcileDelay = 100 * time.Millisecond
-	maxReconcileDelay = 30 * time.Second
+	// The pause after a failure grows from minRetryDelay to maxRetryDelay.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 30 * time.Second
 	// PollTimeout is the timeout of one request for changes.
 	PollTimeout = time.Minute
-	// reconcileStopTime is how long a stopping node waits for the running calls.
-	reconcileStopTime = 5 * time.Second
+	// stopTimeout is how long a stopping node waits for the running calls.
+	stopTimeout = 5 * time.Second
 )
 
 // reconciler runs the Reconcile function of one table on one node. It holds only the names of the keys
@@ -50,8 +50,8 @@ type reconciler struct {
 
 	mu sync.Mutex
 	// tasks has the keys that are queued, running, waiting for a timer, or parked.
-	tasks  map[string]*reconcileTask
-	queue  []*reconcileTask
+	tasks  map[string]*keyTask
+	queue  []*keyTask
 	parked int
 }
 
@@ -62,7 +62,7 @@ type primaryTerm struct {
 	shard router.Shard
 	epoch uint64
 	// tasks is the subset of reconciler.tasks that belongs to the term. reconciler.mu guards it.
-	tasks map[*reconcileTask]struct{}
+	tasks map[*keyTask]struct{}
 }
 
 // run calls the function for the queued keys until ctx is done.
@@ -92,7 +92,7 @@ func (r *reconciler) run(ctx context.Context) error {
 		})
 	}
 
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileStopTime)
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	for range MaxCalls {
 		if !wakeup.Wait(stopping, slots) {
@@ -146,7 +146,7 @@ func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target rou
 		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
 		clusterID := r.runner.host.Topology().ClusterID
 		fenced, cancel := context.WithCancelCause(router.WithFence(context.WithoutCancel(ctx), clusterID, fence))
-		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*reconcileTask]struct{})}
+		term := &primaryTerm{ctx: fenced, shard: target, epoch: token.Epoch, tasks: make(map[*keyTask]struct{})}
 		var followers sync.WaitGroup
 		followers.Go(func() { r.follow(term, r.table) })
 		followers.Go(func() { r.follow(term, r.suspects) })
@@ -170,7 +170,7 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 			continue
 		}
 		if err != nil {
-			wakeup.Sleep(term.ctx, minReconcileDelay)
+			wakeup.Sleep(term.ctx, minRetryDelay)
 			continue
 		}
 		r.enqueue(term, response.Records)

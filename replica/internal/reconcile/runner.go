@@ -1,3 +1,15 @@
+// Package reconcile calls an application's function for each key of a table, on the key's primary.
+//
+// The function must see the latest value of each key at least once, but no node stores which calls are due.
+// A primary derives that instead. In each primary term it scans the partition's keys into a queue, and then follows
+// the partition's log from the position of the first page. If the log has dropped that position, it scans again.
+// Workers take a key from the queue, read its committed value, and call the function.
+//
+// A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
+//
+// A failover ends the term, which cancels the running calls and drops the other tasks. The new primary's scan
+// repeats all of them. An old call may still run, so its context carries the term's epoch as a fence for its writes.
+// suspects.go handles values that crash the process.
 package reconcile
 
 import (
@@ -35,21 +47,21 @@ type Runner struct {
 // NewRunner returns a runner for the functions, which are indexed by table. The node must serve the
 // SuspectTable of each.
 func NewRunner(host Host, options tablehost.Config, r *router.Router, functions map[string]Func) *Runner {
-	n := &Runner{host: host, options: options, router: r}
+	runner := &Runner{host: host, options: options, router: r}
 	for table, call := range functions {
-		n.reconcilers = append(n.reconcilers, &reconciler{
-			runner: n, table: table, suspects: SuspectTable(table), call: call,
-			tasks: make(map[string]*reconcileTask), ready: make(chan struct{}, 1),
+		runner.reconcilers = append(runner.reconcilers, &reconciler{
+			runner: runner, table: table, suspects: SuspectTable(table), call: call,
+			tasks: make(map[string]*keyTask), ready: make(chan struct{}, 1),
 		})
 	}
-	return n
+	return runner
 }
 
 // Run runs the reconcilers until ctx is done. If one cannot start, Run calls stop, which must make ctx end.
-func (n *Runner) Run(ctx context.Context, stop func()) error {
-	errs := make([]error, len(n.reconcilers))
+func (runner *Runner) Run(ctx context.Context, stop func()) error {
+	errs := make([]error, len(runner.reconcilers))
 	var running sync.WaitGroup
-	for i, r := range n.reconcilers {
+	for i, r := range runner.reconcilers {
 		running.Go(func() {
 			defer stop()
 			errs[i] = r.run(ctx)
@@ -66,9 +78,9 @@ type Backlog struct {
 }
 
 // Backlogs returns the backlog of each reconciled table. It may be called concurrently.
-func (n *Runner) Backlogs() map[string]Backlog {
-	backlogs := make(map[string]Backlog, len(n.reconcilers))
-	for _, r := range n.reconcilers {
+func (runner *Runner) Backlogs() map[string]Backlog {
+	backlogs := make(map[string]Backlog, len(runner.reconcilers))
+	for _, r := range runner.reconcilers {
 		r.mu.Lock()
 		backlogs[r.table] = Backlog{Keys: len(r.tasks), Parked: r.parked}
 		r.mu.Unlock()

@@ -88,7 +88,7 @@ func (r *reconciler) reportSuspects(ctx context.Context) {
 					r.journal.forgetInterrupted(key)
 					return
 				}
-				if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minReconcileDelay, time.Second)) {
+				if !wakeup.Sleep(ctx, wakeup.Backoff(failures, minRetryDelay, time.Second)) {
 					return
 				}
 			}
@@ -121,7 +121,7 @@ func (r *reconciler) writeCrashRecord(
 // reconcileKey reads a key and calls the function, unless the key is absent or parked.
 func (r *reconciler) reconcileKey(term *primaryTerm, key string) (again time.Duration, err error) {
 	for r.suspended.Load() {
-		if !wakeup.Sleep(term.ctx, minReconcileDelay) {
+		if !wakeup.Sleep(term.ctx, minRetryDelay) {
 			return 0, tableerr.ErrFenced
 		}
 	}
@@ -185,7 +185,7 @@ func (r *reconciler) reconcileSuspect(
 		return 0, errParked
 	}
 	if !r.runner.isolatedCallRunning.CompareAndSwap(false, true) {
-		return minReconcileDelay, nil
+		return minRetryDelay, nil
 	}
 	return r.runIsolated(ctx, key, record, crashes)
 }

@@ -94,7 +94,8 @@ func (s *Service) DeclareMethod(table, name string, run Method) error {
 func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 	return s.declare(func() error {
 		if call == nil || s.reconcileFuncs[table] != nil {
-			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil", tableerr.ErrInvalid, table)
+			return fmt.Errorf("%w: table %q: call Reconcile once, with a function that is not nil",
+				tableerr.ErrInvalid, table)
 		}
 		s.reconcileFuncs[table] = call
 		suspects := reconcile.SuspectTable(table)

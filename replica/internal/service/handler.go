@@ -248,13 +248,13 @@ func (s *Service) runLocal(ctx context.Context, in *incoming, response *protocol
 }
 
 // accept serves the connections of a listener until it is closed.
-func (s *Service) accept(listener net.Listener) {
+func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			return
 		}
-		if !s.tasks.Go(func() { s.ServeConn(conn) }) {
+		if !s.tasks.Go(func() { serve(conn) }) {
 			_ = conn.Close() // The node is stopping.
 		}
 	}

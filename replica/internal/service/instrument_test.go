@@ -83,7 +83,8 @@ func BenchmarkInstrumentation(b *testing.B) {
 	s, table := startLoneNode(b)
 	tracing, metrics := instrumentation(ctx, s, table)
 	get := func() {
-		if err := table.Get(ctx, "key", rawtable.ReadOptions{}, func(*protocol.Record) error { return nil }); err != nil {
+		err := table.Get(ctx, "key", rawtable.ReadOptions{}, func(*protocol.Record) error { return nil })
+		if err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -105,7 +105,7 @@ func (in *incoming) finishMethod(outcome combiner.Outcome) {
 	in.Complete()
 }
 
-// methodSlots is the slots function for the rounds of methods.
+// methodSlots is Config.Slots for the rounds of methods.
 func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	if forClients {
 		return s.tables[table].clientMethodSlots
@@ -113,7 +113,7 @@ func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	return s.tables[table].methodSlots
 }
 
-// spawnForMethods is the spawn function for the rounds of methods. They are not tasks of the router, because
+// spawnForMethods is Config.Spawn for the rounds of methods. They are not part of s.tasks, because
 // a method that never returns would block Stop. awaitMethods waits for them instead.
 func (s *Service) spawnForMethods(task func()) bool {
 	if s.tasks.Err() != nil {
@@ -124,7 +124,7 @@ func (s *Service) spawnForMethods(task func()) bool {
 	return true
 }
 
-// awaitMethods waits for the running methods after the router is closed.
+// awaitMethods waits for the running methods after s.tasks is closed.
 func (s *Service) awaitMethods() {
 	ctx, cancel := context.WithTimeout(context.Background(), methodStopTime)
 	defer cancel()
@@ -133,7 +133,7 @@ func (s *Service) awaitMethods() {
 	}
 }
 
-// sendToEngine is the send function for the rounds of methods. It makes one attempt on this node,
+// sendToEngine is Config.Send for the rounds of methods. It makes one attempt on this node,
 // and leaves the retries to the callers of the methods.
 func (s *Service) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,

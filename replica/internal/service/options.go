@@ -33,7 +33,8 @@ func (o Options) withDefaults() (Options, error) {
 	var errs []error
 	require := func(valid bool, field, advice string) {
 		if !valid {
-			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s", tableerr.ErrInvalid, field, advice))
+			errs = append(errs, fmt.Errorf("%w: NodeOptions.%s is out of range: use %s",
+				tableerr.ErrInvalid, field, advice))
 		}
 	}
 	require(o.CacheBytes >= 0, "CacheBytes", "a positive size")

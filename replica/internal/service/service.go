@@ -1,3 +1,17 @@
+// Package service is the node's side of tables. It collects the declarations, opens the server, and connects it to
+// the node's own calls, to other processes, and to backups, statistics and reconcilers.
+//
+// A request arrives on a stream, or from the node's own router without a connection. Both take the same steps:
+//
+//  1. The request is validated and authorized. The router does that for a local one.
+//  2. prepare applies the declarations, which the engine does not know: default TTLs and PrimaryOnly.
+//  3. The engine evaluates the request. A call of a method instead joins a round of the combiner, which sends
+//     the engine a read and a write.
+//  4. Complete releases the request's memory budget, counts the request, and responds. It runs exactly once,
+//     even if the caller has left.
+//
+// The service never forwards or retries a request. After a failover the engine refuses it, and the sender's
+// router finds the new primary.
 package service
 
 import (
@@ -24,7 +38,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
 )
 
-// Service holds all tables of one node. It is a tablehost.Service.
+// Service holds all tables of one node. It is a tablehost.Service. Its methods may be called concurrently.
 type Service struct {
 	node   tablehost.Host
 	nodeID string
@@ -176,9 +190,9 @@ func (s *Service) closeListeners() {
 // Run implements tablehost.Service.
 func (s *Service) Run(ctx context.Context) error {
 	for _, listener := range s.listeners {
-		s.tasks.Go(func() { s.accept(listener) })
+		s.tasks.Go(func() { s.accept(listener, s.ServeConn) })
 	}
-	s.tasks.Go(func() { s.reporter.ServeReports(s.reportListener) })
+	s.tasks.Go(func() { s.accept(s.reportListener, s.reporter.SendReport) })
 	s.tasks.Go(s.reporter.SampleLoad)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

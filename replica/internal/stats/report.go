@@ -1,3 +1,5 @@
+// Package stats measures the tables of a node. [Counters] counts each request. [Reporter] adds the state of the
+// engine and the storage on demand, for Prometheus and for GET /tables.
 package stats
 
 import (
@@ -53,12 +55,12 @@ type Reporter struct {
 	reports     reportCache
 }
 
-// NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad and ServeReports.
+// NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad.
 func NewReporter(host Host, server *server.Server, counters *Counters, group *tasks.Group) *Reporter {
 	return &Reporter{host: host, server: server, counters: counters, tasks: group}
 }
 
-// nodeReport is one node's share of a api.TableReport.
+// nodeReport is one node's share of an api.TableReport.
 type nodeReport struct {
 	WindowSeconds float64       `json:"window_seconds"`
 	Node          api.NodeStats `json:"node"`
@@ -147,23 +149,12 @@ func closeWhenDone(ctx context.Context, conn net.Conn) func() {
 	}
 }
 
-// ServeReports sends this node's report to each node that connects, until the listener is closed.
-func (r *Reporter) ServeReports(listener net.Listener) {
-	for {
-		conn, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		send := func() {
-			ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
-			defer cancel()
-			defer closeWhenDone(ctx, conn)()
-			_ = json.NewEncoder(conn).Encode(r.localReport()) // The other node reports a failure.
-		}
-		if !r.tasks.Go(send) {
-			_ = conn.Close() // The node is stopping.
-		}
-	}
+// SendReport sends this node's report on a stream with ReportProtocol, and closes the stream.
+func (r *Reporter) SendReport(conn net.Conn) {
+	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
+	defer cancel()
+	defer closeWhenDone(ctx, conn)()
+	_ = json.NewEncoder(conn).Encode(r.localReport()) // The other node reports a failure.
 }
 
 // localReport describes this node. It takes up to sizeWait.

@@ -124,7 +124,7 @@ func (e *MethodError) Unwrap() error {
 	return Error(e.Identity)
 }
 
-// errorIdentity returns the value of MethodError.identity for a method's error.
+// errorIdentity returns the value of MethodError.Identity for a method's error.
 func errorIdentity(err error) string {
 	if constant, ok := errors.AsType[Error](err); ok {
 		return string(constant)

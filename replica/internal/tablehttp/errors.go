@@ -68,3 +68,10 @@ func setRetryAfter(w http.ResponseWriter, status int) {
 		w.Header().Set("Retry-After", "1")
 	}
 }
+
+// WriteAPIError sends an error in the form that all errors of the node's HTTP API have.
+func WriteAPIError(w http.ResponseWriter, err error) {
+	status, document := describeError(err)
+	setRetryAfter(w, status)
+	_ = writeJSON(w, status, map[string]errorJSON{"error": document}) // Strings always have a JSON form.
+}

@@ -36,10 +36,3 @@ func (t *Table) serveNodeAPI(w http.ResponseWriter, r *http.Request) error {
 	query.Del("key")
 	return t.serveKeyOrPrefix(w, r, key, query)
 }
-
-// WriteAPIError sends an error in the form that all errors of the node's HTTP API have.
-func WriteAPIError(w http.ResponseWriter, err error) {
-	status, document := describeError(err)
-	setRetryAfter(w, status)
-	_ = writeJSON(w, status, map[string]errorJSON{"error": document}) // Strings always have a JSON form.
-}

@@ -160,7 +160,8 @@ func (t *Table) serveDeletePrefix(w http.ResponseWriter, r *http.Request, query 
 		return err
 	}
 	if (query.Get("prefix") == "") != query.Has("all") {
-		return fmt.Errorf("%w: the request needs either a non-empty prefix, or all=true for every key", tableerr.ErrInvalid)
+		return fmt.Errorf("%w: the request needs either a non-empty prefix, or all=true for every key",
+			tableerr.ErrInvalid)
 	}
 	if preconditionsOf(r) != (preconditions{}) || r.Header.Get("Idempotency-Key") != "" {
 		return fmt.Errorf("%w: deleting a prefix is not atomic: remove If-Match, If-None-Match and Idempotency-Key",
@@ -250,7 +251,10 @@ func (t *Table) serveWatchPrefix(w http.ResponseWriter, r *http.Request, query u
 			return err
 		}
 	}
-	if err := cmp.Or(cursor.Check(t.raw.Name(), prefix), t.raw.Check(r.Context(), prefix, t.raw.Timeout())); err != nil {
+	if err := cursor.Check(t.raw.Name(), prefix); err != nil {
+		return err
+	}
+	if err := t.raw.Check(r.Context(), prefix, t.raw.Timeout()); err != nil {
 		return err
 	}
 	// A client that lost its connection during a listing has no cursor, and must drop what it has received.

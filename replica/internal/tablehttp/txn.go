@@ -108,7 +108,8 @@ func (h *transactionHandler) serve(w http.ResponseWriter, r *http.Request) error
 		return err
 	}
 	if preconditionsOf(r) != (preconditions{}) {
-		return fmt.Errorf("%w: a transaction has If-Match or If-None-Match: use conditions in its body", tableerr.ErrInvalid)
+		return fmt.Errorf("%w: a transaction has If-Match or If-None-Match: use conditions in its body",
+			tableerr.ErrInvalid)
 	}
 	// A form on another site cannot send this content type.
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
@@ -181,7 +182,8 @@ func parseTransaction(body []byte) (*transactionJSON, error) {
 	written := make(map[protocol.Key]bool)
 	for i, write := range request.Writes {
 		if write.Delete == (write.Value != nil) || (write.Delete && write.TTL != "") {
-			return nil, fmt.Errorf("%w: write %d needs either a value with an optional ttl, or delete", tableerr.ErrInvalid, i)
+			return nil, fmt.Errorf("%w: write %d needs either a value with an optional ttl, or delete",
+				tableerr.ErrInvalid, i)
 		}
 		key := protocol.Key{Table: write.Table, Name: write.Key}
 		if written[key] {

@@ -136,7 +136,8 @@ func errorType(err error) string {
 		return "unknown"
 	case errors.Is(err, tableerr.ErrUnavailable):
 		return "unavailable"
-	case errors.Is(err, tableerr.ErrInvalid), errors.Is(err, tableerr.ErrTooLarge), errors.Is(err, tableerr.ErrUnknownTable):
+	case errors.Is(err, tableerr.ErrInvalid), errors.Is(err, tableerr.ErrTooLarge),
+		errors.Is(err, tableerr.ErrUnknownTable):
 		return "invalid"
 	}
 	return "_OTHER" // The fallback of the semantic conventions.

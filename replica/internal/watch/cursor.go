@@ -52,7 +52,7 @@ type cursorUpdate struct {
 
 // Offset separates the changes of one partition that a watch has delivered from those that it has not.
 type Offset struct {
-	// The changes up to position are delivered.
+	// The changes up to Position are delivered.
 	Position replog.Position
 	// So are those up to revision and name, in the order of compareChanges.
 	revision uint64
@@ -167,7 +167,8 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 		*c = Cursor{}
 		return nil
 	}
-	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor", tableerr.ErrInvalid)
+	malformed := fmt.Errorf("%w: the cursor is malformed: pass the unchanged text of an event's cursor",
+		tableerr.ErrInvalid)
 	b, err := cursorBytes(text)
 	end := len(b) - crc32.Size
 	if err != nil || end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {

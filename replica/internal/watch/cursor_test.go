@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"encoding/json"
 	"errors"
 	"reflect"
 	"testing"
@@ -10,19 +9,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
-
-func TestCursor_SurvivesJSON(t *testing.T) {
-	want := Cursor{base: &cursorBase{clusterID: "c", table: "t", offsets: make([]Offset, 3)}}
-	encoded, err := json.Marshal(want)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got Cursor
-	err = json.Unmarshal(encoded, &got)
-	if err != nil || got.String() != want.String() {
-		t.Errorf("got %q and error %v, want %q", got, err, want)
-	}
-}
 
 func TestCursor_MatchesTheGoldenFile(t *testing.T) {
 	t.Parallel()

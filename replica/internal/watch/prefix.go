@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// The long poll of a prefix is short, so that its position keeps up with the writes to other keys.
-	// It grows while the whole partition is idle.
+	// MinPrefixPollTimeout is short, so that the position of a watch keeps up with the writes to other keys.
+	// The timeout grows while the whole partition is idle.
 	MinPrefixPollTimeout = 4 * time.Second
 	maxPrefixPollTimeout = 32 * time.Second
 	// ListingPageRecords is small, because a partition's changes wait while the consumer reads a page.
@@ -27,6 +27,7 @@ const (
 	maxConcurrentListings = 4
 	// A watch holds at most maxLargeBatches batches of changes that exceed SmallBatchBytes.
 	maxLargeBatches = 8
+	// SmallBatchBytes is also the most that a feed buffers for one subscriber.
 	SmallBatchBytes = 16 << 10
 	// cursorRefreshInterval is how often a watch with events moves its cursor to the positions of its feeds.
 	cursorRefreshInterval = time.Second

@@ -1,3 +1,20 @@
+// Package watch follows keys and prefixes with long polls.
+//
+// A primary keeps nothing about a watch between two polls. Each poll says what the consumer has seen: a revision
+// for a key, or a position in the partition's log for a prefix. A slow consumer therefore never delays a writer.
+//
+// A prefix watch takes these steps in each partition:
+//
+//  1. A follower lists the keys in pages. Between two pages it reads the changes to the keys listed so far.
+//  2. The follower polls for the changes after its position.
+//  3. If the process has many watches, a feed replaces the follower and polls for many prefixes; see feed.go.
+//
+// The consumer's goroutine alone owns the progress of the watch, and advances it as it delivers each batch.
+// The watch can therefore discard its followers and restart them without repeating or skipping a change.
+//
+// Polls report only committed entries, which have the same positions on all replicas and in both children of a
+// split. After a failover or a split, the watch continues at its position. If the primary's log lacks that
+// position, the watch delivers Resync and lists the keys again.
 package watch
 
 import (
@@ -70,8 +87,10 @@ func (k Kind) String() string {
 
 // Event is an event whose value is not decoded.
 type Event struct {
-	Kind   Kind
+	Kind Kind
+	// Record is zero in Synced and Resync. Its Value must not be modified.
 	Record protocol.Record
+	// Cursor is set in a prefix watch, from Synced on.
 	Cursor Cursor
 }
 
