@@ -99,6 +99,100 @@ linters:
             - {pkg: github.com/hashicorp/raft-boltdb, desc: &bolt only raftstore/internal/disk opens the log file}
             - {pkg: go.etcd.io/bbolt, desc: *bolt}
 
+        # The layers of tables, from the top. Each rule lists the packages of tables that its layer may import.
+        tables-api:
+          files: ["${base-path}/replica/internal/**", "!$test", "!${base-path}/replica/internal/lab/**"]
+          deny:
+            - {pkg: github.com/skshohagmiah/clusterkit$, desc: &host tables reach their node only through internal/tablehost}
+            - {pkg: github.com/skshohagmiah/clusterkit/hooks, desc: *host}
+            - {pkg: github.com/skshohagmiah/clusterkit/internal/node, desc: *host}
+            - {pkg: github.com/skshohagmiah/clusterkit/replica$, desc: the typed API is the top layer}
+        tables-http:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/tablehttp/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/codec
+            - github.com/skshohagmiah/clusterkit/replica/internal/combiner
+            - github.com/skshohagmiah/clusterkit/replica/internal/policy
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/rawtable
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/watch
+          deny: &tables
+            - {pkg: github.com/skshohagmiah/clusterkit/replica, desc: imports point down; see the layers of tables in ARCHITECTURE.md}
+        tables-stats:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/stats/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/engine
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/server
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
+          deny: *tables
+        tables-calls:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/rawtable/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/codec
+            - github.com/skshohagmiah/clusterkit/replica/internal/combiner
+            - github.com/skshohagmiah/clusterkit/replica/internal/policy
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/router
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/watch
+          deny: *tables
+        tables-router-users:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/{backup,combiner,reconcile,watch}/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/policy
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/router
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tracing
+            - github.com/skshohagmiah/clusterkit/replica/internal/wire
+          deny: *tables
+        tables-router:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/router/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/policy
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/rpc
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
+            - github.com/skshohagmiah/clusterkit/replica/internal/tracing
+          deny: *tables
+        tables-server:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/server/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/engine
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/rpc
+            - github.com/skshohagmiah/clusterkit/replica/internal/storage
+            - github.com/skshohagmiah/clusterkit/replica/internal/wal
+            - github.com/skshohagmiah/clusterkit/replica/internal/wire
+          deny: *tables
+        tables-support:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/{codec,policy,rpc,storage,tableerr,tasks,tracing,wal}/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/codec
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/protocol
+            - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/wire
+          deny: *tables
+
         # One package wraps each third-party library. Benchmarks use such libraries to build other systems.
         raft-owner:
           files: [$all, "!$test", "!${base-path}/bench/**", "!${base-path}/raftstore/**"]
@@ -256,10 +350,6 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^internal/control/lease/
-      # A request ID contains its creation time. A node refuses a request whose stored response may have expired.
-      - linters: [forbidigo]
-        text: "wall-clock:"
-        path: ^replica/(clock|options)\.go
       # These files store, encode or display committed timestamps. A restore also starts its fencing tokens at one.
       # A wrong clock cannot lower the tokens of that cluster; see internal/control/fsm/tokens.go.
       - linters: [forbidigo]
