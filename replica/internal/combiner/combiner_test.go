@@ -31,3 +31,25 @@ func TestCombiner_ReleasesAnAbandonedCallWhileItsKeyIsBlocked(t *testing.T) {
 	}
 	runtime.KeepAlive(c)
 }
+
+// The primary refuses the first attempt of a call once it has seen a retry with the same ID. With a shared ID, one
+// retried release would therefore fail all later ones.
+func TestCombiner_GivesEachLockReleaseItsOwnCallID(t *testing.T) {
+	var ids []protocol.CallID
+	c := New(Config{
+		Spawn: func(task func()) bool {
+			task()
+			return true
+		},
+		Send: func(_ context.Context, _ string, request *protocol.Request, _ *protocol.Response) error {
+			ids = append(ids, request.Write.Calls[0].ID)
+			return nil
+		},
+	})
+	key := protocol.Key{Table: "t", Name: "k"}
+	c.releaseKeyLock(key, Routing{}, NewLockID())
+	c.releaseKeyLock(key, Routing{}, NewLockID())
+	if len(ids) != 2 || ids[0] == ids[1] {
+		t.Errorf("got the call IDs %x, want two different ones", ids)
+	}
+}

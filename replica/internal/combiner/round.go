@@ -3,6 +3,7 @@ package combiner
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -173,9 +174,11 @@ func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		defer time.AfterFunc(releaseTimeout, cancel).Stop()
+		call := protocol.Call{Failed: true}
+		binary.BigEndian.PutUint64(call.ID[:], lockID) // The primary tracks retries by ID, so it must be unique.
 		request := route.request()
 		request.Op = protocol.OpWrite
-		request.Write = protocol.Write{Scope: key, LockID: lockID, Calls: []protocol.Call{{Failed: true}}}
+		request.Write = protocol.Write{Scope: key, LockID: lockID, Calls: []protocol.Call{call}}
 		_ = c.config.Send(ctx, key.Name, &request, &protocol.Response{}) // After an error the lock times out.
 	})
 }
