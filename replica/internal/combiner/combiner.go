@@ -17,21 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tracing"
 )
 
-// Combiner runs read-modify-write cycles. Update uses it in the calling process, and Method on the primary.
-//
-// The modifications that wait for one key form a round: one read, each function in the order of arrival,
-// and one write. The read acquires the advisory key lock, so the rounds of different processes rarely conflict.
-// A round that conflicts runs again.
-//
-// A caller must not notice that it shares a round:
-//   - The write has a mutation for each change, so each gets a revision and a watch event.
-//   - Each function works on a copy of the state. The round drops the copy if the function fails, or if its
-//     caller has left before it returns.
-//   - The primary refuses a whole write because of one stale, repeated or fenced call, since the later values
-//     depend on that call's. The round therefore removes such calls before any function runs; see screen.
-//   - A failed write fails only the members that would have failed alone; see distributeFailure.
-//   - The requests carry no member's context, and last as long as any member waits. A round that ends without
-//     a write releases its lock.
+// Combiner queues modifications by key, and runs them in rounds. Its methods may be called concurrently.
 type Combiner struct {
 	config Config
 	// idle signals that queues has become empty.
@@ -43,7 +29,7 @@ type Combiner struct {
 	queues map[protocol.Key][]*Modification
 }
 
-// Config holds the dependencies of a combiner.
+// Config holds the dependencies of a combiner. Spawn and Send are required.
 type Config struct {
 	// Spawn runs a task on a new goroutine. It reports false if the combiner's owner is closed.
 	Spawn func(task func()) bool
@@ -67,7 +53,7 @@ type State struct {
 	TTL time.Duration
 	// Revision is that of the stored value, or 0 if the round has replaced it.
 	Revision uint64
-	// Seq and clock are the values for Tx.
+	// Seq and Clock are the values that replica.KeyState reports.
 	Seq   uint64
 	Clock time.Duration
 }
@@ -91,35 +77,36 @@ const (
 	stageDone
 )
 
-// Modification is one read-modify-write of a key.
+// Modification is one read-modify-write of a key. Key, Call, Apply and Finish are required.
+// The combiner owns it after Enqueue.
 type Modification struct {
 	Key  protocol.Key
 	Call protocol.Call
-	// Deadline is zero if there is none.
+	// Deadline is zero if there is none. The combiner does not enforce it: the caller must call Abandon.
 	Deadline time.Time
-	// Routing has the routing fields for the requests, if send does not set them.
+	// Routing has the routing fields for the requests, if Config.Send does not set them.
 	Routing Routing
 	// NeedsRevision makes a successful modification the last of its round. The response to a write, and to
-	// a repetition of its calls, has only the last revision. That revision is also below every later Tx.Seq.
+	// a repetition of its calls, has only the last revision. That revision is also below every later State.Seq.
 	NeedsRevision bool
-	// Apply changes the state and returns the call's result.
-	// The error ErrSkipped means that the modification is done.
+	// Apply changes the state and returns the call's result. It may run in several rounds. It must not modify
+	// the bytes of State.Value. See also ErrSkipped.
 	Apply func(state *State) (result []byte, err error)
 	// Finish receives the outcome. It is called once, and must not block.
 	Finish func(Outcome)
 	// Span is that of the call, or nil.
 	Span trace.Span
-	// ForClient means that a client has caused the call. client is set if this node has authenticated it.
+	// ForClient means that a client has caused the call. Client is set if this node has authenticated it.
 	ForClient bool
 	Client    *access.Client
 
 	stage stage
 	round *round
-	// abandonErr is set if abandon has interrupted the round.
+	// abandonErr is set if Abandon has interrupted the round.
 	abandonErr error
-	// ApplyErr is the error of apply in the current round.
+	// applyErr is the error of Apply in the current round.
 	applyErr error
-	// changesKey and addsData describe the effect of apply in the current round.
+	// changesKey and addsData describe the effect of Apply in the current round.
 	changesKey, addsData bool
 	// screened means that the primary has found no reason to refuse the call.
 	screened bool
@@ -138,17 +125,19 @@ func (r Routing) request() protocol.Request {
 	return protocol.Request{Partition: r.Partition, PartitionCount: r.Count, TopologyVersion: r.TopologyVersion}
 }
 
+// ErrSkipped is the error with which Modification.Apply leaves its round. It must first call Combiner.Finish or
+// Combiner.Abandon.
 var ErrSkipped = errors.New("the modification was skipped")
 
 // Outcome is the result of a modification. At most one of its errors is set.
 type Outcome struct {
 	// Response has the status. If that is StatusOK or StatusDuplicate, it also has Result and Revision.
 	Response protocol.Response
-	// ApplyErr is the error of apply. The primary has confirmed that the state that caused it was current.
+	// ApplyErr is the error of Apply. The primary has confirmed that the state that caused it was current.
 	ApplyErr error
-	// SendErr is the error of send.
+	// SendErr is the error of Config.Send.
 	SendErr error
-	// abandonErr is the reason for abandon. The status is then StatusUnknown or StatusOverloaded.
+	// abandonErr is the reason for Abandon. The status is then StatusUnknown or StatusOverloaded.
 	abandonErr error
 }
 
@@ -162,7 +151,7 @@ type round struct {
 	cancel  context.CancelCauseFunc
 }
 
-// Enqueue starts a modification. It reports false if the router is closed.
+// Enqueue starts a modification. If Config.Spawn fails, it reports false and never calls m.Finish.
 func (c *Combiner) Enqueue(m *Modification) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,7 +164,7 @@ func (c *Combiner) Enqueue(m *Modification) bool {
 }
 
 // Abandon finishes a modification promptly, because its caller has left. If no other caller waits for
-// its round, abandon interrupts the round instead, so that the outcome is as precise as possible.
+// its round, Abandon interrupts the round instead, so that the outcome is as precise as possible.
 func (c *Combiner) Abandon(m *Modification, reason error) {
 	c.mu.Lock()
 	if m.stage != stageDone && m.round != nil && m.round.active == 1 && m.round.sending {
@@ -218,6 +207,7 @@ func (c *Combiner) markDone(m *Modification) bool {
 	return true
 }
 
+// Finish passes an outcome to m.Finish, unless the modification is done already.
 func (c *Combiner) Finish(m *Modification, outcome Outcome) {
 	c.mu.Lock()
 	wasActive := c.markDone(m)
@@ -247,7 +237,7 @@ func (c *Combiner) run(key protocol.Key) {
 	}
 }
 
-// AwaitIdle waits until no round runs. It reports false if ctx is done first.
+// AwaitIdle waits until no round runs. It reports false if ctx is done first. Only one goroutine may wait.
 func (c *Combiner) AwaitIdle(ctx context.Context) bool {
 	for {
 		c.mu.Lock()

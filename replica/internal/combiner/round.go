@@ -49,7 +49,7 @@ func (c *Combiner) runRound(ctx context.Context, key protocol.Key, r *round) {
 }
 
 // mayBeRefused reports whether the primary may refuse a write because of the call alone. A call has an epoch
-// if another router has sent it. The other calls get theirs from send, so they cannot be stale.
+// if another router has sent it. The other calls get theirs from Config.Send, so they cannot be stale.
 func mayBeRefused(call *protocol.Call) bool {
 	return call.Epoch != 0 || call.IdempotencyKey != "" || call.Fence.Epoch != 0
 }
@@ -161,7 +161,7 @@ func (c *Combiner) reserveValue(r *round, bytes int64) (*access.Client, bool) {
 	return nil, false
 }
 
-// NewLockID returns a value for protocol.Request.LockID.
+// NewLockID returns a random value for protocol.Request.LockID.
 func NewLockID() uint64 {
 	return rand.Uint64() //#nosec G404 -- the lock is advisory
 }
@@ -187,7 +187,7 @@ func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64
 func (c *Combiner) distribute(applied []*Modification, calls []protocol.Call, write Outcome) {
 	response := &write.Response
 	status := response.Status
-	// If send has retried the write, finding one of its calls in the log means that the whole write is there.
+	// If Config.Send has retried the write, finding one of its calls in the log means that all of it is there.
 	if write.SendErr == nil && response.Retried && calls[0].Attempt > applied[0].Call.Attempt {
 		status = protocol.StatusOK
 	}

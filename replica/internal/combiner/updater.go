@@ -37,7 +37,8 @@ type Update struct {
 
 // Update changes a key atomically with apply, which may run several times. The result of apply is remembered with
 // the idempotency key. A successful response has StatusOK, or StatusDuplicate and the result of the earlier call.
-// After any error other than ErrUnknown and ErrAlreadyApplied, the call has had no effect.
+// After any error other than ErrUnknown and ErrAlreadyApplied, the call has had no effect. A panic in apply becomes
+// ErrPanicked.
 func (u *Updater) Update(
 	ctx context.Context, update Update, apply func(*State) (result []byte, err error),
 ) (protocol.Response, error) {

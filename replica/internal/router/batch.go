@@ -20,9 +20,10 @@ const (
 )
 
 // Batch runs the requests of a call that concerns many keys, and collects their errors.
+// Call Failed and Err only after the other methods have returned.
 type Batch struct {
 	router *Router
-	// verify, if set, must succeed for one key of a partition before the partition gets a request.
+	// Verify, if set, must succeed for one key of a partition before the partition gets a request.
 	// An unreachable primary therefore fails only its own keys.
 	Verify func(ctx context.Context, name string) error
 
@@ -105,6 +106,7 @@ func forEachShard[T any](
 }
 
 // WriteMutations applies unconditional mutations with distinct keys of one table. Each must be valid.
+// They are not atomic: each key has its own outcome, which Err reports.
 func (b *Batch) WriteMutations(ctx context.Context, mutations []protocol.Mutation) {
 	forEachShard(ctx, b, mutations, mutationName, func(target Shard, group []protocol.Mutation) {
 		for len(group) > 0 {
@@ -140,7 +142,7 @@ func (b *Batch) writeToShard(ctx context.Context, target Shard, call protocol.Ca
 	}
 }
 
-// ReadKeys calls found concurrently for the keys that exist.
+// ReadKeys reads keys of one table from their primaries. It calls found concurrently for those that exist.
 func (b *Batch) ReadKeys(ctx context.Context, keys []protocol.Key, found func(string, *protocol.Record)) {
 	nameOf := func(key *protocol.Key) string { return key.Name }
 	forEachShard(ctx, b, keys, nameOf, func(target Shard, group []protocol.Key) {

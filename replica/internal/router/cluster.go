@@ -32,7 +32,9 @@ type Cluster interface {
 type Routes interface {
 	// ClusterID returns the same value in all routes of one Cluster.
 	ClusterID() string
+	// Version increases with each change of the topology.
 	Version() uint64
+	// PartitionCount returns the number of partitions. Only a split changes it.
 	PartitionCount() int
 	// Locate returns the partition of a table key.
 	Locate(name string) int
@@ -85,7 +87,8 @@ func (c nodeCluster) Diagnose() error {
 		return errors.New("this node has not joined a cluster yet: call Start and WaitReady first")
 	}
 	if n := t.NodeWithoutStore(topology.TableStore); n != nil {
-		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it", tableerr.ErrUnknownTable, n.ID)
+		return fmt.Errorf("%w: node %s declares no tables: update its program or remove it",
+			tableerr.ErrUnknownTable, n.ID)
 	}
 	if !c.node.HasQuorum() {
 		return errNoQuorum

@@ -41,7 +41,7 @@ const (
 	StepGiveUp
 )
 
-// Exchange is the state of one request across its attempts.
+// Exchange is the state of one request across its attempts. It is not safe for concurrent use.
 type Exchange struct {
 	router   *Router
 	target   Shard
@@ -237,7 +237,8 @@ func (x *Exchange) mayHaveApplied() bool {
 	return x.request.Op == protocol.OpMethod || len(w.Mutations) > 0 || slices.ContainsFunc(w.Calls, isRemembered)
 }
 
-// GiveUp returns the error of the exchange. reason is what has interrupted it, or nil.
+// GiveUp returns the error of the exchange, which matches either ErrUnknown or ErrUnavailable, and reports it to
+// Config.OnGiveUp. reason is what has interrupted the exchange. It may be nil after a failed attempt.
 func (x *Exchange) GiveUp(reason error) error {
 	err := tableerr.Outcome(x.mayHaveApplied(), x.router.Explain(x.cause, reason))
 	if x.router.onGiveUp != nil {

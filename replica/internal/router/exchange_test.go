@@ -54,7 +54,7 @@ func (c *scriptedCluster) dial(_ context.Context, node, _ string) (net.Conn, err
 	return near, nil
 }
 
-// New returns a router with a Pool. The test closes it.
+// newRouter returns a router with a Pool. The test closes it.
 func (c *scriptedCluster) newRouter(t *testing.T) *Router {
 	group := tasks.NewGroup(client.ErrClosed)
 	t.Cleanup(group.Close)
@@ -198,7 +198,8 @@ func TestRefusedWrites_AreRetriedForTheDocumentedTime(t *testing.T) {
 			started := time.Now()
 			err := c.callMethod(t)
 			took := time.Since(started)
-			if !errors.Is(err, test.want) || errors.Is(err, tableerr.ErrUnavailable) == errors.Is(err, tableerr.ErrUnknown) {
+			hasOneOutcome := errors.Is(err, tableerr.ErrUnavailable) != errors.Is(err, tableerr.ErrUnknown)
+			if !errors.Is(err, test.want) || !hasOneOutcome {
 				t.Errorf("got the error %v, want %v and one outcome", err, test.want)
 			}
 			if took < test.duration || took > test.duration+500*time.Millisecond {

@@ -57,7 +57,7 @@ func laneOf(request *protocol.Request) int {
 	return lane
 }
 
-// PoolConfig holds the dependencies of a Pool.
+// PoolConfig holds the dependencies of a Pool. Cluster, Dial and Tasks are required.
 type PoolConfig struct {
 	Cluster Cluster
 	// Dial opens a stream with the given protocol to a node.

@@ -172,7 +172,7 @@ func (r *Router) NewCallID() (id protocol.CallID) {
 	return id
 }
 
-// Routes returns the latest routes. It waits for the first ones.
+// Routes returns the latest routes. It waits for the first ones, and returns ErrUnavailable if that fails.
 func (r *Router) Routes(ctx context.Context) (Routes, error) {
 	routes := r.cluster.Routes()
 	if routes == nil {
@@ -188,7 +188,7 @@ func (r *Router) Routes(ctx context.Context) (Routes, error) {
 	return routes, nil
 }
 
-// SendByKey sends a request to the partition of a key. See SendToShard.
+// SendByKey sends a request to the partition of a key, like SendToShard. It follows splits itself.
 func (r *Router) SendByKey(
 	ctx context.Context, name string, request *protocol.Request, response *protocol.Response,
 ) error {
@@ -218,7 +218,8 @@ func (r *Router) SendToShard(
 	return x.run(ctx)
 }
 
-// Pause waits for the delay, or until the routes change.
+// Pause waits for the delay, or until the routes differ from used, ctx is done, or the tasks are closed.
+// If the delay would end just before the deadline of ctx, it waits only for the other events.
 func (r *Router) Pause(ctx context.Context, used Routes, delay time.Duration) {
 	r.mu.Lock()
 	routesChanged := r.routesChanged
@@ -258,8 +259,8 @@ func (r *Router) sendToNode(
 	return r.transport.Send(ctx, node, request, response)
 }
 
-// Explain combines the problem of the cluster, the last failure and the reason for an interruption.
-// The last two may be nil, but not both.
+// Explain returns an error that wraps the result of Cluster.Diagnose, the cause of the last failure, and the reason
+// for an interruption. Either argument may be nil, but not both.
 func (r *Router) Explain(cause, reason error) error {
 	var problem error
 	if !errors.Is(reason, context.Canceled) && r.tasks.Err() == nil {

@@ -23,7 +23,7 @@ const (
 	scanBufferBytes = 32 << 20
 	// maxPagesInFlight limits the concurrent requests of a scan.
 	maxPagesInFlight = 16
-	// FirstPageRecords is small, so that a caller who stops early fetches little. Later pages grow.
+	// FirstPageRecords limits the first page of a scan, so that a caller who stops early fetches little.
 	FirstPageRecords = 128
 	// scanStreamBytes is the memory of a scan for each partition, without its pages.
 	scanStreamBytes = 128
@@ -36,7 +36,8 @@ func (r *Router) Scan(
 ) iter.Seq2[*protocol.Record, error] {
 	return func(yield func(*protocol.Record, error) bool) {
 		if keys.Limit < 0 {
-			yield(nil, fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none", tableerr.ErrInvalid, keys.Limit))
+			yield(nil, fmt.Errorf("%w: the limit is %d: use a positive number, or 0 for none",
+				tableerr.ErrInvalid, keys.Limit))
 			return
 		}
 		s := scanner{router: r, keys: keys, timeout: timeout, remaining: cmp.Or(keys.Limit, math.MaxInt)}

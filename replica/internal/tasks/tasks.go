@@ -17,7 +17,7 @@ type Group struct {
 	running sync.WaitGroup
 }
 
-// NewGroup returns an empty group. Err returns closedErr after Close.
+// NewGroup returns an empty group. After Close, Err returns closedErr, which must not be nil.
 func NewGroup(closedErr error) *Group {
 	g := &Group{closedErr: closedErr}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -36,6 +36,7 @@ func (g *Group) Err() error {
 }
 
 // Go runs a task on a new goroutine. It reports false, and runs nothing, if the group is closed.
+// The task must return promptly once Context is canceled.
 func (g *Group) Go(task func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
