@@ -355,7 +355,9 @@ func (l *combiningLab) checkFullDisk() {
 		actions := []string{"refuse", "delete", ""}
 		want := []error{errRefusedByTest, nil, ErrFull}
 		l.inOneRound(modify, key, len(actions), func(i int) {
-			_, err := modify(l.ctx, key, func(n *int, state *KeyState) error { return incrementAndAct(n, state, actions[i]) })
+			_, err := modify(l.ctx, key, func(n *int, state *KeyState) error {
+				return incrementAndAct(n, state, actions[i])
+			})
 			wantError(l.T, err, want[i])
 		})
 	}
