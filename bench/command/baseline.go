@@ -35,20 +35,33 @@ func (c comparison) run(ctx context.Context, env *Env) error {
 		return errors.New("this binary has no build information: build it with go build")
 	}
 	env.Logf("building the harness on commit %s", c.commit)
-	baseline, err := buildBaseline(ctx, root, c.commit, strings.TrimPrefix(info.Path, rootModule))
+	baseline, err := buildBaseline(ctx, env, root, c.commit, strings.TrimPrefix(info.Path, rootModule))
 	if err != nil {
 		return err
 	}
 	return c.alternate(ctx, env, baseline, current)
 }
 
-// buildBaseline exports a commit to root/bin/baseline, replaces its lab and bench directories with
-// the current ones, and builds the main package in mainDir. It returns the path of the binary.
-func buildBaseline(ctx context.Context, root, commit, mainDir string) (string, error) {
+// buildBaseline builds the main package in mainDir on a commit, and returns the path of the binary. It prefers the
+// current harness, so that only the library differs. If that does not compile against the commit's API, it builds the
+// commit's own harness, and notes that in the report.
+func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) (string, error) {
 	hash, err := runTool(ctx, root, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
 		return "", fmt.Errorf("unknown commit %q: check the name, or fetch the history: %w", commit, err)
 	}
+	binary, err := buildCommit(ctx, root, hash, mainDir, "lab", "bench")
+	if err == nil || ctx.Err() != nil {
+		return binary, err
+	}
+	env.Logf("%v\nbuilding the commit's own harness instead", err)
+	env.Report.Note("The baseline ran its own harness, because the current one does not compile on commit %s.", commit)
+	return buildCommit(ctx, root, hash, mainDir)
+}
+
+// buildCommit exports a commit to root/bin/baseline, replaces the directories in currentDirs with their
+// current contents, and builds the main package in mainDir. It returns the path of the binary.
+func buildCommit(ctx context.Context, root, hash, mainDir string, currentDirs ...string) (string, error) {
 	dir := filepath.Join(root, "bin", "baseline", hash[:12])
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "bin"), 0o750)); err != nil {
 		return "", err
@@ -57,15 +70,11 @@ func buildBaseline(ctx context.Context, root, commit, mainDir string) (string, e
 	binary := filepath.Join(dir, "bin", "bench")
 	steps := [][]string{
 		{"git", "archive", "--output", archive, hash},
-		{"tar", "-x", "-f", archive, "-C", dir, "--anchored", "--exclude=lab", "--exclude=bench"},
-		{"cp", "-R", "lab", "bench", dir},
+		{"tar", "-x", "-f", archive, "-C", dir},
 		{"ln", "-s", filepath.Join(root, "bin", "peers"), filepath.Join(dir, "bin")}, // the peers' servers
 	}
-	overrides, _ := os.ReadDir(filepath.Join(root, "bench", "baseline")) // the directory is optional
-	for _, override := range overrides {
-		if strings.HasPrefix(hash, override.Name()) {
-			steps = append(steps, []string{"cp", "-R", "bench/baseline/" + override.Name() + "/.", dir})
-		}
+	for _, name := range currentDirs {
+		steps = append(steps, []string{"rm", "-rf", filepath.Join(dir, name)}, []string{"cp", "-R", name, dir})
 	}
 	// -mod=mod adds the dependencies that only the commit has. Without -trimpath, cluster.Root
 	// returns the exported tree, so the node programs are built there too.
@@ -75,7 +84,7 @@ func buildBaseline(ctx context.Context, root, commit, mainDir string) (string, e
 	})
 	for _, step := range steps {
 		if _, err := runTool(ctx, root, step...); err != nil {
-			return "", fmt.Errorf("build the harness on commit %s: %w", commit, err)
+			return "", fmt.Errorf("build the harness on commit %.12s: %w", hash, err)
 		}
 	}
 	return binary, nil

@@ -23,7 +23,7 @@ func writeFiles(t *testing.T, root string, files map[string]string) {
 	}
 }
 
-func TestBuildBaseline_CombinesOldLibraryWithCurrentHarness(t *testing.T) {
+func TestBuildBaseline_UsesCurrentHarnessIfItCompiles(t *testing.T) {
 	root := t.TempDir()
 	run := func(args ...string) string {
 		t.Helper()
@@ -34,32 +34,39 @@ func TestBuildBaseline_CombinesOldLibraryWithCurrentHarness(t *testing.T) {
 		return output
 	}
 	writeFiles(t, root, map[string]string{
-		"go.mod":           "module library\ngo 1.26\n",
-		"library.go":       `package library; const Version = "old"`,
-		"lab/lab.go":       `package lab; const Version = "old"`,
-		"bench/removed.go": "package removed",
+		"go.mod":     "module library\ngo 1.26\n",
+		"library.go": `package library; const Version = "old"`,
+		"lab/lab.go": `package lab; const Version = "old"`,
+		"bench/removed.go": `package main; import ("fmt"; "library"; "library/lab")
+			func main() { fmt.Println(library.Version, lab.Version) }`,
 	})
 	run("git", "init")
 	run("git", "add", ".")
 	run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--no-gpg-sign", "-m", "old")
 	run("git", "rm", "bench/removed.go")
-	override := "bench/baseline/" + run("git", "rev-parse", "--short", "HEAD") + "/bench/api.go"
 	writeFiles(t, root, map[string]string{
-		"library.go":   `package library; const Version = "new"`,
-		"lab/lab.go":   `package lab; const Version = "new"`,
-		"bench/api.go": `package main; const api = "new"`,
-		override:       `package main; const api = "override"`,
-		"bench/main.go": `package main; import ("fmt"; "library"; "library/lab")
-			func main() { fmt.Println(library.Version, lab.Version, api) }`,
+		"library.go": `package library; const Version, Added = "new", "new"`,
+		"lab/lab.go": `package lab; const Version = "new"`,
 	})
-	binary, err := buildBaseline(t.Context(), root, "HEAD", "bench")
-	if err != nil {
-		t.Fatal(err)
+	env := &Env{Logf: t.Logf}
+	for name, want := range map[string]string{"Version": "old new", "Added": "old old"} {
+		writeFiles(t, root, map[string]string{
+			"bench/main.go": `package main; import ("fmt"; "library"; "library/lab")
+				func main() { fmt.Println(library.` + name + `, lab.Version) }`,
+		})
+		env.Report = report.New("test")
+		binary, err := buildBaseline(t.Context(), env, root, "HEAD", "bench")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := run(binary); got != want {
+			t.Errorf("with library.%s, the binary printed %q, want %q", name, got, want)
+		}
+		if noted := strings.Contains(env.Report.String(), "its own harness"); noted != (name == "Added") {
+			t.Errorf("with library.%s, the report is:\n%s", name, env.Report)
+		}
 	}
-	if got, want := run(binary), "old new override"; got != want {
-		t.Errorf("the binary printed %q, want %q", got, want)
-	}
-	_, err = buildBaseline(t.Context(), root, "absent", "bench")
+	_, err := buildBaseline(t.Context(), env, root, "absent", "bench")
 	if err == nil || !strings.Contains(err.Error(), `unknown commit "absent"`) {
 		t.Errorf("error for an unknown commit: %v", err)
 	}
