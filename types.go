@@ -93,6 +93,7 @@ const (
 //   - Move *Move: the move in progress, or nil.
 //   - Lost bool: all replicas are gone, and an operator has allowed an empty restart.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
+//   - TransfersTables bool: the partition is offline until its future primary has received the newest tables.
 //   - Version uint64: the Raft index of the partition's last change.
 type Partition = topology.Partition
 

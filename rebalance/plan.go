@@ -81,7 +81,7 @@ func planFailover(in *Input, out *Output) []fsm.Command {
 func planPromotions(in *Input, out *Output) []fsm.Command {
 	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
-		if p.Primary != "" || fsm.PendingTableTransfer(in.Topology, p) != (fsm.TableTransfer{}) {
+		if p.Primary != "" || fsm.AwaitsTableTransfer(in.Topology, p) {
 			continue
 		}
 		if node := primaryAfterDataLoss(in, p, out); node != "" {

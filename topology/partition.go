@@ -161,6 +161,9 @@ type Partition struct {
 	// Losses counts possible data losses: the times that an empty or out-of-sync replica became the primary of a
 	// partition that already had data.
 	Losses uint64 `json:",omitempty"`
+	// TransfersTables reports whether the partition is offline until one in-sync replica has sent its tables to the
+	// other, which has the newest application data. See Replica.TablePosition.
+	TransfersTables bool `json:",omitempty"`
 	// Version is the Raft index of the last change to this partition.
 	Version uint64
 

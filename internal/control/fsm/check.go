@@ -133,6 +133,9 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 			report("%s is leaving without a move in the settle stage", r.Node)
 		}
 	}
+	if p.TransfersTables && (p.Primary != "" || p.InSync() > 2) {
+		report("transfers tables, but has a primary or more than two in-sync replicas")
+	}
 	if p.Lost && len(p.Replicas) != 0 {
 		report("marked as lost, but has replicas")
 	}

@@ -22,6 +22,7 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	p.Primary = nodeID
 	p.PrimaryIncarnation = d.next.Node(nodeID).Incarnation
 	// Positions are needed only while the partition is offline.
+	p.TransfersTables = false
 	for i := range p.Replicas {
 		clearPositions(&p.Replicas[i])
 	}
@@ -89,13 +90,16 @@ type onlineOptions struct {
 // replicas have reported their positions. The most advanced replica becomes the primary, and the others copy from it.
 func (d *draft) tryBringOnline(p *topology.Partition, opts onlineOptions) {
 	activeInSync := d.next.ActiveInSync(p)
-	awaited := isAwaited(&d.next)
-	if activeInSync > 0 && p.InSync() > 1 && slices.ContainsFunc(p.Replicas, awaited) && !opts.skipWait {
+	awaitsReplica := slices.ContainsFunc(p.Replicas, isAwaited(&d.next))
+	if (activeInSync > 0 && p.InSync() > 1 && awaitsReplica && !opts.skipWait) || AwaitsTableTransfer(&d.next, p) {
 		return
 	}
-	if neededTableTransfer(&d.next, p) != (TableTransfer{}) {
-		d.restartCopies(p, awaited) // The transfer starts when no replica is awaited.
+	if transfer := neededTableTransfer(&d.next, p); transfer != (TableTransfer{}) {
+		d.startTableTransfer(p, transfer)
 		return
+	}
+	if p.TransfersTables && activeInSync == 1 {
+		p.Losses++ // The other replica of the transfer has newer data of one kind.
 	}
 	d.electPrimary(p, opts.allowUnclean)
 	if activeInSync == 0 || p.Primary == "" {
@@ -121,6 +125,7 @@ func (d *draft) demoteDownReplicas(p *topology.Partition) {
 func (d *draft) makeOnlyInSync(p *topology.Partition, nodeID string) {
 	if p.Replica(nodeID).State != topology.ReplicaInSync {
 		p.Losses++
+		p.TransfersTables = false // The loss counts only once.
 	}
 	d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaInSync })
 	r := p.Replica(nodeID)

@@ -14,13 +14,16 @@ import (
 // disk that was restored from a backup. All replicas copy both kinds of data from the new primary, so electing either
 // of the two could discard acknowledged writes. The partition therefore stays offline for these steps:
 //
-//  1. Each in-sync replica reports both positions. If the wait for one ends, it becomes a learner.
-//  2. The replica with the newest tables sends them to the replica with the newest application data. The tables
+//  1. Each in-sync replica reports both positions, or the wait for it ends.
+//  2. startTableTransfer reduces the in-sync set to those two replicas, and sets Partition.TransfersTables.
+//  3. The replica with the newest tables sends them to the replica with the newest application data. The tables
 //     move, because the application's hooks can copy only from a primary.
-//  3. The receiver reports its positions again. It is now the newest in both, and wins the election.
+//  4. The receiver reports its positions again. It is now the newest in both, and wins the election.
 //
-// The transfer has no state of its own: every node derives it from the reported positions. If one of the two nodes
-// fails, the election continues without it, as it does without a replica that never returns.
+// Invariant: after step 2, the new primary has the data of both replicas, or Partition.Losses increases.
+//
+// Together the two replicas are the last complete copy. If one fails, the partition waits for it as for a last in-sync
+// replica. It reports again when it returns, and every node derives the remaining transfer from the positions.
 
 // positions are the last writes in the two kinds of data of a replica. A kind that the program lacks is empty.
 type positions struct{ application, tables topology.Position }
@@ -77,7 +80,7 @@ type TableTransfer struct {
 
 // PendingTableTransfer returns the transfer that p waits for, or the zero value if there is none.
 func PendingTableTransfer(t *topology.Topology, p *topology.Partition) TableTransfer {
-	if p.Primary != "" || slices.ContainsFunc(p.Replicas, isAwaited(t)) {
+	if !p.TransfersTables || slices.ContainsFunc(p.Replicas, isAwaited(t)) {
 		return TableTransfer{}
 	}
 	return neededTableTransfer(t, p)
@@ -91,6 +94,31 @@ func neededTableTransfer(t *topology.Topology, p *topology.Partition) TableTrans
 		return TableTransfer{}
 	}
 	return TableTransfer{From: from, To: to, Position: source.tables}
+}
+
+// startTableTransfer makes p wait for a transfer. The new sessions make both replicas ignore the messages and
+// snapshots that are still in flight from an earlier primary or transfer.
+func (d *draft) startTableTransfer(p *topology.Partition, transfer TableTransfer) {
+	d.restartCopies(p, func(r topology.Replica) bool {
+		return r.State == topology.ReplicaInSync && r.Node != transfer.From && r.Node != transfer.To
+	})
+	p.Replica(transfer.From).Session = d.index
+	p.Replica(transfer.To).Session = d.index
+	p.TransfersTables = true
+}
+
+// AwaitsTableTransfer reports whether p must stay offline for a transfer, or for one of its two replicas.
+func AwaitsTableTransfer(t *topology.Topology, p *topology.Partition) bool {
+	if !p.TransfersTables || p.InSync() < 2 {
+		return false
+	}
+	for _, r := range p.Replicas {
+		mayGiveUp := !t.Active(r.Node) && (t.Config.AllowUncleanPromotion || t.Node(r.Node).Volatile)
+		if isAwaited(t)(r) && mayGiveUp {
+			return false
+		}
+	}
+	return slices.ContainsFunc(p.Replicas, isAwaited(t)) || neededTableTransfer(t, p) != (TableTransfer{})
 }
 
 // AwaitsPositions reports whether p waits for a ReportPositions command from an active node.
