@@ -112,11 +112,11 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 
 func (e *Engine) startStaleRead(op *Operation) {
 	p := op.partition
-	own := e.topology.Partitions[p.index].Replica(e.config.NodeID)
+	assignment := e.topology.Partitions[p.index]
+	own := assignment.Replica(e.config.NodeID)
 	inSync := p.state == partitionActive && own != nil && own.State == topology.ReplicaInSync
-	// The source of a transfer applies entries that another failure could still discard.
-	isSource := e.pendingTransfer(p).From == e.config.NodeID
-	if !inSync || isSource || p.applied.Compare(op.Request.After) < 0 {
+	// A transfer applies entries that the election could still discard.
+	if !inSync || assignment.TransfersTables || p.applied.Compare(op.Request.After) < 0 {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}

@@ -188,6 +188,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 			b = e.appendPrimaryMessage(b, p, peer)
 		default:
 			b = appendFollowerMessages(b, p, node)
+			b = e.appendTailMessage(b, p, peer)
 		}
 	}
 	if len(b) == start+1 {

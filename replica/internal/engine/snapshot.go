@@ -79,7 +79,7 @@ func (e *Engine) SnapshotWanted(s *OutgoingSnapshot) bool {
 	p := e.partition(s.Partition)
 	if p != nil && s.member == nil {
 		transfer := e.pendingTransfer(p)
-		return transfer.From == e.config.NodeID && transfer.To == s.Node
+		return p.transfer.snapshot == s && transfer.From == e.config.NodeID && transfer.To == s.Node
 	}
 	return p != nil && p.primary != nil && p.primary.member(s.Node) == s.member
 }

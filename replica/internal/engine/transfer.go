@@ -4,14 +4,39 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
-// transferState is the state of a replica that sends its data to the future primary of an offline partition.
-// Package fsm explains why an election can need that.
+// Transfers before an election
+//
+// An offline partition can need its newest tables on another replica before it elects that one; package fsm explains
+// why. The sender repeats its attempts for as long as the topology names the transfer. It needs no acknowledgements,
+// because the receiver reports its new position to the cluster.
+//
+//  1. Usually the receiver lacks only the writes that were in flight. The sender appends this tail to the receiver's
+//     log as a primary would, but commits nothing.
+//  2. If the logs differ by more, or the tail does not arrive, the sender sends a snapshot. A snapshot has only applied
+//     entries, so the sender first commits its whole log, as it would if it became the primary.
+//
+// Invariants:
+//
+//   - Both replicas have sessions that no primary has seen. They accept nothing from an earlier primary, and
+//     acknowledge nothing to it.
+//   - Neither serves stale reads, because an operator can still promote a replica that lacks the entries of step 2.
+//     The sender then conflicts with the new primary, and receives a snapshot.
+
+// maxTailAttempts is how often the sender tries step 1. A receiver with a full log can take only a snapshot.
+const maxTailAttempts = 8
+
+// transferState is the state of the sender.
 type transferState struct {
-	// snapshot is in flight, or nil. The next one does not start before the uptime retryAt.
+	// The next attempt does not start before the uptime retryAt.
+	retryAt      time.Duration
+	tailAttempts int
+	// sent is the position after which the next message of the tail starts, or nil if none is due.
+	sent *replog.Position
+	// snapshot is in flight, or nil.
 	snapshot *OutgoingSnapshot
-	retryAt  time.Duration
 }
 
 // pendingTransfer returns the transfer that a partition waits for, or the zero value.
@@ -22,22 +47,32 @@ func (e *Engine) pendingTransfer(p *partition) fsm.TableTransfer {
 	return fsm.PendingTableTransfer(e.topology, e.topology.Partitions[p.index])
 }
 
-// continueTransfer sends snapshots for as long as the topology names this replica as the source of a transfer.
-//
-// A snapshot has only applied entries, and the replica does not know which of its last entries were acknowledged.
-// It commits all of them, as it would if it became the primary: no in-sync replica has a newer log. If a replica with
-// an older log wins after another failure, this one conflicts with it and receives a snapshot.
+// continueTransfer starts the next attempt, if this replica is the sender of a transfer.
 func (e *Engine) continueTransfer(p *partition) {
 	transfer := e.pendingTransfer(p)
 	if transfer.From != e.config.NodeID || p.state != partitionActive {
+		p.transfer = transferState{}
 		return
 	}
-	p.replica.CommitAll()
-	e.scheduleWork(p)
-	if p.applied.Index < p.lastIndex() || p.transfer.snapshot != nil || e.uptime < p.transfer.retryAt {
+	if p.transfer.snapshot != nil || e.uptime < p.transfer.retryAt {
 		return
 	}
 	target := e.topology.Partitions[p.index].Replica(transfer.To)
+	end := replog.Position{Epoch: target.TablePosition.Epoch, Index: target.TablePosition.Sequence}
+	lacksOnlyTail := p.log().Has(end) && p.log().Bytes(end.Index, p.lastIndex()) <= e.config.maxProposedBytes()
+	if lacksOnlyTail && p.transfer.tailAttempts < maxTailAttempts {
+		p.transfer.tailAttempts++
+		p.transfer.retryAt = e.uptime + snapshotRetryInterval
+		p.transfer.sent = &end
+		e.scheduleMessage(p, transfer.To)
+		return
+	}
+
+	p.replica.CommitAll()
+	e.scheduleWork(p)
+	if p.applied.Index < p.lastIndex() {
+		return
+	}
 	p.transfer.snapshot = &OutgoingSnapshot{
 		SnapshotHeader: SnapshotHeader{Partition: p.index, Session: e.session(target), Span: e.layout.span(p.index)},
 		Node:           transfer.To,
@@ -45,7 +80,26 @@ func (e *Engine) continueTransfer(p *partition) {
 	e.effects.Snapshots = append(e.effects.Snapshots, p.transfer.snapshot)
 }
 
-// acceptsTransfer reports whether a snapshot advances the target of a transfer. It may be from an earlier epoch.
+// appendTailMessage appends the next message of the tail to b, if one is due for the peer.
+func (e *Engine) appendTailMessage(b []byte, p *partition, peer *peer) []byte {
+	sent := p.transfer.sent
+	if sent == nil || e.pendingTransfer(p).To != peer.id || !p.log().Has(*sent) {
+		return b
+	}
+	assignment := e.topology.Partitions[p.index]
+	message := replog.Append{
+		Epoch: assignment.Epoch, Session: e.session(assignment.Replica(peer.id)),
+		Prev: *sent, Entries: p.log().Entries(sent.Index, p.lastIndex(), e.config.quantumBytes()),
+	}
+	p.transfer.sent = nil
+	if through := sent.Index + uint64(len(message.Entries)); through < p.lastIndex() {
+		p.transfer.sent = new(p.log().At(through))
+		peer.pending.push(p.index)
+	}
+	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
+}
+
+// acceptsTransfer reports whether a snapshot advances the receiver of a transfer. It may be from an earlier epoch.
 func (e *Engine) acceptsTransfer(p *partition, s *IncomingSnapshot) bool {
 	return e.pendingTransfer(p).To == e.config.NodeID && s.Session == p.replica.Session() &&
 		s.state.Compare(p.log().Last()) > 0

@@ -186,10 +186,7 @@ func (r *Replica) Restore(position Position) {
 	r.written = position.Index
 	r.stored = position.Index
 	r.commit = position.Index
-	r.verified = 0
-	if position.Epoch == r.epoch {
-		r.verified = position.Index
-	}
+	r.verified = position.Index
 }
 
 // CommitAll declares the whole log committed. The caller must know that from the topology.

@@ -28,6 +28,8 @@ type control struct {
 	noQuorumUntil time.Duration
 	// keepRoles stops the planner from moving the roles of impaired nodes.
 	keepRoles bool
+	// newestStorage has the highest OnPosition. It is nil if the program has only tables.
+	newestStorage *machine
 }
 
 func describeTopology(t *topology.Topology) string {
@@ -181,9 +183,12 @@ func (p *process) report() {
 	}
 	for i, assignment := range p.view.Partitions {
 		if assignment.NeedsPosition(p.id) {
-			last := p.engine.Position(i)
-			positions := map[int]topology.Position{i: {Epoch: last.Epoch, Sequence: last.Index}}
-			p.propose(fsm.ReportPositions{Node: p.id, Incarnation: p.incarnation, Positions: positions})
+			p.reportPositions(i)
+		} else if transfer := fsm.PendingTableTransfer(p.view, assignment); transfer.To == p.id {
+			p.reportDue = true // A node polls until the tables have arrived.
+			if p.tablePosition(i).Compare(transfer.Position) >= 0 {
+				p.reportPositions(i)
+			}
 		}
 		move := assignment.Move
 		revoked := move != nil && move.Stage == topology.StageRevoke && move.From == p.id
@@ -193,6 +198,25 @@ func (p *process) report() {
 			})
 		}
 	}
+}
+
+func (p *process) tablePosition(partition int) topology.Position {
+	last := p.engine.Position(partition)
+	return topology.Position{Known: true, Epoch: last.Epoch, Sequence: last.Index}
+}
+
+func (p *process) reportPositions(partition int) {
+	positions := map[int]topology.Position{partition: p.tablePosition(partition)}
+	report := fsm.ReportPositions{Node: p.id, Incarnation: p.incarnation, Positions: positions}
+	if p.sim.newestStorage != nil {
+		var own topology.Position
+		if p.machine == p.sim.newestStorage {
+			own.Sequence = 1
+		}
+		report.Positions = map[int]topology.Position{partition: own}
+		report.TablePositions = positions
+	}
+	p.propose(report)
 }
 
 func (p *process) requestMembership(change engine.MembershipChange) {

@@ -146,6 +146,9 @@ func (s *simulation) checkInSyncDisks(partition int) {
 	if s.volatile || h.head.Index == 0 || h.head.Epoch < h.lossEpoch {
 		return
 	}
+	if s.topology.Partitions[partition].TransfersTables {
+		return // The receiver is behind. The check applies again to the topology that elects it.
+	}
 	for _, r := range s.topology.Partitions[partition].Replicas {
 		if r.State == topology.ReplicaInSync && h.disks[h.head.Position]&(1<<s.machine(r.Node).index) == 0 {
 			s.failf("p%d has committed %v, which the in-sync replica on %s lacks", partition, h.head.Position, r.Node)
@@ -430,7 +433,7 @@ func (s *simulation) checkRecovery(p *process) {
 	}
 	for i, assignment := range s.topology.Partitions {
 		r := assignment.Replica(p.id)
-		if r == nil || r.State != topology.ReplicaInSync {
+		if r == nil || r.State != topology.ReplicaInSync || assignment.TransfersTables {
 			continue
 		}
 		if last, head := p.engine.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {

@@ -164,6 +164,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		return
 	}
 	s.logf("%s sends a snapshot of p%d to %s", p.id, snapshot.Partition, snapshot.Node)
+	s.snapshots++
 	header := snapshot.AppendTo(nil)
 	receive := func() {
 		incoming, err := engine.NewIncomingSnapshot(header)
@@ -178,7 +179,8 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		}
 		assignment := receiver.view.Partitions[incoming.Partition]
 		session := max(assignment.Replica(receiver.id).Session, receiver.view.SplitAt)
-		if t.items.appliedPosition().Epoch < assignment.Epoch || incoming.Session != session {
+		isEarlier := t.items.appliedPosition().Epoch < assignment.Epoch && !assignment.TransfersTables
+		if isEarlier || incoming.Session != session {
 			s.failf("%s accepts a snapshot of p%d from an earlier epoch or session", receiver.id, incoming.Partition)
 		}
 	}

@@ -30,14 +30,19 @@ const (
 )
 
 func TestHistories_KeepAllGuarantees(t *testing.T) {
-	first, count := *firstFlag, *seedsFlag
+	runHistories(t, *seedsFlag, (*simulation).randomHistory)
+}
+
+func runHistories(t *testing.T, count uint64, history func(*simulation)) {
+	t.Helper()
+	first := *firstFlag
 	var trace io.Writer
 	if *seedFlag != 0 {
 		first, count, trace = *seedFlag, 1, os.Stdout
 	}
 	failures := 0
 	for seed := first; seed < first+count && failures < 10; seed++ {
-		if _, err := simulate(seed, trace, (*simulation).randomHistory); err != nil {
+		if _, err := simulate(seed, trace, history); err != nil {
 			failures++
 			t.Errorf("seed %d (rerun with -args -seed %[1]d): %v", seed, err)
 		}

@@ -58,6 +58,8 @@ type simulation struct {
 	// aimedCrashes is the probability of a crash right after a rotation, an install, a drop or a split.
 	aimedCrashes float64
 	notices      []notice
+	// snapshots counts the snapshots that were sent.
+	snapshots int
 }
 
 // notice is an engine.Notice with the epoch in which it was emitted.
