@@ -134,6 +134,9 @@ func (m *member) Ack(ctx context.Context, ack fsm.Ack) error {
 	if ack.Step == fsm.AckRevoked {
 		if m.tables != nil {
 			if err := m.tables.Drain(ctx, ack.Partition, m.topology().Version); err != nil {
+				if ctx.Err() == nil {
+					m.logger.Warn("draining the tables failed; retrying", "partition", ack.Partition, "error", err)
+				}
 				return err
 			}
 		}
