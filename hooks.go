@@ -58,6 +58,8 @@ func (c *ClusterKit) OnSplit(f func(ctx context.Context, s Split) error) {
 // position becomes the primary. A node that was restored from an old backup therefore cannot roll
 // the data back. Without this function, the first node that returns becomes the primary.
 // If the program also has tables, the new primary first receives the newest replica of those.
+// The election ignores a replica that has not reported 2 s after the first one has returned.
+// A returned node with durable tables has 30 s.
 //
 // A returning node calls the function for each partition that has no primary and for which the
 // node was in-sync. The function may block on disk reads. Register it before Start. A later

@@ -21,6 +21,8 @@ const (
 	// promotionDelay is how long an offline partition waits for an in-sync replica with newer data to
 	// return, before the planner promotes the best replica available.
 	promotionDelay = 2 * time.Second
+	// positionTimeout is how long an offline partition waits for the positions of a returned node that has tables.
+	positionTimeout = 30 * time.Second
 	// revokeTimeout is how long a primary may take to release its role before the move is aborted.
 	revokeTimeout = 10 * time.Second
 	// splitTimeout replaces revokeTimeout while partitions are being split. It is short because a split

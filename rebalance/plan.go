@@ -84,6 +84,9 @@ func planPromotions(in *Input, out *Output) []fsm.Command {
 		if p.Primary != "" || fsm.AwaitsTableTransfer(in.Topology, p) {
 			continue
 		}
+		if awaitsTablePosition(in, p, out) {
+			continue
+		}
 		if node := primaryAfterDataLoss(in, p, out); node != "" {
 			cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version, Node: node})
 			continue
@@ -100,6 +103,17 @@ func planPromotions(in *Input, out *Output) []fsm.Command {
 		}
 	}
 	return cmds
+}
+
+// awaitsTablePosition reports whether p should wait for a node with durable tables that has returned but has not
+// reported yet. The node reports them together with OnPosition, and a slow OnPosition must not let stale tables win.
+func awaitsTablePosition(in *Input, p *topology.Partition, out *Output) bool {
+	return slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
+		n := in.Topology.Node(r.Node)
+		hasTables := !n.Volatile && slices.Contains(n.Stores, topology.TableStore)
+		return hasTables && n.State == topology.NodeActive && p.NeedsPosition(n.ID) &&
+			!in.hasHeldFor(activeFact(n), positionTimeout, out)
+	})
 }
 
 // primaryAfterDataLoss handles an offline partition whose in-sync replicas were all on volatile nodes

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
@@ -24,6 +25,10 @@ type mixedCluster struct {
 	tableDirs [3]string
 	// disks is the program's own storage: a version for each node and partition. It survives restarts.
 	disks map[string]*[6]atomic.Uint64
+	// positionDelay is the duration of each call of OnPosition.
+	positionDelay time.Duration
+	// padding is a second table, on the node that has started last.
+	padding atomic.Pointer[replica.Table[[]byte]]
 }
 
 // mixedKeys is enough keys to reach every partition.
@@ -46,7 +51,11 @@ func (c *mixedCluster) must(err error) {
 
 func (c *mixedCluster) setUp(node *clusterkit.ClusterKit) *replica.Table[uint64] {
 	disk := c.disks[node.GetMyNodeID()]
-	node.OnPosition(func(partition int) (epoch, sequence uint64) { return 1, disk[partition].Load() })
+	delay := c.positionDelay
+	node.OnPosition(func(partition int) (epoch, sequence uint64) {
+		time.Sleep(delay)
+		return 1, disk[partition].Load()
+	})
 	node.OnTransition(func(_ context.Context, t clusterkit.Transition) error {
 		if t.After == clusterkit.RoleLearner && t.Primary != nil {
 			disk[t.Partition].Store(c.disks[t.Primary.ID][t.Partition].Load())
@@ -54,6 +63,7 @@ func (c *mixedCluster) setUp(node *clusterkit.ClusterKit) *replica.Table[uint64]
 		return nil
 	})
 	c.must(replica.Configure(node, replica.NodeOptions{LogBytes: 32 << 20}))
+	c.padding.Store(replica.New[[]byte](node, "padding", replica.Options{}))
 	return replica.New[uint64](node, "versions", replica.Options{})
 }
 
@@ -105,7 +115,11 @@ func (c *mixedCluster) checkVersion(nodes []int, want uint64) {
 
 func TestOwnStorage_FullRestartKeepsTheNewestOfBoth(t *testing.T) {
 	all := []int{0, 1, 2}
-	for name, test := range map[string]struct{ staleTables, staleStorage, returning []int }{
+	for name, test := range map[string]struct {
+		staleTables, staleStorage, returning []int
+		positionDelay                        time.Duration
+	}{
+		"slow OnPosition":           {staleTables: []int{0, 1}, returning: all, positionDelay: time.Second},
 		"stale storage":             {staleStorage: []int{0, 1}, returning: all},
 		"stale tables":              {staleTables: []int{0}, returning: all},
 		"newest on different nodes": {staleTables: []int{0}, staleStorage: []int{1, 2}, returning: all},
@@ -121,6 +135,7 @@ func TestOwnStorage_FullRestartKeepsTheNewestOfBoth(t *testing.T) {
 				c.Kill(all...)
 				restoreTables()
 				c.writeStorage(test.staleStorage, 1)
+				c.positionDelay = test.positionDelay
 
 				c.Restart(test.returning...)
 				c.WaitHealthy()
@@ -129,6 +144,37 @@ func TestOwnStorage_FullRestartKeepsTheNewestOfBoth(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOwnStorage_TransferWaitsForANodeThatRestarts(t *testing.T) {
+	all := []int{0, 1, 2}
+	bubble.Test(t, func(t *testing.T) {
+		c := newMixedCluster(t)
+		c.writeTable(1)
+		restoreTables := c.backUpTables([]int{0})
+		for range 20 { // One partition falls so far behind that it needs a snapshot.
+			c.must(c.padding.Load().Set(t.Context(), "key", make([]byte, 256<<10)))
+		}
+		c.writeTable(2)
+		c.writeStorage([]int{0}, 2)
+		c.Kill(all...)
+		restoreTables()
+		c.positionDelay = 200 * time.Millisecond
+		c.Restart(all...)
+		for view := c.Node(1).Snapshot(); !view.Partitions[0].TransfersTables; view = c.Node(1).Snapshot() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			err := c.Node(1).WaitVersion(ctx, view.Version+1)
+			cancel()
+			c.must(err)
+		}
+
+		c.Kill(0)
+		time.Sleep(5 * time.Second) // The outage is longer than an election's wait for replicas.
+		c.Restart(0)
+		c.WaitHealthy()
+
+		c.checkVersion(all, 2)
+	})
 }
 
 func TestOwnStorage_NeitherSideDecidesForTheOther(t *testing.T) {

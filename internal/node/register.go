@@ -188,7 +188,7 @@ func (r *registration) refreshLeaveRequest() {
 func (m *member) reportPositions(ctx context.Context, t *topology.Topology) {
 	report, err := m.positions.collect(t, m.record.ID)
 	if err != nil {
-		m.logger.Error("OnPosition failed; the partition waits until it succeeds", "error", err)
+		m.logger.Error("OnPosition failed; retrying", "error", err)
 	}
 	if len(report.Positions) == 0 {
 		wakeup.Sleep(ctx, membershipRetryInterval)

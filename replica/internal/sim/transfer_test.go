@@ -113,7 +113,7 @@ func TestTransfer_RefusesStaleReadsWhileTheReceiverIsDown(t *testing.T) {
 	})
 }
 
-func TestHistories_KeepAllGuaranteesInTransfers(t *testing.T) {
+func TestHistories_SurviveFaultsInTransfers(t *testing.T) {
 	runHistories(t, *seedsFlag/5, (*simulation).transferHistory)
 }
 
