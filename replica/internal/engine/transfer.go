@@ -16,7 +16,8 @@ import (
 //  1. Usually the receiver lacks only the writes that were in flight. The sender appends this tail to the receiver's
 //     log as a primary would, but commits nothing.
 //  2. If the logs differ by more, or the tail does not arrive, the sender sends a snapshot. A snapshot has only applied
-//     entries, so the sender first commits its whole log, as it would if it became the primary.
+//     entries, so the sender first commits its whole log, as it would if it became the primary. After a failed
+//     snapshot it returns to step 1.
 //
 // Invariants:
 //

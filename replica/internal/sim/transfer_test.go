@@ -149,3 +149,27 @@ func (s *simulation) transferHistory() {
 	s.heal()
 	s.finish()
 }
+
+// A disaster recovery raises the epoch, so the newest tables are from an earlier one.
+func TestTransfer_AcceptsASnapshotOfAnEarlierEpoch(t *testing.T) {
+	o := threeNodes()
+	o.retainBytes = 512
+	scenario(t, o, func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.runFor(time.Second)
+		s.provokeTransfer(s.machines[2])
+		s.loseTables(s.machines[2])
+		s.crashAndFail(s.machines...)
+		s.raftIndex++
+		s.topology = fsm.Recover(s.topology, s.raftIndex, 0)
+
+		for _, m := range s.machines {
+			m.boot()
+		}
+		s.await("the cluster to heal", maxHealing, s.isHealthy)
+
+		if s.snapshots == 0 || s.lossy {
+			s.failf("%d snapshots were sent, and lossy is %v; want some and false", s.snapshots, s.lossy)
+		}
+	})
+}
