@@ -178,11 +178,16 @@ func (c *cluster) serveMethod(ctx context.Context, node string, request *protoco
 		Call:          request.Write.Calls[0],
 		Routing:       routing,
 		NeedsRevision: request.Method.NeedsRevision,
-		Apply:         decodeFunction(c.t, request.Method.Argument).apply,
 		Finish: func(outcome combiner.Outcome) {
 			outcomes <- outcome
 			close(outcomes) // A second outcome panics.
 		},
+	}
+	m.Apply = func(state *combiner.State) ([]byte, error) {
+		if c.inject(faultCanceledInMethod) {
+			c.methods[node].Abandon(m, context.Canceled)
+		}
+		return decodeFunction(c.t, request.Method.Argument).apply(state)
 	}
 	m.Deadline, _ = ctx.Deadline()
 	c.methods[node].Enqueue(m)
@@ -346,6 +351,9 @@ func (c *cluster) deliver(m *message, delay time.Duration) {
 	response := serve(ctx, m.node, &m.request)
 	if isLate && response.Status == protocol.StatusOK && len(m.request.Write.Mutations) > 0 {
 		c.reached.add(eventLateWrite)
+	}
+	if response.Status == protocol.StatusForgotten && m.request.Write.Calls[0].Attempt == 0 && !m.senderLeft.Load() {
+		c.t.Errorf("a first attempt has failed, because it reuses the ID of a retried request: %+v", m.request.Write)
 	}
 	time.Sleep(c.latency())
 	m.response <- response.AppendTo(nil)

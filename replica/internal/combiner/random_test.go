@@ -286,13 +286,14 @@ const (
 type event string
 
 const (
-	faultNotSent         event = "request not sent"
-	faultDroppedRequest  event = "request dropped"
-	faultDroppedResponse event = "response dropped"
-	faultEarlyReset      event = "connection reset with the request in flight"
-	faultDelay           event = "message delayed"
-	faultRefusal         event = "request refused"
-	faultCanceledOnNode  event = "request canceled on the node"
+	faultNotSent          event = "request not sent"
+	faultDroppedRequest   event = "request dropped"
+	faultDroppedResponse  event = "response dropped"
+	faultEarlyReset       event = "connection reset with the request in flight"
+	faultDelay            event = "message delayed"
+	faultRefusal          event = "request refused"
+	faultCanceledOnNode   event = "request canceled on the node"
+	faultCanceledInMethod event = "request canceled while its method runs"
 
 	eventLateWrite    event = "write applied after its sender left"
 	eventFoundReceipt event = "retry found its receipt"
@@ -311,8 +312,8 @@ func statusEvent(status protocol.Status) event { return event(fmt.Sprint("status
 func requiredEvents() []event {
 	events := []event{
 		faultNotSent, faultDroppedRequest, faultDroppedResponse, faultEarlyReset, faultDelay, faultRefusal,
-		faultCanceledOnNode, eventLateWrite, eventFoundReceipt, eventScreened, eventLostEntry, eventNoPrimary,
-		eventSplitBatch,
+		faultCanceledOnNode, faultCanceledInMethod,
+		eventLateWrite, eventFoundReceipt, eventScreened, eventLostEntry, eventNoPrimary, eventSplitBatch,
 	}
 	for _, status := range []protocol.Status{
 		protocol.StatusUnknown, protocol.StatusRedirect, protocol.StatusOverloaded, protocol.StatusConflict,

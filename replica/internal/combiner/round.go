@@ -77,6 +77,9 @@ func (c *Combiner) screen(ctx context.Context, key protocol.Key, r *round, route
 		request.Write.Calls[i] = m.Call
 		request.Write.Calls[i].Failed = true
 		request.Write.Calls[i].Result = nil
+		if m.Call.Epoch == 0 {
+			request.Write.Calls[i].ID = randomCallID() // An earlier round may have retried the call's own ID.
+		}
 	}
 	check := c.exchange(ctx, r, key.Name, &request)
 	response := &check.Response
@@ -166,6 +169,13 @@ func NewLockID() uint64 {
 	return rand.Uint64() //#nosec G404 -- the lock is advisory
 }
 
+// randomCallID returns an ID for a call without an effect. Even such a call needs its own ID, because the primary
+// refuses a first attempt once it has seen a retry with the same ID.
+func randomCallID() (id protocol.CallID) {
+	binary.BigEndian.PutUint64(id[:], NewLockID())
+	return id
+}
+
 // releaseKeyLock releases a lock with an empty write, in the background. Otherwise the next rounds or transactions
 // of all processes would wait for its timeout.
 func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64) {
@@ -174,8 +184,7 @@ func (c *Combiner) releaseKeyLock(key protocol.Key, route Routing, lockID uint64
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		defer time.AfterFunc(releaseTimeout, cancel).Stop()
-		call := protocol.Call{Failed: true}
-		binary.BigEndian.PutUint64(call.ID[:], lockID) // The primary tracks retries by ID, so it must be unique.
+		call := protocol.Call{ID: randomCallID(), Failed: true}
 		request := route.request()
 		request.Op = protocol.OpWrite
 		request.Write = protocol.Write{Scope: key, LockID: lockID, Calls: []protocol.Call{call}}
