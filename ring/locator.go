@@ -79,28 +79,3 @@ func (l *Locator) Partitions() int { return int(l.modulo) } //#nosec G115 -- New
 
 // Hash returns the hash in use.
 func (l *Locator) Hash() Hash { return l.hash }
-
-// HashConfig describes, for clients in any language, how to find a key's partition. It
-// is the "hash_config" of the HTTP API.
-type HashConfig struct {
-	// Algorithm is the name of the hash, see [Hash.String].
-	Algorithm string `json:"algorithm"`
-	// Encoding is how the hash is read as a number, see [Hash.Encoding].
-	Encoding string `json:"encoding"`
-	// Seed is always 0.
-	Seed uint64 `json:"seed"`
-	// Modulo is the partition count.
-	Modulo int `json:"modulo"`
-	// Format turns a partition's index into its ID.
-	Format string `json:"format"`
-}
-
-// Config returns the description of the Locator that the HTTP API serves.
-func (l *Locator) Config() HashConfig {
-	return HashConfig{
-		Algorithm: l.hash.String(),
-		Encoding:  l.hash.Encoding(),
-		Modulo:    int(l.modulo), //#nosec G115 -- NewLocator checks the range
-		Format:    Format,
-	}
-}

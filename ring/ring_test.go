@@ -201,23 +201,18 @@ func TestNewLocator_RejectsInvalidInput(t *testing.T) {
 	}
 }
 
-func TestConfig_JSONEncoding(t *testing.T) {
+func TestLocator_DescribesItsHash(t *testing.T) {
 	t.Parallel()
 	for hash, want := range map[ring.Hash]string{
-		ring.XXHash64: `{"algorithm":"xxhash64","encoding":"uint64","seed":0,"modulo":16,"format":"partition-%d"}`,
-		ring.FNV1a:    `{"algorithm":"fnv1a","encoding":"uint32","seed":0,"modulo":16,"format":"partition-%d"}`,
-		ring.MD5: `{"algorithm":"md5","encoding":"big_endian_uint32",` +
-			`"seed":0,"modulo":16,"format":"partition-%d"}`,
+		ring.XXHash64: "xxhash64 uint64",
+		ring.FNV1a:    "fnv1a uint32",
+		ring.MD5:      "md5 big_endian_uint32",
 	} {
 		l, err := ring.NewLocator(hash, 16)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := json.Marshal(l.Config())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if string(got) != want {
+		if got := hash.String() + " " + hash.Encoding(); got != want {
 			t.Errorf("got %s\nwant %s", got, want)
 		}
 		if l.Hash() != hash || l.Partitions() != 16 {
