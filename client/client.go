@@ -429,11 +429,7 @@ func (c *Client) publish(routes *Routes) error {
 			w.cancel()
 		}
 	}
-	for id := range c.breakers {
-		if routes.Node(id) == nil {
-			delete(c.breakers, id)
-		}
-	}
+	maps.DeleteFunc(c.breakers, func(id string, _ *circuitBreaker) bool { return routes.Node(id) == nil })
 	maps.DeleteFunc(c.forwardedSince, func(id string, _ time.Duration) bool { return routes.Node(id) == nil })
 	c.notifyWaiters()
 	return nil

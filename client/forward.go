@@ -194,14 +194,9 @@ func (c *Client) verify(ctx context.Context, routes *Routes, node *Node) error {
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var body struct {
-		Match *bool
-		Error struct{ Code string }
-	}
+	var body struct{ Match *bool }
 	_ = json.NewDecoder(io.LimitReader(resp.Body, maxErrorBytes)).Decode(&body) // Another server may send anything.
 	switch {
-	case resp.StatusCode == http.StatusNotFound && body.Error.Code == "not_found" && hasNodeHeaders(resp.Header):
-		// During a rolling upgrade, a node may lack the endpoint.
 	case body.Match == nil:
 		return fmt.Errorf("%s is not the API of %s: GET %s returned %d",
 			node.HTTP, node.ID, tunnel.IdentityPath, resp.StatusCode)
@@ -210,15 +205,6 @@ func (c *Client) verify(ctx context.Context, routes *Routes, node *Node) error {
 	}
 	c.reachedDirectly.Store(true)
 	return nil
-}
-
-// hasNodeHeaders reports whether a response has the headers that a node sets on every response of its API.
-// Any server can send them, so they only prevent accidents.
-func hasNodeHeaders(header http.Header) bool {
-	return header.Get("X-Content-Type-Options") == "nosniff" &&
-		header.Get("X-Frame-Options") == "DENY" &&
-		header.Get("Referrer-Policy") == "no-referrer" &&
-		header.Get("Content-Security-Policy") == "default-src 'none'; frame-ancestors 'none'"
 }
 
 // dialVerified dials the HTTP address of a node directly, after it has checked the address.

@@ -237,7 +237,7 @@ func TestForwarding_NeedsNoConfiguration(t *testing.T) {
 	})
 }
 
-func TestForwarding_TellsOlderNodesFromOtherServers(t *testing.T) {
+func TestForwarding_TellsNodesFromOtherJSONServers(t *testing.T) {
 	runSite(t, func(t *testing.T, s *site) {
 		s.deploy(nil)
 		s.serve("10.0.8.1", func(w http.ResponseWriter, _ *http.Request) {
@@ -246,23 +246,6 @@ func TestForwarding_TellsOlderNodesFromOtherServers(t *testing.T) {
 		})
 		c := s.connect(everythingTo("10.0.8.1:80"), client.WithAuthToken(siteToken), client.WithInsecureToken())
 		wantEverythingWorks(t, "another JSON API", c)
-
-		s.serve("10.0.8.2", func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/identity" {
-				r.URL.Path = "/unknown"
-			}
-			w.Header().Set("Test-Direct", "true")
-			s.nodes[1].Handler().ServeHTTP(w, r)
-		})
-		c = s.connect(everythingTo("10.0.8.2:80"), client.WithAuthToken(siteToken), client.WithInsecureToken())
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://10.0.0.2:8080/health", nil)
-		s.must(err)
-		resp, err := c.HTTP().Do(req)
-		s.must(err)
-		s.must(resp.Body.Close())
-		if resp.Header.Get("Test-Direct") == "" {
-			t.Error("the client did not connect directly to a node without /identity")
-		}
 	})
 }
 
