@@ -12,13 +12,15 @@ import (
 	"pgregory.net/rapid"
 )
 
+func clientWith(grants []Grant) *Client { return &Client{role: &Role{Grants: grants}} }
+
 func TestRole_Decisions(t *testing.T) {
 	t.Parallel()
-	role := &Role{Grants: []Grant{
+	client := clientWith([]Grant{
 		{Table: "carts", Prefix: "{acme}/", Write: true},
 		{Table: "prices"},
 		{Table: Any, Prefix: "public/"},
-	}}
+	})
 	for _, tc := range []struct {
 		table, name string
 		read, write bool
@@ -35,19 +37,19 @@ func TestRole_Decisions(t *testing.T) {
 		{"other", "public", false, false},
 		{Any, "", false, false},
 	} {
-		read, write := role.CanRead(tc.table, tc.name), role.CanWrite(tc.table, tc.name)
+		read, write := client.CanRead(tc.table, tc.name), client.CanWrite(tc.table, tc.name)
 		if read != tc.read || write != tc.write {
 			t.Errorf("%+v: got read %t and write %t", tc, read, write)
 		}
 	}
-	everything := &Role{Grants: []Grant{{Table: Any, Write: true}}}
+	everything := clientWith([]Grant{{Table: Any, Write: true}})
 	if !everything.CanWrite(Any, "") || everything.CanWrite("\x01internal", "a") || everything.CanWrite("", "a") {
 		t.Error("a grant for all tables must cover exactly the application's tables")
 	}
-	if !role.CanOpen(TableProtocol) || role.CanOpen("echo") || everything.CanOpen("echo") {
+	if !client.CanOpen(TableProtocol) || client.CanOpen("echo") || everything.CanOpen("echo") {
 		t.Error("grants must open exactly the protocol of tables")
 	}
-	empty := &Role{}
+	empty := clientWith(nil)
 	if empty.CanRead("a", "") || empty.CanSee("a") || empty.CanWriteTag("a") || empty.CanOpen(TableProtocol) {
 		t.Error("a role without grants has a permission")
 	}
@@ -59,8 +61,8 @@ func TestRole_CanWriteTag(t *testing.T) {
 		"": true, "user/": true, "{": true, "{ac": true, "{acme}": true, "a/{acme}/b": true,
 		"{acme2": false, "{other}": false, "{}": false, "{other}{acme}": false,
 	} {
-		role := &Role{Grants: []Grant{{Table: "t", Prefix: prefix, Write: true}, {Table: "t"}}}
-		if got := role.CanWriteTag("acme"); got != want {
+		client := clientWith([]Grant{{Table: "t", Prefix: prefix, Write: true}, {Table: "t"}})
+		if got := client.CanWriteTag("acme"); got != want {
 			t.Errorf("prefix %q: got %t, want %t", prefix, got, want)
 		}
 	}
@@ -76,19 +78,19 @@ func TestRole_Properties(t *testing.T) {
 		}
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		role := &Role{Grants: rapid.SliceOfN(grant, 0, 3).Draw(t, "grants")}
-		extended := &Role{Grants: append([]Grant{grant.Draw(t, "extra")}, role.Grants...)}
+		client := clientWith(rapid.SliceOfN(grant, 0, 3).Draw(t, "grants"))
+		extended := clientWith(append([]Grant{grant.Draw(t, "extra")}, client.role.Grants...))
 		name, suffix := text.Draw(t, "name"), text.Draw(t, "suffix")
-		read, write := role.CanRead("t", name), role.CanWrite("t", name)
+		read, write := client.CanRead("t", name), client.CanWrite("t", name)
 		_, afterBrace, _ := strings.Cut(name, "{")
 		tag, _, closed := strings.Cut(afterBrace, "}")
 		for property, holds := range map[string]bool{
 			"writing includes reading":       !write || read,
-			"reading includes seeing":        !read || role.CanSee("t"),
-			"a prefix includes its keys":     !read || role.CanRead("t", name+suffix),
+			"reading includes seeing":        !read || client.CanSee("t"),
+			"a prefix includes its keys":     !read || client.CanRead("t", name+suffix),
 			"a grant removes no permission":  !write || extended.CanWrite("t", name),
-			"a writable key allows its tag":  !write || !closed || tag == "" || role.CanWriteTag(tag),
-			"everything includes each table": !role.CanRead(Any, "") || read,
+			"a writable key allows its tag":  !write || !closed || tag == "" || client.CanWriteTag(tag),
+			"everything includes each table": !client.CanRead(Any, "") || read,
 		} {
 			if !holds {
 				t.Fatalf("violated: %s", property)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
@@ -27,11 +29,43 @@ func (c *Client) Identity() Identity {
 	return c.identity
 }
 
-// CanRead is [Role.CanRead] for the client's role.
-func (c *Client) CanRead(table, name string) bool { return c == nil || c.role.CanRead(table, name) }
+// CanRead reports whether the client may read the key name, and therefore every key that starts with name.
+// With the table Any and an empty name, it reports whether the client may read everything.
+func (c *Client) CanRead(table, name string) bool {
+	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool {
+		return g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
+	})
+}
 
-// CanWrite is [Role.CanWrite] for the client's role.
-func (c *Client) CanWrite(table, name string) bool { return c == nil || c.role.CanWrite(table, name) }
+// CanWrite is like CanRead for writing. No role may write an internal table.
+func (c *Client) CanWrite(table, name string) bool {
+	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool {
+		return g.Write && isApplicationTable(table) && g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
+	})
+}
+
+// CanWriteTag reports whether the client may write at least one key with the hash tag.
+func (c *Client) CanWriteTag(tag string) bool {
+	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.Write && g.coversTag(tag) })
+}
+
+// IsReadOnly reports whether the client may write no key.
+func (c *Client) IsReadOnly() bool {
+	return c != nil && !slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.Write })
+}
+
+// CanSee reports whether the client may read any key of the table, and so may learn the table's name and type.
+func (c *Client) CanSee(table string) bool {
+	return c == nil || slices.ContainsFunc(c.role.Grants, func(g Grant) bool { return g.coversTable(table) })
+}
+
+// CanOpen reports whether the client may open a client stream with the protocol.
+func (c *Client) CanOpen(protocol string) bool {
+	if protocol == TableProtocol {
+		return c == nil || len(c.role.Grants) > 0
+	}
+	return c == nil || slices.Contains(c.role.Streams, Any) || slices.Contains(c.role.Streams, protocol)
+}
 
 // WritablePrefixes returns the prefixes of the keys of an application's table that the client may write.
 func (c *Client) WritablePrefixes(table string) []string {
@@ -46,18 +80,6 @@ func (c *Client) WritablePrefixes(table string) []string {
 	}
 	return prefixes
 }
-
-// CanWriteTag is [Role.CanWriteTag] for the client's role.
-func (c *Client) CanWriteTag(tag string) bool { return c == nil || c.role.CanWriteTag(tag) }
-
-// IsReadOnly is [Role.IsReadOnly] for the client's role.
-func (c *Client) IsReadOnly() bool { return c != nil && c.role.IsReadOnly() }
-
-// CanSee is [Role.CanSee] for the client's role.
-func (c *Client) CanSee(table string) bool { return c == nil || c.role.CanSee(table) }
-
-// CanOpen is [Role.CanOpen] for the client's role.
-func (c *Client) CanOpen(protocol string) bool { return c == nil || c.role.CanOpen(protocol) }
 
 // CanOperate reports whether the client may change the cluster.
 func (c *Client) CanOperate() bool { return c == nil || c.role.Operate }

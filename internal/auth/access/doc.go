@@ -6,5 +6,5 @@
 //	credentials ──▶ Identity ──Policy.Client──▶ Client ──┬─ NewContext ──▶ FromContext
 //	                                                     └─ WrapConn ────▶ OfConn
 //
-// The decisions are the methods of [Role]. They are pure, and they deny whatever the role does not grant.
+// The decisions are methods of Client. They are pure, and they deny whatever its [Role] does not grant.
 package access

@@ -44,44 +44,6 @@ func (g Grant) coversTag(tag string) bool {
 	return !hasBrace || strings.HasPrefix(throughTag, g.Prefix) || strings.HasPrefix(g.Prefix, throughTag)
 }
 
-// CanRead reports whether the role may read the key name, and therefore every key that starts with name.
-// With the table Any and an empty name, it reports whether the role may read everything.
-func (r *Role) CanRead(table, name string) bool {
-	return slices.ContainsFunc(r.Grants, func(g Grant) bool {
-		return g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
-	})
-}
-
-// CanWrite is like CanRead for writing. No role may write an internal table.
-func (r *Role) CanWrite(table, name string) bool {
-	return isApplicationTable(table) && slices.ContainsFunc(r.Grants, func(g Grant) bool {
-		return g.Write && g.coversTable(table) && strings.HasPrefix(name, g.Prefix)
-	})
-}
-
-// CanWriteTag reports whether the role may write at least one key with the hash tag.
-func (r *Role) CanWriteTag(tag string) bool {
-	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return g.Write && g.coversTag(tag) })
-}
-
-// IsReadOnly reports whether the role may write no key.
-func (r *Role) IsReadOnly() bool {
-	return !slices.ContainsFunc(r.Grants, func(g Grant) bool { return g.Write })
-}
-
-// CanSee reports whether the role may read any key of the table, and so may learn the table's name and type.
-func (r *Role) CanSee(table string) bool {
-	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return g.coversTable(table) })
-}
-
-// CanOpen reports whether the role may open a client stream with the protocol.
-func (r *Role) CanOpen(protocol string) bool {
-	if protocol == TableProtocol {
-		return len(r.Grants) > 0
-	}
-	return slices.Contains(r.Streams, Any) || slices.Contains(r.Streams, protocol)
-}
-
 // isApplicationTable reports whether an application could declare the table. The name of an internal table
 // starts with a control character.
 func isApplicationTable(table string) bool { return table != "" && table[0] >= ' ' }
