@@ -341,7 +341,7 @@ linters:
       # time.Unix makes a deadline that is always in the past.
       - linters: [forbidigo]
         text: "`time.Unix` .*wall-clock:"
-        path: ^internal/(auth/localauth/handshake|transport/peer/port|transport/streams/streams)\.go
+        path: ^internal/(auth/localauth/handshake|transport/peer/port|transport/netutil/netutil)\.go
       # Timestamps for display, in directory names and in error messages.
       - linters: [forbidigo]
         text: "wall-clock:"

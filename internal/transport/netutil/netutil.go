@@ -3,9 +3,11 @@
 package netutil
 
 import (
+	"context"
 	"iter"
 	"net"
 	"net/netip"
+	"time"
 )
 
 // Layers yields conn and then each connection that it wraps, from the outermost to the innermost.
@@ -109,4 +111,19 @@ func Reset(conn net.Conn) {
 		}
 	}
 	_ = conn.Close()
+}
+
+// Handshake calls exchange, and interrupts its I/O on conn when ctx is done. It returns the error of exchange or
+// the cause of ctx, and closes conn unless the result is nil.
+func Handshake(ctx context.Context, conn net.Conn, exchange func() error) error {
+	// A deadline in the past interrupts blocked I/O.
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	err := exchange()
+	if !stop() {
+		err = context.Cause(ctx) // conn is unusable even if exchange succeeded: its deadline is being set
+	}
+	if err != nil {
+		_ = conn.Close()
+	}
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/transport/netutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -81,7 +82,7 @@ func (s *Stream) NetConn() net.Conn { return s.Conn }
 // returns a rejection, a network error, or the cause of ctx. The reason of a rejection may be
 // version.ErrIncompatible.
 func Open(ctx context.Context, conn net.Conn, protocol, from, to string) (*Stream, error) {
-	err := withContext(ctx, conn, func() error {
+	err := netutil.Handshake(ctx, conn, func() error {
 		var b []byte
 		for _, s := range []string{protocol, from, to} {
 			b = append(append(b, byte(len(s))), s...) //#nosec G115 -- protocols and NodeIDs are short
@@ -92,7 +93,6 @@ func Open(ctx context.Context, conn net.Conn, protocol, from, to string) (*Strea
 		return readStatus(conn)
 	})
 	if err != nil {
-		_ = conn.Close()
 		return nil, err
 	}
 	return &Stream{conn, to}, nil
@@ -116,17 +116,6 @@ func readStatus(conn net.Conn) error {
 		return fmt.Errorf("%w: %w", ErrRejected, reason)
 	}
 	return fmt.Errorf("%w: %w", ErrRejected, cmp.Or(rejectionErrors[status[0]], errors.ErrUnsupported))
-}
-
-// withContext calls f and interrupts its I/O on conn when ctx is done.
-func withContext(ctx context.Context, conn net.Conn, f func() error) error {
-	// A deadline in the past interrupts blocked I/O.
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	err := f()
-	if !stop() {
-		return context.Cause(ctx) // conn is unusable even if f succeeded: its deadline is being set
-	}
-	return err
 }
 
 // Mux dispatches incoming streams to the listener for their protocol. The zero value is ready
@@ -185,7 +174,8 @@ func (m *Mux) Run(
 func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyIdentity func(net.Conn, string) error) {
 	ctx, cancel := context.WithTimeout(ctx, HandshakeTimeout)
 	defer cancel()
-	err := withContext(ctx, conn, func() error {
+	// The dialer reports a failed handshake.
+	_ = netutil.Handshake(ctx, conn, func() error {
 		var fields [3]string
 		for i := range fields {
 			length := make([]byte, 1)
@@ -215,9 +205,6 @@ func (m *Mux) ServeConn(ctx context.Context, conn net.Conn, self string, verifyI
 		}
 		return m.enqueue(protocol, &Stream{conn, from})
 	})
-	if err != nil {
-		_ = conn.Close()
-	}
 }
 
 // reject sends a rejection status and its details to the dialer. It always returns an error that wraps ErrRejected.

@@ -110,15 +110,7 @@ func ReadHeader(ctx context.Context, conn net.Conn, self string) (header Header,
 func handshake(ctx context.Context, conn net.Conn, exchange func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, HandshakeTimeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	err := exchange()
-	if !stop() {
-		return context.Cause(ctx)
-	}
-	if err != nil {
-		_ = conn.Close()
-	}
-	return err
+	return netutil.Handshake(ctx, conn, exchange)
 }
 
 // Relay copies data between two connections until either ends or ctx is done. It then closes both.
