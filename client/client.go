@@ -323,15 +323,15 @@ func (c *Client) Close() error {
 	c.mu.Lock()
 	c.cancel() // No request can start after this point.
 	c.mu.Unlock()
-	err := resources.CloseAll(c)
+	err := resources.Close(c)
 	c.tasks.Wait()
 	c.closeIdleConnections()
 	c.dnsCache.Close()
 	return err
 }
 
-// sharedResources gives the embedded resources.Set an unexported field name.
-type sharedResources = resources.Set //nolint:unused // Client embeds it
+// sharedResources gives the embedded resources.Slot an unexported field name.
+type sharedResources = resources.Slot //nolint:unused // Client embeds it
 
 // HTTP returns an HTTP client for the application's requests to the nodes. It uses this client's
 // TLS settings and DialContext, follows no redirects, and has no timeout. Close closes its

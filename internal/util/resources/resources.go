@@ -2,64 +2,55 @@
 // that another package defines. The value closes together with the object.
 //
 // Package replica uses it to keep one connection pool for each client.Client. The client embeds a
-// [Set]. Set has no exported methods, so embedding it adds nothing to the client's public API.
+// [Slot]. Slot has no exported methods, so embedding it adds nothing to the client's public API.
 package resources
 
 import (
-	"errors"
 	"io"
 	"sync"
 )
 
-// Set holds the shared values of one owner. The zero value is an empty set.
+// Slot holds the shared value of one owner. The zero value is an empty slot.
 // All functions of this package may be called concurrently.
-type Set struct {
+type Slot struct {
 	mu     sync.Mutex
-	values map[any]io.Closer
+	value  io.Closer
 	closed bool
 }
 
-// Owner is a pointer to a struct that embeds a Set.
-type Owner interface{ resourceSet() *Set }
+// Owner is a pointer to a struct that embeds a Slot.
+type Owner interface{ resourceSlot() *Slot }
 
-func (s *Set) resourceSet() *Set { return s }
+func (s *Slot) resourceSlot() *Slot { return s }
 
-// key is a distinct map key for each type T.
-type key[T any] struct{}
-
-// GetOrCreate returns the owner's value of type T. If there is none, it calls create, which
-// must not use the owner's set. After CloseAll it returns a new value that is already closed.
+// GetOrCreate returns the owner's value. All calls for one owner must use the same T. If there is no value, it calls
+// create, which must not use the owner's slot. After Close it returns a new value that is already closed.
 func GetOrCreate[T io.Closer](owner Owner, create func() T) T {
-	set := owner.resourceSet()
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	if existing, ok := set.values[key[T]{}].(T); ok {
-		return existing
+	slot := owner.resourceSlot()
+	slot.mu.Lock()
+	defer slot.mu.Unlock()
+	if slot.value != nil {
+		return slot.value.(T)
 	}
 	value := create()
-	if set.closed {
+	if slot.closed {
 		_ = value.Close() // The value is unused, so a failure loses nothing.
 		return value
 	}
-	if set.values == nil {
-		set.values = make(map[any]io.Closer)
-	}
-	set.values[key[T]{}] = value
+	slot.value = value
 	return value
 }
 
-// CloseAll closes the owner's values and returns their errors. Later calls return nil.
-func CloseAll(owner Owner) error {
-	set := owner.resourceSet()
-	set.mu.Lock()
-	values := set.values
-	set.values = nil
-	set.closed = true
-	set.mu.Unlock()
-
-	var errs []error
-	for _, value := range values {
-		errs = append(errs, value.Close())
+// Close closes the owner's value and returns its error. Later calls return nil.
+func Close(owner Owner) error {
+	slot := owner.resourceSlot()
+	slot.mu.Lock()
+	value := slot.value
+	slot.value = nil
+	slot.closed = true
+	slot.mu.Unlock()
+	if value == nil {
+		return nil
 	}
-	return errors.Join(errs...)
+	return value.Close()
 }

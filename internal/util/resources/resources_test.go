@@ -16,7 +16,7 @@ func (p *pool) Close() error {
 	return errClose
 }
 
-type owner struct{ Set }
+type owner struct{ Slot }
 
 func TestGetOrCreate_SharesOneValuePerOwner(t *testing.T) {
 	a, b := new(owner), new(owner)
@@ -29,15 +29,15 @@ func TestGetOrCreate_SharesOneValuePerOwner(t *testing.T) {
 	}
 }
 
-func TestCloseAll_ClosesEachValueOnce(t *testing.T) {
+func TestClose_ClosesEachValueOnce(t *testing.T) {
 	o := new(owner)
 	early := GetOrCreate(o, newPool)
-	if err := CloseAll(o); !errors.Is(err, errClose) {
-		t.Errorf("CloseAll() = %v, want %v", err, errClose)
+	if err := Close(o); !errors.Is(err, errClose) {
+		t.Errorf("Close() = %v, want %v", err, errClose)
 	}
 	late := GetOrCreate(o, newPool)
-	if err := CloseAll(o); err != nil {
-		t.Errorf("second CloseAll() = %v, want nil", err)
+	if err := Close(o); err != nil {
+		t.Errorf("second Close() = %v, want nil", err)
 	}
 	if early.closeCalls != 1 || late.closeCalls != 1 {
 		t.Errorf("got %d and %d Close calls, want 1 and 1", early.closeCalls, late.closeCalls)
