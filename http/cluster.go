@@ -105,7 +105,7 @@ func (h *Handler) waitForNewerVersion(w http.ResponseWriter, r *http.Request) (b
 	for h.node.Topology().Version <= version {
 		select {
 		case <-changed:
-		case <-h.closed:
+		case <-h.ctx.Done():
 			return false, nil
 		case <-ctx.Done():
 			return false, nil

@@ -79,14 +79,9 @@ func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	select {
-	case <-h.closed:
-		return codeNotReady.errorf("this node is stopping: connect to another node")
-	default:
-	}
-	release, ok := h.feed.streams.acquire(r)
-	if !ok {
-		return codeBusy.errorf("too many event streams (limit %d): poll GET /cluster with If-None-Match", maxStreams)
+	release, err := h.admitStream(r, "poll GET /cluster with If-None-Match")
+	if err != nil {
+		return err
 	}
 	defer release()
 	header.Set("Content-Type", "text/event-stream")
@@ -102,6 +97,18 @@ func (h *Handler) serveEvents(w http.ResponseWriter, r *http.Request) error {
 		s.run(r)
 	}
 	return nil
+}
+
+// admitStream counts an event stream until the caller calls release. advice tells a client what to do at the limit.
+func (h *Handler) admitStream(r *http.Request, advice string) (release func(), _ error) {
+	if h.ctx.Err() != nil {
+		return nil, codeNotReady.errorf("this node is stopping: connect to another node")
+	}
+	release, ok := h.feed.streams.acquire(r)
+	if !ok {
+		return nil, codeBusy.errorf("too many event streams (limit %d): %s", maxStreams, advice)
+	}
+	return release, nil
 }
 
 // parseResumeVersion returns the version from which the client wants to resume, or 0. The header takes
@@ -153,7 +160,7 @@ func (s *eventStream) run(r *http.Request) {
 			}
 		case <-r.Context().Done():
 			return
-		case <-s.handler.closed:
+		case <-s.handler.ctx.Done():
 			return
 		}
 	}

@@ -2,6 +2,7 @@ package http
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -49,8 +50,8 @@ type Handler struct {
 	// originGuard rejects cross-site requests and DNS rebinding.
 	originGuard *httpauth.Guard
 
-	closeOnce sync.Once
-	closed    chan struct{} // closed by Close, to end event streams and long polls
+	ctx    context.Context // canceled by Close, to end event streams and long polls
+	cancel context.CancelFunc
 }
 
 var _ http.Handler = (*Handler)(nil)
@@ -76,7 +77,8 @@ func New(c Config) *Handler {
 	if c.Access.Policy == nil {
 		c.Access.Policy = access.NewPolicy(nil, access.Limits{}, access.Limits{})
 	}
-	h := &Handler{config: c, node: c.Node, mux: http.NewServeMux(), build: readBuild(), closed: make(chan struct{})}
+	h := &Handler{config: c, node: c.Node, mux: http.NewServeMux(), build: readBuild()}
+	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.feed.streams.embeddedSlots = make(chan struct{}, maxStreams)
 	h.polls.embeddedSlots = make(chan struct{}, maxPolls)
 	h.limiters = newRateLimiters()
@@ -197,7 +199,7 @@ func (h *Handler) checkOrigin(r *http.Request, required permission) error {
 // Close ends all /events streams and long polls, and rejects new streams. A stream whose client is not
 // reading ends within 10 seconds. The other endpoints keep serving. Close does not block and is
 // idempotent.
-func (h *Handler) Close() { h.closeOnce.Do(func() { close(h.closed) }) }
+func (h *Handler) Close() { h.cancel() }
 
 // ServeHTTP implements [http.Handler]. If an endpoint panics, ServeHTTP logs the panic and responds
 // with status 500. It aborts the response instead if the status has already been written.

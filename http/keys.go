@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"strings"
-	"sync"
 )
 
 // keysPath is the route of the keys and values of a table. A key is a query parameter, because browsers and
@@ -37,27 +36,15 @@ const maxValueBodyBytes = 8 << 20
 
 // serveKeysWatch serves a watch as one of the handler's event streams, which Close ends.
 func (h *Handler) serveKeysWatch(w http.ResponseWriter, r *http.Request) error {
-	select {
-	case <-h.closed:
-		return codeNotReady.errorf("this node is stopping: connect to another node")
-	default:
-	}
-	release, ok := h.feed.streams.acquire(r)
-	if !ok {
-		return codeBusy.errorf("too many event streams (limit %d): close some watches", maxStreams)
+	release, err := h.admitStream(r, "close some watches")
+	if err != nil {
+		return err
 	}
 	defer release()
 
-	var waiter sync.WaitGroup
-	defer waiter.Wait()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	waiter.Go(func() {
-		select {
-		case <-h.closed:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
+	stop := context.AfterFunc(h.ctx, cancel)
+	defer stop()
 	return h.node.ServeKeys(w, r.WithContext(ctx), r.PathValue("table"))
 }
