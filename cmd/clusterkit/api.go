@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -154,12 +155,10 @@ func hasErrorCode(err error, code string) bool {
 
 // openGet sends a GET request and returns the response if its status is 200.
 // The caller must close the response body.
-func (a apiClient) openGet(
-	ctx context.Context, path string, query url.Values, header http.Header,
-) (*http.Response, error) {
+func (a apiClient) openGet(ctx context.Context, path string, query url.Values) (*http.Response, error) {
 	u := a.Addr.base.JoinPath(path) //#nosec G125 -- callers pass constants and escaped segments
 	u.RawQuery = query.Encode()
-	return a.send(ctx, http.MethodGet, u, nil, header)
+	return a.send(ctx, http.MethodGet, u, nil, nil)
 }
 
 // unreachableError means that a request got no response.
@@ -197,9 +196,7 @@ func (a apiClient) send(
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, header)
 	if a.clusterID != "" {
 		req.Header.Set(streams.ClusterHeader, a.clusterID)
 	}
@@ -339,7 +336,7 @@ func (a apiClient) notAPIError(u *url.URL, got string) error {
 func (a apiClient) get(ctx context.Context, path string, query url.Values, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	resp, err := a.openGet(ctx, path, query, nil)
+	resp, err := a.openGet(ctx, path, query)
 	if err != nil {
 		return err
 	}
@@ -348,15 +345,19 @@ func (a apiClient) get(ctx context.Context, path string, query url.Values, resul
 
 // post sends request as JSON and decodes the JSON response into result.
 func (a apiClient) post(ctx context.Context, path string, request, result any) error {
-	ctx, cancel := context.WithTimeout(ctx, max(operationTimeout, a.headerTimeout))
-	defer cancel()
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
 	//#nosec G125 -- callers pass constants and escaped segments
-	resp, err := a.send(ctx, http.MethodPost, a.Addr.base.JoinPath(path), bytes.NewReader(body),
-		http.Header{"Content-Type": {"application/json"}})
+	return a.postBytes(ctx, a.Addr.base.JoinPath(path), "application/json", body, result)
+}
+
+// postBytes sends body unchanged and decodes the JSON response into result.
+func (a apiClient) postBytes(ctx context.Context, u *url.URL, contentType string, body []byte, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, max(operationTimeout, a.headerTimeout))
+	defer cancel()
+	resp, err := a.send(ctx, http.MethodPost, u, bytes.NewReader(body), http.Header{"Content-Type": {contentType}})
 	if err != nil {
 		return err
 	}

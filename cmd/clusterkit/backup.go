@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"reflect"
@@ -122,7 +120,7 @@ func (c *backupCmd) printBackup(e *env, header backupfile.Header) error {
 func (c *backupCmd) getValue(ctx context.Context, key string, version uint64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	resp, err := c.openGet(ctx, "data", url.Values{"key": {key}}, nil)
+	resp, err := c.openGet(ctx, "data", url.Values{"key": {key}})
 	if err != nil {
 		return nil, err
 	}
@@ -312,14 +310,7 @@ func (c *restoreCmd) checkChunks(ctx context.Context, file io.ReadSeeker, progre
 
 // setValue writes one metadata key.
 func (c *restoreCmd) setValue(ctx context.Context, key string, value []byte, result *operationResult) error {
-	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
-	defer cancel()
 	u := c.Addr.base.JoinPath("data")
 	u.RawQuery = url.Values{"key": {key}}.Encode()
-	resp, err := c.send(ctx, http.MethodPost, u, bytes.NewReader(value),
-		http.Header{"Content-Type": {"application/octet-stream"}})
-	if err != nil {
-		return err
-	}
-	return c.decodeResponse(resp, result)
+	return c.postBytes(ctx, u, "application/octet-stream", value, result)
 }

@@ -134,14 +134,7 @@ func (*splitCmd) Help() string {
 
 // Run requests the split.
 func (c *splitCmd) Run(e *env) error {
-	var result operationResult
-	err := c.retryOnConflict(e, func(ctx context.Context) error {
-		return c.post(ctx, "partitions/split", map[string]int{"count": c.Count}, &result)
-	})
-	if err != nil {
-		return err
-	}
-	return c.printResult(e, result)
+	return c.runWhenAllowed(e, c.waitFlags, "partitions/split", map[string]int{"count": c.Count})
 }
 
 // plannedMove is a move as returned by GET /rebalance and POST /rebalance/plan.

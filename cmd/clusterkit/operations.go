@@ -105,20 +105,24 @@ func (w waitFlags) waitUntilDone(e *env, progress progressFunc) error {
 	}
 }
 
-// retryOnConflict calls request. With --wait, it retries for as long as the node responds with
-// a conflict, which means that the cluster's current state does not allow the operation.
-func (w waitFlags) retryOnConflict(e *env, request func(context.Context) error) error {
-	err := request(e.ctx)
-	if !hasErrorCode(err, "conflict") || !w.Wait {
+// runWhenAllowed posts body to path and prints the result. With --wait, it retries for as long as the node responds
+// with a conflict, which means that the cluster's current state does not allow the operation.
+func (c *operationFlags) runWhenAllowed(e *env, w waitFlags, path string, body any) error {
+	var result operationResult
+	err := c.post(e.ctx, path, body, &result)
+	if hasErrorCode(err, "conflict") && w.Wait {
+		err = w.waitUntilDone(e, func(ctx context.Context) (string, error) {
+			err := c.post(ctx, path, body, &result)
+			if hasErrorCode(err, "conflict") {
+				return err.Error(), nil
+			}
+			return "", err
+		})
+	}
+	if err != nil {
 		return err
 	}
-	return w.waitUntilDone(e, func(ctx context.Context) (string, error) {
-		err := request(ctx)
-		if hasErrorCode(err, "conflict") {
-			return err.Error(), nil
-		}
-		return "", err
-	})
+	return c.printResult(e, result)
 }
 
 // nodeCmd implements cordon and uncordon, whose only argument is a node ID.
@@ -230,13 +234,6 @@ func (c *restartCmd) Run(e *env) error {
 		}
 		c.Node = health.NodeID
 	}
-	var result operationResult
-	err := c.retryOnConflict(e, func(ctx context.Context) error {
-		body := map[string]string{"ttl": c.TTL.String()}
-		return c.post(ctx, escapePath("nodes", c.Node, "restart-intent"), body, &result)
-	})
-	if err != nil {
-		return err
-	}
-	return c.printResult(e, result)
+	body := map[string]string{"ttl": c.TTL.String()}
+	return c.runWhenAllowed(e, c.waitFlags, escapePath("nodes", c.Node, "restart-intent"), body)
 }

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"net/http"
 	"net/url"
-	"strings"
 )
 
 // postCmd calls an API operation that has no dedicated command.
@@ -23,21 +20,14 @@ func (*postCmd) Help() string {
 
 // Run sends the request and prints the resulting topology version.
 func (c *postCmd) Run(e *env) error {
-	ctx, cancel := context.WithTimeout(e.ctx, operationTimeout)
-	defer cancel()
 	target, err := url.Parse(c.Path)
 	if err != nil || target.Host != "" {
 		return fmt.Errorf("invalid path %q: use an API path, such as nodes/node-3/drain", c.Path)
 	}
 	u := c.Addr.base.JoinPath(target.Path) //#nosec G125 -- the operator chooses the path
 	u.RawQuery = target.RawQuery
-	resp, err := c.send(ctx, http.MethodPost, u, strings.NewReader(c.Body),
-		http.Header{"Content-Type": {"application/json"}})
-	if err != nil {
-		return err
-	}
 	var result operationResult
-	if err := c.decodeResponse(resp, &result); err != nil {
+	if err := c.postBytes(e.ctx, u, "application/json", []byte(c.Body), &result); err != nil {
 		return err
 	}
 	safePrintf(e.stdout, "Done (topology version %d).\n", result.Version)

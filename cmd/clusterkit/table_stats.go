@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 const (
@@ -122,10 +123,8 @@ func (c *tableTopCmd) Run(e *env) error {
 				return err
 			}
 		}
-		select {
-		case <-e.ctx.Done():
+		if !wakeup.Sleep(e.ctx, c.Interval) {
 			return nil
-		case <-time.After(c.Interval):
 		}
 	}
 }

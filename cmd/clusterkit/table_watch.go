@@ -5,7 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // tableWatchCmd streams the changes of a key or of a prefix.
@@ -52,10 +53,8 @@ func (c *tableWatchCmd) Run(e *env) error {
 			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
 			printer.disconnectReported = true
 		}
-		select {
-		case <-e.ctx.Done():
+		if !wakeup.Sleep(e.ctx, reconnectInterval) {
 			return nil
-		case <-time.After(reconnectInterval):
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -26,14 +25,7 @@ func (*upgradeCmd) Help() string {
 
 // Run requests the new version.
 func (c *upgradeCmd) Run(e *env) error {
-	var result operationResult
-	err := c.retryOnConflict(e, func(ctx context.Context) error {
-		return c.post(ctx, "upgrade", map[string]int{"cluster_version": c.ClusterVersion}, &result)
-	})
-	if err != nil {
-		return err
-	}
-	return c.printResult(e, result)
+	return c.runWhenAllowed(e, c.waitFlags, "upgrade", map[string]int{"cluster_version": c.ClusterVersion})
 }
 
 // upgradeStatus is the response to GET /upgrade.

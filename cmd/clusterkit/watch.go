@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
 // reconnectInterval is the delay before watch reopens a closed stream.
@@ -40,10 +42,8 @@ func (c *watchCmd) Run(e *env) error {
 			safePrintf(e.stderr, "lost the connection to %s (%v): retrying every second\n", c.Addr.base.Host, err)
 			printer.disconnectReported = true
 		}
-		select {
-		case <-e.ctx.Done():
+		if !wakeup.Sleep(e.ctx, reconnectInterval) {
 			return nil
-		case <-time.After(reconnectInterval):
 		}
 	}
 }
