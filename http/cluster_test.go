@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -149,14 +150,14 @@ func TestSpread_AccountsForWeights(t *testing.T) {
 	for _, tc := range []struct {
 		name            string
 		counts, weights []int
-		want            spread
+		want            httpjson.Spread
 	}{
-		{"no nodes", nil, nil, spread{}},
-		{"no load", []int{0, 0}, []int{1, 1}, spread{}},
-		{"even", []int{4, 4}, []int{1, 1}, spread{4, 4, 4, 1}},
-		{"twice the share", []int{8, 0}, []int{1, 1}, spread{0, 8, 4, 2}},
-		{"even by weight", []int{6, 2}, []int{3, 1}, spread{2, 6, 4, 1}},
-		{"uneven by weight", []int{4, 4}, []int{3, 1}, spread{4, 4, 4, 2}},
+		{"no nodes", nil, nil, httpjson.Spread{}},
+		{"no load", []int{0, 0}, []int{1, 1}, httpjson.Spread{}},
+		{"even", []int{4, 4}, []int{1, 1}, httpjson.Spread{Min: 4, Max: 4, Avg: 4, Imbalance: 1}},
+		{"twice the share", []int{8, 0}, []int{1, 1}, httpjson.Spread{Min: 0, Max: 8, Avg: 4, Imbalance: 2}},
+		{"even by weight", []int{6, 2}, []int{3, 1}, httpjson.Spread{Min: 2, Max: 6, Avg: 4, Imbalance: 1}},
+		{"uneven by weight", []int{4, 4}, []int{3, 1}, httpjson.Spread{Min: 4, Max: 4, Avg: 4, Imbalance: 2}},
 	} {
 		if got := spreadOf(tc.counts, tc.weights); got != tc.want {
 			t.Errorf("%s: %+v, want %+v", tc.name, got, tc.want)

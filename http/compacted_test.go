@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -45,7 +46,7 @@ func TestEvents_CompactedPrecedesSnapshot(t *testing.T) {
 			}
 			c := openEvents(t, p, target, headers...)
 			name, id, data := c.next()
-			var e compactedEvent
+			var e httpjson.CompactedEvent
 			if name == "compacted" {
 				err := json.Unmarshal(data, &e)
 				if err != nil || e.From != from || e.Version != newest || id != "" {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -25,39 +26,6 @@ const (
 	// retryDirective starts every stream. It makes a browser reconnect one second after a disconnect.
 	retryDirective = "retry: 1000\n\n"
 )
-
-// topologyEvent is the payload of a "topology" event. It is either a full snapshot or a delta against
-// the previous event on the same stream.
-type topologyEvent struct {
-	Version uint64 `json:"version"`
-	// Snapshot is true if the event replaces all of the client's state.
-	Snapshot bool         `json:"snapshot"`
-	Cluster  eventCluster `json:"cluster"`
-	// Since is the version that a delta applies to. It is absent in a snapshot.
-	Since        uint64          `json:"since,omitempty"`
-	Nodes        []nodeRecord    `json:"nodes"`
-	RemovedNodes []string        `json:"removed_nodes,omitempty"`
-	Partitions   []partitionJSON `json:"partitions"`
-}
-
-type eventCluster struct {
-	ID                string `json:"id"`
-	Name              string `json:"name"`
-	PartitionCount    int    `json:"partition_count"`
-	ReplicationFactor int    `json:"replication_factor"`
-}
-
-// leaderEvent is the payload of a "leader" event.
-type leaderEvent struct {
-	LeaderID string `json:"leader_id"` // "" while the leader is unknown
-	Term     uint64 `json:"term"`
-}
-
-// compactedEvent is the payload of a "compacted" event, which reports that a stream cannot resume.
-type compactedEvent struct {
-	From    uint64 `json:"from"`    // the version that the client requested
-	Version uint64 `json:"version"` // the version of the snapshot that follows
-}
 
 // serveEvents serves GET /events, which streams topology changes as server-sent events. The ID of a
 // topology event is its version.
@@ -134,9 +102,9 @@ type eventStream struct {
 	w          http.ResponseWriter
 	controller *http.ResponseController
 
-	resumeVersion uint64             // the version to resume from; 0 if there is none, or once resume has run
-	sent          *topology.Topology // the topology that the client has, or nil
-	leader        *leaderEvent       // the last leader event sent, or nil
+	resumeVersion uint64                // the version to resume from; 0 if there is none, or once resume has run
+	sent          *topology.Topology    // the topology that the client has, or nil
+	leader        *httpjson.LeaderEvent // the last leader event sent, or nil
 }
 
 // run sends updates until the client disconnects or stops reading, or the handler closes.
@@ -182,7 +150,7 @@ func (s *eventStream) sendUpdates() error {
 		s.sent = t
 	}
 	raftStatus := s.handler.node.Consensus()
-	leader := leaderEvent{LeaderID: leaderID(t, raftStatus), Term: raftStatus.Term}
+	leader := httpjson.LeaderEvent{LeaderID: leaderID(t, raftStatus), Term: raftStatus.Term}
 	if s.leader != nil && *s.leader == leader {
 		return nil
 	}
@@ -208,7 +176,7 @@ func (s *eventStream) resume(t *topology.Topology) error {
 	if s.sent != nil {
 		return nil
 	}
-	return s.send(encodeSSE("", "compacted", compactedEvent{From: from, Version: t.Version}))
+	return s.send(encodeSSE("", "compacted", httpjson.CompactedEvent{From: from, Version: t.Version}))
 }
 
 // send writes and flushes p within eventWriteTimeout. That deadline replaces the server's

@@ -20,6 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -117,14 +118,14 @@ func (c *eventClient) next() (name string, id string, data []byte) {
 }
 
 // nextTopology skips to the next topology event, and checks that its ID equals its version.
-func (c *eventClient) nextTopology() topologyEvent {
+func (c *eventClient) nextTopology() httpjson.TopologyEvent {
 	c.t.Helper()
 	for {
 		name, id, data := c.next()
 		if name != "topology" {
 			continue
 		}
-		var e topologyEvent
+		var e httpjson.TopologyEvent
 		if err := json.Unmarshal(data, &e); err != nil {
 			c.t.Fatal(err)
 		}
@@ -139,7 +140,7 @@ func (c *eventClient) nextTopology() topologyEvent {
 func (c *eventClient) nextLeader() string {
 	c.t.Helper()
 	name, id, data := c.next()
-	var e leaderEvent
+	var e httpjson.LeaderEvent
 	if err := json.Unmarshal(data, &e); err != nil || name != "leader" || id != "" {
 		c.t.Fatalf("got event %s with ID %q, data %s, error %v; want a leader event without ID", name, id, data, err)
 	}
@@ -397,8 +398,8 @@ func TestEvents_DeltasEqualSnapshot(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		f := newFakeNode()
-		nodes, parts := map[string]nodeRecord{}, map[string]partitionJSON{}
-		apply := func(e topologyEvent) {
+		nodes, parts := map[string]httpjson.NodeRecord{}, map[string]httpjson.Partition{}
+		apply := func(e httpjson.TopologyEvent) {
 			if e.Snapshot {
 				clear(nodes)
 				clear(parts)
@@ -447,7 +448,7 @@ func TestEvents_DeltasEqualSnapshot(t *testing.T) {
 		}
 		apply(newTopologyEvent(sent, f.Topology()))
 		deltaNodes, deltaParts := nodes, parts
-		nodes, parts = map[string]nodeRecord{}, map[string]partitionJSON{}
+		nodes, parts = map[string]httpjson.NodeRecord{}, map[string]httpjson.Partition{}
 		apply(newTopologyEvent(nil, f.Topology()))
 		if !reflect.DeepEqual(nodes, deltaNodes) || !reflect.DeepEqual(parts, deltaParts) {
 			t.Fatalf("from deltas: %v %v\nfrom the snapshot: %v %v", deltaNodes, deltaParts, nodes, parts)

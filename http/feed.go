@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -43,12 +44,15 @@ func (f *eventFeed) encode(before, after *topology.Topology) []byte {
 }
 
 // newTopologyEvent returns the delta from before to after, or a snapshot of after if before is nil.
-func newTopologyEvent(before, after *topology.Topology) topologyEvent {
+func newTopologyEvent(before, after *topology.Topology) httpjson.TopologyEvent {
 	config := after.Config
-	event := topologyEvent{
+	event := httpjson.TopologyEvent{
 		Version: after.Version, Snapshot: before == nil,
-		Cluster: eventCluster{after.ClusterID, config.ClusterName, config.PartitionCount, config.ReplicationFactor},
-		Nodes:   []nodeRecord{}, Partitions: []partitionJSON{},
+		Cluster: httpjson.EventCluster{
+			ID: after.ClusterID, Name: config.ClusterName,
+			PartitionCount: config.PartitionCount, ReplicationFactor: config.ReplicationFactor,
+		},
+		Nodes: []httpjson.NodeRecord{}, Partitions: []httpjson.Partition{},
 	}
 	if before == nil {
 		before = &topology.Topology{}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -13,7 +14,7 @@ const millisPerSecond = 1000
 
 // nodeStatusJSON is the response to GET /nodes/{id}.
 type nodeStatusJSON struct {
-	nodeRecord
+	httpjson.NodeRecord
 	Intent         string  `json:"intent"`     // "", cordon, drain or leave
 	WeightSet      bool    `json:"weight_set"` // an operator has overridden the weight
 	RestartSeconds float64 `json:"restart_seconds"`
@@ -42,7 +43,7 @@ func (h *Handler) nodeEndpoint(describe func(*topology.Topology, *topology.Node)
 func describeNode(t *topology.Topology, n *topology.Node) any {
 	primaries, replicas := t.ReplicaCounts(n.ID)
 	return nodeStatusJSON{
-		nodeRecord: newNodeRecord(n), Intent: string(n.Intent), WeightSet: n.WeightSet,
+		NodeRecord: newNodeRecord(n), Intent: string(n.Intent), WeightSet: n.WeightSet,
 		RestartSeconds: n.RestartTTL.Seconds(), Flapping: n.Flapping, SinceUnix: float64(n.Since) / millisPerSecond,
 		Primaries: primaries, Replicas: replicas,
 	}
@@ -65,16 +66,6 @@ func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {
 // orEmpty returns a non-nil copy of list, so that an empty list encodes as [] instead of null.
 func orEmpty[T any](list []T) []T { return append([]T{}, list...) }
 
-// plannedMoveJSON is a partition move that is planned or in flight.
-type plannedMoveJSON struct {
-	Partition string `json:"partition"`
-	From      string `json:"from"`
-	To        string `json:"to"`
-	Role      bool   `json:"role"` // only the primary role moves; no data is copied
-	Stage     string `json:"stage"`
-	Reason    string `json:"reason"`
-}
-
 // effectiveSettings returns the response to GET /settings: the cluster settings currently in effect.
 func effectiveSettings(t *topology.Topology) api.SettingsDocument {
 	return api.NewSettingsDocument(t.EffectiveSettings())
@@ -84,9 +75,9 @@ func effectiveSettings(t *topology.Topology) api.SettingsDocument {
 type rebalanceJSON struct {
 	Version uint64 `json:"version"`
 	// Pause is null unless rebalancing is paused. Rebalance is the latest run, or null before the first.
-	Pause     *pauseJSON        `json:"pause"`
-	Rebalance *rebalanceRunJSON `json:"rebalance"`
-	Moves     []plannedMoveJSON `json:"moves"`
+	Pause     *pauseJSON             `json:"pause"`
+	Rebalance *rebalanceRunJSON      `json:"rebalance"`
+	Moves     []httpjson.PlannedMove `json:"moves"`
 	// InError lists the replicas whose data copy has failed, and has not succeeded since.
 	InError []replicaErrorJSON `json:"replicas_in_error"`
 	// Conflicts describes the placement rules that cannot be satisfied.
@@ -118,7 +109,7 @@ type replicaErrorJSON struct {
 // describeRebalance returns the response to GET /rebalance.
 func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 	out := rebalanceJSON{
-		Version: t.Version, Moves: []plannedMoveJSON{}, InError: []replicaErrorJSON{},
+		Version: t.Version, Moves: []httpjson.PlannedMove{}, InError: []replicaErrorJSON{},
 		Conflicts: orEmpty(h.node.Conflicts()),
 	}
 	if p := t.Pause; p != nil {
@@ -132,8 +123,10 @@ func (h *Handler) describeRebalance(t *topology.Topology) rebalanceJSON {
 	}
 	for _, p := range t.Partitions {
 		if m := p.Move; m != nil {
-			move := plannedMoveJSON{p.ID, m.From, m.To, m.RoleOnly, m.Stage.String(), string(m.Reason)}
-			out.Moves = append(out.Moves, move)
+			out.Moves = append(out.Moves, httpjson.PlannedMove{
+				Partition: p.ID, From: m.From, To: m.To, Role: m.RoleOnly,
+				Stage: m.Stage.String(), Reason: string(m.Reason),
+			})
 		}
 		for _, r := range p.Replicas {
 			if r.CopyFailed() {
@@ -198,9 +191,9 @@ func (h *Handler) servePlan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	moves := make([]plannedMoveJSON, len(preview.Moves))
+	moves := make([]httpjson.PlannedMove, len(preview.Moves))
 	for i, m := range preview.Moves {
-		moves[i] = plannedMoveJSON{
+		moves[i] = httpjson.PlannedMove{
 			Partition: m.Partition, From: m.From, To: m.To, Role: m.RoleOnly,
 			Stage: "planned", Reason: string(m.Reason),
 		}

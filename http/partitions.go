@@ -5,42 +5,23 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// partitionJSON is a partition with all its replicas.
-type partitionJSON struct {
-	api.PartitionDocument
-	Replicas []replicaJSON `json:"replicas"`
-	Move     *moveJSON     `json:"move,omitempty"`
-	// Version is the topology version of the partition's last change.
-	Version uint64 `json:"version"`
-}
-
-type replicaJSON struct {
-	Node  string `json:"node"`
-	State string `json:"state"`
-}
-
-type moveJSON struct {
-	From   string `json:"from,omitempty"`
-	To     string `json:"to,omitempty"`
-	Role   bool   `json:"role,omitempty"` // only the primary role moves; no data is copied
-	Stage  string `json:"stage"`
-	Reason string `json:"reason"`
-}
-
-func describePartition(t *topology.Topology, p *topology.Partition) partitionJSON {
-	out := partitionJSON{
+func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Partition {
+	out := httpjson.Partition{
 		PartitionDocument: api.NewPartitionDocument(p, t.Config.ReplicationFactor), Version: p.Version,
-		Replicas: make([]replicaJSON, len(p.Replicas)),
+		Replicas: make([]httpjson.Replica, len(p.Replicas)),
 	}
 	for i, r := range p.Replicas {
-		out.Replicas[i] = replicaJSON{r.Node, r.State.String()}
+		out.Replicas[i] = httpjson.Replica{Node: r.Node, State: r.State.String()}
 	}
 	if m := p.Move; m != nil {
-		out.Move = &moveJSON{m.From, m.To, m.RoleOnly, m.Stage.String(), string(m.Reason)}
+		out.Move = &httpjson.Move{
+			From: m.From, To: m.To, Role: m.RoleOnly, Stage: m.Stage.String(), Reason: string(m.Reason),
+		}
 	}
 	return out
 }
@@ -61,7 +42,7 @@ type keyJSON struct {
 	Key       string             `json:"key"`
 	Table     string             `json:"table,omitempty"`
 	HashTag   string             `json:"hash_tag,omitempty"`
-	Partition partitionJSON      `json:"partition"`
+	Partition httpjson.Partition `json:"partition"`
 	Epoch     uint64             `json:"epoch"`
 	Primary   *api.NodeDocument  `json:"primary"`
 	Replicas  []api.NodeDocument `json:"replicas"`
@@ -233,20 +214,10 @@ func countMoves(t *topology.Topology) int {
 	return n
 }
 
-// spread summarizes how evenly primaries or replicas are distributed over the eligible nodes.
-type spread struct {
-	Min int     `json:"min"`
-	Max int     `json:"max"`
-	Avg float64 `json:"avg"`
-	// Imbalance is the highest ratio of a node's load to its weighted fair share. 1 is perfectly balanced,
-	// and 2 means that one node has twice its share. It is 0 if there is no load.
-	Imbalance float64 `json:"imbalance"`
-}
-
 // balance holds the load of every node and the resulting spreads.
 type balance struct {
 	nodes               map[string]nodeLoad
-	primaries, replicas spread
+	primaries, replicas httpjson.Spread
 }
 
 // balanceOf computes the balance of a topology.
@@ -266,16 +237,16 @@ func balanceOf(t *topology.Topology) balance {
 
 // spreadOf computes the spread for nodes with the given loads and weights. counts[i] and weights[i]
 // belong to the same node.
-func spreadOf(counts, weights []int) spread {
+func spreadOf(counts, weights []int) httpjson.Spread {
 	if len(counts) == 0 {
-		return spread{}
+		return httpjson.Spread{}
 	}
 	totalCount, totalWeight := 0, 0
 	for i, c := range counts {
 		totalCount += c
 		totalWeight += weights[i]
 	}
-	s := spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: float64(totalCount) / float64(len(counts))}
+	s := httpjson.Spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: float64(totalCount) / float64(len(counts))}
 	if totalCount == 0 {
 		return s
 	}

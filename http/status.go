@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -65,22 +66,8 @@ func nodeIDs(t *topology.Topology, uuids []string) []string {
 	return out
 }
 
-// nodeRecord is the committed record of a node, including the details that only operators need.
-type nodeRecord struct {
-	api.NodeDocument
-	UUID        string `json:"uuid"`
-	Incarnation uint64 `json:"incarnation"`
-	RaftAddr    string `json:"raft_addr"`
-	GossipAddr  string `json:"gossip_addr"`
-	DownReason  string `json:"down_reason,omitempty"`
-
-	Release           string `json:"release"`
-	MinClusterVersion int    `json:"min_cluster_version"`
-	MaxClusterVersion int    `json:"max_cluster_version"`
-}
-
-func newNodeRecord(n *topology.Node) nodeRecord {
-	return nodeRecord{
+func newNodeRecord(n *topology.Node) httpjson.NodeRecord {
+	return httpjson.NodeRecord{
 		NodeDocument: api.NewNodeDocument(n), UUID: n.UUID, Incarnation: n.Incarnation,
 		RaftAddr: n.RaftAddr, GossipAddr: n.GossipAddr, DownReason: string(n.Reason),
 		Release: n.Release, MinClusterVersion: n.MinClusterVersion, MaxClusterVersion: n.MaxClusterVersion,
@@ -89,7 +76,7 @@ func newNodeRecord(n *topology.Node) nodeRecord {
 
 // nodeJSON is an element of GET /nodes: a node with its load and its Raft role.
 type nodeJSON struct {
-	nodeRecord
+	httpjson.NodeRecord
 	nodeLoad
 	// Suffrage is "voter" or "nonvoter". It is absent if the node is not in the Raft configuration.
 	Suffrage string `json:"suffrage,omitempty"`
@@ -182,18 +169,11 @@ func (h *Handler) serveHealthDetailed(w http.ResponseWriter, _ *http.Request) er
 	return writeOK(w, detail)
 }
 
-// waitingJSON names the nodes that offline partitions are waiting for. Text adds advice for the
-// operator.
-type waitingJSON struct {
-	topology.OfflineGroup
-	Text string `json:"text"`
-}
-
 // describeWaiting lists what the offline partitions are waiting for. It never returns nil.
-func describeWaiting(t *topology.Topology) []waitingJSON {
-	out := []waitingJSON{}
+func describeWaiting(t *topology.Topology) []httpjson.Waiting {
+	out := []httpjson.Waiting{}
 	for _, w := range t.OfflinePartitions() {
-		out = append(out, waitingJSON{w, w.String()})
+		out = append(out, httpjson.Waiting{OfflineGroup: w, Text: w.String()})
 	}
 	return out
 }

@@ -4,18 +4,12 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// upgradeJSON is the response to GET /upgrade.
-type upgradeJSON struct {
-	ClusterVersion int `json:"cluster_version"`
-	// HighestClusterVersion is the highest version that every node supports.
-	HighestClusterVersion int `json:"highest_cluster_version"`
-}
-
-func describeUpgrade(t *topology.Topology) upgradeJSON {
-	return upgradeJSON{ClusterVersion: t.ClusterVersion, HighestClusterVersion: t.HighestClusterVersion()}
+func describeUpgrade(t *topology.Topology) httpjson.Upgrade {
+	return httpjson.Upgrade{ClusterVersion: t.ClusterVersion, HighestClusterVersion: t.HighestClusterVersion()}
 }
 
 // raiseClusterVersion serves POST /upgrade. The request must name the version, because the operation cannot be undone.

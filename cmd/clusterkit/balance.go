@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -94,7 +95,7 @@ func (c *moveCmd) waitForMove(e *env) error {
 	}
 	err := c.waitUntilDone(e, func(ctx context.Context) (string, error) {
 		var rebalance struct {
-			Moves []plannedMove `json:"moves"`
+			Moves []httpjson.PlannedMove `json:"moves"`
 		}
 		err := c.get(ctx, "rebalance", nil, &rebalance)
 		for _, m := range rebalance.Moves {
@@ -137,16 +138,6 @@ func (c *splitCmd) Run(e *env) error {
 	return c.runWhenAllowed(e, c.waitFlags, "partitions/split", map[string]int{"count": c.Count})
 }
 
-// plannedMove is a move as returned by GET /rebalance and POST /rebalance/plan.
-type plannedMove struct {
-	Partition string `json:"partition"`
-	From      string `json:"from"`
-	To        string `json:"to"`
-	Role      bool   `json:"role"` // only the primary role moves
-	Stage     string `json:"stage"`
-	Reason    string `json:"reason"`
-}
-
 // planCmd previews a rebalance without changing the cluster.
 type planCmd struct {
 	apiClient
@@ -160,7 +151,7 @@ type planCmd struct {
 
 // planJSON is the response of POST /rebalance/plan, and the JSON output of plan.
 type planJSON struct {
-	Moves      []plannedMove            `json:"moves"`
+	Moves      []httpjson.PlannedMove   `json:"moves"`
 	Copies     int                      `json:"copies"`
 	RoleMoves  int                      `json:"role_moves"`
 	Before     map[string]topology.Load `json:"before"`

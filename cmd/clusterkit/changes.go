@@ -6,29 +6,18 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
-// watchedNode is a node in a topology event.
-type watchedNode struct {
-	ID          string `json:"id"`
-	IP          string `json:"ip"`
-	Status      string `json:"status"`
-	Reason      string `json:"down_reason"`
-	Zone        string `json:"zone"`
-	Weight      int    `json:"weight"`
-	UUID        string `json:"uuid"`
-	Incarnation uint64 `json:"incarnation"`
-	RaftAddr    string `json:"raft_addr"`
-}
-
-// describeChanges describes how n differs from old, or returns "" if no displayed field changed.
+// describeNodeChanges describes how n differs from old, or returns "" if no displayed field changed.
 // If known is false, n is a new node.
-func (n watchedNode) describeChanges(old watchedNode, known bool) string {
+func describeNodeChanges(n, old httpjson.NodeRecord, known bool) string {
 	if !known {
-		return fmt.Sprintf("joined: %s, %s", n.statusText(), n.IP)
+		return fmt.Sprintf("joined: %s, %s", statusText(n), n.IP)
 	}
 	var out []string
-	if before, after := old.statusText(), n.statusText(); before != after {
+	if before, after := statusText(old), statusText(n); before != after {
 		out = append(out, before+" → "+after)
 	}
 	switch {
@@ -44,44 +33,21 @@ func (n watchedNode) describeChanges(old watchedNode, known bool) string {
 	return strings.Join(out, ", ")
 }
 
-func (n watchedNode) statusText() string {
-	if n.Reason != "" {
-		return n.Status + " (" + n.Reason + ")"
+func statusText(n httpjson.NodeRecord) string {
+	if n.DownReason != "" {
+		return n.Status + " (" + n.DownReason + ")"
 	}
 	return n.Status
 }
 
-// watchedPartition is a partition in a topology event.
-type watchedPartition struct {
-	ID       string           `json:"id"`
-	Primary  string           `json:"primary_node"`
-	Epoch    uint64           `json:"epoch"`
-	State    string           `json:"state"`
-	Replicas []watchedReplica `json:"replicas"`
-	Move     *watchedMove     `json:"move"`
-}
-
-type watchedReplica struct {
-	Node  string `json:"node"`
-	State string `json:"state"`
-}
-
-type watchedMove struct {
-	From   string `json:"from"`
-	To     string `json:"to"`
-	Role   bool   `json:"role"` // only the primary role moves
-	Stage  string `json:"stage"`
-	Reason string `json:"reason"`
-}
-
-// describeChanges describes how p differs from old, or returns "" if no displayed field changed.
-func (p watchedPartition) describeChanges(old watchedPartition) string {
+// describePartitionChanges describes how p differs from old, or returns "" if no displayed field changed.
+func describePartitionChanges(p, old httpjson.Partition) string {
 	var out []string
 	out = appendChange(out, "state", old.State, p.State)
-	out = appendChange(out, "primary", old.Primary, p.Primary)
+	out = appendChange(out, "primary", old.PrimaryNode, p.PrimaryNode)
 	out = appendChange(out, "epoch", old.Epoch, p.Epoch)
 	out = appendChange(out, "replicas", formatReplicas(old.Replicas), formatReplicas(p.Replicas))
-	out = appendChange(out, "move", old.Move.String(), p.Move.String())
+	out = appendChange(out, "move", formatMove(old.Move), formatMove(p.Move))
 	return strings.Join(out, ", ")
 }
 
@@ -102,7 +68,7 @@ func orNone(v any) string {
 }
 
 // formatReplicas formats replicas as "a b(learner)". It omits the state of in-sync replicas.
-func formatReplicas(replicas []watchedReplica) string {
+func formatReplicas(replicas []httpjson.Replica) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		out[i] = r.Node
@@ -113,8 +79,8 @@ func formatReplicas(replicas []watchedReplica) string {
 	return strings.Join(out, " ")
 }
 
-// String describes the move. It returns "" if m is nil.
-func (m *watchedMove) String() string {
+// formatMove describes a move. It returns "" if m is nil.
+func formatMove(m *httpjson.Move) string {
 	if m == nil {
 		return ""
 	}
@@ -127,7 +93,7 @@ func (m *watchedMove) String() string {
 }
 
 // summarizeNodes returns a summary such as "3 nodes (2 active, 1 down)".
-func summarizeNodes(nodes []watchedNode) string {
+func summarizeNodes(nodes []httpjson.NodeRecord) string {
 	counts := make(map[string]int)
 	for _, n := range nodes {
 		counts[n.Status]++
@@ -136,7 +102,7 @@ func summarizeNodes(nodes []watchedNode) string {
 }
 
 // summarizePartitions returns a summary such as "16 partitions (16 healthy)".
-func summarizePartitions(partitions []watchedPartition) string {
+func summarizePartitions(partitions []httpjson.Partition) string {
 	counts := make(map[string]int)
 	for _, p := range partitions {
 		counts[p.State]++

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -80,8 +81,8 @@ func (c *settingsCmd) moveProgress(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var current struct {
-		Pause *struct{}     `json:"pause"`
-		Moves []plannedMove `json:"moves"`
+		Pause *struct{}              `json:"pause"`
+		Moves []httpjson.PlannedMove `json:"moves"`
 	}
 	err := c.get(ctx, "rebalance", nil, &current)
 	remaining := len(planned.Moves) + len(current.Moves)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -30,17 +31,17 @@ type statusJSON struct {
 	Leader            string                          `json:"leader_id"` // "" while none is known
 	Nodes             []statusNode                    `json:"nodes"`
 	Partitions        map[topology.PartitionState]int `json:"partition_states"`
-	Primaries         distribution                    `json:"primaries"`
-	Replicas          distribution                    `json:"replicas"`
+	Primaries         httpjson.Spread                 `json:"primaries"`
+	Replicas          httpjson.Spread                 `json:"replicas"`
 	Moves             int                             `json:"moves"`
 	PartitionCount    int                             `json:"partition_count"`
 	ReplicationFactor int                             `json:"replication_factor"`
 	// Waiting lists the nodes that offline partitions are waiting for.
-	Waiting []offlineGroupJSON `json:"waiting,omitempty"`
+	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
-	upgradeStatus
+	httpjson.Upgrade
 }
 
 // rebalanceStatus is the part of GET /rebalance that explains why replicas are not being created.
@@ -56,12 +57,6 @@ type rebalanceStatus struct {
 		Problem   string `json:"problem"`
 	} `json:"replicas_in_error,omitempty"`
 	Conflicts []string `json:"conflicts,omitempty"`
-}
-
-// offlineGroupJSON is an element of the "waiting" list in GET /partitions/stats.
-type offlineGroupJSON struct {
-	topology.OfflineGroup
-	Text string `json:"text"`
 }
 
 // statusNode is a node as returned by GET /nodes.
@@ -85,14 +80,6 @@ type statusNode struct {
 	Marks []string `json:"marks,omitempty"` // labels shown after the status, such as "cordoned"
 }
 
-// distribution summarizes how evenly primaries or replicas are spread over the active nodes.
-type distribution struct {
-	Min       int     `json:"min"`
-	Max       int     `json:"max"`
-	Avg       float64 `json:"avg"`
-	Imbalance float64 `json:"imbalance"` // the load of the fullest node, relative to its fair share
-}
-
 // fetch collects the status with several requests. The responses may reflect different topology versions.
 func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	var cluster api.Document
@@ -102,9 +89,9 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	var stats struct {
 		States    map[topology.PartitionState]int `json:"states"`
 		Moves     int                             `json:"moves"`
-		Primaries distribution                    `json:"primaries"`
-		Replicas  distribution                    `json:"replicas"`
-		Waiting   []offlineGroupJSON              `json:"waiting"`
+		Primaries httpjson.Spread                 `json:"primaries"`
+		Replicas  httpjson.Spread                 `json:"replicas"`
+		Waiting   []httpjson.Waiting              `json:"waiting"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -120,7 +107,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 	if err == nil {
 		err = c.get(ctx, "rebalance", nil, &rebalance)
 	}
-	var upgrade upgradeStatus
+	var upgrade httpjson.Upgrade
 	if err == nil {
 		err = c.get(ctx, "upgrade", nil, &upgrade)
 	}
@@ -161,7 +148,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		ID: doc.ID, Name: doc.Name, Version: doc.Version, Leader: leader.ID, Nodes: nodes.Nodes,
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
-		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, upgradeStatus: upgrade,
+		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
 	}, nil
 }
 
@@ -217,8 +204,8 @@ func printStatus(out io.Writer, s statusJSON) {
 		}
 	}
 	safePrintf(out, "; replication factor %d\n", s.ReplicationFactor)
-	safePrintf(out, "primaries   %s\nreplicas    %s\n", s.Primaries, s.Replicas)
-	s.upgradeStatus.print(out, s.Nodes)
+	safePrintf(out, "primaries   %s\nreplicas    %s\n", formatSpread(s.Primaries), formatSpread(s.Replicas))
+	printVersions(out, s.Upgrade, s.Nodes)
 	if s.NotReady != "" {
 		safePrintf(out, "not ready   %s\n", s.NotReady)
 	}
@@ -275,8 +262,8 @@ func (s rebalanceStatus) print(out io.Writer) {
 	}
 }
 
-// String returns the range per node, and the load of the fullest node relative to its weighted fair share.
-func (d distribution) String() string {
+// formatSpread returns the range per node, and the load of the fullest node relative to its weighted fair share.
+func formatSpread(d httpjson.Spread) string {
 	if d.Max == 0 {
 		return "none"
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
@@ -28,14 +29,8 @@ func (c *upgradeCmd) Run(e *env) error {
 	return c.runWhenAllowed(e, c.waitFlags, "upgrade", map[string]int{"cluster_version": c.ClusterVersion})
 }
 
-// upgradeStatus is the response to GET /upgrade.
-type upgradeStatus struct {
-	ClusterVersion        int `json:"cluster_version"`
-	HighestClusterVersion int `json:"highest_cluster_version"`
-}
-
-// print prints the cluster version, and one line for each release that the nodes run.
-func (s upgradeStatus) print(out io.Writer, nodes []statusNode) {
+// printVersions prints the cluster version, and one line for each release that the nodes run.
+func printVersions(out io.Writer, s httpjson.Upgrade, nodes []statusNode) {
 	safePrintf(out, "formats     cluster version %d", s.ClusterVersion)
 	if s.HighestClusterVersion > s.ClusterVersion {
 		safePrintf(out, "; ready for \"clusterkit upgrade %d\"", s.HighestClusterVersion)

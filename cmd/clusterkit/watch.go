@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 )
 
@@ -48,19 +49,6 @@ func (c *watchCmd) Run(e *env) error {
 	}
 }
 
-// topologyEvent holds the fields of a topology event that watch prints.
-type topologyEvent struct {
-	Version  uint64 `json:"version"`
-	Snapshot bool   `json:"snapshot"`
-	Cluster  struct {
-		ID   string `json:"id"`
-		Name string `json:"name"`
-	} `json:"cluster"`
-	Nodes        []watchedNode      `json:"nodes"`
-	RemovedNodes []string           `json:"removed_nodes"`
-	Partitions   []watchedPartition `json:"partitions"`
-}
-
 // changePrinter tracks the cluster's state, and prints how each event changes it.
 type changePrinter struct {
 	out                io.Writer
@@ -71,8 +59,8 @@ type changePrinter struct {
 
 	clusterID, leader string
 	term              uint64
-	nodes             map[string]watchedNode
-	partitions        map[string]watchedPartition
+	nodes             map[string]httpjson.NodeRecord
+	partitions        map[string]httpjson.Partition
 }
 
 // printLine prints one change, prefixed by the time and the topology version. Version 0 prints as "-".
@@ -89,37 +77,31 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 	p.disconnectReported = false
 	switch e.name {
 	case "topology":
-		var t topologyEvent
+		var t httpjson.TopologyEvent
 		if err := json.Unmarshal(e.data, &t); err != nil || t.Version == 0 {
 			return errEventFormat
 		}
 		p.printTopology(t)
 		p.lastEventID = e.id
 	case "compacted":
-		var compacted struct {
-			From    uint64 `json:"from"`
-			Version uint64 `json:"version"`
-		}
+		var compacted httpjson.CompactedEvent
 		if err := json.Unmarshal(e.data, &compacted); err != nil || compacted.From == 0 {
 			return errEventFormat
 		}
 		p.printLine(compacted.Version, "history since v%d was compacted: showing the net changes", compacted.From)
 	case "leader":
-		var leader struct {
-			ID   string `json:"leader_id"`
-			Term uint64 `json:"term"`
-		}
+		var leader httpjson.LeaderEvent
 		if err := json.Unmarshal(e.data, &leader); err != nil {
 			return errEventFormat
 		}
-		if p.receivedEvent && leader.ID == p.leader && leader.Term == p.term {
+		if p.receivedEvent && leader.LeaderID == p.leader && leader.Term == p.term {
 			return nil // each new stream repeats the current leader
 		}
-		p.leader, p.term = leader.ID, leader.Term
-		if leader.ID == "" {
+		p.leader, p.term = leader.LeaderID, leader.Term
+		if leader.LeaderID == "" {
 			p.printLine(0, "no leader is known (term %d)", leader.Term)
 		} else {
-			p.printLine(0, "%s is the leader (term %d)", leader.ID, leader.Term)
+			p.printLine(0, "%s is the leader (term %d)", leader.LeaderID, leader.Term)
 		}
 	}
 	p.receivedEvent = true
@@ -128,11 +110,11 @@ func (p *changePrinter) handleEvent(e serverEvent) error {
 
 // printTopology prints a summary for the first snapshot of a cluster.
 // For later events, it prints one line per changed node or partition.
-func (p *changePrinter) printTopology(event topologyEvent) {
+func (p *changePrinter) printTopology(event httpjson.TopologyEvent) {
 	if p.nodes == nil || p.clusterID != event.Cluster.ID {
 		p.clusterID = event.Cluster.ID
-		p.nodes = make(map[string]watchedNode)
-		p.partitions = make(map[string]watchedPartition)
+		p.nodes = make(map[string]httpjson.NodeRecord)
+		p.partitions = make(map[string]httpjson.Partition)
 		for _, n := range event.Nodes {
 			p.nodes[n.ID] = n
 		}
@@ -147,7 +129,7 @@ func (p *changePrinter) printTopology(event topologyEvent) {
 	for _, n := range event.Nodes {
 		listed[n.ID] = true
 		old, known := p.nodes[n.ID]
-		if changes := n.describeChanges(old, known); changes != "" {
+		if changes := describeNodeChanges(n, old, known); changes != "" {
 			p.printLine(event.Version, "%s %s", n.ID, changes)
 		}
 		p.nodes[n.ID] = n
@@ -164,7 +146,7 @@ func (p *changePrinter) printTopology(event topologyEvent) {
 		p.printLine(event.Version, "%s removed", id)
 	}
 	for _, partition := range event.Partitions {
-		if changes := partition.describeChanges(p.partitions[partition.ID]); changes != "" {
+		if changes := describePartitionChanges(partition, p.partitions[partition.ID]); changes != "" {
 			p.printLine(event.Version, "%s %s", partition.ID, changes)
 		}
 		p.partitions[partition.ID] = partition

@@ -1,0 +1,114 @@
+// Package httpjson defines the responses and events that package http encodes and the clusterkit command decodes.
+// The documents that applications decode are in package http/api.
+package httpjson
+
+import (
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// TopologyEvent is the payload of a "topology" event. It is either a full snapshot or a delta against
+// the previous event on the same stream.
+type TopologyEvent struct {
+	Version uint64 `json:"version"`
+	// Snapshot is true if the event replaces all of the client's state.
+	Snapshot bool         `json:"snapshot"`
+	Cluster  EventCluster `json:"cluster"`
+	// Since is the version that a delta applies to. It is absent in a snapshot.
+	Since        uint64       `json:"since,omitempty"`
+	Nodes        []NodeRecord `json:"nodes"`
+	RemovedNodes []string     `json:"removed_nodes,omitempty"`
+	Partitions   []Partition  `json:"partitions"`
+}
+
+// EventCluster identifies the cluster in a TopologyEvent.
+type EventCluster struct {
+	ID                string `json:"id"`
+	Name              string `json:"name"`
+	PartitionCount    int    `json:"partition_count"`
+	ReplicationFactor int    `json:"replication_factor"`
+}
+
+// LeaderEvent is the payload of a "leader" event.
+type LeaderEvent struct {
+	LeaderID string `json:"leader_id"` // "" while the leader is unknown
+	Term     uint64 `json:"term"`
+}
+
+// CompactedEvent is the payload of a "compacted" event, which reports that a stream cannot resume.
+type CompactedEvent struct {
+	From    uint64 `json:"from"`    // the version that the client requested
+	Version uint64 `json:"version"` // the version of the snapshot that follows
+}
+
+// NodeRecord is the committed record of a node, including the details that only operators need.
+type NodeRecord struct {
+	api.NodeDocument
+	UUID        string `json:"uuid"`
+	Incarnation uint64 `json:"incarnation"`
+	RaftAddr    string `json:"raft_addr"`
+	GossipAddr  string `json:"gossip_addr"`
+	DownReason  string `json:"down_reason,omitempty"`
+
+	Release           string `json:"release"`
+	MinClusterVersion int    `json:"min_cluster_version"`
+	MaxClusterVersion int    `json:"max_cluster_version"`
+}
+
+// Waiting names the nodes that offline partitions are waiting for. Text adds advice for the
+// operator.
+type Waiting struct {
+	topology.OfflineGroup
+	Text string `json:"text"`
+}
+
+// Partition is a partition with all its replicas.
+type Partition struct {
+	api.PartitionDocument
+	Replicas []Replica `json:"replicas"`
+	Move     *Move     `json:"move,omitempty"`
+	// Version is the topology version of the partition's last change.
+	Version uint64 `json:"version"`
+}
+
+// Replica is one replica of a Partition.
+type Replica struct {
+	Node  string `json:"node"`
+	State string `json:"state"`
+}
+
+// Move is the move in flight of a Partition.
+type Move struct {
+	From   string `json:"from,omitempty"`
+	To     string `json:"to,omitempty"`
+	Role   bool   `json:"role,omitempty"` // only the primary role moves; no data is copied
+	Stage  string `json:"stage"`
+	Reason string `json:"reason"`
+}
+
+// Spread summarizes how evenly primaries or replicas are distributed over the eligible nodes.
+type Spread struct {
+	Min int     `json:"min"`
+	Max int     `json:"max"`
+	Avg float64 `json:"avg"`
+	// Imbalance is the highest ratio of a node's load to its weighted fair share. 1 is perfectly balanced,
+	// and 2 means that one node has twice its share. It is 0 if there is no load.
+	Imbalance float64 `json:"imbalance"`
+}
+
+// PlannedMove is a partition move that is planned or in flight.
+type PlannedMove struct {
+	Partition string `json:"partition"`
+	From      string `json:"from"`
+	To        string `json:"to"`
+	Role      bool   `json:"role"` // only the primary role moves; no data is copied
+	Stage     string `json:"stage"`
+	Reason    string `json:"reason"`
+}
+
+// Upgrade is the response to GET /upgrade.
+type Upgrade struct {
+	ClusterVersion int `json:"cluster_version"`
+	// HighestClusterVersion is the highest version that every node supports.
+	HighestClusterVersion int `json:"highest_cluster_version"`
+}
