@@ -242,3 +242,43 @@ func (p *Partition) State(replicationFactor int) PartitionState {
 	}
 	return StateHealthy
 }
+
+// Splitting describes a split in progress. A split doubles the number of partitions: with n partitions, partition i
+// becomes partitions i and i+n, on the same nodes. The split completes when every primary has stopped writing.
+type Splitting struct {
+	// Session is the Raft index at which the split started.
+	Session uint64
+	// Remaining is the number of partitions whose primary may still be writing.
+	Remaining int `json:"Left"`
+}
+
+// IsSplit reports whether the move is part of a split.
+func (m *Move) IsSplit() bool { return m.RoleOnly && m.From == m.To }
+
+// IsSplitOf reports whether zero or more splits turn count partitions into c.PartitionCount partitions.
+func (c Config) IsSplitOf(count int) bool { return isDoublingOf(c.PartitionCount, count) }
+
+// isDoublingOf reports whether n is count times a power of two. count must not be negative.
+func isDoublingOf(n, count int) bool {
+	for n > count && n%2 == 0 {
+		n /= 2
+	}
+	return n == count
+}
+
+// Stamp is the logical timestamp of a write. Send it to the replicas with the write, and store it with the value.
+// All nodes agree on the order of two stamps, so use [Stamp.After] to decide which value of a key is newer.
+type Stamp struct {
+	// Partition is the index of the key's partition.
+	Partition int
+	// Epoch is the primary's epoch, and Sequence increases with each of the primary's writes.
+	Epoch, Sequence uint64
+	// Version is the Partition.Version at which the write started. A replica must have applied that version of the
+	// topology before it accepts the write.
+	Version uint64
+}
+
+// After reports whether s is newer than other. Both stamps must belong to the same partition.
+func (s Stamp) After(other Stamp) bool {
+	return s.Epoch > other.Epoch || (s.Epoch == other.Epoch && s.Sequence > other.Sequence)
+}

@@ -3,6 +3,7 @@ package topology
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm/opaque"
 )
@@ -13,6 +14,12 @@ const MaxPartitions = 65536
 
 // MaxReplicationFactor is the upper limit of Config.ReplicationFactor.
 const MaxReplicationFactor = 16
+
+// MaxBuckets is the upper limit of Topology.Buckets.
+const MaxBuckets = MaxPartitions
+
+// maxClusterVersion is the upper limit of a cluster version. Raft entries and snapshots store it in one byte.
+const maxClusterVersion = 255
 
 // Config is the configuration with which a cluster was bootstrapped. An operator can later change ReplicationFactor,
 // and a split doubles PartitionCount. The other fields never change.
@@ -215,4 +222,28 @@ func countFunc[T any](items []T, match func(T) bool) int {
 		}
 	}
 	return n
+}
+
+// HighestClusterVersion returns the highest cluster version that every node supports, including the nodes that are
+// down. An operator can raise ClusterVersion up to it. Without nodes, the result is ClusterVersion.
+func (t *Topology) HighestClusterVersion() int {
+	if len(t.Nodes) == 0 {
+		return t.ClusterVersion
+	}
+	highest := maxClusterVersion
+	for _, n := range t.Nodes {
+		highest = min(highest, max(n.MaxClusterVersion, 1))
+	}
+	return highest
+}
+
+// Offsets keep the fencing tokens of a restored cluster above those of the clusters that it replaces. Only the library
+// changes them, and they never decrease.
+type Offsets struct {
+	// Epoch is the epoch that the last restore gave to all partitions, or 0.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Revision is the table revision at which Epoch starts. Later epochs start above it.
+	Revision uint64 `json:"revision"`
+	// Clock is added to the partition clocks that tables report.
+	Clock time.Duration `json:"clock"`
 }

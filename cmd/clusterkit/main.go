@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
 )
 
 // Exit codes.
@@ -139,5 +141,16 @@ func decodeExactString(ctx *kong.DecodeContext, target reflect.Value) error {
 		return err
 	}
 	target.SetString(fmt.Sprint(token.Value))
+	return nil
+}
+
+// versionLine is the output of "clusterkit version" and "clusterkit --version".
+const versionLine = "clusterkit " + version.Release
+
+type versionCmd struct{}
+
+// Run prints the release of this program. It contacts no node.
+func (c *versionCmd) Run(e *env) error {
+	safePrintf(e.stdout, "%s\n", versionLine)
 	return nil
 }

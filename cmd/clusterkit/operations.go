@@ -237,3 +237,58 @@ func (c *restartCmd) Run(e *env) error {
 	body := map[string]string{"ttl": c.TTL.String()}
 	return c.runWhenAllowed(e, c.waitFlags, escapePath("nodes", c.Node, "restart-intent"), body)
 }
+
+// promoteCmd forces an unclean promotion for partitions whose in-sync replicas are permanently lost.
+type promoteCmd struct {
+	apiClient
+	Node       string   `arg:"" help:"ID of the node to promote."`
+	Partitions []string `arg:"" optional:"" placeholder:"PARTITION" help:"Partitions to promote, such as partition-3. Default: all offline partitions that have a replica on the node."`
+}
+
+// Help implements kong.HelpProvider.
+func (*promoteCmd) Help() string {
+	return `"clusterkit status" shows which nodes the offline partitions are waiting for. If possible, restart ` +
+		"those nodes with their data instead, which loses nothing. This command permanently discards the writes " +
+		"that only those nodes have. If they return later, they copy their data from the promoted node."
+}
+
+// Run promotes the node's replicas.
+func (c *promoteCmd) Run(e *env) error {
+	var result operationResult
+	request := map[string]any{"node": c.Node, "partitions": c.Partitions}
+	if err := c.post(e.ctx, "partitions/promote", request, &result); err != nil {
+		return err
+	}
+	safePrintf(e.stdout, "Done (topology version %d). Run \"clusterkit status\" to check for offline partitions.\n",
+		result.Version)
+	return nil
+}
+
+// postCmd calls an API operation that has no dedicated command.
+type postCmd struct {
+	apiClient
+	Path string `arg:"" placeholder:"PATH" help:"API path, such as nodes/node-3/drain."`
+	Body string `arg:"" optional:"" default:"{}" placeholder:"JSON" help:"Request body, such as '{\"ttl\":\"2m\"}'."`
+}
+
+// Help implements kong.HelpProvider.
+func (*postCmd) Help() string {
+	return "Every node describes its API at /openapi.yaml. You do not need a token if you run this command " +
+		"on the node's host, as a user who can read its data directory."
+}
+
+// Run sends the request and prints the resulting topology version.
+func (c *postCmd) Run(e *env) error {
+	target, err := url.Parse(c.Path)
+	if err != nil || target.Host != "" {
+		return fmt.Errorf("invalid path %q: use an API path, such as nodes/node-3/drain", c.Path)
+	}
+	u := c.Addr.base.JoinPath(target.Path) //#nosec G125 -- the operator chooses the path
+	u.RawQuery = target.RawQuery
+	var result operationResult
+	if err := c.postBytes(e.ctx, u, "application/json", []byte(c.Body), &result); err != nil {
+		return err
+	}
+	safePrintf(e.stdout, "Done (topology version %d).\n", result.Version)
+	return nil
+}

@@ -4,10 +4,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"strconv"
+	"strings"
+	"time"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/mattn/go-isatty"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/sanitize"
 )
@@ -77,4 +82,117 @@ func escapeJSON(b []byte) []byte {
 		}
 	}
 	return text
+}
+
+// formatCount returns a number that is not negative with thousands separators.
+func formatCount[N int | int64](n N) string {
+	text := strconv.FormatInt(int64(n), 10)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+// formatKeyCount returns "1 key" or, for example, "1,200 keys".
+func formatKeyCount(n int) string {
+	if n == 1 {
+		return "1 key"
+	}
+	return formatCount(n) + " keys"
+}
+
+// formatBytes returns a size in binary units, or "-" if it is negative, which means unknown.
+func formatBytes(n int64) string {
+	if n < 0 {
+		return "-"
+	}
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	const prefixes = "KMGTPE"
+	size, prefix := float64(n)/1024, 0
+	for size >= 1024 {
+		size /= 1024
+		prefix++
+	}
+	return fmt.Sprintf("%.1f %ciB", size, prefixes[prefix])
+}
+
+// formatRate returns a rate per second. Only a low rate has a decimal.
+func formatRate(perSecond float64) string {
+	if perSecond > 0 && perSecond < 10 {
+		return fmt.Sprintf("%.1f", perSecond)
+	}
+	return formatCount(int64(perSecond + 0.5))
+}
+
+// formatLatency returns a duration that is given in seconds, or "-" for 0, which means that there was no sample.
+func formatLatency(seconds float64) string {
+	switch {
+	case seconds <= 0:
+		return "-"
+	case seconds < 0.01:
+		return fmt.Sprintf("%.2f ms", seconds*1000)
+	case seconds < 1:
+		return fmt.Sprintf("%.0f ms", seconds*1000)
+	}
+	return fmt.Sprintf("%.1f s", seconds)
+}
+
+const (
+	// progressDelay keeps short operations silent.
+	progressDelay = time.Second
+	// A terminal shows one line that changes often. A log gets a new line each time, and therefore fewer.
+	terminalProgressInterval = 200 * time.Millisecond
+	logProgressInterval      = 5 * time.Second
+)
+
+// isTerminal reports whether w is a terminal.
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))
+}
+
+// progressLine shows the progress of a long operation on standard error. It is not safe for concurrent use.
+type progressLine struct {
+	out      io.Writer
+	terminal bool
+	now      func() time.Time
+	started  time.Time
+	next     time.Time // the earliest time of the next output
+	width    int       // the length of the line that the terminal shows
+}
+
+// startProgress returns the progress line of an operation that starts now. The caller must call clear before it
+// prints anything else.
+func (e *env) startProgress() *progressLine {
+	now := e.now()
+	return &progressLine{
+		out: e.stderr, terminal: isTerminal(e.stderr), now: e.now, started: now, next: now.Add(progressDelay),
+	}
+}
+
+// update shows a description of the work so far, unless the previous one is recent.
+func (p *progressLine) update(format string, args ...any) {
+	now := p.now()
+	if now.Before(p.next) {
+		return
+	}
+	text := fmt.Sprintf("%s in %s", fmt.Sprintf(format, args...), now.Sub(p.started).Round(time.Second))
+	if !p.terminal {
+		p.next = now.Add(logProgressInterval)
+		safePrintf(p.out, "%s\n", text)
+		return
+	}
+	p.next = now.Add(terminalProgressInterval)
+	p.width = max(p.width, len(text))
+	safePrintf(p.out, "\r%-*s", p.width, text)
+}
+
+// clear removes the line from a terminal.
+func (p *progressLine) clear() {
+	if p.width > 0 {
+		safePrintf(p.out, "\r%s\r", strings.Repeat(" ", p.width))
+		p.width = 0
+	}
 }
