@@ -21,14 +21,6 @@ type FencingToken struct {
 	Epoch uint64
 }
 
-func publicToken(t node.Token) FencingToken {
-	return FencingToken{PartitionID: t.PartitionID, Partition: t.Partition, Epoch: t.Epoch}
-}
-
-func internalToken(t FencingToken) node.Token {
-	return node.Token{PartitionID: t.PartitionID, Partition: t.Partition, Epoch: t.Epoch}
-}
-
 // Ownership represents this node's ownership of a partition during one call of [ClusterKit.Write].
 type Ownership struct {
 	// Stamp orders this write among the writes of its key. Send it to the replicas and store it
@@ -119,7 +111,7 @@ func (c *ClusterKit) ServeCopy(ctx context.Context, partition int, version uint6
 // it, the error is ErrNotPrimary. Token does not block.
 func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 	token, err := c.node.Token(p)
-	return publicToken(token), err
+	return FencingToken(token), err
 }
 
 // Acquire waits until this node owns the partition. It does not request ownership; use
@@ -133,11 +125,8 @@ func (c *ClusterKit) Token(p *Partition) (FencingToken, error) {
 // The error is ctx.Err(), ErrStopped, or ErrConflict if the partition has been split.
 // After an error the returned context is nil.
 func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, context.Context, error) {
-	token, err := c.node.Acquire(ctx, p)
-	if err != nil {
-		return FencingToken{}, nil, err
-	}
-	return publicToken(token), token.Context(), nil
+	token, owned, err := c.node.Acquire(ctx, p)
+	return FencingToken(token), owned, err
 }
 
 // MarkOutOfSync removes a replica from the in-sync set of a partition that this node owns. Call it
@@ -150,7 +139,7 @@ func (c *ClusterKit) Acquire(ctx context.Context, p *Partition) (FencingToken, c
 // The error is ErrNotPrimary if the token's epoch has ended, ErrInvalid, ErrUnavailable or
 // ErrUnknown. The call is idempotent.
 func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, nodeID string) error {
-	return c.node.Mark(ctx, internalToken(token), nodeID, 0, false)
+	return c.node.Mark(ctx, node.Token(token), nodeID, 0, false)
 }
 
 // MarkDisconnected is MarkOutOfSync for a replica that may have missed the write only because of a
@@ -158,7 +147,7 @@ func (c *ClusterKit) MarkOutOfSync(ctx context.Context, token FencingToken, node
 // for it, and MarkDisconnected does not count toward that. Call MarkOutOfSync if the outage lasts.
 // The errors are those of MarkOutOfSync.
 func (c *ClusterKit) MarkDisconnected(ctx context.Context, token FencingToken, nodeID string) error {
-	return c.node.MarkDisconnected(ctx, internalToken(token), nodeID)
+	return c.node.MarkDisconnected(ctx, node.Token(token), nodeID)
 }
 
 // MarkInSync adds a learner to the in-sync set of a partition that this node owns. Use it if
@@ -170,5 +159,5 @@ func (c *ClusterKit) MarkDisconnected(ctx context.Context, token FencingToken, n
 //
 // In a program with tables the error is ErrInvalid, because a learner copies them after its hooks.
 func (c *ClusterKit) MarkInSync(ctx context.Context, token FencingToken, nodeID string, session uint64) error {
-	return c.node.MarkInSync(ctx, internalToken(token), nodeID, session)
+	return c.node.MarkInSync(ctx, node.Token(token), nodeID, session)
 }

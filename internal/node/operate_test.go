@@ -157,7 +157,7 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 		return nodes[slices.IndexFunc(nodes, func(node *Node) bool { return node.ID() == id })]
 	}
 	owner := nodeByID(p.Primary)
-	token, err := owner.Acquire(ctx, p)
+	token, owned, err := owner.Acquire(ctx, p)
 	if err != nil || token.Epoch != p.Epoch || token.PartitionID != p.ID {
 		t.Fatalf("Acquire = %+v, %v; want a token for the current epoch", token, err)
 	}
@@ -167,13 +167,14 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 	}
 	var newToken Token
 	var waiting sync.WaitGroup
-	waiting.Go(func() { newToken, err = other.Acquire(ctx, p) })
+	var newOwned context.Context
+	waiting.Go(func() { newToken, newOwned, err = other.Acquire(ctx, p) })
 	if err := other.MovePartition(ctx, p.ID, "", other.ID()); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-token.Context().Done():
-		if cause := context.Cause(token.Context()); !errors.Is(cause, topology.ErrNotPrimary) {
+	case <-owned.Done():
+		if cause := context.Cause(owned); !errors.Is(cause, topology.ErrNotPrimary) {
 			t.Errorf("cancellation cause = %v, want ErrNotPrimary", cause)
 		}
 	case <-ctx.Done():
@@ -197,7 +198,7 @@ func testTokenCanceledWhenPrimaryMoves(t *testing.T, sim *simulation) {
 		return r.Session > session && r.State == topology.ReplicaInSync
 	})
 	_ = other.Stop()
-	if newToken.Context().Err() == nil {
+	if newOwned.Err() == nil {
 		t.Error("the token's context is still active after Stop")
 	}
 }

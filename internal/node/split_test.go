@@ -79,7 +79,7 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 	if err != nil || !node.IsPrimary(p) {
 		t.Fatalf("GetPartition = %+v, %v; want a partition that the node leads", p, err)
 	}
-	token, err := node.Acquire(t.Context(), p)
+	_, owned, err := node.Acquire(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,10 +105,10 @@ func testSplitBlocksWritesUntilDataIsSplit(t *testing.T, sim *simulation) {
 		t.Errorf("write to a child partition = %v after %v, want nil after at least 1s", err, waited)
 	}
 	splitting.Wait()
-	if node.IsPrimary(p) || token.Context().Err() == nil {
+	if node.IsPrimary(p) || owned.Err() == nil {
 		t.Error("a lookup or token from before the split is still valid")
 	}
-	if _, err := node.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
+	if _, _, err := node.Acquire(t.Context(), p); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("Acquire with a partition from before the split = %v, want ErrConflict", err)
 	}
 }

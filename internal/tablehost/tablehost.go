@@ -99,8 +99,8 @@ type View interface {
 type Leases interface {
 	// IsPrimary reports whether the node owns a partition now. It takes no lock and does not allocate.
 	IsPrimary(p *topology.Partition) bool
-	// Acquire waits until the node owns a partition. The token's context ends with that ownership.
-	Acquire(ctx context.Context, p *topology.Partition) (ownership.Token, error)
+	// Acquire waits until the node owns a partition. The returned context ends with that ownership.
+	Acquire(ctx context.Context, p *topology.Partition) (ownership.Token, context.Context, error)
 }
 
 // Streams connects a node to other nodes and to clients. Each accepted connection is a [Stream].

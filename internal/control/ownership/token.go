@@ -18,17 +18,6 @@ type Token struct {
 	Partition int
 	// Epoch increases each time the partition gets a new primary, and with each restore.
 	Epoch uint64
-
-	ctx context.Context
-}
-
-// Context returns a context that is canceled when the node loses the partition.
-// For a token that did not come from Acquire, it returns context.Background().
-func (t Token) Context() context.Context {
-	if t.ctx == nil {
-		return context.Background()
-	}
-	return t.ctx
 }
 
 // Token returns the fencing token of a partition that this node owns now. Otherwise it returns
@@ -42,9 +31,10 @@ func (m *Manager) Token(p *topology.Partition) (Token, error) {
 	return Token{PartitionID: current.ID, Partition: current.Index, Epoch: current.Epoch}, nil
 }
 
-// Acquire waits until this node owns the partition, and returns its fencing token. The token's
-// context derives from ctx. Acquire returns topology.ErrConflict if the partition has been split.
-func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, error) {
+// Acquire waits until this node owns the partition, and returns its fencing token. The returned
+// context derives from ctx, and is canceled when the node loses the partition.
+// Acquire returns topology.ErrConflict if the partition has been split.
+func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, context.Context, error) {
 	var token Token
 	err := m.WaitUntil(ctx, func() (bool, error) {
 		if v := m.viewContaining(p); v != nil && v.predatesSplit(p) {
@@ -55,16 +45,15 @@ func (m *Manager) Acquire(ctx context.Context, p *topology.Partition) (Token, er
 		return notPrimary == nil, nil
 	})
 	if err != nil {
-		return Token{}, fmt.Errorf("clusterkit: acquire: %w", err)
+		return Token{}, nil, fmt.Errorf("clusterkit: acquire: %w", err)
 	}
 
 	ownedCtx, cancel := context.WithCancelCause(ctx)
-	token.ctx = ownedCtx
 	m.config.Go(func() {
 		err := m.WaitUntil(ownedCtx, func() (bool, error) {
 			return !m.view.Load().ownsInEpoch(token.Partition, token.Epoch), nil
 		})
 		cancel(cmp.Or(err, error(topology.ErrNotPrimary)))
 	})
-	return token, nil
+	return token, ownedCtx, nil
 }

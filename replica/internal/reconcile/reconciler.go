@@ -138,11 +138,10 @@ func (r *reconciler) hasOnlyReplica(t *topology.Topology) bool {
 // lead runs the primary terms of a partition until ctx is done or the partition is split.
 func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target router.Shard) {
 	for {
-		token, err := r.runner.host.Acquire(ctx, p)
+		token, owned, err := r.runner.host.Acquire(ctx, p)
 		if err != nil {
 			return
 		}
-		owned := token.Context()
 		fence := protocol.Fence{Partition: p.Index, Epoch: token.Epoch}
 		clusterID := r.runner.host.Topology().ClusterID
 		fenced, cancel := context.WithCancelCause(router.WithFence(context.WithoutCancel(ctx), clusterID, fence))
