@@ -246,7 +246,8 @@ func spreadOf(counts, weights []int) httpjson.Spread {
 		totalCount += c
 		totalWeight += weights[i]
 	}
-	s := httpjson.Spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: float64(totalCount) / float64(len(counts))}
+	average := float64(totalCount) / float64(len(counts))
+	s := httpjson.Spread{Min: slices.Min(counts), Max: slices.Max(counts), Avg: average}
 	if totalCount == 0 {
 		return s
 	}
