@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -58,7 +59,7 @@ func (sim *simCluster) apply(cmds ...fsm.Command) {
 	if err := fsm.Check(next); err != nil {
 		sim.t.Fatalf("after %+v: %v", cmds, err)
 	}
-	if err := fsm.CheckStep(sim.topo, next); err != nil {
+	if err := topologytest.CheckStep(sim.topo, next); err != nil {
 		sim.t.Fatalf("after %+v: %v", cmds, err)
 	}
 	sim.topo = next

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -133,7 +134,7 @@ func TestClusterVersion_MatchesModel(t *testing.T) {
 				}
 			}
 			next, _ := Apply(topo, index, Entry{Commands: commands})
-			if err := errors.Join(Check(next), CheckStep(topo, next)); err != nil {
+			if err := errors.Join(Check(next), topologytest.CheckStep(topo, next)); err != nil {
 				t.Fatalf("%+v: %v", commands, err)
 			}
 			if next.ClusterVersion != want || len(next.Nodes) != len(highestByNode) {
@@ -155,7 +156,7 @@ func TestCheck_ReportsClusterVersionViolations(t *testing.T) {
 		t.Errorf("Check with an unsupported version: got %v", err)
 	}
 	changed.ClusterVersion = 1
-	if err := CheckStep(valid, &changed); err == nil || !strings.Contains(err.Error(), "went back from 2 to 1") {
+	if err := topologytest.CheckStep(valid, &changed); err == nil || !strings.Contains(err.Error(), "went back from 2 to 1") {
 		t.Errorf("CheckStep with a lower version: got %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/fuzz"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -338,7 +339,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			if err := Check(after); err != nil {
 				t.Fatal(err)
 			}
-			if err := CheckStep(from, after); err != nil {
+			if err := topologytest.CheckStep(from, after); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -14,6 +14,6 @@
 // The revoke stage applies only if the source is the primary. Before the settle stage, MoveAbort or a failure of the
 // target cancels the move, and the source keeps its replica.
 //
-// The package also defines the encoding of log entries and snapshots, the invariants of the state ([Check] and
-// [CheckStep]), and a few types that the components of the control plane exchange, such as [Member] and [Lease].
+// The package also defines the encoding of log entries and snapshots, the invariants of the state ([Check]),
+// and a few types that the components of the control plane exchange, such as [Member] and [Lease].
 package fsm

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/bubble"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -356,7 +357,7 @@ func (h *history) applyAndCheck(e Entry) error {
 	if err := Check(after); err != nil {
 		return err
 	}
-	if err := CheckStep(before, after); err != nil {
+	if err := topologytest.CheckStep(before, after); err != nil {
 		return err
 	}
 	if err := h.checkRetryIsNoOp(e); err != nil {
@@ -643,5 +644,5 @@ func (h *history) checkRoundTrip(e Entry) error {
 	if d := topology.Diff(h.topo, decoded); len(d) != 0 {
 		return fmt.Errorf("diff against the decoded snapshot: got %v, want none", d)
 	}
-	return CheckStep(h.topo, decoded)
+	return topologytest.CheckStep(h.topo, decoded)
 }

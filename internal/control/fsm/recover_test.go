@@ -3,6 +3,8 @@ package fsm
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 )
 
 // Recovery from any state must satisfy all invariants, raise every epoch, and preserve the in-sync sets.
@@ -18,7 +20,7 @@ func TestRecover_PreservesInvariantsAndRaisesEpochs(t *testing.T) {
 		if err := Check(after); err != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, err, formatTopology(after))
 		}
-		if err := CheckStep(before, after); err != nil {
+		if err := topologytest.CheckStep(before, after); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		for i, p := range before.Partitions {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -45,7 +46,7 @@ func TestRaiseTokens_RaisesEveryTokenWithAnyClock(t *testing.T) {
 		for _, step := range steps {
 			entry := Entry{At: step.at, Commands: []Command{RaiseTokens{Revision: step.floor}}}
 			after, _ := Apply(before, before.Version+1, entry)
-			if err := errors.Join(Check(after), CheckStep(before, after)); err != nil {
+			if err := errors.Join(Check(after), topologytest.CheckStep(before, after)); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 			for i, p := range before.Partitions {

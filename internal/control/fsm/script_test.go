@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -107,7 +108,7 @@ func (s *script) run(line string) {
 	if err := Check(after); err != nil {
 		s.t.Fatalf("%s: %v", line, err)
 	}
-	if err := CheckStep(before, after); err != nil {
+	if err := topologytest.CheckStep(before, after); err != nil {
 		s.t.Fatalf("%s: %v", line, err)
 	}
 	s.topo = after

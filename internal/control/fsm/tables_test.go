@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -40,7 +41,7 @@ func (c *checkedCluster) apply(cmd Command) Outcome {
 	if err := Check(next); err != nil {
 		c.t.Fatal(err)
 	}
-	if err := CheckStep(c.topo, next); err != nil {
+	if err := topologytest.CheckStep(c.topo, next); err != nil {
 		c.t.Fatal(err)
 	}
 	c.topo = next

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/testutil/simnet"
+	"github.com/skshohagmiah/clusterkit/internal/testutil/topologytest"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -328,7 +329,7 @@ func (w *World) checkTopologies(ctx context.Context, kit *clusterkit.ClusterKit)
 			w.recordViolation(fmt.Errorf("%s at version %d: %w", kit.GetMyNodeID(), current.Version, err))
 		}
 		if last.Bootstrapped() {
-			if err := fsm.CheckStep(last, current); err != nil {
+			if err := topologytest.CheckStep(last, current); err != nil {
 				w.recordViolation(fmt.Errorf("%s from version %d to %d: %w",
 					kit.GetMyNodeID(), last.Version, current.Version, err))
 			}
