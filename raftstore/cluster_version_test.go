@@ -129,7 +129,7 @@ func TestApply_UnsupportedClusterVersionStopsNode(t *testing.T) {
 		}
 		m.crash()
 
-		_, err := OpenStopped(m.dir, m.name, nil)
+		_, err := OpenStopped(m.dir, m.name)
 		wantIncompatible(t, err)
 	})
 }

@@ -89,7 +89,7 @@ func readDurableState(dir string) (_ durableState, err error) {
 	if err := errors.Join(err, voteErr, s.Err(), s.Close(), id.Close()); err != nil {
 		return state, err
 	}
-	stopped, err := OpenStopped(dir, "node-1", nil)
+	stopped, err := OpenStopped(dir, "node-1")
 	if err != nil {
 		return state, err
 	}

@@ -100,7 +100,7 @@ func FuzzDataDir(f *testing.F) {
 		}
 		original[i] = b
 	}
-	intact, err := OpenStopped(dir, "node-1", nil)
+	intact, err := OpenStopped(dir, "node-1")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -123,11 +123,11 @@ func FuzzDataDir(f *testing.F) {
 		replaceFile(t, files[i], b)
 		defer replaceFile(t, files[i], original[i])
 		fuzz.CheckAllocations(t, 64<<10+len(b), 64, func() {
-			if s, err := OpenStopped(dir, "", nil); err == nil {
+			if s, err := OpenStopped(dir, ""); err == nil {
 				_ = s.Close()
 			}
 		})
-		s, err := OpenStopped(dir, "", nil)
+		s, err := OpenStopped(dir, "")
 		if err != nil {
 			if !strings.Contains(err.Error(), dir) {
 				t.Errorf("the error does not name the DataDir: %v", err)

@@ -147,7 +147,7 @@ func (s *StoppedStore) writeRecoverySnapshot(voters []Server, index uint64, now 
 	}
 	meta := raft.SnapshotMeta{Index: index, Term: s.state.LastTerm, Configuration: conf, ConfigurationIndex: 1}
 	recovered := snapshot{fsm.Recover(s.state.Topology, index, now.UnixMilli()), new(compactionTrigger)}
-	return disk.ReplaceLog(s.id, meta, recovered, s.log)
+	return disk.ReplaceLog(s.id, meta, recovered)
 }
 
 // verifyRecovery checks that the state read back after a recovery has the intended voters, index and term.

@@ -20,7 +20,7 @@ import (
 // mustOpenStopped opens the DataDir of a stopped member, and closes it when the test ends.
 func mustOpenStopped(t *testing.T, dir string) *StoppedStore {
 	t.Helper()
-	s, err := OpenStopped(dir, "", nil)
+	s, err := OpenStopped(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}

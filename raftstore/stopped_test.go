@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/raftstore/internal/disk"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -256,7 +257,7 @@ func TestOpenStopped_RejectsInvalidDataDir(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				dir, want := tt.prepare(t)
-				s, err := OpenStopped(dir, tt.node, nil)
+				s, err := OpenStopped(dir, tt.node)
 				if err == nil {
 					_ = s.Close()
 				}
@@ -360,14 +361,15 @@ func TestRecoveryPlan_ValidatesSurvivors(t *testing.T) {
 	}
 	inSync := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaInSync} }
 	learner := func(id string) topology.Replica { return topology.Replica{Node: id, State: topology.ReplicaLearner} }
-	state := StoredState{NodeID: "a", UUID: "uuid-a", Topology: &topology.Topology{
+	state := StoredState{NodeID: "a", UUID: "uuid-a"}
+	state.Topology = &topology.Topology{
 		Nodes: []*topology.Node{node("a"), node("b"), node("c")},
 		Partitions: []*topology.Partition{
 			partition(0, inSync("a"), inSync("b")), partition(1, inSync("b"), inSync("c")),
 			partition(2, learner("a"), inSync("c")), partition(3),
 			{ID: topology.PartitionID(4), Index: 4}, // never placed
 		},
-	}}
+	}
 	removed := state
 	removed.UUID = "uuid-old"
 	tests := map[string]struct {
@@ -443,8 +445,10 @@ func TestRecover_ErrorNamesBackup(t *testing.T) {
 func TestVerifyRecovery_DetectsMismatch(t *testing.T) {
 	t.Parallel()
 	voters := []Server{{UUID: "a", Address: "a:1", Voter: true}}
-	before := StoredState{LastIndex: 4, LastTerm: 2}
-	after := StoredState{LastIndex: 7, LastTerm: 2, Servers: voters, Topology: &topology.Topology{Version: 7}}
+	before := StoredState{State: disk.State{LastIndex: 4, LastTerm: 2}}
+	after := StoredState{
+		State: disk.State{LastIndex: 7, LastTerm: 2, Topology: &topology.Topology{Version: 7}}, Servers: voters,
+	}
 	if err := verifyRecovery(before, after, 7, voters); err != nil {
 		t.Error(err)
 	}

@@ -31,7 +31,7 @@ Example:
 
 // Run opens the data directory and prints a summary.
 func (c *inspectCmd) Run(e *env) error {
-	store, err := raftstore.OpenStopped(c.DataDir, "", nil)
+	store, err := raftstore.OpenStopped(c.DataDir, "")
 	if err != nil {
 		return err
 	}

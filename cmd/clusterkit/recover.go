@@ -56,7 +56,7 @@ The command first copies the Raft log, the snapshots and the node identity to DI
 
 // Run prints the recovery plan and, with --yes, applies it.
 func (c *recoverCmd) Run(e *env) (err error) {
-	store, err := raftstore.OpenStopped(c.DataDir, c.Node, nil)
+	store, err := raftstore.OpenStopped(c.DataDir, c.Node)
 	if err != nil {
 		return fmt.Errorf("%w\nNothing was changed. Do not delete any data directory while the quorum is lost", err)
 	}

@@ -29,7 +29,8 @@ func ReadExistingIdentity(dir, nodeID string) (*Identity, error) {
 	return lockIdentity(dir, func(i *Identity) error { return i.load(nodeID, keepAdvice) })
 }
 
-// State is the content of a DataDir, as if all its entries were committed.
+// State is the content of a DataDir, as if all its entries were committed. The most up-to-date node is the one with
+// the highest LastTerm, with ties broken by LastIndex.
 type State struct {
 	Term                uint64             // the newest term that the node has taken part in
 	LastIndex, LastTerm uint64             // the newest entry
@@ -41,7 +42,7 @@ type State struct {
 
 // ReadState reads the newest usable snapshot and replays the entries after it. It changes no file. The log must not
 // be open. It returns an error if the DataDir is corrupt or has no cluster state.
-func ReadState(id *Identity, logger hclog.Logger) (_ State, err error) {
+func ReadState(id *Identity) (_ State, err error) {
 	dir := id.dir
 	path := filepath.Join(dir, logFile)
 	snapshots := filepath.Join(dir, snapshotDir)
@@ -59,7 +60,7 @@ func ReadState(id *Identity, logger hclog.Logger) (_ State, err error) {
 	defer func() { err = errors.Join(err, logs.Close()) }()
 	state := State{Topology: &topology.Topology{}}
 	if _, err := os.Stat(snapshots); !errors.Is(err, fs.ErrNotExist) { // the node may never have taken a snapshot
-		snaps, err := newSnapshots(logs, logger)
+		snaps, err := newSnapshots(logs, hclog.NewNullLogger())
 		if err != nil {
 			return State{}, fmt.Errorf("raftstore: open %s: %w: run as the node's OS user", snapshots, err)
 		}
@@ -150,7 +151,7 @@ func noStateError(dir string) error {
 
 // ReplaceLog writes a snapshot with the indexes, term and configuration in meta. It then empties the log, so that no
 // older configuration remains in it. meta.Index must exceed the log's last index, and the log must not be open.
-func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot, logger hclog.Logger) (err error) {
+func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot) (err error) {
 	db, err := openBolt(id)
 	if err != nil {
 		return err
@@ -160,7 +161,7 @@ func ReplaceLog(id *Identity, meta raft.SnapshotMeta, snapshot raft.FSMSnapshot,
 		return errors.Join(err, db.Close())
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps, err := newSnapshots(logs, logger)
+	snaps, err := newSnapshots(logs, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
