@@ -70,17 +70,21 @@ func (n *Node) serveHTTP() error {
 	return nil
 }
 
-// tlsStateHandler sets Request.TLS before it calls the API. The HTTP server leaves that field nil
-// because the listener wraps its TLS connections.
+// tlsStateHandler sets Request.TLS before it calls the API.
 type tlsStateHandler struct{ *ckhttp.Handler }
 
 // ServeHTTP implements http.Handler.
 func (h tlsStateHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h.Handler.ServeHTTP(w, withTLSState(r))
+}
+
+// withTLSState sets Request.TLS. The HTTP server leaves that field nil because the listener wraps its TLS connections.
+func withTLSState(r *http.Request) *http.Request {
 	if state := certs.ConnectionState(r); state != nil {
 		r = r.WithContext(r.Context()) // Copy r, because a handler must not modify the server's request.
 		r.TLS = state
 	}
-	h.Handler.ServeHTTP(w, r)
+	return r
 }
 
 // IsNodeRequest reports whether a request may come from a node of the cluster.

@@ -31,7 +31,7 @@ func (n *Node) ReportImpairment(ctx context.Context, impairment topology.Impairm
 	if m == nil {
 		return ErrNotReady
 	}
-	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	m.store.SetDiskStuck(impairment == topology.ImpairmentDiskStuck)
 	if impairment != topology.ImpairmentNone {
@@ -69,10 +69,7 @@ func (m *member) avoidImpairedLeadership(ctx context.Context) error {
 			wakeup.Sleep(ctx, stepDownRetryInterval)
 			continue
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		wakeup.Wait(ctx, changed)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -31,9 +32,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ErrStopped) {
 		return err
 	}
-	select {
-	case <-n.done:
-	case <-ctx.Done():
+	if !wakeup.Wait(ctx, n.done) {
 		return fmt.Errorf("clusterkit: this node is drained, but its record has not been removed yet: %w", ctx.Err())
 	}
 	return n.failure()

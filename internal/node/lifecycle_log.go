@@ -82,9 +82,7 @@ func (l *lifecycleLog) logMembership(ctx context.Context) error {
 			l.logJoined(t)
 			previous = t
 		}
-		select {
-		case <-published:
-		case <-ctx.Done():
+		if !wakeup.Wait(ctx, published) {
 			return nil
 		}
 	}

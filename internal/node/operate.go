@@ -31,7 +31,7 @@ func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	if m == nil {
 		return ErrNotReady
 	}
-	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	result, err := m.propose(ctx, cmds...)
 	if err := cmp.Or(err, result.Err()); err != nil || !result.Changed() {
@@ -43,12 +43,12 @@ func (n *Node) Operate(ctx context.Context, cmds ...fsm.Command) error {
 	return nil
 }
 
-// withDefaultTimeout adds a timeout to ctx unless it already has a deadline.
-func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+// withDefaultTimeout adds operateTimeout to ctx unless it already has a deadline.
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, timeout)
+	return context.WithTimeout(ctx, operateTimeout)
 }
 
 // DrainProgress describes what remains on a draining node.

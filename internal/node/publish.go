@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/gossip"
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -30,9 +31,7 @@ func (n *Node) publishTopologies(ctx context.Context, m *member) error {
 			gossipPeers = m.updateGossipPeers(t, gossipPeers)
 		}
 		m.clusterChanged.Wake()
-		select {
-		case <-applied:
-		case <-ctx.Done():
+		if !wakeup.Wait(ctx, applied) {
 			return nil
 		}
 	}

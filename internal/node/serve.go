@@ -54,10 +54,7 @@ func (n *Node) Authenticate(next http.Handler) http.Handler {
 // guardApplication sets Request.TLS and rejects the requests that fail the guard's checks.
 func guardApplication(guard *httpauth.Guard, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if state := certs.ConnectionState(r); state != nil {
-			r = r.WithContext(r.Context()) // Copy r, because a handler must not modify the server's request.
-			r.TLS = state
-		}
+		r = withTLSState(r)
 		err := guard.Check(r, r.TLS != nil)
 		switch {
 		case errors.Is(err, httpauth.ErrUnknownHost):

@@ -180,7 +180,7 @@ func (m *member) requestSplitVote(ctx context.Context, n *topology.Node) admissi
 // SplitPartitions raises the partition count to count by splitting every partition, and waits for
 // the split to finish. It returns topology.ErrConflict if the split is refused or aborted.
 func (n *Node) SplitPartitions(ctx context.Context, count int) error {
-	ctx, cancel := withDefaultTimeout(ctx, operateTimeout)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	if err := n.Operate(ctx, fsm.Split{Count: count}); err != nil {
 		return err

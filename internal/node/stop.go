@@ -122,10 +122,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 // awaitDone waits until the node has stopped or ctx is done. It reports whether the node has stopped.
 func (n *Node) awaitDone(ctx context.Context) bool {
-	select {
-	case <-n.done:
-	case <-ctx.Done():
-	}
+	wakeup.Wait(ctx, n.done)
 	select {
 	case <-n.done:
 		return true

@@ -46,7 +46,7 @@ func describeBlockers(t *topology.Topology, v int) string {
 	for _, n := range t.Nodes {
 		if !clusterVersions(n).Contains(v) {
 			blockers = append(blockers, fmt.Sprintf("%s (%s, release %s, supports %v)",
-				n.ID, n.State, n.Release, supportedBy(n)))
+				n.ID, n.State, n.Release, clusterVersions(n)))
 		}
 	}
 	if len(blockers) > maxNamedNodes {
@@ -55,18 +55,13 @@ func describeBlockers(t *topology.Topology, v int) string {
 	return strings.Join(blockers, ", ")
 }
 
-// supportedBy returns the range of cluster versions in a node's record.
-func supportedBy(n *topology.Node) version.Range {
-	return version.Range{Min: max(n.MinClusterVersion, 1), Max: max(n.MaxClusterVersion, 1)}
-}
-
 // CheckClusterVersion returns an error that matches [topology.ErrIncompatibleVersion] unless n supports the version of
 // a bootstrapped cluster. The message has both versions and the way forward.
 func CheckClusterVersion(t *topology.Topology, n *topology.Node) error {
 	if !t.Bootstrapped() || clusterVersions(n).Contains(t.ClusterVersion) {
 		return nil
 	}
-	refusal := supportedBy(n).RefusalBy(n.Release, "the cluster has version", t.ClusterVersion)
+	refusal := clusterVersions(n).RefusalBy(n.Release, "the cluster has version", t.ClusterVersion)
 	return OutcomeIncompatibleVersion.Errorf("%s", refusal)
 }
 

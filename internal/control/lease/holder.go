@@ -54,11 +54,10 @@ func (h *holder) HandleGrant(request, registration, applied uint64, d time.Durat
 	return h.lease
 }
 
-// Release drops the lease permanently and returns the zero Lease.
-func (h *holder) Release() Lease {
+// Release drops the lease permanently.
+func (h *holder) Release() {
 	h.released = true
 	h.lease = Lease{}
-	return h.lease
 }
 
 // Holds reports whether the lease is valid for registration at time now.

@@ -6,23 +6,17 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// RecallObservation is the input of RecallTargets. Its functions take the UUID of a node.
-type RecallObservation struct {
-	// IsAlive reports whether gossip considers the node alive.
-	IsAlive func(uuid string) bool
-	// IsRaftServer reports whether the node is in the Raft configuration.
-	IsRaftServer func(uuid string) bool
-}
-
 // RecallTargets returns the nodes that a voter recalls, so that none of them bootstraps a second cluster
 // after losing its DataDir. They are the missing members, and the bootstrap node even after it has left.
 // A retired node is omitted once Raft has stopped calling it, unless it is the bootstrap node.
-func RecallTargets(t *topology.Topology, o RecallObservation) []topology.NodeAddress {
+//
+// isAlive reports the state of a node in gossip, and isRaftServer whether it is in the Raft configuration.
+func RecallTargets(t *topology.Topology, isAlive, isRaftServer func(uuid string) bool) []topology.NodeAddress {
 	var targets []topology.NodeAddress
 	retired := t.RetiredNodes()
 	for _, n := range t.Nodes {
-		present := n.State == topology.NodeActive && o.IsAlive(n.UUID)
-		forgotten := retired[n.ID] && n.ID != t.BootstrapNode.ID && !o.IsRaftServer(n.UUID)
+		present := n.State == topology.NodeActive && isAlive(n.UUID)
+		forgotten := retired[n.ID] && n.ID != t.BootstrapNode.ID && !isRaftServer(n.UUID)
 		if !present && !forgotten {
 			targets = append(targets, topology.NodeAddress{ID: n.ID, RaftAddr: n.RaftAddr})
 		}

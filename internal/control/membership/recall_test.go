@@ -32,10 +32,7 @@ func TestRecallTargets(t *testing.T) {
 		if tc.hasReplica {
 			topo.Partitions = []*topology.Partition{{Replicas: []topology.Replica{{Node: "x"}}}}
 		}
-		got := RecallTargets(topo, RecallObservation{
-			IsAlive:      func(string) bool { return tc.alive },
-			IsRaftServer: func(string) bool { return tc.server },
-		})
+		got := RecallTargets(topo, func(string) bool { return tc.alive }, func(string) bool { return tc.server })
 		var want []topology.NodeAddress
 		if tc.want.ID != "" {
 			want = append(want, tc.want)

@@ -60,7 +60,7 @@ func (o Owned) replicateTo(ctx context.Context, replica topology.Node, send Send
 	// Record the miss first. Once the replica is out of sync, it requests a snapshot.
 	firstMiss := o.manager.unreachable.recordMiss(replica.ID, missedWrite{o.partition, send})
 	if firstMiss {
-		o.manager.startProbing(replica.ID)
+		o.manager.config.Go(func() { o.manager.probeUntilReachable(replica.ID) })
 	}
 	return o.markOutOfSync(ctx, replica.ID, err)
 }

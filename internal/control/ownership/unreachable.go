@@ -127,11 +127,6 @@ func (u *unreachableReplicas) markReachable(nodeID string) {
 	delete(u.missed, nodeID)
 }
 
-// startProbing runs probeUntilReachable in the background.
-func (m *Manager) startProbing(nodeID string) {
-	m.config.Go(func() { m.probeUntilReachable(nodeID) })
-}
-
 // probeUntilReachable resends missed writes to a node until it acknowledges one of them, all of
 // them are obsolete, or this node stops.
 func (m *Manager) probeUntilReachable(nodeID string) {

@@ -80,7 +80,7 @@ func (r Recaller) dueRecalls() []recall {
 	}
 	t := r.Store.Topology()
 	var due []recall
-	for _, member := range r.missingMembers() {
+	for _, member := range membership.RecallTargets(t, r.isAlive, r.isRaftServer) {
 		due = append(due, recall{member.RaftAddr, peer.NewMemberTag(t.Config.ClusterName, member.ID)})
 	}
 	// A restarted voter applies its log only when there is a leader. Until then it knows only Raft's addresses.
@@ -98,14 +98,9 @@ func (r Recaller) isAlive(uuid string) bool {
 	return gossiped.State == fsm.MemberAlive
 }
 
-// missingMembers returns the nodes of the topology that a voter recalls.
-func (r Recaller) missingMembers() []topology.NodeAddress {
-	return membership.RecallTargets(r.Store.Topology(), membership.RecallObservation{
-		IsAlive: r.isAlive,
-		IsRaftServer: func(uuid string) bool {
-			return slices.ContainsFunc(r.Store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
-		},
-	})
+// isRaftServer reports whether a node is in the Raft configuration.
+func (r Recaller) isRaftServer(uuid string) bool {
+	return slices.ContainsFunc(r.Store.Servers(), func(s raftstore.Server) bool { return s.UUID == uuid })
 }
 
 // listenForRecalls listens on the cluster port, and returns nil if the node may bootstrap the cluster with

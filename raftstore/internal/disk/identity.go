@@ -158,9 +158,8 @@ func (i *Identity) load(nodeID, advice string) error {
 			"wrote it: run that version, take a backup, and restore the backup into a new cluster",
 			path, record.Format, version.Release, identityFormat)
 	case record.Format > identityFormat:
-		formats := version.Range{Min: identityFormat, Max: identityFormat}
 		return incompatibleError("%s; if no newer release wrote the file, %s",
-			formats.Refusal(path+" has format", record.Format), advice)
+			version.Only(identityFormat).Refusal(path+" has format", record.Format), advice)
 	case !isSupportedDataDir(record.ClusterVersion):
 		return incompatibleError("%s, and keep the DataDir",
 			version.Cluster().Refusal(path+" has cluster version", record.ClusterVersion))

@@ -202,11 +202,6 @@ func (l *Log) Set(key, value []byte) error {
 	})
 }
 
-// recordSnapshotIndex stores the last index of a completed snapshot, so that Open can detect a lost snapshot.
-func (l *Log) recordSnapshotIndex(index uint64) error {
-	return l.SetUint64(keySnapshot, index)
-}
-
 // Get implements raft.StableStore.
 func (l *Log) Get(key []byte) ([]byte, error) {
 	return guardedRead(l, "read "+string(key), func() ([]byte, error) { return l.readValue(key) })

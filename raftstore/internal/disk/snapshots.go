@@ -133,7 +133,7 @@ func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, s.store.removeUnfinished(s.term, s.index))
 	}
-	return s.store.log.recordSnapshotIndex(s.index)
+	return s.store.log.SetUint64(keySnapshot, s.index) // lets OpenSnapshots detect a lost snapshot
 }
 
 func (s *snapshotSink) Cancel() error {

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
@@ -96,10 +97,7 @@ func (db *DB) admit(size int64) error {
 	for delay := time.Millisecond; ; delay = min(2*delay, busyInterval) {
 		uncounted, status := db.uncounted.Load(), db.status.Load()
 		if status.stalled || uncounted >= db.memtableSize/8 || time.Since(status.time) >= busyInterval/2 {
-			select {
-			case db.wake <- struct{}{}:
-			default:
-			}
+			wakeup.Signal(db.wake)
 		}
 		if !status.stalled && uncounted < db.memtableSize {
 			db.uncounted.Add(size)
