@@ -62,8 +62,8 @@ type committer struct {
 	restartLock chan struct{} // a semaphore of size 1; see approveRestart
 }
 
-// submit admits and commits an entry from this node or
-// from a peer. An entry without commands is not committed; it makes the rebalancer plan immediately.
+// submit admits and commits an entry from this node or from a peer.
+// An entry without commands is not committed; it makes the rebalancer plan immediately.
 func (c *committer) submit(ctx context.Context, entry fsm.Entry) (fsm.Result, error) {
 	if _, leading := c.store.Leading(); !leading {
 		_, leaderAddr := c.store.Leader()

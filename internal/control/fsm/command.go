@@ -114,7 +114,7 @@ type FailNodes struct {
 	Nodes []FailNode
 }
 
-// Place assigns replicas to a partition that has none; see Topology.Placeable. The first replica immediately becomes
+// Place assigns replicas to a partition that has none; see Placeable. The first replica immediately becomes
 // the primary, because there is no data to copy. The others become learners.
 type Place struct {
 	Partition int

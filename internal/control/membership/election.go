@@ -63,7 +63,7 @@ const (
 
 // Elector decides when a node campaigns for Raft leadership.
 //
-// Raft alone waits about a second for heartbeats to time out. When gossip reports that the leader's
+// Raft alone waits several seconds for heartbeats to time out. When gossip reports that the leader's
 // process has crashed, the live voters skip that wait and campaign in UUID order. Raft's safety
 // does not depend on which node campaigns or when.
 type Elector struct {
