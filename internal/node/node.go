@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/config"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/transport/streams"
@@ -20,6 +21,18 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/logfilter"
 	"github.com/skshohagmiah/clusterkit/raftstore"
+)
+
+// Sentinel errors. Package clusterkit exports them and documents how to handle each one.
+var (
+	ErrNotReady  = ownership.ErrNotReady
+	ErrStarted   = tablehost.ErrStarted
+	ErrStopped   = ownership.ErrStopped
+	ErrRefused   = join.ErrRefused
+	ErrCompacted = errors.New("clusterkit: the version has been compacted: watch from a Snapshot")
+	ErrLeft      = errors.New("clusterkit: the node has left the cluster")
+
+	ErrShutdownIncomplete = errors.New("clusterkit: the shutdown was cut short")
 )
 
 type (

@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
@@ -207,4 +209,82 @@ func (n *Node) pollReadiness(ctx context.Context) error {
 		passedBefore = passed
 	}
 	return nil
+}
+
+const (
+	// isolationTimeout is how long a starting node must see no peer to count as isolated.
+	// It finds reachable peers sooner than that.
+	isolationTimeout = 2 * time.Second
+	// isolationPollInterval is how often a starting node checks for peers.
+	isolationPollInterval = 100 * time.Millisecond
+)
+
+// watchIsolation tracks whether a node in InitialMembers is isolated, until it first becomes a member.
+//
+// An isolated node reports itself as ready. An orchestrator may start the next node, or publish a
+// node's DNS name, only after that node is ready. Without this exception, the nodes would deadlock.
+func (n *Node) watchIsolation(ctx context.Context) error {
+	isolated := &n.readiness.isolated
+	defer isolated.Store(false)
+	lastSawPeer := time.Now()
+	for wakeup.Sleep(ctx, isolationPollInterval) {
+		if m := n.member.Load(); m != nil {
+			if leader, _ := m.store.Leader(); leader != "" && m.isRegistered(n.Topology()) {
+				return nil
+			}
+			// An isolated node keeps that status when it sees a peer. Its DNS name must stay
+			// published until the cluster has formed.
+			if m.peers.nextLivePeer() != "" && !isolated.Load() {
+				lastSawPeer = time.Now()
+			}
+		}
+		isolated.Store(time.Since(lastSawPeer) >= isolationTimeout)
+	}
+	return nil
+}
+
+// readyPollInterval is how often WaitReady evaluates the readiness checks. It polls because
+// the checks also depend on the Raft leader and the voters, whose changes wake no subscriber.
+const readyPollInterval = 20 * time.Millisecond
+
+// WaitReady blocks until every check of Ready passes, the node stops, or ctx is done.
+func (n *Node) WaitReady(ctx context.Context) error {
+	poll := time.NewTicker(readyPollInterval)
+	defer poll.Stop()
+	for {
+		if current := n.lifecycle.state(); current.wasStopCalled() || current.isTerminated() {
+			if err := n.Err(); err != nil {
+				return err
+			}
+			return ErrStopped
+		}
+		failures := describeFailures(n.Ready())
+		if failures == "" {
+			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("clusterkit: node is not ready: %s: %w", failures, err)
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+		case <-n.ctx.Done():
+		}
+	}
+}
+
+// describeFailures lists the failing checks on one line. It returns "" if all checks pass.
+func describeFailures(checks []ckhttp.Check) string {
+	var failures []string
+	for _, check := range checks {
+		if check.OK {
+			continue
+		}
+		failure := check.Name
+		if check.Detail != "" {
+			failure += " (" + strings.ReplaceAll(check.Detail, "\n", "; ") + ")"
+		}
+		failures = append(failures, failure)
+	}
+	return strings.Join(failures, ", ")
 }

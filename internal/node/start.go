@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
 	"github.com/skshohagmiah/clusterkit/internal/node/listen"
 	"github.com/skshohagmiah/clusterkit/internal/transport/rawconn"
+	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/raftstore"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -202,4 +203,27 @@ func (n *Node) awaitMembership() error {
 func allPartitionsPlaced(t *topology.Topology) bool {
 	return t.Bootstrapped() &&
 		!slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool { return p.Epoch == 0 })
+}
+
+// registerMetrics adds the node's metrics to Options.Registerer until the node terminates.
+func (n *Node) registerMetrics() error {
+	if n.config.Registerer == nil {
+		return nil
+	}
+	var unregister func()
+	err := guard.Isolate(func() (err error) {
+		unregister, err = n.handler.RegisterMetrics(n.config.Registerer)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("clusterkit: Options.Registerer: %w", guard.WithStack(err))
+	}
+	n.startTask("metrics", func(ctx context.Context) error {
+		<-ctx.Done()
+		if err := guard.Run(unregister); err != nil {
+			n.logger.Error("Options.Registerer panicked", "error", guard.WithStack(err))
+		}
+		return nil
+	})
+	return nil
 }

@@ -1,5 +1,9 @@
 package placement
 
+import (
+	"slices"
+)
+
 // newReplicaSolver returns a solver that assigns replicas to nodes.
 func newReplicaSolver(c *cluster) *solver {
 	s := newSolver(c)
@@ -165,4 +169,91 @@ func (s *solver) replicaResult() Placement {
 		out.Replicas[p] = flat[start:len(flat):len(flat)]
 	}
 	return out
+}
+
+// applyBarred adjusts the problem for barred nodes. It lowers the replica count of a partition that has
+// too few allowed nodes, and raises its zone cap if the allowed nodes are in too few zones.
+func (s *solver) applyBarred() {
+	s.barredCount = make([]int64, len(s.Nodes))
+	if s.Barred == nil {
+		return
+	}
+	s.zoneCaps = slices.Repeat([]int32{s.zoneCap}, len(s.Barred))
+	tooFewNodes := Conflict{Kind: TooFewNodes, Got: s.ReplicationFactor}
+	zonesTooSmall := Conflict{Kind: ZonesTooSmall, Want: int(s.zoneCap), Got: int(s.zoneCap)}
+	perZone := make([]int32, len(s.zones))
+	for p, inputNodes := range s.Barred {
+		if len(inputNodes) == 0 {
+			continue
+		}
+		for _, inputIdx := range inputNodes {
+			s.barredCount[s.rank[inputIdx]]++
+		}
+		allowed := s.countAllowedNodes(int32(p), perZone)
+		if s.want[p] > allowed {
+			if int(allowed) < tooFewNodes.Got {
+				tooFewNodes.Want = int(s.want[p])
+				tooFewNodes.Got = int(allowed)
+			}
+			s.want[p] = allowed
+		}
+		s.zoneCaps[p] = s.smallestZoneCap(perZone, s.zoneCap, s.want[p])
+		zonesTooSmall.Got = max(zonesTooSmall.Got, int(s.zoneCaps[p]))
+	}
+	if tooFewNodes.Want > 0 {
+		s.conflicts = append(s.conflicts, tooFewNodes)
+	}
+	if zonesTooSmall.Got > zonesTooSmall.Want {
+		s.conflicts = append(s.conflicts, zonesTooSmall)
+	}
+}
+
+// countAllowedNodes returns the number of nodes that may hold p, and stores the count for each zone in
+// perZone.
+func (s *solver) countAllowedNodes(p int32, perZone []int32) (total int32) {
+	clear(perZone)
+	for n := range toInt32(len(s.canReceive)) {
+		if s.mayHold(p, n) {
+			perZone[s.zone[n]]++
+			total++
+		}
+	}
+	return total
+}
+
+// isNamedZone reports whether z is a real zone rather than the group of nodes without a zone.
+func (c *cluster) isNamedZone(z int32) bool { return c.zones[z] != "" }
+
+// smallestZoneCap returns the smallest zone cap, starting at zoneCap, that allows the wanted number of
+// replicas. perZone holds the number of available nodes in each zone.
+func (s *solver) smallestZoneCap(perZone []int32, zoneCap, wanted int32) int32 {
+	for ; zoneCap < s.stride; zoneCap++ {
+		capacity := int32(0)
+		for z, n := range perZone {
+			if s.isNamedZone(toInt32(z)) {
+				n = min(n, zoneCap)
+			}
+			capacity += n
+		}
+		if capacity >= wanted {
+			break
+		}
+	}
+	return zoneCap
+}
+
+// zoneCapOf returns how many replicas of p one zone may hold.
+func (s *solver) zoneCapOf(p int32) int32 {
+	if s.zoneCaps == nil {
+		return s.zoneCap
+	}
+	return s.zoneCaps[p]
+}
+
+// zoneLimit returns how many replicas the zone may hold over all partitions.
+func (s *solver) zoneLimit(z int32) int64 {
+	if !s.isNamedZone(z) {
+		return s.totalSlots()
+	}
+	return int64(len(s.want)) * int64(s.zoneCap)
 }

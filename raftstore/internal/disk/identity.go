@@ -13,9 +13,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -333,4 +335,77 @@ func newUUID() string {
 	b[6] = b[6]&0x0f | 0x40 // version 4
 	b[8] = b[8]&0x3f | 0x80 // the RFC 9562 variant
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}
+
+// leaveMarkerFile marks the DataDir of a node that has permanently left its cluster.
+const leaveMarkerFile = "left"
+
+// MarkLeft durably records that this node has left its cluster, and why. If the node is started again, it
+// reports the reason to the operator instead of rejoining.
+func (i *Identity) MarkLeft(reason string) error {
+	if err := i.update(func(record *identityRecord) { record.Left = i.RunID() }); err != nil {
+		return err
+	}
+	path := i.path(leaveMarkerFile)
+	text := fmt.Sprintf("%s. To join again, remove the file %s, or wipe the whole DataDir to join as a new node\n",
+		reason, path)
+	if err := fsutil.WriteDurably(path, []byte(text)); err != nil {
+		return fmt.Errorf("raftstore: write the leave marker: %w", err)
+	}
+	return nil
+}
+
+// LeaveReason returns the reason why this node left its cluster, with instructions for rejoining. It returns "" if
+// the DataDir has no leave marker.
+func (i *Identity) LeaveReason() string {
+	path := i.path(leaveMarkerFile)
+	b, err := os.ReadFile(path) //#nosec G304 -- the operator chooses DataDir
+	if os.IsNotExist(err) {
+		return ""
+	}
+	if text := strings.TrimSpace(string(b)); text != "" {
+		return text
+	}
+	return "the leave marker " + path + " exists: remove it to join again"
+}
+
+// LeftSince reports whether the node left its cluster during the given run or a later one. If so, the node
+// has already obeyed any removal that was addressed to that run.
+func (i *Identity) LeftSince(run uint64) bool { return run <= i.record.Load().Left }
+
+// A newer cluster version reaches a node in three ways: the node applies the command that raises it, receives an entry
+// that was written after it, or receives a snapshot. Each way passes through Identity.AdoptClusterVersion first.
+// A DataDir therefore never holds data that is newer than the version in its identity file.
+
+// ClusterVersion returns the newest cluster version whose formats the DataDir may contain. It is 0 until the node
+// stores its first entry or snapshot.
+func (i *Identity) ClusterVersion() int { return i.record.Load().ClusterVersion }
+
+// AdoptClusterVersion durably records that the DataDir may contain the formats of cluster version v. If v is newer than
+// this release, it changes nothing and returns an error that matches topology.ErrIncompatibleVersion.
+func (i *Identity) AdoptClusterVersion(v int) error {
+	if v <= i.ClusterVersion() {
+		return nil
+	}
+	if err := checkNotNewer(v); err != nil {
+		return err
+	}
+	return i.update(func(record *identityRecord) {
+		// A node that joins receives the entries of earlier versions too, which its release may no longer support.
+		record.ClusterVersion = max(record.ClusterVersion, v, version.Cluster().Min)
+	})
+}
+
+// checkNotNewer returns an error if the cluster's version is newer than every version that this release supports.
+func checkNotNewer(clusterVersion int) error {
+	if clusterVersion <= version.Cluster().Max {
+		return nil
+	}
+	return incompatibleError("%s, and keep the DataDir",
+		version.Cluster().Refusal("the cluster has version", clusterVersion))
+}
+
+// incompatibleError returns an error that matches topology.ErrIncompatibleVersion.
+func incompatibleError(format string, args ...any) error {
+	return fsm.OutcomeIncompatibleVersion.Errorf("raftstore: "+format, args...)
 }
