@@ -156,7 +156,8 @@ func TestCheck_ReportsClusterVersionViolations(t *testing.T) {
 		t.Errorf("Check with an unsupported version: got %v", err)
 	}
 	changed.ClusterVersion = 1
-	if err := topologytest.CheckStep(valid, &changed); err == nil || !strings.Contains(err.Error(), "went back from 2 to 1") {
+	if err := topologytest.CheckStep(valid, &changed); err == nil ||
+		!strings.Contains(err.Error(), "went back from 2 to 1") {
 		t.Errorf("CheckStep with a lower version: got %v", err)
 	}
 }

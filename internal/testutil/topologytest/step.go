@@ -8,8 +8,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// CheckStep verifies the invariants between a topology and a later version of it. Both must pass fsm.Check. Versions and
-// epochs never decrease, and each epoch has only one primary process. The configuration changes only in its
+// CheckStep verifies the invariants between a topology and a later version of it. Both must pass fsm.Check. Versions
+// and epochs never decrease, and each epoch has only one primary process. The configuration changes only in its
 // replication factor, and in its partition count through splits.
 func CheckStep(before, after *topology.Topology) error {
 	if after.Version < before.Version {
