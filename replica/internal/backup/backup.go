@@ -86,8 +86,8 @@ type Entry struct {
 }
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
-// are empty. Each key has a value that it held during the export.
-// The error is ErrInvalid if a primary declares a table that this node does not.
+// are empty. Each key has a value that it held during the export. The error is ErrInvalid if the cursor is
+// malformed, or if a primary declares a table that this node does not.
 func (m *Manager) Export(ctx context.Context, cursor string) (data json.RawMessage, next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
@@ -159,12 +159,12 @@ func (m *Manager) tableAfter(previous string) (next string) {
 
 // formatOf returns the format of one of the application's tables.
 func (m *Manager) formatOf(name string) (Format, error) {
-	table := m.tables[name]
-	if table == nil {
+	format := m.tables[name]
+	if format == nil {
 		return nil, fmt.Errorf("%w: node %s does not declare the table %q: declare it on all nodes with New",
 			tableerr.ErrInvalid, m.host.ID(), name)
 	}
-	return table, nil
+	return format, nil
 }
 
 func (m *Manager) fillChunk(ctx context.Context, chunk *Chunk, walk *tableWalk) error {
@@ -198,14 +198,13 @@ func (m *Manager) askPrimaries(ctx context.Context, request *protocol.Request) (
 	}
 	var responses []protocol.Response
 	asked := make(map[string]bool)
-	for partition := range routes.PartitionCount() {
-		node, _ := routes.Primary(partition)
+	for _, target := range router.ShardsOf(routes, "") {
+		node, _ := routes.Primary(target.Partition)
 		if asked[node] {
 			continue
 		}
 		asked[node] = true
 		var response protocol.Response
-		target := router.Shard{Partition: partition, Count: routes.PartitionCount()}
 		err := m.router.SendToShard(ctx, target, request, &response)
 		if errors.Is(err, tableerr.ErrSplit) {
 			return m.askPrimaries(ctx, request)

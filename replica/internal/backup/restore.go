@@ -17,14 +17,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// restoration is the content of a valid chunk.
-type restoration struct {
-	// floor has the highest revision and clock of the source.
-	floor     topology.Offsets
-	table     string
-	mutations []protocol.Mutation
-}
-
 // Import restores a chunk, and may be repeated. It checks the whole chunk before it writes anything.
 // It also accepts {"check": data}, which only checks data.
 func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
@@ -41,22 +33,22 @@ func (m *Manager) Import(ctx context.Context, data json.RawMessage) error {
 		_, err := m.parseChunk(request.Check)
 		return err
 	}
-	content, err := m.parseChunk(data)
+	chunk, err := m.parseChunk(data)
 	if err != nil {
 		return err
 	}
 
-	if err := m.raiseOffsets(ctx, content.floor); err != nil {
+	if err := m.raiseOffsets(ctx, topology.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}); err != nil {
 		return fmt.Errorf("raise the revisions above those of the backup: %w", err)
 	}
-	if err := m.writeInSteps(ctx, content.mutations); err != nil {
-		return fmt.Errorf("restore table %q: %w", content.table, err)
+	if err := m.writeInSteps(ctx, chunk.mutations()); err != nil {
+		return fmt.Errorf("restore table %q: %w", chunk.Table, err)
 	}
 	return nil
 }
 
-// writeInSteps writes the mutations of a chunk. With many partitions, almost every key is a
-// write of its own. Each step has its own timeout, so that the import fails only if it makes no progress.
+// writeInSteps writes the mutations of a chunk. With many partitions, almost every key is a write of its own.
+// Each step has its own timeout, so that the import fails only if it makes no progress.
 func (m *Manager) writeInSteps(ctx context.Context, mutations []protocol.Mutation) error {
 	stepKeys := max(len(mutations), 1)
 	if len(m.host.Topology().Partitions) > importStepWrites {
@@ -64,10 +56,10 @@ func (m *Manager) writeInSteps(ctx context.Context, mutations []protocol.Mutatio
 	}
 	for step := range slices.Chunk(mutations, stepKeys) {
 		stepCtx, cancel := context.WithTimeout(ctx, chunkTimeout)
-		run := router.NewBatch(m.router)
-		run.WriteMutations(stepCtx, step)
+		batch := router.NewBatch(m.router)
+		batch.WriteMutations(stepCtx, step)
 		cancel()
-		if err := run.Err(); err != nil {
+		if err := batch.Err(); err != nil {
 			return err
 		}
 	}
@@ -81,7 +73,8 @@ func decodeChunk(data []byte, into any) error {
 	return nil
 }
 
-func (m *Manager) parseChunk(data []byte) (*restoration, error) {
+// parseChunk decodes a chunk, and checks that this cluster can restore it.
+func (m *Manager) parseChunk(data []byte) (*Chunk, error) {
 	var envelope struct {
 		Format int `json:"format"`
 	}
@@ -91,57 +84,56 @@ func (m *Manager) parseChunk(data []byte) (*restoration, error) {
 	if err := version.Only(Version).Check("the backup's tables have format version", envelope.Format); err != nil {
 		return nil, fmt.Errorf("%w: %w", tableerr.ErrInvalid, err)
 	}
-	content := &restoration{}
-	if err := m.addChunk(content, data); err != nil {
-		return nil, err
-	}
-	return content, content.validate()
-}
-
-func (m *Manager) addChunk(content *restoration, data []byte) error {
 	var chunk Chunk
 	if err := decodeChunk(data, &chunk); err != nil {
-		return err
+		return nil, err
 	}
-	content.floor = topology.Offsets{Revision: chunk.Revision, Clock: chunk.Clock}
-	content.table = chunk.Table
+	return &chunk, cmp.Or(m.checkSchema(&chunk), chunk.validate())
+}
+
+func (m *Manager) checkSchema(chunk *Chunk) error {
 	if len(chunk.Entries) == 0 {
 		return nil // The program need not declare an empty table.
 	}
-	table, err := m.formatOf(chunk.Table)
+	format, err := m.formatOf(chunk.Table)
 	if err != nil {
 		return err
 	}
-	if err := table.Compatible(chunk.Schema); err != nil {
+	if err := format.Compatible(chunk.Schema); err != nil {
 		return fmt.Errorf("%w: the backup has another type or codec for table %q: %w",
 			tableerr.ErrInvalid, chunk.Table, err)
-	}
-	for _, entry := range chunk.Entries {
-		content.mutations = append(content.mutations, protocol.Mutation{
-			Key:   protocol.Key{Table: chunk.Table, Name: string(entry.Key)},
-			Value: entry.Value, TTL: cmp.Or(entry.TTL, protocol.NoTTL), Remaining: entry.Remaining,
-		})
 	}
 	return nil
 }
 
+func (c *Chunk) mutations() []protocol.Mutation {
+	mutations := make([]protocol.Mutation, len(c.Entries))
+	for i, entry := range c.Entries {
+		mutations[i] = protocol.Mutation{
+			Key:   protocol.Key{Table: c.Table, Name: string(entry.Key)},
+			Value: entry.Value, TTL: cmp.Or(entry.TTL, protocol.NoTTL), Remaining: entry.Remaining,
+		}
+	}
+	return mutations
+}
+
 // validate returns an error if a primary would refuse one of the mutations.
-func (c *restoration) validate() error {
-	if c.floor.Revision > maxRestoredRevision || c.floor.Clock > protocol.MaxTTL {
+func (c *Chunk) validate() error {
+	if c.Revision > maxRestoredRevision || c.Clock > protocol.MaxTTL {
 		return fmt.Errorf("%w: the chunk's revision or clock is out of range: restore another copy",
 			tableerr.ErrInvalid)
 	}
 	request := protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{Calls: make([]protocol.Call, 1)}}
-	seen := make(map[string]bool, len(c.mutations))
-	for one := range slices.Chunk(c.mutations, 1) {
+	seen := make(map[string]bool, len(c.Entries))
+	for one := range slices.Chunk(c.mutations(), 1) {
 		key := one[0].Key.Name
 		request.Write.Mutations = one
 		if err := request.Validate(); err != nil {
-			return fmt.Errorf("%w: key %.100q of table %q: %s", tableerr.ErrInvalid, key, c.table, err.Message)
+			return fmt.Errorf("%w: key %.100q of table %q: %s", tableerr.ErrInvalid, key, c.Table, err.Message)
 		}
 		if seen[key] || (one[0].Remaining > 0 && one[0].TTL == protocol.NoTTL) {
 			return fmt.Errorf("%w: key %q of table %q is malformed: restore another copy",
-				tableerr.ErrInvalid, key, c.table)
+				tableerr.ErrInvalid, key, c.Table)
 		}
 		seen[key] = true
 	}
