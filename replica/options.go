@@ -115,7 +115,7 @@ type WriteOption struct{ apply func(*rawtable.WriteOptions) }
 
 func collectWriteOptions(options []WriteOption) rawtable.WriteOptions {
 	if len(options) == 0 {
-		return rawtable.WriteOptions{} // The variable below is on the heap.
+		return rawtable.WriteOptions{} // This avoids the allocation of collected.
 	}
 	var collected rawtable.WriteOptions
 	for _, option := range options {

@@ -16,7 +16,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
-	"github.com/skshohagmiah/clusterkit/replica/internal/watch"
 )
 
 // If two calls got one revision, IfRevision would let the first caller overwrite the second one's change.
@@ -85,8 +84,11 @@ func TestCall_DoesNotReportTheOutcomeOfAnotherCall(t *testing.T) {
 
 func TestWatch_EndsIfAnotherWatchHasCanceledItsContext(t *testing.T) {
 	runAPIEverywhere(t, func(l *apiLab, a *apiTables) {
+		unreachable := New[int](newUnstartedNode(l.T), "numbers", Options{})
+		outage := errorOfFirst(unreachable.Watch(l.ctx, "key"))
+		wantError(l.T, outage, ErrUnavailable)
 		ctx, cancel := context.WithCancelCause(l.ctx)
-		cancel(watch.UnreachableError{Err: ErrUnavailable})
+		cancel(outage)
 		for _, err := range a.numbers.Watch(ctx, "key") {
 			if !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnavailable) {
 				l.T.Fatalf("Watch yields %v, want only context.Canceled", err)
@@ -212,8 +214,8 @@ func TestWatchPrefix_ListsTheReachablePartitions(t *testing.T) {
 			}
 			return l.Net.Host(lab.ClientIP).DialContext(ctx, addr)
 		}))
-		_, err := a.numbers.Update(l.ctx, l.keyOn(1), incrementNumber)
-		must(l.T, err) // It verifies the table.
+		_, err := a.numbers.Update(l.ctx, l.keyOn(1), incrementNumber) // It verifies the table.
+		must(l.T, err)
 		missing := make(map[string]bool)
 		for i := range 200 {
 			key := fmt.Sprint("listed-", i)

@@ -47,7 +47,7 @@ import (
 // # Values that crash the process
 //
 // A node notes the running calls in its DataDir. If the process dies, those keys become suspects, and each
-// node calls f for one suspect at a time. A call that returns or runs for 10 s clears its crash record. If the
+// node calls f for one suspect at a time. A call that returns or runs for 10 s clears the suspect. If the
 // process dies in three such calls in a row, the cluster parks the key: it logs an error, counts the key in
 // the gauge clusterkit_replica_parked_keys, lists it in [Table.Parked], and stops calling f for it. Any
 // write to the key unparks it.
@@ -75,7 +75,7 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 		return again, tableerr.FromFault(err)
 	}
 	if f == nil {
-		call = nil
+		call = nil // DeclareReconciler makes Start fail.
 	}
 	err := t.service.DeclareReconciler(t.Name(), call)
 	if errors.Is(err, clusterkit.ErrStarted) {

@@ -29,7 +29,7 @@ type Table[V any] struct {
 	raw     *rawtable.Table
 	values  rawtable.Values[V]
 	handler *tablehttp.Table
-	// service is nil in a table of Dial.
+	// service is nil in a table of Dial, and after an invalid declaration.
 	service *service.Service
 }
 

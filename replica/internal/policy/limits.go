@@ -18,13 +18,14 @@ import (
 )
 
 // Reservation is the memory that one call holds for a client. Its methods may be called concurrently.
-// A nil *reservation belongs to a call without a client, and has no limit.
+// A nil *Reservation belongs to a call without a client, and has no limit.
 type Reservation struct {
 	client *access.Client
 	bytes  atomic.Int64
 }
 
-// NewReservation returns an empty reservation for the client in ctx. The caller must call Release.
+// NewReservation returns an empty reservation for the client in ctx, or nil if there is none.
+// The caller must call Release.
 func NewReservation(ctx context.Context) *Reservation {
 	client := access.FromContext(ctx)
 	if client == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// Denial returns why a client may not send a request, or "" if it may. It is the only access check of tables.
+// Denial returns why a client may not send a request, or "" if it may. A nil client may send any request.
 // A node applies it to each request on a client's stream, and a router to each request whose context carries
 // a client. It depends on no data and no declaration, so a denial reveals neither.
 //
@@ -36,7 +36,7 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 			verb, allowed = "write", c.CanWrite(key.Table, key.Name)
 		}
 		if !allowed {
-			return denyKey(c, verb, key)
+			return keyDenial(c, verb, key)
 		}
 	}
 	// The engine never leaves the prefix, whatever the start key or the position of a cursor is.
@@ -44,21 +44,21 @@ func Denial(c *access.Client, request *protocol.Request) (denial string) {
 	if keys := request.Range; isRange && !c.CanRead(keys.Table, keys.Prefix) {
 		return c.Denial(fmt.Sprintf("read all keys with the prefix %.100q of table %q", keys.Prefix, keys.Table))
 	}
-	return authorizeWrite(c, request)
+	return writeDenial(c, request)
 }
 
-func authorizeWrite(c *access.Client, request *protocol.Request) (denial string) {
+func writeDenial(c *access.Client, request *protocol.Request) (denial string) {
 	write := &request.Write
 	// A conflict reveals that a key has changed.
 	for i := range write.Reads {
 		if key := write.Reads[i].Key; !c.CanRead(key.Table, key.Name) {
-			return denyKey(c, "read", key)
+			return keyDenial(c, "read", key)
 		}
 	}
 	// Permission to write includes reading, which covers the conditions.
 	for i := range write.Mutations {
 		if key := write.Mutations[i].Key; !c.CanWrite(key.Table, key.Name) {
-			return denyKey(c, "write", key)
+			return keyDenial(c, "write", key)
 		}
 	}
 	// An idempotency record holds the result of an earlier call, and suppresses a later one.
@@ -68,7 +68,7 @@ func authorizeWrite(c *access.Client, request *protocol.Request) (denial string)
 	}
 	// The scope of a method is its key, whatever the request says.
 	if usesScope && request.Op != protocol.OpMethod && !ownsScope(c, write.Scope) {
-		return denyKey(c, "write", write.Scope)
+		return keyDenial(c, "write", write.Scope)
 	}
 	return ""
 }
@@ -82,14 +82,14 @@ func ownsScope(c *access.Client, scope protocol.Key) bool {
 	return tagged && c.CanWriteTag(tag)
 }
 
-func denyKey(c *access.Client, verb string, key protocol.Key) string {
+func keyDenial(c *access.Client, verb string, key protocol.Key) string {
 	if key.IsTagScope() {
 		return c.Denial(fmt.Sprintf("%s keys with the hash tag %.100q", verb, key.Name))
 	}
 	return c.Denial(fmt.Sprintf("%s key %.100q of table %q", verb, key.Name, key.Table))
 }
 
-// Authorize applies Denial before a call sends its first request. key may be a prefix.
+// Authorize applies Denial before a call sends its first request. key may be a prefix. The error is ErrDenied.
 func Authorize(ctx context.Context, op protocol.Op, key protocol.Key) error {
 	c := access.FromContext(ctx)
 	if c == nil {

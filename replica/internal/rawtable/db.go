@@ -2,7 +2,8 @@
 // the guarantees. Package tablehttp adds JSON.
 //
 // A call starts a span, applies the default timeout, verifies the declaration of a remote table, and then uses the
-// router. Many calls take functions that encode or decode, so that the span covers their time and their errors.
+// router. A watch has no span and no timeout. Many calls take functions that encode or decode, so that the span
+// covers their time and their errors.
 package rawtable
 
 import (

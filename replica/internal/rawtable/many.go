@@ -27,27 +27,24 @@ func SetMany[V any](
 	if o.condition != protocol.Always || o.idempotencyKey != "" || o.RevisionOut != nil {
 		return fmt.Errorf("%w: SetMany has an option other than WithTTL: use Set or Transact", tableerr.ErrInvalid)
 	}
-	if o.Err != nil {
-		return o.Err
+	if err := cmp.Or(o.Err, t.err); err != nil {
+		return err
 	}
-	if t.err != nil {
-		return t.err
-	}
-	ctx, cancel := t.withTimeout(ctx)
+	ctx, cancel := withDefaultTimeout(ctx, t.timeout)
 	defer cancel()
-	run := router.NewBatch(t.router)
+	batch := router.NewBatch(t.router)
 	mutations := make([]protocol.Mutation, 0, len(values))
 	for key, value := range values {
 		encoded, err := encode(value)
 		if err := cmp.Or(err, tableerr.CheckKey(key), tableerr.CheckSize("value", encoded)); err != nil {
-			run.Fail(key, err)
+			batch.Fail(key, err)
 			continue
 		}
 		mutations = append(mutations, protocol.Mutation{Key: t.Key(key), Value: encoded, TTL: o.ttl})
 	}
-	run.Verify = t.verifyMutations(mutations)
-	run.WriteMutations(ctx, mutations)
-	return run.Err()
+	batch.Verify = t.verifyMutations(mutations)
+	batch.WriteMutations(ctx, mutations)
+	return batch.Err()
 }
 
 // GetMany returns the values of the keys that exist. It calls decode concurrently. An error there fails only its key.
@@ -59,31 +56,31 @@ func GetMany[V any](
 	if t.err != nil {
 		return nil, t.err
 	}
-	ctx, cancel := t.withTimeout(ctx)
+	ctx, cancel := withDefaultTimeout(ctx, t.timeout)
 	defer cancel()
-	run := router.NewBatch(t.router)
-	run.Verify = t.verify
+	batch := router.NewBatch(t.router)
+	batch.Verify = t.verify
 	valid := make([]protocol.Key, 0, len(keys))
 	for _, key := range keys {
 		if err := tableerr.CheckKey(key); err != nil {
-			run.Fail(key, err)
+			batch.Fail(key, err)
 			continue
 		}
 		valid = append(valid, t.Key(key))
 	}
 	var mu sync.Mutex
 	values := make(map[string]V, len(keys))
-	run.ReadKeys(ctx, valid, func(key string, record *protocol.Record) {
+	batch.ReadKeys(ctx, valid, func(key string, record *protocol.Record) {
 		value, err := decode(key, record.Value)
 		if err != nil {
-			run.Fail(key, err)
+			batch.Fail(key, err)
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		values[key] = value
 	})
-	return values, run.Err()
+	return values, batch.Err()
 }
 
 // Scan returns the records of a range in key order, as Router.Scan does. It sets the table of the range.
@@ -115,17 +112,17 @@ func (t *Table) DeleteRange(ctx context.Context, keys protocol.Range) (deleted i
 	if err := t.authorizePrefix(ctx, keys.Prefix); err != nil {
 		return 0, "", err
 	}
-	var batch []protocol.Mutation
-	batchBytes := 0
+	var pending []protocol.Mutation
+	pendingBytes := 0
 	flush := func() error {
 		ctx, cancel := context.WithTimeout(ctx, t.timeout)
 		defer cancel()
-		run := router.NewBatch(t.router)
-		run.WriteMutations(ctx, batch)
-		deleted += len(batch) - run.Failed()
-		batch = nil
-		batchBytes = 0
-		return run.Err()
+		batch := router.NewBatch(t.router)
+		batch.WriteMutations(ctx, pending)
+		deleted += len(pending) - batch.Failed()
+		pending = nil
+		pendingBytes = 0
+		return batch.Err()
 	}
 	keys.KeysOnly = true
 	for record, err := range t.Scan(ctx, keys) {
@@ -133,9 +130,9 @@ func (t *Table) DeleteRange(ctx context.Context, keys protocol.Range) (deleted i
 			return deleted, lastKey, err
 		}
 		lastKey = record.Name
-		batch = append(batch, protocol.Mutation{Key: t.Key(lastKey), Delete: true})
-		batchBytes += len(lastKey)
-		if len(batch) < deleteBatchKeys && batchBytes < deleteBatchBytes {
+		pending = append(pending, protocol.Mutation{Key: t.Key(lastKey), Delete: true})
+		pendingBytes += len(lastKey)
+		if len(pending) < deleteBatchKeys && pendingBytes < deleteBatchBytes {
 			continue
 		}
 		if err := flush(); err != nil {

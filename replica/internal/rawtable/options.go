@@ -16,31 +16,18 @@ import (
 
 // WriteOptions change one write. Invalid settings make the write fail. The zero value selects the defaults.
 type WriteOptions struct {
-	// ttl is as in protocol.Mutation.
-	ttl            time.Duration
-	condition      protocol.Condition
-	revision       uint64
-	idempotencyKey string
 	// RevisionOut, if set, receives the revision of a successful write.
 	RevisionOut *uint64
 	// RequestHash identifies the HTTP request that the call serves, or is 0.
 	RequestHash uint64
 	// Err is the error of an invalid setting.
 	Err error
-}
 
-func (o *WriteOptions) setRevision(revision uint64) {
-	if o.RevisionOut != nil {
-		*o.RevisionOut = revision
-	}
-}
-
-// TTLSetting converts a TTL of the API, where 0 means none, to one of the protocol.
-func TTLSetting(ttl time.Duration) (time.Duration, error) {
-	if ttl < 0 || ttl > protocol.MaxTTL {
-		return 0, fmt.Errorf("%w: the TTL is %v: use 0 to 100 years", tableerr.ErrInvalid, ttl)
-	}
-	return cmp.Or(ttl, protocol.NoTTL), nil
+	// ttl is as in protocol.Mutation.
+	ttl            time.Duration
+	condition      protocol.Condition
+	revision       uint64
+	idempotencyKey string
 }
 
 // SetCondition requires that the key has the revision, where 0 means absent.
@@ -60,6 +47,14 @@ func (o *WriteOptions) SetTTL(ttl time.Duration) {
 	o.Err = errors.Join(o.Err, err)
 }
 
+// TTLSetting converts a TTL of the API, where 0 means none, to one of the protocol.
+func TTLSetting(ttl time.Duration) (time.Duration, error) {
+	if ttl < 0 || ttl > protocol.MaxTTL {
+		return 0, fmt.Errorf("%w: the TTL is %v: use 0 to 100 years", tableerr.ErrInvalid, ttl)
+	}
+	return cmp.Or(ttl, protocol.NoTTL), nil
+}
+
 // SetIdempotencyKey makes the write take effect once, however often the application repeats it.
 func (o *WriteOptions) SetIdempotencyKey(key string) {
 	o.idempotencyKey = key
@@ -69,7 +64,13 @@ func (o *WriteOptions) SetIdempotencyKey(key string) {
 	}
 }
 
-// checkCondition evaluates IfAbsent and IfRevision within a round.
+func (o *WriteOptions) setRevision(revision uint64) {
+	if o.RevisionOut != nil {
+		*o.RevisionOut = revision
+	}
+}
+
+// checkCondition evaluates IfAbsent and IfRevision in the caller, for an Update or a transaction.
 func (o *WriteOptions) checkCondition(state *combiner.State) error {
 	wantsAbsent := o.condition == protocol.IfAbsent || (o.condition == protocol.IfRevision && o.revision == 0)
 	switch {

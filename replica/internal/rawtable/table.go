@@ -19,7 +19,7 @@ const defaultTimeout = 10 * time.Second
 // Table is a table of encoded values. Its methods may be called concurrently.
 type Table struct {
 	name string
-	// err is the error of the declaration. If it is set, every call returns it, and the other fields are zero.
+	// err is the error of the declaration. If it is set, every call returns it, and the fields below are zero.
 	err     error
 	db      *DB
 	router  *router.Router
@@ -87,16 +87,16 @@ func (t *Table) begin(ctx context.Context, name string) (_ context.Context, canc
 	if t.err != nil {
 		return ctx, func() {}, t.err
 	}
-	ctx, cancel = t.withTimeout(ctx)
+	ctx, cancel = withDefaultTimeout(ctx, t.timeout)
 	return ctx, cancel, t.verify(ctx, name)
 }
 
-// withTimeout applies the default timeout to a context without a deadline.
-func (t *Table) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+// withDefaultTimeout applies a timeout to a context without a deadline.
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, t.timeout)
+	return context.WithTimeout(ctx, timeout)
 }
 
 // Send sends a request to the primary of a key, and converts the response's status to an error.
@@ -108,7 +108,7 @@ func (t *Table) Send(ctx context.Context, name string, request *protocol.Request
 	return response, tableerr.FromResponse(&response)
 }
 
-// ReadOptions changes one call of Get. The zero value selects a linearizable read of any size.
+// ReadOptions change one call of Get. The zero value selects a linearizable read of any size.
 type ReadOptions struct {
 	// MaxAge, if positive, allows the read to miss the writes of that period.
 	MaxAge time.Duration
@@ -131,10 +131,10 @@ func (t *Table) Get(
 	if err != nil {
 		return err
 	}
-	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.Key(key)}}
 	if options.ValueLimit < 0 {
 		return fmt.Errorf("%w: the value limit is negative: use 0 for no limit", tableerr.ErrInvalid)
 	}
+	request := protocol.Request{Op: protocol.OpGet, Keys: []protocol.Key{t.Key(key)}}
 	request.ValueLimit = min(options.ValueLimit, protocol.MaxValueBytes)
 	var response protocol.Response
 	if options.MaxAge > 0 {

@@ -74,11 +74,8 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 		return fmt.Errorf("%w: the tag is %q: use the non-empty text between the braces of a key",
 			tableerr.ErrInvalid, tag)
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, defaultTimeout)
+	defer cancel()
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
 	for conflicts := 0; ; conflicts++ {
 		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
@@ -193,109 +190,4 @@ func (txn *Txn) send(request *protocol.Request) (*protocol.Response, error) {
 	txn.readRequests++
 	txn.write.ReadEpoch = response.Epoch
 	return &response, nil
-}
-
-// checkReadCount fails the attempt unless it has room for count more reads.
-func (txn *Txn) checkReadCount(count int) error {
-	if len(txn.write.Reads)+count <= protocol.MaxItems {
-		return nil
-	}
-	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan",
-		tableerr.ErrTooLarge, protocol.MaxItems))
-}
-
-// remember stores a record that was read, unless the attempt already knows the key.
-func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
-	if _, known := txn.records[key]; known {
-		return nil
-	}
-	record.Name = key.Name
-	txn.records[key] = record
-	txn.readRecords++
-	txn.readBytes += len(record.Name) + len(record.Value)
-	if txn.readRecords > protocol.MaxItems {
-		txn.readBytes += protocol.RecordOverhead // Nothing else limits the number of records that scans return.
-	}
-	if txn.readBytes > maxTxnReadBytes {
-		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
-			tableerr.ErrTooLarge, maxTxnReadBytes))
-	}
-	if err := txn.held.Grow(record.Size()); err != nil {
-		return txn.fail(err)
-	}
-	return nil
-}
-
-// Load reads the keys that the attempt does not know yet, in as few requests as possible. Each must have passed Check.
-func (txn *Txn) Load(keys ...protocol.Key) error {
-	var missing []protocol.Key
-	requested := make(map[protocol.Key]bool)
-	for _, key := range keys {
-		if _, known := txn.records[key]; !known && !requested[key] {
-			requested[key] = true
-			missing = append(missing, key)
-		}
-	}
-	if err := txn.checkReadCount(len(missing)); err != nil {
-		return err
-	}
-	for len(missing) > 0 {
-		response, err := txn.send(&protocol.Request{Op: protocol.OpGet, Keys: missing})
-		if err != nil {
-			return err
-		}
-		if len(response.Records) == 0 || len(response.Records) > len(missing) {
-			return txn.fail(fmt.Errorf("replica: the response has %d records for %d keys",
-				len(response.Records), len(missing)))
-		}
-		for i, record := range response.Records {
-			txn.write.Reads = append(txn.write.Reads, protocol.Read{Key: missing[i], Index: response.ReadIndex})
-			if err := txn.remember(missing[i], record); err != nil {
-				return err
-			}
-		}
-		missing = missing[len(response.Records):]
-	}
-	return nil
-}
-
-// checkWrite applies Check, and evaluates IfAbsent and IfRevision. The commit validates the read.
-func (txn *Txn) checkWrite(t *Table, name string, options *WriteOptions) error {
-	if err := txn.Check(t, name); err != nil {
-		return err
-	}
-	key := t.Key(name)
-	if options.idempotencyKey != "" || options.RevisionOut != nil {
-		return txn.fail(fmt.Errorf("%w: a write in a transaction has WithIdempotencyKey or ReturnRevision: "+
-			"pass it to Transact", tableerr.ErrInvalid))
-	}
-	if options.Err != nil || options.condition == protocol.Always {
-		return txn.fail(options.Err)
-	}
-	if err := txn.Load(key); err != nil {
-		return err
-	}
-	record := txn.records[key]
-	return options.checkCondition(&combiner.State{Exists: record.Exists, Revision: record.Revision})
-}
-
-// txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,
-// and has spare room only for the copies of short keys.
-func txnWriteSize(m *protocol.Mutation) int {
-	return len(m.Key.Name) + len(m.Value) + 2*max(len(m.Key.Name)-shortKeyBytes, 0)
-}
-
-// buffer adds a mutation to the attempt.
-func (txn *Txn) buffer(mutation protocol.Mutation) error {
-	if replaced, ok := txn.mutations[mutation.Key]; ok {
-		txn.writeBytes -= txnWriteSize(&replaced)
-	}
-	txn.writeBytes += txnWriteSize(&mutation)
-	txn.mutations[mutation.Key] = mutation
-	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
-	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
-		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
-			tableerr.ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
-	}
-	return nil
 }

@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// Check returns an error unless the transaction may use the key or prefix.
+// Check returns an error unless the transaction may use the key or prefix. An error also fails the attempt.
 func (txn *Txn) Check(t *Table, name string) error {
 	if err := cmp.Or(txn.err, t.err, tableerr.CheckKey(name)); err != nil {
 		return txn.fail(err)
@@ -23,9 +24,6 @@ func (txn *Txn) Check(t *Table, name string) error {
 	}
 	if tag, tagged := protocol.HashTag(name); !tagged || tag != txn.tag {
 		return txn.fail(fmt.Errorf("%w: %q does not have the tag {%s}", tableerr.ErrCrossPartition, name, txn.tag))
-	}
-	if t.verified.Load() {
-		return nil
 	}
 	return txn.fail(t.verify(txn.ctx, name))
 }
@@ -39,8 +37,72 @@ func (txn *Txn) Read(t *Table, key string) (protocol.Record, error) {
 	return txn.Loaded(t.Key(key)), err
 }
 
+// Load reads the keys that the attempt does not know yet, in as few requests as possible. Each must have passed Check.
+func (txn *Txn) Load(keys ...protocol.Key) error {
+	var missing []protocol.Key
+	requested := make(map[protocol.Key]bool)
+	for _, key := range keys {
+		if _, known := txn.records[key]; !known && !requested[key] {
+			requested[key] = true
+			missing = append(missing, key)
+		}
+	}
+	if err := txn.checkReadCount(len(missing)); err != nil {
+		return err
+	}
+	for len(missing) > 0 {
+		response, err := txn.send(&protocol.Request{Op: protocol.OpGet, Keys: missing})
+		if err != nil {
+			return err
+		}
+		if len(response.Records) == 0 || len(response.Records) > len(missing) {
+			return txn.fail(fmt.Errorf("replica: the response has %d records for %d keys",
+				len(response.Records), len(missing)))
+		}
+		for i, record := range response.Records {
+			txn.write.Reads = append(txn.write.Reads, protocol.Read{Key: missing[i], Index: response.ReadIndex})
+			if err := txn.remember(missing[i], record); err != nil {
+				return err
+			}
+		}
+		missing = missing[len(response.Records):]
+	}
+	return nil
+}
+
 // Loaded returns the record of a key that the attempt has loaded or written, and otherwise the zero record.
 func (txn *Txn) Loaded(key protocol.Key) protocol.Record { return txn.records[key] }
+
+// checkReadCount fails the attempt unless it has room for count more reads.
+func (txn *Txn) checkReadCount(count int) error {
+	if len(txn.write.Reads)+count <= protocol.MaxItems {
+		return nil
+	}
+	return txn.fail(fmt.Errorf("%w: the transaction reads more than %d keys: use Scan",
+		tableerr.ErrTooLarge, protocol.MaxItems))
+}
+
+// remember stores a record that was read, unless the attempt already knows the key.
+func (txn *Txn) remember(key protocol.Key, record protocol.Record) error {
+	if _, known := txn.records[key]; known {
+		return nil
+	}
+	record.Name = key.Name
+	txn.records[key] = record
+	txn.readRecords++
+	txn.readBytes += len(record.Name) + len(record.Value)
+	if txn.readRecords > protocol.MaxItems {
+		txn.readBytes += protocol.RecordOverhead // Nothing else limits the number of records that scans return.
+	}
+	if txn.readBytes > maxTxnReadBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction reads more than %d bytes: divide it",
+			tableerr.ErrTooLarge, maxTxnReadBytes))
+	}
+	if err := txn.held.Grow(record.Size()); err != nil {
+		return txn.fail(err)
+	}
+	return nil
+}
 
 // Set stores the result of encode when the attempt commits. encode receives the result of Loaded.
 func (txn *Txn) Set(
@@ -64,7 +126,49 @@ func (txn *Txn) Delete(t *Table, key string, options WriteOptions) error {
 	return txn.buffer(protocol.Mutation{Key: t.Key(key), Delete: true})
 }
 
-// Scan merges the pages of a range with the attempt's writes.
+// checkWrite applies Check, and evaluates IfAbsent and IfRevision. The commit validates the read.
+func (txn *Txn) checkWrite(t *Table, name string, options *WriteOptions) error {
+	if err := txn.Check(t, name); err != nil {
+		return err
+	}
+	key := t.Key(name)
+	if options.idempotencyKey != "" || options.RevisionOut != nil {
+		return txn.fail(fmt.Errorf("%w: a write in a transaction has WithIdempotencyKey or ReturnRevision: "+
+			"pass it to Transact", tableerr.ErrInvalid))
+	}
+	if options.Err != nil || options.condition == protocol.Always {
+		return txn.fail(options.Err)
+	}
+	if err := txn.Load(key); err != nil {
+		return err
+	}
+	record := txn.records[key]
+	return options.checkCondition(&combiner.State{Exists: record.Exists, Revision: record.Revision})
+}
+
+// txnWriteSize returns what a mutation counts against maxTxnWriteBytes. A log entry holds a key up to three times,
+// and has spare room only for the copies of short keys.
+func txnWriteSize(m *protocol.Mutation) int {
+	return len(m.Key.Name) + len(m.Value) + 2*max(len(m.Key.Name)-shortKeyBytes, 0)
+}
+
+// buffer adds a mutation to the attempt.
+func (txn *Txn) buffer(mutation protocol.Mutation) error {
+	if replaced, ok := txn.mutations[mutation.Key]; ok {
+		txn.writeBytes -= txnWriteSize(&replaced)
+	}
+	txn.writeBytes += txnWriteSize(&mutation)
+	txn.mutations[mutation.Key] = mutation
+	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
+	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
+		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
+			tableerr.ErrTooLarge, protocol.MaxItems, maxTxnWriteBytes))
+	}
+	return nil
+}
+
+// Scan passes the records of a range to yield in key order, until yield returns false. It merges the stored records
+// with the attempt's writes, and sets the table of the range.
 func (txn *Txn) Scan(t *Table, keys protocol.Range, yield func(*protocol.Record) bool) error {
 	if err := txn.Check(t, keys.Prefix); err != nil {
 		return err

@@ -13,8 +13,8 @@ import (
 )
 
 // Update changes a key atomically. apply runs on the calling goroutine, possibly several times, and ends with
-// State.Set or State.Delete. If the call repeats one with the same idempotency key, earlier has the Exists and the
-// Value that the first call has produced.
+// State.Set or State.Delete. If the call repeats one with the same idempotency key, earlier.Exists and
+// earlier.Value are the result of the first call. Otherwise earlier is nil.
 func (t *Table) Update(
 	ctx context.Context, key string, o WriteOptions, apply func(*combiner.State) error,
 ) (earlier *protocol.Record, err error) {

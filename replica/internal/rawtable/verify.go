@@ -93,11 +93,10 @@ func (t *Table) Check(ctx context.Context, name string, timeout time.Duration) e
 		defer func() { <-t.checking }()
 	case <-ctx.Done(): // The request reports it.
 	}
-	var err error
-	if !t.verified.Load() {
-		err = t.verifyOnAnyNode(ctx, name)
+	if t.verified.Load() {
+		return tableerr.CheckKey(name)
 	}
-	return cmp.Or(err, tableerr.CheckKey(name))
+	return cmp.Or(t.verifyOnAnyNode(ctx, name), tableerr.CheckKey(name))
 }
 
 // writeGrants is what a node has told a remote table about the role of its client. The roles of a node change

@@ -67,7 +67,7 @@ type primaryTerm struct {
 
 // run calls the function for the queued keys until ctx is done.
 func (r *reconciler) run(ctx context.Context) error {
-	if err := r.open(); err != nil {
+	if err := r.openJournal(); err != nil {
 		return fmt.Errorf("open the journal of the Reconcile calls of table %q: %w", r.table, err)
 	}
 	defer r.journal.close()
@@ -112,14 +112,14 @@ func (r *reconciler) followTopology(ctx context.Context) {
 		version = t.Version
 		r.suspended.Store(r.runner.options.Volatile && r.hasOnlyReplica(t))
 		for target, cancel := range leading {
-			if target.Count != len(t.Partitions) || t.Partitions[target.Partition].Primary != r.runner.host.ID() {
+			if target.Count != len(t.Partitions) || t.Partitions[target.Partition].Primary != node.ID() {
 				cancel()
 				delete(leading, target)
 			}
 		}
 		for _, p := range t.Partitions {
 			target := router.Shard{Partition: p.Index, Count: len(t.Partitions)}
-			if p.Primary == r.runner.host.ID() && leading[target] == nil {
+			if p.Primary == node.ID() && leading[target] == nil {
 				leadCtx, cancel := context.WithCancel(ctx)
 				leading[target] = cancel
 				r.runner.router.Tasks().Go(func() { r.lead(leadCtx, p, target) })

@@ -3,7 +3,7 @@
 // The function must see the latest value of each key at least once, but no node stores which calls are due.
 // A primary derives that instead. In each primary term it scans the partition's keys into a queue, and then follows
 // the partition's log from the position of the first page. If the log has dropped that position, it scans again.
-// Workers take a key from the queue, read its committed value, and call the function.
+// For each queued key, a goroutine reads the committed value and calls the function.
 //
 // A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
 //
@@ -25,7 +25,7 @@ import (
 )
 
 // Func reconciles one existing key. A positive result requests another call after that time.
-// The function must contain the faults of application code.
+// It must not panic or call runtime.Goexit, so it must guard the code of the application.
 type Func func(ctx context.Context, key string, record *protocol.Record) (again time.Duration, err error)
 
 // Host is what a Runner needs from its node.
@@ -51,7 +51,8 @@ func NewRunner(host Host, options tablehost.Config, r *router.Router, functions 
 	for table, call := range functions {
 		runner.reconcilers = append(runner.reconcilers, &reconciler{
 			runner: runner, table: table, suspects: SuspectTable(table), call: call,
-			tasks: make(map[string]*keyTask), ready: make(chan struct{}, 1),
+			logger: options.Logger.With("table", table),
+			tasks:  make(map[string]*keyTask), ready: make(chan struct{}, 1),
 		})
 	}
 	return runner

@@ -69,9 +69,8 @@ func Parked(ctx context.Context, r *router.Router, table string, timeout time.Du
 	return keys, nil
 }
 
-// open reads the keys that were running when the last process died.
-func (r *reconciler) open() (err error) {
-	r.logger = r.runner.options.Logger.With("table", r.table)
+// openJournal reads the keys that were running when the last process died.
+func (r *reconciler) openJournal() (err error) {
 	name := fmt.Sprintf("%016x", xxhash.Sum64String(r.table))
 	r.journal, err = openCallJournal(filepath.Join(r.runner.options.DataDir, "reconcile", name))
 	return err

@@ -90,7 +90,8 @@ func (s *Service) DeclareMethod(table, name string, run Method) error {
 	})
 }
 
-// DeclareReconciler adds the Reconcile function of a table.
+// DeclareReconciler adds the Reconcile function of a table. The error is ErrInvalid if call is nil, or if the
+// table already has a function.
 func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 	return s.declare(func() error {
 		if call == nil || s.reconcileFuncs[table] != nil {
@@ -98,8 +99,7 @@ func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 				tableerr.ErrInvalid, table)
 		}
 		s.reconcileFuncs[table] = call
-		suspects := reconcile.SuspectTable(table)
-		s.tables[suspects] = &servedTable{}
+		s.tables[reconcile.SuspectTable(table)] = &servedTable{}
 		return nil
 	})
 }

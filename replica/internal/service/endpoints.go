@@ -84,7 +84,7 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 }
 
 // ServeKeys serves /tables/{table}/keys of the node's HTTP API, which has authenticated the request.
-// It returns clusterkit.ErrNotFound, without a response, if this node does not declare the table.
+// It returns topology.ErrNotFound, without a response, if this node does not declare the table.
 func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string) error {
 	if !s.running.Load() {
 		tablehttp.WriteAPIError(w, errNotStarted)

@@ -118,7 +118,6 @@ const (
 
 // prepare applies the declarations of the tables to a valid request, and handles it unless the engine does.
 func (s *Service) prepare(in *incoming) disposition {
-	in.service = s
 	in.Context = in
 	if !s.running.Load() {
 		in.refuse(protocol.StatusRedirect, "node "+s.nodeID+" has not started")
@@ -212,15 +211,15 @@ func (t localTransport) Send(
 // HandleLocal handles a request of this node's router. It returns when the request is complete, which is
 // promptly after ctx is done. The byte slices of the response must not be modified.
 func (s *Service) HandleLocal(ctx context.Context, request *protocol.Request, response *protocol.Response) {
-	in := newLocalIncoming(request)
+	in := s.newLocalIncoming(request)
 	in.client = access.FromContext(ctx)
 	s.startMeasurement(in)
 	s.startSpan(in, trace.SpanKindServer)
 	s.runLocal(ctx, in, response)
 }
 
-func newLocalIncoming(request *protocol.Request) *incoming {
-	return &incoming{Operation: engine.Operation{Request: *request}, done: make(chan struct{})}
+func (s *Service) newLocalIncoming(request *protocol.Request) *incoming {
+	return &incoming{Operation: engine.Operation{Request: *request}, service: s, done: make(chan struct{})}
 }
 
 // runLocal is HandleLocal without the metrics and the span.
@@ -247,19 +246,6 @@ func (s *Service) runLocal(ctx context.Context, in *incoming, response *protocol
 	*response = in.Response
 }
 
-// accept serves the connections of a listener until it is closed.
-func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
-	for {
-		conn, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		if !s.tasks.Go(func() { serve(conn) }) {
-			_ = conn.Close() // The node is stopping.
-		}
-	}
-}
-
 // requestConnection is the state of one connection that carries requests.
 type requestConnection struct {
 	service *Service
@@ -283,7 +269,7 @@ func (s *Service) ServeConn(conn net.Conn) {
 }
 
 func (c *requestConnection) handle(remote *rpc.Request) {
-	in := &incoming{remote: remote, budget: &c.requestBudget, client: c.client}
+	in := &incoming{service: c.service, remote: remote, budget: &c.requestBudget, client: c.client}
 	in.Timeout = remote.Timeout
 	if remote.Dropped != nil {
 		in.refuse(protocol.StatusTooManyBytes, remote.Dropped.Error())

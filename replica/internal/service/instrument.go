@@ -14,7 +14,6 @@ import (
 // startMeasurement makes Complete count a valid request.
 func (s *Service) startMeasurement(in *incoming) {
 	if s.running.Load() && in.Request.Op != protocol.OpDescribe {
-		in.service = s
 		s.counters.Start(&in.measurement, &in.Request, s.server.Now())
 	}
 }
@@ -41,7 +40,6 @@ func (s *Service) startSpan(in *incoming, kind trace.SpanKind) {
 	if s.tables[table] == nil {
 		table = "" // A client must not choose the names of spans.
 	}
-	in.service = s
 	in.span = s.router.Tracer().StartRequest(kind, tracing.Request{
 		Parent: in.Request.Trace, Node: s.nodeID, Operation: name, Table: table, Partition: in.Request.Partition,
 	})

@@ -48,7 +48,7 @@ func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 
 // instrumentation returns functions that run all the tracing code and all the metrics code of one Get.
 func instrumentation(ctx context.Context, s *Service, table *rawtable.Table) (tracing, metrics func()) {
-	in := newLocalIncoming(&protocol.Request{
+	in := s.newLocalIncoming(&protocol.Request{
 		Op: protocol.OpGet, Keys: []protocol.Key{table.Key("key")}, PartitionCount: len(s.node.Topology().Partitions),
 	})
 	tracing = func() {

@@ -105,7 +105,7 @@ func (in *incoming) finishMethod(outcome combiner.Outcome) {
 	in.Complete()
 }
 
-// methodSlots is Config.Slots for the rounds of methods.
+// methodSlots is combiner.Config.Slots for the rounds of methods.
 func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	if forClients {
 		return s.tables[table].clientMethodSlots
@@ -113,8 +113,8 @@ func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	return s.tables[table].methodSlots
 }
 
-// spawnForMethods is Config.Spawn for the rounds of methods. They are not part of s.tasks, because
-// a method that never returns would block Stop. awaitMethods waits for them instead.
+// spawnForMethods is combiner.Config.Spawn for the rounds of methods. They are not part of s.tasks,
+// because a method that never returns would block Stop. awaitMethods waits for them instead.
 func (s *Service) spawnForMethods(task func()) bool {
 	if s.tasks.Err() != nil {
 		return false
@@ -133,14 +133,14 @@ func (s *Service) awaitMethods() {
 	}
 }
 
-// sendToEngine is Config.Send for the rounds of methods. It makes one attempt on this node,
+// sendToEngine is combiner.Config.Send for the rounds of methods. It makes one attempt on this node,
 // and leaves the retries to the callers of the methods.
 func (s *Service) sendToEngine(
 	ctx context.Context, _ string, request *protocol.Request, response *protocol.Response,
 ) error {
 	s.router.Tracer().Inject(ctx, request)
 	request.ForClient = policy.IsForClient(ctx)
-	in := newLocalIncoming(request)
+	in := s.newLocalIncoming(request)
 	s.startSpan(in, trace.SpanKindInternal) // The metrics count the calls of the method instead.
 	s.runLocal(ctx, in, response)
 	return nil

@@ -61,11 +61,5 @@ func (s *Service) Configure(options Options) error {
 func (s *Service) AdjustServer(adjust func(*server.Config)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	earlier := s.adjustServer
-	s.adjustServer = func(config *server.Config) {
-		adjust(config)
-		if earlier != nil {
-			earlier(config)
-		}
-	}
+	s.serverAdjustments = append(s.serverAdjustments, adjust)
 }

@@ -7,8 +7,8 @@
 //  2. prepare applies the declarations, which the engine does not know: default TTLs and PrimaryOnly.
 //  3. The engine evaluates the request. A call of a method instead joins a round of the combiner, which sends
 //     the engine a read and a write.
-//  4. Complete releases the request's memory budget, counts the request, and responds. It runs exactly once,
-//     even if the caller has left.
+//  4. Complete counts the request, releases the memory budget of a remote one, and responds. It runs exactly
+//     once, even if the caller has left.
 //
 // The service never forwards or retries a request. After a failover the engine refuses it, and the sender's
 // router finds the new primary.
@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -59,17 +60,18 @@ type Service struct {
 	tables          map[string]*servedTable
 	reconcileFuncs  map[string]reconcile.Func
 	options         Options
-	// adjustServer lets tests inject faults.
-	adjustServer func(*server.Config)
+	// serverAdjustments let tests inject faults.
+	serverAdjustments []func(*server.Config)
 
+	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger         *slog.Logger
 	server         *server.Server
 	listeners      []net.Listener
+	reportListener net.Listener
 	reconcilers    *reconcile.Runner
 	counters       *stats.Counters
 	reporter       *stats.Reporter
 	backups        *backup.Manager
-	reportListener net.Listener
 }
 
 func newService(node tablehost.Host) tablehost.Service {
@@ -141,7 +143,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	if s.reportListener, err = s.node.ListenStream(stats.ReportProtocol); err != nil {
 		return err
 	}
-	s.openStatsAndBackups()
+	s.initCountersAndBackups()
 	s.reconcilers = reconcile.NewRunner(s.node, nodeOptions, s.router, s.reconcileFuncs)
 	s.router.Tracer().SetProvider(nodeOptions.TracerProvider)
 	config := server.Config{
@@ -156,15 +158,18 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		OnNotice:      s.handleNotice,
 		OnLogWrite:    s.counters.ObserveLogWrite,
 	}
-	if s.adjustServer != nil {
-		s.adjustServer(&config)
+	for _, adjust := range slices.Backward(s.serverAdjustments) {
+		adjust(&config)
 	}
 	s.server, err = server.Open(config)
+	if err != nil {
+		return err
+	}
 	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks)
-	return err
+	return nil
 }
 
-func (s *Service) openStatsAndBackups() {
+func (s *Service) initCountersAndBackups() {
 	var described []stats.Table
 	formats := make(map[string]backup.Format)
 	for _, name := range s.tableNames() {
@@ -203,6 +208,19 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.Close() // It waits for the reconcilers.
 	s.awaitMethods()
 	return errors.Join(err, reconcileErr)
+}
+
+// accept serves the connections of a listener until it is closed.
+func (s *Service) accept(listener net.Listener, serve func(net.Conn)) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		if !s.tasks.Go(func() { serve(conn) }) {
+			_ = conn.Close() // The node is stopping.
+		}
+	}
 }
 
 func (s *Service) handleNotice(notice engine.Notice) {

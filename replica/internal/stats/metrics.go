@@ -14,7 +14,7 @@ import (
 // hotPartitions is the number of partitions per node that have a series of their own.
 const hotPartitions = 5
 
-// Collect sends the current metrics. docs/alerts.md describes the metrics.
+// Collect sends the current metrics. docs/alerts.md describes them.
 func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	status := r.engineStatus()
 	r.collectTables(out, &status)

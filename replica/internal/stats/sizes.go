@@ -154,12 +154,11 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 		}
 		current.tables = make(map[string]engine.Size)
 		for _, table := range r.counters.declared {
-			name := table.Name
-			size, err := engine.EstimateSize(r.server.Storage(), current.span, name)
+			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.Name)
 			if err != nil {
 				return minSizeAge // The storage is closed or has failed, so the node is stopping.
 			}
-			current.tables[name] = size
+			current.tables[table.Name] = size
 		}
 		r.sizes.put(index, current)
 	}

@@ -10,16 +10,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
-// Errors that never reach an application.
-var (
-	// ErrConflict means that a key has changed since it was read.
-	ErrConflict = errors.New("conflict with another write")
-	// ErrCompacted means that a partition's log no longer has the position of a watch.
-	ErrCompacted = errors.New("the position is no longer in the log")
-	// ErrSplit means that the number of partitions has changed, so the request must be routed again.
-	ErrSplit = errors.New("the partitions have been split")
-)
-
 // statusErrors maps the statuses of the protocol to errors. A status without an entry has only a message.
 var statusErrors = map[protocol.Status]error{
 	protocol.StatusOverloaded:             ErrOverloaded,
@@ -64,7 +54,7 @@ func FromStatus(status protocol.Status, message string) error {
 	return fmt.Errorf("%w: %s", sentinel, message)
 }
 
-// Outcome returns the error of a call that has given up.
+// Outcome returns the error of a call that has given up. It wraps the cause in ErrUnknown or in ErrUnavailable.
 func Outcome(mayHaveApplied bool, cause error) error {
 	if mayHaveApplied {
 		return fmt.Errorf("%w: %w", ErrUnknown, cause)
@@ -98,6 +88,9 @@ func withoutOutcome(ctx context.Context, cause error) error {
 	}
 	return fmt.Errorf("%w: %s", ctx.Err(), cause.Error())
 }
+
+// maxErrorBytes limits the text of a method's error.
+const maxErrorBytes = 64 << 10
 
 // MethodError is an error that a method has returned, possibly in another process.
 type MethodError struct {
@@ -154,9 +147,6 @@ func FromFault(err error) error {
 	}
 	return err
 }
-
-// maxErrorBytes limits the text of a method's error.
-const maxErrorBytes = 64 << 10
 
 // CheckKey returns ErrTooLarge if a key is too long. The primary would refuse a whole batch because of it.
 func CheckKey(key string) error {

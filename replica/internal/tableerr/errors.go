@@ -3,6 +3,7 @@
 package tableerr
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,6 +47,16 @@ const (
 	ErrTooManyBytes    = Error("replica: too many bytes in flight")
 	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")
 	ErrTooManyWatches  = Error("replica: too many watches")
+)
+
+// Errors that never reach an application.
+var (
+	// ErrConflict means that a key has changed since it was read.
+	ErrConflict = errors.New("conflict with another write")
+	// ErrCompacted means that a partition's log no longer has the position of a watch.
+	ErrCompacted = errors.New("the position is no longer in the log")
+	// ErrSplit means that the number of partitions has changed, so the request must be routed again.
+	ErrSplit = errors.New("the partitions have been split")
 )
 
 // KeyErrors maps each failed key of a call to its error.

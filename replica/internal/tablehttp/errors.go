@@ -9,6 +9,8 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
+var errMethodNotAllowed = errors.New("the method is not allowed")
+
 // httpErrors maps errors to statuses and to codes, which are part of the interface. The first match applies.
 var httpErrors = []struct {
 	err    error
@@ -63,15 +65,15 @@ func writeError(w http.ResponseWriter, err error) {
 	_ = writeJSON(w, status, document) // Two strings always have a JSON form.
 }
 
-func setRetryAfter(w http.ResponseWriter, status int) {
-	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
-		w.Header().Set("Retry-After", "1")
-	}
-}
-
 // WriteAPIError sends an error in the form that all errors of the node's HTTP API have.
 func WriteAPIError(w http.ResponseWriter, err error) {
 	status, document := describeError(err)
 	setRetryAfter(w, status)
 	_ = writeJSON(w, status, map[string]errorJSON{"error": document}) // Strings always have a JSON form.
+}
+
+func setRetryAfter(w http.ResponseWriter, status int) {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
 }

@@ -25,8 +25,6 @@ import (
 // maxBodyBytes limits a request body. JSON can be several times as large as the stored form.
 const maxBodyBytes = 8 << 20
 
-var errMethodNotAllowed = errors.New("the method is not allowed")
-
 // ServeHTTP serves the key that the path names, or the keys with a prefix if the path is empty.
 func (t *Table) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-cache")

@@ -29,7 +29,7 @@ const (
 	maxDeleteKeys = 100_000
 	// maxListBytes is the size at which a page ends early.
 	maxListBytes = 4 << 20
-	// HeartbeatInterval is below the idle timeouts of common proxies.
+	// HeartbeatInterval is how often a watch sends a comment. It is below the idle timeouts of common proxies.
 	HeartbeatInterval = 15 * time.Second
 	// EventWriteTimeout ends a watch whose client has stopped reading.
 	EventWriteTimeout = time.Minute

@@ -14,31 +14,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// writeInTxn has the effect of a PUT or a DELETE. The transaction has loaded the key.
-func (t *Table) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
-	var options rawtable.WriteOptions
-	if write.Delete {
-		return txn.Delete(t.raw, write.Key, options)
-	}
-	record := txn.Loaded(t.raw.Key(write.Key))
-	current, err := t.decode(write.Key, record.Exists, record.Value)
-	if err != nil {
-		return err
-	}
-	encoded, err := current.replace(write.Value)
-	if err != nil {
-		return err
-	}
-	if write.TTL != "" {
-		if err := setTTL(&options, write.TTL); err != nil {
-			return err
-		}
-	} else if record.Exists {
-		options.SetTTL(record.TTL)
-	}
-	return txn.Set(t.raw, write.Key, options, func(protocol.Record) ([]byte, error) { return encoded, nil })
-}
-
 type transactionJSON struct {
 	Tag        string          `json:"tag"`
 	Conditions []conditionJSON `json:"conditions"`
@@ -232,4 +207,29 @@ func (h *transactionHandler) load(txn *rawtable.Txn, request *transactionJSON) e
 		}
 	}
 	return txn.Load(keys...)
+}
+
+// writeInTxn has the effect of a PUT or a DELETE. The transaction has loaded the key.
+func (t *Table) writeInTxn(txn *rawtable.Txn, write *mutationJSON) error {
+	var options rawtable.WriteOptions
+	if write.Delete {
+		return txn.Delete(t.raw, write.Key, options)
+	}
+	record := txn.Loaded(t.raw.Key(write.Key))
+	current, err := t.decode(write.Key, record.Exists, record.Value)
+	if err != nil {
+		return err
+	}
+	encoded, err := current.replace(write.Value)
+	if err != nil {
+		return err
+	}
+	if write.TTL != "" {
+		if err := setTTL(&options, write.TTL); err != nil {
+			return err
+		}
+	} else if record.Exists {
+		options.SetTTL(record.TTL)
+	}
+	return txn.Set(t.raw, write.Key, options, func(protocol.Record) ([]byte, error) { return encoded, nil })
 }

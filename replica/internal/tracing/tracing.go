@@ -44,11 +44,18 @@ const (
 // after one atomic load. The methods may be called concurrently.
 type Tracer struct {
 	// tracer is atomic because a node learns its provider in Start, when calls may already be waiting.
-	tracer atomic.Pointer[tracer]
+	tracer atomic.Pointer[guardedTracer]
 }
 
-// tracer contains the panics of a trace.Tracer.
-type tracer struct{ trace.Tracer }
+// SetProvider turns tracing on, unless provider is nil.
+func (t *Tracer) SetProvider(provider trace.TracerProvider) {
+	if provider != nil {
+		t.tracer.Store(&guardedTracer{provider.Tracer(tracerName)})
+	}
+}
+
+// guardedTracer recovers from the panics of a trace.Tracer.
+type guardedTracer struct{ trace.Tracer }
 
 // guardTracing runs f, which calls the application's tracer or one of its spans. A panic there loses trace data,
 // but must not fail the request. Spans are too frequent for the goroutine of guard.Isolate.
@@ -60,7 +67,7 @@ func guardTracing(f func()) {
 }
 
 // Start starts a span. If the tracer panics, the span records nothing.
-func (t *tracer) Start(
+func (t *guardedTracer) Start(
 	ctx context.Context, name string, options ...trace.SpanStartOption,
 ) (context.Context, trace.Span) {
 	var span trace.Span = noop.Span{}
@@ -68,21 +75,8 @@ func (t *tracer) Start(
 	return ctx, span
 }
 
-// spanContextOf returns an invalid context if the span panics.
-func spanContextOf(span trace.Span) (c trace.SpanContext) {
-	guardTracing(func() { c = span.SpanContext() })
-	return c
-}
-
-// SetProvider turns tracing on, unless provider is nil.
-func (t *Tracer) SetProvider(provider trace.TracerProvider) {
-	if provider != nil {
-		t.tracer.Store(&tracer{provider.Tracer(tracerName)})
-	}
-}
-
-// start starts the span of an operation. The table may be "".
-func (t *tracer) start(
+// startOperation starts the span of an operation. The table may be "".
+func (t *guardedTracer) startOperation(
 	ctx context.Context, kind trace.SpanKind, operation, table string, attributes ...attribute.KeyValue,
 ) (context.Context, trace.Span) {
 	name := operation
@@ -94,6 +88,12 @@ func (t *tracer) start(
 	return t.Start(ctx, name, trace.WithSpanKind(kind), trace.WithAttributes(attributes...))
 }
 
+// spanContextOf returns an invalid context if the span panics.
+func spanContextOf(span trace.Span) (c trace.SpanContext) {
+	guardTracing(func() { c = span.SpanContext() })
+	return c
+}
+
 // CallSpan is the span of a call of the API. The zero value means that tracing is off.
 type CallSpan struct{ span trace.Span }
 
@@ -102,7 +102,7 @@ func (t *Tracer) StartCall(ctx context.Context, operation, table string) (contex
 	if t == nil || t.tracer.Load() == nil {
 		return ctx, CallSpan{}
 	}
-	ctx, span := t.tracer.Load().start(ctx, trace.SpanKindClient, operation, table)
+	ctx, span := t.tracer.Load().startOperation(ctx, trace.SpanKindClient, operation, table)
 	return ctx, CallSpan{span}
 }
 
@@ -223,7 +223,7 @@ func (t *Tracer) StartRequest(kind trace.SpanKind, request Request) trace.Span {
 		return nil
 	}
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
-	_, span := t.tracer.Load().start(ctx, kind, request.Operation, request.Table,
+	_, span := t.tracer.Load().startOperation(ctx, kind, request.Operation, request.Table,
 		attributeNode.String(request.Node), attributePartition.Int(request.Partition))
 	return span
 }

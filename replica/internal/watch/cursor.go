@@ -76,6 +76,15 @@ func NewCursor(clusterID string, keys protocol.Range, offsets []Offset) Cursor {
 // IsZero reports whether c is the zero Cursor.
 func (c Cursor) IsZero() bool { return c.base == nil }
 
+// Check returns ErrInvalid if the cursor belongs to a watch of another table or prefix.
+func (c Cursor) Check(table, prefix string) error {
+	if !c.IsZero() && (c.base.table != table || c.base.prefix != prefix) {
+		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
+			tableerr.ErrInvalid, c.base.prefix, c.base.table)
+	}
+	return nil
+}
+
 // with returns a cursor in which one offset differs.
 func (c Cursor) with(index int, offset Offset) Cursor {
 	update := &cursorUpdate{index: index, offset: offset, previous: c.updates, length: 1}
@@ -193,14 +202,5 @@ func (c *Cursor) UnmarshalText(text []byte) error {
 		return malformed
 	}
 	*c = Cursor{base: base}
-	return nil
-}
-
-// Check returns ErrInvalid if the cursor belongs to a watch of another table or prefix.
-func (c Cursor) Check(table, prefix string) error {
-	if !c.IsZero() && (c.base.table != table || c.base.prefix != prefix) {
-		return fmt.Errorf("%w: the cursor belongs to the prefix %q of table %q: resume the same watch",
-			tableerr.ErrInvalid, c.base.prefix, c.base.table)
-	}
 	return nil
 }

@@ -84,7 +84,7 @@ type subscription struct {
 	size         int
 	// held is the reservation of the watch. It counts the changes until the watch has delivered them.
 	held *policy.Reservation
-	// err is an UnreachableError, or nil.
+	// err is an unreachableError, or nil.
 	err error
 }
 

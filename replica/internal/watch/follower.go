@@ -19,7 +19,7 @@ type partitionFollower struct {
 	keys     protocol.Range
 	target   router.Shard
 	index    int
-	progress watchProgress
+	progress partitionProgress
 	timeout  time.Duration
 	// caughtUp means that progress was at the end of the log in the last response, whose Revision is revision.
 	caughtUp bool
@@ -27,7 +27,7 @@ type partitionFollower struct {
 	// subscribeAt is the earliest time at which the follower hands its partition over to a feed.
 	subscribeAt time.Time
 
-	batches chan<- watchBatch
+	batches chan<- partitionBatch
 	held    *policy.Reservation
 	// listings and slots are semaphores for listings and for large batches. Their holders leave when the watch ends.
 	listings, slots chan struct{}
@@ -93,7 +93,7 @@ func (f *partitionFollower) probe(ctx context.Context) error {
 		return nil
 	}
 	select {
-	case f.batches <- watchBatch{index: f.index, err: err}:
+	case f.batches <- partitionBatch{index: f.index, err: err}:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -103,7 +103,7 @@ func (f *partitionFollower) probe(ctx context.Context) error {
 // sendBatch reads and sends one batch. It returns errHandedOver, or the error of the batch or of ctx.
 func (f *partitionFollower) sendBatch(ctx context.Context) error {
 	defer f.releaseSlot()
-	batch := watchBatch{index: f.index}
+	batch := partitionBatch{index: f.index}
 	if f.progress.listing && !f.progress.behindPage() {
 		batch.records, batch.err = f.readPage(ctx)
 		batch.size = protocol.RecordsSize(batch.records)
@@ -111,7 +111,7 @@ func (f *partitionFollower) sendBatch(ctx context.Context) error {
 		batch.records, batch.size, batch.err = f.readChanges(ctx)
 	}
 	if err := f.held.Grow(batch.size); err != nil {
-		batch = watchBatch{index: f.index, err: err}
+		batch = partitionBatch{index: f.index, err: err}
 	}
 	batch.progress = f.progress
 	batch.handover = batch.err == nil && f.shouldHandOver()

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// MinPrefixPollTimeout is short, so that the position of a watch keeps up with the writes to other keys.
-	// The timeout grows while the whole partition is idle.
+	// MinPrefixPollTimeout is the first timeout of a poll for changes. It is short, so that the position of a watch
+	// keeps up with the writes to other keys. The timeout grows while the whole partition is idle.
 	MinPrefixPollTimeout = 4 * time.Second
 	maxPrefixPollTimeout = 32 * time.Second
-	// ListingPageRecords is small, because a partition's changes wait while the consumer reads a page.
+	// ListingPageRecords limits a page. It is small, because a partition's changes wait while the consumer reads one.
 	ListingPageRecords = 512
 	// maxConcurrentListings is the number of partitions that one watch lists at a time.
 	maxConcurrentListings = 4
-	// A watch holds at most maxLargeBatches batches of changes that exceed SmallBatchBytes.
+	// A watch holds at most maxLargeBatches large batches of changes.
 	maxLargeBatches = 8
-	// SmallBatchBytes is also the most that a feed buffers for one subscriber.
+	// SmallBatchBytes is the size above which a batch is large. A feed buffers no more for one subscriber.
 	SmallBatchBytes = 16 << 10
 	// cursorRefreshInterval is how often a watch with events moves its cursor to the positions of its feeds.
 	cursorRefreshInterval = time.Second
@@ -62,11 +62,11 @@ type prefixWatch struct {
 
 	clusterID string
 	// progress is what the consumer has got of each partition. It is nil before a listing.
-	progress []watchProgress
+	progress []partitionProgress
 	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
 	unlisted int
 	cursor   Cursor
-	// reportedAt is when the consumer last got an UnreachableError.
+	// reportedAt is when the consumer last got an unreachableError.
 	reportedAt time.Time
 
 	// subscriptions has an element for each partition, which is nil while a follower reads it.
@@ -75,11 +75,11 @@ type prefixWatch struct {
 	refreshedAt time.Time
 }
 
-// watchProgress is the state of a watch in one partition. It is also valid in both children of a split.
+// partitionProgress is the state of a watch in one partition. It is also valid in both children of a split.
 //
 // A listing alternates between a page and the changes up to the position of that page. It therefore needs only
 // the recent log, however long it takes.
-type watchProgress struct {
+type partitionProgress struct {
 	Offset
 	// listing means that the keys from nextKey on are not listed yet.
 	listing bool
@@ -90,25 +90,25 @@ type watchProgress struct {
 	pageRevision uint64
 }
 
-func (p *watchProgress) behindPage() bool { return p.Position.Compare(p.pagePosition) < 0 }
+func (p *partitionProgress) behindPage() bool { return p.Position.Compare(p.pagePosition) < 0 }
 
-func (p *watchProgress) listed() bool { return !p.listing && !p.behindPage() }
+func (p *partitionProgress) listed() bool { return !p.listing && !p.behindPage() }
 
 // skips reports whether the consumer has seen the effect of a change, or will see it in a later page.
-func (p *watchProgress) skips(change protocol.Record) bool {
+func (p *partitionProgress) skips(change protocol.Record) bool {
 	inLaterPage := p.listing && change.Name >= p.nextKey
 	inLatestPage := change.Name >= p.pageStart && change.Revision <= p.pageRevision
 	return inLaterPage || inLatestPage || p.covers(change)
 }
 
-// watchBatch is a page, some changes or an error of one partition.
-type watchBatch struct {
+// partitionBatch is a page, some changes or an error of one partition.
+type partitionBatch struct {
 	index   int
 	records []protocol.Record
 	// size is the batch's part of prefixWatch.held.
 	size int
 	// progress includes the records.
-	progress watchProgress
+	progress partitionProgress
 	// handover means that the follower has caught up and ended. revision is then the last one up to its position.
 	handover bool
 	revision uint64
@@ -121,7 +121,7 @@ func (w *prefixWatch) resume(from Cursor) error {
 	}
 	w.clusterID = from.base.clusterID
 	for _, offset := range from.offsets() {
-		w.progress = append(w.progress, watchProgress{Offset: offset})
+		w.progress = append(w.progress, partitionProgress{Offset: offset})
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	followCtx, cancel := context.WithCancel(ctx)
 	defer followers.Wait()
 	defer cancel()
-	batches := make(chan watchBatch)
+	batches := make(chan partitionBatch)
 	listings := make(chan struct{}, policy.PrefetchLimit(ctx, maxConcurrentListings))
 	slots := make(chan struct{}, policy.PrefetchLimit(ctx, maxLargeBatches))
 	var outages wakeup.Set
@@ -208,7 +208,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 }
 
 // subscribe lets a feed continue after the last batch of a follower.
-func (w *prefixWatch) subscribe(target router.Shard, last *watchBatch, ready chan<- int) error {
+func (w *prefixWatch) subscribe(target router.Shard, last *partitionBatch, ready chan<- int) error {
 	s := &subscription{
 		prefix: w.keys.Prefix, index: last.index, ready: ready, held: w.held,
 		ownPosition: last.progress.Position, revision: last.revision,
@@ -257,7 +257,7 @@ func (w *prefixWatch) refreshCursor() {
 // deliverFromFeed yields what a subscription holds, and forgets the subscription if it has ended.
 func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 	s := w.subscriptions[index]
-	batch := watchBatch{index: index}
+	batch := partitionBatch{index: index}
 	var outage error
 	w.set.feeds.mu.Lock()
 	w.progress[index].Offset = Offset{Position: s.takenPosition()}
@@ -276,13 +276,13 @@ func (w *prefixWatch) deliverFromFeed(ctx context.Context, index int) error {
 
 // assignShards returns the current partitions, and gives each the progress of its ancestor.
 func (w *prefixWatch) assignShards(ctx context.Context) ([]router.Shard, error) {
-	routes, err := w.set.watchRoutes(ctx)
+	routes, err := w.set.routes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if w.progress == nil {
 		w.clusterID = routes.ClusterID()
-		w.progress = []watchProgress{{listing: true}}
+		w.progress = []partitionProgress{{listing: true}}
 	}
 	if w.clusterID != routes.ClusterID() {
 		return nil, tableerr.ErrCompacted // The cursor belongs to another cluster.
@@ -324,7 +324,7 @@ func (w *prefixWatch) resetCursor() {
 }
 
 // deliver yields the events of a batch. An error stops the followers.
-func (w *prefixWatch) deliver(ctx context.Context, batch *watchBatch) error {
+func (w *prefixWatch) deliver(ctx context.Context, batch *partitionBatch) error {
 	defer w.held.Shrink(batch.size)
 	if isUnreachable(batch.err) {
 		return w.handleError(batch.err)

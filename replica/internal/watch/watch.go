@@ -49,7 +49,7 @@ const (
 	pollQueueTimeout = 30 * time.Second
 )
 
-// MaxWatches limits the watches of a Set that no client's limit applies to.
+// MaxWatches limits the watches of a Set. Those of authenticated clients have the client's limit instead.
 const MaxWatches = 200_000
 
 // Set runs the watches of one node or client. Its methods may be called concurrently.
@@ -121,7 +121,7 @@ func (s *Set) Key(ctx context.Context, key protocol.Key) iter.Seq2[Event, error]
 		for {
 			held.Release()
 			var response protocol.Response
-			routes, err := s.watchRoutes(ctx)
+			routes, err := s.routes(ctx)
 			if err == nil {
 				request.NoWait = first
 				target := router.ShardOf(routes, key.Name)
@@ -183,14 +183,13 @@ func (s *Set) Release(ctx context.Context, n int64) {
 	access.FromContext(ctx).Release(access.Watches, n)
 }
 
-// UnreachableError is an ErrUnavailable after which a watch can continue.
-type UnreachableError struct{ Err error }
+// unreachableError is an ErrUnavailable after which a watch can continue.
+type unreachableError struct{ error }
 
-func (e UnreachableError) Error() string { return e.Err.Error() }
-func (e UnreachableError) Unwrap() error { return e.Err }
+func (e unreachableError) Unwrap() error { return e.error }
 
 func isUnreachable(err error) bool {
-	_, ok := errors.AsType[UnreachableError](err)
+	_, ok := errors.AsType[unreachableError](err)
 	return ok
 }
 
@@ -202,8 +201,8 @@ func (s *Set) Ended(ctx context.Context) error {
 	return s.router.Tasks().Err()
 }
 
-// watchRoutes is Router.Routes with the errors of a watch.
-func (s *Set) watchRoutes(ctx context.Context) (router.Routes, error) {
+// routes is Router.Routes with the errors of a watch.
+func (s *Set) routes(ctx context.Context) (router.Routes, error) {
 	if err := s.Ended(ctx); err != nil {
 		return nil, err
 	}
@@ -219,7 +218,7 @@ func (s *Set) watchRoutes(ctx context.Context) (router.Routes, error) {
 	case s.Ended(ctx) != nil:
 		return nil, s.Ended(ctx)
 	case waitCtx.Err() != nil:
-		return nil, UnreachableError{err}
+		return nil, unreachableError{err}
 	}
 	return nil, err
 }
@@ -227,7 +226,7 @@ func (s *Set) watchRoutes(ctx context.Context) (router.Routes, error) {
 // poll sends a request of a watch until it succeeds. The first attempt may wait for the timeout. The retries
 // ask for an immediate response, because only that tells an idle partition from an unreachable one.
 //
-// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an UnreachableError, or one that ends the watch.
+// The error is tableerr.ErrSplit, tableerr.ErrCompacted, an unreachableError, or one that ends the watch.
 func (s *Set) poll(
 	ctx context.Context, target router.Shard, request *protocol.Request, response *protocol.Response,
 	timeout time.Duration,
@@ -239,18 +238,18 @@ func (s *Set) poll(
 	failures := 0
 	var failingSince time.Time
 	for {
-		routes, err := s.watchRoutes(ctx)
+		routes, err := s.routes(ctx)
 		switch {
 		case err != nil:
 			return err
 		case routes.PartitionCount() != target.Count:
 			return tableerr.ErrSplit
 		case failures > 0 && time.Since(failingSince) >= UnreachableTimeout:
-			return UnreachableError{x.GiveUp(nil)}
+			return unreachableError{x.GiveUp(nil)}
 		}
 		release, err := s.admitPoll(ctx, target, request, failures > 0)
-		if err == errPollQueue {
-			return UnreachableError{x.GiveUp(err)}
+		if err == errPollQueueTimeout {
+			return unreachableError{x.GiveUp(err)}
 		}
 		if err != nil {
 			return err
@@ -282,7 +281,7 @@ type pollSlotsKey struct {
 	forClients bool
 }
 
-var errPollQueue = errors.New("other watches are waiting for the same partition")
+var errPollQueueTimeout = errors.New("other watches are waiting for the same partition")
 
 // admitPoll applies maxImmediatePolls. The caller must call release after its attempt.
 func (s *Set) admitPoll(
@@ -310,6 +309,6 @@ func (s *Set) admitPoll(
 	case <-ctx.Done():
 		return nil, tableerr.Cause(ctx)
 	case <-timer.C:
-		return nil, errPollQueue
+		return nil, errPollQueueTimeout
 	}
 }
