@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -77,19 +78,13 @@ func (t *Table[V]) decodeEvents(events iter.Seq2[watch.Event, error]) iter.Seq2[
 	}
 }
 
-// A WatchOption changes where [Table.WatchPrefix] starts.
-type WatchOption func(*watchOptions)
-
-type watchOptions struct {
-	from Cursor
-}
+// A WatchOption changes where [Table.WatchPrefix] starts. The zero value changes nothing.
+type WatchOption struct{ from watch.Cursor }
 
 // ResumeFrom continues with the event after the one that had the cursor, without a listing or an EventSynced.
 // If the cursor is too old or belongs to another cluster, the first event is EventResync. A cursor of another
 // table or prefix is [ErrInvalid]. The zero Cursor has no effect: start with an empty state.
-func ResumeFrom(cursor Cursor) WatchOption {
-	return func(o *watchOptions) { o.from = cursor }
-}
+func ResumeFrom(cursor Cursor) WatchOption { return WatchOption{from: cursor.raw} }
 
 // WatchPrefix follows the keys that start with prefix. It lists the current entries as EventPut, in no particular
 // order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
@@ -102,11 +97,11 @@ func ResumeFrom(cursor Cursor) WatchOption {
 // The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.
 // It may delay the start of their listings by a few seconds.
 func (t *Table[V]) WatchPrefix(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Event[V], error] {
-	var o watchOptions
+	var from watch.Cursor
 	for _, option := range options {
-		option(&o)
+		from = cmp.Or(option.from, from)
 	}
-	return t.decodeEvents(t.raw.WatchPrefix(ctx, prefix, o.from.raw))
+	return t.decodeEvents(t.raw.WatchPrefix(ctx, prefix, from))
 }
 
 // Cursor is a place in the events of [Table.WatchPrefix], from which [ResumeFrom] continues. It stays valid
