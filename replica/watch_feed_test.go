@@ -76,11 +76,18 @@ func TestWatchPrefix_ManyWatchesShareTheirPolls(t *testing.T) {
 			l.T.Errorf("%d polls outlive their watches", polls)
 		}
 
+		useFeeds(l.T, remote)
+		resumeCtx, cancel := context.WithTimeout(l.T.Context(), time.Minute)
+		defer cancel()
 		// The cursor has kept up in the partitions that had no event.
-		resumed := l.read(remote.WatchPrefix(l.T.Context(), prefix(0), ResumeFrom(mirrors[0].cursor)))
+		resumed := l.read(remote.WatchPrefix(resumeCtx, prefix(0), ResumeFrom(mirrors[0].cursor)))
 		defer resumed.stop()
 		must(l.T, l.table().Set(l.T.Context(), prefix(0)+"k", "2"))
 		resumed.want(EventPut, prefix(0)+"k", "2")
+
+		// The watch has now subscribed. It must not have joined a feed that has ended.
+		must(l.T, l.table().Set(l.T.Context(), prefix(0)+"k", "3"))
+		resumed.want(EventPut, prefix(0)+"k", "3")
 	})
 }
 
