@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 )
 
@@ -107,23 +110,68 @@ func TestWriteOptions_RefuseContradictoryConditions(t *testing.T) {
 func TestNew_FailsEveryCallOfAFirstTableDeclaredAfterStart(t *testing.T) {
 	t.Parallel()
 	lab.Run(t, 1, true, func(*clusterkit.ClusterKit) bool { return true }, func(l *lab.Lab[bool]) {
-		ctx := l.T.Context()
 		table := New[int](l.Running()[1].Kit, "late", Options{})
+		wantEveryCallToFail(l.T, table, clusterkit.ErrStarted)
+	})
+}
+
+func TestNew_FailsEveryCallOfAnInvalidTable(t *testing.T) {
+	t.Parallel()
+	node := newUnstartedNode(t)
+	table := New[int](node, "numbers", Options{TTL: -1})
+	table.Reconcile(func(context.Context, string, int) (time.Duration, error) { return 0, nil })
+	wantEveryCallToFail(t, table, ErrInvalid)
+
+	for _, call := range []func(TxnTable[int]) error{
+		func(view TxnTable[int]) error { return errorOfCall(view.Get("{a}")) },
+		func(view TxnTable[int]) error { return errorOfCall(view.GetMany("{a}")) },
+		func(view TxnTable[int]) error { return errorOfFirst(view.Scan("{a}")) },
+		func(view TxnTable[int]) error { return view.Set("{a}", 1) },
+		func(view TxnTable[int]) error { return view.Delete("{a}") },
+	} {
+		err := Transact(t.Context(), node, "a", func(txn *Txn) error { return call(table.In(txn)) })
+		wantErrorText(t, err, "Options.TTL")
+	}
+	must(t, node.Stop())
+}
+
+// wantEveryCallToFail checks that a table reports the error of its declaration, even to a role without grants.
+func wantEveryCallToFail(t *testing.T, table *Table[int], want error) {
+	t.Helper()
+	policy := access.NewPolicy([]access.Role{{Name: "guest"}}, access.Limits{}, access.Limits{})
+	guest, err := policy.Client(access.Identity{Role: "guest"})
+	must(t, err)
+	method := Method(table, "method", func(*int, *KeyState, int) (int, error) { return 0, nil })
+	for _, ctx := range []context.Context{t.Context(), access.NewContext(t.Context(), guest)} {
 		for name, err := range map[string]error{
-			"Get":          errorOfCall(table.Get(ctx, "a")),
-			"Delete":       table.Delete(ctx, "a"),
-			"Update":       errorOfCall(table.Update(ctx, "a", incrementNumber)),
-			"Scan":         errorOfFirst(table.Scan(ctx, "a")),
-			"DeletePrefix": errorOfCall(table.DeletePrefix(ctx, "a")),
-			"Watch":        errorOfFirst(table.Watch(ctx, "a")),
-			"WatchPrefix":  errorOfFirst(table.WatchPrefix(ctx, "a")),
-			"Parked":       errorOfCall(table.Parked(ctx)),
+			"Get":                errorOfCall(table.Get(ctx, "a")),
+			"GetStale":           errorOfCall(table.GetStale(ctx, "a", time.Second)),
+			"GetMany":            errorOfCall(table.GetMany(ctx, "a")),
+			"Set":                table.Set(ctx, "a", 1),
+			"SetMany":            table.SetMany(ctx, map[string]int{"a": 1}),
+			"Delete":             table.Delete(ctx, "a"),
+			"Update":             errorOfCall(table.Update(ctx, "a", incrementNumber)),
+			"Method":             errorOfCall(method(ctx, "a", 1)),
+			"Scan":               errorOfFirst(table.Scan(ctx, "a")),
+			"Keys":               errorOfFirst(table.Keys(ctx, "a")),
+			"DeletePrefix":       errorOfCall(table.DeletePrefix(ctx, "a")),
+			"Watch":              errorOfFirst(table.Watch(ctx, "a")),
+			"WatchPrefix":        errorOfFirst(table.WatchPrefix(ctx, "a")),
+			"Parked":             errorOfCall(table.Parked(ctx)),
+			"CountLocal":         errorOfCall(table.CountLocal(ctx)),
+			"Partition":          errorOfCall(table.Partition("a")),
+			"TransactionHandler": errorOfCall(TransactionHandler(table)),
 		} {
-			if !errors.Is(err, clusterkit.ErrStarted) {
-				l.T.Errorf("%s returned %v, want ErrStarted", name, err)
+			if !errors.Is(err, want) {
+				t.Errorf("%s returned %v, want %v", name, err, want)
 			}
 		}
-	})
+	}
+	response := httptest.NewRecorder()
+	table.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/a", nil))
+	if response.Code != http.StatusInternalServerError {
+		t.Errorf("GET returned status %d, want 500", response.Code)
+	}
 }
 
 // The unreachable node has more partitions than a call has requests in flight.

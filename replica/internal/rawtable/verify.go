@@ -80,11 +80,11 @@ func (t *Table) verifySchema(schema []byte) error {
 
 // Check authorizes and verifies a scan or a watch of a key or a prefix. The timeout limits only the check.
 func (t *Table) Check(ctx context.Context, name string, timeout time.Duration) error {
-	if err := policy.Authorize(ctx, protocol.OpScan, t.Key(name)); err != nil {
+	if err := cmp.Or(t.err, policy.Authorize(ctx, protocol.OpScan, t.Key(name))); err != nil {
 		return err
 	}
-	if t.err != nil || t.verified.Load() {
-		return cmp.Or(t.err, tableerr.CheckKey(name))
+	if t.verified.Load() {
+		return tableerr.CheckKey(name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
