@@ -15,7 +15,7 @@
 // The loops in this package collect observations and execute actions. The decisions are made in
 // three packages under internal/control:
 //
-//   - membership decides when to register, leave, end a handover and campaign.
+//   - membership decides when to register, leave, shut down and campaign.
 //   - admission decides which proposed commands the leader commits.
 //   - ownership serves lookups, and fences reads and writes.
 package node

@@ -162,7 +162,8 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	return nil
 }
 
-// shutDown stops the member gracefully, so that the cluster can continue without waiting for a failure detector.
+// shutDown executes the steps of a membership.Shutdown. Afterwards the cluster can continue without
+// waiting for a failure detector.
 //
 //  1. The node announces the stop. The leader moves its primary roles and its vote while the node still serves.
 //  2. It waits for that handover, and for load balancers to notice that it is not ready.
@@ -172,34 +173,34 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 // Step 3 must precede step 4, because that commit promotes new primaries without waiting for the lease to expire.
 // The announcement is in the topology, so a new leader continues the handover. If the node crashes or has no quorum,
 // the cluster handles the stop as an ordinary failure.
-//
-// A node without peers skips the steps that involve the cluster, and keeps its lease while its hooks finish.
 func (m *member) shutDown(ctx context.Context, signals *stopSignals) {
 	withdrawTimer := time.NewTimer(m.config.Withdraw) // The Withdraw period overlaps with the handover.
 	defer withdrawTimer.Stop()
 	handover := membership.NewHandover(m.topology(), &m.record)
-	hadPeers := membership.HasActivePeers(m.topology(), m.record.ID)
-	announced := false
-	if hadPeers {
-		announced = m.announceStop(signals.handoverCtx)
-	}
-	if announced {
-		m.awaitHandover(signals.handoverCtx, handover)
-	}
-	signals.report.Store(m.concludeHandover(handover, announced))
-	close(signals.handoverEnded)
-	wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
-
-	if hadPeers {
-		m.leases.Release()
-	}
-	m.cancelHooks()
-	<-m.hooksDone // The dispatcher abandons hooks that do not return in time.
-
-	if membership.HasActivePeers(m.topology(), m.record.ID) {
-		m.leases.Release() // The node still holds its lease if the first peer joined during the shutdown.
-		m.reportDown(ctx)
-		m.gossip.Leave()
+	var shutdown membership.Shutdown
+	var observation membership.ShutdownObservation
+	for {
+		observation.HasPeers = membership.HasActivePeers(m.topology(), m.record.ID)
+		switch shutdown.Next(observation) {
+		case membership.ShutdownAnnounce:
+			observation.Announced = m.announceStop(signals.handoverCtx)
+		case membership.ShutdownHandOver:
+			m.awaitHandover(signals.handoverCtx, handover)
+		case membership.ShutdownAwaitWithdrawal:
+			signals.report.Store(m.concludeHandover(handover, observation.Announced))
+			close(signals.handoverEnded)
+			wakeup.Wait(signals.handoverCtx, withdrawTimer.C)
+		case membership.ShutdownReleaseLease:
+			m.leases.Release()
+		case membership.ShutdownStopHooks:
+			m.cancelHooks()
+			<-m.hooksDone // The dispatcher abandons hooks that do not return in time.
+		case membership.ShutdownReportDown:
+			m.reportDown(ctx)
+			m.gossip.Leave()
+		case membership.ShutdownDone:
+			return
+		}
 	}
 }
 

@@ -2,7 +2,7 @@
 //
 //   - [Registrar] keeps the node's record in the topology.
 //   - [Departure] removes the node permanently once it has been drained.
-//   - [Handover] decides how long a stopping node waits for other nodes to take over its roles.
+//   - [Shutdown] orders the steps of a graceful stop.
 //   - [Elector] starts a Raft election early when the leader is known to be lost.
 //
 // The package is pure: it has no I/O, goroutines or clock. Each state machine has a Next method

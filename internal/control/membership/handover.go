@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -121,72 +120,4 @@ func (h *Handover) Unreleased(t *topology.Topology, releases map[int]Release) []
 		}
 	}
 	return ids
-}
-
-// HasActivePeers reports whether any node other than nodeID is active.
-func HasActivePeers(t *topology.Topology, nodeID string) bool {
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		return n.ID != nodeID && n.State == topology.NodeActive
-	})
-}
-
-// NeedsHandover reports whether a stopping node still has something that another node could take
-// over: a primary role, data that a learner is copying, the Raft leadership or a Raft vote.
-// voters lists the UUIDs of the Raft voters.
-func NeedsHandover(t *topology.Topology, self *topology.Node, voters []string, isLeader bool) bool {
-	record := t.Node(self.ID)
-	if record == nil {
-		return false
-	}
-	if record.RestartTTL == 0 {
-		return true // The node has not applied its own announcement yet.
-	}
-	if _, beingCopied := CountSoleReplicas(t, self.ID); beingCopied > 0 {
-		return true
-	}
-	if CountTransferablePrimaries(t, self.ID) > 0 {
-		return true
-	}
-	if !slices.Contains(voters, self.UUID) {
-		return false
-	}
-	// Any remaining node can take over the leadership, but only a non-voter can take over a vote.
-	return slices.ContainsFunc(t.Nodes, func(n *topology.Node) bool {
-		remains := n.ID != self.ID && n.InService() && n.RestartTTL == 0
-		return remains && (isLeader || !slices.Contains(voters, n.UUID))
-	})
-}
-
-// CountSoleReplicas counts the partitions whose primary is the node and that have no other in-sync
-// replica on an active node. beingCopied counts those of them that have a learner on a node that can
-// become the primary.
-func CountSoleReplicas(t *topology.Topology, nodeID string) (total, beingCopied int) {
-	for _, p := range t.Partitions {
-		if p.Primary != nodeID || len(t.Sources(p, nodeID)) > 0 {
-			continue
-		}
-		total++
-		if slices.ContainsFunc(p.Replicas, func(r topology.Replica) bool {
-			return r.State == topology.ReplicaLearner && !r.CopyFailed() && fsm.CanBecomePrimary(t.Node(r.Node))
-		}) {
-			beingCopied++
-		}
-	}
-	return total, beingCopied
-}
-
-// CountTransferablePrimaries counts the node's primary roles that another in-sync replica could take over.
-func CountTransferablePrimaries(t *topology.Topology, nodeID string) int {
-	count := 0
-	for _, p := range t.Partitions {
-		if p.Primary == nodeID && isTransferable(t, p) {
-			count++
-		}
-	}
-	return count
-}
-
-// isTransferable reports whether another in-sync replica could take over the primary role of p.
-func isTransferable(t *topology.Topology, p *topology.Partition) bool {
-	return slices.ContainsFunc(t.Sources(p, p.Primary), fsm.CanBecomePrimary)
 }
