@@ -1,0 +1,252 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestSlowFollower_LeavesAndStaysOut(t *testing.T) {
+	disks := map[string]func(now time.Duration) time.Duration{
+		"100 ms per write":            func(time.Duration) time.Duration { return 100 * ms },
+		"stalled 100 ms in every 300": func(now time.Duration) time.Duration { return max(100*ms-now%(300*ms), 0) },
+	}
+	for name, delay := range disks {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				l := s.startLoad(s.plainKey(0))
+				s.machines[2].logDelay = func() time.Duration { return delay(s.now) }
+				s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+				if !s.hasNotice(engine.NoticeQuarantined, "n2") {
+					s.failf("no notice names the slow node")
+				}
+				s.runFor(200 * ms)
+				s.requireFast(l, time.Second, 3*ms)
+				s.requireUnchanged(20 * time.Second)
+			})
+		})
+	}
+}
+
+// The latency of the other replicas includes the network. It must not hide a disk that is still slow.
+func TestSlowDisk_StaysImpairedOnASlowNetwork(t *testing.T) {
+	o := threeNodes()
+	o.latency = 14 * ms
+	scenario(t, o, func(s *simulation) {
+		for i := range 3 {
+			s.startLoad(s.plainKey(i))
+		}
+		s.machines[0].logDelay = constant(100 * ms)
+		s.await("the eviction", 5*time.Second, func() bool { return !s.isInSync("n0") })
+		s.runFor(time.Second)
+		s.requireUnchanged(20 * time.Second)
+	})
+}
+
+func TestSlowFollower_StaysAtTheMinimum(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		l := s.startLoad(s.plainKey(0))
+		first := len(s.topologies)
+		s.machines[1].logDelay = constant(100 * ms)
+		s.machines[2].logDelay = constant(400 * ms)
+		s.runFor(5 * time.Second)
+		s.requireFast(l, 10*time.Second, 900*ms)
+		for _, t := range s.topologies[first:] {
+			if t.Partitions[0].InSync() < 2 {
+				s.failf("slowness has left fewer than the minimum: %s", describeTopology(t))
+			}
+		}
+	})
+}
+
+func TestStuckFollowers_LeaveOnlyDownToTheMinimum(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.machines[1].logStuck = s.now + 5*time.Second
+		s.machines[2].logStuck = s.now + 5*time.Second
+		s.await("an eviction", 1500*ms, func() bool { return s.topology.Partitions[0].InSync() == 2 })
+		s.await("the report", 200*ms, func() bool { return len(s.topology.ImpairedNodes()) == 1 })
+		s.requireUnchanged(3 * time.Second)
+	})
+}
+
+func TestEqualReplicas_StayInSync(t *testing.T) {
+	t.Run("slow", func(t *testing.T) {
+		scenario(t, threeNodes(), func(s *simulation) {
+			for _, m := range s.machines {
+				m.logDelay = func() time.Duration { return s.between(80*ms, 120*ms) }
+			}
+			s.startLoad(s.plainKey(0))
+			s.startLoad(s.plainKey(1))
+			s.requireUnchanged(20 * time.Second)
+		})
+	})
+	t.Run("stuck", func(t *testing.T) {
+		scenario(t, threeNodes(), func(s *simulation) {
+			for _, m := range s.machines {
+				m.logStuck = s.now + 5*time.Second
+			}
+			s.startLoad(s.plainKey(0))
+			s.requireUnchanged(10 * time.Second)
+		})
+	})
+	t.Run("far", func(t *testing.T) {
+		scenario(t, threeNodes(), func(s *simulation) {
+			s.latency = 40 * ms
+			s.startLoad(s.plainKey(0))
+			s.startLoad(s.plainKey(1))
+			s.requireUnchanged(20 * time.Second)
+		})
+	})
+}
+
+func TestSickPrimary_TransfersItsRole(t *testing.T) {
+	const long = 6 * time.Second
+	cases := []struct {
+		name  string
+		want  topology.Impairment
+		start func(*machine)
+	}{
+		{"full", topology.ImpairmentDiskFull, func(m *machine) { m.setDiskFull(true) }},
+		{"slow", topology.ImpairmentDiskSlow, func(m *machine) { m.logDelay = constant(100 * ms) }},
+		{"stuck log", topology.ImpairmentDiskStuck, func(m *machine) { m.logStuck = m.sim.now + long }},
+		{"stuck storage", topology.ImpairmentDiskStuck, func(m *machine) { m.writesStuck = m.sim.now + long }},
+		{"stuck reads", topology.ImpairmentDiskStuck, func(m *machine) { m.readsStuck = m.sim.now + long }},
+	}
+	for _, test := range cases {
+		t.Run(test.name, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				l := s.startLoad(s.plainKey(0))
+				s.spawn(func(c *client) {
+					c.sleep(ms)
+					c.get(s.plainKey(0))
+				})
+				test.start(s.machines[0])
+				s.await("the transfer", 3*time.Second, func() bool { return s.topology.Partitions[0].Primary != "n0" })
+				if got := s.topology.Node("n0").Impairment; got != test.want {
+					s.failf("the impairment is %q, want %q", got, test.want)
+				}
+				s.runFor(1500 * ms)
+				s.requireFast(l, time.Second, 3*ms)
+			})
+		})
+	}
+}
+
+// The node has no write in flight as a primary, so it cannot compare its log with those of other replicas.
+func TestStuckFollower_ReportsItsDisk(t *testing.T) {
+	o := threeNodes()
+	o.partitions = 3
+	o.plainKeys = 32
+	scenario(t, o, func(s *simulation) {
+		s.startLoad(s.keyIn(1))
+		s.startLoad(s.keyIn(2))
+		s.machines[0].logStuck = s.now + 12*time.Second
+		s.await("the report", 1500*ms, func() bool {
+			return s.topology.Node("n0").Impairment == topology.ImpairmentDiskStuck
+		})
+		s.runFor(3 * time.Second)
+		s.requireUnchanged(7 * time.Second)
+	})
+}
+
+func TestStuckDisk_RecoversAmongSlowDisks(t *testing.T) {
+	for _, node := range []string{"n0", "n2"} {
+		t.Run(node, func(t *testing.T) {
+			scenario(t, threeNodes(), func(s *simulation) {
+				for _, m := range s.machines {
+					m.logDelay = func() time.Duration { return s.between(80*ms, 120*ms) }
+				}
+				s.startLoad(s.plainKey(0))
+				s.machine(node).logStuck = s.now + 2*time.Second
+				s.await("the report", 2*time.Second, func() bool { return s.topology.Node(node).Impaired() })
+				s.await("the recovery", 10*time.Second, s.isHealthy)
+			})
+		})
+	}
+}
+
+func TestSlowDisk_IsReportedAsStuckWhenItBlocks(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		reports := func(want topology.Impairment) func() bool {
+			return func() bool { return s.topology.Node("n0").Impairment == want }
+		}
+		s.startLoad(s.plainKey(0))
+		s.machines[0].logDelay = constant(100 * ms)
+		s.await("the report of a slow disk", 2*time.Second, reports(topology.ImpairmentDiskSlow))
+		s.machines[0].logStuck = s.now + 5*time.Second
+		s.await("the report of a stuck disk", 2*time.Second, reports(topology.ImpairmentDiskStuck))
+	})
+}
+
+func TestQuarantine_DoublesWithEachRelapse(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		relapses := []struct{ healthy, quarantine time.Duration }{
+			{0, 4 * time.Second}, {time.Second, 8 * time.Second}, {time.Second, 16 * time.Second},
+			{70 * time.Second, 4 * time.Second},
+		}
+		for _, relapse := range relapses {
+			s.runFor(relapse.healthy)
+			l := s.startLoad(s.plainKey(0))
+			s.machines[2].logDelay = constant(100 * ms)
+			s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+			l.stopped = true
+			s.machines[2].logDelay = nil
+			s.runFor(relapse.quarantine - 500*ms)
+			if s.isInSync("n2") {
+				s.failf("the node returns before %v", relapse.quarantine)
+			}
+			s.await("the readmission", time.Second, s.isHealthy)
+		}
+	})
+}
+
+func TestQuarantine_EndsWhenTheNodeIsDown(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		for range 4 {
+			s.machines[2].cut(s.machines[0], 3*time.Second)
+			s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+			s.machines[2].process.isolatedUntil = s.now + 2*time.Second
+			s.runFor(2 * time.Second)
+			s.await("the readmission", 1500*ms, s.isHealthy)
+		}
+	})
+}
+
+func TestImpairedNode_StaysOutAfterItWasDown(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.machines[0].logDelay = constant(100 * ms)
+		s.await("the eviction", 4*time.Second, func() bool { return !s.isInSync("n0") })
+		s.machines[0].process.isolatedUntil = s.now + time.Second
+		for range 500 {
+			s.runFor(10 * ms)
+			if s.isInSync("n0") {
+				s.failf("the node returns with impairment %q", s.topology.Node("n0").Impairment)
+			}
+		}
+	})
+}
+
+func TestCutOffFollower_IsEvicted(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		l := s.startLoad(s.plainKey(0))
+		s.machines[2].cut(s.machines[0], 4*time.Second)
+		s.await("the eviction", 1500*ms, func() bool { return !s.isInSync("n2") })
+		s.runFor(100 * ms)
+		s.requireFast(l, time.Second, 3*ms)
+	})
+}
+
+// The successor of a stuck primary must not wait a second time to detect what the primary has reported.
+func TestStuckPrimary_LeavesInSyncSetWithItsRole(t *testing.T) {
+	scenario(t, threeNodes(), func(s *simulation) {
+		s.startLoad(s.plainKey(0))
+		s.machines[0].logStuck = s.now + 6*time.Second
+		s.await("the transfer", 1500*ms, func() bool { return s.topology.Partitions[0].Primary != "n0" })
+		s.await("the eviction", 200*ms, func() bool { return !s.isInSync("n0") })
+	})
+}
