@@ -103,9 +103,15 @@ func (f *osFile) closeRing() {
 }
 
 func (f *osFile) closeDirect() error {
+	mayBeWriting := f.ring != nil && f.ring.abandoned
 	f.closeRing()
 	if f.direct == nil {
 		return nil
+	}
+	// Closing alone may release the lock late, because an io_uring keeps the file for a moment after a write has
+	// completed. A node that restarts in virtual time would exceed lockTimeout in that moment.
+	if !mayBeWriting {
+		_ = syscall.Flock(int(f.direct.Fd()), syscall.LOCK_UN) //#nosec G115 -- a descriptor
 	}
 	err := f.direct.Close()
 	f.direct = nil

@@ -129,3 +129,26 @@ func TestAppend_SurvivesKill(t *testing.T) {
 		check(t, log.Close())
 	})
 }
+
+// The kernel may still refer to a file after it has completed a write of an io_uring. A second descriptor has
+// the same effect.
+func TestClose_ReleasesTheLockWhileTheFileIsStillReferenced(t *testing.T) {
+	log, err := Open(t.TempDir(), testSize, nil, ignore)
+	check(t, err)
+	f := log.current.file.(*osFile)
+	if f.direct == nil {
+		check(t, log.Close())
+		t.Skip("the file system has no direct I/O, so the log takes no lock")
+	}
+	reference, err := syscall.Dup(int(f.direct.Fd()))
+	check(t, err)
+	defer syscall.Close(reference)
+	check(t, log.Close())
+
+	reopened, err := os.Open(f.Name())
+	check(t, err)
+	defer reopened.Close()
+	if err := syscall.Flock(int(reopened.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		t.Errorf("locking the closed log returned %v", err)
+	}
+}

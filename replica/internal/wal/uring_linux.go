@@ -21,6 +21,8 @@ type uring struct {
 	layout uringParams
 	rings  []byte // shared with the kernel: the counters of both queues, and the completions
 	entry  []byte // shared with the kernel: the only submission entry
+	// abandoned means that write has returned without the completion, so the write may still be in flight.
+	abandoned bool
 }
 
 // These types and constants mirror linux/io_uring.h.
@@ -124,6 +126,7 @@ func (u *uring) write(fd uintptr, b []byte, offset int64) (int, error) {
 		return 0, errNotSubmitted
 	}
 	if err != nil {
+		u.abandoned = true
 		return 0, err
 	}
 	defer head.Add(1)
