@@ -20,8 +20,8 @@ import (
 //
 // A split runs user code, which must not block Raft. So the node has two topologies: the applied one in the Raft store,
 // and the published one, which can lag. Only this task publishes. It splits the local data first, so a lookup never
-// returns a partition that the data lacks. The leader's loops use the applied topology, and can fail nodes over
-// meanwhile.
+// returns a partition that the data lacks. The leader's loops use the applied topology, so they can commit a failover
+// during the split.
 func (n *Node) publishTopologies(ctx context.Context, m *member) error {
 	applied, unsubscribe := m.store.Subscribe()
 	defer unsubscribe()

@@ -16,7 +16,7 @@ import "github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 // A write that finds no room waits in primary.queue, and admitBlocked serves those queues in round-robin order when
 // storage has made progress. The write fails with StatusOverloaded if the queues are full, or if it has used half of
 // its timeout. A follower has no queue. It drops the entries that it has no room for, and resumeStarved requests them
-// again. Meanwhile its primary cannot commit, so the backpressure reaches the writers.
+// again. Its primary cannot commit them until then, so the backpressure reaches the writers.
 //
 // Invariant: a write counts as unapplied from its admission on, so concurrent lookups cannot claim the same room.
 // The engine tests a limit before it adds the bytes, so one write may cross it; Config.SegmentBytes allows for that.

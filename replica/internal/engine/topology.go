@@ -82,7 +82,7 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 //
 //  1. The cluster revokes all primaries. It commits the split only when every replica is in-sync and every primary
 //     has drained; see fsm.Split. The replicas of a partition then have the same log, and all of it is committed.
-//  2. The engine suspends its replicas and applies their whole logs. Submit redirects all requests meanwhile.
+//  2. The engine suspends its replicas and applies their whole logs. Submit redirects all new requests.
 //  3. One durable batch stores the new layout, and the parent's appliedState for each child.
 //  4. finishLayoutChange creates the children and applies the topology, which starts a new epoch in each.
 //
