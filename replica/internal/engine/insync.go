@@ -140,6 +140,19 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 	}
 }
 
+// isBlockedLearner reports whether the local replica is a learner on a node whose log does not finish a write.
+// Such a learner responds to probes, but reports no progress. It has the whole log of an idle partition without
+// writing anything, so a primary that needs a replica would promote it, and the next write would block.
+// The primary cannot use the node's impairment instead, because that outlasts the fault by a quarantine.
+func (e *Engine) isBlockedLearner(p *partition) bool {
+	batch := e.wal.inFlight
+	if batch == nil || e.uptime-batch.started <= catchUpLatency {
+		return false
+	}
+	own := e.topology.Partitions[p.index].Replica(e.config.NodeID)
+	return own != nil && own.State == topology.ReplicaLearner
+}
+
 // isEvicting reports whether the removal of a replica may be in flight.
 func (e *Engine) isEvicting(m *member) bool { return m.evicting && e.uptime < m.nextRequest }
 

@@ -187,7 +187,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 		case p.primary != nil:
 			b = e.appendPrimaryMessage(b, p, peer)
 		default:
-			b = appendFollowerMessages(b, p, node)
+			b = e.appendFollowerMessages(b, p, node)
 			b = e.appendTailMessage(b, p, peer)
 		}
 	}
@@ -218,7 +218,7 @@ func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte
 	return message.AppendTo(appendMessageHeader(b, p, messageAppend))
 }
 
-func appendFollowerMessages(b []byte, p *partition, node string) []byte {
+func (e *Engine) appendFollowerMessages(b []byte, p *partition, node string) []byte {
 	f := &p.follower
 	if f.primary == node && p.hasAck() {
 		ack := p.replica.Ack()
@@ -226,6 +226,9 @@ func appendFollowerMessages(b []byte, p *partition, node string) []byte {
 		f.acknowledged = ack.Match
 		f.ackDue = false
 		f.rejection = nil
+		if e.isBlockedLearner(p) {
+			ack.Match = 0 // The primary keeps probing until it learns the real index.
+		}
 		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
 	}
 	if f.probeFrom == node {

@@ -250,3 +250,28 @@ func TestStuckPrimary_LeavesInSyncSetWithItsRole(t *testing.T) {
 		s.await("the eviction", 200*ms, func() bool { return !s.isInSync("n0") })
 	})
 }
+
+// A learner has the whole log of an idle partition without writing anything. That must not return it to the
+// in-sync set while its log is blocked, even if the partition needs a replica: writes would then time out with an
+// unknown outcome instead of being refused.
+func TestStuckLearner_StaysOutOfAnIdlePartitionThatNeedsIt(t *testing.T) {
+	o := threeNodes()
+	o.partitions = 4
+	o.plainKeys = 32
+	scenario(t, o, func(s *simulation) {
+		const busy, idle = 0, 3 // n0 is the primary of both
+		inSync := func() int { return s.topology.Partitions[idle].InSync() }
+		s.startLoad(s.keyIn(busy))
+		recovery := s.now + 8*time.Second
+		s.machines[2].logStuck = recovery
+		s.await("the eviction", 3*time.Second, func() bool { return inSync() == 2 })
+		s.restart(s.machines[1], 20*time.Second)
+		for s.now < recovery-10*ms {
+			if s.topology.Partitions[idle].Replica("n2").State == topology.ReplicaInSync {
+				s.failf("the node has returned with a blocked log: %s", describeTopology(s.topology))
+			}
+			s.runFor(10 * ms)
+		}
+		s.await("the return, before the quarantine ends", time.Second, func() bool { return inSync() == 2 })
+	})
+}
