@@ -62,6 +62,8 @@ type Topology = topology.Topology
 //     as primaries.
 //   - Impairment Impairment: the fault that the process has reported about itself, or "".
 //   - RecoveredIndex uint64: the Raft index at which Unreachable or Impairment was last cleared, or 0.
+//   - DamageFound uint64: how often the node has reported a damaged replica.
+//   - DamageRepaired uint64: how often the node has reported the repair of a replica.
 type Node = topology.Node
 
 // Impairment is a fault that a running node reports about itself. See [ClusterKit.ReportImpairment].

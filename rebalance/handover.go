@@ -53,8 +53,8 @@ func (in *Input) debounceUnreachable(n *topology.Node) (debounced topology.Node,
 }
 
 // planHandovers moves primaries off nodes that are draining, about to restart, flapping, unreachable or
-// impaired. Each role goes to the in-sync replica with the fewest primaries for its weight. A handover copies
-// no data, so neither the copy limits nor a pause apply.
+// impaired, and off damaged replicas. Each role goes to the in-sync replica with the fewest primaries for its
+// weight. A handover copies no data, so neither the copy limits nor a pause apply.
 func planHandovers(in *Input, out *Output) []fsm.Command {
 	t := in.Topology
 	mustHandOver := make(map[string]bool)
@@ -68,22 +68,27 @@ func planHandovers(in *Input, out *Output) []fsm.Command {
 			mustHandOver[n.ID] = true
 		}
 	}
-	if len(mustHandOver) == 0 {
-		return nil
-	}
 	var cmds []fsm.Command
 	picker := successorPicker{topo: t}
 	for _, p := range t.Partitions {
+		damaged := hasDamagedPrimary(p)
 		switch {
-		case !mustHandOver[p.Primary]:
+		case !mustHandOver[p.Primary] && !damaged:
+		case p.Move == nil && damaged:
+			cmds = append(cmds, picker.handOver(p, topology.ReasonHeal)...)
 		case p.Move == nil:
 			cmds = append(cmds, picker.handOver(p, topology.ReasonDrain)...)
-		case p.Move.Stage == topology.StagePrepare && cannotWait(t.Node(p.Primary)) && picker.pick(p) != nil:
+		case p.Move.Stage != topology.StagePrepare:
+		case (damaged || cannotWait(t.Node(p.Primary))) && picker.pick(p) != nil:
 			// A copy can take hours, and the role cannot move until it ends.
 			cmds = append(cmds, fsm.MoveAbort{Partition: p.Index, Session: p.Move.Session})
 		}
 	}
 	return cmds
+}
+
+func hasDamagedPrimary(p *topology.Partition) bool {
+	return p.HasDamage() && p.Primary != "" && p.Replica(p.Primary).Damaged
 }
 
 // cannotWait reports whether the node is about to stop, or serves its partitions badly right now.
@@ -109,13 +114,23 @@ func (s *successorPicker) handOver(p *topology.Partition, reason topology.MoveRe
 
 // pick returns the best successor of p's primary, or nil if there is none. An impaired primary accepts any
 // in-sync replica that is not impaired. The role cannot bounce back, because no node picks an impaired one.
+// Likewise, a damaged primary accepts any replica that can serve all keys, and that replica picks no damaged one.
 func (s *successorPicker) pick(p *topology.Partition) *topology.Node {
 	if s.primaries == nil {
 		s.primaries = fsm.PrimaryCounts(s.topo)
 	}
-	impaired := s.topo.Node(p.Primary).Impaired()
+	primary, primaryNode := p.Replica(p.Primary), s.topo.Node(p.Primary)
 	return fsm.BestPrimary(s.topo, p, s.primaries, func(r *topology.Replica, n *topology.Node) bool {
-		suitable := fsm.CanBecomePrimary(n) || (impaired && !n.Impaired())
-		return r.State == topology.ReplicaInSync && r.Node != p.Primary && suitable
+		switch {
+		case r.State != topology.ReplicaInSync || r == primary:
+			return false
+		case r.Damaged && fsm.CanServeAllKeys(s.topo, primary):
+			return false
+		case primary.Damaged && fsm.CanServeAllKeys(s.topo, r):
+			return true
+		case primary.Damaged && fsm.CanStayPrimary(primaryNode):
+			return false
+		}
+		return fsm.CanBecomePrimary(n) || (primaryNode.Impaired() && !n.Impaired())
 	})
 }

@@ -146,7 +146,7 @@ func (s *scheduler) balancePrimaries() {
 				continue
 			}
 			n := s.model.nodes[nodeIndex]
-			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n)) {
+			if r.Node == part.Primary || (fsm.CanBecomePrimary(n) && !s.in.onProbation(n) && !r.Damaged) {
 				candidates = append(candidates, nodeIndex)
 			}
 		}
@@ -215,7 +215,7 @@ func (s *scheduler) dropSurplus(d replicaDiff, drop []string, reason topology.Mo
 			return mayReturn && !s.topo.Active(id)
 		})
 	}
-	if len(drop) == 0 {
+	if len(drop) == 0 || !fsm.MayUnassign(d.Partition, "") {
 		return
 	}
 	id := d.pickReplicaToDrop(drop)

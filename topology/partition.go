@@ -42,6 +42,13 @@ type Replica struct {
 	// Missed reports whether the replica missed a write, so that the primary removed it from the in-sync set. It is
 	// cleared when the replica catches up. A removal for a short network outage does not set it.
 	Missed bool `json:",omitempty"`
+	// Damaged reports whether the replica's node has found stored data that is unreadable or wrong. The replica keeps
+	// its data, and leaves the in-sync set when an intact replica can serve. The flag survives a restart. It is
+	// cleared when the node reports the repair, or loses its data.
+	Damaged bool `json:",omitempty"`
+	// FallingBehind reports whether the replica is a learner whose copy is slower than the partition's writes. The
+	// primary sets and clears it. It is also cleared when the copy ends or the epoch changes.
+	FallingBehind bool `json:",omitempty"`
 	// Position is the replica's last write. It is set only while the partition is offline and waits to find its most
 	// up-to-date replica.
 	Position Position `json:",omitzero"`

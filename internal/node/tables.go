@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -30,6 +31,20 @@ func (h tableHost) DialStream(ctx context.Context, nodeID, protocol string) (net
 		return nil, err
 	}
 	return stream, nil
+}
+
+// ReportDamage implements tablehost.Host.
+func (h tableHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {
+	return h.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
+}
+
+// MarkFallingBehind implements tablehost.Host.
+func (h tableHost) MarkFallingBehind(
+	ctx context.Context, token Token, nodeID string, session uint64, behind bool,
+) error {
+	return h.Operate(ctx, fsm.MarkFallingBehind{
+		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
+	})
 }
 
 // Attach implements tablehost.Node. The tables open, close and appear in backups like a store.

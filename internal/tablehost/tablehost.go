@@ -129,6 +129,12 @@ type Control interface {
 	MarkDisconnected(ctx context.Context, token ownership.Token, nodeID string) error
 	// ReportImpairment publishes the state of the node's disk.
 	ReportImpairment(ctx context.Context, impairment topology.Impairment) error
+	// ReportDamage sets or clears Replica.Damaged for this node's replicas, by partition index. It waits until this
+	// node has applied the change.
+	ReportDamage(ctx context.Context, damaged map[int]bool) error
+	// MarkFallingBehind sets or clears Replica.FallingBehind for a learner of the token's partition. The session must
+	// be the replica's current one. It waits until this node has applied the change.
+	MarkFallingBehind(ctx context.Context, token ownership.Token, nodeID string, session uint64, behind bool) error
 	// Operate commits commands, and waits until this node has applied them.
 	Operate(ctx context.Context, commands ...fsm.Command) error
 }

@@ -53,13 +53,22 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 		return cmd.Node, true
 	case fsm.ReportImpairment:
 		return cmd.Node, true
-	case fsm.MarkReplica:
-		// Only the primary may change the in-sync set. The state machine rejects other epochs.
-		if cmd.Partition >= 0 && cmd.Partition < len(t.Partitions) && t.Partitions[cmd.Partition].Epoch == cmd.Epoch {
-			return t.Partitions[cmd.Partition].Primary, true
-		}
+	case fsm.ReportDamage:
+		return cmd.Node, true
+	case fsm.MarkReplica: // Only the primary may change the in-sync set.
+		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
+	case fsm.MarkFallingBehind:
+		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
 	}
 	return "", false
+}
+
+// primaryOfEpoch returns the primary of a partition if the epoch is current. The state machine rejects other epochs.
+func primaryOfEpoch(t *topology.Topology, partition int, epoch uint64) (nodeID string, current bool) {
+	if partition < 0 || partition >= len(t.Partitions) || t.Partitions[partition].Epoch != epoch {
+		return "", false
+	}
+	return t.Partitions[partition].Primary, true
 }
 
 // isProposable reports whether cmd may come from a node or an operator instead of the planner.
@@ -67,7 +76,8 @@ func isProposable(cmd fsm.Command) bool {
 	switch cmd := cmd.(type) {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
-		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion:
+		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
+		fsm.ReportDamage, fsm.MarkFallingBehind:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

@@ -81,7 +81,24 @@ func (d *draft) applyCommand(c Command) Outcome {
 func (d *draft) completeEntry() {
 	d.clearUnreachableIfCaughtUp()
 	d.completeEnabledStores()
+	d.completePartitions()
 	d.next.Version = d.index
+}
+
+// completePartitions applies the rules for the flags of replicas. It skips the partitions that the entry cannot
+// have affected.
+func (d *draft) completePartitions() {
+	affectsAll := d.nodesCloned || d.next.Settings != d.base.Settings ||
+		len(d.next.Partitions) != len(d.base.Partitions)
+	if !affectsAll && !d.partitionsCloned {
+		return
+	}
+	for i, p := range d.next.Partitions {
+		if affectsAll || p != d.base.Partitions[i] {
+			d.clearFallingBehindIfCopyEnded(i)
+			d.demoteDamagedReplicas(i)
+		}
+	}
 }
 
 // finish returns the new topology. It returns a copy, because a pointer into the draft would keep d.base reachable,
@@ -225,5 +242,7 @@ func removeReplica(p *topology.Partition, nodeID string) {
 
 // resetToLearner makes r copy the partition from scratch in a new session.
 func resetToLearner(r *topology.Replica, session uint64) {
-	*r = topology.Replica{Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem}
+	*r = topology.Replica{
+		Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem, Damaged: r.Damaged,
+	}
 }

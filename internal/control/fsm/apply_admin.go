@@ -198,6 +198,9 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		if !d.next.Active(c.Node) {
 			return conflict("the replica's node is down")
 		}
+		if awaitsRepair(&d.next, p, r) {
+			return conflict(reasonAwaitsRepair)
+		}
 		d.markInSync(c.Partition, c.Node)
 		return changed()
 	case c.InSync && r.State == topology.ReplicaInSync:
@@ -206,7 +209,7 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		// A learner must restart too. Otherwise it would become in-sync without the write that it missed.
 		p = d.mutablePartition(c.Partition)
 		r = p.Replica(c.Node)
-		missed := r.Missed || !c.Transient
+		missed := r.Missed || (!c.Transient && !r.Damaged)
 		resetToLearner(r, d.index)
 		r.Missed = missed
 		d.cancelMoveIfInvalid(p)

@@ -53,12 +53,16 @@ func (c MoveStart) checkSourceAndTarget(d *draft, p *topology.Partition) Outcome
 		return conflict("the source is not the primary")
 	case c.RoleOnly && (c.To == c.From || target == nil || target.State != topology.ReplicaInSync):
 		return conflict("the target is not an in-sync replica")
+	case c.RoleOnly && target.Damaged && hasIntactPrimary(&d.next, p):
+		return conflict("the target is damaged: wait for its repair")
 	case !c.RoleOnly && c.From != "" && source == nil:
 		return invalid("the source holds no replica")
 	case c.To == "" && p.Primary == c.From:
 		return invalid("the primary cannot be removed: move its role first")
 	case c.To == "" && source.State == topology.ReplicaInSync && p.InSync() <= d.minInSync():
 		return invalid("too few in-sync replicas would remain: add one first")
+	case c.To == "" && !MayUnassign(p, ""):
+		return conflict("the replica may have the last intact copy of a key: wait for the repair of the partition")
 	case c.To == "":
 		return changed()
 	case !c.RoleOnly && c.Reason == topology.ReasonManual && c.From == "":
@@ -85,7 +89,7 @@ func (c MoveSettle) apply(d *draft) Outcome {
 		return conflict("the partition is offline")
 	}
 	p = d.mutablePartition(c.Partition)
-	removeReplica(p, p.Move.From)
+	d.unassignIfSafe(p, p.Move.From, p.Move.To)
 	p.Move = nil
 	return changed()
 }
@@ -109,9 +113,11 @@ func (c MoveAbort) apply(d *draft) Outcome {
 		d.setPrimary(p, move.From)
 	}
 	// An in-sync target is kept if the partition lost another replica during the move.
-	targetIsSpare := move.Stage == topology.StagePrepare || p.InSync() > d.next.Config.ReplicationFactor
-	if targetIsSpare && !move.RoleOnly {
-		removeReplica(p, move.To)
+	targetIsSpare := p.InSync() > d.next.Config.ReplicationFactor
+	if move.Stage == topology.StagePrepare {
+		abandonCopy(p, move.To)
+	} else if targetIsSpare && !move.RoleOnly {
+		d.unassignIfSafe(p, move.To, "")
 	}
 	return changed()
 }
@@ -137,6 +143,8 @@ func (c Ack) apply(d *draft) Outcome {
 	case p.Primary == "":
 		// The learner's source has failed. The last in-sync replica may have acknowledged more writes after the copy.
 		return conflict("the partition is offline")
+	case awaitsRepair(&d.next, p, r):
+		return conflict(reasonAwaitsRepair)
 	}
 	d.markInSync(c.Partition, c.Node)
 	return changed()
@@ -207,6 +215,8 @@ func (d *draft) releaseSource(p *topology.Partition) {
 	move := p.Move
 	source := p.Replica(move.From)
 	switch {
+	case !MayUnassign(p, move.To):
+		p.Move = nil
 	case source == nil || !d.next.Active(move.From):
 		// A source that is down serves no requests, so there is no reason to wait.
 		removeReplica(p, move.From)
@@ -240,7 +250,7 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 		// The move has effectively finished, so it does not count as aborted.
 		source := p.Replica(move.From)
 		if source != nil && source.State == topology.ReplicaLeaving {
-			removeReplica(p, move.From)
+			d.unassignIfSafe(p, move.From, move.To)
 		}
 		return
 	}
@@ -262,8 +272,12 @@ func (d *draft) cancelMoveIfInvalid(p *topology.Partition) {
 		unneededNode = move.From
 	}
 	r := p.Replica(unneededNode)
-	if !move.RoleOnly && r != nil && r.State == topology.ReplicaLearner {
-		removeReplica(p, unneededNode)
+	switch {
+	case move.RoleOnly || r == nil || r.State != topology.ReplicaLearner:
+	case move.Stage == topology.StagePrepare:
+		abandonCopy(p, unneededNode)
+	default:
+		d.unassignIfSafe(p, unneededNode, move.To)
 	}
 }
 

@@ -30,6 +30,8 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	sameDataDir := old != nil && old.UUID == n.UUID
 	if sameDataDir {
 		inheritOverrides(n, old)
+		n.DamageFound = old.DamageFound
+		n.DamageRepaired = old.DamageRepaired
 	}
 	switch {
 	case c.Leaving && !sameDataDir:
@@ -79,6 +81,8 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Unreachable = false
 	n.Impairment = topology.ImpairmentNone
 	n.RecoveredIndex = 0
+	n.DamageFound = 0
+	n.DamageRepaired = 0
 	return &n
 }
 
@@ -120,6 +124,9 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 		}
 		p = d.mutablePartition(i)
 		r := p.Replica(nodeID)
+		if lostData {
+			r.Damaged = false
+		}
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		switch {
 		case r.State == topology.ReplicaInSync && !lostData:

@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/skshohagmiah/clusterkit/topology"
+import (
+	"cmp"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
 
 // PrimaryCounts returns the number of primaries on each node, by node ID. Nodes without a primary are omitted.
 func PrimaryCounts(t *topology.Topology) map[string]int {
@@ -19,10 +23,11 @@ func PrimaryCounts(t *topology.Topology) map[string]int {
 // The criteria, in order, are:
 //
 //  1. The most advanced position of the application's data, and then of the tables.
-//  2. A node that is not impaired.
-//  3. A node for which [CanBecomePrimary] is true.
-//  4. The fewest primaries relative to the node's weight.
-//  5. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
+//  2. In a partition with damage, a disk that responds, and then a replica that is not damaged.
+//  3. A node that is not impaired.
+//  4. A node for which [CanBecomePrimary] is true.
+//  5. The fewest primaries relative to the node's weight.
+//  6. Replica order, rotated by the partition's index. The rotation spreads a failed node's partitions evenly.
 func BestPrimary(
 	t *topology.Topology, p *topology.Partition, primaryCounts map[string]int,
 	eligible func(*topology.Replica, *topology.Node) bool,
@@ -36,12 +41,34 @@ func BestPrimary(
 			continue
 		}
 		order := compareBoth(positionsOf(t, r), bestPositions)
+		if order == 0 && best != nil && p.HasDamage() {
+			order = cmp.Compare(readabilityOf(r, n), readabilityOf(p.Replica(best.ID), best))
+		}
 		if best == nil || order > 0 || (order == 0 && isBetterPrimary(n, best, primaryCounts)) {
 			best = n
 			bestPositions = positionsOf(t, r)
 		}
 	}
 	return best
+}
+
+// readability orders replicas by how much of their data they can read.
+type readability int
+
+const (
+	readsNothing readability = iota
+	readsSomeKeys
+	readsAllKeys
+)
+
+func readabilityOf(r *topology.Replica, n *topology.Node) readability {
+	switch {
+	case n.Impairment == topology.ImpairmentDiskStuck:
+		return readsNothing
+	case r.Damaged:
+		return readsSomeKeys
+	}
+	return readsAllKeys
 }
 
 // isBetterPrimary reports whether a is a strictly better primary than b, given equally up-to-date replicas.

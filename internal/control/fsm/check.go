@@ -128,6 +128,9 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if r.Missed && r.State == topology.ReplicaInSync {
 			report("%s is in-sync, but has missed a write", r.Node)
 		}
+		if r.FallingBehind && !isCopying(t, p, &r) {
+			report("%s is falling behind, but is not copying", r.Node)
+		}
 		isSettlingSource := p.Move != nil && p.Move.Stage == topology.StageSettle && p.Move.From == r.Node
 		if r.State == topology.ReplicaLeaving && !isSettlingSource {
 			report("%s is leaving without a move in the settle stage", r.Node)
@@ -147,6 +150,7 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 	}
 	checkPrimary(t, p, report)
 	checkMove(t, p, report)
+	checkDamage(t, p, report)
 }
 
 func checkPrimary(t *topology.Topology, p *topology.Partition, report reportFunc) {

@@ -144,6 +144,8 @@ var commandsByKind = map[string]Command{
 	"raise_cluster_version": RaiseClusterVersion{},
 	"raise_tokens":          RaiseTokens{},
 	"raise_offsets":         RaiseOffsets{},
+	"report_damage":         ReportDamage{},
+	"mark_falling_behind":   MarkFallingBehind{},
 }
 
 // kindsByType is the inverse of commandsByKind.

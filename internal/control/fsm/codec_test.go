@@ -63,6 +63,8 @@ func sampleCommands() []Command {
 		RaiseClusterVersion{To: 2},
 		RaiseTokens{Revision: 9},
 		RaiseOffsets{Revision: 9, Clock: time.Hour},
+		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
+		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
 	}
 }
 

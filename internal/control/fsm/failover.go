@@ -25,6 +25,7 @@ func (d *draft) setPrimary(p *topology.Partition, nodeID string) {
 	p.TransfersTables = false
 	for i := range p.Replicas {
 		clearPositions(&p.Replicas[i])
+		p.Replicas[i].FallingBehind = false // The new primary measures its own copies.
 	}
 	if d.cachedPrimaryCounts != nil {
 		d.cachedPrimaryCounts[nodeID]++

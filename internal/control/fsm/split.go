@@ -63,12 +63,15 @@ func (c Split) apply(d *draft) Outcome {
 	return changed()
 }
 
-// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and all its replicas are in-sync.
+// splitBlocker returns the reason why p cannot be split, or "" if it has a primary and all its replicas are intact.
 func (d *draft) splitBlocker(p *topology.Partition) string {
 	if p.Primary == "" {
 		return "has no primary"
 	}
 	for _, r := range p.Replicas {
+		if r.Damaged {
+			return "has a damaged replica on " + r.Node + ": wait for its repair"
+		}
 		if r.State != topology.ReplicaInSync || !d.next.Active(r.Node) {
 			return "has a replica on " + r.Node + " that is not in-sync: wait until it catches up or is replaced"
 		}

@@ -171,6 +171,20 @@ func (h *fakeHost) Mark(_ context.Context, token ownership.Token, node string, s
 	return h.apply(fsm.MarkReplica{Epoch: token.Epoch, Node: node, Session: session, InSync: true})
 }
 
+// ReportDamage implements tablehost.Host.
+func (h *fakeHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {
+	return h.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
+}
+
+// MarkFallingBehind implements tablehost.Host.
+func (h *fakeHost) MarkFallingBehind(
+	ctx context.Context, token ownership.Token, nodeID string, session uint64, behind bool,
+) error {
+	return h.Operate(ctx, fsm.MarkFallingBehind{
+		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
+	})
+}
+
 func (h *fakeHost) MarkDisconnected(ctx context.Context, token ownership.Token, node string) error {
 	return h.Mark(ctx, token, node, 0, false)
 }

@@ -286,6 +286,10 @@ func (s *simulation) planPartition(p *topology.Partition) {
 		if p.Move.Stage == topology.StageSettle {
 			s.commit(fsm.MoveSettle{Partition: p.Index, Session: p.Move.Session})
 		}
+	case p.Replica(p.Primary).Damaged && !p.NoIntactReplica():
+		if to := pick(s, p.Replicas...); fsm.CanServeAllKeys(t, &to) {
+			s.transferRole(p, to.Node)
+		}
 	case !fsm.CanStayPrimary(t.Node(p.Primary)) && !s.keepRoles:
 		if to := pick(s, p.Replicas...).Node; fsm.CanBecomePrimary(t.Node(to)) {
 			s.transferRole(p, to)

@@ -1,0 +1,135 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Damaged replicas
+//
+// A damaged replica cannot read some of its stored keys. It still stores new writes, and its other keys are valid.
+//
+//  1. Its node sets Replica.Damaged with ReportDamage.
+//  2. If it is the primary, the planner moves the role to an intact replica with an ordinary move.
+//  3. Once the primary is intact, the damaged replica becomes a learner. It keeps its data.
+//  4. Its node repairs it and clears the flag. The primary then adds it to the in-sync set.
+//
+// A repair does not depend on step 3. A damaged replica therefore stays in the in-sync set, and may rejoin it, while
+// the primary is damaged too or while writes need the replica for MinInSyncReplicas. Damage never stops all writes.
+//
+// Invariants:
+//
+//   - After each entry, no replica is due for step 3; see nextDamagedToDemote.
+//   - No move unassigns a replica that may have the last intact copy of a key; see MayUnassign.
+
+// ReportDamage sets or clears Replica.Damaged for the replicas of an active incarnation. It ignores the partitions of
+// which the node has no replica.
+type ReportDamage struct {
+	Node        string
+	Incarnation uint64
+	Damaged     map[int]bool // by partition index; false reports a repair
+}
+
+func (c ReportDamage) apply(d *draft) Outcome {
+	if !d.isActiveIncarnation(c.Node, c.Incarnation) {
+		return conflict(reasonInactiveIncarnation)
+	}
+	outcome := unchanged("the replicas already have these flags")
+	for _, i := range slices.Sorted(maps.Keys(c.Damaged)) {
+		p, ok := d.lookupPartition(i)
+		if !ok || p.Replica(c.Node) == nil || p.Replica(c.Node).Damaged == c.Damaged[i] {
+			continue
+		}
+		r := d.mutablePartition(i).Replica(c.Node)
+		r.Damaged = c.Damaged[i]
+		// The primary may have removed the replica before this report. Damage does not make a node unreachable.
+		r.Missed = false
+		n := d.mutableNode(d.next.Node(c.Node))
+		if r.Damaged {
+			n.DamageFound++
+		} else {
+			n.DamageRepaired++
+		}
+		outcome = changed()
+	}
+	return outcome
+}
+
+// CanServeAllKeys reports whether r is intact, and on an active node whose disk responds.
+func CanServeAllKeys(t *topology.Topology, r *topology.Replica) bool {
+	return r.Intact() && t.Active(r.Node) && t.Node(r.Node).Impairment != topology.ImpairmentDiskStuck
+}
+
+// hasIntactPrimary reports whether the primary of p can serve all keys.
+func hasIntactPrimary(t *topology.Topology, p *topology.Partition) bool {
+	primary := p.Replica(p.Primary)
+	return primary != nil && CanServeAllKeys(t, primary)
+}
+
+// nextDamagedToDemote returns a damaged replica that must leave the in-sync set now, or nil.
+func nextDamagedToDemote(t *topology.Topology, p *topology.Partition) *topology.Replica {
+	i := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool {
+		return r.Damaged && r.State == topology.ReplicaInSync
+	})
+	if i < 0 || !hasIntactPrimary(t, p) || p.InSync() <= t.MinInSyncReplicas() {
+		return nil
+	}
+	return &p.Replicas[i]
+}
+
+// demoteDamagedReplicas removes the damaged replicas of partition i from the in-sync set, where that is possible.
+func (d *draft) demoteDamagedReplicas(i int) {
+	for nextDamagedToDemote(&d.next, d.next.Partitions[i]) != nil {
+		p := d.mutablePartition(i)
+		resetToLearner(nextDamagedToDemote(&d.next, p), d.index)
+		d.cancelMoveIfInvalid(p)
+	}
+}
+
+const reasonAwaitsRepair = "the replica is damaged: wait for its repair"
+
+// awaitsRepair reports whether the learner r must be repaired before it may become in-sync.
+func awaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
+	return r.Damaged && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
+}
+
+// MayUnassign reports whether a replica of p can be deleted without risking the last intact copy of a key.
+// replacement is the node that has just copied the partition in its place, or "".
+//
+// Replicas that count as intact may have damage that nobody has found yet. Only a complete copy proves that every key
+// is readable elsewhere. While p has damage, each of its replicas therefore needs an intact replacement.
+func MayUnassign(p *topology.Partition, replacement string) bool {
+	r := p.Replica(replacement)
+	return !p.HasDamage() || (r != nil && r.Intact())
+}
+
+// abandonCopy removes the target of an aborted copy, unless a repair may need what it has received.
+func abandonCopy(p *topology.Partition, target string) {
+	if r := p.Replica(target); r != nil && !r.Damaged && !p.NoIntactReplica() {
+		removeReplica(p, target)
+	}
+}
+
+// unassignIfSafe removes the node's replica if MayUnassign allows it. Otherwise the replica stays, and one that was
+// leaving becomes a learner. The planner removes the surplus after the repair.
+func (d *draft) unassignIfSafe(p *topology.Partition, nodeID, replacement string) {
+	if MayUnassign(p, replacement) {
+		removeReplica(p, nodeID)
+	} else if r := p.Replica(nodeID); r.State == topology.ReplicaLeaving {
+		resetToLearner(r, d.index)
+	}
+}
+
+// checkDamage verifies the invariants of Replica.Damaged.
+func checkDamage(t *topology.Topology, p *topology.Partition, report reportFunc) {
+	if r := nextDamagedToDemote(t, p); r != nil {
+		report("%s is damaged and in-sync, although the partition does not need it", r.Node)
+	}
+	for _, r := range p.Replicas {
+		if r.Damaged && r.Missed {
+			report("%s is damaged, and counts toward its node's unreachable mark", r.Node)
+		}
+	}
+}
