@@ -68,12 +68,12 @@ func (f *readAheadFile) ReadAt(p []byte, offset int64) (int, error) {
 	}
 	if offset < f.start || offset+int64(len(p)) > f.start+int64(len(f.buffer)) {
 		if err := f.fill(offset); err != nil {
-			return 0, err
+			return f.File.ReadAt(p, offset) // The bad sector may be outside the requested range.
 		}
 	}
 	n := copy(p, f.buffer[offset-f.start:])
 	if n < len(p) {
-		return n, io.EOF
+		return f.File.ReadAt(p, offset) // The error of the file names the table.
 	}
 	return n, nil
 }

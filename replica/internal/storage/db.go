@@ -5,10 +5,13 @@
 //
 // Close interrupts every call that waits, and an I/O error stops only the store. Three guards provide
 // that: DB.admit applies backpressure, DB.replaceSpan orders ingests, and guardFS handles I/O errors.
+//
+// A table that cannot be read does not stop the store. DB.inspect narrows the error to defects, and reads of their
+// spans return a *kv.DamageError until Drop or Install replaces them. A defect stays in place for as long as
+// possible. If it obstructs an excise, or blocks compactions for too long, DB.quarantine turns it into a hole.
 package storage
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -71,6 +74,9 @@ type DB struct {
 	lock         *pebble.Lock
 	scheduler    scheduler
 	space        space
+	damage       damageTracker
+	healer       healer
+	initialFiles []string // the names that Open found in the directory
 
 	// ctx ends when the store fails or starts to close. From then on nothing on disk changes.
 	ctx      context.Context
@@ -89,6 +95,7 @@ type DB struct {
 	replaceLock chan struct{}          // holds a value while it is free
 	commitMu    sync.RWMutex           // held for reading during a commit
 	fence       *fence                 // guarded by commitMu
+	ingesting   atomic.Bool
 
 	status        atomic.Pointer[status]
 	wake          chan struct{} // asks the monitor for a new status
@@ -100,7 +107,8 @@ type DB struct {
 
 var _ kv.Reader = (*DB)(nil)
 
-// Open opens or creates a store. It fails if another DB has the directory open.
+// Open opens or creates a store. It fails if another DB has the directory open. If a file is missing or
+// truncated, or if the metadata is damaged, the error wraps a *kv.DamageError. A bad block does not make Open fail.
 func Open(config Config) (*DB, error) {
 	db := &DB{
 		config:      config,
@@ -113,6 +121,9 @@ func Open(config Config) (*DB, error) {
 	}
 	db.ctx, db.cancel = context.WithCancelCause(context.Background())
 	db.scheduler.db = db
+	db.damage.current.Store(&damageSet{})
+	db.damage.changed = make(chan struct{}, 1)
+	db.healer = healer{wake: make(chan struct{}, 1), suspects: map[string]bool{}, blockers: map[string]bool{}}
 	db.lastFlush <- nil
 	db.replaceLock <- struct{}{}
 	if err := db.open(); err != nil {
@@ -124,6 +135,7 @@ func Open(config Config) (*DB, error) {
 	db.opened.Store(true)
 	db.calls.Go(db.monitor)
 	db.calls.Go(db.reclaimLoop)
+	db.calls.Go(db.healLoop)
 	return db, nil
 }
 
@@ -152,13 +164,17 @@ func (db *DB) open() error {
 	config.ReserveBytes = max(0, cmp.Or(config.ReserveBytes, min(56*mib, capacity/8)))
 	db.memtableSize = min(16*mib, max(mib/2, capacity/64))
 	db.options = db.pebbleOptions()
+	holes, err := db.loadHoles()
+	if err != nil {
+		return err
+	}
 	store, err := pebble.Open(config.Dir, db.options)
 	if err != nil {
-		return cmp.Or(db.Err(), err)
+		return cmp.Or(db.Err(), db.openError(err))
 	}
 	db.pebble = store
 	db.refreshStatus()
-	return db.Err()
+	return db.updateDamage(func(set *damageSet) { set.holes = holes })
 }
 
 func (db *DB) pebbleOptions() *pebble.Options {
@@ -168,6 +184,8 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		Logger:             pebbleLogger{db},
 		DisableWAL:         true,
 		FormatMajorVersion: pebble.FormatTableFormatV6, // A newer format would prevent a rollback.
+		// Without its marker file, pebble would create a new store and delete the tables.
+		ErrorIfNotExists: db.hasFile("", tableSuffix),
 		// Pebble charges the active memtable and a spare one to the cache.
 		CacheSize:             db.config.CacheBytes + 2*db.memtableSize,
 		MemTableSize:          uint64(db.memtableSize), //#nosec G115 -- positive
@@ -179,7 +197,8 @@ func (db *DB) pebbleOptions() *pebble.Options {
 		L0StopWritesThreshold:       math.MaxInt32,
 		EventListener: &pebble.EventListener{
 			BackgroundError: db.backgroundError,
-			DataCorruption:  func(info pebble.DataCorruptionInfo) { _ = db.fail(info.Details) },
+			DataCorruption:  func(info pebble.DataCorruptionInfo) { db.abortExcise(info.Details) },
+			CompactionEnd:   db.healer.compactionEnded,
 		},
 	}
 	options.Experimental.CompactionScheduler = &db.scheduler
@@ -232,8 +251,8 @@ func (db *DB) Close() error {
 	return err
 }
 
-// Failed returns a channel that is closed when an I/O error or corruption has made the store
-// unusable. Neither a full disk nor Close is a failure.
+// Failed returns a channel that is closed when an I/O error has made the store unusable.
+// A damaged table, a full disk and Close are not failures.
 func (db *DB) Failed() <-chan struct{} { return db.failed }
 
 // Err returns the cause of the failure, or nil if the store has not failed.
@@ -261,8 +280,16 @@ func (db *DB) fail(cause error) error {
 	return db.stopError()
 }
 
-// backgroundError handles an error of a flush or a compaction. A full disk is not a failure.
+// backgroundError handles an error of pebble's background work. Neither damage nor a full disk is a failure.
 func (db *DB) backgroundError(err error) {
+	if path := damagedTable(err); path != "" {
+		db.healer.suspect(path)
+		// The collector of table statistics backs off here. Other callers may hold the mutex of pebble.
+		if calledFrom(".collectTableStats") {
+			_ = db.sleep(idleInterval)
+		}
+		return
+	}
 	if !fsutil.IsDiskFull(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {
 		_ = db.fail(err)
 	}
@@ -316,96 +343,6 @@ func receive[T any](ctx context.Context, db *DB, c <-chan T) (value T, err error
 func (db *DB) sleep(duration time.Duration) error {
 	_, err := receive(db.ctx, db, time.After(duration))
 	return err
-}
-
-// Get implements kv.Reader.
-func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
-	if err := db.beginCall(); err != nil {
-		return nil, false, err
-	}
-	defer db.calls.Done()
-	value, closer, err := db.pebble.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
-	}
-	if err != nil {
-		return nil, false, db.fail(err)
-	}
-	value = bytes.Clone(value)
-	if err := closer.Close(); err != nil {
-		return nil, false, db.fail(err)
-	}
-	return value, true, nil
-}
-
-// NewIterator implements kv.Reader. A later Drop or Install does not affect the iterator. An open
-// iterator keeps the disk space and the memtables that it reads.
-func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
-	if bytes.Compare(span.Start, span.End) > 0 {
-		return nil, invalidSpan(span)
-	}
-	if err := db.beginCall(); err != nil {
-		return nil, err
-	}
-	defer db.calls.Done()
-	if len(span.End) == 0 {
-		// The span is empty, but pebble may treat an empty upper bound as none.
-		span = kv.Span{Start: []byte{0}, End: []byte{0}}
-	}
-	iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
-	if err != nil {
-		return nil, db.fail(err)
-	}
-	db.trackResource(iter)
-	return &iterator{db: db, iter: iter}, nil
-}
-
-func invalidSpan(span kv.Span) error {
-	return fmt.Errorf("span [%x, %x) is invalid; its start must be less than its end", span.Start, span.End)
-}
-
-// iterator copies each entry, because DB.Close may free the memory of pebble at any time.
-type iterator struct {
-	db         *DB
-	iter       *pebble.Iterator // nil after Close
-	key, value []byte
-	err        error
-}
-
-func (it *iterator) SeekGE(key []byte) bool {
-	return it.move(func() bool { return it.iter.SeekGE(key) })
-}
-func (it *iterator) Next() bool    { return it.move(it.iter.Next) }
-func (it *iterator) Key() []byte   { return it.key }
-func (it *iterator) Value() []byte { return it.value }
-
-func (it *iterator) move(step func() bool) bool {
-	if it.err != nil || it.iter == nil {
-		return false
-	}
-	it.err = it.db.beginCall()
-	if it.err != nil {
-		return false
-	}
-	defer it.db.calls.Done()
-	valid := step()
-	if valid {
-		it.key = append(it.key[:0], it.iter.Key()...)
-		it.value = append(it.value[:0], it.iter.Value()...)
-	}
-	if err := it.iter.Error(); err != nil {
-		it.err = it.db.fail(err)
-		return false
-	}
-	return valid
-}
-
-func (it *iterator) Close() error {
-	if it.iter != nil {
-		err := it.db.closeResource(it.iter)
-		it.iter, it.err = nil, cmp.Or(it.err, err)
-	}
-	return it.err
 }
 
 // pebbleLogger forwards the messages of pebble. A fatal message fails the store.

@@ -212,33 +212,6 @@ func TestDB_SurvivesErrorAtAnyOperation(t *testing.T) {
 	}
 }
 
-func TestDB_FailsOnCorruption(t *testing.T) {
-	for name, call := range map[string]func(*DB) error{
-		"Get":  func(db *DB) error { _, _, err := db.Get(key(1, 1)); return err },
-		"Drop": func(db *DB) error { return db.Drop(context.Background(), buckets(2, 3)) },
-	} {
-		bubble.Test(t, func(t *testing.T) {
-			disk := newDisk(unlimited)
-			db := open(t, disk.config())
-			check(t, set(db, key(1, 1), noise(1000)))
-			check(t, set(db, key(2, 1), nil))
-			check(t, db.Flush(t.Context()))
-			levels, err := db.pebble.SSTables()
-			check(t, err)
-			path := fmt.Sprintf("db/%s.sst", levels[0][0].FileNum)
-			file, err := disk.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
-			check(t, err)
-			_, err = file.WriteAt(make([]byte, 16), 500)
-			check(t, errors.Join(err, file.Close()))
-			if call(db) == nil || db.Err() == nil {
-				t.Fatalf("%s did not notice the corruption", name)
-			}
-			<-db.Failed()
-			wantError(t, db.Flush(t.Context()), db.Err())
-		})
-	}
-}
-
 func TestDrop_DelaysOnlyBatchesInItsSpan(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disk := newDisk(unlimited)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"runtime"
 	"slices"
@@ -20,6 +19,7 @@ import (
 const (
 	reserveName    = "RESERVE"
 	snapshotPrefix = "snapshot-"
+	tableSuffix    = ".sst"
 	// flushCategory is the category of the files that pebble creates in a flush.
 	flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
 )
@@ -42,6 +42,7 @@ func (db *DB) prepareDir() error {
 	if err != nil {
 		return err
 	}
+	db.initialFiles = names
 	for _, name := range names {
 		if name == reserveName || strings.HasPrefix(name, snapshotPrefix) || strings.HasSuffix(name, ".log") {
 			err = errors.Join(err, fs.Remove(db.path(name)))
@@ -142,7 +143,7 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		file, err = db.create(name, category)
 		return err
 	}
-	if !strings.HasSuffix(name, ".sst") {
+	if !strings.HasSuffix(name, tableSuffix) {
 		db.writeMetadata(create)
 		if file == nil {
 			return vfs.NewMem().Create("discarded", category)
@@ -162,19 +163,19 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err := db.writeTable(create); err != nil {
 		return nil, err
 	}
-	return newBufferedWriteFile(tableFile{file, db}), nil
+	return newBufferedWriteFile(tableFile{file, db, name}), nil
 }
 
 func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
 	fs.db.pauseRead()
-	file, err := fs.FS.Open(name, options...)
+	file, err := guardRead(fs.db, name, func() (vfs.File, error) { return fs.FS.Open(name, options...) })
 	if err != nil {
 		return nil, err
 	}
 	if slices.Contains(options, vfs.SequentialReadsOption) {
-		return newReadAheadFile(tableFile{file, fs.db}), nil
+		return newReadAheadFile(tableFile{file, fs.db, name}), nil
 	}
-	return tableFile{file, fs.db}, nil
+	return tableFile{file, fs.db, name}, nil
 }
 
 func (fs guardFS) OpenDir(name string) (vfs.File, error) {
@@ -211,19 +212,16 @@ func (db *DB) pauseRead() {
 // tableFile is a table, or any file that is open for reading.
 type tableFile struct {
 	vfs.File
-	db *DB
+	db   *DB
+	path string
 }
 
-// ReadAt fails the store on an error, before pebble can act on it. An excise takes a failed read for
-// the end of the table, and would drop keys outside its span (findings/pebble-excise-read-error.sh).
 func (f tableFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.db.pauseRead()
-	n, err := f.File.ReadAt(p, offset)
-	if err != nil && !errors.Is(err, io.EOF) {
-		_ = f.db.fail(err)
-	}
-	return n, err
+	return guardRead(f.db, f.path, func() (int, error) { return f.File.ReadAt(p, offset) })
 }
+
+func (f tableFile) Stat() (vfs.FileInfo, error) { return guardRead(f.db, f.path, f.File.Stat) }
 
 func (f tableFile) Write(p []byte) (n int, err error) {
 	err = f.db.writeTable(func() error {

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"context"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -145,8 +146,9 @@ func (db *DB) refreshStatus() {
 	compacting := metrics.Compact.InProgressBytes
 	db.updateSpace(next.FreeBytes, db.headroom(next.DiskBytes-compacting)-compacting)
 	// On a full disk, compactions may depend on the deletes that a stall would block.
+	// A stall cannot help compactions that damage blocks.
 	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize ||
-		next.L0Sublevels > maxL0Sublevels && !db.Full()
+		next.L0Sublevels > maxL0Sublevels && !db.Full() && !db.healer.isBlocked()
 	previous := db.status.Swap(next)
 	db.uncounted.Add(-counted)
 	if previous != nil {
@@ -249,7 +251,7 @@ func (db *DB) reclaimLoop() {
 		worthwhile := status.garbage > max(status.DiskBytes/5, db.memtableSize/16)
 		// Pebble's own compactions may end Full early, and leave the store just below the limit.
 		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
-		if !worthwhile && !urgent {
+		if !worthwhile && !urgent || db.healer.isBlocked() {
 			continue
 		}
 		db.space.recentlyFull.Store(db.Full())
@@ -265,7 +267,8 @@ func (db *DB) reclaimLoop() {
 
 // compactAll moves all data to the last level, in pieces that fit the headroom.
 func (db *DB) compactAll() error {
-	if err := db.markVirtualTables(); err != nil {
+	// Drop and Install have removed parts of the files of virtual tables.
+	if err := db.markTables(func(t table) bool { return t.virtual }); err != nil {
 		return err
 	}
 	levels, err := db.pebble.SSTables()
@@ -296,21 +299,19 @@ func (db *DB) compactAll() error {
 
 func successor(key []byte) []byte { return append(bytes.Clone(key), 0) }
 
-// markVirtualTables makes the next compaction rewrite the files that Drop and Install removed in
-// part. Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the
+// markTables makes the next compaction rewrite the tables that match.
+// Pebble rewrites a file only when newer data overlaps it. A range key deletion overlaps the
 // file and deletes nothing, because the store has no range keys.
-func (db *DB) markVirtualTables() error {
+func (db *DB) markTables(match func(table) bool) error {
 	// The lock keeps the marks from entering a memtable between the flush and the ingest of replaceSpan.
 	if _, err := receive(db.ctx, db, db.replaceLock); err != nil {
 		return err
 	}
-	levels, err := db.pebble.SSTables()
+	tables, err := db.tables(match)
 	marks := db.pebble.NewBatch()
-	for _, level := range levels {
-		for _, table := range level {
-			if table.Virtual && err == nil {
-				err = marks.RangeKeyDelete(table.Smallest.UserKey, successor(table.Largest.UserKey), nil)
-			}
+	for _, t := range tables {
+		if err == nil {
+			err = marks.RangeKeyDelete(t.span.Start, t.span.End, nil)
 		}
 	}
 	if err == nil {
@@ -323,19 +324,46 @@ func (db *DB) markVirtualTables() error {
 	return db.Flush(db.ctx)
 }
 
-// scheduler runs one compaction at a time. It runs none after a failure, and none soon after ENOSPC.
+// scheduler runs one compaction at a time. It runs none after a failure, and none soon after ENOSPC or damage.
 // Unlike the default scheduler, it has no timer.
 type scheduler struct {
 	db     *DB
 	pebble pebble.DBForCompaction
 	busy   atomic.Bool
+	paused atomic.Bool
 }
 
 func (s *scheduler) acquire() bool {
 	if !s.db.opened.Load() {
 		return false // On a full disk, a compaction would make Open fail.
 	}
-	return s.db.stopError() == nil && s.db.retryDelay() < -noSpaceHold && s.busy.CompareAndSwap(false, true)
+	if s.db.stopError() != nil || s.db.retryDelay() >= -noSpaceHold || s.db.healer.isBackingOff() {
+		return false
+	}
+	if !s.busy.CompareAndSwap(false, true) {
+		return false
+	}
+	if s.paused.Load() {
+		s.busy.Store(false)
+		return false
+	}
+	return true
+}
+
+// pause waits for the running compaction, and starts no other until unpause. It requires replaceLock.
+func (s *scheduler) pause(ctx context.Context) error {
+	s.paused.Store(true)
+	for s.busy.Load() {
+		if _, err := receive(ctx, s.db, time.After(busyInterval/10)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *scheduler) unpause() {
+	s.paused.Store(false)
+	s.resume()
 }
 
 // resume starts a compaction that TrySchedule refused.

@@ -157,7 +157,7 @@ func (db *DB) startFlush(ctx context.Context) (<-chan struct{}, error) {
 
 // Drop removes a span atomically and durably. It first makes all earlier batches durable. Files that
 // hold only the span are deleted immediately, and a background task rewrites the others. Batches that
-// change the span wait for Drop. If ctx ends first, the span is unchanged.
+// change the span wait for Drop. If ctx ends first, the span is unchanged. Drop clears the damage in the span.
 func (db *DB) Drop(ctx context.Context, span kv.Span) error {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return invalidSpan(span)
@@ -204,9 +204,6 @@ func (db *DB) setFence(f *fence) {
 }
 
 // replaceSpan replaces a span with the given files.
-//
-// It flushes first, so that earlier batches become durable before the ingest, and so that ctx can cancel
-// the wait for space. The fence keeps the span out of the memtables from the flush to the ingest.
 func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) error {
 	if err := db.beginCall(); err != nil {
 		return err
@@ -216,7 +213,22 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) err
 		return err
 	}
 	defer func() { db.replaceLock <- struct{}{} }()
+	if err := db.prepareExcise(ctx, span); err != nil {
+		return err
+	}
+	return db.withFence(ctx, span, func() error {
+		if err := db.ingest(span, paths); err != nil {
+			return err
+		}
+		return db.clearDamage(span)
+	})
+}
 
+// withFence runs replace while the memtables have no key of the span. It requires replaceLock.
+//
+// It flushes first, so that earlier batches become durable before the ingest, and so that ctx can cancel
+// the wait for space. The fence keeps the span out of the memtables from the flush to the ingest.
+func (db *DB) withFence(ctx context.Context, span kv.Span, replace func() error) error {
 	lifted := make(chan struct{})
 	db.setFence(&fence{span, lifted})
 	defer close(lifted)
@@ -227,12 +239,19 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) err
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	return replace()
+}
+
+// ingest excises a span and adds the files. DB.abortExcise depends on its name.
+func (db *DB) ingest(span kv.Span, paths []string) error {
+	db.ingesting.Store(true)
+	defer db.ingesting.Store(false)
 	// Pebble may keep the bounds.
 	bounds := pebble.KeyRange{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}
 	if bounds.Start == nil {
 		bounds.Start = []byte{} // pebble ignores a range with a nil bound
 	}
-	_, err := db.pebble.IngestAndExcise(context.WithoutCancel(ctx), paths, nil, nil, bounds)
+	_, err := db.pebble.IngestAndExcise(context.Background(), paths, nil, nil, bounds)
 	if err != nil {
 		return db.writeError(err)
 	}
@@ -291,13 +310,18 @@ func (f *SnapshotFile) add(key, value []byte) error {
 		return err
 	}
 	defer db.calls.Done()
-	size := int64(len(key) + len(value))
-	if err := db.admit(size); err != nil {
+	if err := db.admit(int64(len(key) + len(value))); err != nil {
 		return err
 	}
 	if db.Full() {
 		return ErrFull
 	}
+	return f.write(key, value)
+}
+
+// write appends an entry without backpressure.
+func (f *SnapshotFile) write(key, value []byte) error {
+	db := f.db
 	if f.writer == nil {
 		if err := f.openWriter(); err != nil {
 			return err
@@ -307,7 +331,7 @@ func (f *SnapshotFile) add(key, value []byte) error {
 		return db.writeError(err)
 	}
 	f.lastKey = append(f.lastKey[:0], key...)
-	f.size += size
+	f.size += int64(len(key) + len(value))
 	if f.size >= db.memtableSize/2 {
 		return f.closeWriter()
 	}

@@ -1,0 +1,167 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+// Get implements kv.Reader. In a damaged span, it returns either the current value or a *kv.DamageError.
+func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
+	if err := db.beginCall(); err != nil {
+		return nil, false, err
+	}
+	defer db.calls.Done()
+	for {
+		damage := db.damage.current.Load()
+		value, found, err = db.lookup(key)
+		if err != nil {
+			return nil, false, db.diagnose(err, keySpan(key))
+		}
+		if found {
+			return value, true, nil
+		}
+		// The lookup is repeated if a hole may have been added or repaired during it.
+		if damage == db.damage.current.Load() {
+			return nil, false, damage.checkKey(key)
+		}
+	}
+}
+
+// lookup reads a key from pebble, and returns the errors of pebble.
+func (db *DB) lookup(key []byte) (value []byte, found bool, err error) {
+	value, closer, err := db.pebble.Get(key)
+	if err == nil {
+		value = bytes.Clone(value)
+		return value, true, closer.Close()
+	}
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, false, nil
+	}
+	path := damagedTable(err)
+	if path == "" || db.damage.current.Load().checkKey(key) != nil {
+		return nil, false, err
+	}
+	db.healer.suspect(path)
+	return db.lookupWithoutFilters(key)
+}
+
+// lookupWithoutFilters succeeds if only a Bloom filter is bad.
+func (db *DB) lookupWithoutFilters(key []byte) (value []byte, found bool, err error) {
+	iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: key, UpperBound: successor(key)})
+	if err != nil {
+		return nil, false, err
+	}
+	found = iter.First()
+	if found {
+		value = bytes.Clone(iter.Value())
+	}
+	if err := iter.Close(); err != nil {
+		return nil, false, err
+	}
+	return value, found, nil
+}
+
+// NewIterator implements kv.Reader. A later Drop or Install does not affect the iterator. An open
+// iterator keeps the disk space and the memtables that it reads. If the span has damage, the iterator
+// fails with a *kv.DamageError before it would enter or skip the damage.
+func (db *DB) NewIterator(span kv.Span) (kv.Iterator, error) {
+	if bytes.Compare(span.Start, span.End) > 0 {
+		return nil, invalidSpan(span)
+	}
+	if err := db.beginCall(); err != nil {
+		return nil, err
+	}
+	defer db.calls.Done()
+	if len(span.End) == 0 {
+		// The span is empty, but pebble may treat an empty upper bound as none.
+		span = kv.Span{Start: []byte{0}, End: []byte{0}}
+	}
+	for {
+		damage := db.damage.current.Load()
+		iter, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+		if err != nil {
+			return nil, db.fail(err)
+		}
+		if damage == db.damage.current.Load() {
+			db.trackResource(iter)
+			// One allocation holds both bounds.
+			bounds := slices.Concat(span.Start, span.End)
+			span = kv.Span{Start: bounds[:len(span.Start)], End: bounds[len(span.Start):]}
+			return &iterator{db: db, iter: iter, span: span, damage: damage}, nil
+		}
+		_ = iter.Close() // it has read nothing
+	}
+}
+
+func invalidSpan(span kv.Span) error {
+	return fmt.Errorf("span [%x, %x) is invalid; its start must be less than its end", span.Start, span.End)
+}
+
+// iterator copies each entry, because DB.Close may free the memory of pebble at any time.
+type iterator struct {
+	db         *DB
+	iter       *pebble.Iterator // nil after Close
+	span       kv.Span
+	damage     *damageSet // as of the creation of iter
+	key, value []byte
+	err        error
+}
+
+func (it *iterator) SeekGE(key []byte) bool {
+	return it.move(key, func() bool { return it.iter.SeekGE(key) })
+}
+func (it *iterator) Next() bool    { return it.move(it.key, it.iter.Next) }
+func (it *iterator) Key() []byte   { return it.key }
+func (it *iterator) Value() []byte { return it.value }
+
+// move runs a step that starts at the key from.
+func (it *iterator) move(from []byte, step func() bool) bool {
+	if it.err != nil || it.iter == nil {
+		return false
+	}
+	it.err = it.db.beginCall()
+	if it.err != nil {
+		return false
+	}
+	defer it.db.calls.Done()
+	valid := step()
+	if it.iter.Error() != nil || len(it.damage.unreadable) > 0 {
+		it.err = it.checkStep(from, valid)
+	}
+	if !valid || it.err != nil {
+		return false
+	}
+	it.key = append(it.key[:0], it.iter.Key()...)
+	it.value = append(it.value[:0], it.iter.Value()...)
+	if err := it.iter.Error(); err != nil {
+		it.err = it.db.diagnose(err, keySpan(it.key))
+	}
+	return it.err == nil
+}
+
+// checkStep returns an error if the latest step has failed or has passed over damage.
+func (it *iterator) checkStep(from []byte, valid bool) error {
+	passed := kv.Span{Start: bytes.Clone(maxKey(from, it.span.Start)), End: it.span.End}
+	if valid {
+		passed.End = successor(it.iter.Key())
+	}
+	if err := it.iter.Error(); err != nil {
+		return it.db.diagnose(err, passed)
+	}
+	return it.damage.check(passed)
+}
+
+func (it *iterator) Close() error {
+	if it.iter != nil {
+		err := it.db.closeResource(it.iter)
+		it.iter, it.err = nil, cmp.Or(it.err, err)
+	}
+	return it.err
+}
