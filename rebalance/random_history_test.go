@@ -171,6 +171,7 @@ func (h *randomHistory) recoverAndCheck() {
 			h.apply(fsm.ResetReplica{Partition: i, Node: r.Node})
 		}
 	}
+	h.repairAll()
 	h.apply(fsm.ResumeMoves{})
 	for range 6 { // let join delays and flapping marks expire
 		h.convergeWithFaults()

@@ -172,15 +172,15 @@ func (h *fakeHost) Mark(_ context.Context, token ownership.Token, node string, s
 }
 
 // ReportDamage implements tablehost.Host.
-func (h *fakeHost) ReportDamage(ctx context.Context, damaged map[int]bool) error {
-	return h.Operate(ctx, fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
+func (h *fakeHost) ReportDamage(_ context.Context, damaged map[int]bool) error {
+	return h.apply(fsm.ReportDamage{Node: h.ID(), Incarnation: h.Incarnation(), Damaged: damaged})
 }
 
 // MarkFallingBehind implements tablehost.Host.
 func (h *fakeHost) MarkFallingBehind(
-	ctx context.Context, token ownership.Token, nodeID string, session uint64, behind bool,
+	_ context.Context, token ownership.Token, nodeID string, session uint64, behind bool,
 ) error {
-	return h.Operate(ctx, fsm.MarkFallingBehind{
+	return h.apply(fsm.MarkFallingBehind{
 		Partition: token.Partition, Epoch: token.Epoch, Node: nodeID, Session: session, FallingBehind: behind,
 	})
 }

@@ -1,0 +1,94 @@
+package rebalance
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func (sim *simCluster) setDamaged(partition int, node string, damaged bool) {
+	sim.apply(fsm.ReportDamage{
+		Node: node, Incarnation: sim.topo.Node(node).Incarnation, Damaged: map[int]bool{partition: damaged},
+	})
+}
+
+// repairAll reports the repair of every damaged replica on an active node.
+func (sim *simCluster) repairAll() {
+	for _, p := range sim.topo.Partitions {
+		for _, r := range p.Replicas {
+			if r.Damaged {
+				sim.setDamaged(p.Index, r.Node, false)
+			}
+		}
+	}
+}
+
+func TestDamage_PrimaryHandsOverInOnePlanDuringAPause(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 8, 3, 3)
+	sim.apply(fsm.PauseMoves{Pause: topology.Pause{Reason: topology.PauseOperator}})
+	damaged := sim.topo.Partitions[0].Primary
+	sim.setDamaged(0, damaged, true)
+	commands := sim.plan().Commands
+	sim.apply(commands...)
+	sim.ackHooks()
+	if r := sim.topo.Partitions[0].Replica(damaged); len(commands) != 1 || r.State != topology.ReplicaLearner {
+		t.Errorf("got %+v after %+v, want a learner after one handover", r, commands)
+	}
+}
+
+func TestDamage_LowerReplicationFactorWaitsForTheRepair(t *testing.T) {
+	t.Parallel()
+	sim := newBalancedCluster(t, 8, 3, 3)
+	for i := range 3 {
+		sim.setDamaged(0, nodeID(i), true)
+	}
+	sim.apply(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}})
+	sim.converge()
+	damaged, other := len(sim.topo.Partitions[0].Replicas), len(sim.topo.Partitions[1].Replicas)
+	if damaged != 3 || other != 1 {
+		t.Errorf("got %d replicas of the damaged partition and %d of another, want 3 and 1", damaged, other)
+	}
+	sim.repairAll()
+	sim.converge()
+	sim.checkHealthy(t, "after the repair")
+}
+
+// Damage stays until the end of each history. The planner must converge regardless.
+func TestDamage_ConvergesAfterRandomOperations(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(200) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			h := &randomHistory{rng: rand.New(rand.NewPCG(seed, 3)), failing: make(map[int]bool), nodes: 4}
+			h.simCluster = newBalancedCluster(t, 1+h.rng.IntN(12), 1+h.rng.IntN(3), h.nodes)
+			for range 30 {
+				h.randomEvent()
+				h.randomDamage()
+				h.apply(h.plan().Commands...)
+				if h.rng.IntN(3) == 0 {
+					h.convergeWithFaults()
+					h.checkIntactReplicasLead()
+				}
+			}
+			h.recoverAndCheck()
+		})
+	}
+}
+
+func (h *randomHistory) randomDamage() {
+	p := h.topo.Partitions[h.rng.IntN(len(h.topo.Partitions))]
+	if len(p.Replicas) > 0 {
+		h.setDamaged(p.Index, p.Replicas[h.rng.IntN(len(p.Replicas))].Node, h.rng.IntN(3) > 0)
+	}
+}
+
+func (h *randomHistory) checkIntactReplicasLead() {
+	for _, p := range h.topo.Partitions {
+		if hasDamagedPrimary(p) && !p.NoIntactReplica() {
+			h.t.Fatalf("the primary is damaged, although a replica is intact: %+v", p)
+		}
+	}
+}
