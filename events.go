@@ -129,10 +129,11 @@ type HealthStatus string
 const (
 	// Healthy means that every partition has all its replicas and every node is active.
 	Healthy HealthStatus = "healthy"
-	// Degraded means that every partition has a primary, but a replica is missing, or a node is down,
-	// impaired, slow or unreachable.
+	// Degraded means that every partition has a primary, but a replica is missing or damaged, or a
+	// node is down, impaired, slow or unreachable.
 	Degraded HealthStatus = "degraded"
-	// Critical means that a partition has no primary, or that this node cannot reach a quorum.
+	// Critical means that a partition has no primary or no intact replica, or that this node cannot
+	// reach a quorum.
 	Critical HealthStatus = "critical"
 )
 
@@ -162,6 +163,9 @@ type Health struct {
 	// BelowMinInSync is the number of partitions that reject writes to tables, because they have fewer
 	// in-sync replicas than Topology.MinInSyncReplicas. It is 0 in a cluster without tables.
 	BelowMinInSync int
+	// DataProblems lists damaged replicas, partitions without an intact replica, and copies that are
+	// falling behind. The String method of each gives the next step.
+	DataProblems []topology.DataProblem
 }
 
 // publicHealth converts the internal form of Health.
@@ -177,5 +181,6 @@ func publicHealth(h hooks.Health) Health {
 		Unreached:       h.Unreached,
 		Impaired:        h.Impaired,
 		BelowMinInSync:  h.BelowMinInSync,
+		DataProblems:    h.DataProblems,
 	}
 }

@@ -107,6 +107,8 @@ type Partition = topology.Partition
 //   - Session uint64: identifies the current attempt to copy the partition or to leave it.
 //   - Problem string: the error that last put the replica into ReplicaError, until it is in-sync.
 //   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
+//   - Damaged bool: the node has found unreadable or wrong data in the replica, and has not repaired it yet.
+//   - FallingBehind bool: the replica is a learner whose copy is slower than the writes.
 //   - Position topology.Position: the result of OnPosition. It is set only while the partition
 //     has no primary and waits for its newest replica.
 //   - TablePosition topology.Position: the same for tables, if the program also has OnPosition.

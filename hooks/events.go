@@ -1,6 +1,7 @@
 package hooks
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -73,9 +74,9 @@ type HealthStatus string
 const (
 	// Healthy means that every partition has all its replicas and every node is active or retired.
 	Healthy HealthStatus = "healthy"
-	// Degraded means that every partition has a primary, but a replica is missing or a node is down.
+	// Degraded means that every partition has a primary, but a replica is missing or damaged, or a node is down.
 	Degraded HealthStatus = "degraded"
-	// Critical means that at least one partition has no primary.
+	// Critical means that at least one partition has no primary or no intact replica.
 	Critical HealthStatus = "critical"
 )
 
@@ -103,6 +104,9 @@ type Health struct {
 	Impaired []topology.ImpairedNode
 	// BelowMinInSync counts the partitions that have too few in-sync replicas to accept writes to tables.
 	BelowMinInSync int
+	// DataProblems lists damaged replicas, partitions without an intact replica, and copies that are
+	// falling behind. The String method of each gives the next step.
+	DataProblems []topology.DataProblem
 }
 
 // HealthChange reports a change of the health status.
@@ -121,6 +125,7 @@ func HealthOf(t *topology.Topology) Health {
 	h.Unreached = t.UnreachableNodes()
 	h.Impaired = t.ImpairedNodes()
 	h.BelowMinInSync = t.BelowMinInSync()
+	h.DataProblems = t.DataProblems()
 	underReplicated := 0 // counted separately, because the state "moving" can hide a missing replica
 
 	// Count runs of partitions in the same state. One map update per partition would be too slow for
@@ -148,6 +153,11 @@ func HealthOf(t *topology.Topology) Health {
 	case h.Partitions[topology.StateOffline] > 0:
 		h.Status = Critical
 		h.Waiting = t.OfflinePartitions()
+	case len(h.DataProblems) > 0:
+		h.Status = Degraded
+		if slices.ContainsFunc(t.Partitions, (*topology.Partition).NoIntactReplica) {
+			h.Status = Critical
+		}
 	case h.NodesDown+h.ReplicasInError+underReplicated+len(h.Unreached)+len(h.Impaired)+h.BelowMinInSync > 0:
 		h.Status = Degraded
 	}

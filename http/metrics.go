@@ -115,6 +115,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectConsensus(h.node.Consensus())
 	s.collectPartitions(t)
 	s.collectOperations(t)
+	s.collectDamage(t)
 	h.node.CollectTables(out)
 }
 

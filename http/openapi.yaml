@@ -586,7 +586,7 @@ paths:
         "200": {description: The process is alive, content: {application/json: {}}}
   /health/detailed:
     get:
-      summary: Uptime, members, partitions, consensus, hooks, checks and build
+      summary: Uptime, members, partitions, data problems, consensus, hooks, checks and build
       responses:
         "200": {description: Details, content: {application/json: {}}}
   /ready:
@@ -842,6 +842,8 @@ components:
                 properties:
                   node: {type: string}
                   state: {enum: [learner, in_sync, leaving, error]}
+                  damaged: {type: boolean, description: The replica has data that is unreadable or wrong.}
+                  falling_behind: {type: boolean, description: The copy is slower than the writes.}
             version: {type: integer}
             move:
               type: object

@@ -16,7 +16,9 @@ func describePartition(t *topology.Topology, p *topology.Partition) httpjson.Par
 		Replicas: make([]httpjson.Replica, len(p.Replicas)),
 	}
 	for i, r := range p.Replicas {
-		out.Replicas[i] = httpjson.Replica{Node: r.Node, State: r.State.String()}
+		out.Replicas[i] = httpjson.Replica{
+			Node: r.Node, State: r.State.String(), Damaged: r.Damaged, FallingBehind: r.FallingBehind,
+		}
 	}
 	if m := p.Move; m != nil {
 		out.Move = &httpjson.Move{
@@ -162,6 +164,7 @@ func (h *Handler) partitionStats(t *topology.Topology) any {
 		"count": len(t.Partitions), "replication_factor": t.Config.ReplicationFactor, "version": t.Version,
 		"states": h.countPartitionsByState(t), "moves": countMoves(t), "nodes": b.nodes,
 		"primaries": b.primaries, "replicas": b.replicas, "waiting": describeWaiting(t),
+		"data_problems": describeDataProblems(t),
 	}
 }
 

@@ -63,7 +63,8 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 	for older := range versions {
 		before, after := older.Topology, newer.Topology
 		if after != nil && before.Bootstrapped() && len(out) <= maxTimelineEntries {
-			entries := append(nodeEntries(before, after), partitionEntries(before, after)...)
+			entries := slices.Concat(
+				nodeEntries(before, after), damageEntries(before, after), partitionEntries(before, after))
 			for _, next := range slices.Backward(entries) {
 				next.At = newer.ReceivedAt
 				next.Version = after.Version
@@ -191,6 +192,9 @@ func nodeCondition(n *topology.Node) string {
 func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 	switch m.Reason {
 	case topology.ReasonHeal:
+		if m.RoleOnly {
+			return "the replica on " + m.From + " is damaged"
+		}
 		return "too few replicas"
 	case topology.ReasonBalance:
 		return "load balancing"
@@ -220,6 +224,7 @@ func partitionEntries(before, after *topology.Topology) []timelineEntry {
 			})
 		}
 		oldPart, newPart := c.Before, c.After
+		addDataProblems(oldPart, newPart, add)
 		if oldPart.Primary != newPart.Primary {
 			addPrimaryChange(before, after, oldPart, newPart, add)
 		}

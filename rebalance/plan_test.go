@@ -166,8 +166,10 @@ func (sim *simCluster) ackHooks() bool {
 	if len(cmds) == 0 {
 		return false
 	}
+	before := sim.topo
 	sim.apply(cmds...)
-	return true
+	// The state machine refuses the acknowledgement of a learner that waits for its repair.
+	return sim.topo != before || !slices.ContainsFunc(before.Partitions, (*topology.Partition).HasDamage)
 }
 
 // checkCopyLimits fails if the copies that plan started exceed a limit, together with those already in

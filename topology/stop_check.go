@@ -17,7 +17,7 @@ const maxStopReasons = 20
 
 // SafeToStop checks whether the node can stop now. Every partition must keep an in-sync replica on an active node,
 // and the node must not be part of a move that relocates data. Other nodes that have announced a restart count as
-// already stopped.
+// already stopped. A partition with damage must also keep an intact replica, if it has one.
 func (t *Topology) SafeToStop(nodeID string) StopCheck {
 	return t.checkStop(nodeID, func(p *Partition, lastInSync bool) string {
 		switch {
@@ -63,6 +63,9 @@ func (t *Topology) checkStop(nodeID string, unsafeReason func(p *Partition, last
 			return r.Node != nodeID && r.State == ReplicaInSync && n.State == NodeActive && n.RestartTTL == 0
 		})
 		reason := unsafeReason(p, otherInSync == 0 && replica.State == ReplicaInSync)
+		if reason == "" && t.isLastIntact(p, replica) {
+			reason = "has no other intact replica: wait for its repair"
+		}
 		if reason == "" {
 			continue
 		}

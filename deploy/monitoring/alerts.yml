@@ -52,6 +52,33 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions reject writes to tables"
           description: "They have too few in-sync replicas. Bring the nodes back, or lower min-in-sync-replicas with clusterkit settings."
+      - alert: ClusterKitNoIntactReplica
+        expr: max by (job) (clusterkit_data_problems{kind="no_intact_replica"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
+          description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+      - alert: ClusterKitDamageFound
+        expr: max by (job, node) (increase(clusterkit_damage_found_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data"
+          description: "The repair is automatic. Check the disk, and replace it if damage returns."
+      - alert: ClusterKitDamageNotRepaired
+        expr: max by (job) (clusterkit_data_problems{kind="damaged"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} replicas are still damaged"
+          description: "clusterkit status names them. Check that their nodes run and have free disk space."
+      - alert: ClusterKitCopyFallingBehind
+        expr: max by (job) (clusterkit_data_problems{kind="falling_behind"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} copies are slower than the writes"
+          description: "They cannot finish. Reduce the writes, or provide a faster link or disk. clusterkit status shows the bytes left."
       - alert: ClusterKitCopiesMissing
         expr: max by (job) (clusterkit_partitions{state="degraded"}) > 0
         for: 15m

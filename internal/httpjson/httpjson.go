@@ -62,6 +62,12 @@ type Waiting struct {
 	Text string `json:"text"`
 }
 
+// DataProblem is a problem of the stored data. Text adds the next step for the operator.
+type DataProblem struct {
+	topology.DataProblem
+	Text string `json:"text"`
+}
+
 // Partition is a partition with all its replicas.
 type Partition struct {
 	api.PartitionDocument
@@ -73,8 +79,10 @@ type Partition struct {
 
 // Replica is one replica of a Partition.
 type Replica struct {
-	Node  string `json:"node"`
-	State string `json:"state"`
+	Node          string `json:"node"`
+	State         string `json:"state"`
+	Damaged       bool   `json:"damaged,omitempty"`
+	FallingBehind bool   `json:"falling_behind,omitempty"`
 }
 
 // Move is the move in flight of a Partition.

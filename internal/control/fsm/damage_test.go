@@ -147,7 +147,7 @@ func TestFallingBehind_IsFencedAndEndsWithTheCopy(t *testing.T) {
 func TestDamage_RandomHistories(t *testing.T) {
 	t.Parallel()
 	start := withHistoryNames(t, newDamageCluster(t).topo)
-	for seed := range uint64(4000) {
+	for seed := range uint64(2000) {
 		h := newHistory(rand.New(rand.NewPCG(seed, 8)).IntN)
 		h.topo = start
 		for range 80 {

@@ -1,0 +1,72 @@
+package http
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/hooks"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+)
+
+func reportDamage(node string, damaged bool) fsm.Command {
+	return fsm.ReportDamage{Node: node, Incarnation: 1, Damaged: map[int]bool{0: damaged}}
+}
+
+func wantInResponse(t *testing.T, f *fakeNode, path string, parts ...string) {
+	t.Helper()
+	body := get(newTestHandler(f), path).Body.String()
+	for _, part := range parts {
+		if !strings.Contains(body, part) {
+			t.Errorf("%s: got %.2000s, want %s", path, body, part)
+		}
+	}
+}
+
+func TestDamage_ShowsUntilItIsRepaired(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.commit(ackCopied)
+	wantHealth := func(want hooks.HealthStatus) {
+		t.Helper()
+		if got := hooks.HealthOf(f.Topology()); got.Status != want {
+			t.Errorf("got %+v, want %s", got, want)
+		}
+	}
+	f.commit(reportDamage("node-1", true))
+	wantHealth(hooks.Degraded)
+	wantInResponse(t, f, "/health/detailed", "node-1 has damaged data in partition-0: keep it running")
+	wantInResponse(t, f, "/partitions", `{"node":"node-1","state":"in_sync","damaged":true}`)
+	if f.Topology().SafeToStop("node-2").Safe || f.Topology().SafeToRestart("node-2").Safe {
+		t.Error("the node with the only intact replica may stop")
+	}
+
+	f.commit(reportDamage("node-2", true))
+	wantHealth(hooks.Critical)
+	wantInResponse(t, f, "/partitions/stats", "no in-sync replica of partition-0 is intact")
+	wantInResponse(t, f, "/metrics", `problems{kind="damaged"} 2`, `problems{kind="no_intact_replica"} 1`)
+
+	f.commit(reportDamage("node-2", false), reportDamage("node-1", false))
+	wantHealth(hooks.Healthy)
+	wantInResponse(t, f, "/timeline", "partition-0 had damaged data on node-1", "partition-0 had no intact replica",
+		"partition-0 finished a repair on node-2")
+}
+
+func TestDamage_RepairBetweenTwoVersionsStillShows(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.commit(reportDamage("node-1", true), reportDamage("node-1", false))
+	wantInResponse(t, f, "/timeline", "had damaged data on node-1", "finished a repair on node-1")
+	wantInResponse(t, f, "/metrics", `clusterkit_data_problems{kind="damaged"} 0`,
+		`clusterkit_damage_found_total{node="node-1"} 1`, `clusterkit_damage_repaired_total{node="node-1"} 1`)
+}
+
+func TestFallingBehind_ShowsWithTheNextStep(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.commit(fsm.MarkFallingBehind{
+		Partition: ackCopied.Partition, Epoch: 1, Node: ackCopied.Node, Session: ackCopied.Session, FallingBehind: true,
+	})
+	wantInResponse(t, f, "/health/detailed", "node-1 is falling behind", "reduce the writes")
+	wantInResponse(t, f, "/metrics", `clusterkit_data_problems{kind="falling_behind"} 1`)
+	wantInResponse(t, f, "/timeline", "partition-1 fell behind while copying")
+}

@@ -1,0 +1,99 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// DataProblemKind classifies a [DataProblem].
+type DataProblemKind string
+
+const (
+	// ProblemNoIntactReplica means that some keys may be unreadable. See [Partition.NoIntactReplica].
+	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
+	// ProblemDamaged means that a node has damaged replicas. See Replica.Damaged.
+	ProblemDamaged DataProblemKind = "damaged"
+	// ProblemFallingBehind means that the copies to a node are slower than the writes. See Replica.FallingBehind.
+	ProblemFallingBehind DataProblemKind = "falling_behind"
+)
+
+// DataProblemKinds returns all kinds, the most severe first.
+func DataProblemKinds() []DataProblemKind {
+	return []DataProblemKind{
+		ProblemNoIntactReplica,
+		ProblemDamaged,
+		ProblemFallingBehind,
+	}
+}
+
+// DataProblem describes partitions whose stored data has the same problem on the same node.
+type DataProblem struct {
+	// Kind is the problem.
+	Kind DataProblemKind `json:"kind"`
+	// Node is the ID of the node with the affected replicas, or "" if the problem affects whole partitions.
+	Node string `json:"node,omitempty"`
+	// Partitions lists the IDs of the partitions, in index order.
+	Partitions []string `json:"partitions"`
+}
+
+// DataProblems returns the current problems, sorted by severity and then by node ID. It takes O(replicas) time.
+func (t *Topology) DataProblems() []DataProblem {
+	type group struct {
+		kind DataProblemKind
+		node string
+	}
+	partitions := make(map[group][]string)
+	add := func(kind DataProblemKind, node string, p *Partition) {
+		key := group{kind, node}
+		partitions[key] = append(partitions[key], p.ID)
+	}
+	for _, p := range t.Partitions {
+		if p.NoIntactReplica() {
+			add(ProblemNoIntactReplica, "", p)
+		}
+		for i := range p.Replicas {
+			r := &p.Replicas[i]
+			if r.Damaged {
+				add(ProblemDamaged, r.Node, p)
+			}
+			if r.FallingBehind {
+				add(ProblemFallingBehind, r.Node, p)
+			}
+		}
+	}
+	var problems []DataProblem
+	for key, ids := range partitions {
+		problems = append(problems, DataProblem{Kind: key.kind, Node: key.node, Partitions: ids})
+	}
+	kinds := DataProblemKinds()
+	slices.SortFunc(problems, func(a, b DataProblem) int {
+		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Node, b.Node))
+	})
+	return problems
+}
+
+// maxNamedPartitions limits the partitions that DataProblem.String names, to keep the text readable.
+const maxNamedPartitions = 3
+
+// String describes the problem and the next step to an operator.
+func (d DataProblem) String() string {
+	named := min(len(d.Partitions), maxNamedPartitions)
+	partitions := strings.Join(d.Partitions[:named], ", ")
+	if more := len(d.Partitions) - named; more > 0 {
+		partitions += fmt.Sprintf(" and %d more", more)
+	}
+	switch d.Kind {
+	case ProblemNoIntactReplica:
+		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail: " +
+			"start any node that is down, and delete no data; if this lasts, restore a backup"
+	case ProblemDamaged:
+		return d.Node + " has damaged data in " + partitions +
+			": keep it running so that the other replicas repair it, and check its disk"
+	case ProblemFallingBehind:
+		return d.Node + " is falling behind: it copies " + partitions + " more slowly than the writes arrive: " +
+			"reduce the writes, or give it a faster link or disk"
+	}
+	return string(d.Kind) + ": " + partitions
+}
