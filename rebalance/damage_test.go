@@ -3,6 +3,7 @@ package rebalance
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
@@ -89,6 +90,28 @@ func (h *randomHistory) checkIntactReplicasLead() {
 	for _, p := range h.topo.Partitions {
 		if hasDamagedPrimary(p) && !p.NoIntactReplica() {
 			h.t.Fatalf("the primary is damaged, although a replica is intact: %+v", p)
+		}
+	}
+}
+
+func TestDamage_PrimaryDoesNotWaitForAnotherMove(t *testing.T) {
+	t.Parallel()
+	for _, stage := range []topology.MoveStage{topology.StagePrepare, topology.StageSettle} {
+		sim := newBalancedCluster(t, 1, 3, 3)
+		sim.join(3)
+		p := sim.topo.Partitions[0]
+		follower := slices.IndexFunc(p.Replicas, func(r topology.Replica) bool { return r.Node != p.Primary })
+		sim.apply(replicaMove(p, p.Replicas[follower].Node, nodeID(3), topology.ReasonManual))
+		if stage == topology.StageSettle {
+			sim.ackHooks()
+		}
+		sim.setDamaged(0, p.Primary, true)
+		for range 2 {
+			in := &Input{Topology: sim.topo} // No node has applied the move.
+			sim.apply(append(advanceMoves(in, &Output{}), planHandovers(in, &Output{})...)...)
+		}
+		if move := sim.topo.Partitions[0].Move; move == nil || !move.RoleOnly {
+			t.Errorf("%s: got the move %+v, want a handover", stage, move)
 		}
 	}
 }

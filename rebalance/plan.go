@@ -208,7 +208,8 @@ func advanceMoves(in *Input, out *Output) []fsm.Command {
 				continue // The source may hold the only replica, so it must stay.
 			}
 			appliedEverywhere := from != nil && from.Session <= in.Applied
-			if appliedEverywhere || in.hasHeldFor(stageFact(p), settleTimeout, out) {
+			// A damaged primary cannot hand over its role until the move ends.
+			if appliedEverywhere || hasDamagedPrimary(p) || in.hasHeldFor(stageFact(p), settleTimeout, out) {
 				cmds = append(cmds, fsm.MoveSettle{Partition: i, Session: m.Session})
 			} else {
 				out.AwaitingApply = true
