@@ -198,7 +198,7 @@ func (c MarkReplica) apply(d *draft) Outcome {
 		if !d.next.Active(c.Node) {
 			return conflict("the replica's node is down")
 		}
-		if awaitsRepair(&d.next, p, r) {
+		if AwaitsRepair(&d.next, p, r) {
 			return conflict(reasonAwaitsRepair)
 		}
 		d.markInSync(c.Partition, c.Node)

@@ -143,7 +143,7 @@ func (c Ack) apply(d *draft) Outcome {
 	case p.Primary == "":
 		// The learner's source has failed. The last in-sync replica may have acknowledged more writes after the copy.
 		return conflict("the partition is offline")
-	case awaitsRepair(&d.next, p, r):
+	case AwaitsRepair(&d.next, p, r):
 		return conflict(reasonAwaitsRepair)
 	}
 	d.markInSync(c.Partition, c.Node)

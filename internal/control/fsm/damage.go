@@ -90,8 +90,8 @@ func (d *draft) demoteDamagedReplicas(i int) {
 
 const reasonAwaitsRepair = "the replica is damaged: wait for its repair"
 
-// awaitsRepair reports whether the learner r must be repaired before it may become in-sync.
-func awaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
+// AwaitsRepair reports whether the learner r must be repaired before it may become in-sync.
+func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Replica) bool {
 	return r.Damaged && hasIntactPrimary(t, p) && p.InSync() >= t.MinInSyncReplicas()
 }
 

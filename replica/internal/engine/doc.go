@@ -16,10 +16,13 @@
 //	send a snapshot          Effects.Snapshots      SnapshotSent; OfferSnapshot on the other node
 //	install a snapshot       Effects.Installs       SnapshotInstalled
 //	delete a replica         Effects.Drops          Dropped
+//	replace a damaged span   Effects.Patch          PatchDone
+//	look for damage          Effects.Verifications  SetDamage, then Verified
 //	change the in-sync set   Effects.Memberships    SetTopology
 //
 // The driver pulls the first three when it is ready for them. Work therefore forms batches under load,
 // and a slow disk or peer causes no queue. If log or storage work fails, the driver discards the engine.
+// Damaged data is not such a failure.
 //
 // # Overviews
 //
@@ -31,4 +34,6 @@
 //	retry receipts       receipts.go    expiry                   expiry.go
 //	read validation      write.go       watches                  watch.go
 //	advisory key locks   keylocks.go    splits                   topology.go
+//	damage               damage.go      repair                   repair.go
+//	checkpoints          checkpoint.go
 package engine

@@ -3,6 +3,7 @@ package engine
 import (
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/ring"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -77,6 +78,10 @@ type Effects struct {
 	LogReady, StorageReady bool
 	// Flush asks the driver to make all storage batches durable that it has reported as written.
 	Flush bool
+	// Patch replaces a damaged span, or is nil.
+	Patch *Patch
+	// Verifications are spans that the driver must read from disk to find their damage.
+	Verifications []kv.Span
 
 	Snapshots   []*OutgoingSnapshot
 	Installs    []*IncomingSnapshot
@@ -84,7 +89,7 @@ type Effects struct {
 	Memberships []MembershipChange
 	Notices     []Notice
 
-	// StateChanged means that TopologyVersion, Drained or Impairment may have a new result.
+	// StateChanged means that TopologyVersion, Drained, DamageReports or Impairment may have a new result.
 	StateChanged bool
 
 	// clientChanges counts the records in Completed toward maxClientChanges.
@@ -113,6 +118,7 @@ type Engine struct {
 
 	wal     walState
 	storage storageState
+	damage  damageState
 	peers   map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
@@ -167,12 +173,13 @@ type partition struct {
 	primary  *primary
 	follower followerRole
 	transfer transferState
+	repair   repairState
 
 	trimmed trimmedReceipts
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
 	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
 	applied appliedState
-	// applying is true while the storage batch in flight has entries of this partition.
+	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
 	// afterApply starts the install or the drop that waits for that batch.
 	afterApply func()
@@ -245,6 +252,7 @@ func (e *Engine) Tick() {
 		e.scheduleWork(p)
 	}
 	e.admitBlocked()
+	e.continueRepairs()
 	e.checkOwnHealth()
 	e.wakePeers()
 }

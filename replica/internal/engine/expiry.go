@@ -40,6 +40,8 @@ const (
 	maxSweepKeys = 1024
 	// minClockCheckpoint is the shortest interval at which an idle partition logs its clock.
 	minClockCheckpoint = time.Second
+	// sweepRetryInterval is the pause after a sweep has found damage.
+	sweepRetryInterval = time.Second
 )
 
 // expiry is the primary's state for expiring records. The zero value starts with a sweep.
@@ -51,6 +53,8 @@ type expiry struct {
 	running bool
 	// lastIndex is the last entry of a sweep. The next page waits until it is applied.
 	lastIndex uint64
+	// retryAt is the earliest time of the next page.
+	retryAt timestamp
 }
 
 // observe records a new deadline, where 0 means none.
@@ -166,7 +170,7 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 func (e *Engine) continueSweep(p *partition) {
 	primary := p.primary
 	expiry := &primary.expiry
-	isDue := expiry.sweep != nil || primary.isSweepDue()
+	isDue := (expiry.sweep != nil || primary.isSweepDue()) && e.uptime >= expiry.retryAt
 	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canPropose(p) {
 		return
 	}

@@ -125,7 +125,7 @@ func (e *Engine) isReplicationPaused(p *partition, m *member) bool {
 // promoteIfReady adds a learner to the in-sync set. It is the last step of a catch-up; see snapshot.go.
 func (e *Engine) promoteIfReady(p *partition, m *member) {
 	f := m.follower
-	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating {
+	if f.InSync || e.isEvicting(m) || f.State != replog.Replicating || e.awaitsRepair(p, m) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {

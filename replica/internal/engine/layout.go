@@ -78,6 +78,18 @@ func (l layout) span(partition int) kv.Span {
 	return kv.Span{Start: appendKeyPrefix(nil, first, 0), End: appendKeyPrefix(nil, last, kindEnd)}
 }
 
+// gaps returns the spans before, between and after the partitions. Their only key is layoutKey.
+func (l layout) gaps() []kv.Span {
+	var gaps []kv.Span
+	var start []byte
+	width := l.buckets / l.partitions
+	for first := 0; first < l.buckets; first += width {
+		gaps = append(gaps, kv.Span{Start: start, End: appendKeyPrefix(nil, first, 0)})
+		start = appendKeyPrefix(nil, first+width-1, kindEnd)
+	}
+	return append(gaps, kv.Span{Start: start, End: keySpan(layoutKey).End})
+}
+
 // stateKey returns the key of a partition's appliedState. It is inside the partition's span, so a
 // snapshot includes it.
 func (l layout) stateKey(partition int) []byte {
@@ -197,15 +209,25 @@ type appliedState struct {
 	// clock and revision are those of the last entry that is not an epoch mark.
 	clock    time.Duration
 	revision uint64
+	// replayUntil is set by a recovery from a checkpoint. Storage may then have the effects of later entries, up
+	// to this one. The encoding has it only until it is reached.
+	replayUntil replog.Position
 }
 
 func (s appliedState) encode() []byte {
 	b := replog.AppendPosition(nil, s.Position)
-	return wire.AppendUint(wire.AppendDuration(b, s.clock), s.revision)
+	b = wire.AppendUint(wire.AppendDuration(b, s.clock), s.revision)
+	if s.isReplaying() {
+		b = replog.AppendPosition(b, s.replayUntil)
+	}
+	return b
 }
 
 func decodeAppliedState(b []byte) (appliedState, error) {
 	d := wire.NewDecoder(b)
 	s := appliedState{Position: replog.DecodePosition(&d), clock: d.Duration(), revision: d.Uint()}
+	if d.More() {
+		s.replayUntil = replog.DecodePosition(&d)
+	}
 	return s, d.Finish()
 }

@@ -14,19 +14,24 @@ const maxPageBytes = 1 << 20
 // Lookup is a read of storage. The driver calls Run, and then LookupDone if Run has succeeded.
 type Lookup struct {
 	partition *partition
-	// primary is the role that started the lookup and whose overlay is pinned. It is nil for a stale read.
+	// primary is the role that started the lookup and whose overlay is pinned. It is nil for a stale read
+	// and for a copy.
 	primary *primary
 	// index is the applied index at the start.
 	index uint64
-	// op is nil for a sweep.
+	// op is nil for a sweep and for a copy.
 	op *Operation
 	// skipped means that no operation needs the result.
 	skipped bool
+	// damage is what Run has found, or nil. unusable means that the result may be incomplete or wrong.
+	damage   *kv.DamageError
+	unusable bool
 
-	// Exactly one of keys, scan and sweep is used.
+	// Exactly one of keys, scan, sweep and copy is used.
 	keys  keyLookup
 	scan  *scanLookup
 	sweep *sweepLookup
+	copy  *copyLookup
 }
 
 // keyLookup reads single records.
@@ -42,8 +47,17 @@ type keyLookup struct {
 }
 
 // Run reads storage. It may be called concurrently with the engine's methods.
-// An error means that storage has failed or is corrupt.
+// An error means that storage has failed. Damage is not an error: LookupDone handles it.
 func (l *Lookup) Run(store kv.Reader) error {
+	err := l.read(store)
+	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
+		l.damage = damage
+		return nil
+	}
+	return err
+}
+
+func (l *Lookup) read(store kv.Reader) error {
 	switch {
 	case l.skipped:
 		return nil
@@ -51,6 +65,8 @@ func (l *Lookup) Run(store kv.Reader) error {
 		return withIterator(store, l.scan.span, l.scan.run)
 	case l.sweep != nil:
 		return withIterator(store, l.sweep.span, l.sweep.run)
+	case l.copy != nil:
+		return withIterator(store, l.copy.span, l.copy.run)
 	case l.keys.withValues && len(l.keys.keys) > 1:
 		// One iterator makes the reads atomic.
 		return withIterator(store, l.keys.span, l.keys.runAtomically)
@@ -63,7 +79,7 @@ func (l *Lookup) Run(store kv.Reader) error {
 func (l *Lookup) SkipIfAbandoned() { l.skipped = l.op != nil && l.op.state == operationDone }
 
 // IsLong reports whether Run reads many keys. The driver should keep such lookups from delaying the others.
-func (l *Lookup) IsLong() bool { return l.scan != nil || l.sweep != nil }
+func (l *Lookup) IsLong() bool { return l.scan != nil || l.sweep != nil || l.copy != nil }
 
 func withIterator(store kv.Reader, span kv.Span, run func(kv.Iterator) error) error {
 	iterator, err := store.NewIterator(span)
@@ -122,7 +138,8 @@ func (l *keyLookup) run(get func(key []byte) ([]byte, bool, error)) error {
 func (e *Engine) startLookup(p *partition, l *Lookup) {
 	l.partition = p
 	l.index = p.applied.Index
-	if l.op == nil || l.op.Request.Op != protocol.OpGetStale {
+	l.unusable = e.isDiverged(p)
+	if l.copy == nil && (l.op == nil || l.op.Request.Op != protocol.OpGetStale) {
 		l.primary = p.primary
 		l.primary.overlay.pin(l.index)
 	}
@@ -138,6 +155,14 @@ func (e *Engine) LookupDone(l *Lookup) {
 	e.storage.lookups--
 	e.storage.lookupProgress = e.uptime
 	p, op := l.partition, l.op
+	if l.damage != nil {
+		e.ReportDamage(l.damage.Span)
+	}
+	l.unusable = l.unusable || l.damage != nil || e.isDiverged(p)
+	if l.copy != nil {
+		e.finishCopyLookup(p, l)
+		return
+	}
 	if l.primary == nil {
 		e.finishStaleRead(op, l)
 		return
@@ -146,6 +171,8 @@ func (e *Engine) LookupDone(l *Lookup) {
 		return // The end of the role has completed the operation.
 	}
 	switch {
+	case l.unusable:
+		e.finishDamagedLookup(l)
 	case op == nil:
 		e.finishSweepPage(p, l.sweep)
 	case op.state == operationDone:

@@ -120,6 +120,10 @@ func (e *Engine) startStaleRead(op *Operation) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}
+	if e.IsDamaged(p.index) || p.applied.isReplaying() {
+		e.failDamaged(op)
+		return
+	}
 	e.lookUpKeys(op)
 }
 
@@ -129,6 +133,8 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 	case op.state == operationDone:
 	case p.state == partitionDropping || op.Request.PartitionCount != len(e.partitions):
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" was removed")
+	case l.unusable:
+		e.failDamaged(op)
 	default:
 		e.completeRead(op, l, p.applied.clock)
 	}

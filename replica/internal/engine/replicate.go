@@ -15,6 +15,8 @@ const (
 	messageAppend       = iota + 1 // replog.Append
 	messageAck                     // replog.Ack
 	messageProbeRequest            // no body; the follower may have missed an Append
+	messageCopyRequest             // spanSet; see repair.go
+	messageCopy                    // spanCopy
 )
 
 // peer is this node's record of another node.
@@ -34,6 +36,9 @@ type peer struct {
 	lastAck timestamp
 	// pending are the partitions that may have a message for the node.
 	pending partitionQueue
+	// repairMessages wait for a packet. sentRepairLast means that the last packet had one.
+	repairMessages []repairMessage
+	sentRepairLast bool
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
 }
@@ -88,7 +93,7 @@ func (e *Engine) wakePeer(peer *peer) {
 // wakePeers sends the commit indexes that no other message has carried.
 func (e *Engine) wakePeers() {
 	for _, id := range e.peerOrder {
-		if peer := e.peers[id]; peer.pending.len() > 0 {
+		if peer := e.peers[id]; peer.pending.len() > 0 || len(peer.repairMessages) > 0 {
 			e.wakePeer(peer)
 		}
 	}
@@ -180,6 +185,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	}
 	start := len(b)
 	b = append(b, FormatVersion)
+	b = peer.appendRepairMessage(b)
 	for peer.pending.len() > 0 && len(b)-start <= e.config.quantumBytes() {
 		p := e.partition(peer.pending.pop())
 		switch {
@@ -249,12 +255,18 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		p := e.partition(d.Int())
 		var message replog.Append
 		var ack replog.Ack
+		var wanted spanSet
+		var piece *spanCopy
 		kind := d.Byte()
 		switch kind {
 		case messageAppend:
 			message = replog.DecodeAppend(&d)
 		case messageAck:
 			ack = replog.DecodeAck(&d)
+		case messageCopyRequest:
+			wanted = decodeSpanSet(&d)
+		case messageCopy:
+			piece = decodeSpanCopy(&d)
 		case messageProbeRequest:
 		default:
 			d.Fail()
@@ -267,6 +279,10 @@ func (e *Engine) Receive(node string, packet []byte) error {
 			e.handleAppend(p, node, &message)
 		case messageAck:
 			e.handleAck(p, node, &ack)
+		case messageCopyRequest:
+			e.handleCopyRequest(p, node, wanted)
+		case messageCopy:
+			e.handleCopy(p, node, piece)
 		case messageProbeRequest:
 			p.probe(node)
 		}

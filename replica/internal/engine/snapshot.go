@@ -62,7 +62,7 @@ type OutgoingSnapshot struct {
 }
 
 func (e *Engine) startSnapshot(p *partition, m *member) {
-	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot {
+	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot || e.needsRepair(p) {
 		return
 	}
 	m.snapshot = &OutgoingSnapshot{
@@ -161,6 +161,7 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.recoveredCommit = 0
 	p.trimmed = trimmedReceipts{}
 	p.replica.Restore(s.state.Position)
+	e.clearDamage(s.Span)
 	e.requestProbe(p, p.follower.primary)
 	e.scheduleWork(p)
 	e.applyAssignment(p.index)

@@ -16,6 +16,9 @@ type storageState struct {
 	// layoutBatch is a change of the layout that NextStorageBatch returns next, or nil.
 	layoutBatch *StorageBatch
 	inFlight    *StorageBatch
+	// patch is in flight, or nil. No patch starts before nextPatch.
+	patch     *Patch
+	nextPatch timestamp
 	// lookups is the number of lookups in flight. lookupProgress is when one last finished,
 	// or when the first one started.
 	lookups        int
@@ -166,12 +169,9 @@ func (e *Engine) StorageWritten() {
 	for _, a := range batch.applies {
 		p := e.partitions[a.index]
 		p.applied = a.state
-		p.applying = false
 		e.updateUsage(p)
-		if p.afterApply != nil {
-			p.afterApply()
-			p.afterApply = nil
-		}
+		p.finishApplying()
+		e.continueRepair(p)
 		if p.primary != nil {
 			e.handleApplied(p, a.entries)
 		}
@@ -197,6 +197,15 @@ func (p *partition) whenNotApplying(start func()) {
 		return
 	}
 	start()
+}
+
+// finishApplying starts the work that whenNotApplying has delayed.
+func (p *partition) finishApplying() {
+	p.applying = false
+	if p.afterApply != nil {
+		p.afterApply()
+		p.afterApply = nil
+	}
 }
 
 // trimLogs discards old applied entries when they exceed Config.RetainBytes. It trims the largest logs
@@ -247,6 +256,7 @@ func (e *Engine) startDrop(p *partition) {
 func (e *Engine) Dropped(drop Drop) {
 	e.setUsage(e.partitions[drop.Partition], usage{})
 	e.partitions[drop.Partition] = nil
+	e.clearDamage(drop.Span)
 	e.applyAssignment(drop.Partition)
 	e.resumeWaitingWork()
 }

@@ -96,7 +96,7 @@ func (e *Engine) Span(index int) (kv.Span, bool) {
 // that partition again, the primary does not have those entries and sends a snapshot.
 func (e *Engine) continueLayoutChange() {
 	writing := e.storage.layoutBatch != nil || (e.storage.inFlight != nil && e.storage.inFlight.Flush)
-	if e.nextTopology == nil || writing {
+	if e.nextTopology == nil || writing || e.storage.patch != nil {
 		return
 	}
 	ready := true
@@ -180,6 +180,9 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 		e.rememberConfirmed(previous, index)
 		e.applyAssignment(index)
 		e.reportUncleanFailover(previous, index)
+	}
+	if previous == nil {
+		e.verifyFlaggedReplicas()
 	}
 }
 

@@ -71,7 +71,7 @@ func (e *Engine) continueTransfer(p *partition) {
 
 	p.replica.CommitAll()
 	e.scheduleWork(p)
-	if p.applied.Index < p.lastIndex() {
+	if p.applied.Index < p.lastIndex() || e.needsRepair(p) {
 		return
 	}
 	p.transfer.snapshot = &OutgoingSnapshot{

@@ -218,7 +218,8 @@ func (e *Engine) flushIfReplayed() {
 
 // Recovery rebuilds an engine from the log and from storage. The zero value is ready to use.
 type Recovery struct {
-	logs map[int]*recoveredLog
+	logs       map[int]*recoveredLog
+	checkpoint map[string][]byte
 }
 
 type recoveredLog struct {
@@ -264,6 +265,7 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		wal:           walState{remaining: remaining},
 		trimThreshold: config.RetainBytes,
 	}
+	store = checkpointReader{Reader: store, engine: e, checkpoint: r.checkpoint}
 	encoded, found, err := store.Get(layoutKey)
 	if err != nil {
 		return nil, err
@@ -282,6 +284,7 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 			return nil, fmt.Errorf("recover %s: %w", topology.PartitionID(index), err)
 		}
 	}
+	e.markReplaying()
 	e.trimLogs()
 	e.flushIfReplayed()
 	return e, nil

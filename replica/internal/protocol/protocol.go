@@ -377,6 +377,9 @@ const (
 	StatusTooManyWatches
 	StatusTooManyBytes
 
+	// StatusDamaged means that the request needs keys of which no reachable replica has an intact copy.
+	StatusDamaged
+
 	statusCount
 )
 

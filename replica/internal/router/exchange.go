@@ -204,6 +204,8 @@ func (x *Exchange) handleResponse() Step {
 		} else if time.Since(x.refusedSince) >= refusalRetryTime {
 			next = StepGiveUp
 		}
+	case protocol.StatusDamaged:
+		next = StepGiveUp
 	case protocol.StatusForgotten:
 		x.markUnknown()
 		next = StepGiveUp

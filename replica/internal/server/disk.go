@@ -53,12 +53,18 @@ func (s *Server) writeStorage() {
 		batch := s.engine.NextStorageBatch()
 		s.unlock()
 		for batch != nil && s.ctx.Err() == nil {
+			if batch.Flush && !s.saveCheckpoint() {
+				return
+			}
 			if err := s.writeStorageBatch(batch); err != nil {
 				s.fail(fmt.Errorf("write the table storage: %w", err))
 				return
 			}
 			s.lock()
 			s.engine.StorageWritten()
+			if batch.Flush {
+				s.spawn(func() { s.saveCheckpoint() })
+			}
 			batch = s.engine.NextStorageBatch()
 			s.unlock()
 		}
@@ -77,8 +83,7 @@ func (s *Server) writeStorageBatch(batch *engine.StorageBatch) error {
 }
 
 func (s *Server) flush() {
-	if err := s.storage.Flush(s.ctx); err != nil {
-		s.fail(fmt.Errorf("flush the table storage: %w", err))
+	if !s.saveCheckpoint() {
 		return
 	}
 	s.lock()
@@ -87,13 +92,15 @@ func (s *Server) flush() {
 }
 
 func (s *Server) drop(drop engine.Drop) {
+	if !s.saveCheckpoint() {
+		return
+	}
 	if err := s.storage.Drop(s.ctx, drop.Span); err != nil {
 		s.fail(fmt.Errorf("delete the replica of %s: %w", topology.PartitionID(drop.Partition), err))
 		return
 	}
-	s.lock()
-	defer s.unlock()
-	s.engine.Dropped(drop)
+	s.Inspect(func(e *engine.Engine) { e.Dropped(drop) })
+	s.saveCheckpoint()
 }
 
 // lookupQueue holds the lookups that wait for a worker. Server.mu guards it.

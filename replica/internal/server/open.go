@@ -50,6 +50,7 @@ func Open(config Config) (*Server, error) {
 		storageReady:    make(chan struct{}, 1),
 		snapshotSlots:   make(chan struct{}, maxConcurrentSnapshots),
 		membershipSlots: make(chan struct{}, maxConcurrentMemberships),
+		checkpoints:     checkpointQueue{slot: make(chan struct{}, 1)},
 		shortLookups:    lookupQueue{ready: make(chan struct{}, 1), batchSize: shortLookupBatch},
 		longLookups:     lookupQueue{ready: make(chan struct{}, 1), batchSize: 1},
 		outgoing:        make(map[string]*link),
@@ -85,6 +86,7 @@ func (s *Server) open() (err error) {
 		}
 		engineConfig.SegmentBytes = s.log.SegmentBytes()
 		remaining = s.log.Remaining()
+		s.loadCheckpoint(&recovery)
 	}
 
 	storageConfig := s.config.Storage

@@ -30,7 +30,7 @@
 // A failover is only another topology. A request that arrives before its topology waits for up to topologyTimeout.
 // A broken connection may have lost packets, so both ends reset the peer in the engine, which probes the logs again.
 // An error of the log or of storage ends Run, which completes every operation. The node then stops, and its
-// partitions fail over.
+// partitions fail over. Damaged data does not end Run: the engine repairs it.
 package server
 
 import (
@@ -114,6 +114,7 @@ type Server struct {
 	stateChanged wakeup.Set
 	// snapshotSlots and membershipSlots are semaphores.
 	snapshotSlots, membershipSlots chan struct{}
+	checkpoints                    checkpointQueue
 
 	mu     sync.Mutex
 	engine *engine.Engine
@@ -178,6 +179,12 @@ func (s *Server) dispatch(effects *engine.Effects) {
 	}
 	if effects.Flush {
 		s.spawn(s.flush)
+	}
+	if patch := effects.Patch; patch != nil {
+		s.spawn(func() { s.patch(patch) })
+	}
+	for _, span := range effects.Verifications {
+		s.spawn(func() { s.verify(span) })
 	}
 	for _, lookup := range effects.Lookups {
 		s.queueFor(lookup).push(lookup)
@@ -287,6 +294,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.tasks.Go(s.writeStorage)
 	s.tasks.Go(s.followTopology)
 	s.tasks.Go(s.reportImpairments)
+	s.tasks.Go(s.reportDamage)
 	s.tasks.Go(s.reserveRevisions)
 	s.tasks.Go(func() { s.accept(s.replicationListener, s.receivePackets) })
 	s.tasks.Go(func() { s.accept(s.snapshotListener, s.receiveSnapshot) })
@@ -316,6 +324,7 @@ func (s *Server) tick() {
 	for {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
+		s.updateDamage()
 		started := time.Now()
 		s.engine.Tick()
 		if time.Since(started) > engine.TickInterval/2 {

@@ -208,6 +208,9 @@ func readKeys(conn net.Conn, snapshot *engine.IncomingSnapshot, file *storage.Sn
 }
 
 func (s *Server) install(snapshot *engine.IncomingSnapshot) {
+	if !s.saveCheckpoint() {
+		return
+	}
 	install := snapshot.Context.(*pendingInstall)
 	err := s.storage.Install(s.ctx, install.file)
 	for errors.Is(err, storage.ErrFull) && wakeup.Sleep(s.ctx, installRetryInterval) {
@@ -219,4 +222,5 @@ func (s *Server) install(snapshot *engine.IncomingSnapshot) {
 	}
 	s.Inspect(func(e *engine.Engine) { e.SnapshotInstalled(snapshot) })
 	close(install.done)
+	s.saveCheckpoint()
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -75,6 +76,9 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 	counts := make(map[int]int, len(spans))
 	for partition, span := range spans {
 		count, err := engine.CountKeys(s.server.Storage(), span, table, ctx.Err)
+		if errors.Is(err, kv.ErrDamaged) {
+			err = fmt.Errorf("%w: %w", tableerr.ErrDamaged, err)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: count the keys of table %q: %w", tableerr.ErrUnavailable, table, err)
 		}

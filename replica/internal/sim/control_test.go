@@ -181,6 +181,7 @@ func (p *process) report() {
 		p.reported = impairment
 		p.propose(fsm.ReportImpairment{Node: p.id, Incarnation: p.incarnation, Impairment: impairment})
 	}
+	p.reportDamage()
 	for i, assignment := range p.view.Partitions {
 		if assignment.NeedsPosition(p.id) {
 			p.reportPositions(i)
@@ -323,6 +324,10 @@ func (s *simulation) split() bool {
 // isHealthy reports whether all replicas are in-sync, and all nodes are well and know that.
 func (s *simulation) isHealthy() bool {
 	t := s.topology
+	hasRot := func(m *machine) bool { return len(m.rot) > 0 }
+	if slices.ContainsFunc(s.machines, hasRot) || slices.ContainsFunc(t.Partitions, (*topology.Partition).HasDamage) {
+		return false
+	}
 	for _, p := range t.Partitions {
 		if p.Primary == "" || p.Move != nil || p.InSync() != s.replicationFactor || p.InSync() != len(p.Replicas) {
 			return false

@@ -208,6 +208,9 @@ func (s *simulation) observeStorageBatch(m *machine, batch *engine.StorageBatch)
 		if partition != current {
 			current = partition
 			parent = h.entries[stored.within(s.span(partition, count)).appliedPosition()]
+			if known := h.entries[applied.Position]; m.rewound && known != nil && known.Index <= parent.Index {
+				parent = known.parent // The machine repeats the entries since its checkpoint.
+			}
 		}
 		if parent == nil || applied.Index != parent.Index+1 {
 			s.failf("%s applies %v to p%d, but not to its predecessor", m.id, applied.Position, partition)
@@ -439,7 +442,9 @@ func (s *simulation) checkRecovery(p *process) {
 		if last, head := p.engine.Position(i), s.histories[i].head; last.Compare(head.Position) < 0 {
 			s.failf("%s recovers p%d up to %v, but %v is committed", p.id, i, last, head.Position)
 		}
-		if count := p.store.current().partitionCount(); count == len(s.histories) {
+		stored := p.store.current()
+		count := stored.partitionCount()
+		if count == len(s.histories) && !stored.within(s.span(i, count)).isReplaying() {
 			s.checkReplica(p.machine, i)
 		}
 	}

@@ -104,6 +104,7 @@ func (p *process) obsoleteAcks(from string, packet []byte) (partitions []int) {
 	}
 	for d := wire.NewDecoder(packet[1:]); d.More(); {
 		partition, kind := d.Int(), d.Byte()
+		skipRepairMessage(&d, kind)
 		if kind == messageAppend {
 			replog.DecodeAppend(&d)
 		}
@@ -159,6 +160,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	}
 	receiver := s.machine(snapshot.Node).process
 	aborted := !p.engine.SnapshotWanted(snapshot) && s.chance(0.5)
+	aborted = aborted || p.findRot(snapshot.Span) != nil
 	if receiver == nil || p.links[receiver.index].cuts > 0 || aborted || s.chance(s.jitter) {
 		t.done()
 		return
@@ -197,11 +199,14 @@ func (p *process) install(snapshot *engine.IncomingSnapshot) {
 	s := p.sim
 	t := snapshot.Context.(*transfer)
 	p.afterDisk(p.writesStuck, s.delay(ms, 300*ms), func() {
+		p.saveCheckpoint()
 		p.store.replace(snapshot.Span, t.items)
+		p.clearRot(snapshot.Span)
 		s.observeSnapshot(p.machine, snapshot.Partition)
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {
 			p.engine.SnapshotInstalled(snapshot)
+			p.saveCheckpoint()
 			t.done()
 		})
 	})

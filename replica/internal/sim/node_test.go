@@ -28,6 +28,12 @@ type machine struct {
 	logStuck, writesStuck time.Duration        // the times until which the disk blocks
 	readsStuck            time.Duration
 	flushesStuck          time.Duration
+	rot                   []rot
+	// diverged means that a test has made the stored keys wrong.
+	diverged bool
+	// checkpoint is the last saved result of Engine.Checkpoint. rewound means that a recovery may have used one.
+	checkpoint []byte
+	rewound    bool
 
 	// links lead to the other machines. The machine cannot reach the control plane until isolatedUntil.
 	links         []link
@@ -70,6 +76,8 @@ type process struct {
 func (m *machine) format() {
 	m.store = store{images: []image{nil}}
 	m.older = nil
+	m.rot = nil
+	m.checkpoint = nil
 	m.current = nil
 	m.remaining = m.sim.segmentBytes
 }
@@ -92,12 +100,13 @@ func (m *machine) boot() {
 	for _, batch := range slices.Concat(m.older, m.current) {
 		p.must(recovery.Replay(batch))
 	}
+	p.loadCheckpoint(&recovery)
 	config := engine.Config{
 		NodeID: m.id, HasLease: p.hasLease, Volatile: s.volatile, SlowThreshold: 20 * ms,
 		SegmentBytes: s.segmentBytes, RetainBytes: s.retainBytes, QueueBytes: s.queueBytes,
 	}
 	var err error
-	p.engine, err = recovery.Finish(config, m.store.current(), m.remaining)
+	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)
 	p.must(err)
 	p.recoveredBytes = p.engine.Status().UnappliedBytes
 	m.process = p
@@ -184,6 +193,7 @@ func (p *process) tick() {
 	p.after(engine.TickInterval, p.tick)
 	p.sim.checkWaitingOperations(p)
 	p.sim.checkProgress(p)
+	p.updateDamage()
 	p.engine.Tick()
 	p.contactControl()
 }
@@ -217,10 +227,12 @@ func (p *process) startEffects() {
 		p.afterDisk(max(p.writesStuck, p.flushesStuck), s.delay(2*ms, 500*ms), func() {
 			s.logf("%s has flushed", p.id)
 			p.store.flush(batches)
+			p.saveCheckpoint()
 			p.engine.Flushed()
 		})
 	}
 	p.startReplicaWork(&effects)
+	p.startRepairWork(&effects)
 }
 
 func (p *process) startReplicaWork(effects *engine.Effects) {
@@ -234,8 +246,13 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 	for _, drop := range effects.Drops {
 		p.afterDisk(p.writesStuck, s.delay(ms, 500*ms), func() {
 			s.logf("%s drops p%d", p.id, drop.Partition)
+			p.saveCheckpoint()
 			p.store.replace(drop.Span, nil)
-			p.after(s.delay(ms, 100*ms), func() { p.engine.Dropped(drop) })
+			p.clearRot(drop.Span)
+			p.after(s.delay(ms, 100*ms), func() {
+				p.engine.Dropped(drop)
+				p.saveCheckpoint()
+			})
 			p.crashSometimes()
 		})
 	}
@@ -265,7 +282,7 @@ func (p *process) runLookup(lookup *engine.Lookup) {
 	p.lookups++
 	run := func() {
 		reader := freshReader{images: []image{first, p.store.current()}[s.random.IntN(2):]}
-		p.must(lookup.Run(&reader))
+		p.must(lookup.Run(rottenReader{&reader, p}))
 		p.after(s.delay(20*us, 100*ms), func() {
 			p.lookups--
 			p.engine.LookupDone(lookup)
@@ -318,6 +335,9 @@ func (p *process) writeStorage() {
 		return
 	}
 	p.afterDisk(p.writesStuck, s.delay(30*us, 60*ms), func() {
+		if batch.Flush {
+			p.saveCheckpoint()
+		}
 		s.observeStorageBatch(p.machine, batch)
 		w := writer{slices.Clone(p.store.current())}
 		p.must(batch.WriteTo(&w))
@@ -332,6 +352,9 @@ func (p *process) writeStorage() {
 				p.store.flush(p.store.written())
 			}
 			p.engine.StorageWritten()
+			if batch.Flush {
+				p.saveCheckpoint()
+			}
 			if !batch.Flush && p.acknowledgedBatches%8 == 0 {
 				s.checkMemory(p)
 			}

@@ -57,7 +57,9 @@ type simulation struct {
 	stopping bool
 	// aimedCrashes is the probability of a crash right after a rotation, an install, a drop or a split.
 	aimedCrashes float64
-	notices      []notice
+	// withCheckpoints makes the nodes save checkpoints. Their flushes would hide faults from the other histories.
+	withCheckpoints bool
+	notices         []notice
 	// snapshots counts the snapshots that were sent.
 	snapshots int
 }

@@ -116,7 +116,7 @@ var failureNames = [failureCount]string{
 
 func failureOf(status protocol.Status) failure {
 	switch status {
-	case protocol.StatusUnknown, protocol.StatusNoLease, protocol.StatusForgotten:
+	case protocol.StatusUnknown, protocol.StatusNoLease, protocol.StatusForgotten, protocol.StatusDamaged:
 		return failureUnavailable
 	case protocol.StatusOverloaded, protocol.StatusTooManyWatches, protocol.StatusTooManyBytes:
 		return failureOverloaded

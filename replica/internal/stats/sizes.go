@@ -3,6 +3,7 @@ package stats
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -155,6 +156,9 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 		current.tables = make(map[string]engine.Size)
 		for _, table := range r.counters.declared {
 			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.Name)
+			if errors.Is(err, kv.ErrDamaged) {
+				continue // The other tables and partitions still get their estimates.
+			}
 			if err != nil {
 				return minSizeAge // The storage is closed or has failed, so the node is stopping.
 			}

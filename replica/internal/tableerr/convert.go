@@ -15,6 +15,7 @@ var statusErrors = map[protocol.Status]error{
 	protocol.StatusOverloaded:             ErrOverloaded,
 	protocol.StatusTooFewReplicas:         ErrTooFewReplicas,
 	protocol.StatusFull:                   ErrFull,
+	protocol.StatusDamaged:                ErrDamaged,
 	protocol.StatusConflict:               ErrConflict,
 	protocol.StatusConditionFailed:        ErrConditionFailed,
 	protocol.StatusCompacted:              ErrCompacted,

@@ -43,6 +43,7 @@ const (
 	ErrAlreadyApplied  = Error("replica: the call has already taken effect, and its result was not kept")
 	ErrTooFewReplicas  = Error("replica: too few in-sync replicas")
 	ErrFull            = Error("replica: the storage is full")
+	ErrDamaged         = Error("replica: the stored data is damaged")
 	ErrOverloaded      = Error("replica: the primary is overloaded")
 	ErrTooManyBytes    = Error("replica: too many bytes in flight")
 	ErrCrossPartition  = Error("replica: the key is outside the transaction's hash tag")

@@ -19,6 +19,7 @@ var httpErrors = []struct {
 }{
 	{tableerr.ErrUnknown, http.StatusGatewayTimeout, "unknown_outcome"},
 	{tableerr.ErrFull, http.StatusInsufficientStorage, "full"},
+	{tableerr.ErrDamaged, http.StatusInternalServerError, "damaged"},
 	{tableerr.ErrOverloaded, http.StatusTooManyRequests, "overloaded"},
 	{tableerr.ErrTooManyWatches, http.StatusTooManyRequests, "overloaded"},
 	{tableerr.ErrTooManyBytes, http.StatusTooManyRequests, "overloaded"},

@@ -1,0 +1,129 @@
+package engine
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+// spanCopy is the content of a span on another replica. An empty span means that the replica cannot help.
+type spanCopy struct {
+	span kv.Span
+	// The content is that of one position from earliest to latest. The source does not read its appliedState to find
+	// out which, because that key may be damaged.
+	earliest, latest replog.Position
+	// items are length-prefixed keys and values.
+	items []byte
+}
+
+func appendSpan(b []byte, span kv.Span) []byte {
+	return wire.AppendBytes(wire.AppendBytes(b, span.Start), span.End)
+}
+
+func decodeSpan(d *wire.Decoder) kv.Span {
+	return kv.Span{Start: bytes.Clone(d.Bytes()), End: bytes.Clone(d.Bytes())}
+}
+
+func (s spanSet) appendTo(b []byte) []byte {
+	b = wire.AppendInt(b, len(s))
+	for _, span := range s {
+		b = appendSpan(b, span)
+	}
+	return b
+}
+
+func decodeSpanSet(d *wire.Decoder) spanSet {
+	var spans []kv.Span
+	for range d.Count(2) {
+		spans = append(spans, decodeSpan(d))
+	}
+	return newSpanSet(spans...)
+}
+
+func (c *spanCopy) appendTo(b []byte) []byte {
+	b = appendSpan(b, c.span)
+	b = replog.AppendPosition(replog.AppendPosition(b, c.earliest), c.latest)
+	return wire.AppendBytes(b, c.items)
+}
+
+func decodeSpanCopy(d *wire.Decoder) *spanCopy {
+	c := &spanCopy{span: decodeSpan(d), earliest: replog.DecodePosition(d), latest: replog.DecodePosition(d)}
+	c.items = bytes.Clone(d.Bytes())
+	return c
+}
+
+// copyLookup reads a span for another replica. It shortens the span after maxBytes.
+type copyLookup struct {
+	spanCopy
+	node     string
+	maxBytes int
+}
+
+func (l *copyLookup) run(iterator kv.Iterator) error {
+	for valid := iterator.SeekGE(l.span.Start); valid; valid = iterator.Next() {
+		key := iterator.Key()
+		if len(l.items) >= l.maxBytes {
+			l.span.End = bytes.Clone(key)
+			break
+		}
+		if isState := len(key) == keyPrefixBytes && key[ordinalBytes] == kindState; !isState {
+			l.items = wire.AppendBytes(wire.AppendBytes(l.items, key), iterator.Value())
+		}
+	}
+	return nil
+}
+
+// Patch asks the driver to make all written storage batches durable, and then to replace Span atomically and durably
+// by the keys of Each. The driver calls PatchDone afterwards, whatever the outcome.
+type Patch struct {
+	Span kv.Span
+
+	// partition is nil if the span belongs to no replica. state is the partition's appliedState.
+	partition *partition
+	state     appliedState
+	layout    layout
+	// items are those of a spanCopy, and entries bring them to the position of state.
+	items   []byte
+	entries []replog.Entry
+}
+
+// Each calls add for the keys of the patch in ascending order. It may be called concurrently with the engine's
+// methods. It returns the first error of add, or wire.ErrMalformed.
+func (patch *Patch) Each(add func(key, value []byte) error) error {
+	content := make(mapWriter)
+	d := wire.NewDecoder(patch.items)
+	for d.More() {
+		content.Set(d.Bytes(), d.Bytes())
+	}
+	if err := d.Finish(); err != nil {
+		return err
+	}
+	for _, entry := range patch.entries {
+		if err := applyEntry(content, patch.Span, entry.Data); err != nil {
+			return err
+		}
+	}
+	content.Set(layoutKey, patch.layout.encode())
+	if patch.partition != nil {
+		content.Set(patch.layout.stateKey(patch.partition.index), patch.state.encode())
+	}
+	for _, key := range slices.Sorted(maps.Keys(content)) {
+		if !patch.Span.Contains([]byte(key)) {
+			continue
+		}
+		if err := add([]byte(key), content[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mapWriter is a kv.Writer in memory.
+type mapWriter map[string][]byte
+
+func (w mapWriter) Set(key, value []byte) { w[string(key)] = bytes.Clone(value) }
+func (w mapWriter) Delete(key []byte)     { delete(w, string(key)) }

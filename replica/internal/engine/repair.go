@@ -1,0 +1,276 @@
+package engine
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+// Repair
+//
+// A snapshot needs a source that is intact everywhere, and there may be none. A damaged replica therefore replaces
+// only its damaged spans, one piece at a time. Any replica can be the source, whatever the roles of the two:
+//
+//  1. requestCopy sends the damaged spans to one other replica after the other.
+//  2. The source responds with the first piece that it can read, and with its position in the log.
+//  3. The replica waits until it has applied that position. It then applies its later entries to the piece, and
+//     has the driver install the result as a Patch. It applies no entries during the install.
+//
+// Invariants:
+//
+//   - A patch is the exact content of its span at the replica's applied position. Two logs that share a position
+//     share all earlier entries, so this holds for a response of any age, epoch or session. A crash therefore leaves
+//     a consistent replica at any time.
+//   - A repair deletes nothing in advance, and changes no key outside the damaged spans.
+//
+// A source that is behind the replica's retained log cannot help until it has caught up.
+
+const (
+	// copyTimeout is how long a replica waits for a response, and then for the position of that response.
+	copyTimeout = 2 * time.Second
+	// The pause after a round in which no source has helped doubles from TickInterval, at most maxRepairDoublings times.
+	maxRepairDoublings = 6
+	// conclusiveRounds is the number of failed rounds after which reads get StatusDamaged. One is not enough,
+	// because a source may find its own damage only when it reads the piece.
+	conclusiveRounds = 3
+	// patchRetryInterval is the pause after storage has refused a patch.
+	patchRetryInterval = time.Second
+	// maxRepairs is the number of replicas that may wait for a piece or hold one. It limits the memory for pieces.
+	maxRepairs = 16
+	// maxRequestedSpans limits the size of a request.
+	maxRequestedSpans = 256
+)
+
+// repairState is the progress of one replica's repair.
+type repairState struct {
+	// source is the node that was asked for a piece, or "". piece is a response that waits for its install, or nil.
+	source string
+	piece  *spanCopy
+	// deadline ends the wait for either. Otherwise it is the earliest time of the next request.
+	deadline timestamp
+	// nextSource is an index into repairSources.
+	nextSource int
+	// failedRounds counts how often all sources have failed since the last progress.
+	failedRounds int
+}
+
+func (r *repairState) isWaiting() bool { return r.source != "" || r.piece != nil }
+
+func (r *repairState) resetBackoff() {
+	r.failedRounds = 0
+	if !r.isWaiting() {
+		r.deadline = 0
+	}
+}
+
+// repairMessage is an encoded message that waits for the next packet to a peer.
+type repairMessage struct {
+	partition int
+	kind      byte
+	body      []byte
+}
+
+// continueRepairs advances all repairs of the node.
+func (e *Engine) continueRepairs() {
+	waiting := 0
+	var due []*partition
+	for _, p := range e.partitions {
+		if p == nil {
+			continue
+		}
+		e.continueRepair(p)
+		if p.repair.isWaiting() {
+			waiting++
+		} else if e.isCopyDue(p) {
+			due = append(due, p)
+		}
+	}
+	for _, p := range due[:min(len(due), max(maxRepairs-waiting, 0))] {
+		e.requestCopy(p)
+	}
+	e.clearUnassignedDamage()
+}
+
+// continueRepair installs the replica's next patch if that is possible, and gives up on a source that has not helped.
+func (e *Engine) continueRepair(p *partition) {
+	repair := &p.repair
+	piece := repair.piece
+	canInstall := e.canPatch() && p.state == partitionActive && !p.applying
+	switch {
+	case piece == nil || p.applied.Index < piece.latest.Index:
+		if repair.isWaiting() && e.uptime >= repair.deadline {
+			e.skipSource(p)
+		}
+	case !p.log().Has(piece.earliest) || !p.log().Has(piece.latest) || !e.damagedSpans(p).covers(piece.span):
+		e.skipSource(p)
+	case canInstall:
+		*repair = repairState{nextSource: repair.nextSource}
+		entries := p.log().Entries(piece.earliest.Index, p.applied.Index, math.MaxInt)
+		e.startPatch(&Patch{Span: piece.span, partition: p, items: piece.items, entries: entries})
+	}
+}
+
+// isCopyDue reports whether a replica should request a piece. It waits for its flag in the topology, so that
+// operators learn of all damage.
+func (e *Engine) isCopyDue(p *partition) bool {
+	if !e.needsRepair(p) || p.state != partitionActive || p.applied.isReplaying() || e.uptime < p.repair.deadline {
+		return false
+	}
+	own := e.ownReplica(p.index)
+	isInstalling := e.storage.patch != nil && e.storage.patch.partition == p
+	return own != nil && own.Damaged && !isInstalling
+}
+
+// repairSources returns the other active nodes that have a replica of a partition.
+func (e *Engine) repairSources(p *partition) []string {
+	var nodes []string
+	for _, r := range e.topology.Partitions[p.index].Replicas {
+		if r.Node != e.config.NodeID && e.topology.Active(r.Node) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+// requestCopy asks the next source for a piece. After the last source, it backs off.
+func (e *Engine) requestCopy(p *partition) {
+	repair := &p.repair
+	sources := e.repairSources(p)
+	if repair.nextSource >= len(sources) {
+		repair.nextSource = 0
+		repair.deadline = e.uptime + TickInterval<<min(repair.failedRounds, maxRepairDoublings)
+		repair.failedRounds++
+		return
+	}
+	repair.source = sources[repair.nextSource]
+	repair.deadline = e.uptime + copyTimeout
+	spans := e.damagedSpans(p)
+	// Each round starts at another span, so that lost spans do not hide the others.
+	batches := slices.Collect(slices.Chunk(spans, maxRequestedSpans))
+	body := batches[repair.failedRounds%len(batches)].appendTo(nil)
+	e.sendRepairMessage(repair.source, repairMessage{partition: p.index, kind: messageCopyRequest, body: body})
+}
+
+func (e *Engine) skipSource(p *partition) {
+	p.repair = repairState{nextSource: p.repair.nextSource + 1, failedRounds: p.repair.failedRounds}
+}
+
+// sendRepairMessage queues a message. It replaces an unsent one of the same kind and partition.
+func (e *Engine) sendRepairMessage(node string, message repairMessage) {
+	peer := e.peer(node)
+	peer.repairMessages = slices.DeleteFunc(peer.repairMessages, func(old repairMessage) bool {
+		return old.partition == message.partition && old.kind == message.kind
+	})
+	peer.repairMessages = append(peer.repairMessages, message)
+	e.wakePeer(peer)
+}
+
+// appendRepairMessage appends the oldest queued message to b. A piece can fill a packet, so it alternates with the
+// entries that commits wait for.
+func (peer *peer) appendRepairMessage(b []byte) []byte {
+	yields := peer.sentRepairLast && peer.pending.len() > 0
+	peer.sentRepairLast = len(peer.repairMessages) > 0 && !yields
+	if !peer.sentRepairLast {
+		return b
+	}
+	message := peer.repairMessages[0]
+	peer.repairMessages = slices.Delete(peer.repairMessages, 0, 1)
+	b = append(wire.AppendInt(b, message.partition), message.kind)
+	return append(b, message.body...)
+}
+
+// handleCopyRequest starts to read the first piece of the wanted spans that is not known to be damaged.
+func (e *Engine) handleCopyRequest(p *partition, node string, wanted spanSet) {
+	readable := wanted.within(e.layout.span(p.index)).without(e.damagedSpans(p)...)
+	if len(readable) == 0 || p.applied.isReplaying() {
+		e.sendCopy(p, node, &spanCopy{})
+		return
+	}
+	piece := spanCopy{span: readable[0], earliest: p.applied.Position}
+	e.startLookup(p, &Lookup{copy: &copyLookup{spanCopy: piece, node: node, maxBytes: e.config.quantumBytes()}})
+}
+
+func (e *Engine) finishCopyLookup(p *partition, l *Lookup) {
+	piece := &l.copy.spanCopy
+	// The lookup may have seen a drop, a snapshot, or the entries of another child of a split.
+	wasReplaced := p.state != partitionActive || !p.log().Has(piece.earliest)
+	wasSplit := !spanSet{e.layout.span(p.index)}.covers(piece.span)
+	if len(e.damagedSpans(p).within(piece.span)) > 0 || l.damage != nil || wasReplaced || wasSplit {
+		e.sendCopy(p, l.copy.node, &spanCopy{})
+		return
+	}
+	piece.latest = p.log().At(p.applicableIndex())
+	e.sendCopy(p, l.copy.node, piece)
+}
+
+func (e *Engine) sendCopy(p *partition, node string, piece *spanCopy) {
+	e.sendRepairMessage(node, repairMessage{partition: p.index, kind: messageCopy, body: piece.appendTo(nil)})
+}
+
+// handleCopy handles a source's response. It accepts a piece after its timeout too, because the link may be slow.
+func (e *Engine) handleCopy(p *partition, node string, piece *spanCopy) {
+	switch {
+	case p.repair.piece != nil:
+	case !isEmptySpan(piece.span):
+		p.repair.piece = piece
+		p.repair.deadline = e.uptime + copyTimeout
+		e.continueRepair(p)
+	case node == p.repair.source:
+		e.skipSource(p)
+	}
+}
+
+// clearUnassignedDamage replaces the unreadable spans that belong to no replica, because they block compactions.
+func (e *Engine) clearUnassignedDamage() {
+	if len(e.damage.unreadable) == 0 || !e.canPatch() {
+		return
+	}
+	for index, p := range e.partitions {
+		if p == nil && len(e.damage.unreadable.within(e.layout.span(index))) > 0 {
+			// A new replica of the partition waits for the drop.
+			e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
+			e.startDrop(e.partitions[index])
+		}
+	}
+	for _, gap := range e.layout.gaps() {
+		if damaged := e.damage.unreadable.within(gap); len(damaged) > 0 {
+			e.startPatch(&Patch{Span: damaged[0]})
+			return
+		}
+	}
+}
+
+// canPatch reports whether a patch may start. Only one is in flight, and none during a change of the layout.
+func (e *Engine) canPatch() bool {
+	return e.storage.patch == nil && e.topology != nil && e.nextTopology == nil && e.uptime >= e.storage.nextPatch
+}
+
+func (e *Engine) startPatch(patch *Patch) {
+	patch.layout = e.layout
+	if p := patch.partition; p != nil {
+		p.applying = true
+		patch.state = p.applied
+	}
+	e.storage.patch = patch
+	e.effects.Patch = patch
+}
+
+// PatchDone reports the outcome of Effects.Patch. If the patch is not installed, its span must be unchanged.
+func (e *Engine) PatchDone(installed bool) {
+	patch := e.storage.patch
+	e.storage.patch = nil
+	if installed {
+		e.clearDamage(patch.Span)
+	} else {
+		e.storage.nextPatch = e.uptime + patchRetryInterval
+	}
+	if p := patch.partition; p != nil {
+		p.finishApplying()
+		e.scheduleWork(p)
+	}
+	e.resumeWaitingWork()
+	e.continueRepairs()
+}

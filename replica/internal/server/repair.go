@@ -1,0 +1,82 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+// updateDamage tells the engine which spans storage cannot read. The caller holds the mutex.
+func (s *Server) updateDamage() {
+	var spans []kv.Span
+	for _, damage := range s.storage.Damage() {
+		spans = append(spans, damage.Span)
+	}
+	s.engine.SetDamage(spans)
+}
+
+// verify reads a span from disk, so that storage finds its damage.
+func (s *Server) verify(span kv.Span) {
+	if !acquire(s.ctx, s.snapshotSlots) {
+		return
+	}
+	defer func() { <-s.snapshotSlots }()
+	if err := s.storage.Verify(s.ctx, span, nil); err != nil && !errors.Is(err, kv.ErrDamaged) {
+		s.fail(fmt.Errorf("verify the table storage: %w", err))
+		return
+	}
+	s.lock()
+	defer s.unlock()
+	s.updateDamage()
+	s.engine.Verified(span)
+}
+
+func (s *Server) patch(patch *engine.Patch) {
+	err := s.installPatch(patch)
+	if err != nil && s.ctx.Err() == nil {
+		s.logger.Warn("replacing damaged table data failed", "error", err)
+	}
+	s.lock()
+	defer s.unlock()
+	s.engine.PatchDone(err == nil)
+	s.updateDamage()
+}
+
+func (s *Server) installPatch(patch *engine.Patch) error {
+	file, err := s.storage.NewSnapshotFile(patch.Span)
+	if err != nil {
+		return err
+	}
+	defer file.Discard()
+	if err := patch.Each(file.Add); err != nil {
+		return err
+	}
+	if err := file.Finish(); err != nil {
+		return err
+	}
+	return s.storage.Install(s.ctx, file)
+}
+
+// reportDamage keeps the flags of this node's replicas in the topology equal to the engine's IsDamaged.
+func (s *Server) reportDamage() {
+	var reports map[int]bool
+	differs := func() bool {
+		reports = s.engine.DamageReports()
+		return len(reports) > 0 && s.topology.Active(s.config.Host.ID())
+	}
+	for s.await(s.ctx, differs) == nil {
+		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
+		err := s.config.Host.ReportDamage(ctx, reports)
+		cancel()
+		if err != nil && s.ctx.Err() == nil {
+			s.logger.Warn("reporting damaged replicas failed", "error", err)
+		}
+		if !wakeup.Sleep(s.ctx, proposalInterval) {
+			return
+		}
+	}
+}

@@ -1,0 +1,240 @@
+package sim
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// rot is a span that a machine cannot read. The store keeps the keys, so that the checks know the right content.
+type rot struct {
+	kv.Span
+	// foundBy is the last process whose read has failed.
+	foundBy *process
+}
+
+var allKeys = kv.Span{End: []byte{0xff, 0xff, 0xff, 0xff}}
+
+func overlap(a, b kv.Span) bool {
+	return bytes.Compare(a.Start, b.End) < 0 && bytes.Compare(b.Start, a.End) < 0
+}
+
+func spanOfKey(key []byte) kv.Span { return kv.Span{Start: key, End: append(bytes.Clone(key), 0)} }
+
+func (m *machine) addRot(span kv.Span) {
+	m.sim.logf("%s cannot read %x", m.id, span)
+	m.rot = append(m.rot, rot{Span: span})
+}
+
+func (m *machine) hasRot(span kv.Span) bool {
+	return slices.ContainsFunc(m.rot, func(r rot) bool { return overlap(r.Span, span) })
+}
+
+func (m *machine) clearRot(span kv.Span) {
+	var rest []rot
+	for _, r := range m.rot {
+		if !overlap(r.Span, span) {
+			rest = append(rest, r)
+			continue
+		}
+		for _, part := range []kv.Span{{Start: r.Start, End: span.Start}, {Start: span.End, End: r.End}} {
+			if bytes.Compare(part.Start, part.End) < 0 {
+				rest = append(rest, rot{Span: part, foundBy: r.foundBy})
+			}
+		}
+	}
+	m.rot = rest
+}
+
+// findRot returns the error of a read that passes over a span.
+func (p *process) findRot(span kv.Span) (err error) {
+	for i, r := range p.rot {
+		if overlap(r.Span, span) {
+			p.rot[i].foundBy = p
+			err = &kv.DamageError{Span: r.Span, Err: errors.New("checksum mismatch")}
+		}
+	}
+	return err
+}
+
+// compact finds all rot of a running machine.
+func (m *machine) compact() {
+	if m.process != nil {
+		_ = m.process.findRot(allKeys) // The next tick reports it.
+	}
+}
+
+func (p *process) updateDamage() {
+	var spans []kv.Span
+	for _, r := range p.rot {
+		if r.foundBy == p {
+			spans = append(spans, r.Span)
+		}
+	}
+	p.engine.SetDamage(spans)
+}
+
+// rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error gives a wrong result.
+type rottenReader struct {
+	kv.Reader
+	process *process
+}
+
+func (r rottenReader) Get(key []byte) ([]byte, bool, error) {
+	if err := r.process.findRot(spanOfKey(key)); err != nil {
+		return nil, false, err
+	}
+	return r.Reader.Get(key)
+}
+
+func (r rottenReader) NewIterator(span kv.Span) (kv.Iterator, error) {
+	inner, err := r.Reader.NewIterator(span)
+	if len(r.process.rot) == 0 {
+		return inner, err
+	}
+	return &rottenIterator{Iterator: inner, process: r.process, end: span.End}, err
+}
+
+type rottenIterator struct {
+	kv.Iterator
+	process *process
+	end     []byte
+	err     error
+}
+
+func (it *rottenIterator) SeekGE(key []byte) bool {
+	passed := kv.Span{Start: bytes.Clone(key), End: it.end}
+	valid := it.Iterator.SeekGE(key)
+	if valid {
+		passed.End = spanOfKey(it.Key()).End
+	}
+	if it.err == nil {
+		it.err = it.process.findRot(passed)
+	}
+	return valid && it.err == nil
+}
+
+func (it *rottenIterator) Next() bool   { return it.SeekGE(spanOfKey(it.Key()).End) }
+func (it *rottenIterator) Close() error { return errors.Join(it.err, it.Iterator.Close()) }
+
+func (p *process) saveCheckpoint() {
+	if p.sim.withCheckpoints {
+		p.checkpoint = p.engine.Checkpoint()
+		p.store.flush(p.acknowledgedBatches)
+	}
+}
+
+// loadCheckpoint prepares a recovery. A store cannot be opened if a key that recovery needs is damaged and is not in
+// the checkpoint. That is outside the engine, so loadCheckpoint lifts such rot.
+func (p *process) loadCheckpoint(recovery *engine.Recovery) {
+	if p.checkpoint == nil || len(p.rot) == 0 {
+		return
+	}
+	p.must(recovery.SetCheckpoint(p.checkpoint))
+	p.rewound = true
+	fields := 0
+	for d := wire.NewDecoder(p.checkpoint[1:]); d.More(); d.Bytes() {
+		fields++
+	}
+	if fields/2 <= p.store.current().partitionCount() {
+		p.clearRot(allKeys)
+	}
+}
+
+func (p *process) startRepairWork(effects *engine.Effects) {
+	s := p.sim
+	for _, span := range effects.Verifications {
+		p.afterDisk(p.readsStuck, s.delay(ms, 300*ms), func() {
+			_ = p.findRot(span) // updateDamage reports it.
+			p.updateDamage()
+			p.engine.Verified(span)
+		})
+	}
+	if patch := effects.Patch; patch != nil {
+		p.afterDisk(p.writesStuck, s.delay(ms, 300*ms), func() { p.installPatch(patch) })
+	}
+}
+
+func (p *process) installPatch(patch *engine.Patch) {
+	s := p.sim
+	if p.diskFull {
+		p.engine.PatchDone(false)
+		return
+	}
+	var content writer
+	p.must(patch.Each(func(key, value []byte) error {
+		content.Set(key, value)
+		return nil
+	}))
+	s.logf("%s patches %x with %d keys", p.id, patch.Span, len(content.image))
+	p.checkPatch(patch.Span, content.image)
+	p.store.flush(p.acknowledgedBatches)
+	p.store.replace(patch.Span, content.image)
+	p.clearRot(patch.Span)
+	p.crashSometimes()
+	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
+}
+
+// checkPatch verifies that a patch has exactly the keys that the machine would have without damage. It can then
+// destroy no copy of any key.
+func (p *process) checkPatch(span kv.Span, content image) {
+	want := p.store.current().within(span)
+	isState := func(it *item) bool { return it.key[2] == kindState }
+	equal := func(a, b *item) bool { return bytes.Equal(a.key, b.key) && bytes.Equal(a.value, b.value) }
+	sameKeys := slices.EqualFunc(
+		slices.DeleteFunc(slices.Clone(content), isState), slices.DeleteFunc(slices.Clone(want), isState), equal)
+	if !p.diverged && (!sameKeys || content.appliedPosition() != want.appliedPosition()) {
+		p.sim.failf("%s replaces %x by other content than it had before the damage", p.id, span)
+	}
+}
+
+func (p *process) reportDamage() {
+	reports := p.engine.DamageReports()
+	if len(reports) == 0 {
+		return
+	}
+	p.reportDue = true
+	if p.sim.now >= p.commandAt {
+		p.propose(fsm.ReportDamage{Node: p.id, Incarnation: p.incarnation, Damaged: reports})
+	}
+}
+
+// rotBucket damages some keys of one bucket. A compaction finds them after the delay.
+func (s *simulation) rotBucket(m *machine, delay time.Duration) {
+	stored := m.store.current()
+	if len(stored) < 2 {
+		return
+	}
+	key := pick(s, stored[:len(stored)-1]...).key
+	span := kv.Span{Start: []byte{key[0], key[1], 0}, End: []byte{key[0], key[1] + 1, 0}}
+	if s.chance(0.5) {
+		span = spanOfKey(key)
+	}
+	m.addRot(span)
+	s.after(delay, m.compact)
+}
+
+// liftHopelessRot ends the rot of the keys that no in-sync replica can read. The cluster must repair all other rot.
+func (s *simulation) liftHopelessRot() {
+	for _, m := range s.machines {
+		m.compact()
+		for _, r := range m.rot {
+			for i, assignment := range s.topology.Partitions {
+				canRead := func(replica topology.Replica) bool {
+					return replica.State == topology.ReplicaInSync && !s.machine(replica.Node).hasRot(r.Span)
+				}
+				isPrimary := assignment.Primary == m.id && s.span(i, len(s.histories)).Contains(r.Start)
+				if isPrimary && !slices.ContainsFunc(assignment.Replicas, canRead) {
+					m.clearRot(r.Span)
+				}
+			}
+		}
+	}
+}
