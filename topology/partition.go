@@ -46,6 +46,9 @@ type Replica struct {
 	// its data, and leaves the in-sync set when an intact replica can serve. The flag survives a restart. It is
 	// cleared when the node reports the repair, or loses its data.
 	Damaged bool `json:",omitempty"`
+	// Rebuilding reports whether the replica's node has replaced a table store that it could not open, and has not
+	// copied the partition again yet. Such a replica is not in-sync, and only an operator can promote it.
+	Rebuilding bool `json:",omitempty"`
 	// FallingBehind reports whether the replica is a learner whose copy is slower than the partition's writes. The
 	// primary sets and clears it. It is also cleared when the copy ends or the epoch changes.
 	FallingBehind bool `json:",omitempty"`

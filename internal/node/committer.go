@@ -56,6 +56,7 @@ type committer struct {
 	lifetime   context.Context // canceled when the node terminates
 
 	collectSplitVotes func(context.Context) []admission.SplitVote
+	collectResponders func(context.Context) map[string]uint64
 
 	revokeAcks  *ackBatcher
 	copyAcks    *ackBatcher
@@ -87,6 +88,10 @@ func (c *committer) submit(ctx context.Context, entry fsm.Entry) (fsm.Result, er
 			defer unlock()
 			restart.Force = false // The flag matters only for admission.
 			entry.Commands[i] = restart
+		}
+		if rebuild, ok := cmd.(fsm.RebuildTables); ok {
+			rebuild.Responders = c.collectResponders(ctx)
+			entry.Commands[i] = rebuild
 		}
 		if split, ok := cmd.(fsm.Split); ok && split.Count > len(c.store.Topology().Partitions) {
 			incarnations, err := admission.CheckSplit(c.collectSplitVotes(ctx))

@@ -79,6 +79,7 @@ type Node struct {
 
 	tables        tablehost.Service  // guarded by mu; nil if the program declares no tables
 	tableReplicas tablehost.Replicas // set during Start, if there are tables
+	rebuild       *tableRebuild      // set during Start, if the table store is damaged
 
 	ctx    context.Context // canceled when the node terminates
 	cancel context.CancelCauseFunc

@@ -87,6 +87,9 @@ func (n *Node) start() error {
 		n.recordJoinFailure(err, 0)
 		n.startTask("join", func(ctx context.Context) error { return n.retryJoin(ctx, j) })
 	}
+	if !n.awaitOpenStores(n.ctx) {
+		return context.Cause(n.ctx)
+	}
 	return n.awaitMembership()
 }
 

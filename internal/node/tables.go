@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -59,7 +60,7 @@ func (h tableHost) Attach(create func(tablehost.Host) tablehost.Service) (tableh
 	}
 	h.tables = create(h)
 	h.stores = append(h.stores, Store{
-		Name: topology.TableStore, Open: h.openTables, Run: h.tables.Run,
+		Name: topology.TableStore, Open: h.openTables, Run: h.runTables,
 		Export: h.tables.Export, Import: h.tables.Import,
 	})
 	return h.tables, nil
@@ -79,6 +80,11 @@ func (n *Node) openTables(o config.Options) (err error) {
 	n.tableReplicas, err = n.attachedTables().Open(tablehost.Config{
 		DataDir: o.DataDir, Volatile: o.Volatile, Logger: o.Logger, TracerProvider: o.TracerProvider,
 	})
+	if errors.Is(err, tablehost.ErrStoreDamaged) {
+		n.rebuild = &tableRebuild{damage: err, opened: make(chan struct{})}
+		n.tableReplicas = n.rebuild
+		err = nil // runTables continues.
+	}
 	n.positions.tables = n.tableReplicas
 	n.positions.durableTables = !o.Volatile
 	return err

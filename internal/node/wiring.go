@@ -85,7 +85,12 @@ func (n *Node) startMemberTasks(m *member) {
 
 	// The planner on the leader turns failures into commands. Each node proposes its own registration and departure.
 	n.startTask("rebalance", m.rebalancer.Run)
-	n.startTask("register", m.maintainMembership)
+	n.startTask("register", func(ctx context.Context) error {
+		if !n.awaitOpenStores(ctx) {
+			return nil
+		}
+		return m.maintainMembership(ctx)
+	})
 
 	// Raft commits the commands and applies them. The other tasks keep one cluster with a working leader and voters.
 	n.startTask("raft", func(ctx context.Context) error {
@@ -104,6 +109,9 @@ func (n *Node) startMemberTasks(m *member) {
 	n.startTask("ownership", n.CancelLostWrites)
 	n.startTask("hooks", func(context.Context) error {
 		defer close(m.hooksDone)
+		if !n.awaitOpenStores(m.hooksCtx) {
+			return nil
+		}
 		return n.hooks.Run(m.hooksCtx)
 	})
 	n.startTask("lifecycle", func(context.Context) error { return n.events.Run(m.hooksCtx, m.record) })
@@ -265,6 +273,7 @@ func (m *member) newCommitter(lifetime context.Context) *committer {
 		nodeID: m.record.ID, allowed: m.config.Allowed, names: m.ports.Names, lifetime: lifetime,
 		client: m.client, gossip: m.gossip, store: m.store, leases: m.leases, rebalancer: m.rebalancer,
 		collectSplitVotes: m.collectSplitVotes, restartLock: make(chan struct{}, 1),
+		collectResponders: m.collectResponders,
 	}
 	c.revokeAcks = newAckBatcher(c.commitAcks)
 	c.copyAcks = newAckBatcher(c.commitAcks)

@@ -29,6 +29,9 @@ var (
 	ErrStopped  = ownership.ErrStopped
 )
 
+// ErrStoreDamaged means that the table store cannot be opened, because it has lost data.
+var ErrStoreDamaged = errors.New("the table store cannot be opened")
+
 // Config holds the node's options that tables use, with their defaults filled in.
 type Config struct {
 	DataDir  string
@@ -42,7 +45,11 @@ type Config struct {
 // concurrently and at any time, even before Open.
 type Service interface {
 	// Open recovers the local replicas. The node has locked DataDir, and has not joined its cluster yet.
+	// After ErrStoreDamaged, the node must call Rebuild.
 	Open(Config) (Replicas, error)
+	// Rebuild calls approve, which may block. If that succeeds, Rebuild sets the damaged store aside, and completes
+	// Open with an empty one. After an error, the service is closed.
+	Rebuild(approve func() error) (Replicas, error)
 	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
 	Run(ctx context.Context) error
 

@@ -244,5 +244,6 @@ func removeReplica(p *topology.Partition, nodeID string) {
 func resetToLearner(r *topology.Replica, session uint64) {
 	*r = topology.Replica{
 		Node: r.Node, State: topology.ReplicaLearner, Session: session, Problem: r.Problem, Damaged: r.Damaged,
+		Rebuilding: r.Rebuilding,
 	}
 }

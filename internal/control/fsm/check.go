@@ -128,6 +128,9 @@ func checkPartition(t *topology.Topology, p *topology.Partition, report reportFu
 		if r.Missed && r.State == topology.ReplicaInSync {
 			report("%s is in-sync, but has missed a write", r.Node)
 		}
+		if r.Rebuilding && r.State == topology.ReplicaInSync {
+			report("%s is in-sync, but is being rebuilt", r.Node)
+		}
 		if r.FallingBehind && !isCopying(t, p, &r) {
 			report("%s is falling behind, but is not copying", r.Node)
 		}

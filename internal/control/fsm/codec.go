@@ -144,6 +144,7 @@ var commandsByKind = map[string]Command{
 	"raise_cluster_version": RaiseClusterVersion{},
 	"raise_tokens":          RaiseTokens{},
 	"raise_offsets":         RaiseOffsets{},
+	"rebuild_tables":        RebuildTables{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 }

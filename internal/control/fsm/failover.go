@@ -51,7 +51,7 @@ func (d *draft) electPrimary(p *topology.Partition, allowUnclean bool) {
 	}
 	for _, state := range preference {
 		best := BestPrimary(&d.next, p, d.primaryCounts(), func(r *topology.Replica, n *topology.Node) bool {
-			return r.State == state && n.State == topology.NodeActive
+			return r.State == state && n.State == topology.NodeActive && !r.Rebuilding
 		})
 		if best == nil {
 			continue
@@ -131,6 +131,7 @@ func (d *draft) makeOnlyInSync(p *topology.Partition, nodeID string) {
 	d.restartCopies(p, func(r topology.Replica) bool { return r.State == topology.ReplicaInSync })
 	r := p.Replica(nodeID)
 	r.State = topology.ReplicaInSync
+	r.Rebuilding = false
 	r.Missed = false
 	r.Problem = ""
 	r.Session = d.index

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"errors"
 	"fmt"
 	"math"
 
@@ -271,7 +270,7 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		return nil, err
 	}
 	if !found && len(r.logs) > 0 {
-		return nil, errors.New("the log has entries, but the table storage is empty")
+		return nil, fmt.Errorf("%w: the log has entries, but the table storage is empty", kv.ErrDamaged)
 	}
 	if found {
 		if e.layout, err = decodeLayout(encoded); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
 const (
@@ -34,8 +35,8 @@ func checkFormat(dir string) error {
 		return err
 	}
 	found, err := strconv.Atoi(strings.TrimSpace(string(content)))
-	if err != nil {
-		return fmt.Errorf("%s is damaged, because it holds %.20q and not a version: %s", path, content, rejoinAdvice)
+	if err != nil || found < 1 {
+		return &kv.DamageError{File: path, Err: fmt.Errorf("it holds %.20q and not a version", content)}
 	}
 	return version.Only(dirFormat).Check("the tables in "+dir+" have format version", found)
 }

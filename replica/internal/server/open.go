@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/internal/util/fsutil"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -29,10 +30,6 @@ const (
 	maxConcurrentMemberships = 64
 )
 
-// rejoinAdvice tells an operator how to replace the local data by that of the other replicas.
-const rejoinAdvice = "restore the files, or replace this node by starting it with an empty DataDir and JoinAddr; " +
-	"it then copies its partitions from the other replicas"
-
 // Dir returns the directory in which a node keeps its tables.
 func Dir(dataDir string) string { return filepath.Join(dataDir, topology.TableStore) }
 
@@ -40,8 +37,32 @@ func Dir(dataDir string) string { return filepath.Join(dataDir, topology.TableSt
 func markerPath(dataDir string) string { return filepath.Join(dataDir, "stores", topology.TableStore) }
 
 // Open recovers the node's tables from disk, and opens its listeners.
-// After it has succeeded, the caller must call Run.
-func Open(config Config) (*Server, error) {
+// After it has succeeded, the caller must call Run. If files are lost or damaged, the error matches
+// tablehost.ErrStoreDamaged and names the file.
+func Open(config Config) (s *Server, err error) {
+	if err = checkDir(config); err == nil {
+		s, err = newServer(config)
+	}
+	if err != nil && isDamage(err) {
+		return nil, fmt.Errorf("%w: %w", tablehost.ErrStoreDamaged, err)
+	}
+	return s, err
+}
+
+// storageConfig completes config.Storage. The seal is outside of pebble's directory, so that it also reveals an older
+// copy of that directory.
+func (config *Config) storageConfig() storage.Config {
+	dir := Dir(config.Options.DataDir)
+	complete := config.Storage
+	complete.Dir = filepath.Join(dir, "data")
+	complete.SealPath = filepath.Join(dir, "seal")
+	complete.Volatile = config.Options.Volatile
+	complete.Logger = config.Options.Logger
+	return complete
+}
+
+// newServer opens the store, and creates the parts of it that are missing.
+func newServer(config Config) (*Server, error) {
 	s := &Server{
 		config:          config,
 		logger:          config.Options.Logger,
@@ -89,10 +110,7 @@ func (s *Server) open() (err error) {
 		s.loadCheckpoint(&recovery)
 	}
 
-	storageConfig := s.config.Storage
-	storageConfig.Dir = filepath.Join(dir, "data")
-	storageConfig.Volatile = options.Volatile
-	storageConfig.Logger = s.logger
+	storageConfig := s.config.storageConfig()
 	if s.storage, err = storage.Open(storageConfig); err != nil {
 		return fmt.Errorf("open the table storage in %s: %w", storageConfig.Dir, err)
 	}
@@ -107,9 +125,6 @@ func (s *Server) open() (err error) {
 }
 
 func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
-	if err := checkDir(s.config.Options.DataDir); err != nil {
-		return err
-	}
 	if err := fsutil.EnsurePrivateDir(dir); err != nil {
 		return err
 	}
@@ -123,9 +138,6 @@ func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
 		}
 	}
 	log, err := wal.Open(filepath.Join(dir, "wal"), s.config.LogBytes, s.logger, recovery.Replay)
-	if errors.Is(err, wal.ErrDamaged) {
-		return fmt.Errorf("%w: %s", err, rejoinAdvice)
-	}
 	if err != nil {
 		return fmt.Errorf("open the table log in %s: %w", dir, err)
 	}
@@ -137,25 +149,27 @@ func (s *Server) openLog(dir string, recovery *engine.Recovery) error {
 }
 
 // checkDir refuses tables in an unsupported format, and a DataDir that has lost its tables. It writes nothing.
-func checkDir(dataDir string) error {
-	dir := Dir(dataDir)
+func checkDir(config Config) error {
+	if config.Options.Volatile {
+		return nil
+	}
+	dir := Dir(config.Options.DataDir)
 	if err := checkFormat(dir); err != nil {
 		return err
 	}
-	if _, err := os.Stat(markerPath(dataDir)); err != nil {
-		return nil // The node has not stored tables yet.
+	storageConfig := config.storageConfig()
+	hasStorage, err := hasFiles(storageConfig.Dir)
+	if err != nil {
+		return err
 	}
-	for _, name := range []string{"wal", "data"} {
-		files, err := os.ReadDir(filepath.Join(dir, name))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// A node creates its log first, then its storage, and then the marker.
+	hasMarker := mayExist(markerPath(config.Options.DataDir))
+	if hasStorage || hasMarker {
+		if err := wal.CheckExists(filepath.Join(dir, "wal")); err != nil {
 			return err
 		}
-		if len(files) == 0 {
-			return fmt.Errorf("this node has stored tables, but %s is empty: %s",
-				filepath.Join(dir, name), rejoinAdvice)
-		}
 	}
-	return nil
+	return storage.CheckFiles(storageConfig, hasMarker)
 }
 
 // writeMarker records durably that the cluster uses tables. The node then refuses a program without them.

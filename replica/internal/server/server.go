@@ -72,7 +72,7 @@ type Config struct {
 	// Host is the node that the server belongs to, and Options are its options.
 	Host    tablehost.Host
 	Options tablehost.Config
-	// Storage configures pebble. Open sets its Dir, Volatile and Logger.
+	// Storage configures pebble. Open sets its Dir, SealPath, Volatile and Logger.
 	Storage storage.Config
 	// LogBytes is the size of a new log.
 	LogBytes int64
@@ -290,6 +290,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	if s.log != nil {
 		s.tasks.Go(s.writeLog)
+		s.tasks.Go(s.deleteSetAsideStores)
 	}
 	s.tasks.Go(s.writeStorage)
 	s.tasks.Go(s.followTopology)

@@ -65,6 +65,7 @@ type Service struct {
 
 	// Open sets these fields. A method that may run earlier must check running before it uses them.
 	logger         *slog.Logger
+	serverConfig   server.Config
 	server         *server.Server
 	listeners      []net.Listener
 	reportListener net.Listener
@@ -118,7 +119,25 @@ func (s *Service) Open(nodeOptions tablehost.Config) (tablehost.Replicas, error)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened = true
-	if err := s.open(nodeOptions); err != nil {
+	err := s.open(nodeOptions)
+	if errors.Is(err, tablehost.ErrStoreDamaged) {
+		return nil, err
+	}
+	return s.finishOpen(err)
+}
+
+// Rebuild implements tablehost.Service.
+func (s *Service) Rebuild(approve func() error) (tablehost.Replicas, error) {
+	err := approve()
+	if err == nil {
+		err = s.openServer(server.Rebuild)
+	}
+	return s.finishOpen(err)
+}
+
+// finishOpen marks the service as running, or closes it if opening it has failed with err.
+func (s *Service) finishOpen(err error) (tablehost.Replicas, error) {
+	if err != nil {
 		s.closeListeners()
 		s.tasks.Close()
 		return nil, err
@@ -161,7 +180,13 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	for _, adjust := range slices.Backward(s.serverAdjustments) {
 		adjust(&config)
 	}
-	s.server, err = server.Open(config)
+	s.serverConfig = config
+	return s.openServer(server.Open)
+}
+
+// openServer creates the server, and everything that depends on it.
+func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (err error) {
+	s.server, err = open(s.serverConfig)
 	if err != nil {
 		return err
 	}

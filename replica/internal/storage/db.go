@@ -49,6 +49,8 @@ const (
 type Config struct {
 	// Dir is the directory of the store, which must not be used for anything else. Open creates it.
 	Dir string
+	// SealPath is an optional file, in an existing directory, that lets CheckFiles verify the manifest.
+	SealPath string
 	// Volatile keeps all data in memory. Dir, ReserveBytes and FS are then ignored.
 	Volatile bool
 	// CacheBytes is the size of the block cache, in addition to the memtables. The default is 64 MiB,
@@ -179,7 +181,7 @@ func (db *DB) open() error {
 
 func (db *DB) pebbleOptions() *pebble.Options {
 	options := &pebble.Options{
-		FS:                 guardFS{db.config.FS, db},
+		FS:                 db.withSeal(guardFS{db.config.FS, db}),
 		Lock:               db.lock,
 		Logger:             pebbleLogger{db},
 		DisableWAL:         true,

@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"unsafe"
 )
 
@@ -64,6 +65,16 @@ func Open(dir string, size int64, logger *slog.Logger, replay func(batch []byte)
 		return nil, fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	return log, nil
+}
+
+// CheckExists returns ErrDamaged if dir holds no log, so that Open would create one.
+func CheckExists(dir string) error {
+	path := filepath.Join(dir, segmentNames[0])
+	_, err := os.Stat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%w: %s is missing", ErrDamaged, path)
+	}
+	return err
 }
 
 // CreateSparse creates a log in dir unless there is one, without allocating its space. It is for tests, which

@@ -1,0 +1,81 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// RebuildTables asks for permission to replace a table store that cannot be opened by an empty one. A node proposes
+// it before it registers. On success, the node's replicas are learners with Replica.Rebuilding set.
+//
+// Each partition of the node needs a primary, and an intact replica whose store is known to be open. The topology
+// alone cannot show that: after a power failure it lists every node as active, although all their stores may be
+// broken. A process registers only after it has opened its store, so the proof is a registered incarnation that still
+// responds. Nodes with broken stores therefore never vouch for each other.
+//
+// The node must be down, and a partition with a primary has no in-sync replica on such a node. The command therefore
+// never shrinks an in-sync set. A node that crashes after the commit can open the old store or ask again.
+//
+// The outcome is OutcomeConflict if waiting for other nodes may help, and OutcomeInvalid if it cannot.
+type RebuildTables struct {
+	// Node, UUID and Incarnation identify the process that asks.
+	Node        string
+	UUID        string
+	Incarnation uint64
+	// Responders has the incarnation of each node that responded to the leader after it received this command, by
+	// node ID. The leader sets it.
+	Responders map[string]uint64 `json:",omitzero"`
+}
+
+func (c RebuildTables) apply(d *draft) Outcome {
+	n := d.next.Node(c.Node)
+	isMember := n != nil && n.UUID == c.UUID
+	switch {
+	case !d.next.Bootstrapped():
+		return conflict(reasonNotBootstrapped)
+	case isMember && n.Incarnation >= c.Incarnation:
+		return invalid("this or a later incarnation of the node has registered")
+	case isMember && n.State != topology.NodeDown:
+		return conflict("the previous process of the node is not known to be down")
+	}
+	if rejection := c.checkSources(&d.next, isMember); rejection.Err() != nil {
+		return rejection
+	}
+	outcome := unchanged("no replica is left to mark")
+	for i, p := range d.next.Partitions {
+		if r := p.Replica(c.Node); !isMember || r == nil || (r.Rebuilding && !r.Damaged) {
+			continue
+		}
+		p = d.mutablePartition(i)
+		*p.Replica(c.Node) = topology.Replica{
+			Node: c.Node, State: topology.ReplicaLearner, Session: d.index, Rebuilding: true,
+		}
+		d.cancelMoveIfInvalid(p)
+		outcome = changed()
+	}
+	return outcome
+}
+
+// checkSources rejects the command unless other nodes have everything that the store may hold. That includes the
+// partitions of learners, which may have the last intact copy of a key. The store of a node that is not a member may
+// hold any partition.
+func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome {
+	isSource := func(r topology.Replica) bool {
+		return CanServeAllKeys(t, &r) && c.Responders[r.Node] == t.Node(r.Node).Incarnation
+	}
+	outcome := changed()
+	for _, p := range t.Partitions {
+		own := p.Replica(c.Node)
+		switch {
+		case isMember && own == nil:
+		case isMember && own.State == topology.ReplicaInSync && p.InSync() == 1:
+			return invalid("no other node has an in-sync replica of " + p.ID)
+		case !slices.ContainsFunc(p.Replicas, isSource):
+			outcome = conflict("no running node has an undamaged in-sync replica of " + p.ID)
+		case p.Primary == "":
+			outcome = conflict(p.ID + " has no primary")
+		}
+	}
+	return outcome
+}

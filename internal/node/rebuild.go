@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/control/membership"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// rebuildTimeout is how long a node with a damaged table store waits for the other replicas.
+	rebuildTimeout = 30 * time.Second
+	// rebuildRetryInterval is the pause between requests. Each request adds an entry to the Raft log.
+	rebuildRetryInterval = 500 * time.Millisecond
+)
+
+// tableRebuild is the state of a node whose table store could not be opened.
+//
+// Such a node takes part in gossip and Raft, because the cluster may need its vote. It does not register until the
+// cluster has accepted fsm.RebuildTables and the new store is open.
+type tableRebuild struct {
+	// Replicas is valid once opened is closed.
+	tablehost.Replicas
+	opened chan struct{}
+	damage error
+}
+
+// runTables serves the tables. It first replaces a damaged store.
+func (n *Node) runTables(ctx context.Context) error {
+	tables := n.attachedTables()
+	if n.rebuild != nil {
+		replicas, err := tables.Rebuild(func() error { return n.awaitRebuildApproval(ctx) })
+		if err != nil {
+			return fmt.Errorf("clusterkit: %w", err)
+		}
+		n.rebuild.Replicas = replicas
+		close(n.rebuild.opened)
+	}
+	return tables.Run(ctx)
+}
+
+// awaitOpenStores waits until all stores are open. It returns false if ctx is done first.
+func (n *Node) awaitOpenStores(ctx context.Context) bool {
+	if n.rebuild == nil {
+		return true
+	}
+	select {
+	case <-n.rebuild.opened:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// awaitRebuildApproval returns nil once the cluster has confirmed that the damaged store holds no last copy.
+func (n *Node) awaitRebuildApproval(ctx context.Context) error {
+	n.logger.Error("the table store cannot be opened; checking whether the other replicas have its data",
+		"error", n.rebuild.damage, "timeout", rebuildTimeout.String())
+	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
+	defer cancel()
+	obstacle := errors.New("the node cannot find its cluster")
+	for !errors.Is(obstacle, topology.ErrInvalid) && wakeup.Sleep(ctx, rebuildRetryInterval) {
+		m := n.member.Load()
+		if m == nil {
+			continue
+		}
+		err := m.requestRebuild(ctx)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			obstacle = err
+			m.registrationError.Store(new("its table store is damaged: " + err.Error()))
+		}
+	}
+	return fmt.Errorf("%w; it may hold the last copy of some keys, so the node keeps it (%v): "+
+		"restore the files or start the nodes with the other replicas, and start this node again; "+
+		`to accept the loss instead, run "clusterkit remove %s --force" and start this node again; `+
+		"if no node can start, move each DataDir away, start with an empty DataDir and restore a backup",
+		n.rebuild.damage, obstacle, n.config.NodeID)
+}
+
+// requestRebuild proposes fsm.RebuildTables once. If no peer is known, it searches for peers at the same time.
+func (m *member) requestRebuild(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout)
+	var discovery sync.WaitGroup
+	defer discovery.Wait()
+	defer cancel()
+	search := registration{member: m}
+	discovery.Go(func() { search.discoverPeers(ctx) })
+
+	command := fsm.RebuildTables{Node: m.record.ID, UUID: m.record.UUID, Incarnation: m.record.Incarnation}
+	result, err := m.propose(ctx, command)
+	if err != nil {
+		return err
+	}
+	return result.Err()
+}
+
+// collectResponders calls all active nodes, and returns the value of fsm.RebuildTables.Responders.
+func (m *member) collectResponders(ctx context.Context) map[string]uint64 {
+	ctx, cancel := context.WithTimeout(ctx, membership.RegistrationTimeout/2)
+	defer cancel()
+	responders := map[string]uint64{m.record.ID: m.record.Incarnation}
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for _, n := range m.store.Topology().Nodes {
+		if n.State != topology.NodeActive || n.UUID == m.record.UUID {
+			continue
+		}
+		requests.Go(func() {
+			if response, err := m.client.Identity(ctx, n.RaftAddr); err == nil && response.UUID == n.UUID {
+				mu.Lock()
+				defer mu.Unlock()
+				responders[n.ID] = response.Incarnation
+			}
+		})
+	}
+	requests.Wait()
+	return responders
+}

@@ -1,0 +1,68 @@
+package server
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/internal/version"
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestIsDamage_ExcludesFaultsOfTheEnvironment(t *testing.T) {
+	for _, test := range []struct {
+		err  error
+		want bool
+	}{
+		{&kv.DamageError{Err: fs.ErrNotExist}, true},
+		{&fs.PathError{Op: "read", Err: syscall.EIO}, true},
+		{&fs.PathError{Op: "write", Err: syscall.EIO}, false},
+		{&fs.PathError{Op: "write", Err: syscall.ENOSPC}, false},
+		{&fs.PathError{Op: "lock", Err: syscall.EAGAIN}, false},
+		{&kv.DamageError{Err: fs.ErrPermission}, false},
+		{&kv.DamageError{Err: version.ErrIncompatible}, false},
+	} {
+		if got := isDamage(test.err); got != test.want {
+			t.Errorf("%v: got %v, want %v", test.err, got, test.want)
+		}
+	}
+}
+
+func TestSetAside_KeepsTheFirstAndTheLatestStore(t *testing.T) {
+	dataDir := t.TempDir()
+	for _, name := range []string{"first", "second", "third"} {
+		createErr := os.MkdirAll(filepath.Join(Dir(dataDir), name), 0o700)
+		_, err := setAside(dataDir)
+		_, repeatErr := setAside(dataDir) // as after a crash that follows the rename
+		if err := errors.Join(createErr, err, repeatErr); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first, latest := SetAsideDirs(dataDir)
+	kept, err := filepath.Glob(filepath.Join(dataDir, "*", "*"))
+	if len(kept) != 2 || kept[0] != filepath.Join(first, "first") || kept[1] != filepath.Join(latest, "third") {
+		t.Errorf("got %v, %v", kept, err)
+	}
+}
+
+func TestNeedsSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
+	for name, change := range map[string]func(*topology.Partition){
+		"copying": func(p *topology.Partition) { p.Replicas[1].Rebuilding = true },
+		"offline": func(p *topology.Partition) { p.Primary = "" },
+		"damaged": func(p *topology.Partition) { p.Replicas[0].Damaged = true },
+	} {
+		p := &topology.Partition{Primary: "a", Replicas: []topology.Replica{
+			{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaLearner},
+		}}
+		cluster := &topology.Topology{Partitions: []*topology.Partition{p}}
+		before := needsSetAsideStore(cluster, "b")
+		change(p)
+		if after := needsSetAsideStore(cluster, "b"); before || !after {
+			t.Errorf("%s: got %v before and %v after the change", name, before, after)
+		}
+	}
+}
