@@ -108,6 +108,7 @@ type Partition = topology.Partition
 //   - Problem string: the error that last put the replica into ReplicaError, until it is in-sync.
 //   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
 //   - Damaged bool: the node has found unreadable or wrong data in the replica, and has not repaired it yet.
+//   - Rebuilding bool: the node could not open its table store, and has not copied the partition again yet.
 //   - FallingBehind bool: the replica is a learner whose copy is slower than the writes.
 //   - Position topology.Position: the result of OnPosition. It is set only while the partition
 //     has no primary and waits for its newest replica.

@@ -80,12 +80,16 @@ func damagedOnlyIn(t, other *topology.Topology, nodeID string) string {
 	return "a partition"
 }
 
-// addDataProblems calls add if a partition has lost its last intact replica, and for each copy that now falls behind.
+// addDataProblems calls add if a partition has lost its last intact replica, for each new rebuild, and for each copy
+// that now falls behind.
 func addDataProblems(oldPart, newPart *topology.Partition, add func(verb, why, from, to, severity string)) {
 	if newPart.NoIntactReplica() && !oldPart.NoIntactReplica() {
 		add("had no intact replica", "reads of damaged keys fail", "", "", "bad")
 	}
 	for _, r := range newPart.Replicas {
+		if old := oldPart.Replica(r.Node); r.Rebuilding && old != nil && !old.Rebuilding {
+			add("began a rebuild", "the table store could not be opened", newPart.Primary, r.Node, "bad")
+		}
 		if old := oldPart.Replica(r.Node); r.FallingBehind && (old == nil || !old.FallingBehind) {
 			add("fell behind while copying", "the writes are faster than the copy", newPart.Primary, r.Node, "bad")
 		}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,7 +21,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rpc"
-	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
@@ -378,33 +375,6 @@ func (l *apiLab) writeBlobs(a *apiTables, keys, count int) (check func(*apiTable
 			}
 		}
 	}
-}
-
-func TestStart_RefusesLostOrDamagedTableFiles(t *testing.T) {
-	runAPI(t, apiConfig{}, func(l *apiLab) {
-		key := l.keyOn(3)
-		must(l.T, l.on(1).numbers.Set(l.ctx, key, 1))
-		l.Stop(3)
-		dir := server.Dir(l.Dir(3))
-		segments, err := filepath.Glob(filepath.Join(dir, "wal", "*"))
-		must(l.T, err)
-		for _, path := range []string{dir, filepath.Join(dir, "data"), filepath.Join(dir, "wal"), segments[0]} {
-			hidden := filepath.Join(l.Dir(3), "hidden")
-			must(l.T, os.Rename(path, hidden))
-			err := l.Try(3)
-			wantErrorText(l.T, err, "empty DataDir")
-			must(l.T, os.Rename(hidden, path))
-		}
-		must(l.T, os.WriteFile(segments[0], []byte("damaged"), 0o600))
-		err = l.Try(3)
-		wantErrorText(l.T, err, "empty DataDir")
-
-		must(l.T, os.RemoveAll(l.Dir(3)))
-		l.Start(3)
-		l.awaitBalance()
-		l.Crash(1)
-		l.wantNumber(l.on(3), key, 1)
-	})
 }
 
 func TestVolatile_RefusesWritesAtItsBudget(t *testing.T) {

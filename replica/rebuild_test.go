@@ -160,8 +160,9 @@ func TestStart_RebuildsAStoreThatCannotBeOpened(t *testing.T) {
 				l.breakStore(3, fault)
 				l.Start(3)
 				l.awaitKeys(3)
-				if l.Running()[1].Kit.Snapshot().Node("node-3").UUID != uuid {
-					l.T.Error("the node has a new identity")
+				n := l.Running()[1].Kit.Snapshot().Node("node-3")
+				if n.UUID != uuid || n.DamageFound != 6 || n.DamageRepaired != 6 {
+					l.T.Errorf("got %+v, want the old identity and 6 repairs", n)
 				}
 				if len(l.Logged("cannot be opened", storeFaults[fault].named)) == 0 {
 					l.T.Error("the log does not name the file")
@@ -249,7 +250,7 @@ func TestStart_RebuildsAfterTheOperatorAcceptsTheLoss(t *testing.T) {
 		l.breakStore(3, "no segment")
 		must(l.T, errors.Join(l.startTogether(2)...))
 		wantErrorText(l.T, l.Try(3), "clusterkit remove node-3 --force")
-		must(l.T, l.Running()[1].Kit.Admin().ForceRemove(l.T.Context(), "node-3"))
+		must(l.T, l.Running()[1].Kit.Admin().RemoveNode(l.T.Context(), "node-3", true))
 		l.Start(3)
 		l.Healthy()
 		for i := range rebuildKeys {
@@ -260,7 +261,7 @@ func TestStart_RebuildsAfterTheOperatorAcceptsTheLoss(t *testing.T) {
 
 func TestRebuild_DeletesTheOldStoreAfterTheRetention(t *testing.T) {
 	runRebuild(t, 3, 3, func(l rebuildLab) {
-		must(l.T, l.Running()[1].Kit.Admin().Restart(l.T.Context(), "node-3", time.Minute))
+		must(l.T, l.Running()[3].Kit.PrepareRestart(l.T.Context(), time.Minute))
 		l.Stop(3)
 		l.breakStore(3, "no segment")
 		l.Start(3)

@@ -15,6 +15,8 @@ const (
 	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
 	// ProblemDamaged means that a node has damaged replicas. See Replica.Damaged.
 	ProblemDamaged DataProblemKind = "damaged"
+	// ProblemRebuilding means that a node refills a table store that it could not open. See Replica.Rebuilding.
+	ProblemRebuilding DataProblemKind = "rebuilding"
 	// ProblemFallingBehind means that the copies to a node are slower than the writes. See Replica.FallingBehind.
 	ProblemFallingBehind DataProblemKind = "falling_behind"
 )
@@ -24,6 +26,7 @@ func DataProblemKinds() []DataProblemKind {
 	return []DataProblemKind{
 		ProblemNoIntactReplica,
 		ProblemDamaged,
+		ProblemRebuilding,
 		ProblemFallingBehind,
 	}
 }
@@ -58,6 +61,9 @@ func (t *Topology) DataProblems() []DataProblem {
 			if r.Damaged {
 				add(ProblemDamaged, r.Node, p)
 			}
+			if r.Rebuilding {
+				add(ProblemRebuilding, r.Node, p)
+			}
 			if r.FallingBehind {
 				add(ProblemFallingBehind, r.Node, p)
 			}
@@ -91,6 +97,9 @@ func (d DataProblem) String() string {
 	case ProblemDamaged:
 		return d.Node + " has damaged data in " + partitions +
 			": keep it running so that the other replicas repair it, and check its disk"
+	case ProblemRebuilding:
+		return d.Node + " could not open its damaged table store, and is rebuilding " + partitions +
+			": keep the other replicas running, and check its disk for errors and free space"
 	case ProblemFallingBehind:
 		return d.Node + " is falling behind: it copies " + partitions + " more slowly than the writes arrive: " +
 			"reduce the writes, or give it a faster link or disk"

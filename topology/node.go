@@ -128,6 +128,7 @@ type Node struct {
 	RecoveredIndex uint64 `json:",omitempty"`
 	// DamageFound and DamageRepaired count how often the node has set and cleared Replica.Damaged. They survive a
 	// restart, and reveal a repair that began and ended between two observed topologies.
+	// Each replica of a rebuilt store counts too.
 	DamageFound, DamageRepaired uint64 `json:",omitempty"`
 }
 

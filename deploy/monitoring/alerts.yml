@@ -66,7 +66,7 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.node }} has found damaged data"
           description: "The repair is automatic. Check the disk, and replace it if damage returns."
       - alert: ClusterKitDamageNotRepaired
-        expr: max by (job) (clusterkit_data_problems{kind="damaged"}) > 0
+        expr: max by (job) (clusterkit_data_problems{kind=~"damaged|rebuilding"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

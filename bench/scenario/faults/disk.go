@@ -144,19 +144,19 @@ func damageFiles(t *trial) {
 	for i, damage := range []struct {
 		file  string
 		apply func(path string) error
-		// mustRefuse is false if the damage may hit only unused bytes.
+		// mustRefuse is false if the damage may hit only unused bytes, or if the node can repair it.
 		mustRefuse bool
-		// phrases must appear in the error of a node that refuses.
+		// phrases must appear in the error of a node that refuses. Without phrases, the node must start.
 		phrases []string
 	}{
 		{"raft.db", truncate, true, []string{"raft.db"}},
 		{"raft.db", os.Remove, true, []string{"raft.db"}},
 		{"identity.json", flip(1), false, []string{"identity.json"}},
 		{"identity.json", os.Remove, true, []string{"identity.json"}},
-		{"replica/data/MANIFEST-*", flip(64), false, []string{"replica/data"}},
-		{fault.TableLog[0], flip(64), false, []string{"replica/wal", "empty DataDir"}},
-		{fault.TableLog[0], truncate, true, []string{"replica/wal", "empty DataDir"}},
-		{"replica/data", os.RemoveAll, true, []string{"replica/data", "empty DataDir"}},
+		{"replica/data/MANIFEST-*", flip(64), false, nil},
+		{fault.TableLog[0], flip(64), false, nil},
+		{fault.TableLog[0], truncate, false, nil},
+		{"replica/data", os.RemoveAll, false, nil},
 	} {
 		n := t.Nodes()[1+i%(nodeCount-1)]
 		t.must(n.Kill())
@@ -173,6 +173,7 @@ func damageFiles(t *trial) {
 		if n.Running() {
 			t.require(!damage.mustRefuse, "%s started with a damaged %s", n.ID, damage.file)
 		} else {
+			t.require(damage.phrases != nil, "%s did not rebuild its store after damage to %s", n.ID, damage.file)
 			refusals++
 			requireExit(t, n, offset, damage.phrases...)
 			t.must(os.RemoveAll(n.DataPath()))

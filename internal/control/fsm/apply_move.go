@@ -155,7 +155,7 @@ func (d *draft) markInSync(partition int, nodeID string) {
 	p := d.mutablePartition(partition)
 	r := p.Replica(nodeID)
 	r.State = topology.ReplicaInSync
-	r.Rebuilding = false
+	d.endRebuild(r)
 	r.Missed = false
 	r.Problem = ""
 	if !isCopyTarget(p, nodeID) {

@@ -133,6 +133,9 @@ func (h *history) randomCommand() Command {
 		if h.pick(3) == 0 {
 			return h.randomPositionReport(node)
 		}
+		if h.pick(4) == 0 {
+			return h.randomRebuild(node)
+		}
 		return h.randomRegistration(node)
 	case 2, 3:
 		n := t.Node(node)
@@ -488,6 +491,9 @@ func (h *history) checkCommandGuarantees(before, after *topology.Topology, c Com
 			continue // A forced promotion may lose data.
 		}
 		if err := checkInSyncReplicaSurvives(before, after, prev, next); err != nil {
+			return err
+		}
+		if err := checkRebuilds(before, prev, next, c); err != nil {
 			return err
 		}
 		switch c := c.(type) {

@@ -47,6 +47,9 @@ func (c RebuildTables) apply(d *draft) Outcome {
 		if r := p.Replica(c.Node); !isMember || r == nil || (r.Rebuilding && !r.Damaged) {
 			continue
 		}
+		if !p.Replica(c.Node).Damaged {
+			d.mutableNode(d.next.Node(c.Node)).DamageFound++
+		}
 		p = d.mutablePartition(i)
 		*p.Replica(c.Node) = topology.Replica{
 			Node: c.Node, State: topology.ReplicaLearner, Session: d.index, Rebuilding: true,
@@ -78,4 +81,12 @@ func (c RebuildTables) checkSources(t *topology.Topology, isMember bool) Outcome
 		}
 	}
 	return outcome
+}
+
+// endRebuild clears Replica.Rebuilding of a replica that becomes in-sync, and counts the repair.
+func (d *draft) endRebuild(r *topology.Replica) {
+	if r.Rebuilding {
+		r.Rebuilding = false
+		d.mutableNode(d.next.Node(r.Node)).DamageRepaired++
+	}
 }

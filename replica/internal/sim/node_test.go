@@ -40,6 +40,8 @@ type machine struct {
 	isolatedUntil time.Duration
 	// staleUntil delays topologies, but not leases.
 	staleUntil time.Duration
+	// The store cannot be opened until brokenUntil.
+	brokenUntil time.Duration
 }
 
 // process drives one engine, as package server does.
@@ -91,6 +93,10 @@ func (m *machine) wipe() {
 func (m *machine) boot() {
 	s := m.sim
 	if m.process != nil {
+		return
+	}
+	if !m.openStore() {
+		s.after(planInterval, m.boot)
 		return
 	}
 	s.logf("%s boots", m.id)

@@ -173,6 +173,7 @@ func (s *simulation) faults() []func(*machine, time.Duration) {
 			s.after(s.between(0, d), func() { s.transferRole(anyPartition(), pick(s, s.machines...).id) })
 			s.after(s.between(0, d), func() { s.restart(pick(s, s.machines...), s.between(0, 100*ms)) })
 		},
+		s.breakStores,
 		// A split starts while a node is impaired.
 		func(m *machine, d time.Duration) {
 			s.blockDisk(pick(s, s.machines...), d)
