@@ -46,6 +46,9 @@ func NewClusterKit(o Options) (*ClusterKit, error) {
 // is unreachable, DNS is stale or the machine does not have the node's addresses yet. The node then
 // keeps trying in the background; use WaitReady to wait for it.
 //
+// If the files of its tables are damaged, Start first waits up to 30 seconds for the cluster to confirm
+// that other nodes have the data. The node then copies it again. Otherwise Start fails; see docs/repair.md.
+//
 // An error means that the node cannot run, and Start has released its resources. Typical causes are
 // an address in use, a DataDir that belongs to another node, ErrRefused and ErrLeft. A second call
 // returns ErrStarted, and a call after Stop returns ErrStopped.

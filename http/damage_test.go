@@ -70,3 +70,15 @@ func TestFallingBehind_ShowsWithTheNextStep(t *testing.T) {
 	wantInResponse(t, f, "/metrics", `clusterkit_data_problems{kind="falling_behind"} 1`)
 	wantInResponse(t, f, "/timeline", "partition-1 fell behind while copying")
 }
+
+func TestRebuild_ShowsWhileCopying(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.commit(ackCopied)
+	uuid := f.Topology().Node("node-2").UUID
+	f.commit(fsm.FailNode{Node: "node-2", UUID: uuid, Incarnation: 1})
+	f.commit(fsm.RebuildTables{Node: "node-2", UUID: uuid, Incarnation: 2, Responders: map[string]uint64{"node-1": 1}})
+	wantInResponse(t, f, "/health/detailed", "node-2 could not open its damaged table store")
+	wantInResponse(t, f, "/metrics", `clusterkit_data_problems{kind="rebuilding"} 2`)
+	wantInResponse(t, f, "/timeline", "began a rebuild", "had damaged data on node-2")
+}

@@ -53,6 +53,8 @@ type storeFault struct {
 	named string
 }
 
+func overwriteFile(path string) error { return os.WriteFile(path, []byte("damaged\n"), 0o600) }
+
 func halveFile(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -86,6 +88,7 @@ var storeFaults = map[string]storeFault{
 	"no manifest":        {"data/MANIFEST-*", os.Remove, "MANIFEST-"},
 	"short manifest":     {"data/MANIFEST-*", halveFile, "MANIFEST-"},
 	"damaged manifest":   {"data/MANIFEST-*", flipByteAt(-1), "MANIFEST-"},
+	"damaged options":    {"data/OPTIONS-*", overwriteFile, "OPTIONS-"},
 	"no sstable":         {"data/*.sst", os.Remove, ".sst"},
 	"short sstable":      {"data/*.sst", halveFile, ".sst"},
 }
@@ -193,6 +196,11 @@ func TestStart_KeepsTheOnlyStoreUntouched(t *testing.T) {
 			must(l.T, os.RemoveAll(dir))
 			must(l.T, os.CopyFS(dir, os.DirFS(intact)))
 		}
+		// These files hold no data, so the store opens without them.
+		options, err := filepath.Glob(filepath.Join(dir, "data", "OPTIONS-*"))
+		must(l.T, err)
+		must(l.T, errors.Join(os.Remove(options[0]), os.Remove(filepath.Join(dir, "format"))))
+		must(l.T, flipByteAt(0)(filepath.Join(dir, "seal")))
 		l.Start(1)
 		l.awaitKeys(1)
 	})

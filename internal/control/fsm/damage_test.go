@@ -201,6 +201,11 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 	_, isReport := command.(ReportDamage)
 	for i, prev := range before.Partitions {
 		next := after.Partitions[i]
+		if _, isRebuild := command.(RebuildTables); isRebuild {
+			if err := checkRebuilds(before, prev, next, command); err != nil {
+				return err
+			}
+		}
 		if isReport && next.InSync() < min(prev.InSync(), after.MinInSyncReplicas()) {
 			return fmt.Errorf("%s: damage has stopped the writes", prev.ID)
 		}
@@ -210,6 +215,9 @@ func checkDamageStep(before, after *topology.Topology, command Command) error {
 				continue // The data may be gone.
 			}
 			now := next.Replica(r.Node)
+			if _, isRebuild := command.(RebuildTables); isRebuild && now != nil && now.Rebuilding && !now.Damaged {
+				continue // The new store has no damage.
+			}
 			if now != nil && now.Damaged != r.Damaged && !isReport {
 				return fmt.Errorf("%s: the flag of %s has changed without a report", prev.ID, r.Node)
 			}

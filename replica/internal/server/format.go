@@ -41,6 +41,20 @@ func checkFormat(dir string) error {
 	return version.Only(dirFormat).Check("the tables in "+dir+" have format version", found)
 }
 
+// checkLayout refuses a directory that has files, but no part of a store. That is an unknown format, and not damage.
+func checkLayout(dir string) error {
+	for _, name := range []string{formatFile, "wal", "data", "seal"} {
+		if mayExist(filepath.Join(dir, name)) {
+			return nil
+		}
+	}
+	if found, err := hasFiles(dir); !found {
+		return err
+	}
+	return fmt.Errorf("%s has an unknown layout: use the release that wrote it, "+
+		"or move it away to rebuild the tables from the other replicas", dir)
+}
+
 // writeFormat creates formatFile atomically and durably, unless it exists.
 func writeFormat(dir string) error {
 	path := filepath.Join(dir, formatFile)

@@ -165,6 +165,9 @@ func checkDir(config Config) error {
 	// A node creates its log first, then its storage, and then the marker.
 	hasMarker := mayExist(markerPath(config.Options.DataDir))
 	if hasStorage || hasMarker {
+		if err := checkLayout(dir); err != nil {
+			return err
+		}
 		if err := wal.CheckExists(filepath.Join(dir, "wal")); err != nil {
 			return err
 		}

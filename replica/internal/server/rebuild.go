@@ -78,12 +78,13 @@ func setAside(dataDir string) (string, error) {
 	return target, fsutil.Rename(dir, target)
 }
 
+// hasFiles reports whether dir has other entries than those of a new file system.
 func hasFiles(dir string) (bool, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return len(files) > 0, err
+	return slices.ContainsFunc(files, func(file fs.DirEntry) bool { return file.Name() != "lost+found" }), err
 }
 
 func mayExist(path string) bool {

@@ -91,6 +91,10 @@ func CheckFiles(config Config, mustExist bool) error {
 			hasFormat = true
 		case strings.HasSuffix(name, ".sst"):
 			hasTables = true
+		case strings.HasPrefix(name, "OPTIONS-"):
+			if err := checkOptions(fs, fs.PathJoin(config.Dir, name)); err != nil {
+				return err
+			}
 		}
 	}
 	sealed := readSeal(fs, config.SealPath)
@@ -110,6 +114,20 @@ func CheckFiles(config Config, mustExist bool) error {
 		return sealed.verify(fs, manifest)
 	}
 	return nil
+}
+
+// checkOptions checks that an options file is empty (see optionsFile), or starts like one that pebble has written.
+func checkOptions(fs vfs.FS, path string) error {
+	const header = "[Version]"
+	file, err := fs.Open(path)
+	if err != nil {
+		return err
+	}
+	start, err := io.ReadAll(io.LimitReader(file, int64(len(header))))
+	if err == nil && len(start) > 0 && string(start) != header {
+		err = &kv.DamageError{File: path, Err: errors.New("it is invalid, but holds no data, so you can delete it")}
+	}
+	return errors.Join(err, file.Close())
 }
 
 // verify checks that the file starts with the sealed bytes.
