@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -90,7 +91,7 @@ func TestOpen_RefusesALostLog(t *testing.T) {
 
 		_, err := f.open(nodeA)
 
-		if err == nil || !strings.Contains(err.Error(), rejoinAdvice) {
+		if err == nil || !strings.Contains(err.Error(), tablehost.ErrStoreDamaged.Error()) {
 			t.Errorf("Open = %v, want the advice to rejoin", err)
 		}
 	})
