@@ -233,6 +233,15 @@ func TestStart_RebuildsAMajorityAfterAPowerFailure(t *testing.T) {
 	})
 }
 
+func TestStart_RebuildsWhenItsVoteIsNeeded(t *testing.T) {
+	runRebuild(t, 3, 3, func(l rebuildLab) {
+		l.cutPower()
+		l.breakStore(1, "no sstable")
+		must(l.T, errors.Join(l.startTogether(2)...))
+		l.awaitKeys(1)
+	})
+}
+
 func TestStart_RefusesWhenAllStoresAreBroken(t *testing.T) {
 	runRebuild(t, 3, 3, func(l rebuildLab) {
 		l.cutPower()

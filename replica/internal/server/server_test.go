@@ -91,8 +91,8 @@ func TestOpen_RefusesALostLog(t *testing.T) {
 
 		_, err := f.open(nodeA)
 
-		if err == nil || !strings.Contains(err.Error(), tablehost.ErrStoreDamaged.Error()) {
-			t.Errorf("Open = %v, want the advice to rejoin", err)
+		if !errors.Is(err, tablehost.ErrStoreDamaged) || !strings.Contains(err.Error(), "segment-0.wal") {
+			t.Errorf("Open = %v, want damage that names the file", err)
 		}
 	})
 }
