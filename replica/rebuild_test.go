@@ -107,7 +107,9 @@ func (l rebuildLab) breakStore(node int, fault string) {
 // storedFiles returns the files of a node's stores that are not empty.
 func (l rebuildLab) storedFiles(node int) map[string]string {
 	files := readTree(l.T, l.Dir(node))
-	maps.DeleteFunc(files, func(path, content string) bool { return content == "" || !strings.HasPrefix(path, "replica") })
+	maps.DeleteFunc(files, func(path, content string) bool {
+		return content == "" || !strings.HasPrefix(path, "replica")
+	})
 	return files
 }
 

@@ -50,7 +50,8 @@ func TestRebuildTables_NeedsAnOpenIntactReplica(t *testing.T) {
 		"removed, no source":   {"fail c;remove c force", nil, OutcomeConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := newRebuildScript(t, "bootstrap", test.lines).requestRebuild(test.responders); got.Kind != test.want {
+			s := newRebuildScript(t, "bootstrap", test.lines)
+			if got := s.requestRebuild(test.responders); got.Kind != test.want {
 				t.Errorf("got %+v, want %q", got, test.want)
 			}
 		})
