@@ -128,8 +128,18 @@ linters:
             - github.com/skshohagmiah/clusterkit/replica/internal/kv
             - github.com/skshohagmiah/clusterkit/replica/internal/protocol
             - github.com/skshohagmiah/clusterkit/replica/internal/replog
+            - github.com/skshohagmiah/clusterkit/replica/internal/scrub
             - github.com/skshohagmiah/clusterkit/replica/internal/server
             - github.com/skshohagmiah/clusterkit/replica/internal/tableerr
+            - github.com/skshohagmiah/clusterkit/replica/internal/tasks
+          deny: *tables
+        tables-scrub:
+          list-mode: lax
+          files: ["${base-path}/replica/internal/scrub/**", "!$test"]
+          allow:
+            - github.com/skshohagmiah/clusterkit/replica/internal/engine
+            - github.com/skshohagmiah/clusterkit/replica/internal/kv
+            - github.com/skshohagmiah/clusterkit/replica/internal/server
             - github.com/skshohagmiah/clusterkit/replica/internal/tasks
           deny: *tables
         tables-calls:

@@ -163,7 +163,7 @@ type Health struct {
 	// BelowMinInSync is the number of partitions that reject writes to tables, because they have fewer
 	// in-sync replicas than Topology.MinInSyncReplicas. It is 0 in a cluster without tables.
 	BelowMinInSync int
-	// DataProblems lists damaged replicas, partitions without an intact replica, and copies that are
+	// DataProblems lists damaged replicas, partitions without an intact replica or with a mismatch, and copies that are
 	// falling behind. The String method of each gives the next step.
 	DataProblems []topology.DataProblem
 }

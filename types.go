@@ -96,6 +96,7 @@ const (
 //   - Lost bool: all replicas are gone, and an operator has allowed an empty restart.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
 //   - TransfersTables bool: the partition is offline until its future primary has received the newest tables.
+//   - Mismatch bool: a scrub has found that the replicas' tables differ, and that no majority agrees.
 //   - Version uint64: the Raft index of the partition's last change.
 type Partition = topology.Partition
 

@@ -16,7 +16,7 @@ import (
 )
 
 // Node is the handler's view of the node that it serves. Its methods are called concurrently. They
-// must not block, except for Tables and those of Forwarder, Operator and BackupService.
+// must not block, except for Tables, VerifyTables and those of Forwarder, Operator and BackupService.
 type Node interface {
 	// Topology returns the latest applied topology, never nil.
 	Topology() *topology.Topology
@@ -51,6 +51,9 @@ type Node interface {
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.
 	Tables(context.Context) (api.TableReport, error)
+	// VerifyTables checks all replicas of the cluster's tables, and blocks until it has finished. It calls progress
+	// on the caller's goroutine.
+	VerifyTables(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
 	// Conflicts describes the placement rules that cannot be satisfied.
 	Conflicts() []string
 	// IsNodeRequest reports whether the request presented a node certificate. Without TLS nodes cannot be

@@ -520,6 +520,38 @@ paths:
       responses:
         "200": {description: The result, content: {application/json: {schema: {type: object, required: [match], properties: {match: {type: boolean}}}}}}
         "400": {$ref: "#/components/responses/Error"}
+  /verify:
+    post:
+      security: [{token: []}]
+      summary: Read all replicas of all tables from disk, and compare their checksums
+      description: Damaged replicas repair themselves. The verification ends when the client disconnects. It is incomplete unless the last report is done.
+      responses:
+        "200":
+          description: One report per line, about once per second. Only the last one has findings.
+          content:
+            application/x-ndjson:
+              schema:
+                type: object
+                required: [done, partitions, finished, bytes, findings]
+                properties:
+                  done: {type: boolean}
+                  partitions: {type: integer}
+                  finished: {type: integer, description: The partitions whose check has ended}
+                  bytes: {type: integer, description: How much all nodes have read}
+                  findings:
+                    type: array
+                    items:
+                      type: object
+                      required: [kind, partition, detail, repaired]
+                      properties:
+                        kind: {type: string, enum: [damaged, outvoted, mismatch, unchecked]}
+                        partition: {type: integer}
+                        node: {type: string}
+                        detail: {type: string}
+                        repaired: {type: boolean, description: All replicas were undamaged and equal afterwards}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
   /backup/export:
     post:
       security: [{token: []}]

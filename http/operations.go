@@ -42,6 +42,7 @@ func (h *Handler) operationRoutes() []route {
 		{"/rebalance/pause", operationEndpoint(h, h.pause), nil},
 		{"/rebalance/resume", h.commandEndpoint(fsm.ResumeMoves{}), nil},
 		{"/rebalance/plan", h.servePlan, nil},
+		{"/verify", h.serveVerify, nil},
 		{"/data", h.putData, []string{"key"}},
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},
 		{streams.Path, h.serveStreamUpgrade, nil},

@@ -65,6 +65,7 @@ func TestRoles_Permissions(t *testing.T) {
 		"GET /cluster":        "tenant backup writer ops admin",
 		"GET /data":           "backup writer ops admin",
 		"POST /rebalance":     "ops admin",
+		"POST /verify":        "ops admin",
 		"POST /backup/export": "backup writer admin",
 		"POST /backup/begin":  "admin",
 		"POST /backup":        "admin",

@@ -98,6 +98,12 @@ type NodeOptions struct {
 	// A replica with frequent delays leaves the in-sync set. Raise the threshold if one replica is much
 	// farther away than the others. Default: 50 ms.
 	SlowReplicaThreshold time.Duration
+	// ScrubInterval is how often the node reads each of its replicas from disk, and compares the checksums of the
+	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one
+	// second. A negative value disables the background scrub, but not [Verify]. Default: 24 hours.
+	ScrubInterval time.Duration
+	// ScrubBytesPerSecond limits the background scrub. A pass reads the data twice. Default: 4 MiB.
+	ScrubBytesPerSecond int64
 }
 
 // Configure sets the options that all tables of a node share. Call it before Start, and only on a node that

@@ -121,6 +121,9 @@ func checkDataDirs(t *testing.T, archive []byte) {
 		for _, group := range []string{inPebble, inLog} {
 			checkGroup(t, tables, group)
 		}
+		if report, err := Verify(ctx, l.Running()[1].Kit, nil); err != nil || len(report.Findings) > 0 {
+			t.Errorf("got %+v, %v; want intact and equal replicas", report, err)
+		}
 		time.Sleep(releaseTTL)
 		for _, group := range []string{inPebble, inLog} {
 			if _, err := tables.notes.Get(ctx, group+"/expiring"); !errors.Is(err, ErrNotFound) {

@@ -13,6 +13,8 @@ type DataProblemKind string
 const (
 	// ProblemNoIntactReplica means that some keys may be unreadable. See [Partition.NoIntactReplica].
 	ProblemNoIntactReplica DataProblemKind = "no_intact_replica"
+	// ProblemMismatch means that replicas differ without a majority. See Partition.Mismatch.
+	ProblemMismatch DataProblemKind = "mismatch"
 	// ProblemDamaged means that a node has damaged replicas. See Replica.Damaged.
 	ProblemDamaged DataProblemKind = "damaged"
 	// ProblemRebuilding means that a node refills a table store that it could not open. See Replica.Rebuilding.
@@ -25,6 +27,7 @@ const (
 func DataProblemKinds() []DataProblemKind {
 	return []DataProblemKind{
 		ProblemNoIntactReplica,
+		ProblemMismatch,
 		ProblemDamaged,
 		ProblemRebuilding,
 		ProblemFallingBehind,
@@ -55,6 +58,9 @@ func (t *Topology) DataProblems() []DataProblem {
 	for _, p := range t.Partitions {
 		if p.NoIntactReplica() {
 			add(ProblemNoIntactReplica, "", p)
+		}
+		if p.Mismatch {
+			add(ProblemMismatch, "", p)
 		}
 		for i := range p.Replicas {
 			r := &p.Replicas[i]
@@ -94,6 +100,9 @@ func (d DataProblem) String() string {
 	case ProblemNoIntactReplica:
 		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail: " +
 			"start any node that is down, and delete no data; if this lasts, restore a backup"
+	case ProblemMismatch:
+		return "the replicas of " + partitions + " have different data, and no majority agrees: " +
+			"replace the node with the wrong data, or restore a backup; then run clusterkit verify"
 	case ProblemDamaged:
 		return d.Node + " has damaged data in " + partitions +
 			": keep it running so that the other replicas repair it, and check its disk"

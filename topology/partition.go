@@ -174,6 +174,9 @@ type Partition struct {
 	// TransfersTables reports whether the partition is offline until one in-sync replica has sent its tables to the
 	// other, which has the newest application data. See Replica.TablePosition.
 	TransfersTables bool `json:",omitempty"`
+	// Mismatch reports whether a scrub has found that the replicas' tables differ, and that no majority agrees. All
+	// replicas keep their data and keep serving. The next complete comparison that finds them equal clears the flag.
+	Mismatch bool `json:",omitempty"`
 	// Version is the Raft index of the last change to this partition.
 	Version uint64
 

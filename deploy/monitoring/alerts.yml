@@ -59,6 +59,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} partitions have no intact replica"
           description: "Reads of damaged keys fail. Start any node that is down, and delete no data. clusterkit status names the partitions."
+      - alert: ClusterKitReplicaMismatch
+        expr: max by (job) (clusterkit_data_problems{kind="mismatch"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the replicas of {{ $value }} partitions differ without a majority"
+          description: "Reads may return wrong data. Replace the node with the wrong data, or restore a backup. Then run clusterkit verify."
       - alert: ClusterKitDamageFound
         expr: max by (job, node) (increase(clusterkit_damage_found_total[1h])) > 0
         labels: {severity: warning}
@@ -193,6 +200,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B of writes wait for admission"
           description: "Writes arrive faster than the replicas store them. The node refuses writes at 64 MiB."
+      - alert: ClusterKitScrubOverdue
+        expr: clusterkit_replica_scrub_age_seconds > 2 * clusterkit_replica_scrub_interval_seconds
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: some data has not been scrubbed for {{ $value | humanizeDuration }}"
+          description: "Run clusterkit verify, which names what it cannot check. If it succeeds, raise ScrubBytesPerSecond."
       - alert: ClusterKitStorageSlow
         expr: histogram_quantile(0.99, rate(clusterkit_replica_fsync_duration_seconds_bucket[5m])) > 0.1
         for: 10m

@@ -108,6 +108,15 @@ func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
 	return api.NewTableReport(), nil
 }
 
+// VerifyTables checks all replicas of the cluster's tables. It returns topology.ErrNotFound if this node declares none.
+func (n *Node) VerifyTables(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
+	if tables := n.attachedTables(); tables != nil {
+		return tables.Verify(ctx, progress)
+	}
+	return api.VerifyReport{}, fmt.Errorf("%w: this node declares no tables, so there is nothing to verify",
+		topology.ErrNotFound)
+}
+
 // ServeKeys passes an authorized HTTP request to the tables.
 func (n *Node) ServeKeys(w http.ResponseWriter, r *http.Request, table string) error {
 	if tables := n.attachedTables(); tables != nil {

@@ -57,6 +57,8 @@ type Service interface {
 	TableReport(ctx context.Context) (api.TableReport, error)
 	// ServeKeys serves an authorized request for /tables/{table}/keys. After an error it has not responded.
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
+	// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.
+	Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
 	// Collect sends the current metrics.
 	Collect(chan<- prometheus.Metric)
 

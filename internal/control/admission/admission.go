@@ -59,6 +59,8 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 		return cmd.Node, true
 	case fsm.MarkReplica: // Only the primary may change the in-sync set.
 		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
+	case fsm.MarkMismatch:
+		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
 	case fsm.MarkFallingBehind:
 		return primaryOfEpoch(t, cmd.Partition, cmd.Epoch)
 	}
@@ -79,7 +81,7 @@ func isProposable(cmd fsm.Command) bool {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
-		fsm.RebuildTables, fsm.ReportDamage, fsm.MarkFallingBehind:
+		fsm.RebuildTables, fsm.ReportDamage, fsm.MarkMismatch, fsm.MarkFallingBehind:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

@@ -145,6 +145,7 @@ var commandsByKind = map[string]Command{
 	"raise_tokens":          RaiseTokens{},
 	"raise_offsets":         RaiseOffsets{},
 	"rebuild_tables":        RebuildTables{},
+	"mark_mismatch":         MarkMismatch{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 }

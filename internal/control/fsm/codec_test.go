@@ -64,6 +64,7 @@ func sampleCommands() []Command {
 		RaiseTokens{Revision: 9},
 		RaiseOffsets{Revision: 9, Clock: time.Hour},
 		RebuildTables{Node: "node-1", UUID: "u", Incarnation: 2, Responders: map[string]uint64{"node-2": 1}},
+		MarkMismatch{Partition: 1, Epoch: 2, Mismatch: true},
 		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
 	}

@@ -16,6 +16,7 @@
 //	send a snapshot          Effects.Snapshots      SnapshotSent; OfferSnapshot on the other node
 //	install a snapshot       Effects.Installs       SnapshotInstalled
 //	delete a replica         Effects.Drops          Dropped
+//	hash a range             Effects.Checksums      ChecksumDone
 //	replace a damaged span   Effects.Patch          PatchDone
 //	look for damage          Effects.Verifications  SetDamage, then Verified
 //	change the in-sync set   Effects.Memberships    SetTopology
@@ -34,6 +35,7 @@
 //	retry receipts       receipts.go    expiry                   expiry.go
 //	read validation      write.go       watches                  watch.go
 //	advisory key locks   keylocks.go    splits                   topology.go
+//	comparing replicas   compare.go     scrub schedule           scrub.go
 //	damage               damage.go      repair                   repair.go
 //	checkpoints          checkpoint.go
 package engine

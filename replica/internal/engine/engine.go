@@ -72,6 +72,9 @@ type Effects struct {
 	Completed []*Operation
 	// Lookups must be run. They may run concurrently with each other and with all other work.
 	Lookups []*Lookup
+	// Checksums must be opened immediately. Compared are the comparisons that have their result.
+	Checksums []*Checksum
+	Compared  []*Comparison
 	// Peers are the nodes for which AppendMessages has new messages.
 	Peers []string
 	// LogReady means that NextLogBatch may have work, and StorageReady that NextStorageBatch may have.
@@ -139,6 +142,8 @@ type Engine struct {
 
 	builder    entryBuilder
 	lastLockID uint64
+	// lastComparisonID numbers the comparisons that this process leads.
+	lastComparisonID uint64
 	// expirations counts the records that this node has expired, by table.
 	expirations map[string]*int64
 }
@@ -173,6 +178,7 @@ type partition struct {
 	primary  *primary
 	follower followerRole
 	transfer transferState
+	compare  compareState
 	repair   repairState
 
 	trimmed trimmedReceipts
@@ -272,6 +278,7 @@ func (e *Engine) scheduleWork(p *partition) {
 	e.updateRole(p)
 	e.scheduleLogWrite(p)
 	e.updateUsage(p)
+	e.continueComparison(p)
 	if !e.mayDelayApply(p) {
 		e.scheduleApply(p)
 	}

@@ -101,6 +101,9 @@ func (e *Engine) updateRole(p *partition) {
 	if primary := p.primary; primary != nil && (!p.replica.IsPrimary() || primary.epoch != p.replica.Epoch()) {
 		e.abortOperations(primary)
 		p.primary = nil
+		if p.compare.running != nil {
+			e.finishComparison(p, "the primary has changed")
+		}
 	}
 	if p.primary == nil && p.replica.IsPrimary() {
 		p.primary = &primary{epoch: p.replica.Epoch(), members: []*member{{}}}

@@ -17,6 +17,7 @@ const (
 	messageProbeRequest            // no body; the follower may have missed an Append
 	messageCopyRequest             // spanSet; see repair.go
 	messageCopy                    // spanCopy
+	messageCompare                 // a length-prefixed compareMessage
 )
 
 // peer is this node's record of another node.
@@ -188,6 +189,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	b = peer.appendRepairMessage(b)
 	for peer.pending.len() > 0 && len(b)-start <= e.config.quantumBytes() {
 		p := e.partition(peer.pending.pop())
+		b = appendCompareMessages(b, p, node)
 		switch {
 		case p == nil:
 		case p.primary != nil:
@@ -255,6 +257,7 @@ func (e *Engine) Receive(node string, packet []byte) error {
 		p := e.partition(d.Int())
 		var message replog.Append
 		var ack replog.Ack
+		var comparison compareMessage
 		var wanted spanSet
 		var piece *spanCopy
 		kind := d.Byte()
@@ -263,6 +266,8 @@ func (e *Engine) Receive(node string, packet []byte) error {
 			message = replog.DecodeAppend(&d)
 		case messageAck:
 			ack = replog.DecodeAck(&d)
+		case messageCompare:
+			comparison = decodeCompareMessage(&d)
 		case messageCopyRequest:
 			wanted = decodeSpanSet(&d)
 		case messageCopy:
@@ -279,6 +284,8 @@ func (e *Engine) Receive(node string, packet []byte) error {
 			e.handleAppend(p, node, &message)
 		case messageAck:
 			e.handleAck(p, node, &ack)
+		case messageCompare:
+			e.handleCompareMessage(p, node, comparison)
 		case messageCopyRequest:
 			e.handleCopyRequest(p, node, wanted)
 		case messageCopy:

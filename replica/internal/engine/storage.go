@@ -132,7 +132,7 @@ func (e *Engine) collectApplies() *StorageBatch {
 		if p == nil || !p.canApply() {
 			continue
 		}
-		entries := p.log().Entries(p.applied.Index, p.applicableIndex(), e.config.quantumBytes())
+		entries := p.log().Entries(p.applied.Index, p.applyLimit(), e.config.quantumBytes())
 		state := p.applied.after(entries)
 		size += p.log().Bytes(p.applied.Index, state.Index)
 		p.applying = true

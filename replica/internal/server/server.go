@@ -189,6 +189,7 @@ func (s *Server) dispatch(effects *engine.Effects) {
 	for _, lookup := range effects.Lookups {
 		s.queueFor(lookup).push(lookup)
 	}
+	s.dispatchComparisons(effects)
 	for _, node := range effects.Peers {
 		s.wakeLink(node)
 	}

@@ -48,12 +48,21 @@ func (s *Service) TableReport(ctx context.Context) (api.TableReport, error) {
 	return s.reporter.TableReport(ctx)
 }
 
+// Verify implements tablehost.Service.
+func (s *Service) Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
+	if !s.running.Load() {
+		return api.VerifyReport{}, tablehost.ErrNotReady
+	}
+	return s.scrubber.Verify(ctx, progress)
+}
+
 // Collect implements tablehost.Service.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
 	if !s.running.Load() || s.tasks.Err() != nil {
 		return
 	}
 	s.reporter.Collect(out)
+	stats.CollectScrub(out, s.scrubber.Stats())
 	for table, backlog := range s.Backlogs() {
 		stats.CollectParkedKeys(out, table, backlog.Parked)
 	}

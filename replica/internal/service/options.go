@@ -16,6 +16,9 @@ const (
 	maxLogBytes          = 2 << 30
 	defaultRetainBytes   = 32 << 20
 	defaultSlowThreshold = 50 * time.Millisecond
+
+	defaultScrubInterval       = 24 * time.Hour
+	defaultScrubBytesPerSecond = 4 << 20
 )
 
 // Options configure the resources of all tables. replica.NodeOptions documents the fields.
@@ -23,6 +26,8 @@ type Options struct {
 	CacheBytes, LogBytes, ReserveBytes, MemoryBytes int64
 	RetainBytes                                     int
 	SlowReplicaThreshold                            time.Duration
+	ScrubInterval                                   time.Duration
+	ScrubBytesPerSecond                             int64
 }
 
 // withDefaults fills in the defaults that package storage does not, and validates the result.
@@ -30,6 +35,8 @@ func (o Options) withDefaults() (Options, error) {
 	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
 	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
 	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
+	o.ScrubInterval = cmp.Or(o.ScrubInterval, defaultScrubInterval)
+	o.ScrubBytesPerSecond = cmp.Or(o.ScrubBytesPerSecond, defaultScrubBytesPerSecond)
 	var errs []error
 	require := func(valid bool, field, advice string) {
 		if !valid {
@@ -42,6 +49,9 @@ func (o Options) withDefaults() (Options, error) {
 	require(o.MemoryBytes == 0 || o.MemoryBytes >= 16<<20, "MemoryBytes", "at least 16 MiB")
 	require(o.RetainBytes >= 1<<20, "RetainBytes", "at least 1 MiB")
 	require(o.SlowReplicaThreshold > 0, "SlowReplicaThreshold", "a positive duration")
+	require(o.ScrubInterval < 0 || o.ScrubInterval >= time.Second, "ScrubInterval",
+		"at least one second, or a negative value to disable the scrub")
+	require(o.ScrubBytesPerSecond > 0, "ScrubBytesPerSecond", "a positive rate")
 	return o, errors.Join(errs...)
 }
 

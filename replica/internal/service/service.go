@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
+	"github.com/skshohagmiah/clusterkit/replica/internal/scrub"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
@@ -69,6 +71,8 @@ type Service struct {
 	server         *server.Server
 	listeners      []net.Listener
 	reportListener net.Listener
+	scrubListener  net.Listener
+	scrubber       *scrub.Scrubber
 	reconcilers    *reconcile.Runner
 	counters       *stats.Counters
 	reporter       *stats.Reporter
@@ -151,6 +155,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
 		return err
 	}
+	s.options = options
 	s.logger = nodeOptions.Logger
 	for _, listen := range []func(string) (net.Listener, error){s.node.ListenStream, s.node.ListenClients} {
 		listener, err := listen(access.TableProtocol)
@@ -160,6 +165,9 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		s.listeners = append(s.listeners, listener)
 	}
 	if s.reportListener, err = s.node.ListenStream(stats.ReportProtocol); err != nil {
+		return err
+	}
+	if s.scrubListener, err = s.node.ListenStream(scrub.Protocol); err != nil {
 		return err
 	}
 	s.initCountersAndBackups()
@@ -191,7 +199,19 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 		return err
 	}
 	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks)
+	s.scrubber = s.newScrubber(s.options, s.serverConfig.Options)
 	return nil
+}
+
+func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *scrub.Scrubber {
+	config := scrub.Config{
+		Host: s.node, Server: s.server, Tasks: s.tasks, Logger: s.logger,
+		Interval: options.ScrubInterval, BytesPerSecond: options.ScrubBytesPerSecond,
+	}
+	if !nodeOptions.Volatile {
+		config.ProgressFile = filepath.Join(server.Dir(nodeOptions.DataDir), "scrub.json")
+	}
+	return scrub.New(config)
 }
 
 func (s *Service) initCountersAndBackups() {
@@ -212,6 +232,9 @@ func (s *Service) closeListeners() {
 	for _, listener := range s.listeners {
 		_ = listener.Close() // It fails only if the node has closed it already.
 	}
+	if s.scrubListener != nil {
+		_ = s.scrubListener.Close() // As above.
+	}
 	if s.reportListener != nil {
 		_ = s.reportListener.Close() // As above.
 	}
@@ -224,6 +247,8 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 	s.tasks.Go(func() { s.accept(s.reportListener, s.reporter.SendReport) })
 	s.tasks.Go(s.reporter.SampleLoad)
+	s.tasks.Go(func() { s.accept(s.scrubListener, s.scrubber.Serve) })
+	s.tasks.Go(s.scrubber.Run)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var reconcileErr error

@@ -98,13 +98,16 @@ func (p *process) receive(from string, packet []byte) {
 
 // obsoleteAcks returns the partitions for which a packet has an acknowledgement that does not fit the topology.
 func (p *process) obsoleteAcks(from string, packet []byte) (partitions []int) {
-	const messageAppend, messageAck = 1, 2
+	const messageAppend, messageAck, messageCompare = 1, 2, 6
 	if p.view == nil {
 		return nil
 	}
 	for d := wire.NewDecoder(packet[1:]); d.More(); {
 		partition, kind := d.Int(), d.Byte()
 		skipRepairMessage(&d, kind)
+		if kind == messageCompare {
+			d.Bytes()
+		}
 		if kind == messageAppend {
 			replog.DecodeAppend(&d)
 		}

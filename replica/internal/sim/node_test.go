@@ -73,6 +73,8 @@ type process struct {
 	waiting, inFlight []*exchange
 	// lookups is the number of lookups in flight.
 	lookups int
+	// comparisons are those that the engine has not completed.
+	comparisons []*engine.Comparison
 }
 
 func (m *machine) format() {
@@ -238,6 +240,7 @@ func (p *process) startEffects() {
 		})
 	}
 	p.startReplicaWork(&effects)
+	p.startScrubWork(&effects)
 	p.startRepairWork(&effects)
 }
 

@@ -82,6 +82,8 @@ func (s *simulation) randomHistory() {
 		s.spawn(func(c *client) { c.watchPrefix(pick(s, hot...)) })
 	}
 
+	s.keepComparing(pause)
+
 	// Each history uses a random subset of the faults, so that rare combinations get their share.
 	faults := s.faults()
 	s.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })

@@ -62,6 +62,8 @@ type simulation struct {
 	notices         []notice
 	// snapshots counts the snapshots that were sent.
 	snapshots int
+	// verdicts counts the results of comparisons.
+	verdicts [engine.VerdictNoMajority + 1]int
 }
 
 // notice is an engine.Notice with the epoch in which it was emitted.

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+type verifyCmd struct {
+	apiClient
+	outputFlags
+}
+
+// Help returns the detailed help text.
+func (c *verifyCmd) Help() string {
+	return "Every node reads its replicas from disk, and the replicas of each partition compare their checksums. " +
+		"The tables keep serving, and damaged replicas repair themselves. The exit status is 1 if the command " +
+		"found damage, even if that is repaired now, or if it could not check everything."
+}
+
+// Run verifies the tables of the whole cluster, and prints the findings.
+func (c *verifyCmd) Run(e *env) error {
+	started := e.now()
+	progress := e.startProgress()
+	report, err := c.verify(e.ctx, func(r api.VerifyReport) {
+		progress.update("checked %d of %d partitions and read %s", r.Finished, r.Partitions, formatBytes(r.Bytes))
+	})
+	progress.clear()
+	if err != nil {
+		return err
+	}
+	if c.wantsJSON() {
+		return errors.Join(printJSON(e.stdout, report), findingsError(report.Findings))
+	}
+	for _, finding := range report.Findings {
+		printFinding(e.stdout, finding)
+	}
+	safePrintf(e.stdout, "Read %s of %d partitions in %s.\n",
+		formatBytes(report.Bytes), report.Partitions, e.now().Sub(started).Round(time.Millisecond))
+	if len(report.Findings) == 0 {
+		safePrintf(e.stdout, "All replicas are intact and equal.\n")
+	}
+	return findingsError(report.Findings)
+}
+
+// verify returns the last report of POST /verify, and passes the others to onProgress.
+func (c *verifyCmd) verify(ctx context.Context, onProgress func(api.VerifyReport)) (api.VerifyReport, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	resp, err := c.send(ctx, http.MethodPost, c.Addr.base.JoinPath("verify"), nil, nil)
+	if err != nil {
+		return api.VerifyReport{}, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if contentType := resp.Header.Get("Content-Type"); contentType != "application/x-ndjson" {
+		return api.VerifyReport{}, c.notAPIError(resp.Request.URL, fmt.Sprintf("content type %q", contentType))
+	}
+	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errStreamIdle) })
+	defer idle.Stop()
+	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes))
+	for {
+		var report api.VerifyReport
+		if err := decoder.Decode(&report); err != nil {
+			return api.VerifyReport{}, fmt.Errorf("the verification on %s did not finish: %w: run the command again",
+				resp.Request.URL.Host, cmp.Or(context.Cause(ctx), err))
+		}
+		if report.Done {
+			return report, nil
+		}
+		idle.Reset(streamIdleTimeout)
+		onProgress(report)
+	}
+}
+
+func printFinding(out io.Writer, finding api.Finding) {
+	subject := topology.PartitionID(finding.Partition)
+	if finding.Node != "" {
+		subject += " on " + finding.Node
+	}
+	state := string(finding.Kind)
+	if finding.Repaired {
+		state += ", now repaired"
+	}
+	safePrintf(out, "%s: %s: %s\n", subject, state, finding.Detail)
+}
+
+// findingsError describes the most serious finding and the next step. It returns nil if there are no findings.
+func findingsError(findings []api.Finding) error {
+	open := make(map[api.FindingKind]bool)
+	for _, finding := range findings {
+		if !finding.Repaired {
+			open[finding.Kind] = true
+		}
+	}
+	switch {
+	case open[api.FindingMismatch]:
+		return errors.New(`some replicas differ without a majority: see "Scrubbing" in docs/repair.md`)
+	case open[api.FindingDamaged] || open[api.FindingOutvoted]:
+		return errors.New(`found damage whose repair is not confirmed: follow it with "clusterkit status"`)
+	case len(open) > 0:
+		return errors.New(`some data was not checked: try again when "clusterkit status" shows all replicas in sync`)
+	case len(findings) > 0:
+		return errors.New("found and repaired damage: check the disks and the memory of the affected nodes")
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+)
+
+// checksumKeyCost is what a key counts toward the size of a range in addition to its bytes. Visiting a key takes
+// much longer than hashing a byte.
+const checksumKeyCost = 64
+
+var errWrongPosition = errors.New("the storage is not at the log position of the comparison")
+
+// digest summarizes one range of a replica. Replicas with equal data have equal digests.
+type digest struct {
+	sum uint64
+	// next is the exclusive end of the range, or "" at the end of the partition.
+	next string
+	// bytes is the size of the range, including checksumKeyCost.
+	bytes int
+}
+
+// checksumRequest describes the range that all replicas hash. Its position.Epoch and id identify the comparison.
+type checksumRequest struct {
+	id       uint64
+	position replog.Position
+	// The range starts at from, and ends with the key with which it reaches maxBytes.
+	from     string
+	maxBytes int
+}
+
+// Checksum asks the driver to hash a range of a local replica. The driver calls Open before it starts to write
+// another storage batch. It then calls Run, concurrently with all other work, and finally ChecksumDone.
+type Checksum struct {
+	request   checksumRequest
+	partition int
+	layout    layout
+
+	iterator kv.Iterator
+	digest   digest
+	err      error
+}
+
+// Open fixes the state of storage that Run sees. It reads nothing.
+func (c *Checksum) Open(store kv.Reader) {
+	c.iterator, c.err = store.NewIterator(c.layout.span(c.partition))
+}
+
+// Run reads the range, and releases the iterator. After an error the comparison has no verdict.
+func (c *Checksum) Run() error {
+	if c.err != nil {
+		return c.err
+	}
+	err := c.checkPosition()
+	if err == nil {
+		c.digest = hashRange(c.iterator, []byte(c.request.from), c.request.maxBytes)
+	}
+	c.err = errors.Join(err, c.iterator.Close())
+	c.iterator = nil
+	return c.err
+}
+
+// checkPosition verifies the position in the iterator's own view, so that no error of timing can cause a mismatch.
+func (c *Checksum) checkPosition() error {
+	encoded, found := seekExact(c.iterator, c.layout.stateKey(c.partition))
+	if !found {
+		return errWrongPosition
+	}
+	state, err := decodeAppliedState(encoded)
+	if err == nil && state.Position != c.request.position {
+		return errWrongPosition
+	}
+	return err
+}
+
+func hashRange(iterator kv.Iterator, from []byte, maxBytes int) (d digest) {
+	hash := xxhash.New()
+	var header []byte
+	for ok := iterator.SeekGE(from); ok; ok = iterator.Next() {
+		key, value := iterator.Key(), iterator.Value()
+		if !isReplicated(key) {
+			continue
+		}
+		header = wire.AppendInt(wire.AppendBytes(header[:0], key), len(value))
+		_, _ = hash.Write(header) // A hash never fails.
+		_, _ = hash.Write(value)
+		d.bytes += len(key) + len(value) + checksumKeyCost
+		if d.bytes >= maxBytes {
+			d.next = string(key) + "\x00"
+			break
+		}
+	}
+	d.sum = hash.Sum64()
+	return d
+}
+
+// isReplicated reports whether log entries write a storage key. An entry holds the exact bytes of its changes, so the
+// log position determines these keys, including overdue records and obsolete keys of the expiry index. Each
+// replica writes the other keys by itself.
+func isReplicated(key []byte) bool {
+	if len(key) < keyPrefixBytes {
+		return false
+	}
+	kind := key[ordinalBytes]
+	return kind == kindData || kind == kindIdempotency || kind == kindExpiry
+}
+
+// vote is the digest of one replica.
+type vote struct {
+	node   string
+	digest digest
+}
+
+// judge returns the digest of more than half of the votes, and the nodes that have another one. If there is no
+// such digest, it returns that of the first vote and blames nobody.
+func judge(votes []vote) (verdict Verdict, accepted digest, outvoted []string) {
+	for _, candidate := range votes {
+		var others []string
+		for _, v := range votes {
+			if v.digest != candidate.digest {
+				others = append(others, v.node)
+			}
+		}
+		switch {
+		case len(others) == 0:
+			return VerdictEqual, candidate.digest, nil
+		case 2*len(others) < len(votes):
+			return VerdictOutvoted, candidate.digest, others
+		}
+	}
+	return VerdictNoMajority, votes[0].digest, nil
+}
+
+// ScrubPiece divides a result of Engine.Span into about that many pieces of whole buckets. It returns the one that
+// starts at from, or the first one if from is outside the span. next is the start of the following piece, or nil.
+func ScrubPiece(span kv.Span, from []byte, pieces int) (piece kv.Span, next []byte) {
+	if len(from) < ordinalBytes || !span.Contains(from) {
+		from = span.Start
+	}
+	first, last := ordinalOf(span.Start), ordinalOf(span.End)
+	end := ordinalOf(from) + max((last-first+1)/max(pieces, 1), 1)
+	if end > last {
+		return kv.Span{Start: from, End: span.End}, nil
+	}
+	next = appendKeyPrefix(nil, end, 0)
+	return kv.Span{Start: from, End: bytes.Clone(next)}, next
+}

@@ -1,0 +1,214 @@
+package scrub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// A node runs the tasks of verifications verifySpeedup times as fast as those in the background, and at least at
+	// minVerifyBytesPerSecond.
+	verifySpeedup           = 4
+	minVerifyBytesPerSecond = 128 << 20
+	// maxWorkers limits the partitions that a verification checks at a time.
+	maxWorkers       = 16
+	progressInterval = time.Second
+)
+
+// verification is the state of one call of Verify.
+type verification struct {
+	*Scrubber
+	bytesRead atomic.Int64
+	// persistent has the texts of the errors that have outlasted repairTimeout. Later tasks do not wait for them.
+	persistent sync.Map
+
+	resultMu          sync.Mutex
+	started, finished int // numbers of partitions
+	findings          []api.Finding
+}
+
+// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine, at the start and then once
+// per second. The error is that of ctx, tablehost.ErrNotReady or tablehost.ErrStopped.
+func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
+	t := s.config.Host.Topology()
+	if !t.Bootstrapped() {
+		return api.VerifyReport{}, tablehost.ErrNotReady
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.config.Tasks.Context(), cancel)()
+
+	v := &verification{Scrubber: s}
+	done := make(chan struct{})
+	started := s.config.Tasks.Go(func() {
+		defer close(done)
+		v.run(ctx, min(len(t.Nodes)+1, maxWorkers))
+	})
+	if !started {
+		return api.VerifyReport{}, tablehost.ErrStopped
+	}
+	v.reportUntil(done, progress)
+	if s.config.Tasks.Err() != nil {
+		return api.VerifyReport{}, tablehost.ErrStopped
+	}
+	if ctx.Err() != nil {
+		return api.VerifyReport{}, ctx.Err()
+	}
+	report := v.progress()
+	report.Done = true
+	report.Partitions = report.Finished
+	report.Findings = append(report.Findings, v.findings...)
+	slices.SortStableFunc(report.Findings, func(a, b api.Finding) int { return cmp.Compare(a.Partition, b.Partition) })
+	return report, nil
+}
+
+func (v *verification) reportUntil(done <-chan struct{}, progress func(api.VerifyReport)) {
+	for {
+		progress(v.progress())
+		select {
+		case <-time.After(progressInterval):
+		case <-done:
+			return
+		}
+	}
+}
+
+func (v *verification) progress() api.VerifyReport {
+	v.resultMu.Lock()
+	defer v.resultMu.Unlock()
+	return api.VerifyReport{
+		Partitions: len(v.config.Host.Topology().Partitions), Finished: v.finished, Bytes: v.bytesRead.Load(),
+		Findings: []api.Finding{},
+	}
+}
+
+func (v *verification) run(ctx context.Context, workers int) {
+	var running sync.WaitGroup
+	for range workers {
+		running.Go(func() {
+			for index, ok := v.startPartition(); ok && ctx.Err() == nil; index, ok = v.startPartition() {
+				check := partitionCheck{verification: v, index: index}
+				check.run(ctx)
+				v.finishPartition(check.found)
+			}
+		})
+	}
+	running.Wait()
+}
+
+// startPartition returns the next partition to check. A split appends its children, so they are checked too.
+func (v *verification) startPartition() (index int, ok bool) {
+	v.resultMu.Lock()
+	defer v.resultMu.Unlock()
+	if v.started >= len(v.config.Host.Topology().Partitions) {
+		return 0, false
+	}
+	v.started++
+	return v.started - 1, true
+}
+
+func (v *verification) finishPartition(findings []api.Finding) {
+	v.resultMu.Lock()
+	defer v.resultMu.Unlock()
+	v.finished++
+	v.findings = append(v.findings, findings...)
+}
+
+// partitionCheck is the verification of one partition.
+type partitionCheck struct {
+	*verification
+	index int
+	found []api.Finding
+}
+
+func (c *partitionCheck) run(ctx context.Context) {
+	for _, r := range c.partition(c.index).Replicas {
+		if err := c.runWithRetries(ctx, engine.ScrubRead, r.Node); err != nil {
+			c.add(api.FindingUnchecked, r.Node, "cannot read the replica: "+err.Error())
+		}
+		if r.Damaged {
+			c.add(api.FindingDamaged, r.Node, "the node has reported damage")
+		}
+	}
+	if err := c.runWithRetries(ctx, engine.ScrubCompare, ""); err != nil {
+		c.add(api.FindingUnchecked, "", "cannot compare the replicas: "+err.Error())
+		return
+	}
+	// Only undamaged replicas take part in a comparison.
+	if !c.has(api.FindingMismatch, "") {
+		for i := range c.found {
+			c.found[i].Repaired = c.found[i].Kind != api.FindingUnchecked
+		}
+	}
+}
+
+func (c *partitionCheck) has(kind api.FindingKind, node string) bool {
+	return slices.ContainsFunc(c.found, func(f api.Finding) bool { return f.Kind == kind && f.Node == node })
+}
+
+// add records the first finding of each kind for each node.
+func (c *partitionCheck) add(kind api.FindingKind, node, detail string) {
+	if !c.has(kind, node) {
+		c.found = append(c.found, api.Finding{Kind: kind, Partition: c.index, Node: node, Detail: detail})
+	}
+}
+
+// runWithRetries runs a task on a replica, or on the current primary if replica is "". It gives up when the task has
+// made no progress for repairTimeout.
+func (c *partitionCheck) runWithRetries(ctx context.Context, kind engine.ScrubKind, replica string) error {
+	task := engine.ScrubTask{Kind: kind, Partition: c.index}
+	lastProgress := time.Now()
+	handle := func(u update) {
+		c.bytesRead.Add(int64(u.Bytes))
+		if u.Task != nil {
+			task = *u.Task
+			lastProgress = time.Now()
+		}
+		if u.Finding != nil {
+			c.add(u.Finding.Kind, u.Finding.Node, u.Finding.Detail)
+		}
+	}
+	for {
+		t := c.config.Host.Topology()
+		p := t.Partitions[c.index]
+		if replica != "" && p.Replica(replica) == nil {
+			return nil // The replica has moved. The comparison reads its successor.
+		}
+		node := cmp.Or(replica, p.Primary)
+		err := checkActive(t, node)
+		if err == nil {
+			err = c.runTaskOn(ctx, node, task, handle)
+		}
+		if err == nil {
+			return nil
+		}
+		if time.Since(lastProgress) >= repairTimeout {
+			c.persistent.Store(err.Error(), true)
+		}
+		if _, isPersistent := c.persistent.Load(err.Error()); isPersistent || !wakeup.Sleep(ctx, retryInterval) {
+			return err
+		}
+	}
+}
+
+func checkActive(t *topology.Topology, node string) error {
+	switch {
+	case node == "":
+		return errors.New("the partition has no primary")
+	case !t.Active(node):
+		return fmt.Errorf("%s is down", node)
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package replica
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/service"
+)
+
+// Verify scrubs all tables of the node's cluster now, like "clusterkit verify". Every node reads its replicas from
+// disk, and the replicas of each partition compare their checksums. Damaged replicas repair themselves. The data was
+// intact if the report has no findings. The caller owns the report.
+//
+// Unless progress is nil, Verify calls it about once per second, on the caller's goroutine. The error is that of ctx,
+// clusterkit.ErrNotReady, clusterkit.ErrStopped, or ErrInvalid if the node declares no table.
+func Verify(
+	ctx context.Context, node *clusterkit.ClusterKit, progress func(api.VerifyReport),
+) (api.VerifyReport, error) {
+	s := service.Of(tablehost.Of(node))
+	if s == nil {
+		return api.VerifyReport{}, errNoLocalTables
+	}
+	if progress == nil {
+		progress = func(api.VerifyReport) {}
+	}
+	return s.Verify(ctx, progress)
+}
