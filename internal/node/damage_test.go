@@ -1,0 +1,39 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestReportDamage_TransfersOnlyThatRole(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		victim, observer := pickVictim(t, sim.cluster(t, 3), false)
+		before := victim.Topology()
+		i := slices.IndexFunc(before.Partitions, func(p *topology.Partition) bool { return p.Primary == victim.ID() })
+
+		started := time.Now()
+		if err := (tableHost{victim}).ReportDamage(t.Context(), map[int]bool{i: true}); err != nil {
+			t.Fatal(err)
+		}
+		awaitTopology(t, observer, "the replica to leave the in-sync set", func(topo *topology.Topology) bool {
+			return topo.Partitions[i].Replica(victim.ID()).State == topology.ReplicaLearner
+		})
+		took := time.Since(started)
+		t.Logf("the transfer took %v", took)
+		if took > 500*time.Millisecond {
+			t.Error("the transfer took more than 500 ms")
+		}
+		if changes := topology.Diff(before, observer.Topology()); len(changes) != 1 {
+			t.Errorf("%d partitions have changed, want 1", len(changes))
+		}
+		if reason := pendingReplicaWork(observer.Topology(), victim.ID(), false); reason != "" {
+			t.Errorf("the node is not ready: %s", reason)
+		}
+		if got := observer.Health().DataProblems; len(got) != 1 || got[0].Node != victim.ID() {
+			t.Errorf("DataProblems = %v, want the damage on %s", got, victim.ID())
+		}
+	})
+}
