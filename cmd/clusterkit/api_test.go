@@ -30,6 +30,9 @@ func startFakeNode(t *testing.T, overrides map[string]http.HandlerFunc) string {
 	if overrides["/rebalance"] == nil {
 		mux.HandleFunc("/rebalance", respondWith(http.StatusOK, "application/json", `{"pause":null}`))
 	}
+	if overrides["/tables"] == nil {
+		mux.HandleFunc("/tables", respondWith(http.StatusOK, "application/json", `{"tables":[]}`))
+	}
 	for path, h := range overrides {
 		mux.HandleFunc(path, h)
 	}

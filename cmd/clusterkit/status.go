@@ -38,9 +38,12 @@ type statusJSON struct {
 	ReplicationFactor int                             `json:"replication_factor"`
 	// Waiting lists the nodes that offline partitions are waiting for.
 	Waiting []httpjson.Waiting `json:"waiting,omitempty"`
+	// DataProblems lists damaged replicas and other problems of the stored data.
+	DataProblems []httpjson.DataProblem `json:"data_problems,omitempty"`
 	// NotReady explains why the queried node has no leader. It is empty if there is a leader.
 	NotReady string `json:"not_ready,omitempty"`
 	rebalanceStatus
+	copyStatus
 	httpjson.Upgrade
 }
 
@@ -92,6 +95,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Primaries httpjson.Spread                 `json:"primaries"`
 		Replicas  httpjson.Spread                 `json:"replicas"`
 		Waiting   []httpjson.Waiting              `json:"waiting"`
+		Problems  []httpjson.DataProblem          `json:"data_problems"`
 	}
 	var leader struct {
 		ID string `json:"leader_id"`
@@ -134,9 +138,10 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 			n.Reason = ""
 			n.Leader = false
 		}
-		// Waiting and Conflicts advise the operator. Omit them, because they may be outdated
+		// Waiting, Problems and Conflicts advise the operator. Omit them, because they may be outdated
 		// and following the advice requires a quorum.
 		stats.Waiting = nil
+		stats.Problems = nil
 		rebalance.Conflicts = nil
 	}
 	notReady := ""
@@ -149,6 +154,7 @@ func (c *statusCmd) fetch(ctx context.Context) (statusJSON, error) {
 		Partitions: stats.States, Primaries: stats.Primaries, Replicas: stats.Replicas, Moves: stats.Moves,
 		Waiting: stats.Waiting, rebalanceStatus: rebalance, PartitionCount: doc.Config.PartitionCount,
 		ReplicationFactor: doc.Config.ReplicationFactor, NotReady: notReady, Upgrade: upgrade,
+		DataProblems: stats.Problems, copyStatus: c.fetchCopies(ctx, nodes.Nodes),
 	}, nil
 }
 
@@ -212,6 +218,10 @@ func printStatus(out io.Writer, s statusJSON) {
 	for _, w := range s.Waiting {
 		safePrintf(out, "waiting     %s\n", w.Text)
 	}
+	for _, problem := range s.DataProblems {
+		safePrintf(out, "problem     %s\n", problem.Text)
+	}
+	s.copyStatus.print(out)
 	s.rebalanceStatus.print(out)
 	safePrintf(out, "\n")
 	w := tabwriter.NewWriter(out, 0, 0, columnGap, ' ', 0)

@@ -15,6 +15,8 @@ type TableReport struct {
 	Nodes []NodeStats `json:"nodes"`
 	// Unreachable has the other nodes, sorted by ID.
 	Unreachable []MissingNode `json:"unreachable"`
+	// Copies has the learners that are catching up, in the order of their partitions.
+	Copies []CopyStats `json:"copies"`
 }
 
 // TableStats describes one table in the whole cluster.
@@ -55,6 +57,21 @@ type PartitionStats struct {
 	// Keys and Bytes are estimates, as in TableStats.
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
+}
+
+// CopyStats describes the progress of one learner, as its primary measures it.
+type CopyStats struct {
+	// Partition is the ID of the partition, and Node is the ID of the learner's node.
+	Partition string `json:"partition"`
+	Node      string `json:"node"`
+	// BytesLeft estimates the data and the log that the learner still needs.
+	BytesLeft int64 `json:"bytes_left"`
+	// BytesPerSecond is the recent rate of the copy.
+	BytesPerSecond float64 `json:"bytes_per_second"`
+	// SecondsLeft estimates the time until the learner has caught up. It is -1 if there is no estimate.
+	SecondsLeft float64 `json:"seconds_left"`
+	// FallingBehind reports whether the copy is slower than the partition's writes.
+	FallingBehind bool `json:"falling_behind"`
 }
 
 // NodeCondition summarizes whether a node's storage and replication keep up.
@@ -101,5 +118,6 @@ type MissingNode struct {
 func NewTableReport() TableReport {
 	return TableReport{
 		Tables: []TableStats{}, Partitions: []PartitionStats{}, Nodes: []NodeStats{}, Unreachable: []MissingNode{},
+		Copies: []CopyStats{},
 	}
 }

@@ -104,19 +104,20 @@ function onLeader(e) {
 }
 
 let refreshTimer = 0;
-// refreshDetails fetches the Raft roles, the versions and the timeline, which events do not contain.
+// refreshDetails fetches the Raft roles, the versions, the data problems and the timeline, which events do not contain.
 // Calls within 300 ms share one fetch.
 function refreshDetails() {
   refreshTimer ||= setTimeout(async () => {
     try {
       const fetchWithTimeout = path => apiFetch(path, {signal: AbortSignal.timeout(heartbeatTimeoutMs)});
-      const responses = await Promise.all(["nodes", "timeline", "upgrade"].map(fetchWithTimeout));
+      const responses = await Promise.all(["nodes", "timeline", "upgrade", "partitions/stats"].map(fetchWithTimeout));
       if (responses.every(response => response.ok)) {
-        const [list, timeline, upgrade] = await Promise.all(responses.map(response => response.json()));
+        const [list, timeline, upgrade, summary] = await Promise.all(responses.map(response => response.json()));
         for (const n of list.nodes) state.details.set(n.id, n);
         state.me = timeline.node;
         drawTimeline(timeline);
         drawClusterVersion(upgrade);
+        drawDataProblems(summary.data_problems);
         draw();
       }
     } catch { /* checkConnection reports an unreachable node */ }
@@ -126,6 +127,15 @@ function refreshDetails() {
 
 function drawClusterVersion({cluster_version: current, highest_cluster_version: highest}) {
   $("cluster-version").textContent = highest > current ? `${current}, ready for ${highest}` : current;
+}
+
+const maxProblems = 5;
+// drawDataProblems shows the most severe problems. It keeps unchanged text, which a screen reader would repeat.
+function drawDataProblems(problems) {
+  const lines = problems.slice(0, maxProblems).map(p => el("p", p.node ? "alert mild" : "alert", p.text));
+  const more = problems.length - lines.length;
+  if (more) lines.push(el("p", "alert mild", `${plural(more, "more problem")}: see clusterkit status`));
+  if ($("problems").textContent !== lines.map(line => line.textContent).join("")) $("problems").replaceChildren(...lines);
 }
 
 function drawTimeline({since, changes}) {
@@ -667,7 +677,11 @@ function drawGrid() {
 
 const otherReplicas = p => p.replicas.filter(r => r.node !== p.primary_node);
 const replicaLabels = {in_sync: "in sync", learner: "copying"};
-const describeReplica = r => `${r.node} ${isActive(r.node) ? replicaLabels[r.state] || r.state : "offline"}`;
+
+function describeReplica(r) {
+  const label = isActive(r.node) ? replicaLabels[r.state] || r.state : "offline";
+  return [r.node, label, r.damaged && "(damaged)", r.falling_behind && "(falling behind)"].filter(Boolean).join(" ");
+}
 
 function replicaMarker(replica) {
   return setNodeColour(el("i", isActive(replica.node) ? replica.state : "gone"), replica.node);

@@ -50,6 +50,7 @@ async function fetchReport() {
   stats.nodes = new Map(report.nodes.map(n => [n.id, n]));
   stats.unreachable = new Map(report.unreachable.map(n => [n.id, n.error]));
   drawTables(report.window_seconds);
+  drawCopies(report.copies || []);
   return "";
 }
 
@@ -65,6 +66,23 @@ function drawTables(windowSeconds) {
     setTableNames(names);
   }
   for (const table of stats.tables) drawRow(rows.get(table.name), table);
+}
+
+function drawCopies(copies) {
+  $("copies-section").hidden = copies.length === 0;
+  $("copies").replaceChildren(...copies.map(copy => el("tr", "",
+    el("td", "", copy.partition),
+    el("td", "", copy.node),
+    el("td", "num", formatBytes(copy.bytes_left)),
+    el("td", "num", `${formatBytes(Math.round(copy.bytes_per_second))}/s`),
+    copy.falling_behind ? el("td", "num bad", "falling behind") : el("td", "num", formatTimeLeft(copy.seconds_left)),
+  )));
+}
+
+function formatTimeLeft(seconds) {
+  if (seconds < 0) return "no estimate yet";
+  const [length, unit] = [[3600, "h"], [60, "min"]].find(([n]) => seconds >= 2 * n) || [1, "s"];
+  return `about ${Math.max(1, Math.round(seconds / length))} ${unit}`;
 }
 
 function newRow(name) {

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+)
+
+func TestStatus_ShowsDamageAndCopies(t *testing.T) {
+	t.Parallel()
+	report := api.NewTableReport()
+	report.Copies = []api.CopyStats{
+		{Partition: "partition-1", Node: "node-1", BytesLeft: 300 << 20, SecondsLeft: 90.2},
+		{Partition: "partition-2", Node: "node-1", SecondsLeft: -1, FallingBehind: true},
+		{Partition: "partition-3", Node: "node-1", SecondsLeft: -1},
+	}
+	addr := startFakeNode(t, map[string]http.HandlerFunc{
+		"/partitions/stats": respondWith(http.StatusOK, "application/json",
+			`{"states":{},"data_problems":[{"text":"node-2 has damaged data"}]}`),
+		"/tables": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(report)
+		},
+	})
+	_, out, _ := runCLI(t.Context(), "status", "--addr", addr)
+	wantContains(t, "status", out, "problem     node-2 has damaged data",
+		"partition-1 to node-1: 300.0 MiB left, about 1m30s", "left, falling behind", "left, no estimate yet")
+}
+
+func TestStatus_SucceedsWithoutCopyProgress(t *testing.T) {
+	t.Parallel()
+	addr := startFakeNode(t, map[string]http.HandlerFunc{"/tables": http.NotFound})
+	_, out, _ := runCLI(t.Context(), "status", "--addr", addr)
+	wantContains(t, "status", out, "the progress is unknown", "NODE")
+}
