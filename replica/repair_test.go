@@ -116,6 +116,17 @@ func TestDamagedPrimary_FailsNoCall(t *testing.T) {
 	})
 }
 
+func TestDamageInAllBlocksOfThePrimary_FailsNoCall(t *testing.T) {
+	runRot(t, func(l rotLab) {
+		primary := nodeNumber(l.partition().Primary)
+		for key := range rotKeys {
+			l.flipBit(primary, key)
+		}
+		l.wantBlob(l.on(1), 50)
+		l.awaitRepair(primary)
+	})
+}
+
 func TestDamageInDifferentPlacesOfAllReplicas_Heals(t *testing.T) {
 	runRot(t, func(l rotLab) {
 		// Each of three keys keeps only one intact copy.
