@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -37,11 +38,10 @@ func runRot(t *testing.T, test func(l rotLab)) {
 			_, _ = random.Read(l.values[rotKey(i)]) // It never fails.
 		}
 		must(l.T, l.on(1).blobs.SetMany(l.ctx, l.values))
+		// A read would fill the block cache, which hides damage.
+		written := l.appliedIndex(nodeNumber(l.partition().Primary))
 		for node := range l.Running() {
-			l.Await(time.Minute, "the node has applied the blobs", func() bool {
-				counts, err := l.on(node).blobs.service.CountKeys(l.ctx, "blobs")
-				return err == nil && counts[l.partition().Index] == rotKeys
-			})
+			l.Await(time.Minute, "the blobs are applied", func() bool { return l.appliedIndex(node) >= written })
 			must(l.T, l.on(node).blobs.service.Server().Storage().Flush(l.ctx))
 		}
 		test(l)
@@ -52,6 +52,12 @@ func (l rotLab) partition() *topology.Partition {
 	index, err := l.on(1).blobs.Partition(rotKey(0))
 	must(l.T, err)
 	return l.kit(1).Snapshot().Partitions[index]
+}
+
+func (l rotLab) appliedIndex(node int) uint64 {
+	var status engine.Status
+	l.on(node).blobs.service.Server().Inspect(func(e *engine.Engine) { status = e.Status() })
+	return status.Partitions[l.partition().Index].Applied.Index
 }
 
 // flipBit changes one bit of a stored value. Pebble returns a checksum error for its block.

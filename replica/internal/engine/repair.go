@@ -31,7 +31,7 @@ import (
 const (
 	// copyTimeout is how long a replica waits for a response, and then for the position of that response.
 	copyTimeout = 2 * time.Second
-	// The pause after a round in which no source has helped doubles from TickInterval, at most maxRepairDoublings times.
+	// The pause after a round without progress doubles from TickInterval, at most maxRepairDoublings times.
 	maxRepairDoublings = 6
 	// conclusiveRounds is the number of failed rounds after which reads get StatusDamaged. One is not enough,
 	// because a source may find its own damage only when it reads the piece.

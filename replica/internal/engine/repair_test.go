@@ -13,7 +13,8 @@ import (
 func textSpan(start, end string) kv.Span { return kv.Span{Start: []byte(start), End: []byte(end)} }
 
 func TestSpanSet_MergesAndCutsSpans(t *testing.T) {
-	set := newSpanSet(textSpan("m", "p"), textSpan("c", "f"), textSpan("a", "c"), textSpan("d", "e"), textSpan("z", "y"))
+	set := newSpanSet(textSpan("m", "p"), textSpan("c", "f"), textSpan("a", "c"),
+		textSpan("d", "e"), textSpan("z", "y"))
 	for want, got := range map[string]spanSet{
 		"[{a f} {m p}]":       set,
 		"[{a p}]":             set.with(textSpan("f", "m")),

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -95,7 +97,11 @@ func (s *Server) drop(drop engine.Drop) {
 	if !s.saveCheckpoint() {
 		return
 	}
-	if err := s.storage.Drop(s.ctx, drop.Span); err != nil {
+	err := s.storage.Drop(s.ctx, drop.Span)
+	for errors.Is(err, storage.ErrFull) && wakeup.Sleep(s.ctx, installRetryInterval) {
+		err = s.storage.Drop(s.ctx, drop.Span) // Storage needs space to cut a damaged file.
+	}
+	if err != nil {
 		s.fail(fmt.Errorf("delete the replica of %s: %w", topology.PartitionID(drop.Partition), err))
 		return
 	}

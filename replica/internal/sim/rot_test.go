@@ -81,7 +81,7 @@ func (p *process) updateDamage() {
 	p.engine.SetDamage(spans)
 }
 
-// rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error gives a wrong result.
+// rottenReader fails the reads that pass over rot. Such a read finds no key, so ignoring its error loses data.
 type rottenReader struct {
 	kv.Reader
 	process *process
