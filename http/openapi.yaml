@@ -763,6 +763,17 @@ components:
               disk_free_bytes: {type: integer, description: -1 if unknown}
               condition: {enum: [ok, slow, full]}
               reason: {type: string, description: Explains a condition other than ok}
+        copies:
+          type: array
+          items:
+            type: object
+            properties:
+              partition: {type: string}
+              node: {type: string}
+              bytes_left: {type: integer}
+              bytes_per_second: {type: number}
+              seconds_left: {type: number, description: -1 if there is no estimate}
+              falling_behind: {type: boolean}
         unreachable:
           type: array
           items: {type: object, properties: {id: {type: string}, error: {type: string}}}
