@@ -87,8 +87,11 @@ type NodeOptions struct {
 	// ReserveBytes is disk space that the node holds back and releases when the disk is full, so that it can
 	// still store deletes and compact its files. A negative value means none. Default: 56 MiB.
 	ReserveBytes int64
-	// MemoryBytes is the budget for the data of a Volatile node, including the room to compact it. Near the
-	// budget, writes that add data fail with ErrFull. The minimum is 16 MiB. Default: 1 GiB.
+	// MemoryBytes limits the resident memory that tables add to the process of a Volatile node. It covers the data,
+	// the room to compact it, CacheBytes, RetainBytes and the headroom of the garbage collector at GOGC=100. A little
+	// more than half of it holds data. Beyond that, writes that add data fail with ErrFull. On a Volatile node,
+	// CacheBytes and RetainBytes default to at most 1/32 of it. The minimum is 16 MiB, but the fixed costs of a busy
+	// node may exceed a budget below 128 MiB. Default: 1 GiB.
 	MemoryBytes int64
 	// RetainBytes is the memory for recent log entries. A replica or a prefix watch that falls further behind
 	// must copy the data again. When the entries exceed it, the node trims them to three quarters of it.

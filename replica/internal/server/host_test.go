@@ -100,7 +100,7 @@ func (f *fixture) open(id string) (h *fakeHost, err error) {
 	h.server, err = Open(Config{
 		Host:          h,
 		Options:       tablehost.Config{DataDir: filepath.Join(f.dir, id), Logger: slog.New(slog.DiscardHandler)},
-		Storage:       storage.Config{CacheBytes: 8 << 20, MemoryBytes: 16 << 20, ReserveBytes: -1},
+		Storage:       storage.Config{CacheBytes: 1 << 20, MemoryBytes: 16 << 20, ReserveBytes: -1},
 		LogBytes:      32 << 20,
 		RetainBytes:   1 << 20,
 		SlowThreshold: time.Minute,

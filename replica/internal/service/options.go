@@ -31,7 +31,10 @@ type Options struct {
 }
 
 // withDefaults fills in the defaults that package storage does not, and validates the result.
-func (o Options) withDefaults() (Options, error) {
+func (o Options) withDefaults(volatile bool) (Options, error) {
+	if volatile && o.RetainBytes == 0 && o.MemoryBytes > 0 {
+		o.RetainBytes = int(min(defaultRetainBytes, max(1<<20, o.MemoryBytes/32)))
+	}
 	o.LogBytes = cmp.Or(o.LogBytes, defaultLogBytes)
 	o.RetainBytes = cmp.Or(o.RetainBytes, defaultRetainBytes)
 	o.SlowReplicaThreshold = cmp.Or(o.SlowReplicaThreshold, defaultSlowThreshold)
@@ -58,7 +61,7 @@ func (o Options) withDefaults() (Options, error) {
 // Configure sets the options. The error is ErrInvalid if one is out of range.
 func (s *Service) Configure(options Options) error {
 	return s.declare(func() error {
-		if _, err := options.withDefaults(); err != nil {
+		if _, err := options.withDefaults(false); err != nil {
 			return err
 		}
 		s.options = options

@@ -151,7 +151,7 @@ func (s *Service) finishOpen(err error) (tablehost.Replicas, error) {
 }
 
 func (s *Service) open(nodeOptions tablehost.Config) error {
-	options, err := s.options.withDefaults()
+	options, err := s.options.withDefaults(nodeOptions.Volatile)
 	if err := errors.Join(append(s.declarationErrs, err)...); err != nil {
 		return err
 	}
@@ -178,6 +178,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		Options: nodeOptions,
 		Storage: storage.Config{
 			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
+			CallerHeapBytes: int64(options.RetainBytes),
 		},
 		LogBytes:      options.LogBytes,
 		RetainBytes:   options.RetainBytes,

@@ -54,10 +54,13 @@ type Config struct {
 	// Volatile keeps all data in memory. Dir, ReserveBytes and FS are then ignored.
 	Volatile bool
 	// CacheBytes is the size of the block cache, in addition to the memtables. The default is 64 MiB,
-	// and at most a sixteenth of MemoryBytes for a Volatile store.
+	// and at most 1/32 of MemoryBytes for a Volatile store.
 	CacheBytes int64
-	// MemoryBytes is the budget of a Volatile store. The default is 1 GiB, and the minimum is 16 MiB.
+	// MemoryBytes limits the resident memory of a Volatile store, if the caller respects Full.
+	// The default is 1 GiB, and the minimum is 16 MiB.
 	MemoryBytes int64
+	// CallerHeapBytes is the live heap of the caller that MemoryBytes must cover too.
+	CallerHeapBytes int64
 	// ReserveBytes is the size of a file that the store deletes when the disk fills up. The default is
 	// 56 MiB, and at most an eighth of the file system. A negative value means no reserve.
 	ReserveBytes int64
@@ -74,6 +77,7 @@ type DB struct {
 	pebble       *pebble.DB
 	options      *pebble.Options
 	lock         *pebble.Lock
+	memory       *memoryFS // nil unless the store is Volatile
 	scheduler    scheduler
 	space        space
 	damage       damageTracker
@@ -144,15 +148,16 @@ func Open(config Config) (*DB, error) {
 func (db *DB) open() error {
 	config := &db.config
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	config.MemoryBytes = cmp.Or(config.MemoryBytes, 1024*mib)
+	config.MemoryBytes = cmp.Or(config.MemoryBytes, defaultMemoryBytes)
 	switch {
 	case config.CacheBytes < 0:
 		return errors.New("CacheBytes is negative; use 0 for the default")
 	case config.Volatile && config.MemoryBytes < minMemoryBytes:
 		return errors.New("MemoryBytes is too small; use at least 16 MiB")
 	case config.Volatile:
-		config.FS, config.Dir, config.ReserveBytes = vfs.NewMem(), "volatile", -1
-		config.CacheBytes = cmp.Or(config.CacheBytes, min(64*mib, config.MemoryBytes/16))
+		db.memory = newMemoryFS()
+		config.FS, config.Dir, config.ReserveBytes = db.memory, "volatile", -1
+		config.CacheBytes = cmp.Or(config.CacheBytes, min(64*mib, config.MemoryBytes/32))
 	case config.Dir == "":
 		return errors.New("no directory is configured; set Dir or Volatile")
 	case config.FS == nil:
@@ -165,6 +170,13 @@ func (db *DB) open() error {
 	config.CacheBytes = cmp.Or(config.CacheBytes, 64*mib)
 	config.ReserveBytes = max(0, cmp.Or(config.ReserveBytes, min(56*mib, capacity/8)))
 	db.memtableSize = min(16*mib, max(mib/2, capacity/64))
+	if config.Volatile {
+		// Smaller memtables need less headroom, which leaves more of the budget for data.
+		db.memtableSize = min(16*mib, max(mib/4, capacity/128))
+		if db.tableBudget() < db.headroom(0)+4*db.memtableSize {
+			return errors.New("MemoryBytes leaves no room for data; raise it, or lower CacheBytes or RetainBytes")
+		}
+	}
 	db.options = db.pebbleOptions()
 	holes, err := db.loadHoles()
 	if err != nil {
@@ -246,6 +258,9 @@ func (db *DB) Close() error {
 	var err error
 	if db.pebble != nil {
 		err = db.pebble.Close()
+	}
+	if db.memory != nil {
+		err = errors.Join(err, db.memory.removeTables())
 	}
 	if db.lock != nil {
 		err = errors.Join(err, db.lock.Close())

@@ -163,6 +163,9 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	if err := db.writeTable(create); err != nil {
 		return nil, err
 	}
+	if db.config.Volatile {
+		return tableFile{file, db, name}, nil // Buffers only save system calls.
+	}
 	return newBufferedWriteFile(tableFile{file, db, name}), nil
 }
 
@@ -172,7 +175,7 @@ func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	if err != nil {
 		return nil, err
 	}
-	if slices.Contains(options, vfs.SequentialReadsOption) {
+	if slices.Contains(options, vfs.SequentialReadsOption) && !fs.db.config.Volatile {
 		return newReadAheadFile(tableFile{file, fs.db, name}), nil
 	}
 	return tableFile{file, fs.db, name}, nil

@@ -41,6 +41,7 @@ type status struct {
 	time     time.Time
 	stalled  bool
 	garbage  int64         // estimate of the bytes that compactions can free
+	unmerged int64         // bytes above the last level, which may hide overwritten values
 	replaced chan struct{} // closed when there is a newer status
 }
 
@@ -90,14 +91,7 @@ func (db *DB) freeBytes() int64 {
 		}
 		return byteCount(usage.AvailBytes)
 	}
-	free := db.config.MemoryBytes - db.options.CacheSize
-	names, _ := fs.List(db.config.Dir) // cannot fail in memory
-	for _, name := range names {
-		if info, err := fs.Stat(db.path(name)); err == nil {
-			free -= info.Size() + info.Size()/8 // files are slices with spare capacity
-		}
-	}
-	return max(0, free)
+	return max(0, db.tableBudget()-db.memory.resident.Load())
 }
 
 // headroom returns the space that flushes and one compaction need.
@@ -142,6 +136,9 @@ func (db *DB) refreshStatus() {
 		replaced: make(chan struct{}),
 	}
 	next.garbage += max(0, byteCount(metrics.Table.BackingTableSize)-byteCount(metrics.VirtualSize()))
+	for _, level := range metrics.Levels[:len(metrics.Levels)-1] {
+		next.unmerged += level.TablesSize
+	}
 	// The headroom already covers the output of the running compaction.
 	compacting := metrics.Compact.InProgressBytes
 	db.updateSpace(next.FreeBytes, db.headroom(next.DiskBytes-compacting)-compacting)
@@ -149,6 +146,7 @@ func (db *DB) refreshStatus() {
 	// A stall cannot help compactions that damage blocks.
 	next.stalled = next.MemtableBytes > maxMemtables*db.memtableSize ||
 		next.L0Sublevels > maxL0Sublevels && !db.Full() && !db.healer.isBlocked()
+	next.stalled = next.stalled || db.config.Volatile && db.backlogThreatensBudget(next, metrics)
 	previous := db.status.Swap(next)
 	db.uncounted.Add(-counted)
 	if previous != nil {
@@ -251,6 +249,8 @@ func (db *DB) reclaimLoop() {
 		worthwhile := status.garbage > max(status.DiskBytes/5, db.memtableSize/16)
 		// Pebble's own compactions may end Full early, and leave the store just below the limit.
 		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
+		// The estimate omits overwritten values.
+		urgent = urgent || db.config.Volatile && db.Full() && status.unmerged > db.memtableSize
 		if !worthwhile && !urgent || db.healer.isBlocked() {
 			continue
 		}

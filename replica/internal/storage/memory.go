@@ -1,0 +1,241 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	// defaultMemoryBytes is the default of Config.MemoryBytes.
+	defaultMemoryBytes = 1024 * mib
+	// heapCost is the resident memory for each live byte on the Go heap, with the default GOGC of 100.
+	heapCost = 2
+)
+
+// tableBudget returns the part of MemoryBytes that is left for tables. Without cgo, the block cache and the memtables
+// are on the Go heap.
+func (db *DB) tableBudget() int64 {
+	memtables := (maxMemtables + 1) * db.memtableSize
+	buffers := min(db.config.MemoryBytes/16, 16*mib) // of requests, flushes and compactions
+	return db.config.MemoryBytes - heapCost*(db.config.CacheBytes+memtables+buffers+db.config.CallerHeapBytes)
+}
+
+// backlogThreatensBudget reports whether writes must wait for a running compaction. A compaction of L0 holds a second
+// copy of L0 and of the next level, so a large backlog needs more than the headroom.
+func (db *DB) backlogThreatensBudget(status *status, metrics *pebble.Metrics) bool {
+	hasBacklog := metrics.Compact.NumInProgress > 0 && metrics.Levels[0].TablesSize > 4*db.memtableSize
+	return hasBacklog && status.FreeBytes < db.headroom(status.DiskBytes)+status.unmerged
+}
+
+// memoryFS is the file system of a Volatile store. It keeps the contents of tables in chunks, which it counts and
+// frees explicitly. The embedded file system holds all other files, and an empty file for each table.
+// Tables are written sequentially and never renamed.
+type memoryFS struct {
+	vfs.FS
+	// resident is the memory of all tables, including the removed ones that are still open.
+	resident atomic.Int64
+
+	mu     sync.Mutex
+	tables map[string]*memoryTable
+}
+
+func newMemoryFS() *memoryFS {
+	return &memoryFS{FS: vfs.NewMem(), tables: make(map[string]*memoryTable)}
+}
+
+func (fs *memoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	file, err := fs.FS.Create(name, category)
+	if err != nil || !strings.HasSuffix(name, tableSuffix) {
+		return file, err
+	}
+	if err := fs.unlink(name); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	table := &memoryTable{fs: fs}
+	fs.tables[name] = table.retain()
+	return &memoryFile{File: file, table: table.retain()}, nil
+}
+
+func (fs *memoryFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	file, err := fs.FS.Open(name, options...)
+	if table := fs.tables[name]; err == nil && table != nil {
+		return &memoryFile{File: file, table: table.retain()}, nil
+	}
+	return file, err
+}
+
+func (fs *memoryFS) Stat(name string) (vfs.FileInfo, error) {
+	file, err := fs.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return file.Stat()
+}
+
+func (fs *memoryFS) Link(from, to string) error {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	err := fs.FS.Link(from, to)
+	if table := fs.tables[from]; err == nil && table != nil {
+		fs.tables[to] = table.retain()
+	}
+	return err
+}
+
+func (fs *memoryFS) Remove(name string) error {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if err := fs.FS.Remove(name); err != nil {
+		return err
+	}
+	return fs.unlink(name)
+}
+
+// removeTables frees all tables as soon as they are closed.
+func (fs *memoryFS) removeTables() error {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	var err error
+	for name := range fs.tables {
+		err = errors.Join(err, fs.FS.Remove(name), fs.unlink(name))
+	}
+	return err
+}
+
+// unlink requires mu.
+func (fs *memoryFS) unlink(name string) error {
+	table := fs.tables[name]
+	if table == nil {
+		return nil
+	}
+	delete(fs.tables, name)
+	return table.release()
+}
+
+// memoryTable is the contents of a table. Chunks are only accessed under mu, so no access follows their release.
+type memoryTable struct {
+	fs *memoryFS
+
+	mu         sync.RWMutex
+	references int // names and open files
+	chunks     [][]byte
+	size       int64
+}
+
+func (t *memoryTable) retain() *memoryTable {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.references++
+	return t
+}
+
+func (t *memoryTable) release() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.references--
+	if t.references > 0 {
+		return nil
+	}
+	var err error
+	for _, chunk := range t.chunks {
+		err = errors.Join(err, freeChunk(chunk))
+	}
+	t.chunks = nil
+	t.setSize(0)
+	return err
+}
+
+// setSize requires mu.
+func (t *memoryTable) setSize(size int64) {
+	pages := func(size int64) int64 { return (size + pageBytes - 1) / pageBytes }
+	t.fs.resident.Add((pages(size) - pages(t.size)) * pageBytes * chunkCost)
+	t.size = size
+}
+
+// memoryFile is an open table.
+type memoryFile struct {
+	vfs.File
+	table  *memoryTable
+	offset int64 // of the next Read
+	closed atomic.Bool
+}
+
+func (f *memoryFile) Write(p []byte) (int, error) {
+	t := f.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	written := 0
+	for written < len(p) {
+		if t.size%chunkBytes == 0 {
+			chunk, err := allocateChunk()
+			if err != nil {
+				return written, fmt.Errorf("%w: allocate memory: %w", syscall.ENOSPC, err)
+			}
+			t.chunks = append(t.chunks, chunk)
+		}
+		n := copy(t.chunks[t.size/chunkBytes][t.size%chunkBytes:], p[written:])
+		written += n
+		t.setSize(t.size + int64(n))
+	}
+	return written, nil
+}
+
+func (f *memoryFile) WriteAt([]byte, int64) (int, error) { return 0, errors.ErrUnsupported }
+
+func (f *memoryFile) ReadAt(p []byte, offset int64) (int, error) {
+	t := f.table
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	read := 0
+	for read < len(p) {
+		if offset >= t.size {
+			return read, io.EOF
+		}
+		rest := t.chunks[offset/chunkBytes][offset%chunkBytes:]
+		n := copy(p[read:], rest[:min(int64(len(rest)), t.size-offset)])
+		read += n
+		offset += int64(n)
+	}
+	return read, nil
+}
+
+func (f *memoryFile) Read(p []byte) (int, error) {
+	n, err := f.ReadAt(p, f.offset)
+	f.offset += int64(n)
+	return n, err
+}
+
+func (f *memoryFile) Stat() (vfs.FileInfo, error) {
+	info, err := f.File.Stat()
+	f.table.mu.RLock()
+	defer f.table.mu.RUnlock()
+	return memoryFileInfo{FileInfo: info, size: f.table.size}, err
+}
+
+func (f *memoryFile) Close() error {
+	if f.closed.Swap(true) {
+		return os.ErrClosed
+	}
+	return errors.Join(f.File.Close(), f.table.release())
+}
+
+type memoryFileInfo struct {
+	vfs.FileInfo
+	size int64
+}
+
+func (i memoryFileInfo) Size() int64 { return i.size }
