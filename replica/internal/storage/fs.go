@@ -178,6 +178,9 @@ func (fs guardFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	if slices.Contains(options, vfs.SequentialReadsOption) && !fs.db.config.Volatile {
 		return newReadAheadFile(tableFile{file, fs.db, name}), nil
 	}
+	if slices.Contains(options, vfs.RandomReadsOption) {
+		return blockFile{tableFile{file, fs.db, name}}, nil
+	}
 	return tableFile{file, fs.db, name}, nil
 }
 
@@ -236,6 +239,16 @@ func (f tableFile) Write(p []byte) (n int, err error) {
 
 func (f tableFile) Sync() error     { return f.db.writeTable(f.File.Sync) }
 func (f tableFile) SyncData() error { return f.db.writeTable(f.File.SyncData) }
+
+// blockFile is a table that pebble reads one block at a time.
+type blockFile struct{ tableFile }
+
+func (f blockFile) ReadAt(p []byte, offset int64) (int, error) {
+	if !f.db.hasDefect(f.path) {
+		return f.tableFile.ReadAt(p, offset)
+	}
+	return guardRead(f.db, f.path, func() (int, error) { return readBlock(f.File, p, offset) })
+}
 
 // metadataFile is a directory, or a file other than a table that is open for writing.
 type metadataFile struct {
