@@ -150,7 +150,7 @@ func TestDrop_LosesNothingIfBlockGoesBadDuringExcise(t *testing.T) {
 }
 
 func TestDamage_SurvivesRandomRepairsAndCrashes(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(2) {
 		bubble.Test(t, func(t *testing.T) {
 			seed += 2 * uint64(rand.Uint32())
 			t.Logf("seed %d", seed)

@@ -260,7 +260,7 @@ func (db *DB) Close() error {
 		err = db.pebble.Close()
 	}
 	if db.memory != nil {
-		err = errors.Join(err, db.memory.removeTables())
+		err = errors.Join(err, db.memory.freeTables())
 	}
 	if db.lock != nil {
 		err = errors.Join(err, db.lock.Close())

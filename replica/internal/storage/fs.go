@@ -143,6 +143,10 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		file, err = db.create(name, category)
 		return err
 	}
+	if strings.HasPrefix(fs.PathBase(name), "marker.manifest.") {
+		// After a power failure, the marker must not name a manifest whose directory entry was lost.
+		db.writeMetadata(db.syncDir)
+	}
 	if !strings.HasSuffix(name, tableSuffix) {
 		db.writeMetadata(create)
 		if file == nil {

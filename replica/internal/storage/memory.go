@@ -43,6 +43,8 @@ type memoryFS struct {
 	vfs.FS
 	// resident is the memory of all tables, including the removed ones that are still open.
 	resident atomic.Int64
+	// allocated has those tables as keys.
+	allocated sync.Map
 
 	mu     sync.Mutex
 	tables map[string]*memoryTable
@@ -63,6 +65,7 @@ func (fs *memoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 		return nil, errors.Join(err, file.Close())
 	}
 	table := &memoryTable{fs: fs}
+	fs.allocated.Store(table, nil)
 	fs.tables[name] = table.retain()
 	return &memoryFile{File: file, table: table.retain()}, nil
 }
@@ -105,13 +108,14 @@ func (fs *memoryFS) Remove(name string) error {
 	return fs.unlink(name)
 }
 
-// removeTables frees all tables as soon as they are closed.
-func (fs *memoryFS) removeTables() error {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+// freeTables empties all tables, even open ones. An interrupted flush or compaction may leave its output open.
+func (fs *memoryFS) freeTables() error {
 	var err error
-	for name := range fs.tables {
-		err = errors.Join(err, fs.FS.Remove(name), fs.unlink(name))
+	for key := range fs.allocated.Range {
+		table := key.(*memoryTable)
+		table.mu.Lock()
+		err = errors.Join(err, table.free())
+		table.mu.Unlock()
 	}
 	return err
 }
@@ -150,6 +154,12 @@ func (t *memoryTable) release() error {
 	if t.references > 0 {
 		return nil
 	}
+	return t.free()
+}
+
+// free requires mu.
+func (t *memoryTable) free() error {
+	t.fs.allocated.Delete(t)
 	var err error
 	for _, chunk := range t.chunks {
 		err = errors.Join(err, freeChunk(chunk))
