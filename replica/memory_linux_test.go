@@ -107,7 +107,8 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 	write(usable/valueBytes, 0)
 
 	growth := processBytes(t, "VmHWM") - idle
-	t.Logf("budget %d MiB, idle %d MiB, peak growth %d MiB, usable %d MiB", budget>>20, idle>>20, growth>>20, usable>>20)
+	t.Logf("budget %d MiB, idle %d MiB, peak growth %d MiB, usable %d MiB",
+		budget>>20, idle>>20, growth>>20, usable>>20)
 	if usable < budget*2/5 {
 		t.Error("less than 40% of the budget holds data")
 	}

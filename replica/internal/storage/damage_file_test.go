@@ -23,7 +23,8 @@ func TestVerify_BypassesCacheAndReadsOnlyItsSpan(t *testing.T) {
 		s.flip(s.dataBlock(90))
 		var part, whole int
 		check(t, s.Verify(t.Context(), buckets(0, 1), func(bytes int) error { part += bytes; return nil }))
-		wantError(t, s.Verify(t.Context(), everything, func(bytes int) error { whole += bytes; return nil }), kv.ErrDamaged)
+		err := s.Verify(t.Context(), everything, func(bytes int) error { whole += bytes; return nil })
+		wantError(t, err, kv.ErrDamaged)
 		if part < 2*600*rotKeysPerBucket || part > whole/2 {
 			t.Errorf("Verify has read %d bytes for one bucket and %d for four", part, whole)
 		}

@@ -95,7 +95,8 @@ func (s *rotStore) dataBlock(percent int) block.Handle {
 }
 
 func (s *rotStore) keysIn(span kv.Span) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.model)), func(k string) bool { return !span.Contains([]byte(k)) })
+	keys := slices.Sorted(maps.Keys(s.model))
+	return slices.DeleteFunc(keys, func(k string) bool { return !span.Contains([]byte(k)) })
 }
 
 // checkReads requires that each read returns current data or reported damage. It returns the number of failed Gets.

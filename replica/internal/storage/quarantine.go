@@ -119,7 +119,9 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	for _, d := range defects {
 		h := hole{Start: d.Span.Start, End: d.Span.End, File: fs.PathBase(d.File), Cause: d.Err.Error(), Kept: kept}
 		// An earlier attempt may have failed after it recorded the hole.
-		holes = slices.DeleteFunc(holes, func(old hole) bool { return old.File == h.File && covers(d.Span, old.span()) })
+		holes = slices.DeleteFunc(holes, func(old hole) bool {
+			return old.File == h.File && covers(d.Span, old.span())
+		})
 		holes = append(holes, h)
 	}
 	if err := db.saveHoles(holes); err != nil {
