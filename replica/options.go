@@ -105,7 +105,7 @@ type NodeOptions struct {
 	// partitions that it is the primary of. The first pass begins within a minute of Start. The minimum is one
 	// second. A negative value disables the background scrub, but not [Verify]. Default: 24 hours.
 	ScrubInterval time.Duration
-	// ScrubBytesPerSecond limits the background scrub. A pass reads the data twice. Default: 4 MiB.
+	// ScrubBytesPerSecond limits the background scrub. A pass reads the data twice. Default: 2 MiB.
 	ScrubBytesPerSecond int64
 }
 

@@ -18,7 +18,7 @@ const (
 	defaultSlowThreshold = 50 * time.Millisecond
 
 	defaultScrubInterval       = 24 * time.Hour
-	defaultScrubBytesPerSecond = 4 << 20
+	defaultScrubBytesPerSecond = 2 << 20
 )
 
 // Options configure the resources of all tables. replica.NodeOptions documents the fields.
