@@ -1,7 +1,6 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
 	"time"
@@ -98,7 +97,7 @@ func (s *Server) drop(drop engine.Drop) {
 		return
 	}
 	err := s.storage.Drop(s.ctx, drop.Span)
-	for errors.Is(err, storage.ErrFull) && wakeup.Sleep(s.ctx, installRetryInterval) {
+	for storage.IsRetryable(err) && wakeup.Sleep(s.ctx, installRetryInterval) {
 		err = s.storage.Drop(s.ctx, drop.Span) // Storage needs space to cut a damaged file.
 	}
 	if err != nil {

@@ -15,12 +15,15 @@ import (
 )
 
 const (
-	// formatFile holds dirFormat as a decimal number on one line. Opening the log or pebble modifies their files, so
+	// formatFile holds a version as a decimal number on one line. Opening the log or pebble modifies their files, so
 	// a node must learn the version from another file first.
 	formatFile = "format"
 	// dirFormat is the version of everything in Dir: the log and its batches, pebble's files, the keys and the values.
 	// A release must raise the number in formatFile before it writes a newer format of any of them.
 	dirFormat = 1
+	// quarantineFormat adds the file data/DAMAGE. A build that ignores it would report unreadable keys as absent.
+	// A directory gets this version only when it first needs the file, so an intact node can still roll back.
+	quarantineFormat = 2
 )
 
 // checkFormat returns version.ErrIncompatible if the tables in dir have a format that this release cannot read.
@@ -38,7 +41,8 @@ func checkFormat(dir string) error {
 	if err != nil || found < 1 {
 		return &kv.DamageError{File: path, Err: fmt.Errorf("it holds %.20q and not a version", content)}
 	}
-	return version.Only(dirFormat).Check("the tables in "+dir+" have format version", found)
+	supported := version.Range{Min: dirFormat, Max: quarantineFormat}
+	return supported.Check("the tables in "+dir+" have format version", found)
 }
 
 // checkLayout refuses a directory that has files, but no part of a store. That is an unknown format, and not damage.
@@ -62,4 +66,9 @@ func writeFormat(dir string) error {
 		return err
 	}
 	return fsutil.WriteDurably(path, fmt.Appendln(nil, dirFormat))
+}
+
+// writeQuarantineFormat raises the version in formatFile atomically and durably.
+func writeQuarantineFormat(dir string) error {
+	return fsutil.WriteDurably(filepath.Join(dir, formatFile), fmt.Appendln(nil, quarantineFormat))
 }

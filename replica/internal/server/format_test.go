@@ -25,6 +25,23 @@ func TestFormatFile_MatchesTheGoldenFile(t *testing.T) {
 	golden.Format(t, "testdata/v1-format.golden", content)
 }
 
+func TestFormatFile_RisesBeforeAQuarantine(t *testing.T) {
+	var config Config
+	config.Options.DataDir = t.TempDir()
+	dir := Dir(config.Options.DataDir)
+	if err := errors.Join(os.Mkdir(dir, 0o700), writeFormat(dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(config.storageConfig().BeforeQuarantine(), checkFormat(dir), writeFormat(dir)); err != nil {
+		t.Fatal(err)
+	}
+	content, err := os.ReadFile(filepath.Join(dir, "format"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	golden.Format(t, "testdata/v2-format.golden", content)
+}
+
 // oneKey is an iterator over a single key.
 type oneKey struct{ kv.Iterator }
 

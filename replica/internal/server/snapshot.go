@@ -213,7 +213,7 @@ func (s *Server) install(snapshot *engine.IncomingSnapshot) {
 	}
 	install := snapshot.Context.(*pendingInstall)
 	err := s.storage.Install(s.ctx, install.file)
-	for errors.Is(err, storage.ErrFull) && wakeup.Sleep(s.ctx, installRetryInterval) {
+	for storage.IsRetryable(err) && wakeup.Sleep(s.ctx, installRetryInterval) {
 		err = s.storage.Install(s.ctx, install.file)
 	}
 	if err != nil {

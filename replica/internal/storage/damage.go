@@ -165,8 +165,8 @@ func (db *DB) diagnose(cause error, span kv.Span) error {
 }
 
 // Verify checks the checksums of all blocks that hold keys of the span, including overwritten versions. It reads
-// from the file system and bypasses the block cache. It adds all damage that it finds to Damage, and returns a
-// *kv.DamageError for the first damage in the span.
+// from the file system and bypasses the block cache, but not the page cache. It adds all damage that it finds to
+// Damage, and returns a *kv.DamageError for the first damage in the span.
 //
 // Unless pace is nil, Verify calls it with the number of bytes read, about every 64 KiB. Pace may block, which
 // delays no other call. If it returns an error, Verify stops and returns that error.

@@ -89,7 +89,7 @@ func TestOpen_NamesLostFile(t *testing.T) {
 				s := newRotStore(t, realFiles(t), 0)
 				path := s.target
 				if loseHoles {
-					s.flip(s.layout.Properties)
+					s.flip(s.layout.TopIndex)
 					s.repair(buckets(1, 2))
 					path = s.path(holesName)
 				}

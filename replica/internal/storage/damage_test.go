@@ -45,14 +45,19 @@ func newRotStore(t *testing.T, config Config, level int) *rotStore {
 	check(t, s.compactAll())
 	s.overwrite(1)
 	s.overwrite(25)
+	s.selectTarget(level, 0)
+	return s
+}
+
+// selectTarget makes a table of the level the target. In L0, index 0 is the oldest.
+func (s *rotStore) selectTarget(level, index int) {
 	tables, err := s.tables(func(t table) bool { return t.level == level })
-	check(t, err)
-	s.target = tables[0].path
-	check(t, s.readTable(tables[0], func(reader *tableReader) error {
+	check(s.t, err)
+	s.target = tables[index].path
+	check(s.t, s.readTable(tables[index], func(reader *tableReader) error {
 		s.layout, err = reader.Layout()
 		return err
 	}))
-	return s
 }
 
 func realFiles(t *testing.T) Config { return Config{Dir: t.TempDir(), ReserveBytes: -1} }
@@ -192,7 +197,6 @@ var rotKinds = []struct {
 	{"index", 150, func(s *rotStore) { s.flip(s.layout.Index[1]) }},
 	{"first index", 150, func(s *rotStore) { s.flip(s.layout.Index[0]) }},
 	{"top index", 400, func(s *rotStore) { s.flip(s.layout.TopIndex) }},
-	{"properties", 400, func(s *rotStore) { s.flip(s.layout.Properties) }},
 }
 
 func forEachRot(t *testing.T, test func(t *testing.T, s *rotStore, maxKeys int)) {

@@ -18,6 +18,9 @@ import (
 // readAttempts is how often the store tries to read a table before it considers the table damaged.
 const readAttempts = 3
 
+// IsRetryable reports whether a Drop or an Install that has returned the error may succeed later.
+func IsRetryable(err error) bool { return errors.Is(err, ErrFull) || errors.Is(err, kv.ErrDamaged) }
+
 // tableReadError is an error of the file system for a read of a table.
 type tableReadError struct {
 	path string
@@ -44,7 +47,7 @@ func guardRead[T any](db *DB, path string, read func() (T, error)) (T, error) {
 }
 
 // abortExcise fails the store if the failed read belongs to an excise. An excise takes a failed read for the end of
-// the table, and would drop keys outside its span (findings/pebble-excise-read-error.sh). DB.prepareExcise has just
+// the table, and would drop keys outside its span (findings/pebble-excise-read-error.sh). DB.tryExcise has just
 // read the same blocks, so this happens only if a block goes bad between the two reads.
 func (db *DB) abortExcise(cause error) {
 	if db.ingesting.Load() && calledFrom("storage.(*DB).ingest") {

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -14,17 +15,24 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
-// prepareExcise makes sure that an excise of the span reads no bad block. It requires replaceLock.
-func (db *DB) prepareExcise(ctx context.Context, span kv.Span) error {
-	for {
-		obstacle, err := db.findObstacle(span)
-		if err != nil || isEmpty(obstacle) {
+const (
+	// quarantineAttempts limits how often a quarantine starts over because it has found more damage.
+	quarantineAttempts = 8
+	// maxOlderKeys limits the lookups that a quarantine spends on older tables, because writes wait for them.
+	maxOlderKeys = 50_000
+)
+
+// tryExcise fences the span and calls excise, unless an excise of the span would read a bad block. In that case, it
+// returns the extent of the defect. The check follows the flush, which may take long. It requires replaceLock.
+func (db *DB) tryExcise(ctx context.Context, span kv.Span, excise func() error) (obstacle kv.Span, err error) {
+	err = db.withFence(ctx, span, func() (err error) {
+		obstacle, err = db.findObstacle(span)
+		if err != nil || !isEmpty(obstacle) {
 			return err
 		}
-		if err := db.quarantine(ctx, obstacle); err != nil {
-			return err
-		}
-	}
+		return excise()
+	})
+	return obstacle, err
 }
 
 // findObstacle returns the extent of a defect that an excise of the span would read, or an empty span.
@@ -56,7 +64,7 @@ func (db *DB) findObstacle(span kv.Span) (kv.Span, error) {
 // quarantine turns the defects in a span into holes. It requires replaceLock.
 //
 // Pebble can neither compact a table with a bad block nor split it inside that block. It can only excise the whole
-// span, from all levels. Quarantine therefore puts back every value that is known to be current. The other versions
+// span, from all levels. Quarantine therefore puts back the values that are known to be current. The other versions
 // must not be served, because the bad block may have replaced them. Hard links keep them until the hole is repaired.
 //
 // The holes are durable and published before the excise, so neither a crash nor a concurrent read sees a missing
@@ -66,17 +74,17 @@ func (db *DB) quarantine(ctx context.Context, span kv.Span) error {
 	if err := db.scheduler.pause(ctx); err != nil {
 		return err
 	}
-	for {
-		obstacle, err := db.findObstacle(span)
-		if err != nil {
+	for attempt := 1; ; {
+		obstacle, err := db.tryExcise(ctx, span, func() error { return db.quarantineFenced(span) })
+		switch {
+		case !isEmpty(obstacle):
+			span = enclose(span, obstacle)
+		case errors.Is(err, kv.ErrDamaged) && attempt < quarantineAttempts:
+			attempt++
+		default:
 			return err
 		}
-		if isEmpty(obstacle) {
-			break
-		}
-		span = enclose(span, obstacle)
 	}
-	return db.withFence(ctx, span, func() error { return db.quarantineFenced(span) })
 }
 
 func (db *DB) quarantineFenced(span kv.Span) error {
@@ -110,6 +118,11 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	if len(defects) == 0 {
 		return nil
 	}
+	if db.config.BeforeQuarantine != nil && !db.config.Volatile {
+		if err := db.writeTable(db.config.BeforeQuarantine); err != nil {
+			return db.writeError(err)
+		}
+	}
 	fs := db.options.FS
 	var kept []string
 	for _, t := range tables {
@@ -138,7 +151,10 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 
 // salvage fills the file with the values of its span that are known to be current. The defects are sorted.
 func (db *DB) salvage(file *SnapshotFile, defects []defect, tables []table) error {
-	sources := newerTables(tables, defects)
+	sources, older := splitByAge(tables, defects)
+	if db.canSearchOlder(file.span, older) {
+		sources = tables
+	}
 	rest := file.span
 	for _, d := range defects {
 		if err := db.copySpan(file, kv.Span{Start: rest.Start, End: d.Span.Start}); err != nil {
@@ -155,16 +171,43 @@ func (db *DB) salvage(file *SnapshotFile, defects []defect, tables []table) erro
 	return file.Finish()
 }
 
-// newerTables returns the damaged tables, and the tables that a read may consult before one of them.
-func newerTables(tables []table, defects []defect) []table {
+// splitByAge separates the tables that a read consults only after all damaged tables from the others.
+func splitByAge(tables []table, defects []defect) (newer, older []table) {
 	damaged := slices.DeleteFunc(slices.Clone(tables), func(t table) bool {
 		return !slices.ContainsFunc(defects, func(d defect) bool { return d.isIn(t) })
 	})
-	return slices.DeleteFunc(slices.Clone(tables), func(t table) bool {
-		return !slices.ContainsFunc(damaged, func(other table) bool {
+	for _, t := range tables {
+		mayPrecede := func(other table) bool {
 			return t.level < other.level || t.level == other.level && t.LargestSeqNum >= other.SmallestSeqNum
+		}
+		if slices.ContainsFunc(damaged, mayPrecede) {
+			newer = append(newer, t)
+		} else {
+			older = append(older, t)
+		}
+	}
+	return newer, older
+}
+
+// canSearchOlder reports whether the older tables have little enough data in the span to look up all their keys.
+// Such a lookup succeeds if a Bloom filter proves that the damaged table lacks the key. The limit is necessary because
+// one block of a sparse table can span the whole store.
+func (db *DB) canSearchOlder(span kv.Span, older []table) bool {
+	keysLeft, bytesLeft := maxOlderKeys, db.memtableSize
+	for _, t := range older {
+		_ = db.readTable(t, func(reader *tableReader) error { // the search reports errors
+			reader.scanReadable(span, func([]byte) bool {
+				keysLeft--
+				return keysLeft >= 0
+			})
+			bytesLeft -= int64(reader.file.bytesRead)
+			return nil
 		})
-	})
+		if keysLeft < 0 || bytesLeft < 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // copySpan copies a readable span.
@@ -187,33 +230,56 @@ func (db *DB) copySpan(file *SnapshotFile, span kv.Span) error {
 
 // copyCurrentValues looks up each key that the tables have in a damaged span, and copies the values that it gets.
 func (db *DB) copyCurrentValues(file *SnapshotFile, span kv.Span, tables []table) error {
-	for key := range db.readableKeys(span, tables) {
+	// Only known damage may cost a value. Any other error may be temporary, so it ends this attempt.
+	var unexpected error
+	report := func(path string, err error) {
+		switch {
+		case unexpected != nil:
+		case isResourceShortage(err):
+			unexpected = err
+		case !db.hasDefect(path):
+			unexpected = errors.Join(&kv.DamageError{Span: span, File: path, Err: err}, db.inspect(path))
+		}
+	}
+	for key := range db.readableKeys(span, tables, report) {
 		value, found, err := db.lookup(key)
-		if err != nil && damagedTable(err) == "" {
-			return db.fail(err)
+		if err != nil {
+			path := damagedTable(err)
+			if path == "" {
+				return db.fail(err)
+			}
+			report(path, err)
 		}
 		if found {
 			if err := file.write(key, value); err != nil {
 				return err
 			}
 		}
-		if err := db.stopError(); err != nil {
+		if err := cmp.Or(db.stopError(), unexpected); err != nil {
 			return err
 		}
 	}
-	return nil
+	return unexpected
 }
 
-// readableKeys yields the distinct keys that the tables have in the span, in ascending order. It reads each table up
-// to its first error.
-func (db *DB) readableKeys(span kv.Span, tables []table) iter.Seq[[]byte] {
+// readableKeys yields the distinct keys that the tables have in the span, in ascending order. It reports and skips
+// the files and blocks that it cannot read.
+func (db *DB) readableKeys(span kv.Span, tables []table, report func(path string, err error)) iter.Seq[[]byte] {
 	if len(tables) > 1 {
 		half := len(tables) / 2
-		return mergeKeys(db.readableKeys(span, tables[:half]), db.readableKeys(span, tables[half:]))
+		return mergeKeys(db.readableKeys(span, tables[:half], report), db.readableKeys(span, tables[half:], report))
 	}
 	return func(yield func([]byte) bool) {
 		for _, t := range tables {
-			_ = db.readTable(t, func(reader *tableReader) error { return reader.scan(span, yield) })
+			err := db.readTable(t, func(reader *tableReader) error {
+				for _, d := range reader.scanReadable(span, yield) {
+					report(t.path, d.Err)
+				}
+				return nil
+			})
+			if err != nil {
+				report(t.path, err)
+			}
 		}
 	}
 }

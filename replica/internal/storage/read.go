@@ -27,6 +27,9 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 		if found {
 			return value, true, nil
 		}
+		if db.ctx.Err() != nil {
+			return nil, false, db.stopError() // An aborted excise may have hidden the key.
+		}
 		// The lookup is repeated if a hole may have been added or repaired during it.
 		if damage == db.damage.current.Load() {
 			return nil, false, damage.checkKey(key)

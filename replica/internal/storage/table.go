@@ -172,25 +172,31 @@ func (r *tableReader) checkExcise(span kv.Span) error {
 	return cmp.Or(leftErr, rightErr, r.checkSplittable())
 }
 
-// findDefects reads the whole table.
+// scanReadable is like scan, but it skips bad blocks and returns their defects.
 //
 // The span of a bad block starts at the last readable key before it, and ends at the first readable key after it.
 // No narrower span would do, because a seek to any key in between may load the block.
-func (r *tableReader) findDefects() []defect {
+func (r *tableReader) scanReadable(span kv.Span, visit func(key []byte) bool) []defect {
 	var defects []defect
-	for rest := r.table.span; !isEmpty(rest); {
+	for rest := intersect(span, r.table.span); !isEmpty(rest); {
 		lastReadable := bytes.Clone(rest.Start)
 		err := r.scan(rest, func(key []byte) bool {
 			lastReadable = append(lastReadable[:0], key...)
-			return true
+			return visit(key)
 		})
 		if err == nil {
 			break
 		}
 		rest.Start = r.nextReadableKey(lastReadable)
-		span := kv.Span{Start: lastReadable, End: rest.Start}
-		defects = append(defects, newDefect(r.table, span, span, err))
+		skipped := kv.Span{Start: lastReadable, End: rest.Start}
+		defects = append(defects, newDefect(r.table, skipped, skipped, err))
 	}
+	return defects
+}
+
+// findDefects reads the whole table.
+func (r *tableReader) findDefects() []defect {
+	defects := r.scanReadable(r.table.span, func([]byte) bool { return true })
 	if err := r.checkSplittable(); err != nil {
 		defects = append(defects, newDefect(r.table, kv.Span{}, r.table.span, err))
 	}

@@ -158,6 +158,7 @@ func (db *DB) startFlush(ctx context.Context) (<-chan struct{}, error) {
 // Drop removes a span atomically and durably. It first makes all earlier batches durable. Files that
 // hold only the span are deleted immediately, and a background task rewrites the others. Batches that
 // change the span wait for Drop. If ctx ends first, the span is unchanged. Drop clears the damage in the span.
+// The caller may try again after an error for which IsRetryable is true.
 func (db *DB) Drop(ctx context.Context, span kv.Span) error {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return invalidSpan(span)
@@ -213,15 +214,21 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) err
 		return err
 	}
 	defer func() { db.replaceLock <- struct{}{} }()
-	if err := db.prepareExcise(ctx, span); err != nil {
-		return err
-	}
-	return db.withFence(ctx, span, func() error {
+	replace := func() error {
 		if err := db.ingest(span, paths); err != nil {
 			return err
 		}
 		return db.clearDamage(span)
-	})
+	}
+	for {
+		obstacle, err := db.tryExcise(ctx, span, replace)
+		if err != nil || isEmpty(obstacle) {
+			return err
+		}
+		if err := db.quarantine(ctx, obstacle); err != nil {
+			return err
+		}
+	}
 }
 
 // withFence runs replace while the memtables have no key of the span. It requires replaceLock.
