@@ -172,29 +172,16 @@ func (db *DB) withSeal(fs vfs.FS) vfs.FS {
 
 func (fs *sealingFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	name := fs.PathBase(path)
-	isMarker := strings.HasPrefix(name, manifestMarkerPrefix)
-	if isMarker {
-		// Pebble has not synced the name of the manifest yet, so a crash could keep only the marker.
-		fs.db.writeMetadata(fs.syncDirectory)
-	}
 	file, err := fs.FS.Create(path, category)
 	switch {
 	case err != nil:
 		return nil, err
 	case strings.HasPrefix(name, manifestPrefix):
 		return &sealedManifest{File: file, fs: fs, content: seal{Manifest: manifestNumber(name)}}, nil
-	case isMarker:
+	case strings.HasPrefix(name, manifestMarkerPrefix):
 		fs.update(func() { fs.marked = manifestNumber(name) })
 	}
 	return file, nil
-}
-
-func (fs *sealingFS) syncDirectory() error {
-	dir, err := fs.FS.OpenDir(fs.db.config.Dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 func (fs *sealingFS) OpenDir(path string) (vfs.File, error) {
