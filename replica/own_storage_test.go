@@ -196,3 +196,25 @@ func TestOwnStorage_NeitherSideDecidesForTheOther(t *testing.T) {
 		}
 	})
 }
+
+func TestOwnStorage_SurvivesARebuildOfTheTables(t *testing.T) {
+	all := []int{0, 1, 2}
+	for name, killed := range map[string][]int{"one node": {0}, "power failure": all} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newMixedCluster(t)
+				c.writeTable(1)
+				c.writeStorage(all, 1)
+				c.Kill(killed...)
+				c.must(os.RemoveAll(filepath.Join(c.tableDirs[0], "wal")))
+
+				c.Restart(killed...)
+				c.WaitHealthy()
+
+				c.checkVersion(all, 1)
+				_, err := os.Stat(c.tableDirs[0] + ".damaged")
+				c.must(err)
+			})
+		})
+	}
+}

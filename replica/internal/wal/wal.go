@@ -10,7 +10,7 @@
 // Integers are little-endian. The CRC of a batch also covers its generation and its offset.
 //
 // The log writes a batch only after the previous one is durable. An invalid batch is therefore a torn write if it
-// is the last one, and damage if another batch follows. Damage to the very last batch looks like a torn write.
+// is the last one, and damage if another batch follows. See end.go for damage to the last batch.
 package wal
 
 import (
@@ -43,6 +43,7 @@ const (
 type Log struct {
 	current, older segment
 	end            int64 // the offset of the next batch in the current segment
+	endFile        *endFile
 	newID          func() uint64
 	buffer         []byte
 	err            error
@@ -52,7 +53,7 @@ type Log struct {
 // Open drops a torn last batch. It stops at the first error from replay and returns it.
 //
 // If dir holds no log, Open creates one that occupies size bytes, between 2 KiB and 4 GiB. An existing log keeps its
-// size. A nil logger discards messages.
+// size. The log also owns the file dir+".end". A nil logger discards messages.
 //
 // Open changes nothing if it returns version.ErrIncompatible or ErrDamaged.
 // It may replay batches before it finds damage.
@@ -60,7 +61,7 @@ func Open(dir string, size int64, logger *slog.Logger, replay func(batch []byte)
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	log, err := open(&osDirectory{path: dir, logger: logger}, size, randomID, replay)
+	log, err := open(&osDirectory{path: dir, logger: logger}, newEndFile(dir, logger), size, randomID, replay)
 	if err != nil {
 		return nil, fmt.Errorf("open the log in %s: %w", dir, err)
 	}
@@ -83,7 +84,7 @@ func CreateSparse(dir string, size int64) error {
 	return ensureSegments(&osDirectory{path: dir, sparse: true}, size, randomID)
 }
 
-func open(dir directory, size int64, newID func() uint64, replay func([]byte) error) (*Log, error) {
+func open(dir directory, end *endFile, size int64, newID func() uint64, replay func([]byte) error) (*Log, error) {
 	existed, err := dir.exists(segmentNames[0])
 	if err != nil {
 		return nil, err
@@ -91,7 +92,7 @@ func open(dir directory, size int64, newID func() uint64, replay func([]byte) er
 	if err := ensureSegments(dir, size, newID); err != nil {
 		return nil, err
 	}
-	l := &Log{newID: newID, end: sectorSize}
+	l := &Log{newID: newID, endFile: end, end: sectorSize}
 	err = errors.Join(l.current.open(dir, segmentNames[0]), l.older.open(dir, segmentNames[1]))
 	if err == nil && existed {
 		err = l.load(replay)
@@ -178,6 +179,9 @@ func (l *Log) load(replay func([]byte) error) error {
 	if l.current.generation > 1 && end == sectorSize {
 		return l.current.damagedAt(end) // Rotate made the first batch durable before the header.
 	}
+	if err := l.endFile.check(&l.current, end); err != nil {
+		return err
+	}
 	l.end = end
 	if torn {
 		// Erase the start of the torn batch. Otherwise a later torn write could supply its missing sectors.
@@ -213,6 +217,7 @@ func (l *Log) Append(batch []byte) error {
 		return err
 	}
 	l.end += size
+	l.endFile.advance(l.current.position(l.end))
 	return nil
 }
 
@@ -243,12 +248,14 @@ func (l *Log) Rotate(batch []byte) error {
 	}
 	l.current, l.older = l.older, l.current
 	l.end = sectorSize + paddedSize(int64(len(batch)))
+	l.endFile.advance(l.current.position(l.end))
 	return nil
 }
 
 // Close closes the files. Append and Rotate then return os.ErrClosed. A second Close does nothing.
 func (l *Log) Close() error {
 	l.err = os.ErrClosed
+	l.endFile.close()
 	return errors.Join(l.current.close(), l.older.close())
 }
 

@@ -36,7 +36,7 @@ func collect(batches *[]string) func([]byte) error {
 
 func reopen(dir directory) (*Log, []string, error) {
 	var batches []string
-	log, err := open(dir, testSize, randomID, collect(&batches))
+	log, err := open(dir, nil, testSize, randomID, collect(&batches))
 	return log, batches, err
 }
 
@@ -44,7 +44,7 @@ func reopen(dir directory) (*Log, []string, error) {
 func sample(t testing.TB) (*lossyDirectory, []string) {
 	dir := newLossyDirectory()
 	id := uint64(0x1122334455667700)
-	log, err := open(dir, testSize, func() uint64 { id++; return id }, ignore)
+	log, err := open(dir, nil, testSize, func() uint64 { id++; return id }, ignore)
 	check(t, err)
 	batches := []string{"first", strings.Repeat("long", 150), "older end", "rotated", "", "last"}
 	for range 5 {
@@ -195,7 +195,7 @@ func TestOpen_RefusesInvalidLog(t *testing.T) {
 func TestOpen_ReturnsReplayError(t *testing.T) {
 	dir, _ := sample(t)
 	want := errors.New("replay failed")
-	if _, err := open(dir, testSize, randomID, func([]byte) error { return want }); !errors.Is(err, want) {
+	if _, err := open(dir, nil, testSize, randomID, func([]byte) error { return want }); !errors.Is(err, want) {
 		t.Fatalf("got %v, want %v", err, want)
 	}
 }

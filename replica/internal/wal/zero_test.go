@@ -60,7 +60,7 @@ func TestZeroer_KeepsBatches(t *testing.T) {
 	var older, current [][]byte
 	for range 12 {
 		var replayed [][]byte
-		log, err := open(dir, 16*zeroChunkBytes, randomID, func(batch []byte) error {
+		log, err := open(dir, nil, 16*zeroChunkBytes, randomID, func(batch []byte) error {
 			replayed = append(replayed, bytes.Clone(batch))
 			return nil
 		})
