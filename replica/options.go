@@ -93,10 +93,15 @@ type NodeOptions struct {
 	// CacheBytes and RetainBytes default to at most 1/32 of it. The minimum is 16 MiB, but the fixed costs of a busy
 	// node may exceed a budget below 128 MiB. Default: 1 GiB.
 	MemoryBytes int64
-	// RetainBytes is the memory for recent log entries. A replica or a prefix watch that falls further behind
+	// RetainBytes is the memory for recent log entries. A prefix watch that falls further behind
 	// must copy the data again. When the entries exceed it, the node trims them to three quarters of it.
 	// The minimum is 1 MiB. Default: 32 MiB.
 	RetainBytes int
+	// CatchUpBytes limits the older log entries that the node keeps on disk while another replica is absent, lags
+	// or is being copied. A replica that needs more gets a snapshot. The entries never take more than half of the
+	// space that is left for data. A Volatile node keeps them in memory, within MemoryBytes. A negative value means
+	// none. Default: no further limit.
+	CatchUpBytes int64
 	// SlowReplicaThreshold is how far a replica may lag behind all others before the delay counts against it.
 	// A replica with frequent delays leaves the in-sync set. Raise the threshold if one replica is much
 	// farther away than the others. Default: 50 ms.

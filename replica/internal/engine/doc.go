@@ -19,6 +19,8 @@
 //	hash a range             Effects.Checksums      ChecksumDone
 //	replace a damaged span   Effects.Patch          PatchDone
 //	look for damage          Effects.Verifications  SetDamage, then Verified
+//	use the archive          Effects.CatchUpTasks   CatchUpTaskDone
+//	report a slow copy       Effects.CopyReports    SetTopology
 //	change the in-sync set   Effects.Memberships    SetTopology
 //
 // The driver pulls the first three when it is ready for them. Work therefore forms batches under load,
@@ -37,5 +39,6 @@
 //	advisory key locks   keylocks.go    splits                   topology.go
 //	comparing replicas   compare.go     scrub schedule           scrub.go
 //	damage               damage.go      repair                   repair.go
+//	catch-up log         archive.go     progress of copies       progress.go
 //	checkpoints          checkpoint.go
 package engine

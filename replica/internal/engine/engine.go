@@ -37,7 +37,7 @@ type Config struct {
 	// maxUnappliedBytes, the write that has crossed that limit, and the smaller entry that expires its old records.
 	SegmentBytes int
 	// RetainBytes is the memory for applied entries. They serve followers that catch up, prefix watches,
-	// retries and the validation of reads. While a snapshot is in flight, up to four times as much is used.
+	// retries and the validation of reads. Older entries go to the archive if a replica needs them.
 	RetainBytes int
 	// QueueBytes limits the writes that wait for admission or for the lock of their tag.
 	QueueBytes int
@@ -92,6 +92,9 @@ type Effects struct {
 	Memberships []MembershipChange
 	Notices     []Notice
 
+	CatchUpTasks []CatchUpTask
+	CopyReports  []CopyReport
+
 	// StateChanged means that TopologyVersion, Drained, DamageReports or Impairment may have a new result.
 	StateChanged bool
 
@@ -122,6 +125,7 @@ type Engine struct {
 	wal     walState
 	storage storageState
 	damage  damageState
+	archive archiveState
 	peers   map[string]*peer
 	// peerOrder has the keys of peers in a deterministic order.
 	peerOrder []string
@@ -139,6 +143,11 @@ type Engine struct {
 	trimThreshold int
 	// blocked are the primaries with queued writes. starved are the followers that have dropped entries.
 	blocked, starved partitionQueue
+
+	// copiesMeasuredAt is the start of the current progressInterval.
+	copiesMeasuredAt timestamp
+	// measuringSize is true while a sizeMeasurement is in flight.
+	measuringSize bool
 
 	builder    entryBuilder
 	lastLockID uint64
@@ -181,6 +190,8 @@ type partition struct {
 	compare  compareState
 	repair   repairState
 
+	// archive has the entries before the log, oldest first.
+	archive []*archivePiece
 	trimmed trimmedReceipts
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
 	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
@@ -240,6 +251,9 @@ func (e *Engine) Tick() {
 		if p == nil {
 			continue
 		}
+		if len(p.archive) > 0 {
+			e.releaseArchive(p, e.neededAfter(p))
+		}
 		e.scheduleApply(p)
 		if p.primary == nil {
 			e.continueTransfer(p)
@@ -259,6 +273,7 @@ func (e *Engine) Tick() {
 	}
 	e.admitBlocked()
 	e.continueRepairs()
+	e.measureCopies()
 	e.checkOwnHealth()
 	e.wakePeers()
 }

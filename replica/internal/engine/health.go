@@ -215,8 +215,7 @@ type member struct {
 
 	snapshot     *OutgoingSnapshot
 	nextSnapshot timestamp
-	// retainLog is true from the start of a snapshot until the follower is required.
-	retainLog bool
+	copy         copyState
 }
 
 // lagSample measures how long one replica takes to store one entry.

@@ -131,7 +131,6 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
 		if !e.isUnhealthy(m.peer) || e.needsReplica(p) {
 			p.replica.Require(f)
-			m.retainLog = false
 			m.sample = lagSample{}
 		}
 	}

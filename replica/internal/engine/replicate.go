@@ -40,6 +40,13 @@ type peer struct {
 	// repairMessages wait for a packet. sentRepairLast means that the last packet had one.
 	repairMessages []repairMessage
 	sentRepairLast bool
+	// deliveries are the pieces of the archive in flight. awaitingArchive are the partitions that need another.
+	deliveries      []*delivery
+	awaitingArchive partitionQueue
+	// learners counts the node's learners in the partitions that this node is the primary of.
+	learners int
+	copies   copyTotals
+	trend    copyTrend
 	// notified is true from the node's appearance in Effects.Peers until pending is empty.
 	notified bool
 }
@@ -65,6 +72,7 @@ func (e *Engine) updatePeers() {
 	for _, n := range e.topology.Nodes {
 		peer := e.peer(n.ID)
 		peer.isFollower = false
+		peer.learners = 0
 		peer.diskFull = n.Impairment == topology.ImpairmentDiskFull
 		peer.diskSlowOrStuck = n.Impairment != topology.ImpairmentNone && !peer.diskFull
 		// The control plane handles a node that is down. Its silence must not delay its return.
@@ -80,6 +88,9 @@ func (e *Engine) updatePeers() {
 		}
 		for _, r := range p.Replicas {
 			e.peer(r.Node).isFollower = r.Node != p.Primary && e.topology.Active(r.Node)
+			if r.State == topology.ReplicaLearner {
+				e.peer(r.Node).learners++
+			}
 		}
 	}
 }
@@ -94,7 +105,7 @@ func (e *Engine) wakePeer(peer *peer) {
 // wakePeers sends the commit indexes that no other message has carried.
 func (e *Engine) wakePeers() {
 	for _, id := range e.peerOrder {
-		if peer := e.peers[id]; peer.pending.len() > 0 || len(peer.repairMessages) > 0 {
+		if peer := e.peers[id]; peer.pending.len() > 0 || len(peer.repairMessages) > 0 || peer.readyDelivery() != nil {
 			e.wakePeer(peer)
 		}
 	}
@@ -120,7 +131,7 @@ func (p *partition) hasAck() bool {
 }
 
 func (e *Engine) scheduleAck(p *partition) {
-	if p.hasAck() {
+	if p.hasAck() && !e.delaysAck(p) {
 		e.scheduleMessage(p, p.follower.primary)
 	}
 }
@@ -164,9 +175,11 @@ func (e *Engine) isWithheld(p *partition, m *member) bool {
 }
 
 func (e *Engine) scheduleAppend(p *partition, m *member) {
+	e.scheduleDeliveries(p, m)
+	e.measureSize(p, m)
 	switch {
 	case e.isReplicationPaused(p, m):
-	case p.replica.HasEntriesFor(m.follower, e.sendLimit(p, m), e.config.maxBatchBytes()):
+	case p.replica.HasEntriesFor(m.follower, e.sendLimit(p, m), e.sendWindow(m)):
 		m.peer.pending.push(p.index)
 		e.wakePeer(m.peer)
 	case p.replica.HasCommitFor(m.follower):
@@ -199,6 +212,9 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 			b = e.appendTailMessage(b, p, peer)
 		}
 	}
+	if len(b)-start <= e.config.quantumBytes() {
+		b = e.appendArchivedMessage(b, peer)
+	}
 	if len(b) == start+1 {
 		peer.notified = false
 		return b[:start]
@@ -215,8 +231,8 @@ func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte
 	if m == nil || e.isReplicationPaused(p, m) {
 		return b
 	}
-	through, window := e.sendLimit(p, m), e.config.maxBatchBytes()
-	message, ok := p.replica.NextAppend(m.follower, through, window, e.config.quantumBytes())
+	through, window := e.sendLimit(p, m), e.sendWindow(m)
+	message, ok := p.replica.NextAppend(m.follower, through, window, min(window, e.config.quantumBytes()))
 	if !ok {
 		return b
 	}
@@ -308,7 +324,13 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 	}
 	if !e.hasLogRoom() {
 		// Backpressure. The rest of the message may commit or truncate entries, which makes room.
-		needsRoom := func(entry replog.Entry) bool { return len(entry.Data) > 0 && !p.log().Has(entry.Position) }
+		needsRoom := func(entry replog.Entry) bool {
+			if len(entry.Data) == 0 {
+				// An epoch mark must pass if a commit waits for it, or if it truncates the log.
+				return entry.Index <= message.Commit && entry.Index > p.lastIndex()
+			}
+			return !p.log().Has(entry.Position)
+		}
 		if i := slices.IndexFunc(message.Entries, needsRoom); i >= 0 {
 			message.Entries = message.Entries[:i]
 			f.starved = true

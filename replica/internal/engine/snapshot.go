@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -14,10 +13,10 @@ import (
 // A new or returning replica must reach the end of the log while writes continue. It starts as a learner, which
 // commits do not wait for:
 //
-//  1. The primary probes the learner. If the retained log reaches back far enough, it sends the missing entries.
+//  1. The primary probes the learner. If the log or the archive has the missing entries, it sends them.
 //  2. Otherwise startSnapshot has the driver send the partition's span of storage. The span includes the
-//     appliedState, so the snapshot carries its own position, and the primary need not pause. trimLogs keeps the
-//     later entries, up to four times Config.RetainBytes.
+//     appliedState, so the snapshot carries its own position, and the primary need not pause. The archive keeps the
+//     later entries.
 //  3. The learner replaces its span atomically, and restarts its log at that position. Whether or not the transfer
 //     has succeeded, the primary returns to step 1.
 //  4. When the learner keeps up, promoteIfReady makes commits wait for it. Once it has all committed entries, the
@@ -70,7 +69,12 @@ func (e *Engine) startSnapshot(p *partition, m *member) {
 		Node:           m.peer.id,
 		member:         m,
 	}
-	m.retainLog = true
+	if needed := max(m.copy.snapshotIndex, m.match); m.copy.snapshotIndex != 0 && needed < p.replica.Oldest() {
+		m.copy.overruns++
+	}
+	m.copy.snapshotIndex = p.applied.Index
+	m.copy.snapshotSent = 0
+	m.copy.wasStreaming = false
 	e.effects.Snapshots = append(e.effects.Snapshots, m.snapshot)
 }
 
@@ -97,11 +101,6 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
 	e.scheduleWork(p)
-}
-
-// retainsForSnapshot reports whether a follower will need the entries that follow a snapshot.
-func (p *partition) retainsForSnapshot() bool {
-	return p.primary != nil && slices.ContainsFunc(p.primary.followers(), func(m *member) bool { return m.retainLog })
 }
 
 // IncomingSnapshot is a snapshot that the driver receives. The driver stores its keys in a temporary
@@ -148,6 +147,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 		return false
 	}
 	p.state = partitionInstalling
+	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() { e.effects.Installs = append(e.effects.Installs, s) })
 	return true
 }

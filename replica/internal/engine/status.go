@@ -11,6 +11,8 @@ type Status struct {
 	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
 	// QueuedBytes is the size of the writes that wait for admission or for a key lock.
 	RetainedBytes, UnappliedBytes, QueuedBytes int
+	// ArchiveBytes is the result of Engine.ArchiveBytes.
+	ArchiveBytes int64
 	// Quarantined lists the other nodes that this node treats as outliers.
 	Quarantined []string
 	// Expirations has the number of records that this node has expired as their primary, by table.
@@ -41,11 +43,14 @@ type FollowerStatus struct {
 	LagEntries uint64
 	// Lag is how long the primary has been waiting for the entry that it is timing, or 0.
 	Lag time.Duration
+	// Copy is set unless the follower is in-sync.
+	Copy CopyStatus
 }
 
 // Status returns a summary of the engine's state. The caller owns the result.
 func (e *Engine) Status() Status {
 	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
+	status.ArchiveBytes = e.archive.bytes
 	status.Expirations = make(map[string]int64, len(e.expirations))
 	for table, count := range e.expirations {
 		status.Expirations[table] = *count
@@ -75,6 +80,9 @@ func (e *Engine) partitionStatus(p *partition) PartitionStatus {
 		follower := FollowerStatus{Node: m.peer.id, InSync: m.follower.InSync, LagEntries: p.lastIndex() - m.match}
 		if m.sample.index != 0 {
 			follower.Lag = e.uptime - m.sample.started
+		}
+		if !follower.InSync {
+			follower.Copy = p.copyStatus(m)
 		}
 		status.Followers = append(status.Followers, follower)
 	}

@@ -215,10 +215,9 @@ func (e *Engine) trimLogs() {
 		return
 	}
 	budget := e.config.RetainBytes
-	keepForSnapshots := e.usage.retained < 4*budget
 	var candidates []*partition
 	for _, p := range e.partitions {
-		if p != nil && !(keepForSnapshots && p.retainsForSnapshot()) {
+		if p != nil {
 			candidates = append(candidates, p)
 		}
 	}
@@ -229,11 +228,13 @@ func (e *Engine) trimLogs() {
 		share := max(available, 0) / (len(candidates) - i)
 		if excess := p.usage.retained - share; excess > 0 {
 			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
+			e.archiveEntries(p, oldest[len(oldest)-1].Index)
 			p.trim(oldest[len(oldest)-1].Index)
 			e.updateUsage(p)
 		}
 		available -= p.usage.retained
 	}
+	e.finishArchiveFile()
 	e.trimThreshold = max(budget, e.usage.retained+budget/4)
 }
 
@@ -247,6 +248,7 @@ type Drop struct {
 func (e *Engine) startDrop(p *partition) {
 	e.suspend(p)
 	p.state = partitionDropping
+	e.releaseArchive(p, p.lastIndex())
 	p.whenNotApplying(func() {
 		e.effects.Drops = append(e.effects.Drops, Drop{Partition: p.index, Span: e.layout.span(p.index)})
 	})

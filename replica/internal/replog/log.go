@@ -63,7 +63,9 @@ func (l *Log) Has(p Position) bool {
 	return l.base.Index <= p.Index && p.Index <= l.Last().Index && l.At(p.Index) == p
 }
 
-func (l *Log) offset(index uint64) int64 {
+// Offset returns the total size of the entries up to index, counted from an origin that Trim does not change.
+// The index must be between the base and the last entry.
+func (l *Log) Offset(index uint64) int64 {
 	if index == l.base.Index {
 		return l.baseOffset
 	}
@@ -73,7 +75,7 @@ func (l *Log) offset(index uint64) int64 {
 // Bytes returns the size of the entries with indexes in (after, through], including EntryOverhead.
 // Both indexes must be between the base and the last entry.
 func (l *Log) Bytes(after, through uint64) int {
-	return int(l.offset(through) - l.offset(after))
+	return int(l.Offset(through) - l.Offset(after))
 }
 
 // Entries returns the entries with indexes in (after, through], or as many of them as fit in maxBytes.
@@ -84,7 +86,7 @@ func (l *Log) Entries(after, through uint64, maxBytes int) []Entry {
 	}
 	first := after - l.base.Index
 	end := through - l.base.Index
-	start := l.offset(after)
+	start := l.Offset(after)
 	offsets := l.offsets[first:end]
 	fitting := sort.Search(len(offsets), func(i int) bool { return offsets[i]-start > int64(maxBytes) })
 	return slices.Clip(l.entries[first:end][:max(fitting, 1)])
@@ -102,7 +104,7 @@ func (l *Log) Replace(prev Position, entries []Entry) {
 		l.entries = slices.Clip(l.entries[:kept])
 		l.offsets = l.offsets[:kept]
 	}
-	offset := l.offset(prev.Index)
+	offset := l.Offset(prev.Index)
 	for _, entry := range entries {
 		offset += int64(len(entry.Data) + EntryOverhead)
 		l.entries = append(l.entries, entry)
@@ -119,7 +121,7 @@ func (l *Log) Trim(index uint64) {
 	removed := index - l.base.Index
 	*l = Log{
 		base:       l.At(index),
-		baseOffset: l.offset(index),
+		baseOffset: l.Offset(index),
 		entries:    slices.Clone(l.entries[removed:]),
 		offsets:    slices.Clone(l.offsets[removed:]),
 	}

@@ -505,7 +505,7 @@ func (c *cluster) appendKey(b []byte) []byte {
 		numbers(r.log.base.Index, r.epoch, r.written, r.stored, r.commit, r.verified, r.mark)
 		for _, f := range r.followers {
 			numbers(uint64(f.State), f.Match, f.round, f.roundStart, f.sent, f.sentCommit)
-			flags(f.Required, f.probeDue)
+			flags(f.Required, f.probeDue, f.guessing && !f.Required)
 		}
 	}
 	return b

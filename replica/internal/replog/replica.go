@@ -27,8 +27,9 @@ type Member struct {
 // Replica is one node's copy of a partition's log. On the primary it also tracks the followers.
 // A Replica is not safe for concurrent use.
 type Replica struct {
-	log  Log
-	view View
+	log     Log
+	archive archive
+	view    View
 	// epoch is the highest epoch seen in a view or in an Append.
 	epoch uint64
 
@@ -96,7 +97,7 @@ func (r *Replica) SetView(view View) {
 	r.followers = make([]*Follower, len(view.Members))
 	for i, member := range view.Members {
 		f := &Follower{}
-		f.restartAt(r.log.Last().Index)
+		f.guessAt(r.log.Last().Index)
 		same := func(old *Follower) bool { return old.Node == member.Node && old.Session == member.Session }
 		if k := slices.IndexFunc(previous, same); k >= 0 {
 			f = previous[k]
@@ -168,7 +169,7 @@ func (r *Replica) advanceCommit() {
 }
 
 // Trim discards the entries up to index, as far as they are committed and stored.
-// A follower that lacks them needs a snapshot.
+// A follower that lacks them needs the archive or a snapshot.
 func (r *Replica) Trim(index uint64) { r.log.Trim(min(index, r.commit, r.stored)) }
 
 // AcceptsSnapshot reports whether a snapshot may replace the state of the replica with the given
@@ -183,6 +184,7 @@ func (r *Replica) AcceptsSnapshot(session uint64, position Position) bool {
 // deliver no views or messages between AcceptsSnapshot and Restore.
 func (r *Replica) Restore(position Position) {
 	r.log = NewLog(position)
+	r.archive = nil
 	r.written = position.Index
 	r.stored = position.Index
 	r.commit = position.Index

@@ -59,6 +59,8 @@ type Follower struct {
 	sent       uint64 // last index sent in this round
 	sentCommit uint64
 	probeDue   bool // an Append is due even if it carries no entries
+	// guessing means that the follower has not confirmed roundStart. A learner gets no entries until it does.
+	guessing bool
 }
 
 // restartAt starts a new round, which sends the entries after index.
@@ -67,7 +69,14 @@ func (f *Follower) restartAt(index uint64) {
 	f.round++
 	f.roundStart = index
 	f.sent = index
+	f.guessing = false
 	f.probeDue = true
+}
+
+// guessAt starts a new round at an index that the follower may not have.
+func (f *Follower) guessAt(index uint64) {
+	f.restartAt(index)
+	f.guessing = true
 }
 
 // Followers returns the primary's followers, in the order of View.Members.
@@ -80,8 +89,11 @@ func (r *Replica) HasEntriesFor(f *Follower, through uint64, window int) bool {
 		return false
 	}
 	base := r.log.base.Index
-	if f.probeDue || f.sent < base {
+	if f.probeDue || f.sent < r.Oldest() {
 		return true
+	}
+	if f.sent < base || !f.IsStreaming() {
+		return false
 	}
 	acknowledged := min(max(f.Match, f.roundStart, base), f.sent)
 	return f.sent < through && r.log.Bytes(acknowledged, f.sent) < window
@@ -99,27 +111,34 @@ func (r *Replica) NextAppend(f *Follower, through uint64, window, maxBytes int) 
 	if !withEntries && !r.HasCommitFor(f) {
 		return Append{}, false
 	}
-	if f.sent < r.log.base.Index {
+	if f.sent < r.Oldest() {
 		// The entries were trimmed. The follower rejects the base unless it has them already.
-		f.restartAt(r.log.base.Index)
+		f.guessAt(r.Oldest())
 	}
-	message = Append{
-		Epoch: r.epoch, Session: f.Session, Round: f.round, Prev: r.log.At(f.sent), Commit: r.commit, Probe: f.probeDue,
+	var entries []Entry
+	if withEntries && f.IsStreaming() && f.sent >= r.log.base.Index {
+		entries = r.log.Entries(f.sent, through, maxBytes)
 	}
-	if withEntries {
-		message.Entries = r.log.Entries(f.sent, through, maxBytes)
+	return r.send(f, entries), true
+}
+
+// send returns the message with the follower's next entries, and records them as sent.
+func (r *Replica) send(f *Follower, entries []Entry) Append {
+	message := Append{
+		Epoch: r.epoch, Session: f.Session, Round: f.round, Prev: r.at(f.sent), Commit: r.commit, Probe: f.probeDue,
+		Entries: entries,
 	}
 	f.sent += uint64(len(message.Entries))
 	f.sentCommit = min(r.commit, f.sent)
 	f.probeDue = false
-	return message, true
+	return message
 }
 
 // Probe makes the primary find out where the follower's log ends. Call it when messages may have been
 // lost, and when the transfer of a snapshot has ended.
 func (r *Replica) Probe(f *Follower) {
 	if f.State == NeedsSnapshot {
-		f.restartAt(r.log.base.Index)
+		f.guessAt(r.Oldest())
 	}
 	f.probeDue = true
 }
@@ -178,16 +197,19 @@ func (r *Replica) HandleAck(f *Follower, ack *Ack) bool {
 	r.advanceCommit()
 
 	rejection := ack.Rejection
+	if rejection == nil && f.Match >= f.roundStart {
+		f.guessing = false
+	}
 	if rejection == nil || rejection.Round != f.round || f.State != Replicating {
 		return true
 	}
-	base := r.log.base.Index
+	base := r.Oldest()
 	switch {
-	case r.log.Has(rejection.Committed):
+	case r.has(rejection.Committed):
 		f.restartAt(max(rejection.Committed.Index, f.Match))
 	case rejection.Committed.Index < base && rejection.PrevIndex > base:
 		// The follower may have entries that it does not know to be committed.
-		f.restartAt(max(base, f.Match))
+		f.guessAt(max(base, f.Match))
 	default:
 		f.State = NeedsSnapshot
 	}

@@ -68,11 +68,15 @@ func (s *Server) closeStaleLinks() {
 func (s *Server) runLink(ctx context.Context, node string, l *link) {
 	nextPacket := func(buffer []byte) []byte {
 		s.mu.Lock()
-		defer s.mu.Unlock()
-		if ctx.Err() != nil {
-			return buffer
+		if ctx.Err() == nil {
+			buffer = s.engine.AppendMessages(node, buffer)
 		}
-		return s.engine.AppendMessages(node, buffer)
+		if s.engine.HasCatchUpTasks() {
+			s.unlock() // The disk reads the next piece while the link sends this one.
+		} else {
+			s.mu.Unlock()
+		}
+		return buffer
 	}
 	for failures := 1; ; failures++ {
 		conn, err := s.config.Host.DialStream(ctx, node, replicationProtocol)

@@ -109,6 +109,7 @@ func (s *Server) open() (err error) {
 		engineConfig.SegmentBytes = s.log.SegmentBytes()
 		remaining = s.log.Remaining()
 		s.loadCheckpoint(&recovery)
+		s.clearArchive()
 	}
 
 	storageConfig := s.config.storageConfig()

@@ -79,6 +79,8 @@ type Config struct {
 	// RetainBytes and SlowThreshold are described in engine.Config.
 	RetainBytes   int
 	SlowThreshold time.Duration
+	// CatchUpBytes limits the engine's archive. With 0, only the free space does. A negative value disables it.
+	CatchUpBytes int64
 	// OnNotice receives the engine's notices. It may be called concurrently, and must not block.
 	OnNotice func(engine.Notice)
 	// OnLogWrite, if set, receives the duration of each write to the log. It must not block.
@@ -190,6 +192,7 @@ func (s *Server) dispatch(effects *engine.Effects) {
 		s.queueFor(lookup).push(lookup)
 	}
 	s.dispatchComparisons(effects)
+	s.dispatchCatchUp(effects)
 	for _, node := range effects.Peers {
 		s.wakeLink(node)
 	}
@@ -327,6 +330,7 @@ func (s *Server) tick() {
 		s.lock()
 		s.engine.SetDiskFull(s.storage.Full())
 		s.updateDamage()
+		s.updateArchiveSpace()
 		started := time.Now()
 		s.engine.Tick()
 		if time.Since(started) > engine.TickInterval/2 {

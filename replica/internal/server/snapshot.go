@@ -93,11 +93,12 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
 		return err
 	}
+	s.Inspect(func(e *engine.Engine) { e.SnapshotStarting(snapshot) })
 	iterator, err := s.storage.NewIterator(snapshot.Span)
 	if err != nil {
 		return err
 	}
-	err = writeKeys(conn, iterator, snapshot.Span.Start)
+	err = s.writeKeys(conn, iterator, snapshot)
 	// An iterator that fails ends early, so the final chunk must wait for its error.
 	if err := errors.Join(err, iterator.Close()); err != nil {
 		return err
@@ -112,9 +113,9 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	return errors.New(string(reason))
 }
 
-func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte) error {
+func (s *Server) writeKeys(conn net.Conn, iterator kv.Iterator, snapshot *engine.OutgoingSnapshot) error {
 	var chunk []byte
-	for valid := iterator.SeekGE(start); valid; {
+	for valid := iterator.SeekGE(snapshot.Span.Start); valid; {
 		chunk = wire.AppendBytes(wire.AppendBytes(chunk, iterator.Key()), iterator.Value())
 		valid = iterator.Next()
 		if valid && len(chunk) < snapshotChunkBytes {
@@ -123,6 +124,11 @@ func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte) error {
 		if err := writeChunk(conn, chunk); err != nil {
 			return err
 		}
+		var next []byte
+		if valid {
+			next = iterator.Key()
+		}
+		s.Inspect(func(e *engine.Engine) { e.SnapshotProgress(snapshot, len(chunk), next) })
 		chunk = chunk[:0]
 	}
 	return nil

@@ -25,6 +25,7 @@ const (
 type Options struct {
 	CacheBytes, LogBytes, ReserveBytes, MemoryBytes int64
 	RetainBytes                                     int
+	CatchUpBytes                                    int64
 	SlowReplicaThreshold                            time.Duration
 	ScrubInterval                                   time.Duration
 	ScrubBytesPerSecond                             int64

@@ -182,6 +182,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		},
 		LogBytes:      options.LogBytes,
 		RetainBytes:   options.RetainBytes,
+		CatchUpBytes:  options.CatchUpBytes,
 		SlowThreshold: options.SlowReplicaThreshold,
 		OnNotice:      s.handleNotice,
 		OnLogWrite:    s.counters.ObserveLogWrite,

@@ -456,7 +456,7 @@ func (s *simulation) checkMemory(p *process) {
 	// A restart turns applied entries that were not flushed into unapplied ones.
 	p.recoveredBytes = min(p.recoveredBytes, status.UnappliedBytes)
 	if status.UnappliedBytes > max(s.segmentBytes/2, p.recoveredBytes)+2*largest ||
-		status.RetainedBytes > 5*s.retainBytes+largest ||
+		status.RetainedBytes > 2*s.retainBytes+largest ||
 		status.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
 		s.failf("%s exceeds its memory limits: %+v", p.id, status)
 	}

@@ -47,10 +47,11 @@ type machine struct {
 // process drives one engine, as package server does.
 type process struct {
 	*machine
-	engine *engine.Engine
-	booted time.Duration
-	dead   bool
-	paused bool
+	engine  *engine.Engine
+	booted  time.Duration
+	archive archiveDisk
+	dead    bool
+	paused  bool
 	// backlog has the inputs that arrived during a pause.
 	backlog []func()
 
@@ -104,6 +105,7 @@ func (m *machine) boot() {
 	s.logf("%s boots", m.id)
 	m.incarnation++
 	p := &process{machine: m, booted: s.now, acknowledgedBatches: m.store.written()}
+	p.archive = archiveDisk{sim: s, files: make(map[uint64][]byte)}
 	var recovery engine.Recovery
 	for _, batch := range slices.Concat(m.older, m.current) {
 		p.must(recovery.Replay(batch))
@@ -202,6 +204,7 @@ func (p *process) tick() {
 	p.sim.checkWaitingOperations(p)
 	p.sim.checkProgress(p)
 	p.updateDamage()
+	p.updateArchiveSpace()
 	p.engine.Tick()
 	p.contactControl()
 }
@@ -242,6 +245,7 @@ func (p *process) startEffects() {
 	p.startReplicaWork(&effects)
 	p.startScrubWork(&effects)
 	p.startRepairWork(&effects)
+	p.startCatchUpWork(&effects)
 }
 
 func (p *process) startReplicaWork(effects *engine.Effects) {

@@ -67,6 +67,8 @@ func (s *simulation) randomHistory() {
 		latency: pick(s, 50*us, 200*us, ms), minInSync: pick(s, 0, 0, 1, 2), lease: pick(s, 120*ms, 400*ms),
 	}
 	o.replicationFactor = min(pick(s, 1, 2, 2, 3, 3, 3, 3, 4), o.nodes)
+	o.archiveBytes = pick[int64](s, 0, 4<<10, 1<<20, 1<<20)
+	o.archiveFaults = pick(s, 0, 0, 0.1)
 	s.start(o)
 	s.jitter = pick(s, 0, 0.005, 0.02, 0.05, 0.1)
 	s.aimedCrashes = pick(s, 0, 0, 0.02, 0.2)
@@ -285,6 +287,7 @@ func (s *simulation) finish() {
 			return slices.ContainsFunc(m.store.current(), isTemporary)
 		})
 	})
+	s.await("the archives to be deleted", maxFault, s.archivesAreEmpty)
 	s.checkUncommittedReads()
 	s.checkLossesAnnounced()
 }

@@ -23,6 +23,9 @@ type options struct {
 	nodes, partitions, replicationFactor, minInSync int
 	segmentBytes, retainBytes, queueBytes           int
 	volatile                                        bool
+	// archiveBytes is the budget of each archive. archiveFaults is the probability that one of its files is bad.
+	archiveBytes  int64
+	archiveFaults float64
 	// plainKeys is the number of keys without a hash tag in the main table.
 	plainKeys int
 	// latency is the shortest delay of a packet.

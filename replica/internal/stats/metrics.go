@@ -19,6 +19,7 @@ func (r *Reporter) Collect(out chan<- prometheus.Metric) {
 	status := r.engineStatus()
 	r.collectTables(out, &status)
 	r.collectReplication(out, &status)
+	collectCopies(out, &status)
 	r.collectStorage(out)
 	r.collectHotPartitions(out)
 }

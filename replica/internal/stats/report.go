@@ -67,6 +67,8 @@ type nodeReport struct {
 	Tables        []tableReport `json:"tables"`
 	// Partitions has those that the node is the primary of, or has served requests for.
 	Partitions []api.PartitionStats `json:"partitions"`
+	// Copies has the learners of the node's primaries.
+	Copies []api.CopyStats `json:"copies,omitempty"`
 	// Quarantined lists the nodes that this one keeps out of its in-sync sets.
 	Quarantined []string `json:"quarantined"`
 	Full        bool     `json:"full"`
@@ -173,6 +175,7 @@ func (r *Reporter) localReport() nodeReport {
 			DiskFreeBytes:         storage.FreeBytes,
 		},
 		Tables:      r.tableReports(recent, sumByTable(sizes)),
+		Copies:      copiesOf(&status),
 		Quarantined: status.Quarantined,
 		Full:        r.server.Storage().Full(),
 		Stalled:     recent.writeStalls > 0,
@@ -225,6 +228,7 @@ type reportResponse struct {
 // mergeReports adds up the responses of the nodes, which are sorted by ID.
 func mergeReports(t *topology.Topology, responses []reportResponse) api.TableReport {
 	merged := api.NewTableReport()
+	merged.Copies = mergeCopies(t, responses)
 	for index, p := range t.Partitions {
 		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
 		merged.Partitions = append(merged.Partitions, partition)

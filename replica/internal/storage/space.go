@@ -47,7 +47,8 @@ type status struct {
 
 // space is the state of the disk.
 type space struct {
-	full atomic.Bool
+	full  atomic.Bool
+	spare atomic.Int64
 	// recentlyFull is true if the store has been Full since the last compaction of reclaimLoop.
 	recentlyFull atomic.Bool
 
@@ -70,6 +71,15 @@ func (db *DB) Stats() Stats {
 // Full reports whether the caller should refuse writes that add data. It becomes true while the
 // memtables, a compaction and a restart still fit. It does not block.
 func (db *DB) Full() bool { return db.space.full.Load() }
+
+// SpareBytes returns how much more space may be used before the store is Full. It is not positive while the store
+// is Full. It is as old as Stats, and does not block.
+func (db *DB) SpareBytes() int64 {
+	if db.Full() {
+		return min(db.space.spare.Load(), 0)
+	}
+	return db.space.spare.Load()
+}
 
 func (db *DB) capacity() int64 {
 	if db.config.Volatile {
@@ -166,6 +176,7 @@ func (db *DB) updateSpace(free, headroom int64) {
 	if db.Full() {
 		spare -= 2 * db.memtableSize // hysteresis
 	}
+	s.spare.Store(spare)
 	full := spare < 0 || time.Since(s.lastNoSpace) < noSpaceHold
 	if free < db.memtableSize {
 		db.releaseReserve()

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+)
+
+// archiveDir implements engine.ArchiveFiles with a directory, which the first write creates.
+type archiveDir string
+
+func (s *Server) archiveDir() archiveDir {
+	return archiveDir(filepath.Join(Dir(s.config.Options.DataDir), "catchup"))
+}
+
+func (d archiveDir) path(id uint64) string {
+	return filepath.Join(string(d), strconv.FormatUint(id, 10))
+}
+
+// Write implements engine.ArchiveFiles.
+func (d archiveDir) Write(id uint64, data []byte) error {
+	if err := os.Mkdir(string(d), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return os.WriteFile(d.path(id), data, 0o600)
+}
+
+// ReadAt implements engine.ArchiveFiles.
+func (d archiveDir) ReadAt(id uint64, data []byte, offset int64) error {
+	file, err := os.Open(d.path(id))
+	if err != nil {
+		return err
+	}
+	_, err = file.ReadAt(data, offset)
+	return errors.Join(err, file.Close())
+}
+
+// Remove implements engine.ArchiveFiles.
+func (d archiveDir) Remove(id uint64) error { return os.RemoveAll(d.path(id)) }
+
+// clearArchive deletes the files of an earlier process. The caller must have locked the log.
+func (s *Server) clearArchive() {
+	if err := os.RemoveAll(string(s.archiveDir())); err != nil {
+		s.logger.Warn("deleting the old catch-up log failed", "error", err)
+	}
+}
+
+// updateArchiveSpace tells the engine how much space is left. The caller holds the mutex.
+func (s *Server) updateArchiveSpace() {
+	s.engine.SetArchiveSpace(cmp.Or(s.config.CatchUpBytes, math.MaxInt64), s.storage.SpareBytes())
+}
+
+// dispatchCatchUp is the part of dispatch for replicas that catch up.
+func (s *Server) dispatchCatchUp(effects *engine.Effects) {
+	for _, task := range effects.CatchUpTasks {
+		s.spawn(func() { s.runCatchUpTask(task) })
+	}
+	for _, report := range effects.CopyReports {
+		s.spawn(func() { s.reportCopy(report) })
+	}
+}
+
+func (s *Server) runCatchUpTask(task engine.CatchUpTask) {
+	err := task.Run(s.archiveDir(), s.storage)
+	if err != nil && s.ctx.Err() == nil {
+		s.logger.Warn("disk access for a catch-up failed; a replica may need a snapshot", "error", err)
+	}
+	s.Inspect(func(e *engine.Engine) { e.CatchUpTaskDone(task, err) })
+}
+
+func (s *Server) reportCopy(report engine.CopyReport) {
+	ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
+	defer cancel()
+	if !acquire(ctx, s.membershipSlots) {
+		return
+	}
+	defer func() { <-s.membershipSlots }()
+	token := ownership.Token{Partition: report.Partition, Epoch: report.Epoch}
+	err := s.config.Host.MarkFallingBehind(ctx, token, report.Node, report.Session, report.FallingBehind)
+	if err != nil {
+		s.logger.Debug("reporting the progress of a copy failed", "partition", report.Partition, "error", err)
+	} else if report.FallingBehind {
+		s.logger.Warn("a copy is falling behind the writes; reduce the writes, or check the link, the free disk "+
+			"space and NodeOptions.CatchUpBytes", "partition", report.Partition, "node", report.Node)
+	}
+}

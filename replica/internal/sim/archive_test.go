@@ -1,0 +1,179 @@
+package sim
+
+import (
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+)
+
+var errArchiveFault = errors.New("injected fault of the archive")
+
+// archiveDisk implements engine.ArchiveFiles for one process.
+type archiveDisk struct {
+	sim   *simulation
+	files map[uint64][]byte
+	// The disk blocks until the time stuck.
+	stuck         time.Duration
+	writes, reads int
+}
+
+func (d *archiveDisk) Write(id uint64, data []byte) error {
+	s := d.sim
+	if s.volatile {
+		s.failf("a Volatile node writes to disk")
+	}
+	d.writes++
+	d.files[id] = data
+	if !s.chance(s.archiveFaults) {
+		return nil
+	}
+	switch s.random.IntN(3) {
+	case 0:
+		data[s.random.IntN(len(data))] ^= 1
+	case 1:
+		delete(d.files, id)
+	default:
+		d.files[id] = data[:len(data)/2]
+		return errArchiveFault
+	}
+	return nil
+}
+
+func (d *archiveDisk) ReadAt(id uint64, data []byte, offset int64) error {
+	d.reads++
+	if int(offset)+len(data) > len(d.files[id]) {
+		return errArchiveFault
+	}
+	copy(data, d.files[id][offset:])
+	return nil
+}
+
+func (d *archiveDisk) Remove(id uint64) error {
+	delete(d.files, id)
+	return nil
+}
+
+func (p *process) updateArchiveSpace() {
+	spare := int64(math.MaxInt32)
+	if p.diskFull {
+		spare = -spare
+	}
+	p.engine.SetArchiveSpace(p.sim.archiveBytes, spare)
+	if p.diskFull && p.engine.ArchiveBytes() > 0 {
+		p.sim.failf("%s keeps an archive on a full disk", p.id)
+	}
+}
+
+func (p *process) startCatchUpWork(effects *engine.Effects) {
+	s := p.sim
+	if size := p.engine.ArchiveBytes(); size > s.archiveBytes {
+		s.failf("the archive of %s has %d bytes, which exceeds its budget", p.id, size)
+	}
+	for _, task := range effects.CatchUpTasks {
+		p.afterDisk(max(p.writesStuck, p.archive.stuck), s.delay(100*us, 100*ms), func() {
+			err := task.Run(&p.archive, rottenReader{p.store.current(), p})
+			p.after(s.delay(20*us, 10*ms), func() { p.engine.CatchUpTaskDone(task, err) })
+		})
+	}
+	for _, report := range effects.CopyReports {
+		command := fsm.MarkFallingBehind{
+			Partition: report.Partition, Epoch: report.Epoch, Node: report.Node, Session: report.Session,
+			FallingBehind: report.FallingBehind,
+		}
+		if p.reachesControl() {
+			s.after(s.delay(ms, time.Second), func() { s.commit(command) })
+		}
+	}
+}
+
+func (s *simulation) archivesAreEmpty() bool {
+	for _, m := range s.machines {
+		if m.process.engine.ArchiveBytes() > 0 || len(m.process.archive.files) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+func archivingNodes() options {
+	o := threeNodes()
+	o.retainBytes = 2 << 10
+	o.archiveBytes = 16 << 20
+	return o
+}
+
+// writeTimes writes one key repeatedly.
+func (s *simulation) writeTimes(count int) {
+	s.run(func(c *client) {
+		for range count {
+			c.set(s.plainKey(0), 0)
+		}
+	})
+}
+
+func TestArchive_ReturningReplica(t *testing.T) {
+	tests := map[string]struct {
+		absent, writes int
+		before, after  func(*simulation)
+		wantSnapshots  int
+	}{
+		"follower":       {absent: 2, writes: 100},
+		"former primary": {absent: 0, writes: 100},
+		"the primary role moves": {absent: 2, writes: 100, after: func(s *simulation) {
+			s.transferRole(s.topology.Partitions[0], "n1")
+			s.await("the move", time.Second, func() bool { return s.topology.Partitions[0].Primary == "n1" })
+		}},
+		"the backlog exceeds the data": {absent: 2, writes: 1500, wantSnapshots: 1},
+		"damaged files": {
+			absent: 2, writes: 100, wantSnapshots: 1, before: func(s *simulation) { s.archiveFaults = 1 },
+		},
+		"the disk fills up": {absent: 2, writes: 100, wantSnapshots: 1, after: func(s *simulation) {
+			s.machines[0].process.engine.SetArchiveSpace(s.archiveBytes, 0)
+		}},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, archivingNodes(), func(s *simulation) {
+				s.keepRoles = true
+				load := s.startLoad(s.plainKey(1))
+				s.writeTimes(50)
+				if writes := s.machines[0].process.archive.writes; writes > 0 {
+					s.failf("a healthy node has written %d files", writes)
+				}
+				if test.before != nil {
+					test.before(s)
+				}
+				load.stopped = true
+				s.crashAndFail(s.machines[test.absent])
+				s.writeTimes(test.writes)
+				if test.after != nil {
+					test.after(s)
+				}
+				s.machines[test.absent].boot()
+				s.await("the replica to catch up", 5*time.Second, s.isHealthy)
+				if s.snapshots != test.wantSnapshots {
+					s.failf("%d snapshots were sent, want %d", s.snapshots, test.wantSnapshots)
+				}
+			})
+		})
+	}
+}
+
+func TestArchive_StuckDiskHoldsLimitedMemory(t *testing.T) {
+	o := archivingNodes()
+	o.segmentBytes = 16 << 10
+	scenario(t, o, func(s *simulation) {
+		primary := s.machines[0].process
+		primary.archive.stuck = s.now + 2*time.Second
+		s.crashAndFail(s.machines[2])
+		s.writeTimes(400)
+		if size := primary.engine.ArchiveBytes(); primary.archive.writes > 0 || size > 20<<10 {
+			s.failf("the archive has %d bytes after %d writes to disk", size, primary.archive.writes)
+		}
+		s.machines[2].boot()
+	})
+}
