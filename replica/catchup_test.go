@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -112,19 +112,20 @@ func TestCopy_FinishesIfTheLinkIsFasterThanTheWrites(t *testing.T) {
 		defer stop()
 		l.Start(3)
 		l.Await(time.Minute, "there is an estimate", func() bool {
-			var status engine.Status
-			l.on(1).blobs.service.Server().Inspect(func(e *engine.Engine) { status = e.Status() })
-			return slices.ContainsFunc(status.Partitions, hasCopyEstimate)
+			return slices.ContainsFunc(l.tableReport(2).Copies, hasCopyEstimate)
 		})
+		for _, name := range []string{"copy_remaining_bytes", "copy_bytes_per_second", "catch_up_log_bytes"} {
+			if l.metricSum("replica_"+name) == 0 {
+				l.T.Errorf("the metric %s is 0", name)
+			}
+		}
 		l.Healthy()
 		l.requireSentAtMost(before, 80*catchUpBlobBytes+stop(), 1.3)
 	})
 }
 
-func hasCopyEstimate(p engine.PartitionStatus) bool {
-	return slices.ContainsFunc(p.Followers, func(f engine.FollowerStatus) bool {
-		return f.Copy.BytesLeft > 0 && f.Copy.BytesPerSecond > 0 && f.Copy.SecondsLeft > 0
-	})
+func hasCopyEstimate(c api.CopyStats) bool {
+	return c.Node == "node-3" && c.BytesLeft > 0 && c.BytesPerSecond > 0 && c.SecondsLeft > 0
 }
 
 func TestCopy_ReportsThatItFallsBehind(t *testing.T) {

@@ -49,7 +49,9 @@ func Stats(node *clusterkit.ClusterKit) (LocalStats, error) {
 	stats := LocalStats{DiskBytes: server.Storage().Stats().DiskBytes, Followers: make(map[int][]FollowerStats)}
 	for _, partition := range status.Partitions {
 		for _, follower := range partition.Followers {
-			stats.Followers[partition.Index] = append(stats.Followers[partition.Index], FollowerStats(follower))
+			stats.Followers[partition.Index] = append(stats.Followers[partition.Index], FollowerStats{
+				Node: follower.Node, InSync: follower.InSync, LagEntries: follower.LagEntries, Lag: follower.Lag,
+			})
 		}
 	}
 	return stats, nil
