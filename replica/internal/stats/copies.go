@@ -43,24 +43,23 @@ func mergeCopies(t *topology.Topology, responses []reportResponse) []api.CopySta
 	return copies
 }
 
-// collectCopies sends one series per receiving node, because there may be thousands of learners.
+// collectCopies sends totals, because there may be thousands of learners.
 func collectCopies(out metricWriter, status *engine.Status) {
 	out.gauge("replica_catch_up_log_bytes", "Size of the older log entries that this node keeps for other replicas.",
 		float64(status.ArchiveBytes))
-	totals := make(map[string]api.CopyStats)
+	var total api.CopyStats
 	for _, progress := range copiesOf(status) {
-		progress.BytesLeft += totals[progress.Node].BytesLeft
-		progress.BytesPerSecond += totals[progress.Node].BytesPerSecond
-		totals[progress.Node] = progress
-	}
-	for node, total := range totals {
-		out.gauge("replica_copy_remaining_bytes", "Estimated data and log that a node's learners need from this node.",
-			float64(total.BytesLeft), "node", node)
-		out.gauge("replica_copy_bytes_per_second", "Recent rate of the copies to a node.",
-			total.BytesPerSecond, "node", node)
-		if total.SecondsLeft >= 0 {
-			out.gauge("replica_copy_remaining_seconds", "Estimated time until the copies to a node finish.",
-				total.SecondsLeft, "node", node)
+		total.BytesLeft += progress.BytesLeft
+		total.BytesPerSecond += progress.BytesPerSecond
+		if total.SecondsLeft < 0 || progress.SecondsLeft < 0 {
+			total.SecondsLeft = -1
+		} else {
+			total.SecondsLeft = max(total.SecondsLeft, progress.SecondsLeft)
 		}
 	}
+	out.gauge("replica_copy_remaining_bytes", "Estimated data and log that learners need from this node.",
+		float64(total.BytesLeft))
+	out.gauge("replica_copy_bytes_per_second", "Recent rate of the copies from this node.", total.BytesPerSecond)
+	out.gauge("replica_copy_remaining_seconds", "Estimated time until the copies from this node finish, or -1.",
+		total.SecondsLeft)
 }
