@@ -56,7 +56,7 @@ func TestSnapshotStream_MatchesTheGoldenFiles(t *testing.T) {
 	written := make(chan error, 1)
 	go func() {
 		// The sender compares the receiver's response with the text of errSnapshotRefused.
-		written <- errors.Join(writeKeys(near, oneKey{}, nil), writeChunk(near, nil),
+		written <- errors.Join(writeKeys(near, oneKey{}, nil, func(int, []byte) {}), writeChunk(near, nil),
 			writeChunk(near, []byte(errSnapshotRefused.Error())), near.Close())
 	}()
 	stream, err := io.ReadAll(far)

@@ -98,7 +98,9 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	if err != nil {
 		return err
 	}
-	err = s.writeKeys(conn, iterator, snapshot)
+	err = writeKeys(conn, iterator, snapshot.Span.Start, func(bytes int, next []byte) {
+		s.Inspect(func(e *engine.Engine) { e.SnapshotProgress(snapshot, bytes, next) })
+	})
 	// An iterator that fails ends early, so the final chunk must wait for its error.
 	if err := errors.Join(err, iterator.Close()); err != nil {
 		return err
@@ -113,9 +115,10 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	return errors.New(string(reason))
 }
 
-func (s *Server) writeKeys(conn net.Conn, iterator kv.Iterator, snapshot *engine.OutgoingSnapshot) error {
+// writeKeys sends the keys from start on. It calls onChunk with the arguments of Engine.SnapshotProgress.
+func writeKeys(conn net.Conn, iterator kv.Iterator, start []byte, onChunk func(bytes int, next []byte)) error {
 	var chunk []byte
-	for valid := iterator.SeekGE(snapshot.Span.Start); valid; {
+	for valid := iterator.SeekGE(start); valid; {
 		chunk = wire.AppendBytes(wire.AppendBytes(chunk, iterator.Key()), iterator.Value())
 		valid = iterator.Next()
 		if valid && len(chunk) < snapshotChunkBytes {
@@ -128,7 +131,7 @@ func (s *Server) writeKeys(conn net.Conn, iterator kv.Iterator, snapshot *engine
 		if valid {
 			next = iterator.Key()
 		}
-		s.Inspect(func(e *engine.Engine) { e.SnapshotProgress(snapshot, len(chunk), next) })
+		onChunk(len(chunk), next)
 		chunk = chunk[:0]
 	}
 	return nil
