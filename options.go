@@ -72,7 +72,7 @@ type Options struct {
 
 	// Volatile declares that the application loses its data when the process exits, as an
 	// in-memory cache does. A restarted node then copies its partitions again. If all replicas
-	// of a partition restart, the partition loses its data. OnDataLoss, the log and the metric
+	// of a partition exit, the partition starts empty. OnDataLoss, the log and the metric
 	// clusterkit_data_losses_total report that. Default: false, which means that the data is durable.
 	Volatile bool
 	// Withdraw is how long GET /ready fails before Stop or Leave shuts the node down. The node keeps

@@ -20,6 +20,7 @@ import "github.com/skshohagmiah/clusterkit/topology"
 //   - ClusterVersion int: selects the formats in use; see Admin.RaiseClusterVersion.
 //   - Nodes []*Node: the members, sorted by ID.
 //   - BootstrapNode topology.NodeAddress: the node that must not bootstrap a second cluster.
+//   - PartitionBytes []int64: the approximate size of each partition's tables; empty if unknown.
 //   - Partitions []*Partition: the partitions, in index order.
 //   - Pause *topology.Pause: the current pause of rebalancing, or nil.
 //   - ResumedAt uint64: the Raft index at which the last pause ended.
@@ -61,6 +62,7 @@ type Topology = topology.Topology
 //   - Unreachable bool: primaries cannot replicate to the node, so other nodes are preferred
 //     as primaries.
 //   - Impairment Impairment: the fault that the process has reported about itself, or "".
+//   - CapacityBytes int64: the total size of the replicas that the node's tables can hold, or 0 if unknown.
 //   - RecoveredIndex uint64: the Raft index at which Unreachable or Impairment was last cleared, or 0.
 //   - DamageFound uint64: how often the node has reported a damaged replica.
 //   - DamageRepaired uint64: how often the node has reported the repair of a replica.

@@ -116,6 +116,7 @@ func (h *Handler) collect(out chan<- prometheus.Metric) {
 	s.collectPartitions(t)
 	s.collectOperations(t)
 	s.collectDamage(t)
+	s.collectSpace(t)
 	h.node.CollectTables(out)
 }
 

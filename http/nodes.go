@@ -52,10 +52,14 @@ func describeNode(t *topology.Topology, n *topology.Node) any {
 // drainProgress returns the response to GET /nodes/{id}/drain.
 func drainProgress(t *topology.Topology, n *topology.Node) any {
 	primaries, replicas := t.ReplicaCounts(n.ID)
-	return map[string]any{
+	progress := map[string]any{
 		"node": n.ID, "intent": string(n.Intent), "primaries_left": primaries, "replicas_left": replicas,
 		"done": replicas == 0 && !n.InService(),
 	}
+	if shortage := t.RoomShortage(); shortage != "" && replicas > 0 {
+		progress["blocked"] = shortage
+	}
+	return progress
 }
 
 func (h *Handler) safeToStop(_ *topology.Topology, n *topology.Node) any {

@@ -129,7 +129,7 @@ paths:
         "503": {$ref: "#/components/responses/Error"}
   /nodes/{id}/drain:
     get:
-      summary: The progress of a drain (primaries_left, replicas_left, done)
+      summary: The progress of a drain (primaries_left, replicas_left, done, and blocked if no node has room)
       parameters: [{$ref: "#/components/parameters/id"}]
       responses:
         "200": {description: The drain's progress, content: {application/json: {}}}
@@ -895,7 +895,7 @@ components:
                 to: {type: string}
                 role: {type: boolean}
                 stage: {enum: [prepare, revoke, settle]}
-                reason: {enum: [heal, balance, drain, manual]}
+                reason: {enum: [heal, balance, drain, disk, manual]}
     Ready:
       type: object
       required: [ready, node_id, checks]

@@ -64,7 +64,8 @@ func timelineEntries(versions iter.Seq[history.Entry]) (out []timelineEntry, sin
 		before, after := older.Topology, newer.Topology
 		if after != nil && before.Bootstrapped() && len(out) <= maxTimelineEntries {
 			entries := slices.Concat(
-				nodeEntries(before, after), damageEntries(before, after), partitionEntries(before, after))
+				nodeEntries(before, after), damageEntries(before, after),
+				watermarkEntries(before, after), partitionEntries(before, after))
 			for _, next := range slices.Backward(entries) {
 				next.At = newer.ReceivedAt
 				next.Version = after.Version
@@ -198,6 +199,8 @@ func describeMoveReason(t *topology.Topology, m *topology.Move) string {
 		return "too few replicas"
 	case topology.ReasonBalance:
 		return "load balancing"
+	case topology.ReasonDisk:
+		return m.From + " is short of disk space"
 	case topology.ReasonManual:
 		return "operator request"
 	case topology.ReasonDrain:

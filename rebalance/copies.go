@@ -110,7 +110,7 @@ func isCopyComplete(p *topology.Partition, session uint64) bool {
 }
 
 // copyFact returns the factCopy of a replica that is being copied, or the factCopyFailed of one whose copy
-// failed. It returns false for any other replica, for a replica on an inactive node, and for a learner
+// failed. It returns false for any other replica, for a replica on an inactive or full node, and for a learner
 // without a primary to copy from.
 func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (fact, bool) {
 	kind := factCopy
@@ -121,7 +121,7 @@ func copyFact(t *topology.Topology, p *topology.Partition, r topology.Replica) (
 		return fact{}, false
 	}
 	n := t.Node(r.Node)
-	if n == nil || n.State != topology.NodeActive {
+	if n == nil || n.State != topology.NodeActive || n.Impairment == topology.ImpairmentDiskFull {
 		return fact{}, false
 	}
 	return fact{Kind: kind, Incarnation: n.Process(), Partition: p.Index, Session: r.Session}, true

@@ -135,6 +135,8 @@ const (
 	factUnreachable
 	// factProbation: the incarnation was recently unreachable. Its age is the time since the mark last cleared.
 	factProbation
+	// factDiskFull: the incarnation reports a full disk.
+	factDiskFull
 )
 
 // fact is a condition whose age the planner needs to know. Facts are map keys, so a change to any field
@@ -205,6 +207,9 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		recordFastCopies(incarnation)
 		if n.Unreachable {
 			record(unreachableFact(n))
+		}
+		if n.Impairment == topology.ImpairmentDiskFull {
+			record(diskFullFact(n))
 		}
 		recordProbation(m, next, n, now)
 		if n.RestartTTL > 0 {

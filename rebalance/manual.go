@@ -43,6 +43,9 @@ func ManualMove(t *topology.Topology, partition, from, to string) (fsm.MoveStart
 	case from == p.Primary && !fsm.CanBecomePrimary(target):
 		return invalidMove("to: node %q is about to restart, flapping, impaired or unreachable: "+
 			"it cannot become primary until it is stable", to)
+	case targetReplica == nil && t.SizeOf(p) > t.DiskUsage().Room(target, topology.WatermarkLow):
+		return invalidMove("to: the %d bytes of %s would take node %q above its low disk watermark: "+
+			"free some space first", t.SizeOf(p), p.ID, to)
 	case targetReplica == nil:
 		return replicaMove(p, from, to, topology.ReasonManual), nil
 	case targetReplica.State != topology.ReplicaInSync:

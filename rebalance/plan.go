@@ -87,6 +87,10 @@ func planPromotions(in *Input, out *Output) []fsm.Command {
 		if awaitsTablePosition(in, p, out) {
 			continue
 		}
+		if shouldStartEmpty(in, p, out) {
+			cmds = append(cmds, fsm.AbandonReplicas{Partition: i, Version: p.Version})
+			continue
+		}
 		if node := primaryAfterDataLoss(in, p, out); node != "" {
 			cmds = append(cmds, fsm.PromoteReplica{Partition: i, Version: p.Version, Node: node})
 			continue

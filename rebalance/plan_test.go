@@ -149,6 +149,9 @@ func (sim *simCluster) ackHooks() bool {
 	for i, p := range sim.topo.Partitions {
 		for _, r := range p.Replicas {
 			n := sim.topo.Node(r.Node)
+			if n.Impairment == topology.ImpairmentDiskFull {
+				continue
+			}
 			if r.State == topology.ReplicaLearner && n.State == topology.NodeActive && p.Primary != "" {
 				cmds = append(cmds, fsm.Ack{
 					Partition: i, Node: r.Node, Incarnation: n.Incarnation, Session: r.Session,
@@ -176,6 +179,7 @@ func (sim *simCluster) ackHooks() bool {
 // flight. Slow copies do not count against healing. Retries of failed copies have their own limit.
 func (sim *simCluster) checkCopyLimits(plan []fsm.Command) {
 	sim.t.Helper()
+	sim.checkRoom(plan)
 	in := Input{Topology: sim.topo, Memory: sim.memory, Now: sim.now, Settings: sim.settings}
 	limits := in.computeCopyLimits()
 	isHealing := slices.ContainsFunc(plan, func(c fsm.Command) bool {

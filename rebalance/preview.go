@@ -213,6 +213,9 @@ func describeConflicts(in *Input) []string {
 // shortageAdvice returns advice for a cluster that has fewer usable nodes than replicas.
 // It suggests starting or uncordoning nodes only if some are down or cordoned, and names them.
 func shortageAdvice(t *topology.Topology) string {
+	if shortage := t.RoomShortage(); shortage != "" {
+		return shortage
+	}
 	var down, cordoned []string
 	for _, n := range t.Nodes {
 		if n.Intent == topology.IntentLeave {

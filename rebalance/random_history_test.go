@@ -23,6 +23,9 @@ func TestPlan_ConvergesAfterRandomOperations(t *testing.T) {
 			h.nodes = 3
 			for range 30 {
 				h.randomEvent()
+				if seed%2 == 1 {
+					h.randomDiskEvent()
+				}
 				for range h.rng.IntN(6) { // make partial progress before the next event
 					if out := h.plan(); len(out.Commands) > 0 {
 						h.apply(out.Commands...)
@@ -96,6 +99,14 @@ func (h *randomHistory) randomEvent() {
 	}
 }
 
+// randomDiskEvent changes the size of a partition and the capacity of a node.
+func (h *randomHistory) randomDiskEvent() {
+	h.setSize(h.rng.IntN(len(h.topo.Partitions)), h.rng.Int64N(100))
+	if i := h.rng.IntN(h.nodes); h.topo.Active(nodeID(i)) {
+		h.setCapacity(i, h.rng.Int64N(600))
+	}
+}
+
 // randomReplicaEvent changes a replica's in-sync status, resets a replica, or starts a manual move.
 func (h *randomHistory) randomReplicaEvent() {
 	p := h.topo.Partitions[h.rng.IntN(len(h.topo.Partitions))]
@@ -163,6 +174,7 @@ func (h *randomHistory) recoverAndCheck() {
 			h.members[n.UUID].State != fsm.MemberAlive {
 			h.join(i)
 		}
+		h.setCapacity(i, 1<<20)
 		h.apply(fsm.SetIntent{Node: nodeID(i)}, fsm.ExpectRestart{Node: nodeID(i)},
 			fsm.SetWeight{Node: nodeID(i), Weight: 1})
 	}

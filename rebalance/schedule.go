@@ -121,10 +121,11 @@ func (s *scheduler) firstDown(ids []string) string {
 	return ""
 }
 
-// startCopy starts a copy to the first target that the limits allow, if any.
+// startCopy starts a copy to the first target that has room and that the limits allow, if any.
 func (s *scheduler) startCopy(counts *copyCounts, d replicaDiff, from string, reason topology.MoveReason) {
 	for _, to := range d.add {
-		if s.withinLimits(counts, d.Partition, to) {
+		if s.withinLimits(counts, d.Partition, to) && s.hasRoom(s.topo.Node(to), d.Partition) {
+			s.model.usage[to] += s.topo.SizeOf(d.Partition)
 			s.cmds = append(s.cmds, replicaMove(d.Partition, from, to, reason))
 			s.allCopies.add(d.Partition, to)
 			s.recentCopies.add(d.Partition, to)

@@ -17,6 +17,7 @@ type placementModel struct {
 	nodes   []*topology.Node
 	index   map[string]int32 // node ID to index in nodes
 	problem placement.Problem
+	usage   topology.DiskUsage // the scheduler adds the copies that it starts
 }
 
 // mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.
@@ -31,7 +32,7 @@ func mayKeepReplicas(in *Input, n *topology.Node) bool {
 // newPlacementModel returns the model for the nodes that may keep replicas.
 func newPlacementModel(in *Input) *placementModel {
 	t := in.Topology
-	m := &placementModel{index: make(map[string]int32)}
+	m := &placementModel{index: make(map[string]int32), usage: t.DiskUsage()}
 	slow := slowNodes(in)
 	for _, n := range t.Nodes {
 		if !mayKeepReplicas(in, n) {
@@ -58,6 +59,7 @@ func newPlacementModel(in *Input) *placementModel {
 			m.problem.Primary[i] = k
 		}
 	}
+	m.barNodesWithoutRoom(t)
 	return m
 }
 
@@ -90,15 +92,18 @@ func needsUrgentHealing(t *topology.Topology, p *topology.Partition) bool {
 // barFailedNodes prevents the solver from placing p on a node where a copy of p has failed.
 func (m *placementModel) barFailedNodes(p *topology.Partition) {
 	for _, r := range p.Replicas {
-		k, ok := m.index[r.Node]
-		if !ok || !r.CopyFailed() {
-			continue
+		if k, ok := m.index[r.Node]; ok && r.CopyFailed() {
+			m.bar(p, k)
 		}
-		if m.problem.Barred == nil {
-			m.problem.Barred = make([][]int32, len(m.problem.Replicas))
-		}
-		m.problem.Barred[p.Index] = append(m.problem.Barred[p.Index], k)
 	}
+}
+
+// bar prevents the solver from placing p on the node with index k.
+func (m *placementModel) bar(p *topology.Partition, k int32) {
+	if m.problem.Barred == nil {
+		m.problem.Barred = make([][]int32, len(m.problem.Replicas))
+	}
+	m.problem.Barred[p.Index] = append(m.problem.Barred[p.Index], k)
 }
 
 // setIdealOwners computes each partition's ideal owner among the eligible nodes.
@@ -157,8 +162,8 @@ func planInitialPlacement(in *Input) []fsm.Command {
 	return cmds
 }
 
-// planNewMoves starts moves toward the target placement, in this order: handovers, healing, draining,
-// replica balancing and primary balancing. When nothing is left to do, it marks the rebalance complete.
+// planNewMoves starts moves toward the target placement, in this order: handovers, healing, freeing disks,
+// draining, replica balancing and primary balancing. When nothing is left to do, it marks the rebalance complete.
 func planNewMoves(in *Input, out *Output) []fsm.Command {
 	cmds := planHandovers(in, out)
 	pause := in.Topology.Pause
@@ -193,14 +198,18 @@ func planNewMoves(in *Input, out *Output) []fsm.Command {
 	case joinWait > 0: // A drain needs its copies regardless of which nodes join.
 		s.drain()
 	default:
-		return s.planByPriority()
+		return s.planByPriority(out)
 	}
 	return s.cmds
 }
 
 // planByPriority returns the moves for the most urgent kind of work that remains.
-func (s *scheduler) planByPriority() []fsm.Command {
+func (s *scheduler) planByPriority(out *Output) []fsm.Command {
 	pending := s.heal(s.topo.Config.ReplicationFactor)
+	if len(s.cmds) == 0 { // Healing can take hours, so a disk that fills up gets the copies that healing cannot use.
+		relieving := s.relieveDisks(out)
+		pending = pending || relieving
+	}
 	if !pending {
 		pending = s.drain()
 	}

@@ -21,6 +21,10 @@ const (
 	ProblemRebuilding DataProblemKind = "rebuilding"
 	// ProblemFallingBehind means that the copies to a node are slower than the writes. See Replica.FallingBehind.
 	ProblemFallingBehind DataProblemKind = "falling_behind"
+	// ProblemNoRoom means that healing or a drain waits, because no node has room for the new replica.
+	ProblemNoRoom DataProblemKind = "no_room"
+	// ProblemLowSpace means that a node is above [WatermarkHigh].
+	ProblemLowSpace DataProblemKind = "low_space"
 )
 
 // DataProblemKinds returns all kinds, the most severe first.
@@ -31,6 +35,8 @@ func DataProblemKinds() []DataProblemKind {
 		ProblemDamaged,
 		ProblemRebuilding,
 		ProblemFallingBehind,
+		ProblemNoRoom,
+		ProblemLowSpace,
 	}
 }
 
@@ -75,6 +81,7 @@ func (t *Topology) DataProblems() []DataProblem {
 			}
 		}
 	}
+	t.addSpaceProblems(add)
 	var problems []DataProblem
 	for key, ids := range partitions {
 		problems = append(problems, DataProblem{Kind: key.kind, Node: key.node, Partitions: ids})
@@ -109,6 +116,11 @@ func (d DataProblem) String() string {
 	case ProblemRebuilding:
 		return d.Node + " could not open its damaged table store, and is rebuilding " + partitions +
 			": keep the other replicas running, and check its disk for errors and free space"
+	case ProblemNoRoom:
+		return "no node has room for a new replica of " + partitions + ": add disk space or a node, or delete data"
+	case ProblemLowSpace:
+		return d.Node + " is above its high disk watermark, and its replicas move only to nodes with room: " +
+			"if this lasts, add disk space or a node in its zone, or delete data"
 	case ProblemFallingBehind:
 		return d.Node + " is falling behind: it copies " + partitions + " more slowly than the writes arrive: " +
 			"reduce the writes, or give it a faster link or disk"

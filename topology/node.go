@@ -120,9 +120,12 @@ type Node struct {
 	// Unreachable reports whether the node is alive but most primaries cannot replicate to it. Such a node is a
 	// primary only where no other node can be. See [Topology.UnreachableNodes].
 	Unreachable bool `json:"Unreached,omitempty"`
-	// Impairment is the fault that this incarnation has reported about itself. An impaired node keeps its replicas, but
-	// is a primary only where no other node can be. It gets no new replicas while its disk is full.
+	// Impairment is the fault that this incarnation has reported about itself. An impaired node is a primary only where
+	// no other node can be. While its disk is full, it gets no new replicas and loses those that stay out of sync.
 	Impairment Impairment `json:",omitempty"`
+	// CapacityBytes is the total size of the replicas that the node's tables can hold, or 0 if it is unknown. It
+	// excludes the space of other programs and the room for compactions. It survives a restart. See [Watermark].
+	CapacityBytes int64 `json:",omitempty"`
 	// RecoveredIndex is the Raft index at which Unreachable or Impairment was last cleared, or 0 if neither was
 	// cleared since the node became active. It reveals a fault that began and ended between two observed topologies.
 	RecoveredIndex uint64 `json:",omitempty"`

@@ -115,6 +115,8 @@ const (
 	ReasonBalance MoveReason = "balance"
 	// ReasonDrain moves load off a node that is draining, about to restart, or flapping.
 	ReasonDrain MoveReason = "drain"
+	// ReasonDisk moves a replica off a node that is full or above [WatermarkHigh].
+	ReasonDisk MoveReason = "disk"
 	// ReasonManual is a move that an operator requested.
 	ReasonManual MoveReason = "manual"
 	// ReasonSplit stops writes to a partition so that it can be split. See [Splitting].
@@ -165,8 +167,8 @@ type Partition struct {
 	Replicas []Replica
 	// Move is the move in progress, or nil. A partition has at most one move at a time.
 	Move *Move
-	// Lost reports whether the partition has lost every replica and an operator has accepted the loss. The planner
-	// may then place it again, empty.
+	// Lost reports whether the partition has lost every replica, and either they were volatile or an operator has
+	// accepted the loss. The planner may then place it again, empty.
 	Lost bool `json:",omitempty"`
 	// Losses counts possible data losses: the times that an empty or out-of-sync replica became the primary of a
 	// partition that already had data.

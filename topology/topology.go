@@ -73,6 +73,9 @@ type Topology struct {
 	BootstrapNode NodeAddress `json:"bootstrap_node,omitzero"`
 	// Partitions has Config.PartitionCount elements, ordered by index.
 	Partitions []*Partition `json:"partitions"`
+	// PartitionBytes is the approximate size of one replica of each partition, by index. It is empty until a primary
+	// has reported the size of its tables. The sizes are more accurate when a node is near a [Watermark].
+	PartitionBytes []int64 `json:"partition_bytes,omitempty"`
 	// Pause is non-nil while healing and balancing are paused.
 	Pause *Pause `json:"pause,omitempty"`
 	// ResumedAt is the Raft index at which the last pause ended. Node failures before this index cannot trigger

@@ -156,9 +156,10 @@ func (c *operationFlags) drainProgress(node string, leaving bool) progressFunc {
 	lastReplicaCount := -1 // unknown until the first response
 	return func(ctx context.Context) (string, error) {
 		var drain struct {
-			Primaries int  `json:"primaries_left"`
-			Replicas  int  `json:"replicas_left"`
-			Done      bool `json:"done"`
+			Primaries int    `json:"primaries_left"`
+			Replicas  int    `json:"replicas_left"`
+			Blocked   string `json:"blocked"`
+			Done      bool   `json:"done"`
 		}
 		err := c.get(ctx, escapePath("nodes", node, "drain"), nil, &drain)
 		if leaving && err != nil {
@@ -173,7 +174,11 @@ func (c *operationFlags) drainProgress(node string, leaving bool) progressFunc {
 			return "", err
 		}
 		lastReplicaCount = drain.Replicas
-		return fmt.Sprintf("%s has %d replicas, %d of them primaries", node, drain.Replicas, drain.Primaries), nil
+		text := fmt.Sprintf("%s has %d replicas, %d of them primaries", node, drain.Replicas, drain.Primaries)
+		if drain.Blocked != "" {
+			text += "; " + drain.Blocked
+		}
+		return text, nil
 	}
 }
 

@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} copies are slower than the writes"
           description: "They cannot finish. Reduce the writes, or provide a faster link or disk. clusterkit status shows the bytes left."
+      - alert: ClusterKitShortOfSpace
+        expr: max by (job) (clusterkit_data_problems{kind=~"low_space|no_room"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: replicas are short of disk space"
+          description: "clusterkit status names the nodes or partitions. Add disk space or a node, or delete data."
       - alert: ClusterKitCopiesMissing
         expr: max by (job) (clusterkit_partitions{state="degraded"}) > 0
         for: 15m

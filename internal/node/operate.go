@@ -88,8 +88,12 @@ func (n *Node) awaitDrained(ctx context.Context, nodeID string, progress func(Dr
 		last = current
 		return current.Replicas == 0, nil
 	}, func() string {
-		return fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain continues", nodeID,
+		text := fmt.Sprintf("%s still leads %d partitions and holds %d replicas, and the drain continues", nodeID,
 			last.Primaries, last.Replicas)
+		if shortage := n.Topology().RoomShortage(); shortage != "" {
+			text += "; " + shortage
+		}
+		return text
 	})
 }
 

@@ -55,6 +55,8 @@ func requiredSender(t *topology.Topology, cmd fsm.Command) (nodeID string, restr
 		return cmd.Node, true
 	case fsm.RebuildTables:
 		return cmd.Node, true
+	case fsm.ReportSpace:
+		return cmd.Node, true
 	case fsm.ReportDamage:
 		return cmd.Node, true
 	case fsm.MarkReplica: // Only the primary may change the in-sync set.
@@ -81,7 +83,7 @@ func isProposable(cmd fsm.Command) bool {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
-		fsm.RebuildTables, fsm.ReportDamage, fsm.MarkMismatch, fsm.MarkFallingBehind:
+		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

@@ -45,6 +45,8 @@ func TestCheck_RestrictsSendersAndPlannerCommands(t *testing.T) {
 		{"another node's forced restart", b, fsm.ExpectRestart{Node: "a", Force: true}, errWrongNode},
 		{"primary marks a replica", a, fsm.MarkReplica{Epoch: 2, Node: "b"}, nil},
 		{"replica marks itself", b, fsm.MarkReplica{Epoch: 2, Node: "b"}, errWrongNode},
+		{"own space", a, fsm.ReportSpace{Node: "a"}, nil},
+		{"another node's space", b, fsm.ReportSpace{Node: "a"}, errWrongNode},
 		{"own damage", a, fsm.ReportDamage{Node: "a"}, nil},
 		{"another node's damage", b, fsm.ReportDamage{Node: "a"}, errWrongNode},
 		{"primary marks a slow copy", a, fsm.MarkFallingBehind{Epoch: 2, Node: "b"}, nil},

@@ -32,6 +32,7 @@ func (c RegisterNode) apply(d *draft) Outcome {
 		inheritOverrides(n, old)
 		n.DamageFound = old.DamageFound
 		n.DamageRepaired = old.DamageRepaired
+		n.CapacityBytes = old.CapacityBytes
 	}
 	switch {
 	case c.Leaving && !sameDataDir:
@@ -43,6 +44,9 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	case !sameDataDir: // a known ID with a new data directory
 		if old.State != topology.NodeDown {
 			return invalid("node id " + n.ID + " is in use at " + old.RaftAddr)
+		}
+		if c.AbandonsVolatile {
+			d.abandonSoleReplicas(old.ID)
 		}
 		d.removeAllReplicas(old.ID, false)
 	case n.Incarnation < old.Incarnation:
@@ -83,6 +87,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.RecoveredIndex = 0
 	n.DamageFound = 0
 	n.DamageRepaired = 0
+	n.CapacityBytes = 0
 	return &n
 }
 

@@ -92,7 +92,7 @@ func CanStayPrimary(n *topology.Node) bool {
 }
 
 // Placeable reports whether p can be given a new set of empty replicas. The partition must have no replicas. If it
-// had data before, an operator must have accepted the loss, or the cluster must allow unclean promotion.
+// had data before, it must be marked as Lost, or the cluster must allow unclean promotion.
 func Placeable(t *topology.Topology, p *topology.Partition) bool {
 	return len(p.Replicas) == 0 && (p.Epoch == 0 || p.Lost || t.Config.AllowUncleanPromotion)
 }

@@ -27,6 +27,7 @@ func Check(t *topology.Topology) error {
 	checkNodes(t, report)
 	checkClusterVersion(t, report)
 	checkData(t, report)
+	checkSpace(t, report)
 	checkSplit(t, report)
 	checkBuckets(t, report)
 	if p := t.Pause; p != nil && (p.Session == 0 || p.Session > t.Version || p.TTL < 0) {

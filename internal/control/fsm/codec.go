@@ -146,6 +146,8 @@ var commandsByKind = map[string]Command{
 	"raise_offsets":         RaiseOffsets{},
 	"rebuild_tables":        RebuildTables{},
 	"mark_mismatch":         MarkMismatch{},
+	"report_space":          ReportSpace{},
+	"abandon_replicas":      AbandonReplicas{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
 }

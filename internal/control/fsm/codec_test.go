@@ -65,6 +65,8 @@ func sampleCommands() []Command {
 		RaiseOffsets{Revision: 9, Clock: time.Hour},
 		RebuildTables{Node: "node-1", UUID: "u", Incarnation: 2, Responders: map[string]uint64{"node-2": 1}},
 		MarkMismatch{Partition: 1, Epoch: 2, Mismatch: true},
+		ReportSpace{Node: "node-1", Incarnation: 2, CapacityBytes: 1000, PartitionBytes: map[int]int64{1: 10}},
+		AbandonReplicas{Partition: 1, Version: 4},
 		ReportDamage{Node: "node-1", Incarnation: 2, Damaged: map[int]bool{0: true, 1: false}},
 		MarkFallingBehind{Partition: 1, Epoch: 2, Node: "node-1", Session: 4, FallingBehind: true},
 	}

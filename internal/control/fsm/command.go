@@ -76,6 +76,9 @@ type RegisterNode struct {
 	// Bootstraps is true if the node would bootstrap a cluster with an empty DataDir. The node then becomes
 	// Topology.BootstrapNode.
 	Bootstraps bool `json:",omitempty"`
+	// AbandonsVolatile lets a partition start empty if its only replica was on a volatile node with this ID and another
+	// data directory. Nodes always set it. It is false in old log entries.
+	AbandonsVolatile bool `json:",omitempty"`
 }
 
 // ReportPositions reports the positions of a returning node's in-sync replicas. It affects only the offline partitions

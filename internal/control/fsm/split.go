@@ -111,6 +111,7 @@ func (d *draft) completeSplit() {
 			d.cachedPrimaryCounts[child.Primary]++
 		}
 	}
+	d.next.PartitionBytes = splitSizes(d.next.PartitionBytes)
 	d.next.Config.PartitionCount = 2 * count
 	d.next.Buckets = max(d.next.Buckets, 2*count) // Only a cluster without tables can outgrow its buckets.
 	d.next.Splitting = nil

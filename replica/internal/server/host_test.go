@@ -260,3 +260,13 @@ func (f *fixture) setRequest(value string) protocol.Request {
 		Calls: []protocol.Call{call}, Mutations: []protocol.Mutation{{Key: testKey, Value: []byte(value)}},
 	}}
 }
+
+// Operate implements tablehost.Host.
+func (h *fakeHost) Operate(_ context.Context, commands ...fsm.Command) error {
+	for _, command := range commands {
+		if err := h.apply(command); err != nil {
+			return err
+		}
+	}
+	return nil
+}

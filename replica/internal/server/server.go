@@ -300,6 +300,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.tasks.Go(s.followTopology)
 	s.tasks.Go(s.reportImpairments)
 	s.tasks.Go(s.reportDamage)
+	s.tasks.Go(s.reportSpace)
 	s.tasks.Go(s.reserveRevisions)
 	s.tasks.Go(func() { s.accept(s.replicationListener, s.receivePackets) })
 	s.tasks.Go(func() { s.accept(s.snapshotListener, s.receiveSnapshot) })

@@ -101,6 +101,9 @@ func TestSubmit_WaitsForTheSendersTopology(t *testing.T) {
 	runFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start(nodeA)
 		request := getRequest()
+		if !becomes(func() bool { return a.Topology().Node(nodeA).CapacityBytes > 0 }) {
+			t.Fatal("the node has not reported its capacity")
+		}
 		request.TopologyVersion = a.Topology().Version + 1
 
 		response := a.call(request)

@@ -257,7 +257,7 @@ func (db *DB) reclaimLoop() {
 		}
 		// The estimate assumes values of average size, so a full store does not rely on it.
 		status := db.status.Load()
-		worthwhile := status.garbage > max(status.DiskBytes/5, db.memtableSize/16)
+		worthwhile := status.garbage > max(min(status.DiskBytes/5, status.FreeBytes/2), db.memtableSize/16)
 		// Pebble's own compactions may end Full early, and leave the store just below the limit.
 		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
 		// The estimate omits overwritten values.

@@ -1,0 +1,73 @@
+package engine
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+const (
+	// minSpaceTolerance is the error in bytes that never causes a report.
+	minSpaceTolerance = 256 << 10
+	// minReportedGrowth is the size below which a doubling of the data causes no report.
+	minReportedGrowth = 16 << 20
+	// maxReportedSizes limits the size of a Raft entry. The next report has the remaining partitions.
+	maxReportedSizes = 1024
+)
+
+// Space is a node's measurement of its disk.
+type Space struct {
+	// CapacityBytes is the current value for topology.Node.CapacityBytes.
+	CapacityBytes int64
+	// PartitionBytes maps the index of each partition that the node leads to its size.
+	PartitionBytes map[int]int64
+}
+
+// Report returns what the node self should commit, or false if t is accurate enough for the planner.
+//
+// The needed accuracy depends on the distance to the watermarks, so a cluster with plenty of room reports almost
+// nothing. Any node may receive a partition, so the node with the least room determines the accuracy of the sizes.
+// A doubling is always reported, because a small node may join later.
+func (s Space) Report(t *topology.Topology, self *topology.Node) (Space, bool) {
+	errorOf := func(i int) int64 { return distance(s.PartitionBytes[i], t.SizeOf(t.Partitions[i])) }
+	var measured, recorded, sizeError int64
+	for i, size := range s.PartitionBytes {
+		measured += size
+		recorded += t.SizeOf(t.Partitions[i])
+		sizeError += errorOf(i)
+	}
+	usage := t.DiskUsage()
+	sizeTolerance := topology.MaxCapacityBytes
+	for _, n := range t.Nodes {
+		if n.State == topology.NodeActive {
+			sizeTolerance = min(sizeTolerance, spaceTolerance(n, usage))
+		}
+	}
+	switch {
+	case self.CapacityBytes == 0:
+	case distance(s.CapacityBytes, self.CapacityBytes) > spaceTolerance(self, usage):
+	case sizeError > max(sizeTolerance, recorded/100):
+	case measured > 2*recorded+minReportedGrowth:
+	default:
+		return Space{}, false
+	}
+	worstFirst := slices.SortedFunc(maps.Keys(s.PartitionBytes), func(a, b int) int {
+		return cmp.Or(cmp.Compare(errorOf(b), errorOf(a)), cmp.Compare(a, b))
+	})
+	report := Space{CapacityBytes: s.CapacityBytes, PartitionBytes: make(map[int]int64)}
+	for _, i := range worstFirst[:min(len(worstFirst), maxReportedSizes)] {
+		report.PartitionBytes[i] = s.PartitionBytes[i]
+	}
+	return report, true
+}
+
+// spaceTolerance returns the error in bytes that matters for a node. Several primaries contribute to its usage, so
+// each gets an eighth of the room, or of the gap between the watermarks.
+func spaceTolerance(n *topology.Node, usage topology.DiskUsage) int64 {
+	gap := topology.WatermarkHigh.Limit(n) - topology.WatermarkLow.Limit(n)
+	return max(usage.Room(n, topology.WatermarkLow)/8, gap/8, minSpaceTolerance)
+}
+
+func distance(a, b int64) int64 { return max(a-b, b-a) }
