@@ -84,10 +84,15 @@ func TestScrub_KeepsItsRateAndContinuesAfterARestart(t *testing.T) {
 		if elapsed := time.Since(started); elapsed < (5<<20)/bytesPerSecond*time.Second {
 			l.T.Errorf("the first range took only %v", elapsed)
 		}
-		l.Stop(primary)
-		l.Start(primary)
+		for node := 1; node <= 3; node++ {
+			l.Crash(node)
+		}
+		restarted := time.Now()
+		for node := 1; node <= 3; node++ {
+			l.Start(node)
+		}
 		l.Healthy()
-		if age := l.metricSum("replica_scrub_age_seconds"); age < 60 {
+		if age := l.metricSum("replica_scrub_age_seconds"); age <= 3*time.Since(restarted).Seconds() {
 			l.T.Errorf("the ages add up to %v s, so the restart has lost the progress", age)
 		}
 	})
