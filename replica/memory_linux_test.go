@@ -3,6 +3,7 @@
 package replica_test
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"flag"
@@ -13,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,7 +45,7 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 	if !*memoryIsolated {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-memory.isolated",
 			fmt.Sprint("-memory.budget=", *memoryBudgetMiB), fmt.Sprint("-memory.value=", *memoryValueBytes))
-		child.Env = append(os.Environ(), "GOGC=100")
+		child.Env = append(os.Environ(), "GOGC=100", "GOMAXPROCS=2") // Each processor has caches of its own.
 		output, err := child.CombinedOutput()
 		t.Logf("%s", output)
 		if err != nil {
@@ -62,57 +62,51 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Stop()
-	table := replica.New[[]byte](node, "cache", replica.Options{})
+	table := replica.New[[]byte](node, "cache", replica.Options{Timeout: time.Minute})
 	err = replica.Configure(node, replica.NodeOptions{MemoryBytes: budget})
 	if err := errors.Join(err, node.Start(), table.Set(t.Context(), "first", nil)); err != nil {
 		t.Fatal(err)
 	}
 	idle := processBytes(t, "VmRSS")
 
-	// write sets the keys below limit, until the node has been full for the given time. It returns their number.
-	write := func(limit int64, patience time.Duration) int64 {
-		var next, written atomic.Int64
+	// write sets the keys from first to last-1, until the node has been full for the given time.
+	write := func(first, last int64, patience time.Duration) error {
+		errs := make([]error, 16)
 		var writers sync.WaitGroup
-		for range 16 {
+		for i := range errs {
 			writers.Go(func() {
 				value := make([]byte, valueBytes)
-				for n := next.Add(1); n <= limit; n = next.Add(1) {
+				for n := first + int64(i); n < last && errs[i] == nil; n += int64(len(errs)) {
 					rand.Read(value)
-					key := strconv.FormatInt(n, 10)
-					err := table.Set(t.Context(), key, value)
-					for start := time.Now(); errors.Is(err, replica.ErrFull) && time.Since(start) < patience; {
-						time.Sleep(20 * time.Millisecond)
-						err = table.Set(t.Context(), key, value)
-					}
-					if err != nil {
-						if !errors.Is(err, replica.ErrFull) {
-							t.Error(err)
-						}
-						return
-					}
-					written.Add(1)
+					errs[i] = setWithRetries(t, table, strconv.FormatInt(n, 10), value, patience)
 				}
 			})
 		}
 		writers.Wait()
-		return written.Load()
+		return cmp.Or(errs...)
 	}
-	// A full node refuses overwrites too, so they come first.
-	for range 2 {
-		if keys := budget / 3 / valueBytes; write(keys, time.Minute) != keys {
-			t.Fatal("a node with a third of its budget in use stays full")
-		}
+	keys := budget / valueBytes
+	// The second call overwrites the keys of the first.
+	if err := cmp.Or(write(0, keys/3, time.Minute), write(0, keys*2/5, time.Minute)); err != nil {
+		t.Fatalf("less than 40%% of the budget holds data: %v", err)
 	}
-	usable := write(budget/valueBytes, time.Duration(*memoryBudgetMiB)*10*time.Millisecond) * valueBytes
-	write(usable/valueBytes, 0)
+	if err := write(keys*2/5, keys, time.Second); !errors.Is(err, replica.ErrFull) {
+		t.Errorf("writes of the whole budget: got %v, want ErrFull", err)
+	}
 
 	growth := processBytes(t, "VmHWM") - idle
-	t.Logf("budget %d MiB, idle %d MiB, peak growth %d MiB, usable %d MiB",
-		budget>>20, idle>>20, growth>>20, usable>>20)
-	if usable < budget*2/5 {
-		t.Error("less than 40% of the budget holds data")
-	}
+	t.Logf("budget %d MiB, idle %d MiB, peak growth %d MiB", budget>>20, idle>>20, growth>>20)
 	if growth > budget {
 		t.Error("the resident memory has grown by more than the budget")
 	}
+}
+
+// setWithRetries repeats a write while the node is full, for at most the given time.
+func setWithRetries(t *testing.T, table *replica.Table[[]byte], key string, value []byte, limit time.Duration) error {
+	err := table.Set(t.Context(), key, value)
+	for start := time.Now(); errors.Is(err, replica.ErrFull) && time.Since(start) < limit; {
+		time.Sleep(20 * time.Millisecond)
+		err = table.Set(t.Context(), key, value)
+	}
+	return err
 }

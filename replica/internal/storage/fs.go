@@ -144,7 +144,8 @@ func (fs guardFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 		return err
 	}
 	if strings.HasPrefix(fs.PathBase(name), "marker.manifest.") {
-		// After a power failure, the marker must not name a manifest whose directory entry was lost.
+		// After a power failure, the marker must not name a manifest whose directory entry was lost
+		// (findings/pebble-marker-before-manifest.sh).
 		db.writeMetadata(db.syncDir)
 	}
 	if !strings.HasSuffix(name, tableSuffix) {
