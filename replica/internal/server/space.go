@@ -48,7 +48,10 @@ func (s *Server) reportSpace() {
 func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentDiskFull }
 
 func (s *Server) measureSpace() (engine.Space, error) {
-	capacity, err := s.storage.DataCapacity(0)
+	s.mu.Lock()
+	archiveBytes := s.engine.ArchiveBytes()
+	s.mu.Unlock()
+	capacity, err := s.storage.DataCapacity(archiveBytes)
 	if err != nil {
 		return engine.Space{}, err
 	}
