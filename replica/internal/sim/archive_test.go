@@ -177,3 +177,23 @@ func TestArchive_StuckDiskHoldsLimitedMemory(t *testing.T) {
 		s.machines[2].boot()
 	})
 }
+
+func TestCatchUp_EpochMarksRespectBackpressure(t *testing.T) {
+	o := threeNodes()
+	o.segmentBytes = 4 << 10
+	scenario(t, o, func(s *simulation) {
+		s.keepRoles = true
+		learner := s.machines[2]
+		s.crashAndFail(learner)
+		for i := range 80 {
+			to := s.machines[1-i%2].id
+			s.transferRole(s.topology.Partitions[0], to)
+			s.await("the move", time.Second, func() bool { return s.topology.Partitions[0].Serving() == to })
+			s.run(func(c *client) { c.get(s.plainKey(0)) })
+		}
+		learner.writesStuck = s.now + 11*time.Second
+		learner.boot()
+		s.runFor(10 * time.Second)
+		s.checkMemory(learner.process)
+	})
+}
