@@ -100,7 +100,10 @@ func (a Admin) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 //
 // Without partition IDs, it applies to every offline partition that has a replica on the node or
 // no replica at all. The error is ErrConflict if there is no such partition, or if a listed
-// partition is online.
+// partition is online and has an intact replica.
+//
+// If every in-sync replica of a listed partition is damaged, nodeID must be its primary. That node
+// then deletes the keys that no running replica can repair, and the other replicas copy from it.
 func (a Admin) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	return a.node.PromoteReplica(ctx, nodeID, partitionIDs...)
 }

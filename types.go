@@ -97,6 +97,7 @@ const (
 //   - Move *Move: the move in progress, or nil.
 //   - Lost bool: all replicas are gone, and an operator has allowed an empty restart.
 //   - Losses uint64: how often the partition has resumed with possible data loss.
+//   - DiscardEpoch uint64: the epoch in which an operator last accepted the loss of damaged keys, or 0.
 //   - TransfersTables bool: the partition is offline until its future primary has received the newest tables.
 //   - Mismatch bool: a scrub has found that the replicas' tables differ, and that no majority agrees.
 //   - Version uint64: the Raft index of the partition's last change.
@@ -111,6 +112,7 @@ type Partition = topology.Partition
 //   - Problem string: the error that last put the replica into ReplicaError, until it is in-sync.
 //   - Missed bool: the replica left the in-sync set because it missed a write, and has not caught up.
 //   - Damaged bool: the node has found unreadable or wrong data in the replica, and has not repaired it yet.
+//   - Discarding bool: an operator has allowed the replica to delete the keys that it cannot repair.
 //   - Rebuilding bool: the node could not open its table store, and has not copied the partition again yet.
 //   - FallingBehind bool: the replica is a learner whose copy is slower than the writes.
 //   - Position topology.Position: the result of OnPosition. It is set only while the partition

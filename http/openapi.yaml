@@ -320,7 +320,7 @@ paths:
     post:
       security: [{token: []}]
       summary: Make a node the primary of offline partitions, accepting data loss
-      description: Writes that only other nodes had are lost. Without partitions, this promotes every offline partition that the node has a replica of.
+      description: Writes that only other nodes had are lost. Without partitions, this promotes every offline partition that the node has a replica of. The primary of a listed partition without an intact replica discards the keys that it cannot repair.
       requestBody: {content: {application/json: {schema: {type: object, properties: {node: {type: string}, partitions: {type: array, items: {type: string}}}}}}}
       responses:
         "200": {$ref: "#/components/responses/Done"}

@@ -30,7 +30,7 @@ const rotKeys = 100
 func rotKey(i int) string { return fmt.Sprintf("{rot}%03d", i) }
 
 func runRot(t *testing.T, test func(l rotLab)) {
-	runAPI(t, apiConfig{}, func(running *apiLab) {
+	runAPI(t, apiConfig{options: NodeOptions{RetainBytes: 1 << 20}}, func(running *apiLab) {
 		l := rotLab{apiLab: running, values: make(map[string][]byte)}
 		random := rand.NewChaCha8([32]byte{})
 		for i := range rotKeys {

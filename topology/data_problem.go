@@ -106,7 +106,8 @@ func (d DataProblem) String() string {
 	switch d.Kind {
 	case ProblemNoIntactReplica:
 		return "no in-sync replica of " + partitions + " is intact, so reads of damaged keys fail: " +
-			"start any node that is down, and delete no data; if this lasts, restore a backup"
+			"start any node that is down, and delete no data; if this lasts, " +
+			"accept the loss with clusterkit promote PRIMARY PARTITION, and restore a backup"
 	case ProblemMismatch:
 		return "the replicas of " + partitions + " have different data, and no majority agrees: " +
 			"replace the node with the wrong data, or restore a backup; then run clusterkit verify"

@@ -46,6 +46,9 @@ type Replica struct {
 	// its data, and leaves the in-sync set when an intact replica can serve. The flag survives a restart. It is
 	// cleared when the node reports the repair, or loses its data.
 	Damaged bool `json:",omitempty"`
+	// Discarding reports whether an operator has allowed this damaged replica to delete the keys that it cannot
+	// repair. It is then the only in-sync replica. The flag is cleared together with Damaged.
+	Discarding bool `json:",omitempty"`
 	// Rebuilding reports whether the replica's node has replaced a table store that it could not open, and has not
 	// copied the partition again yet. Such a replica is not in-sync, and only an operator can promote it.
 	Rebuilding bool `json:",omitempty"`
@@ -171,8 +174,11 @@ type Partition struct {
 	// accepted the loss. The planner may then place it again, empty.
 	Lost bool `json:",omitempty"`
 	// Losses counts possible data losses: the times that an empty or out-of-sync replica became the primary of a
-	// partition that already had data.
+	// partition that already had data, or that an operator accepted the loss of damaged keys.
 	Losses uint64 `json:",omitempty"`
+	// DiscardEpoch is the epoch that began when an operator last accepted the loss of damaged keys, or 0. A replica
+	// with tables from an earlier epoch must copy them again, because the log does not describe the loss.
+	DiscardEpoch uint64 `json:",omitempty"`
 	// TransfersTables reports whether the partition is offline until one in-sync replica has sent its tables to the
 	// other, which has the newest application data. See Replica.TablePosition.
 	TransfersTables bool `json:",omitempty"`

@@ -254,7 +254,9 @@ type promoteCmd struct {
 func (*promoteCmd) Help() string {
 	return `"clusterkit status" shows which nodes the offline partitions are waiting for. If possible, restart ` +
 		"those nodes with their data instead, which loses nothing. This command permanently discards the writes " +
-		"that only those nodes have. If they return later, they copy their data from the promoted node."
+		"that only those nodes have. If they return later, they copy their data from the promoted node.\n\n" +
+		"If every replica of a partition is damaged, name its primary and the partition. The primary then " +
+		"permanently discards the keys that no running replica can repair."
 }
 
 // Run promotes the node's replicas.

@@ -206,7 +206,7 @@ func (l *lifecycleLog) logImpairments(before, after *topology.Topology) {
 func (l *lifecycleLog) logDataLoss(before, after *topology.Topology) {
 	for _, p := range topology.Losses(before, after) {
 		if p.Primary == l.self.ID {
-			l.logger.Error("data is lost: all in-sync replicas of a partition are gone, "+
+			l.logger.Error("data is lost: all in-sync replicas of a partition are gone or damaged, "+
 				"and it is served from this node's incomplete copy", "partition", p.ID, "epoch", p.Epoch)
 		}
 	}

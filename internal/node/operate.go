@@ -137,7 +137,8 @@ func (n *Node) ResetReplica(ctx context.Context, partitionID, nodeID string) err
 
 // PromoteReplica makes a node the primary of offline partitions, even if its replicas are missing
 // writes (an unclean election). Without partitionIDs, it selects every offline partition that has a
-// replica on the node or no replica at all.
+// replica on the node or no replica at all. For a listed partition that is online and has no intact
+// replica, it accepts the loss of the damaged keys.
 func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs ...string) error {
 	var cmds []fsm.Command
 	t := n.Topology()
@@ -145,7 +146,8 @@ func (n *Node) PromoteReplica(ctx context.Context, nodeID string, partitionIDs .
 		_, offline := t.OfflineStatus(p)
 		promotable := offline && (p.Replica(nodeID) != nil || len(p.Replicas) == 0)
 		if (promotable && len(partitionIDs) == 0) || slices.Contains(partitionIDs, p.ID) {
-			cmds = append(cmds, fsm.PromoteReplica{Partition: p.Index, Node: nodeID})
+			discard := p.Primary != "" && p.NoIntactReplica()
+			cmds = append(cmds, fsm.PromoteReplica{Partition: p.Index, Node: nodeID, DiscardDamaged: discard})
 		}
 	}
 	switch {

@@ -226,6 +226,8 @@ func (c PromoteReplica) apply(d *draft) Outcome {
 		return notFound("partition")
 	case c.Version != 0 && p.Version != c.Version:
 		return conflict("the partition changed since the plan")
+	case c.DiscardDamaged:
+		return d.discardDamaged(p, c.Node)
 	case p.Primary != "":
 		return conflict("the partition has a primary: " + p.Primary)
 	case p.Epoch == 0:

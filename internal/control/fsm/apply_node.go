@@ -131,6 +131,7 @@ func (d *draft) reactivateReplicas(nodeID string, reportsPositions, lostData boo
 		r := p.Replica(nodeID)
 		if lostData {
 			r.Damaged = false
+			r.Discarding = false
 		}
 		hadLastCopy := r.State == topology.ReplicaInSync && p.InSync() == 1
 		switch {

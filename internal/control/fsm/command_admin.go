@@ -94,6 +94,9 @@ type PromoteReplica struct {
 	//
 	// If Node is empty, the partition stops waiting and promotes the most advanced in-sync replica on an active node.
 	Node string `json:",omitempty"`
+	// DiscardDamaged applies the command to an online partition without an intact replica instead. Node must be its
+	// primary, which then deletes the keys that it cannot repair.
+	DiscardDamaged bool `json:",omitempty"`
 }
 
 // Configure changes the cluster's settings. Fields that are zero in Settings keep their current values.

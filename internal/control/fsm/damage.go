@@ -44,6 +44,7 @@ func (c ReportDamage) apply(d *draft) Outcome {
 		}
 		r := d.mutablePartition(i).Replica(c.Node)
 		r.Damaged = c.Damaged[i]
+		r.Discarding = false
 		// The primary may have removed the replica before this report. Damage does not make a node unreachable.
 		r.Missed = false
 		n := d.mutableNode(d.next.Node(c.Node))
@@ -55,6 +56,29 @@ func (c ReportDamage) apply(d *draft) Outcome {
 		outcome = changed()
 	}
 	return outcome
+}
+
+// discardDamaged accepts the loss of the keys that the primary cannot repair. As after an unclean promotion, all other
+// replicas copy the partition from it.
+func (d *draft) discardDamaged(p *topology.Partition, nodeID string) Outcome {
+	switch {
+	case p.Primary == "" || !p.NoIntactReplica():
+		return conflict("the partition is offline or has an intact replica: check its status again")
+	case p.Primary != nodeID:
+		return conflict("only the primary can discard damaged keys: promote " + p.Primary)
+	case p.Serving() != nodeID:
+		return conflict("the primary is transferring its role: try again")
+	case p.Replica(nodeID).Discarding:
+		return unchanged("the primary already discards its damaged keys")
+	}
+	p = d.mutablePartition(p.Index)
+	d.restartCopies(p, func(r topology.Replica) bool { return r.Node != nodeID && r.TakesWrites() })
+	d.setPrimary(p, nodeID)
+	p.Replica(nodeID).Discarding = true
+	p.DiscardEpoch = p.Epoch
+	p.Losses++
+	d.cancelMoveIfInvalid(p)
+	return changed()
 }
 
 // CanServeAllKeys reports whether r is intact, and on an active node whose disk responds.
@@ -128,6 +152,9 @@ func checkDamage(t *topology.Topology, p *topology.Partition, report reportFunc)
 		report("%s is damaged and in-sync, although the partition does not need it", r.Node)
 	}
 	for _, r := range p.Replicas {
+		if r.Discarding && (!r.Damaged || r.State != topology.ReplicaInSync) {
+			report("%s may discard keys, but is not a damaged in-sync replica", r.Node)
+		}
 		if r.Damaged && r.Missed {
 			report("%s is damaged, and counts toward its node's unreachable mark", r.Node)
 		}

@@ -190,6 +190,8 @@ func (h *history) randomCommandWithDamage() Command {
 			Partition: p.Index, Epoch: p.Epoch, Node: r.Node, Session: r.Session, FallingBehind: true,
 		}
 	case 4:
+		return PromoteReplica{Partition: p.Index, Node: r.Node, DiscardDamaged: true}
+	case 5:
 		impairment := []topology.Impairment{topology.ImpairmentNone, topology.ImpairmentDiskStuck}[h.pick(2)]
 		return ReportImpairment{Node: r.Node, Incarnation: incarnation, Impairment: impairment}
 	}
@@ -241,4 +243,23 @@ func isSafeRemoval(prev, next *topology.Partition, removed topology.Replica) boo
 	}
 	replacement := next.Replica(move.To)
 	return move.From == removed.Node && replacement != nil && replacement.Intact()
+}
+
+func TestDiscardDamaged_NeedsThePrimaryAndEndsWithTheDamage(t *testing.T) {
+	c := newDamageCluster(t)
+	discard := PromoteReplica{Node: "n0", DiscardDamaged: true}
+	c.setDamaged(true, "n0", "n1")
+	c.apply(discard)
+	c.setDamaged(true, "n2")
+	c.apply(PromoteReplica{Node: "n1", DiscardDamaged: true})
+	c.apply(PromoteReplica{Node: "n0"})
+	c.wantReplicas("n0*! n1! n2!")
+	c.apply(discard)
+	c.apply(discard)
+	c.wantReplicas("n0*! n1!(learner) n2!(learner)")
+	c.setDamaged(false, "n0")
+	c.setDamaged(true, "n0")
+	if p := c.topo.Partitions[0]; p.Losses != 1 || p.DiscardEpoch != p.Epoch || p.Replica("n0").Discarding {
+		t.Fatalf("got %+v, want one loss in this epoch, and no permission for another", p)
+	}
 }

@@ -74,6 +74,7 @@ func (d *draft) restartCopies(p *topology.Partition, match func(topology.Replica
 		if match(r) {
 			p.Replicas[i].State = topology.ReplicaLearner
 			p.Replicas[i].Session = d.index
+			p.Replicas[i].Discarding = false
 			clearPositions(&p.Replicas[i])
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // are blind writes, so a damaged replica still follows the log. Its other keys stay current, and can repair a replica
 // that is damaged elsewhere.
 //
-//  1. The driver reports the damage. The replica refuses stale reads, and sends no snapshots.
+//  1. The driver reports the damage. The replica refuses stale reads, and delays its snapshots.
 //  2. DamageReports has the driver set topology.Replica.Damaged. The cluster removes the replica from the in-sync set
 //     if the others suffice. Until then, a primary serves the keys that it can read.
 //  3. The replica replaces the damaged spans; see repair.go.
@@ -127,11 +127,15 @@ func (e *Engine) clearDamage(span kv.Span) {
 func (e *Engine) verifyFlaggedReplicas() {
 	for index := range e.partitions {
 		if own := e.ownReplica(index); own != nil && own.Damaged {
-			span := e.layout.span(index)
-			e.damage.unverified = e.damage.unverified.with(span)
-			e.effects.Verifications = append(e.effects.Verifications, span)
+			e.startVerification(index)
 		}
 	}
+}
+
+func (e *Engine) startVerification(index int) {
+	span := e.layout.span(index)
+	e.damage.unverified = e.damage.unverified.with(span)
+	e.effects.Verifications = append(e.effects.Verifications, span)
 }
 
 // hasIntactPeer reports whether a replica on another node can serve all keys of a partition.
@@ -158,7 +162,7 @@ func (e *Engine) failDamaged(op *Operation) {
 		return
 	}
 	e.fail(op, protocol.StatusDamaged, message+", and no reachable replica has an intact copy: "+
-		"start the nodes that are down, or restore a backup into a new cluster")
+		"start the nodes that are down, or accept the loss with clusterkit promote and restore a backup")
 }
 
 // finishDamagedLookup ends a lookup of the primary whose result is unusable.

@@ -40,5 +40,5 @@
 //	comparing replicas   compare.go     scrub schedule           scrub.go
 //	damage               damage.go      repair                   repair.go
 //	catch-up log         archive.go     progress of copies       progress.go
-//	checkpoints          checkpoint.go
+//	checkpoints          checkpoint.go  lost spans               lost.go
 package engine

@@ -81,6 +81,9 @@ func (l *copyLookup) run(iterator kv.Iterator) error {
 // by the keys of Each. The driver calls PatchDone afterwards, whatever the outcome.
 type Patch struct {
 	Span kv.Span
+	// Discard means that the driver must not call Each. It stores the keys of WriteDerivedKeys, and then makes the
+	// keys of Span that are still unreadable absent. See lost.go.
+	Discard bool
 
 	// partition is nil if the span belongs to no replica. state is the partition's appliedState.
 	partition *partition

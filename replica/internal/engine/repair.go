@@ -11,8 +11,8 @@ import (
 
 // Repair
 //
-// A snapshot needs a source that is intact everywhere, and there may be none. A damaged replica therefore replaces
-// only its damaged spans, one piece at a time. Any replica can be the source, whatever the roles of the two:
+// A complete snapshot needs a source that is intact everywhere, and there may be none. A damaged replica therefore
+// replaces only its damaged spans, one piece at a time. Any replica can be the source, whatever the roles of the two:
 //
 //  1. requestCopy sends the damaged spans to one other replica after the other.
 //  2. The source responds with the first piece that it can read, and with its position in the log.
@@ -100,11 +100,14 @@ func (e *Engine) continueRepair(p *partition) {
 	piece := repair.piece
 	canInstall := e.canPatch() && p.state == partitionActive && !p.applying
 	switch {
+	case canInstall && e.isDiscardDue(p):
+		e.startPatch(&Patch{Span: e.damagedSpans(p)[0], Discard: true, partition: p})
 	case piece == nil || p.applied.Index < piece.latest.Index:
 		if repair.isWaiting() && e.uptime >= repair.deadline {
 			e.skipSource(p)
 		}
-	case !p.log().Has(piece.earliest) || !p.log().Has(piece.latest) || !e.damagedSpans(p).covers(piece.span):
+	case !p.log().Has(piece.earliest) || !p.log().Has(piece.latest) || !e.damagedSpans(p).covers(piece.span),
+		e.undoesDiscard(p, piece):
 		e.skipSource(p)
 	case canInstall:
 		*repair = repairState{nextSource: repair.nextSource}
@@ -120,8 +123,7 @@ func (e *Engine) isCopyDue(p *partition) bool {
 		return false
 	}
 	own := e.ownReplica(p.index)
-	isInstalling := e.storage.patch != nil && e.storage.patch.partition == p
-	return own != nil && own.Damaged && !isInstalling
+	return own != nil && own.Damaged && !e.isPatching(p)
 }
 
 // repairSources returns the other active nodes that have a replica of a partition.

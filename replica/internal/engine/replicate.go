@@ -250,7 +250,7 @@ func (e *Engine) appendFollowerMessages(b []byte, p *partition, node string) []b
 		f.acknowledged = ack.Match
 		f.ackDue = false
 		f.rejection = nil
-		if e.isBlockedLearner(p) {
+		if e.isBlockedLearner(p) || e.isUnreportedLearner(p) {
 			ack.Match = 0 // The primary keeps probing until it learns the real index.
 		}
 		b = ack.AppendTo(appendMessageHeader(b, p, messageAck))
@@ -321,6 +321,10 @@ func (e *Engine) handleAppend(p *partition, node string, message *replog.Append)
 	f := &p.follower
 	if f.primary != node || message.Epoch > p.replica.Epoch() {
 		*f = followerRole{primary: node}
+	}
+	if e.precedesDiscard(p, p.applied.Position) {
+		p.requestSnapshot(message)
+		return
 	}
 	if !e.hasLogRoom() {
 		// Backpressure. The rest of the message may commit or truncate entries, which makes room.

@@ -41,13 +41,25 @@ type SnapshotHeader struct {
 	// Session is the session of the receiving replica.
 	Session uint64
 	Span    kv.Span
+	// Missing are the parts of Span that the sender cannot read, in ascending order. The snapshot may lack any of
+	// their keys, so the receiver's storage must report them as damaged. See lost.go.
+	Missing []kv.Span
 }
 
 // AppendTo appends the encoded header to b.
 func (h *SnapshotHeader) AppendTo(b []byte) []byte {
 	b = wire.AppendInt(append(b, FormatVersion), h.Partition)
 	b = wire.AppendUint(b, h.Session)
-	return wire.AppendBytes(wire.AppendBytes(b, h.Span.Start), h.Span.End)
+	b = appendSpan(b, h.Span)
+	if len(h.Missing) > 0 {
+		b = spanSet(h.Missing).appendTo(b)
+	}
+	return b
+}
+
+func (e *Engine) snapshotHeader(p *partition, session uint64) SnapshotHeader {
+	span := e.layout.span(p.index)
+	return SnapshotHeader{Partition: p.index, Session: session, Span: span, Missing: e.damagedSpans(p)}
 }
 
 // OutgoingSnapshot asks the driver to send the header and all keys in its span to a node. The driver
@@ -61,11 +73,11 @@ type OutgoingSnapshot struct {
 }
 
 func (e *Engine) startSnapshot(p *partition, m *member) {
-	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot || e.needsRepair(p) {
+	if m.snapshot != nil || !p.primary.open || e.uptime < m.nextSnapshot || !e.prepareSnapshot(p) {
 		return
 	}
 	m.snapshot = &OutgoingSnapshot{
-		SnapshotHeader: SnapshotHeader{Partition: p.index, Session: m.follower.Session, Span: e.layout.span(p.index)},
+		SnapshotHeader: e.snapshotHeader(p, m.follower.Session),
 		Node:           m.peer.id,
 		member:         m,
 	}
@@ -120,6 +132,9 @@ func NewIncomingSnapshot(header []byte) (*IncomingSnapshot, error) {
 		return nil, err
 	}
 	h := SnapshotHeader{Partition: d.Int(), Session: d.Uint(), Span: kv.Span{Start: d.Bytes(), End: d.Bytes()}}
+	if d.More() {
+		h.Missing = decodeSpanSet(&d).within(h.Span)
+	}
 	return &IncomingSnapshot{SnapshotHeader: h}, d.Finish()
 }
 
@@ -162,6 +177,7 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.trimmed = trimmedReceipts{}
 	p.replica.Restore(s.state.Position)
 	e.clearDamage(s.Span)
+	e.SetDamage(e.damage.unreadable.with(s.Missing...))
 	e.requestProbe(p, p.follower.primary)
 	e.scheduleWork(p)
 	e.applyAssignment(p.index)

@@ -180,6 +180,7 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 		e.rememberConfirmed(previous, index)
 		e.applyAssignment(index)
 		e.reportUncleanFailover(previous, index)
+		e.verifyBeforeDiscard(previous, index)
 	}
 	if previous == nil {
 		e.verifyFlaggedReplicas()

@@ -71,11 +71,11 @@ func (e *Engine) continueTransfer(p *partition) {
 
 	p.replica.CommitAll()
 	e.scheduleWork(p)
-	if p.applied.Index < p.lastIndex() || e.needsRepair(p) {
+	if p.applied.Index < p.lastIndex() || !e.prepareSnapshot(p) {
 		return
 	}
 	p.transfer.snapshot = &OutgoingSnapshot{
-		SnapshotHeader: SnapshotHeader{Partition: p.index, Session: e.session(target), Span: e.layout.span(p.index)},
+		SnapshotHeader: e.snapshotHeader(p, e.session(target)),
 		Node:           transfer.To,
 	}
 	e.effects.Snapshots = append(e.effects.Snapshots, p.transfer.snapshot)

@@ -46,7 +46,28 @@ func (s *Server) patch(patch *engine.Patch) {
 	s.updateDamage()
 }
 
+// discard carries out a patch with Discard.
+func (s *Server) discard(patch *engine.Patch) error {
+	buckets := patch.Buckets()
+	readable, err := s.storage.NewPartialIterator(buckets, []kv.Span{buckets})
+	if err != nil {
+		return err
+	}
+	batch := s.storage.NewBatch()
+	err = patch.WriteDerivedKeys(batch, readable)
+	if err := errors.Join(err, readable.Close()); err != nil {
+		return err
+	}
+	if err := batch.Commit(); err != nil {
+		return err
+	}
+	return s.storage.DiscardDamage(s.ctx, patch.Span)
+}
+
 func (s *Server) installPatch(patch *engine.Patch) error {
+	if patch.Discard {
+		return s.discard(patch)
+	}
 	file, err := s.storage.NewSnapshotFile(patch.Span)
 	if err != nil {
 		return err

@@ -94,7 +94,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 		return err
 	}
 	s.Inspect(func(e *engine.Engine) { e.SnapshotStarting(snapshot) })
-	iterator, err := s.storage.NewIterator(snapshot.Span)
+	iterator, err := s.storage.NewPartialIterator(snapshot.Span, snapshot.Missing)
 	if err != nil {
 		return err
 	}
@@ -173,6 +173,7 @@ func (s *Server) storeSnapshot(conn net.Conn) error {
 	if err != nil {
 		return err
 	}
+	file.SetMissing(snapshot.Missing)
 	if err := readKeys(conn, snapshot, file); err != nil {
 		file.Discard()
 		return err

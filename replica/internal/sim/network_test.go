@@ -163,7 +163,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	}
 	receiver := s.machine(snapshot.Node).process
 	aborted := !p.engine.SnapshotWanted(snapshot) && s.chance(0.5)
-	aborted = aborted || p.findRot(snapshot.Span) != nil
+	aborted = aborted || !p.canRead(&snapshot.SnapshotHeader)
 	if receiver == nil || p.links[receiver.index].cuts > 0 || aborted || s.chance(s.jitter) {
 		t.done()
 		return
@@ -205,6 +205,9 @@ func (p *process) install(snapshot *engine.IncomingSnapshot) {
 		p.saveCheckpoint()
 		p.store.replace(snapshot.Span, t.items)
 		p.clearRot(snapshot.Span)
+		for _, span := range snapshot.Missing {
+			p.rot = append(p.rot, rot{Span: span, recorded: true})
+		}
 		s.observeSnapshot(p.machine, snapshot.Partition)
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {

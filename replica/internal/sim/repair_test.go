@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -22,6 +23,9 @@ func TestHistories_KeepAllGuaranteesWithBitRot(t *testing.T) {
 				s.liftHopelessRot()
 			} else if len(s.clients) > 0 {
 				s.rotBucket(pick(s, s.machines...), s.between(0, time.Second))
+				if s.acceptLoss {
+					s.discardDamaged(pick(s, s.topology.Partitions...))
+				}
 			}
 		}
 		s.after(0, strike)
@@ -197,5 +201,59 @@ func TestDivergedReplica_NeitherServesNorSpreadsWrongData(t *testing.T) {
 		m.process.input(func() { m.process.engine.ReportDiverged(spanOfKey(record.key)) })
 		s.requireRead(1, protocol.StatusOK)
 		s.awaitFlag(m)
+	})
+}
+
+func (s *simulation) discardDamaged(p *topology.Partition) {
+	s.commit(fsm.PromoteReplica{Partition: p.Index, Node: p.Primary, DiscardDamaged: true})
+}
+
+func TestLostKeyOfTheOnlyCurrentReplica_StopsNoWrites(t *testing.T) {
+	o := threeNodes()
+	o.retainBytes = 256
+	o.minInSync = 2
+	scenario(t, o, func(s *simulation) {
+		s.storePlainKeys()
+		primary := s.machines[0]
+		primary.rotKey(0)
+		primary.addRot(spanOfKey(primary.store.current()[0].key)) // the applied state
+		for _, m := range s.machines[1:] {
+			m.crash()
+			m.wipe()
+			s.after(300*ms, m.boot)
+		}
+		s.awaitFlag(primary)
+		s.await("the copies", 5*time.Second, func() bool { return s.topology.Partitions[0].InSync() == 3 })
+		s.requireFast(s.startLoad(s.plainKey(1)), time.Second, 10*ms)
+		s.restart(primary, 300*ms)
+		s.requireRead(0, protocol.StatusDamaged)
+		s.requireRead(2, protocol.StatusOK)
+
+		snapshots := s.snapshots
+		s.discardDamaged(s.topology.Partitions[0])
+		s.await("the end of the damage", 5*time.Second, s.isHealthy)
+		if s.snapshots < snapshots+2 {
+			s.failf("a replica has kept its data from before the loss")
+		}
+	})
+}
+
+func TestRepair_FinishesUnderLoadWithAShortLog(t *testing.T) {
+	o := threeNodes()
+	o.retainBytes = 256
+	scenario(t, o, func(s *simulation) {
+		s.storePlainKeys()
+		for range 4 {
+			s.startLoad(s.plainKey(0))
+		}
+		s.runFor(50 * ms)
+		for i, m := range s.machines {
+			m.rotKey(1 + min(i, 1))
+			m.compact()
+			m.readsStuck = s.now + 100*ms
+		}
+		s.requireRead(1, protocol.StatusOK)
+		s.requireRead(2, protocol.StatusOK)
+		s.await("the repair", time.Second, s.isHealthy)
 	})
 }

@@ -18,6 +18,8 @@ type rot struct {
 	kv.Span
 	// foundBy is the last process whose read has failed.
 	foundBy *process
+	// recorded means that a snapshot has lacked the span. Every process knows such rot.
+	recorded bool
 }
 
 var allKeys = kv.Span{End: []byte{0xff, 0xff, 0xff, 0xff}}
@@ -46,7 +48,7 @@ func (m *machine) clearRot(span kv.Span) {
 		}
 		for _, part := range []kv.Span{{Start: r.Start, End: span.Start}, {Start: span.End, End: r.End}} {
 			if bytes.Compare(part.Start, part.End) < 0 {
-				rest = append(rest, rot{Span: part, foundBy: r.foundBy})
+				rest = append(rest, rot{Span: part, foundBy: r.foundBy, recorded: r.recorded})
 			}
 		}
 	}
@@ -64,6 +66,15 @@ func (p *process) findRot(span kv.Span) (err error) {
 	return err
 }
 
+// canRead reports whether a snapshot avoids all rot.
+func (p *process) canRead(snapshot *engine.SnapshotHeader) bool {
+	readable := machine{rot: []rot{{Span: snapshot.Span}}}
+	for _, span := range snapshot.Missing {
+		readable.clearRot(span)
+	}
+	return !slices.ContainsFunc(readable.rot, func(part rot) bool { return p.findRot(part.Span) != nil })
+}
+
 // compact finds all rot of a running machine.
 func (m *machine) compact() {
 	if m.process != nil {
@@ -74,7 +85,7 @@ func (m *machine) compact() {
 func (p *process) updateDamage() {
 	var spans []kv.Span
 	for _, r := range p.rot {
-		if r.foundBy == p {
+		if r.foundBy == p || r.recorded {
 			spans = append(spans, r.Span)
 		}
 	}
@@ -168,6 +179,10 @@ func (p *process) installPatch(patch *engine.Patch) {
 		p.engine.PatchDone(false)
 		return
 	}
+	if patch.Discard {
+		p.discard(patch)
+		return
+	}
 	var content writer
 	p.must(patch.Each(func(key, value []byte) error {
 		content.Set(key, value)
@@ -177,6 +192,24 @@ func (p *process) installPatch(patch *engine.Patch) {
 	p.checkPatch(patch.Span, content.image)
 	p.store.flush(p.acknowledgedBatches)
 	p.store.replace(patch.Span, content.image)
+	p.clearRot(patch.Span)
+	p.crashSometimes()
+	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })
+}
+
+// discard clears rot as if all its keys had been written again. It verifies that an operator has allowed that, and
+// that no other replica can continue without a snapshot.
+func (p *process) discard(patch *engine.Patch) {
+	s := p.sim
+	for i, assignment := range s.topology.Partitions {
+		if !s.span(i, len(s.topology.Partitions)).Contains(patch.Span.Start) || assignment.Primary != p.id {
+			continue
+		}
+		if assignment.DiscardEpoch == 0 || assignment.InSync() > 1 {
+			s.failf("%s discards %x without permission, or while another replica is in sync", p.id, patch.Span)
+		}
+	}
+	p.store.flush(p.acknowledgedBatches)
 	p.clearRot(patch.Span)
 	p.crashSometimes()
 	p.after(s.delay(ms, 100*ms), func() { p.engine.PatchDone(true) })

@@ -131,11 +131,16 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	holes := slices.Clone(db.damage.current.Load().holes)
 	for _, d := range defects {
 		h := hole{Start: d.Span.Start, End: d.Span.End, File: fs.PathBase(d.File), Cause: d.Err.Error(), Kept: kept}
-		// An earlier attempt may have failed after it recorded the hole.
-		holes = slices.DeleteFunc(holes, func(old hole) bool {
-			return old.File == h.File && covers(d.Span, old.span())
-		})
-		holes = append(holes, h)
+		// An earlier attempt or an earlier snapshot may have recorded the hole. Its tables stay.
+		isReplaced := func(old hole) bool { return old.File == h.File && covers(d.Span, old.span()) }
+		for _, old := range holes {
+			if isReplaced(old) {
+				h.Kept = slices.Concat(h.Kept, old.Kept)
+				slices.Sort(h.Kept)
+				h.Kept = slices.Compact(h.Kept)
+			}
+		}
+		holes = append(slices.DeleteFunc(holes, isReplaced), h)
 	}
 	if err := db.saveHoles(holes); err != nil {
 		return err

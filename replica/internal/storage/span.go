@@ -44,6 +44,22 @@ func subtract(span, removed kv.Span) []kv.Span {
 	return parts
 }
 
+// subtractAll returns the parts of span that are outside all removed spans, in ascending order.
+func subtractAll(span kv.Span, removed []kv.Span) []kv.Span {
+	parts := []kv.Span{span}
+	for _, other := range removed {
+		if isEmpty(other) {
+			continue
+		}
+		var rest []kv.Span
+		for _, part := range parts {
+			rest = append(rest, subtract(part, other)...)
+		}
+		parts = rest
+	}
+	return parts
+}
+
 func minKey(a, b []byte) []byte {
 	if bytes.Compare(a, b) <= 0 {
 		return a

@@ -163,7 +163,7 @@ func (db *DB) Drop(ctx context.Context, span kv.Span) error {
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		return invalidSpan(span)
 	}
-	return db.replaceSpan(ctx, span, nil)
+	return db.replaceSpan(ctx, span, nil, nil)
 }
 
 // Install replaces the span of a finished snapshot file with its contents, with the guarantees of
@@ -175,7 +175,7 @@ func (db *DB) Install(ctx context.Context, file *SnapshotFile) error {
 	if !errors.Is(file.err, errFinished) {
 		return file.err
 	}
-	if err := db.replaceSpan(ctx, file.span, file.paths); err != nil {
+	if err := db.replaceSpan(ctx, file.span, file.paths, file.missing); err != nil {
 		return err
 	}
 	file.paths, file.err = nil, errDiscarded
@@ -204,8 +204,8 @@ func (db *DB) setFence(f *fence) {
 	db.fence = f
 }
 
-// replaceSpan replaces a span with the given files.
-func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) error {
+// replaceSpan replaces a span with the given files. The missing parts become holes.
+func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string, missing []kv.Span) error {
 	if err := db.beginCall(); err != nil {
 		return err
 	}
@@ -215,10 +215,18 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string) err
 	}
 	defer func() { db.replaceLock <- struct{}{} }()
 	replace := func() error {
+		if err := db.addMissing(ctx, missing); err != nil {
+			return err
+		}
 		if err := db.ingest(span, paths); err != nil {
 			return err
 		}
-		return db.clearDamage(span)
+		for _, complete := range subtractAll(span, missing) {
+			if err := db.clearDamage(complete); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 	for {
 		obstacle, err := db.tryExcise(ctx, span, replace)
@@ -278,6 +286,7 @@ func (db *DB) writeError(err error) error {
 type SnapshotFile struct {
 	db      *DB
 	span    kv.Span
+	missing []kv.Span
 	paths   []string
 	writer  *sstable.Writer // writes the last path, or is nil
 	size    int64           // bytes given to writer
