@@ -26,6 +26,12 @@ func (l rotLab) setReplicationFactor(factor int) {
 	})
 }
 
+func (l rotLab) evictBlobsFromLog() {
+	for range 8 {
+		must(l.T, l.on(1).texts.Set(l.ctx, "{rot}", strings.Repeat("x", 256<<10)))
+	}
+}
+
 // acceptLoss promotes the primary. It checks that the key is gone, that few others are, and that the replicas agree.
 func (l rotLab) acceptLoss(key, replicas int) {
 	l.T.Helper()
@@ -66,9 +72,7 @@ func TestLostRange_IsCopiedAroundAndThenAccepted(t *testing.T) {
 	for _, key := range []int{0, 50} {
 		t.Run(fmt.Sprint(key), func(t *testing.T) {
 			runRot(t, func(l rotLab) {
-				for range 8 { // The blobs leave the log.
-					must(l.T, l.on(1).texts.Set(l.ctx, "{rot}", strings.Repeat("x", 256<<10)))
-				}
+				l.evictBlobsFromLog()
 				for node := 1; node <= 3; node++ {
 					l.flipBit(node, key)
 				}
@@ -103,5 +107,24 @@ func TestAcceptedLoss_KeepsLaterWritesAndReachesAReplicaThatWasDown(t *testing.T
 		if got, want := l.storedBlobs(3), l.storedBlobs(1); got != want {
 			l.T.Errorf("the returned replica has %d keys, want %d", got, want)
 		}
+	})
+}
+
+func TestLostRangeOfTheOnlyReplica_DelaysADrainUntilItIsAccepted(t *testing.T) {
+	runRot(t, func(l rotLab) {
+		l.setReplicationFactor(1)
+		l.evictBlobsFromLog()
+		drained := l.partition().Primary
+		l.flipBit(nodeNumber(drained), 50)
+		l.wantDamaged(1, 50)
+		if err := l.kit(1).Admin().Drain(l.timeout(20*time.Second), drained, nil); err == nil {
+			l.T.Fatal("the drain has deleted the damaged replica")
+		}
+		if p := l.partition(); len(p.Replicas) > 2 || p.Replica(drained) == nil {
+			l.T.Fatalf("the replicas are %+v, want the drained one and at most one copy", p.Replicas)
+		}
+		must(l.T, l.kit(1).Admin().PromoteReplica(l.ctx, l.partition().Primary, l.partition().ID))
+		must(l.T, l.kit(1).Admin().Drain(l.timeout(time.Minute), drained, nil))
+		l.wantBlob(l.on(1), 10)
 	})
 }

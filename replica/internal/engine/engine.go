@@ -209,6 +209,8 @@ type partition struct {
 	confirmed map[string]replog.Position
 
 	usage usage
+	// installs counts the snapshots that have replaced the replica.
+	installs uint64
 }
 
 func (p *partition) log() *replog.Log { return p.replica.Log() }

@@ -94,7 +94,8 @@ func (e *Engine) isDiscardDue(p *partition) bool {
 
 // precedesDiscard reports whether the data at a position may have keys that the partition has discarded.
 func (e *Engine) precedesDiscard(p *partition, position replog.Position) bool {
-	return e.topology != nil && position.Epoch < e.topology.Partitions[p.index].DiscardEpoch
+	isKnown := e.topology != nil && p.index < len(e.topology.Partitions) // not between two splits
+	return isKnown && position.Epoch < e.topology.Partitions[p.index].DiscardEpoch
 }
 
 // undoesDiscard reports whether a piece could restore discarded keys on this replica alone.

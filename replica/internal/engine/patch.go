@@ -61,6 +61,8 @@ type copyLookup struct {
 	spanCopy
 	node     string
 	maxBytes int
+	// installs is partition.installs at the start.
+	installs uint64
 }
 
 func (l *copyLookup) run(iterator kv.Iterator) error {

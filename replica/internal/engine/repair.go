@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Repair
@@ -64,6 +65,14 @@ func (r *repairState) resetBackoff() {
 	if !r.isWaiting() {
 		r.deadline = 0
 	}
+}
+
+// repairLogBytes is how much trimLogs may keep beyond its budget for all running repairs. Without it, a busy
+// partition could trim the entries that each piece needs before the piece arrives.
+func (c *Config) repairLogBytes() int { return max(c.RetainBytes/2, c.maxProposedBytes()) }
+
+func (e *Engine) retainsForRepair(p *partition) bool {
+	return p.repair.isWaiting() || (e.needsRepair(p) && !e.hasLostSpans(p))
 }
 
 // repairMessage is an encoded message that waits for the next packet to a peer.
@@ -192,13 +201,14 @@ func (e *Engine) handleCopyRequest(p *partition, node string, wanted spanSet) {
 		return
 	}
 	piece := spanCopy{span: readable[0], earliest: p.applied.Position}
-	e.startLookup(p, &Lookup{copy: &copyLookup{spanCopy: piece, node: node, maxBytes: e.config.quantumBytes()}})
+	lookup := &copyLookup{spanCopy: piece, node: node, maxBytes: e.config.quantumBytes(), installs: p.installs}
+	e.startLookup(p, &Lookup{copy: lookup})
 }
 
 func (e *Engine) finishCopyLookup(p *partition, l *Lookup) {
 	piece := &l.copy.spanCopy
 	// The lookup may have seen a drop, a snapshot, or the entries of another child of a split.
-	wasReplaced := p.state != partitionActive || !p.log().Has(piece.earliest)
+	wasReplaced := p.state != partitionActive || p.installs != l.copy.installs
 	wasSplit := !spanSet{e.layout.span(p.index)}.covers(piece.span)
 	if len(e.damagedSpans(p).within(piece.span)) > 0 || l.damage != nil || wasReplaced || wasSplit {
 		e.sendCopy(p, l.copy.node, &spanCopy{})
@@ -217,12 +227,24 @@ func (e *Engine) handleCopy(p *partition, node string, piece *spanCopy) {
 	switch {
 	case p.repair.piece != nil:
 	case !isEmptySpan(piece.span):
+		if e.isInSync(p, node) {
+			// The span is not lost, even if this piece is too old for the log.
+			p.repair.failedRounds = 0
+		}
 		p.repair.piece = piece
 		p.repair.deadline = e.uptime + copyTimeout
 		e.continueRepair(p)
 	case node == p.repair.source:
 		e.skipSource(p)
 	}
+}
+
+func (e *Engine) isInSync(p *partition, node string) bool {
+	if e.ownReplica(p.index) == nil {
+		return false
+	}
+	r := e.topology.Partitions[p.index].Replica(node)
+	return r != nil && r.State == topology.ReplicaInSync
 }
 
 // clearUnassignedDamage replaces the unreadable spans that belong to no replica, because they block compactions.

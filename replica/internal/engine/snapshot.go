@@ -171,6 +171,7 @@ func (e *Engine) OfferSnapshot(s *IncomingSnapshot) bool {
 func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p := e.partitions[s.Partition]
 	p.state = partitionActive
+	p.installs++
 	p.applied = s.state
 	p.loggedCommit = s.state.Index
 	p.recoveredCommit = 0

@@ -224,8 +224,15 @@ func (e *Engine) trimLogs() {
 	slices.SortStableFunc(candidates, func(a, b *partition) int { return a.usage.retained - b.usage.retained })
 
 	available := budget * 3 / 4
+	repairReserve := e.config.repairLogBytes()
 	for i, p := range candidates {
 		share := max(available, 0) / (len(candidates) - i)
+		if e.retainsForRepair(p) {
+			extra := min(max(p.usage.retained-share, 0), repairReserve)
+			repairReserve -= extra
+			available += extra
+			share += extra
+		}
 		if excess := p.usage.retained - share; excess > 0 {
 			oldest := p.log().Entries(p.log().Base().Index, p.applied.Index, excess)
 			e.archiveEntries(p, oldest[len(oldest)-1].Index)

@@ -29,6 +29,8 @@ type machine struct {
 	readsStuck            time.Duration
 	flushesStuck          time.Duration
 	rot                   []rot
+	// copyDelay is added to each lookup that reads many keys.
+	copyDelay time.Duration
 	// diverged means that a test has made the stored keys wrong.
 	diverged bool
 	// checkpoint is the last saved result of Engine.Checkpoint. rewound means that a recovery may have used one.
@@ -301,7 +303,9 @@ func (p *process) runLookup(lookup *engine.Lookup) {
 			p.engine.LookupDone(lookup)
 		})
 	}
-	if s.chance(0.8) || !s.hold(p, run) {
+	if p.copyDelay > 0 && lookup.IsLong() {
+		p.after(p.copyDelay, run)
+	} else if s.chance(0.8) || !s.hold(p, run) {
 		p.afterDisk(p.readsStuck, s.delay(20*us, 100*ms), run)
 	}
 }

@@ -250,7 +250,7 @@ func TestRepair_FinishesUnderLoadWithAShortLog(t *testing.T) {
 		for i, m := range s.machines {
 			m.rotKey(1 + min(i, 1))
 			m.compact()
-			m.readsStuck = s.now + 100*ms
+			m.copyDelay = 30 * ms
 		}
 		s.requireRead(1, protocol.StatusOK)
 		s.requireRead(2, protocol.StatusOK)
