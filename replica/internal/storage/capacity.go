@@ -14,7 +14,9 @@ func (db *DB) DataCapacity(reclaimable int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	available += reclaimable
+	if !db.config.Volatile { // The budget of a Volatile store does not depend on other files.
+		available += reclaimable
+	}
 	// The headroom grows with the data, so search for the largest size that fits next to its own headroom.
 	fits, tooLarge := int64(0), available
 	for tooLarge-fits > 1 {
