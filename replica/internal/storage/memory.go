@@ -19,6 +19,9 @@ const (
 	defaultMemoryBytes = 1024 * mib
 	// heapCost is the resident memory for each live byte on the Go heap, with the default GOGC of 100.
 	heapCost = 2
+	// valueCopies is how many buffers of requests, batches and blocks may each hold a whole value. The number comes
+	// from a measurement of replicating nodes with 16 writers.
+	valueCopies = 24
 )
 
 // tableBudget returns the part of MemoryBytes that is left for tables. Without cgo, the block cache and the memtables
@@ -26,7 +29,19 @@ const (
 func (db *DB) tableBudget() int64 {
 	memtables := (maxMemtables + 1) * db.memtableSize
 	buffers := min(db.config.MemoryBytes/16, 16*mib) // of requests, flushes and compactions
-	return db.config.MemoryBytes - heapCost*(db.config.CacheBytes+memtables+buffers+db.config.CallerHeapBytes)
+	budget := db.config.MemoryBytes - heapCost*(db.config.CacheBytes+memtables+buffers+db.config.CallerHeapBytes)
+	return budget - min(budget/4, heapCost*valueCopies*db.memory.largestValue.Load())
+}
+
+// recordValueSize keeps memoryFS.largestValue current.
+func (db *DB) recordValueSize(value []byte) {
+	if db.memory == nil {
+		return
+	}
+	size, largest := int64(len(value)), &db.memory.largestValue
+	for known := largest.Load(); size > known; known = largest.Load() {
+		largest.CompareAndSwap(known, size)
+	}
 }
 
 // backlogThreatensBudget reports whether writes must wait for a running compaction. A compaction of L0 holds a second
@@ -45,6 +60,8 @@ type memoryFS struct {
 	resident atomic.Int64
 	// allocated has those tables as keys.
 	allocated sync.Map
+	// largestValue is the size of the largest value that the store has received.
+	largestValue atomic.Int64
 
 	mu     sync.Mutex
 	tables map[string]*memoryTable

@@ -44,6 +44,15 @@ func TestVolatile_ReclaimsOverwrittenValuesAndFreesAllOnClose(t *testing.T) {
 	})
 }
 
+func TestVolatile_ReservesBuffersForLargeValues(t *testing.T) {
+	db := open(t, Config{Volatile: true})
+	before := db.freeBytes()
+	check(t, errors.Join(set(db, key(1, 1), noise(mib)), set(db, key(1, 2), nil)))
+	if reserved := before - db.freeBytes(); reserved < 48*mib || reserved > 50*mib {
+		t.Errorf("a value of 1 MiB reserves %d bytes, want 48 MiB", reserved)
+	}
+}
+
 func TestOpen_RejectsBudgetWithoutRoomForData(t *testing.T) {
 	_, err := Open(Config{Volatile: true, MemoryBytes: 32 * mib, CacheBytes: 16 * mib})
 	if err == nil || !strings.Contains(err.Error(), "lower CacheBytes") {

@@ -44,6 +44,7 @@ func (db *DB) NewBatch() *Batch { return &Batch{db: db, batch: db.pebble.NewBatc
 // Set implements kv.Writer.
 func (b *Batch) Set(key, value []byte) {
 	if b.err == nil {
+		b.db.recordValueSize(value)
 		b.err = b.batch.Set(key, value, nil)
 	}
 }
@@ -343,6 +344,7 @@ func (f *SnapshotFile) write(key, value []byte) error {
 			return err
 		}
 	}
+	db.recordValueSize(value)
 	if err := f.writer.Set(key, value); err != nil {
 		return db.writeError(err)
 	}
