@@ -223,7 +223,13 @@ func TestLostKeyOfTheOnlyCurrentReplica_StopsNoWrites(t *testing.T) {
 			s.after(300*ms, m.boot)
 		}
 		s.awaitFlag(primary)
-		s.await("the copies", 5*time.Second, func() bool { return s.topology.Partitions[0].InSync() == 3 })
+		s.machines[2].process.commandAt = s.now + 2*time.Second // Its report of the damage is late.
+		s.await("the copies", 5*time.Second, func() bool {
+			if !s.topology.Partitions[0].NoIntactReplica() {
+				s.failf("an incomplete copy counts as intact")
+			}
+			return s.topology.Partitions[0].InSync() == 3
+		})
 		s.requireFast(s.startLoad(s.plainKey(1)), time.Second, 10*ms)
 		s.restart(primary, 300*ms)
 		s.requireRead(0, protocol.StatusDamaged)
