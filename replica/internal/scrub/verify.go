@@ -74,6 +74,22 @@ func (s *Scrubber) Verify(ctx context.Context, progress func(api.VerifyReport)) 
 	return report, nil
 }
 
+// VerifyPrimary has the primary of a partition read its replica from disk. It returns an error unless all of it is
+// intact. The index must exist.
+func (s *Scrubber) VerifyPrimary(ctx context.Context, index int) error {
+	p := s.partition(index)
+	if p.Primary == "" || p.Replica(p.Primary).Damaged {
+		return errors.New("the partition has no undamaged primary")
+	}
+	var damage error
+	err := s.runTaskOn(ctx, p.Primary, engine.ScrubTask{Kind: engine.ScrubRead, Partition: index}, func(u update) {
+		if u.Finding != nil {
+			damage = fmt.Errorf("%s: %s", p.Primary, u.Finding.Detail)
+		}
+	})
+	return cmp.Or(damage, err)
+}
+
 func (v *verification) reportUntil(done <-chan struct{}, progress func(api.VerifyReport)) {
 	for {
 		progress(v.progress())

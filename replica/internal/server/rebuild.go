@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wal"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -23,6 +26,8 @@ const (
 	SetAsideRetention = 10 * time.Minute
 	// setAsideCheckInterval is how often a node checks whether it still needs a damaged store.
 	setAsideCheckInterval = time.Second
+	// sourceRetryInterval is the pause after a failed verification of the other nodes.
+	sourceRetryInterval = 30 * time.Second
 )
 
 // SetAsideDirs returns the directories for damaged stores. A store that breaks during a rebuild may have less data
@@ -56,7 +61,11 @@ func Rebuild(config Config) (*Server, error) {
 			"and start the node again", err, dir)
 	}
 	config.Options.Logger.Warn("rebuilding the table store from the other replicas", "dir", dir, "set_aside", target)
-	return newServer(config)
+	s, err := newServer(config)
+	if first, _ := SetAsideDirs(config.Options.DataDir); fsutil.IsDiskFull(err) && mayExist(first) {
+		return nil, fmt.Errorf("%w; to make room, move %s to another disk", err, first)
+	}
+	return s, err
 }
 
 // setAside renames the store, and returns its new path. The path is empty if no file is left of the store.
@@ -68,6 +77,7 @@ func setAside(dataDir string) (string, error) {
 	if _, err := os.Readlink(dir); err == nil {
 		return "", errors.New("its directory is a symbolic link") // The new store would be on another disk.
 	}
+	storage.RemoveReserve(filepath.Join(dir, "data"))
 	target, latest := SetAsideDirs(dataDir)
 	if mayExist(target) {
 		target = latest
@@ -92,45 +102,104 @@ func mayExist(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// needsSetAsideStore reports whether a store that the node has set aside may hold the last copy of a key. Only a
-// finished copy proves that the source was readable. The store may also hold partitions that have moved away.
-func needsSetAsideStore(t *topology.Topology, nodeID string) bool {
-	return slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
-		own := p.Replica(nodeID)
-		return (own != nil && own.Rebuilding) || p.Primary == "" || p.NoIntactReplica()
-	})
+// setAsideNeed states whether a store that the node has set aside may hold the last copy of a key.
+type setAsideNeed int
+
+const (
+	// setAsideRequired means that a partition is offline or has no intact replica. That includes the partitions
+	// of other nodes, which may have moved there.
+	setAsideRequired setAsideNeed = iota
+	// setAsideUnproven means that a copy is unfinished, so its source may have undiscovered damage.
+	setAsideUnproven
+	// setAsideObsolete means that all copies have finished.
+	setAsideObsolete
+)
+
+func needForSetAsideStore(t *topology.Topology, nodeID string) setAsideNeed {
+	need := setAsideObsolete
+	for _, p := range t.Partitions {
+		if p.Primary == "" || p.NoIntactReplica() {
+			return setAsideRequired
+		}
+		if isRebuilding(p, nodeID) {
+			need = setAsideUnproven
+		}
+	}
+	return need
 }
 
-// deleteSetAsideStores deletes the damaged stores once they have not been needed for SetAsideRetention.
-// It does not wait that long on a full disk.
+func isRebuilding(p *topology.Partition, nodeID string) bool {
+	own := p.Replica(nodeID)
+	return own != nil && own.Rebuilding
+}
+
+// currentSetAsideNeed is like needForSetAsideStore, but does not trust a topology that may be outdated.
+func (s *Server) currentSetAsideNeed() setAsideNeed {
+	host := s.config.Host
+	t := host.Topology()
+	if self := t.Node(host.ID()); self == nil || self.Incarnation != host.Incarnation() || !host.HasQuorum() {
+		return setAsideRequired
+	}
+	return needForSetAsideStore(t, host.ID())
+}
+
+// deleteSetAsideStores deletes the damaged stores when that is safe.
 func (s *Server) deleteSetAsideStores() {
 	first, latest := SetAsideDirs(s.config.Options.DataDir)
-	if !mayExist(first) && !mayExist(latest) {
+	if (!mayExist(first) && !mayExist(latest)) || !s.awaitSetAsideDeletion(first) {
 		return
 	}
-	host := s.config.Host
+	if err := errors.Join(os.RemoveAll(latest), os.RemoveAll(first)); err != nil {
+		s.logger.Warn("cannot delete the damaged table store; delete it manually", "error", err)
+		return
+	}
+	s.logger.Info("deleted the damaged table store", "dir", first)
+}
+
+// awaitSetAsideDeletion waits until the damaged stores have been obsolete for SetAsideRetention. If the disk lacks
+// room, it waits only for proof that the other nodes can read the data. It returns false if the server stops first.
+func (s *Server) awaitSetAsideDeletion(dir string) bool {
 	lastNeeded := time.Now()
-	loggedCompletion := false
+	logCompletion := sync.OnceFunc(func() {
+		s.logger.Info("the table store is rebuilt", "set_aside", dir, "deleted_in", SetAsideRetention.String())
+	})
 	for wakeup.Sleep(s.ctx, setAsideCheckInterval) {
-		t := host.Topology()
-		self := t.Node(host.ID())
-		isCurrent := self != nil && self.Incarnation == host.Incarnation() && host.HasQuorum()
-		if !isCurrent || needsSetAsideStore(t, self.ID) {
-			lastNeeded = time.Now()
+		need := s.currentSetAsideNeed()
+		lacksRoom := s.snapshotLackedRoom.Swap(false) || s.storage.Full()
+		if need == setAsideObsolete {
+			logCompletion()
+			if lacksRoom || time.Since(lastNeeded) >= SetAsideRetention {
+				return true
+			}
 			continue
 		}
-		if !loggedCompletion {
-			loggedCompletion = true
-			s.logger.Info("the table store is rebuilt", "set_aside", first, "deleted_in", SetAsideRetention.String())
+		if need == setAsideUnproven && lacksRoom {
+			err := s.verifyRebuildSources()
+			if err == nil {
+				return true
+			}
+			s.logger.Warn("the rebuild has no room, and the damaged table store may hold the last copy of a key; "+
+				"move it to another disk", "dir", dir, "error", err)
+			wakeup.Sleep(s.ctx, sourceRetryInterval)
 		}
-		if time.Since(lastNeeded) < SetAsideRetention && self.Impairment != topology.ImpairmentDiskFull {
-			continue
-		}
-		if err := errors.Join(os.RemoveAll(latest), os.RemoveAll(first)); err != nil {
-			s.logger.Warn("cannot delete the damaged table store; delete it manually", "error", err)
-		} else {
-			s.logger.Info("deleted the damaged table store", "dir", first)
-		}
-		return
+		lastNeeded = time.Now()
 	}
+	return false
+}
+
+// verifyRebuildSources has the primary of each unfinished copy read its replica from disk.
+func (s *Server) verifyRebuildSources() error {
+	host := s.config.Host
+	for _, p := range host.Topology().Partitions {
+		if !isRebuilding(p, host.ID()) {
+			continue
+		}
+		if err := s.config.VerifyPrimary(s.ctx, p.Index); err != nil {
+			return fmt.Errorf("verify %s: %w", p.ID, err)
+		}
+	}
+	if s.currentSetAsideNeed() == setAsideRequired {
+		return errors.New("a partition is not known to have an intact replica")
+	}
+	return nil
 }

@@ -49,7 +49,7 @@ func TestSetAside_KeepsTheFirstAndTheLatestStore(t *testing.T) {
 	}
 }
 
-func TestNeedsSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
+func TestNeedForSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
 	for name, change := range map[string]func(*topology.Partition){
 		"copying": func(p *topology.Partition) { p.Replicas[1].Rebuilding = true },
 		"offline": func(p *topology.Partition) { p.Primary = "" },
@@ -59,9 +59,13 @@ func TestNeedsSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
 			{Node: "a", State: topology.ReplicaInSync}, {Node: "b", State: topology.ReplicaLearner},
 		}}
 		cluster := &topology.Topology{Partitions: []*topology.Partition{p}}
-		before := needsSetAsideStore(cluster, "b")
+		before := needForSetAsideStore(cluster, "b")
 		change(p)
-		if after := needsSetAsideStore(cluster, "b"); before || !after {
+		want := setAsideRequired
+		if name == "copying" {
+			want = setAsideUnproven
+		}
+		if after := needForSetAsideStore(cluster, "b"); before != setAsideObsolete || after != want {
 			t.Errorf("%s: got %v before and %v after the change", name, before, after)
 		}
 	}

@@ -42,6 +42,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
@@ -89,6 +90,8 @@ type Config struct {
 	SparseLog bool
 	// WrapLog, if set, lets a test inject faults into the log.
 	WrapLog func(Log) Log
+	// VerifyPrimary returns nil if the primary of a partition can read all of it from disk. A rebuild requires it.
+	VerifyPrimary func(ctx context.Context, partition int) error
 }
 
 // Completer receives the result of an operation. Every operation has one as its Context.
@@ -117,6 +120,8 @@ type Server struct {
 	// snapshotSlots and membershipSlots are semaphores.
 	snapshotSlots, membershipSlots chan struct{}
 	checkpoints                    checkpointQueue
+	// snapshotLackedRoom is set when an incoming snapshot does not fit on the disk.
+	snapshotLackedRoom atomic.Bool
 
 	mu     sync.Mutex
 	engine *engine.Engine

@@ -153,6 +153,7 @@ func (s *Server) receiveSnapshot(stream tablehost.Stream) {
 	}
 	err = errors.Join(err, writeChunk(stream, reason))
 	if errors.Is(err, storage.ErrFull) {
+		s.snapshotLackedRoom.Store(true)
 		s.logger.Warn("receiving a snapshot failed", "node", stream.NodeID(), "error", err)
 	} else if err != nil {
 		s.logConnectionError("receiving a snapshot failed", stream.NodeID(), err)

@@ -190,6 +190,9 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 	for _, adjust := range slices.Backward(s.serverAdjustments) {
 		adjust(&config)
 	}
+	config.VerifyPrimary = func(ctx context.Context, partition int) error {
+		return s.scrubber.VerifyPrimary(ctx, partition) // openServer sets s.scrubber later.
+	}
 	s.serverConfig = config
 	return s.openServer(server.Open)
 }

@@ -298,6 +298,11 @@ type optionsFile struct{ metadataFile }
 
 func (optionsFile) Write(p []byte) (int, error) { return len(p), nil }
 
+// RemoveReserve frees the reserve of the closed store in dir, if it can. The reserve holds no data.
+func RemoveReserve(dir string) {
+	_ = vfs.Default.Remove(vfs.Default.PathJoin(dir, reserveName)) // A full store has none.
+}
+
 // createReserve allocates the reserve file. It writes zeros if the system cannot preallocate.
 func (db *DB) createReserve() error {
 	file, err := db.create(db.path(reserveName), vfs.WriteCategoryUnspecified)
