@@ -111,7 +111,7 @@ func (f *endFile) writeChanges(ctx context.Context) {
 
 // write overwrites the file in place, which needs no free space on most file systems.
 func (f *endFile) write() {
-	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, 0o600) //#nosec G703 -- the operator chooses the path
 	if err == nil {
 		_, err = file.Write(position(f.latest.Load()).encode())
 		err = errors.Join(err, file.Close())
