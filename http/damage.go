@@ -80,11 +80,17 @@ func damagedOnlyIn(t, other *topology.Topology, nodeID string) string {
 	return "a partition"
 }
 
-// addDataProblems calls add if a partition has lost its last intact replica, for each new rebuild, and for each copy
-// that now falls behind.
+// addDataProblems calls add if a partition has lost its last intact replica, if a mismatch has begun or ended, for
+// each new rebuild, and for each copy that now falls behind.
 func addDataProblems(oldPart, newPart *topology.Partition, add func(verb, why, from, to, severity string)) {
 	if newPart.NoIntactReplica() && !oldPart.NoIntactReplica() {
 		add("had no intact replica", "reads of damaged keys fail", "", "", "bad")
+	}
+	if newPart.Mismatch && !oldPart.Mismatch {
+		add("had replicas that differ", "no majority agrees", "", "", "bad")
+	}
+	if oldPart.Mismatch && !newPart.Mismatch {
+		add("had equal replicas again", "", "", "", "good")
 	}
 	for _, r := range newPart.Replicas {
 		if old := oldPart.Replica(r.Node); r.Rebuilding && old != nil && !old.Rebuilding {

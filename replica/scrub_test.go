@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/server"
 )
@@ -35,13 +36,18 @@ func (l *apiLab) wantFindings(want ...string) {
 // diverge changes a stored value of one node, with valid block checksums.
 func (l *apiLab) diverge(node int, key string) {
 	l.T.Helper()
+	l.appendToRecord(node, key, fmt.Sprint(node))
+}
+
+func (l *apiLab) appendToRecord(node int, key, suffix string) {
+	l.T.Helper()
 	store := l.on(node).blobs.service.Server().Storage()
 	iterator, err := store.NewIterator(kv.Span{End: []byte{0xff, 0xff, 0xff}})
 	must(l.T, err)
 	batch := store.NewBatch()
 	for ok := iterator.SeekGE(nil); ok; ok = iterator.Next() {
 		if bytes.HasSuffix(iterator.Key(), []byte(key)) {
-			batch.Set(iterator.Key(), append(bytes.Clone(iterator.Value()), byte(node)))
+			batch.Set(iterator.Key(), append(bytes.Clone(iterator.Value()), suffix...))
 		}
 	}
 	must(l.T, iterator.Close())
@@ -185,5 +191,103 @@ func TestVerify_ReportsWhatItCannotCheck(t *testing.T) {
 			l.T.Errorf("got %d progress reports in 2.5 s, want 3", reports)
 		}
 		l.wantFindings("unchecked  false", "unchecked node-3 false")
+	})
+}
+
+// Node 2 stands for a new replica that has copied the wrong data of node 1.
+func TestVerify_DistrustsAMajorityThatFormsDuringAMismatch(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true, options: NodeOptions{ScrubInterval: -1}}, func(l *apiLab) {
+		must(l.T, l.on(1).blobs.Set(l.ctx, "disputed", nil))
+		l.wantFindings()
+		l.appendToRecord(1, "disputed", "xx")
+		l.appendToRecord(2, "disputed", "x")
+		l.wantFindings("mismatch  false")
+		l.appendToRecord(2, "disputed", "x")
+		l.wantFindings("mismatch  false")
+		if len(l.Logged("level=ERROR", "node-3 has the checksum")) == 0 {
+			l.T.Error("the log does not show which replicas agree")
+		}
+		l.Split(12)
+		l.wantFindings("mismatch  false")
+		must(l.T, l.on(1).blobs.Set(l.ctx, "disputed", nil))
+		l.wantFindings()
+		for _, want := range []string{"had replicas that differ", "had equal replicas again"} {
+			l.Await(time.Second, want, func() bool { return strings.Contains(getFromNode(l.T, l.kit(1), "/timeline"), want) })
+		}
+	})
+}
+
+func TestScrub_KeepsAMismatchInARangeThatItHasPassed(t *testing.T) {
+	options := NodeOptions{ScrubInterval: 5 * time.Second, ScrubBytesPerSecond: 80 << 10}
+	runAPI(t, apiConfig{volatile: true, options: options}, func(l *apiLab) {
+		key := l.storeRanges()[0]
+		index, err := l.on(1).blobs.Partition(key)
+		must(l.T, err)
+		awaitRange := func() {
+			read := l.metricSum("replica_scrub_bytes_total")
+			for started := time.Now(); time.Since(started) < 5*time.Minute; time.Sleep(5 * time.Second) {
+				previous := read
+				if read = l.metricSum("replica_scrub_bytes_total"); read-previous >= 6<<20 {
+					return
+				}
+			}
+			l.T.Fatal("the scrub has not compared another range")
+		}
+		awaitRange()
+		l.diverge(1, key)
+		l.diverge(2, key)
+		l.wantFindings("mismatch  false")
+		awaitRange()
+		awaitRange() // This is the first range of the next pass. Its report waits for the rate limit.
+		if !l.kit(1).Snapshot().Partitions[index].Mismatch {
+			l.T.Error("a pass that began before the mismatch has cleared it")
+		}
+	})
+}
+
+func TestDivergence_IsRepairedAfterARestart(t *testing.T) {
+	runAPI(t, apiConfig{options: NodeOptions{ScrubInterval: -1}}, func(l *apiLab) {
+		must(l.T, l.on(1).blobs.Set(l.ctx, "wrong", nil))
+		index, err := l.on(1).blobs.Partition("wrong")
+		must(l.T, err)
+		l.wantFindings()
+		l.Crash(2)
+		l.Crash(3)
+		l.diverge(1, "wrong")
+		l.on(1).blobs.service.Server().Inspect(func(e *engine.Engine) {
+			span, _ := e.Span(index)
+			e.ReportDiverged(span)
+		})
+		isSaved := func() bool {
+			checkpoint, _ := os.ReadFile(filepath.Join(server.Dir(l.Dir(1)), "checkpoint"))
+			return bytes.Contains(checkpoint, []byte("diverged"))
+		}
+		l.Await(time.Second, "the checkpoint has the range", isSaved)
+		l.Crash(1)
+		for node := 1; node <= 3; node++ {
+			l.Start(node)
+		}
+		l.Await(time.Minute, "the repair", func() bool { return l.metricSum("damage_repaired_total") > 0 })
+		l.Healthy()
+		l.wantFindings()
+		if isSaved() {
+			l.T.Error("the checkpoint still has the repaired range")
+		}
+	})
+}
+
+func TestVerify_ConcurrentCallsFindNothing(t *testing.T) {
+	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
+		l.storeRanges()
+		var calls sync.WaitGroup
+		for i := range 6 {
+			kit := l.kit(i%3 + 1)
+			calls.Go(func() {
+				if report, err := Verify(l.ctx, kit, nil); err != nil || len(report.Findings) > 0 || report.Bytes < 27<<19 {
+					l.T.Errorf("got %+v, %v", report, err)
+				}
+			})
+		}
+		calls.Wait()
 	})
 }

@@ -17,13 +17,38 @@ import (
 // at a time:
 //
 //   - before it calls Flushed, because the log then discards the entries that follow the previous checkpoint;
-//   - before and after each install, drop, and StorageBatch with Flush, because the log does not describe those.
+//   - before and after each install, drop, and StorageBatch with Flush, because the log does not describe those;
+//   - when Divergence has changed, before it sends DamageReports.
 //
 // Invariant: storage has durably applied each state in the checkpoint, and the log has all entries applied since.
 
-// Checkpoint returns the encoded layout and applied states. It omits what storage is about to replace.
+// divergenceKey is the key of Engine.Divergence in a checkpoint. Storage does not have it.
+const divergenceKey = "diverged"
+
+// Divergence returns the encoded spans that are known to have wrong data, or "". Effects.StateChanged signals a new
+// result.
+func (e *Engine) Divergence() string {
+	if len(e.damage.diverged) == 0 {
+		return ""
+	}
+	return string(e.damage.diverged.appendTo(nil))
+}
+
+// restoreDivergence resumes the repairs of an earlier process. It ignores the spans of dropped replicas.
+func (e *Engine) restoreDivergence(saved spanSet) {
+	for index, p := range e.partitions {
+		if p != nil {
+			e.damage.diverged = e.damage.diverged.with(saved.within(e.layout.span(index))...)
+		}
+	}
+}
+
+// Checkpoint returns the encoded layout, applied states and Divergence. It omits what storage is about to replace.
 func (e *Engine) Checkpoint() []byte {
 	b := []byte{FormatVersion}
+	if divergence := e.Divergence(); divergence != "" {
+		b = wire.AppendBytes(wire.AppendBytes(b, divergenceKey), divergence)
+	}
 	if !e.layout.isValid() || e.nextTopology != nil {
 		return b
 	}
@@ -52,6 +77,14 @@ func (r *Recovery) SetCheckpoint(encoded []byte) error {
 	}
 	if err := d.Finish(); err != nil {
 		return err
+	}
+	if divergence, ok := checkpoint[divergenceKey]; ok {
+		d = wire.NewDecoder(divergence)
+		diverged := decodeSpanSet(&d)
+		if err := d.Finish(); err != nil {
+			return err
+		}
+		r.diverged = diverged
 	}
 	r.checkpoint = checkpoint
 	return nil

@@ -3,6 +3,9 @@ package engine
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -115,6 +118,16 @@ func isReplicated(key []byte) bool {
 type vote struct {
 	node   string
 	digest digest
+}
+
+// describeVotes shows an operator which replicas agree.
+func describeVotes(votes []vote) string {
+	var parts []string
+	for _, v := range votes {
+		parts = append(parts, fmt.Sprintf("%s has the checksum %016x", v.node, v.digest.sum))
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, ", ")
 }
 
 // judge returns the digest of more than half of the votes, and the nodes that have another one. If there is no

@@ -28,6 +28,8 @@ import (
 //   - A verdict needs the digest of every replica, each read at the same position from undamaged data. A new epoch, a
 //     change of the replicas, or a lost message ends the comparison without a verdict.
 //   - A replica replaces only the range in which it was outvoted. Elsewhere it may be part of the majority.
+//   - Nobody is outvoted while topology.Partition.Mismatch is set. A new replica copies the primary, so a majority
+//     that forms after a tie may consist of copies of the wrong data.
 
 // compareTimeout is how long a primary waits for the digests.
 const compareTimeout = 10 * time.Second
@@ -43,7 +45,7 @@ const (
 	// VerdictOutvoted means that a minority differs, and has been told to replace the range. That message may be
 	// lost, so the caller should compare the range again.
 	VerdictOutvoted
-	// VerdictNoMajority means that the replicas differ, and that no majority agrees. All keep their data.
+	// VerdictNoMajority means that the replicas differ, and that no trusted majority agrees. All keep their data.
 	VerdictNoMajority
 )
 
@@ -58,7 +60,7 @@ type Comparison struct {
 	// Context is for the driver's own use.
 	Context any
 
-	// Verdict and the following fields are the result. Reason explains VerdictNone.
+	// Verdict and the following fields are the result. Reason explains VerdictNone and VerdictNoMajority.
 	Verdict Verdict
 	Reason  string
 	// Outvoted has the nodes of the minority.
@@ -239,10 +241,16 @@ func (e *Engine) countVote(p *partition, node string, m compareMessage) {
 	}
 	var accepted digest
 	c.Verdict, accepted, c.Outvoted = judge(c.votes)
+	var reason string
+	if c.Verdict == VerdictNoMajority || (c.Verdict == VerdictOutvoted && e.topology.Partitions[p.index].Mismatch) {
+		c.Verdict = VerdictNoMajority
+		c.Outvoted = nil
+		reason = describeVotes(c.votes)
+	}
 	if accepted.next != "" {
 		c.Next = []byte(accepted.next)
 	}
-	e.finishComparison(p, "")
+	e.finishComparison(p, reason)
 	for _, outvoted := range c.Outvoted {
 		e.sendCompareMessage(p, outvoted, compareMessage{step: stepOutvoted, request: c.request, digest: accepted})
 	}

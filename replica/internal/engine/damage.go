@@ -24,8 +24,8 @@ import (
 //
 // Invariant: no response depends on a failed read, or on a read of a replica that is known to have diverged.
 //
-// A restart forgets the damaged spans, so the engine has the driver read a flagged replica again. That does not find
-// a divergence. The next comparison of the replicas does.
+// A restart forgets the unreadable spans, so the engine has the driver read a flagged replica again. That does not
+// find a divergence, so the checkpoint keeps the diverged spans.
 
 // damageState is the node's knowledge of damage. It consists of spans, so a split does not change it.
 type damageState struct {

@@ -30,6 +30,8 @@ type ScrubTask struct {
 	From []byte `json:"from,omitempty"`
 	// Mismatch means that a range before From had VerdictNoMajority.
 	Mismatch bool `json:"mismatch,omitempty"`
+	// Recheck means that topology.Partition.Mismatch was set before the first range. Only such a task may clear it.
+	Recheck bool `json:"recheck,omitempty"`
 }
 
 // SavedScrubTask is what a ScrubSchedule keeps of a task across a restart.

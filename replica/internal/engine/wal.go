@@ -219,6 +219,8 @@ func (e *Engine) flushIfReplayed() {
 type Recovery struct {
 	logs       map[int]*recoveredLog
 	checkpoint map[string][]byte
+	// diverged is the Divergence of the checkpoint.
+	diverged spanSet
 }
 
 type recoveredLog struct {
@@ -284,6 +286,7 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		}
 	}
 	e.markReplaying()
+	e.restoreDivergence(r.diverged)
 	e.trimLogs()
 	e.flushIfReplayed()
 	return e, nil

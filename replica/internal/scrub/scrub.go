@@ -54,6 +54,9 @@ type Scrubber struct {
 	background, foreground *pacer
 
 	bytes, outvoted, noMajority atomic.Int64
+	// comparing maps a partition index to a semaphore of type chan struct{}. The engine refuses a second comparison
+	// of a partition, so concurrent tasks queue here.
+	comparing sync.Map
 
 	mu       sync.Mutex
 	schedule *engine.ScrubSchedule

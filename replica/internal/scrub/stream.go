@@ -65,7 +65,7 @@ func (s *Scrubber) Serve(conn net.Conn) {
 	if err == nil {
 		err = s.runTask(ctx, task, s.foreground, func(u update) error { return stream.send(u) })
 	}
-	last := update{Done: true}
+	last := update{Done: true, Partitions: len(s.config.Host.Topology().Partitions)}
 	if err != nil {
 		last.Error = err.Error()
 	}
@@ -91,6 +91,9 @@ func (s *Scrubber) runTaskOn(ctx context.Context, node string, task engine.Scrub
 		switch {
 		case u.Error != "":
 			return errors.New(u.Error)
+		case u.Partitions > len(s.config.Host.Topology().Partitions):
+			// The task may have covered only half of the keys, and this node would not check the other half.
+			return errors.New("the verifying node has not learned of a split yet")
 		case u.Done:
 			return nil
 		}

@@ -52,7 +52,7 @@ func (p *pacer) wait(ctx context.Context, bytes int) error {
 	return nil
 }
 
-// update is news from a running task.
+// update reports the progress or a finding of a running task.
 type update struct {
 	// Bytes were read since the previous update.
 	Bytes int `json:"bytes,omitempty"`
@@ -62,6 +62,8 @@ type update struct {
 	// Done marks the last update on a stream. Error is then set unless the task has finished.
 	Done  bool   `json:"done,omitempty"`
 	Error string `json:"error,omitempty"`
+	// Partitions is set with Done. It is the number of partitions in the sender's topology.
+	Partitions int `json:"partitions,omitempty"`
 }
 
 // attempt is one run of a task on this node.
@@ -149,6 +151,9 @@ func (a *attempt) readPiece(ctx context.Context, piece kv.Span) error {
 
 // compare compares the replicas range by range, and keeps topology.Partition.Mismatch current.
 func (a *attempt) compare(ctx context.Context) error {
+	if a.task.From == nil {
+		a.task.Recheck = a.partition(a.task.Partition).Mismatch
+	}
 	for {
 		c, err := a.compareRange(ctx)
 		if err == nil && c.Verdict == engine.VerdictOutvoted {
@@ -163,7 +168,7 @@ func (a *attempt) compare(ctx context.Context) error {
 		case engine.VerdictOutvoted:
 			return fmt.Errorf("the replica on %s still differs", c.Outvoted[0])
 		case engine.VerdictNoMajority:
-			if err := a.reportMismatch(ctx); err != nil {
+			if err := a.reportMismatch(ctx, c.Reason); err != nil {
 				return err
 			}
 		}
@@ -174,7 +179,7 @@ func (a *attempt) compare(ctx context.Context) error {
 			return err
 		}
 	}
-	if a.task.Mismatch {
+	if a.task.Mismatch || !a.task.Recheck {
 		return nil
 	}
 	return a.markMismatch(ctx, false)
@@ -182,10 +187,23 @@ func (a *attempt) compare(ctx context.Context) error {
 
 func (a *attempt) compareRange(ctx context.Context) (*engine.Comparison, error) {
 	c := &engine.Comparison{Partition: a.task.Partition, From: a.task.From, MaxBytes: rangeBytes}
-	if err := a.config.Server.Compare(ctx, c); err != nil {
+	if err := a.compareExclusively(ctx, c); err != nil {
 		return nil, err
 	}
 	return c, a.account(ctx, c.Bytes)
+}
+
+// compareExclusively runs c after the partition's earlier comparisons.
+func (s *Scrubber) compareExclusively(ctx context.Context, c *engine.Comparison) error {
+	stored, _ := s.comparing.LoadOrStore(c.Partition, make(chan struct{}, 1))
+	slot := stored.(chan struct{})
+	select {
+	case slot <- struct{}{}:
+		defer func() { <-slot }()
+		return s.config.Server.Compare(ctx, c)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // confirmRepair reports the outvoted replicas, and compares the range again when they have replaced it.
@@ -208,13 +226,14 @@ func (a *attempt) confirmRepair(ctx context.Context, outvoted []string) (*engine
 	return nil, ctx.Err()
 }
 
-func (a *attempt) reportMismatch(ctx context.Context) error {
+func (a *attempt) reportMismatch(ctx context.Context, checksums string) error {
 	a.noMajority.Add(1)
 	if !a.task.Mismatch {
 		a.task.Mismatch = true
-		a.config.Logger.Error(mismatchDetail, "partition", a.task.Partition)
+		a.config.Logger.Error(mismatchDetail, "partition", a.task.Partition, "checksums", checksums)
 	}
-	return errors.Join(a.report(api.FindingMismatch, "", mismatchDetail), a.markMismatch(ctx, true))
+	detail := mismatchDetail + " (" + checksums + ")"
+	return errors.Join(a.report(api.FindingMismatch, "", detail), a.markMismatch(ctx, true))
 }
 
 func (a *attempt) markMismatch(ctx context.Context, mismatch bool) error {

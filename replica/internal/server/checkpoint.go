@@ -20,7 +20,7 @@ func (s *Server) checkpointPath() string {
 	return filepath.Join(Dir(s.config.Options.DataDir), "checkpoint")
 }
 
-// loadCheckpoint passes the checkpoint to recovery if it is intact. Intact storage does not need it.
+// loadCheckpoint passes the checkpoint to recovery if it is intact. Intact storage opens without it.
 func (s *Server) loadCheckpoint(recovery *engine.Recovery) {
 	content, err := os.ReadFile(s.checkpointPath())
 	end := len(content) - crc32.Size

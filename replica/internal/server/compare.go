@@ -25,6 +25,9 @@ func (s *Server) Compare(ctx context.Context, c *engine.Comparison) error {
 // dispatchComparisons starts checksums and completes comparisons. The caller holds the mutex, so writeStorage cannot
 // start another batch before the iterators are open.
 func (s *Server) dispatchComparisons(effects *engine.Effects) {
+	if s.stopped {
+		return // No goroutine would close the iterators.
+	}
 	for _, checksum := range effects.Checksums {
 		checksum.Open(s.storage)
 		s.spawn(func() { s.runChecksum(checksum) })

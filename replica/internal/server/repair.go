@@ -82,14 +82,24 @@ func (s *Server) installPatch(patch *engine.Patch) error {
 	return s.storage.Install(s.ctx, file)
 }
 
-// reportDamage keeps the flags of this node's replicas in the topology equal to the engine's IsDamaged.
+// reportDamage keeps the flags of this node's replicas in the topology equal to the engine's IsDamaged. It first
+// saves each change of the diverged spans, so that a restart does not forget the reason for a flag.
 func (s *Server) reportDamage() {
 	var reports map[int]bool
+	var divergence, savedDivergence string
 	differs := func() bool {
 		reports = s.engine.DamageReports()
-		return len(reports) > 0 && s.topology.Active(s.config.Host.ID())
+		divergence = s.engine.Divergence()
+		return divergence != savedDivergence || (len(reports) > 0 && s.topology.Active(s.config.Host.ID()))
 	}
 	for s.await(s.ctx, differs) == nil {
+		if divergence != savedDivergence {
+			if !s.saveCheckpoint() {
+				return
+			}
+			savedDivergence = divergence
+			continue
+		}
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 		err := s.config.Host.ReportDamage(ctx, reports)
 		cancel()
