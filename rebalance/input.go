@@ -135,7 +135,7 @@ const (
 	factUnreachable
 	// factProbation: the incarnation was recently unreachable. Its age is the time since the mark last cleared.
 	factProbation
-	// factDiskFull: the incarnation reports a full disk.
+	// factDiskFull: the incarnation reports a full disk, or has had learners ever since it did.
 	factDiskFull
 )
 
@@ -208,7 +208,7 @@ func Observe(m Memory, t *topology.Topology, now time.Duration) Memory {
 		if n.Unreachable {
 			record(unreachableFact(n))
 		}
-		if n.Impairment == topology.ImpairmentDiskFull {
+		if isFullOrRecovering(m, t, n) {
 			record(diskFullFact(n))
 		}
 		recordProbation(m, next, n, now)

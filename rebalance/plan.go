@@ -79,6 +79,7 @@ func planFailover(in *Input, out *Output) []fsm.Command {
 // planPromotions promotes a replica of each offline partition whose nodes have begun to return. It waits
 // promotionDelay for other in-sync replicas, which may have newer data.
 func planPromotions(in *Input, out *Output) []fsm.Command {
+	members := indexMembers(in.Members)
 	var cmds []fsm.Command
 	for i, p := range in.Topology.Partitions {
 		if p.Primary != "" || fsm.AwaitsTableTransfer(in.Topology, p) {
@@ -87,7 +88,7 @@ func planPromotions(in *Input, out *Output) []fsm.Command {
 		if awaitsTablePosition(in, p, out) {
 			continue
 		}
-		if shouldStartEmpty(in, p, out) {
+		if shouldStartEmpty(in, p, members, out) {
 			cmds = append(cmds, fsm.AbandonReplicas{Partition: i, Version: p.Version})
 			continue
 		}

@@ -2,7 +2,9 @@ package rebalance
 
 import (
 	"cmp"
+	"iter"
 	"slices"
+	"sync"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -17,12 +19,25 @@ import (
 //   - A node gets a replica only if it then stays within its low watermark. If no node can take a missing replica
 //     that way, the high watermark applies.
 //   - A node above its high watermark gives up its largest replicas, until the rest is within that watermark.
-//   - A node whose disk has been full for HealAfter also gives up the replicas that are out of sync.
+//   - A full node also gives up the replicas that are out of sync, if it has not recovered within HealAfter.
 //
 // No move takes its target above the high watermark, so no move makes another node give up a replica. A replica
 // leaves only through an ordinary move, so it stays if no other node has room.
 
 func diskFullFact(n *topology.Node) fact { return fact{Kind: factDiskFull, Incarnation: n.Process()} }
+
+// isFullOrRecovering reports whether diskFullFact holds for n. The fact lasts until the node's replicas have caught up.
+// A snapshot that does not fit fills the disk and then frees it, and each attempt would otherwise restart the timer.
+func isFullOrRecovering(before Memory, t *topology.Topology, n *topology.Node) bool {
+	if n.Impairment == topology.ImpairmentDiskFull {
+		return true
+	}
+	_, wasFull := before[diskFullFact(n)]
+	return wasFull && slices.ContainsFunc(t.Partitions, func(p *topology.Partition) bool {
+		r := p.Replica(n.ID)
+		return r != nil && r.State == topology.ReplicaLearner
+	})
+}
 
 // placementWatermark returns the watermark that a new replica of p must not exceed.
 func (m *placementModel) placementWatermark(t *topology.Topology, p *topology.Partition) topology.Watermark {
@@ -34,33 +49,78 @@ func (m *placementModel) placementWatermark(t *topology.Topology, p *topology.Pa
 
 // fitsAnywhere reports whether any node can take a new replica of p within its low watermark.
 func (m *placementModel) fitsAnywhere(t *topology.Topology, p *topology.Partition) bool {
-	return slices.ContainsFunc(m.nodes, func(n *topology.Node) bool {
-		return n.Eligible() && p.Replica(n.ID) == nil && t.SizeOf(p) <= m.usage.Room(n, topology.WatermarkLow)
-	})
+	for range m.nodesWithRoom(t, p, topology.WatermarkLow) {
+		return true
+	}
+	return false
+}
+
+// nodesWithRoom yields the nodes that can take a new replica of p within a watermark. Those that had the most room at
+// the start of the plan come first.
+func (m *placementModel) nodesWithRoom(
+	t *topology.Topology, p *topology.Partition, w topology.Watermark,
+) iter.Seq[*topology.Node] {
+	return func(yield func(*topology.Node) bool) {
+		size := t.SizeOf(p)
+		for _, room := range slices.Backward(m.byRoom[w]) {
+			if size > room.bytes {
+				return
+			}
+			n := m.nodes[room.node]
+			if n.Eligible() && p.Replica(n.ID) == nil && size <= m.usage.Room(n, w) && !yield(n) {
+				return
+			}
+		}
+	}
 }
 
 // barNodesWithoutRoom prevents the solver from placing a partition on a node that lacks room for it. The solver may
 // still choose more partitions for a node than fit together. The scheduler starts those that fit, and the next plan
 // bars the others.
 func (m *placementModel) barNodesWithoutRoom(t *topology.Topology) {
-	leastRoom := topology.MaxCapacityBytes
-	for _, n := range m.nodes {
-		leastRoom = min(leastRoom, m.usage.Room(n, topology.WatermarkLow))
+	m.byRoom = [...][]nodeRoom{
+		topology.WatermarkLow:  m.nodesByRoom(topology.WatermarkLow),
+		topology.WatermarkHigh: m.nodesByRoom(topology.WatermarkHigh),
 	}
+	holds := make([]*topology.Partition, len(m.nodes)) // by node: the last visited partition that the node holds
 	for _, p := range t.Partitions {
-		if t.SizeOf(p) <= leastRoom {
+		size := t.SizeOf(p)
+		if low := m.byRoom[topology.WatermarkLow]; len(low) == 0 || size <= low[0].bytes {
 			continue
 		}
 		if len(p.Replicas) == 0 && !m.fitsAnywhere(t, p) {
 			continue // The partition is empty, and would otherwise stay offline.
 		}
-		watermark := m.placementWatermark(t, p)
-		for _, n := range m.nodes {
-			if p.Replica(n.ID) == nil && t.SizeOf(p) > m.usage.Room(n, watermark) {
-				m.bar(p, m.index[n.ID])
+		for _, r := range p.Replicas {
+			if k, ok := m.index[r.Node]; ok {
+				holds[k] = p
+			}
+		}
+		for _, room := range m.byRoom[m.placementWatermark(t, p)] {
+			if size <= room.bytes {
+				break
+			}
+			if holds[room.node] != p {
+				m.bar(p, room.node)
 			}
 		}
 	}
+}
+
+// nodeRoom is the room of one node below a watermark.
+type nodeRoom struct {
+	node  int32 // index in placementModel.nodes
+	bytes int64
+}
+
+// nodesByRoom returns the room of each node, in ascending order.
+func (m *placementModel) nodesByRoom(w topology.Watermark) []nodeRoom {
+	rooms := make([]nodeRoom, len(m.nodes))
+	for k, n := range m.nodes {
+		rooms[k] = nodeRoom{node: m.index[n.ID], bytes: m.usage.Room(n, w)}
+	}
+	slices.SortStableFunc(rooms, func(a, b nodeRoom) int { return cmp.Compare(a.bytes, b.bytes) })
+	return rooms
 }
 
 // hasRoom reports whether n can take a replica of p, in addition to the copies that have started.
@@ -72,6 +132,7 @@ func (s *scheduler) hasRoom(n *topology.Node, p *topology.Partition) bool {
 // started. It returns after the first node that needs commands, so that no partition gets two moves.
 func (s *scheduler) relieveDisks(out *Output) (pending bool) {
 	healAfter := s.in.Settings.HealAfter
+	partitionsByNode := sync.OnceValue(s.partitionsByNode)
 	for _, n := range s.model.nodes {
 		if n.State != topology.NodeActive {
 			continue
@@ -81,7 +142,7 @@ func (s *scheduler) relieveDisks(out *Output) (pending bool) {
 		if !staysFull && s.model.usage.Room(n, topology.WatermarkHigh) >= 0 {
 			continue
 		}
-		if s.relieveNode(n, staysFull) {
+		if s.relieveNode(n, partitionsByNode()[n.ID], staysFull) {
 			pending = true
 		}
 		if len(s.cmds) > 0 {
@@ -91,17 +152,25 @@ func (s *scheduler) relieveDisks(out *Output) (pending bool) {
 	return pending
 }
 
+// partitionsByNode returns the partitions of each node, except those that are moving away from it.
+func (s *scheduler) partitionsByNode() map[string][]*topology.Partition {
+	byNode := make(map[string][]*topology.Partition)
+	for _, p := range s.topo.Partitions {
+		for _, r := range p.Replicas {
+			if p.Move == nil || p.Move.RoleOnly || p.Move.From != r.Node {
+				byNode[r.Node] = append(byNode[r.Node], p)
+			}
+		}
+	}
+	return byNode
+}
+
 // relieveNode evicts the largest replicas of n until the others are within its high watermark. If staysFull is set, it
 // also evicts those that are out of sync. It reports whether it found a replica that can leave.
-func (s *scheduler) relieveNode(n *topology.Node, staysFull bool) (found bool) {
-	var staying []*topology.Partition
+func (s *scheduler) relieveNode(n *topology.Node, staying []*topology.Partition, staysFull bool) (found bool) {
 	var stayingBytes int64
-	for _, p := range s.topo.Partitions {
-		isLeaving := p.Move != nil && !p.Move.RoleOnly && p.Move.From == n.ID
-		if p.Replica(n.ID) != nil && !isLeaving {
-			staying = append(staying, p)
-			stayingBytes += s.topo.SizeOf(p)
-		}
+	for _, p := range staying {
+		stayingBytes += s.topo.SizeOf(p)
 	}
 	slices.SortStableFunc(staying, func(a, b *topology.Partition) int {
 		return cmp.Compare(s.topo.SizeOf(b), s.topo.SizeOf(a))
@@ -160,21 +229,16 @@ func (s *scheduler) evictionTargets(p *topology.Partition, from *topology.Node) 
 			othersByZone[zone]++
 		}
 	}
-	watermark := s.model.placementWatermark(s.topo, p)
-	room := func(id string) int64 { return s.model.usage.Room(s.topo.Node(id), watermark) }
 	var targets, inCrowdedZones []string
-	for _, n := range s.model.nodes {
-		switch {
-		case !n.Eligible() || p.Replica(n.ID) != nil || room(n.ID) < s.topo.SizeOf(p):
-		case othersByZone[n.Zone] > othersByZone[from.Zone]:
+	for n := range s.model.nodesWithRoom(s.topo, p, s.model.placementWatermark(s.topo, p)) {
+		if othersByZone[n.Zone] > othersByZone[from.Zone] {
 			inCrowdedZones = append(inCrowdedZones, n.ID)
-		default:
+		} else {
 			targets = append(targets, n.ID)
 		}
 	}
 	if len(targets) == 0 && p.Replica(from.ID).State != topology.ReplicaInSync {
 		targets = inCrowdedZones
 	}
-	slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(room(b), room(a)) })
 	return targets
 }

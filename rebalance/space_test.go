@@ -212,3 +212,99 @@ func TestWatermarks_ConvergeWithRandomDisks(t *testing.T) {
 		})
 	}
 }
+
+// A stale replica needs room for its old data and a snapshot. Each attempt fills the disk, and each failure frees it.
+func TestFullNode_ReplicaThatKeepsFillingTheDiskIsReplaced(t *testing.T) {
+	t.Parallel()
+	sim := newDiskCluster(t, 4)
+	sim.settings.HealAfter = time.Minute
+	report := func(impairment topology.Impairment) {
+		sim.apply(fsm.ReportImpairment{Node: nodeID(3), Incarnation: 1, Impairment: impairment})
+	}
+	report(topology.ImpairmentDiskFull)
+	sim.converge()
+	i := slices.IndexFunc(sim.topo.Partitions, func(p *topology.Partition) bool { return p.Replica(nodeID(3)) != nil })
+	p := sim.topo.Partitions[i]
+	sim.apply(fsm.MarkReplica{Partition: i, Epoch: p.Epoch, Node: nodeID(3), Session: p.Replica(nodeID(3)).Session})
+	for range 6 {
+		report(topology.ImpairmentNone)
+		sim.plan()
+		sim.advance(10 * time.Second)
+		report(topology.ImpairmentDiskFull)
+		sim.converge()
+	}
+	if p = sim.topo.Partitions[i]; p.InSync() != 3 {
+		t.Fatalf("the replica was not replaced: %+v", p.Replicas)
+	}
+	report(topology.ImpairmentNone)
+	sim.convergeAfterJoinDelay()
+	sim.advance(time.Hour)
+	sim.converge()
+	sim.checkHealthy(t, "after the node has space again")
+	if !isSteadyState(sim.memory) {
+		t.Errorf("the leader still remembers %v", sim.memory)
+	}
+}
+
+// BenchmarkPlanShortOfSpace measures a plan for 1,000 nodes, some of which have filled a percentage of their capacity.
+func BenchmarkPlanShortOfSpace(b *testing.B) {
+	in := steadyStateInput(b, 8192, 1000)
+	for i := range in.Topology.Partitions {
+		in.Topology.PartitionBytes = append(in.Topology.PartitionBytes, int64(1000+i%100))
+	}
+	usage := in.Topology.DiskUsage()
+	for _, c := range []struct{ nodes, percent int64 }{{0, 0}, {1, 85}, {500, 85}, {1000, 85}, {1000, 95}} {
+		for _, n := range in.Topology.Nodes[:c.nodes] {
+			n.CapacityBytes = usage[n.ID] * 100 / c.percent
+		}
+		b.Run(fmt.Sprintf("%dat%d", c.nodes, c.percent), func(b *testing.B) {
+			for b.Loop() {
+				Plan(in)
+			}
+		})
+	}
+}
+
+// Here the moves change the planner's inputs: a copy lowers the capacity of the other nodes on a shared disk, and each
+// primary has its own estimate of a partition's size.
+func TestWatermarks_ConvergeWhenMovesChangeTheReports(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(15) {
+		rng := rand.New(rand.NewPCG(seed, 4))
+		nodes := 4 + rng.IntN(3)
+		sim := newDiskCluster(t, nodes)
+		sizes := rng.Perm(200)[:16]
+		sizes[0] *= 1 + rng.IntN(10)
+		percent := make(map[string]int)
+		for i := range nodes {
+			percent[nodeID(i)] = 100 + rng.IntN(30)
+		}
+		sharing, diskBytes := 1+rng.IntN(nodes), int64(0)
+		report := func() {
+			for i, p := range sim.topo.Partitions {
+				sim.setSize(i, int64(sizes[i]*percent[p.Primary]/100))
+			}
+			usage, used := sim.topo.DiskUsage(), int64(0)
+			for i := range sharing {
+				used += usage[nodeID(i)]
+			}
+			if diskBytes == 0 {
+				diskBytes = used + rng.Int64N(200)
+			}
+			for i := range sharing {
+				sim.setCapacity(i, max(1, diskBytes-used+usage[nodeID(i)]))
+			}
+		}
+		for step, version := 0, uint64(0); version != sim.topo.Version; step++ {
+			if step == 200 {
+				t.Errorf("seed %d: the planner has not finished after %d copies", seed, sim.copies)
+				break
+			}
+			version = sim.topo.Version
+			report()
+			sim.ackHooks()
+			sim.apply(sim.plan().Commands...)
+			sim.advance(time.Second)
+		}
+	}
+}

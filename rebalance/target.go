@@ -18,6 +18,7 @@ type placementModel struct {
 	index   map[string]int32 // node ID to index in nodes
 	problem placement.Problem
 	usage   topology.DiskUsage // the scheduler adds the copies that it starts
+	byRoom  [2][]nodeRoom      // by watermark: the result of nodesByRoom before those copies
 }
 
 // mayKeepReplicas reports whether a node is active and not draining, or is down but expected to return.

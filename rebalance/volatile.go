@@ -10,10 +10,10 @@ import (
 // shouldStartEmpty reports whether all replicas of the offline partition p were volatile and are gone, and another
 // node can take the partition.
 //
-// A process that has stopped or crashed has certainly lost its data. The planner waits only promotionDelay, so that a
+// A process that has exited has lost its data. The planner waits only promotionDelay, so that a
 // quick restart moves nothing. Any other node may be behind a network partition, with its data. It gets HealAfter to
 // return. If its replica is in-sync, giving up discards acknowledged writes, which requires AllowUncleanPromotion.
-func shouldStartEmpty(in *Input, p *topology.Partition, out *Output) bool {
+func shouldStartEmpty(in *Input, p *topology.Partition, members map[string]fsm.Member, out *Output) bool {
 	t := in.Topology
 	if !fsm.HasOnlyDownVolatileReplicas(t, p) || !slices.ContainsFunc(t.Nodes, (*topology.Node).Eligible) {
 		return false
@@ -22,7 +22,7 @@ func shouldStartEmpty(in *Input, p *topology.Partition, out *Output) bool {
 		n := t.Node(r.Node)
 		delay := healDelay(in, n)
 		switch {
-		case n.Reason == topology.DownStopped || n.Reason == topology.DownCrash:
+		case hasExited(n, members[n.UUID]):
 			delay = promotionDelay
 		case delay < 0, r.State == topology.ReplicaInSync && !t.Config.AllowUncleanPromotion:
 			return false
@@ -32,4 +32,21 @@ func shouldStartEmpty(in *Input, p *topology.Partition, out *Output) bool {
 		}
 	}
 	return true
+}
+
+// hasExited reports whether the process of a down node has ended. Gossip may know more than the committed reason. For
+// example, a firewall that resets connections looks like a crash until the node refutes it. Crash evidence that follows
+// a silence does not count, because a network partition can also end with reset connections.
+func hasExited(n *topology.Node, member fsm.Member) bool {
+	isSameProcess := member.Incarnation == n.Incarnation
+	switch {
+	case n.Reason == topology.DownStopped:
+		return true
+	case n.Reason == topology.DownCrash:
+		return !isSameProcess || member.State != fsm.MemberAlive
+	case isSameProcess:
+		return member.State == fsm.MemberLeft
+	default:
+		return member.LastExited == n.Incarnation
+	}
 }

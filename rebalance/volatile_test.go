@@ -32,6 +32,7 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 			sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
 			n := *sim.topo.Node(nodeID(1))
 			sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: 1, Reason: test.reason})
+			sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceSilence)
 			if test.replaced {
 				n.UUID = "new"
 				sim.apply(fsm.RegisterNode{Node: n, AbandonsVolatile: true})
@@ -45,5 +46,49 @@ func TestVolatile_LostPartitionStartsEmpty(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// newVolatileCluster returns two nodes. The only replica of partition 0 has 900 bytes, and is on the volatile node 1.
+func newVolatileCluster(t *testing.T) *simCluster {
+	sim := newSimCluster(t, 2, 1, 2)
+	sim.editNode(1, func(n *topology.Node) { n.Volatile = true })
+	sim.apply(fsm.Place{Partition: 0, Replicas: []string{nodeID(1)}})
+	sim.setSize(0, 900)
+	return sim
+}
+
+func TestVolatile_NewerGossipOverridesTheDownReason(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		reason topology.DownReason
+		member fsm.Member
+		losses int
+	}{
+		"refuted crash":    {topology.DownCrash, fsm.Member{Incarnation: 1, State: fsm.MemberAlive}, 0},
+		"forgotten crash":  {topology.DownCrash, fsm.Member{}, 1},
+		"silent then left": {topology.DownSilence, fsm.Member{Incarnation: 1, State: fsm.MemberLeft}, 1},
+		"failed restart":   {topology.DownRestarted, fsm.Member{Incarnation: 2, LastExited: 1}, 1},
+		"possible clone":   {topology.DownRestarted, fsm.Member{Incarnation: 2, State: fsm.MemberLeft}, 0},
+	} {
+		sim := newVolatileCluster(t)
+		n := sim.topo.Node(nodeID(1))
+		sim.apply(fsm.FailNode{Node: n.ID, UUID: n.UUID, Incarnation: 1, Reason: test.reason})
+		test.member.UUID = n.UUID
+		sim.members[n.UUID] = test.member
+		sim.convergeAfterJoinDelay()
+		if got := int(sim.topo.Partitions[0].Losses); got != test.losses {
+			t.Errorf("%s: got %d losses, want %d", name, got, test.losses)
+		}
+	}
+}
+
+func TestVolatile_LostPartitionTakesNoSpace(t *testing.T) {
+	t.Parallel()
+	sim := newVolatileCluster(t)
+	sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash)
+	sim.convergeAfterJoinDelay()
+	if p := sim.topo.Partitions[0]; p.Primary == "" || sim.topo.SizeOf(p) != 0 {
+		t.Errorf("got primary %q and %d bytes, want an empty partition", p.Primary, sim.topo.SizeOf(p))
 	}
 }

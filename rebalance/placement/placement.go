@@ -41,7 +41,7 @@ type Problem struct {
 	// Primary is the current primary of each partition, or -1. Nil means that no partition has one.
 	Primary []int32
 	// Barred lists, for each partition, nodes that do not hold it and must not
-	// get it. Nil means that there are none.
+	// get it. A list has no duplicates. Nil means that there are none.
 	Barred [][]int32
 	// Ideal is the node that the consistent hash ring prefers for each partition, or -1. The solver tries
 	// that node first when it assigns a missing replica or primary. Nil means no preference.

@@ -179,16 +179,27 @@ func (s *solver) applyBarred() {
 		return
 	}
 	s.zoneCaps = slices.Repeat([]int32{s.zoneCap}, len(s.Barred))
+	s.barredBits = make([][]uint64, len(s.Barred))
 	tooFewNodes := Conflict{Kind: TooFewNodes, Got: s.ReplicationFactor}
 	zonesTooSmall := Conflict{Kind: ZonesTooSmall, Want: int(s.zoneCap), Got: int(s.zoneCap)}
 	perZone := make([]int32, len(s.zones))
+	receiversPerZone := make([]int32, len(s.zones))
+	for n, ok := range s.canReceive {
+		if ok {
+			receiversPerZone[s.zone[n]]++
+		}
+	}
 	for p, inputNodes := range s.Barred {
 		if len(inputNodes) == 0 {
 			continue
 		}
+		s.barredBits[p] = make([]uint64, len(s.Nodes)/64+1)
 		for _, inputIdx := range inputNodes {
-			s.barredCount[s.rank[inputIdx]]++
+			n := s.rank[inputIdx]
+			s.barredCount[n]++
+			s.barredBits[p][n/64] |= 1 << (n % 64)
 		}
+		copy(perZone, receiversPerZone)
 		allowed := s.countAllowedNodes(int32(p), perZone)
 		if s.want[p] > allowed {
 			if int(allowed) < tooFewNodes.Got {
@@ -208,15 +219,21 @@ func (s *solver) applyBarred() {
 	}
 }
 
-// countAllowedNodes returns the number of nodes that may hold p, and stores the count for each zone in
-// perZone.
+// countAllowedNodes returns the number of nodes that may hold p. The caller fills perZone with the number of nodes
+// that are not cordoned, and countAllowedNodes corrects these counts for p.
 func (s *solver) countAllowedNodes(p int32, perZone []int32) (total int32) {
-	clear(perZone)
-	for n := range toInt32(len(s.canReceive)) {
-		if s.mayHold(p, n) {
-			perZone[s.zone[n]]++
-			total++
+	for _, inputIdx := range s.Barred[p] {
+		if n := s.rank[inputIdx]; s.canReceive[n] {
+			perZone[s.zone[n]]--
 		}
+	}
+	for _, n := range s.holdersBefore(p) {
+		if !s.canReceive[n] {
+			perZone[s.zone[n]]++
+		}
+	}
+	for _, count := range perZone {
+		total += count
 	}
 	return total
 }

@@ -29,7 +29,13 @@ func (s *solver) mayHold(p, n int32) bool {
 	if !s.canReceive[n] && !s.heldBefore(p, n) {
 		return false
 	}
-	return s.Barred == nil || !slices.Contains(s.Barred[p], s.inputIndex[n])
+	return s.Barred == nil || !s.isBarred(p, n)
+}
+
+// isBarred reports in constant time whether Problem.Barred lists n for p.
+func (s *solver) isBarred(p, n int32) bool {
+	bits := s.barredBits[p]
+	return bits != nil && bits[n/64]&(1<<(n%64)) != 0
 }
 
 // countInZone counts the slots of p in a zone, excluding the slot on node except.

@@ -16,10 +16,11 @@ type solver struct {
 	quota           []quota        // by node
 	unevenKind      ConflictKind   // reported for a node that misses its quota
 
-	canReceive  []bool  // by node: not cordoned
-	barredCount []int64 // by node: the number of partitions that it is barred from
-	zoneCap     int32   // the maximum number of slots of one partition in one zone
-	zoneCaps    []int32 // by partition: overrides zoneCap; nil without barred nodes
+	canReceive  []bool     // by node: not cordoned
+	barredBits  [][]uint64 // by partition: a bit set of the barred nodes, or nil
+	barredCount []int64    // by node: the number of partitions that it is barred from
+	zoneCap     int32      // the maximum number of slots of one partition in one zone
+	zoneCaps    []int32    // by partition: overrides zoneCap; nil without barred nodes
 
 	// A slot of p has zero cost on the nodes before[beforeOffset[p]:beforeOffset[p+1]].
 	beforeOffset, before []int32

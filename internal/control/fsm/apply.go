@@ -215,6 +215,7 @@ func (c Place) apply(d *draft) Outcome {
 	p.Lost = false
 	if p.Epoch > 0 { // The partition was placed before, and now restarts empty.
 		p.Losses++
+		d.clearSize(c.Partition)
 	}
 	for i, id := range c.Replicas {
 		state := topology.ReplicaLearner

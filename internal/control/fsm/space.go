@@ -46,6 +46,14 @@ func (c ReportSpace) apply(d *draft) Outcome {
 	return outcome
 }
 
+// clearSize records that a partition is empty.
+func (d *draft) clearSize(partition int) {
+	if partition < len(d.next.PartitionBytes) && d.next.PartitionBytes[partition] != 0 {
+		d.next.PartitionBytes = slices.Clone(d.next.PartitionBytes)
+		d.next.PartitionBytes[partition] = 0
+	}
+}
+
 func isValidCapacity(bytes int64) bool { return bytes >= 0 && bytes <= topology.MaxCapacityBytes }
 
 func isValidSize(bytes int64) bool { return bytes >= 0 && bytes <= topology.MaxPartitionBytes }
