@@ -212,7 +212,8 @@ func TestVerify_DistrustsAMajorityThatFormsDuringAMismatch(t *testing.T) {
 		must(l.T, l.on(1).blobs.Set(l.ctx, "disputed", nil))
 		l.wantFindings()
 		for _, want := range []string{"had replicas that differ", "had equal replicas again"} {
-			l.Await(time.Second, want, func() bool { return strings.Contains(getFromNode(l.T, l.kit(1), "/timeline"), want) })
+			isListed := func() bool { return strings.Contains(getFromNode(l.T, l.kit(1), "/timeline"), want) }
+			l.Await(time.Second, want, isListed)
 		}
 	})
 }
@@ -279,11 +280,13 @@ func TestDivergence_IsRepairedAfterARestart(t *testing.T) {
 func TestVerify_ConcurrentCallsFindNothing(t *testing.T) {
 	runAPI(t, apiConfig{volatile: true}, func(l *apiLab) {
 		l.storeRanges()
+		const replicatedBytes = 3 * 9 * 512 << 10
 		var calls sync.WaitGroup
 		for i := range 6 {
 			kit := l.kit(i%3 + 1)
 			calls.Go(func() {
-				if report, err := Verify(l.ctx, kit, nil); err != nil || len(report.Findings) > 0 || report.Bytes < 27<<19 {
+				report, err := Verify(l.ctx, kit, nil)
+				if err != nil || len(report.Findings) > 0 || report.Bytes < replicatedBytes {
 					l.T.Errorf("got %+v, %v", report, err)
 				}
 			})
