@@ -45,3 +45,11 @@ func stopFileSystem(path string) error {
 	err = unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush) //#nosec G115 -- a descriptor
 	return errors.Join(err, dir.Close())
 }
+
+// diskSpace returns the bytes of a file system that any user may still allocate, and its size.
+func diskSpace(path string) (free, total int64, err error) {
+	var stat unix.Statfs_t
+	err = unix.Statfs(path, &stat)
+	blockSize := uint64(stat.Bsize)                                            //#nosec G115 -- positive
+	return int64(stat.Bavail * blockSize), int64(stat.Blocks * blockSize), err //#nosec G115 -- a small disk
+}

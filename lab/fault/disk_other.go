@@ -20,3 +20,5 @@ func allocate(*os.File, int64, int64) error { return errNeedsLinux }
 func requireOwnDisk(*cluster.Node) error { return errNeedsLinux }
 
 func stopFileSystem(string) error { return errNeedsLinux }
+
+func diskSpace(string) (free, total int64, err error) { return 0, 0, errNeedsLinux }

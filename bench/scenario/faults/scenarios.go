@@ -42,7 +42,7 @@ type scenario struct {
 const unlimited = math.MaxUint64
 
 func all() []scenario {
-	plain := slices.Concat(processScenarios, networkScenarios, membershipScenarios, diskScenarios)
+	plain := slices.Concat(processScenarios, networkScenarios, membershipScenarios, diskScenarios, repairScenarios)
 	var secured []scenario
 	for _, s := range plain {
 		if slices.Contains([]string{"kill-follower", "kill-leader", "rolling-restart", "cut-leader"}, s.name) {
@@ -168,6 +168,19 @@ var diskScenarios = []scenario{
 		run: swapDirectories, maxEpochs: 4 * partitions},
 	{name: "disk-shared", summary: "start a second process on a data directory",
 		run: shareDirectory, maxEpochs: 0, keepsProcesses: true},
+}
+
+var repairScenarios = []scenario{
+	{name: "rot-one", summary: "flip a bit in the table data of a running node", quick: true,
+		run: func(t *trial) { rot(t, t.follower()) }, maxEpochs: 2 * partitions, keepsProcesses: true},
+	{name: "rot-all", summary: "flip a bit in a different value on every running node",
+		run: func(t *trial) { rot(t, t.Nodes()...) }, maxEpochs: 4 * partitions, keepsProcesses: true},
+	{name: "lost-files", summary: "delete the table log or the table data of a killed node",
+		run: loseFiles, maxEpochs: 2 * partitions},
+	{name: "catch-up", summary: "overwrite more data than the log in memory holds while a node is down", quick: true,
+		run: catchUp, maxEpochs: 2 * partitions},
+	{name: "watermark", summary: "fill a node's file system beyond the high watermark", tool: "mkfs.ext4",
+		run: exceedWatermark, maxEpochs: 4 * partitions},
 }
 
 // mutants break the cluster, the clients or the harness on purpose, to show that the checks can fail.
