@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -9,6 +10,9 @@ import (
 
 // maxDeliveries limits the pieces in flight to one node. Config.maxBatchBytes limits their size.
 const maxDeliveries = 64
+
+// archiveReadTimeout is how long a delivery waits for the disk. The follower then gets a snapshot.
+const archiveReadTimeout = 10 * time.Second
 
 type deliveryState uint8
 
@@ -26,6 +30,7 @@ type delivery struct {
 	partition *partition
 	member    *member
 	piece     *archivePiece
+	started   timestamp
 	// entries is set in deliveryReady, and round in deliverySent.
 	entries []replog.Entry
 	round   uint64
@@ -37,7 +42,7 @@ func (d *delivery) end() {
 	d.member.copy.loading = false
 }
 
-// hasMember reports whether this node is still the primary of a follower's epoch and session.
+// hasMember reports whether this node is still the primary, and the follower still has the same session.
 func (p *partition) hasMember(m *member) bool {
 	return p.primary != nil && p.primary.member(m.peer.id) == m
 }
@@ -81,11 +86,26 @@ func (e *Engine) startDeliveries(peer *peer) {
 			continue
 		}
 		if index, ok := p.replica.NeedsArchive(m.follower); ok {
-			d := &delivery{partition: p, member: m, piece: p.pieceWith(index)}
+			d := &delivery{partition: p, member: m, piece: p.pieceWith(index), started: e.uptime}
 			peer.deliveries = append(peer.deliveries, d)
 			room -= d.piece.bytes
 			e.loadPiece(d)
 		}
+	}
+}
+
+// expireDeliveries abandons blocked reads. It also removes the complete deliveries of nodes that are no longer
+// followers, because a delivery keeps its partition and its file in memory.
+func (e *Engine) expireDeliveries() {
+	for _, id := range e.peerOrder {
+		peer := e.peers[id]
+		for _, d := range peer.deliveries {
+			if d.state == deliveryReading && e.uptime-d.started >= archiveReadTimeout {
+				e.discardPieces(d.piece)
+				d.end()
+			}
+		}
+		peer.deliveries = slices.DeleteFunc(peer.deliveries, (*delivery).isComplete)
 	}
 }
 

@@ -97,10 +97,12 @@ func (r *archiveRead) Run(files ArchiveFiles, _ kv.Reader) error {
 
 func (r *archiveRead) finish(e *Engine, err error) {
 	d := r.delivery
-	if err != nil {
+	switch {
+	case d.state == deliveryEnded: // The read has timed out.
+	case err != nil:
 		e.discardPieces(d.piece)
 		d.end()
-	} else {
+	default:
 		e.markReady(d, r.entries)
 	}
 	d.piece.file.tasks--

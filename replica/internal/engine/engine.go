@@ -275,6 +275,7 @@ func (e *Engine) Tick() {
 	}
 	e.admitBlocked()
 	e.continueRepairs()
+	e.expireDeliveries()
 	e.measureCopies()
 	e.checkOwnHealth()
 	e.wakePeers()

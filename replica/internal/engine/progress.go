@@ -17,8 +17,8 @@ const (
 	progressInterval = time.Second
 	// rateSmoothing is the time constant of the rates, in intervals.
 	rateSmoothing = 4
-	// trendIntervals is by how many the losing intervals must outnumber the others until a node is falling behind.
-	// The same number of other intervals ends that state.
+	// trendIntervals is the score at which a node is falling behind. An interval in which the backlog grows adds 1,
+	// and any other subtracts 1. The state ends at 0.
 	trendIntervals = 8
 	// maxOverruns is the number of wasted snapshots at which a learner is falling behind on any link.
 	maxOverruns = 2
@@ -55,6 +55,8 @@ type copyState struct {
 	snapshotIndex uint64
 	// snapshotBytes estimates the size of a snapshot, of which the driver has sent snapshotSent.
 	snapshotBytes, snapshotSent int64
+	// queued is true while the snapshot waits for other snapshots.
+	queued bool
 	// measured is true once a sizeMeasurement has started.
 	measured bool
 	// overruns counts the snapshots whose following entries were discarded too early.
@@ -84,10 +86,23 @@ func (r *movingRate) add(bytes int64, elapsed time.Duration) {
 type copyTotals struct {
 	bytesLeft              int64
 	receiveRate, writeRate float64
+	// running counts the copies that are not queued. Without one, receiveRate says nothing about the link.
+	running int
+}
+
+func (t *copyTotals) add(c *copyState, bytesLeft int64) {
+	t.bytesLeft += bytesLeft
+	t.receiveRate += c.receiveRate.perSecond
+	t.writeRate += c.writeRate.perSecond
+	if !c.queued {
+		t.running++
+	}
 }
 
 // isLosing reports whether the backlog grows. A rate below one byte per second is a remnant of earlier writes.
-func (t copyTotals) isLosing() bool { return t.writeRate >= 1 && t.receiveRate <= t.writeRate }
+func (t copyTotals) isLosing() bool {
+	return t.running > 0 && t.writeRate >= 1 && t.receiveRate <= t.writeRate
+}
 
 func (t copyTotals) secondsLeft() float64 {
 	if gain := t.receiveRate - t.writeRate; gain >= 1 {
@@ -143,9 +158,7 @@ func (e *Engine) measureCopies() {
 	for p, m := range e.learners {
 		p.sampleCopy(m, elapsed)
 		if left := p.bytesLeft(m); left > 0 && !m.caughtUp && !e.isReplicationPaused(p, m) {
-			m.peer.copies.bytesLeft += left
-			m.peer.copies.receiveRate += m.copy.receiveRate.perSecond
-			m.peer.copies.writeRate += m.copy.writeRate.perSecond
+			m.peer.copies.add(&m.copy, left)
 		}
 	}
 	for _, peer := range e.peers {
@@ -199,9 +212,10 @@ func (p *partition) copyStatus(m *member) CopyStatus {
 	}
 }
 
-// SnapshotStarting reports that the driver is about to open the iterator of a snapshot, which may have been queued.
+// SnapshotStarting reports that the driver has taken a snapshot from its queue, and has not opened its iterator yet.
 func (e *Engine) SnapshotStarting(s *OutgoingSnapshot) {
 	if s.member != nil && e.SnapshotWanted(s) {
+		s.member.copy.queued = false
 		s.member.copy.snapshotIndex = e.partitions[s.Partition].applied.Index
 	}
 }

@@ -3,14 +3,14 @@ package engine
 import "testing"
 
 func TestCopyTrend_HasHysteresis(t *testing.T) {
-	losing := copyTotals{bytesLeft: 1000, receiveRate: 100, writeRate: 200}
-	gaining := copyTotals{bytesLeft: 1000, receiveRate: 300, writeRate: 200}
+	losing := copyTotals{bytesLeft: 1000, receiveRate: 100, writeRate: 200, running: 1}
+	gaining := copyTotals{bytesLeft: 1000, receiveRate: 300, writeRate: 200, running: 1}
 	steps := []struct {
 		totals    copyTotals
 		intervals int
 		want      bool
 	}{
-		{copyTotals{bytesLeft: 1000}, 100, false},
+		{copyTotals{bytesLeft: 1000, running: 1}, 100, false},
 		{losing, trendIntervals - 1, false},
 		{losing, 100, true},
 		{gaining, trendIntervals - 1, true},

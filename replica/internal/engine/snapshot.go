@@ -86,6 +86,7 @@ func (e *Engine) startSnapshot(p *partition, m *member) {
 	}
 	m.copy.snapshotIndex = p.applied.Index
 	m.copy.snapshotSent = 0
+	m.copy.queued = true
 	m.copy.wasStreaming = false
 	e.effects.Snapshots = append(e.effects.Snapshots, m.snapshot)
 }
@@ -110,6 +111,7 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 		return
 	}
 	s.member.snapshot = nil
+	s.member.copy.queued = false
 	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
 	e.scheduleWork(p)

@@ -79,6 +79,16 @@ func (f *Follower) guessAt(index uint64) {
 	f.guessing = true
 }
 
+// skipTo is guessAt for a follower whose next entries were trimmed. A learner that has not responded to the last guess
+// keeps its round. Otherwise a primary that trims more than once per round trip would ignore every rejection.
+func (f *Follower) skipTo(index uint64) {
+	round, awaitsResponse := f.round, !f.IsStreaming()
+	f.guessAt(index)
+	if awaitsResponse {
+		f.round = round
+	}
+}
+
 // Followers returns the primary's followers, in the order of View.Members.
 func (r *Replica) Followers() []*Follower { return r.followers }
 
@@ -113,7 +123,7 @@ func (r *Replica) NextAppend(f *Follower, through uint64, window, maxBytes int) 
 	}
 	if f.sent < r.Oldest() {
 		// The entries were trimmed. The follower rejects the base unless it has them already.
-		f.guessAt(r.Oldest())
+		f.skipTo(r.Oldest())
 	}
 	var entries []Entry
 	if withEntries && f.IsStreaming() && f.sent >= r.log.base.Index {

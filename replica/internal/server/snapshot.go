@@ -83,6 +83,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 		return ctx.Err()
 	}
 	defer func() { <-s.snapshotSlots }()
+	s.Inspect(func(e *engine.Engine) { e.SnapshotStarting(snapshot) })
 	conn, err := s.config.Host.DialStream(ctx, snapshot.Node, snapshotProtocol)
 	if err != nil {
 		return err
@@ -93,7 +94,6 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
 		return err
 	}
-	s.Inspect(func(e *engine.Engine) { e.SnapshotStarting(snapshot) })
 	iterator, err := s.storage.NewPartialIterator(snapshot.Span, snapshot.Missing)
 	if err != nil {
 		return err

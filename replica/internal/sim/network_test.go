@@ -19,6 +19,8 @@ type link struct {
 	busyUntil time.Duration
 	// loss is the probability that a transmission is lost.
 	loss float64
+	// distance adds to the delay of each packet.
+	distance time.Duration
 }
 
 // retransmissionDelay returns the time that TCP needs to deliver a packet despite the link's losses.
@@ -73,7 +75,7 @@ func (p *process) sendPackets(to *machine) {
 		if receiver == nil || l.cuts > 0 {
 			continue
 		}
-		arrival := s.now + s.delay(s.latency, 50*ms) + s.retransmissionDelay(l)
+		arrival := s.now + l.distance + s.delay(s.latency, 50*ms) + s.retransmissionDelay(l)
 		l.busyUntil = max(l.busyUntil, arrival) + time.Duration(len(packet))*s.timePerByte
 		receiver.after(l.busyUntil-s.now, func() {
 			if l.connection == connection {
@@ -153,6 +155,7 @@ type transfer struct {
 
 func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 	s := p.sim
+	p.engine.SnapshotStarting(snapshot)
 	ended := false
 	t := &transfer{items: p.store.current().within(snapshot.Span)}
 	t.done = func() {
@@ -190,7 +193,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 		}
 	}
 	if !s.hold(receiver, receive) {
-		receiver.after(s.delay(2*ms, time.Second), receive)
+		receiver.after(s.snapshotTransferTime+s.delay(2*ms, time.Second), receive)
 	}
 	if s.chance(4 * s.jitter) {
 		receiver.after(s.between(0, 2*time.Second), receive)

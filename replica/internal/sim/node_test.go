@@ -253,7 +253,7 @@ func (p *process) startEffects() {
 func (p *process) startReplicaWork(effects *engine.Effects) {
 	s := p.sim
 	for _, snapshot := range effects.Snapshots {
-		p.afterDisk(p.readsStuck, s.delay(ms, 300*ms), func() { p.sendSnapshot(snapshot) })
+		p.afterDisk(p.readsStuck, s.snapshotQueueTime+s.delay(ms, 300*ms), func() { p.sendSnapshot(snapshot) })
 	}
 	for _, snapshot := range effects.Installs {
 		p.install(snapshot)

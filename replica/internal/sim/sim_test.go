@@ -65,6 +65,8 @@ type simulation struct {
 	notices         []notice
 	// snapshots counts the snapshots that were sent.
 	snapshots int
+	// Each snapshot waits for at least snapshotQueueTime, and then takes at least snapshotTransferTime.
+	snapshotQueueTime, snapshotTransferTime time.Duration
 	// verdicts counts the results of comparisons.
 	verdicts [engine.VerdictNoMajority + 1]int
 }
