@@ -23,11 +23,11 @@ import (
 // A snapshot has its own stream, so that it does not delay replication. The stream consists of chunks,
 // each preceded by its length in four big-endian bytes: an engine.SnapshotHeader, chunks of length-prefixed
 // keys and values, and an empty chunk. The receiver then responds with one chunk. That is empty if it has
-// installed the snapshot, and otherwise holds the reason.
+// installed the snapshot, and otherwise holds the reason. Any number of progressChunk may precede the response.
 const (
 	snapshotChunkBytes    = 256 << 10
 	maxSnapshotChunkBytes = 4 << 20
-	// snapshotTimeout limits the transfer of one chunk, and the installation.
+	// snapshotTimeout limits the time without progress, and the installation.
 	snapshotTimeout = 30 * time.Second
 	// installRetryInterval is the pause after an installation has found the disk full.
 	installRetryInterval = time.Second
@@ -40,7 +40,11 @@ func writeChunk(conn net.Conn, chunk []byte) error {
 		return err
 	}
 	length := binary.BigEndian.AppendUint32(nil, uint32(len(chunk))) //#nosec G115 -- at most maxSnapshotChunkBytes
-	_, err := (&net.Buffers{length, chunk}).WriteTo(conn)
+	buffers := net.Buffers{length}
+	if len(chunk) > 0 { // After the length of an empty chunk, the peer may close the stream.
+		buffers = append(buffers, chunk)
+	}
+	_, err := buffers.WriteTo(conn)
 	return err
 }
 
@@ -88,9 +92,11 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	return exchangeSnapshot(conn, func() error { return s.writeSnapshot(conn, snapshot) })
+}
 
+func (s *Server) writeSnapshot(conn net.Conn, snapshot *engine.OutgoingSnapshot) error {
 	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
 		return err
 	}
@@ -105,14 +111,7 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	if err := errors.Join(err, iterator.Close()); err != nil {
 		return err
 	}
-	if err := writeChunk(conn, nil); err != nil {
-		return err
-	}
-	reason, err := readChunk(conn, nil)
-	if err != nil || len(reason) == 0 || string(reason) == errSnapshotRefused.Error() {
-		return err
-	}
-	return errors.New(string(reason))
+	return writeChunk(conn, nil)
 }
 
 // writeKeys sends the keys from start on. It calls onChunk with the arguments of Engine.SnapshotProgress.
@@ -146,7 +145,7 @@ type pendingInstall struct {
 func (s *Server) receiveSnapshot(stream tablehost.Stream) {
 	defer stream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
-	err := s.storeSnapshot(stream)
+	err := s.storeSnapshot(newProgressConn(stream))
 	var reason []byte
 	if err != nil {
 		reason = []byte(err.Error())
