@@ -41,9 +41,9 @@ type bulk struct {
 	seed   uint64
 }
 
-// newBulk returns a set that is not written yet. The caller must call remove, so that a soak does not accumulate data.
-func newBulk(t *trial, keys int) *bulk {
-	return &bulk{t: t, client: dialTable(t), keys: keys, seed: t.rng.Uint64()}
+// newBulk returns an empty set. The caller must call remove, so that a soak does not accumulate data.
+func newBulk(t *trial) *bulk {
+	return &bulk{t: t, client: dialTable(t), seed: t.rng.Uint64()}
 }
 
 func bulkKey(i int) string { return "bulk-" + strconv.Itoa(i) }
@@ -56,19 +56,27 @@ func (b *bulk) value(i int) string {
 	return base64.StdEncoding.EncodeToString(raw)
 }
 
-func (b *bulk) forEach(count int, f func(ctx context.Context, i int) error) error {
+func (b *bulk) forEach(action string, count int, f func(ctx context.Context, i int) error) error {
 	const workers = 2 // leaves processor time for the leases of five nodes
-	return b.t.within(repairTimeout, func(ctx context.Context) error { return workload.ForEach(ctx, workers, count, f) })
+	err := b.t.within(repairTimeout, func(ctx context.Context) error { return workload.ForEach(ctx, workers, count, f) })
+	if err != nil {
+		return fmt.Errorf("%s %d large values: %w", action, count, err)
+	}
+	return nil
 }
 
-// write writes the first count values.
-func (b *bulk) write(count int) {
-	b.t.must(b.forEach(count, func(ctx context.Context, i int) error { return b.client.Set(ctx, bulkKey(i), b.value(i)) }))
+// add writes count more values.
+func (b *bulk) add(count int) {
+	first := b.keys
+	b.keys += count
+	b.t.must(b.forEach("write", count, func(ctx context.Context, i int) error {
+		return b.client.Set(ctx, bulkKey(first+i), b.value(first+i))
+	}))
 }
 
 // requireReadable reads every value once, without retries.
 func (b *bulk) requireReadable() {
-	b.t.must(b.forEach(b.keys, func(ctx context.Context, i int) error {
+	b.t.must(b.forEach("read", b.keys, func(ctx context.Context, i int) error {
 		value, err := b.client.Get(ctx, bulkKey(i))
 		if err == nil && value != b.value(i) {
 			return fmt.Errorf("%s has a wrong value of %d bytes", bulkKey(i), len(value))
@@ -78,7 +86,7 @@ func (b *bulk) requireReadable() {
 }
 
 func (b *bulk) remove() {
-	err := b.forEach(b.keys, func(ctx context.Context, i int) error { return b.client.Delete(ctx, bulkKey(i)) })
+	err := b.forEach("delete", b.keys, func(ctx context.Context, i int) error { return b.client.Delete(ctx, bulkKey(i)) })
 	b.t.check("scenario", errors.Join(err, b.client.Close()))
 }
 
@@ -114,9 +122,9 @@ func requireIntact(t *trial) {
 
 // rot flips a bit in a different value on each of the running victims. No request may fail, and no node may exit.
 func rot(t *trial, victims ...*cluster.Node) {
-	data := newBulk(t, coldKeys)
+	data := newBulk(t)
 	defer data.remove()
-	data.write(coldKeys)
+	data.add(coldKeys)
 	t.must(t.agree(recoveryTimeout))
 
 	t.start = time.Now()
@@ -164,9 +172,9 @@ func countDamageReports(nodes []*cluster.Node) (count int) {
 
 // loseFiles deletes the log or the data files of a killed node. The node must start, and copy its replicas again.
 func loseFiles(t *trial) {
-	data := newBulk(t, coldKeys)
+	data := newBulk(t)
 	defer data.remove()
-	data.write(coldKeys)
+	data.add(coldKeys)
 	t.must(t.agree(recoveryTimeout))
 
 	n := t.follower()
@@ -185,12 +193,12 @@ func loseFiles(t *trial) {
 	data.requireReadable()
 }
 
-// catchUp stops a node while half of the data is overwritten. The node must receive little more than it has missed.
+// catchUp doubles the data while a node is down. The node must receive little more than it has missed.
 func catchUp(t *trial) {
 	const maxRatio = 1.5
-	data := newBulk(t, 2*missedKeys)
+	data := newBulk(t)
 	defer data.remove()
-	data.write(2 * missedKeys)
+	data.add(missedKeys)
 	t.must(t.agree(recoveryTimeout))
 
 	// Without rebalancing, the node receives nothing but its own partitions.
@@ -201,7 +209,7 @@ func catchUp(t *trial) {
 	before := receivedBytes(t, n)
 	t.inject(fault.Kill, n)
 	t.waitFailover(failoverTimeout, n)
-	data.write(missedKeys)
+	data.add(missedKeys)
 	t.must(n.Start())
 	t.must(t.within(readyTimeout, n.WaitReady))
 	t.must(t.agree(repairTimeout))
@@ -240,9 +248,9 @@ func countReplicas(doc *api.Document, n *cluster.Node) (count int) {
 // exceedWatermark leaves little space on a node's disk. The node must give up replicas, and get them back afterwards.
 func exceedWatermark(t *trial) {
 	const diskMebibytes, freePercent = 512, 2
-	data := newBulk(t, coldKeys)
+	data := newBulk(t)
 	defer data.remove()
-	data.write(coldKeys)
+	data.add(coldKeys)
 	t.must(t.agree(recoveryTimeout))
 
 	n := t.follower()

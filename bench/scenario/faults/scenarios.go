@@ -177,7 +177,7 @@ var repairScenarios = []scenario{
 		run: func(t *trial) { rot(t, t.Nodes()...) }, maxEpochs: 4 * partitions, keepsProcesses: true},
 	{name: "lost-files", summary: "delete the table log or the table data of a killed node",
 		run: loseFiles, maxEpochs: 2 * partitions},
-	{name: "catch-up", summary: "overwrite more data than the log in memory holds while a node is down", quick: true,
+	{name: "catch-up", summary: "write more data than the log in memory holds while a node is down", quick: true,
 		run: catchUp, maxEpochs: 2 * partitions},
 	{name: "watermark", summary: "fill a node's file system beyond the high watermark", tool: "mkfs.ext4",
 		run: exceedWatermark, maxEpochs: 4 * partitions},
