@@ -207,6 +207,7 @@ func catchUp(t *trial) {
 	n := t.follower()
 	missed := missedKeys * bulkValueBytes * countReplicas(t.topology(), n) / partitions
 	before := receivedBytes(t, n)
+	t.start = time.Now()
 	t.inject(fault.Kill, n)
 	t.waitFailover(failoverTimeout, n)
 	data.add(missedKeys)
