@@ -1,0 +1,38 @@
+package node
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+func TestDrain_ErrorNamesALackOfRoom(t *testing.T) {
+	simulate(t, func(t *testing.T, sim *simulation) {
+		nodes := sim.cluster(t, 4)
+		awaitTopology(t, nodes[0], "a balanced cluster", func(topo *topology.Topology) bool {
+			return healthy(topo, 3) && primariesBalanced(topo)
+		})
+		sizes := make(map[int]int64)
+		for i := range nodes[0].Topology().Partitions {
+			sizes[i] = 10
+		}
+		for _, node := range nodes {
+			err := node.Operate(t.Context(), fsm.ReportSpace{
+				Node: node.ID(), Incarnation: node.Topology().Node(node.ID()).Incarnation,
+				CapacityBytes: 140, PartitionBytes: sizes,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if err := nodes[0].Drain(ctx, "node-4", nil); err == nil || !strings.Contains(err.Error(), "no node has room") {
+			t.Errorf("Drain = %v, want a lack of room", err)
+		}
+	})
+}
