@@ -17,8 +17,8 @@ const (
 	progressInterval = time.Second
 	// rateSmoothing is the time constant of the rates, in intervals.
 	rateSmoothing = 4
-	// trendIntervals is the score at which a node is falling behind. An interval in which the backlog grows adds 1,
-	// and any other subtracts 1. The state ends at 0.
+	// trendIntervals is the score at which a node is falling behind. The score rises by 1 per interval while the
+	// backlog grows, and falls by 1 while it shrinks. The state ends at 0.
 	trendIntervals = 8
 	// maxOverruns is the number of wasted snapshots at which a learner is falling behind on any link.
 	maxOverruns = 2
@@ -75,9 +75,12 @@ type copyState struct {
 type movingRate struct {
 	perSecond float64
 	samples   int
+	// lastBytes is the latest sample.
+	lastBytes int64
 }
 
 func (r *movingRate) add(bytes int64, elapsed time.Duration) {
+	r.lastBytes = bytes
 	r.samples = min(r.samples+1, rateSmoothing)
 	r.perSecond += (float64(bytes)/elapsed.Seconds() - r.perSecond) / float64(r.samples)
 }
@@ -88,12 +91,15 @@ type copyTotals struct {
 	receiveRate, writeRate float64
 	// running counts the copies that are not queued. Without one, receiveRate says nothing about the link.
 	running int
+	// lastGain is by how many bytes the backlog shrank in the latest interval.
+	lastGain int64
 }
 
 func (t *copyTotals) add(c *copyState, bytesLeft int64) {
 	t.bytesLeft += bytesLeft
 	t.receiveRate += c.receiveRate.perSecond
 	t.writeRate += c.writeRate.perSecond
+	t.lastGain += c.receiveRate.lastBytes - c.writeRate.lastBytes
 	if !c.queued {
 		t.running++
 	}
@@ -122,6 +128,8 @@ func (t copyTrend) after(totals copyTotals) copyTrend {
 	switch {
 	case totals.bytesLeft == 0:
 		t.score = 0
+	case totals.isLosing() && totals.lastGain > 0:
+		// Either the bytes arrive in bursts, or the average still reflects a slow start.
 	case totals.isLosing():
 		t.score = min(t.score+1, trendIntervals)
 	default:

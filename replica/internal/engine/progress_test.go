@@ -5,6 +5,8 @@ import "testing"
 func TestCopyTrend_HasHysteresis(t *testing.T) {
 	losing := copyTotals{bytesLeft: 1000, receiveRate: 100, writeRate: 200, running: 1}
 	gaining := copyTotals{bytesLeft: 1000, receiveRate: 300, writeRate: 200, running: 1}
+	recovering := losing
+	recovering.lastGain = 10
 	steps := []struct {
 		totals    copyTotals
 		intervals int
@@ -12,6 +14,7 @@ func TestCopyTrend_HasHysteresis(t *testing.T) {
 	}{
 		{copyTotals{bytesLeft: 1000, running: 1}, 100, false},
 		{losing, trendIntervals - 1, false},
+		{recovering, 100, false},
 		{losing, 100, true},
 		{gaining, trendIntervals - 1, true},
 		{gaining, 1, false},
