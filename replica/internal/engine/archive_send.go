@@ -59,6 +59,23 @@ func (d *delivery) isComplete() bool {
 	return d.state == deliverySent && (f.Match >= d.piece.last.Index || f.Round() != d.round || !f.IsStreaming())
 }
 
+// removeCompleteDeliveries frees the window. A slow delivery marks the link as congested for as long as it took.
+// Only acknowledged ones count, so a learner that is stuck cannot delay the promotion of the others.
+func (peer *peer) removeCompleteDeliveries(now timestamp) {
+	for _, d := range peer.deliveries {
+		if elapsed := now - d.started; elapsed > catchUpLatency && d.member.follower.Match >= d.piece.last.Index {
+			peer.congestedUntil = max(peer.congestedUntil, now+elapsed)
+		}
+	}
+	peer.deliveries = slices.DeleteFunc(peer.deliveries, (*delivery).isComplete)
+}
+
+// isCongested reports whether new entries for the node would wait behind pieces of the archive. A learner that joined
+// the in-sync set now would block commits until its eviction.
+func (peer *peer) isCongested(now timestamp) bool {
+	return len(peer.deliveries) > 0 && now < peer.congestedUntil
+}
+
 // scheduleDeliveries queues a follower that needs the archive, and fills the window of its node.
 func (e *Engine) scheduleDeliveries(p *partition, m *member) {
 	peer := m.peer
@@ -71,7 +88,7 @@ func (e *Engine) scheduleDeliveries(p *partition, m *member) {
 }
 
 func (e *Engine) startDeliveries(peer *peer) {
-	peer.deliveries = slices.DeleteFunc(peer.deliveries, (*delivery).isComplete)
+	peer.removeCompleteDeliveries(e.uptime)
 	room := int64(e.config.maxBatchBytes())
 	for _, d := range peer.deliveries {
 		room -= d.piece.bytes
@@ -105,7 +122,7 @@ func (e *Engine) expireDeliveries() {
 				d.end()
 			}
 		}
-		peer.deliveries = slices.DeleteFunc(peer.deliveries, (*delivery).isComplete)
+		peer.removeCompleteDeliveries(e.uptime)
 	}
 }
 

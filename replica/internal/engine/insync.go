@@ -129,7 +129,8 @@ func (e *Engine) promoteIfReady(p *partition, m *member) {
 		return
 	}
 	if !f.Required && (m.caughtUp || m.match == p.lastIndex()) {
-		if !e.isUnhealthy(m.peer) || e.needsReplica(p) {
+		keepsUp := !e.isUnhealthy(m.peer) && !m.peer.isCongested(e.uptime)
+		if keepsUp || e.needsReplica(p) {
 			p.replica.Require(f)
 			m.sample = lagSample{}
 		}

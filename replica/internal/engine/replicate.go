@@ -43,6 +43,7 @@ type peer struct {
 	// deliveries are the pieces of the archive in flight. awaitingArchive are the partitions that need another.
 	deliveries      []*delivery
 	awaitingArchive partitionQueue
+	congestedUntil  timestamp
 	// learners counts the node's learners in the partitions that this node is the primary of.
 	learners int
 	copies   copyTotals
