@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"net"
+	"sync"
 	"time"
 )
 
@@ -39,17 +40,18 @@ func (c *progressConn) Read(b []byte) (int, error) {
 
 // exchangeSnapshot calls write while it waits for the receiver's response. It closes conn.
 func exchangeSnapshot(conn net.Conn, write func() error) error {
-	response := make(chan error, 1)
-	go func() {
-		err := readSnapshotResponse(conn)
+	var reader sync.WaitGroup
+	var responseErr error
+	reader.Go(func() {
+		responseErr = readSnapshotResponse(conn)
 		_ = conn.Close() // An early response ends write.
-		response <- err
-	}()
+	})
 	err := write()
 	if err != nil {
 		_ = conn.Close()
 	}
-	return errors.Join(<-response, err)
+	reader.Wait()
+	return errors.Join(responseErr, err)
 }
 
 // readSnapshotResponse returns nil if the receiver has installed the snapshot or no longer needs it.
