@@ -136,6 +136,8 @@ type apiConfig struct {
 	adjust func(*clusterkit.Options)
 	// declare adds to the declarations of a node.
 	declare func(*clusterkit.ClusterKit)
+	// reconcileBlobs is the Reconcile function of the blobs, or nil.
+	reconcileBlobs func(context.Context, string, []byte) (time.Duration, error)
 }
 
 func nodeNumber(id string) int { return int(id[len(id)-1] - '0') }
@@ -152,6 +154,9 @@ func runAPI(t *testing.T, config apiConfig, test func(l *apiLab)) {
 		}
 		a.declareMethods()
 		_ = Configure(node, config.options) // Start returns the error too.
+		if config.reconcileBlobs != nil {
+			a.blobs.Reconcile(config.reconcileBlobs)
+		}
 		if config.declare != nil {
 			config.declare(node)
 		}

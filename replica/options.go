@@ -93,8 +93,9 @@ type NodeOptions struct {
 	// CacheBytes and RetainBytes default to at most 1/32 of it. The minimum is 16 MiB, but the fixed costs of a busy
 	// node may exceed a budget below 128 MiB. Default: 1 GiB.
 	MemoryBytes int64
-	// RetainBytes is the memory for recent log entries. A prefix watch that falls further behind
-	// must copy the data again. When the entries exceed it, the node trims them to three quarters of it.
+	// RetainBytes is the memory for recent log entries. When the entries exceed it, the node trims them to three
+	// quarters of it. An additional quarter keeps older changes for prefix watches, with an equal share for each
+	// table that needs it. A prefix watch that falls behind both must copy the data again.
 	// The minimum is 1 MiB. Default: 32 MiB.
 	RetainBytes int
 	// CatchUpBytes limits the older log entries that the node keeps on disk while another replica is absent, lags

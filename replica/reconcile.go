@@ -30,6 +30,10 @@ import (
 // A node makes one call at a time per key, and up to 64 per table. Blocked calls delay nothing but the other
 // keys of the table, and those only at that limit. Stop waits up to 5 s for the running calls.
 //
+// At the limit, changed keys get at least three of four calls, so they do not wait for the old keys after a
+// failover. The old keys, and the retries and repetitions, each get at least one of eight. The gauge
+// clusterkit_replica_reconcile_pool_full shows that keys wait, and the node logs a warning at most once a minute.
+//
 // # Fencing
 //
 // The node cancels ctx when it loses the partition or its lease, or when it stops. A write to any table with

@@ -29,8 +29,11 @@ const rotKeys = 100
 
 func rotKey(i int) string { return fmt.Sprintf("{rot}%03d", i) }
 
-func runRot(t *testing.T, test func(l rotLab)) {
-	runAPI(t, apiConfig{options: NodeOptions{RetainBytes: 1 << 20}}, func(running *apiLab) {
+func runRot(t *testing.T, test func(l rotLab)) { runRotWith(t, apiConfig{}, test) }
+
+func runRotWith(t *testing.T, config apiConfig, test func(l rotLab)) {
+	config.options.RetainBytes = 1 << 20
+	runAPI(t, config, func(running *apiLab) {
 		l := rotLab{apiLab: running, values: make(map[string][]byte)}
 		random := rand.NewChaCha8([32]byte{})
 		for i := range rotKeys {

@@ -55,7 +55,8 @@ type Event[V any] struct {
 // The caller may continue after two kinds of errors. [ErrUnavailable] repeats every few seconds while the
 // key's primary is unreachable. A value that cannot be decoded comes as an EventPut without a Value.
 // Any other error is the last one: the cause of ctx, clusterkit.ErrStopped, client.ErrClosed,
-// [ErrTooManyWatches], [ErrIncompatible], client.ErrClusterChanged, or an error about the table or the key.
+// [ErrTooManyWatches], [ErrIncompatible], [ErrDamaged], client.ErrClusterChanged, or an error about the table or
+// the key.
 //
 // The watch runs while the caller ranges over it. Leaving the loop releases everything.
 func (t *Table[V]) Watch(ctx context.Context, key string) iter.Seq2[Event[V], error] {
@@ -90,8 +91,9 @@ func ResumeFrom(cursor Cursor) WatchOption { return WatchOption{from: cursor.raw
 // order, and then delivers EventSynced. Once a key is listed, each committed change to it follows exactly once
 // and in order, even before EventSynced. Changes to keys in different partitions have no order.
 //
-// A slow consumer never delays writers. If it falls behind by more than a partition's share of
-// NodeOptions.RetainBytes, or if the cluster has lost data, it gets EventResync and a new listing.
+// A slow consumer never delays writers. It gets EventResync and a new listing if it falls behind by more changes of
+// this table than NodeOptions.RetainBytes allows, if the primary has restarted or copied the partition and lacks the
+// changes, or if the cluster has lost data. Writes to other tables do not count toward the table's share.
 // It never misses a change silently.
 //
 // The errors are those of [Table.Watch]. An unreachable partition does not delay the changes of the others.

@@ -193,6 +193,7 @@ type partition struct {
 	// archive has the entries before the log, oldest first.
 	archive []*archivePiece
 	trimmed trimmedReceipts
+	history history
 	// applied is the last entry that StorageWritten has reported, so a lookup may see later ones.
 	// Invariant: log().Base().Index <= applied.Index <= applicableIndex().
 	applied appliedState

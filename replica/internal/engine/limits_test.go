@@ -69,8 +69,8 @@ func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	}
 }
 
-// The only partition has all of RetainBytes as its share. The writes go to a table that the watch does not follow.
-func TestPrefixWatch_MayLagByThreeQuartersOfRetainBytes(t *testing.T) {
+// The only partition has all of RetainBytes as its share, and the only table has all of HistoryBytes.
+func TestPrefixWatch_MayLagByTheLogAndTheHistory(t *testing.T) {
 	n := newSampleNode(t)
 	const entryOverhead = 256 // an upper bound
 	valueBytes := n.config.RetainBytes/100 - entryOverhead
@@ -81,12 +81,12 @@ func TestPrefixWatch_MayLagByThreeQuartersOfRetainBytes(t *testing.T) {
 		positions = append(positions, n.partitions[0].applied.Position)
 		n.submit(request)
 
-		for lag, want := range map[int]protocol.Status{75: protocol.StatusOK, 103: protocol.StatusCompacted} {
+		for lag, want := range map[int]protocol.Status{100: protocol.StatusOK, 128: protocol.StatusCompacted} {
 			if lag > len(positions) {
 				continue
 			}
 			poll := n.submit(protocol.Request{
-				Op: protocol.OpChanges, PartitionCount: 1, Range: protocol.Range{Table: "other"},
+				Op: protocol.OpChanges, PartitionCount: 1, Range: protocol.Range{Table: "t"},
 				After: positions[len(positions)-lag], NoWait: true,
 			})
 			if got := poll.Response.Status; got != want {

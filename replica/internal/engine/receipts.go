@@ -84,6 +84,7 @@ func (p *partition) trim(index uint64) {
 		t.after = t.receipts[excess-1].index
 		t.receipts = slices.Clone(t.receipts[excess:])
 	}
+	p.history.extend(p.log().Base(), p.log().Entries(base, index, math.MaxInt))
 	p.replica.Trim(index)
 }
 

@@ -114,6 +114,7 @@ func (e *Engine) SnapshotSent(s *OutgoingSnapshot) {
 	s.member.copy.queued = false
 	s.member.nextSnapshot = e.uptime + snapshotRetryInterval
 	p.replica.Probe(s.member.follower)
+	e.refreshPrefixWatches(p)
 	e.scheduleWork(p)
 }
 
@@ -178,6 +179,7 @@ func (e *Engine) SnapshotInstalled(s *IncomingSnapshot) {
 	p.loggedCommit = s.state.Index
 	p.recoveredCommit = 0
 	p.trimmed = trimmedReceipts{}
+	p.history = history{}
 	p.replica.Restore(s.state.Position)
 	e.clearDamage(s.Span)
 	e.SetDamage(e.damage.unreadable.with(s.Missing...))

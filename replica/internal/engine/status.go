@@ -11,6 +11,8 @@ type Status struct {
 	// RetainedBytes and UnappliedBytes are the sizes of the applied and unapplied entries in memory.
 	// QueuedBytes is the size of the writes that wait for admission or for a key lock.
 	RetainedBytes, UnappliedBytes, QueuedBytes int
+	// HistoryBytes is the size of the older entries that the node keeps for watches.
+	HistoryBytes int
 	// ArchiveBytes is the result of Engine.ArchiveBytes.
 	ArchiveBytes int64
 	// Quarantined lists the other nodes that this node treats as outliers.
@@ -51,6 +53,9 @@ type FollowerStatus struct {
 func (e *Engine) Status() Status {
 	status := Status{RetainedBytes: e.usage.retained, UnappliedBytes: e.usage.unapplied, QueuedBytes: e.queuedBytes}
 	status.ArchiveBytes = e.archive.bytes
+	for _, sizes := range e.historySizes() {
+		status.HistoryBytes += sumOf(sizes)
+	}
 	status.Expirations = make(map[string]int64, len(e.expirations))
 	for table, count := range e.expirations {
 		status.Expirations[table] = *count

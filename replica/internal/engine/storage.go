@@ -242,6 +242,7 @@ func (e *Engine) trimLogs() {
 		available -= p.usage.retained
 	}
 	e.finishArchiveFile()
+	e.limitHistories()
 	e.trimThreshold = max(budget, e.usage.retained+budget/4)
 }
 

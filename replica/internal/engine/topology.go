@@ -142,10 +142,12 @@ func (e *Engine) finishLayoutChange(next layout) {
 			commit := parent.applied.Index
 			e.addPartition(&partition{
 				index: child, replica: replog.New(parent.log().Clone(), commit),
-				trimmed: parent.trimmed.clone(), applied: parent.applied, loggedCommit: commit,
+				trimmed: parent.trimmed.clone(), history: parent.history.clone(),
+				applied: parent.applied, loggedCommit: commit,
 			})
 		}
 	}
+	e.limitHistories()
 	e.layout = next
 	if layoutOf(e.nextTopology) != next {
 		e.continueLayoutChange() // The cluster has split again in the meantime.

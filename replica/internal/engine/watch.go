@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
@@ -28,7 +29,8 @@ import (
 //     within one input. finishKeyWatch repeats its lookup if the key may have changed in the meantime.
 //
 // A failover redirects the parked operations. Revisions and positions are the same on all replicas, so the watcher
-// repeats its request at the new primary. If a log lacks the position, OpChanges fails with StatusCompacted.
+// repeats its request at the new primary. A position before the log continues in the table's history; see
+// history.go. If that lacks a change, OpChanges fails with StatusCompacted.
 
 // maxSkippedEntries is how many entries one OpChanges examines. It bounds the duration of one input.
 const maxSkippedEntries = 1024
@@ -177,6 +179,21 @@ func (e *Engine) endIdleWatch(op *Operation) {
 	}
 }
 
+// refreshPrefixWatches moves the parked prefix watches to the applied position after a snapshot. The receiver may
+// become the primary before their polls time out, and it knows no position before the snapshot.
+func (e *Engine) refreshPrefixWatches(p *partition) {
+	var parked []*Operation
+	for element := p.primary.operations.Front(); element != nil; element = element.Next() {
+		op := element.Value.(*Operation)
+		if op.state == operationParked && op.Request.Op == protocol.OpChanges && op.Request.After != p.applied.Position {
+			parked = append(parked, op)
+		}
+	}
+	for _, op := range parked {
+		e.endIdleWatch(op)
+	}
+}
+
 func (e *Engine) finishKeyWatch(op *Operation, l *Lookup) {
 	p := op.partition
 	if l.keys.records[0].revision != op.Request.Revision || mayHaveExisted(op) {
@@ -223,7 +240,10 @@ func (e *Engine) startChanges(op *Operation) {
 	if op.watch.after == (replog.Position{}) {
 		op.watch.after = op.Request.After
 	}
-	if !p.log().Has(op.watch.after) {
+	if op.watch.after == protocol.RecentPosition() {
+		op.watch.after = p.recentPosition()
+	}
+	if !p.hasChangesAfter(op.Request.Range.Table, op.watch.after) {
 		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
 		return
 	}
@@ -253,14 +273,26 @@ func (e *Engine) startChanges(op *Operation) {
 	e.complete(op)
 }
 
+// recentPosition resolves protocol.RecentPosition on an open primary.
+func (p *partition) recentPosition() replog.Position {
+	start := max(p.replica.Mark(), p.log().Base().Index)
+	entries := p.log().Entries(start, p.applied.Index, math.MaxInt)
+	since := p.primary.clock - protocol.RecentInterval
+	older := sort.Search(len(entries), func(i int) bool { return readEntry(entries[i].Data).clock >= since })
+	if older == 0 {
+		return p.log().At(start)
+	}
+	return entries[older-1].Position
+}
+
 // collectChanges appends the matching changes of whole entries to the response, and advances the watch.
 func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 	p := op.partition
 	span := e.layout.span(p.index) // Entries before a split also have keys of the other child.
 	nameOffset := len(op.Request.Range.Table) + 1
-	through := min(p.applied.Index, op.watch.after.Index+maxSkippedEntries)
+	entries, through := p.entriesAfter(op.Request.Range.Table, op.watch.after.Index)
 	size := 0
-	for _, entry := range p.log().Entries(op.watch.after.Index, through, math.MaxInt) {
+	for _, entry := range entries {
 		first := len(op.Response.Records)
 		r := readEntry(entry.Data)
 		for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
@@ -284,6 +316,7 @@ func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 			return
 		}
 	}
+	op.watch.after = through
 }
 
 // numberSuperseded gives distinct revisions to the changes that one entry makes to the same key.

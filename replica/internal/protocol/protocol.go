@@ -77,7 +77,7 @@ const (
 	// The response has Records in log order, and the Position at which to continue. It has no
 	// records shortly before the timeout, or after skipping many unrelated entries. More means that
 	// Position is not the end of the log. Otherwise Revision is the last revision up to Position.
-	// A position is also valid in both children of a later split.
+	// A position is also valid in both children of a later split. After may also be RecentPosition.
 	OpChanges
 	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
 	// The response has Result and Revision. The engine does not handle it; package service does.
@@ -343,7 +343,7 @@ const (
 	StatusConflict
 	// StatusConditionFailed means that the condition of a mutation does not hold.
 	StatusConditionFailed
-	// StatusCompacted means that the log does not contain Request.After.
+	// StatusCompacted means that the primary does not have all changes that follow Request.After.
 	StatusCompacted
 	// StatusInvalid means that the request is malformed.
 	StatusInvalid

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"container/list"
 	"context"
 	"time"
 
@@ -26,15 +27,18 @@ type keyTask struct {
 	timer    *time.Timer
 	failures int
 	state    taskState
+	// reason and element are the place of a queued task in the fairQueue.
+	reason  callReason
+	element *list.Element
 }
 
-// waitForRoom blocks while the queue is full. It reports false if ctx is done.
-func (r *reconciler) waitForRoom(ctx context.Context) bool {
+// waitForRoom blocks while the queue for a reason is full. It reports false if ctx is done.
+func (r *reconciler) waitForRoom(ctx context.Context, reason callReason) bool {
 	drained, unsubscribe := r.drained.Subscribe()
 	defer unsubscribe()
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		hasRoom := len(r.queue) < MaxQueuedKeys
+		hasRoom := r.queue.lenOf(reason) < MaxQueuedKeys
 		r.mu.Unlock()
 		if hasRoom {
 			return true
@@ -45,7 +49,7 @@ func (r *reconciler) waitForRoom(ctx context.Context) bool {
 }
 
 // enqueue requests a call for the key of each record.
-func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
+func (r *reconciler) enqueue(term *primaryTerm, reason callReason, records []protocol.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range records {
@@ -57,6 +61,8 @@ func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
 			r.tasks[key] = task
 		case task.term.ctx.Err() == nil && task.term.epoch > term.epoch:
 			continue // The records are from a term that is about to end.
+		case task.term == term && reason == reasonListed:
+			continue // The term already handles the key.
 		default:
 			delete(task.term.tasks, task)
 		}
@@ -66,43 +72,67 @@ func (r *reconciler) enqueue(term *primaryTerm, records []protocol.Record) {
 		case taskRunning:
 			task.state = taskOutdated
 		case taskWaiting, taskParked:
-			r.setState(task, taskQueued)
+			r.queueTask(task, reason)
+		case taskQueued:
+			if reason == reasonChanged && task.reason != reasonChanged {
+				r.queueTask(task, reason)
+			}
 		}
 	}
 }
 
-// setState stops the task's timer and changes its state. The caller holds r.mu.
+// requeueParked checks the parked keys of a term again.
+func (r *reconciler) requeueParked(term *primaryTerm) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for task := range term.tasks {
+		if task.state == taskParked {
+			r.queueTask(task, reasonDue)
+		}
+	}
+}
+
+// queueTask moves a task to the end of the queue for a reason. The caller holds r.mu.
+func (r *reconciler) queueTask(task *keyTask, reason callReason) {
+	r.setState(task, taskQueued)
+	r.queue.push(task, reason)
+	wakeup.Signal(r.ready)
+}
+
+// setState stops the task's timer, takes it out of the queue, and changes its state. The caller holds r.mu.
 func (r *reconciler) setState(task *keyTask, state taskState) {
 	if task.timer != nil {
 		task.timer.Stop()
 		task.timer = nil
 	}
-	if task.state == taskParked {
+	switch task.state {
+	case taskParked:
 		r.parked--
+	case taskQueued:
+		r.queue.remove(task)
+		if r.queue.lenOf(task.reason) == MaxQueuedKeys-1 {
+			r.drained.Wake()
+		}
 	}
 	task.state = state
-	switch state {
-	case taskParked:
+	if state == taskParked {
 		r.parked++
-	case taskQueued:
-		r.queue = append(r.queue, task)
-		wakeup.Signal(r.ready)
 	}
 }
 
-// remove forgets a task that is not in the queue. The caller holds r.mu.
+// remove forgets a task. The caller holds r.mu.
 func (r *reconciler) remove(task *keyTask) {
 	r.setState(task, taskWaiting)
 	delete(r.tasks, task.key)
 	delete(task.term.tasks, task)
 }
 
-// dropTasks removes the idle tasks of a term that has ended. next and finish remove the others.
+// dropTasks removes the tasks of a term that has ended. finish removes the running ones.
 func (r *reconciler) dropTasks(term *primaryTerm) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for task := range term.tasks {
-		if task.state == taskWaiting || task.state == taskParked {
+		if task.state != taskRunning && task.state != taskOutdated {
 			r.remove(task)
 		}
 	}
@@ -123,15 +153,10 @@ func (r *reconciler) next(ctx context.Context) (*keyTask, *primaryTerm) {
 func (r *reconciler) dequeue() (*keyTask, *primaryTerm) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for len(r.queue) > 0 {
-		task := r.queue[0]
-		r.queue[0] = nil
-		r.queue = r.queue[1:]
-		if len(r.queue) == MaxQueuedKeys-1 {
-			r.drained.Wake()
-		}
+	for task := r.queue.choose(); task != nil; task = r.queue.choose() {
 		if task.term.ctx.Err() == nil {
-			task.state = taskRunning
+			r.setState(task, taskRunning)
+			r.running++
 			return task, task.term
 		}
 		r.remove(task)
@@ -152,6 +177,7 @@ func (r *reconciler) runTask(task *keyTask, term *primaryTerm) {
 func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (failures int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.running--
 	if task.term.ctx.Err() != nil {
 		r.remove(task)
 		return 0
@@ -163,7 +189,7 @@ func (r *reconciler) finish(task *keyTask, again time.Duration, err error) (fail
 	task.failures = failures
 	switch {
 	case task.state == taskOutdated:
-		r.setState(task, taskQueued)
+		r.queueTask(task, reasonChanged)
 	case err == errParked:
 		r.setState(task, taskParked)
 	case again > 0:
@@ -182,7 +208,7 @@ func (r *reconciler) startTimer(task *keyTask, delay time.Duration) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if task.timer == timer {
-			r.setState(task, taskQueued)
+			r.queueTask(task, reasonDue)
 		}
 	})
 	task.timer = timer

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/router"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -22,7 +20,7 @@ import (
 const (
 	// MaxCalls limits the concurrent calls of one table's function on one node.
 	MaxCalls = 64
-	// MaxQueuedKeys is the length of the queue at which a reconciler stops reading further keys.
+	// MaxQueuedKeys is the number of queued changes, or of listed keys, at which a reconciler stops reading more.
 	MaxQueuedKeys = 64 << 10
 	// The pause after a failure grows from minRetryDelay to maxRetryDelay.
 	minRetryDelay = 100 * time.Millisecond
@@ -50,9 +48,9 @@ type reconciler struct {
 
 	mu sync.Mutex
 	// tasks has the keys that are queued, running, waiting for a timer, or parked.
-	tasks  map[string]*keyTask
-	queue  []*keyTask
-	parked int
+	tasks           map[string]*keyTask
+	queue           fairQueue
+	running, parked int
 }
 
 // primaryTerm is an uninterrupted period in which this node is the primary of a partition and has its lease.
@@ -73,6 +71,7 @@ func (r *reconciler) run(ctx context.Context) error {
 	defer r.journal.close()
 	r.runner.router.Tasks().Go(func() { r.followTopology(ctx) })
 	r.runner.router.Tasks().Go(func() { r.reportSuspects(ctx) })
+	r.runner.router.Tasks().Go(func() { r.monitorPool(ctx) })
 
 	// The calls are not tasks of the router, because a function that ignores its context would block Stop.
 	var calls sync.WaitGroup
@@ -153,34 +152,6 @@ func (r *reconciler) lead(ctx context.Context, p *topology.Partition, target rou
 		cancel(tableerr.ErrFenced)
 		followers.Wait()
 		r.dropTasks(term)
-	}
-}
-
-// follow queues all keys that a table has in the term's partition, and then those that change.
-func (r *reconciler) follow(term *primaryTerm, table string) {
-	scan := protocol.Request{Op: protocol.OpScan, Range: protocol.Range{Table: table, KeysOnly: true}}
-	request := scan
-	// position is that of the first page of the scan, and then that of the last change.
-	var position replog.Position
-	for r.waitForRoom(term.ctx) {
-		response, err := r.send(term, &request)
-		if errors.Is(err, tableerr.ErrCompacted) {
-			request = scan
-			continue
-		}
-		if err != nil {
-			wakeup.Sleep(term.ctx, minRetryDelay)
-			continue
-		}
-		r.enqueue(term, response.Records)
-		if request.Range.Start == "" {
-			position = response.Position
-		}
-		if request.Op == protocol.OpScan && response.More {
-			request.Range.Start = response.NextStart()
-			continue
-		}
-		request = protocol.Request{Op: protocol.OpChanges, Range: scan.Range, After: position}
 	}
 }
 

@@ -1,8 +1,9 @@
 // Package reconcile calls an application's function for each key of a table, on the key's primary.
 //
 // The function must see the latest value of each key at least once, but no node stores which calls are due.
-// A primary derives that instead. In each primary term it scans the partition's keys into a queue, and then follows
-// the partition's log from the position of the first page. If the log has dropped that position, it scans again.
+// A primary derives that instead. In each primary term it follows the partition's log, and concurrently lists the
+// older keys. If it falls too far behind the log, it scans for the keys with newer revisions. Changed keys get most
+// of the calls while the listing lasts; see fairQueue.
 // For each queued key, a goroutine reads the committed value and calls the function.
 //
 // A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
@@ -70,21 +71,4 @@ func (runner *Runner) Run(ctx context.Context, stop func()) error {
 	}
 	running.Wait()
 	return errors.Join(errs...)
-}
-
-// Backlog counts the keys of one table on one node.
-type Backlog struct {
-	// Keys are queued, running, waiting for a timer, or parked. Parked is a part of them.
-	Keys, Parked int
-}
-
-// Backlogs returns the backlog of each reconciled table. It may be called concurrently.
-func (runner *Runner) Backlogs() map[string]Backlog {
-	backlogs := make(map[string]Backlog, len(runner.reconcilers))
-	for _, r := range runner.reconcilers {
-		r.mu.Lock()
-		backlogs[r.table] = Backlog{Keys: len(r.tasks), Parked: r.parked}
-		r.mu.Unlock()
-	}
-	return backlogs
 }

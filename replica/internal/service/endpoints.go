@@ -65,6 +65,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	stats.CollectScrub(out, s.scrubber.Stats())
 	for table, backlog := range s.Backlogs() {
 		stats.CollectParkedKeys(out, table, backlog.Parked)
+		stats.CollectReconcilePool(out, table, backlog.Running, backlog.Queued, backlog.PoolFull())
 	}
 }
 

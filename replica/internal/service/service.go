@@ -178,7 +178,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		Options: nodeOptions,
 		Storage: storage.Config{
 			CacheBytes: options.CacheBytes, MemoryBytes: options.MemoryBytes, ReserveBytes: options.ReserveBytes,
-			CallerHeapBytes: int64(options.RetainBytes),
+			CallerHeapBytes: int64(options.RetainBytes) + int64(engine.HistoryBytes(options.RetainBytes)),
 		},
 		LogBytes:      options.LogBytes,
 		RetainBytes:   options.RetainBytes,

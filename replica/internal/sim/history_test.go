@@ -457,6 +457,7 @@ func (s *simulation) checkMemory(p *process) {
 	p.recoveredBytes = min(p.recoveredBytes, status.UnappliedBytes)
 	if status.UnappliedBytes > max(s.segmentBytes/2, p.recoveredBytes)+2*largest ||
 		status.RetainedBytes > 2*s.retainBytes+largest ||
+		status.HistoryBytes > s.retainBytes/4 ||
 		status.QueuedBytes > s.queueBytes+len(status.Partitions)*largest {
 		s.failf("%s exceeds its memory limits: %+v", p.id, status)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 )
 
 // maxTTL is the longest TTL in the random workloads.
@@ -257,7 +258,12 @@ func (c *client) watchPrefix(key int) {
 		prefixes := []string{c.keys[key].Name, other[:len(other)-1]}
 		request.Filter = protocol.NewPrefixFilter(slices.Values(prefixes), len(prefixes))
 	}
+	var cursors []replog.Position
 	for !c.stopping {
+		cursors = append(cursors, request.After)
+		if c.chance(0.1) {
+			request.After = pick(c.simulation, cursors...) // An old cursor reads the history of the table.
+		}
 		request.NoWait = c.chance(0.1)
 		response := c.read(key, request)
 		if response.Status == protocol.StatusCompacted {

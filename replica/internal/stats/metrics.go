@@ -76,6 +76,22 @@ func CollectParkedKeys(out chan<- prometheus.Metric, table string, parked int) {
 		"function crashes the process.", float64(parked), "table", table)
 }
 
+// CollectReconcilePool sends the number of running Reconcile calls of a table, the number of keys that wait for
+// a call, and whether they wait because of the limit on calls.
+func CollectReconcilePool(out chan<- prometheus.Metric, table string, running, queued int, isFull bool) {
+	full := 0.0
+	if isFull {
+		full = 1
+	}
+	w := metricWriter(out)
+	w.gauge("replica_reconcile_running_calls", "Reconcile calls that run on this node.",
+		float64(running), "table", table)
+	w.gauge("replica_reconcile_queued_keys", "Keys that this node has queued for a Reconcile call.",
+		float64(queued), "table", table)
+	w.gauge("replica_reconcile_pool_full", "1 if keys wait because of the limit on concurrent Reconcile calls.",
+		full, "table", table)
+}
+
 // collectOperation writes nothing for an operation without requests. Most tables use only a few operations.
 func collectOperation(out metricWriter, table string, op operation, counters *operationCounters) {
 	requests := counters.latency.counts().total()

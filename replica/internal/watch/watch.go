@@ -13,8 +13,8 @@
 // The watch can therefore discard its followers and restart them without repeating or skipping a change.
 //
 // Polls report only committed entries, which have the same positions on all replicas and in both children of a
-// split. After a failover or a split, the watch continues at its position. If the primary's log lacks that
-// position, the watch delivers Resync and lists the keys again.
+// split. After a failover or a split, the watch continues at its position. If the primary lacks a later
+// change of the table, the watch delivers Resync and lists the keys again.
 package watch
 
 import (

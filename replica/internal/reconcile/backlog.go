@@ -1,0 +1,60 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+)
+
+const (
+	// A reconciler warns when fullPoolChecks checks in a row have found its pool full.
+	poolCheckInterval = time.Second
+	fullPoolChecks    = 3
+	// poolWarningInterval is the minimum time between two such warnings.
+	poolWarningInterval = time.Minute
+)
+
+// Backlog counts the keys of one table on one node.
+type Backlog struct {
+	// Keys are queued, running, waiting for a timer, or parked. The other counts are parts of them.
+	Keys, Queued, Running, Parked int
+}
+
+// PoolFull reports whether keys wait because of MaxCalls.
+func (b Backlog) PoolFull() bool { return b.Running+b.Queued > MaxCalls }
+
+// Backlogs returns the backlog of each reconciled table. It may be called concurrently.
+func (runner *Runner) Backlogs() map[string]Backlog {
+	backlogs := make(map[string]Backlog, len(runner.reconcilers))
+	for _, r := range runner.reconcilers {
+		backlogs[r.table] = r.backlog()
+	}
+	return backlogs
+}
+
+func (r *reconciler) backlog() Backlog {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Backlog{Keys: len(r.tasks), Queued: r.queue.len(), Running: r.running, Parked: r.parked}
+}
+
+// monitorPool warns of a full pool until ctx is done.
+func (r *reconciler) monitorPool(ctx context.Context) {
+	fullChecks := 0
+	var nextWarning time.Time
+	for wakeup.Sleep(ctx, poolCheckInterval) {
+		backlog := r.backlog()
+		// The keys of a suspended reconciler wait for a replica, and not for the function.
+		if !backlog.PoolFull() || r.suspended.Load() {
+			fullChecks = 0
+			continue
+		}
+		fullChecks++
+		if fullChecks >= fullPoolChecks && !time.Now().Before(nextWarning) {
+			nextWarning = time.Now().Add(poolWarningInterval)
+			r.logger.Warn("the Reconcile pool is full; shorten the calls, return a delay instead of waiting, or add nodes",
+				"running", backlog.Running, "queued", backlog.Queued)
+		}
+	}
+}
