@@ -176,7 +176,8 @@ func TestReconcile_ReportsAFullPool(t *testing.T) {
 		wantGauges := func(running, queued, full int) {
 			l.T.Helper()
 			metrics := getFromNode(l.T, l.Running()[1].Kit, "/metrics")
-			for name, value := range map[string]int{"running_calls": running, "queued_keys": queued, "pool_full": full} {
+			gauges := map[string]int{"running_calls": running, "queued_keys": queued, "pool_full": full}
+			for name, value := range gauges {
 				line := fmt.Sprintf("clusterkit_replica_reconcile_%s{table=\"jobs\"} %d\n", name, value)
 				if !strings.Contains(metrics, line) {
 					l.T.Errorf("the metrics lack %q", line)

@@ -185,7 +185,8 @@ func (e *Engine) refreshPrefixWatches(p *partition) {
 	var parked []*Operation
 	for element := p.primary.operations.Front(); element != nil; element = element.Next() {
 		op := element.Value.(*Operation)
-		if op.state == operationParked && op.Request.Op == protocol.OpChanges && op.Request.After != p.applied.Position {
+		isPrefixWatch := op.Request.Op == protocol.OpChanges
+		if isPrefixWatch && op.state == operationParked && op.Request.After != p.applied.Position {
 			parked = append(parked, op)
 		}
 	}

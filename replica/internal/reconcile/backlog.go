@@ -53,7 +53,8 @@ func (r *reconciler) monitorPool(ctx context.Context) {
 		fullChecks++
 		if fullChecks >= fullPoolChecks && !time.Now().Before(nextWarning) {
 			nextWarning = time.Now().Add(poolWarningInterval)
-			r.logger.Warn("the Reconcile pool is full; shorten the calls, return a delay instead of waiting, or add nodes",
+			r.logger.Warn(
+				"the Reconcile pool is full; shorten the calls, return a delay instead of waiting, or add nodes",
 				"running", backlog.Running, "queued", backlog.Queued)
 		}
 	}
