@@ -70,10 +70,10 @@ func NearlyFullDisk(mebibytes, freePercent int) Fault {
 			return nil, errors.Join(err, unmount())
 		}
 		heal := func(ctx context.Context) error {
-			if err := errors.Join(t.Stop(), os.Remove(filler), copyDirectory(t.DataPath(), spare), unmount()); err != nil {
-				return err
+			if err := errors.Join(t.Stop(), os.Remove(filler), copyDirectory(t.DataPath(), spare)); err != nil {
+				return errors.Join(err, unmount())
 			}
-			if err := errors.Join(os.Remove(DiskImage(t.Node)), os.Remove(t.DataPath())); err != nil {
+			if err := errors.Join(unmount(), os.Remove(DiskImage(t.Node)), os.Remove(t.DataPath())); err != nil {
 				return err
 			}
 			if err := os.Rename(spare, t.DataPath()); err != nil {

@@ -58,7 +58,9 @@ func (b *bulk) value(i int) string {
 
 func (b *bulk) forEach(action string, count int, f func(ctx context.Context, i int) error) error {
 	const workers = 2 // leaves processor time for the leases of five nodes
-	err := b.t.within(repairTimeout, func(ctx context.Context) error { return workload.ForEach(ctx, workers, count, f) })
+	err := b.t.within(repairTimeout, func(ctx context.Context) error {
+		return workload.ForEach(ctx, workers, count, f)
+	})
 	if err != nil {
 		return fmt.Errorf("%s %d large values: %w", action, count, err)
 	}
@@ -86,7 +88,9 @@ func (b *bulk) requireReadable() {
 }
 
 func (b *bulk) remove() {
-	err := b.forEach("delete", b.keys, func(ctx context.Context, i int) error { return b.client.Delete(ctx, bulkKey(i)) })
+	err := b.forEach("delete", b.keys, func(ctx context.Context, i int) error {
+		return b.client.Delete(ctx, bulkKey(i))
+	})
 	b.t.check("scenario", errors.Join(err, b.client.Close()))
 }
 
@@ -271,7 +275,8 @@ func exceedWatermark(t *trial) {
 func waitForReplicas(t *trial, n *cluster.Node, what string, accept func(count int) bool) {
 	t.must(t.within(repairTimeout+t.backoff, func(ctx context.Context) error {
 		return t.Wait(ctx, n.ID+" to have "+what, func(v cluster.Views) bool {
-			return v.Healthy() && v.NoMoves() && v.All(func(doc *api.Document) bool { return accept(countReplicas(doc, n)) })
+			accepted := v.All(func(doc *api.Document) bool { return accept(countReplicas(doc, n)) })
+			return accepted && v.Healthy() && v.NoMoves()
 		})
 	}))
 }
