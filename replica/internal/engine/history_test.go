@@ -78,6 +78,36 @@ func TestChanges_AfterRecentPositionOmitOlderOnes(t *testing.T) {
 	}
 }
 
+func TestPrefixWatch_StartsOverAfterAnAcceptedLoss(t *testing.T) {
+	n := newSampleNode(t)
+	setDiscarding := func(discarding bool) {
+		next := singleTopology("a")
+		next.Version = n.topology.Version + 1
+		next.Partitions[0].Epoch = 2
+		next.Partitions[0].DiscardEpoch = 2
+		next.Partitions[0].Replicas[0].Discarding = discarding
+		n.must(n.SetTopology(next))
+		n.must(n.settle())
+	}
+	keys := protocol.Range{Table: "t"}
+	expect := func(name string, after replog.Position, want protocol.Status) {
+		t.Helper()
+		request := protocol.Request{Op: protocol.OpChanges, PartitionCount: 1, Range: keys, After: after, NoWait: true}
+		if op := n.submit(request); n.completions[op] != 1 || op.Response.Status != want {
+			t.Errorf("%s got %+v, want status %v", name, op.Response, want)
+		}
+	}
+	scan := protocol.Request{Op: protocol.OpScan, PartitionCount: 1, Range: keys}
+	before := n.submit(scan).Response.Position
+
+	setDiscarding(true)
+	expect("an old watch during the discard", before, protocol.StatusOverloaded)
+	expect("a new Reconcile term", protocol.RecentPosition(), protocol.StatusOK)
+	setDiscarding(false)
+	expect("an old watch after the discard", before, protocol.StatusCompacted)
+	expect("a new watch", n.submit(scan).Response.Position, protocol.StatusOK)
+}
+
 // BenchmarkHistory measures what the history adds to each write on each replica.
 func BenchmarkHistory(b *testing.B) {
 	const entriesPerTrim = 40_000

@@ -244,6 +244,10 @@ func (e *Engine) startChanges(op *Operation) {
 	if op.watch.after == protocol.RecentPosition() {
 		op.watch.after = p.recentPosition()
 	}
+	if e.precedesDiscard(p, op.watch.after) {
+		e.failWatchOfLostKeys(op)
+		return
+	}
 	if !p.hasChangesAfter(op.Request.Range.Table, op.watch.after) {
 		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
 		return
@@ -272,6 +276,16 @@ func (e *Engine) startChanges(op *Operation) {
 	response.Position = op.watch.after
 	response.Revision = p.applied.revision
 	e.complete(op)
+}
+
+// failWatchOfLostKeys makes a watch list its keys again after an accepted loss, which deletes keys without an entry.
+// The watch retries until the discard is complete, because an earlier listing would fail on the damage.
+func (e *Engine) failWatchOfLostKeys(op *Operation) {
+	if e.isDiscarding(op.partition) {
+		e.fail(op, protocol.StatusOverloaded, "the partition is discarding its lost keys")
+		return
+	}
+	e.fail(op, protocol.StatusCompacted, "the partition has discarded lost keys since the position of the watch")
 }
 
 // recentPosition resolves protocol.RecentPosition on an open primary.
