@@ -81,13 +81,13 @@ func TestCatchUp_SurvivesTruncatedFiles(t *testing.T) {
 	})
 }
 
-// keepWriting writes 64 KiB per interval to a key. The function stop returns the total.
-func (l *apiLab) keepWriting(key string, interval time.Duration) (stop func() int) {
+// keepWriting writes a value of the given size per interval to a key. The function stop returns the total.
+func (l *apiLab) keepWriting(key string, bytes int, interval time.Duration) (stop func() int) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	var writer sync.WaitGroup
 	var written atomic.Int64
 	writer.Go(func() {
-		value := make([]byte, 64<<10)
+		value := make([]byte, bytes)
 		for ticks := time.Tick(interval); ctx.Err() == nil; <-ticks {
 			if l.on(1).blobs.Set(ctx, key, value) == nil {
 				written.Add(int64(len(value)))
@@ -108,7 +108,7 @@ func TestCopy_FinishesIfTheLinkIsFasterThanTheWrites(t *testing.T) {
 		l.Stop(3)
 		l.Net.SetRate(lab.IP(3), 4<<20)
 		before := l.Net.SentTo(lab.IP(3))
-		stop := l.keepWriting(key, 30*time.Millisecond)
+		stop := l.keepWriting(key, 64<<10, 30*time.Millisecond)
 		defer stop()
 		l.Start(3)
 		l.Await(time.Minute, "there is an estimate", func() bool {
@@ -133,7 +133,7 @@ func TestCopy_ReportsThatItFallsBehind(t *testing.T) {
 		key := l.keyOn(1)
 		l.Net.SetRate(lab.IP(3), 2<<20)
 		l.Stop(3)
-		stop := l.keepWriting(key, 20*time.Millisecond)
+		stop := l.keepWriting(key, 64<<10, 20*time.Millisecond)
 		defer stop()
 		l.writeBlobs(l.on(1), 40, 40)
 		l.Start(3)

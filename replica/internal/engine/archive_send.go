@@ -163,6 +163,7 @@ func (e *Engine) appendArchivedMessage(b []byte, peer *peer) []byte {
 		if message, ok := p.replica.NextArchivedAppend(m.follower, entries); ok {
 			d.state = deliverySent
 			d.round = message.Round
+			peer.sentCopyLast = peer.sentCopyLast || !m.follower.InSync
 			e.scheduleAppend(p, m)
 			return message.AppendTo(appendMessageHeader(b, p, messageAppend))
 		}

@@ -44,6 +44,8 @@ type peer struct {
 	deliveries      []*delivery
 	awaitingArchive partitionQueue
 	congestedUntil  timestamp
+	// sentCopyLast means that the last packet had entries for a learner.
+	sentCopyLast bool
 	// learners counts the node's learners in the partitions that this node is the primary of.
 	learners int
 	copies   copyTotals
@@ -198,6 +200,7 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	if peer == nil {
 		return b
 	}
+	peer.sentCopyLast = false
 	start := len(b)
 	b = append(b, FormatVersion)
 	b = peer.appendRepairMessage(b)
@@ -223,6 +226,12 @@ func (e *Engine) AppendMessages(node string, b []byte) []byte {
 	return b
 }
 
+// SentCopy reports whether the last packet for a node has entries for a learner. The driver should pace such a packet.
+func (e *Engine) SentCopy(node string) bool {
+	peer := e.peers[node]
+	return peer != nil && peer.sentCopyLast
+}
+
 func appendMessageHeader(b []byte, p *partition, kind byte) []byte {
 	return append(wire.AppendInt(b, p.index), kind)
 }
@@ -236,6 +245,9 @@ func (e *Engine) appendPrimaryMessage(b []byte, p *partition, peer *peer) []byte
 	message, ok := p.replica.NextAppend(m.follower, through, window, min(window, e.config.quantumBytes()))
 	if !ok {
 		return b
+	}
+	if !m.follower.InSync && len(message.Entries) > 0 {
+		peer.sentCopyLast = true
 	}
 	if p.replica.HasEntriesFor(m.follower, through, window) {
 		peer.pending.push(p.index)

@@ -75,6 +75,8 @@ const (
 	kindFragment       // an earlier part of a request or a response
 	kindCancel
 	kindMessage
+	kindSegment // a part of a paced message, which the next kindMessage completes
+	kindSegmentAck
 )
 
 type header struct {
@@ -106,6 +108,8 @@ type connection struct {
 	handle func(h header, payload []byte) error
 	// beforeRead, if set, runs whenever the reader needs more data.
 	beforeRead func()
+	// onClose, if set, runs once when the connection ends.
+	onClose func()
 	// isServer enables the defenses against clients. A server fails with ErrPeerStalled, while the other roles must
 	// tolerate backpressure. It also keeps no buffer between calls except the read buffer.
 	isServer bool
@@ -127,6 +131,9 @@ func (c *connection) fail(err error) {
 		c.err = err
 		close(c.done)
 		_ = c.conn.Close()
+		if c.onClose != nil {
+			c.onClose()
+		}
 	})
 }
 

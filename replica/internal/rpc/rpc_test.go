@@ -418,7 +418,7 @@ var roles = []func(context.Context, net.Conn) error{
 	func(ctx context.Context, conn net.Conn) error { return NewClient(conn).Run(ctx) },
 	func(ctx context.Context, conn net.Conn) error { return Serve(ctx, conn, Handler{Handle: echo}) },
 	func(ctx context.Context, conn net.Conn) error {
-		return Send(ctx, conn, nil, func([]byte) []byte { return nil })
+		return Send(ctx, conn, new(Pacer), nil, repeat(nil, false))
 	},
 	func(ctx context.Context, conn net.Conn) error {
 		return Receive(ctx, conn, func([]byte) error { return nil })
@@ -479,7 +479,7 @@ func TestHeartbeats_TolerateSlowLink(t *testing.T) {
 		expect(t, <-p.startCall(t.Context(), t, 0, large), nil)
 
 		a, b := pipe(4 << 10)
-		start(t, func() error { return Send(t.Context(), a, nil, func([]byte) []byte { return large }) })
+		start(t, func() error { return Send(t.Context(), a, new(Pacer), nil, repeat(large, false)) })
 		received := errors.New("received")
 		expect(t, Receive(t.Context(), b, func([]byte) error { return received }), received)
 	})
@@ -494,11 +494,11 @@ func TestSend_PullsOnlyWhatTheReceiverTakes(t *testing.T) {
 		var available, pulled, received atomic.Int64
 		wake := make(chan struct{}, 1)
 		sender := start(t, func() error {
-			return Send(t.Context(), a, wake, func(buf []byte) []byte {
+			return Send(t.Context(), a, new(Pacer), wake, func(buf []byte) ([]byte, bool) {
 				if pulled.Load() == available.Load() {
-					return buf
+					return buf, false
 				}
-				return append(buf, message(pulled.Add(1))...)
+				return append(buf, message(pulled.Add(1))...), false
 			})
 		})
 		resume := make(chan struct{})
@@ -532,7 +532,7 @@ func TestSend_RejectsHugeMessage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a, b := pipe(0)
 		start(t, func() error { return Receive(t.Context(), b, func([]byte) error { return nil }) })
-		expect(t, Send(t.Context(), a, nil, func([]byte) []byte { return make([]byte, MaxPayload+1) }), ErrTooLarge)
+		expect(t, Send(t.Context(), a, new(Pacer), nil, repeat(make([]byte, MaxPayload+1), false)), ErrTooLarge)
 	})
 }
 
@@ -547,7 +547,7 @@ func (recording) Write(buf []byte) (int, error)  { return len(buf), nil }
 func (recording) Close() error                   { return nil }
 
 func FuzzConnection(f *testing.F) {
-	for k := kindHeartbeat; k <= kindMessage; k++ {
+	for k := kindHeartbeat; k <= kindSegmentAck; k++ {
 		f.Add(slices.Concat(frame(k, 1, []byte("payload")), frame(kindCancel, 1, nil)))
 		f.Add(header{kind: k}.append(nil, MaxPayload))
 	}

@@ -23,9 +23,11 @@ const (
 // link is one direction of the replication traffic between this node and another one.
 type link struct {
 	close context.CancelFunc
-	// incarnation and wake are set only for an outgoing link.
+	// incarnation, wake and pacer are set only for an outgoing link.
 	incarnation uint64
 	wake        chan struct{}
+	// pacer limits the snapshots and the entries for learners.
+	pacer rpc.Pacer
 }
 
 // wakeLink makes the link to a node send the engine's messages. The caller holds the mutex.
@@ -43,6 +45,16 @@ func (s *Server) wakeLink(node string) {
 	l = &link{close: cancel, incarnation: s.topology.Node(node).Incarnation, wake: make(chan struct{}, 1)}
 	s.outgoing[node] = l
 	s.spawn(func() { s.runLink(ctx, node, l) })
+}
+
+// pacerFor returns the pacer of the link to a node, or a new one if there is no link.
+func (s *Server) pacerFor(node string) *rpc.Pacer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.outgoing[node]; l != nil {
+		return &l.pacer
+	}
+	return new(rpc.Pacer)
 }
 
 // discardMessages drops the messages for a node that is down. The next connection calls PeerReset.
@@ -66,17 +78,18 @@ func (s *Server) closeStaleLinks() {
 
 // runLink sends packets to a node, and reconnects until ctx is done.
 func (s *Server) runLink(ctx context.Context, node string, l *link) {
-	nextPacket := func(buffer []byte) []byte {
+	nextPacket := func(buffer []byte) (packet []byte, bulk bool) {
 		s.mu.Lock()
 		if ctx.Err() == nil {
 			buffer = s.engine.AppendMessages(node, buffer)
+			bulk = s.engine.SentCopy(node)
 		}
 		if s.engine.HasCatchUpTasks() {
 			s.unlock() // The disk reads the next piece while the link sends this one.
 		} else {
 			s.mu.Unlock()
 		}
-		return buffer
+		return buffer, bulk
 	}
 	for failures := 1; ; failures++ {
 		conn, err := s.config.Host.DialStream(ctx, node, replicationProtocol)
@@ -84,7 +97,7 @@ func (s *Server) runLink(ctx context.Context, node string, l *link) {
 			connected := time.Now()
 			s.Inspect(func(e *engine.Engine) { e.PeerReset(node) })
 			wakeup.Signal(l.wake)
-			err = rpc.Send(ctx, conn, l.wake, nextPacket)
+			err = rpc.Send(ctx, conn, &l.pacer, l.wake, nextPacket)
 			if time.Since(connected) > maxRedialDelay {
 				failures = 1
 			}

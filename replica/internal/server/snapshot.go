@@ -23,7 +23,7 @@ import (
 // A snapshot has its own stream, so that it does not delay replication. The stream consists of chunks,
 // each preceded by its length in four big-endian bytes: an engine.SnapshotHeader, chunks of length-prefixed
 // keys and values, and an empty chunk. The receiver then responds with one chunk. That is empty if it has
-// installed the snapshot, and otherwise holds the reason. Any number of progressChunk may precede the response.
+// installed the snapshot, and otherwise holds the reason. The sender's bytes travel in segments; see ackChunk.
 const (
 	snapshotChunkBytes    = 256 << 10
 	maxSnapshotChunkBytes = 4 << 20
@@ -93,7 +93,9 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	return exchangeSnapshot(conn, func() error { return s.writeSnapshot(conn, snapshot) })
+	return exchangeSnapshot(conn, s.pacerFor(snapshot.Node), func(paced net.Conn) error {
+		return s.writeSnapshot(paced, snapshot)
+	})
 }
 
 func (s *Server) writeSnapshot(conn net.Conn, snapshot *engine.OutgoingSnapshot) error {
@@ -145,7 +147,7 @@ type pendingInstall struct {
 func (s *Server) receiveSnapshot(stream tablehost.Stream) {
 	defer stream.Close()
 	defer context.AfterFunc(s.ctx, func() { _ = stream.Close() })()
-	err := s.storeSnapshot(newProgressConn(stream))
+	err := s.storeSnapshot(&ackingConn{Conn: stream})
 	var reason []byte
 	if err != nil {
 		reason = []byte(err.Error())

@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// copySources are the ways in which node 3 gets the writes that it has missed.
+var copySources = map[string]apiConfig{
+	"snapshot": {options: NodeOptions{RetainBytes: 1 << 20, CatchUpBytes: -1}},
+	"archive":  {options: NodeOptions{RetainBytes: 1 << 20}},
+	"memory":   {},
+}
+
+// awaitCopy starts node 3, and returns the time until its replicas meet a condition. The node must stay up.
+func (l *apiLab) awaitCopy(limit time.Duration, condition func([]*topology.Partition) bool) time.Duration {
+	l.T.Helper()
+	l.Start(3)
+	l.Await(time.Minute, "node 3 is up", func() bool { return l.kit(1).Snapshot().Active("node-3") })
+	started := time.Now()
+	l.Await(limit, "the copy reaches the expected state", func() bool {
+		current := l.kit(1).Snapshot()
+		if !current.Active("node-3") {
+			l.T.Fatalf("node 3 is down after %v", time.Since(started))
+		}
+		return condition(current.Partitions)
+	})
+	return time.Since(started)
+}
+
+func isCopyComplete(partitions []*topology.Partition) bool {
+	return !slices.ContainsFunc(partitions, func(p *topology.Partition) bool {
+		return p.Replica("node-3").State != topology.ReplicaInSync
+	})
+}
+
+func isCopyFallingBehind(partitions []*topology.Partition) bool {
+	return slices.ContainsFunc(partitions, func(p *topology.Partition) bool { return p.Replica("node-3").FallingBehind })
+}
+
+func TestCopy_AdaptsToTheLink(t *testing.T) {
+	const blobs = 24
+	links := []struct {
+		bytesPerSecond int
+		delay, limit   time.Duration
+	}{
+		{50e3, time.Millisecond, 160 * time.Second},
+		{200e3, time.Millisecond, 40 * time.Second},
+		{100e6, 200 * time.Microsecond, 300 * time.Millisecond},
+		{100e6, 50 * time.Millisecond, 2 * time.Second},
+	}
+	for source, config := range copySources {
+		for _, link := range links {
+			t.Run(fmt.Sprintf("%s,%dKBps,%v", source, link.bytesPerSecond/1000, link.delay), func(t *testing.T) {
+				runAPI(t, config, func(l *apiLab) {
+					l.Stop(3)
+					check := l.writeBlobs(l.on(1), blobs, blobs)
+					l.Net.SetRate(lab.IP(3), link.bytesPerSecond)
+					l.Net.SetDelay(link.delay, 0)
+					l.T.Logf("the copy took %v", l.awaitCopy(link.limit, isCopyComplete))
+					l.Net.Heal()
+					check(l.on(3))
+				})
+			})
+		}
+	}
+}
+
+func TestCopy_FinishesOrReportsOnSlowLink(t *testing.T) {
+	tests := map[string]struct {
+		writeInterval time.Duration
+		want          func([]*topology.Partition) bool
+	}{
+		"slower writes": {80 * time.Millisecond, isCopyComplete},
+		"faster writes": {25 * time.Millisecond, isCopyFallingBehind},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			runAPI(t, apiConfig{volatile: true, options: NodeOptions{RetainBytes: 1 << 20}}, func(l *apiLab) {
+				l.writeBlobs(l.on(1), 24, 24)
+				key := l.keyOn(1)
+				l.Stop(3)
+				l.Net.SetRate(lab.IP(3), 200e3)
+				defer l.keepWriting(key, 8<<10, test.writeInterval)()
+				l.T.Logf("the result took %v", l.awaitCopy(2*time.Minute, test.want))
+				l.Net.Heal()
+			})
+		})
+	}
+}
