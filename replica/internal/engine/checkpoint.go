@@ -112,7 +112,7 @@ func (r checkpointReader) Get(key []byte) ([]byte, bool, error) {
 // markReplaying records which recovered replicas may have keys from beyond their applied position.
 func (e *Engine) markReplaying() {
 	for _, p := range e.partitions {
-		if p != nil && e.damage.unreadable.covers(keySpan(e.layout.stateKey(p.index))) {
+		if p != nil && e.damage.unreadable.covers(kv.KeySpan(e.layout.stateKey(p.index))) {
 			p.applied.replayUntil = p.log().Last()
 		}
 	}

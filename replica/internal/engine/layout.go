@@ -87,7 +87,7 @@ func (l layout) gaps() []kv.Span {
 		gaps = append(gaps, kv.Span{Start: start, End: appendKeyPrefix(nil, first, 0)})
 		start = appendKeyPrefix(nil, first+width-1, kindEnd)
 	}
-	return append(gaps, kv.Span{Start: start, End: keySpan(layoutKey).End})
+	return append(gaps, kv.Span{Start: start, End: kv.KeySpan(layoutKey).End})
 }
 
 // stateKey returns the key of a partition's appliedState. It is inside the partition's span, so a

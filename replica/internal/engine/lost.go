@@ -47,7 +47,7 @@ func (e *Engine) prepareSnapshot(p *partition) bool {
 	if !e.hasLostSpans(p) || (p.primary != nil && e.hasIntactPeer(p)) || e.isDiverged(p) {
 		return false
 	}
-	if state := keySpan(e.layout.stateKey(p.index)); e.damage.unreadable.covers(state) {
+	if state := kv.KeySpan(e.layout.stateKey(p.index)); e.damage.unreadable.covers(state) {
 		// A snapshot needs the appliedState. A patch takes that from memory.
 		p.repair.piece = &spanCopy{span: state, earliest: p.applied.Position, latest: p.applied.Position}
 		return false

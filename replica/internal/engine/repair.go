@@ -226,7 +226,7 @@ func (e *Engine) sendCopy(p *partition, node string, piece *spanCopy) {
 func (e *Engine) handleCopy(p *partition, node string, piece *spanCopy) {
 	switch {
 	case p.repair.piece != nil:
-	case !isEmptySpan(piece.span):
+	case !piece.span.IsEmpty():
 		if e.isInSync(p, node) {
 			// The span is not lost, even if this piece is too old for the log.
 			p.repair.failedRounds = 0

@@ -41,7 +41,7 @@ func TestRepairFormats_MatchTheGoldenFiles(t *testing.T) {
 type unreadableStore struct{ kv.Reader }
 
 func (unreadableStore) Get(key []byte) ([]byte, bool, error) {
-	return nil, false, &kv.DamageError{Span: keySpan(key)}
+	return nil, false, &kv.DamageError{Span: kv.KeySpan(key)}
 }
 
 func TestRecovery_DoesNotGuessADamagedPosition(t *testing.T) {

@@ -13,25 +13,9 @@ type spanSet []kv.Span
 
 func precedes(a, b []byte) bool { return bytes.Compare(a, b) < 0 }
 
-func isEmptySpan(span kv.Span) bool { return !precedes(span.Start, span.End) }
-
-// keySpan returns the span that has only key.
-func keySpan(key []byte) kv.Span { return kv.Span{Start: key, End: append(bytes.Clone(key), 0)} }
-
-// intersection returns the keys that are in both spans. The result may be empty.
-func intersection(a, b kv.Span) kv.Span {
-	if precedes(a.Start, b.Start) {
-		a.Start = b.Start
-	}
-	if precedes(b.End, a.End) {
-		a.End = b.End
-	}
-	return a
-}
-
 // newSpanSet returns the union of spans, which may be in any order.
 func newSpanSet(spans ...kv.Span) spanSet {
-	sorted := slices.DeleteFunc(slices.Clone(spans), isEmptySpan)
+	sorted := slices.DeleteFunc(slices.Clone(spans), kv.Span.IsEmpty)
 	slices.SortFunc(sorted, func(a, b kv.Span) int { return bytes.Compare(a.Start, b.Start) })
 	var set spanSet
 	for _, span := range sorted {
@@ -52,11 +36,9 @@ func (s spanSet) without(spans ...kv.Span) spanSet {
 	for _, removed := range spans {
 		var rest spanSet
 		for _, span := range s {
-			before := intersection(span, kv.Span{Start: span.Start, End: removed.Start})
-			after := intersection(span, kv.Span{Start: removed.End, End: span.End})
-			rest = append(rest, before, after)
+			rest = append(rest, span.Subtract(removed)...)
 		}
-		s = slices.DeleteFunc(rest, isEmptySpan)
+		s = rest
 	}
 	return s
 }
@@ -64,7 +46,7 @@ func (s spanSet) without(spans ...kv.Span) spanSet {
 func (s spanSet) within(bounds kv.Span) spanSet {
 	var inside spanSet
 	for _, span := range s {
-		if part := intersection(span, bounds); !isEmptySpan(part) {
+		if part := span.Intersect(bounds); !part.IsEmpty() {
 			inside = append(inside, part)
 		}
 	}

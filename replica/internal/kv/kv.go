@@ -14,6 +14,37 @@ func (s Span) Contains(key []byte) bool {
 	return bytes.Compare(s.Start, key) <= 0 && bytes.Compare(key, s.End) < 0
 }
 
+// KeySpan returns the span that has only key. The span shares no memory with key.
+func KeySpan(key []byte) Span { return Span{Start: bytes.Clone(key), End: append(bytes.Clone(key), 0)} }
+
+// IsEmpty reports whether the span has no keys.
+func (s Span) IsEmpty() bool { return bytes.Compare(s.Start, s.End) >= 0 }
+
+// Intersect returns the keys that are in both spans. The result may be empty, and shares its bounds with the spans.
+func (s Span) Intersect(other Span) Span {
+	if bytes.Compare(s.Start, other.Start) < 0 {
+		s.Start = other.Start
+	}
+	if bytes.Compare(other.End, s.End) < 0 {
+		s.End = other.End
+	}
+	return s
+}
+
+// Subtract returns the parts of the span that are outside removed, which must not be empty.
+// The parts are in ascending order, are not empty, and share their bounds with the spans.
+func (s Span) Subtract(removed Span) []Span {
+	var parts []Span
+	before := s.Intersect(Span{Start: s.Start, End: removed.Start})
+	after := s.Intersect(Span{Start: removed.End, End: s.End})
+	for _, part := range []Span{before, after} {
+		if !part.IsEmpty() {
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
 // Reader reads a store. Its methods may block, and may be called concurrently.
 type Reader interface {
 	// Get returns the value of key, and whether the key exists. The caller owns the value.

@@ -31,7 +31,7 @@ func newDefect(t table, unreadable, extent kv.Span, cause error) defect {
 }
 
 func (d defect) isIn(t table) bool {
-	return t.path == d.File && (isEmpty(d.extent) || overlaps(t.span, d.extent))
+	return t.path == d.File && (d.extent.IsEmpty() || overlaps(t.span, d.extent))
 }
 
 // damageSet is an immutable description of all known damage.
@@ -57,7 +57,7 @@ func (s *damageSet) checkKey(key []byte) error {
 	if len(s.unreadable) == 0 {
 		return nil
 	}
-	return s.check(keySpan(key))
+	return s.check(kv.KeySpan(key))
 }
 
 // damageTracker publishes the current damageSet.
@@ -90,7 +90,7 @@ func (db *DB) updateDamage(change func(*damageSet)) error {
 	change(next)
 	next.defects = slices.DeleteFunc(next.defects, func(d defect) bool { return !slices.ContainsFunc(live, d.isIn) })
 	for _, d := range next.defects {
-		if !isEmpty(d.Span) {
+		if !d.Span.IsEmpty() {
 			next.unreadable = append(next.unreadable, d.DamageError)
 		}
 		isKnown := func(known defect) bool { return compareDamage(known.DamageError, d.DamageError) == 0 }

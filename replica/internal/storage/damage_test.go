@@ -237,7 +237,7 @@ func TestInstall_RepairsPartOfUnknownDamage(t *testing.T) {
 		failedBefore := s.checkReads()
 		keys := s.keysIn(s.Damage()[0].Span)
 		s.reopen()
-		s.repair(keySpan([]byte(keys[len(keys)/2])))
+		s.repair(kv.KeySpan([]byte(keys[len(keys)/2])))
 		s.reopen()
 		if failed := s.checkReads(); failed > failedBefore || len(s.Damage()) < 2 {
 			t.Errorf("%d reads fail, and %d did before; %d spans remain", failed, failedBefore, len(s.Damage()))

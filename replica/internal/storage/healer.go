@@ -146,7 +146,7 @@ func (db *DB) recheckDefects(rewritten map[string]bool) error {
 		}
 	}
 	for _, d := range db.damage.current.Load().defects {
-		if rewritten[d.File] || db.healer.isBlocked() || !isEmpty(d.Span) && !covers(d.Span, d.tableSpan) {
+		if rewritten[d.File] || db.healer.isBlocked() || !d.Span.IsEmpty() && !covers(d.Span, d.tableSpan) {
 			continue
 		}
 		rewritten[d.File] = true
@@ -180,7 +180,7 @@ func (db *DB) quarantineBlocker(path string) error {
 		if pebble.IsCorruptionError(d.Err) {
 			limit = backlogSublevels
 		}
-		return d.File == path && !isEmpty(d.extent) && (full || sublevels >= limit)
+		return d.File == path && !d.extent.IsEmpty() && (full || sublevels >= limit)
 	}
 	if !slices.ContainsFunc(db.damage.current.Load().defects, isUrgent) {
 		return nil

@@ -131,7 +131,7 @@ func (db *DB) clearDamage(replaced kv.Span) error {
 	}
 	var remaining []hole
 	for _, h := range holes {
-		for _, part := range subtract(h.span(), replaced) {
+		for _, part := range h.span().Subtract(replaced) {
 			h.Start, h.End = slices.Clone(part.Start), slices.Clone(part.End)
 			remaining = append(remaining, h)
 		}

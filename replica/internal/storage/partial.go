@@ -20,7 +20,7 @@ func (db *DB) NewPartialIterator(span kv.Span, missing []kv.Span) (kv.Iterator, 
 	}
 	inner := opened.(*iterator)
 	for _, damage := range inner.damage.unreadable {
-		if overlaps(damage.Span, span) && len(subtractAll(intersect(damage.Span, span), missing)) > 0 {
+		if overlaps(damage.Span, span) && len(subtractAll(damage.Span.Intersect(span), missing)) > 0 {
 			return nil, errors.Join(&damage, inner.Close())
 		}
 	}

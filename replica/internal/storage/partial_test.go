@@ -34,7 +34,7 @@ func (s *rotStore) copyFrom(source *rotStore, missing []kv.Span) {
 func TestPartialSnapshot_KeepsButHidesTheOlderCopy(t *testing.T) {
 	forEachRot(t, func(t *testing.T, source *rotStore, _ int) {
 		missing := source.damagedSpans()
-		_, err := source.NewPartialIterator(everything, []kv.Span{keySpan(missing[0].Start)})
+		_, err := source.NewPartialIterator(everything, []kv.Span{kv.KeySpan(missing[0].Start)})
 		wantError(t, err, kv.ErrDamaged)
 
 		older := newRotStore(t, realFiles(t), 6)

@@ -27,7 +27,7 @@ const (
 func (db *DB) tryExcise(ctx context.Context, span kv.Span, excise func() error) (obstacle kv.Span, err error) {
 	err = db.withFence(ctx, span, func() (err error) {
 		obstacle, err = db.findObstacle(span)
-		if err != nil || !isEmpty(obstacle) {
+		if err != nil || !obstacle.IsEmpty() {
 			return err
 		}
 		return excise()
@@ -77,7 +77,7 @@ func (db *DB) quarantine(ctx context.Context, span kv.Span) error {
 	for attempt := 1; ; {
 		obstacle, err := db.tryExcise(ctx, span, func() error { return db.quarantineFenced(span) })
 		switch {
-		case !isEmpty(obstacle):
+		case !obstacle.IsEmpty():
 			span = enclose(span, obstacle)
 		case errors.Is(err, kv.ErrDamaged) && attempt < quarantineAttempts:
 			attempt++
@@ -165,7 +165,7 @@ func (db *DB) salvage(file *SnapshotFile, defects []defect, tables []table) erro
 		if err := db.copySpan(file, kv.Span{Start: rest.Start, End: d.Span.Start}); err != nil {
 			return err
 		}
-		if err := db.copyCurrentValues(file, intersect(rest, d.Span), sources); err != nil {
+		if err := db.copyCurrentValues(file, rest.Intersect(d.Span), sources); err != nil {
 			return err
 		}
 		rest.Start = maxKey(rest.Start, d.Span.End)
@@ -217,7 +217,7 @@ func (db *DB) canSearchOlder(span kv.Span, older []table) bool {
 
 // copySpan copies a readable span.
 func (db *DB) copySpan(file *SnapshotFile, span kv.Span) error {
-	if isEmpty(span) {
+	if span.IsEmpty() {
 		return nil
 	}
 	source, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})

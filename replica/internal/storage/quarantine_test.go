@@ -16,7 +16,7 @@ import (
 )
 
 // forceQuarantine repairs a span without keys in the middle of the store.
-func (s *rotStore) forceQuarantine() { s.repair(keySpan(successor(rotKey(2, 0)))) }
+func (s *rotStore) forceQuarantine() { s.repair(kv.KeySpan(successor(rotKey(2, 0)))) }
 
 func TestQuarantine_KeepsReadableValues(t *testing.T) {
 	for name, damage := range map[string]func(*rotStore){
@@ -62,7 +62,7 @@ func TestQuarantine_KeepsValuesWithoutFileDescriptors(t *testing.T) {
 				}
 				return nil
 			})
-			if err := s.Drop(t.Context(), keySpan(successor(rotKey(2, 0)))); err != nil {
+			if err := s.Drop(t.Context(), kv.KeySpan(successor(rotKey(2, 0)))); err != nil {
 				wantError(t, err, syscall.EMFILE)
 			}
 			disk.setFault(nil)

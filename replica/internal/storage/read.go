@@ -22,7 +22,7 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 		damage := db.damage.current.Load()
 		value, found, err = db.lookup(key)
 		if err != nil {
-			return nil, false, db.diagnose(err, keySpan(key))
+			return nil, false, db.diagnose(err, kv.KeySpan(key))
 		}
 		if found {
 			return value, true, nil
@@ -144,7 +144,7 @@ func (it *iterator) move(from []byte, step func() bool) bool {
 	it.key = append(it.key[:0], it.iter.Key()...)
 	it.value = append(it.value[:0], it.iter.Value()...)
 	if err := it.iter.Error(); err != nil {
-		it.err = it.db.diagnose(err, keySpan(it.key))
+		it.err = it.db.diagnose(err, kv.KeySpan(it.key))
 	}
 	return it.err == nil
 }

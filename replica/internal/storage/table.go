@@ -129,8 +129,8 @@ func (r *tableReader) iterate(span kv.Span, use func(sstable.Iterator)) error {
 
 // scan visits the keys in the span, including those of tombstones, until visit returns false.
 func (r *tableReader) scan(span kv.Span, visit func(key []byte) bool) error {
-	span = intersect(span, r.table.span)
-	if isEmpty(span) {
+	span = span.Intersect(r.table.span)
+	if span.IsEmpty() {
 		return nil
 	}
 	return r.iterate(span, func(iter sstable.Iterator) {
@@ -178,7 +178,7 @@ func (r *tableReader) checkExcise(span kv.Span) error {
 // No narrower span would do, because a seek to any key in between may load the block.
 func (r *tableReader) scanReadable(span kv.Span, visit func(key []byte) bool) []defect {
 	var defects []defect
-	for rest := intersect(span, r.table.span); !isEmpty(rest); {
+	for rest := span.Intersect(r.table.span); !rest.IsEmpty(); {
 		lastReadable := bytes.Clone(rest.Start)
 		err := r.scan(rest, func(key []byte) bool {
 			lastReadable = append(lastReadable[:0], key...)

@@ -231,7 +231,7 @@ func (db *DB) replaceSpan(ctx context.Context, span kv.Span, paths []string, mis
 	}
 	for {
 		obstacle, err := db.tryExcise(ctx, span, replace)
-		if err != nil || isEmpty(obstacle) {
+		if err != nil || obstacle.IsEmpty() {
 			return err
 		}
 		if err := db.quarantine(ctx, obstacle); err != nil {
