@@ -172,6 +172,9 @@ func TestStart_RebuildsAStoreThatCannotBeOpened(t *testing.T) {
 				if len(l.Logged("cannot be opened", storeFaults[fault].named)) == 0 {
 					l.T.Error("the log does not name the file")
 				}
+				if lines := l.Logged("honors fsync"); len(lines) > 0 {
+					l.T.Errorf("the primaries blame the disk for the empty store: %s", lines[0])
+				}
 				if fault != "no store" && !l.hasSetAsideStore(3) {
 					l.T.Error("the store was not set aside")
 				}

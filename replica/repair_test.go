@@ -122,6 +122,9 @@ func TestDamagedPrimary_FailsNoCall(t *testing.T) {
 		l.wantBlob(a, 50)
 		l.awaitRepair(primary)
 		stopAndCheck(a)
+		l.Await(time.Second, "the log shows the damage and its repair", func() bool {
+			return len(l.Logged("replicas are damaged")) > 0 && len(l.Logged("replicas are repaired")) > 0
+		})
 	})
 }
 

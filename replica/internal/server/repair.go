@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
@@ -103,11 +105,30 @@ func (s *Server) reportDamage() {
 		ctx, cancel := context.WithTimeout(s.ctx, proposalTimeout)
 		err := s.config.Host.ReportDamage(ctx, reports)
 		cancel()
-		if err != nil && s.ctx.Err() == nil {
+		if err == nil {
+			s.logDamageReports(reports)
+		} else if s.ctx.Err() == nil {
 			s.logger.Warn("reporting damaged replicas failed", "error", err)
 		}
 		if !wakeup.Sleep(s.ctx, proposalInterval) {
 			return
 		}
+	}
+}
+
+func (s *Server) logDamageReports(reports map[int]bool) {
+	var damaged, repaired []int
+	for _, partition := range slices.Sorted(maps.Keys(reports)) {
+		if reports[partition] {
+			damaged = append(damaged, partition)
+		} else {
+			repaired = append(repaired, partition)
+		}
+	}
+	if len(damaged) > 0 {
+		s.logger.Warn("local replicas are damaged, and the node repairs them", "partitions", damaged)
+	}
+	if len(repaired) > 0 {
+		s.logger.Info("local replicas are repaired", "partitions", repaired)
 	}
 }

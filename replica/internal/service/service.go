@@ -284,8 +284,8 @@ func (s *Service) handleNotice(notice engine.Notice) {
 		s.logger.Warn("a node is slow or unreachable and leaves the in-sync sets", "node", notice.Node,
 			"partition", notice.Partition, "for_at_least", notice.Duration)
 	case engine.NoticeLostEntries:
-		s.logger.Warn("a replica returned without writes that it had acknowledged; unless it is rebuilding its "+
-			"store, check that its disk honors fsync and was not restored from a backup",
+		s.logger.Warn("a replica returned without writes that it had acknowledged; "+
+			"check that its disk honors fsync and was not restored from a backup",
 			"node", notice.Node, "partition", notice.Partition, "entries", notice.Entries)
 	case engine.NoticeUncleanFailover:
 		for name, table := range s.tables {

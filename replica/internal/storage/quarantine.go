@@ -109,7 +109,9 @@ func (db *DB) quarantineFenced(span kv.Span) error {
 	if err := db.ingest(span, salvaged.paths); err != nil {
 		return err
 	}
-	db.config.Logger.Warn("storage set damaged data aside", "dir", db.config.Dir, "spans", len(defects))
+	if len(defects) > 0 {
+		db.config.Logger.Warn("storage set damaged data aside", "dir", db.config.Dir, "spans", len(defects))
+	}
 	return db.pruneDefects()
 }
 
