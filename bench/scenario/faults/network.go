@@ -3,8 +3,11 @@ package faults
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/bench/system"
+	"github.com/skshohagmiah/clusterkit/http/api"
 	"github.com/skshohagmiah/clusterkit/lab/check"
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 	"github.com/skshohagmiah/clusterkit/lab/cluster/network"
@@ -24,8 +27,42 @@ func isolate(t *trial, duration time.Duration, minority ...*cluster.Node) {
 	t.waitFailover(2*failoverTimeout, minority...)
 	replaced := time.Now()
 	requireFenced(t, duration-time.Since(t.start), minority...)
-	t.must(enoughOperations(t.clients.since(replaced, majority...).Writes()))
+	// A partition with two isolated replicas refuses writes, and each refusal occupies a client for 2 s. The number
+	// of the clients' successful writes then depends on where their keys are.
+	if len(minority) == 1 {
+		t.must(enoughOperations(t.clients.since(replaced, majority...).Writes()))
+	}
+	keys := writableKeys(t, majority)
+	t.must(t.within(2*time.Second, func(ctx context.Context) error {
+		return workload.ForEach(ctx, clientCount, len(keys), func(ctx context.Context, i int) error {
+			return system.HTTPClient{majority[i%len(majority)]}.Set(ctx, keys[i], "majority")
+		})
+	}))
 	t.addSlowestWrite(majority...)
+}
+
+// writableKeys returns minOperations keys of the partitions that have enough replicas on the nodes to accept writes.
+func writableKeys(t *trial, nodes []*cluster.Node) (keys []string) {
+	const minInSyncReplicas, maxCandidates = 2, 1000
+	var doc api.Document
+	t.must(nodes[0].Get(t.ctx, "/cluster", &doc))
+	holders := cluster.Holders(&doc)
+	for i := 0; len(keys) < minOperations; i++ {
+		t.require(i < maxCandidates, "too few partitions have two replicas in the majority: %v", holders)
+		key := fmt.Sprintf("%s-majority-%d", t.clients.prefix, i)
+		partition, err := t.Locate(t.ctx, key)
+		t.must(err)
+		replicas := 0
+		for _, n := range nodes {
+			if slices.Contains(holders[partition.ID], n.ID) {
+				replicas++
+			}
+		}
+		if replicas >= minInSyncReplicas {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // requireFenced waits until the leases of nodes without a quorum have expired. For the given time
