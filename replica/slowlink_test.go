@@ -40,7 +40,9 @@ func isCopyComplete(partitions []*topology.Partition) bool {
 }
 
 func isCopyFallingBehind(partitions []*topology.Partition) bool {
-	return slices.ContainsFunc(partitions, func(p *topology.Partition) bool { return p.Replica("node-3").FallingBehind })
+	return slices.ContainsFunc(partitions, func(p *topology.Partition) bool {
+		return p.Replica("node-3").FallingBehind
+	})
 }
 
 func TestCopy_AdaptsToTheLink(t *testing.T) {
