@@ -148,7 +148,7 @@ func (r *Replica) send(f *Follower, entries []Entry) Append {
 // lost, and when the transfer of a snapshot has ended.
 func (r *Replica) Probe(f *Follower) {
 	if f.State == NeedsSnapshot {
-		f.guessAt(r.Oldest())
+		f.guessAt(max(r.Oldest(), f.Match))
 	}
 	f.probeDue = true
 }
@@ -204,6 +204,7 @@ func (r *Replica) HandleAck(f *Follower, ack *Ack) bool {
 		return false
 	}
 	f.Match = max(f.Match, ack.Match)
+	f.sent = max(f.sent, f.Match) // A snapshot gives the follower entries that the primary has not sent.
 	r.advanceCommit()
 
 	rejection := ack.Rejection
