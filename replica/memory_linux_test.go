@@ -45,7 +45,7 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 	if !*memoryIsolated {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-memory.isolated",
 			fmt.Sprint("-memory.budget=", *memoryBudgetMiB), fmt.Sprint("-memory.value=", *memoryValueBytes))
-		child.Env = append(os.Environ(), "GOGC=100", "GOMAXPROCS=2") // Each processor has caches of its own.
+		child.Env = append(os.Environ(), "GOGC=100", "GOMAXPROCS=2") // Each CPU has caches of its own.
 		output, err := child.CombinedOutput()
 		t.Logf("%s", output)
 		if err != nil {
@@ -70,7 +70,7 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 	idle := processBytes(t, "VmRSS")
 
 	// write sets the keys from first to last-1, until the node has been full for the given time.
-	write := func(first, last int64, patience time.Duration) error {
+	write := func(first, last int64, timeout time.Duration) error {
 		errs := make([]error, 16)
 		var writers sync.WaitGroup
 		for i := range errs {
@@ -78,7 +78,7 @@ func TestVolatile_ResidentMemoryStaysWithinBudget(t *testing.T) {
 				value := make([]byte, valueBytes)
 				for n := first + int64(i); n < last && errs[i] == nil; n += int64(len(errs)) {
 					rand.Read(value)
-					errs[i] = setWithRetries(t, table, strconv.FormatInt(n, 10), value, patience)
+					errs[i] = setWithRetries(t, table, strconv.FormatInt(n, 10), value, timeout)
 				}
 			})
 		}

@@ -57,7 +57,7 @@ func (b *bulk) value(i int) string {
 }
 
 func (b *bulk) forEach(action string, count int, f func(ctx context.Context, i int) error) error {
-	const workers = 2 // leaves processor time for the leases of five nodes
+	const workers = 2 // leaves CPU time for the leases of five nodes
 	err := b.t.within(repairTimeout, func(ctx context.Context) error {
 		return workload.ForEach(ctx, workers, count, f)
 	})

@@ -122,7 +122,7 @@ func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Repli
 // MayUnassign reports whether a replica of p can be deleted without risking the last intact copy of a key.
 // replacement is the node that has just copied the partition in its place, or "".
 //
-// Replicas that count as intact may have damage that nobody has found yet. Only a complete copy proves that every key
+// Replicas that count as intact may have undetected damage. Only a complete copy proves that every key
 // is readable elsewhere. While p has damage, each of its replicas therefore needs an intact replacement.
 func MayUnassign(p *topology.Partition, replacement string) bool {
 	r := p.Replica(replacement)

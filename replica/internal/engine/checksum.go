@@ -131,7 +131,7 @@ func describeVotes(votes []vote) string {
 }
 
 // judge returns the digest of more than half of the votes, and the nodes that have another one. If there is no
-// such digest, it returns that of the first vote and blames nobody.
+// such digest, it returns that of the first vote and blames no replica.
 func judge(votes []vote) (verdict Verdict, accepted digest, outvoted []string) {
 	for _, candidate := range votes {
 		var others []string

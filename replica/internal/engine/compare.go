@@ -28,7 +28,7 @@ import (
 //   - A verdict needs the digest of every replica, each read at the same position from undamaged data. A new epoch, a
 //     change of the replicas, or a lost message ends the comparison without a verdict.
 //   - A replica replaces only the range in which it was outvoted. Elsewhere it may be part of the majority.
-//   - Nobody is outvoted while topology.Partition.Mismatch is set. A new replica copies the primary, so a majority
+//   - No replica is outvoted while topology.Partition.Mismatch is set. A new replica copies the primary, so a majority
 //     that forms after a tie may consist of copies of the wrong data.
 
 // compareTimeout is how long a primary waits for the digests.

@@ -1,4 +1,4 @@
-// Package scrub finds damage in data that nobody reads. It runs two kinds of engine.ScrubTask: a replica reads its
+// Package scrub finds damage in data that no client reads. It runs two kinds of engine.ScrubTask: a replica reads its
 // data from disk, and a primary compares the checksums of all replicas. The engine repairs what they find.
 //
 // [Scrubber.Run] runs the node's own tasks in the background, in the order of an engine.ScrubSchedule.

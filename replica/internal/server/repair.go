@@ -48,7 +48,7 @@ func (s *Server) patch(patch *engine.Patch) {
 	s.updateDamage()
 }
 
-// discard carries out a patch with Discard.
+// discard applies a patch with Discard.
 func (s *Server) discard(patch *engine.Patch) error {
 	buckets := patch.Buckets()
 	readable, err := s.storage.NewPartialIterator(buckets, []kv.Span{buckets})

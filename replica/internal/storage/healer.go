@@ -97,7 +97,7 @@ func (h *healer) hasProblemSpans() bool {
 	return time.Since(h.lastFailure) < problemSpanLifetime
 }
 
-// healLoop handles the damage that nobody repairs. It sleeps while the store is intact.
+// healLoop handles damage that the engine has not repaired. It sleeps while the store is intact.
 func (db *DB) healLoop() {
 	var lastRecheck, lastWarning time.Time
 	rewritten := make(map[string]bool)
