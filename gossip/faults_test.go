@@ -119,6 +119,7 @@ func TestLinks_LeavingNodeReportsNoCrash(t *testing.T) {
 		_ = far.Close()
 	})
 	g.links.sendLeave()
+	_ = far.Close() // On a busy machine, the leave message can time out before the peer reads it.
 	requireNoCrashReport(t, g, near)
 	other.Wait()
 }
