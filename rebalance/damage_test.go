@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -16,9 +17,14 @@ func (sim *simCluster) setDamaged(partition int, node string, damaged bool) {
 	})
 }
 
-// repairAll reports the repair of every damaged replica on an active node.
+func (sim *simCluster) setMismatch(partition int, mismatch bool) {
+	sim.apply(fsm.MarkMismatch{Partition: partition, Epoch: sim.topo.Partitions[partition].Epoch, Mismatch: mismatch})
+}
+
+// repairAll ends every mismatch, and reports the repair of every damaged replica on an active node.
 func (sim *simCluster) repairAll() {
 	for _, p := range sim.topo.Partitions {
+		sim.setMismatch(p.Index, false)
 		for _, r := range p.Replicas {
 			if r.Damaged {
 				sim.setDamaged(p.Index, r.Node, false)
@@ -58,6 +64,43 @@ func TestDamage_LowerReplicationFactorWaitsForTheRepair(t *testing.T) {
 	sim.checkHealthy(t, "after the repair")
 }
 
+func TestMismatch_KeepsEveryReplicaUntilItEnds(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*simCluster){
+		"join":  func(*simCluster) {},
+		"drain": func(sim *simCluster) { sim.apply(fsm.SetIntent{Node: nodeID(1), Intent: topology.IntentDrain}) },
+		"crash": func(sim *simCluster) { sim.setGossipState(1, fsm.MemberDead, fsm.EvidenceCrash) },
+		"lower replication factor": func(sim *simCluster) {
+			sim.apply(fsm.Configure{Settings: topology.Settings{ReplicationFactor: 1}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim := newBalancedCluster(t, 8, 3, 3)
+			for i := range sim.topo.Partitions {
+				sim.setMismatch(i, true)
+			}
+			sim.join(3)
+			change(sim)
+			sim.converge()
+			sim.advance(time.Hour)
+			sim.converge()
+			for i := range 3 {
+				lacksNode := func(p *topology.Partition) bool { return p.Replica(nodeID(i)) == nil }
+				if slices.ContainsFunc(sim.topo.Partitions, lacksNode) {
+					t.Errorf("%s has lost a replica that may be the only correct one", nodeID(i))
+				}
+			}
+			sim.repairAll()
+			sim.converge()
+			for _, p := range sim.topo.Partitions {
+				if want := sim.topo.Config.ReplicationFactor; len(p.Replicas) != want {
+					t.Errorf("got %+v after the mismatch, want %d replicas", p.Replicas, want)
+				}
+			}
+		})
+	}
+}
+
 // Damage stays until the end of each history. The planner must converge regardless.
 func TestDamage_ConvergesAfterRandomOperations(t *testing.T) {
 	t.Parallel()
@@ -83,6 +126,9 @@ func (h *randomHistory) randomDamage() {
 	p := h.topo.Partitions[h.rng.IntN(len(h.topo.Partitions))]
 	if len(p.Replicas) > 0 {
 		h.setDamaged(p.Index, p.Replicas[h.rng.IntN(len(p.Replicas))].Node, h.rng.IntN(3) > 0)
+	}
+	if h.rng.IntN(5) == 0 {
+		h.setMismatch(p.Index, !p.Mismatch)
 	}
 }
 

@@ -124,7 +124,11 @@ func AwaitsRepair(t *topology.Topology, p *topology.Partition, r *topology.Repli
 //
 // Replicas that count as intact may have undetected damage. Only a complete copy proves that every key
 // is readable elsewhere. While p has damage, each of its replicas therefore needs an intact replacement.
+// During a mismatch a copy proves nothing, because it comes from a primary that may be wrong.
 func MayUnassign(p *topology.Partition, replacement string) bool {
+	if p.Mismatch {
+		return false
+	}
 	r := p.Replica(replacement)
 	return !p.HasDamage() || (r != nil && r.Intact())
 }

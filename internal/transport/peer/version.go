@@ -12,8 +12,8 @@ import (
 // protocolVersion is the version in the preamble of the streams that this node dials. It covers what the streams of
 // all kinds carry, except for the protocols inside an App stream.
 //
-// Only builds from before the first release speak versions 1 to 3. They cannot read the current Raft data.
-const protocolVersion = 4
+// Only builds from before the first release speak versions 1 to 4. They cannot apply the current Raft log.
+const protocolVersion = 5
 
 // protocolName names the protocol in errors.
 const protocolName = "the cluster protocol"
