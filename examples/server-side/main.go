@@ -31,7 +31,10 @@ type app struct {
 	logger *slog.Logger
 }
 
-func open(ck *clusterkit.ClusterKit, _ launch.Env, logger *slog.Logger) (launch.App, error) {
+func open(ck *clusterkit.ClusterKit, env launch.Env, logger *slog.Logger) (launch.App, error) {
+	if err := replica.Configure(ck, replica.NodeOptions{CacheBytes: env.CacheBytes}); err != nil {
+		return nil, err
+	}
 	table := replica.New[string](ck, "kv", replica.Options{Timeout: requestTimeout})
 	return &app{ck: ck, table: table, logger: logger}, nil
 }

@@ -37,7 +37,9 @@ type runner struct {
 	network *network.Network
 	// reuseForever lifts the limit scenariosPerCluster, and keeps a cluster that has recovered from a failed scenario.
 	reuseForever bool
-	attempts     uint64
+	// nodeEnv holds additional environment variables for the nodes of every scenario.
+	nodeEnv  map[string]string
+	attempts uint64
 
 	deployment cluster.Deployment // nil if no cluster is running
 	ledger     *check.Ledger
@@ -152,6 +154,7 @@ func (r *runner) startCluster(ctx context.Context, s scenario) (err error) {
 			return err
 		},
 	}
+	maps.Copy(spec.Env, r.nodeEnv)
 	maps.Copy(spec.Env, s.env)
 	r.ledger = check.NewLedger()
 	r.uses = 0

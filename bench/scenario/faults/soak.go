@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +25,9 @@ const (
 	maxQuarantine = 64 * time.Second
 	// idleTimeout is longer than any unused connection stays open.
 	idleTimeout = 75 * time.Second
+	// soakCacheBytes is the size of each node's block cache. The scenarios fill and empty the cache in random order.
+	// With the default size, that changes the memory by more than maxGrowth, which can imitate a leak or hide one.
+	soakCacheBytes = 2 << 20
 )
 
 // SoakCommand runs random scenarios on one cluster and looks for leaks.
@@ -43,6 +47,7 @@ var SoakCommand = command.Command{
 // leaks accumulate. A failed scenario fails the soak, which continues if the cluster has recovered.
 func (r *runner) soak(ctx context.Context, duration time.Duration) error {
 	r.reuseForever = true
+	r.nodeEnv = map[string]string{"CACHE_BYTES": strconv.Itoa(soakCacheBytes)}
 	start := time.Now()
 	rng := rand.New(rand.NewPCG(r.env.Seed, 0)) //#nosec G404 -- the seed repeats the run
 	scenarios := slices.DeleteFunc(all(), func(s scenario) bool {

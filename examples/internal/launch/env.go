@@ -28,6 +28,8 @@ type Env struct {
 	// KVAdvertise is the address at which clients reach the store: KV_ADVERTISE, or KVAddr by
 	// default. If KVAddr is a wildcard address, the host comes from RAFT_ADDR.
 	KVAdvertise string
+	// CacheBytes is the size of the cache of the server-side store, or 0 for the default.
+	CacheBytes int64
 	// Level is the minimum log level.
 	Level slog.Level
 	// Get returns an environment variable, or "" if it is unset. Examples use it for their own settings.
@@ -107,6 +109,7 @@ func ReadEnv(lookup func(string) (string, bool)) (Env, error) {
 	if v := get("FORWARD_SERVICES"); v != "" {
 		e.Options.Security.ForwardServices = strings.Split(v, ",")
 	}
+	e.CacheBytes = int64(number("CACHE_BYTES"))
 	e.Options.Bootstrap = boolean("BOOTSTRAP")
 	e.Options.Security.Insecure = boolean("INSECURE")
 	e.Options.Security.AuthReads = boolean("AUTH_READS")
