@@ -51,7 +51,7 @@ func (s *Server) patch(patch *engine.Patch) {
 // discard applies a patch with Discard.
 func (s *Server) discard(patch *engine.Patch) error {
 	buckets := patch.Buckets()
-	readable, err := s.storage.NewPartialIterator(buckets, []kv.Span{buckets})
+	readable, err := s.storage.NewPartialIterator(s.ctx, buckets, []kv.Span{buckets})
 	if err != nil {
 		return err
 	}

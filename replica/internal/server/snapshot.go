@@ -94,15 +94,15 @@ func (s *Server) transferSnapshot(ctx context.Context, snapshot *engine.Outgoing
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	return exchangeSnapshot(conn, s.pacerFor(snapshot.Node), func(paced net.Conn) error {
-		return s.writeSnapshot(paced, snapshot)
+		return s.writeSnapshot(ctx, paced, snapshot)
 	})
 }
 
-func (s *Server) writeSnapshot(conn net.Conn, snapshot *engine.OutgoingSnapshot) error {
+func (s *Server) writeSnapshot(ctx context.Context, conn net.Conn, snapshot *engine.OutgoingSnapshot) error {
 	if err := writeChunk(conn, snapshot.AppendTo(nil)); err != nil {
 		return err
 	}
-	iterator, err := s.storage.NewPartialIterator(snapshot.Span, snapshot.Missing)
+	iterator, err := s.storage.NewPartialIterator(ctx, snapshot.Span, snapshot.Missing)
 	if err != nil {
 		return err
 	}

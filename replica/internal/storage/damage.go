@@ -60,6 +60,13 @@ func (s *damageSet) checkKey(key []byte) error {
 	return s.check(kv.KeySpan(key))
 }
 
+// defectsIn returns the defects that make keys of the span unreadable, ordered by their start.
+func (s *damageSet) defectsIn(span kv.Span) []defect {
+	defects := slices.DeleteFunc(slices.Clone(s.defects), func(d defect) bool { return !overlaps(d.Span, span) })
+	slices.SortFunc(defects, func(a, b defect) int { return compareDamage(a.DamageError, b.DamageError) })
+	return defects
+}
+
 // damageTracker publishes the current damageSet.
 type damageTracker struct {
 	mu      sync.Mutex // serializes updates

@@ -2,21 +2,59 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
 
-var errMissing = errors.New("the replica that sent the snapshot could not read these keys")
+var (
+	errMissing       = errors.New("the replica that sent the snapshot could not read these keys")
+	errDamageChanged = errors.New("the damage has changed during the read; read the span again")
+	errStopVisit     = errors.New("the iterator needs no more entries")
+)
 
-// NewPartialIterator is like NewIterator, but tolerates the known damage inside the missing spans. It omits any
-// number of keys there. All values that it returns are current.
-func (db *DB) NewPartialIterator(span kv.Span, missing []kv.Span) (kv.Iterator, error) {
+// NewPartialIterator is like NewIterator, but tolerates the known damage inside the missing spans. There it returns
+// the values that a quarantine would keep, including all that are newer than the damage. It leaves the damaged files
+// as they are. If any span is missing, it first makes all earlier batches durable, and ctx limits that wait.
+func (db *DB) NewPartialIterator(ctx context.Context, span kv.Span, missing []kv.Span) (kv.Iterator, error) {
+	if len(missing) == 0 {
+		return db.NewIterator(span)
+	}
+	if err := db.beginCall(); err != nil {
+		return nil, err
+	}
+	defer db.calls.Done()
+	if _, err := receive(ctx, db, db.replaceLock); err != nil {
+		return nil, err
+	}
+	defer func() { db.replaceLock <- struct{}{} }()
+	defer db.scheduler.unpause()
+	if err := db.scheduler.pause(ctx); err != nil {
+		return nil, err
+	}
+	var partial kv.Iterator
+	err := db.withFence(ctx, span, func() (err error) {
+		partial, err = db.openPartial(span, missing)
+		return err
+	})
+	return partial, err
+}
+
+// openPartial requires a fence around the span, and paused compactions.
+func (db *DB) openPartial(span kv.Span, missing []kv.Span) (kv.Iterator, error) {
+	tables, err := db.tablesIn(span)
+	if err != nil {
+		return nil, err
+	}
 	opened, err := db.NewIterator(span)
-	if err != nil || len(missing) == 0 {
-		return opened, err
+	if err != nil {
+		return nil, err
 	}
 	inner := opened.(*iterator)
 	for _, damage := range inner.damage.unreadable {
@@ -24,38 +62,117 @@ func (db *DB) NewPartialIterator(span kv.Span, missing []kv.Span) (kv.Iterator, 
 			return nil, errors.Join(&damage, inner.Close())
 		}
 	}
-	var defects []kv.Span
-	for _, d := range inner.damage.defects {
-		defects = append(defects, d.Span)
+	it := &partialIterator{db: db, span: inner.span, inner: inner, snapshot: db.pebble.NewSnapshot()}
+	db.trackResource(it.snapshot)
+	it.source = salvager{
+		db: db, defects: inner.damage.defectsIn(span), tables: tables, scan: it.scan, lookup: it.lookup,
 	}
 	inner.damage = &damageSet{} // The keys that pebble has in a hole are current.
-	return &partialIterator{iterator: inner, parts: subtractAll(inner.span, defects)}, nil
+	return it, nil
 }
 
-// partialIterator reads the parts of a span that have no defect, all from one view of the store.
+// partialIterator returns the entries of a salvager, all from one state of the store.
+//
+// An iterator of pebble reads all levels, so it cannot enter a defect. A lookup stops at the newest version of its key.
+// The inner iterator therefore reads between the defects, and the snapshot serves lookups inside them. The inner
+// iterator also keeps compactions from deleting the files of the salvager's tables.
 type partialIterator struct {
-	*iterator
-	parts []kv.Span
+	db       *DB
+	span     kv.Span
+	inner    *iterator
+	snapshot *pebble.Snapshot // nil after Close
+	source   salvager
+
+	// next and stop control the visit that the latest seek has started. They are nil before the first seek.
+	next       func() (key, value []byte, ok bool)
+	stop       func()
+	key, value []byte
+	err        error
 }
 
 func (it *partialIterator) SeekGE(key []byte) bool {
-	for _, part := range it.parts {
-		if bytes.Compare(part.End, key) <= 0 {
-			continue
+	it.stopVisit()
+	rest := it.span.Intersect(kv.Span{Start: bytes.Clone(key), End: it.span.End})
+	it.next, it.stop = iter.Pull2(func(yield func(key, value []byte) bool) {
+		err := it.source.each(rest, func(key, value []byte) error {
+			if !yield(key, value) {
+				return errStopVisit
+			}
+			return nil
+		})
+		if !errors.Is(err, errStopVisit) {
+			it.err = cmp.Or(err, it.checkDefects())
 		}
-		it.span = part
-		seek := func() bool {
-			it.iter.SetBounds(part.Start, part.End)
-			return it.iter.SeekGE(key)
-		}
-		if it.move(key, seek) {
-			return true
-		}
-	}
-	return false
+	})
+	return it.Next()
 }
 
-func (it *partialIterator) Next() bool { return it.iterator.Next() || it.SeekGE(it.span.End) }
+func (it *partialIterator) Next() (valid bool) {
+	if it.err != nil || it.next == nil || it.snapshot == nil {
+		return false
+	}
+	it.key, it.value, valid = it.next()
+	return valid
+}
+
+func (it *partialIterator) Key() []byte   { return it.key }
+func (it *partialIterator) Value() []byte { return it.value }
+
+func (it *partialIterator) Close() error {
+	if it.snapshot != nil {
+		it.stopVisit()
+		it.err = cmp.Or(it.err, it.inner.Close(), it.db.closeResource(it.snapshot))
+		it.snapshot = nil
+	}
+	return it.err
+}
+
+func (it *partialIterator) stopVisit() {
+	if it.stop != nil {
+		it.stop()
+	}
+}
+
+// checkDefects fails if a defect is gone. An excise may have removed it, and then also its keys in the snapshot.
+func (it *partialIterator) checkDefects() error {
+	if err := it.db.pruneDefects(); err != nil {
+		return err
+	}
+	current := it.db.damage.current.Load().defectsIn(it.span)
+	for _, d := range it.source.defects {
+		isSame := func(other defect) bool { return other.File == d.File && overlaps(other.Span, d.Span) }
+		if !slices.ContainsFunc(current, isSame) {
+			return errDamageChanged
+		}
+	}
+	return nil
+}
+
+func (it *partialIterator) scan(span kv.Span, visit visitor) error {
+	if span.IsEmpty() {
+		return nil
+	}
+	inner := it.inner
+	inner.span = span
+	seek := func() bool {
+		inner.iter.SetBounds(span.Start, span.End)
+		return inner.iter.First()
+	}
+	for valid := inner.move(span.Start, seek); valid; valid = inner.Next() {
+		if err := visit(inner.Key(), inner.Value()); err != nil {
+			return err
+		}
+	}
+	return inner.err
+}
+
+func (it *partialIterator) lookup(key []byte) (value []byte, found bool, err error) {
+	if err := it.db.beginCall(); err != nil {
+		return nil, false, err
+	}
+	defer it.db.calls.Done()
+	return readValue(it.snapshot, key)
+}
 
 // SetMissing declares parts of the span in which the snapshot may lack keys. Install leaves them damaged, and keeps
 // the files with their previous contents until the damage is cleared. The file keeps the slice.

@@ -17,7 +17,7 @@ func (s *rotStore) damagedSpans() (spans []kv.Span) {
 
 // copyFrom installs a snapshot that omits the missing spans.
 func (s *rotStore) copyFrom(source *rotStore, missing []kv.Span) {
-	iter, err := source.NewPartialIterator(everything, missing)
+	iter, err := source.NewPartialIterator(s.t.Context(), everything, missing)
 	check(s.t, err)
 	file, err := s.NewSnapshotFile(everything)
 	check(s.t, err)
@@ -34,7 +34,7 @@ func (s *rotStore) copyFrom(source *rotStore, missing []kv.Span) {
 func TestPartialSnapshot_KeepsButHidesTheOlderCopy(t *testing.T) {
 	forEachRot(t, func(t *testing.T, source *rotStore, _ int) {
 		missing := source.damagedSpans()
-		_, err := source.NewPartialIterator(everything, []kv.Span{kv.KeySpan(missing[0].Start)})
+		_, err := source.NewPartialIterator(t.Context(), everything, []kv.Span{kv.KeySpan(missing[0].Start)})
 		wantError(t, err, kv.ErrDamaged)
 
 		older := newRotStore(t, realFiles(t), 6)
@@ -44,12 +44,62 @@ func TestPartialSnapshot_KeepsButHidesTheOlderCopy(t *testing.T) {
 		older.copyFrom(source, missing)
 		older.copyFrom(source, missing)
 		older.reopen()
-		if older.checkReads() == 0 {
-			t.Error("the missing keys are readable")
+		if got, want := older.checkReads(), source.checkReads(); got != want {
+			t.Errorf("%d keys are unreadable, want %d as on the source", got, want)
 		}
+		wantError(t, older.checkScan(missing[0]), kv.ErrDamaged)
 		_, err = older.DB.config.FS.Stat(older.keptTarget())
 		check(t, err)
 		older.repairAll()
+	})
+}
+
+func TestPartialIterator_ReturnsWhatGetCouldReadWhenItWasOpened(t *testing.T) {
+	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
+		missing := s.damagedSpans()
+		s.overwrite(3)
+		want := maps.Clone(s.model)
+		maps.DeleteFunc(want, func(key, _ string) bool {
+			_, _, err := s.Get([]byte(key))
+			return err != nil
+		})
+		iter, err := s.NewPartialIterator(t.Context(), everything, missing)
+		check(t, err)
+		s.overwrite(2)
+		got := make(map[string]string)
+		iter.SeekGE(missing[0].Start) // The next seek must start over.
+		for ok := iter.SeekGE(everything.Start); ok; ok = iter.Next() {
+			got[string(iter.Key())] = string(iter.Value())
+		}
+		check(t, iter.Close())
+		if !maps.Equal(got, want) {
+			t.Errorf("the %d values differ from the %d that were readable", len(got), len(want))
+		}
+		if len(s.damage.current.Load().holes) > 0 {
+			t.Error("the iterator has made the damage permanent")
+		}
+	})
+}
+
+func TestPartialIterator_FailsAfterAQuarantineOrClose(t *testing.T) {
+	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
+		missing := s.damagedSpans()
+		s.overwrite(3)
+		first, err := s.NewPartialIterator(t.Context(), everything, missing)
+		check(t, err)
+		second, err := s.NewPartialIterator(t.Context(), everything, missing)
+		check(t, err)
+		second.SeekGE(missing[0].Start)
+		check(t, s.DiscardDamage(t.Context(), everything))
+		for valid := first.SeekGE(everything.Start); valid; {
+			valid = first.Next()
+		}
+		if first.Close() == nil {
+			t.Error("the iterator has ended without an error, although it may have omitted values")
+		}
+		s.reopen()
+		second.Next()
+		wantError(t, second.Close(), ErrClosed)
 	})
 }
 

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -95,12 +94,14 @@ func (db *DB) quarantineFenced(span kv.Span) error {
 	if err := db.pruneDefects(); err != nil {
 		return err
 	}
-	defects := slices.Clone(db.damage.current.Load().defects)
-	defects = slices.DeleteFunc(defects, func(d defect) bool { return !overlaps(d.Span, span) })
-	slices.SortFunc(defects, func(a, b defect) int { return compareDamage(a.DamageError, b.DamageError) })
+	defects := db.damage.current.Load().defectsIn(span)
 	salvaged := &SnapshotFile{db: db, span: span}
 	defer salvaged.Discard()
-	if err := db.salvage(salvaged, defects, tables); err != nil {
+	source := salvager{db: db, defects: defects, tables: tables, scan: db.scanSpan, lookup: db.lookup}
+	if err := source.each(span, salvaged.write); err != nil {
+		return err
+	}
+	if err := salvaged.Finish(); err != nil {
 		return err
 	}
 	if err := db.addHoles(defects, tables); err != nil {
@@ -156,26 +157,33 @@ func (db *DB) addHoles(defects []defect, tables []table) error {
 	return db.syncDir()
 }
 
-// salvage fills the file with the values of its span that are known to be current. The defects are sorted.
-func (db *DB) salvage(file *SnapshotFile, defects []defect, tables []table) error {
-	sources, older := splitByAge(tables, defects)
-	if db.canSearchOlder(file.span, older) {
-		sources = tables
-	}
-	rest := file.span
-	for _, d := range defects {
-		if err := db.copySpan(file, kv.Span{Start: rest.Start, End: d.Span.Start}); err != nil {
+// visitor receives entries in ascending order. It must not keep its arguments. An error ends the visit.
+type visitor func(key, value []byte) error
+
+// salvager reads the values that are known to be current, also inside defects. All its fields must describe one state
+// of the store, in which the memtables have no key of the defects.
+type salvager struct {
+	db      *DB
+	defects []defect // sorted
+	tables  []table
+	// scan reads a span without defects. lookup reads one key, and returns the errors of pebble.
+	scan   func(span kv.Span, visit visitor) error
+	lookup func(key []byte) (value []byte, found bool, err error)
+}
+
+// each visits the current values in a span.
+func (s *salvager) each(span kv.Span, visit visitor) error {
+	rest := span
+	for _, d := range s.defects {
+		if err := s.scan(kv.Span{Start: rest.Start, End: d.Span.Start}, visit); err != nil {
 			return err
 		}
-		if err := db.copyCurrentValues(file, rest.Intersect(d.Span), sources); err != nil {
+		if err := s.lookUpEach(rest.Intersect(d.Span), visit); err != nil {
 			return err
 		}
 		rest.Start = maxKey(rest.Start, d.Span.End)
 	}
-	if err := db.copySpan(file, rest); err != nil {
-		return err
-	}
-	return file.Finish()
+	return s.scan(rest, visit)
 }
 
 // splitByAge separates the tables that a read consults only after all damaged tables from the others.
@@ -217,8 +225,8 @@ func (db *DB) canSearchOlder(span kv.Span, older []table) bool {
 	return true
 }
 
-// copySpan copies a readable span.
-func (db *DB) copySpan(file *SnapshotFile, span kv.Span) error {
+// scanSpan visits the entries of a readable span.
+func (db *DB) scanSpan(span kv.Span, visit visitor) error {
 	if span.IsEmpty() {
 		return nil
 	}
@@ -227,7 +235,7 @@ func (db *DB) copySpan(file *SnapshotFile, span kv.Span) error {
 		return db.fail(err)
 	}
 	for valid := source.First(); valid && err == nil; valid = source.Next() {
-		err = file.write(source.Key(), source.Value())
+		err = visit(source.Key(), source.Value())
 	}
 	if readErr := source.Close(); readErr != nil {
 		return db.diagnose(readErr, span)
@@ -235,8 +243,13 @@ func (db *DB) copySpan(file *SnapshotFile, span kv.Span) error {
 	return err
 }
 
-// copyCurrentValues looks up each key that the tables have in a damaged span, and copies the values that it gets.
-func (db *DB) copyCurrentValues(file *SnapshotFile, span kv.Span, tables []table) error {
+// lookUpEach looks up each key that the tables have in a damaged span, and visits the values that it gets.
+func (s *salvager) lookUpEach(span kv.Span, visit visitor) error {
+	db := s.db
+	tables, older := splitByAge(s.tables, s.defects)
+	if db.canSearchOlder(span, older) {
+		tables = s.tables
+	}
 	// Only known damage may cost a value. Any other error may be temporary, so it ends this attempt.
 	var unexpected error
 	report := func(path string, err error) {
@@ -249,7 +262,10 @@ func (db *DB) copyCurrentValues(file *SnapshotFile, span kv.Span, tables []table
 		}
 	}
 	for key := range db.readableKeys(span, tables, report) {
-		value, found, err := db.lookup(key)
+		value, found, err := s.lookup(key)
+		if stopErr := db.stopError(); stopErr != nil {
+			return stopErr
+		}
 		if err != nil {
 			path := damagedTable(err)
 			if path == "" {
@@ -258,12 +274,12 @@ func (db *DB) copyCurrentValues(file *SnapshotFile, span kv.Span, tables []table
 			report(path, err)
 		}
 		if found {
-			if err := file.write(key, value); err != nil {
+			if err := visit(key, value); err != nil {
 				return err
 			}
 		}
-		if err := cmp.Or(db.stopError(), unexpected); err != nil {
-			return err
+		if unexpected != nil {
+			return unexpected
 		}
 	}
 	return unexpected

@@ -37,15 +37,24 @@ func (db *DB) Get(key []byte) (value []byte, found bool, err error) {
 	}
 }
 
-// lookup reads a key from pebble, and returns the errors of pebble.
-func (db *DB) lookup(key []byte) (value []byte, found bool, err error) {
-	value, closer, err := db.pebble.Get(key)
+// readValue returns a copy of a value, or the error of pebble.
+func readValue(source pebble.Reader, key []byte) (value []byte, found bool, err error) {
+	value, closer, err := source.Get(key)
 	if err == nil {
 		value = bytes.Clone(value)
 		return value, true, closer.Close()
 	}
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
+	}
+	return nil, false, err
+}
+
+// lookup reads a key from pebble, and returns the errors of pebble.
+func (db *DB) lookup(key []byte) (value []byte, found bool, err error) {
+	value, found, err = readValue(db.pebble, key)
+	if err == nil {
+		return value, found, nil
 	}
 	path := damagedTable(err)
 	if path == "" || db.damage.current.Load().checkKey(key) != nil {
