@@ -2,13 +2,19 @@ package replica
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 func (l rotLab) wantDamaged(node, key int) {
@@ -117,6 +123,7 @@ func TestLostRangeOfTheOnlyReplica_DelaysADrainUntilItIsAccepted(t *testing.T) {
 		drained := l.partition().Primary
 		l.flipBit(nodeNumber(drained), 50)
 		l.wantDamaged(1, 50)
+		must(l.T, l.on(1).blobs.Set(l.ctx, rotKey(50), l.values[rotKey(50)]))
 		if err := l.kit(1).Admin().Drain(l.timeout(20*time.Second), drained, nil); err == nil {
 			l.T.Fatal("the drain has deleted the damaged replica")
 		}
@@ -126,5 +133,39 @@ func TestLostRangeOfTheOnlyReplica_DelaysADrainUntilItIsAccepted(t *testing.T) {
 		must(l.T, l.kit(1).Admin().PromoteReplica(l.ctx, l.partition().Primary, l.partition().ID))
 		must(l.T, l.kit(1).Admin().Drain(l.timeout(time.Minute), drained, nil))
 		l.wantBlob(l.on(1), 10)
+		l.wantBlob(l.on(1), 50)
+	})
+}
+
+// The unreadable files also cover keys that belong to no replica of the node.
+func TestTemporaryReadErrorOfTheOnlyReplica_LosesNothing(t *testing.T) {
+	runRot(t, func(l rotLab) {
+		l.setReplicationFactor(1)
+		l.Await(time.Minute, "every partition has one replica", func() bool {
+			hasMore := func(p *topology.Partition) bool { return len(p.Replicas) > 1 }
+			return !slices.ContainsFunc(l.kit(1).Snapshot().Partitions, hasMore)
+		})
+		node := nodeNumber(l.partition().Primary)
+		for i := range 100 {
+			must(l.T, l.on(1).texts.Set(l.ctx, fmt.Sprint(i), "in all partitions"))
+		}
+		must(l.T, l.on(1).blobs.SetMany(l.ctx, l.values))
+		must(l.T, l.on(node).blobs.service.Server().Storage().Flush(l.ctx))
+		synctest.Wait()
+		paths, err := filepath.Glob(filepath.Join(server.Dir(l.Dir(node)), "data", "[0-9]*.sst"))
+		must(l.T, err)
+		for _, path := range paths {
+			must(l.T, os.Rename(path, path+".away"))
+		}
+		wantError(l.T, l.findDamage(node), kv.ErrDamaged)
+		time.Sleep(5 * time.Second) // the length of the outage
+		for _, path := range paths {
+			must(l.T, os.Rename(path+".away", path))
+		}
+		l.Await(2*time.Minute, "the damage ends", func() bool { return !l.partition().HasDamage() })
+		must(l.T, l.findDamage(node))
+		for key := range rotKeys {
+			l.wantBlob(l.on(1), key)
+		}
 	})
 }

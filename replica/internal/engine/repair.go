@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
@@ -248,23 +249,36 @@ func (e *Engine) isInSync(p *partition, node string) bool {
 }
 
 // clearUnassignedDamage replaces the unreadable spans that belong to no replica, because they block compactions.
+//
+// It leaves a span alone while part of it belongs to a replica. Storage gives up a whole damaged range to replace any
+// part of it. That range may be the last copy, and its read error may be temporary.
 func (e *Engine) clearUnassignedDamage() {
 	if len(e.damage.unreadable) == 0 || !e.canPatch() {
 		return
 	}
+	unassigned := slices.DeleteFunc(slices.Clone(e.damage.unreadable), e.overlapsReplica)
+	assigned := e.damage.unreadable.without(unassigned...)
 	for index, p := range e.partitions {
-		if p == nil && len(e.damage.unreadable.within(e.layout.span(index))) > 0 {
+		span := e.layout.span(index)
+		if p == nil && len(unassigned.within(span)) > 0 && len(assigned.within(span)) == 0 {
 			// A new replica of the partition waits for the drop.
 			e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
 			e.startDrop(e.partitions[index])
 		}
 	}
 	for _, gap := range e.layout.gaps() {
-		if damaged := e.damage.unreadable.within(gap); len(damaged) > 0 {
+		if damaged := unassigned.within(gap); len(damaged) > 0 {
 			e.startPatch(&Patch{Span: damaged[0]})
 			return
 		}
 	}
+}
+
+// overlapsReplica reports whether a span has keys of a local replica that the node keeps.
+func (e *Engine) overlapsReplica(span kv.Span) bool {
+	return slices.ContainsFunc(e.partitions, func(p *partition) bool {
+		return p != nil && p.state != partitionDropping && !span.Intersect(e.layout.span(p.index)).IsEmpty()
+	})
 }
 
 // canPatch reports whether a patch may start. Only one is in flight, and none during a change of the layout.
