@@ -2,8 +2,10 @@ package engine
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 )
 
@@ -18,12 +20,27 @@ import (
 //
 //   - before it calls Flushed, because the log then discards the entries that follow the previous checkpoint;
 //   - before and after each install, drop, and StorageBatch with Flush, because the log does not describe those;
-//   - when Divergence has changed, before it sends DamageReports.
+//   - when Divergence has changed, before it sends DamageReports;
+//   - before it starts a recovered engine, if Recovery.HasDropMarkers reports true.
 //
-// Invariant: storage has durably applied each state in the checkpoint, and the log has all entries applied since.
+// During a drop, the checkpoint has a drop marker instead of the replica's state. Recovery repeats the drop if it
+// cannot read that state from storage. During an install, the checkpoint omits the replica's state. During the write
+// of a layout, it omits the layout. Storage may have the old or the new value in both cases, so Recovery fails if it
+// cannot read that key.
+//
+// Invariants:
+//
+//   - Storage has durably applied each state in the checkpoint, and the log has all entries applied since.
+//   - No replica of a partition takes part in replication while the saved checkpoint has its drop marker. A repeated
+//     drop therefore deletes only what the first drop would have deleted.
 
 // divergenceKey is the key of Engine.Divergence in a checkpoint. Storage does not have it.
 const divergenceKey = "diverged"
+
+// dropMarkerPrefix and a state key form the key of a drop marker in a checkpoint. The value is empty.
+const dropMarkerPrefix = "dropping"
+
+func dropMarkerKey(stateKey []byte) string { return dropMarkerPrefix + string(stateKey) }
 
 // Divergence returns the encoded spans that are known to have wrong data, or "". Effects.StateChanged signals a new
 // result.
@@ -43,20 +60,27 @@ func (e *Engine) restoreDivergence(saved spanSet) {
 	}
 }
 
-// Checkpoint returns the encoded layout, applied states and Divergence. It omits what storage is about to replace.
+// Checkpoint returns the encoded layout, applied states, drop markers and Divergence. It omits what storage is about
+// to replace.
 func (e *Engine) Checkpoint() []byte {
 	b := []byte{FormatVersion}
 	if divergence := e.Divergence(); divergence != "" {
 		b = wire.AppendBytes(wire.AppendBytes(b, divergenceKey), divergence)
 	}
-	if !e.layout.isValid() || e.nextTopology != nil {
-		return b
+	newest := e.layout
+	if batch := e.storage.inFlight; batch != nil && batch.Flush {
+		// Each child starts with its parent's state, so the states are right for both layouts.
+		newest = batch.layout
+	} else if e.layout.isValid() {
+		b = wire.AppendBytes(wire.AppendBytes(b, layoutKey), e.layout.encode())
 	}
-	b = wire.AppendBytes(wire.AppendBytes(b, layoutKey), e.layout.encode())
-	for index, p := range e.partitions {
-		switch key := e.layout.stateKey(index); {
-		case p == nil:
+	for index := range newest.partitions {
+		p := e.parentOf(index)
+		switch key := newest.stateKey(index); {
+		case p == nil || p.deleted:
 			b = wire.AppendBytes(wire.AppendBytes(b, key), "")
+		case p.state == partitionDropping:
+			b = wire.AppendBytes(wire.AppendBytes(b, dropMarkerKey(key)), "")
 		case p.state == partitionActive:
 			b = wire.AppendBytes(wire.AppendBytes(b, key), p.applied.encode())
 		}
@@ -88,6 +112,28 @@ func (r *Recovery) SetCheckpoint(encoded []byte) error {
 	}
 	r.checkpoint = checkpoint
 	return nil
+}
+
+// HasDropMarkers reports whether the checkpoint was saved during a drop. The driver must then replace the checkpoint
+// before it starts the engine, because Finish does not repeat the drop of a replica whose state is readable.
+func (r *Recovery) HasDropMarkers() bool {
+	for key := range r.checkpoint {
+		if strings.HasPrefix(key, dropMarkerPrefix) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *Recovery) hasDropMarker(stateKey []byte) bool {
+	_, found := r.checkpoint[dropMarkerKey(stateKey)]
+	return found
+}
+
+// repeatDrop restarts the drop of an earlier process. A new replica of the partition waits for the drop.
+func (e *Engine) repeatDrop(index int) {
+	e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
+	e.startDrop(e.partitions[index])
 }
 
 // checkpointReader reads damaged keys from a checkpoint, and reports the damage to the engine.

@@ -15,7 +15,7 @@
 //	flush storage            Effects.Flush          Flushed
 //	send a snapshot          Effects.Snapshots      SnapshotSent; OfferSnapshot on the other node
 //	install a snapshot       Effects.Installs       SnapshotInstalled
-//	delete a replica         Effects.Drops          Dropped
+//	delete a replica         Effects.Drops          SpanDeleted, Dropped
 //	hash a range             Effects.Checksums      ChecksumDone
 //	replace a damaged span   Effects.Patch          PatchDone
 //	look for damage          Effects.Verifications  SetDamage, then Verified

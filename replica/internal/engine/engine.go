@@ -201,6 +201,8 @@ type partition struct {
 	applying bool
 	// afterApply starts the install or the drop that waits for that batch.
 	afterApply func()
+	// deleted is true between SpanDeleted and Dropped.
+	deleted bool
 	// loggedCommit is the commit index in the last log record.
 	loggedCommit uint64
 	// recoveredCommit is the commit index that Recovery found. Only the older segment may have the

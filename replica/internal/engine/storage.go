@@ -246,7 +246,8 @@ func (e *Engine) trimLogs() {
 	e.trimThreshold = max(budget, e.usage.retained+budget/4)
 }
 
-// Drop asks the driver to delete a span atomically and durably, and then to call Dropped.
+// Drop asks the driver to delete a span atomically and durably. The driver then calls SpanDeleted, saves a
+// checkpoint, and calls Dropped.
 type Drop struct {
 	Partition int
 	Span      kv.Span
@@ -262,11 +263,17 @@ func (e *Engine) startDrop(p *partition) {
 	})
 }
 
-// Dropped reports that a Drop is complete.
+// SpanDeleted reports that storage has durably deleted the span of a Drop. Later checkpoints omit its drop marker.
+func (e *Engine) SpanDeleted(drop Drop) {
+	e.partitions[drop.Partition].deleted = true
+	e.clearDamage(drop.Span)
+}
+
+// Dropped reports that a Drop is complete. It may create a new replica, so the saved checkpoint must not have the
+// drop marker.
 func (e *Engine) Dropped(drop Drop) {
 	e.setUsage(e.partitions[drop.Partition], usage{})
 	e.partitions[drop.Partition] = nil
-	e.clearDamage(drop.Span)
 	e.applyAssignment(drop.Partition)
 	e.resumeWaitingWork()
 }

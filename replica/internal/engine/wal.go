@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
@@ -281,7 +282,11 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 	}
 	e.partitions = make([]*partition, e.layout.partitions)
 	for index := range e.partitions {
-		if err := e.recoverPartition(index, store, r.logs[index]); err != nil {
+		err := e.recoverPartition(index, store, r.logs[index])
+		if damage, ok := errors.AsType[*kv.DamageError](err); ok && r.hasDropMarker(e.layout.stateKey(index)) {
+			e.ReportDamage(damage.Span)
+			e.repeatDrop(index)
+		} else if err != nil {
 			return nil, fmt.Errorf("recover %s: %w", topology.PartitionID(index), err)
 		}
 	}

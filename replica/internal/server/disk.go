@@ -104,8 +104,11 @@ func (s *Server) drop(drop engine.Drop) {
 		s.fail(fmt.Errorf("delete the replica of %s: %w", topology.PartitionID(drop.Partition), err))
 		return
 	}
+	s.Inspect(func(e *engine.Engine) { e.SpanDeleted(drop) })
+	if !s.saveCheckpoint() {
+		return
+	}
 	s.Inspect(func(e *engine.Engine) { e.Dropped(drop) })
-	s.saveCheckpoint()
 }
 
 // lookupQueue holds the lookups that wait for a worker. Server.mu guards it.

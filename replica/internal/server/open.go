@@ -119,6 +119,12 @@ func (s *Server) open() (err error) {
 	if s.engine, err = recovery.Finish(engineConfig, s.storage, remaining); err != nil {
 		return fmt.Errorf("recover the tables in %s: %w", dir, err)
 	}
+	if recovery.HasDropMarkers() {
+		// Storage needs no flush, because this process has not written to it.
+		if err := s.writeCheckpoint(s.engine.Checkpoint()); err != nil {
+			return fmt.Errorf("replace the table checkpoint in %s: %w", dir, err)
+		}
+	}
 	if s.replicationListener, err = s.config.Host.ListenStream(replicationProtocol); err != nil {
 		return err
 	}

@@ -185,6 +185,7 @@ func (p *process) sendSnapshot(snapshot *engine.OutgoingSnapshot) {
 			t.done()
 			return
 		}
+		receiver.startReplacing(stateKeyOf(incoming.Span))
 		assignment := receiver.view.Partitions[incoming.Partition]
 		session := max(assignment.Replica(receiver.id).Session, receiver.view.SplitAt)
 		isEarlier := t.items.appliedPosition().Epoch < assignment.Epoch && !assignment.TransfersTables
@@ -215,6 +216,7 @@ func (p *process) install(snapshot *engine.IncomingSnapshot) {
 		p.crashSometimes()
 		p.after(s.delay(ms, 100*ms), func() {
 			p.engine.SnapshotInstalled(snapshot)
+			p.finishReplacing(stateKeyOf(snapshot.Span))
 			p.saveCheckpoint()
 			t.done()
 		})

@@ -36,6 +36,8 @@ type machine struct {
 	// checkpoint is the last saved result of Engine.Checkpoint. rewound means that a recovery may have used one.
 	checkpoint []byte
 	rewound    bool
+	// unsavedKeys is the value of process.replacedKeys at the last checkpoint.
+	unsavedKeys []string
 
 	// links lead to the other machines. The machine cannot reach the control plane until isolatedUntil.
 	links         []link
@@ -66,6 +68,9 @@ type process struct {
 	reportDue bool
 	commandAt time.Duration
 	reported  topology.Impairment
+
+	// replacedKeys are the state keys of the accepted snapshots, and the layout key while its write is in flight.
+	replacedKeys []string
 
 	pullingLog, pullingStorage bool
 	// acknowledgedBatches is the number of storage batches that the engine knows to be written.
@@ -120,6 +125,9 @@ func (m *machine) boot() {
 	var err error
 	p.engine, err = recovery.Finish(config, rottenReader{m.store.current(), p}, m.remaining)
 	p.must(err)
+	if recovery.HasDropMarkers() {
+		p.saveCheckpoint()
+	}
 	p.recoveredBytes = p.engine.Status().UnappliedBytes
 	m.process = p
 	s.checkRecovery(p)
@@ -259,14 +267,15 @@ func (p *process) startReplicaWork(effects *engine.Effects) {
 		p.install(snapshot)
 	}
 	for _, drop := range effects.Drops {
+		p.saveCheckpoint()
 		p.afterDisk(p.writesStuck, s.delay(ms, 500*ms), func() {
 			s.logf("%s drops p%d", p.id, drop.Partition)
-			p.saveCheckpoint()
 			p.store.replace(drop.Span, nil)
 			p.clearRot(drop.Span)
 			p.after(s.delay(ms, 100*ms), func() {
-				p.engine.Dropped(drop)
+				p.engine.SpanDeleted(drop)
 				p.saveCheckpoint()
+				p.engine.Dropped(drop)
 			})
 			p.crashSometimes()
 		})
@@ -351,6 +360,9 @@ func (p *process) writeStorage() {
 	if batch == nil {
 		return
 	}
+	if batch.Flush {
+		p.startReplacing(layoutKey)
+	}
 	p.afterDisk(p.writesStuck, s.delay(30*us, 60*ms), func() {
 		if batch.Flush {
 			p.saveCheckpoint()
@@ -370,6 +382,7 @@ func (p *process) writeStorage() {
 			}
 			p.engine.StorageWritten()
 			if batch.Flush {
+				p.finishReplacing(layoutKey)
 				p.saveCheckpoint()
 			}
 			if !batch.Flush && p.acknowledgedBatches%8 == 0 {

@@ -147,6 +147,23 @@ func TestDamageOfAPartitionWithoutLocalReplica_IsCleared(t *testing.T) {
 	})
 }
 
+func TestRestartDuringTheDropOfADamagedState_FinishesTheDrop(t *testing.T) {
+	o := threeNodes()
+	o.replicationFactor = 2
+	scenario(t, o, func(s *simulation) {
+		s.storePlainKeys()
+		m := s.machines[2]
+		m.writesStuck = s.now + time.Second
+		m.addRot(s.span(0, 1))
+		m.compact()
+		for range 2 {
+			s.runFor(300 * ms)
+			s.restart(m, ms)
+		}
+		s.await("the drop", 2*time.Second, func() bool { return !m.hasRot(allKeys) })
+	})
+}
+
 func TestLostAppliedState_IsRepaired(t *testing.T) {
 	for variant := range 16 {
 		o := threeNodes()

@@ -9,7 +9,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
@@ -138,24 +137,31 @@ func (it *rottenIterator) Close() error { return errors.Join(it.err, it.Iterator
 func (p *process) saveCheckpoint() {
 	if p.sim.withCheckpoints {
 		p.checkpoint = p.engine.Checkpoint()
+		p.unsavedKeys = slices.Clone(p.replacedKeys)
 		p.store.flush(p.acknowledgedBatches)
 	}
 }
 
-// loadCheckpoint prepares a recovery. A store cannot be opened if a key that recovery needs is damaged and is not in
-// the checkpoint. That is outside the engine, so loadCheckpoint lifts such rot.
+const layoutKey = "\xff\xff\xffl"
+
+func stateKeyOf(span kv.Span) string { return string([]byte{span.Start[0], span.Start[1], kindState}) }
+
+func (p *process) startReplacing(key string) { p.replacedKeys = append(p.replacedKeys, key) }
+
+func (p *process) finishReplacing(key string) {
+	p.replacedKeys = slices.DeleteFunc(p.replacedKeys, func(other string) bool { return other == key })
+}
+
+// loadCheckpoint prepares a recovery. A store cannot be opened if an install or a split was replacing a damaged key
+// that recovery needs. A rebuild is outside the engine, so loadCheckpoint lifts the rot of those keys.
 func (p *process) loadCheckpoint(recovery *engine.Recovery) {
-	if p.checkpoint == nil || len(p.rot) == 0 {
+	if p.checkpoint == nil {
 		return
 	}
 	p.must(recovery.SetCheckpoint(p.checkpoint))
-	p.rewound = true
-	fields := 0
-	for d := wire.NewDecoder(p.checkpoint[1:]); d.More(); d.Bytes() {
-		fields++
-	}
-	if fields/2 <= p.store.current().partitionCount() {
-		p.clearRot(allKeys)
+	p.rewound = p.rewound || len(p.rot) > 0
+	for _, key := range p.unsavedKeys {
+		p.clearRot(spanOfKey([]byte(key)))
 	}
 }
 

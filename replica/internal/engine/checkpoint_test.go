@@ -1,0 +1,107 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+// damagedKeyStore cannot read one key.
+type damagedKeyStore struct {
+	kv.Reader
+	key []byte
+}
+
+func (s damagedKeyStore) Get(key []byte) ([]byte, bool, error) {
+	if bytes.Equal(key, s.key) {
+		return nil, false, &kv.DamageError{Span: kv.KeySpan(key)}
+	}
+	return s.Reader.Get(key)
+}
+
+// recoverFrom recovers an engine from a checkpoint, the node's log and the given store.
+func (n *singleNode) recoverFrom(checkpoint []byte, store kv.Reader) (*Engine, error) {
+	var recovery Recovery
+	for _, batch := range n.batches {
+		n.must(recovery.Replay(batch))
+	}
+	n.must(recovery.SetCheckpoint(checkpoint))
+	return recovery.Finish(n.config, store, singleSegmentBytes)
+}
+
+func (n *singleNode) startSplit() {
+	split := singleTopology("a")
+	split.Version++
+	split.Partitions = append(split.Partitions, split.Partitions[0])
+	n.must(n.SetTopology(split))
+}
+
+func TestRecovery_RepeatsADropIfTheStateIsDamaged(t *testing.T) {
+	for _, splitWaits := range []bool{false, true} {
+		n := newSingleNode(t, "a", singleTopology("a"))
+		n.startDrop(n.partitions[0])
+		if splitWaits {
+			n.startSplit()
+		}
+		recovered, err := n.recoverFrom(n.Checkpoint(), unreadableStore{})
+		n.must(err)
+		if drops := recovered.TakeEffects().Drops; len(drops) != 1 {
+			t.Errorf("got the drops %v, want one", drops)
+		}
+		if position := recovered.Position(0); position.Index != 0 {
+			t.Errorf("the dropped replica claims the position %v", position)
+		}
+	}
+}
+
+func TestRecovery_DoesNotRepeatADropIfTheStateIsReadable(t *testing.T) {
+	n := newSingleNode(t, "a", singleTopology("a"))
+	want := n.Position(0)
+	n.startDrop(n.partitions[0])
+	recovered, err := n.recoverFrom(n.Checkpoint(), n.store)
+	n.must(err)
+	if got := recovered.Position(0); got != want {
+		t.Errorf("got the position %v, want %v", got, want)
+	}
+}
+
+func TestRecovery_KeepsTheReplicaThatFollowsADrop(t *testing.T) {
+	n := newSingleNode(t, "a", singleTopology("a"))
+	n.startDrop(n.partitions[0])
+	drop := n.TakeEffects().Drops[0]
+	n.SpanDeleted(drop)
+	checkpoint := n.Checkpoint()
+	n.Dropped(drop)
+	n.must(n.settle())
+	recovered, err := n.recoverFrom(checkpoint, unreadableStore{})
+	n.must(err)
+	if got, want := recovered.Position(0), n.Position(0); got != want || got.Index == 0 {
+		t.Errorf("got the position %v, want %v after the first entry", got, want)
+	}
+}
+
+func TestRecovery_NeedsOnlyTheLayoutDuringASplit(t *testing.T) {
+	n := newSingleNode(t, "a", singleTopology("a"))
+	want := n.Position(0)
+	n.startSplit()
+	batch := n.NextStorageBatch()
+	checkpoint := n.Checkpoint()
+	check := func(stored layout) {
+		for index := range stored.partitions {
+			recovered, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, stored.stateKey(index)})
+			n.must(err)
+			if got := recovered.Position(index); got != want || recovered.layout != stored {
+				t.Errorf("partition %d: got %v in %+v, want %v in %+v", index, got, recovered.layout, want, stored)
+			}
+		}
+		_, err := n.recoverFrom(checkpoint, damagedKeyStore{n.store, layoutKey})
+		if !errors.Is(err, kv.ErrDamaged) {
+			t.Errorf("got %v for a damaged layout, want kv.ErrDamaged", err)
+		}
+	}
+	check(n.layout)
+	n.must(batch.WriteTo(n.store))
+	check(batch.layout)
+}
