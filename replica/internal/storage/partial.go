@@ -7,11 +7,16 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 )
+
+// partialOpenTimeout limits how long NewPartialIterator waits. The wait delays writes, and a flush to a full disk may
+// never end.
+const partialOpenTimeout = 10 * time.Second
 
 var (
 	errMissing       = errors.New("the replica that sent the snapshot could not read these keys")
@@ -21,11 +26,24 @@ var (
 
 // NewPartialIterator is like NewIterator, but tolerates the known damage inside the missing spans. There it returns
 // the values that a quarantine would keep, including all that are newer than the damage. It leaves the damaged files
-// as they are. If any span is missing, it first makes all earlier batches durable, and ctx limits that wait.
+// as they are. If such a file is still in use, it first makes all earlier batches durable. It returns the error of
+// ctx, or context.DeadlineExceeded, if that takes too long.
 func (db *DB) NewPartialIterator(ctx context.Context, span kv.Span, missing []kv.Span) (kv.Iterator, error) {
 	if len(missing) == 0 {
 		return db.NewIterator(span)
 	}
+	plain, defects, err := db.openIgnoringHoles(span, missing)
+	if err != nil {
+		return nil, err
+	}
+	if len(defects) == 0 {
+		return plain, nil
+	}
+	if err := plain.Close(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, partialOpenTimeout)
+	defer cancel()
 	if err := db.beginCall(); err != nil {
 		return nil, err
 	}
@@ -39,7 +57,7 @@ func (db *DB) NewPartialIterator(ctx context.Context, span kv.Span, missing []kv
 		return nil, err
 	}
 	var partial kv.Iterator
-	err := db.withFence(ctx, span, func() (err error) {
+	err = db.withFence(ctx, span, func() (err error) {
 		partial, err = db.openPartial(span, missing)
 		return err
 	})
@@ -52,23 +70,35 @@ func (db *DB) openPartial(span kv.Span, missing []kv.Span) (kv.Iterator, error) 
 	if err != nil {
 		return nil, err
 	}
-	opened, err := db.NewIterator(span)
+	inner, defects, err := db.openIgnoringHoles(span, missing)
 	if err != nil {
 		return nil, err
-	}
-	inner := opened.(*iterator)
-	for _, damage := range inner.damage.unreadable {
-		if overlaps(damage.Span, span) && len(subtractAll(damage.Span.Intersect(span), missing)) > 0 {
-			return nil, errors.Join(&damage, inner.Close())
-		}
 	}
 	it := &partialIterator{db: db, span: inner.span, inner: inner, snapshot: db.pebble.NewSnapshot()}
 	db.trackResource(it.snapshot)
 	it.source = salvager{
-		db: db, defects: inner.damage.defectsIn(span), tables: tables, scan: it.scan, lookup: it.lookup,
+		db: db, defects: defects, scan: it.scan, lookup: it.lookup,
+		tablesToSearch: func(damaged kv.Span) []table { return db.searchableTables(damaged, tables, defects) },
 	}
-	inner.damage = &damageSet{} // The keys that pebble has in a hole are current.
 	return it, nil
+}
+
+// openIgnoringHoles returns an iterator that reads through holes, and the defects that it must not enter. It fails if
+// the span has damage outside the missing spans.
+func (db *DB) openIgnoringHoles(span kv.Span, missing []kv.Span) (*iterator, []defect, error) {
+	opened, err := db.NewIterator(span)
+	if err != nil {
+		return nil, nil, err
+	}
+	it := opened.(*iterator)
+	for _, damage := range it.damage.unreadable {
+		if overlaps(damage.Span, span) && len(subtractAll(damage.Span.Intersect(span), missing)) > 0 {
+			return nil, nil, errors.Join(&damage, it.Close())
+		}
+	}
+	defects := it.damage.defectsIn(span)
+	it.damage = &damageSet{} // The keys that pebble has in a hole are current.
+	return it, defects, nil
 }
 
 // partialIterator returns the entries of a salvager, all from one state of the store.

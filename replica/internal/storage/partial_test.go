@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"maps"
 	"testing"
 
@@ -100,6 +101,40 @@ func TestPartialIterator_FailsAfterAQuarantineOrClose(t *testing.T) {
 		s.reopen()
 		second.Next()
 		wantError(t, second.Close(), ErrClosed)
+	})
+}
+
+// While a partial iterator holds its snapshot, pebble writes several versions of a key to one table.
+func TestSalvage_VisitsAKeyWithSeveralVersionsOnce(t *testing.T) {
+	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
+		missing := s.damagedSpans()
+		set := func(value string) {
+			batch := s.NewBatch()
+			batch.Set(missing[0].Start, []byte(value))
+			check(t, batch.Commit())
+		}
+		set("older")
+		snapshot := s.pebble.NewSnapshot()
+		set("newer")
+		check(t, s.Flush(t.Context()))
+		check(t, snapshot.Close())
+		newRotStore(t, realFiles(t), 6).copyFrom(s, missing)
+		check(t, s.DiscardDamage(t.Context(), everything))
+	})
+}
+
+func TestPartialIterator_WaitsOnlyBrieflyAndOnlyForDefects(t *testing.T) {
+	forEachRot(t, func(t *testing.T, s *rotStore, _ int) {
+		missing := s.damagedSpans()
+		<-s.replaceLock // stands for a flush that waits for space
+		defer func() { s.replaceLock <- struct{}{} }()
+		_, err := s.NewPartialIterator(t.Context(), everything, missing)
+		wantError(t, err, context.DeadlineExceeded)
+
+		check(t, s.quarantine(t.Context(), everything))
+		iter, err := s.NewPartialIterator(t.Context(), everything, missing)
+		check(t, err)
+		check(t, iter.Close())
 	})
 }
 

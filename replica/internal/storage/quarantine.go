@@ -97,7 +97,12 @@ func (db *DB) quarantineFenced(span kv.Span) error {
 	defects := db.damage.current.Load().defectsIn(span)
 	salvaged := &SnapshotFile{db: db, span: span}
 	defer salvaged.Discard()
-	source := salvager{db: db, defects: defects, tables: tables, scan: db.scanSpan, lookup: db.lookup}
+	// Writes wait for the salvage, so all defects share one search limit.
+	searchable := db.searchableTables(span, tables, defects)
+	source := salvager{
+		db: db, defects: defects, scan: db.scanSpan, lookup: db.lookup,
+		tablesToSearch: func(kv.Span) []table { return searchable },
+	}
 	if err := source.each(span, salvaged.write); err != nil {
 		return err
 	}
@@ -165,7 +170,8 @@ type visitor func(key, value []byte) error
 type salvager struct {
 	db      *DB
 	defects []defect // sorted
-	tables  []table
+	// tablesToSearch returns the tables whose keys the salvager looks up in a damaged span.
+	tablesToSearch func(span kv.Span) []table
 	// scan reads a span without defects. lookup reads one key, and returns the errors of pebble.
 	scan   func(span kv.Span, visit visitor) error
 	lookup func(key []byte) (value []byte, found bool, err error)
@@ -184,6 +190,15 @@ func (s *salvager) each(span kv.Span, visit visitor) error {
 		rest.Start = maxKey(rest.Start, d.Span.End)
 	}
 	return s.scan(rest, visit)
+}
+
+// searchableTables returns all tables, or only those that may be newer than a defect if the others are too large.
+func (db *DB) searchableTables(span kv.Span, tables []table, defects []defect) []table {
+	newer, older := splitByAge(tables, defects)
+	if db.canSearchOlder(span, older) {
+		return tables
+	}
+	return newer
 }
 
 // splitByAge separates the tables that a read consults only after all damaged tables from the others.
@@ -246,10 +261,6 @@ func (db *DB) scanSpan(span kv.Span, visit visitor) error {
 // lookUpEach looks up each key that the tables have in a damaged span, and visits the values that it gets.
 func (s *salvager) lookUpEach(span kv.Span, visit visitor) error {
 	db := s.db
-	tables, older := splitByAge(s.tables, s.defects)
-	if db.canSearchOlder(span, older) {
-		tables = s.tables
-	}
 	// Only known damage may cost a value. Any other error may be temporary, so it ends this attempt.
 	var unexpected error
 	report := func(path string, err error) {
@@ -261,7 +272,7 @@ func (s *salvager) lookUpEach(span kv.Span, visit visitor) error {
 			unexpected = errors.Join(&kv.DamageError{Span: span, File: path, Err: err}, db.inspect(path))
 		}
 	}
-	for key := range db.readableKeys(span, tables, report) {
+	for key := range db.readableKeys(span, s.tablesToSearch(span), report) {
 		value, found, err := s.lookup(key)
 		if stopErr := db.stopError(); stopErr != nil {
 			return stopErr
@@ -295,7 +306,7 @@ func (db *DB) readableKeys(span kv.Span, tables []table, report func(path string
 	return func(yield func([]byte) bool) {
 		for _, t := range tables {
 			err := db.readTable(t, func(reader *tableReader) error {
-				for _, d := range reader.scanReadable(span, yield) {
+				for _, d := range reader.scanReadable(span, skipRepeats(yield)) {
 					report(t.path, d.Err)
 				}
 				return nil
@@ -304,6 +315,19 @@ func (db *DB) readableKeys(span kv.Span, tables []table, report func(path string
 				report(t.path, err)
 			}
 		}
+	}
+}
+
+// skipRepeats returns a function that passes each run of equal keys to visit once. A table has several versions of a
+// key if pebble wrote it while a snapshot was open.
+func skipRepeats(visit func(key []byte) bool) func(key []byte) bool {
+	var previous []byte
+	return func(key []byte) bool {
+		if previous != nil && bytes.Equal(key, previous) {
+			return true
+		}
+		previous = append(previous[:0], key...)
+		return visit(key)
 	}
 }
 
