@@ -130,8 +130,8 @@ func (r *Recovery) hasDropMarker(stateKey []byte) bool {
 	return found
 }
 
-// repeatDrop restarts the drop of an earlier process. A new replica of the partition waits for the drop.
-func (e *Engine) repeatDrop(index int) {
+// dropSpan deletes the keys of a partition that has no local replica. A new replica waits for the drop.
+func (e *Engine) dropSpan(index int) {
 	e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
 	e.startDrop(e.partitions[index])
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
-	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
@@ -261,9 +260,7 @@ func (e *Engine) clearUnassignedDamage() {
 	for index, p := range e.partitions {
 		span := e.layout.span(index)
 		if p == nil && len(unassigned.within(span)) > 0 && len(assigned.within(span)) == 0 {
-			// A new replica of the partition waits for the drop.
-			e.partitions[index] = &partition{index: index, replica: replog.New(replog.Log{}, 0)}
-			e.startDrop(e.partitions[index])
+			e.dropSpan(index)
 		}
 	}
 	for _, gap := range e.layout.gaps() {

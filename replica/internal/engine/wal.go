@@ -285,7 +285,7 @@ func (r *Recovery) Finish(config Config, store kv.Reader, remaining int) (*Engin
 		err := e.recoverPartition(index, store, r.logs[index])
 		if damage, ok := errors.AsType[*kv.DamageError](err); ok && r.hasDropMarker(e.layout.stateKey(index)) {
 			e.ReportDamage(damage.Span)
-			e.repeatDrop(index)
+			e.dropSpan(index)
 		} else if err != nil {
 			return nil, fmt.Errorf("recover %s: %w", topology.PartitionID(index), err)
 		}
