@@ -110,7 +110,8 @@ func (d DataProblem) String() string {
 			"accept the loss with clusterkit promote PRIMARY PARTITION, and restore a backup"
 	case ProblemMismatch:
 		return "the replicas of " + partitions + " have different data, and no majority agrees: " +
-			"replace the node with the wrong data, or restore a backup; then run clusterkit verify"
+			"replace the node with the wrong data, or restore a backup; " +
+			"then start or remove any node that is down, and run clusterkit verify"
 	case ProblemDamaged:
 		return d.Node + " has damaged data in " + partitions +
 			": keep it running so that the other replicas repair it, and check its disk"
