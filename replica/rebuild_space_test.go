@@ -58,15 +58,29 @@ func runOnSmallDisks(t *testing.T, test func(l rebuildLab)) {
 	})
 }
 
+// runAfterOutages calls runOnSmallDisks twice. In the long outage, the planner unassigns the replicas of node 3.
+func runAfterOutages(t *testing.T, test func(l rebuildLab)) {
+	t.Parallel()
+	t.Run("short outage", func(t *testing.T) { runOnSmallDisks(t, test) })
+	t.Run("long outage", func(t *testing.T) {
+		runOnSmallDisks(t, func(l rebuildLab) {
+			l.Await(3*time.Minute, "node 3 has no replicas", func() bool {
+				return !l.Running()[1].Kit.Snapshot().HasReplicas("node-3")
+			})
+			test(l)
+		})
+	})
+}
+
 func TestRebuild_MakesRoomForTheNewStore(t *testing.T) {
-	runOnSmallDisks(t, func(l rebuildLab) {
+	runAfterOutages(t, func(l rebuildLab) {
 		l.Start(3)
 		l.awaitKeys(3)
 	})
 }
 
 func TestRebuild_KeepsTheOldStoreIfTheSourcesHaveUndiscoveredDamage(t *testing.T) {
-	runOnSmallDisks(t, func(l rebuildLab) {
+	runAfterOutages(t, func(l rebuildLab) {
 		for node := range l.Running() {
 			paths, err := filepath.Glob(filepath.Join(server.Dir(l.Dir(node)), "data", "*.sst"))
 			must(l.T, err)
@@ -86,5 +100,36 @@ func TestRebuild_KeepsTheOldStoreIfTheSourcesHaveUndiscoveredDamage(t *testing.T
 		if !l.hasSetAsideStore(3) {
 			l.T.Error("the node has deleted the old store")
 		}
+	})
+}
+
+// constantDisk always has the same free space.
+type constantDisk struct{ vfs.FS }
+
+func (constantDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 4 << 30, AvailBytes: 1 << 30}, nil
+}
+
+func TestRebuild_CountsTheOldStoreAsCapacityWhileItExists(t *testing.T) {
+	t.Parallel()
+	setup := func(node *clusterkit.ClusterKit) *Table[string] {
+		notes := declareSmallNotes(node)
+		notes.service.AdjustServer(func(config *server.Config) { config.Storage.FS = constantDisk{vfs.Default} })
+		return notes
+	}
+	lab.Run(t, 3, false, setup, func(running *lab.Lab[*Table[string]]) {
+		l := rebuildLab{running}
+		capacity := func() int64 { return l.Running()[1].Kit.Snapshot().Node("node-3").CapacityBytes }
+		l.Stop(3)
+		l.breakStore(3, "no segment")
+		sparseFile := filepath.Join(server.Dir(l.Dir(3)), "data", "sparse")
+		must(l.T, os.WriteFile(sparseFile, nil, 0o600))
+		must(l.T, os.Truncate(sparseFile, 2<<30))
+		l.Start(3)
+		l.Await(time.Minute, "the capacity includes the old store", func() bool { return capacity() > 2<<30 })
+
+		setAside, _ := server.SetAsideDirs(l.Dir(3))
+		must(l.T, os.RemoveAll(setAside))
+		l.Await(time.Minute, "the capacity omits the old store", func() bool { return capacity() < 1<<30 })
 	})
 }

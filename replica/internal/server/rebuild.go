@@ -102,6 +102,24 @@ func mayExist(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// setAsideBytes returns the current size of the damaged stores. An operator may move them away at any time.
+func setAsideBytes(dataDir string) int64 {
+	first, latest := SetAsideDirs(dataDir)
+	return treeBytes(first) + treeBytes(latest)
+}
+
+// treeBytes returns the size of the files under dir. It omits those that it cannot examine.
+func treeBytes(dir string) int64 {
+	var total int64
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // The callback never fails.
+		if err == nil && info.Mode().IsRegular() {
+			total += info.Size()
+		}
+		return nil
+	})
+	return total
+}
+
 // setAsideNeed states whether a store that the node has set aside may hold the last copy of a key.
 type setAsideNeed int
 
@@ -109,7 +127,7 @@ const (
 	// setAsideRequired means that a partition is offline or has no intact replica. That includes the partitions
 	// of other nodes, which may have moved there.
 	setAsideRequired setAsideNeed = iota
-	// setAsideUnproven means that a copy is unfinished, so its source may have undiscovered damage.
+	// setAsideUnproven means that a copy is missing or unfinished, so its source may have undiscovered damage.
 	setAsideUnproven
 	// setAsideObsolete means that all copies have finished.
 	setAsideObsolete
@@ -121,16 +139,22 @@ func needForSetAsideStore(t *topology.Topology, nodeID string) setAsideNeed {
 		if p.Primary == "" || p.NoIntactReplica() {
 			return setAsideRequired
 		}
-		if isRebuilding(p, nodeID) {
+		if awaitsCopy(t, p, nodeID) {
 			need = setAsideUnproven
 		}
 	}
 	return need
 }
 
-func isRebuilding(p *topology.Partition, nodeID string) bool {
+// awaitsCopy reports whether p may still lack the copy that replaces the node's old replica. Replica.Rebuilding alone
+// does not tell, because the planner unassigns the replicas of a node that stays down or full.
+func awaitsCopy(t *topology.Topology, p *topology.Partition, nodeID string) bool {
 	own := p.Replica(nodeID)
-	return own != nil && own.Rebuilding
+	if own != nil && own.Rebuilding {
+		return true
+	}
+	inSync := own != nil && own.State == topology.ReplicaInSync
+	return !inSync && t.ActiveInSync(p) < t.Config.ReplicationFactor
 }
 
 // currentSetAsideNeed is like needForSetAsideStore, but does not trust a topology that may be outdated.
@@ -187,11 +211,12 @@ func (s *Server) awaitSetAsideDeletion(dir string) bool {
 	return false
 }
 
-// verifyRebuildSources has the primary of each unfinished copy read its replica from disk.
+// verifyRebuildSources has the primary of each missing or unfinished copy read its replica from disk.
 func (s *Server) verifyRebuildSources() error {
 	host := s.config.Host
-	for _, p := range host.Topology().Partitions {
-		if !isRebuilding(p, host.ID()) {
+	t := host.Topology()
+	for _, p := range t.Partitions {
+		if !awaitsCopy(t, p, host.ID()) {
 			continue
 		}
 		if err := s.config.VerifyPrimary(s.ctx, p.Index); err != nil {

@@ -70,3 +70,26 @@ func TestNeedForSetAsideStore_UntilEveryPartitionIsSafe(t *testing.T) {
 		}
 	}
 }
+
+func TestNeedForSetAsideStore_WithoutTheRebuildingFlag(t *testing.T) {
+	for name, test := range map[string]struct {
+		replicationFactor int
+		own               []topology.Replica
+		want              setAsideNeed
+	}{
+		"unassigned":    {2, nil, setAsideUnproven},
+		"copying":       {2, []topology.Replica{{Node: "b", State: topology.ReplicaLearner}}, setAsideUnproven},
+		"replaced":      {1, nil, setAsideObsolete},
+		"too few nodes": {3, []topology.Replica{{Node: "b", State: topology.ReplicaInSync}}, setAsideObsolete},
+	} {
+		replicas := append([]topology.Replica{{Node: "a", State: topology.ReplicaInSync}}, test.own...)
+		cluster := &topology.Topology{
+			Config:     topology.Config{ReplicationFactor: test.replicationFactor},
+			Nodes:      []*topology.Node{{ID: "a", State: topology.NodeActive}, {ID: "b", State: topology.NodeActive}},
+			Partitions: []*topology.Partition{{Primary: "a", Replicas: replicas}},
+		}
+		if got := needForSetAsideStore(cluster, "b"); got != test.want {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
+}

@@ -49,9 +49,12 @@ func isFull(n *topology.Node) bool { return n.Impairment == topology.ImpairmentD
 
 func (s *Server) measureSpace() (engine.Space, error) {
 	s.mu.Lock()
-	archiveBytes := s.engine.ArchiveBytes()
+	reclaimable := s.engine.ArchiveBytes()
 	s.mu.Unlock()
-	capacity, err := s.storage.DataCapacity(archiveBytes)
+	if s.log != nil {
+		reclaimable += setAsideBytes(s.config.Options.DataDir)
+	}
+	capacity, err := s.storage.DataCapacity(reclaimable)
 	if err != nil {
 		return engine.Space{}, err
 	}
