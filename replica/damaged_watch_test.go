@@ -2,9 +2,15 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
+	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
@@ -45,5 +51,66 @@ func TestLostKey_EndsWatchesAndDoesNotStopReconcile(t *testing.T) {
 		for _, err := range blobs.WatchPrefix(l.timeout(time.Minute), "{rot}") {
 			wantError(l.T, err, ErrDamaged)
 		}
+	})
+}
+
+// fillReconcileQueue makes a reconciler with a blocked function stop reading the log.
+func (l rotLab) fillReconcileQueue(node int) {
+	blobs := l.on(node).blobs
+	for batch := 0; blobs.service.Backlogs()["blobs"].Queued < reconcile.MaxQueuedKeys; batch++ {
+		values := make(map[string][]byte)
+		for i := range 1000 {
+			values[fmt.Sprint("{rot}queued", batch, "-", i)] = nil
+		}
+		must(l.T, blobs.SetMany(l.ctx, values))
+		synctest.Wait()
+	}
+}
+
+func TestReconcile_HandlesChangesWhileARescanWaitsForARepair(t *testing.T) {
+	const missedKey, newKey = "{rot}missed", "{rot}new"
+	var missedCalls, newCalls atomic.Int64
+	var gate atomic.Pointer[chan struct{}]
+	count := func(ctx context.Context, key string, _ []byte) (time.Duration, error) {
+		if released := gate.Load(); released != nil {
+			wakeup.Wait(ctx, *released)
+		}
+		switch key {
+		case missedKey:
+			missedCalls.Add(1)
+			return time.Hour, nil // The rescan must also queue a key that waits for a timer.
+		case newKey:
+			newCalls.Add(1)
+		}
+		return 0, nil
+	}
+	runRotWith(t, apiConfig{reconcileBlobs: count}, func(l rotLab) {
+		l.setReplicationFactor(1)
+		node := nodeNumber(l.partition().Primary)
+		l.Stop(node)
+		l.flipBit(node, 50)
+		l.Start(node)
+		l.Await(time.Minute, "the listing finds the damage", func() bool { return l.partition().HasDamage() })
+		blobs := l.on(node).blobs
+		must(l.T, blobs.Set(l.ctx, missedKey, nil))
+		l.Await(5*time.Second, "the first value has its call", func() bool { return missedCalls.Load() == 1 })
+
+		released := make(chan struct{})
+		gate.Store(&released)
+		l.fillReconcileQueue(node)
+		must(l.T, blobs.Set(l.ctx, missedKey, nil))
+		for range 80 { // A damaged replica retains more than RetainBytes.
+			must(l.T, blobs.Set(l.ctx, "{rot}large", make([]byte, 256<<10)))
+		}
+		close(released)
+		l.Await(time.Minute, "the queue is empty", func() bool { return blobs.service.Backlogs()["blobs"].Queued == 0 })
+		must(l.T, blobs.Set(l.ctx, newKey, nil))
+		l.Await(5*time.Second, "the new key has its call", func() bool { return newCalls.Load() == 1 })
+		if missedCalls.Load() != 1 {
+			l.T.Fatal("the missed value needed no rescan of the damaged range")
+		}
+
+		must(l.T, l.kit(1).Admin().PromoteReplica(l.ctx, l.partition().Primary, l.partition().ID))
+		l.Await(2*time.Minute, "the missed value has its call", func() bool { return missedCalls.Load() == 2 })
 	})
 }

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"errors"
-	"math"
 	"slices"
 	"sync"
 
@@ -16,25 +15,41 @@ import (
 //
 // Revisions grow along the log, so one revision divides the work. A listing queues the keys up to that revision.
 // Concurrently, the follower reads all later changes from the log. Neither waits for the other.
+//
+// If the log no longer has the follower's position, the follower skips to a recent one. A concurrent rescan queues
+// the keys of the skipped revisions. A key that changes again leaves that range, so the log or a later rescan has it.
 type follower struct {
 	reconciler *reconciler
 	term       *primaryTerm
 	keys       protocol.Range
-	// The changes up to position, and those up to revision, are queued or left to the listing.
+	// The changes up to position, and those up to revision, are queued or left to the listing or a rescan.
 	position replog.Position
 	revision uint64
+	// skipped has the revisions that wait for a rescan. Its capacity is 1, and only requestRescan sends to it.
+	skipped chan revisionRange
+}
+
+// revisionRange is the interval (after, through].
+type revisionRange struct{ after, through uint64 }
+
+func (r revisionRange) excludes(record protocol.Record) bool {
+	return record.Revision <= r.after || record.Revision > r.through
 }
 
 // follow queues all keys that a table has in the term's partition, and those that change, until the term ends.
 func (r *reconciler) follow(term *primaryTerm, table string) {
-	f := &follower{reconciler: r, term: term, keys: protocol.Range{Table: table, KeysOnly: true}}
+	f := &follower{
+		reconciler: r, term: term, keys: protocol.Range{Table: table, KeysOnly: true},
+		skipped: make(chan revisionRange, 1),
+	}
 	lastOldRevision, err := f.start()
 	if err != nil {
 		return
 	}
-	var listing sync.WaitGroup
-	defer listing.Wait()
-	listing.Go(func() { f.scan(reasonListed, 0, lastOldRevision) })
+	var scans sync.WaitGroup
+	defer scans.Wait()
+	scans.Go(func() { f.scan(reasonListed, revisionRange{through: lastOldRevision}) })
+	scans.Go(f.runRescans)
 
 	for r.waitForRoom(term.ctx, reasonChanged) {
 		response, err := f.read(protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: f.position})
@@ -42,13 +57,48 @@ func (r *reconciler) follow(term *primaryTerm, table string) {
 		case err == nil:
 			f.queueChanges(&response)
 		case errors.Is(err, tableerr.ErrCompacted):
-			r.requeueParked(term) // A scan does not show that a parked key was deleted.
-			f.position, f.revision = f.scan(reasonChanged, f.revision, math.MaxUint64)
+			f.skipAhead()
 		}
 	}
 }
 
-// start finds the first position, and returns the last revision that the listing must cover. It fails only if the
+// skipAhead moves to a recent position, and leaves the changes before it to a rescan.
+func (f *follower) skipAhead() {
+	after := f.revision
+	through, err := f.start()
+	if err != nil {
+		return
+	}
+	f.reconciler.requeueParked(f.term) // A scan does not show that a parked key was deleted.
+	f.requestRescan(revisionRange{after: after, through: through})
+}
+
+// requestRescan never blocks, because it merges the revisions with those that still wait. The keys that changed
+// between the two ranges may then get a second call.
+func (f *follower) requestRescan(revisions revisionRange) {
+	select {
+	case waiting := <-f.skipped:
+		revisions.after = min(revisions.after, waiting.after)
+		revisions.through = max(revisions.through, waiting.through)
+	default:
+	}
+	f.skipped <- revisions
+}
+
+// runRescans runs one rescan at a time until the term ends. A rescan finds changes, so it must not wait for the
+// listing.
+func (f *follower) runRescans() {
+	for {
+		select {
+		case revisions := <-f.skipped:
+			f.scan(reasonChanged, revisions)
+		case <-f.term.ctx.Done():
+			return
+		}
+	}
+}
+
+// start finds a recent position, and returns the last revision that a scan must cover. It fails only if the
 // term ends. It starts a little before the end of the log, because the writes that have waited for a failover
 // can arrive before the term starts.
 func (f *follower) start() (lastOldRevision uint64, _ error) {
@@ -83,27 +133,20 @@ func (f *follower) queueChanges(response *protocol.Response) {
 	}
 }
 
-// scan queues the keys with a revision in (after, through]. It returns the position and the revision of its first
-// page. It returns early only if the term ends.
-func (f *follower) scan(reason callReason, after, through uint64) (position replog.Position, revision uint64) {
-	isExcluded := func(record protocol.Record) bool { return record.Revision <= after || record.Revision > through }
+// scan queues the keys with a revision in a range. It returns early only if the term ends.
+func (f *follower) scan(reason callReason, revisions revisionRange) {
 	request := protocol.Request{Op: protocol.OpScan, Range: f.keys}
 	for more := true; more && f.reconciler.waitForRoom(f.term.ctx, reason); {
 		page, err := f.read(request)
 		if err != nil {
-			break
-		}
-		if request.Range.Start == "" {
-			position = page.Position
-			revision = page.Revision
+			return
 		}
 		more = page.More
 		if more {
 			request.Range.Start = page.NextStart()
 		}
-		f.reconciler.enqueue(f.term, reason, slices.DeleteFunc(page.Records, isExcluded))
+		f.reconciler.enqueue(f.term, reason, slices.DeleteFunc(page.Records, revisions.excludes))
 	}
-	return position, revision
 }
 
 // read repeats a request until it succeeds. The error is ErrCompacted, or ErrFenced if the term has ended.

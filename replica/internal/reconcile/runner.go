@@ -2,8 +2,8 @@
 //
 // The function must see the latest value of each key at least once, but no node stores which calls are due.
 // A primary derives that instead. In each primary term it follows the partition's log, and concurrently lists the
-// older keys. If it falls too far behind the log, it scans for the keys with newer revisions. Changed keys get most
-// of the calls while the listing lasts; see fairQueue.
+// older keys. If it falls too far behind the log, it skips ahead and concurrently scans for the skipped changes.
+// Changed keys get most of the calls while the listing lasts; see fairQueue.
 // For each queued key, a goroutine reads the committed value and calls the function.
 //
 // A key has at most one task on a node, so its calls there never overlap. A change during a call queues the key again.
