@@ -79,7 +79,8 @@ race:
 # The simulators and these tests take longest. make test runs them without the detector, and make race with it.
 SLOW_WITH_RACE := Docs_ Readme_ Garbage_ExpiresWithoutReads Watch_ManyWatches Backup_SurvivesFailoverAndSplits \
 	Reconcile_RepeatsNoCall Reconcile_ScansMoreKeys Reconcile_DoesNotParkKeyAfterUnrelatedKills Reconcile_ParksKeyThatWritesItself \
-	Copy_AdaptsToTheLink Rebuild_DeletesTheOldStore Watermarks_LargePartition Scrub_KeepsItsRate Volatile_ReclaimsOverwrittenValues
+	Copy_AdaptsToTheLink Rebuild_DeletesTheOldStore Watermarks_LargePartition Scrub_KeepsItsRate Volatile_ReclaimsOverwrittenValues \
+	Reconcile_HandlesChangesWhileARescan
 race-short:
 	@echo "short tests of the library with the race detector"
 	@$(GO) test -race -short -vet=off -p 3 -timeout 15m -skip "^Test($$(echo $(SLOW_WITH_RACE) | tr ' ' '|'))" \
