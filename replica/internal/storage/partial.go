@@ -122,7 +122,7 @@ type partialIterator struct {
 
 func (it *partialIterator) SeekGE(key []byte) bool {
 	it.stopVisit()
-	rest := it.span.Intersect(kv.Span{Start: bytes.Clone(key), End: it.span.End})
+	rest := kv.Span{Start: bytes.Clone(key), End: it.span.End}.Intersect(it.span)
 	it.next, it.stop = iter.Pull2(func(yield func(key, value []byte) bool) {
 		err := it.source.each(rest, func(key, value []byte) error {
 			if !yield(key, value) {
