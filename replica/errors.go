@@ -45,8 +45,10 @@ const (
 	ErrConditionFailed = tableerr.ErrConditionFailed
 	// ErrTooLarge means that a key, value or request exceeds a limit. The message names it.
 	ErrTooLarge = tableerr.ErrTooLarge
-	// ErrUnknownTable means that a node does not declare the table.
+	// ErrUnknownTable means that the cluster does not have the table.
 	ErrUnknownTable = tableerr.ErrUnknownTable
+	// ErrTableDropped means that an operator has dropped the table. It also matches ErrUnknownTable.
+	ErrTableDropped = tableerr.ErrTableDropped
 	// ErrUnknownMethod means that the key's primary does not declare the method.
 	ErrUnknownMethod = tableerr.ErrUnknownMethod
 	// ErrKeyReused means that a different request has used the idempotency key.

@@ -49,6 +49,8 @@ type Options struct {
 	// time in which the key's partition accepts writes, so an outage does not expire keys.
 	// Default: keys do not expire.
 	TTL time.Duration
+	// WallClockTTL makes the TTLs of the table deadlines on the wall clock.
+	WallClockTTL bool
 	// Codec encodes the values. By default []byte and string are stored as they are, protobuf messages
 	// use Protobuf, and all other types use CBOR.
 	Codec Codec

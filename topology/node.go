@@ -88,6 +88,9 @@ type Node struct {
 	// EnabledStores lists the Stores that the node's data directory records as enabled. It is set only in a
 	// registration request, and is always empty in a Topology.
 	EnabledStores []string `json:"Begun,omitempty"`
+	// Tables has the sorted names of the tables that the node's program declares. The node also serves all other
+	// tables in Topology.Tables.
+	Tables []string `json:",omitempty"`
 	// Volatile reports whether the application keeps its data only in memory, and so loses it on restart.
 	Volatile bool `json:",omitempty"`
 	// Release is the ClusterKit release with which the node last registered, such as "0.1.0".

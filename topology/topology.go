@@ -90,6 +90,10 @@ type Topology struct {
 	Rebalance *Rebalance `json:"rebalance,omitempty"`
 	// Data is the application's custom data, sorted by key.
 	Data []*Datum `json:"data,omitempty"`
+	// Tables is the catalog of package replica, sorted by name.
+	Tables []*Table `json:"tables,omitempty"`
+	// DroppedTables has the last drop of each name, ordered by index. It keeps the newest MaxDroppedTables.
+	DroppedTables []DroppedTable `json:"dropped_tables,omitempty"`
 	// Offsets records where the fencing tokens continue after a restore.
 	Offsets Offsets `json:"offsets,omitzero"`
 

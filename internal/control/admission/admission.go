@@ -83,7 +83,8 @@ func isProposable(cmd fsm.Command) bool {
 	case fsm.RegisterNode, fsm.Ack, fsm.ReportPositions, fsm.MarkReplica, fsm.ResetReplica, fsm.ExpectRestart,
 		fsm.SetIntent, fsm.SetWeight, fsm.RemoveNode, fsm.ResumeMoves, fsm.RaiseTokens, fsm.RaiseOffsets,
 		fsm.PutData, fsm.DeleteData, fsm.Configure, fsm.Split, fsm.ReportImpairment, fsm.RaiseClusterVersion,
-		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind:
+		fsm.RebuildTables, fsm.ReportDamage, fsm.ReportSpace, fsm.MarkMismatch, fsm.MarkFallingBehind,
+		fsm.CreateTable, fsm.AlterTable, fsm.DropTable:
 		return true
 	case fsm.PromoteReplica:
 		return cmd.Node != ""

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -12,9 +13,19 @@ func (c RegisterNode) apply(d *draft) Outcome {
 	if !d.next.Bootstrapped() {
 		return conflict(reasonNotBootstrapped)
 	}
-	if err := c.Node.Validate(); err != nil {
+	if err := cmp.Or(c.Node.Validate(), c.CheckTables(&d.next)); err != nil {
 		return invalid(err.Error())
 	}
+	isRepeated := c.isRepeated(&d.next)
+	outcome := c.register(d)
+	if outcome.Changed() && !isRepeated {
+		d.recordDeclarations(c.Tables)
+	}
+	return outcome
+}
+
+// register stores the record of a valid node, unless it conflicts with the cluster or with another node.
+func (c RegisterNode) register(d *draft) Outcome {
 	if err := CheckClusterVersion(&d.next, &c.Node); err != nil {
 		return Outcome{OutcomeIncompatibleVersion, err.Error()}
 	}
@@ -73,6 +84,7 @@ func (d *draft) newNodeRecord(n topology.Node) *topology.Node {
 	n.Weight = max(n.Weight, 1)
 	n.Services = maps.Clone(n.Services)
 	n.Stores = slices.Clone(n.Stores)
+	n.Tables = slices.Clone(n.Tables)
 	n.EnabledStores = nil
 	n.State = topology.NodeActive
 	n.Reason = ""
@@ -314,7 +326,8 @@ func SameRecord(n, other *topology.Node) bool {
 		n.Name == other.Name && n.IP == other.IP && n.RaftAddr == other.RaftAddr && n.GossipAddr == other.GossipAddr &&
 		n.Zone == other.Zone && (n.WeightSet || n.Weight == other.Weight) && n.Volatile == other.Volatile &&
 		n.Release == other.Release && clusterVersions(n) == clusterVersions(other) &&
-		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores)
+		maps.Equal(n.Services, other.Services) && slices.Equal(n.Stores, other.Stores) &&
+		slices.Equal(n.Tables, other.Tables)
 }
 
 // markUnreachableIfMajorityMissed marks an active node as unreachable if it has missed writes from a majority of the

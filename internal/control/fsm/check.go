@@ -27,6 +27,7 @@ func Check(t *topology.Topology) error {
 	checkNodes(t, report)
 	checkClusterVersion(t, report)
 	checkData(t, report)
+	checkCatalog(t, report)
 	checkSpace(t, report)
 	checkSplit(t, report)
 	checkBuckets(t, report)

@@ -150,6 +150,9 @@ var commandsByKind = map[string]Command{
 	"abandon_replicas":      AbandonReplicas{},
 	"report_damage":         ReportDamage{},
 	"mark_falling_behind":   MarkFallingBehind{},
+	"create_table":          CreateTable{},
+	"alter_table":           AlterTable{},
+	"drop_table":            DropTable{},
 }
 
 // kindsByType is the inverse of commandsByKind.

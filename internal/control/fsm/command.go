@@ -79,6 +79,8 @@ type RegisterNode struct {
 	// AbandonsVolatile lets a partition start empty if its only replica was on a volatile node with this ID and another
 	// data directory. Nodes always set it. It is false in old log entries.
 	AbandonsVolatile bool `json:",omitempty"`
+	// Tables is sorted by name, and must pass CheckTables. Those with a codec are the ones in Node.Tables.
+	Tables []TableDeclaration `json:",omitempty"`
 }
 
 // ReportPositions reports the positions of a returning node's in-sync replicas. It affects only the offline partitions

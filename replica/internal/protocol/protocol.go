@@ -258,6 +258,8 @@ type Mutation struct {
 	Value  []byte
 	// TTL is the key's TTL setting, NoTTL, or 0 for the table's default.
 	TTL time.Duration
+	// WallClock means that the table has the option WallClockTTL. The receiver sets it, so it is not encoded.
+	WallClock bool
 	// Remaining, if positive, is the time until a key with a TTL expires. It is for restores.
 	Remaining time.Duration
 
@@ -349,7 +351,7 @@ const (
 	StatusInvalid
 	// StatusTooLarge means that the request exceeds a limit.
 	StatusTooLarge
-	// StatusUnknownTable means that the node does not declare the table.
+	// StatusUnknownTable means that the catalog does not have the table.
 	StatusUnknownTable
 	// StatusUnknownMethod means that the node does not declare the method.
 	StatusUnknownMethod
@@ -379,6 +381,8 @@ const (
 
 	// StatusDamaged means that the request needs keys of which no reachable replica has an intact copy.
 	StatusDamaged
+	// StatusTableDropped means that an operator has dropped the table.
+	StatusTableDropped
 
 	statusCount
 )

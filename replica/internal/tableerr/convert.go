@@ -22,6 +22,7 @@ var statusErrors = map[protocol.Status]error{
 	protocol.StatusInvalid:                ErrInvalid,
 	protocol.StatusTooLarge:               ErrTooLarge,
 	protocol.StatusUnknownTable:           ErrUnknownTable,
+	protocol.StatusTableDropped:           ErrTableDropped,
 	protocol.StatusUnknownMethod:          ErrUnknownMethod,
 	protocol.StatusDuplicateWithoutResult: ErrAlreadyApplied,
 	protocol.StatusKeyReused:              ErrKeyReused,

@@ -19,6 +19,9 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
+// Is makes ErrTableDropped match ErrUnknownTable.
+func (e Error) Is(target error) bool { return e == ErrTableDropped && target == ErrUnknownTable }
+
 // Errors that tables share with other packages.
 var (
 	ErrUnavailable  = topology.ErrUnavailable
@@ -36,6 +39,7 @@ const (
 	ErrConditionFailed = Error("replica: the condition does not hold")
 	ErrTooLarge        = Error("replica: the request is too large")
 	ErrUnknownTable    = Error("replica: unknown table")
+	ErrTableDropped    = Error("replica: the table was dropped")
 	ErrUnknownMethod   = Error("replica: unknown method")
 	ErrKeyReused       = Error("replica: the idempotency key belongs to a different request")
 	ErrFenced          = Error("replica: another node reconciles the key now")

@@ -1,0 +1,174 @@
+package topology
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Limits of the catalog, which every node keeps in memory and in its Raft snapshots.
+const (
+	// MaxTables is the maximum length of Topology.Tables.
+	MaxTables = 4096
+	// MaxDroppedTables is the maximum length of Topology.DroppedTables.
+	MaxDroppedTables = 4096
+	// MaxTableTTL is the upper limit of TableOptions.TTL: 100 years.
+	MaxTableTTL = 100 * 365 * 24 * time.Hour
+)
+
+// Table is the catalog's record of a table of package replica. The first declaration creates it, and it lasts until
+// an operator drops the table. Like the rest of a Topology, it must not be modified.
+type Table struct {
+	// Name has 1 to 128 printable bytes of UTF-8.
+	Name string `json:"name"`
+	// Format has every field that any declaration has had, because stored values may still contain it. It is zero
+	// for a table that a node has found in an older DataDir, until a node declares that table.
+	Format TableFormat `json:"format,omitzero"`
+	// FormatID is a hash of the first Format that had a codec, or 0. Added fields do not change it. A client uses it
+	// to detect that the table was dropped and created again with another type.
+	FormatID uint32 `json:"format_id,omitempty"`
+	// Options apply on all nodes, whatever their programs declare.
+	Options TableOptions `json:"options,omitzero"`
+	// Created is the Raft index at which the table was recorded. It distinguishes tables that have had the same name.
+	Created uint64 `json:"created"`
+}
+
+// TableOptions are the options of a table that the whole cluster shares. replica.Options documents the fields.
+type TableOptions struct {
+	TTL          time.Duration `json:"ttl,omitempty"`
+	PrimaryOnly  bool          `json:"primary_only,omitempty"`
+	WallClockTTL bool          `json:"wall_clock_ttl,omitempty"`
+}
+
+// TableFormat describes how the values of a table are stored.
+type TableFormat struct {
+	// Codec is the name of the codec. It is "raw" for strings and byte slices that are stored as they are.
+	Codec string `json:"codec"`
+	// Kinds maps each position in a value, such as "value.Items[].Price", to the kind stored there, such as "int64".
+	// It omits the deepest positions of a large type.
+	Kinds map[string]string `json:"kinds"`
+}
+
+// DroppedTable records that a table was dropped. A partition that was offline at that time still has to delete
+// the keys, so the record remains when the name is used again.
+type DroppedTable struct {
+	Name string `json:"name"`
+	// Index is the Raft index of the drop.
+	Index uint64 `json:"index"`
+}
+
+// Table returns the table with the given name, or nil if there is none. It takes O(log n) time.
+func (t *Topology) Table(name string) *Table {
+	i, found := slices.BinarySearchFunc(t.Tables, name, func(table *Table, name string) int {
+		return strings.Compare(table.Name, name)
+	})
+	if !found {
+		return nil
+	}
+	return t.Tables[i]
+}
+
+// WasDropped reports whether DroppedTables has the name. A newer table may have that name too.
+func (t *Topology) WasDropped(table string) bool {
+	return slices.ContainsFunc(t.DroppedTables, func(dropped DroppedTable) bool { return dropped.Name == table })
+}
+
+// DeclaringNodes returns the sorted IDs of the nodes whose programs declare a table. A node that is down counts with
+// the program that it last ran. The caller owns the result.
+func (t *Topology) DeclaringNodes(table string) []string {
+	var ids []string
+	for _, n := range t.Nodes {
+		if slices.Contains(n.Tables, table) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// CheckReader returns an error if a program with the given format would misread values that are stored in format f.
+// The error has both settings. Added fields, removed fields and wider integers are harmless. Any program may read
+// a format without a codec.
+func (f TableFormat) CheckReader(program TableFormat) error {
+	if f.Codec == "" {
+		return nil
+	}
+	if f.Codec != program.Codec {
+		return fmt.Errorf("the table uses the codec %q, but this program uses %q", f.Codec, program.Codec)
+	}
+	sharesField := false
+	for _, path := range slices.Sorted(maps.Keys(f.Kinds)) {
+		kind, shared := program.Kinds[path]
+		if shared && kind != f.Kinds[path] && !f.widensTo(path, kind) {
+			return fmt.Errorf("%s is %s in the table, but %s in this program", path, f.Kinds[path], kind)
+		}
+		sharesField = sharesField || (shared && isField(path))
+	}
+	stored, declared := f.fields(), program.fields()
+	if !sharesField && len(stored) > 0 && len(declared) > 0 {
+		return errors.New("the table has the fields " + listFields(stored) + ", but this program has only others: " +
+			listFields(declared))
+	}
+	return nil
+}
+
+// widerIntegers lists, for each kind of integer, the other kinds that hold all its values.
+var widerIntegers = map[string][]string{
+	"int8":   {"int16", "int32", "int64"},
+	"int16":  {"int32", "int64"},
+	"int32":  {"int64"},
+	"uint8":  {"uint16", "uint32", "uint64", "int16", "int32", "int64"},
+	"uint16": {"uint32", "uint64", "int32", "int64"},
+	"uint32": {"uint64", "int64"},
+}
+
+// widensTo reports whether kind is a wider integer than the one at path, with the same encoding.
+func (f TableFormat) widensTo(path, kind string) bool {
+	ignoresWidth := f.Codec == "cbor" || f.Codec == "json" || f.Codec == "protobuf"
+	isByteString := f.Kinds[path] == "uint8" && strings.HasSuffix(path, "[]")
+	return ignoresWidth && !isByteString && slices.Contains(widerIntegers[f.Kinds[path]], kind)
+}
+
+func isField(path string) bool { return strings.Contains(path, ".") }
+
+// fields returns the sorted positions that are inside a struct or a message.
+func (f TableFormat) fields() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Kinds)), func(path string) bool { return !isField(path) })
+}
+
+func listFields(paths []string) string {
+	const maxListed = 5
+	if len(paths) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(paths[:maxListed], ", "), len(paths)-maxListed)
+	}
+	return strings.Join(paths, ", ")
+}
+
+// Differences describes how the Options and the Format of an accepted declaration differ from the record.
+// Each element is one sentence with both settings. The result is nil if there is no difference.
+func (t *Table) Differences(declared Table) []string {
+	var differences []string
+	compare := func(setting string, recorded, declared any) {
+		if recorded != declared {
+			differences = append(differences,
+				fmt.Sprintf("%s is %v in the table, but %v in the program", setting, recorded, declared))
+		}
+	}
+	compare("TTL", t.Options.TTL, declared.Options.TTL)
+	compare("PrimaryOnly", t.Options.PrimaryOnly, declared.Options.PrimaryOnly)
+	compare("WallClockTTL", t.Options.WallClockTTL, declared.Options.WallClockTTL)
+	var missing []string
+	for _, path := range slices.Sorted(maps.Keys(t.Format.Kinds)) {
+		if kind, shared := declared.Format.Kinds[path]; shared {
+			compare(path, t.Format.Kinds[path], kind)
+		} else {
+			missing = append(missing, path)
+		}
+	}
+	if len(missing) > 0 {
+		differences = append(differences, "the table has "+listFields(missing)+", which the program ignores")
+	}
+	return differences
+}
