@@ -263,8 +263,7 @@ func TestNew_AddsATableByRollingRestart(t *testing.T) {
 			if i == 1 {
 				early = l.keyOn(1)
 				must(l.T, added.Set(l.ctx, early, 7))
-				err := added.Set(l.ctx, l.keyOn(2), 1)
-				wantError(l.T, err, ErrUnknownTable)
+				must(l.T, added.Set(l.ctx, l.keyOn(2), 1))
 			}
 		}
 		l.Crash(1)

@@ -33,7 +33,7 @@ var (
 	// ErrType means that a type or a value would not come back equal from storage.
 	ErrType = tableerr.ErrType
 	// ErrTypeMismatch means that this program cannot read or rewrite a stored value without loss,
-	// or that it declares the table with another type or codec than the nodes do.
+	// or that it declares the table with another type or codec than the cluster has recorded.
 	ErrTypeMismatch = tableerr.ErrTypeMismatch
 )
 

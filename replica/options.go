@@ -23,7 +23,7 @@ const (
 // Codec converts values to and from bytes. Its methods must be safe for concurrent use.
 // A table reads back every value that a custom Codec has encoded before it stores the value.
 type Codec interface {
-	// Name identifies the encoding. It must be the same on all nodes and clients.
+	// Name identifies the encoding in 1 to 128 printable bytes. It must be the same on all nodes and clients.
 	Name() string
 	// Marshal encodes the value that v points to. The caller owns the result.
 	Marshal(v any) ([]byte, error)
@@ -41,9 +41,9 @@ var (
 	Protobuf Codec = codec.Protobuf
 )
 
-// Options configure a table. The zero value of a field selects its default. Except for Timeout and
-// OnPossibleLoss, the options must be the same on all nodes. Dial uses only Codec and Timeout, because
-// the nodes apply the others.
+// Options configure a table. The zero value of a field selects its default. The cluster records TTL, WallClockTTL,
+// PrimaryOnly and Codec from the first declaration. After that, only clusterkit.Admin.AlterTable changes the first
+// three, and the codec is fixed. Dial uses only Codec and Timeout.
 type Options struct {
 	// TTL is how long a key exists after its last write, unless the write sets another TTL. It counts only
 	// time in which the key's partition accepts writes, so an outage does not expire keys.
@@ -117,8 +117,9 @@ type NodeOptions struct {
 	ScrubBytesPerSecond int64
 }
 
-// Configure sets the options that all tables of a node share. Call it before Start, and only on a node that
-// declares tables. The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
+// Configure sets the options that all tables of a node share. Call it before Start. The node then serves the
+// cluster's tables even if it declares none, so call it only in a program that uses tables.
+// The error is ErrInvalid, which also makes Start fail, or clusterkit.ErrStarted.
 func Configure(node *clusterkit.ClusterKit, options NodeOptions) error {
 	s, err := service.Attach(tablehost.Of(node))
 	if err != nil {

@@ -88,8 +88,8 @@ func (t *Table[V]) Reconcile(f func(ctx context.Context, key string, value V) (a
 }
 
 // Parked returns the sorted keys for which the cluster has stopped calling the table's Reconcile function,
-// because it crashed the process. To unpark a key, write or delete it. The error is [ErrUnknownTable] if
-// the table has no Reconcile function. Options.Timeout applies as in [Table.Scan].
+// because it crashed the process. To unpark a key, write or delete it. The result is empty if
+// the table has never had a Reconcile function. Options.Timeout applies as in [Table.Scan].
 func (t *Table[V]) Parked(ctx context.Context) ([]string, error) {
 	if err := t.raw.Err(); err != nil {
 		return nil, err

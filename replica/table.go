@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Table is a replicated map from string keys to values of type V. Create it with [New] on the nodes,
@@ -59,6 +60,9 @@ func validateTable[V any](name string, options Options) (*codec.Typed[V], error)
 		typed, err = codec.For[V](options.Codec)
 		return err
 	}))
+	if err == nil {
+		err = validateName("codec", typed.Name())
+	}
 	if err := cmp.Or(validateName("table", name), options.validate(), err); err != nil {
 		return nil, fmt.Errorf("replica: table %q: %w", name, err)
 	}
@@ -71,13 +75,16 @@ func newTable[V any](raw *rawtable.Table, typed *codec.Typed[V]) *Table[V] {
 	return &Table[V]{raw: raw, values: values, handler: tablehttp.NewTable(raw, values)}
 }
 
-// New declares a table on a node. Call it before Start, with the same name, type and options on every node.
-// The name has 1 to 128 printable bytes of UTF-8.
+// New declares a table on a node. Call it before Start. The name has 1 to 128 printable bytes of UTF-8.
 //
 // If the declaration is invalid, Start returns the error, and so does every call of the table. That includes
 // [ErrType] if values of V would not come back equal from storage.
 //
-// A rolling restart may add tables. A call fails with [ErrUnknownTable] while its primary lacks the table.
+// The first declaration records the table in the cluster's catalog. All nodes then serve it, including those that do
+// not declare it, until an operator drops it. If a later declaration would misread the stored values, the cluster
+// refuses the node with clusterkit.ErrRefused. If only its options differ, the node logs a warning, and the recorded
+// options apply. docs/catalog.md has the rules.
+//
 // A cluster's first tables start to work when every node declares one.
 func New[V any](node *clusterkit.ClusterKit, name string, options Options) *Table[V] {
 	t, err := declareTable[V](node, name, options)
@@ -98,17 +105,23 @@ func declareTable[V any](node *clusterkit.ClusterKit, name string, options Optio
 	}
 	t := newTable(s.DB().LocalTable(name, options.Timeout), typed)
 	t.service = s
-	return t, s.DeclareTable(name, service.Table{
-		Format: typed, HTTP: t.handler,
-		TTL: options.TTL, PrimaryOnly: options.PrimaryOnly, OnPossibleLoss: options.OnPossibleLoss,
+	shared := topology.TableOptions{
+		TTL: options.TTL, PrimaryOnly: options.PrimaryOnly, WallClockTTL: options.WallClockTTL,
+	}
+	return t, s.DeclareTable(service.Declaration{
+		Table:          topology.Table{Name: name, Format: typed.Format(), Options: shared},
+		Codec:          typed,
+		CheckValue:     typed.CheckValue,
+		HTTP:           t.handler,
+		OnPossibleLoss: options.OnPossibleLoss,
 	})
 }
 
 // Dial returns a table of the cluster that c is connected to. It does not use the network, and the table is
 // usable until c is closed. The error reports an invalid name, option or type.
 //
-// The table's TTL and PrimaryOnly are those that the nodes declare. The first call compares V and the codec
-// with the nodes' declaration, and fails with [ErrTypeMismatch] if they conflict. Added and removed fields
+// The options in the cluster's catalog apply to the table. The first call compares V and the codec
+// with the table's record, and fails with [ErrTypeMismatch] if they conflict. Added and removed fields
 // do not conflict. Calls fail with [ErrDenied] if the client lacks the credentials for streams, or if its role
 // does not allow them.
 //

@@ -37,6 +37,8 @@ type member struct {
 	splitter  *splitter
 	positions *positionSource
 	tables    tablehost.Replicas // nil if the program declares no tables
+	// declarations are the tables that this node registers.
+	declarations []fsm.TableDeclaration
 
 	record     topology.Node // the record that this node registers
 	port       *peer.Port

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/hooks"
 	ckhttp "github.com/skshohagmiah/clusterkit/http"
 	"github.com/skshohagmiah/clusterkit/internal/config"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/control/history"
 	"github.com/skshohagmiah/clusterkit/internal/control/ownership"
 	"github.com/skshohagmiah/clusterkit/internal/node/join"
@@ -77,9 +78,10 @@ type Node struct {
 	storeNames   []string            // the value of Node.Stores, set during Start
 	storesOnDisk []string            // the names of the stores that have data in DataDir
 
-	tables        tablehost.Service  // guarded by mu; nil if the program declares no tables
-	tableReplicas tablehost.Replicas // set during Start, if there are tables
-	rebuild       *tableRebuild      // set during Start, if the table store is damaged
+	tables        tablehost.Service      // guarded by mu; nil if the program declares no tables
+	tableReplicas tablehost.Replicas     // set during Start, if there are tables
+	declarations  []fsm.TableDeclaration // set during Start, if there are tables
+	rebuild       *tableRebuild          // set during Start, if the table store is damaged
 
 	ctx    context.Context // canceled when the node terminates
 	cancel context.CancelCauseFunc

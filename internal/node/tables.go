@@ -85,6 +85,7 @@ func (n *Node) openTables(o config.Options) (err error) {
 		n.tableReplicas = n.rebuild
 		err = nil // runTables continues.
 	}
+	n.declarations = n.attachedTables().Declarations()
 	n.positions.tables = n.tableReplicas
 	n.positions.durableTables = !o.Volatile
 	return err

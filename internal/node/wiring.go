@@ -125,19 +125,20 @@ func (n *Node) startMemberTasks(m *member) {
 // newMember returns a member that has only its cluster port.
 func (n *Node) newMember(j *join.Joiner, port *peer.Port) *member {
 	m := &member{
-		config:    n.config,
-		logger:    n.logger,
-		identity:  n.identity,
-		ports:     n.ports,
-		joiner:    j,
-		ownership: &n.Manager,
-		splitter:  &n.splitter,
-		positions: &n.positions,
-		tables:    n.tableReplicas,
-		record:    n.newRecord(port.Addr()),
-		port:      port,
-		client:    peer.NewClient(port),
-		hooksDone: make(chan struct{}),
+		config:       n.config,
+		logger:       n.logger,
+		identity:     n.identity,
+		ports:        n.ports,
+		joiner:       j,
+		ownership:    &n.Manager,
+		splitter:     &n.splitter,
+		positions:    &n.positions,
+		tables:       n.tableReplicas,
+		declarations: n.declarations,
+		record:       n.newRecord(port.Addr()),
+		port:         port,
+		client:       peer.NewClient(port),
+		hooksDone:    make(chan struct{}),
 	}
 	m.hooksCtx, m.cancelHooks = context.WithCancel(n.ctx)
 	m.peers = &directory{self: m.record.UUID, port: port, topology: m.topology, lifetime: n.ctx}
@@ -161,6 +162,7 @@ func (n *Node) newRecord(clusterPort net.Addr) topology.Node {
 		Services:      n.config.Services,
 		Stores:        n.storeNames,
 		EnabledStores: n.storesOnDisk,
+		Tables:        fsm.DeclaredNames(n.declarations),
 		Volatile:      n.config.Volatile,
 
 		Release:           version.Release,

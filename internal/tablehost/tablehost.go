@@ -50,6 +50,8 @@ type Service interface {
 	// Rebuild calls approve, which may block. If that succeeds, Rebuild sets the damaged store aside, and completes
 	// Open with an empty one. After an error, the service is closed.
 	Rebuild(approve func() error) (Replicas, error)
+	// Declarations returns the tables for the node's registration. Open must have returned.
+	Declarations() []fsm.TableDeclaration
 	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
 	Run(ctx context.Context) error
 

@@ -21,7 +21,8 @@ type Caller interface {
 
 // Check returns an error unless the caller may propose cmd. A nil caller is the leader itself.
 // Check returns the caller's error if the command is reserved for another node, and
-// topology.ErrInvalid if only the leader's planner may issue it, or if fsm.CheckDataChange refuses it.
+// topology.ErrInvalid if only the leader's planner may issue it, or if fsm.CheckDataChange or
+// fsm.RegisterNode.CheckTables refuses it.
 //
 // A RegisterNode command must also pass rebalance.Admit, an ExpectRestart command CheckRestart,
 // and a Split command CheckSplit.
@@ -33,6 +34,11 @@ func Check(t *topology.Topology, caller Caller, cmd fsm.Command) error {
 	}
 	if !isProposable(cmd) {
 		return fsm.OutcomeInvalid.Errorf("only the leader plans %T", cmd)
+	}
+	if register, ok := cmd.(fsm.RegisterNode); ok {
+		if err := register.CheckTables(t); err != nil {
+			return fsm.OutcomeInvalid.Errorf("%w", err)
+		}
 	}
 	return fsm.CheckDataChange(cmd)
 }

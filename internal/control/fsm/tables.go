@@ -65,31 +65,36 @@ type DropTable struct {
 // CheckTables returns an error unless the catalog accepts all tables of the registration. The error names each
 // conflict, with both settings and the way forward.
 func (c RegisterNode) CheckTables(t *topology.Topology) error {
+	if !slices.Equal(DeclaredNames(c.Tables), c.Node.Tables) {
+		return errors.New("the tables of the registration differ from those of its node")
+	}
+	// The cluster never refuses a running process, which registers again after it has lost its lease.
+	if c.isRepeated(t) {
+		return nil
+	}
 	var errs []error
-	var declared []string
 	total := len(t.Tables)
 	for i, table := range c.Tables {
 		if i > 0 && c.Tables[i-1].Name >= table.Name {
 			return errors.New("the tables of the registration are not sorted by name")
 		}
-		if table.Format.Codec != "" {
-			declared = append(declared, table.Name)
-		}
 		if t.Table(table.Name) == nil {
 			total++
 		}
-		// The cluster never refuses a running process, which registers again after it has lost its lease.
-		if !c.isRepeated(t) {
-			errs = append(errs, table.check(t))
-		}
-	}
-	if !slices.Equal(declared, c.Node.Tables) {
-		return errors.New("the tables of the registration differ from those of its node")
-	}
-	if c.isRepeated(t) {
-		return nil
+		errs = append(errs, table.check(t))
 	}
 	return errors.Join(append(errs, checkTableCount(total))...)
+}
+
+// DeclaredNames returns the value of Node.Tables for a registration with the given tables.
+func DeclaredNames(tables []TableDeclaration) []string {
+	var names []string
+	for _, table := range tables {
+		if table.Format.Codec != "" {
+			names = append(names, table.Name)
+		}
+	}
+	return names
 }
 
 // isRepeated reports whether the same process has registered the same tables before.

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math/big"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 var (
@@ -245,8 +246,8 @@ func (sc schema) addShape(path string, s *shape, outer ...*shape) {
 // Schema returns a deterministic description of the codec and the stored shape, for Compatible.
 func (t *Typed[V]) Schema() []byte { return must(json.Marshal(t.schema)) }
 
-// Compatible returns ErrTypeMismatch if other, the result of another program's Schema, has a
-// different codec or a different type at any position. Added and removed fields are compatible.
+// Compatible returns ErrTypeMismatch if this program would misread the values of another format. other is the result
+// of Schema, or a topology.TableFormat in JSON. topology.TableFormat.CheckReader has the rules.
 func (t *Typed[V]) Compatible(other []byte) (err error) {
 	defer classify(&err, ErrTypeMismatch)
 	var theirs schema
@@ -256,15 +257,20 @@ func (t *Typed[V]) Compatible(other []byte) (err error) {
 	if theirs.Version != t.schema.Version {
 		return fmt.Errorf("the table's schema has the unknown version %d: upgrade this program", theirs.Version)
 	}
-	if theirs.Codec != t.schema.Codec {
-		return fmt.Errorf("the table uses the codec %q, but this program uses %q: use the table's type and codec",
-			theirs.Codec, t.schema.Codec)
-	}
-	for _, path := range slices.Sorted(maps.Keys(theirs.Kinds)) {
-		if ours, ok := t.schema.Kinds[path]; ok && ours != theirs.Kinds[path] {
-			return fmt.Errorf("%s is %s in the table, but %s in this program: use the table's type",
-				path, theirs.Kinds[path], ours)
-		}
+	stored := topology.TableFormat{Codec: theirs.Codec, Kinds: theirs.Kinds}
+	if err := stored.CheckReader(t.Format()); err != nil {
+		return fmt.Errorf("%w: use the table's type and codec", err)
 	}
 	return nil
+}
+
+// Format returns the codec and the stored shape for the catalog. The caller must not modify the result.
+func (t *Typed[V]) Format() topology.TableFormat {
+	return topology.TableFormat{Codec: t.schema.Codec, Kinds: t.schema.Kinds}
+}
+
+// CheckValue returns the error that Decode would return.
+func (t *Typed[V]) CheckValue(data []byte) error {
+	_, err := t.Decode(data)
+	return err
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Version is the first byte of every request and response.
-const Version = 2
+const Version = 3
 
 // forClientFlag encodes Request.ForClient in the byte of the operation.
 const forClientFlag = 0x80
@@ -29,6 +29,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 	b = wire.AppendInt(b, r.Partition)
 	b = wire.AppendInt(b, r.PartitionCount)
 	b = wire.AppendUint(b, r.TopologyVersion)
+	b = wire.AppendUint(b, uint64(r.Formats))
 	b = wire.AppendBytes(b, r.Trace)
 	b = appendList(b, r.Keys, (*Key).appendTo)
 	switch r.Op {
@@ -72,6 +73,7 @@ func (r *Request) Decode(b []byte) error {
 	op := d.Byte()
 	*r = Request{Op: Op(op &^ forClientFlag), Partition: d.Int(), PartitionCount: d.Int(), TopologyVersion: d.Uint()}
 	r.ForClient = op&forClientFlag != 0
+	r.Formats = FormatSum(d.Uint())
 	r.Trace = d.Text()
 	r.Keys = makeItems[Key](&d)
 	for i := range r.Keys {

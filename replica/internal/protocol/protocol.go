@@ -82,8 +82,8 @@ const (
 	// OpMethod runs Method on Keys[0] at the primary, as the call Write.Calls[0].
 	// The response has Result and Revision. The engine does not handle it; package service does.
 	OpMethod
-	// OpDescribe asks any node how it declares the table Keys[0].Table. The response has Result, and Records
-	// whose names are the prefixes that the sender may write.
+	// OpDescribe asks any node for the record of the table Keys[0].Table. Result is its format in JSON, and Revision
+	// is its FormatID. The names of the Records are the prefixes that the sender may write.
 	// If the table is empty, the response instead has Records with the names of the application's tables.
 	// The engine does not handle it; package service does.
 	OpDescribe
@@ -111,6 +111,9 @@ type Request struct {
 	// TopologyVersion is the version by which the sender routed the request. The receiver first waits
 	// until it has applied that version.
 	TopologyVersion uint64
+	// Formats, unless it is 0, covers the formats that the sender has verified. The response is StatusTableDropped
+	// if the catalog has others.
+	Formats FormatSum
 	// Trace identifies the sender's span, or is empty. Package tracing defines its format.
 	Trace string
 	// ForClient means that a client has caused the request, and not the application on a node. The receiver sets

@@ -19,19 +19,25 @@ type DB struct {
 	router  *router.Router
 	updates *combiner.Updater
 	watches *watch.Set
+	formats *verifiedFormats
 }
 
 // NewDB returns a DB whose tables send their requests through r.
 func NewDB(r *router.Router) *DB {
-	return &DB{router: r, updates: combiner.NewUpdater(r), watches: watch.NewSet(r)}
+	return &DB{router: r, updates: combiner.NewUpdater(r), watches: watch.NewSet(r), formats: &verifiedFormats{}}
 }
 
 // ClientDB returns the DB of a client. Closing the client closes it.
 func ClientDB(c *client.Client) *DB {
 	return resources.GetOrCreate(c, func() *DB {
-		r := router.New(router.ClientConfig(c))
+		formats := &verifiedFormats{}
+		config := router.ClientConfig(c)
+		config.Transport = formatTransport{Transport: config.Transport, formats: formats}
+		r := router.New(config)
 		r.Tracer().SetProvider(c.TracerProvider())
-		return NewDB(r)
+		db := NewDB(r)
+		db.formats = formats
+		return db
 	})
 }
 

@@ -25,17 +25,17 @@ type Table struct {
 	router  *router.Router
 	timeout time.Duration
 
-	// checkSchema compares a node's declaration with this table. It is nil in a local table.
+	// checkSchema compares the catalog's record with this table. It is nil in a local table.
 	checkSchema func(schema []byte) error
-	// verified is true once the table is known to match the declaration on the nodes.
-	verified atomic.Bool
+	// verified is the format that checkSchema has last accepted, or nil.
+	verified atomic.Pointer[verifiedFormat]
 	// checking is a lock that lets one scan or watch verify the table for all others.
 	checking chan struct{}
 	// grants caches the result of writeGrants.
 	grants atomic.Pointer[writeGrants]
 }
 
-// RemoteTable returns a table for a client. Its first call passes a node's schema to checkSchema.
+// RemoteTable returns a table for a client. Its first call passes the recorded schema to checkSchema.
 // The timeout applies to calls without a deadline. Zero means 10 s.
 func (db *DB) RemoteTable(name string, timeout time.Duration, checkSchema func(schema []byte) error) *Table {
 	return &Table{
@@ -46,9 +46,7 @@ func (db *DB) RemoteTable(name string, timeout time.Duration, checkSchema func(s
 
 // LocalTable is like RemoteTable for a node that declares the table itself.
 func (db *DB) LocalTable(name string, timeout time.Duration) *Table {
-	t := db.RemoteTable(name, timeout, nil)
-	t.verified.Store(true)
-	return t
+	return db.RemoteTable(name, timeout, nil)
 }
 
 // Invalid returns a table whose calls all fail with err, before they encode or decode anything.

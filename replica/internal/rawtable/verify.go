@@ -17,16 +17,22 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
-// verify compares the table's type with the declaration on the primary of a key, until that has succeeded once.
+// isVerified reports whether the table is known to match its record in the catalog.
+func (t *Table) isVerified() bool {
+	format := t.verified.Load()
+	return t.checkSchema == nil || (format != nil && !format.outdated.Load())
+}
+
+// verify compares the table's type with its record, unless it is verified. It asks the primary of a key.
 func (t *Table) verify(ctx context.Context, name string) error {
-	if t.verified.Load() {
+	if t.isVerified() {
 		return nil
 	}
 	response, err := t.Send(ctx, name, t.describeRequest())
 	if err != nil {
 		return err
 	}
-	return t.verifySchema(response.Result)
+	return t.verifySchema(&response)
 }
 
 // verifyFallbackDelay is how long verifyOnAnyNode waits for the first node before it asks the others.
@@ -42,7 +48,7 @@ func (t *Table) verifyOnAnyNode(ctx context.Context, name string) error {
 	ask := func(target router.Shard) {
 		var response protocol.Response
 		err := t.router.SendToShard(ctx, target, t.describeRequest(), &response)
-		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(response.Result) == nil {
+		if err == nil && response.Status == protocol.StatusOK && t.verifySchema(&response) == nil {
 			cancel()
 		}
 	}
@@ -59,7 +65,7 @@ func (t *Table) verifyOnAnyNode(ctx context.Context, name string) error {
 			}
 		}
 	})
-	if err := t.verify(ctx, name); !t.verified.Load() {
+	if err := t.verify(ctx, name); !t.isVerified() {
 		return err
 	}
 	return nil
@@ -69,12 +75,12 @@ func (t *Table) describeRequest() *protocol.Request {
 	return &protocol.Request{Op: protocol.OpDescribe, Keys: []protocol.Key{t.Key("")}}
 }
 
-// verifySchema marks the table as verified if it is compatible with a node's declaration.
-func (t *Table) verifySchema(schema []byte) error {
-	if err := t.checkSchema(schema); err != nil {
-		return fmt.Errorf("replica: table %q is declared differently on the nodes: %w", t.name, err)
+// verifySchema marks the table as verified if it is compatible with the response to an OpDescribe.
+func (t *Table) verifySchema(response *protocol.Response) error {
+	if err := t.checkSchema(response.Result); err != nil {
+		return fmt.Errorf("replica: table %q: %w", t.name, err)
 	}
-	t.verified.Store(true)
+	t.verified.Store(t.db.formats.record(t.name, uint32(response.Revision))) //#nosec G115 -- it is a FormatID
 	return nil
 }
 
@@ -83,7 +89,7 @@ func (t *Table) Check(ctx context.Context, name string, timeout time.Duration) e
 	if err := cmp.Or(t.err, policy.Authorize(ctx, protocol.OpScan, t.Key(name))); err != nil {
 		return err
 	}
-	if t.verified.Load() {
+	if t.isVerified() {
 		return tableerr.CheckKey(name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -93,7 +99,7 @@ func (t *Table) Check(ctx context.Context, name string, timeout time.Duration) e
 		defer func() { <-t.checking }()
 	case <-ctx.Done(): // The request reports it.
 	}
-	if t.verified.Load() {
+	if t.isVerified() {
 		return tableerr.CheckKey(name)
 	}
 	return cmp.Or(t.verifyOnAnyNode(ctx, name), tableerr.CheckKey(name))

@@ -210,7 +210,7 @@ func (x *Exchange) handleResponse() Step {
 		x.markUnknown()
 		next = StepGiveUp
 	case protocol.StatusInvalid, protocol.StatusTooLarge, protocol.StatusUnknownTable, protocol.StatusUnknownMethod,
-		protocol.StatusDenied:
+		protocol.StatusDenied, protocol.StatusTableDropped:
 		// The node has not looked for an earlier attempt.
 		if !x.mayHaveApplied() {
 			return StepDone

@@ -82,6 +82,9 @@ type Config struct {
 	SlowThreshold time.Duration
 	// CatchUpBytes limits the engine's archive. With 0, only the free space does. A negative value disables it.
 	CatchUpBytes int64
+	// Admit, if set, receives each operation once the engine has the topology of its request. A result other than ""
+	// is the message of a StatusRedirect. The server holds its mutex, so the function must not block.
+	Admit func(*engine.Operation) (refusal string)
 	// OnNotice receives the engine's notices. It may be called concurrently, and must not block.
 	OnNotice func(engine.Notice)
 	// OnLogWrite, if set, receives the duration of each write to the log. It must not block.
@@ -237,9 +240,20 @@ func (s *Server) Submit(operations ...*engine.Operation) {
 			// A new primary may learn of its role later than the sender.
 			s.early = append(s.early, earlyOperation{Operation: op, arrived: time.Now()})
 		default:
-			s.engine.Submit(op)
+			s.admit(op)
 		}
 	}
+}
+
+// admit passes an operation to the engine, unless Config.Admit refuses it.
+func (s *Server) admit(op *engine.Operation) {
+	if s.config.Admit != nil {
+		if refusal := s.config.Admit(op); refusal != "" {
+			s.engine.Refuse(op, refusal)
+			return
+		}
+	}
+	s.engine.Submit(op)
 }
 
 // submitEarly submits the operations whose topology has arrived, and refuses those that have waited too long.
@@ -255,7 +269,7 @@ func (s *Server) submitEarly() {
 		case s.stopped:
 			s.engine.Refuse(op.Operation, "the node has stopped")
 		case op.Request.TopologyVersion <= version:
-			s.engine.Submit(op.Operation)
+			s.admit(op.Operation)
 		case time.Since(op.arrived) >= topologyTimeout:
 			s.engine.Refuse(op.Operation, "node "+s.config.Host.ID()+" has not applied the current topology")
 		default:

@@ -1,39 +1,37 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
-	"time"
+	"strings"
 
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
 	"github.com/skshohagmiah/clusterkit/internal/tablehost"
 	"github.com/skshohagmiah/clusterkit/replica/internal/backup"
 	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tablehttp"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
-// Format is the part of a table's codec that does not depend on the type of its values.
-type Format interface {
-	Name() string
-	backup.Format
-}
-
-// Table describes one of the application's tables. replica.Options documents the last three fields.
-type Table struct {
-	Format Format
+// Declaration describes one of the application's tables.
+type Declaration struct {
+	// Table has the declared Name, Format and Options. Requests use those of the catalog instead.
+	topology.Table
+	Codec backup.Format
+	// CheckValue returns an error unless the program can read a stored value.
+	CheckValue func(stored []byte) error
 	// HTTP serves the table on the node's HTTP API.
-	HTTP           *tablehttp.Table
-	TTL            time.Duration
-	PrimaryOnly    bool
+	HTTP *tablehttp.Table
+	// OnPossibleLoss is as in replica.Options.
 	OnPossibleLoss func(partition int)
 }
 
-// servedTable is a table that the node accepts requests for. An internal table has the zero value.
-type servedTable struct {
-	Table
-	// schema caches Format.Schema.
-	schema  []byte
+// declaredTable is a declaration with its methods.
+type declaredTable struct {
+	Declaration
 	methods map[string]Method
 	// methodSlots is a semaphore for the table's running methods. The calls of clients use clientMethodSlots.
 	methodSlots, clientMethodSlots chan struct{}
@@ -63,14 +61,15 @@ func (s *Service) Reject(err error) error {
 }
 
 // DeclareTable adds a table. The error is ErrInvalid if the name is taken.
-func (s *Service) DeclareTable(name string, table Table) error {
+func (s *Service) DeclareTable(table Declaration) error {
+	name := table.Name
 	return s.declare(func() error {
-		if s.tables[name] != nil {
+		if s.declared[name] != nil {
 			return fmt.Errorf("%w: table %q is declared twice: share one Table", tableerr.ErrInvalid, name)
 		}
 		slots := MaxRunningMethods()
-		s.tables[name] = &servedTable{
-			Table: table, schema: table.Format.Schema(), methods: make(map[string]Method),
+		s.declared[name] = &declaredTable{
+			Declaration: table, methods: make(map[string]Method),
 			methodSlots: make(chan struct{}, slots), clientMethodSlots: make(chan struct{}, slots),
 		}
 		return nil
@@ -80,7 +79,7 @@ func (s *Service) DeclareTable(name string, table Table) error {
 // DeclareMethod adds a method to a declared table. The error is ErrInvalid if the name is taken.
 func (s *Service) DeclareMethod(table, name string, run Method) error {
 	return s.declare(func() error {
-		methods := s.tables[table].methods
+		methods := s.declared[table].methods
 		if methods[name] != nil {
 			return fmt.Errorf("replica: method %q of table %q: %w: the method is declared twice",
 				name, table, tableerr.ErrInvalid)
@@ -99,13 +98,47 @@ func (s *Service) DeclareReconciler(table string, call reconcile.Func) error {
 				tableerr.ErrInvalid, table)
 		}
 		s.reconcileFuncs[table] = call
-		s.tables[reconcile.SuspectTable(table)] = &servedTable{}
 		return nil
 	})
 }
 
-// tableNames returns the sorted names of the application's tables.
-func (s *Service) tableNames() []string {
-	names := slices.Sorted(maps.Keys(s.tables))
-	return slices.DeleteFunc(names, func(name string) bool { return s.tables[name].Format == nil })
+// Declarations implements tablehost.Service.
+func (s *Service) Declarations() []fsm.TableDeclaration {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(s.declared)), maps.Keys(s.stored))
+	slices.Sort(names)
+	var declarations []fsm.TableDeclaration
+	for _, name := range slices.Compact(names) {
+		declaration := fsm.TableDeclaration{Name: name}
+		if table := s.declared[name]; table != nil {
+			declaration.Format = limitFormat(table.Format, min(maxFormatBytes, maxTotalFormatBytes/len(s.declared)))
+			declaration.Options = table.Options
+			declaration.Unreadable = s.stored[name].problem(table.Format.Codec)
+		}
+		declarations = append(declarations, declaration)
+	}
+	return declarations
+}
+
+// Limits of the positions in one format, and in all formats of a registration, which is one request to the leader.
+const (
+	maxFormatBytes      = 64 << 10
+	maxTotalFormatBytes = 512 << 10
+)
+
+// limitFormat returns a format without the deepest positions, so that the others have at most maxBytes in JSON.
+// The codec still checks all positions when it reads a value.
+func limitFormat(format topology.TableFormat, maxBytes int) topology.TableFormat {
+	paths := slices.SortedFunc(maps.Keys(format.Kinds), func(a, b string) int {
+		return cmp.Or(cmp.Compare(strings.Count(a, "."), strings.Count(b, ".")), cmp.Compare(a, b))
+	})
+	limited := topology.TableFormat{Codec: format.Codec, Kinds: make(map[string]string)}
+	size := 0
+	for _, path := range paths {
+		size += len(path) + len(format.Kinds[path]) + len(`"":"",`)
+		if size > maxBytes {
+			break
+		}
+		limited.Kinds[path] = format.Kinds[path]
+	}
+	return limited
 }

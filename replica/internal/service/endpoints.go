@@ -108,7 +108,7 @@ func (s *Service) ServeKeys(w http.ResponseWriter, r *http.Request, name string)
 		tablehttp.WriteAPIError(w, err)
 		return nil
 	}
-	table := s.tables[name]
+	table := s.declared[name]
 	if table == nil || table.HTTP == nil {
 		return fmt.Errorf("%w: node %s does not declare the table %.130q: GET /tables lists the tables",
 			topology.ErrNotFound, s.nodeID, name)

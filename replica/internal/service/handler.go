@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +37,8 @@ type incoming struct {
 	service *Service
 	// method is set while the request is a call of a method.
 	method *combiner.Modification
+	// awaitsCatalog means that the sender has a later topology, whose catalog applies when it arrives.
+	awaitsCatalog bool
 	// span is nil unless the request is traced.
 	span        trace.Span
 	measurement stats.Measurement
@@ -116,7 +117,7 @@ const (
 	forEngine
 )
 
-// prepare applies the declarations of the tables to a valid request, and handles it unless the engine does.
+// prepare applies the catalog to a valid request, and handles it unless the engine does.
 func (s *Service) prepare(in *incoming) disposition {
 	in.Context = in
 	if !s.running.Load() {
@@ -124,25 +125,30 @@ func (s *Service) prepare(in *incoming) disposition {
 		return completed
 	}
 	if in.Request.Op == protocol.OpDescribe && in.Request.Keys[0].Table == "" {
-		for _, name := range s.tableNames() {
-			if in.client.CanSee(name) {
+		for _, table := range s.node.Topology().Tables {
+			if name := table.Name; in.client.CanSee(name) {
 				in.Response.Records = append(in.Response.Records, protocol.Record{Name: name})
 			}
 		}
 		in.Complete()
 		return completed
 	}
-	if unknown, ok := s.applyDeclarations(&in.Operation); !ok {
-		in.refuse(protocol.StatusUnknownTable,
-			fmt.Sprintf("node %s does not declare the table %q: declare it on all nodes with New", s.nodeID, unknown))
+	c := s.latestCatalog()
+	isBehind := c.topology.Version < in.Request.TopologyVersion
+	if isBehind && in.Request.Op != protocol.OpDescribe && in.Request.Op != protocol.OpMethod {
+		in.awaitsCatalog = true
+		return forEngine
+	}
+	if status, message := c.apply(&in.Operation); status != protocol.StatusOK {
+		if isBehind || !s.isAccepted() {
+			status, message = protocol.StatusRedirect, "node "+s.nodeID+" does not have the current catalog yet"
+		}
+		in.refuse(status, message)
 		return completed
 	}
 	switch in.Request.Op {
 	case protocol.OpDescribe:
-		in.Response.Result = s.tables[in.Request.Keys[0].Table].schema
-		for _, prefix := range in.client.WritablePrefixes(in.Request.Keys[0].Table) {
-			in.Response.Records = append(in.Response.Records, protocol.Record{Name: prefix})
-		}
+		c.describe(in)
 		in.Complete()
 		return completed
 	case protocol.OpMethod:
@@ -151,46 +157,7 @@ func (s *Service) prepare(in *incoming) disposition {
 	return forEngine
 }
 
-// applyDeclarations sets PrimaryOnly and the default TTLs. It returns the name of an unknown table and false
-// if there is one.
-func (s *Service) applyDeclarations(op *engine.Operation) (unknown string, ok bool) {
-	request := &op.Request
-	ok = true
-	tables, primaryOnly := 0, 0
-	use := func(name string) (defaultTTL time.Duration) {
-		table := s.tables[name]
-		if table == nil {
-			unknown, ok = name, false
-			return 0
-		}
-		tables++
-		if table.PrimaryOnly {
-			primaryOnly++
-		}
-		return table.TTL
-	}
-	for _, key := range request.Keys {
-		if request.Op != protocol.OpGetForUpdate || !key.IsTagScope() {
-			use(key.Table)
-		}
-	}
-	if request.Op == protocol.OpScan || request.Op == protocol.OpChanges {
-		use(request.Range.Table)
-	}
-	if request.Write.IsCheck() {
-		use(request.Write.Scope.Table)
-	}
-	for i := range request.Write.Reads {
-		use(request.Write.Reads[i].Key.Table)
-	}
-	for i := range request.Write.Mutations {
-		m := &request.Write.Mutations[i]
-		m.TTL = cmp.Or(m.TTL, use(m.Key.Table))
-	}
-	op.PrimaryOnly = tables > 0 && primaryOnly == tables
-	op.Mixed = primaryOnly > 0 && primaryOnly < tables
-	return unknown, ok
-}
+var errNotAccepted = fmt.Errorf("%w: the cluster has not registered this node and its tables yet", rpc.ErrNotSent)
 
 // localTransport serves the requests for this node without a connection, and passes the others on.
 type localTransport struct {
@@ -201,6 +168,10 @@ type localTransport struct {
 func (t localTransport) Send(
 	ctx context.Context, node string, request *protocol.Request, response *protocol.Response,
 ) error {
+	// A restarted node has routes before it registers, but its codecs may conflict with the catalog.
+	if !t.service.isAccepted() {
+		return errNotAccepted
+	}
 	if node != t.service.nodeID {
 		return t.Transport.Send(ctx, node, request, response)
 	}

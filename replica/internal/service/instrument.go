@@ -37,7 +37,7 @@ func (s *Service) startSpan(in *incoming, kind trace.SpanKind) {
 		return
 	}
 	name, table := stats.Describe(&in.Request)
-	if s.tables[table] == nil {
+	if s.latestCatalog().tables[table] == nil {
 		table = "" // A client must not choose the names of spans.
 	}
 	in.span = s.router.Tracer().StartRequest(kind, tracing.Request{

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/codec"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // startLoneNode starts a Volatile node in real time. Its table has the key "key".
@@ -34,7 +35,8 @@ func startLoneNode(tb testing.TB) (*Service, *rawtable.Table) {
 	if err := errors.Join(attachErr, err); err != nil {
 		tb.Fatal(err)
 	}
-	if err := errors.Join(s.DeclareTable("blobs", Table{Format: format}), node.Start()); err != nil {
+	blobs := Declaration{Table: topology.Table{Name: "blobs", Format: format.Format()}}
+	if err := errors.Join(s.DeclareTable(blobs), node.Start()); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = node.Stop() })

@@ -31,10 +31,13 @@ type Method func(key string, state *combiner.State, call protocol.Method) (resul
 func (s *Service) startMethod(in *incoming) disposition {
 	request := &in.Request
 	key := request.Keys[0]
-	table := s.tables[key.Table]
-	run := table.methods[request.Method.Name]
+	var run Method
+	if table := s.declared[key.Table]; table != nil {
+		run = table.methods[request.Method.Name]
+	}
 	if run == nil {
-		in.refuse(protocol.StatusUnknownMethod, fmt.Sprintf("node %s does not declare method %q of table %q",
+		in.refuse(protocol.StatusUnknownMethod, fmt.Sprintf(
+			"node %s does not declare method %q of table %q: deploy the method on all nodes before calling it",
 			s.nodeID, request.Method.Name, key.Table))
 		return completed
 	}
@@ -108,9 +111,9 @@ func (in *incoming) finishMethod(outcome combiner.Outcome) {
 // methodSlots is combiner.Config.Slots for the rounds of methods.
 func (s *Service) methodSlots(table string, forClients bool) chan struct{} {
 	if forClients {
-		return s.tables[table].clientMethodSlots
+		return s.declared[table].clientMethodSlots
 	}
-	return s.tables[table].methodSlots
+	return s.declared[table].methodSlots
 }
 
 // spawnForMethods is combiner.Config.Spawn for the rounds of methods. They are not part of s.tasks,

@@ -4,7 +4,7 @@
 // A request arrives on a stream, or from the node's own router without a connection. Both take the same steps:
 //
 //  1. The request is validated and authorized. The router does that for a local one.
-//  2. prepare applies the declarations, which the engine does not know: default TTLs and PrimaryOnly.
+//  2. prepare checks its tables against the catalog, and applies their recorded options.
 //  3. The engine evaluates the request. A call of a method instead joins a round of the combiner, which sends
 //     the engine a read and a write.
 //  4. Complete counts the request, releases the memory budget of a remote one, and responds. It runs exactly
@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -51,6 +52,9 @@ type Service struct {
 	db     *rawtable.DB
 	// methodCalls combines the calls of methods that run on this node.
 	methodCalls *combiner.Combiner
+	// catalog and accepted cache the results of latestCatalog and isAccepted.
+	catalog  atomic.Pointer[catalog]
+	accepted atomic.Bool
 	// running is set when Open has succeeded. The fields below do not change after that.
 	running atomic.Bool
 
@@ -59,7 +63,7 @@ type Service struct {
 	opened bool
 	// declarationErrs make Start fail.
 	declarationErrs []error
-	tables          map[string]*servedTable
+	declared        map[string]*declaredTable
 	reconcileFuncs  map[string]reconcile.Func
 	options         Options
 	// serverAdjustments let tests inject faults.
@@ -77,10 +81,13 @@ type Service struct {
 	counters       *stats.Counters
 	reporter       *stats.Reporter
 	backups        *backup.Manager
+	// stored has the tables that sampleStore has found. sampled is true if it has covered the whole store.
+	stored  map[string]storedTable
+	sampled bool
 }
 
 func newService(node tablehost.Host) tablehost.Service {
-	s := &Service{node: node, nodeID: node.ID(), tables: make(map[string]*servedTable)}
+	s := &Service{node: node, nodeID: node.ID(), declared: make(map[string]*declaredTable)}
 	s.reconcileFuncs = make(map[string]reconcile.Func)
 	config := router.NodeConfig(node)
 	config.Transport = localTransport{Transport: config.Transport, service: s}
@@ -184,6 +191,7 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		RetainBytes:   options.RetainBytes,
 		CatchUpBytes:  options.CatchUpBytes,
 		SlowThreshold: options.SlowReplicaThreshold,
+		Admit:         s.applyAwaitedCatalog,
 		OnNotice:      s.handleNotice,
 		OnLogWrite:    s.counters.ObserveLogWrite,
 	}
@@ -194,7 +202,11 @@ func (s *Service) open(nodeOptions tablehost.Config) error {
 		return s.scrubber.VerifyPrimary(ctx, partition) // openServer sets s.scrubber later.
 	}
 	s.serverConfig = config
-	return s.openServer(server.Open)
+	if err := s.openServer(server.Open); err != nil {
+		return err
+	}
+	s.sampleStore()
+	return nil
 }
 
 // openServer creates the server, and everything that depends on it.
@@ -222,11 +234,11 @@ func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *sc
 func (s *Service) initCountersAndBackups() {
 	var described []stats.Table
 	formats := make(map[string]backup.Format)
-	for _, name := range s.tableNames() {
-		table := s.tables[name]
-		formats[name] = table.Format
+	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
+		table := s.declared[name]
+		formats[name] = table.Codec
 		described = append(described, stats.Table{
-			Name: name, Codec: table.Format.Name(), TTL: table.TTL, PrimaryOnly: table.PrimaryOnly,
+			Name: name, Codec: table.Format.Codec, TTL: table.Options.TTL, PrimaryOnly: table.Options.PrimaryOnly,
 		})
 	}
 	s.counters = stats.NewCounters(s.node, described)
@@ -254,6 +266,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.Go(s.reporter.SampleLoad)
 	s.tasks.Go(func() { s.accept(s.scrubListener, s.scrubber.Serve) })
 	s.tasks.Go(s.scrubber.Run)
+	s.tasks.Go(s.reviewDeclarations)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var reconcileErr error
@@ -288,14 +301,16 @@ func (s *Service) handleNotice(notice engine.Notice) {
 			"check that its disk honors fsync and was not restored from a backup",
 			"node", notice.Node, "partition", notice.Partition, "entries", notice.Entries)
 	case engine.NoticeUncleanFailover:
-		for name, table := range s.tables {
-			if !table.PrimaryOnly {
+		for _, recorded := range s.node.Topology().Tables {
+			if !recorded.Options.PrimaryOnly {
 				continue
 			}
+			name := recorded.Name
 			s.counters.CountPossibleLoss()
 			s.logger.Warn("a failover may have lost the last writes of a PrimaryOnly table", "table", name,
 				"partition", notice.Partition, "previous_primary", notice.Node)
-			if table.OnPossibleLoss == nil {
+			table := s.declared[name]
+			if table == nil || table.OnPossibleLoss == nil {
 				continue
 			}
 			if err := guard.Run(func() { table.OnPossibleLoss(notice.Partition) }); err != nil {
