@@ -13,7 +13,7 @@ import (
 // all kinds carry, except for the protocols inside an App stream.
 //
 // Only builds from before the first release speak versions 1 to 4. They cannot apply the current Raft log.
-const protocolVersion = 5
+const protocolVersion = 6
 
 // protocolName names the protocol in errors.
 const protocolName = "the cluster protocol"
