@@ -20,7 +20,7 @@ import (
 // the record. Invariants:
 //
 //   - Every table in the record of a node is in the catalog. A drop therefore never surprises a node's program.
-//   - The codec of a table does not change while a node declares it.
+//   - A recorded codec never changes.
 //   - A declaration only adds positions to a recorded format. It changes no recorded option.
 
 const maxTableNameBytes = 128
@@ -108,7 +108,8 @@ func (c TableDeclaration) check(t *topology.Topology) error {
 	if err := validateTable(c.Name, c.Options); err != nil || c.Format.Codec == "" {
 		return err
 	}
-	const advice = "declare the table as before, and copy its values into a table with a new name to change the format"
+	const advice = "declare the table as before, and copy its values into a table with a new name; " +
+		"docs/catalog.md describes the steps"
 	recorded := t.Table(c.Name)
 	if recorded == nil || recorded.Format.Codec == "" {
 		if c.Unreadable != "" && !t.WasDropped(c.Name) {

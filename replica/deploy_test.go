@@ -1,0 +1,233 @@
+package replica
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/tablehost"
+	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/server"
+)
+
+// deployLab is a cluster whose nodes may run different programs.
+type deployLab struct {
+	*apiLab
+	// program adds to the declarations of the next node that starts.
+	program func(*clusterkit.ClusterKit)
+}
+
+func runDeploy(t *testing.T, test func(l *deployLab)) {
+	l := &deployLab{program: withoutStock}
+	runAPI(t, apiConfig{declare: func(node *clusterkit.ClusterKit) { l.program(node) }}, func(running *apiLab) {
+		l.apiLab = running
+		test(l)
+	})
+}
+
+func withoutStock(*clusterkit.ClusterKit) {}
+
+func withStock(options Options) func(*clusterkit.ClusterKit) {
+	return func(node *clusterkit.ClusterKit) { New[int](node, "stock", options) }
+}
+
+// deploy restarts a node with another program.
+func (l *deployLab) deploy(node int, program func(*clusterkit.ClusterKit)) error {
+	if l.Running()[node] != nil {
+		l.Stop(node)
+	}
+	l.program = program
+	err := l.Try(node)
+	if err == nil {
+		l.Healthy()
+	}
+	return err
+}
+
+func (l *deployLab) dialStock() *Table[int] {
+	stock, err := Dial[int](l.NewClient(), "stock", Options{})
+	must(l.T, err)
+	return stock
+}
+
+func (l *deployLab) operate(command fsm.Command) {
+	l.T.Helper()
+	must(l.T, tablehost.Of(l.kit(1)).Operate(l.ctx, command))
+}
+
+func (l *deployLab) wantTTL(table *Table[int], key string, want time.Duration) {
+	l.T.Helper()
+	if entry, err := table.GetEntry(l.ctx, key); err != nil || entry.TTL > want || entry.TTL < want/2 {
+		l.T.Errorf("got %+v, %v; want the TTL %v", entry, err, want)
+	}
+}
+
+func TestDeploy_RefusesAnotherCodecBeforeItWrites(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		must(l.T, l.deploy(3, withStock(Options{})))
+		stock := l.dialStock()
+		must(l.T, stock.Set(l.ctx, "tea", -20))
+		// A Raft snapshot gives the node its routes before it registers.
+		must(l.T, l.kit(3).SetCustomData(l.ctx, "filler", make([]byte, 800<<10)))
+		l.Await(time.Minute, "the node has a Raft snapshot", func() bool {
+			snapshots, _ := filepath.Glob(filepath.Join(l.Dir(3), "snapshots/*/state.bin"))
+			return len(snapshots) > 0
+		})
+
+		key := l.keyOn(1)
+		var early sync.WaitGroup
+		err := l.deploy(3, func(node *clusterkit.ClusterKit) {
+			conflicting := New[int](node, "stock", Options{Codec: JSON})
+			New[int](node, "added", Options{})
+			early.Go(func() { wantError(l.T, conflicting.Set(l.ctx, key, 1), ErrUnavailable) })
+		})
+		early.Wait()
+		wantError(l.T, err, clusterkit.ErrRefused)
+		for _, text := range []string{`"stock"`, `"cbor"`, `"json"`, "new name"} {
+			wantErrorText(l.T, err, text)
+		}
+		wantError(l.T, l.deploy(4, withStock(Options{Codec: JSON})), clusterkit.ErrRefused)
+		if t := l.kit(1).Snapshot(); t.Table("added") != nil || len(t.Nodes) != 3 {
+			l.T.Error("a refused node has changed the topology")
+		}
+
+		must(l.T, l.deploy(3, withStock(Options{})))
+		l.wantNumber(&apiTables{numbers: stock}, "tea", -20)
+		l.wantAbsent(&apiTables{numbers: stock}, key)
+	})
+}
+
+func TestDeploy_AppliesTheRecordOnAllNodesThroughARollback(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		must(l.T, l.deploy(3, withStock(Options{TTL: time.Hour})), l.deploy(2, withStock(Options{TTL: time.Minute})))
+		l.awaitBalance()
+		if lines := l.Logged("WARN", "TTL is 1h0m0s in the table, but 1m0s in the program"); len(lines) != 1 {
+			l.T.Errorf("got the warnings %q, want one", lines)
+		}
+		stock := l.dialStock()
+		for node := 1; node <= 3; node++ {
+			must(l.T, errorOfCall(stock.Update(l.ctx, l.keyOn(node), incrementNumber)))
+			l.wantTTL(stock, l.keyOn(node), time.Hour)
+		}
+		add := Method(stock, "add", func(n *int, _ *KeyState, _ int) (int, error) { return *n, nil })
+		key := l.keyOn(1)
+		wantError(l.T, errorOfCall(add(l.ctx, key, 1)), ErrUnknownMethod)
+
+		must(l.T, l.deploy(2, withoutStock), l.deploy(3, withoutStock))
+		must(l.T, errorOfCall(stock.Update(l.ctx, key, incrementNumber)))
+		l.wantNumber(&apiTables{numbers: stock}, key, 2)
+	})
+}
+
+func TestDeploy_ARequestWaitsForTheCatalogOfItsSender(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		numbers := l.on(2).numbers
+		key := protocol.Key{Table: "stock", Name: l.keyOn(2)}
+		partition, err := numbers.Partition(key.Name)
+		must(l.T, err)
+		current := l.kit(2).Snapshot()
+		request := protocol.Request{
+			Op: protocol.OpGet, Keys: []protocol.Key{key},
+			Partition: partition, PartitionCount: len(current.Partitions), TopologyVersion: current.Version + 1,
+		}
+		missing := request
+		missing.Keys = []protocol.Key{{Table: "missing", Name: key.Name}}
+		var response, refusal protocol.Response
+		var calls sync.WaitGroup
+		calls.Go(func() { numbers.service.HandleLocal(l.ctx, &request, &response) })
+		calls.Go(func() { numbers.service.HandleLocal(l.ctx, &missing, &refusal) })
+		synctest.Wait()
+		l.operate(fsm.CreateTable{Name: "stock"})
+		calls.Wait()
+		if response.Status != protocol.StatusOK || refusal.Status != protocol.StatusRedirect {
+			l.T.Errorf("got %+v for the new table, and %+v for a missing one", response, refusal)
+		}
+	})
+}
+
+func TestDeploy_AClientNoticesAnotherCodecUnderTheSameName(t *testing.T) {
+	runDeploy(t, func(l *deployLab) {
+		recreate := func(options Options) {
+			must(l.T, l.deploy(3, withoutStock))
+			l.operate(fsm.DropTable{Name: "stock"})
+			must(l.T, l.deploy(3, withStock(options)))
+		}
+		must(l.T, l.deploy(3, withStock(Options{})))
+		stock := l.dialStock()
+		must(l.T, stock.Set(l.ctx, "tea", 1))
+		recreate(Options{})
+		must(l.T, stock.Set(l.ctx, "tea", 2))
+		recreate(Options{Codec: JSON})
+		wantError(l.T, stock.Set(l.ctx, "tea", 3), ErrTableDropped)
+		wantError(l.T, stock.Set(l.ctx, "tea", 3), ErrTypeMismatch)
+	})
+}
+
+func TestDeploy_AdoptsTheTablesOfOlderDataDirs(t *testing.T) {
+	t.Parallel()
+	archive, err := os.ReadFile(filepath.Join(releasesDir, "0.1.0.tar.gz"))
+	must(t, err)
+	var ordersCodec Codec
+	declare := func(node *clusterkit.ClusterKit) releaseTables {
+		tables := releaseTables{notes: declareSmallNotes(node)}
+		if ordersCodec != nil {
+			tables.orders = New[releaseOrder](node, "orders", Options{Codec: ordersCodec})
+		}
+		return tables
+	}
+	lab.Run(t, 0, false, declare, func(l *releaseLab) {
+		extractDataDirs(l.T, archive, filepath.Dir(l.Dir(1)))
+		for i := 1; i <= releaseNodes; i++ {
+			l.Start(i)
+		}
+		l.Healthy()
+		adopted := l.Running()[3].Kit.Snapshot()
+		if adopted.Table("orders") == nil || adopted.DeclaringNodes("orders") != nil {
+			l.T.Fatal("the catalog does not have orders as an undeclared table")
+		}
+
+		l.Stop(3)
+		ordersCodec = JSON
+		wantErrorText(l.T, l.Try(3), "sampled values")
+		ordersCodec = CBOR
+		l.Start(3)
+		checkGroup(l.T, l.Running()[3].App, inPebble)
+		_, err := os.Stat(filepath.Join(server.Dir(l.Dir(3)), "adopted"))
+		must(l.T, err)
+	})
+}
+
+func TestSample_FindsTablesInStorageAndInTheLog(t *testing.T) {
+	runAPI(t, apiConfig{}, func(l *apiLab) {
+		a, key := l.on(1), l.keyOn(1)
+		numbers := make(map[string]int)
+		for i := range 100 {
+			numbers[fmt.Sprintf("{%s}%d", key, i)] = i
+		}
+		must(l.T, a.numbers.SetMany(l.ctx, numbers), a.texts.Set(l.ctx, key, "after the numbers"))
+		l.disks[2].stuck.Store(true)
+		var uncommitted sync.WaitGroup
+		uncommitted.Go(func() { must(l.T, a.blobs.Set(l.ctx, key, nil)) })
+		synctest.Wait()
+
+		local := a.numbers.service.Server()
+		var sample *engine.Sample
+		local.Inspect(func(e *engine.Engine) { sample = e.NewSample() })
+		got := make(map[string]int)
+		err := sample.Run(local.Storage(), func(table string, _ []byte) { got[table]++ })
+		if want := map[string]int{"numbers": 64, "texts": 1, "blobs": 1}; err != nil || !maps.Equal(got, want) {
+			l.T.Errorf("got %v, %v; want %v", got, err, want)
+		}
+		l.disks[2].stuck.Store(false)
+		uncommitted.Wait()
+	})
+}

@@ -1,0 +1,63 @@
+package topology
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// parseFormat parses a codec that is followed by pairs of a position and its kind.
+func parseFormat(text string) TableFormat {
+	codec, pairs, _ := strings.Cut(text, " ")
+	format := TableFormat{Codec: codec, Kinds: make(map[string]string)}
+	for pair := range strings.FieldsSeq(pairs) {
+		path, kind, _ := strings.Cut(pair, "=")
+		format.Kinds[path] = kind
+	}
+	return format
+}
+
+func TestTableFormat_CheckReader(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ name, recorded, program, want string }{
+		{"equal", "cbor value=int64", "cbor value=int64", ""},
+		{"adopted", "", "json value=int64", ""},
+		{"codec", "cbor value=int64", "json value=int64", `"cbor", but this program uses "json"`},
+		{"kind", "cbor value.A=int64", "cbor value.A=string", "value.A is int64 in the table, but string"},
+		{"added and removed", "cbor value.A=bool value.B=bool", "cbor value.B=bool value.C=bool", ""},
+		{"first field", "cbor value=struct", "cbor value=struct value.A=bool", ""},
+		{"another struct", "cbor value=struct value.A=bool", "cbor value=struct value.B=bool", "only others: value.B"},
+		{"wider", "json value=uint32", "json value=int64", ""},
+		{"narrower", "cbor value=int64", "cbor value=int32", "but int32"},
+		{"unsigned", "cbor value=int32", "cbor value=uint64", "but uint64"},
+		{"wider with a custom codec", "binary value=int32", "binary value=int64", "but int64"},
+		{"byte string", "cbor value[]=uint8", "cbor value[]=uint16", "but uint16"},
+	} {
+		err := parseFormat(tc.recorded).CheckReader(parseFormat(tc.program))
+		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
+			t.Errorf("%s: got %v, want %q", tc.name, err, tc.want)
+		}
+	}
+}
+
+func TestTable_Differences(t *testing.T) {
+	t.Parallel()
+	recorded := Table{Format: parseFormat("cbor value.A=int32 value.B=bool"), Options: TableOptions{TTL: time.Hour}}
+	if got := recorded.Differences(recorded); got != nil {
+		t.Errorf("the record differs from itself: %q", got)
+	}
+	got := recorded.Differences(Table{
+		Format: parseFormat("cbor value.A=int64"), Options: TableOptions{PrimaryOnly: true, WallClockTTL: true},
+	})
+	want := []string{
+		"TTL is 1h0m0s in the table, but 0s in the program",
+		"PrimaryOnly is false in the table, but true in the program",
+		"WallClockTTL is false in the table, but true in the program",
+		"value.A is int32 in the table, but int64 in the program",
+		"the table has value.B, which the program ignores",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
