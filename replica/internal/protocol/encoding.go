@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"time"
+
 	"github.com/skshohagmiah/clusterkit/internal/version"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/wire"
@@ -215,6 +217,7 @@ func (m *Mutation) appendTo(b []byte) []byte {
 	b = wire.AppendBytes(b, m.Value)
 	b = wire.AppendDuration(b, m.TTL)
 	b = wire.AppendDuration(b, m.Remaining)
+	b = wire.AppendDuration(b, time.Duration(m.Deadline))
 	b = append(b, byte(m.Condition))
 	return wire.AppendUint(b, m.Revision)
 }
@@ -225,6 +228,7 @@ func (m *Mutation) decode(d *wire.Decoder) {
 	m.Value = d.Bytes()
 	m.TTL = d.Duration()
 	m.Remaining = d.Duration()
+	m.Deadline = int64(d.Duration())
 	m.Condition = Condition(d.Byte())
 	m.Revision = d.Uint()
 }
@@ -264,7 +268,7 @@ func (r *Refusal) decode(d *wire.Decoder) {
 }
 
 // minRecordBytes is the size of an encoded Record whose fields are all zero.
-const minRecordBytes = 7
+const minRecordBytes = 8
 
 // Decode replaces r by the response in b. The response's byte slices point into b.
 // The error is version.ErrIncompatible or wire.ErrMalformed.
@@ -287,7 +291,7 @@ func (r *Response) Decode(b []byte) error {
 	for i := range r.Records {
 		r.Records[i] = Record{
 			Name: d.Text(), Exists: d.Bool(), Expired: d.Bool(), Value: d.Bytes(), Revision: d.Uint(),
-			TTL: d.Duration(), Remaining: d.Duration(),
+			TTL: d.Duration(), Remaining: d.Duration(), Deadline: int64(d.Duration()),
 		}
 	}
 	r.Refusals = makeItems[Refusal](&d)
@@ -304,5 +308,6 @@ func (r *Record) appendTo(b []byte) []byte {
 	b = wire.AppendBytes(b, r.Value)
 	b = wire.AppendUint(b, r.Revision)
 	b = wire.AppendDuration(b, r.TTL)
-	return wire.AppendDuration(b, r.Remaining)
+	b = wire.AppendDuration(b, r.Remaining)
+	return wire.AppendDuration(b, time.Duration(r.Deadline))
 }

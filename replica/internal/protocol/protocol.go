@@ -265,6 +265,9 @@ type Mutation struct {
 	WallClock bool
 	// Remaining, if positive, is the time until a key with a TTL expires. It is for restores.
 	Remaining time.Duration
+	// Deadline, if positive, is the wall-clock time at which a key with a TTL expires, in Unix nanoseconds. It is
+	// for restores. It takes precedence over Remaining, and applies even without WallClock.
+	Deadline int64
 
 	Condition Condition
 	Revision  uint64
@@ -322,6 +325,9 @@ type Record struct {
 	Revision uint64
 	// TTL is the key's TTL setting and Remaining is the time until it expires. Both are 0 without a TTL.
 	TTL, Remaining time.Duration
+	// Deadline is the wall-clock time at which the key expires, in Unix nanoseconds. It is 0 if the key has no TTL,
+	// or if its TTL runs on the partition's clock.
+	Deadline int64
 }
 
 // Status is the outcome of a request. Only StatusOK and StatusUnknown mean that this attempt may have

@@ -198,6 +198,9 @@ func (w *Write) validateMutations() *Error {
 		if m.TTL < NoTTL || m.TTL > MaxTTL || m.Remaining < 0 || m.Remaining > MaxTTL {
 			return invalid("the TTL is negative or above 100 years")
 		}
+		if m.Deadline < 0 || (m.Deadline > 0 && m.TTL <= 0) {
+			return invalid("the deadline is before 1970, or its key has no TTL")
+		}
 	}
 	if w.Superseded() > 0 && len(w.Mutations) <= len(w.Calls) {
 		isUnrelated := func(m Mutation) bool { return m.Key != w.Scope || m.Condition != Always }

@@ -131,6 +131,8 @@ func TestValidate_RejectsMalformedRequests(t *testing.T) {
 		"negative TTL":           {OpWrite, func(r *Request) { r.Write.Mutations[0].TTL = NoTTL - 1 }},
 		"long TTL":               {OpWrite, func(r *Request) { r.Write.Mutations[0].TTL = MaxTTL + 1 }},
 		"negative remaining":     {OpWrite, func(r *Request) { r.Write.Mutations[0].Remaining = -1 }},
+		"negative deadline":      {OpWrite, func(r *Request) { r.Write.Mutations[0].Deadline = -1 }},
+		"deadline without TTL":   {OpWrite, func(r *Request) { r.Write.Mutations[0].Deadline = 1 }},
 		"long remaining":         {OpWrite, func(r *Request) { r.Write.Mutations[0].Remaining = MaxTTL + 1 }},
 		"negative partition":     {OpGet, func(r *Request) { r.Partition = -1 }},
 		"negative fence":         {OpWrite, func(r *Request) { r.Write.Calls[0].Fence.Partition = -1 }},
