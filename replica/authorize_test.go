@@ -217,14 +217,14 @@ func TestRoles_ReadOnlyTransactionSurvivesConflicts(t *testing.T) {
 		attempts := 0
 		must(l.T, l.dialAs("reader").transact(l.ctx, func(t TxnTable[int]) error {
 			_, _ = t.Get("{a}1")
-			if attempts++; attempts <= rawtable.ConflictsBeforeLock {
+			if attempts++; attempts <= protocol.ConflictsBeforePriority {
 				must(l.T, l.on(1).numbers.Set(l.ctx, "{a}1", attempts))
 			}
 			_, _ = t.Get("{a}2")
 			return nil
 		}))
-		if attempts != rawtable.ConflictsBeforeLock+1 {
-			l.T.Errorf("got %d attempts, want %d", attempts, rawtable.ConflictsBeforeLock+1)
+		if attempts != protocol.ConflictsBeforePriority+1 {
+			l.T.Errorf("got %d attempts, want %d", attempts, protocol.ConflictsBeforePriority+1)
 		}
 	})
 }

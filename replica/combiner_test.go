@@ -16,7 +16,6 @@ import (
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/service"
 )
@@ -300,9 +299,9 @@ func (l *combiningLab) checkAbandonedTransactions() {
 			runs++
 			err := increment(txn)
 			switch {
-			case runs <= rawtable.ConflictsBeforeLock:
+			case runs <= protocol.ConflictsBeforePriority:
 				wantNoError(l.T, l.table.Set(l.ctx, key, runs))
-				if runs == rawtable.ConflictsBeforeLock && tag == "awaits its lock" {
+				if runs == protocol.ConflictsBeforePriority && tag == "awaits its lock" {
 					// The commit takes 2 ms, the pause less than 1 ms, and the request for the lock 2 ms.
 					time.AfterFunc(4*time.Millisecond, leave)
 				}

@@ -31,8 +31,11 @@ type Txn struct{ raw *rawtable.Txn }
 // the commit, so it must have no other effects. An attempt may see an inconsistent state, but Transact never
 // returns the outcome of such an attempt. Transact retries until ctx is done, or for 10 s if ctx has no deadline.
 //
-// After two conflicts a transaction gets priority: the other transactions of the tag wait for up to 250 ms
-// until it ends or ctx is done. Writes outside of transactions do not wait.
+// After two conflicts a transaction gets priority: other writers of the keys and ranges that it reads wait until
+// it ends or ctx is done. The priority lasts for at most twice the time of the function's previous run plus 250 ms,
+// and never more than 4 s. A function that takes 4 s or more gets none. Reads, expiry and writes of other keys do
+// not wait, and a write waits for at most half of the remaining TTL of its key. A client gets priority only for
+// the keys that its role may write.
 //
 // A transaction may read 1,024 keys or ranges, of which 64 may be ranges, with 64 MiB in total. It may write
 // 1,024 keys with 3 MiB in total. Beyond that it fails with [ErrTooLarge]. The sizes are those of the keys and the

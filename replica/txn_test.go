@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/clusterkit"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
-	"github.com/skshohagmiah/clusterkit/replica/internal/rawtable"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 // ledger has the tables of the transaction tests, on a node or on a client.
@@ -234,7 +234,7 @@ func TestTransact_FastTransactionsDoNotStarveASlowOne(t *testing.T) {
 			})
 		}
 		for _, node := range l.Running() {
-			if runs := increment(node.App, 50*time.Millisecond); runs > rawtable.ConflictsBeforeLock+1 {
+			if runs := increment(node.App, 50*time.Millisecond); runs > protocol.ConflictsBeforePriority+1 {
 				t.Errorf("the slow transaction ran %d times", runs)
 			}
 		}

@@ -72,6 +72,7 @@ func (t *Table[V]) modify(key string, stored *combiner.State, f func(*V, *KeySta
 // The function runs on the calling goroutine. It runs again if another write was first, and it may see a
 // value that is never committed. It must therefore have no effect other than on its arguments. It should be
 // quick, because other Updates of the key wait for it. It must not call Update or a Method on the same key.
+// After two conflicts it gets priority over all other writers of the key, within the limits that [Transact] lists.
 //
 // Concurrent Updates of one key run one at a time, and those of one process are replicated as one write.
 // Each change still has its own revision and its own event in WatchPrefix. A call with [ReturnRevision] ends

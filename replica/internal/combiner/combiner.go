@@ -113,6 +113,9 @@ type Modification struct {
 	// spared means that a write has failed because of other members. Such modifications form their own round,
 	// so that new arrivals cannot fail them again and again.
 	spared bool
+	// conflicts counts the rounds that have had a conflict. priority, without claims, is what the next one needs.
+	conflicts int
+	priority  protocol.Priority
 }
 
 // Routing holds the fields of a protocol.Request that select its partition.

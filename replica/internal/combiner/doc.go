@@ -10,6 +10,7 @@
 //
 //  1. It asks the primary which members it would refuse, and finishes those; see screen.
 //  2. It reads the key and acquires its advisory lock, so that the rounds of different processes rarely conflict.
+//     If a member has had conflicts nevertheless, the lock gets priority over all other writers of the key.
 //  3. It runs the functions in the order of their arrival. Each sees the state that the previous one has left.
 //  4. It sends one write, which succeeds only if the key has not changed since the read.
 //  5. It finishes the members that the response decides. The others join the next round, as all do after a conflict.

@@ -110,6 +110,7 @@ func (c *Combiner) readAndWrite(
 	request.Op = protocol.OpGetForUpdate
 	request.Keys = []protocol.Key{key}
 	request.LockID = lockID
+	request.Priority = r.priority(key)
 	read := c.exchange(ctx, r, key.Name, &request)
 	if read.SendErr == nil && read.Response.Status == protocol.StatusOK {
 		_, read.SendErr = read.Response.OnlyRecord()
@@ -126,12 +127,14 @@ func (c *Combiner) readAndWrite(
 	}
 	defer charged.Release(access.Bytes, valueBytes)
 
+	started := time.Now()
 	d := newDraft(key, r.members, &read.Response)
 	if c.config.Slots == nil {
 		c.applyMembers(d)
 	} else {
 		c.applyInSlot(ctx, d)
 	}
+	elapsed := time.Since(started)
 	if len(d.applied) == 0 || ctx.Err() != nil {
 		return false
 	}
@@ -146,8 +149,29 @@ func (c *Combiner) readAndWrite(
 			m.screened = false // The primary reports only the first refused call, and there may be others.
 		}
 	}
+	if written.Response.Status == protocol.StatusConflict {
+		for _, m := range d.applied {
+			m.conflicts++
+			m.priority.Duration = protocol.PriorityDuration(m.conflicts, elapsed)
+			m.priority.MaxWait = read.Response.Records[0].Remaining / 2 // The write may be a renewal.
+		}
+	}
 	c.distribute(d.applied, d.write.Calls, written)
-	return written.SendErr == nil
+	keepsPriority := request.Priority.Duration > 0 && written.Response.Status == protocol.StatusStaleCall
+	return written.SendErr == nil && !keepsPriority
+}
+
+// priority returns the longest priority that a member needs.
+func (r *round) priority(key protocol.Key) (longest protocol.Priority) {
+	for _, m := range r.members {
+		if m.priority.Duration > longest.Duration {
+			longest = m.priority
+		}
+	}
+	if longest.Duration > 0 {
+		longest.Claims = []protocol.Read{{Key: key}}
+	}
+	return longest
 }
 
 // reserveValue counts the value that a round has read toward the limit of the first member whose client has room,

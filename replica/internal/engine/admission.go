@@ -136,15 +136,15 @@ func (e *Engine) releaseAdmission(op *Operation) {
 }
 
 // admit looks up the records that a write depends on. A plain put without a TTL depends on none, unless
-// checkSpace is going to refuse it.
+// checkSpace is going to refuse it or delayWrite needs the remaining TTL.
 func (e *Engine) admit(op *Operation, size int) {
 	p := op.partition
 	p.primary.lastRoomAt = e.uptime
-	hasSpace := e.fullNode(p) == ""
+	mayBeBlind := e.fullNode(p) == "" && p.primary.priorities.blocker(op) == nil
 	mutations := op.Request.Write.Mutations
 	var missing [][]byte
 	for i, key := range op.keys {
-		if key == nil || (hasSpace && i < len(mutations) && isBlind(&mutations[i])) {
+		if key == nil || (mayBeBlind && i < len(mutations) && isBlind(&mutations[i])) {
 			continue
 		}
 		if missing == nil {

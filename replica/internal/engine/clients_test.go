@@ -10,7 +10,7 @@ import (
 func TestClients_LeaveRoomInTheWriteQueue(t *testing.T) {
 	n := newSampleNode(t)
 	tag := protocol.Key{Name: "{a}"}
-	n.submit(protocol.Request{Op: protocol.OpGetForUpdate, PartitionCount: 1, Keys: []protocol.Key{tag}})
+	n.submit(priorityRequest(1, keyLockTimeout, "*"))
 	for id, step := range []struct{ forClient, queued bool }{
 		{true, true}, {true, true}, {true, true}, {true, false}, {false, true}, {false, false},
 	} {

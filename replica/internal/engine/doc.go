@@ -41,5 +41,5 @@
 //	damage               damage.go      repair                   repair.go
 //	catch-up log         archive.go     progress of copies       progress.go
 //	checkpoints          checkpoint.go  lost spans               lost.go
-//	watch history        history.go
+//	watch history        history.go     priority                 priority.go
 package engine

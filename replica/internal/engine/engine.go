@@ -267,6 +267,7 @@ func (e *Engine) Tick() {
 		hasLease := e.hasLease(p)
 		e.checkMembers(p, hasLease)
 		e.expireKeyLocks(p)
+		e.expirePriorities(p)
 		e.advanceClock(p, hasLease)
 		e.continueSweep(p)
 		e.checkpointClock(p)

@@ -21,8 +21,8 @@ const keyLockTimeout = 250 * time.Millisecond
 //  3. The primary releases the lock when it has evaluated that write, so the next cycle overlaps the commit.
 //     If no write arrives, the lock expires after keyLockTimeout.
 //
-// The lock on a key delays only other OpGetForUpdate requests. The lock on a hash tag also delays the writes of the
-// tag's other transactions. Fast transactions never conflict and so never lock, and could otherwise starve a slow one.
+// Such a lock delays only other OpGetForUpdate requests. A lock with priority also delays writes; see priority.go.
+// An update acquires the two in that order, with one ID. A transaction acquires only the second.
 //
 // Correctness never depends on a lock, because checkReads validates the holder's write like any other. Locks are
 // therefore not replicated. A failover drops them, and redirects the operations that wait.
@@ -49,9 +49,13 @@ type lockGrant struct {
 func (e *Engine) acquireKeyLock(op *Operation) {
 	keyLocks := &op.partition.primary.keyLocks
 	key := op.Request.Keys[0]
+	if key.IsTagScope() {
+		op.Response.LockID = op.Request.LockID
+		e.requestPriority(op)
+		return
+	}
 	if lock := keyLocks.byKey[key]; lock != nil {
-		lock.waiting = append(lock.waiting, op)
-		op.awaitedLock = lock
+		op.awaitLock(lock)
 		return
 	}
 	if keyLocks.byKey == nil {
@@ -59,22 +63,6 @@ func (e *Engine) acquireKeyLock(op *Operation) {
 	}
 	keyLocks.byKey[key] = &keyLock{}
 	e.grantKeyLock(op)
-}
-
-// startWrite passes a write to admission, unless another transaction holds the lock of its tag.
-func (e *Engine) startWrite(op *Operation) {
-	w := &op.Request.Write
-	lock := op.partition.primary.keyLocks.byKey[w.Scope]
-	if lock != nil && lock.id != w.LockID && w.Scope.IsTagScope() && len(w.Mutations) > 0 {
-		size := w.Size()
-		if e.requireQueueRoom(op, size) {
-			e.setQueuedBytes(op, size)
-			lock.waiting = append(lock.waiting, op)
-			op.awaitedLock = lock
-		}
-		return
-	}
-	e.enqueueWrite(op)
 }
 
 func (e *Engine) grantKeyLock(op *Operation) {
@@ -85,7 +73,12 @@ func (e *Engine) grantKeyLock(op *Operation) {
 	op.Response.LockID = op.lockID
 	primary.keyLocks.byKey[key].id = op.lockID
 	primary.keyLocks.granted = append(primary.keyLocks.granted, lockGrant{key: key, id: op.lockID, at: e.uptime})
-	e.lookUpKeys(op)
+	e.requestPriority(op)
+}
+
+func (op *Operation) awaitLock(lock *keyLock) {
+	lock.waiting = append(lock.waiting, op)
+	op.awaitedLock = lock
 }
 
 // stopAwaitingLock removes an operation from the lock that it waits for, if there is one.
@@ -101,12 +94,19 @@ func (op *Operation) stopAwaitingLock() {
 
 // releaseKeyLockOf releases the lock that a write names, or that a failed OpGetForUpdate was granted.
 func (e *Engine) releaseKeyLockOf(op *Operation) {
+	primary := op.partition.primary
 	switch w := &op.Request.Write; {
 	case w.LockID != 0:
-		e.releaseKeyLock(op.partition.primary, w.Scope, w.LockID)
+		// The call of a slow function is often stale, and its sender repeats the write immediately.
+		if op.Response.Status != protocol.StatusStaleCall {
+			e.releasePriority(&primary.priorities, w.Scope, w.LockID)
+		}
+		e.releaseKeyLock(primary, w.Scope, w.LockID)
 	case op.lockID != 0 && op.Response.Status != protocol.StatusOK:
-		e.releaseKeyLock(op.partition.primary, op.Request.Keys[0], op.lockID)
+		e.releasePriority(&primary.priorities, op.Request.Keys[0], op.lockID)
+		e.releaseKeyLock(primary, op.Request.Keys[0], op.lockID)
 	}
+	e.finishResumedWrite(op)
 }
 
 // releaseKeyLock passes a lock to the next waiting operation, if id is that of its current grant.
@@ -115,20 +115,15 @@ func (e *Engine) releaseKeyLock(primary *primary, key protocol.Key, id uint64) {
 	if lock == nil || lock.id != id {
 		return
 	}
-	lock.id = 0 // A write that starts below may release the same lock again.
-	for len(lock.waiting) > 0 {
-		next := lock.waiting[0]
-		lock.waiting[0] = nil
-		lock.waiting = lock.waiting[1:]
-		next.awaitedLock = nil
-		if next.Request.Op != protocol.OpWrite {
-			e.grantKeyLock(next)
-			return
-		}
-		e.releaseAdmission(next)
-		e.enqueueWrite(next)
+	if len(lock.waiting) == 0 {
+		delete(primary.keyLocks.byKey, key)
+		return
 	}
-	delete(primary.keyLocks.byKey, key)
+	next := lock.waiting[0]
+	lock.waiting[0] = nil
+	lock.waiting = lock.waiting[1:]
+	next.awaitedLock = nil
+	e.grantKeyLock(next)
 }
 
 func (e *Engine) expireKeyLocks(p *partition) {

@@ -34,7 +34,7 @@ func TestPackets_FitTheConnectionWithTheLargestLog(t *testing.T) {
 func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	n := newSampleNode(t)
 	tag := protocol.Key{Name: "{a}"}
-	n.submit(protocol.Request{Op: protocol.OpGetForUpdate, PartitionCount: 1, Keys: []protocol.Key{tag}})
+	n.submit(priorityRequest(1, keyLockTimeout, "*"))
 	var waiting []*Operation
 	for id := range 20 {
 		request := putRequest(id, n.config.QueueBytes/5)
@@ -51,7 +51,7 @@ func TestWritesBehindAKeyLock_CountAgainstTheQueue(t *testing.T) {
 	}
 
 	n.Cancel(waiting[0])
-	if held := len(n.partitions[0].primary.keyLocks.byKey[tag].waiting); held != 3 {
+	if held := len(n.partitions[0].primary.priorities.find(tag, 1).waiting); held != 3 {
 		t.Errorf("%d writes wait for the lock after a cancellation, want 3", held)
 	}
 	for range keyLockTimeout / TickInterval {

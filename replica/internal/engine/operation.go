@@ -71,6 +71,7 @@ type Operation struct {
 	lockID uint64
 	// awaitedLock is the lock that the operation waits for, or nil.
 	awaitedLock *keyLock
+	delay       priorityDelay
 	watch       watchState
 }
 
@@ -159,7 +160,7 @@ func (e *Engine) start(op *Operation) {
 	case protocol.OpChanges:
 		e.startChanges(op)
 	case protocol.OpWrite:
-		e.startWrite(op)
+		e.enqueueWrite(op)
 	default:
 		e.fail(op, protocol.StatusInvalid, fmt.Sprintf("the engine does not handle operation %d", op.Request.Op))
 	}

@@ -78,10 +78,11 @@ type primary struct {
 	retries     map[protocol.CallID]retry
 	retriesFrom uint64
 
-	overlay  overlay
-	keyLocks keyLocks
-	watchers watchers
-	expiry   expiry
+	overlay    overlay
+	keyLocks   keyLocks
+	priorities priorities
+	watchers   watchers
+	expiry     expiry
 }
 
 func (pr *primary) followers() []*member { return pr.members[1:] }
@@ -114,6 +115,7 @@ func (e *Engine) updateRole(p *partition) {
 // abortOperations ends all operations of a primary that loses its role.
 func (e *Engine) abortOperations(primary *primary) {
 	primary.keyLocks = keyLocks{}
+	primary.priorities = priorities{resumedWrites: primary.priorities.resumedWrites}
 	for primary.operations.Len() > 0 {
 		e.abort(primary.operations.Front().Value.(*Operation), protocol.StatusRedirect, "the primary has changed")
 	}
@@ -179,6 +181,7 @@ func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 		if c.key[ordinalBytes] != kindExpiry {
 			record := c.record()
 			primary.overlay.put(c.key, record, index)
+			primary.priorities.observeChange(c.key, index)
 			primary.expiry.observe(record.deadline)
 		}
 		if c.kind == changeExpire {

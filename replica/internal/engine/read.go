@@ -101,7 +101,7 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	e.setRecords(op, records, p.lastIndex(), primary.clock)
 	op.Response.Revision = e.lastRevision(primary)
 	if op.Request.Op == protocol.OpGetForUpdate && op.Request.Keys[0].IsTagScope() {
-		// The transaction reads committed records next. They must include the writes of earlier lock holders.
+		// The transaction reads committed records next. They must include the writes from before its claims.
 		dependency = p.lastIndex()
 	} else if op.Request.Op == protocol.OpGetForUpdate {
 		e.complete(op) // The write that follows waits for the dependency.

@@ -162,6 +162,9 @@ func (v *evaluation) checkAttempt(call *protocol.Call) bool {
 	last, since := p.lastIndex(), call.Since.Index
 	searchable := max(p.receiptsAfter(), primary.retriesFrom) <= since && since <= last
 	if call.Attempt == 0 {
+		if v.op.delay.lastGrant != 0 && primary.retriesFrom <= since && last-since <= maxSearchEntries {
+			return true // The call was recent before its delay. A new attempt could have to wait for the next lock.
+		}
 		tooOld := since < primary.retriesFrom || since > last || last-since > maxFirstAttemptLag
 		if tooOld || (!searchable && v.write.Size() <= maxResendBytes) {
 			return v.refuse(protocol.StatusStaleCall, "the position of the call is too old")

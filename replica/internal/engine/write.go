@@ -61,6 +61,9 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 	v := evaluation{engine: e, partition: p, op: op, write: &op.Request.Write, stored: stored}
 	state := operationEvaluated
 	if v.checkCalls() && v.checkReads() && v.checkConditions() && v.checkSpace() {
+		if e.delayWrite(&v) {
+			return
+		}
 		if entry := v.buildEntry(); entry.changes > 0 {
 			if v.changesKeys {
 				op.Response.Revision = entry.revision
@@ -221,7 +224,7 @@ func (v *evaluation) checkFence(fence protocol.Fence) bool {
 //
 // Invariant: if the check succeeds, all reads would have the same results at the end of the log, where the write's
 // entry goes. The log order is thus a serial order of the transactions. The check may report a needless conflict: a
-// lookup can see entries after its index, and a read from before the retained log cannot be validated.
+// lookup can see entries after its index, and a read from before the retained log needs a lock with priority.
 //
 // A failover makes all earlier reads conflict. A read may have seen an uncommitted entry, and the new primary may
 // have a different entry at that index.
@@ -233,8 +236,11 @@ func (v *evaluation) checkReads() bool {
 	p := v.partition
 	last := p.lastIndex()
 	oldest, newest := last, uint64(0)
+	lock := p.primary.priorities.find(v.write.Scope, v.write.LockID)
 	for i := range reads {
-		oldest = min(oldest, reads[i].Index)
+		if !lock.provesUnchanged(&reads[i]) {
+			oldest = min(oldest, reads[i].Index)
+		}
 		newest = max(newest, reads[i].Index)
 	}
 	if v.write.ReadEpoch != p.primary.epoch || newest > last {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"strings"
 
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -14,7 +15,7 @@ import (
 // A node applies it to each request on a client's stream, and a router to each request whose context carries
 // a client. It depends on no data and no declaration, so a denial reveals neither.
 //
-// It checks every key in the request, even in a field that the operation ignores.
+// It checks every key in the request, even in a field that the operation ignores. WritableClaims handles the claims.
 func Denial(c *access.Client, request *protocol.Request) (denial string) {
 	if c == nil {
 		return ""
@@ -80,6 +81,37 @@ func ownsScope(c *access.Client, scope protocol.Key) bool {
 	}
 	tag, tagged := protocol.HashTag(scope.Name)
 	return tagged && c.CanWriteTag(tag)
+}
+
+// WritableClaims returns the parts of the claims that a client may write. A claim delays other writers, so permission
+// to read is not enough. The result stays within the limits of a request. A nil client keeps all claims.
+func WritableClaims(c *access.Client, claims []protocol.Read) []protocol.Read {
+	if c == nil {
+		return claims
+	}
+	var keys, ranges []protocol.Read
+	for _, claim := range claims {
+		if claim.IsRange {
+			ranges = appendWritableRanges(ranges, c, claim)
+		} else if c.CanWrite(claim.Key.Table, claim.Key.Name) {
+			keys = append(keys, claim)
+		}
+	}
+	return append(keys, ranges[:min(len(ranges), protocol.MaxPrefixReads, protocol.MaxItems-len(keys))]...)
+}
+
+func appendWritableRanges(ranges []protocol.Read, c *access.Client, claim protocol.Read) []protocol.Read {
+	if c.CanWrite(claim.Key.Table, claim.Key.Name) {
+		return append(ranges, claim)
+	}
+	for _, prefix := range c.WritablePrefixes(claim.Key.Table) {
+		if strings.HasPrefix(prefix, claim.Key.Name) && c.CanWrite(claim.Key.Table, prefix) {
+			part := claim
+			part.Key.Name = prefix
+			ranges = append(ranges, part)
+		}
+	}
+	return ranges
 }
 
 func keyDenial(c *access.Client, verb string, key protocol.Key) string {

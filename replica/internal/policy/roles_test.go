@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -100,4 +101,19 @@ func TestAuthorize_DeniesAnyRequestWithAForbiddenKey(t *testing.T) {
 			t.Fatalf("allowed %+v", request)
 		}
 	})
+}
+
+func TestWritableClaims_KeepsWhatTheRoleMayWrite(t *testing.T) {
+	t.Parallel()
+	c := clientWithGrants(access.Grant{Table: "t", Prefix: "{a}/w", Write: true}, access.Grant{Table: "t"})
+	claim := func(name string, isRange bool) protocol.Read {
+		return protocol.Read{Key: protocol.Key{Table: "t", Name: name}, IsRange: isRange}
+	}
+	got := WritableClaims(c, []protocol.Read{
+		claim("{a}/w1", false), claim("{a}/", false), claim("{a}/w2", true), claim("{a}/", true), claim("{a}/x", true),
+	})
+	want := []protocol.Read{claim("{a}/w1", false), claim("{a}/w2", true), claim("{a}/w", true)}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }

@@ -42,6 +42,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 		b = wire.AppendInt(b, r.ValueLimit)
 	case OpGetForUpdate:
 		b = wire.AppendUint(b, r.LockID)
+		b = r.Priority.appendTo(b)
 	case OpWatchKey:
 		b = wire.AppendUint(b, r.Revision)
 		b = replog.AppendPosition(b, r.After)
@@ -89,6 +90,7 @@ func (r *Request) Decode(b []byte) error {
 		r.ValueLimit = d.Int()
 	case OpGetForUpdate:
 		r.LockID = d.Uint()
+		r.Priority.decode(&d)
 	case OpWatchKey:
 		r.Revision = d.Uint()
 		r.After = replog.DecodePosition(&d)

@@ -27,6 +27,7 @@ var optionalFields = map[string][]Op{
 	"NoWait":   {OpWatchKey, OpScan, OpChanges},
 	"Write":    {OpWrite, OpMethod},
 	"LockID":   {OpGetForUpdate},
+	"Priority": {OpGetForUpdate},
 	"Method":   {OpMethod},
 
 	"ValueLimit": {OpGet, OpGetStale},

@@ -60,7 +60,7 @@ const (
 	// OpGetForUpdate acquires the advisory lock on Keys[0] and reads the key, including uncommitted writes.
 	// The response has Records[0], ReadIndex, Clock, Revision and LockID. The caller must not reveal
 	// what it has read until an OpWrite with that Read has succeeded. Locks only prevent conflicts
-	// and starvation; correctness does not depend on them.
+	// and starvation; correctness does not depend on them. The lock on a tag scope has no effect without Priority.
 	OpGetForUpdate
 	// OpWrite evaluates Write atomically. The response has the Revision of the written records, or 0 if
 	// no key has changed.
@@ -95,7 +95,6 @@ type Key struct {
 }
 
 // IsTagScope reports whether the key stands for a whole hash tag, as the Write.Scope of a transaction does.
-// While a caller holds the lock on such a key, other writes with that scope wait.
 func (k Key) IsTagScope() bool { return k.Table == "" && k.Name != "" }
 
 // HashTag returns the part of a key name that determines its partition, and whether that is a tag.
@@ -135,6 +134,8 @@ type Request struct {
 	// LockID, unless it is 0, is the ID for the lock of an OpGetForUpdate. A sender that chooses a random ID can
 	// release the lock without having received the response.
 	LockID uint64
+	// Priority is for OpGetForUpdate.
+	Priority Priority
 }
 
 // Range selects the keys of a table that start with Prefix and are not less than Start.

@@ -88,7 +88,9 @@ func (r *Request) Validate() *Error {
 	switch r.Op {
 	case OpGet, OpGetStale:
 		return nil
-	case OpGetForUpdate, OpWatchKey, OpDescribe:
+	case OpGetForUpdate:
+		return r.validateGetForUpdate()
+	case OpWatchKey, OpDescribe:
 		return r.requireOneKey()
 	case OpScan, OpChanges:
 		return firstError(
@@ -139,7 +141,7 @@ func (w *Write) validate() *Error {
 		checkLimit("the number of written keys", len(w.Mutations), MaxItems),
 		w.Scope.validate(),
 		w.validateCalls(),
-		w.validateReads(),
+		validateReads(w.Reads),
 		w.validateMutations(),
 	); err != nil {
 		return err
@@ -170,13 +172,13 @@ func (w *Write) validateCalls() *Error {
 	return nil
 }
 
-func (w *Write) validateReads() *Error {
+func validateReads(reads []Read) *Error {
 	ranges := 0
-	for i := range w.Reads {
-		if err := w.Reads[i].Key.validate(); err != nil {
+	for i := range reads {
+		if err := reads[i].Key.validate(); err != nil {
 			return err
 		}
-		if w.Reads[i].IsRange {
+		if reads[i].IsRange {
 			ranges++
 		}
 	}

@@ -10,16 +10,12 @@ import (
 	"github.com/skshohagmiah/clusterkit/internal/auth/access"
 	"github.com/skshohagmiah/clusterkit/internal/util/guard"
 	"github.com/skshohagmiah/clusterkit/internal/util/wakeup"
-	"github.com/skshohagmiah/clusterkit/replica/internal/combiner"
 	"github.com/skshohagmiah/clusterkit/replica/internal/policy"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
 )
 
 const (
-	// ConflictsBeforeLock is the number of conflicts after which a transaction locks its tag.
-	// The lock delays the other transactions of the tag, so a single conflict does not justify it.
-	ConflictsBeforeLock = 2
 	// The pause after a conflict grows from minConflictDelay to maxConflictDelay.
 	minConflictDelay = 250 * time.Microsecond
 	maxConflictDelay = 50 * time.Millisecond
@@ -42,6 +38,11 @@ type Txn struct {
 	records map[protocol.Key]protocol.Record
 	// mutations has the last change of each key.
 	mutations map[protocol.Key]protocol.Mutation
+
+	// claims is what the attempt has asked priority for. It is unused if write.LockID is 0.
+	claims protocol.ClaimSet
+	// elapsed is how long the function has run. maxWait is the Priority.MaxWait for the next attempt.
+	elapsed, maxWait time.Duration
 
 	readRequests, readRecords, scans int
 	readBytes, writeBytes            int
@@ -77,6 +78,7 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 	ctx, cancel := withDefaultTimeout(ctx, defaultTimeout)
 	defer cancel()
 	options.idempotencyKey = policy.TagIdempotencyKey(access.FromContext(ctx), options.idempotencyKey)
+	var priority protocol.Priority
 	for conflicts := 0; ; conflicts++ {
 		call := db.router.NewCall(ctx, options.idempotencyKey, options.fingerprint("transact", nil))
 		txn := &Txn{
@@ -85,13 +87,14 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 			records:   make(map[protocol.Key]protocol.Record),
 			mutations: make(map[protocol.Key]protocol.Mutation),
 		}
-		if conflicts >= ConflictsBeforeLock {
-			txn.acquireKeyLock()
+		if priority.Duration > 0 {
+			txn.acquirePriority(priority)
 		}
 		conflict, err := txn.attempt(f, &options)
 		if !conflict {
 			return err
 		}
+		priority = txn.nextPriority(conflicts + 1)
 		select {
 		case <-time.After(wakeup.Backoff(conflicts+1, minConflictDelay, maxConflictDelay)):
 		case <-ctx.Done():
@@ -99,18 +102,6 @@ func (db *DB) Transact(ctx context.Context, tag string, f func(*Txn) error, opti
 				fmt.Errorf("%d attempts failed, the last with a %s: %w", conflicts+1, err.Error(), tableerr.Cause(ctx)))
 		}
 	}
-}
-
-// acquireKeyLock acquires the advisory lock of the tag. The primary then delays the other transactions of the tag.
-func (txn *Txn) acquireKeyLock() {
-	lockID := combiner.NewLockID()
-	request := protocol.Request{Op: protocol.OpGetForUpdate, Keys: []protocol.Key{txn.write.Scope}, LockID: lockID}
-	_, err := txn.send(&request)
-	if errors.Is(err, tableerr.ErrDenied) {
-		txn.err = nil // A role that only reads must not delay writers, so it continues without priority.
-		return
-	}
-	txn.write.LockID = lockID // The primary may have granted it even if the request has failed.
 }
 
 // releaseKeyLock releases the lock without a commit. It may run concurrently with the transaction's function.
@@ -131,7 +122,9 @@ func (txn *Txn) attempt(f func(*Txn) error, options *WriteOptions) (conflict boo
 		}()
 	}
 	if txn.err == nil {
+		started := time.Now()
 		err = tableerr.FromFault(guard.Call(func() error { return f(txn) }))
+		txn.elapsed = time.Since(started)
 	}
 	interruption := txn.err
 	txn.err = fmt.Errorf("%w: the transaction has ended: use a Txn only inside its function", tableerr.ErrInvalid)

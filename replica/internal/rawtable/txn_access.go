@@ -50,6 +50,9 @@ func (txn *Txn) Load(keys ...protocol.Key) error {
 	if err := txn.checkReadCount(len(missing)); err != nil {
 		return err
 	}
+	if err := txn.claimKeys(missing); err != nil {
+		return err
+	}
 	for len(missing) > 0 {
 		response, err := txn.send(&protocol.Request{Op: protocol.OpGet, Keys: missing})
 		if err != nil {
@@ -159,6 +162,7 @@ func (txn *Txn) buffer(mutation protocol.Mutation) error {
 	}
 	txn.writeBytes += txnWriteSize(&mutation)
 	txn.mutations[mutation.Key] = mutation
+	txn.limitWait(txn.records[mutation.Key].Remaining)
 	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
 	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",
@@ -230,18 +234,19 @@ func (txn *Txn) readPage(keys protocol.Range, slot int) (names []string, end str
 			return nil, "", err
 		}
 	}
-	response, err := txn.send(&protocol.Request{Op: protocol.OpScan, Range: keys})
+	read := protocol.Read{Key: protocol.Key{Table: keys.Table, Name: keys.Prefix}, IsRange: true, Start: keys.Start}
+	if !isFirst {
+		read = txn.write.Reads[slot]
+	}
+	response, err := txn.fetchPage(keys, read)
 	if err != nil {
 		return nil, "", err
 	}
 	if isFirst {
-		prefix := protocol.Key{Table: keys.Table, Name: keys.Prefix}
-		read := protocol.Read{Key: prefix, IsRange: true, Start: keys.Start, Index: response.ReadIndex}
+		read.Index = response.ReadIndex
 		txn.write.Reads = append(txn.write.Reads, read)
 	}
-	if response.More && len(response.Records) > 0 {
-		end = response.Records[len(response.Records)-1].Name
-	}
+	end = pageEnd(response)
 	txn.write.Reads[slot].End = end
 	for _, record := range response.Records {
 		if err := txn.remember(protocol.Key{Table: keys.Table, Name: record.Name}, record); err != nil {

@@ -299,6 +299,7 @@ func (in *incoming) admitClient() bool {
 		return false
 	}
 	request.ForClient = request.ForClient || in.client != nil
+	request.Priority.Claims = policy.WritableClaims(in.client, request.Priority.Claims)
 	in.ReadOnly = in.client.IsReadOnly()
 	if request.Op == protocol.OpWrite && request.Write.Scope.IsTagScope() {
 		for i := range request.Write.Calls {
@@ -341,6 +342,9 @@ func decodedBytes(request *protocol.Request) int {
 	for i := range write.Reads {
 		read := &write.Reads[i]
 		size += len(read.Key.Name) + len(read.Start) + len(read.End)
+	}
+	for i := range request.Priority.Claims {
+		size += request.Priority.Claims[i].Size()
 	}
 	for i := range write.Mutations {
 		size += len(write.Mutations[i].Key.Name)

@@ -228,7 +228,7 @@ func (s *simulation) checkProgress(p *process) {
 	}
 	status := p.engine.Status()
 	for _, x := range p.inFlight {
-		limit, idle := p.idleLimit(x, &status)
+		limit, idle := s.idleLimit(p, x, &status)
 		if !idle {
 			x.idleTicks = 0
 			continue
@@ -241,7 +241,7 @@ func (s *simulation) checkProgress(p *process) {
 }
 
 // idleLimit reports whether a request has nothing to wait for, and how long the engine may take to notice.
-func (p *process) idleLimit(x *exchange, status *engine.Status) (limit time.Duration, idle bool) {
+func (s *simulation) idleLimit(p *process, x *exchange, status *engine.Status) (limit time.Duration, idle bool) {
 	request := &x.Request
 	isOpen := slices.ContainsFunc(status.Partitions, func(r engine.PartitionStatus) bool {
 		return r.Index == request.Partition && r.Primary
@@ -254,8 +254,10 @@ func (p *process) idleLimit(x *exchange, status *engine.Status) (limit time.Dura
 		// A primary without a lease may never see the next change. A revoked one keeps its watches until it steps down.
 		assignment := p.view.Partitions[request.Partition]
 		return 600 * ms, assignment.Serving() == p.id && !p.isServing(request.Partition, assignment.Epoch)
-	case request.Op == protocol.OpGetForUpdate || request.Write.Scope.IsTagScope():
+	case request.Op == protocol.OpGetForUpdate:
 		return 0, false // The request may wait for the key lock of another client.
+	case slices.ContainsFunc(request.Write.Mutations, func(m protocol.Mutation) bool { return s.claimed.Has(m.Key) }):
+		return longestPriority + 2*engine.TickInterval, true // A series of locks must not prolong the delay.
 	}
 	return engine.TickInterval, true
 }

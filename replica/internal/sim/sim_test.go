@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 const (
@@ -69,6 +70,8 @@ type simulation struct {
 	snapshotQueueTime, snapshotTransferTime time.Duration
 	// verdicts counts the results of comparisons.
 	verdicts [engine.VerdictNoMajority + 1]int
+	// claimed has the keys for which a client has asked for priority.
+	claimed protocol.ClaimSet
 }
 
 // notice is an engine.Notice with the epoch in which it was emitted.

@@ -133,7 +133,11 @@ func (c *client) observe(a *attempt, key int, response *protocol.Response) {
 func (c *client) update(key int) (conflicts int) {
 	w := c.randomCall(key, pick(c.simulation, 1, 1, 2, 3))
 	for ; conflicts < 3; conflicts++ {
-		response := c.read(key, protocol.Request{Op: protocol.OpGetForUpdate, Keys: c.keys[key : key+1]})
+		lock := protocol.Request{Op: protocol.OpGetForUpdate, Keys: c.keys[key : key+1]}
+		if conflicts > 0 {
+			lock = c.priorityRequest(key, protocol.Read{Key: c.keys[key]})
+		}
+		response := c.read(key, lock)
 		if response.Status != protocol.StatusOK || c.chance(c.jitter) {
 			break
 		}
@@ -164,13 +168,20 @@ func (c *client) transact(key int) {
 	if tag, tagged := protocol.HashTag(c.keys[key].Name); tagged {
 		scope = c.keyIndexes[protocol.Key{Name: "{" + tag + "}"}]
 		if c.chance(0.3) {
-			lock := protocol.Request{Op: protocol.OpGetForUpdate, Keys: c.keys[scope : scope+1]}
+			lock := c.priorityRequest(scope, c.randomClaim(key))
 			a.LockID = c.read(scope, lock).LockID
 		}
 	}
 	for i := range 1 + c.random.IntN(3) {
 		var response protocol.Response
 		other := pick(c.simulation, keys...)
+		if a.LockID != 0 && c.chance(0.7) {
+			// A claim may also cover an earlier read, for which it proves nothing.
+			extension := c.priorityRequest(scope, c.randomClaim(other))
+			extension.LockID = a.LockID
+			extension.Priority.Duration = 0
+			c.read(scope, extension)
+		}
 		if tag, tagged := protocol.HashTag(c.keys[other].Name); tagged && c.chance(0.4) {
 			response = c.readRange(&a, other, "{"+tag+"}")
 		} else if response = c.get(other); response.Status == protocol.StatusOK {
@@ -189,6 +200,34 @@ func (c *client) transact(key int) {
 		a.Mutations = append(a.Mutations, c.randomMutation(other))
 	}
 	c.write(c.newCall(scope, 1), a)
+}
+
+// longestPriority is the longest Priority.Duration that a client asks for.
+const longestPriority = 250 * ms
+
+// priorityRequest returns a request for a lock with priority.
+func (c *client) priorityRequest(scope int, claim protocol.Read) protocol.Request {
+	c.claimed.Add(claim, 0)
+	return protocol.Request{
+		Op: protocol.OpGetForUpdate, Keys: c.keys[scope : scope+1], LockID: c.random.Uint64() | 1,
+		Priority: protocol.Priority{
+			Claims: []protocol.Read{claim}, Duration: c.between(ms, longestPriority),
+			MaxWait: pick(c.simulation, 0, 0, 100*ms),
+		},
+	}
+}
+
+// randomClaim returns a key with a hash tag, or a range that has it.
+func (c *client) randomClaim(key int) protocol.Read {
+	k := c.keys[key]
+	if c.chance(0.5) {
+		return protocol.Read{Key: k}
+	}
+	tag, _ := protocol.HashTag(k.Name)
+	return protocol.Read{
+		Key: protocol.Key{Table: k.Table, Name: "{" + tag + "}"}, IsRange: true,
+		Start: pick(c.simulation, "", k.Name), End: pick(c.simulation, "", k.Name),
+	}
 }
 
 // readRange reads one page that starts at key, and adds it to an attempt.
