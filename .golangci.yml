@@ -356,6 +356,10 @@ linters:
       - linters: [forbidigo]
         text: "wall-clock:"
         path: ^(http/status|internal/auth/certs/issue|internal/node/committer|raftstore/(internal/disk/backup|recover)|rebalance/loop)\.go
+      # The deadlines of tables with WallClockTTL. A jump changes when their keys expire, but the replicas still agree.
+      - linters: [forbidigo]
+        text: "wall-clock:"
+        path: ^replica/internal/server/wallclock\.go
       # A difference between the wall clock and the monotonic clock reveals a suspended machine.
       - linters: [forbidigo]
         text: "wall-clock:"

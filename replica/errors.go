@@ -68,7 +68,7 @@ const ErrAlreadyApplied = tableerr.ErrAlreadyApplied
 // Causes of ErrUnavailable and ErrUnknown.
 const (
 	// ErrTooFewReplicas means that the key's partition has fewer in-sync replicas than the cluster setting
-	// MinInSyncReplicas. It still serves reads.
+	// MinInSyncReplicas. It still serves reads, unless they need an expiry; see Options.WallClockTTL.
 	ErrTooFewReplicas = tableerr.ErrTooFewReplicas
 	// ErrFull means that a replica has no disk space, or has reached NodeOptions.MemoryBytes.
 	// Reads and deletes still work.

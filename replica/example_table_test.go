@@ -47,6 +47,26 @@ func ExampleNew() {
 	// true
 }
 
+func ExampleOptions_wallClockTTL() {
+	node, cleanUp := newExampleNode()
+	defer cleanUp()
+	tokens := replica.New[string](node, "tokens", replica.Options{TTL: time.Hour, WallClockTTL: true})
+	exitOnError(node.Start())
+
+	// Neither an outage nor a restore extends these tokens.
+	ctx := context.Background()
+	exitOnError(tokens.Set(ctx, "login", "ann"))
+	exitOnError(tokens.Set(ctx, "reset", "ann", replica.WithTTL(time.Millisecond)))
+	time.Sleep(20 * time.Millisecond)
+
+	fmt.Println(tokens.Get(ctx, "login"))
+	_, err := tokens.Get(ctx, "reset")
+	fmt.Println(errors.Is(err, replica.ErrNotFound))
+	// Output:
+	// ann <nil>
+	// true
+}
+
 func ExampleDial() {
 	node, cleanUp := newExampleNode()
 	defer cleanUp()

@@ -45,11 +45,14 @@ var (
 // PrimaryOnly and Codec from the first declaration. After that, only clusterkit.Admin.AlterTable changes the first
 // three, and the codec is fixed. Dial uses only Codec and Timeout.
 type Options struct {
-	// TTL is how long a key exists after its last write, unless the write sets another TTL. It counts only
-	// time in which the key's partition accepts writes, so an outage does not expire keys.
+	// TTL is how long a key exists after its last write, unless the write sets another TTL. Without WallClockTTL,
+	// it counts only time in which the key's partition accepts writes, so an outage does not expire keys.
 	// Default: keys do not expire.
 	TTL time.Duration
-	// WallClockTTL makes the TTLs of the table deadlines on the wall clock.
+	// WallClockTTL makes every TTL in the table a deadline on the wall clock, which also passes during an outage
+	// and in a backup. Use it for sessions and tokens, and not for locks. The clock of the key's primary decides, so
+	// a wrong clock expires keys early or late. A read of a key whose deadline has passed fails with
+	// ErrTooFewReplicas while the partition cannot commit the expiry. A change of the option applies to later writes.
 	WallClockTTL bool
 	// Codec encodes the values. By default []byte and string are stored as they are, protobuf messages
 	// use Protobuf, and all other types use CBOR.

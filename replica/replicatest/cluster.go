@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,8 +41,8 @@ type Cluster[A any] struct {
 	started time.Time
 	// isolated marks the nodes that are on the smaller side of the network partition.
 	isolated []bool
-	// advanced is the sum of the arguments of AdvanceTime.
-	advanced time.Duration
+	// advanced is the sum of the arguments of AdvanceTime, in nanoseconds.
+	advanced atomic.Int64
 
 	mu sync.Mutex
 	// processes holds the latest process of each node.
@@ -237,6 +238,7 @@ func (c *Cluster[A]) newProcess(i int) *process[A] {
 	app := c.setup(node)
 	if tables := service.Of(tablehost.Of(node)); tables != nil {
 		tables.AdjustServer(server.SkipAllocation)
+		tables.AdjustServer(func(config *server.Config) { config.WallClockOffset = c.advancedTime })
 	}
 	return &process[A]{node: node, app: app, network: network}
 }

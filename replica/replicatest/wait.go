@@ -134,7 +134,8 @@ func checkTopology(t *clusterkit.Topology, nodes map[string]*clusterkit.ClusterK
 }
 
 // AdvanceTime adds d to the clocks of all tables, which measure TTLs and KeyState.Clock. Keys whose TTL has passed no
-// longer exist when it returns. It does not affect leases, timeouts or package time.
+// longer exist when it returns. That includes tables with WallClockTTL, also on nodes that restart later.
+// It does not affect leases, timeouts or package time.
 //
 // AdvanceTime waits until each partition accepts writes, and calls t.Fatal after two minutes. It also calls
 // t.Fatal if d is negative, if the calls add up to more than 150 years, or if the nodes declare no tables.
@@ -144,10 +145,10 @@ func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 	if d < 0 {
 		c.t.Fatalf("replicatest: AdvanceTime got %v: use a positive duration", d)
 	}
-	if d > maxAdvance-c.advanced {
-		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, c.advanced)
+	if advanced := c.advancedTime(); d > maxAdvance-advanced {
+		c.t.Fatalf("replicatest: AdvanceTime got %v after %v: use at most 150 years in total", d, advanced)
 	}
-	c.advanced += d
+	c.advanced.Add(int64(d))
 	if tablehost.Of(c.Node(0)).Service() == nil {
 		c.t.Fatal("replicatest: AdvanceTime affects only tables, and the nodes declare none: use testing/synctest")
 	}
@@ -159,6 +160,8 @@ func (c *Cluster[A]) AdvanceTime(d time.Duration) {
 		c.advanceClock(partition, d)
 	}
 }
+
+func (c *Cluster[A]) advancedTime() time.Duration { return time.Duration(c.advanced.Load()) }
 
 // advanceClock moves the clock of one partition, and waits until a failover can no longer undo that.
 func (c *Cluster[A]) advanceClock(partition int, d time.Duration) {

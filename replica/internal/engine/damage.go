@@ -169,8 +169,9 @@ func (e *Engine) failDamaged(op *Operation) {
 func (e *Engine) finishDamagedLookup(l *Lookup) {
 	switch {
 	case l.op == nil:
-		l.primary.expiry.running = false
-		l.primary.expiry.retryAt = e.uptime + sweepRetryInterval
+		expiry := &l.primary.expiry[l.sweep.from.clock()]
+		expiry.running = false
+		expiry.retryAt = e.uptime + sweepRetryInterval
 	case l.op.state != operationDone && e.requireServing(l.op):
 		e.failDamaged(l.op)
 	}

@@ -111,6 +111,8 @@ type Engine struct {
 	// now is the driver's monotonic time. uptime is the same without the pauses of the process.
 	now, uptime     time.Duration
 	lastTimeoutScan time.Duration
+	// wallTime is the time of the wall clock, from 0 to maxWallTime. Only wall-clock deadlines depend on it.
+	wallTime time.Duration
 
 	// topology is the last applied topology, or nil. nextTopology waits for a change of the layout.
 	topology, nextTopology *topology.Topology
@@ -269,7 +271,7 @@ func (e *Engine) Tick() {
 		e.expireKeyLocks(p)
 		e.expirePriorities(p)
 		e.advanceClock(p, hasLease)
-		e.continueSweep(p)
+		e.continueSweeps(p)
 		e.checkpointClock(p)
 		e.requestRevisions(p.primary)
 		if scanTimeouts {

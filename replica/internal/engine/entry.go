@@ -37,15 +37,15 @@ type change struct {
 // entryBuilder encodes the data of an entry.
 type entryBuilder struct {
 	data     []byte
-	clock    time.Duration
+	now      clocks
 	revision uint64
 	changes  int
 }
 
 // reset starts an entry with a receipt for each call that has not failed.
-func (b *entryBuilder) reset(clock time.Duration, revision uint64, calls []protocol.Call) {
-	*b = entryBuilder{data: b.data[:0], clock: clock, revision: revision}
-	b.data = wire.AppendUint(wire.AppendDuration(b.data, clock), revision)
+func (b *entryBuilder) reset(now clocks, revision uint64, calls []protocol.Call) {
+	*b = entryBuilder{data: b.data[:0], now: now, revision: revision}
+	b.data = wire.AppendUint(wire.AppendDuration(b.data, now[partitionClock]), revision)
 	receipts := 0
 	for i := range calls {
 		if !calls[i].Failed {
@@ -65,18 +65,21 @@ func (b *entryBuilder) add(kind changeKind, key []byte) {
 	b.changes++
 }
 
-// put replaces the record old. If ttl is positive, the new record expires after remaining.
+// put replaces the record old by the value and the TTL of m.
 // The caller may pass a zero old without having read it. The sweep then removes the old index entry.
-func (b *entryBuilder) put(key []byte, old record, value []byte, ttl, remaining time.Duration) {
+func (b *entryBuilder) put(key []byte, old record, m *protocol.Mutation) {
 	b.removeFromIndex(key, old)
-	next := record{revision: b.revision}
-	if ttl > 0 {
-		next.ttl = ttl
-		next.deadline = b.clock + remaining
+	next := b.newRecord(b.revision, m)
+	if next.deadline != 0 {
 		b.add(changePut, expiryKey(key, next.deadline))
 		b.data = wire.AppendInt(b.data, 0)
 	}
-	b.addRecord(key, next, value)
+	b.addRecord(key, next)
+}
+
+// newRecord returns the record that a put writes.
+func (b *entryBuilder) newRecord(revision uint64, m *protocol.Mutation) record {
+	return record{revision: revision, deadline: b.now.deadlineOf(m), ttl: max(m.TTL, 0), value: m.Value}
 }
 
 // addSuperseded adds the changes that precede the entry's last change of a key. They are for watchers. Storage
@@ -84,24 +87,21 @@ func (b *entryBuilder) put(key []byte, old record, value []byte, ttl, remaining 
 func (b *entryBuilder) addSuperseded(key []byte, mutations []protocol.Mutation) {
 	revision := b.revision - uint64(len(mutations))
 	for i := range mutations {
-		switch m := &mutations[i]; {
-		case m.Delete:
+		if m := &mutations[i]; m.Delete {
 			b.add(changeDelete, key)
-		case m.TTL > 0:
-			b.addRecord(key, record{revision: revision, ttl: m.TTL, deadline: b.clock + m.TTL}, m.Value)
-		default:
-			b.addRecord(key, record{revision: revision}, m.Value)
+		} else {
+			b.addRecord(key, b.newRecord(revision, m))
 		}
 		revision++
 	}
 }
 
-func (b *entryBuilder) addRecord(key []byte, next record, value []byte) {
+func (b *entryBuilder) addRecord(key []byte, next record) {
 	var scratch [3 * binary.MaxVarintLen64]byte
 	header := next.appendHeader(scratch[:0])
 	b.add(changePut, key)
-	b.data = wire.AppendInt(b.data, len(header)+len(value))
-	b.data = append(append(b.data, header...), value...)
+	b.data = wire.AppendInt(b.data, len(header)+len(next.value))
+	b.data = append(append(b.data, header...), next.value...)
 }
 
 // remove deletes or expires the record old.

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"math"
 	"slices"
 	"time"
 
@@ -32,10 +31,10 @@ import (
 //
 // A failover sets the clock back to that of the last entry, which can only delay an expiry. A record that a read had
 // merely hidden would reappear then. The new primary knows no deadlines, so it starts with a sweep.
+//
+// A table can use the wall clock instead. deadline.go describes what differs then.
 
 const (
-	// never is a deadline that the clock does not reach.
-	never = time.Duration(math.MaxInt64)
 	// maxSweepKeys is the maximum number of records that one entry of a sweep expires.
 	maxSweepKeys = 1024
 	// minClockCheckpoint is the shortest interval at which an idle partition logs its clock.
@@ -44,7 +43,7 @@ const (
 	sweepRetryInterval = time.Second
 )
 
-// expiry is the primary's state for expiring records. The zero value starts with a sweep.
+// expiry is the primary's state for expiring the records of one clock. The zero value starts with a sweep.
 type expiry struct {
 	// next is a lower bound of the deadlines in the index, apart from those that the sweep in progress covers.
 	next time.Duration
@@ -57,10 +56,11 @@ type expiry struct {
 	retryAt timestamp
 }
 
-// observe records a new deadline, where 0 means none.
-func (x *expiry) observe(deadline time.Duration) {
-	if deadline != 0 {
-		x.next = min(x.next, deadline)
+// observeDeadline makes a later sweep cover a deadline, unless that is 0.
+func (pr *primary) observeDeadline(d deadline) {
+	if d != 0 {
+		expiry := &pr.expiry[d.clock()]
+		expiry.next = min(expiry.next, d.time())
 	}
 }
 
@@ -82,7 +82,8 @@ func (e *Engine) countExpiration(key []byte) {
 }
 
 // expireOverdue appends an entry that expires the overdue records among keys, if there are any. stored
-// holds the result of a pinned lookup. It reports false if the partition cannot append entries.
+// holds the result of a pinned lookup. It reports false if such records may remain, because the partition cannot
+// append entries or the entry is full.
 func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) bool {
 	if !e.canPropose(p) {
 		return false
@@ -90,7 +91,7 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 	primary := p.primary
 	entry := e.newEntry(p, nil)
 	for i := 0; i < len(stored) && len(entry.data) < protocol.MaxWriteBytes; i++ {
-		if current := primary.overlay.current(keys[i], stored[i]); current.isOverdue(primary.clock) {
+		if current := primary.overlay.current(keys[i], stored[i]); current.isOverdue(entry.now) {
 			entry.remove(changeExpire, keys[i], current.record)
 			// A read may name a key twice. propose replaces this placeholder.
 			primary.overlay.put(keys[i], record{}, p.lastIndex()+1)
@@ -99,7 +100,7 @@ func (e *Engine) expireOverdue(p *partition, keys [][]byte, stored []record) boo
 	if entry.changes > 0 {
 		e.propose(p, entry)
 	}
-	return true
+	return len(entry.data) < protocol.MaxWriteBytes
 }
 
 // advanceClock adds the time since the last call to the partition's clock, if clients could renew their keys.
@@ -132,14 +133,15 @@ func (e *Engine) areWritesStuck(p *partition) bool {
 	return admitsNothing || slices.ContainsFunc(primary.members, e.isBlocking) || e.isStorageStuck()
 }
 
-// checkpointClock logs the clock of an idle partition that has records with a TTL. A failover resumes at
+// checkpointClock logs the clock of an idle partition that has deadlines on that clock. A failover resumes at
 // the clock of the last entry, so this limits how much it extends them.
 func (e *Engine) checkpointClock(p *partition) {
 	primary := p.primary
-	if primary.expiry.next == never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
+	next := primary.expiry[partitionClock].next
+	if next == never || p.applied.Index < p.lastIndex() || !e.canPropose(p) {
 		return
 	}
-	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (primary.expiry.next-primary.clock)/64) {
+	if primary.clock-primary.loggedClock >= max(minClockCheckpoint, (next-primary.clock)/64) {
 		e.propose(p, e.newEntry(p, nil))
 	}
 }
@@ -161,32 +163,43 @@ func (e *Engine) AdvanceClock(partition int, d time.Duration) (replog.Position, 
 	p.primary.clock += d
 	e.propose(p, e.newEntry(p, nil))
 	position := p.log().Last()
-	e.continueSweep(p)
+	e.continueSweeps(p)
 	e.scheduleWork(p)
 	return position, true
 }
 
-// continueSweep starts the next page of the sweep, or a new sweep if a deadline has passed.
-func (e *Engine) continueSweep(p *partition) {
+// continueSweeps continues the sweep of each clock.
+func (e *Engine) continueSweeps(p *partition) {
+	for clock := range clockKinds {
+		e.continueSweep(p, clock)
+	}
+}
+
+// continueSweep starts the next page of a clock's sweep, or a new sweep if a deadline has passed.
+func (e *Engine) continueSweep(p *partition, clock clockKind) {
 	primary := p.primary
-	expiry := &primary.expiry
-	isDue := (expiry.sweep != nil || primary.isSweepDue()) && e.uptime >= expiry.retryAt
+	expiry := &primary.expiry[clock]
+	isDue := (expiry.sweep != nil || e.isSweepDue(primary, clock)) && e.uptime >= expiry.retryAt
 	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canPropose(p) {
 		return
 	}
 	if expiry.sweep == nil {
 		first, last := e.layout.ordinals(p.index)
+		from := clock.at(expiry.next)
+		through := clock.at(e.sweepHorizon(primary, clock))
 		expiry.sweep = &sweepLookup{
-			span: e.layout.span(p.index), lastOrdinal: last, from: expiry.next, through: primary.sweepHorizon(),
-			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, expiry.next),
+			span: e.layout.span(p.index), lastOrdinal: last, from: from, through: through,
+			maxBytes: e.config.quantumBytes(), resume: appendExpiryPrefix(nil, first, from),
 		}
-		if primary.pause != nil {
+		if primary.isPaused(clock) {
 			primary.pause.sweptAt = primary.pause.elapsed
 		}
 		// Storage may not have the index entries of the overlay yet.
 		expiry.next = never
 		for _, r := range primary.overlay.records {
-			expiry.observe(r.deadline)
+			if r.deadline.clock() == clock {
+				primary.observeDeadline(r.deadline)
+			}
 		}
 	}
 	expiry.running = true
@@ -194,25 +207,25 @@ func (e *Engine) continueSweep(p *partition) {
 	e.startLookup(p, &Lookup{sweep: &page})
 }
 
-// sweepLookup reads one page of the index entries with deadlines from from to through.
+// sweepLookup reads one page of the index entries with deadlines from from to through, which have the same clock.
 type sweepLookup struct {
 	span        kv.Span
 	lastOrdinal int
 	// from skips the deleted entries of earlier sweeps, which are slow to pass until they are compacted.
-	from, through time.Duration
+	from, through deadline
 	maxBytes      int
 	// resume is the first key of the page. Run sets it to that of the next page, or to nil.
 	resume []byte
 
 	due []dueRecord
 	// next is the lowest deadline after through in the buckets that the page has finished, or 0.
-	next time.Duration
+	next deadline
 }
 
 // dueRecord is an index entry whose deadline has passed, with the record that it refers to.
 type dueRecord struct {
 	key      []byte
-	deadline time.Duration
+	deadline deadline
 	stored   record
 }
 
@@ -238,7 +251,7 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 	s.resume = nil
 	for valid {
 		key, deadline, inIndex := parseExpiryKey(iterator.Key())
-		inIndex = inIndex && ordinalOf(key) == ordinal
+		inIndex = inIndex && ordinalOf(key) == ordinal && deadline.clock() == s.from.clock()
 		if inIndex && deadline <= s.through {
 			if len(s.due) == maxSweepKeys || size >= s.maxBytes {
 				s.resume = bytes.Clone(iterator.Key())
@@ -260,7 +273,7 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 // finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
 func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
 	primary := p.primary
-	expiry := &primary.expiry
+	expiry := &primary.expiry[page.from.clock()]
 	expiry.running = false
 	if !e.canPropose(p) {
 		return
@@ -271,16 +284,16 @@ func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
 		switch {
 		case current.deadline != due.deadline:
 			entry.add(changeDelete, expiryKey(due.key, due.deadline)) // The record was replaced.
-		case primary.maySweep(due.key, due.deadline):
+		case e.maySweep(primary, due.key, due.deadline):
 			entry.remove(changeExpire, due.key, current.record)
 		default:
-			expiry.observe(due.deadline)
+			primary.observeDeadline(due.deadline)
 		}
 	}
 	if entry.changes > 0 {
 		expiry.lastIndex = e.propose(p, entry)
 	}
-	expiry.observe(page.next)
+	primary.observeDeadline(page.next)
 	expiry.sweep.resume = page.resume
 	if page.resume == nil {
 		expiry.sweep = nil

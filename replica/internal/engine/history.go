@@ -102,7 +102,7 @@ func appendChangedTables(tables [][]byte, data []byte) [][]byte {
 func extractTable(data, table []byte) []byte {
 	r := readEntry(data)
 	var b entryBuilder
-	b.reset(r.clock, r.revision, nil)
+	b.reset(clocks{partitionClock: r.clock}, r.revision, nil)
 	for c, ok := r.nextChange(); ok; c, ok = r.nextChange() {
 		if !bytes.Equal(tableOf(c.key), table) {
 			continue

@@ -10,9 +10,9 @@ import (
 // changeEntry returns an entry that writes one key in each table.
 func changeEntry(epoch, index uint64, valueBytes map[string]int) replog.Entry {
 	var b entryBuilder
-	b.reset(0, index, []protocol.Call{{}})
+	b.reset(clocks{}, index, []protocol.Call{{}})
 	for table, size := range valueBytes {
-		b.put(dataKey(0, table, "key"), record{}, make([]byte, size), 0, 0)
+		b.put(dataKey(0, table, "key"), record{}, &protocol.Mutation{Value: make([]byte, size)})
 	}
 	return replog.Entry{Position: replog.Position{Epoch: epoch, Index: index}, Data: b.finish()}
 }

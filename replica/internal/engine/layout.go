@@ -148,57 +148,66 @@ func idempotencyKey(ordinal int, scope protocol.Key, key string) []byte {
 }
 
 // appendExpiryPrefix appends the smallest key of a bucket's expiry index that has the given deadline.
-func appendExpiryPrefix(b []byte, ordinal int, deadline time.Duration) []byte {
+func appendExpiryPrefix(b []byte, ordinal int, d deadline) []byte {
 	b = appendKeyPrefix(b, ordinal, kindExpiry)
-	return binary.BigEndian.AppendUint64(b, uint64(deadline)) //#nosec G115 -- not negative
+	return binary.BigEndian.AppendUint64(b, uint64(d))
 }
 
 // expiryKey returns the key of a record's entry in the expiry index.
-func expiryKey(recordKey []byte, deadline time.Duration) []byte {
+func expiryKey(recordKey []byte, d deadline) []byte {
 	b := make([]byte, 0, len(recordKey)+1+deadlineBytes)
-	return append(appendExpiryPrefix(b, ordinalOf(recordKey), deadline), recordKey[ordinalBytes:]...)
+	return append(appendExpiryPrefix(b, ordinalOf(recordKey), d), recordKey[ordinalBytes:]...)
 }
 
 // parseExpiryKey reverses expiryKey. It reports false if key is not in the expiry index.
-func parseExpiryKey(key []byte) (recordKey []byte, deadline time.Duration, ok bool) {
+func parseExpiryKey(key []byte) (recordKey []byte, d deadline, ok bool) {
 	if len(key) < keyPrefixBytes+deadlineBytes || key[ordinalBytes] != kindExpiry {
 		return nil, 0, false
 	}
-	deadline = time.Duration(binary.BigEndian.Uint64(key[keyPrefixBytes:])) //#nosec G115 -- see appendExpiryPrefix
+	d = deadline(binary.BigEndian.Uint64(key[keyPrefixBytes:]))
 	recordKey = append(bytes.Clone(key[:ordinalBytes]), key[keyPrefixBytes+deadlineBytes:]...)
-	return recordKey, deadline, true
+	return recordKey, d, true
 }
 
 // record is the stored state of a key. The zero record means that the key does not exist.
 type record struct {
 	revision uint64
-	// deadline is the partition's clock at which the record expires, and ttl is its TTL setting.
-	// Both are 0 if it does not expire.
-	deadline, ttl time.Duration
-	value         []byte
+	// ttl is the record's TTL setting. It and deadline are 0 if the record does not expire.
+	deadline deadline
+	ttl      time.Duration
+	value    []byte
 }
 
 func (r record) exists() bool { return r.revision != 0 }
 
-func (r record) isOverdue(clock time.Duration) bool { return r.deadline != 0 && r.deadline <= clock }
+func (r record) isOverdue(now clocks) bool {
+	return r.deadline != 0 && r.deadline.time() <= now[r.deadline.clock()]
+}
 
 // appendHeader appends the encoding of the record without its value, which follows the header.
 func (r record) appendHeader(b []byte) []byte {
-	return wire.AppendDuration(wire.AppendDuration(wire.AppendUint(b, r.revision), r.deadline), r.ttl)
+	b = wire.AppendUint(b, r.revision)
+	b = wire.AppendDuration(b, time.Duration(r.deadline)) //#nosec G115 -- a wall-clock deadline becomes negative
+	return wire.AppendDuration(b, r.ttl)
 }
 
 // decodeRecord returns a record whose value points into b.
 func decodeRecord(b []byte) (record, error) {
 	d := wire.NewDecoder(b)
-	r := record{revision: d.Uint(), deadline: d.Duration(), ttl: d.Duration(), value: d.Rest()}
+	//#nosec G115 -- see appendHeader
+	r := record{revision: d.Uint(), deadline: deadline(d.Duration()), ttl: d.Duration(), value: d.Rest()}
 	return r, d.Finish()
 }
 
-// export returns the record as a response shows it at the given clock.
-func (r record) export(clock time.Duration) protocol.Record {
+// export returns the record as a response shows it at the given time.
+func (r record) export(now clocks) protocol.Record {
 	exported := protocol.Record{Exists: r.exists(), Value: r.value, Revision: r.revision, TTL: r.ttl}
 	if r.deadline != 0 {
-		exported.Remaining = max(r.deadline-clock, 1)
+		// A wall clock that was set back can leave more time than a Mutation accepts.
+		exported.Remaining = min(max(r.deadline.time()-now[r.deadline.clock()], 1), protocol.MaxTTL)
+	}
+	if r.deadline.clock() == wallClock {
+		exported.Deadline = int64(r.deadline.time())
 	}
 	return exported
 }

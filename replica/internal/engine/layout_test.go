@@ -77,13 +77,13 @@ func TestLayout_AgreesWithTheLocator(t *testing.T) {
 				t.Fatalf("%q is in partition %d, want %d", name, partition, want)
 			}
 			data := dataKey(ordinal, "t", name)
-			index := expiryKey(data, protocol.MaxTTL)
+			index := expiryKey(data, wallClock.at(protocol.MaxTTL))
 			keys := [][]byte{data, index, idempotencyKey(ordinal, protocol.Key{Name: name}, "k")}
 			if slices.ContainsFunc(keys, func(key []byte) bool { return !l.span(partition).Contains(key) }) {
 				t.Fatalf("one of the keys %x is outside the span of partition %d", keys, partition)
 			}
 			key, deadline, ok := parseExpiryKey(index)
-			if !ok || !bytes.Equal(key, data) || deadline != protocol.MaxTTL {
+			if !ok || !bytes.Equal(key, data) || deadline != wallClock.at(protocol.MaxTTL) {
 				t.Fatalf("parseExpiryKey(%x) = %x, %v, %v", index, key, deadline, ok)
 			}
 		}

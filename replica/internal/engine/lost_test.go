@@ -26,10 +26,11 @@ func TestDiscard_RestoresTheStateAndTheExpiryIndex(t *testing.T) {
 		Span:   kv.Span{Start: dataKey(1, "table", "lost"), End: dataKey(2, "table", "")},
 		layout: layout{initialPartitions: 1, partitions: 1, buckets: 4}, partition: &partition{},
 	}
-	intact := oneRecord{key: dataKey(1, "table", "intact"), stored: record{revision: 1, deadline: time.Hour}}
+	stored := record{revision: 1, deadline: partitionClock.at(time.Hour)}
+	intact := oneRecord{key: dataKey(1, "table", "intact"), stored: stored}
 	written := make(mapWriter)
 	err := patch.WriteDerivedKeys(written, intact)
-	want := []string{string(patch.layout.stateKey(0)), string(expiryKey(intact.key, time.Hour))}
+	want := []string{string(patch.layout.stateKey(0)), string(expiryKey(intact.key, stored.deadline))}
 	if got := slices.Sorted(maps.Keys(written)); err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %x, %v; want %x", got, err, want)
 	}

@@ -59,10 +59,10 @@ type Operation struct {
 	// keys are the storage keys of Request.Keys, or those of a write's mutations and then of its calls.
 	// The key of a superseded mutation is nil, because it needs no lookup.
 	keys [][]byte
-	// clock is the partition's clock when the operation first started. A read expires the records that were
+	// startedAt is the time when the operation first started. A read expires the records that were
 	// overdue then.
-	clock    time.Duration
-	hasClock bool
+	startedAt  clocks
+	hasStarted bool
 	// waitIndex is the entry that the operation waits for.
 	waitIndex uint64
 	// queuedBytes and reservedBytes are the size of a write while it is queued or admitted.
@@ -146,9 +146,9 @@ func (e *Engine) start(op *Operation) {
 	if !e.requireServing(op) {
 		return
 	}
-	if !op.hasClock {
-		op.clock = op.partition.primary.clock
-		op.hasClock = true
+	if !op.hasStarted {
+		op.startedAt = e.clocks(op.partition.primary.clock)
+		op.hasStarted = true
 	}
 	switch op.Request.Op {
 	case protocol.OpGet, protocol.OpWatchKey:

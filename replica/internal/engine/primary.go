@@ -82,7 +82,7 @@ type primary struct {
 	keyLocks   keyLocks
 	priorities priorities
 	watchers   watchers
-	expiry     expiry
+	expiry     [clockKinds]expiry
 }
 
 func (pr *primary) followers() []*member { return pr.members[1:] }
@@ -164,7 +164,7 @@ func (e *Engine) canPropose(p *partition) bool { return e.canCommit(p) && e.hasL
 
 // newEntry starts an entry. It consumes one revision for each call, and at least one.
 func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
-	e.builder.reset(p.primary.clock, e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)
+	e.builder.reset(e.clocks(p.primary.clock), e.lastRevision(p.primary)+uint64(max(len(calls), 1)), calls)
 	return &e.builder
 }
 
@@ -172,7 +172,7 @@ func (e *Engine) newEntry(p *partition, calls []protocol.Call) *entryBuilder {
 func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 	primary := p.primary
 	primary.revision = b.revision
-	primary.loggedClock = b.clock
+	primary.loggedClock = b.now[partitionClock]
 	data := b.finish()
 	index := p.replica.Propose(data).Index
 
@@ -182,7 +182,7 @@ func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 			record := c.record()
 			primary.overlay.put(c.key, record, index)
 			primary.priorities.observeChange(c.key, index)
-			primary.expiry.observe(record.deadline)
+			primary.observeDeadline(record.deadline)
 		}
 		if c.kind == changeExpire {
 			e.countExpiration(c.key)
@@ -203,7 +203,7 @@ func (e *Engine) handleApplied(p *partition, entries []replog.Entry) {
 	primary.mixed = slices.DeleteFunc(primary.mixed, func(index uint64) bool { return index <= p.applied.Index })
 	e.resumeThrough(&primary.awaitingApply, p.applied.Index)
 	e.wakeWatchers(p, entries)
-	e.continueSweep(p)
+	e.continueSweeps(p)
 }
 
 func (e *Engine) openIfReady(p *partition) {

@@ -241,7 +241,7 @@ func (e *Engine) delayWrite(v *evaluation) bool {
 		op.delay.until = e.uptime + protocol.MaxPriorityDuration + TickInterval
 	}
 	for i := v.write.Superseded(); i < len(v.write.Mutations); i++ {
-		if current := v.current(i).export(primary.clock); current.TTL > 0 {
+		if current := v.current(i).export(e.clocks(primary.clock)); current.TTL > 0 {
 			op.delay.until = min(op.delay.until, e.uptime+max(current.Remaining/2, 1))
 		}
 	}

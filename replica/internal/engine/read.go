@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
@@ -22,7 +23,7 @@ func (e *Engine) setRecords(op *Operation, records []record, readIndex uint64, c
 	response := &op.Response
 	response.Records = make([]protocol.Record, len(records))
 	for i, r := range records {
-		response.Records[i] = r.export(clock)
+		response.Records[i] = r.export(e.clocks(clock))
 	}
 	response.More = len(records) < len(op.keys)
 	response.ReadIndex = readIndex
@@ -53,21 +54,28 @@ func tooLargeResponse(size, limit int) protocol.Response {
 }
 
 // retryAfterExpiry reports whether a read has found an overdue record. The read then starts again after
-// the expiry is applied.
+// the expiry is applied. If the primary cannot log the expiry, only a wall-clock deadline counts, and the read fails.
 func (e *Engine) retryAfterExpiry(op *Operation, keys [][]byte, stored []record) bool {
 	p := op.partition
+	// If the wall clock was set back, the read would otherwise repeat without expiring anything.
+	op.startedAt[wallClock] = min(op.startedAt[wallClock], e.wallTime)
 	var overdueKeys [][]byte
 	var overdue []record
 	for i, r := range stored {
-		if r.isOverdue(op.clock) {
+		if r.isOverdue(op.startedAt) {
 			overdueKeys = append(overdueKeys, keys[i])
 			overdue = append(overdue, r)
 		}
 	}
-	if len(overdue) == 0 || !e.expireOverdue(p, overdueKeys, overdue) {
+	switch {
+	case len(overdue) > 0 && e.canPropose(p):
+		e.expireOverdue(p, overdueKeys, overdue)
+		e.await(op, operationRetrying, p.lastIndex())
+	case slices.ContainsFunc(overdue, e.isPastWallDeadline):
+		e.failUnloggedExpiry(op)
+	default:
 		return false
 	}
-	e.await(op, operationRetrying, p.lastIndex())
 	return true
 }
 
@@ -76,7 +84,9 @@ func (e *Engine) finishUncommittedRead(op *Operation, lookup *keyLookup) {
 	p := op.partition
 	primary := p.primary
 	records := lookup.records
-	e.expireOverdue(p, op.keys, records)
+	if !e.requireExpiry(op, records) {
+		return
+	}
 	var dependency uint64
 	size := 0
 	for i := range records {
@@ -135,6 +145,8 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" was removed")
 	case l.unusable:
 		e.failDamaged(op)
+	case slices.ContainsFunc(l.keys.records, e.isPastWallDeadline):
+		e.fail(op, protocol.StatusRedirect, "only the primary can decide whether the key has expired")
 	default:
 		e.completeRead(op, l, p.applied.clock)
 	}

@@ -43,26 +43,29 @@ func (pr *primary) recordRefusedRenewal(key []byte, ttl time.Duration) {
 	pr.pause.end = max(pr.pause.end, until)
 }
 
-// sweepHorizon returns the latest deadline that a sweep may expire.
-func (pr *primary) sweepHorizon() time.Duration {
-	if pr.pause == nil {
-		return pr.clock
+// isPaused reports whether a clockPause has stopped the clock. Nothing stops the wall clock.
+func (pr *primary) isPaused(clock clockKind) bool { return clock == partitionClock && pr.pause != nil }
+
+// sweepHorizon returns the time of the latest deadline on a clock that a sweep may expire.
+func (e *Engine) sweepHorizon(pr *primary, clock clockKind) time.Duration {
+	if pr.isPaused(clock) {
+		return pr.clock + pr.pause.elapsed
 	}
-	return pr.clock + pr.pause.elapsed
+	return e.clocks(pr.clock)[clock]
 }
 
-// isSweepDue reports whether a new sweep should start.
-func (pr *primary) isSweepDue() bool {
-	if pr.pause != nil && pr.pause.elapsed-pr.pause.sweptAt < pausedSweepInterval {
+// isSweepDue reports whether a new sweep of a clock's deadlines should start.
+func (e *Engine) isSweepDue(pr *primary, clock clockKind) bool {
+	if pr.isPaused(clock) && pr.pause.elapsed-pr.pause.sweptAt < pausedSweepInterval {
 		return false
 	}
-	return pr.expiry.next <= pr.sweepHorizon()
+	return pr.expiry[clock].next <= e.sweepHorizon(pr, clock)
 }
 
 // maySweep reports whether a sweep may expire the record with the given storage key and deadline.
-func (pr *primary) maySweep(key []byte, deadline time.Duration) bool {
-	if pr.pause != nil && pr.pause.elapsed < pr.pause.renewedUntil[renewalSlot(key)] {
-		return deadline <= pr.clock
+func (e *Engine) maySweep(pr *primary, key []byte, d deadline) bool {
+	if pr.isPaused(d.clock()) && pr.pause.elapsed < pr.pause.renewedUntil[renewalSlot(key)] {
+		return d.time() <= pr.clock
 	}
-	return deadline <= pr.sweepHorizon()
+	return d.time() <= e.sweepHorizon(pr, d.clock())
 }

@@ -315,7 +315,7 @@ func (e *Engine) collectChanges(op *Operation, prefix []byte) {
 			if !bytes.HasPrefix(name, prefix) || !span.Contains(c.key) || !op.passesFilter(name) {
 				continue
 			}
-			changed := c.record().export(p.primary.clock)
+			changed := c.record().export(e.clocks(p.primary.clock))
 			changed.Name = string(name[nameOffset:])
 			changed.Revision = r.revision
 			changed.Expired = c.kind == changeExpire

@@ -26,12 +26,16 @@ func (e *Engine) requireWritable(op *Operation) bool {
 		return c.Attempt > 0 || c.IdempotencyKey != ""
 	})
 	if (len(w.Mutations) > 0 || mayRepeat) && !e.canCommit(p) {
-		e.fail(op, protocol.StatusTooFewReplicas, fmt.Sprintf(
-			"partition %d has %d in-sync replicas and MinInSyncReplicas is %d: restore a node or lower the setting",
-			p.index, p.replica.InSync(), e.topology.MinInSyncReplicas()))
+		e.fail(op, protocol.StatusTooFewReplicas, e.describeTooFewReplicas(p))
 		return false
 	}
 	return true
+}
+
+func (e *Engine) describeTooFewReplicas(p *partition) string {
+	return fmt.Sprintf(
+		"partition %d has %d in-sync replicas and MinInSyncReplicas is %d: restore a node or lower the setting",
+		p.index, p.replica.InSync(), e.topology.MinInSyncReplicas())
 }
 
 // fullNode returns a node that must store the partition's writes and has no space for more data, or "".
@@ -55,8 +59,8 @@ func (e *Engine) evaluateWrite(op *Operation, stored []record) {
 		return
 	}
 	p := op.partition
-	if stored != nil {
-		e.expireOverdue(p, op.keys, stored)
+	if stored != nil && !e.requireExpiry(op, stored) {
+		return
 	}
 	v := evaluation{engine: e, partition: p, op: op, write: &op.Request.Write, stored: stored}
 	state := operationEvaluated
@@ -339,8 +343,9 @@ func (v *evaluation) checkSpace() bool {
 		return true
 	}
 	for i, stored := range v.stored[:min(len(v.stored), len(v.write.Mutations))] {
-		if ttl := primary.overlay.current(v.op.keys[i], stored).ttl; ttl > 0 {
-			primary.recordRefusedRenewal(v.op.keys[i], max(ttl, v.write.Mutations[i].TTL))
+		current := primary.overlay.current(v.op.keys[i], stored)
+		if current.ttl > 0 && current.deadline.clock() == partitionClock {
+			primary.recordRefusedRenewal(v.op.keys[i], max(current.ttl, v.write.Mutations[i].TTL))
 		}
 	}
 	return v.refuse(protocol.StatusFull, "node "+node+" has no space for more data: delete keys or add space")
@@ -371,10 +376,8 @@ func (v *evaluation) buildEntry() *entryBuilder {
 		m := &w.Mutations[i]
 		old := v.current(i)
 		switch {
-		case !m.Delete && m.Remaining > 0:
-			entry.put(v.op.keys[i], old, m.Value, m.TTL, m.Remaining)
 		case !m.Delete:
-			entry.put(v.op.keys[i], old, m.Value, m.TTL, m.TTL)
+			entry.put(v.op.keys[i], old, m)
 		case old.exists() || superseded > 0:
 			entry.remove(changeDelete, v.op.keys[i], old)
 		}
@@ -382,9 +385,9 @@ func (v *evaluation) buildEntry() *entryBuilder {
 	v.changesKeys = entry.changes > 0
 	for i := range w.Calls {
 		if call := &w.Calls[i]; call.IdempotencyKey != "" && !call.Failed {
-			const window = protocol.IdempotencyWindow
 			value := encodeRememberedCall(call, v.changesKeys)
-			entry.put(v.op.keys[len(w.Mutations)+i], record{}, value, window, window)
+			remembered := protocol.Mutation{Value: value, TTL: protocol.IdempotencyWindow}
+			entry.put(v.op.keys[len(w.Mutations)+i], record{}, &remembered)
 		}
 	}
 	return entry

@@ -82,6 +82,9 @@ func newRequest(op Op, next source) *Request {
 	v := reflect.ValueOf(r).Elem()
 	fill(v, next)
 	r.Op = op
+	for i := range r.Write.Mutations {
+		r.Write.Mutations[i].WallClock = false // The receiver sets it.
+	}
 	for name, ops := range optionalFields {
 		if !slices.Contains(ops, op) {
 			v.FieldByName(name).SetZero()

@@ -91,6 +91,8 @@ type Config struct {
 	OnLogWrite func(time.Duration)
 	// SparseLog lets a test create the log without allocating its space.
 	SparseLog bool
+	// WallClockOffset, if set, lets a test shift the wall clock of TTLs. It must not block.
+	WallClockOffset func() time.Duration
 	// WrapLog, if set, lets a test inject faults into the log.
 	WrapLog func(Log) Log
 	// VerifyPrimary returns nil if the primary of a partition can read all of it from disk. A rebuild requires it.
@@ -156,7 +158,9 @@ func (s *Server) Now() time.Duration { return time.Since(s.started) }
 // lock acquires the mutex and prepares the engine for inputs.
 func (s *Server) lock() {
 	s.mu.Lock()
-	s.engine.Advance(s.Now())
+	now := time.Now()
+	s.engine.Advance(now.Sub(s.started))
+	s.engine.SetWallTime(s.wallTime(now))
 }
 
 // unlock starts the work that the inputs have caused, and releases the mutex.

@@ -31,6 +31,8 @@ type exchange struct {
 	lateTicks int
 	// idleTicks counts the consecutive ticks at which the request had nothing to wait for.
 	idleTicks int
+	// minWallTime is the lowest time of the node's wall clock since the request was submitted.
+	minWallTime time.Duration
 }
 
 func (x *exchange) String() string {
@@ -60,6 +62,8 @@ type attempt struct {
 	// view and service are the node's topology and the partition's service time at Submit.
 	view    *topology.Topology
 	service time.Duration
+	// wallTime is the true wall time at which the attempt was submitted.
+	wallTime time.Duration
 	// entry is set once the attempt is committed. disks has a bit for each machine that has logged it.
 	entry *entry
 	disks uint
@@ -84,7 +88,9 @@ func (p *process) submit(x *exchange) {
 	x.history = *s.histories[x.Request.Partition]
 	if a := x.attempt; a != nil {
 		a.view, a.service = p.view, x.service
+		a.wallTime = s.trueWallTime()
 	}
+	x.minWallTime = p.wallTime()
 	if s.trace != nil {
 		s.logf("%s starts %v: %+v", p.id, x, x.Request)
 	}
@@ -200,6 +206,9 @@ func (c *client) send(request *protocol.Request, x *exchange) protocol.Response 
 	}
 	p := c.machine(node).process
 	p.must(x.Request.Decode(request.AppendTo(nil)))
+	for i := range x.Request.Write.Mutations {
+		x.Request.Write.Mutations[i].WallClock = request.Write.Mutations[i].WallClock // as package service does
+	}
 	if err := x.Request.Validate(); err != nil {
 		p.must(err)
 	}

@@ -280,6 +280,9 @@ func (s *simulation) evaluateEntry(partition int, e *entry) {
 			s.failf("p%d removes %v at %v and clock %v, but it is %+v",
 				partition, s.keys[c.key], e.Position, e.clock, old)
 		}
+		if early := old.wallDeadline() - s.trueWallTime(); early > s.maxSkew {
+			s.failf("%v expires %v before its wall-clock deadline", s.keys[c.key], early)
+		}
 		if !s.clocksAdvanced && h.service < old.expiresAfter {
 			s.failf("%v expires %v early", s.keys[c.key], old.expiresAfter-h.service)
 		}
@@ -361,7 +364,10 @@ func (s *simulation) checkChanges(e *entry, a *attempt) {
 			continue
 		}
 		var ttl, deadline time.Duration
-		if m.TTL > 0 {
+		if m.WallClock {
+			s.checkWallDeadline(a, &m, got)
+			ttl, deadline = m.TTL, got.deadline
+		} else if m.TTL > 0 {
 			remaining := cmp.Or(m.Remaining, m.TTL)
 			ttl, deadline = m.TTL, e.clock+remaining
 			got.expiresAfter = a.service + remaining

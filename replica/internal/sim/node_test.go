@@ -19,6 +19,8 @@ type machine struct {
 	incarnation uint64
 	// process is nil after a crash.
 	process *process
+	// skew is the error of the wall clock.
+	skew time.Duration
 
 	store                 store
 	older, current        [][]byte // the batches in the log's segments
@@ -204,6 +206,7 @@ func (p *process) input(run func()) {
 		p.backlog = append(p.backlog, run)
 	default:
 		p.engine.Advance(p.sim.now - p.booted)
+		p.engine.SetWallTime(p.wallTime())
 		run()
 		p.startEffects()
 	}

@@ -39,6 +39,7 @@ func (s *simulation) checkResponse(p *process, x *exchange) {
 	if response.Status != protocol.StatusOK {
 		return
 	}
+	s.checkNoPassedDeadline(x)
 	// These reads may wait for the log after they have checked the lease.
 	waits := x.PrimaryOnly || (request.Op == protocol.OpGetForUpdate && request.Keys[0].IsTagScope())
 	if !serving && request.Op != protocol.OpGetStale && !waits {
@@ -113,7 +114,8 @@ func recordMatches(r *protocol.Record, v *version, keysOnly bool) bool {
 	if keysOnly {
 		valueMatches = len(r.Value) == 0
 	}
-	return r.Exists && r.Revision == v.revision && r.TTL == v.ttl && (r.Remaining > 0) == (v.ttl > 0) && valueMatches
+	ttlMatches := r.TTL == v.ttl && (r.Remaining > 0) == (v.ttl > 0) && r.Deadline == int64(v.wallDeadline())
+	return r.Exists && r.Revision == v.revision && ttlMatches && valueMatches
 }
 
 func (s *simulation) recordsMatch(x *exchange, e *entry) bool {
@@ -144,7 +146,7 @@ func (s *simulation) checkRead(p *process, x *exchange) {
 	assignment := p.view.Partitions[x.Request.Partition]
 	for i, r := range response.Records {
 		v := h.head.state[s.keyIndexes[x.Request.Keys[i]]]
-		if r.TTL == 0 || r.Revision != v.revisionOrZero() {
+		if r.TTL == 0 || r.Deadline != 0 || r.Revision != v.revisionOrZero() {
 			continue
 		}
 		if r.Remaining != max(v.deadline-clock, 1) {

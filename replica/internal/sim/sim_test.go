@@ -59,6 +59,8 @@ type simulation struct {
 	clients  []*client
 	// stopping tells the clients to finish.
 	stopping bool
+	// maxSkew is the largest error of a wall clock. If it is 0, no key has a wall-clock deadline.
+	maxSkew time.Duration
 	// aimedCrashes is the probability of a crash right after a rotation, an install, a drop or a split.
 	aimedCrashes float64
 	// withCheckpoints makes the nodes save checkpoints. Their flushes would hide faults from the other histories.

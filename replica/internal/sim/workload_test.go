@@ -44,6 +44,9 @@ func (c *client) randomMutation(key int) protocol.Mutation {
 		if c.chance(0.1) {
 			m.Remaining = c.between(1, m.TTL)
 		}
+		if c.maxSkew > 0 && c.chance(0.5) {
+			c.useWallClock(&m)
+		}
 	}
 	return m
 }

@@ -262,7 +262,10 @@ func (s *Set) poll(
 		case router.StepDone:
 			return tableerr.FromResponse(response)
 		case router.StepGiveUp:
-			return x.Cause()
+			// A watch outlasts a partition that has too few replicas to expire one of its keys.
+			if !errors.Is(x.Cause(), tableerr.ErrTooFewReplicas) {
+				return x.Cause()
+			}
 		case router.StepRetry, router.StepBackOff:
 		}
 		if failures == 0 {
