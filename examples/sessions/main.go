@@ -1,6 +1,6 @@
 // Command sessions stores the login sessions of a web site in a replicated table.
 // Any node can serve any request, and sessions survive the loss of a node.
-// A session expires 30 minutes after its last visit.
+// A session expires 30 minutes after its last visit, even if the cluster is down or is restored from a backup.
 //
 //	go build
 //	./sessions -id node-1 -http 127.0.0.1:8080 -site 127.0.0.1:9080 &
@@ -38,6 +38,11 @@ type session struct {
 	Visits int
 }
 
+// declareSessions declares the table. Without WallClockTTL, an outage or a restore would extend the sessions.
+func declareSessions(ck *clusterkit.ClusterKit) *replica.Table[session] {
+	return replica.New[session](ck, "sessions", replica.Options{TTL: sessionTTL, WallClockTTL: true})
+}
+
 func main() {
 	id := flag.String("id", "node-1", "unique ID of this node")
 	httpAddr := flag.String("http", "127.0.0.1:8080", "address of the ClusterKit HTTP API")
@@ -51,7 +56,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	sessions := replica.New[session](ck, "sessions", replica.Options{TTL: sessionTTL})
+	sessions := declareSessions(ck)
 
 	// Run starts the node, calls WaitReady, and shuts down gracefully on SIGINT or SIGTERM.
 	if err := serve.Run(ck, serve.Config{Addr: *addr, Handler: routes(sessions)}); err != nil {

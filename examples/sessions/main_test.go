@@ -7,14 +7,13 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit"
-	"github.com/skshohagmiah/clusterkit/replica"
 	"github.com/skshohagmiah/clusterkit/replica/replicatest"
 )
 
 func TestSessions_VisibleOnEveryNodeUntilLogoutOrExpiry(t *testing.T) {
 	t.Parallel()
 	cluster := replicatest.NewCluster(t, 3, func(ck *clusterkit.ClusterKit) http.Handler {
-		return routes(replica.New[session](ck, "sessions", replica.Options{TTL: sessionTTL}))
+		return routes(declareSessions(ck))
 	})
 	var session *http.Cookie
 	request := func(node int, method, path, want string, status int) {
