@@ -30,6 +30,8 @@ type control struct {
 	keepRoles bool
 	// newestStorage has the highest OnPosition. It is nil if the program has only tables.
 	newestStorage *machine
+	// awaitsElection keeps the operator from promoting an in-sync replica before all of them have returned.
+	awaitsElection bool
 }
 
 func describeTopology(t *topology.Topology) string {
@@ -278,7 +280,7 @@ func (s *simulation) planPartition(p *topology.Partition) {
 	case len(p.Replicas) == 0:
 		s.commit(fsm.Place{Partition: p.Index, Replicas: []string{pick(s, s.machines...).id}})
 	case p.Primary == "":
-		if t.ActiveInSync(p) > 0 && s.chance(0.1) {
+		if t.ActiveInSync(p) > 0 && !s.awaitsElection && s.chance(0.1) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index})
 		} else if p.InSync() == 0 || (s.acceptLoss && t.ActiveInSync(p) == 0 && s.chance(0.3)) {
 			s.commit(fsm.PromoteReplica{Partition: p.Index, Node: pick(s, p.Replicas...).Node})

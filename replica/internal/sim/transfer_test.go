@@ -28,6 +28,8 @@ func (s *simulation) crashAndFail(machines ...*machine) {
 // flight. It returns the transfer of partition 0 as soon as that starts, or the zero value.
 func (s *simulation) provokeTransfer(receiver *machine) (transfer fsm.TableTransfer) {
 	s.newestStorage = receiver
+	s.awaitsElection = true
+	defer func() { s.awaitsElection = false }()
 	receiver.logStuck = s.now + 30*ms
 	s.runFor(30 * ms)
 	s.crashAndFail(s.machines...)
