@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"iter"
 	"sync/atomic"
@@ -57,6 +58,35 @@ func TestWallClockTTL_PassesDuringAnOutage(t *testing.T) {
 		a = l.Running()[1].App
 		wantTimeLeft(t, a.tokens, "many", 0)
 		wantTimeLeft(t, a.tokens, "updated", 0)
+		wantTimeLeft(t, a.tokens, "long", time.Hour)
+		wantTimeLeft(t, a.locks, "lock", time.Hour)
+	})
+}
+
+func TestWallClockTTL_PassesInABackup(t *testing.T) {
+	var chunks []json.RawMessage
+	lab.Run(t, 1, true, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+		t, ctx, a := l.T, l.T.Context(), l.Running()[1].App
+		must(t, a.locks.Set(ctx, "lock", 1))
+		must(t, a.tokens.Set(ctx, "short", 1))
+		must(t, a.tokens.Set(ctx, "long", 1, WithTTL(3*time.Hour)))
+		for cursor := ""; cursor != "" || len(chunks) == 0; {
+			chunk, next, err := a.tokens.service.Export(ctx, cursor)
+			must(t, err)
+			chunks = append(chunks, chunk)
+			cursor = next
+		}
+	})
+	lab.Run(t, 1, false, declareExpiring, func(l *lab.Lab[*expiringTables]) {
+		l.Stop(1)
+		time.Sleep(2 * time.Hour) // Each bubble starts at the same virtual time.
+		l.Start(1)
+		l.Healthy()
+		t, a := l.T, l.Running()[1].App
+		for _, chunk := range chunks {
+			must(t, a.tokens.service.Import(t.Context(), chunk))
+		}
+		wantTimeLeft(t, a.tokens, "short", 0)
 		wantTimeLeft(t, a.tokens, "long", time.Hour)
 		wantTimeLeft(t, a.locks, "lock", time.Hour)
 	})

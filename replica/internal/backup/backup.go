@@ -76,13 +76,14 @@ type Chunk struct {
 	Entries  []Entry       `json:"entries"`
 }
 
-// Entry is a key with its encoded value. TTL and Remaining are as in protocol.Record.
+// Entry is a key with its encoded value. TTL, Remaining and Deadline are as in protocol.Record.
 type Entry struct {
 	// Key is not a string, because JSON would change a key that is not UTF-8.
 	Key       []byte        `json:"key"`
 	Value     []byte        `json:"value"`
 	TTL       time.Duration `json:"ttl,omitempty"`
 	Remaining time.Duration `json:"remaining,omitempty"`
+	Deadline  int64         `json:"deadline,omitempty"`
 }
 
 // Export returns the chunk at a cursor, and the next cursor. The first cursor and the one after the last chunk
@@ -179,7 +180,7 @@ func (m *Manager) fillChunk(ctx context.Context, chunk *Chunk, walk *tableWalk) 
 		chunk.Revision = max(chunk.Revision, page.Revision)
 		chunk.Clock = max(chunk.Clock, page.Clock)
 		for _, record := range page.Records {
-			entry := Entry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL}
+			entry := Entry{Key: []byte(record.Name), Value: record.Value, TTL: record.TTL, Deadline: record.Deadline}
 			if record.TTL > 0 {
 				entry.Remaining = max(record.Remaining, 1) // Zero would restart the TTL.
 			}

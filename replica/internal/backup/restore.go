@@ -112,6 +112,7 @@ func (c *Chunk) mutations() []protocol.Mutation {
 		mutations[i] = protocol.Mutation{
 			Key:   protocol.Key{Table: c.Table, Name: string(entry.Key)},
 			Value: entry.Value, TTL: cmp.Or(entry.TTL, protocol.NoTTL), Remaining: entry.Remaining,
+			Deadline: entry.Deadline,
 		}
 	}
 	return mutations
