@@ -20,7 +20,7 @@ import (
 //     changes when a record expires. It cannot make replicas differ, or bring a record back.
 //   - No operation uses a record whose deadline had passed on this node when the operation started. A primary that
 //     cannot log the expiry fails the operation, and a stale read goes to the primary. Neither may report the key as
-//     absent, because a later primary with a slower clock would still have it. OpChanges is exempt: it reports the past.
+//     absent, because a later primary with a slower clock would still have it. Only OpChanges reports the past.
 //   - The engine keeps no maximum of the wall clock. After a jump to a distant year, a maximum would outlast the
 //     correction of the clock.
 
