@@ -78,11 +78,14 @@ func (j *jepsen) run(ctx context.Context, env *command.Env) error {
 	if err != nil {
 		return err
 	}
-	var programs []string
+	programs := []string{cluster.CLIProgram}
 	for _, batch := range batches {
 		programs = slices.Concat(programs, batch.system.Programs)
 	}
 	if err := j.prepare(ctx, env, programs...); err != nil {
+		return err
+	}
+	if _, err := cluster.Build(ctx, cluster.CLIProgram); err != nil {
 		return err
 	}
 	return workload.ForEach(ctx, j.clusters, len(batches), func(ctx context.Context, i int) error {
@@ -178,12 +181,19 @@ func (j *jepsen) record(ctx context.Context, t *command.Trial, number int) (*che
 	}
 	multiKey := startMultiKeyLoad(ctx, multiKeyClients, number, t.Seed)
 	defer multiKey.stop()
+	if t.Cluster != nil {
+		backups, err := startBackupLoad(ctx, t, multiKey.bank, multiKeyClients[0])
+		if err != nil {
+			return nil, err
+		}
+		multiKey.backups = backups
+	}
 	if err := j.round(ctx, t, number, load, mix.Func(clients...)); err != nil {
 		return nil, err
 	}
 	err := multiKey.verify(ctx, t)
 	if err != nil {
-		t.Check(fmt.Sprint("transactions, scans and watch of history ", number), err)
+		t.Check(fmt.Sprint("transactions, scans, watch and backups of history ", number), err)
 	}
 	return mix.History, err
 }

@@ -27,6 +27,8 @@ type multiKeyLoad struct {
 	bank      *check.Bank
 	sequences *check.Sequences
 	load      *workload.Load
+	// backups is nil unless the system is ClusterKit.
+	backups *backupLoad
 
 	stopWatch context.CancelFunc
 	watch     sync.WaitGroup
@@ -75,6 +77,9 @@ func (m *multiKeyLoad) operate(ctx context.Context, op *workload.Op) error {
 
 func (m *multiKeyLoad) stop() {
 	m.load.Stop()
+	if m.backups != nil {
+		m.backups.load.Stop()
+	}
 	m.stopWatch()
 	m.watch.Wait()
 }
@@ -89,6 +94,9 @@ func (m *multiKeyLoad) verify(ctx context.Context, t *command.Trial) error {
 		if count == 0 {
 			errs = append(errs, fmt.Errorf("%w: no %s", errFewOperations, label))
 		}
+	}
+	if m.backups != nil {
+		errs = append(errs, m.backups.verify(ctx, t))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

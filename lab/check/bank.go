@@ -6,19 +6,27 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/clusterkit/lab/cluster"
 )
 
-const bankAccounts = 4
+const (
+	bankAccounts = 4
+	// The padding of a bank exceeds the 1 MiB of a page.
+	paddingKeys       = 20
+	paddingValueBytes = 64 << 10
+)
 
 // Bank checks transactions. Clients transfer money between accounts whose balances add up to zero.
 // Each transfer also increments its client's counter, which reveals a lost or repeated transaction.
 // A Bank is safe for concurrent use, if each client makes one call at a time.
 type Bank struct {
-	tag     string
-	clients []bankClient
+	tag       string
+	clients   []bankClient
+	committed atomic.Int64
 
 	mu         sync.Mutex
 	violations []error
@@ -48,6 +56,7 @@ func (b *Bank) Transfer(ctx context.Context, store cluster.Transactor, client in
 	})
 	if err == nil {
 		b.clients[client].committed++
+		b.committed.Add(1)
 	} else if !errors.Is(err, cluster.ErrNotApplied) {
 		b.clients[client].unknown++
 	}
@@ -82,6 +91,55 @@ func (b *Bank) Audit(ctx context.Context, store cluster.Transactor, client int) 
 			keys[0], transfers, c.committed, c.unknown))
 	}
 	return nil
+}
+
+// Committed returns the number of transfers that have succeeded.
+func (b *Bank) Committed() int { return int(b.committed.Load()) }
+
+// Padding returns keys that sort between the accounts, with their values. Once they are stored, a backup cannot read
+// all accounts in one page, which would hide that its pages come from different moments.
+func (b *Bank) Padding() map[string]string {
+	values := make(map[string]string)
+	for i := range paddingKeys {
+		values[fmt.Sprintf("%s/padding-%d", b.account(bankAccounts/2-1), i)] = strings.Repeat("x", paddingValueBytes)
+	}
+	return values
+}
+
+// AuditRestored returns the violations in an idle store that was restored from a backup. The balances of every bank in
+// the store must add up to zero. This bank must have its Padding, and the transfers that Committed reported before
+// the backup.
+func (b *Bank) AuditRestored(ctx context.Context, store cluster.Scanner, committed int) error {
+	totals := make(map[string]int)
+	missing := b.Padding()
+	transfers := 0
+	err := store.Scan(ctx, "{", 0, func(key, value string) {
+		tag, name, _ := strings.Cut(key[1:], "}/")
+		switch {
+		case missing[key] == value:
+			delete(missing, key)
+		case strings.HasPrefix(name, "account-"):
+			totals[tag] += number(value)
+		case strings.HasPrefix(name, "counter-") && tag == b.tag:
+			transfers += number(value)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for tag, total := range totals {
+		if total != 0 {
+			errs = append(errs, fmt.Errorf("the restored balances of bank %s add up to %d, want 0", tag, total))
+		}
+	}
+	if transfers < committed {
+		errs = append(errs, fmt.Errorf("bank %s has %d of the %d earlier transfers", b.tag, transfers, committed))
+	}
+	if len(missing) > 0 {
+		errs = append(errs, fmt.Errorf("bank %s lacks %d keys of its padding", b.tag, len(missing)))
+	}
+	return firstErrors(errs)
 }
 
 // Err returns the first violations that Audit has found, or nil.

@@ -80,6 +80,20 @@ func TestBank_FindsDefects(t *testing.T) {
 	}
 }
 
+func TestBank_FindsDefectsOfARestore(t *testing.T) {
+	for changedKey, want := range map[string]string{
+		"{tag}/unrelated": "", "{tag}/account-0": "tag add up to", "{other}/account-0": "other add up to",
+		"{tag}/counter-0": "of the 1 earlier transfers", "{tag}/account-1/padding-0": "lacks 1 keys",
+	} {
+		bank := NewBank("tag", 1)
+		store := &fakeStore{values: bank.Padding()}
+		rng := rand.New(rand.NewPCG(1, 1)) //#nosec G404 -- a reproducible test
+		err := bank.Transfer(t.Context(), store, 0, rng)
+		store.values[changedKey] = "-5000"
+		wantViolation(t, changedKey, errors.Join(err, bank.AuditRestored(t.Context(), store, bank.Committed())), want)
+	}
+}
+
 func TestSequences_FindsScanDefects(t *testing.T) {
 	for defect, want := range map[string]string{
 		"none": "", "omitted": "omitted p/1", "duplicate": `"p/1" after "p/1"`, "stale": "p/1=0 after",

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+)
+
+// RunCLI builds CLIProgram and runs one of its commands against the node, which must not use TLS.
+// stdout may be nil. The error of a failed command includes its standard error.
+func (n *Node) RunCLI(ctx context.Context, stdout io.Writer, args ...string) error {
+	program, err := Build(ctx, CLIProgram)
+	if err != nil {
+		return err
+	}
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, program, args...) //#nosec G204 -- a program of this checkout
+	cmd.Args = append(cmd.Args, "--addr", n.Addr(HTTP), "--token-in-clear")
+	cmd.Env = append(os.Environ(), "CLUSTERKIT_TOKEN="+n.Token())
+	cmd.Stdout = stdout
+	cmd.Stderr = &stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("clusterkit %v on %s: %w: %s", args, n.ID, err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return nil
+}
+
+// Backup writes a backup of the node's cluster to a file, with RunCLI. After an error the file is incomplete.
+func (n *Node) Backup(ctx context.Context, path string) error {
+	file, err := os.Create(path) //#nosec G304 -- the caller chooses the file
+	if err != nil {
+		return err
+	}
+	err = n.RunCLI(ctx, file, "backup")
+	return errors.Join(err, file.Close())
+}
