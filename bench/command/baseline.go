@@ -17,6 +17,10 @@ import (
 
 const rootModule = "github.com/skshohagmiah/clusterkit"
 
+// tableMeasurements are the parts of the harness that define the table subcommands. They use the library only through
+// the rest of the harness, so they can compile on a commit with another API.
+var tableMeasurements = []string{"bench/scenario/tables", "bench/scenario/scenario.go", "lab/cluster/cli.go"}
+
 // comparison runs a subcommand on an earlier commit and on the current sources.
 type comparison struct {
 	commit string
@@ -44,7 +48,7 @@ func (c comparison) run(ctx context.Context, env *Env) error {
 
 // buildBaseline builds the main package in mainDir on a commit, and returns the path of the binary. It prefers the
 // current harness, so that only the library differs. If that does not compile against the commit's API, it builds the
-// commit's own harness, and notes that in the report.
+// commit's own harness, if possible with the current tableMeasurements, and notes that in the report.
 func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) (string, error) {
 	hash, err := runTool(ctx, root, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
@@ -56,12 +60,16 @@ func buildBaseline(ctx context.Context, env *Env, root, commit, mainDir string) 
 	}
 	env.Logf("%v\nbuilding the commit's own harness instead", err)
 	env.Report.Note("The baseline ran its own harness, because the current one does not compile on commit %s.", commit)
+	if binary, err := buildCommit(ctx, root, hash, mainDir, tableMeasurements...); err == nil {
+		env.Report.Note("Both sides ran the current table measurements.")
+		return binary, nil
+	}
 	return buildCommit(ctx, root, hash, mainDir)
 }
 
-// buildCommit exports a commit to root/bin/baseline, replaces the directories in currentDirs with their
+// buildCommit exports a commit to root/bin/baseline, replaces the files or directories in currentPaths with their
 // current contents, and builds the main package in mainDir. It returns the path of the binary.
-func buildCommit(ctx context.Context, root, hash, mainDir string, currentDirs ...string) (string, error) {
+func buildCommit(ctx context.Context, root, hash, mainDir string, currentPaths ...string) (string, error) {
 	dir := filepath.Join(root, "bin", "baseline", hash[:12])
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "bin"), 0o750)); err != nil {
 		return "", err
@@ -73,8 +81,9 @@ func buildCommit(ctx context.Context, root, hash, mainDir string, currentDirs ..
 		{"tar", "-x", "-f", archive, "-C", dir},
 		{"ln", "-s", filepath.Join(root, "bin", "peers"), filepath.Join(dir, "bin")}, // the peers' servers
 	}
-	for _, name := range currentDirs {
-		steps = append(steps, []string{"rm", "-rf", filepath.Join(dir, name)}, []string{"cp", "-R", name, dir})
+	for _, name := range currentPaths {
+		target := filepath.Join(dir, name)
+		steps = append(steps, []string{"rm", "-rf", target}, []string{"cp", "-R", name, target})
 	}
 	// -mod=mod adds the dependencies that only the commit has. Without -trimpath, cluster.Root
 	// returns the exported tree, so the node programs are built there too.

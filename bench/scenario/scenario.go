@@ -26,6 +26,8 @@ func All() []command.Command {
 		scaleCommand,
 		tables.Memory,
 		tables.Restart,
+		tables.Backup,
+		tables.Drop,
 		tables.HotKey,
 		tables.SlowFollower,
 		tables.Overload,

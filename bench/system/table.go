@@ -1,9 +1,11 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/skshohagmiah/clusterkit"
@@ -12,7 +14,11 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica"
 )
 
-const tableName = "bench"
+const (
+	tableName = "bench"
+	// tableVariable is the environment variable that makes a node declare another table instead.
+	tableVariable = "BENCH_TABLE"
+)
 
 // These systems store keys in a replica.Table, and use replica.Dial as their client.
 var (
@@ -30,7 +36,7 @@ var (
 
 func tableSystem(name, durability string, options clusterkit.Options) cluster.System {
 	declare := func(ck *clusterkit.ClusterKit) http.Handler {
-		replica.New[string](ck, tableName, replica.Options{})
+		replica.New[string](ck, cmp.Or(os.Getenv(tableVariable), tableName), replica.Options{})
 		return nil
 	}
 	return embedded(cluster.System{

@@ -36,6 +36,18 @@ func (c tableClient) Delete(ctx context.Context, key string) error {
 	return markNotApplied(c.table.Delete(ctx, key))
 }
 
+func (c tableClient) DeletePrefix(ctx context.Context, prefix string) (int, error) {
+	return c.table.DeletePrefix(ctx, prefix)
+}
+
+// Undeclare makes the nodes of a table system omit the table from their next start on, and returns its name.
+func (tableClient) Undeclare(nodes []*cluster.Node) string {
+	for _, n := range nodes {
+		n.Setenv(tableVariable, "unused")
+	}
+	return tableName
+}
+
 func (c tableClient) SetMany(ctx context.Context, values map[string]string) error {
 	return c.table.SetMany(ctx, values)
 }
