@@ -162,7 +162,7 @@ func (txn *Txn) buffer(mutation protocol.Mutation) error {
 	}
 	txn.writeBytes += txnWriteSize(&mutation)
 	txn.mutations[mutation.Key] = mutation
-	txn.limitWait(txn.records[mutation.Key].Remaining)
+	txn.limitWait(cmp.Or(txn.records[mutation.Key].Remaining, mutation.TTL))
 	txn.records[mutation.Key] = protocol.Record{Exists: !mutation.Delete, Value: mutation.Value}
 	if len(txn.mutations) > protocol.MaxItems || txn.writeBytes > maxTxnWriteBytes {
 		return txn.fail(fmt.Errorf("%w: the transaction writes more than %d keys or %d bytes: divide it",

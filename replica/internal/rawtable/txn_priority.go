@@ -20,7 +20,7 @@ func (txn *Txn) nextPriority(conflicts int) protocol.Priority {
 }
 
 // limitWait keeps the next attempt from waiting for priority until a key that it renews has expired.
-// remaining is the key's remaining TTL, or 0 if that is unknown.
+// remaining estimates the key's remaining TTL, and has no effect unless it is positive.
 func (txn *Txn) limitWait(remaining time.Duration) {
 	if limit := remaining / 2; limit > 0 {
 		txn.maxWait = min(cmp.Or(txn.maxWait, limit), limit)
