@@ -26,6 +26,7 @@ type ClientRole struct {
 	Grants []Grant
 	// Operate allows the operations of the HTTP API, such as draining a node and changing custom data.
 	// It grants no access to tables. A restore needs Operate and a grant to write all tables and keys.
+	// Altering or dropping a table needs Operate and a grant to write all its keys.
 	Operate bool
 	// Streams lists the protocols of ListenClients that the role may open, or "*" for all. Grants do not
 	// apply within such a stream. Tables need no entry.

@@ -103,7 +103,7 @@ func requiredPermission(method, path string) permission {
 	switch {
 	case path == tunnel.IdentityPath:
 		return permNone
-	case path == streams.Path || path == tunnel.Path || path == keysPath:
+	case path == streams.Path || path == tunnel.Path || path == tablePath || path == keysPath:
 		return permData
 	case path == "/backup/export":
 		return permExport

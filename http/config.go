@@ -16,7 +16,7 @@ import (
 )
 
 // Node is the handler's view of the node that it serves. Its methods are called concurrently. They
-// must not block, except for Tables, VerifyTables and those of Forwarder, Operator and BackupService.
+// must not block, except for Tables, DescribeTable, VerifyTables and those of Forwarder, Operator and BackupService.
 type Node interface {
 	// Topology returns the latest applied topology, never nil.
 	Topology() *topology.Topology
@@ -51,6 +51,8 @@ type Node interface {
 	// Tables returns the size and the load of the cluster's tables. It waits for the other nodes for a
 	// bounded time. The caller must not modify the result.
 	Tables(context.Context) (api.TableReport, error)
+	// DescribeTable is like Tables for one table. It returns topology.ErrNotFound if there is no such table.
+	DescribeTable(ctx context.Context, name string) (api.TableDescription, error)
 	// VerifyTables checks all replicas of the cluster's tables, and blocks until it has finished. It calls progress
 	// on the caller's goroutine.
 	VerifyTables(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error)
@@ -63,7 +65,7 @@ type Node interface {
 	// stream to the application. access.OfConn returns the connection's client.
 	AcceptStream(net.Conn)
 	// ServeKeys serves an authorized request for the keys of a table, and blocks until the response is complete.
-	// It returns topology.ErrNotFound, without a response, if the node does not declare the table.
+	// It returns topology.ErrNotFound, without a response, if the catalog has no such table.
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	Forwarder
 	Operator
@@ -86,6 +88,9 @@ type Operator interface {
 	// PromoteReplica makes node the primary of offline partitions, even though its data may be stale.
 	// Without partitions, it promotes every offline partition that the node has a replica of.
 	PromoteReplica(ctx context.Context, node string, partitions ...string) error
+	// AlterTable and DropTable also wait until all other active nodes have applied the change.
+	AlterTable(context.Context, fsm.AlterTable) error
+	DropTable(context.Context, fsm.DropTable) error
 	// Preview returns the moves that a scenario would cause, without changing the cluster.
 	Preview(topology.Scenario) (topology.Preview, error)
 	// SafeToStop reports whether the node can stop without a loss of quorum or of a partition.

@@ -129,6 +129,7 @@ func (h *Handler) readRoutes() []route {
 		{"/upgrade", topologyEndpoint(h, describeUpgrade), nil},
 		{"/rebalance", topologyEndpoint(h, h.describeRebalance), nil},
 		{"/tables", h.serveTables, nil},
+		{tablePath, h.serveTable, nil},
 		{"/data", h.serveData, []string{"key"}},
 		{"/consensus/leader", h.serveConsensusLeader, nil},
 		{"/consensus/stats", h.serveConsensusStats, nil},
@@ -235,7 +236,8 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 			headerBytes += len(name) + len(v)
 		}
 	}
-	forKeys := isKeysRequest(r)
+	action, forTable := tableAction(r)
+	forKeys := forTable && action == "keys"
 	keepsBody := r.Method == http.MethodPost || (forKeys && r.Method == http.MethodPut)
 	switch {
 	case headerBytes > maxHeaderBytes:
@@ -261,13 +263,13 @@ func (h *Handler) sanitizeRequest(w http.ResponseWriter, r *http.Request) (*http
 		urlPath = trimmed
 	}
 	// The mux would respond to a non-canonical path with an HTML redirect.
-	if !forKeys && urlPath != "/ui/" && (urlPath[0] != '/' || urlPath != path.Clean(urlPath)) {
+	if !forTable && urlPath != "/ui/" && (urlPath[0] != '/' || urlPath != path.Clean(urlPath)) {
 		return nil, errNoEndpoint
 	}
 	sanitized := new(http.Request)
 	*sanitized = *r
 	sanitized.URL = &url.URL{Path: urlPath, RawQuery: r.URL.RawQuery}
-	if forKeys {
+	if forTable {
 		sanitized.URL.RawPath = r.URL.RawPath // the name of a table may contain escaped slashes
 	}
 	sanitized.RequestURI = "" // the mux would reject "*" with its own error

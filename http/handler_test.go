@@ -45,6 +45,10 @@ type fakeNode struct {
 	Forwarder
 }
 
+func (f *fakeNode) DescribeTable(_ context.Context, name string) (api.TableDescription, error) {
+	return api.TableDescription{TableStats: api.TableStats{Name: name}}, nil
+}
+
 func (f *fakeNode) Tables(context.Context) (api.TableReport, error) {
 	if f.tables.Tables == nil {
 		return api.NewTableReport(), nil

@@ -417,6 +417,54 @@ paths:
         "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Error"}
         "504": {$ref: "#/components/responses/Error"}
+  /tables/{table}:
+    get:
+      security: [{token: []}]
+      summary: The record and the size of a table, and the declarations that differ from the record
+      description: The role needs Operate, or a grant for the table. The node waits up to 2 seconds for the other nodes.
+      parameters: [{name: table, in: path, required: true, schema: {type: string}}]
+      responses:
+        "200": {description: The table, content: {application/json: {schema: {$ref: "#/components/schemas/TableDescription"}}}}
+        "404": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+  /tables/{table}/alter:
+    post:
+      security: [{token: []}]
+      summary: Change the recorded options of a table, and wait until all active nodes have applied the change
+      description: The role needs Operate and the right to write the whole table. An omitted field leaves its option unchanged.
+      parameters: [{name: table, in: path, required: true, schema: {type: string}}]
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                ttl: {type: string, description: A duration such as 2h; 0s removes the default TTL}
+                primary_only: {type: boolean}
+                wall_clock_ttl: {type: boolean}
+                reset_format: {type: boolean, description: Forget the recorded type; the codec stays}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
+  /tables/{table}/drop:
+    post:
+      security: [{token: []}]
+      summary: Delete a table and all its keys, which only a backup can undo
+      description: >
+        The role needs Operate and the right to write the whole table. Status 409 means that a node declares the table,
+        or that created is neither 0 nor the value in the table's description.
+      parameters: [{name: table, in: path, required: true, schema: {type: string}}]
+      requestBody: {content: {application/json: {schema: {type: object, properties: {created: {type: integer}}}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+        "409": {$ref: "#/components/responses/Error"}
+        "503": {$ref: "#/components/responses/Error"}
+        "504": {$ref: "#/components/responses/Error"}
   /tables/{table}/keys:
     description: >
       The keys and values of a table, as JSON. docs/tables-http.md describes the parameters, the headers and the table's own
@@ -716,28 +764,38 @@ components:
       description: An error, with a stable code and a message that explains how to fix it
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
   schemas:
+    TableStats:
+      type: object
+      properties:
+        name: {type: string}
+        created: {type: integer, description: Distinguishes tables that have had the same name}
+        declared_by: {type: array, items: {type: string}, description: The IDs of the nodes that declare the table}
+        codec: {type: string, description: Empty if unknown}
+        wall_clock_ttl: {type: boolean}
+        ttl_seconds: {type: number, description: The default TTL; 0 if keys do not expire}
+        primary_only: {type: boolean}
+        keys: {type: integer, description: An estimate that counts each key once}
+        bytes: {type: integer, description: An estimate of the size of the keys and the encoded values}
+        watchers: {type: integer, description: Waiting watch requests; a prefix watch has one per partition}
+        requests_per_second: {type: number, description: The sum of reads and writes}
+        reads_per_second: {type: number}
+        writes_per_second: {type: number}
+        errors_per_second: {type: number}
+        p99_seconds: {type: number, description: 0 without requests}
+    TableDescription:
+      allOf:
+        - {$ref: "#/components/schemas/TableStats"}
+        - type: object
+          properties:
+            type: {type: object, additionalProperties: {type: string}, description: The kind of each position in a value}
+            differences: {type: object, additionalProperties: {type: array, items: {type: string}}, description: By node ID}
+            unreachable: {type: array, items: {type: object, properties: {id: {type: string}, error: {type: string}}}}
     TableReport:
       type: object
       required: [window_seconds, tables, partitions, nodes, unreachable]
       properties:
         window_seconds: {type: number, description: The recent period that rates and percentiles cover}
-        tables:
-          type: array
-          items:
-            type: object
-            properties:
-              name: {type: string}
-              codec: {type: string}
-              ttl_seconds: {type: number, description: The default TTL; 0 if keys do not expire}
-              primary_only: {type: boolean}
-              keys: {type: integer, description: An estimate that counts each key once}
-              bytes: {type: integer, description: An estimate of the size of the keys and the encoded values}
-              watchers: {type: integer, description: Waiting watch requests; a prefix watch has one per partition}
-              requests_per_second: {type: number, description: The sum of reads and writes}
-              reads_per_second: {type: number}
-              writes_per_second: {type: number}
-              errors_per_second: {type: number}
-              p99_seconds: {type: number, description: 0 without requests}
+        tables: {type: array, items: {$ref: "#/components/schemas/TableStats"}}
         partitions:
           type: array
           items:

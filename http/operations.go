@@ -42,6 +42,8 @@ func (h *Handler) operationRoutes() []route {
 		{"/rebalance/pause", operationEndpoint(h, h.pause), nil},
 		{"/rebalance/resume", h.commandEndpoint(fsm.ResumeMoves{}), nil},
 		{"/rebalance/plan", h.servePlan, nil},
+		{tablePath + "/alter", operationEndpoint(h, h.alterTable), nil},
+		{tablePath + "/drop", operationEndpoint(h, h.dropTable), nil},
 		{"/verify", h.serveVerify, nil},
 		{"/data", h.putData, []string{"key"}},
 		{"/data/delete", operationEndpoint(h, h.deleteData), []string{"key"}},

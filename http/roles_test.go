@@ -69,6 +69,10 @@ func TestRoles_Permissions(t *testing.T) {
 		"POST /backup/export": "backup writer admin",
 		"POST /backup/begin":  "admin",
 		"POST /backup":        "admin",
+
+		"GET /tables/carts":       "tenant backup writer ops admin",
+		"GET /tables/orders":      "backup writer ops admin",
+		"POST /tables/carts/drop": "admin",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		for _, role := range []string{"tenant", "backup", "writer", "ops", "admin", "unknown"} {

@@ -2,8 +2,14 @@ package http
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
+
+	"github.com/skshohagmiah/clusterkit/internal/auth/access"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+	"github.com/skshohagmiah/clusterkit/internal/httpjson"
 )
 
 // serveTables serves GET /tables.
@@ -18,6 +24,67 @@ func (h *Handler) serveTables(w http.ResponseWriter, r *http.Request) error {
 	return writeOK(w, report)
 }
 
+// tablePath is the route of a table's record.
+const tablePath = "/tables/{table}"
+
+// serveTable serves GET /tables/{table}. Unlike GET /tables it needs a role, because it shows the names of fields.
+func (h *Handler) serveTable(w http.ResponseWriter, r *http.Request) error {
+	name := r.PathValue("table")
+	if client := access.FromContext(r.Context()); !client.CanOperate() && !client.CanSee(name) {
+		return codeDenied.errorf("%s", client.Denial(fmt.Sprintf("describe table %.130q", name)))
+	}
+	if _, err := h.bootstrappedTopology(); err != nil {
+		return err
+	}
+	description, err := h.node.DescribeTable(r.Context(), name)
+	if err != nil {
+		return err
+	}
+	return writeOK(w, description)
+}
+
+func (h *Handler) alterTable(r *http.Request, in httpjson.TableChange) error {
+	if err := checkWritesTable(r, "alter"); err != nil {
+		return err
+	}
+	if in == (httpjson.TableChange{}) {
+		return codeMissingParam.errorf(
+			`one of the fields ttl, primary_only, wall_clock_ttl and reset_format is required: {"ttl":"2h"}`)
+	}
+	cmd := fsm.AlterTable{
+		Name: r.PathValue("table"), PrimaryOnly: in.PrimaryOnly, WallClockTTL: in.WallClockTTL,
+		ResetFormat: in.ResetFormat,
+	}
+	if in.TTL != nil {
+		ttl, err := parseTTL(in.TTL)
+		if err != nil {
+			return err
+		}
+		cmd.TTL = &ttl
+	}
+	return h.node.AlterTable(r.Context(), cmd)
+}
+
+func (h *Handler) dropTable(r *http.Request, in struct {
+	Created uint64 `json:"created"`
+}) error {
+	if err := checkWritesTable(r, "drop"); err != nil {
+		return err
+	}
+	return h.node.DropTable(r.Context(), fsm.DropTable{Name: r.PathValue("table"), Created: in.Created})
+}
+
+// checkWritesTable returns an error unless an operator may also write all keys of the table in the path.
+// Operate alone grants no access to data, and both a drop and a new TTL delete keys.
+func checkWritesTable(r *http.Request, verb string) error {
+	name := r.PathValue("table")
+	if client := access.FromContext(r.Context()); !client.CanWrite(name, "") {
+		action := fmt.Sprintf("%s table %.130q, which needs Operate and the right to write all its keys", verb, name)
+		return codeDenied.errorf("%s", client.Denial(action))
+	}
+	return nil
+}
+
 // keysPath is the route of the keys and values of a table. A key is a query parameter, because browsers and
 // proxies change path segments such as "..".
 const keysPath = "/tables/{table}/keys"
@@ -25,11 +92,12 @@ const keysPath = "/tables/{table}/keys"
 // keysMethods are the methods of keysPath. GET includes HEAD.
 var keysMethods = []string{http.MethodGet, http.MethodPut, http.MethodDelete}
 
-// isKeysRequest reports whether r is for keysPath.
-func isKeysRequest(r *http.Request) bool {
-	table, hasPrefix := strings.CutPrefix(r.URL.EscapedPath(), "/tables/")
-	table, hasSuffix := strings.CutSuffix(table, "/keys")
-	return hasPrefix && hasSuffix && table != "" && table != "." && table != ".." && !strings.Contains(table, "/")
+// tableAction reports whether r is for tablePath or a route below it, and returns the segment after the table's name.
+func tableAction(r *http.Request) (action string, ok bool) {
+	rest, hasPrefix := strings.CutPrefix(r.URL.EscapedPath(), "/tables/")
+	table, action, hasAction := strings.Cut(rest, "/")
+	isRoute := !hasAction || slices.Contains([]string{"keys", "alter", "drop"}, action)
+	return action, hasPrefix && isRoute && table != "" && table != "." && table != ".."
 }
 
 // serveKeys passes an authorized request to the table, which checks its parameters and limits its body.

@@ -71,3 +71,11 @@ func TestDashboard_TrailingSlashRedirects(t *testing.T) {
 		t.Errorf("got %d with Location %q, want a redirect to ../ui", w.Code, w.Header().Get("Location"))
 	}
 }
+
+func TestCatalog_NeedsCredentialsEvenIfReadsAreOpen(t *testing.T) {
+	t.Parallel()
+	h := newHandlerWithAccess(&recordingOperator{}, Access{Policy: rolePolicy()})
+	wantError(t, "describe", get(h, "/tables/carts"), http.StatusUnauthorized, codeUnauthorized)
+	wantError(t, "alter without a grant", post(h, "/tables/carts/alter", `{"ttl":"1s"}`, "Authorization", "Bearer ops"),
+		http.StatusForbidden, codeDenied)
+}

@@ -37,7 +37,7 @@ type cli struct {
 	Promote  promoteCmd  `cmd:"" help:"Force a node to become primary of offline partitions. May lose data."`
 	Settings settingsCmd `cmd:"" help:"Show or change cluster settings, such as the replication factor."`
 
-	Table  tableCmd  `cmd:"" help:"List and measure tables, and read, write, scan and watch their keys."`
+	Table  tableCmd  `cmd:"" help:"List, alter and drop tables, and read, write, scan and watch their keys."`
 	Verify verifyCmd `cmd:"" help:"Read all replicas of all tables from disk, and compare their checksums."`
 
 	Restart  restartCmd `cmd:"" help:"Check that a node can restart safely, and hand over its primary roles."`
@@ -79,6 +79,8 @@ type env struct {
 	stdout io.Writer // results
 	stderr io.Writer // progress and warnings
 	now    func() time.Time
+	// interactive means that stdin is a terminal, so a command may ask for confirmation.
+	interactive bool
 
 	command string            // name of the selected command, such as "drain"
 	model   *kong.Application // all commands and flags, for shell completion
@@ -110,7 +112,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 		return exitUsage
 	}
 	e := &env{
-		ctx: ctx, stdin: os.Stdin, stdout: stdout, stderr: stderr, now: time.Now,
+		ctx: ctx, stdin: os.Stdin, stdout: stdout, stderr: stderr, now: time.Now, interactive: isTerminal(os.Stdin),
 		command: command.Selected().Name, model: parser.Model,
 	}
 	if err := command.Run(e); err != nil {

@@ -31,6 +31,10 @@ type tableCmd struct {
 	Scan   tableScanCmd   `cmd:"" help:"Print keys and values in key order."`
 	Watch  tableWatchCmd  `cmd:"" help:"Stream the changes of a key or of a prefix."`
 	Top    tableTopCmd    `cmd:"" help:"Show the busiest tables, nodes and partitions, and keep refreshing."`
+
+	Describe tableDescribeCmd `cmd:"" help:"Show the codec, type, options and size of a table, and the nodes that declare it."`
+	Alter    tableAlterCmd    `cmd:"" help:"Change the recorded options of a table."`
+	Drop     tableDropCmd     `cmd:"" help:"Delete a table that no node declares, with all its keys."`
 }
 
 // tableClient is a client of one table's keys on a node's HTTP API. The commands that access data embed it.
@@ -40,11 +44,14 @@ type tableClient struct {
 	Table string `arg:"" help:"Name of the table."`
 }
 
+// tablePath returns the escaped path of a table. Escaping the dots keeps the name ".." from being a path operation.
+func tablePath(name string) string {
+	return "tables/" + strings.ReplaceAll(url.PathEscape(name), ".", "%2E")
+}
+
 // keysURL returns the URL of the table's keys.
 func (c *tableClient) keysURL(query url.Values) *url.URL {
-	// Escaping the dots keeps a table named ".." from being a path operation.
-	name := strings.ReplaceAll(url.PathEscape(c.Table), ".", "%2E")
-	u := c.Addr.base.JoinPath("tables", name, "keys") //#nosec G125 -- the name is escaped
+	u := c.Addr.base.JoinPath(tablePath(c.Table), "keys") //#nosec G125 -- the name is escaped
 	u.RawQuery = query.Encode()
 	return u
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"runtime"
 	"slices"
@@ -50,9 +51,7 @@ func (c *tableListCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	for _, node := range report.Unreachable {
-		safePrintf(e.stderr, "warning: the figures do not include %s: %s\n", node.ID, node.Error)
-	}
+	warnOfMissingNodes(e.stderr, report.Unreachable)
 	switch {
 	case c.wantsJSON():
 		return printJSON(e.stdout, report.Tables)
@@ -66,16 +65,38 @@ func (c *tableListCmd) Run(e *env) error {
 		return nil
 	}
 	w := tabwriter.NewWriter(e.stdout, 0, 0, columnGap, ' ', 0)
-	safePrintf(w, "TABLE\tCODEC\tTTL\tKEYS\tSIZE\tREQUESTS/S\tP99\n")
+	safePrintf(w, "TABLE\tCODEC\tTTL\tKEYS\tSIZE\tREQUESTS/S\tP99\tDECLARED BY\n")
 	for _, t := range report.Tables {
-		ttl := "-"
-		if t.TTLSeconds > 0 {
-			ttl = time.Duration(t.TTLSeconds * float64(time.Second)).String()
-		}
-		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, t.Codec, ttl, formatCount(t.Keys), formatBytes(t.Bytes),
-			formatRate(t.RequestsPerSecond), formatLatency(t.P99Seconds))
+		safePrintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, formatCodec(t.Codec), formatDefaultTTL(t.TTLSeconds),
+			formatCount(t.Keys), formatBytes(t.Bytes), formatRate(t.RequestsPerSecond), formatLatency(t.P99Seconds),
+			formatNodeCount(len(t.DeclaredBy)))
 	}
 	return w.Flush()
+}
+
+func warnOfMissingNodes(out io.Writer, nodes []api.MissingNode) {
+	for _, node := range nodes {
+		safePrintf(out, "warning: the figures do not include %s: %s\n", node.ID, node.Error)
+	}
+}
+
+func formatCodec(name string) string { return cmp.Or(name, "unknown") }
+
+func formatDefaultTTL(seconds float64) string {
+	if seconds <= 0 {
+		return "-"
+	}
+	return time.Duration(math.Round(seconds * float64(time.Second))).String()
+}
+
+func formatNodeCount(n int) string {
+	switch n {
+	case 0:
+		return "no node"
+	case 1:
+		return "1 node"
+	}
+	return formatCount(n) + " nodes"
 }
 
 // tableTopCmd shows the load of tables, nodes and partitions.

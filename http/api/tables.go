@@ -7,7 +7,7 @@ package api
 type TableReport struct {
 	// WindowSeconds is the approximate length of the recent period that rates and percentiles cover.
 	WindowSeconds float64 `json:"window_seconds"`
-	// Tables has the application's tables, sorted by name.
+	// Tables has the tables in the catalog, sorted by name. That includes those that no node declares.
 	Tables []TableStats `json:"tables"`
 	// Partitions has every partition, in index order. It is empty in a cluster without tables.
 	Partitions []PartitionStats `json:"partitions"`
@@ -22,12 +22,19 @@ type TableReport struct {
 // TableStats describes one table in the whole cluster.
 type TableStats struct {
 	Name string `json:"name"`
-	// Codec is the name of the encoding of the values.
+	// Created is the Raft index at which the table was recorded. It distinguishes tables that have had the same name.
+	Created uint64 `json:"created"`
+	// DeclaredBy has the sorted IDs of the nodes that declare the table, including those that are down.
+	DeclaredBy []string `json:"declared_by"`
+	// Codec is the name of the encoding of the values. It is "" for a table from an older DataDir that no node
+	// has declared since.
 	Codec string `json:"codec"`
 	// TTLSeconds is the default TTL of the keys, or 0 if they do not expire.
 	TTLSeconds float64 `json:"ttl_seconds"`
 	// PrimaryOnly reports whether the primary acknowledges a write without waiting for the other replicas.
 	PrimaryOnly bool `json:"primary_only"`
+	// WallClockTTL reports whether TTLs are wall-clock deadlines.
+	WallClockTTL bool `json:"wall_clock_ttl"`
 	// Keys and Bytes are estimates that count each key once, not once per replica. Bytes is the size of the
 	// keys and the encoded values before compression.
 	Keys  int64 `json:"keys"`
@@ -44,6 +51,19 @@ type TableStats struct {
 	ErrorsPerSecond float64 `json:"errors_per_second"`
 	// P99Seconds is the 99th percentile of the time that nodes take to respond, or 0 without requests.
 	P99Seconds float64 `json:"p99_seconds"`
+}
+
+// TableDescription is the response of GET /tables/{table}. Its slices and maps are never nil.
+type TableDescription struct {
+	TableStats
+	// Type maps each recorded position in a value, such as "value.Items[].Price", to its kind, such as "int64".
+	// It is empty if the type is unknown.
+	Type map[string]string `json:"type"`
+	// Differences says, by node ID, how the declarations of the running nodes differ from the record.
+	// The differences are harmless, and the recorded options apply.
+	Differences map[string][]string `json:"differences"`
+	// Unreachable has the nodes whose figures and differences are missing, sorted by ID.
+	Unreachable []MissingNode `json:"unreachable"`
 }
 
 // PartitionStats describes the part of all tables that is in one partition.

@@ -97,9 +97,11 @@ function newRow(name) {
 function drawRow(row, table) {
   row.history = [...row.history, table.requests_per_second].slice(-historyLength);
   row.traits.textContent = [
-    table.codec,
+    table.codec || "unknown codec",
     table.ttl_seconds > 0 && `TTL ${formatTTL(table.ttl_seconds)}`,
     table.primary_only && "primary only",
+    table.wall_clock_ttl && "wall clock",
+    table.declared_by?.length === 0 && "no node declares it",
   ].filter(Boolean).join(" · ");
   while (row.element.children.length > 1) row.element.lastChild.remove();
   row.element.append(

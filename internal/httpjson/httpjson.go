@@ -120,3 +120,12 @@ type Upgrade struct {
 	// HighestClusterVersion is the highest version that every node supports.
 	HighestClusterVersion int `json:"highest_cluster_version"`
 }
+
+// TableChange is the request of POST /tables/{table}/alter. A nil field leaves its option unchanged.
+type TableChange struct {
+	// TTL is a duration such as "90s".
+	TTL          *string `json:"ttl,omitempty"`
+	PrimaryOnly  *bool   `json:"primary_only,omitempty"`
+	WallClockTTL *bool   `json:"wall_clock_ttl,omitempty"`
+	ResetFormat  bool    `json:"reset_format,omitempty"`
+}

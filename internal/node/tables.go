@@ -101,12 +101,14 @@ func (n *Node) MarkInSync(ctx context.Context, token Token, nodeID string, sessi
 	return n.Mark(ctx, token, nodeID, session, true)
 }
 
-// Tables returns the size and the load of the cluster's tables. The report is empty if this node declares none.
+// Tables returns the size and the load of the cluster's tables. A node without tables reports only the catalog.
 func (n *Node) Tables(ctx context.Context) (api.TableReport, error) {
 	if tables := n.attachedTables(); tables != nil {
 		return tables.TableReport(ctx)
 	}
-	return api.NewTableReport(), nil
+	report := api.NewTableReport()
+	report.Tables = tablehost.ListTables(n.Topology())
+	return report, nil
 }
 
 // VerifyTables checks all replicas of the cluster's tables. It returns topology.ErrNotFound if this node declares none.

@@ -55,8 +55,12 @@ type Service interface {
 	// Run serves the tables until ctx is done, and then closes their files. An error stops the node.
 	Run(ctx context.Context) error
 
-	// TableReport returns the response of GET /tables. The caller must not modify it.
+	// TableReport returns the response of GET /tables. The caller may modify only its Tables.
 	TableReport(ctx context.Context) (api.TableReport, error)
+	// DescribeTable returns the response of GET /tables/{table}, or topology.ErrNotFound. The caller owns it.
+	DescribeTable(ctx context.Context, name string) (api.TableDescription, error)
+	// AwaitCatalog waits until every active node has applied the committed changes of the catalog.
+	AwaitCatalog(ctx context.Context) error
 	// ServeKeys serves an authorized request for /tables/{table}/keys. After an error it has not responded.
 	ServeKeys(w http.ResponseWriter, r *http.Request, table string) error
 	// Verify checks all replicas of the cluster. It calls progress on the caller's goroutine.

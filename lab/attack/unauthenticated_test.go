@@ -21,6 +21,8 @@ func TestUnauthenticatedClient_CannotChangeState(t *testing.T) {
 		"/rebalance/pause": `{"reason":"x"}`, "/nodes/node-2/drain": "", "/nodes/node-2/remove": "",
 		"/data?key=k": "v",
 		"/settings":   "{}",
+
+		"/tables/carts/alter": `{"ttl":"1s"}`, "/tables/carts/drop": "",
 	} {
 		if code, response := s.request(attacker, http.MethodPost, n.URL(cluster.HTTP, path), body,
 			"X-Forwarded-For: 127.0.0.1"); code != http.StatusUnauthorized {

@@ -48,6 +48,22 @@ func (s *Service) TableReport(ctx context.Context) (api.TableReport, error) {
 	return s.reporter.TableReport(ctx)
 }
 
+// DescribeTable implements tablehost.Service.
+func (s *Service) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
+	if !s.running.Load() {
+		return api.TableDescription{}, errNotStarted
+	}
+	return s.reporter.DescribeTable(ctx, name)
+}
+
+// AwaitCatalog implements tablehost.Service.
+func (s *Service) AwaitCatalog(ctx context.Context) error {
+	if !s.running.Load() {
+		return errNotStarted
+	}
+	return s.reporter.AwaitCatalog(ctx)
+}
+
 // Verify implements tablehost.Service.
 func (s *Service) Verify(ctx context.Context, progress func(api.VerifyReport)) (api.VerifyReport, error) {
 	if !s.running.Load() {

@@ -40,6 +40,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/stats"
 	"github.com/skshohagmiah/clusterkit/replica/internal/storage"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // Service holds all tables of one node. It is a tablehost.Service. Its methods may be called concurrently.
@@ -215,7 +216,11 @@ func (s *Service) openServer(open func(server.Config) (*server.Server, error)) (
 	if err != nil {
 		return err
 	}
-	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks)
+	declared := make(map[string]topology.Table, len(s.declared))
+	for name, table := range s.declared {
+		declared[name] = table.Table
+	}
+	s.reporter = stats.NewReporter(s.node, s.server, s.counters, s.tasks, declared)
 	s.scrubber = s.newScrubber(s.options, s.serverConfig.Options)
 	return nil
 }
@@ -232,16 +237,12 @@ func (s *Service) newScrubber(options Options, nodeOptions tablehost.Config) *sc
 }
 
 func (s *Service) initCountersAndBackups() {
-	var described []stats.Table
 	formats := make(map[string]backup.Format)
 	for _, name := range slices.Sorted(maps.Keys(s.declared)) {
 		table := s.declared[name]
 		formats[name] = table.Codec
-		described = append(described, stats.Table{
-			Name: name, Codec: table.Format.Codec, TTL: table.Options.TTL, PrimaryOnly: table.Options.PrimaryOnly,
-		})
 	}
-	s.counters = stats.NewCounters(s.node, described)
+	s.counters = stats.NewCounters(s.node)
 	s.backups = backup.NewManager(s.node, s.router, formats)
 }
 

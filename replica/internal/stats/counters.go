@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tableerr"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // This file counts requests. Every request runs its code, so it neither allocates nor locks.
@@ -127,26 +129,18 @@ func failureOf(status protocol.Status) failure {
 	case protocol.StatusTooFewReplicas:
 		return failureTooFewReplicas
 	case protocol.StatusInvalid, protocol.StatusTooLarge, protocol.StatusUnknownTable, protocol.StatusUnknownMethod,
-		protocol.StatusKeyReused:
+		protocol.StatusKeyReused, protocol.StatusTableDropped:
 		return failureInvalid
 	}
 	return failureNone
 }
 
-// Table describes one of the application's tables.
-type Table struct {
-	Name, Codec string
-	TTL         time.Duration
-	PrimaryOnly bool
-}
-
 // Counters holds the statistics of a node's requests since its start. Its methods may be called concurrently.
 type Counters struct {
-	view     tablehost.View
-	declared []Table
-	// tables has the application's tables. The entry "" collects all other requests, so that a client cannot
-	// add entries. The map never changes.
-	tables map[string]*tableCounters
+	view tablehost.View
+	// tables caches the result of latestTables. tablesMu serializes its replacement.
+	tables   atomic.Pointer[counterSet]
+	tablesMu sync.Mutex
 	// partitions counts the requests other than watches, by partition index. A split replaces the slice.
 	partitions     atomic.Pointer[[]atomic.Int64]
 	logWrites      histogram
@@ -154,6 +148,7 @@ type Counters struct {
 }
 
 type tableCounters struct {
+	id         tableID
 	operations [operationCount]operationCounters
 	watchers   atomic.Int64
 	// conflicts counts the writes whose reads had changed.
@@ -168,12 +163,10 @@ type operationCounters struct {
 	failures [failureCount]atomic.Int64
 }
 
-// NewCounters returns zero counters for the tables of a node. It keeps the slice.
-func NewCounters(view tablehost.View, tables []Table) *Counters {
-	c := &Counters{view: view, declared: tables, tables: map[string]*tableCounters{"": {}}}
-	for _, table := range tables {
-		c.tables[table.Name] = &tableCounters{}
-	}
+// NewCounters returns zero counters, which follow the tables in the catalog of a node.
+func NewCounters(view tablehost.View) *Counters {
+	c := &Counters{view: view}
+	c.tables.Store(&counterSet{topology: &topology.Topology{}, byName: map[string]*tableCounters{"": {}}})
 	c.partitions.Store(new([]atomic.Int64))
 	return c
 }
@@ -185,10 +178,11 @@ func (c *Counters) ObserveLogWrite(d time.Duration) { c.logWrites.observe(d) }
 func (c *Counters) CountPossibleLoss() { c.possibleLosses.Add(1) }
 
 func (c *Counters) table(name string) *tableCounters {
-	if table := c.tables[name]; table != nil {
+	tables := c.latestTables().byName
+	if table := tables[name]; table != nil {
 		return table
 	}
-	return c.tables[""]
+	return tables[""]
 }
 
 // Measurement is the state of a request that is counted when it completes. The zero value counts nothing.

@@ -17,7 +17,7 @@ const (
 // load is the work that a node has done during a period.
 type load struct {
 	period time.Duration
-	tables map[string]tableLoad
+	tables map[tableID]tableLoad
 	// partitions has the number of requests by partition index.
 	partitions  []int64
 	logWrites   bucketCounts
@@ -41,9 +41,9 @@ func (l *load) perSecond(count int64) float64 {
 // subtract removes the load of an earlier period with the same start.
 func (l *load) subtract(earlier *load) {
 	l.period -= earlier.period
-	for name, table := range l.tables {
-		before := earlier.tables[name]
-		l.tables[name] = tableLoad{
+	for id, table := range l.tables {
+		before := earlier.tables[id]
+		l.tables[id] = tableLoad{
 			reads: table.reads - before.reads, writes: table.writes - before.writes,
 			failures: table.failures - before.failures, latency: table.latency.minus(before.latency),
 		}
@@ -62,15 +62,16 @@ func (l *load) subtract(earlier *load) {
 func (r *Reporter) totalLoad() *load {
 	c := r.counters
 	partitions := *c.partitions.Load()
+	tables := c.latestTables().byName
 	total := &load{
 		period:      r.server.Now(),
-		tables:      make(map[string]tableLoad, len(c.tables)),
+		tables:      make(map[tableID]tableLoad, len(tables)),
 		partitions:  make([]int64, len(partitions)),
 		logWrites:   c.logWrites.counts(),
 		writeStalls: r.server.Storage().Stats().WriteStalls,
 	}
-	for name, table := range c.tables {
-		total.tables[name] = table.load()
+	for _, table := range tables {
+		total.tables[table.id] = table.load()
 	}
 	for i := range partitions {
 		total.partitions[i] = partitions[i].Load()

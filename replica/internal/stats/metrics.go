@@ -43,7 +43,7 @@ func replicationLag(status *engine.Status) (lag time.Duration) {
 
 func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 	sizes := sumByTable(r.partitionSizes())
-	for name, table := range r.counters.tables {
+	for name, table := range r.counters.latestTables().byName {
 		label := []string{"table", name}
 		for op := range operationCount {
 			collectOperation(out, name, op, &table.operations[op])
@@ -52,9 +52,9 @@ func (r *Reporter) collectTables(out metricWriter, status *engine.Status) {
 			continue
 		}
 		out.gauge("table_keys", "Estimated keys in the partitions that this node is the primary of.",
-			float64(sizes[name].Keys), label...)
+			float64(sizes[table.id].Keys), label...)
 		out.gauge("table_bytes", "Estimated size of the keys and values in the partitions that this node is the "+
-			"primary of.", float64(sizes[name].Bytes), label...)
+			"primary of.", float64(sizes[table.id].Bytes), label...)
 		out.gauge("table_watchers", "Watch requests that wait on this node.", float64(table.watchers.Load()), label...)
 		out.counter("table_expirations_total", "Keys that this node has expired as their primary.",
 			status.Expirations[name], label...)

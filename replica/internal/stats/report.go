@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,15 +24,17 @@ import (
 )
 
 const (
-	// ReportProtocol is the stream protocol between nodes for GET /tables. The accepting node sends one
-	// nodeReport in JSON and closes the stream.
-	ReportProtocol = "replica/report/1"
+	// ReportProtocol is the stream protocol between nodes for GET /tables. The dialing node sends one
+	// reportRequest in JSON. The accepting node responds with one nodeReport and closes the stream.
+	ReportProtocol = "replica/report/2"
 	// reportTimeout is how long a node waits for the reports of the others.
 	reportTimeout = 2 * time.Second
 	// reportMaxAge is how long a node reuses the report of the cluster.
 	reportMaxAge = time.Second
 	// maxReportBytes limits a nodeReport. It has room for the highest number of partitions.
 	maxReportBytes = 32 << 20
+	// maxRequestBytes limits a reportRequest.
+	maxRequestBytes = 4 << 10
 )
 
 // Host is what a Reporter needs from its node.
@@ -49,6 +49,7 @@ type Reporter struct {
 	server   *server.Server
 	counters *Counters
 	tasks    *tasks.Group
+	declared map[string]topology.Table
 
 	loadSamples loadSamples
 	sizes       sizeCache
@@ -56,12 +57,27 @@ type Reporter struct {
 }
 
 // NewReporter returns a reporter that works until the group is closed. The caller runs SampleLoad.
-func NewReporter(host Host, server *server.Server, counters *Counters, group *tasks.Group) *Reporter {
-	return &Reporter{host: host, server: server, counters: counters, tasks: group}
+// declared has the node's declarations by name, and must not change.
+func NewReporter(
+	host Host, server *server.Server, counters *Counters, group *tasks.Group, declared map[string]topology.Table,
+) *Reporter {
+	return &Reporter{host: host, server: server, counters: counters, tasks: group, declared: declared}
+}
+
+// reportRequest asks a node for a nodeReport.
+type reportRequest struct {
+	// MinVersion is a topology version that the node must apply before it responds.
+	MinVersion uint64 `json:"min_version,omitempty"`
+	// VersionOnly asks for a report that has only its Version.
+	VersionOnly bool `json:"version_only,omitempty"`
+	// Compare names the table for nodeReport.Differences.
+	Compare string `json:"compare,omitempty"`
 }
 
 // nodeReport is one node's share of an api.TableReport.
 type nodeReport struct {
+	// Version is the node's topology version.
+	Version       uint64        `json:"version"`
 	WindowSeconds float64       `json:"window_seconds"`
 	Node          api.NodeStats `json:"node"`
 	Tables        []tableReport `json:"tables"`
@@ -74,72 +90,112 @@ type nodeReport struct {
 	Full        bool     `json:"full"`
 	// Stalled means that writes have recently waited for a flush or a compaction.
 	Stalled bool `json:"stalled"`
+	// Differences says how the node's declaration of the requested table differs from the record.
+	Differences []string `json:"differences,omitempty"`
 }
 
-// tableReport has a histogram in the place of P99Seconds, because percentiles cannot be added.
+// tableReport has the figures of an api.TableStats. It has a histogram in the place of P99Seconds, because
+// percentiles cannot be added.
 type tableReport struct {
-	api.TableStats
-	Latency bucketCounts `json:"latency"`
+	Name            string       `json:"name"`
+	Created         uint64       `json:"created"`
+	Keys            int64        `json:"keys"`
+	Bytes           int64        `json:"bytes"`
+	Watchers        int64        `json:"watchers"`
+	ReadsPerSecond  float64      `json:"reads_per_second"`
+	WritesPerSecond float64      `json:"writes_per_second"`
+	ErrorsPerSecond float64      `json:"errors_per_second"`
+	Latency         bucketCounts `json:"latency"`
 }
 
 // reportCache holds the latest report of the cluster.
 type reportCache struct {
 	refresher refresher
-	report    atomic.Pointer[api.TableReport]
+	report    atomic.Pointer[clusterReport]
 }
 
-// TableReport returns the response of GET /tables. The caller must not modify it.
+// TableReport returns the response of GET /tables. Its figures may be cached, but its tables and their options are
+// those of the current catalog. The caller may modify only its Tables.
 func (r *Reporter) TableReport(ctx context.Context) (api.TableReport, error) {
+	if cached := r.reports.report.Load(); cached != nil && !slices.Equal(cached.catalog, r.host.Topology().Tables) {
+		r.reports.refresher.expire()
+	}
 	r.reports.refresher.await(ctx, r.tasks, func() time.Duration {
-		report := r.gatherReports()
-		r.reports.report.Store(&report)
+		t := r.host.Topology()
+		r.reports.report.Store(mergeReports(t, r.gatherReports(r.tasks.Context(), t, reportRequest{})))
 		return reportMaxAge
 	})
-	if r.tasks.Err() != nil {
-		return api.TableReport{}, fmt.Errorf("%w: node %s has stopped", tableerr.ErrUnavailable, r.host.ID())
+	if err := r.interruption(ctx); err != nil {
+		return api.TableReport{}, err
 	}
-	if ctx.Err() != nil {
-		return api.TableReport{}, fmt.Errorf("%w: %w", tableerr.ErrUnavailable, ctx.Err())
+	merged := r.reports.report.Load()
+	report := merged.TableReport
+	report.Tables = tablehost.ListTables(r.host.Topology())
+	for i := range report.Tables {
+		merged.setFigures(&report.Tables[i])
 	}
-	return *r.reports.report.Load(), nil
+	return report, nil
 }
 
-// gatherReports asks all nodes for their reports, and merges them.
-func (r *Reporter) gatherReports() api.TableReport {
-	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
-	defer cancel()
-	t := r.host.Topology()
+// interruption returns ErrUnavailable if the node has stopped or ctx is done.
+func (r *Reporter) interruption(ctx context.Context) error {
+	if r.tasks.Err() != nil {
+		return fmt.Errorf("%w: node %s has stopped", tableerr.ErrUnavailable, r.host.ID())
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", tableerr.ErrUnavailable, ctx.Err())
+	}
+	return nil
+}
+
+// gatherReports sends a request to all nodes of t, and returns their responses in the same order.
+func (r *Reporter) gatherReports(ctx context.Context, t *topology.Topology, request reportRequest) []reportResponse {
 	responses := make([]reportResponse, len(t.Nodes))
 	var requests sync.WaitGroup
 	for i, node := range t.Nodes {
 		response := &responses[i]
 		response.node = node
-		switch {
-		case node.ID == r.host.ID():
-			requests.Go(func() { response.report = r.localReport() })
-		case node.State != topology.NodeActive:
-			response.err = fmt.Errorf("the node is %s", node.State)
-		case !slices.Contains(node.Stores, topology.TableStore):
-			response.err = errors.New("the node declares no tables")
-		default:
-			requests.Go(func() { response.report, response.err = r.fetchReport(ctx, node.ID) })
+		if node.ID == r.host.ID() {
+			requests.Go(func() { response.report = r.localReport(request) })
+		} else if response.err = checkServesTables(node); response.err == nil {
+			requests.Go(func() { response.report, response.err = r.fetchReport(ctx, node.ID, request) })
 		}
 	}
 	requests.Wait()
-	return mergeReports(t, responses)
+	return responses
 }
 
-func (r *Reporter) fetchReport(ctx context.Context, node string) (report nodeReport, _ error) {
+func checkServesTables(node *topology.Node) error {
+	if node.State != topology.NodeActive {
+		return fmt.Errorf("the node is %s", node.State)
+	}
+	if !slices.Contains(node.Stores, topology.TableStore) {
+		return errors.New("the node declares no tables")
+	}
+	return nil
+}
+
+// fetchReport sends a request to another node. It takes up to reportTimeout.
+func (r *Reporter) fetchReport(ctx context.Context, node string, request reportRequest) (report nodeReport, _ error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, reportTimeout, errNoReport)
+	defer cancel()
 	conn, err := r.host.DialStream(ctx, node, ReportProtocol)
 	if err == nil {
 		defer closeWhenDone(ctx, conn)()
+		// Unlike an Encoder, Marshal adds no newline. A peer that closes with unread data would reset the connection.
+		encoded, _ := json.Marshal(request) // The type always has a JSON form.
+		_, err = conn.Write(encoded)
+	}
+	if err == nil {
 		err = json.NewDecoder(io.LimitReader(conn, maxReportBytes)).Decode(&report)
 	}
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("the node did not respond within %v", reportTimeout)
+		err = context.Cause(ctx)
 	}
 	return report, err
 }
+
+var errNoReport = fmt.Errorf("the node did not respond within %v", reportTimeout)
 
 // closeWhenDone closes conn when ctx is done or the caller calls the result.
 func closeWhenDone(ctx context.Context, conn net.Conn) func() {
@@ -156,16 +212,26 @@ func (r *Reporter) SendReport(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(r.tasks.Context(), reportTimeout)
 	defer cancel()
 	defer closeWhenDone(ctx, conn)()
-	_ = json.NewEncoder(conn).Encode(r.localReport()) // The other node reports a failure.
+	var request reportRequest
+	err := json.NewDecoder(io.LimitReader(conn, maxRequestBytes)).Decode(&request)
+	if err != nil || r.host.WaitVersion(ctx, request.MinVersion) != nil {
+		return // The other node reports the failure.
+	}
+	_ = json.NewEncoder(conn).Encode(r.localReport(request)) // As above.
 }
 
 // localReport describes this node. It takes up to sizeWait.
-func (r *Reporter) localReport() nodeReport {
+func (r *Reporter) localReport(request reportRequest) nodeReport {
+	version := r.host.Topology().Version
+	if request.VersionOnly {
+		return nodeReport{Version: version}
+	}
 	sizes := r.partitionSizes()
 	recent := r.recentLoad()
 	status := r.engineStatus()
 	storage := r.server.Storage().Stats()
 	report := nodeReport{
+		Version:       version,
 		WindowSeconds: recent.period.Seconds(),
 		Node: api.NodeStats{
 			FsyncP99Seconds:       recent.logWrites.quantile(0.99),
@@ -179,6 +245,7 @@ func (r *Reporter) localReport() nodeReport {
 		Quarantined: status.Quarantined,
 		Full:        r.server.Storage().Full(),
 		Stalled:     recent.writeStalls > 0,
+		Differences: r.differences(request.Compare),
 	}
 	for index, requests := range recent.partitions {
 		if requests > 0 {
@@ -198,113 +265,22 @@ func (r *Reporter) localReport() nodeReport {
 	return report
 }
 
-func (r *Reporter) tableReports(recent *load, sizes map[string]engine.Size) (reports []tableReport) {
-	for _, table := range r.counters.declared {
-		name := table.Name
-		load := recent.tables[name]
-		reports = append(reports, tableReport{Latency: load.latency, TableStats: api.TableStats{
-			Name:            name,
-			Codec:           table.Codec,
-			TTLSeconds:      table.TTL.Seconds(),
-			PrimaryOnly:     table.PrimaryOnly,
-			Keys:            sizes[name].Keys,
-			Bytes:           sizes[name].Bytes,
-			Watchers:        r.counters.tables[name].watchers.Load(),
+func (r *Reporter) tableReports(recent *load, sizes map[tableID]engine.Size) (reports []tableReport) {
+	counters := r.counters.latestTables()
+	for _, table := range counters.topology.Tables {
+		id := idOf(table)
+		load := recent.tables[id]
+		reports = append(reports, tableReport{
+			Name:            table.Name,
+			Created:         table.Created,
+			Keys:            sizes[id].Keys,
+			Bytes:           sizes[id].Bytes,
+			Watchers:        counters.byName[table.Name].watchers.Load(),
 			ReadsPerSecond:  recent.perSecond(load.reads),
 			WritesPerSecond: recent.perSecond(load.writes),
 			ErrorsPerSecond: recent.perSecond(load.failures),
-		}})
+			Latency:         load.latency,
+		})
 	}
 	return reports
-}
-
-// reportResponse is a node's report, or the reason why there is none.
-type reportResponse struct {
-	node   *topology.Node
-	report nodeReport
-	err    error
-}
-
-// mergeReports adds up the responses of the nodes, which are sorted by ID.
-func mergeReports(t *topology.Topology, responses []reportResponse) api.TableReport {
-	merged := api.NewTableReport()
-	merged.Copies = mergeCopies(t, responses)
-	for index, p := range t.Partitions {
-		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
-		merged.Partitions = append(merged.Partitions, partition)
-	}
-	quarantinedBy := make(map[string][]string)
-	for _, response := range responses {
-		for _, node := range response.report.Quarantined {
-			quarantinedBy[node] = append(quarantinedBy[node], response.node.ID)
-		}
-	}
-	tables := make(map[string]tableReport)
-	for _, response := range responses {
-		id, report := response.node.ID, &response.report
-		if response.err != nil {
-			merged.Unreachable = append(merged.Unreachable, api.MissingNode{ID: id, Error: response.err.Error()})
-			continue
-		}
-		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
-		node := report.Node
-		node.ID = id
-		node.Condition, node.Reason = conditionOf(response.node, report, quarantinedBy[id])
-		merged.Nodes = append(merged.Nodes, node)
-		for _, table := range report.Tables {
-			table.add(tables[table.Name])
-			tables[table.Name] = table
-		}
-		addPartitions(merged.Partitions, report.Partitions)
-	}
-	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		table := tables[name]
-		table.RequestsPerSecond = table.ReadsPerSecond + table.WritesPerSecond
-		table.P99Seconds = table.Latency.quantile(0.99)
-		merged.Tables = append(merged.Tables, table.TableStats)
-	}
-	return merged
-}
-
-func (t *tableReport) add(other tableReport) {
-	t.Keys += other.Keys
-	t.Bytes += other.Bytes
-	t.Watchers += other.Watchers
-	t.ReadsPerSecond += other.ReadsPerSecond
-	t.WritesPerSecond += other.WritesPerSecond
-	t.ErrorsPerSecond += other.ErrorsPerSecond
-	t.Latency = t.Latency.plus(other.Latency)
-}
-
-// addPartitions adds one node's figures to sums, which has every partition in index order.
-func addPartitions(sums, partitions []api.PartitionStats) {
-	for _, partition := range partitions {
-		if partition.Index < 0 || partition.Index >= len(sums) {
-			continue // The node has applied a split earlier than this one.
-		}
-		sum := &sums[partition.Index]
-		sum.RequestsPerSecond += partition.RequestsPerSecond
-		// During a change of the primary, two nodes may report the size.
-		sum.Keys = max(sum.Keys, partition.Keys)
-		sum.Bytes = max(sum.Bytes, partition.Bytes)
-	}
-}
-
-// conditionOf returns the most serious condition of a node, and its reason.
-func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string) (api.NodeCondition, string) {
-	switch {
-	case report.Full || node.Impairment == topology.ImpairmentDiskFull:
-		return api.ConditionFull, "the storage is full, so the node refuses writes that add data"
-	case node.Impairment == topology.ImpairmentDiskStuck:
-		return api.ConditionSlow, "the disk does not complete its reads or writes"
-	case node.Impairment == topology.ImpairmentDiskSlow:
-		return api.ConditionSlow, "the disk is much slower than those of the other replicas"
-	case len(quarantinedBy) > 0:
-		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(quarantinedBy, ", ")
-	case node.Unreachable:
-		return api.ConditionSlow, "most primaries cannot replicate their writes to the node"
-	case report.Stalled:
-		return api.ConditionSlow, "writes wait for the storage to flush or compact its files"
-	}
-	return api.ConditionOK, ""
 }

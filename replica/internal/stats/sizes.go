@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
 	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
 	"github.com/skshohagmiah/clusterkit/replica/internal/tasks"
+	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 const (
@@ -79,7 +81,8 @@ type sizeCache struct {
 type partitionSize struct {
 	span    kv.Span
 	applied replog.Position
-	tables  map[string]engine.Size
+	catalog []*topology.Table
+	tables  map[tableID]engine.Size
 }
 
 // get returns the estimate for a partition, unless a split has changed its span.
@@ -112,10 +115,11 @@ func (c *sizeCache) retain(primaries map[int]partitionSize) {
 // primaryPartitions returns the partitions that this node is the primary of, by index and without their tables.
 func (r *Reporter) primaryPartitions() map[int]partitionSize {
 	primaries := make(map[int]partitionSize)
+	catalog := r.host.Topology().Tables
 	r.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
 			if span, ok := e.Span(partition.Index); ok && partition.Primary {
-				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied}
+				primaries[partition.Index] = partitionSize{span: span, applied: partition.Applied, catalog: catalog}
 			}
 		}
 	})
@@ -124,11 +128,11 @@ func (r *Reporter) primaryPartitions() map[int]partitionSize {
 
 // partitionSizes returns the estimates for the partitions that this node is the primary of, by index and table.
 // A partition is missing until its first estimate is complete. The caller must not modify the inner maps.
-func (r *Reporter) partitionSizes() map[int]map[string]engine.Size {
+func (r *Reporter) partitionSizes() map[int]map[tableID]engine.Size {
 	primaries := r.primaryPartitions()
 	for index, current := range primaries {
-		if _, ok := r.sizes.get(index, current.span); !ok {
-			r.sizes.refresher.expire() // Otherwise the tables would appear to shrink after a failover.
+		if cached, ok := r.sizes.get(index, current.span); !ok || !slices.Equal(cached.catalog, current.catalog) {
+			r.sizes.refresher.expire() // Otherwise a table would appear too small after a failover or a restore.
 			break
 		}
 	}
@@ -136,7 +140,7 @@ func (r *Reporter) partitionSizes() map[int]map[string]engine.Size {
 	defer cancel()
 	r.sizes.refresher.await(ctx, r.tasks, func() time.Duration { return r.estimateSizes(primaries) })
 
-	sizes := make(map[int]map[string]engine.Size, len(primaries))
+	sizes := make(map[int]map[tableID]engine.Size, len(primaries))
 	for index, current := range primaries {
 		if size, ok := r.sizes.get(index, current.span); ok {
 			sizes[index] = size.tables
@@ -150,11 +154,12 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 	started := time.Now()
 	r.sizes.retain(primaries)
 	for index, current := range primaries {
-		if cached, ok := r.sizes.get(index, current.span); ok && cached.applied == current.applied {
+		cached, ok := r.sizes.get(index, current.span)
+		if ok && cached.applied == current.applied && slices.Equal(cached.catalog, current.catalog) {
 			continue
 		}
-		current.tables = make(map[string]engine.Size)
-		for _, table := range r.counters.declared {
+		current.tables = make(map[tableID]engine.Size)
+		for _, table := range current.catalog {
 			size, err := engine.EstimateSize(r.server.Storage(), current.span, table.Name)
 			if errors.Is(err, kv.ErrDamaged) {
 				continue // The other tables and partitions still get their estimates.
@@ -162,7 +167,7 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 			if err != nil {
 				return minSizeAge // The storage is closed or has failed, so the node is stopping.
 			}
-			current.tables[table.Name] = size
+			current.tables[idOf(table)] = size
 		}
 		r.sizes.put(index, current)
 	}
@@ -170,11 +175,11 @@ func (r *Reporter) estimateSizes(primaries map[int]partitionSize) time.Duration 
 }
 
 // sumByTable adds up a result of partitionSizes.
-func sumByTable(partitions map[int]map[string]engine.Size) map[string]engine.Size {
-	sums := make(map[string]engine.Size)
+func sumByTable(partitions map[int]map[tableID]engine.Size) map[tableID]engine.Size {
+	sums := make(map[tableID]engine.Size)
 	for _, tables := range partitions {
-		for name, size := range tables {
-			sums[name] = sums[name].Plus(size)
+		for id, size := range tables {
+			sums[id] = sums[id].Plus(size)
 		}
 	}
 	return sums

@@ -11,10 +11,15 @@ import (
 )
 
 func TestNodeReport_MatchesTheGoldenFile(t *testing.T) {
-	golden.JSON(t, "testdata/v1-report.json", map[string]nodeReport{ReportProtocol: {
+	type exchange struct {
+		Request  reportRequest
+		Response nodeReport
+	}
+	request := reportRequest{MinVersion: 7, VersionOnly: true, Compare: "carts"}
+	golden.JSON(t, "testdata/v2-report.json", map[string]exchange{ReportProtocol: {request, nodeReport{
 		WindowSeconds: 10, Tables: []tableReport{{}}, Partitions: []api.PartitionStats{{}},
-		Quarantined: []string{"node-2"}, Full: true, Stalled: true,
-	}})
+		Quarantined: []string{"node-2"}, Full: true, Stalled: true, Differences: []string{"TTL"},
+	}}})
 }
 
 func TestHistogram_Quantile(t *testing.T) {

@@ -1,0 +1,66 @@
+package clusterkit
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/internal/control/fsm"
+)
+
+// Tables returns all tables in the catalog, sorted by name, including those that no node declares.
+// The caller owns the result.
+//
+// The sizes and the rates are recent estimates. They omit the share of a node that does not respond
+// within 2 s. Snapshot().Tables has the records alone, and needs no other node.
+func (a Admin) Tables(ctx context.Context) ([]api.TableStats, error) {
+	if !a.node.Topology().Bootstrapped() {
+		return nil, ErrNotReady
+	}
+	report, err := a.node.Tables(ctx)
+	return report.Tables, err
+}
+
+// DescribeTable returns a table's record and size, and how the declarations of the running nodes
+// differ from the record. It waits up to 2 s for the other nodes. The caller owns the result.
+// The error is ErrNotFound if the catalog has no such table.
+func (a Admin) DescribeTable(ctx context.Context, name string) (api.TableDescription, error) {
+	return a.node.DescribeTable(ctx, name)
+}
+
+// TableChange is the argument of [Admin.AlterTable]. A nil field leaves its option unchanged.
+// replica.Options documents the options.
+type TableChange struct {
+	// TTL is the default TTL of later writes, or 0 for none. Existing keys keep their deadlines.
+	TTL *time.Duration
+	// PrimaryOnly selects whether a write waits only for the primary.
+	PrimaryOnly *bool
+	// WallClockTTL selects whether the TTLs of later writes are wall-clock deadlines.
+	WallClockTTL *bool
+	// ResetFormat forgets the recorded type, so that the next node that starts records its own.
+	// The codec stays. Nothing checks that the new type can read the stored values.
+	ResetFormat bool
+}
+
+// AlterTable changes the recorded options of a table, which override those that programs declare.
+// It returns when every active node has applied the change. A write that starts after that gets the
+// new options, through any node or client.
+//
+// The error is ErrNotFound if the catalog has no such table. It is ErrUnknown if an active node has
+// not confirmed the change when ctx is done, or after 10 s if ctx has no deadline.
+func (a Admin) AlterTable(ctx context.Context, name string, change TableChange) error {
+	return a.node.AlterTable(ctx, fsm.AlterTable{
+		Name: name, TTL: change.TTL, PrimaryOnly: change.PrimaryOnly, WallClockTTL: change.WallClockTTL,
+		ResetFormat: change.ResetFormat,
+	})
+}
+
+// DropTable deletes a table and all its keys. Only a backup can undo that. Like AlterTable, it returns
+// when every active node has applied the change. Calls and watches of the table then fail with
+// replica.ErrTableDropped. The replicas free the disk space in the background.
+//
+// The error is ErrConflict if a node declares the table, even a node that is down. It is ErrNotFound
+// if the catalog has no such table, as when an earlier attempt with an unknown outcome has dropped it.
+func (a Admin) DropTable(ctx context.Context, name string) error {
+	return a.node.DropTable(ctx, fsm.DropTable{Name: name})
+}

@@ -1,0 +1,62 @@
+package tablehost
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// ListTables returns an element for each of t.Tables, without sizes and rates. The caller owns the result.
+func ListTables(t *topology.Topology) []api.TableStats {
+	declaredBy := make(map[string][]string, len(t.Tables))
+	for _, node := range t.Nodes {
+		for _, name := range node.Tables {
+			declaredBy[name] = append(declaredBy[name], node.ID)
+		}
+	}
+	tables := make([]api.TableStats, len(t.Tables))
+	for i, table := range t.Tables {
+		tables[i] = summarize(table, declaredBy[table.Name])
+	}
+	return tables
+}
+
+// DescribeTable returns what the catalog knows about a table, or the error of MissingTable.
+// The caller owns the result.
+func DescribeTable(t *topology.Topology, name string) (api.TableDescription, error) {
+	table := t.Table(name)
+	if table == nil {
+		return api.TableDescription{}, MissingTable(t, name)
+	}
+	description := api.TableDescription{
+		TableStats:  summarize(table, t.DeclaringNodes(name)),
+		Type:        make(map[string]string),
+		Differences: make(map[string][]string),
+		Unreachable: []api.MissingNode{},
+	}
+	maps.Copy(description.Type, table.Format.Kinds)
+	return description, nil
+}
+
+func summarize(table *topology.Table, declaredBy []string) api.TableStats {
+	return api.TableStats{
+		Name:         table.Name,
+		Created:      table.Created,
+		Codec:        table.Format.Codec,
+		TTLSeconds:   table.Options.TTL.Seconds(),
+		PrimaryOnly:  table.Options.PrimaryOnly,
+		WallClockTTL: table.Options.WallClockTTL,
+		DeclaredBy:   append([]string{}, declaredBy...),
+	}
+}
+
+// MissingTable returns topology.ErrNotFound for a name that is not in the catalog of t.
+func MissingTable(t *topology.Topology, name string) error {
+	if t.WasDropped(name) {
+		return fmt.Errorf("%w: the table %q was dropped", topology.ErrNotFound, name)
+	}
+	return fmt.Errorf(`%w: the cluster has no table %.130q: "clusterkit table list" shows the tables`,
+		topology.ErrNotFound, name)
+}

@@ -1,0 +1,116 @@
+package stats
+
+import (
+	"strings"
+
+	"github.com/skshohagmiah/clusterkit/http/api"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// reportResponse is a node's report, or the reason why there is none.
+type reportResponse struct {
+	node   *topology.Node
+	report nodeReport
+	err    error
+}
+
+// clusterReport is the sum of the nodes' reports. It is immutable.
+type clusterReport struct {
+	// TableReport has no Tables.
+	api.TableReport
+	// catalog has the tables that existed when the nodes were asked.
+	catalog []*topology.Table
+	figures map[tableID]tableReport
+}
+
+// setFigures sets the sizes and the rates of a table.
+func (c *clusterReport) setFigures(table *api.TableStats) {
+	sum := c.figures[tableID{name: table.Name, created: table.Created}]
+	table.Keys = sum.Keys
+	table.Bytes = sum.Bytes
+	table.Watchers = sum.Watchers
+	table.RequestsPerSecond = sum.ReadsPerSecond + sum.WritesPerSecond
+	table.ReadsPerSecond = sum.ReadsPerSecond
+	table.WritesPerSecond = sum.WritesPerSecond
+	table.ErrorsPerSecond = sum.ErrorsPerSecond
+	table.P99Seconds = sum.Latency.quantile(0.99)
+}
+
+// mergeReports adds up the responses of the nodes, which are sorted by ID.
+func mergeReports(t *topology.Topology, responses []reportResponse) *clusterReport {
+	merged := api.NewTableReport()
+	merged.Copies = mergeCopies(t, responses)
+	for index, p := range t.Partitions {
+		partition := api.PartitionStats{ID: p.ID, Index: index, Primary: p.Primary}
+		merged.Partitions = append(merged.Partitions, partition)
+	}
+	quarantinedBy := make(map[string][]string)
+	for _, response := range responses {
+		for _, node := range response.report.Quarantined {
+			quarantinedBy[node] = append(quarantinedBy[node], response.node.ID)
+		}
+	}
+	figures := make(map[tableID]tableReport)
+	for _, response := range responses {
+		id, report := response.node.ID, &response.report
+		if response.err != nil {
+			merged.Unreachable = append(merged.Unreachable, api.MissingNode{ID: id, Error: response.err.Error()})
+			continue
+		}
+		merged.WindowSeconds = max(merged.WindowSeconds, report.WindowSeconds)
+		node := report.Node
+		node.ID = id
+		node.Condition, node.Reason = conditionOf(response.node, report, quarantinedBy[id])
+		merged.Nodes = append(merged.Nodes, node)
+		for _, table := range report.Tables {
+			key := tableID{name: table.Name, created: table.Created}
+			table.add(figures[key])
+			figures[key] = table
+		}
+		addPartitions(merged.Partitions, report.Partitions)
+	}
+	return &clusterReport{TableReport: merged, catalog: t.Tables, figures: figures}
+}
+
+func (t *tableReport) add(other tableReport) {
+	t.Keys += other.Keys
+	t.Bytes += other.Bytes
+	t.Watchers += other.Watchers
+	t.ReadsPerSecond += other.ReadsPerSecond
+	t.WritesPerSecond += other.WritesPerSecond
+	t.ErrorsPerSecond += other.ErrorsPerSecond
+	t.Latency = t.Latency.plus(other.Latency)
+}
+
+// addPartitions adds one node's figures to sums, which has every partition in index order.
+func addPartitions(sums, partitions []api.PartitionStats) {
+	for _, partition := range partitions {
+		if partition.Index < 0 || partition.Index >= len(sums) {
+			continue // The node has applied a split earlier than this one.
+		}
+		sum := &sums[partition.Index]
+		sum.RequestsPerSecond += partition.RequestsPerSecond
+		// During a change of the primary, two nodes may report the size.
+		sum.Keys = max(sum.Keys, partition.Keys)
+		sum.Bytes = max(sum.Bytes, partition.Bytes)
+	}
+}
+
+// conditionOf returns the most serious condition of a node, and its reason.
+func conditionOf(node *topology.Node, report *nodeReport, quarantinedBy []string) (api.NodeCondition, string) {
+	switch {
+	case report.Full || node.Impairment == topology.ImpairmentDiskFull:
+		return api.ConditionFull, "the storage is full, so the node refuses writes that add data"
+	case node.Impairment == topology.ImpairmentDiskStuck:
+		return api.ConditionSlow, "the disk does not complete its reads or writes"
+	case node.Impairment == topology.ImpairmentDiskSlow:
+		return api.ConditionSlow, "the disk is much slower than those of the other replicas"
+	case len(quarantinedBy) > 0:
+		return api.ConditionSlow, "the node has delayed the commits of " + strings.Join(quarantinedBy, ", ")
+	case node.Unreachable:
+		return api.ConditionSlow, "most primaries cannot replicate their writes to the node"
+	case report.Stalled:
+		return api.ConditionSlow, "writes wait for the storage to flush or compact its files"
+	}
+	return api.ConditionOK, ""
+}
