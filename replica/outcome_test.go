@@ -15,7 +15,6 @@ import (
 	"github.com/skshohagmiah/clusterkit/client"
 	"github.com/skshohagmiah/clusterkit/replica/internal/lab"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 )
 
 // If two calls got one revision, IfRevision would let the first caller overwrite the second one's change.
@@ -192,7 +191,7 @@ func TestClient_CannotWriteInternalTables(t *testing.T) {
 	runAPI(t, apiConfig{declare: declare}, func(l *apiLab) {
 		jobs, err := Dial[int](l.NewClient(), "jobs", Options{})
 		must(l.T, err)
-		key := protocol.Key{Table: reconcile.SuspectTable("jobs"), Name: "key"}
+		key := protocol.Key{Table: protocol.SuspectTable("jobs"), Name: "key"}
 		_, err = jobs.raw.Send(l.ctx, key.Name, &protocol.Request{Op: protocol.OpWrite, Write: protocol.Write{
 			Calls:     []protocol.Call{jobs.raw.DB().Router().NewCall(l.ctx, "", 0)},
 			Mutations: []protocol.Mutation{{Key: key, Value: []byte(`{"parked":true}`)}},

@@ -42,4 +42,5 @@
 //	catch-up log         archive.go     progress of copies       progress.go
 //	checkpoints          checkpoint.go  lost spans               lost.go
 //	watch history        history.go     priority                 priority.go
+//	dropped tables       clear.go       their expiry index       purge.go
 package engine

@@ -118,6 +118,7 @@ type Engine struct {
 	topology, nextTopology *topology.Topology
 	hash                   ring.Hash
 	offsets                topology.Offsets
+	drops                  dropSet
 	// neededOffset is the highest Offsets.Revision that a primary has asked for.
 	neededOffset uint64
 	layout       layout
@@ -150,6 +151,8 @@ type Engine struct {
 	copiesMeasuredAt timestamp
 	// measuringSize is true while a sizeMeasurement is in flight.
 	measuringSize bool
+	// purgeLookups counts the pages of purges in flight.
+	purgeLookups int
 
 	builder    entryBuilder
 	lastLockID uint64
@@ -201,6 +204,8 @@ type partition struct {
 	applied appliedState
 	// applying is true while the storage batch in flight has entries of this partition, and during its Patch.
 	applying bool
+	// incomingDrop is the clearedDrop of the last batch or snapshot that the engine has passed to storage.
+	incomingDrop uint64
 	// afterApply starts the install or the drop that waits for that batch.
 	afterApply func()
 	// deleted is true between SpanDeleted and Dropped.
@@ -271,6 +276,8 @@ func (e *Engine) Tick() {
 		e.expireKeyLocks(p)
 		e.expirePriorities(p)
 		e.advanceClock(p, hasLease)
+		e.continueClears(p)
+		e.continuePurge(p)
 		e.continueSweeps(p)
 		e.checkpointClock(p)
 		e.requestRevisions(p.primary)

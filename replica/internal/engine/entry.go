@@ -26,6 +26,9 @@ const (
 	changeDelete
 	// changeExpire is a delete that watchers see as an expiry.
 	changeExpire
+	// changeClear deletes all keys of a dropped table. changePurged ends a purge. Both have a dropKey.
+	changeClear
+	changePurged
 )
 
 // change is one blind write to storage. Its slices point into the entry.
@@ -161,7 +164,11 @@ func (r *entryReader) nextChange() (c change, ok bool) {
 	if c.kind == changePut {
 		c.value = r.Bytes()
 	}
-	if c.kind < changePut || c.kind > changeExpire || len(c.key) < keyPrefixBytes {
+	minKeyBytes := keyPrefixBytes
+	if c.concernsDrop() {
+		minKeyBytes += dropIndexBytes
+	}
+	if c.kind < changePut || c.kind > changePurged || len(c.key) < minKeyBytes {
 		r.Fail()
 	}
 	return c, r.Err() == nil

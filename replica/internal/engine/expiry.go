@@ -180,7 +180,7 @@ func (e *Engine) continueSweep(p *partition, clock clockKind) {
 	primary := p.primary
 	expiry := &primary.expiry[clock]
 	isDue := (expiry.sweep != nil || e.isSweepDue(primary, clock)) && e.uptime >= expiry.retryAt
-	if !isDue || expiry.running || expiry.lastIndex > p.applied.Index || !e.canPropose(p) {
+	if !isDue || expiry.running || max(expiry.lastIndex, primary.lastClear) > p.applied.Index || !e.canPropose(p) {
 		return
 	}
 	if expiry.sweep == nil {
@@ -217,13 +217,13 @@ type sweepLookup struct {
 	// resume is the first key of the page. Run sets it to that of the next page, or to nil.
 	resume []byte
 
-	due []dueRecord
+	due []indexedRecord
 	// next is the lowest deadline after through in the buckets that the page has finished, or 0.
 	next deadline
 }
 
-// dueRecord is an index entry whose deadline has passed, with the record that it refers to.
-type dueRecord struct {
+// indexedRecord is an entry of the expiry index, with the record that it refers to.
+type indexedRecord struct {
 	key      []byte
 	deadline deadline
 	stored   record
@@ -231,14 +231,19 @@ type dueRecord struct {
 
 func (s *sweepLookup) run(iterator kv.Iterator) error {
 	s.collectDue(iterator)
-	for i := range s.due {
-		if value, found := seekExact(iterator, s.due[i].key); found {
+	return readIndexedRecords(iterator, s.due)
+}
+
+// readIndexedRecords sets the stored record of each element, without its value.
+func readIndexedRecords(iterator kv.Iterator, records []indexedRecord) error {
+	for i := range records {
+		if value, found := seekExact(iterator, records[i].key); found {
 			stored, err := decodeRecord(value)
 			if err != nil {
 				return err
 			}
 			stored.value = nil
-			s.due[i].stored = stored
+			records[i].stored = stored
 		}
 	}
 	return nil
@@ -257,7 +262,7 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 				s.resume = bytes.Clone(iterator.Key())
 				return
 			}
-			s.due = append(s.due, dueRecord{key: key, deadline: deadline})
+			s.due = append(s.due, indexedRecord{key: key, deadline: deadline})
 			size += 2 * len(iterator.Key())
 			valid = iterator.Next()
 			continue
@@ -271,11 +276,12 @@ func (s *sweepLookup) collectDue(iterator kv.Iterator) {
 }
 
 // finishSweepPage expires the records of a page. If the partition cannot, the page is read again later.
-func (e *Engine) finishSweepPage(p *partition, page *sweepLookup) {
-	primary := p.primary
+func (e *Engine) finishSweepPage(p *partition, l *Lookup) {
+	primary, page := p.primary, l.sweep
 	expiry := &primary.expiry[page.from.clock()]
 	expiry.running = false
-	if !e.canPropose(p) {
+	// A page from before a clear may have records that no longer exist.
+	if !e.canPropose(p) || l.index < primary.lastClear {
 		return
 	}
 	entry := e.newEntry(p, nil)

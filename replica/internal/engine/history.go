@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -34,6 +35,9 @@ type history struct {
 	// epochs has the first known position of each epoch, oldest first.
 	epochs []replog.Position
 	tables map[string]*tableHistory
+	// clearedAt has the last applied clear of each table, if that is in the log or in the time of the history.
+	// Earlier changes belong to a dropped table, so the history omits them.
+	clearedAt map[string]replog.Position
 }
 
 // tableHistory holds entries that change one table and no other, oldest first.
@@ -77,6 +81,9 @@ func (h *history) extend(base replog.Position, entries []replog.Entry) {
 }
 
 func (h *history) add(table []byte, entry replog.Entry) {
+	if entry.Index < h.clearedAt[string(table)].Index {
+		return
+	}
 	t := h.tables[string(table)]
 	if t == nil {
 		t = &tableHistory{}
@@ -118,6 +125,7 @@ func extractTable(data, table []byte) []byte {
 // clone returns an independent copy. The entries share their data.
 func (h *history) clone() history {
 	clone := history{epochs: slices.Clone(h.epochs), tables: make(map[string]*tableHistory, len(h.tables))}
+	clone.clearedAt = maps.Clone(h.clearedAt)
 	for name, t := range h.tables {
 		copied := *t
 		copied.entries = slices.Clone(t.entries)

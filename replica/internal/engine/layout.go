@@ -124,6 +124,12 @@ func appendKeyPrefix(b []byte, ordinal int, kind byte) []byte {
 
 func ordinalOf(key []byte) int { return int(binary.BigEndian.Uint16(key)) }
 
+// ordinalsOf returns the first and the last bucket that a span may overlap. A bound of a damaged span may be shorter
+// than an ordinal.
+func ordinalsOf(span kv.Span) (first, last int) {
+	return ordinalOf(append(bytes.Clone(span.Start), 0, 0)), ordinalOf(append(bytes.Clone(span.End), 0, 0))
+}
+
 // dataKey returns the storage key of a table's record.
 func dataKey(ordinal int, table, name string) []byte {
 	b := appendKeyPrefix(make([]byte, 0, keyPrefixBytes+len(table)+1+len(name)), ordinal, kindData)
@@ -221,6 +227,9 @@ type appliedState struct {
 	// replayUntil is set by a recovery from a checkpoint. Storage may then have the effects of later entries, up
 	// to this one. The encoding has it only until it is reached.
 	replayUntil replog.Position
+	// clearedDrop is the Raft index of the last dropped table whose keys are deleted, or 0. purgedDrop is the same
+	// for the expiry index. The encoding has them only after the first drop.
+	clearedDrop, purgedDrop uint64
 }
 
 func (s appliedState) encode() []byte {
@@ -228,6 +237,11 @@ func (s appliedState) encode() []byte {
 	b = wire.AppendUint(wire.AppendDuration(b, s.clock), s.revision)
 	if s.isReplaying() {
 		b = replog.AppendPosition(b, s.replayUntil)
+	} else if s.clearedDrop != 0 {
+		b = replog.AppendPosition(b, replog.Position{})
+	}
+	if s.clearedDrop != 0 {
+		b = wire.AppendUint(wire.AppendUint(b, s.clearedDrop), s.purgedDrop)
 	}
 	return b
 }
@@ -237,6 +251,10 @@ func decodeAppliedState(b []byte) (appliedState, error) {
 	s := appliedState{Position: replog.DecodePosition(&d), clock: d.Duration(), revision: d.Uint()}
 	if d.More() {
 		s.replayUntil = replog.DecodePosition(&d)
+	}
+	if d.More() {
+		s.clearedDrop = d.Uint()
+		s.purgedDrop = d.Uint()
 	}
 	return s, d.Finish()
 }

@@ -19,7 +19,7 @@ type Lookup struct {
 	primary *primary
 	// index is the applied index at the start.
 	index uint64
-	// op is nil for a sweep and for a copy.
+	// op is nil for a sweep, a purge and a copy.
 	op *Operation
 	// skipped means that no operation needs the result.
 	skipped bool
@@ -27,10 +27,11 @@ type Lookup struct {
 	damage   *kv.DamageError
 	unusable bool
 
-	// Exactly one of keys, scan, sweep and copy is used.
+	// Exactly one of keys, scan, sweep, purge and copy is used.
 	keys  keyLookup
 	scan  *scanLookup
 	sweep *sweepLookup
+	purge *purgeLookup
 	copy  *copyLookup
 }
 
@@ -65,6 +66,8 @@ func (l *Lookup) read(store kv.Reader) error {
 		return withIterator(store, l.scan.span, l.scan.run)
 	case l.sweep != nil:
 		return withIterator(store, l.sweep.span, l.sweep.run)
+	case l.purge != nil:
+		return withIterator(store, l.purge.span, l.purge.run)
 	case l.copy != nil:
 		return withIterator(store, l.copy.span, l.copy.run)
 	case l.keys.withValues && len(l.keys.keys) > 1:
@@ -79,7 +82,9 @@ func (l *Lookup) read(store kv.Reader) error {
 func (l *Lookup) SkipIfAbandoned() { l.skipped = l.op != nil && l.op.state == operationDone }
 
 // IsLong reports whether Run reads many keys. The driver should keep such lookups from delaying the others.
-func (l *Lookup) IsLong() bool { return l.scan != nil || l.sweep != nil || l.copy != nil }
+func (l *Lookup) IsLong() bool {
+	return l.scan != nil || l.sweep != nil || l.purge != nil || l.copy != nil
+}
 
 func withIterator(store kv.Reader, span kv.Span, run func(kv.Iterator) error) error {
 	iterator, err := store.NewIterator(span)
@@ -154,6 +159,9 @@ func (e *Engine) startLookup(p *partition, l *Lookup) {
 func (e *Engine) LookupDone(l *Lookup) {
 	e.storage.lookups--
 	e.storage.lookupProgress = e.uptime
+	if l.purge != nil {
+		e.purgeLookups--
+	}
 	p, op := l.partition, l.op
 	if l.damage != nil {
 		e.ReportDamage(l.damage.Span)
@@ -171,10 +179,12 @@ func (e *Engine) LookupDone(l *Lookup) {
 		return // The end of the role has completed the operation.
 	}
 	switch {
+	case l.purge != nil:
+		e.finishPurgePage(p, l)
 	case l.unusable:
 		e.finishDamagedLookup(l)
 	case op == nil:
-		e.finishSweepPage(p, l.sweep)
+		e.finishSweepPage(p, l)
 	case op.state == operationDone:
 	case op.Request.Op == protocol.OpWrite:
 		e.evaluateWrite(op, l.keys.records)

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"math"
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
@@ -114,9 +113,7 @@ func (p *partition) requestSnapshot(message *replog.Append) {
 
 // Buckets returns the keys of all buckets that the span of a patch with Discard overlaps.
 func (patch *Patch) Buckets() kv.Span {
-	// A bound of a damaged span may be shorter than an ordinal.
-	first := ordinalOf(append(bytes.Clone(patch.Span.Start), 0, 0))
-	last := ordinalOf(append(bytes.Clone(patch.Span.End), 0, 0))
+	first, last := ordinalsOf(patch.Span)
 	return kv.Span{Start: appendKeyPrefix(nil, first, 0), End: appendKeyPrefix(nil, last, kindEnd)}
 }
 

@@ -89,6 +89,12 @@ func (e *Engine) Submit(op *Operation) {
 		e.fail(op, protocol.StatusInvalid, "a key does not belong to the partition")
 		return
 	}
+	if request.CatalogVersion == 0 {
+		request.CatalogVersion = e.topology.Version
+	}
+	if !e.requireTables(op) {
+		return
+	}
 	if request.Op == protocol.OpGetStale {
 		e.startStaleRead(op)
 		return
@@ -143,7 +149,7 @@ func (e *Engine) locateKeys(op *Operation) bool {
 // start begins or repeats the work of an operation on the primary.
 func (e *Engine) start(op *Operation) {
 	op.state = operationPending
-	if !e.requireServing(op) {
+	if !e.requireServing(op) || e.awaitClear(op) {
 		return
 	}
 	if !op.hasStarted {

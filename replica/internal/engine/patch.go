@@ -132,3 +132,8 @@ type mapWriter map[string][]byte
 
 func (w mapWriter) Set(key, value []byte) { w[string(key)] = bytes.Clone(value) }
 func (w mapWriter) Delete(key []byte)     { delete(w, string(key)) }
+
+func (w mapWriter) DeleteRange(span kv.Span) {
+	start, end := string(span.Start), string(span.End)
+	maps.DeleteFunc(w, func(key string, _ []byte) bool { return start <= key && key < end })
+}

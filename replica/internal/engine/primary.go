@@ -57,6 +57,8 @@ type primary struct {
 	pause *clockPause
 	// revision is the last revision that was issued.
 	revision uint64
+	// lastClear is the last entry of this epoch that clears a dropped table, or 0.
+	lastClear uint64
 
 	// operations has every operation that is not complete. The slices and maps below may also hold
 	// complete operations, which their users skip.
@@ -83,6 +85,7 @@ type primary struct {
 	priorities priorities
 	watchers   watchers
 	expiry     [clockKinds]expiry
+	purge      purge
 }
 
 func (pr *primary) followers() []*member { return pr.members[1:] }
@@ -178,7 +181,7 @@ func (e *Engine) propose(p *partition, b *entryBuilder) uint64 {
 
 	r := readEntry(data)
 	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
-		if c.key[ordinalBytes] != kindExpiry {
+		if c.key[ordinalBytes] != kindExpiry && !c.concernsDrop() {
 			record := c.record()
 			primary.overlay.put(c.key, record, index)
 			primary.priorities.observeChange(c.key, index)
@@ -201,6 +204,7 @@ func (e *Engine) handleApplied(p *partition, entries []replog.Entry) {
 	}
 	primary.overlay.prune(p.applied.Index)
 	primary.mixed = slices.DeleteFunc(primary.mixed, func(index uint64) bool { return index <= p.applied.Index })
+	e.continueClears(p)
 	e.resumeThrough(&primary.awaitingApply, p.applied.Index)
 	e.wakeWatchers(p, entries)
 	e.continueSweeps(p)
@@ -217,6 +221,7 @@ func (e *Engine) openIfReady(p *partition) {
 	primary.clockAt = e.uptime
 	primary.lastRoomAt = e.uptime
 	primary.revision = p.applied.revision
+	e.continueClears(p)
 	waiting := primary.opening
 	primary.opening = nil
 	for _, op := range waiting {

@@ -125,8 +125,9 @@ func (e *Engine) startStaleRead(op *Operation) {
 	assignment := e.topology.Partitions[p.index]
 	own := assignment.Replica(e.config.NodeID)
 	inSync := p.state == partitionActive && own != nil && own.State == topology.ReplicaInSync
+	hasDroppedKeys := e.drops.findAfter(&op.Request, p.applied.clearedDrop) != ""
 	// A transfer applies entries that the election could still discard.
-	if !inSync || assignment.TransfersTables || p.applied.Compare(op.Request.After) < 0 {
+	if !inSync || hasDroppedKeys || assignment.TransfersTables || p.applied.Compare(op.Request.After) < 0 {
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" is behind")
 		return
 	}
@@ -143,6 +144,9 @@ func (e *Engine) finishStaleRead(op *Operation, l *Lookup) {
 	case op.state == operationDone:
 	case p.state == partitionDropping || op.Request.PartitionCount != len(e.partitions):
 		e.fail(op, protocol.StatusRedirect, "the replica on node "+e.config.NodeID+" was removed")
+	case !e.requireTables(op):
+	case e.isAheadOfCatalog(p):
+		e.fail(op, protocol.StatusRedirect, "node "+e.config.NodeID+" does not have the current catalog yet")
 	case l.unusable:
 		e.failDamaged(op)
 	case slices.ContainsFunc(l.keys.records, e.isPastWallDeadline):

@@ -21,6 +21,8 @@ type mapStore map[string][]byte
 func (s mapStore) Set(key, value []byte) { s[string(key)] = bytes.Clone(value) }
 func (s mapStore) Delete(key []byte)     { delete(s, string(key)) }
 
+func (s mapStore) DeleteRange(span kv.Span) { mapWriter(s).DeleteRange(span) }
+
 func (s mapStore) Get(key []byte) ([]byte, bool, error) {
 	value, found := s[string(key)]
 	return bytes.Clone(value), found, nil

@@ -11,7 +11,7 @@ import (
 const (
 	// minSpaceTolerance is the error in bytes that never causes a report.
 	minSpaceTolerance = 256 << 10
-	// minReportedGrowth is the size below which a doubling of the data causes no report.
+	// minReportedGrowth is the size below which a doubling or halving of the data causes no report.
 	minReportedGrowth = 16 << 20
 	// maxReportedSizes limits the size of a Raft entry. The next report has the remaining partitions.
 	maxReportedSizes = 1024
@@ -29,7 +29,7 @@ type Space struct {
 //
 // The needed accuracy depends on the distance to the watermarks, so a cluster with plenty of room reports almost
 // nothing. Any node may receive a partition, so the node with the least room determines the accuracy of the sizes.
-// A doubling is always reported, because a small node may join later.
+// A doubling or halving is always reported, because a small node may join later.
 func (s Space) Report(t *topology.Topology, self *topology.Node) (Space, bool) {
 	errorOf := func(i int) int64 { return distance(s.PartitionBytes[i], t.SizeOf(t.Partitions[i])) }
 	var measured, recorded, sizeError int64
@@ -49,7 +49,7 @@ func (s Space) Report(t *topology.Topology, self *topology.Node) (Space, bool) {
 	case self.CapacityBytes == 0:
 	case distance(s.CapacityBytes, self.CapacityBytes) > spaceTolerance(self, usage):
 	case sizeError > max(sizeTolerance, recorded/100):
-	case measured > 2*recorded+minReportedGrowth:
+	case measured > 2*recorded+minReportedGrowth, recorded > 2*measured+minReportedGrowth:
 	default:
 		return Space{}, false
 	}

@@ -76,6 +76,10 @@ func applyEntry(w kv.Writer, span kv.Span, data []byte) error {
 	r := readEntry(data)
 	for c, ok := r.nextEffectiveChange(); ok; c, ok = r.nextEffectiveChange() {
 		switch {
+		case c.kind == changeClear:
+			clearTable(w, span, c.drop().Name)
+		case c.kind == changePurged:
+			// It changes only the appliedState.
 		case !span.Contains(c.key):
 			// The entry precedes a split, and the key belongs to the other child.
 		case c.kind == changePut:
@@ -136,6 +140,7 @@ func (e *Engine) collectApplies() *StorageBatch {
 		state := p.applied.after(entries)
 		size += p.log().Bytes(p.applied.Index, state.Index)
 		p.applying = true
+		p.incomingDrop = state.clearedDrop
 		applies = append(applies, apply{index: p.index, entries: entries, state: state})
 	}
 	if len(applies) == 0 {
@@ -147,12 +152,19 @@ func (e *Engine) collectApplies() *StorageBatch {
 // after returns the state that results from applying entries, which must not be empty.
 func (s appliedState) after(entries []replog.Entry) appliedState {
 	s.Position = entries[len(entries)-1].Position
-	for _, entry := range slices.Backward(entries) {
-		if len(entry.Data) > 0 {
-			r := readEntry(entry.Data)
-			s.clock = r.clock
-			s.revision = r.revision
-			break
+	for _, entry := range entries {
+		if len(entry.Data) == 0 {
+			continue
+		}
+		r := readEntry(entry.Data)
+		s.clock = r.clock
+		s.revision = r.revision
+		switch c, ok := r.nextDropChange(); {
+		case !ok:
+		case c.kind == changeClear:
+			s.clearedDrop = c.drop().Index
+		default:
+			s.purgedDrop = c.drop().Index
 		}
 	}
 	return s
@@ -168,6 +180,9 @@ func (e *Engine) StorageWritten() {
 	}
 	for _, a := range batch.applies {
 		p := e.partitions[a.index]
+		if a.state.clearedDrop != p.applied.clearedDrop {
+			p.history.observeClears(a.entries)
+		}
 		p.applied = a.state
 		e.updateUsage(p)
 		p.finishApplying()

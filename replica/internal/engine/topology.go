@@ -187,6 +187,7 @@ func (e *Engine) applyTopology(t *topology.Topology) {
 	if previous == nil {
 		e.verifyFlaggedReplicas()
 	}
+	e.applyDrops()
 }
 
 // session returns the session of a replica. A split changes it, so that a follower ignores the entries

@@ -316,10 +316,12 @@ func (e *Engine) recoverPartition(index int, store kv.Reader, recovered *recover
 		recovered = &recoveredLog{log: replog.NewLog(applied.Position)}
 	}
 	commit := max(recovered.commit, applied.Index)
-	e.addPartition(&partition{
+	p := &partition{
 		index: index, replica: replog.New(recovered.log, commit), applied: applied,
 		loggedCommit: commit, recoveredCommit: commit,
-	})
+	}
+	p.history.observeClears(p.log().Entries(p.log().Base().Index, applied.Index, math.MaxInt))
+	e.addPartition(p)
 	return nil
 }
 

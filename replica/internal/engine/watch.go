@@ -241,14 +241,22 @@ func (e *Engine) startChanges(op *Operation) {
 	if op.watch.after == (replog.Position{}) {
 		op.watch.after = op.Request.After
 	}
+	clearedAt := p.history.clearedAt[op.Request.Range.Table]
 	if op.watch.after == protocol.RecentPosition() {
 		op.watch.after = p.recentPosition()
+		op.watch.advance(clearedAt)
+	}
+	// After a loss of data, a watch of the new table may precede a repeated clear. Its position is not in the log then.
+	hasChanges := p.hasChangesAfter(op.Request.Range.Table, op.watch.after)
+	if hasChanges && op.watch.after.Index < clearedAt.Index {
+		e.fail(op, protocol.StatusTableDropped, describeDrop(op.Request.Range.Table))
+		return
 	}
 	if e.precedesDiscard(p, op.watch.after) {
 		e.failWatchOfLostKeys(op)
 		return
 	}
-	if !p.hasChangesAfter(op.Request.Range.Table, op.watch.after) {
+	if !hasChanges {
 		e.fail(op, protocol.StatusCompacted, "the log no longer has the position of the watch")
 		return
 	}

@@ -250,6 +250,11 @@ func (v *evaluation) checkReads() bool {
 	if v.write.ReadEpoch != p.primary.epoch || newest > last {
 		return v.refuse(protocol.StatusConflict, "the primary has changed since the read")
 	}
+	for i := range reads {
+		if table := reads[i].Key.Table; reads[i].Index < p.history.clearedAt[table].Index {
+			return v.refuse(protocol.StatusTableDropped, describeDrop(table))
+		}
+	}
 	if oldest < p.log().Base().Index || last-oldest > maxSearchEntries {
 		return v.refuse(protocol.StatusConflict, "the read is too old to validate: make the function faster")
 	}

@@ -76,4 +76,6 @@ type Writer interface {
 	Set(key, value []byte)
 	// Delete removes key, if it exists.
 	Delete(key []byte)
+	// DeleteRange removes all keys of a span, which must not be empty.
+	DeleteRange(span Span)
 }

@@ -31,6 +31,7 @@ func (r *Request) AppendTo(b []byte) []byte {
 	b = wire.AppendInt(b, r.Partition)
 	b = wire.AppendInt(b, r.PartitionCount)
 	b = wire.AppendUint(b, r.TopologyVersion)
+	b = wire.AppendUint(b, r.CatalogVersion)
 	b = wire.AppendUint(b, uint64(r.Formats))
 	b = wire.AppendBytes(b, r.Trace)
 	b = appendList(b, r.Keys, (*Key).appendTo)
@@ -76,6 +77,7 @@ func (r *Request) Decode(b []byte) error {
 	op := d.Byte()
 	*r = Request{Op: Op(op &^ forClientFlag), Partition: d.Int(), PartitionCount: d.Int(), TopologyVersion: d.Uint()}
 	r.ForClient = op&forClientFlag != 0
+	r.CatalogVersion = d.Uint()
 	r.Formats = FormatSum(d.Uint())
 	r.Trace = d.Text()
 	r.Keys = makeItems[Key](&d)

@@ -110,6 +110,9 @@ type Request struct {
 	// TopologyVersion is the version by which the sender routed the request. The receiver first waits
 	// until it has applied that version.
 	TopologyVersion uint64
+	// CatalogVersion is the topology version in which the request's table names are meant. The response is
+	// StatusTableDropped if one of those tables was dropped later. With 0, the receiver uses its current version.
+	CatalogVersion uint64
 	// Formats, unless it is 0, covers the formats that the sender has verified. The response is StatusTableDropped
 	// if the catalog has others.
 	Formats FormatSum

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/clusterkit/internal/testutil/golden"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
 )
 
 func TestCrashRecord_MatchesTheGoldenFile(t *testing.T) {
 	golden.JSON(t, "testdata/v1-suspicion.json", map[string]crashRecord{
-		SuspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
+		protocol.SuspectTable("notes"): {Attempts: 3, Revision: 9, Parked: true},
 	})
 }
 

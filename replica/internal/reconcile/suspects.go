@@ -45,16 +45,10 @@ type crashRecord struct {
 	Parked   bool   `json:"parked"`
 }
 
-// SuspectTable returns the name of the internal table with the crash records of a table. No application can
-// declare it, because it has a control character.
-func SuspectTable(table string) string {
-	return fmt.Sprintf("\x01suspects-%016x", xxhash.Sum64String(table))
-}
-
 // Parked returns the sorted parked keys of a table in the whole cluster. The timeout applies to each page.
 func Parked(ctx context.Context, r *router.Router, table string, timeout time.Duration) ([]string, error) {
 	var keys []string
-	for record, err := range r.Scan(ctx, protocol.Range{Table: SuspectTable(table)}, timeout) {
+	for record, err := range r.Scan(ctx, protocol.Range{Table: protocol.SuspectTable(table)}, timeout) {
 		if err != nil {
 			return nil, fmt.Errorf("replica: list the parked keys of table %q: %w", table, err)
 		}

@@ -257,6 +257,10 @@ func (s *Server) admit(op *engine.Operation) {
 			return
 		}
 	}
+	if op.Request.TopologyVersion > s.engine.TopologyVersion() { // Admit may raise the version.
+		s.engine.Refuse(op, "node "+s.config.Host.ID()+" has not applied the current topology")
+		return
+	}
 	s.engine.Submit(op)
 }
 

@@ -9,14 +9,13 @@ import (
 
 	"github.com/skshohagmiah/clusterkit/replica/internal/engine"
 	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
-	"github.com/skshohagmiah/clusterkit/replica/internal/reconcile"
 	"github.com/skshohagmiah/clusterkit/topology"
 )
 
 // catalog indexes the tables of one topology. It is immutable.
 type catalog struct {
 	topology *topology.Topology
-	// tables also has the suspects table of each recorded table, with a zero record.
+	// tables also has the suspects table of each recorded table, with a record that has only Created.
 	tables map[string]*topology.Table
 }
 
@@ -34,7 +33,7 @@ func (s *Service) latestCatalog() *catalog {
 		c.tables = make(map[string]*topology.Table, 2*len(t.Tables))
 		for _, table := range t.Tables {
 			c.tables[table.Name] = table
-			c.tables[reconcile.SuspectTable(table.Name)] = &topology.Table{}
+			c.tables[protocol.SuspectTable(table.Name)] = &topology.Table{Created: table.Created}
 		}
 	}
 	s.catalog.Store(c)
@@ -52,6 +51,8 @@ func (c *catalog) apply(op *engine.Operation) (protocol.Status, string) {
 		if table == nil {
 			return c.explainMissing(name)
 		}
+		// The engine may be behind this catalog. It must know of the drops that have preceded the table.
+		request.TopologyVersion = max(request.TopologyVersion, table.Created)
 		tables++
 		formats = formats.Plus(table.FormatID)
 		if table.Options.PrimaryOnly {
@@ -68,6 +69,7 @@ func (c *catalog) apply(op *engine.Operation) (protocol.Status, string) {
 		m.TTL = cmp.Or(m.TTL, options.TTL)
 		m.WallClock = options.WallClockTTL
 	}
+	request.CatalogVersion = min(cmp.Or(request.CatalogVersion, c.topology.Version), c.topology.Version)
 	op.PrimaryOnly = tables > 0 && primaryOnly == tables
 	op.Mixed = primaryOnly > 0 && primaryOnly < tables
 	return protocol.StatusOK, ""

@@ -93,13 +93,17 @@ func (s *Service) CountKeys(ctx context.Context, table string) (map[int]int, err
 	if err := policy.Authorize(ctx, protocol.OpScan, protocol.Key{Table: table}); err != nil {
 		return nil, err
 	}
+	t := s.node.Topology()
+	counts := make(map[int]int)
 	spans := make(map[int]kv.Span)
 	s.server.Inspect(func(e *engine.Engine) {
 		for _, partition := range e.Status().Partitions {
-			spans[partition.Index], _ = e.Span(partition.Index)
+			counts[partition.Index] = 0
+			if !e.HasDroppedKeys(t, partition.Index, table) {
+				spans[partition.Index], _ = e.Span(partition.Index)
+			}
 		}
 	})
-	counts := make(map[int]int, len(spans))
 	for partition, span := range spans {
 		count, err := engine.CountKeys(s.server.Storage(), span, table, ctx.Err)
 		if errors.Is(err, kv.ErrDamaged) {

@@ -23,6 +23,8 @@ type exchange struct {
 	// misrouted means that the client has deliberately chosen the wrong partition.
 	misrouted bool
 	reply     func(protocol.Response)
+	// view is the node's topology when the request was submitted.
+	view *topology.Topology
 	// history is a copy of the partition's history when the request was submitted.
 	history
 	submitted, completed, canceled bool
@@ -85,6 +87,7 @@ func (p *process) submit(x *exchange) {
 		p.waiting = append(p.waiting, x)
 		return
 	}
+	x.view = p.view
 	x.history = *s.histories[x.Request.Partition]
 	if a := x.attempt; a != nil {
 		a.view, a.service = p.view, x.service

@@ -28,6 +28,7 @@ const (
 	changePut = iota + 1
 	changeDelete
 	changeExpire
+	changeClear
 )
 
 // version is one value of a key.
@@ -81,6 +82,9 @@ func (s *simulation) decodeEntry(e *entry) (ids []protocol.CallID, results [][]b
 		}
 		if key[2] == kindIdempotency && c.kind != changePut && !s.clocksAdvanced {
 			s.failf("entry %v removes an idempotency key early", e.Position)
+		}
+		if c.kind == changeClear {
+			s.evaluateClear(e, key)
 		}
 		if key[2] != kindData {
 			continue
@@ -171,5 +175,5 @@ func (m image) isReplaying() bool {
 	replog.DecodePosition(&d)
 	d.Duration()
 	d.Uint()
-	return d.More()
+	return d.More() && replog.DecodePosition(&d) != replog.Position{}
 }

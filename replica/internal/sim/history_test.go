@@ -42,7 +42,7 @@ type oracle struct {
 	// attempts are all writes that clients have sent. The result of each call starts with that index.
 	attempts []*attempt
 	// remembered maps an idempotency key to the attempt that has stored it.
-	remembered map[string]*attempt
+	remembered map[rememberedKey]*attempt
 	// uncommittedReads are checked at the end.
 	uncommittedReads []*exchange
 	// lossy means that some partition has lost committed entries, with the operator's consent.
@@ -78,6 +78,8 @@ type entry struct {
 	changes  []change
 	// state has the version of each key, or nil. Only the keys of the entry's partition are meaningful.
 	state []*version
+	// drops has the Raft index of the last drop of each table that the log has cleared.
+	drops map[string]uint64
 }
 
 func (v *version) revisionOrZero() uint64 {
@@ -113,7 +115,7 @@ func (s *simulation) initOracle() {
 		hashed, _ := protocol.HashTag(key.Name)
 		s.hashes = append(s.hashes, ring.XXHash64.Sum(hashed))
 	}
-	s.remembered = make(map[string]*attempt)
+	s.remembered = make(map[rememberedKey]*attempt)
 	for range s.partitions {
 		root := &entry{state: make([]*version, len(s.keys))}
 		s.histories = append(s.histories, &history{
@@ -234,6 +236,7 @@ func (s *simulation) commitEntry(partition int, e *entry) {
 		s.failf("p%d commits %v after %v, and loses %v", partition, e.Position, e.parent.Position, h.head.Position)
 	}
 	e.clock, e.revision, e.state = e.parent.clock, e.parent.revision, e.parent.state
+	e.drops = e.parent.drops
 	if len(e.data) > 0 {
 		s.evaluateEntry(partition, e)
 	}
@@ -300,6 +303,8 @@ func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) 
 	switch {
 	case a.entry != nil || a.refused:
 		s.failf("%v takes effect at %v, although it was refused or has taken effect", a, e.Position)
+	case !e.hasTablesOf(&protocol.Request{Write: a.Write}, a.view):
+		s.failf("%v takes effect at %v, on the wrong side of a drop", a, e.Position)
 	case a.superseded && !s.lossy:
 		s.failf("%v takes effect at %v, although a later attempt has settled the call", a, e.Position)
 	case !s.conditionsHold(a, e.parent) || !s.readsHold(a, e.parent):
@@ -322,10 +327,10 @@ func (s *simulation) commitAttempt(e *entry, a *attempt, ids []protocol.CallID) 
 		}
 		wantIDs = append(wantIDs, call.ID)
 		if call.IdempotencyKey != "" {
-			if first := s.remembered[call.IdempotencyKey]; first != nil && !s.lossy {
+			if first := s.remembered[a.rememberedKey(call)]; first != nil && !s.lossy {
 				s.failf("%v repeats the idempotency key of %v", a, first)
 			}
-			s.remembered[call.IdempotencyKey] = a
+			s.remembered[a.rememberedKey(call)] = a
 		}
 	}
 	if !slices.Equal(ids, wantIDs) {

@@ -128,7 +128,7 @@ func (s *simulation) recordsMatch(x *exchange, e *entry) bool {
 			return false
 		}
 	}
-	return true
+	return e.hasTablesOf(&x.Request, x.view)
 }
 
 func (s *simulation) checkRead(p *process, x *exchange) {
@@ -286,6 +286,9 @@ func (s *simulation) checkScan(x *exchange) {
 	if e.Compare(x.revealed) < 0 || response.Revision != e.revision || response.ReadIndex > e.Index {
 		s.failf("%v is at %v and revision %d, and %v was revealed before", x, e.Position, response.Revision, x.revealed)
 	}
+	if !e.hasTablesOf(request, x.view) {
+		s.failf("%v is on the wrong side of a drop", x)
+	}
 	if x.PrimaryOnly && x.earlyEpoch == response.Epoch && e.revision < x.earlyRevision {
 		s.failf("%v misses a write that the primary has acknowledged", x)
 	}
@@ -331,7 +334,7 @@ func (s *simulation) checkChangeFeed(x *exchange) {
 			}
 		}
 	}
-	if e.Position != request.After || len(records) > 0 {
+	if e.Position != request.After || len(records) > 0 || !e.hasTablesOf(request, x.view) {
 		s.failf("%v does not continue at %v: %+v", x, request.After, x.Response)
 	}
 }
@@ -406,7 +409,7 @@ func (s *simulation) supersedeEarlier(a *attempt) {
 func (s *simulation) checkRepetition(x *exchange) {
 	response := &x.Response
 	call := x.attempt.Calls[response.Call]
-	first := s.remembered[call.IdempotencyKey]
+	first := s.remembered[x.attempt.rememberedKey(call)]
 	if response.Status == protocol.StatusDuplicate {
 		first = s.attemptOf(response.Result)
 	} else if x.PrimaryOnly || s.lossy {

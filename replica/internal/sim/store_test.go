@@ -56,6 +56,11 @@ func (w *writer) Delete(key []byte) {
 	}
 }
 
+func (w *writer) DeleteRange(span kv.Span) {
+	start, end := w.bounds(span)
+	w.image = slices.Delete(w.image, start, end)
+}
+
 // iterator reuses its buffers, so a caller that keeps a key or a value sees it change.
 type iterator struct {
 	items      image

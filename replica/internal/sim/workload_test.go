@@ -308,7 +308,7 @@ func (c *client) watchPrefix(key int) {
 		}
 		request.NoWait = c.chance(0.1)
 		response := c.read(key, request)
-		if response.Status == protocol.StatusCompacted {
+		if response.Status == protocol.StatusCompacted || response.Status == protocol.StatusTableDropped {
 			response = c.read(key, protocol.Request{Op: protocol.OpScan, Range: request.Range})
 		}
 		if response.Status == protocol.StatusOK {

@@ -111,6 +111,7 @@ type DB struct {
 	uncounted     atomic.Int64  // bytes written since the status was taken
 	stalls        atomic.Int64
 	deletes       atomic.Int64 // deletes that the reclaimer has not seen
+	deletedRange  atomic.Bool  // there are range deletes that the reclaimer has not seen
 	snapshotFiles atomic.Int64 // numbers the snapshot files
 }
 
@@ -181,6 +182,11 @@ func (db *DB) open() error {
 		}
 	}
 	db.options = db.pebbleOptions()
+	// These compactions would bypass the scheduler, so they could remove a table during a pause. Pebble has no
+	// field for the option.
+	if err := db.options.Parse("[Options]\ndisable_delete_only_compactions=true", nil); err != nil {
+		return err
+	}
 	holes, err := db.loadHoles()
 	if err != nil {
 		return err

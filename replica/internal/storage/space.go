@@ -41,6 +41,7 @@ type status struct {
 	time     time.Time
 	stalled  bool
 	garbage  int64         // estimate of the bytes that compactions can free
+	cleared  int64         // estimate of the bytes under range deletes, which garbage omits
 	unmerged int64         // bytes above the last level, which may hide overwritten values
 	replaced chan struct{} // closed when there is a newer status
 }
@@ -143,6 +144,7 @@ func (db *DB) refreshStatus() {
 		},
 		time:     time.Now(),
 		garbage:  byteCount(metrics.Table.Garbage.PointDeletionsBytesEstimate),
+		cleared:  byteCount(metrics.Table.Garbage.RangeDeletionsBytesEstimate),
 		replaced: make(chan struct{}),
 	}
 	next.garbage += max(0, byteCount(metrics.Table.BackingTableSize)-byteCount(metrics.VirtualSize()))
@@ -249,7 +251,9 @@ func (db *DB) reclaimLoop() {
 		recent := db.deletes.Swap(0)
 		unflushed += recent
 		burstEnded := recent < manyDeletes && unflushed >= manyDeletes
-		if unflushed > 0 && (db.Full() || burstEnded || time.Since(lastFlush) > maxDeleteAge) {
+		isFlushDue := unflushed > 0 && (db.Full() || burstEnded || time.Since(lastFlush) > maxDeleteAge)
+		// An iterator has to step over each key that a range delete covers in the same memtable.
+		if db.deletedRange.Swap(false) || isFlushDue {
 			if db.Flush(db.ctx) != nil {
 				return
 			}
@@ -258,6 +262,8 @@ func (db *DB) reclaimLoop() {
 		// The estimate assumes values of average size, so a full store does not rely on it.
 		status := db.status.Load()
 		worthwhile := status.garbage > max(min(status.DiskBytes/5, status.FreeBytes/2), db.memtableSize/16)
+		// Range deletes are rare, and an operator waits for their space.
+		worthwhile = worthwhile || status.cleared > status.DiskBytes/100
 		// Pebble's own compactions may end Full early, and leave the store just below the limit.
 		urgent := db.space.recentlyFull.Load() && (changed || status.garbage > db.memtableSize)
 		// The estimate omits overwritten values.

@@ -147,6 +147,15 @@ func (r *tableReader) checkFilter() error {
 	return r.iterate(r.table.span, func(iter sstable.Iterator) { iter.SeekPrefixGE(start, start, 0) })
 }
 
+// checkRangeDeletes reads the range deletes. Pebble needs them for every read of the table.
+func (r *tableReader) checkRangeDeletes() error {
+	iter, err := r.NewRawRangeDelIter(context.Background(), sstable.NoFragmentTransforms, sstable.NoReadEnv)
+	if err == nil && iter != nil {
+		iter.Close()
+	}
+	return err
+}
+
 // checkSplittable reads the blocks that pebble needs to split the table at any key.
 func (r *tableReader) checkSplittable() error {
 	iter, err := r.NewRawRangeKeyIter(context.Background(), sstable.NoFragmentTransforms, sstable.NoReadEnv)
@@ -157,7 +166,7 @@ func (r *tableReader) checkSplittable() error {
 		iter.Close()
 	}
 	_, err = r.EstimateDiskUsage(r.table.Smallest.UserKey, r.table.Largest.UserKey, sstable.NoReadEnv)
-	return err
+	return cmp.Or(err, r.checkRangeDeletes())
 }
 
 // checkExcise reads the blocks that pebble needs to remove the span from the table.
@@ -196,6 +205,9 @@ func (r *tableReader) scanReadable(span kv.Span, visit func(key []byte) bool) []
 
 // findDefects reads the whole table.
 func (r *tableReader) findDefects() []defect {
+	if err := r.checkRangeDeletes(); err != nil {
+		return []defect{newDefect(r.table, r.table.span, r.table.span, err)}
+	}
 	defects := r.scanReadable(r.table.span, func([]byte) bool { return true })
 	if err := r.checkSplittable(); err != nil {
 		defects = append(defects, newDefect(r.table, kv.Span{}, r.table.span, err))

@@ -30,10 +30,11 @@ var (
 // Batch collects changes for one Commit. It is not safe for concurrent use. A batch that is not
 // committed needs no cleanup.
 type Batch struct {
-	db      *DB
-	batch   *pebble.Batch
-	deletes int64
-	err     error
+	db              *DB
+	batch           *pebble.Batch
+	deletes         int64
+	hasRangeDeletes bool
+	err             error
 }
 
 var _ kv.Writer = (*Batch)(nil)
@@ -54,6 +55,14 @@ func (b *Batch) Delete(key []byte) {
 	if b.err == nil {
 		b.err = b.batch.Delete(key, nil)
 		b.deletes++
+	}
+}
+
+// DeleteRange implements kv.Writer. A background task frees the space. Unlike DB.Drop, it clears no damage.
+func (b *Batch) DeleteRange(span kv.Span) {
+	if b.err == nil {
+		b.err = b.batch.DeleteRange(span.Start, span.End, nil)
+		b.hasRangeDeletes = true
 	}
 }
 
@@ -88,6 +97,9 @@ func (b *Batch) Commit() error {
 		return db.fail(err)
 	}
 	db.deletes.Add(b.deletes)
+	if b.hasRangeDeletes {
+		db.deletedRange.Store(true)
+	}
 	return errors.Join(b.batch.Close(), db.stopError())
 }
 
@@ -192,9 +204,12 @@ type fence struct {
 func (f *fence) blocks(batch *pebble.Batch) bool {
 	reader := batch.Reader()
 	for {
-		_, key, _, ok, _ := reader.Next() // a batch that we built is well formed
+		kind, key, value, ok, _ := reader.Next() // a batch that we built is well formed
 		if !ok || f.span.Contains(key) {
 			return ok
+		}
+		if kind == pebble.InternalKeyKindRangeDelete && overlaps(f.span, kv.Span{Start: key, End: value}) {
+			return true
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 type partitionFollower struct {
 	set      *Set
 	keys     protocol.Range
+	catalog  *catalogVersion
 	target   router.Shard
 	index    int
 	progress partitionProgress
@@ -81,13 +82,25 @@ func (f *partitionFollower) list(ctx context.Context) error {
 	return err
 }
 
+// poll is Set.poll for the follower's partition, and for the table with which the watch has started.
+func (f *partitionFollower) poll(
+	ctx context.Context, request *protocol.Request, response *protocol.Response, timeout time.Duration,
+) error {
+	request.CatalogVersion = f.catalog.Load()
+	err := f.set.poll(ctx, f.target, request, response, timeout)
+	if err == nil {
+		f.catalog.observe(response.TopologyVersion)
+	}
+	return err
+}
+
 // probe requests the smallest page of the partition, and discards it. It sends an error as a batch.
 func (f *partitionFollower) probe(ctx context.Context) error {
 	request := protocol.Request{Op: protocol.OpScan, Range: f.keys, NoWait: true}
 	request.Range.Limit = 1
 	request.Range.KeysOnly = true
 	var response protocol.Response
-	err := f.set.poll(ctx, f.target, &request, &response, 0)
+	err := f.poll(ctx, &request, &response, 0)
 	if err == nil {
 		f.needsProbe = false
 		return nil
@@ -147,7 +160,7 @@ func (f *partitionFollower) readPage(ctx context.Context) ([]protocol.Record, er
 	request.Range.Start = p.nextKey
 	request.Range.Limit = ListingPageRecords
 	var response protocol.Response
-	if err := f.set.poll(ctx, f.target, &request, &response, 0); err != nil {
+	if err := f.poll(ctx, &request, &response, 0); err != nil {
 		return nil, err
 	}
 	if p.Position == (replog.Position{}) {
@@ -171,7 +184,7 @@ func (f *partitionFollower) readChanges(ctx context.Context) ([]protocol.Record,
 	request := protocol.Request{Op: protocol.OpChanges, Range: f.keys, After: p.Position}
 	request.NoWait = p.behindPage() || f.hasSlot
 	var response protocol.Response
-	if err := f.set.poll(ctx, f.target, &request, &response, f.timeout); err != nil {
+	if err := f.poll(ctx, &request, &response, f.timeout); err != nil {
 		return nil, 0, err
 	}
 	changes := response.Records

@@ -61,6 +61,7 @@ type prefixWatch struct {
 	held *policy.Reservation
 
 	clusterID string
+	catalog   catalogVersion
 	// progress is what the consumer has got of each partition. It is nil before a listing.
 	progress []partitionProgress
 	// unlisted counts the partitions whose listing is incomplete. The cursor is zero until there are none.
@@ -172,7 +173,7 @@ func (w *prefixWatch) run(ctx context.Context) error {
 	var outages wakeup.Set
 	follow := func(i int, subscribeAt time.Time) {
 		f := partitionFollower{
-			set: w.set, keys: w.keys, target: shards[i], index: i,
+			set: w.set, keys: w.keys, catalog: &w.catalog, target: shards[i], index: i,
 			progress: w.progress[i], timeout: MinPrefixPollTimeout, subscribeAt: subscribeAt,
 			batches: batches, listings: listings, slots: slots, outages: &outages, held: w.held,
 		}

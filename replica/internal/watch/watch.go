@@ -129,6 +129,7 @@ func (s *Set) Key(ctx context.Context, key protocol.Key) iter.Seq2[Event, error]
 			}
 			if err == nil {
 				request.After = response.Position
+				request.CatalogVersion = response.TopologyVersion
 				err = held.Grow(protocol.RecordsSize(response.Records))
 			}
 			switch {

@@ -1,0 +1,233 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+	"github.com/skshohagmiah/clusterkit/replica/internal/protocol"
+	"github.com/skshohagmiah/clusterkit/replica/internal/replog"
+	"github.com/skshohagmiah/clusterkit/topology"
+)
+
+// Dropped tables
+//
+// A drop commits in Raft, and the nodes learn of it at different times. The replicas of a partition must still be
+// equal at each log position, so they delete the keys through the log. Storage keys have only the table's name, which
+// a new table may use immediately. One entry, the clear, separates the two tables:
+//
+//  1. When the primary sees the drop, it fails the operations on the old table that it has not evaluated.
+//  2. continueClears appends the clear, which has the name and the Raft index of the drop.
+//  3. Each replica applies it as range deletes, and stores that index as appliedState.clearedDrop.
+//  4. The primary starts the operations on the new table, and removes the old keys from the expiry index; see purge.go.
+//
+// Invariants:
+//
+//   - Clears follow the order of the drops, so clearedDrop says which ones a replica lacks. It travels with the data
+//     through restarts, snapshots and splits. Any new primary therefore appends exactly the missing clears, even if
+//     it is a stale replica or has skipped topologies.
+//   - All changes to the old table precede the clear, and all changes to the new table follow it.
+//   - No operation on the new table reads storage before the clear is applied.
+//
+// Request.CatalogVersion says which of the two tables an operation means. A watch or a read from before the clear
+// also shows that by its position; see history.clearedAt.
+
+// dropIndexBytes is the size of a Raft index in a dropKey.
+const dropIndexBytes = 8
+
+// dropKey returns the key of a changeClear or a changePurged. It is not a storage key. It has the kind of an
+// appliedState, so that no reader of entries takes it for a record.
+func dropKey(index uint64, table string) []byte {
+	return append(binary.BigEndian.AppendUint64(appendKeyPrefix(nil, 0, kindState), index), table...)
+}
+
+// concernsDrop reports whether the change has a dropKey.
+func (c change) concernsDrop() bool { return c.kind == changeClear || c.kind == changePurged }
+
+// drop decodes a dropKey.
+func (c change) drop() topology.DroppedTable {
+	rest := c.key[keyPrefixBytes:]
+	return topology.DroppedTable{Index: binary.BigEndian.Uint64(rest), Name: string(rest[dropIndexBytes:])}
+}
+
+// nextDropChange is nextChange for an entry whose changes concern a drop. Such an entry has no other changes and
+// no receipts. For any other entry it returns false.
+func (r *entryReader) nextDropChange() (c change, ok bool) {
+	if r.receipts > 0 {
+		return change{}, false
+	}
+	c, ok = r.nextChange()
+	return c, ok && c.concernsDrop()
+}
+
+// clearTable deletes the records and the remembered calls that a table has in a span.
+func clearTable(w kv.Writer, span kv.Span, table string) {
+	first, last := ordinalsOf(span)
+	for ordinal := first; ordinal <= last; ordinal++ {
+		for _, kind := range []byte{kindData, kindIdempotency} {
+			name := append(appendKeyPrefix(nil, ordinal, kind), table...)
+			keys := span.Intersect(kv.Span{Start: append(bytes.Clone(name), 0), End: append(name, 1)})
+			if !keys.IsEmpty() {
+				w.DeleteRange(keys)
+			}
+		}
+	}
+}
+
+// ownerOf returns the table in the storage key of a record or of a remembered call.
+func ownerOf(key []byte) []byte {
+	table, _, _ := bytes.Cut(key[keyPrefixBytes:], []byte{0})
+	return table
+}
+
+// dropSet indexes Topology.DroppedTables. The zero value has no drops.
+type dropSet struct {
+	// byName has the Raft index of the last drop of each name, and of its protocol.SuspectTable.
+	byName map[string]uint64
+	newest uint64
+}
+
+// dropsAfter returns the drops with a higher Raft index, oldest first.
+func dropsAfter(t *topology.Topology, index uint64) []topology.DroppedTable {
+	drops := t.DroppedTables
+	return drops[sort.Search(len(drops), func(i int) bool { return drops[i].Index > index }):]
+}
+
+func newDropSet(t *topology.Topology) dropSet {
+	index := dropSet{byName: make(map[string]uint64, 2*len(t.DroppedTables))}
+	for _, drop := range t.DroppedTables {
+		index.byName[drop.Name] = drop.Index
+		index.byName[protocol.SuspectTable(drop.Name)] = drop.Index
+		index.newest = drop.Index
+	}
+	return index
+}
+
+// findAfter returns a table of the request that was dropped after a Raft index, or "".
+func (d dropSet) findAfter(request *protocol.Request, index uint64) string {
+	if index >= d.newest {
+		return ""
+	}
+	for table := range request.Tables {
+		if d.byName[table] > index {
+			return table
+		}
+	}
+	return ""
+}
+
+// HasDroppedKeys reports whether t has a drop of the table that the local replica of a partition has not applied.
+// The replica's keys under that name then belong to the dropped table, and a newer table counts as empty.
+func (e *Engine) HasDroppedKeys(t *topology.Topology, partition int, table string) bool {
+	p := e.partition(partition)
+	hasName := func(drop topology.DroppedTable) bool { return drop.Name == table }
+	return p != nil && slices.ContainsFunc(dropsAfter(t, p.applied.clearedDrop), hasName)
+}
+
+// applyDrops performs steps 1 and 2 if the topology has new drops.
+func (e *Engine) applyDrops() {
+	if len(dropsAfter(e.topology, e.drops.newest)) == 0 {
+		return
+	}
+	e.drops = newDropSet(e.topology)
+	for _, p := range e.partitions {
+		if p == nil || p.primary == nil {
+			continue
+		}
+		// The failure of one operation may continue or complete others.
+		var operations []*Operation
+		for element := p.primary.operations.Front(); element != nil; element = element.Next() {
+			operations = append(operations, element.Value.(*Operation))
+		}
+		for _, op := range operations {
+			if op.state == operationPending || op.state == operationRetrying || op.state == operationParked {
+				e.requireTables(op)
+			}
+		}
+		e.continueClears(p)
+		e.scheduleWork(p)
+	}
+}
+
+// requireTables fails an operation if one of its tables was dropped after Request.CatalogVersion.
+func (e *Engine) requireTables(op *Operation) bool {
+	table := e.drops.findAfter(&op.Request, op.Request.CatalogVersion)
+	if table != "" {
+		e.fail(op, protocol.StatusTableDropped, describeDrop(table))
+	}
+	return table == ""
+}
+
+func describeDrop(table string) string {
+	return fmt.Sprintf("the call or the watch began before the drop of table %q", table)
+}
+
+// continueClears appends the next missing clear, unless one is in flight. Applying a clear takes time in proportion to
+// the buckets, so a backlog of drops must not become one storage batch. The caller must call scheduleWork.
+func (e *Engine) continueClears(p *partition) {
+	primary := p.primary
+	if p.applied.clearedDrop >= e.drops.newest || p.applied.Index < primary.lastClear || !e.canPropose(p) {
+		return
+	}
+	missing := dropsAfter(e.topology, p.applied.clearedDrop)
+	entry := e.newEntry(p, nil)
+	for _, drop := range missing {
+		if drop.Index != missing[0].Index {
+			break // One Raft entry may drop several tables.
+		}
+		for _, table := range []string{drop.Name, protocol.SuspectTable(drop.Name)} {
+			entry.add(changeClear, dropKey(drop.Index, table))
+			primary.overlay.removeTable(table)
+			delete(e.expirations, table)
+		}
+	}
+	primary.lastClear = e.propose(p, entry)
+}
+
+// removeTable forgets the records of a table. Lookups that precede its clear must not use the overlay for it.
+func (o *overlay) removeTable(table string) {
+	maps.DeleteFunc(o.records, func(key string, _ overlayRecord) bool { return string(ownerOf([]byte(key))) == table })
+}
+
+// awaitClear reports whether storage still has dropped keys under the name of one of the operation's tables. The
+// operation then starts again after the next clear, or has failed because the primary cannot commit that entry.
+func (e *Engine) awaitClear(op *Operation) bool {
+	p := op.partition
+	if e.drops.findAfter(&op.Request, p.applied.clearedDrop) == "" {
+		return false
+	}
+	switch {
+	case !e.canCommit(p):
+		e.fail(op, protocol.StatusTooFewReplicas, e.describeTooFewReplicas(p))
+	case p.applied.Index < p.primary.lastClear:
+		e.await(op, operationRetrying, p.primary.lastClear)
+	default:
+		e.fail(op, protocol.StatusOverloaded, "the partition has not deleted the keys of a dropped table yet")
+	}
+	return true
+}
+
+// isAheadOfCatalog reports whether storage may have applied the clear for a drop that this node has not seen.
+// A stale read could then take the values of a new table for those of the old one.
+func (e *Engine) isAheadOfCatalog(p *partition) bool {
+	return max(p.applied.clearedDrop, p.incomingDrop) > e.topology.Version
+}
+
+// observeClears discards the history of each table that the applied entries have cleared, and records the position.
+func (h *history) observeClears(entries []replog.Entry) {
+	for _, entry := range entries {
+		r := readEntry(entry.Data)
+		for c, ok := r.nextDropChange(); ok && c.kind == changeClear; c, ok = r.nextDropChange() {
+			if h.clearedAt == nil {
+				h.clearedAt = make(map[string]replog.Position)
+			}
+			table := c.drop().Name
+			h.clearedAt[table] = entry.Position
+			delete(h.tables, table)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package engine
+
+import (
+	"bytes"
+
+	"github.com/skshohagmiah/clusterkit/replica/internal/kv"
+)
+
+// Purging the expiry index
+//
+// The expiry index sorts the keys of all tables by deadline, so a clear cannot delete one table's keys as a range.
+// They are harmless, but a sweep would remove them only at their deadlines, which may be years away. After a clear,
+// the primary therefore reads the whole index in pages, and logs a delete for each obsolete key of a dropped table.
+// A final entry sets appliedState.purgedDrop. Until then, each new primary starts the purge again.
+
+const (
+	// maxPurgeLookups limits the pages that a node reads concurrently, and those that it starts in one tick.
+	maxPurgeLookups = 4
+	// maxPurgeVisits is the number of index keys after which a page ends.
+	maxPurgeVisits = 8 * maxSweepKeys
+)
+
+// purge is the primary's progress in the expiry index.
+type purge struct {
+	// through is the appliedState.clearedDrop at which the pass has started. resume is the key of its next page.
+	through uint64
+	resume  []byte
+	running bool
+	// The next page waits until the entry lastIndex is applied, and until retryAt.
+	lastIndex uint64
+	retryAt   timestamp
+}
+
+// purgeLookup reads one page of the expiry index.
+type purgeLookup struct {
+	span kv.Span
+	// The page has the keys of the tables that were dropped after the Raft index after.
+	drops    dropSet
+	after    uint64
+	maxBytes int
+	// resume is the first key of the page. Run sets it to that of the next page, or to nil.
+	resume []byte
+
+	found []indexedRecord
+}
+
+// continuePurge starts the next page of a purge, if one is due.
+func (e *Engine) continuePurge(p *partition) {
+	state := &p.primary.purge
+	isDue := p.applied.purgedDrop < p.applied.clearedDrop && !state.running && e.uptime >= state.retryAt
+	if !isDue || state.lastIndex > p.applied.Index || e.purgeLookups == maxPurgeLookups || !e.canPropose(p) {
+		return
+	}
+	span := e.layout.span(p.index)
+	if state.resume == nil {
+		state.through = p.applied.clearedDrop
+		state.resume = appendKeyPrefix(nil, ordinalOf(span.Start), kindExpiry)
+	}
+	state.running = true
+	e.purgeLookups++
+	e.startLookup(p, &Lookup{purge: &purgeLookup{
+		span: span, drops: e.drops, after: p.applied.purgedDrop,
+		maxBytes: e.config.quantumBytes(), resume: state.resume,
+	}})
+}
+
+func (l *purgeLookup) run(iterator kv.Iterator) error {
+	valid := iterator.SeekGE(l.resume)
+	l.resume = nil
+	size := 0
+	for visits := 0; valid; visits++ {
+		if visits == maxPurgeVisits || len(l.found) == maxSweepKeys || size >= l.maxBytes {
+			l.resume = bytes.Clone(iterator.Key())
+			break
+		}
+		key, deadline, inIndex := parseExpiryKey(iterator.Key())
+		if !inIndex {
+			// The index is the last part of a bucket.
+			valid = iterator.SeekGE(appendKeyPrefix(nil, ordinalOf(iterator.Key()), kindExpiry))
+			continue
+		}
+		if l.drops.byName[string(ownerOf(key))] > l.after {
+			l.found = append(l.found, indexedRecord{key: key, deadline: deadline})
+			size += len(iterator.Key())
+		}
+		valid = iterator.Next()
+	}
+	return readIndexedRecords(iterator, l.found)
+}
+
+// finishPurgePage deletes the obsolete keys of a page. If the partition cannot, the page is read again later.
+func (e *Engine) finishPurgePage(p *partition, l *Lookup) {
+	primary := p.primary
+	state := &primary.purge
+	state.running = false
+	if l.unusable {
+		state.retryAt = e.uptime + sweepRetryInterval
+		return
+	}
+	if !e.canPropose(p) || l.index < primary.lastClear {
+		return
+	}
+	entry := e.newEntry(p, nil)
+	for _, indexed := range l.purge.found {
+		// A new table with the same name keeps its keys.
+		if primary.overlay.current(indexed.key, indexed.stored).deadline != indexed.deadline {
+			entry.add(changeDelete, expiryKey(indexed.key, indexed.deadline))
+		}
+	}
+	if entry.changes > 0 {
+		state.lastIndex = e.propose(p, entry)
+	}
+	state.resume = l.purge.resume
+	if state.resume == nil {
+		entry = e.newEntry(p, nil)
+		entry.add(changePurged, dropKey(state.through, ""))
+		state.lastIndex = e.propose(p, entry)
+	}
+}
